@@ -41,16 +41,14 @@ type Options struct {
 	// Interval is the pause between two reads of the changes.
 	Interval time.Duration
 	Observer Observer
-	// Open opens the location. The default is archive.OpenDirectory.
+	// Open opens the location.
 	Open archive.Opener
 	// Recipients, unless empty, are those to whom the files are encrypted. In the location of the cluster's
 	// scheduled backups, they default to its backup-recipients.
 	Recipients archive.Recipients
 	Consent
 	// Retention, unless 0, is how far back the cluster's backups must reach; see archive.Dir.Prune.
-	// Pruned, unless nil, is told the result of each pruning. Its failure does not end Create.
 	Retention time.Duration
-	Pruned    func(removed []string, err error)
 }
 
 // Observer is told what Create does.
@@ -65,14 +63,13 @@ type Observer interface {
 	Unchanged(last *archive.File)
 	// Retrying reports the failure of a server or of an object store.
 	Retrying(err error)
+	// Pruned reports the result of each pruning. Its failure does not end Create.
+	Pruned(removed []string, err error)
 }
 
 // Create brings the backup at a path or URL up to date. With Follow, the end of ctx is no error once
 // the backup has been up to date.
 func Create(ctx context.Context, path string, opts Options) error {
-	if opts.Open == nil {
-		opts.Open = archive.OpenDirectory
-	}
 	storeCtx, endCalls := context.WithCancel(ctx)
 	defer endCalls()
 	store, err := opts.Open(storeCtx, path)
@@ -83,7 +80,7 @@ func Create(ctx context.Context, path string, opts Options) error {
 	if err != nil {
 		return err
 	}
-	expiry := &pruner{retention: opts.Retention, report: opts.Pruned}
+	expiry := &pruner{retention: opts.Retention, observer: opts.Observer}
 	dir, err := archive.Location{Store: store, Recipients: opts.Recipients, Now: func() time.Time { return expiry.date }}.Lock()
 	if err != nil {
 		return err

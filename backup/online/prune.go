@@ -16,7 +16,7 @@ const maxPrunePause = 10 * time.Minute
 type pruner struct {
 	dir       *archive.Dir
 	retention time.Duration
-	report    func(removed []string, err error)
+	observer  Observer
 
 	// started is when the last pruning began, and date is the cluster's date then.
 	started, date time.Time
@@ -54,7 +54,5 @@ func (p *pruner) wait(ctx context.Context) {
 	if p.running = nil; ctx.Err() != nil {
 		result.err = nil
 	}
-	if p.report != nil {
-		p.report(result.removed, result.err)
-	}
+	p.observer.Pruned(result.removed, result.err)
 }

@@ -78,4 +78,5 @@ func (unobserved) StartingFull(string)         {}
 func (unobserved) Progress(int64, int64)       {}
 func (unobserved) Wrote(*archive.File, Reason) {}
 func (unobserved) Unchanged(*archive.File)     {}
+func (unobserved) Pruned([]string, error)      {}
 func (unobserved) Retrying(error)              {}

@@ -26,10 +26,6 @@ type Target struct {
 	Conn   grpc.ClientConnInterface
 	// Timeout bounds each request.
 	Timeout time.Duration
-	// Progress, unless nil, is told how many keys have been written.
-	Progress func(keys int64)
-	// Jumped, unless nil, is told by how much the import raises the cluster's revision, if the source is ahead.
-	Jumped func(revisions int64)
 	// These accept the risks of the flags with their names.
 	AllowExposedKeys, AllowRevisionJump bool
 }
@@ -41,33 +37,43 @@ type UnsettledError struct{ Cause error }
 func (e *UnsettledError) Error() string { return e.Cause.Error() }
 func (e *UnsettledError) Unwrap() error { return e.Cause }
 
-// Import fills an empty tenant, or one whose import is open, and returns its first revision. After any error but an
-// *UnsettledError, the tenant has nothing of this import.
-func (t Target) Import(ctx context.Context, s *Source) (revision int64, err error) {
+// Result describes an import.
+type Result struct {
+	// Revision is the tenant's first.
+	Revision int64
+	// Jump is by how much the cluster's revision may have risen to pass the source's, also after an error.
+	Jump int64
+}
+
+// Import fills an empty tenant, or one whose import is open. After any error but an *UnsettledError, the tenant has
+// nothing of this import. progress is told how many keys have been written.
+func (t Target) Import(ctx context.Context, s *Source, progress func(keys int64)) (r Result, _ error) {
 	listed, err := call(ctx, t, adminpb.NewTenantsClient(t.Conn).ListTenants, &adminpb.ListTenantsRequest{Name: t.Tenant})
 	if err != nil {
-		return 0, err
+		return r, err
 	}
 	described := append(listed.Tenants, nil)[0]
 	if err := t.checkRoom(ctx, described, s); err != nil {
-		return 0, err
+		return r, err
 	}
 	if err := t.checkUsers(ctx, described, s); err != nil {
-		return 0, err
+		return r, err
 	}
 	a := t.newAttempt()
 	a.sourceRevision = s.Revision
 	tenant, err := a.begin(ctx, adminpb.StepImportRequest_STEP_BEGIN, 0)
 	if err != nil && !isTransient(err) && ctx.Err() == nil {
-		return 0, err
+		return r, err
 	}
 	if err == nil {
-		revision, err = a.fill(ctx, tenant, s)
+		w := &writer{attempt: a, tenant: tenant, progress: progress}
+		r.Revision, err = w.fill(ctx, s)
+		r.Jump = w.jump
 	}
 	if err != nil && (ctx.Err() != nil || t.abandon(ctx, a.id) != nil) {
-		return 0, &UnsettledError{err}
+		return r, &UnsettledError{err}
 	}
-	return revision, err
+	return r, err
 }
 
 // Abandon removes what an open import has written, and opens the tenant.
@@ -164,28 +170,27 @@ func (a attempt) steps(ctx context.Context, all ...*adminpb.StepImportRequest) (
 }
 
 // fill takes a closed tenant through the remaining steps, and returns its first revision.
-func (a attempt) fill(ctx context.Context, tenant *placementpb.Tenant, s *Source) (revision int64, err error) {
-	before, err := call(ctx, a.Target, pb.NewKVClient(a.Conn).Range, &pb.RangeRequest{Key: tenant.Prefix, CountOnly: true})
+func (w *writer) fill(ctx context.Context, s *Source) (revision int64, err error) {
+	before, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Range, &pb.RangeRequest{Key: w.tenant.Prefix, CountOnly: true})
 	if err != nil {
 		return 0, err
 	}
-	loading, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR},
-		&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_LOAD, SourceRevision: s.Revision, SourceRevisions: true, AllowRevisionJump: a.AllowRevisionJump})
+	loading, err := w.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR},
+		&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_LOAD, SourceRevision: s.Revision, SourceRevisions: true, AllowRevisionJump: w.AllowRevisionJump})
 	// A step without an answer may have been applied. It ends two revisions above the source's.
-	if ahead := s.Revision - before.GetHeader().GetRevision(); ahead > 0 && a.Jumped != nil && (err == nil || isTransient(err) || ctx.Err() != nil) {
-		a.Jumped(ahead + 2)
+	if ahead := s.Revision - before.GetHeader().GetRevision(); ahead > 0 && (err == nil || isTransient(err) || ctx.Err() != nil) {
+		w.jump = ahead + 2
 	}
-	tenant.Import, tenant.SourceRevisions = &placementpb.TenantImport{Attempt: a.id}, loading.GetSourceRevisions()
-	w := &writer{attempt: a, tenant: tenant}
+	w.tenant.Import, w.tenant.SourceRevisions = &placementpb.TenantImport{Attempt: w.id}, loading.GetSourceRevisions()
 	if err == nil {
 		err = w.write(ctx, s)
 	}
 	if err != nil {
 		return 0, err
 	}
-	end, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END, Keys: s.Keys, Leases: int64(len(s.Leases)), Cutover: s.cutover})
+	end, err := w.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END, Keys: s.Keys, Leases: int64(len(s.Leases)), Cutover: s.cutover})
 	if status.Code(err) == codes.FailedPrecondition { // After a lost answer, the repeat finds no open import.
-		if open := a.opened(ctx); open.GetId() == tenant.Id && w.survived(ctx, s, open.GetCompacted()) {
+		if open := w.opened(ctx); open.GetId() == w.tenant.Id && w.survived(ctx, s, open.GetCompacted()) {
 			return open.GetCompacted(), nil
 		}
 	}

@@ -29,8 +29,10 @@ const (
 // writer writes a source into a tenant that is loading, as root.
 type writer struct {
 	attempt
-	tenant  *placementpb.Tenant
-	written int64
+	tenant *placementpb.Tenant
+	// progress is told the keys that are written, and jump is as in Result.
+	progress      func(keys int64)
+	written, jump int64
 	// witness is a key that this attempt had written by the revision witnessed, or nil.
 	witness   []byte
 	witnessed int64
@@ -73,9 +75,8 @@ func (w *writer) commit(ctx context.Context, batch []importmark.Change) error {
 		return err
 	}
 	w.witness, w.witnessed = slices.Concat(w.tenant.Prefix, batch[0].Key), resp.GetHeader().GetRevision()
-	if w.written += int64(len(batch)); w.Progress != nil {
-		w.Progress(w.written)
-	}
+	w.written += int64(len(batch))
+	w.progress(w.written)
 	return nil
 }
 

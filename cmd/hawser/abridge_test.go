@@ -17,9 +17,7 @@ func TestStatusOfAHundredNodesFitsAScreen(t *testing.T) {
 	st.Problems = append(st.Problems, problemJSON{Kind: "disk-low", NodeID: 70, Message: "low on space"})
 	text := func(all bool) string {
 		var b strings.Builder
-		if err := writeClusterStatus(&b, st, all); err != nil {
-			t.Fatal(err)
-		}
+		st.printText(&output{w: &b}, all)
 		return b.String()
 	}
 	short := text(false)
@@ -40,8 +38,8 @@ func TestStatusExplainsWhyIdleRangesHaveNoLeader(t *testing.T) {
 	}{{0, 0, true, true}, {2, 0, true, false}, {1, 1, true, false}, {0, 0, false, false}} {
 		st := clusterStatusJSON{Quorum: c.quorum, Ranges: 2, UnavailableRanges: c.unavailable, Nodes: []nodeStatusJSON{{Leaders: &c.leaders}, {}}}
 		var b strings.Builder
-		if err := writeClusterStatus(&b, st, false); err != nil || strings.Contains(b.String(), "idle range") != c.idle {
-			t.Errorf("%+v: %v\n%s", c, err, &b)
+		if st.printText(&output{w: &b}, false); strings.Contains(b.String(), "idle range") != c.idle {
+			t.Errorf("%+v:\n%s", c, &b)
 		}
 	}
 }

@@ -37,8 +37,16 @@ type connection struct {
 	// flags are those of above, which variables of environ stand for, too.
 	flags   *pflag.FlagSet
 	environ []string
+	// readEnviron means that the variables have been applied. A command may change the flags' values afterwards.
+	readEnviron bool
 	// anyUser is set by a command that needs no root role.
 	anyUser bool
+	// serverWaits is a time for which the server waits on purpose. It does not count against --command-timeout.
+	serverWaits time.Duration
+
+	// srv is the last server that has answered.
+	srv    *admin
+	isOpen bool
 }
 
 func (c *connection) addFlags(cmd *cobra.Command) {
@@ -59,16 +67,22 @@ func (c *connection) addFlags(cmd *cobra.Command) {
 	f.BoolVar(&c.tls.InsecureSkipVerify, "insecure-skip-tls-verify", false, "do not verify server certificates")
 }
 
-// readEnvironment gives the flags that are not given the values of etcdctl's variables.
+// variable returns the name and the value of etcdctl's variable for a flag.
+func (c *connection) variable(flag string) (name, value string) {
+	name = "ETCDCTL_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+	return name, lookupEnv(c.environ, name)
+}
+
+// readEnvironment gives the flags that are not given the values of their variables, once.
 func (c *connection) readEnvironment() (err error) {
 	c.flags.VisitAll(func(f *pflag.Flag) {
-		variable := "ETCDCTL_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		if value := lookupEnv(c.environ, variable); value != "" && !f.Changed && err == nil {
+		if name, value := c.variable(f.Name); value != "" && !f.Changed && !c.readEnviron && err == nil {
 			if wrong := f.Value.Set(value); wrong != nil {
-				err = failf(exitUsage, "%s: %w", variable, wrong)
+				err = failf(exitUsage, "%s: %w", name, wrong)
 			}
 		}
 	})
+	c.readEnviron = err == nil
 	return err
 }
 
@@ -89,9 +103,6 @@ func (c *connection) credentials(endpoint string) (credentials.TransportCredenti
 // admin is the admin service of one server that has answered.
 type admin struct {
 	adminpb.AdminClient
-	adminpb.QuotasClient
-	adminpb.TenantsClient
-	adminpb.TenantHistoryClient
 	conn     *grpc.ClientConn
 	endpoint string
 	timeout  time.Duration
@@ -105,9 +116,11 @@ type admin struct {
 	clusterID uint64
 }
 
-// open returns the admin service of the first endpoint that answers. The caller
-// closes its conn.
+// open returns the admin service of the server that is connected, or else of the first endpoint that answers.
 func (c *connection) open(ctx context.Context, opts ...grpc.DialOption) (*admin, error) {
+	if c.isOpen {
+		return c.srv, nil
+	}
 	if err := c.readEnvironment(); err != nil {
 		return nil, err
 	}
@@ -117,7 +130,19 @@ func (c *connection) open(ctx context.Context, opts ...grpc.DialOption) (*admin,
 	if c.dialTimeout <= 0 || c.commandTimeout <= 0 {
 		return nil, failf(exitUsage, "--dial-timeout and --command-timeout must be above zero")
 	}
-	return c.openFirst(ctx, c.endpoints, opts...)
+	srv, err := c.openFirst(ctx, c.endpoints, opts...)
+	if err == nil {
+		c.srv, c.isOpen = srv, true
+	}
+	return srv, err
+}
+
+// close disconnects, unless that is done. open may follow.
+func (c *connection) close() {
+	if c.isOpen {
+		closeQuietly(c.srv.conn)
+		c.isOpen = false
+	}
 }
 
 // oldRelease matches the numbers of the releases before 0.8.0.
@@ -144,8 +169,7 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string, opts ...
 		if err != nil {
 			return nil, failf(exitUsage, "--endpoints: %s: %w", endpoint, err)
 		}
-		a := &admin{AdminClient: adminpb.NewAdminClient(conn), QuotasClient: adminpb.NewQuotasClient(conn), TenantsClient: adminpb.NewTenantsClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout, anyUser: c.anyUser}
-		a.TenantHistoryClient = adminpb.NewTenantHistoryClient(conn)
+		a := &admin{AdminClient: adminpb.NewAdminClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout + c.serverWaits, anyUser: c.anyUser}
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
 		// The connection's state cannot tell whether a call reached a server: it may change after the reply.
 		var reached peer.Peer
@@ -188,6 +212,9 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string, opts ...
 	}
 	return nil, failf(exitNoAnswer, "%s:\n  %s", problem, strings.Join(silent, "\n  "))
 }
+
+func (a *admin) quotas() adminpb.QuotasClient   { return adminpb.NewQuotasClient(a.conn) }
+func (a *admin) tenants() adminpb.TenantsClient { return adminpb.NewTenantsClient(a.conn) }
 
 // closeQuietly closes a connection whose work is done; an error there changes
 // nothing for the user.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -27,18 +26,17 @@ const timeLayout = "2006-01-02T15:04:05.000Z07:00"
 // timeText rounds up, so that the text selects the same point when it is given to --time.
 func timeText(t time.Time) string { return t.Add(time.Millisecond - 1).UTC().Format(timeLayout) }
 
-func (a *app) backupCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "backup",
-		Short: "Create, check and restore incremental backups",
-		Long: `Create, check and restore incremental backups.
+func backupCommand(a *app) *cobra.Command {
+	cmd := group("backup", "Create, check and restore incremental backups", `Create, check and restore incremental backups.
 
 A LOCATION is a directory or s3://bucket/prefix. The endpoint, region and credentials
-of an object store come from the AWS_* variables and from AWS's shared files.`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(a.backupCreateCommand(), a.backupListCommand(), a.backupVerifyCommand(), a.backupRestoreCommand(), a.backupPruneCommand())
+of an object store come from the AWS_* variables and from AWS's shared files.`)
+	list, verifying := &backupList{app: a}, &backupList{app: a, verifies: true}
+	verify := &cobra.Command{Use: "verify LOCATION", Short: "Read every file of a backup location and check it", Args: cobra.ExactArgs(1), RunE: verifying.run}
+	addIdentityFlag(verify, &verifying.identityFiles)
+	a.addWithOutput(cmd, verify, backupCreateCommand(a), backupPruneCommand(a),
+		&cobra.Command{Use: "list LOCATION", Short: "List the backups of a location and the revisions that they cover", Args: cobra.ExactArgs(1), RunE: list.run})
+	cmd.AddCommand(backupRestoreCommand(a))
 	return cmd
 }
 
@@ -82,52 +80,33 @@ type (
 	}
 )
 
-func (a *app) backupListCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "list LOCATION", Short: "List the backups of a location and the revisions that they cover", Args: cobra.ExactArgs(1)}
-	var format outputFormat
-	format.addFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		catalog, err := a.listBackups(cmd.Context(), args[0], nil)
-		if err == nil {
-			err = a.writeBackups(catalog, format)
-		}
-		return withBackupExitCode(err)
-	}
-	return cmd
+// backupList is `backup list`, and `backup verify`.
+type backupList struct {
+	*app
+	verifies      bool
+	identityFiles []string
 }
 
-func (a *app) backupVerifyCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "verify LOCATION", Short: "Read every file of a backup location and check it", Args: cobra.ExactArgs(1)}
-	var identityFiles []string
-	addIdentityFlag(cmd, &identityFiles)
-	var format outputFormat
-	format.addFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return withBackupExitCode(unchangedIfInterrupted(a.verifyBackups(cmd.Context(), args[0], identityFiles, format)))
+func (c *backupList) run(cmd *cobra.Command, args []string) error {
+	catalog, err := listBackups(cmd.Context(), args[0], c.identityFiles)
+	for i := 0; err == nil && c.verifies && i < len(catalog.Backups); i++ {
+		b, bar := catalog.Backups[i], newStageMeter(c.stderr)
+		err = backup.Verify(cmd.Context(), b, bar.update)
+		bar.end(err == nil && b.Problem == nil)
 	}
-	return cmd
+	if err == nil {
+		err = c.print(catalog)
+	} else if c.verifies {
+		err = unchangedIfInterrupted(err)
+	}
+	return withBackupExitCode(err)
 }
 
-func (a *app) verifyBackups(ctx context.Context, url string, identityFiles []string, format outputFormat) error {
-	catalog, err := a.listBackups(ctx, url, identityFiles)
-	if err != nil {
-		return err
-	}
-	for _, b := range catalog.Backups {
-		bar := newStageMeter(a.stderr)
-		err := backup.Verify(ctx, b, bar.update)
-		if bar.end(err == nil && b.Problem == nil); err != nil {
-			return err
-		}
-	}
-	return a.writeBackups(catalog, format)
-}
-
-// writeBackups prints a catalog, and returns its problems.
-func (a *app) writeBackups(catalog *archive.Catalog, format outputFormat) error {
-	list := backupsJSON{Strays: append([]string{}, catalog.Strays...)}
+// print prints a catalog, and returns its problems.
+func (c *backupList) print(catalog *archive.Catalog) error {
+	list := backupsJSON{Strays: notNil(catalog.Strays)}
 	if newest, err := catalog.Newest(); err != nil {
-		warn(a.stderr, err.Error()+".")
+		warn(c.stderr, err.Error()+".")
 	} else {
 		list.Newest = newest.ID
 	}
@@ -152,9 +131,7 @@ func (a *app) writeBackups(catalog *archive.Catalog, format outputFormat) error 
 	for _, name := range catalog.Strays {
 		problems = append(problems, fmt.Errorf("%w: %q does not have the name of a backup file; rename or remove it", archive.ErrDamaged, name))
 	}
-	if format == outputJSON {
-		return errors.Join(writeJSON(a.stdout, list), errors.Join(problems...))
-	}
-	header := []string{"BACKUP", "CLUSTER", "REVISIONS", "FIRST TIME", "LAST TIME", "FILES", "BYTES", "STATE"}
-	return errors.Join(writeTable(a.stdout, header, rows), errors.Join(problems...))
+	c.out.json(list)
+	c.out.table([]string{"BACKUP", "CLUSTER", "REVISIONS", "FIRST TIME", "LAST TIME", "FILES", "BYTES", "STATE"}, rows)
+	return errors.Join(problems...)
 }

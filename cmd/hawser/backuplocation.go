@@ -19,7 +19,7 @@ const maxKeyFileBytes = 1 << 20
 var buckets s3.Opener
 
 // openBackupStore is an archive.Opener.
-func (a *app) openBackupStore(ctx context.Context, url string) (archive.Store, error) {
+func openBackupStore(ctx context.Context, url string) (archive.Store, error) {
 	if err := archive.CheckURL(url); err != nil {
 		return nil, failf(exitUsage, "%w", err)
 	} else if archive.IsURL(url) {
@@ -29,16 +29,16 @@ func (a *app) openBackupStore(ctx context.Context, url string) (archive.Store, e
 }
 
 // openBackups opens a path or URL for reading.
-func (a *app) openBackups(ctx context.Context, url string, identityFiles []string) (l archive.Location, err error) {
+func openBackups(ctx context.Context, url string, identityFiles []string) (l archive.Location, err error) {
 	if l.Identities, err = readIdentities(identityFiles); err == nil {
-		l.Store, err = a.openBackupStore(ctx, url)
+		l.Store, err = openBackupStore(ctx, url)
 	}
 	return l, err
 }
 
 // listBackups reads the catalog at a path or URL.
-func (a *app) listBackups(ctx context.Context, url string, identityFiles []string) (*archive.Catalog, error) {
-	location, err := a.openBackups(ctx, url, identityFiles)
+func listBackups(ctx context.Context, url string, identityFiles []string) (*archive.Catalog, error) {
+	location, err := openBackups(ctx, url, identityFiles)
 	if err != nil {
 		return nil, err
 	}

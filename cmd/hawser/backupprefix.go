@@ -21,9 +21,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	if err != nil {
 		return err
 	}
-	dialer := &backupDialer{conn: r.conn}
-	defer dialer.close()
-	cluster, err := dialer.dial(ctx)
+	cluster, err := r.conn.dialForBackup(ctx)
 	if err != nil {
 		return err
 	}
@@ -57,16 +55,15 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 			return r.review(ctx, point, plan, refusal)
 		},
 	})
-	if errors.Is(err, errDryRun) && r.format == outputJSON {
-		return writeJSON(r.stdout, report)
-	} else if errors.Is(err, errDryRun) {
+	if errors.Is(err, errDryRun) {
+		r.out.json(report)
 		return nil
 	}
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
 	bar.end(err == nil)
 	if r.warnOfUnknownLeases(unknown); err != nil {
 		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)
-		if err = dialer.explain(err); ctx.Err() != nil && !done.Begun {
+		if err = r.conn.explainBackup(err); ctx.Err() != nil && !done.Begun {
 			err = unchangedIfInterrupted(ctx.Err())
 		} else if ctx.Err() != nil {
 			err = errInterrupted
@@ -83,17 +80,15 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	}
 	report.Written, report.Kept, report.Deleted = done.Written, done.Kept, done.Deleted
 	report.LeasesGranted, report.UnknownLeases = done.LeasesGranted, len(unknown)
-	if r.format == outputJSON {
-		return writeJSON(r.stdout, report)
-	}
-	_, err = fmt.Fprintf(r.stdout, "Restored prefix %q from %s (%s)\n", r.prefix, pointOf(point).text(), counts)
+	r.out.json(report)
+	r.out.line("Restored prefix %q from %s (%s)", r.prefix, pointOf(point).text(), counts)
 	if done.Deleted > 0 {
-		_, err = fmt.Fprintf(r.stdout, "Keys deleted because the backup lacks them: %d\n", done.Deleted)
+		r.out.line("Keys deleted because the backup lacks them: %d", done.Deleted)
 	}
 	if replaces && report.UndoCommand != "" {
-		_, err = fmt.Fprintln(r.stdout, "To undo this:", report.UndoCommand)
+		r.out.line("To undo this: %s", report.UndoCommand)
 	}
-	return err
+	return nil
 }
 
 // review shows the plan of a prefix restore for a dry run, and before it asks about the risks of
@@ -105,7 +100,7 @@ func (r *backupRestore) review(ctx context.Context, point *archive.Point, plan *
 			"choose an earlier --time or --revision, or use `hawser undo`.", r.prefix, point.Revision))
 	}
 	asks := refusal != nil && !r.preview.dryRun && r.interactive
-	if asks || r.preview.dryRun && r.format == outputTable {
+	if asks || r.preview.dryRun && !r.out.isJSON() {
 		out := r.stdout
 		if asks {
 			out = r.stderr

@@ -22,21 +22,19 @@ import (
 	"github.com/hawser-kv/hawser/internal/timing/timestamps"
 )
 
-// backupRestore holds the flags of `backup restore`.
+// backupRestore is `backup restore`.
 type backupRestore struct {
-	*app
+	env
 	dir           string
 	identityFiles []string
 	selector      archive.Selector
 	time          string
-	format        outputFormat
 	// unknownTTL is for leases whose TTL no file has.
 	unknownTTL time.Duration
 
 	member      restoreFlags
 	memberFlags *pflag.FlagSet
 
-	conn             *connection
 	keys             keyFormat
 	prefix, existing string
 	// toPrefix is nil unless it is given.
@@ -45,7 +43,7 @@ type backupRestore struct {
 	preview  preview
 }
 
-func (a *app) backupRestoreCommand() *cobra.Command {
+func backupRestoreCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore LOCATION",
 		Short: "Create a member's data directory from a backup, or restore a prefix into a running cluster",
@@ -57,7 +55,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 recent mistake in that cluster, use 'hawser undo' instead.`,
 		Args: cobra.ExactArgs(1),
 	}
-	r := &backupRestore{app: a, conn: &connection{environ: a.environ}, memberFlags: pflag.NewFlagSet("member", pflag.ContinueOnError)}
+	r := &backupRestore{memberFlags: pflag.NewFlagSet("member", pflag.ContinueOnError)}
 	flags := cmd.Flags()
 	flags.SortFlags, r.memberFlags.SortFlags = false, false
 	flags.Int64Var(&r.selector.Revision, "revision", 0, "revision to restore (default: the newest)")
@@ -66,7 +64,7 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 	durationVar(flags, &r.unknownTTL, "unknown-lease-ttl", backup.DefaultUnknownLeaseTTL*time.Second, "TTL of a lease that has keys at the revision and is in no file")
 	addExposureFlag(cmd, &r.member.AllowExposedKeys)
 	addIdentityFlag(cmd, &r.identityFiles)
-	r.format.addFlag(cmd)
+	a.out.addFlag(cmd)
 	r.member.addMemberFlags(r.memberFlags)
 	r.memberFlags.Lookup("bump-revision").Usage = "add exactly this to the revision; 0 keeps the revisions and the history (default: a bump that never repeats a revision)"
 	r.memberFlags.Lookup("mark-compacted").Hidden = true // Every bump does that.
@@ -80,7 +78,7 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 	flags.StringVar(&r.toTenant, "to-tenant", "", "replace --prefix in the restored keys with this tenant's prefix; --to-prefix then lies within it")
 	flags.StringVar(&r.existing, "existing", string(online.Fail), "what to do if the prefix has keys: fail, keep, overwrite or replace")
 	r.preview.addFlags(cmd)
-	r.conn.addFlags(cmd)
+	r.env = a.newEnv(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := r.parse(flags); err != nil {
 			return failf(exitUsage, "%w", err)
@@ -98,7 +96,7 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 
 // run finds the point that the flags select, and restores it.
 func (r *backupRestore) run(ctx context.Context, restore func(context.Context, *archive.Point) error) error {
-	location, err := r.openBackups(ctx, r.dir, r.identityFiles)
+	location, err := openBackups(ctx, r.dir, r.identityFiles)
 	if err != nil {
 		return err
 	}
@@ -242,32 +240,24 @@ func (r *backupRestore) warnOfUnknownLeases(ids []int64) {
 }
 
 func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point) error {
-	bar, cfg := newStageMeter(r.stderr), r.member.RestoreConfig
-	cfg.Progress, cfg.UnknownLeaseTTL = bar.update, int64(r.unknownTTL/time.Second)
-	target, err := cfg.Target()
+	cfg := &r.member
+	cfg.UnknownLeaseTTL = int64(r.unknownTTL / time.Second)
+	done, err := cfg.create(r.app, func(target datadir.Target) (datadir.Restored, error) {
+		return datadir.RestoreBackup(ctx, point, target)
+	})
 	if err != nil {
 		return err
 	}
-	defer r.writingFiles()()
-	done, err := datadir.RestoreBackup(ctx, point, target)
-	if bar.end(err == nil); err != nil {
-		return err
-	}
-	for _, warning := range done.Warnings {
-		warn(r.stderr, warning)
-	}
 	r.warnOfUnknownLeases(done.UnknownLeases)
-	if r.format == outputJSON {
-		return writeJSON(r.stdout, restoredMemberJSON{
-			pointJSON: pointOf(point), Revision: done.Revision, DataDir: cfg.DataDir, ClusterID: done.ClusterID, MemberID: done.NodeID,
-			Keys: done.Keys, Leases: done.Leases, Ranges: done.Ranges, UnknownLeases: len(done.UnknownLeases),
-		})
-	}
+	r.out.json(restoredMemberJSON{
+		pointJSON: pointOf(point), Revision: done.Revision, DataDir: cfg.DataDir, ClusterID: done.ClusterID, MemberID: done.NodeID,
+		Keys: done.Keys, Leases: done.Leases, Ranges: done.Ranges, UnknownLeases: len(done.UnknownLeases),
+	})
 	revision := strconv.FormatInt(done.Revision, 10)
 	if cfg.BumpAtStart {
 		revision = "bumped at the first start"
 	}
-	_, err = fmt.Fprintf(r.stdout, "Restored %s into %s (revision: %s, keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)\n",
+	r.out.line("Restored %s into %s (revision: %s, keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)",
 		pointOf(point).text(), config.PlainText(cfg.DataDir), revision, done.Keys, done.Leases, done.Ranges, done.ClusterID, done.NodeID)
-	return err
+	return nil
 }

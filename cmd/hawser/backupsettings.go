@@ -39,71 +39,64 @@ func backupSettingsOf(s *adminpb.ClusterSettings) backupSettingsJSON {
 }
 
 var backupSettings = []setting{
-	{
-		"backup-url",
-		func(text string, s *adminpb.ClusterSettings) error {
-			if s.BackupUrl = new(""); text == "off" {
-				return nil
-			}
-			s.BackupUrl = &text
-			return unquoted(placementpb.CheckBackupURL(text))
-		},
-		func(s settingsJSON) string { return printable(cmp.Or(s.BackupURL, "off")) },
-	},
-	backupDuration("backup-interval", false,
-		func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupIntervalMs }, func(s settingsJSON) uint64 { return s.BackupIntervalMs }),
-	backupDuration("backup-full-interval", false,
-		func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupFullIntervalMs }, func(s settingsJSON) uint64 { return s.BackupFullIntervalMs }),
-	backupDuration("backup-retention", true,
-		func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupRetentionMs }, func(s settingsJSON) uint64 { return s.BackupRetentionMs }),
-	backupDuration("backup-hold", true,
-		func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupHoldMs }, func(s settingsJSON) uint64 { return s.BackupHoldMs }),
-	{
-		"backup-recipients",
-		func(text string, s *adminpb.ClusterSettings) error {
-			if s.BackupRecipients = new(""); text == "none" {
-				return nil
-			}
-			text = strings.Join(strings.FieldsFunc(text, func(c rune) bool { return c == ',' || unicode.IsSpace(c) }), ",")
-			s.BackupRecipients = &text
-			if text == "" || (&placementpb.Settings{BackupRecipients: &text}).BackupPolicy().Check() != nil {
-				return unquoted(errors.New("must be none, or age public keys (age1...) separated by commas"))
-			}
-			return nil
-		},
-		func(s settingsJSON) string { return printable(cmp.Or(s.BackupRecipients, "none")) },
-	},
+	fieldSetting("backup-url", func(s *adminpb.ClusterSettings) **string { return &s.BackupUrl }, parseBackupURL,
+		func(url string) string { return printable(cmp.Or(url, "off")) }),
+	fieldSetting("backup-interval", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupIntervalMs }, parseInterval, daysText).ofBackupPolicy(),
+	fieldSetting("backup-full-interval", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupFullIntervalMs }, parseInterval, daysText).ofBackupPolicy(),
+	fieldSetting("backup-retention", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupRetentionMs }, parseDelay, daysText).ofBackupPolicy(),
+	fieldSetting("backup-hold", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupHoldMs }, parseDelay, daysText).ofBackupPolicy(),
+	fieldSetting("backup-recipients", func(s *adminpb.ClusterSettings) **string { return &s.BackupRecipients }, parseRecipients,
+		func(keys string) string { return printable(cmp.Or(keys, "none")) }),
 }
 
 // unquotedError rejects a value that is not printed, because it may hold a password or a private key.
 type unquotedError struct{ error }
 
-func unquoted(err error) error {
-	if err == nil {
-		return nil
+func parseBackupURL(text string) (*string, error) {
+	if text == "off" {
+		return new(""), nil
+	} else if err := placementpb.CheckBackupURL(text); err != nil {
+		return nil, unquotedError{err}
 	}
-	return unquotedError{err}
+	return &text, nil
 }
 
-// backupDuration is a duration of the backup policy. Several whole days are printed as days.
-func backupDuration(name string, canBeOff bool, field func(*adminpb.ClusterSettings) **uint64, value func(settingsJSON) uint64) setting {
-	parse := func(text string, s *adminpb.ClusterSettings) (err error) {
-		if *field(s), err = parseDelay(text); !canBeOff && (err != nil || text == "off") {
-			return errors.New("must be a duration above zero such as 90s, 30m or 1d")
-		} else if err != nil {
-			return err
-		}
-		return (&placementpb.Settings{
+func parseRecipients(text string) (*string, error) {
+	if text == "none" {
+		return new(""), nil
+	}
+	text = strings.Join(strings.FieldsFunc(text, func(c rune) bool { return c == ',' || unicode.IsSpace(c) }), ",")
+	if text == "" || (&placementpb.Settings{BackupRecipients: &text}).BackupPolicy().Check() != nil {
+		return nil, unquotedError{errors.New("must be none, or age public keys (age1...) separated by commas")}
+	}
+	return &text, nil
+}
+
+// parseInterval is parseDelay for what cannot be off.
+func parseInterval(text string) (*uint64, error) {
+	ms, err := parseDelay(text)
+	if err != nil || *ms == 0 {
+		return nil, errors.New("must be a duration above zero such as 90s, 30m or 1d")
+	}
+	return ms, nil
+}
+
+// daysText is delayText that prints several whole days as days.
+func daysText(ms uint64) string {
+	if ms > dayMs && ms%dayMs == 0 {
+		return fmt.Sprintf("%dd", ms/dayMs)
+	}
+	return delayText(ms)
+}
+
+// ofBackupPolicy makes a setting also check the durations of the backup policy that have been parsed.
+func (d setting) ofBackupPolicy() setting {
+	return setting{d.name, func(text string, s *adminpb.ClusterSettings) error {
+		return cmp.Or(d.parse(text, s), (&placementpb.Settings{
 			BackupIntervalMs: s.BackupIntervalMs, BackupFullIntervalMs: s.BackupFullIntervalMs,
 			BackupRetentionMs: s.BackupRetentionMs, BackupHoldMs: s.BackupHoldMs,
-		}).BackupPolicy().Check()
-	}
-	return setting{name, parse, func(s settingsJSON) string {
-		if ms := value(s); ms > dayMs && ms%dayMs == 0 {
-			return fmt.Sprintf("%dd", ms/dayMs)
-		}
-		return delayText(value(s))
-	}}
+		}).BackupPolicy().Check())
+	}, d.format}
 }
 
 // backupStatusJSON is a part of `cluster status`.
@@ -123,11 +116,7 @@ func backupStatusOf(b *adminpb.BackupStatus) *backupStatusJSON {
 	if b == nil {
 		return nil
 	}
-	j := &backupStatusJSON{URL: b.Url, AgeSeconds: float64(b.AgeMs) / 1000, Revision: b.Revision, File: b.File, Error: b.Error, NodeID: b.NodeId}
-	if b.SuccessUnixMs != 0 {
-		j.LastSuccess = new(timeText(time.UnixMilli(b.SuccessUnixMs)))
-	}
-	return j
+	return &backupStatusJSON{b.Url, float64(b.AgeMs) / 1000, unixMsText(b.SuccessUnixMs), b.Revision, b.File, b.Error, b.NodeId}
 }
 
 func (b backupStatusJSON) text() string {

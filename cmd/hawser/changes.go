@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -24,7 +23,7 @@ const (
 	maxSummedAuthors = 10
 )
 
-// prefixChanges holds the flags of `changes`.
+// prefixChanges is `changes`.
 type prefixChanges struct {
 	changeListing
 	summary bool
@@ -34,18 +33,18 @@ type prefixChanges struct {
 	selected int64
 }
 
-func (a *app) changesCommand() *cobra.Command {
+func changesCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "changes {PREFIX | --prefix PREFIX | --match PATTERN | --namespace NAME} --since WHEN",
 		Short: "List what was put and deleted under a prefix",
 		Long:  `List every put and delete under a prefix, oldest first. "" means all keys.` + selectionHelp + momentHelp,
 		Args:  cobra.MaximumNArgs(1),
 	}
-	c := &prefixChanges{changeListing: changeListing{pastCommand: a.newPastCommand(), showsKeys: true}}
+	c := &prefixChanges{changeListing: changeListing{showsKeys: true}}
 	cmd.Flags().BoolVar(&c.summary, "summary", false, "count the changes by prefix instead of listing them")
 	cmd.Flags().Uint32Var(&c.depth, "depth", 1, `levels below PREFIX by which --summary groups keys; levels are separated by "/"`)
 	c.by.addFlag(cmd)
-	c.addFlags(cmd)
+	c.addFlags(a, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch err := c.by.check(&c.auditLogs); {
 		case err != nil:
@@ -168,10 +167,9 @@ func (c *prefixChanges) summarize(ctx context.Context, opts past.ChangesOptions)
 		summary.Prefixes = append(summary.Prefixes, sum)
 		rows = append(rows, sum.row(date)[:len(header)])
 	}
-	if c.format == outputJSON {
-		return writeJSON(c.stdout, summary)
-	}
-	return writeTable(c.stdout, header, rows)
+	c.out.json(summary)
+	c.out.table(header, rows)
+	return nil
 }
 
 func (s *summedPrefixJSON) add(change *past.Change, author *authorJSON) {
@@ -206,9 +204,5 @@ func (s *summedPrefixJSON) row(last past.Date) []string {
 	} else if len(names) == 0 {
 		names = []string{"-"}
 	}
-	row := []string{adminpb.KeyText(s.Prefix)}
-	for _, n := range []int64{s.Puts, s.Deletes, s.FirstRevision, s.LastRevision} {
-		row = append(row, strconv.FormatInt(n, 10))
-	}
-	return append(row, last.String(), strings.Join(names, ", "))
+	return cells(adminpb.KeyText(s.Prefix), s.Puts, s.Deletes, s.FirstRevision, s.LastRevision, last.String(), strings.Join(names, ", "))
 }

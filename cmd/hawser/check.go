@@ -4,10 +4,8 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -20,9 +18,18 @@ import (
 // exitCorrupt: `range check` has found a corrupt replica, or replicas that differ.
 const exitCorrupt = 9
 
-func (a *app) rangeCheckCommand(conn *connection) *cobra.Command {
-	var format outputFormat
-	cmd := &cobra.Command{
+// rangeCheck is `range check`. It collects the results as they arrive.
+type rangeCheck struct {
+	env
+	checkJSON
+	started  bool
+	names    map[uint64]string
+	outcomes map[adminpb.RangeCheck_Outcome]uint64
+}
+
+func rangeCheckCommand(e env) *cobra.Command {
+	r := &rangeCheck{env: e, checkJSON: checkJSON{Ranges: []rangeCheckJSON{}}, outcomes: map[adminpb.RangeCheck_Outcome]uint64{}}
+	return &cobra.Command{
 		Use:   "check [ID...]",
 		Short: "Compare the replicas of ranges, and replace those that are corrupt",
 		Long: `Each voter of a range reads all its data and hashes it at one revision. A replica that is
@@ -31,20 +38,8 @@ raises the CORRUPT alarm and changes nothing. Each voter also compares its count
 with its data, and rebuilds what differs. Without IDs it checks all ranges.
 
 Exit codes: 9 if it found corruption, 7 if some replicas could not be compared.`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			req := &adminpb.CheckRangesRequest{}
-			for _, arg := range args {
-				id, err := parseRangeID(arg)
-				if err != nil {
-					return err
-				}
-				req.RangeIds = append(req.RangeIds, id)
-			}
-			return a.rangeCheck(cmd.Context(), conn, req, format)
-		},
+		RunE: r.run,
 	}
-	format.addFlag(cmd)
-	return cmd
 }
 
 // The JSON of `range check`.
@@ -75,25 +70,23 @@ type (
 	}
 )
 
-// checkReport collects the results of a check.
-type checkReport struct {
-	checkJSON
-	started  bool
-	names    map[uint64]string
-	outcomes map[adminpb.RangeCheck_Outcome]uint64
-}
-
-func (a *app) rangeCheck(ctx context.Context, conn *connection, req *adminpb.CheckRangesRequest, format outputFormat) error {
-	ctx, cancel := context.WithCancelCause(ctx)
+func (r *rangeCheck) run(cmd *cobra.Command, args []string) error {
+	req := &adminpb.CheckRangesRequest{}
+	for _, arg := range args {
+		id, err := parseRangeID(arg)
+		if err != nil {
+			return err
+		}
+		req.RangeIds = append(req.RangeIds, id)
+	}
+	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
-	report := &checkReport{checkJSON: checkJSON{Ranges: []rangeCheckJSON{}}, outcomes: map[adminpb.RangeCheck_Outcome]uint64{}}
-	srv, err := conn.open(ctx)
+	srv, err := r.connect(ctx)
 	if err == nil {
-		defer closeQuietly(srv.conn)
 		// A large range takes long, so only the first response has a deadline.
 		late := time.AfterFunc(srv.timeout, func() { cancel(failf(exitNoAnswer, "%s does not answer, or its cluster has no quorum", srv.endpoint)) })
 		defer late.Stop()
-		err = srv.explain(report.receive(ctx, srv, req, newJobMeter(a.stderr), late))
+		err = srv.explain(r.receive(ctx, srv, req, late))
 	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -101,19 +94,14 @@ func (a *app) rangeCheck(ctx context.Context, conn *connection, req *adminpb.Che
 	if errors.Is(err, context.Canceled) {
 		err = failf(exitInterrupted, "%w; the check has stopped, but repairs that it started continue", errInterrupted)
 	}
-	if !report.started {
-		return err
+	if r.started {
+		r.print()
 	}
-	var printErr error
-	if format == outputJSON {
-		printErr = writeJSON(a.stdout, report.checkJSON)
-	} else {
-		printErr = report.print(a.stdout)
-	}
-	return errors.Join(report.verdict(), err, printErr)
+	return errors.Join(r.verdict(), err)
 }
 
-func (r *checkReport) receive(ctx context.Context, srv *admin, req *adminpb.CheckRangesRequest, meter *jobMeter, late *time.Timer) error {
+func (r *rangeCheck) receive(ctx context.Context, srv *admin, req *adminpb.CheckRangesRequest, late *time.Timer) error {
+	meter := newJobMeter(r.stderr)
 	defer meter.erase()
 	stream, err := srv.CheckRanges(ctx, req)
 	for err == nil {
@@ -135,14 +123,11 @@ func (r *checkReport) receive(ctx context.Context, srv *admin, req *adminpb.Chec
 	return err
 }
 
-func (r *checkReport) add(c *adminpb.RangeCheck) {
-	word := func(value fmt.Stringer, prefix string) string {
-		return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(value.String(), prefix)), "_", "-")
-	}
-	out := rangeCheckJSON{RangeID: c.RangeId, Outcome: word(c.Outcome, "OUTCOME_"), Revision: c.Revision}
+func (r *rangeCheck) add(c *adminpb.RangeCheck) {
+	out := rangeCheckJSON{RangeID: c.RangeId, Outcome: enumWord(c.Outcome, "OUTCOME_"), Revision: c.Revision}
 	for _, x := range c.Replicas {
 		out.Replicas = append(out.Replicas, replicaCheckJSON{
-			NodeID: x.NodeId, NodeName: r.names[x.NodeId], ReplicaID: x.ReplicaId, State: word(x.State, "STATE_"),
+			NodeID: x.NodeId, NodeName: r.names[x.NodeId], ReplicaID: x.ReplicaId, State: enumWord(x.State, "STATE_"),
 			Hash: hex.EncodeToString(x.Hash), Versions: x.Versions, Bytes: x.Bytes, Error: x.Error,
 			Rebuilt: x.Rebuilt, DerivedChecked: x.DerivedChecked,
 		})
@@ -152,7 +137,8 @@ func (r *checkReport) add(c *adminpb.RangeCheck) {
 }
 
 // print lists the replicas of the ranges that are not consistent or were repaired, and then the totals.
-func (r *checkReport) print(w io.Writer) error {
+func (r *rangeCheck) print() {
+	r.out.json(r.checkJSON)
 	var rows [][]string
 	var rebuilt uint64
 	for _, c := range r.Ranges {
@@ -164,26 +150,21 @@ func (r *checkReport) print(w io.Writer) error {
 				rebuilt++
 				x.Error = strings.TrimSuffix("its derived state was wrong, and is rebuilt; "+x.Error, "; ")
 			}
-			rows = append(rows, []string{
-				strconv.FormatUint(c.RangeID, 10), strconv.FormatInt(c.Revision, 10), printable(nodeName(x.NodeID, r.names)), x.State,
-				orDash(x.Hash[:min(len(x.Hash), 12)]), strconv.FormatUint(x.Versions, 10), orDash(printable(x.Error)),
-			})
+			rows = append(rows, cells(c.RangeID, c.Revision, printable(nodeName(x.NodeID, r.names)), x.State,
+				orDash(x.Hash[:min(len(x.Hash), 12)]), x.Versions, orDash(printable(x.Error))))
 		}
 	}
 	if len(rows) > 0 {
-		if err := writeTable(w, []string{"RANGE", "REVISION", "NODE", "STATE", "HASH", "VERSIONS", "DETAIL"}, rows); err != nil {
-			return err
-		}
+		r.out.table([]string{"RANGE", "REVISION", "NODE", "STATE", "HASH", "VERSIONS", "DETAIL"}, rows)
 	}
-	_, err := fmt.Fprintf(w, "Checked %s: %d consistent.\n", risk.Amount(len(r.Ranges), "range"), r.outcomes[adminpb.RangeCheck_OUTCOME_CONSISTENT])
-	if err == nil && rebuilt > 0 {
-		_, err = fmt.Fprintf(w, "Rebuilt the derived state of %s.\n", risk.Amount(rebuilt, "replica"))
+	r.out.line("Checked %s: %d consistent.", risk.Amount(len(r.Ranges), "range"), r.outcomes[adminpb.RangeCheck_OUTCOME_CONSISTENT])
+	if rebuilt > 0 {
+		r.out.line("Rebuilt the derived state of %s.", risk.Amount(rebuilt, "replica"))
 	}
-	return err
 }
 
 // verdict returns the error for the worst outcome.
-func (r *checkReport) verdict() error {
+func (r *rangeCheck) verdict() error {
 	if n := r.outcomes[adminpb.RangeCheck_OUTCOME_NO_MAJORITY]; n > 0 {
 		return failf(exitCorrupt, "replicas differ without a majority in %s, so the CORRUPT alarm is raised: start any stopped nodes and check again, or restore a backup", risk.Amount(n, "range"))
 	}

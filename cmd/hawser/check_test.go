@@ -57,10 +57,10 @@ func TestRangeCheckExitCodes(t *testing.T) {
 }
 
 func TestRangeCheckNamesRebuiltReplicas(t *testing.T) {
-	r := checkReport{names: map[uint64]string{1: "n1"}, outcomes: map[adminpb.RangeCheck_Outcome]uint64{}}
-	r.add(&adminpb.RangeCheck{Outcome: adminpb.RangeCheck_OUTCOME_CONSISTENT, Replicas: []*adminpb.ReplicaCheck{{NodeId: 1, Rebuilt: 2}}})
 	var out strings.Builder
-	if err := r.print(&out); err != nil || r.verdict() != nil || !strings.Contains(out.String(), "n1") || !strings.Contains(out.String(), "derived state of 1 replica.") {
-		t.Errorf("%v, %v:\n%s", err, r.verdict(), &out)
+	r := rangeCheck{env: env{app: &app{out: output{w: &out}}}, names: map[uint64]string{1: "n1"}, outcomes: map[adminpb.RangeCheck_Outcome]uint64{}}
+	r.add(&adminpb.RangeCheck{Outcome: adminpb.RangeCheck_OUTCOME_CONSISTENT, Replicas: []*adminpb.ReplicaCheck{{NodeId: 1, Rebuilt: 2}}})
+	if r.print(); r.verdict() != nil || !strings.Contains(out.String(), "n1") || !strings.Contains(out.String(), "derived state of 1 replica.") {
+		t.Errorf("%v:\n%s", r.verdict(), &out)
 	}
 }

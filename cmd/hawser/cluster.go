@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,27 +15,19 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-func (a *app) clusterCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "cluster",
-		Short: "Show the state of the cluster, and change its settings",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	conn := &connection{environ: a.environ}
-	conn.addFlags(cmd)
-	var format outputFormat
-	var all bool
+func clusterCommand(a *app) *cobra.Command {
+	cmd := group("cluster", "Show the state of the cluster, and change its settings", "")
+	e := a.newEnv(cmd)
+	c := &clusterStatus{env: e}
 	status := &cobra.Command{
 		Use:   "status",
 		Short: "Show nodes, size, balance and problems",
 		Long:  `The command needs no quorum. It exits with 0 whenever a server answers; scripts read "health" in the JSON.`,
 		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return a.clusterStatus(cmd.Context(), conn, format, all) },
+		RunE:  fetchAndPrint(c),
 	}
-	format.addFlag(status)
-	status.Flags().BoolVar(&all, "all", false, "list every node and problem of a large cluster")
-	cmd.AddCommand(status, a.clusterEventsCommand(conn), a.clusterGetCommand(conn), a.clusterSetCommand(conn))
+	status.Flags().BoolVar(&c.all, "all", false, "list every node and problem of a large cluster")
+	a.addWithOutput(cmd, status, clusterEventsCommand(e), clusterGetCommand(e), clusterSetCommand(e))
 	return cmd
 }
 
@@ -60,10 +51,9 @@ type (
 		Settings              settingsJSON     `json:"settings"`
 		Problems              []problemJSON    `json:"problems"`
 		Unknown               []string         `json:"unknown"`
-		// These two are null if the server runs 0.5.0 or earlier.
-		MetaFailuresSurvived  *uint32 `json:"meta_failures_survived"`
-		RangeFailuresSurvived *uint32 `json:"range_failures_survived"`
-		// FailuresWanted is null if the setting replicas is unknown, or the server runs 0.7.0 or earlier.
+		MetaFailuresSurvived  uint32           `json:"meta_failures_survived"`
+		RangeFailuresSurvived uint32           `json:"range_failures_survived"`
+		// FailuresWanted is null if the setting replicas is unknown.
 		FailuresWanted *uint32 `json:"failures_wanted"`
 		// Fence is null unless a new sequencer waits before it serves.
 		Fence *fenceJSON `json:"fence"`
@@ -120,20 +110,20 @@ type (
 	}
 )
 
-func (a *app) clusterStatus(ctx context.Context, conn *connection, format outputFormat, all bool) error {
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
-	if err != nil {
-		return err
-	}
-	if format == outputJSON {
-		return writeJSON(a.stdout, clusterStatusOf(resp))
-	}
-	return writeClusterStatus(a.stdout, clusterStatusOf(resp), all)
+// clusterStatus is `cluster status`.
+type clusterStatus struct {
+	env
+	all bool
+}
+
+func (*clusterStatus) fetch(ctx context.Context, srv *admin) (*adminpb.ClusterStatusResponse, error) {
+	return call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
+}
+
+func (c *clusterStatus) print(resp *adminpb.ClusterStatusResponse) {
+	st := clusterStatusOf(resp)
+	c.out.json(st)
+	st.printText(&c.out, c.all)
 }
 
 func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
@@ -141,9 +131,9 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		Health: r.Health, ClusterID: r.ClusterId, ClusterVersion: r.ClusterVersion, Quorum: r.Quorum, SequencerNodeID: r.SequencerNodeId,
 		Ranges: r.Ranges, UnavailableRanges: r.UnavailableRanges, UnderReplicatedRanges: r.UnderReplicatedRanges,
 		FailuresSurvived: r.FailuresSurvived, Bytes: r.Bytes, Imbalance: r.Imbalance, Jobs: r.Jobs, Settings: settingsOf(r.Settings),
-		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: orEmpty(r.Unknown), Backup: backupStatusOf(r.Backup),
+		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: notNil(r.Unknown), Backup: backupStatusOf(r.Backup),
 		Follow: clusterFollowOf(r.Follow), MetaVoters: r.MetaVoters, Scrub: scrubStatusOf(r.Scrub),
-		MetaFailuresSurvived: r.MetaFailuresSurvived, RangeFailuresSurvived: r.RangeFailuresSurvived, FailuresWanted: r.FailuresWanted,
+		MetaFailuresSurvived: r.GetMetaFailuresSurvived(), RangeFailuresSurvived: r.GetRangeFailuresSurvived(), FailuresWanted: r.FailuresWanted,
 	}
 	for _, n := range r.Nodes {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
@@ -227,8 +217,8 @@ func (st clusterStatusJSON) nodesText() string {
 	return fmt.Sprintf("%d of %s up, %s", up, risk.Amount(voters, "voter"), risk.Amount(learners, "learner"))
 }
 
-// writeClusterStatus prints the status as tables. Without all, that of a large cluster is abridged.
-func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
+// printText prints the status as tables. Without all, that of a large cluster is abridged.
+func (st clusterStatusJSON) printText(out *output, all bool) {
 	names := make(map[uint64]string)
 	for _, n := range st.Nodes {
 		names[n.ID] = n.Name
@@ -269,9 +259,7 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 	if st.FailuresSurvived == 0 {
 		survives = "no node failure"
 	}
-	if meta, ranges := st.MetaFailuresSurvived, st.RangeFailuresSurvived; meta != nil && ranges != nil {
-		survives += fmt.Sprintf(" (meta group %d, ranges %d)", *meta, *ranges)
-	}
+	survives += fmt.Sprintf(" (meta group %d, ranges %d)", st.MetaFailuresSurvived, st.RangeFailuresSurvived)
 	if wanted := st.FailuresWanted; wanted != nil && *wanted > st.FailuresSurvived {
 		survives += fmt.Sprintf(", but the settings ask for %d", *wanted)
 	}
@@ -306,26 +294,22 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 	if st.Follow != nil {
 		summary = append(summary, []string{"Follow", st.Follow.text()})
 	}
-	var b strings.Builder
-	// A strings.Builder does not fail.
-	_ = writeTable(&b, []string{"Health", st.Health}, summary)
-	b.WriteByte('\n')
-	_ = writeTable(&b, []string{"NODE", "ZONE", "STATUS", "ROLE", "REPLICAS", "LEADERS", "DATA", "WRITES/S", "DISK USED", "DISK FREE"}, nodes)
+	out.table([]string{"Health", st.Health}, summary)
+	out.line("")
+	out.table([]string{"NODE", "ZONE", "STATUS", "ROLE", "REPLICAS", "LEADERS", "DATA", "WRITES/S", "DISK USED", "DISK FREE"}, nodes)
 	if len(st.Problems) > 0 {
-		b.WriteString("\nProblems:\n")
+		out.line("\nProblems:")
 	}
 	for _, p := range problems {
-		fmt.Fprintf(&b, "- %s\n    %s\n", printable(p.Message), printable(p.Command))
+		out.line("- %s\n    %s", printable(p.Message), printable(p.Command))
 	}
 	if note != "" {
-		fmt.Fprintf(&b, "\n%s\n", note)
+		out.line("\n%s", note)
 	}
 	if len(st.Unknown) > 0 {
-		b.WriteByte('\n')
+		out.line("")
 	}
 	for _, sentence := range st.Unknown {
-		fmt.Fprintln(&b, printable(sentence))
+		out.line("%s", printable(sentence))
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }

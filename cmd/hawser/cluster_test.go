@@ -14,13 +14,11 @@ func TestStatusCountsNoLearnerAsAVoter(t *testing.T) {
 		Nodes: []*adminpb.NodeStatus{{Role: "voter", Alive: true}, {Role: "voter", Alive: true}, {Role: "learner", Alive: true}},
 	})
 	var b strings.Builder
-	if err := writeClusterStatus(&b, st, false); err != nil {
-		t.Fatal(err)
-	}
+	st.printText(&output{w: &b}, false)
 	if err := json.NewEncoder(&b).Encode(st); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"2 of 2 voters up, 1 learner,", "no node failure, but the settings ask for 1", `"failures_wanted":1`} {
+	for _, want := range []string{"2 of 2 voters up, 1 learner,", "no node failure (meta group 0, ranges 0), but the settings ask for 1", `"failures_wanted":1`} {
 		if !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, &b)
 		}
@@ -31,8 +29,8 @@ func TestStatusNamesTheOnlyZone(t *testing.T) {
 	for second, named := range map[string]bool{"a": true, "b": false, "": false} {
 		var b strings.Builder
 		st := clusterStatusJSON{Quorum: true, Nodes: []nodeStatusJSON{{ID: 1, Zone: "a"}, {ID: 2, Zone: second}}}
-		if err := writeClusterStatus(&b, st, true); err != nil || strings.Contains(b.String(), `loss of zone "a"`) != named {
-			t.Errorf("with the zones a and %q: %v:\n%s", second, err, b.String())
+		if st.printText(&output{w: &b}, true); strings.Contains(b.String(), `loss of zone "a"`) != named {
+			t.Errorf("with the zones a and %q:\n%s", second, b.String())
 		}
 	}
 }

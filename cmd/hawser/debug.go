@@ -27,16 +27,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (a *app) debugCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "debug",
-		Short: "Collect diagnostics",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	conn := &connection{environ: a.environ}
-	conn.addFlags(cmd)
-	var cpuSeconds uint32
+func debugCommand(a *app) *cobra.Command {
+	cmd := group("debug", "Collect diagnostics", "")
+	b := &debugBundle{env: a.newEnv(cmd), files: make(map[string][]byte), names: make(pseudonyms)}
 	bundle := &cobra.Command{
 		Use:   "bundle [FILE]",
 		Short: "Save the status, settings, metrics and profiles of all nodes in one archive",
@@ -45,38 +38,33 @@ of all nodes, in a .tar.gz archive. FILE must not exist; the default is hawser-d
 The archive holds no values or secrets, and keys, users and tenants have pseudonyms. It does hold
 the addresses of servers and clients. What cannot be collected is listed in its errors.txt.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if cpuSeconds > adminpb.MaxProfileSeconds {
-				return failf(exitUsage, "--cpu-seconds must be at most %d", adminpb.MaxProfileSeconds)
-			}
-			name := "hawser-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
-			if len(args) > 0 {
-				name = args[0]
-			}
-			return a.debugBundle(cmd.Context(), conn, name, cpuSeconds)
-		},
+		RunE: b.run,
 	}
-	bundle.Flags().Uint32Var(&cpuSeconds, "cpu-seconds", 5, "length of the CPU profiles; 0 for none")
+	bundle.Flags().Uint32Var(&b.cpuSeconds, "cpu-seconds", 5, "length of the CPU profiles; 0 for none")
 	cmd.AddCommand(bundle)
 	return cmd
 }
 
-func (a *app) debugBundle(ctx context.Context, conn *connection, name string, cpuSeconds uint32) error {
+func (b *debugBundle) run(cmd *cobra.Command, args []string) (err error) {
+	if b.cpuSeconds > adminpb.MaxProfileSeconds {
+		return failf(exitUsage, "--cpu-seconds must be at most %d", adminpb.MaxProfileSeconds)
+	}
+	ctx, name := cmd.Context(), "hawser-debug-"+time.Now().UTC().Format("20060102-150405")+".tar.gz"
+	if len(args) > 0 {
+		name = args[0]
+	}
 	if _, err := os.Lstat(name); err == nil {
 		return failf(exitUsage, "%s exists; choose another name", name)
 	}
-	srv, err := conn.open(ctx)
+	if b.srv, err = b.connect(ctx); err != nil {
+		return err
+	}
+	nodes, err := call(ctx, b.srv, b.srv.ListNodes, &adminpb.ListNodesRequest{})
 	if err != nil {
 		return err
 	}
-	defer closeQuietly(srv.conn)
-	nodes, err := call(ctx, srv, srv.ListNodes, &adminpb.ListNodesRequest{})
-	if err != nil {
-		return err
-	}
-	b := &debugBundle{srv: srv, files: make(map[string][]byte), names: make(pseudonyms)}
-	b.collect(ctx, nodes, cpuSeconds)
-	defer a.writingFiles()()
+	b.collect(ctx, nodes)
+	defer b.writingFiles()()
 	if ctx.Err() != nil {
 		return failf(exitInterrupted, "interrupted; no file was written")
 	}
@@ -88,14 +76,17 @@ func (a *app) debugBundle(ctx context.Context, conn *connection, name string, cp
 		return errors.Join(err, os.Remove(name))
 	}
 	for _, missing := range b.missing {
-		fmt.Fprintln(a.stderr, "Not collected:", missing)
+		fmt.Fprintln(b.stderr, "Not collected:", missing)
 	}
-	_, err = fmt.Fprintln(a.stdout, "Wrote", config.PlainText(name))
-	return err
+	b.out.line("Wrote %s", config.PlainText(name))
+	return nil
 }
 
-// debugBundle is an archive in the making.
+// debugBundle is `debug bundle`, and its archive in the making.
 type debugBundle struct {
+	env
+	cpuSeconds uint32
+
 	srv   *admin
 	calls sync.WaitGroup
 
@@ -151,7 +142,7 @@ func addAnswerTo[Req any, Resp proto.Message](ctx context.Context, b *debugBundl
 }
 
 // collect asks all servers at once, so that their profiles cover the same seconds.
-func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesResponse, cpuSeconds uint32) {
+func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesResponse) {
 	b.addJSON("nodes.json", nodes, nil)
 	addAnswer(ctx, b, "status.json", b.srv.ClusterStatus)
 	addAnswer(ctx, b, "settings.json", b.srv.GetSettings)
@@ -162,10 +153,10 @@ func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesRespo
 	addAnswerTo(ctx, b, "events.json", adminpb.NewEventsClient(b.srv.conn).ListEvents, &adminpb.ListEventsRequest{Limit: eventlog.MaxListed})
 	addAnswerTo(ctx, b, "top.json", b.srv.Top, &adminpb.TopRequest{Order: adminpb.TopRequest_ORDER_WORK, Limit: 100, WindowSeconds: 60})
 	for _, n := range nodes.Nodes {
-		b.calls.Go(func() { b.addServer(ctx, fmt.Sprintf("nodes/%s-%x", fileName(n.Name), n.NodeId), n.NodeId, cpuSeconds) })
+		b.calls.Go(func() { b.addServer(ctx, fmt.Sprintf("nodes/%s-%x", fileName(n.Name), n.NodeId), n.NodeId) })
 	}
 	if !slices.ContainsFunc(nodes.Nodes, func(n *adminpb.NodeInfo) bool { return n.NodeId == b.srv.nodeID }) {
-		b.calls.Go(func() { b.addServer(ctx, "proxy", 0, cpuSeconds) })
+		b.calls.Go(func() { b.addServer(ctx, "proxy", 0) })
 	}
 	b.calls.Wait()
 	// Measuring the usage is work, which must not show in the profiles.
@@ -177,10 +168,10 @@ func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesRespo
 	}
 }
 
-func (b *debugBundle) addServer(ctx context.Context, dir string, nodeID uint64, cpuSeconds uint32) {
-	ctx, cancel := context.WithTimeout(ctx, 2*b.srv.timeout+time.Duration(cpuSeconds)*time.Second)
+func (b *debugBundle) addServer(ctx context.Context, dir string, nodeID uint64) {
+	ctx, cancel := context.WithTimeout(ctx, 2*b.srv.timeout+time.Duration(b.cpuSeconds)*time.Second)
 	defer cancel()
-	resp, err := b.srv.Diagnose(ctx, &adminpb.DiagnoseRequest{NodeId: nodeID, CpuSeconds: cpuSeconds})
+	resp, err := b.srv.Diagnose(ctx, &adminpb.DiagnoseRequest{NodeId: nodeID, CpuSeconds: b.cpuSeconds})
 	if err != nil {
 		b.add(dir, nil, err)
 	}

@@ -9,36 +9,43 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (a *app) clusterEventsCommand(conn *connection) *cobra.Command {
-	var format outputFormat
-	var r adminpb.ListEventsRequest
+// clusterEvents is `cluster events`.
+type clusterEvents struct {
+	env
+	request adminpb.ListEventsRequest
+}
+
+func clusterEventsCommand(e env) *cobra.Command {
+	c := &clusterEvents{env: e}
 	cmd := &cobra.Command{
 		Use:   "events [KIND...]",
 		Short: "Show the last elections, lost members, splits, moves, alarms and changed settings",
 		Long: `Show the last events of the cluster, the newest first. The command needs no quorum. The kinds are:
 ` + strings.Join(eventlog.Kinds, ", ") + ".",
 		ValidArgs: eventlog.Kinds,
-		RunE: func(cmd *cobra.Command, kinds []string) error {
-			if r.Limit == 0 || r.Limit > eventlog.MaxListed {
-				return failf(exitUsage, "--limit must be between 1 and %d", eventlog.MaxListed)
-			}
-			for _, kind := range kinds {
-				if !slices.Contains(eventlog.Kinds, kind) {
-					return failf(exitUsage, "unknown kind of event %q; use %s", kind, strings.Join(eventlog.Kinds, ", "))
-				}
-			}
-			r.Kinds = kinds
-			return a.clusterEvents(cmd.Context(), conn, &r, format)
-		},
+		RunE:      fetchAndPrint(c),
 	}
-	cmd.Flags().Uint32Var(&r.Limit, "limit", 50, "number of events")
-	format.addFlag(cmd)
+	cmd.Flags().Uint32Var(&c.request.Limit, "limit", 50, "number of events")
 	return cmd
+}
+
+func (c *clusterEvents) parse(_ *pflag.FlagSet, kinds []string) error {
+	if c.request.Limit == 0 || c.request.Limit > eventlog.MaxListed {
+		return failf(exitUsage, "--limit must be between 1 and %d", eventlog.MaxListed)
+	}
+	for _, kind := range kinds {
+		if !slices.Contains(eventlog.Kinds, kind) {
+			return failf(exitUsage, "unknown kind of event %q; use %s", kind, strings.Join(eventlog.Kinds, ", "))
+		}
+	}
+	c.request.Kinds = kinds
+	return nil
 }
 
 // The JSON of `cluster events`.
@@ -57,17 +64,12 @@ type (
 	}
 )
 
-func (a *app) clusterEvents(ctx context.Context, conn *connection, r *adminpb.ListEventsRequest, format outputFormat) error {
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, adminpb.NewEventsClient(srv.conn).ListEvents, r)
-	if err != nil {
-		return err
-	}
-	out := eventsJSON{Events: []eventJSON{}, Servers: a.warnOfServers(resp.Servers)}
+func (c *clusterEvents) fetch(ctx context.Context, srv *admin) (*adminpb.ListEventsResponse, error) {
+	return call(ctx, srv, adminpb.NewEventsClient(srv.conn).ListEvents, &c.request)
+}
+
+func (c *clusterEvents) print(resp *adminpb.ListEventsResponse) {
+	out := eventsJSON{Events: []eventJSON{}, Servers: warnOfServers(c.stderr, resp.Servers)}
 	names := map[uint64]string{}
 	for _, s := range resp.Servers {
 		names[s.GetId()] = s.GetName()
@@ -81,14 +83,12 @@ func (a *app) clusterEvents(ctx context.Context, conn *connection, r *adminpb.Li
 		}
 		rows = append(rows, []string{at, e.Kind, observersText(e.Observers, names), e.Message})
 	}
-	if format == outputJSON {
-		return writeJSON(a.stdout, out)
-	}
+	c.out.json(out)
 	if len(rows) == 0 {
-		_, err := fmt.Fprintln(a.stdout, "No such events.")
-		return err
+		c.out.line("No such events.")
+	} else {
+		c.out.table([]string{"TIME", "KIND", "NOTICED BY", "EVENT"}, rows)
 	}
-	return writeTable(a.stdout, []string{"TIME", "KIND", "NOTICED BY", "EVENT"}, rows)
 }
 
 // observersText names a few members, and counts more.

@@ -94,7 +94,8 @@ func (f *failover) NewStream(ctx context.Context, desc *grpc.StreamDesc, method 
 }
 
 func (f *failover) close() {
-	for _, conn := range append(f.left, f.server.conn) {
+	f.flags.close()
+	for _, conn := range f.left {
 		closeQuietly(conn)
 	}
 }

@@ -5,15 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -23,23 +18,18 @@ const (
 	exitInterrupted = 130 // Ctrl-C; the job continues
 )
 
-// The pause between two polls starts short, for small jobs, and doubles up to a limit.
-const (
-	firstPoll   = 20 * time.Millisecond
-	slowestPoll = 500 * time.Millisecond
-)
-
-// followOptions are the flags of a command that starts a job and waits for it.
-type followOptions struct {
-	format   outputFormat
+// job is what the commands share that start a job and follow it, through failovers of the sequencer and the loss of endpoints.
+type job struct {
+	env
 	noWait   bool
 	retryFor time.Duration
+	result   jobResultJSON
 }
 
-func (o *followOptions) addFlags(cmd *cobra.Command) {
-	o.format.addFlag(cmd)
-	cmd.Flags().BoolVar(&o.noWait, "no-wait", false, "return as soon as the job has started")
-	durationVar(cmd.Flags(), &o.retryFor, "retry-for", time.Minute, "how long to keep following the job while no server answers")
+func (j *job) addFlags(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().BoolVar(&j.noWait, "no-wait", false, "return as soon as the job has started")
+	durationVar(cmd.Flags(), &j.retryFor, "retry-for", time.Minute, "how long to keep following the job while no server answers")
+	return cmd
 }
 
 // jobCall starts a job or, with poll, asks for its progress.
@@ -53,168 +43,79 @@ type jobResultJSON struct {
 	JobID string `json:"job_id"`
 }
 
-// follower follows one job through failovers of the sequencer and the loss of endpoints.
-type follower struct {
-	app  *app
-	conn connection
-	opt  followOptions
-	// srv is nil between the failure of one server and the answer of the next.
-	srv    *admin
-	result jobResultJSON
+// startingJob runs a command that explains an interruption itself from the request for its job on.
+func startingJob(run func(ctx context.Context, args []string) error) runFunc {
+	return func(cmd *cobra.Command, args []string) error {
+		return beforeJob(cmd.Context(), run(cmd.Context(), args))
+	}
 }
 
-// withFollower connects, and runs a command that follows a job.
-func (a *app) withFollower(ctx context.Context, conn *connection, opt followOptions, run func(context.Context, *follower) error) error {
-	srv, err := conn.open(ctx)
-	if err == nil {
-		f := &follower{app: a, conn: *conn, opt: opt, srv: srv}
-		f.conn.environ = nil // already applied
-		defer f.disconnect()
-		err = run(ctx, f)
-	}
-	var exit *exitError
-	if err != nil && ctx.Err() != nil && !(errors.As(err, &exit) && exit.code == exitInterrupted) {
+// beforeJob explains an interruption that err does not speak of.
+func beforeJob(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil && !exitCodeIs(err, exitInterrupted) {
 		return failf(exitInterrupted, "interrupted before a job was requested")
 	}
 	return err
 }
 
-// disconnect drops the current server and makes its endpoint the last choice: a server that is
-// cut off from its cluster still accepts connections.
-func (f *follower) disconnect() {
-	if f.srv == nil {
-		return
-	}
-	closeQuietly(f.srv.conn)
-	next := slices.Index(f.conn.endpoints, f.srv.endpoint) + 1
-	f.conn.endpoints, f.srv = slices.Concat(f.conn.endpoints[next:], f.conn.endpoints[:next]), nil
-}
-
-// try makes one call. retry says whether the same call may succeed later or elsewhere.
-func (f *follower) try(ctx context.Context, send func(context.Context, *admin) error) (retry bool, err error) {
-	if f.srv == nil {
-		if f.srv, err = f.conn.open(ctx); err != nil {
-			var exit *exitError
-			return errors.As(err, &exit) && exit.code == exitNoAnswer, err
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, f.srv.timeout)
-	defer cancel()
-	err = send(ctx, f.srv)
-	switch status.Code(err) {
-	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Unauthenticated:
-		retry = true // a new connection also logs in again
-	default:
-		retry = errors.Is(rpctypes.Error(err), rpctypes.ErrAuthOldRevision)
-	}
-	err = f.srv.explain(err)
-	if retry {
-		f.disconnect()
-	}
-	return retry, err
-}
-
-// ask makes a call that can be repeated, once on each endpoint at most.
-func (f *follower) ask(ctx context.Context, send func(context.Context, *admin) error) (retry bool, err error) {
-	for range f.conn.endpoints {
-		reached := false
-		retry, err = f.try(ctx, func(ctx context.Context, srv *admin) error {
-			reached = true
-			return send(ctx, srv)
-		})
-		if !retry || !reached { // open has tried every endpoint
-			break
-		}
-	}
-	return retry, err
-}
-
 // nodes resolves names or IDs of nodes.
-func (f *follower) nodes(ctx context.Context, texts ...string) ([]uint64, error) {
-	var list *adminpb.ListNodesResponse
-	if _, err := f.ask(ctx, func(ctx context.Context, srv *admin) (err error) {
-		list, err = srv.ListNodes(ctx, &adminpb.ListNodesRequest{})
-		return err
-	}); err != nil {
-		return nil, err
-	}
+func (j *job) nodes(ctx context.Context, texts ...string) ([]uint64, error) {
+	list, err := lookUp(ctx, j.conn, (*admin).ListNodes, &adminpb.ListNodesRequest{})
 	ids := make([]uint64, len(texts))
-	for i, text := range texts {
-		var err error
-		if ids[i], err = nodeOf(text, list.GetNodes()); err != nil {
-			return nil, err
-		}
+	for i := 0; i < len(texts) && err == nil; i++ {
+		ids[i], err = nodeOf(texts[i], list.Nodes)
 	}
-	return ids, nil
+	return ids, err
 }
 
-// run starts a job and waits for its end. It then prints output, which must point to f.result,
+// follow starts a job and waits for its end. It then prints asJSON, which must point to j.result,
 // or the sentence done.
-func (f *follower) run(ctx context.Context, job jobCall, output any, done string) error {
-	err := f.wait(ctx, job)
-	var printErr error
-	switch {
-	case f.result.State == "":
-	case f.opt.format == outputJSON:
-		printErr = writeJSON(f.app.stdout, output)
-	case f.result.State == "done":
-		_, printErr = fmt.Fprintln(f.app.stdout, done)
-	case err == nil:
-		_, printErr = fmt.Fprintf(f.app.stdout, "Started job %s. Follow it with \"hawser job list\".\n", printable(f.result.JobID))
+func (j *job) follow(ctx context.Context, request jobCall, asJSON any, done string) error {
+	err := j.wait(ctx, request)
+	if j.result.State != "" {
+		j.out.json(asJSON)
 	}
-	return errors.Join(err, printErr)
+	if j.result.State == "done" {
+		j.out.line("%s", done)
+	} else if err == nil {
+		j.out.line(`Started job %s. Follow it with "hawser job list".`, printable(j.result.JobID))
+	}
+	return err
 }
 
-func (f *follower) wait(ctx context.Context, job jobCall) error {
-	var progress *adminpb.JobProgress
-	send := func(ctx context.Context, srv *admin) (err error) {
-		progress, err = job(ctx, srv, f.result.State != "")
-		return err
-	}
-	const mayRun = `the job may have started; check with "hawser job list"`
-	retry, err := f.ask(ctx, send)
-	switch {
-	case err != nil && ctx.Err() != nil:
-		return failf(exitInterrupted, "interrupted; %s", mayRun)
-	case retry:
-		return fmt.Errorf("%w; %s", err, mayRun)
-	case err != nil:
-		return err
-	}
-	meter := newJobMeter(f.app.stderr)
+// wait starts a job and, without --no-wait, polls it until it ends. It keeps j.result current.
+func (j *job) wait(ctx context.Context, request jobCall) error {
+	meter := newJobMeter(j.stderr)
 	defer meter.erase()
-	answered := time.Now()
-	for pause := firstPoll; ; pause = doubling.Next(pause, firstPoll, slowestPoll) {
-		switch {
-		case err == nil && progress.State == adminpb.JobProgress_STATE_DONE:
-			f.result.State = "done"
-			if progress.Message != "" {
-				meter.notify("Note: " + printable(progress.Message) + ".")
-			}
-			return nil
-		case err == nil && progress.State == adminpb.JobProgress_STATE_CANCELLED:
-			f.result.State = "cancelled"
-			return failf(exitCancelled, "%s; what it had completed stays", printable(cmp.Or(progress.Message, "the job was cancelled")))
-		case err == nil:
-			f.result, answered = jobResultJSON{State: "running", JobID: progress.Job.GetId()}, time.Now()
-			if f.opt.noWait {
-				return nil
-			}
-			meter.update(answered, progress.Job)
-		case ctx.Err() != nil:
-		case !retry:
-			return err
-		case time.Since(answered) > f.opt.retryFor:
-			return fmt.Errorf("%w; job %s continues when the cluster has a quorum; repeat the command to follow it", err, printable(f.result.JobID))
+	var message string
+	send := func(ctx context.Context, srv *admin) error {
+		progress, err := request(ctx, srv, j.result.State != "")
+		switch message = progress.GetMessage(); {
+		case err != nil:
+		case progress.State == adminpb.JobProgress_STATE_DONE:
+			j.result.State = "done"
+		case progress.State == adminpb.JobProgress_STATE_CANCELLED:
+			j.result.State = "cancelled"
 		default:
-			meter.waiting()
+			if j.result = (jobResultJSON{State: "running", JobID: progress.Job.GetId()}); !j.noWait {
+				meter.update(time.Now(), progress.Job)
+			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return failf(exitInterrupted, "interrupted; job %[1]s keeps running: repeat the command to follow it, or run \"hawser job cancel %[1]s\"",
-				printable(f.result.JobID))
-		}
-		retry, err = f.try(ctx, send)
+		return err
 	}
+	if err := j.conn.change(ctx, send, `the job may have started; check with "hawser job list"`); err != nil {
+		return err
+	}
+	unanswered, err := j.conn.poll(ctx, j.retryFor, meter, send, func() bool { return j.noWait || j.result.State != "running" })
+	switch id := printable(j.result.JobID); {
+	case errors.Is(err, context.Canceled):
+		return failf(exitInterrupted, "interrupted; job %[1]s keeps running: repeat the command to follow it, or run \"hawser job cancel %[1]s\"", id)
+	case unanswered:
+		return fmt.Errorf("%w; job %s continues when the cluster has a quorum; repeat the command to follow it", err, id)
+	case j.result.State == "cancelled":
+		return failf(exitCancelled, "%s; what it had completed stays", printable(cmp.Or(message, "the job was cancelled")))
+	case j.result.State == "done" && message != "":
+		meter.notify("Note: " + printable(message) + ".")
+	}
+	return err
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// keyHistory holds the flags of `history`.
+// keyHistory is `history`.
 type keyHistory struct {
 	changeListing
 	limit uint32
@@ -25,25 +25,25 @@ type keyHistory struct {
 	newer *past.Change
 }
 
-func (a *app) historyCommand() *cobra.Command {
+func historyCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "history {KEY | --prefix PREFIX | --match PATTERN | --namespace NAME}",
 		Short: "List the versions of a key",
 		Long:  "List the versions of a key, or of several, newest first and including their deletes." + selectionHelp + momentHelp,
 		Args:  cobra.MaximumNArgs(1),
 	}
-	h := &keyHistory{changeListing: changeListing{pastCommand: a.newPastCommand()}}
+	h := &keyHistory{}
 	cmd.Flags().Uint32Var(&h.limit, "limit", 20, "versions to list; 0 lists all")
 	cmd.Flags().BoolVar(&h.diff, "diff", false, "show how each value differs from the one before it")
 	cmd.Flags().BoolVar(&h.raw, "raw", false, "write only the exact bytes of the value at --until, also of a Secret")
-	h.addFlags(cmd)
+	h.addFlags(a, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if h.diff && h.values {
 			return failf(exitUsage, "give --values or --diff, not both")
 		}
 		run := h.run
 		if h.raw {
-			if h.diff || h.values || h.format == outputJSON || h.auditLogs.given() || !h.since.IsZero() || cmd.Flags().Changed("limit") {
+			if h.diff || h.values || h.out.isJSON() || h.auditLogs.given() || !h.since.IsZero() || cmd.Flags().Changed("limit") {
 				return failf(exitUsage, "--raw writes one value, which --until selects; leave out --since, --limit, --values, --diff, --audit-log and -o json")
 			}
 			run = h.writeRaw

@@ -105,7 +105,7 @@ func TestKeysAndValuesCannotActOnATerminal(t *testing.T) {
 	report := r.undo("--key-format", "hex", fmt.Sprintf("%x", hostile), "--to", mistake)
 	r.undo(printed(report.UndoCommand)...)
 	r.wantValues("", map[string]string{})
-	line := undoCommandLine(&connection{flags: new(app).undoCommand().PersistentFlags()}, &selection{selectors: []selector{{key: []byte("it's $HOME")}}}, 1, 2)
+	line := undoCommandLine(&connection{flags: undoCommand(new(app)).PersistentFlags()}, &selection{selectors: []selector{{key: []byte("it's $HOME")}}}, 1, 2)
 	if want := `hawser undo 'it'\''s $HOME' --revision 2`; line != want {
 		t.Errorf("the command is %s, want %s", line, want)
 	}

@@ -6,13 +6,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 )
 
 // idleAfterRemoval stops a removed member that has --join, and waits for a signal. Its ports are free when it returns.
-func (a *app) idleAfterRemoval(ctx context.Context, c config.Config, srv server, lg *zap.Logger) error {
-	lg.Warn("this member was removed from the cluster and stays idle; with --join, a restart would add it again")
+func (s service) idleAfterRemoval(ctx context.Context, srv server) error {
+	s.lg.Warn("this member was removed from the cluster and stays idle; with --join, a restart would add it again")
 	closing, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	_ = srv.Close(closing) // It repeats the removal, and the data is no longer needed.
@@ -21,13 +20,13 @@ func (a *app) idleAfterRemoval(ctx context.Context, c config.Config, srv server,
 	defer probes.Wait()
 	defer stop()
 	probes.Go(func() {
-		if err := node.Idle(ctx, node.Config{Config: c, Logger: lg}); err != nil {
-			lg.Error("cannot answer health probes", zap.Error(err))
+		if err := node.Idle(ctx, node.Config{Config: s.cfg, Logger: s.lg}); err != nil {
+			s.lg.Error("cannot answer health probes", zap.Error(err))
 		}
 	})
 	select {
-	case sig := <-a.signals:
-		lg.Info("received signal; shutting down", zap.Stringer("signal", sig))
+	case sig := <-s.signals:
+		s.lg.Info("received signal; shutting down", zap.Stringer("signal", sig))
 	case <-ctx.Done():
 	}
 	return nil

@@ -49,8 +49,7 @@ func (a *app) interruptibly(command func(context.Context) error) error {
 
 // explainInterruption replaces the error of an interrupted command, unless that speaks of the interruption itself.
 func explainInterruption(err error) error {
-	exit, hasCode := errors.AsType[*exitError](err)
-	if err == nil || errors.Is(err, errInterrupted) || hasCode && exit.code == exitInterrupted {
+	if err == nil || errors.Is(err, errInterrupted) || exitCodeIs(err, exitInterrupted) {
 		return err
 	}
 	return failf(exitInterrupted, "interrupted; any change that the command had requested may still take effect")

@@ -65,9 +65,6 @@ func (m *jobMeter) update(now time.Time, job *adminpb.PlannerJob) {
 	}
 }
 
-// waiting says that no server answers.
-func (m *jobMeter) waiting() { m.notify("no answer from the cluster; retrying") }
-
 // notify prints a notice on a line of its own, once for as long as it holds.
 func (m *jobMeter) notify(notice string) {
 	if notice != m.notice {

@@ -7,29 +7,25 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (a *app) jobCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "job",
-		Short: "Show and cancel moves, merges, drains and other work in progress",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	conn := &connection{environ: a.environ}
-	conn.addFlags(cmd)
-	var format outputFormat
-	list := &cobra.Command{
-		Use:   "list",
-		Short: "List unfinished jobs and their progress",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return a.jobList(cmd.Context(), conn, format) },
-	}
-	format.addFlag(list)
-	cmd.AddCommand(list, a.jobCancelCommand(conn))
+func jobCommand(a *app) *cobra.Command {
+	cmd := group("job", "Show and cancel moves, merges, drains and other work in progress", "")
+	e := a.newEnv(cmd)
+	a.addWithOutput(cmd, &cobra.Command{
+		Use: "list", Short: "List unfinished jobs and their progress", Args: cobra.NoArgs, RunE: fetchAndPrint(jobList{e}),
+	}, &cobra.Command{
+		Use:   "cancel ID",
+		Short: "Cancel a job",
+		Long: `ID is from "hawser job list". What the job has completed stays. The planner may start
+similar work again, unless you run "hawser cluster set planner=off".`,
+		Args: cobra.ExactArgs(1),
+		RunE: fetchAndPrint(&jobCancel{env: e}),
+	})
 	return cmd
 }
 
@@ -60,16 +56,14 @@ type (
 	}
 )
 
-func (a *app) jobList(ctx context.Context, conn *connection, format outputFormat) error {
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, srv.ListJobs, &adminpb.ListJobsRequest{})
-	if err != nil {
-		return err
-	}
+// jobList is `job list`.
+type jobList struct{ env }
+
+func (jobList) fetch(ctx context.Context, srv *admin) (*adminpb.ListJobsResponse, error) {
+	return call(ctx, srv, srv.ListJobs, &adminpb.ListJobsRequest{})
+}
+
+func (c jobList) print(resp *adminpb.ListJobsResponse) {
 	list := jobsJSON{Jobs: []jobJSON{}}
 	var rows [][]string
 	for _, j := range resp.GetJobs() {
@@ -93,10 +87,8 @@ func (a *app) jobList(ctx context.Context, conn *connection, format outputFormat
 		list.Jobs = append(list.Jobs, job)
 		rows = append(rows, plannerJobRow(job, resp.Nodes))
 	}
-	if format == outputJSON {
-		return writeJSON(a.stdout, list)
-	}
-	return writeTable(a.stdout, []string{"KIND", "NODE", "NAME", "STATE", "PROGRESS", "ID", "DETAIL"}, rows)
+	c.out.json(list)
+	c.out.table([]string{"KIND", "NODE", "NAME", "STATE", "PROGRESS", "ID", "DETAIL"}, rows)
 }
 
 func plannerJobRow(j jobJSON, names map[uint64]string) []string {
@@ -117,38 +109,24 @@ func plannerJobRow(j jobJSON, names map[uint64]string) []string {
 	return []string{j.Kind, nodeOrDash(j.NodeID, nil), orDash(j.NodeName), j.State, progress, orDash(j.ID), orDash(strings.Join(detail, " "))}
 }
 
-func (a *app) jobCancelCommand(conn *connection) *cobra.Command {
-	var format outputFormat
-	cmd := &cobra.Command{
-		Use:   "cancel ID",
-		Short: "Cancel a job",
-		Long: `ID is from "hawser job list". What the job has completed stays. The planner may start
-similar work again, unless you run "hawser cluster set planner=off".`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.jobCancel(cmd.Context(), conn, args[0], format)
-		},
-	}
-	format.addFlag(cmd)
-	return cmd
+// jobCancel is `job cancel`.
+type jobCancel struct {
+	env
+	id string
 }
 
-func (a *app) jobCancel(ctx context.Context, conn *connection, id string, format outputFormat) error {
-	id = withoutQuotes(id)
-	if id == "" || id != printable(id) {
-		return failf(exitUsage, "%q is not a job ID: see \"hawser job list\"", id)
+func (c *jobCancel) parse(_ *pflag.FlagSet, args []string) error {
+	if c.id = withoutQuotes(args[0]); c.id == "" || c.id != printable(c.id) {
+		return failf(exitUsage, "%q is not a job ID: see \"hawser job list\"", c.id)
 	}
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeQuietly(srv.conn)
-	if _, err := call(ctx, srv, srv.CancelJob, &adminpb.CancelJobRequest{Id: id}); err != nil {
-		return err
-	}
-	if format == outputJSON {
-		return writeJSON(a.stdout, cancelJSON{ID: id, Cancelled: true})
-	}
-	_, err = fmt.Fprintf(a.stdout, "Cancelled job %s.\n", id)
-	return err
+	return nil
+}
+
+func (c *jobCancel) fetch(ctx context.Context, srv *admin) (*adminpb.CancelJobResponse, error) {
+	return call(ctx, srv, srv.CancelJob, &adminpb.CancelJobRequest{Id: c.id})
+}
+
+func (c *jobCancel) print(*adminpb.CancelJobResponse) {
+	c.out.json(cancelJSON{ID: c.id, Cancelled: true})
+	c.out.line("Cancelled job %s.", c.id)
 }

@@ -19,7 +19,7 @@ const maxKeyLine = 4 << 20
 
 // readKeys returns the keys in a file, or in standard input for "-". It removes what editors
 // add. White space around a key may be intended, so it is an error unless the keys are encoded.
-func (a *app) readKeys(path string, format keyFormat) ([][]byte, error) {
+func readKeys(a *app, path string, format keyFormat) ([][]byte, error) {
 	r := a.stdin
 	if path != "-" {
 		f, err := os.Open(path)

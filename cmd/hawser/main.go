@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -46,6 +47,11 @@ func failf(code int, format string, args ...any) error {
 	return &exitError{code: code, err: fmt.Errorf(format, args...)}
 }
 
+func exitCodeIs(err error, code int) bool {
+	exit, ok := errors.AsType[*exitError](err)
+	return ok && exit.code == code
+}
+
 // app is one run of the program with its seams: what it writes to, what it
 // reads its environment from, and how a node is started.
 type app struct {
@@ -64,6 +70,9 @@ type app struct {
 	start       startFunc
 	// begun: the command line was right, and its command runs.
 	begun atomic.Bool
+	// out and connections are those of the sub-commands, of which one runs.
+	out         output
+	connections []*connection
 }
 
 func main() {
@@ -82,8 +91,8 @@ func main() {
 		// timeout(1) and others signal a process and then its whole group.
 		sameSignal:   250 * time.Millisecond,
 		abandonAfter: 500 * time.Millisecond,
+		start:        startNode,
 	}
-	a.start = a.startNode
 	fatal.OnExit(a.printError)
 	fatal.Enable()
 	os.Exit(a.run(os.Args[1:]))
@@ -99,13 +108,17 @@ func (a *app) run(args []string) int {
 	root := a.rootCommand()
 	args = doubleDashes(root.Flags(), withoutProgramName(args))
 	root.SetArgs(args)
-	var err error
-	if isServer(root, args) {
-		err = root.Execute()
-	} else {
-		err = a.interruptibly(root.ExecuteContext)
+	execute := func(ctx context.Context) error {
+		err := root.ExecuteContext(ctx)
+		for _, c := range a.connections {
+			c.close()
+		}
+		return errors.Join(err, a.out.err)
 	}
-	return a.report(err)
+	if isServer(root, args) {
+		return a.report(execute(context.Background()))
+	}
+	return a.report(a.interruptibly(execute))
 }
 
 // report prints the error of a command, if it has one, and returns the exit code.
@@ -135,6 +148,7 @@ func isServer(root *cobra.Command, args []string) bool {
 }
 
 func (a *app) rootCommand() *cobra.Command {
+	a.out = output{w: a.stdout, format: outputTable}
 	root := &cobra.Command{
 		Use:   "hawser",
 		Short: "A key-value store with etcd's API, spread over many Raft groups",
@@ -156,16 +170,21 @@ here has no effect and logs a warning.`,
 	image := newImageSource(source, root.Flags())
 	root.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *printVersion {
-			return writeVersion(a.stdout, outputTable)
+			return versionPrinter{a}.run(cmd, nil)
 		}
-		return a.serve(cmd.Context(), image)
+		return serve(cmd.Context(), a, image, a.start)
 	}
-	for _, cmd := range []*cobra.Command{a.versionCommand(), a.rangeCommand(), a.nodeCommand(), a.jobCommand(), a.clusterCommand(), a.rebalanceCommand(), a.usageCommand(), a.topCommand(), a.quotaCommand(), a.limitCommand(), a.tenantCommand(), a.debugCommand(), a.snapshotCommand(), a.recoverCommand(), a.backupCommand(), a.historyCommand(), a.changesCommand(), a.undoCommand(), a.followCommand(), a.upgradeCommand(), a.statefulSetCommand()} {
+	for _, define := range []func(*app) *cobra.Command{
+		versionCommand, rangeCommand, nodeCommand, jobCommand, clusterCommand, rebalanceCommand, usageCommand, topCommand,
+		quotaCommand, limitCommand, tenantCommand, debugCommand, snapshotCommand, recoverCommand, backupCommand,
+		historyCommand, changesCommand, undoCommand, followCommand, upgradeCommand, statefulSetCommand,
+	} {
+		cmd := define(a)
 		refuseSecondValues(cmd)
 		a.askAboutRisks(cmd)
 		root.AddCommand(cmd)
 	}
-	root.AddCommand(a.proxyCommand()) // a server: the last value of a flag counts
+	root.AddCommand(proxyCommand(a)) // a server: the last value of a flag counts
 	setUsage(root)
 	return root
 }

@@ -26,35 +26,32 @@ type (
 	}
 )
 
-func (a *app) rangeMoveCommand(conn *connection) *cobra.Command {
-	var opt followOptions
-	cmd := &cobra.Command{
+// rangeMove is `range move`.
+type rangeMove struct{ job }
+
+func rangeMoveCommand(e env) *cobra.Command {
+	c := &rangeMove{job{env: e}}
+	return c.addFlags(&cobra.Command{
 		Use:   "move ID FROM TO",
 		Short: "Move a replica of a range to another node",
 		Long: `Copies range ID to node TO, then removes its replica from node FROM. Nodes are names or IDs
 from "hawser node list". Unless the planner is off, it may move the replica again.`,
 		Args: cobra.ExactArgs(3),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseRangeID(args[0])
-			if err != nil {
-				return err
-			}
-			return a.withFollower(cmd.Context(), conn, opt, func(ctx context.Context, f *follower) error {
-				return moveRange(ctx, f, id, args[1], args[2])
-			})
-		},
-	}
-	opt.addFlags(cmd)
-	return cmd
+		RunE: startingJob(c.run),
+	})
 }
 
-func moveRange(ctx context.Context, f *follower, id uint64, from, to string) error {
-	nodes, err := f.nodes(ctx, from, to)
+func (c *rangeMove) run(ctx context.Context, args []string) error {
+	id, err := parseRangeID(args[0])
+	if err != nil {
+		return err
+	}
+	nodes, err := c.nodes(ctx, args[1:]...)
 	if err != nil {
 		return err
 	}
 	requests := 0
-	return f.run(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
+	return c.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
 		request := &adminpb.MoveRangeRequest{RangeId: id, FromNodeId: nodes[0], ToNodeId: nodes[1], Poll: poll}
 		progress, err := srv.MoveRange(ctx, request)
 		// The move may be impossible because an earlier request, whose answer was lost, has made it.
@@ -63,43 +60,39 @@ func moveRange(ctx context.Context, f *follower, id uint64, from, to string) err
 			return srv.MoveRange(ctx, request)
 		}
 		return progress, err
-	}, moveJSON{&f.result, id, nodes[0], nodes[1]}, fmt.Sprintf("Moved range %d from %s to %s.", id, printable(from), printable(to)))
+	}, moveJSON{&c.result, id, nodes[0], nodes[1]}, fmt.Sprintf("Moved range %d from %s to %s.", id, printable(args[1]), printable(args[2])))
 }
 
-func (a *app) rangeMergeCommand(conn *connection) *cobra.Command {
-	var opt followOptions
-	cmd := &cobra.Command{
+// rangeMerge is `range merge`.
+type rangeMerge struct{ job }
+
+func rangeMergeCommand(e env) *cobra.Command {
+	c := &rangeMerge{job{env: e}}
+	return c.addFlags(&cobra.Command{
 		Use:   "merge ID",
 		Short: "Merge a range with its right neighbour",
 		Long: `Range ID takes over the keys of the next range. If the two are on different nodes, replicas
 are moved first. Repeating a merge that has completed merges the following range too.`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseRangeID(args[0])
-			if err != nil {
-				return err
-			}
-			return a.withFollower(cmd.Context(), conn, opt, func(ctx context.Context, f *follower) error { return mergeRange(ctx, f, id) })
-		},
-	}
-	opt.addFlags(cmd)
-	return cmd
+		RunE: startingJob(c.run),
+	})
 }
 
-// mergeRange fixes the neighbour first, so that no retry can merge a second one.
-func mergeRange(ctx context.Context, f *follower, id uint64) error {
-	var left *adminpb.DescribeRangeResponse
-	if _, err := f.ask(ctx, func(ctx context.Context, srv *admin) (err error) {
-		left, err = srv.DescribeRange(ctx, &adminpb.DescribeRangeRequest{RangeId: id})
+// run fixes the neighbour first, so that no retry can merge a second one.
+func (c *rangeMerge) run(ctx context.Context, args []string) error {
+	id, err := parseRangeID(args[0])
+	if err != nil {
 		return err
-	}); err != nil {
+	}
+	left, err := lookUp(ctx, c.conn, (*admin).DescribeRange, &adminpb.DescribeRangeRequest{RangeId: id})
+	if err != nil {
 		return err
 	}
 	if len(left.GetRange().GetDesc().GetEnd()) == 0 {
 		return failf(exitPrecondition, "range %d is the last range and has no right neighbour; name the left one of the two ranges", id)
 	}
 	right := left.GetRightRangeId()
-	return f.run(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
+	return c.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
 		return srv.MergeRange(ctx, &adminpb.MergeRangeRequest{RangeId: id, RightRangeId: right, Poll: poll})
-	}, mergeJSON{&f.result, id, right}, fmt.Sprintf("Merged range %d into range %d.", right, id))
+	}, mergeJSON{&c.result, id, right}, fmt.Sprintf("Merged range %d into range %d.", right, id))
 }

@@ -12,8 +12,8 @@ import (
 )
 
 // startNode starts the node of this process.
-func (a *app) startNode(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
-	n, err := node.Start(ctx, node.Config{Config: c, Logger: lg, Heap: processHeap{os.Environ()}, Memory: processMemory{}, OpenBackups: a.openBackupStore})
+func startNode(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
+	n, err := node.Start(ctx, node.Config{Config: c, Logger: lg, Heap: processHeap{os.Environ()}, Memory: processMemory{}, OpenBackups: openBackupStore})
 	if err != nil {
 		return nil, err // not a nil *node.Node in an interface
 	}

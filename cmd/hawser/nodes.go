@@ -10,30 +10,14 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (a *app) nodeCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "node",
-		Short: "List and drain the nodes of a running cluster",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	conn := &connection{environ: a.environ}
-	conn.addFlags(cmd)
-	cmd.AddCommand(a.nodeListCommand(conn), a.nodeDrainCommand(conn), a.nodeUndrainCommand(conn))
-	return cmd
-}
-
-func (a *app) nodeListCommand(conn *connection) *cobra.Command {
-	var format outputFormat
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List the nodes and their load",
-		Args:  cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.nodeList(cmd.Context(), conn, format)
-		},
-	}
-	format.addFlag(cmd)
+func nodeCommand(a *app) *cobra.Command {
+	cmd := group("node", "List and drain the nodes of a running cluster", "")
+	e := a.newEnv(cmd)
+	undrain := &nodeUndrain{job{env: e}}
+	a.addWithOutput(cmd,
+		&cobra.Command{Use: "list", Short: "List the nodes and their load", Args: cobra.NoArgs, RunE: fetchAndPrint(nodeList{e})},
+		&cobra.Command{Use: "undrain NODE", Short: "Let a drained node hold ranges again", Args: cobra.ExactArgs(1), RunE: startingJob(undrain.run)},
+		nodeDrainCommand(e))
 	return cmd
 }
 
@@ -63,55 +47,35 @@ type (
 	}
 )
 
-func (a *app) nodeList(ctx context.Context, conn *connection, format outputFormat) error {
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, srv.ListNodes, &adminpb.ListNodesRequest{})
-	if err != nil {
-		return err
-	}
+// nodeList is `node list`.
+type nodeList struct{ env }
+
+func (nodeList) fetch(ctx context.Context, srv *admin) (*adminpb.ListNodesResponse, error) {
+	return call(ctx, srv, srv.ListNodes, &adminpb.ListNodesRequest{})
+}
+
+func (c nodeList) print(resp *adminpb.ListNodesResponse) {
 	list := nodesJSON{Nodes: []nodeJSON{}}
 	var rows [][]string
-	for _, n := range resp.GetNodes() {
+	for _, n := range resp.Nodes {
 		j := nodeJSON{
-			ID: n.GetNodeId(), Name: n.GetName(), PeerURLs: orEmpty(n.GetPeerUrls()), ClientURLs: orEmpty(n.GetClientUrls()),
-			Version: n.GetVersion(), Alive: n.GetAlive(), Replicas: n.GetReplicas(),
-			Zone: n.GetZone(), Role: n.GetRole(), Draining: n.GetDraining(),
+			ID: n.NodeId, Name: n.Name, PeerURLs: notNil(n.PeerUrls), ClientURLs: notNil(n.ClientUrls),
+			Version: n.Version, Alive: n.Alive, Replicas: n.Replicas, Zone: n.Zone, Role: n.Role, Draining: n.Draining,
 		}
 		leaders, used, free := "-", "-", "-"
-		if n.GetAlive() {
-			j.Load = &nodeLoadJSON{Leaders: n.GetLeaders(), DiskUsedBytes: n.GetDiskUsed(), DiskFreeBytes: n.GetDiskFree()}
-			leaders, used, free = strconv.FormatUint(n.GetLeaders(), 10), sizeText(n.GetDiskUsed()), sizeText(n.GetDiskFree())
+		if n.Alive {
+			j.Load = &nodeLoadJSON{Leaders: n.Leaders, DiskUsedBytes: n.DiskUsed, DiskFreeBytes: n.DiskFree}
+			leaders, used, free = decimal(n.Leaders), sizeText(n.DiskUsed), sizeText(n.DiskFree)
 		}
 		list.Nodes = append(list.Nodes, j)
-		rows = append(rows, []string{
-			strconv.FormatUint(j.ID, 16), orDash(j.Name), strconv.FormatBool(j.Alive), strconv.FormatUint(j.Replicas, 10), leaders, used, free,
+		rows = append(rows, cells(
+			strconv.FormatUint(j.ID, 16), orDash(j.Name), j.Alive, j.Replicas, leaders, used, free,
 			orDash(j.Version), orDash(strings.Join(j.PeerURLs, ",")), orDash(strings.Join(j.ClientURLs, ",")),
 			orDash(j.Zone), nodeState(j.Role, j.Draining, j.Replicas),
-		})
+		))
 	}
-	if format == outputJSON {
-		return writeJSON(a.stdout, list)
-	}
-	return writeTable(a.stdout, []string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS", "ZONE", "ROLE"}, rows)
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
-
-// orEmpty makes no texts [] in JSON, not null.
-func orEmpty(s []string) []string {
-	if s == nil {
-		return []string{}
-	}
-	return s
+	c.out.json(list)
+	c.out.table([]string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS", "ZONE", "ROLE"}, rows)
 }
 
 // nodeName is the name of a node, or its id if the name says nothing.

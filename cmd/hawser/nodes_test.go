@@ -58,7 +58,7 @@ func TestTransferLeaderFindsTheNode(t *testing.T) {
 func TestRangeOfOtherNodesHasNoFigures(t *testing.T) {
 	r := rangeInfoJSON{rangeJSON: rangeOf(&rangepb.RangeDescriptor{RangeId: 1, Epoch: 1, Replicas: []*rangepb.Replica{
 		{NodeId: 0xb, ReplicaId: 1}, {NodeId: 0xc, ReplicaId: 2}, {NodeId: 0xd, ReplicaId: 3}, {NodeId: 0xe, ReplicaId: 4}}}), LeaderNodeID: 0xc}
-	got := rangeRow(r, 0xa, map[uint64]string{0xa: "default", 0xb: "b", 0xc: "default", 0xd: ""})
+	got := rangeRow(r, map[uint64]string{0xa: "default", 0xb: "b", 0xc: "default", 0xd: ""})
 	want := []string{"1", "-", "-", "1", "-", "-", "-", "-", "c", "b,c,d,e"}
 	for i := range want {
 		if got[i] != want[i] {

@@ -19,9 +19,7 @@ import (
 
 // pastCommand is what `history`, `changes` and `undo` share.
 type pastCommand struct {
-	*app
-	conn           *connection
-	format         outputFormat
+	env
 	keyFormat      keyFormat
 	selectionFlags selectionFlags
 	location       string
@@ -39,18 +37,17 @@ type pastCommand struct {
 	bar       *stageMeter
 }
 
-func (a *app) newPastCommand() pastCommand {
-	return pastCommand{app: a, conn: &connection{environ: a.environ, anyUser: true}}
-}
-
-func (p *pastCommand) addFlags(cmd *cobra.Command) {
+// addFlags also gives the command its environment.
+func (p *pastCommand) addFlags(a *app, cmd *cobra.Command) {
+	p.env = env{a, a.newConnection()}
+	p.conn.anyUser = true
 	cmd.Flags().SortFlags = false
 	p.selectionFlags.addFlags(cmd)
 	cmd.Flags().StringVar(&p.location, "backups", "", "directory or s3:// URL of backups (default: the cluster's backup-url)")
 	addIdentityFlag(cmd, &p.identityFiles)
 	cmd.Flags().BoolVar(&p.showSecrets, "show-secrets", false, "do not hide the data of Kubernetes' Secrets")
 	p.keyFormat.addFlag(cmd)
-	p.format.addFlag(cmd)
+	p.out.addFlag(cmd)
 	p.conn.addFlags(cmd)
 }
 
@@ -69,7 +66,7 @@ func (p *pastCommand) withSource(ctx context.Context, args []string, argKind sel
 	p.source, err = past.Open(ctx, past.Config{
 		Conn: conn, Timeout: p.server.timeout, Keys: p.selection.keys(), Location: p.location, Space: scratch.Temporary("."),
 		List: func(ctx context.Context, location string) (*archive.Catalog, error) {
-			return p.listBackups(ctx, location, p.identityFiles)
+			return listBackups(ctx, location, p.identityFiles)
 		},
 		Progress: p.bar.update,
 		Warn: func(text string) {

@@ -50,23 +50,23 @@ type changeListing struct {
 	auditLogs    auditLogs
 	showsKeys    bool
 
-	out *bufio.Writer
+	// w is nil until the output begins.
+	w *bufio.Writer
 	// rows are not printed yet. Each has the text that follows it in details.
 	rows         [][]string
 	details      []string
 	pendingBytes int
 	widths       []int
 	count        int64
-	begun        bool
 }
 
-func (l *changeListing) addFlags(cmd *cobra.Command) {
+func (l *changeListing) addFlags(a *app, cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.Var(&l.since, "since", "list the changes after this")
 	flags.Var(&l.until, "until", "list the changes up to this (default: now)")
 	flags.BoolVar(&l.values, "values", false, "show the values, with Kubernetes' objects as YAML and JSON indented")
 	l.auditLogs.addFlag(cmd)
-	l.pastCommand.addFlags(cmd)
+	l.pastCommand.addFlags(a, cmd)
 }
 
 // add prints a change, and hides the data of a Secret unless it was asked for. diff is nil unless it was asked for.
@@ -79,7 +79,7 @@ func (l *changeListing) add(c past.Change, diff *string) error {
 		j.Value = notNil(c.Value)
 	}
 	l.count++
-	if l.format == outputJSON {
+	if l.out.isJSON() {
 		j.Time, j.EarliestTime = dateJSON(date)
 		if !l.showSecrets && valuetext.IsSecret(j.Value) {
 			j.Value, j.ValueHidden = nil, true
@@ -126,12 +126,11 @@ func dateJSON(d past.Date) (by, after *string) {
 
 // begin starts the output once, and reports whether it did so now.
 func (l *changeListing) begin() bool {
-	if l.begun {
+	if l.w != nil {
 		return false
 	}
 	l.bar.keep()
-	l.out = bufio.NewWriter(l.stdout)
-	l.begun = true
+	l.w = bufio.NewWriter(l.stdout)
 	return true
 }
 
@@ -144,7 +143,7 @@ func (l *changeListing) addJSON(j changeJSON) error {
 	if err := writeJSON(&encoded, j); err != nil {
 		return err
 	}
-	_, err := io.WriteString(l.out, separator+"    "+strings.ReplaceAll(strings.TrimSpace(encoded.String()), "\n", "\n    "))
+	_, err := io.WriteString(l.w, separator+"    "+strings.ReplaceAll(strings.TrimSpace(encoded.String()), "\n", "\n    "))
 	return err
 }
 
@@ -169,12 +168,12 @@ func (l *changeListing) flushTable() error {
 	for n, row := range l.rows {
 		last := len(row) - 1
 		for i, cell := range row[:last] {
-			fmt.Fprintf(l.out, "%-*s  ", l.widths[i], cell)
+			fmt.Fprintf(l.w, "%-*s  ", l.widths[i], cell)
 		}
-		fmt.Fprint(l.out, row[last], "\n", l.details[n])
+		fmt.Fprint(l.w, row[last], "\n", l.details[n])
 	}
 	l.rows, l.details, l.pendingBytes = l.rows[:0], l.details[:0], 0
-	return l.out.Flush()
+	return l.w.Flush()
 }
 
 // finish prints the rest. After an error it leaves the JSON incomplete, so that no script takes it for the whole.
@@ -182,18 +181,18 @@ func (l *changeListing) finish(after, upTo int64, failure error) error {
 	switch {
 	case failure != nil && l.count == 0:
 		return failure
-	case l.format == outputTable:
+	case !l.out.isJSON():
 		return cmp.Or(failure, l.flushTable())
 	case failure != nil:
-		_ = l.out.Flush() // The failure matters more.
+		_ = l.w.Flush() // The failure matters more.
 		return failure
 	case l.begin():
-		fmt.Fprint(l.out, "{\n  \"changes\": [")
+		fmt.Fprint(l.w, "{\n  \"changes\": [")
 	default:
-		fmt.Fprint(l.out, "\n  ")
+		fmt.Fprint(l.w, "\n  ")
 	}
-	fmt.Fprintf(l.out, "],\n  \"since_revision\": %d,\n  \"until_revision\": %d\n}\n", after, upTo)
-	return l.out.Flush()
+	fmt.Fprintf(l.w, "],\n  \"since_revision\": %d,\n  \"until_revision\": %d\n}\n", after, upTo)
+	return l.w.Flush()
 }
 
 // visibleText escapes whatever in one line could act on a terminal, or would not show. Tabs stay.

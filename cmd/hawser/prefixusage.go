@@ -3,19 +3,25 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (a *app) usageCommand() *cobra.Command {
-	conn := &connection{environ: a.environ}
-	var format outputFormat
-	var keys keyFormat
-	var r adminpb.UsageRequest
+// prefixUsage is `usage`.
+type prefixUsage struct {
+	env
+	request adminpb.UsageRequest
+	keys    keyFormat
+}
+
+func usageCommand(a *app) *cobra.Command {
+	c := &prefixUsage{}
 	cmd := &cobra.Command{
 		Use:   "usage [PREFIX]",
 		Short: "Show keys and bytes by prefix",
@@ -24,22 +30,22 @@ separated by "/". Sizes are uncompressed, and include old versions until they ar
 The quotas and tenants that overlap PREFIX follow, the latter with their live data and history.
 Quotas count only live keys and their current values.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if r.Limit == 0 {
-				return failf(exitUsage, "--limit must be at least 1")
-			}
-			if r.Prefix, err = keys.argument(strings.Join(args, ""), a.stderr); err != nil {
-				return err
-			}
-			return a.usage(cmd.Context(), conn, &r, format)
-		},
+		RunE: fetchAndPrint(c),
 	}
-	cmd.Flags().Uint32Var(&r.Depth, "depth", 1, "levels to list below PREFIX")
-	cmd.Flags().Uint32Var(&r.Limit, "limit", 100, "children to list of each prefix, besides its largest")
-	conn.addFlags(cmd)
-	format.addFlag(cmd)
-	keys.addFlag(cmd)
+	cmd.Flags().Uint32Var(&c.request.Depth, "depth", 1, "levels to list below PREFIX")
+	cmd.Flags().Uint32Var(&c.request.Limit, "limit", 100, "children to list of each prefix, besides its largest")
+	c.env = a.newEnv(cmd)
+	a.out.addFlag(cmd)
+	c.keys.addFlag(cmd)
 	return cmd
+}
+
+func (c *prefixUsage) parse(_ *pflag.FlagSet, args []string) (err error) {
+	if c.request.Limit == 0 {
+		return failf(exitUsage, "--limit must be at least 1")
+	}
+	c.request.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr)
+	return err
 }
 
 // The JSON of `usage`.
@@ -70,17 +76,12 @@ type (
 	}
 )
 
-func (a *app) usage(ctx context.Context, conn *connection, r *adminpb.UsageRequest, format outputFormat) error {
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, srv.Usage, r)
-	if err != nil {
-		return err
-	}
-	out := usageJSON{Revision: resp.Revision, MissingRanges: append([]uint64{}, resp.MissingRanges...), Servers: a.warnOfServers(resp.Servers)}
+func (c *prefixUsage) fetch(ctx context.Context, srv *admin) (*adminpb.UsageResponse, error) {
+	return call(ctx, srv, srv.Usage, &c.request)
+}
+
+func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
+	out := usageJSON{Revision: resp.Revision, MissingRanges: notNil(resp.MissingRanges), Servers: warnOfServers(c.stderr, resp.Servers)}
 	out.Quotas, out.Tenants = quotasJSON(resp.Quotas), tenantsJSON(resp.Tenants)
 	var rows [][]string
 	cutOff := false
@@ -101,30 +102,29 @@ func (a *app) usage(ctx context.Context, conn *connection, r *adminpb.UsageReque
 		}
 	}
 	add(resp.Root, 0)
-	if format == outputJSON {
-		err = writeJSON(a.stdout, out)
-	} else if err = writeTable(a.stdout, []string{"KEYS", "SIZE", "PREFIX"}, rows); err == nil && cutOff {
-		_, err = fmt.Fprintln(a.stdout, "The list is cut off. Name a longer prefix, or raise --limit.")
+	c.out.json(out)
+	c.out.table([]string{"KEYS", "SIZE", "PREFIX"}, rows)
+	if cutOff {
+		c.out.line("The list is cut off. Name a longer prefix, or raise --limit.")
 	}
-	if format != outputJSON && err == nil && len(resp.Quotas) > 0 {
-		fmt.Fprintln(a.stdout)
-		err = writeQuotas(a.stdout, resp.Quotas)
+	if len(out.Quotas) > 0 {
+		c.out.line("")
+		printQuotas(&c.out, out.Quotas)
 	}
-	if format != outputJSON && err == nil && len(resp.Tenants) > 0 {
-		fmt.Fprintln(a.stdout)
-		err = writeTenants(a.stdout, resp.Tenants)
+	if len(out.Tenants) > 0 {
+		c.out.line("")
+		printTenants(&c.out, out.Tenants)
 	}
 	if resp.Revision == 0 {
-		fmt.Fprintln(a.stderr, "Warning: the sequencer does not answer, so the counts may lack recent writes.")
+		warn(c.stderr, "the sequencer does not answer, so the counts may lack recent writes.")
 	}
-	if n := len(resp.MissingRanges); n > 0 && err == nil {
-		return failf(exitNoAnswer, "the figures exclude %d unavailable ranges, the first being %d; see `hawser cluster status`", n, resp.MissingRanges[0])
+	if n := len(resp.MissingRanges); n > 0 {
+		c.out.fail(failf(exitNoAnswer, "the figures exclude %d unavailable ranges, the first being %d; see `hawser cluster status`", n, resp.MissingRanges[0]))
 	}
-	return err
 }
 
 // warnOfServers names the servers that did not answer, and returns all of them for the JSON.
-func (a *app) warnOfServers(servers []*adminpb.ServerAnswer) []serverJSON {
+func warnOfServers(stderr io.Writer, servers []*adminpb.ServerAnswer) []serverJSON {
 	all := []serverJSON{}
 	for _, s := range servers {
 		all = append(all, serverJSON{s.GetId(), s.GetName(), s.GetProxy(), s.GetError()})
@@ -135,7 +135,7 @@ func (a *app) warnOfServers(servers []*adminpb.ServerAnswer) []serverJSON {
 		if s.Proxy {
 			kind = "proxy"
 		}
-		fmt.Fprintf(a.stderr, "Warning: %s %q (%x) %s.\n", kind, s.Name, s.Id, quoted[1:len(quoted)-1])
+		fmt.Fprintf(stderr, "Warning: %s %q (%x) %s.\n", kind, s.Name, s.Id, quoted[1:len(quoted)-1])
 	}
 	return all
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 )
 
-func (a *app) proxyCommand() *cobra.Command {
+func proxyCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "proxy --join PEER_URLS [--listen-client-urls URLS]",
 		Short: "Serve a cluster's API from a process without a disk",
@@ -25,14 +25,13 @@ Each flag is also a variable: ETCD_JOIN for --join.`,
 	}
 	source := config.NewProxySource(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		a.start = func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
+		return serve(cmd.Context(), a, source, func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
 			p, err := node.StartProxy(ctx, node.Config{Config: c, Logger: lg, Memory: processMemory{}}, source.Join)
 			if err != nil {
 				return nil, err // not a nil *node.Proxy in an interface
 			}
 			return p, nil
-		}
-		return a.serve(cmd.Context(), source)
+		})
 	}
 	return cmd
 }

@@ -4,21 +4,20 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (a *app) quotaCommand() *cobra.Command {
-	q := &quotaCommands{stdout: a.stdout, stderr: a.stderr, conn: &connection{environ: a.environ}}
-	cmd := &cobra.Command{Use: "quota", Short: "Bound the bytes and keys of prefixes", RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	q.conn.addFlags(cmd)
-	var r adminpb.SetQuotaRequest
+func quotaCommand(a *app) *cobra.Command {
+	cmd := group("quota", "Bound the bytes and keys of prefixes", "")
+	q := &quotaList{env: a.newEnv(cmd)}
+	c := &quotaSet{quotaList: q}
 	set := &cobra.Command{
 		Use:   "set PREFIX",
 		Short: "Set or change the quota of a prefix",
@@ -26,42 +25,17 @@ func (a *app) quotaCommand() *cobra.Command {
 Old versions do not count. A bound that is not given keeps its value. Quotas cannot overlap.`,
 		Example: "  hawser quota set /tenant-a/ --bytes 1GiB --keys 100000",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if r.Bytes == nil && r.Keys == nil {
-				return failf(exitUsage, "give --bytes, --keys or both")
-			}
-			return q.run(cmd.Context(), &r, args[0])
-		},
+		RunE:    fetchAndPrint(c),
 	}
-	addBoundFlag(set, &r.Bytes, "bytes", true, "most bytes of keys and values, such as 1GiB")
-	addBoundFlag(set, &r.Keys, "keys", false, "most keys")
-	list := &cobra.Command{
-		Use: "list [PREFIX]", Short: "List the quotas that overlap PREFIX, with their use", Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return q.run(cmd.Context(), nil, strings.Join(args, ""))
-		},
-	}
-	remove := &cobra.Command{
-		Use: "remove PREFIX", Short: "Remove the quota of a prefix", Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return q.run(cmd.Context(), &adminpb.SetQuotaRequest{Bytes: new(int64), Keys: new(int64)}, args[0])
-		},
-	}
-	for _, sub := range []*cobra.Command{set, list, remove} {
-		q.format.addFlag(sub)
+	addBoundFlag(set, &c.maxBytes, "bytes", true, "most bytes of keys and values, such as 1GiB")
+	addBoundFlag(set, &c.maxKeys, "keys", false, "most keys")
+	a.addWithOutput(cmd, set,
+		&cobra.Command{Use: "list [PREFIX]", Short: "List the quotas that overlap PREFIX, with their use", Args: cobra.MaximumNArgs(1), RunE: fetchAndPrint(q)},
+		&cobra.Command{Use: "remove PREFIX", Short: "Remove the quota of a prefix", Args: cobra.ExactArgs(1), RunE: fetchAndPrint(&quotaSet{q, new(int64), new(int64)})})
+	for _, sub := range cmd.Commands() {
 		q.keys.addFlag(sub)
-		cmd.AddCommand(sub)
 	}
 	return cmd
-}
-
-// quotaCommands is what the subcommands of `quota` share.
-type quotaCommands struct {
-	stdout io.Writer
-	stderr io.Writer
-	conn   *connection
-	format outputFormat
-	keys   keyFormat
 }
 
 // quotaJSON has 0 for no bound.
@@ -74,34 +48,54 @@ type quotaJSON struct {
 	Measured  bool   `json:"measured"`
 }
 
-// run makes a change to the quota of a prefix, unless it is nil, and shows the quotas of that prefix.
-func (q *quotaCommands) run(ctx context.Context, change *adminpb.SetQuotaRequest, prefixText string) error {
-	prefix, err := q.keys.argument(prefixText, q.stderr)
-	if err != nil {
-		return err
+// quotaList is `quota list`.
+type quotaList struct {
+	env
+	keys   keyFormat
+	prefix []byte
+}
+
+func (c *quotaList) parse(_ *pflag.FlagSet, args []string) (err error) {
+	c.prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr)
+	return err
+}
+
+func (c *quotaList) fetch(ctx context.Context, srv *admin) ([]quotaJSON, error) {
+	resp, err := call(ctx, srv, srv.quotas().ListQuotas, &adminpb.ListQuotasRequest{Prefix: c.prefix})
+	return quotasJSON(resp.GetQuotas()), err
+}
+
+func (c *quotaList) print(quotas []quotaJSON) {
+	c.out.json(map[string]any{"quotas": quotas})
+	printQuotas(&c.out, quotas)
+}
+
+// quotaSet is `quota set` and, with bounds of 0, `quota remove`. A nil bound keeps its value.
+type quotaSet struct {
+	*quotaList
+	maxBytes, maxKeys *int64
+}
+
+func (c *quotaSet) parse(flags *pflag.FlagSet, args []string) error {
+	if c.maxBytes == nil && c.maxKeys == nil {
+		return failf(exitUsage, "give --bytes, --keys or both")
 	}
-	srv, err := q.conn.open(ctx)
-	if err != nil {
-		return err
+	return c.quotaList.parse(flags, args)
+}
+
+func (c *quotaSet) fetch(ctx context.Context, srv *admin) ([]quotaJSON, error) {
+	if _, err := call(ctx, srv, srv.quotas().SetQuota, &adminpb.SetQuotaRequest{Prefix: c.prefix, Bytes: c.maxBytes, Keys: c.maxKeys}); err != nil {
+		return nil, err
 	}
-	defer closeQuietly(srv.conn)
-	if change != nil {
-		change.Prefix = prefix
-		if _, err := call(ctx, srv, srv.SetQuota, change); err != nil {
-			return err
-		}
+	return c.quotaList.fetch(ctx, srv)
+}
+
+func (c *quotaSet) print(quotas []quotaJSON) {
+	if c.out.isJSON() || slices.ContainsFunc(quotas, func(q quotaJSON) bool { return bytes.Equal(q.Prefix, c.prefix) }) {
+		c.quotaList.print(quotas)
+	} else {
+		c.out.line("Removed the quota of %s.", adminpb.KeyText(c.prefix))
 	}
-	resp, err := call(ctx, srv, srv.ListQuotas, &adminpb.ListQuotasRequest{Prefix: prefix})
-	switch {
-	case err != nil:
-		return err
-	case q.format == outputJSON:
-		return writeJSON(q.stdout, map[string][]quotaJSON{"quotas": quotasJSON(resp.Quotas)})
-	case change != nil && !slices.ContainsFunc(resp.Quotas, func(o *adminpb.Quota) bool { return bytes.Equal(o.Prefix, prefix) }):
-		_, err = fmt.Fprintf(q.stdout, "Removed the quota of %s.\n", adminpb.KeyText(prefix))
-		return err
-	}
-	return writeQuotas(q.stdout, resp.Quotas)
 }
 
 func quotasJSON(quotas []*adminpb.Quota) []quotaJSON {
@@ -112,7 +106,7 @@ func quotasJSON(quotas []*adminpb.Quota) []quotaJSON {
 	return all
 }
 
-func writeQuotas(w io.Writer, quotas []*adminpb.Quota) error {
+func printQuotas(out *output, quotas []quotaJSON) {
 	var rows [][]string
 	for _, q := range quotas {
 		size, keys, used := "?", "?", "?"
@@ -122,7 +116,7 @@ func writeQuotas(w io.Writer, quotas []*adminpb.Quota) error {
 		}
 		rows = append(rows, []string{used, size, sizeBoundText(q.Bytes), keys, countBoundText(q.Keys), adminpb.KeyText(q.Prefix)})
 	}
-	return writeTable(w, []string{"USED", "LIVE-SIZE", "MAX-SIZE", "KEYS", "MAX-KEYS", "QUOTA"}, rows)
+	out.table([]string{"USED", "LIVE-SIZE", "MAX-SIZE", "KEYS", "MAX-KEYS", "QUOTA"}, rows)
 }
 
 func percentOf(used, bound int64) int64 {

@@ -67,7 +67,7 @@ func (f *fakeAdmin) TransferLeader(_ context.Context, req *adminpb.TransferLeade
 func (f *fakeAdmin) ListRanges(context.Context, *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
 	resp := &adminpb.ListRangesResponse{Revision: 42, Nodes: map[uint64]string{0xabc: "n1"}}
 	for _, d := range f.ranges {
-		resp.Ranges = append(resp.Ranges, &adminpb.RangeInfo{Desc: d, LiveKeys: 10, ApproximateBytes: 2048, Resolved: 41, Active: d.RangeId == 1})
+		resp.Ranges = append(resp.Ranges, &adminpb.RangeInfo{Desc: d, LiveKeys: 10, ApproximateBytes: 2048, Resolved: 41, Active: d.RangeId == 1, FiguresNodeId: 0xabc})
 		if d.RangeId == 1 {
 			resp.Ranges[len(resp.Ranges)-1].LeaderNodeId = 0xabc
 		}

@@ -2,9 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"io"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -29,10 +26,14 @@ type (
 	}
 )
 
-func (a *app) rebalanceCommand() *cobra.Command {
-	var opt followOptions
-	var dryRun bool
-	conn := &connection{environ: a.environ}
+// rebalance is `rebalance`.
+type rebalance struct {
+	job
+	dryRun bool
+}
+
+func rebalanceCommand(a *app) *cobra.Command {
+	c := &rebalance{}
 	cmd := &cobra.Command{
 		Use:   "rebalance",
 		Short: "Show the planner's plan, run it, and wait until the cluster is balanced",
@@ -42,60 +43,47 @@ and waits for the result. It also works while the planner is off.
 The first rebalance of a cluster from release 0.4.0 or earlier turns copysets on for good, which
 may copy about half of all replicas. Use --dry-run to see the plan first.`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withFollower(cmd.Context(), conn, opt, func(ctx context.Context, f *follower) error { return rebalance(ctx, f, dryRun) })
-		},
+		RunE: startingJob(c.run),
 	}
-	conn.addFlags(cmd)
-	opt.addFlags(cmd)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the plan and change nothing")
-	return cmd
+	c.env = a.newEnv(cmd)
+	a.out.addFlag(cmd)
+	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "print the plan and change nothing")
+	return c.addFlags(cmd)
 }
 
-func rebalance(ctx context.Context, f *follower, dryRun bool) error {
-	var plan *adminpb.PlanRebalanceResponse
-	if _, err := f.ask(ctx, func(ctx context.Context, srv *admin) (err error) {
-		plan, err = srv.PlanRebalance(ctx, &adminpb.PlanRebalanceRequest{})
-		return err
-	}); err != nil {
+func (c *rebalance) run(ctx context.Context, _ []string) error {
+	plan, err := lookUp(ctx, c.conn, (*admin).PlanRebalance, &adminpb.PlanRebalanceRequest{})
+	if err != nil {
 		return err
 	}
-	out := rebalanceJSON{jobResultJSON: &f.result, Plan: []stepJSON{}}
+	out := rebalanceJSON{jobResultJSON: &c.result, Plan: []stepJSON{}}
 	for _, s := range plan.GetSteps() {
 		out.Plan = append(out.Plan, stepJSON{s.Kind, s.RangeId, s.NodeId, s.TargetNodeId, s.RemainingBytes, s.Reason})
 		if s.Kind == "move" || s.TargetNodeId != 0 {
 			out.PlanBytes += s.RemainingBytes
 		}
 	}
-	if f.opt.format != outputJSON {
-		if err := writePlan(f.app.stdout, out, plan.GetNodes()); err != nil || dryRun {
-			return err
-		}
-	} else if dryRun {
-		f.result.State = "planned"
-		return writeJSON(f.app.stdout, out)
+	if c.printPlan(out, plan.Nodes); c.dryRun || c.out.err != nil { // A plan that could not be shown is not run.
+		c.result.State = "planned"
+		c.out.json(out)
+		return nil
 	}
-	return f.run(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
+	return c.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
 		return srv.Rebalance(ctx, &adminpb.RebalanceRequest{Poll: poll})
 	}, out, "The cluster is balanced.")
 }
 
-func writePlan(w io.Writer, plan rebalanceJSON, names map[uint64]string) error {
+func (c *rebalance) printPlan(plan rebalanceJSON, names map[uint64]string) {
 	if len(plan.Plan) == 0 {
-		_, err := fmt.Fprintln(w, "The plan is empty.")
-		return err
+		c.out.line("The plan is empty.")
+		return
 	}
 	var rows [][]string
 	for _, s := range plan.Plan {
-		rows = append(rows, []string{
-			s.Kind, strconv.FormatUint(s.RangeID, 10), nodeOrDash(s.FromNodeID, names), nodeOrDash(s.ToNodeID, names), sizeText(s.Bytes), orDash(s.Reason),
-		})
+		rows = append(rows, cells(s.Kind, s.RangeID, nodeOrDash(s.FromNodeID, names), nodeOrDash(s.ToNodeID, names), sizeText(s.Bytes), orDash(s.Reason)))
 	}
-	if err := writeTable(w, []string{"STEP", "RANGE", "FROM", "TO", "BYTES", "REASON"}, rows); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintf(w, "\n%s, %s to copy.\n", risk.Amount(len(rows), "step"), sizeText(plan.PlanBytes))
-	return err
+	c.out.table([]string{"STEP", "RANGE", "FROM", "TO", "BYTES", "REASON"}, rows)
+	c.out.line("\n%s, %s to copy.", risk.Amount(len(rows), "step"), sizeText(plan.PlanBytes))
 }
 
 func nodeOrDash(id uint64, names map[uint64]string) string {

@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
-	"strings"
 
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
@@ -65,7 +63,7 @@ func recoveryOf(p *recovery.Plan) recoveryJSON {
 		ClusterID: p.ClusterID, Ready: p.Check() == nil, Revision: p.Revision, ProvenRevision: p.Proven,
 		ConsistentRevision: p.Consistent, NewestRevision: p.Newest, CompactedRevision: p.Compacted, DroppedChanges: p.Dropped,
 		Keys: p.Keys, Bytes: p.Bytes, Leases: p.Leases, UnknownLeases: p.UnknownLeases, MetaDir: p.MetaDir, MetaCurrent: p.MetaCurrent,
-		Risks: []riskJSON{}, AbsentMembers: []absentMemberJSON{}, Warnings: append([]string{}, p.Warnings...), ExposedUsers: append([]string{}, p.ExposedUsers...),
+		Risks: []riskJSON{}, AbsentMembers: []absentMemberJSON{}, Warnings: notNil(p.Warnings), ExposedUsers: notNil(p.ExposedUsers),
 	}
 	for _, r := range p.Risks() {
 		out.Risks = append(out.Risks, riskJSON{string(r.Flag), r.Message, r.Accepted})
@@ -79,8 +77,8 @@ func recoveryOf(p *recovery.Plan) recoveryJSON {
 	return out
 }
 
-// writeRecoveryPlan prints the spans, and then what is kept, lost and at risk.
-func writeRecoveryPlan(w io.Writer, p *recovery.Plan) error {
+// printRecoveryPlan prints the spans, and then what is kept, lost and at risk.
+func printRecoveryPlan(out *output, p *recovery.Plan) {
 	var rows [][]string
 	for _, s := range p.Spans {
 		row := []string{boundary(s.Start), boundary(s.End), s.Dir, fmt.Sprint(s.RangeID), fmt.Sprint(s.Resolved), "ok"}
@@ -91,11 +89,9 @@ func writeRecoveryPlan(w io.Writer, p *recovery.Plan) error {
 		}
 		rows = append(rows, row)
 	}
-	if err := writeTable(w, []string{"START", "END", "SOURCE", "RANGE", "RESOLVED", "STATE"}, rows); err != nil {
-		return err
-	}
-	var text strings.Builder
-	say := func(format string, args ...any) { fmt.Fprintln(&text, config.PlainText(fmt.Sprintf(format, args...))) }
+	out.table([]string{"START", "END", "SOURCE", "RANGE", "RESOLVED", "STATE"}, rows)
+	out.line("")
+	say := func(format string, args ...any) { out.line("%s", config.PlainText(fmt.Sprintf(format, args...))) }
 	if p.Revision < p.Compacted {
 		say("No consistent state is left: some ranges are complete up to revision %d, and others are compacted at %d.", p.Consistent, p.Compacted)
 	} else {
@@ -121,6 +117,4 @@ func writeRecoveryPlan(w io.Writer, p *recovery.Plan) error {
 	for _, warning := range p.Warnings {
 		say("Warning: %s", warning)
 	}
-	_, err := fmt.Fprint(w, "\n", text.String())
-	return err
 }

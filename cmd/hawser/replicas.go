@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -51,10 +50,7 @@ func awaitReplicas(ctx context.Context, progress io.Writer, status func() (*admi
 	answered := changed
 	for pause := firstPoll; ; pause = doubling.Next(pause, firstPoll, meterLineEvery) {
 		st, err := status()
-		var exit *exitError
 		switch {
-		case errors.As(err, &exit) && exit.code == exitNotHawser:
-			return "the server reports no status", nil
 		case err != nil:
 			if time.Since(answered) > statusPatience {
 				return "", err
@@ -85,13 +81,13 @@ func awaitReplicas(ctx context.Context, progress io.Writer, status func() (*admi
 
 // finishReplicas follows a change of the setting. A known obstacle gives only a warning, because the setting is
 // stored, and may be meant for the time after it. A stall without one, or a lost server, is a failure.
-func (a *app) finishReplicas(ctx context.Context, srv *admin) error {
+func finishReplicas(ctx context.Context, stderr io.Writer, srv *admin) error {
 	const state = "the settings have changed, but some ranges may still lack replicas"
-	obstacle, err := awaitReplicas(ctx, a.stderr, func() (*adminpb.ClusterStatusResponse, error) {
+	obstacle, err := awaitReplicas(ctx, stderr, func() (*adminpb.ClusterStatusResponse, error) {
 		return call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
 	})
 	if obstacle != "" {
-		warn(a.stderr, fmt.Sprintf("%s: %s. Check \"hawser cluster status\" before you stop a node.", state, obstacle))
+		warn(stderr, fmt.Sprintf("%s: %s. Check \"hawser cluster status\" before you stop a node.", state, obstacle))
 	}
 	if err != nil && ctx.Err() != nil {
 		return failf(exitInterrupted, "interrupted; %s", state)

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"time"
-
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -18,7 +16,7 @@ func scrubStatusOf(s *adminpb.ScrubStatus) *scrubStatusJSON {
 	if s == nil {
 		return nil
 	}
-	return &scrubStatusJSON{passTime(s.OldestUnixMs), s.PendingReplicas}
+	return &scrubStatusJSON{unixMsText(s.OldestUnixMs), s.PendingReplicas}
 }
 
 func (s scrubStatusJSON) text() string {
@@ -29,14 +27,6 @@ func (s scrubStatusJSON) text() string {
 		return "every range has passed since " + *s.OldestPass
 	}
 	return risk.Amount(s.PendingReplicas, "replica") + " pending; the others have passed since " + *s.OldestPass
-}
-
-// passTime returns nil for "never".
-func passTime(unixMs int64) *string {
-	if unixMs == 0 {
-		return nil
-	}
-	return new(timeText(time.UnixMilli(unixMs)))
 }
 
 func (r rangeInfoJSON) scrubbedText() string {

@@ -114,7 +114,7 @@ func (p *pastCommand) selectKeys(args []string, argKind selectorKind) (*selectio
 		}
 	}
 	for _, path := range f.files {
-		keys, err := p.readKeys(path, p.keyFormat)
+		keys, err := readKeys(p.app, path, p.keyFormat)
 		if err != nil {
 			return nil, failf(exitUsage, "--keys-file: %w", err)
 		} else if len(keys) == 0 {

@@ -39,9 +39,16 @@ type configSource interface {
 // startFunc starts a node and returns when it serves.
 type startFunc func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error)
 
+// service is a member or a proxy, from its start to its end.
+type service struct {
+	*app
+	cfg config.Config
+	lg  *zap.Logger
+}
+
 // serve runs a server until a signal or a fault ends it. A signal during the
 // start ends the start. A second signal ends the drain.
-func (a *app) serve(ctx context.Context, source configSource) error {
+func serve(ctx context.Context, a *app, source configSource, start startFunc) error {
 	c, warnings, err := source.Load(a.environ)
 	if err != nil {
 		return failf(exitUsage, "invalid configuration:\n%w", err)
@@ -66,19 +73,20 @@ func (a *app) serve(ctx context.Context, source configSource) error {
 
 	defer holdBallast(a.environ)()
 
-	srv, signalled, err := a.startUnlessSignalled(ctx, c, lg)
+	s := service{a, c, lg}
+	srv, signalled, err := s.startUnlessSignalled(ctx, start)
 	switch {
 	case errors.Is(err, errImpatient):
 		return failf(exitFailed, "%w", err)
 	case signalled && err != nil:
 		return nil // it was asked to end, and has
 	case signalled:
-		return a.stop(ctx, srv, lg)
+		return s.stop(ctx, srv)
 	case err != nil:
 		lg.Error("failed to start", zap.Error(err))
 		return failf(exitFailed, "cannot start: %w", err)
 	}
-	return a.serveUntilEnd(ctx, c, srv, lg)
+	return s.serveUntilEnd(ctx, srv)
 }
 
 // hasTerminal reports whether the process has a controlling terminal.
@@ -95,7 +103,7 @@ var errImpatient = errors.New("second signal received during startup; exiting no
 
 // startUnlessSignalled starts the node. A signal ends the start; if it came too late for
 // that, the node has started all the same. Another signal ends the waiting: errImpatient.
-func (a *app) startUnlessSignalled(ctx context.Context, c config.Config, lg *zap.Logger) (srv server, signalled bool, err error) {
+func (s service) startUnlessSignalled(ctx context.Context, start startFunc) (srv server, signalled bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type started struct {
@@ -104,20 +112,20 @@ func (a *app) startUnlessSignalled(ctx context.Context, c config.Config, lg *zap
 	}
 	done := make(chan started, 1)
 	go func() {
-		srv, err := a.start(ctx, c, lg)
+		srv, err := start(ctx, s.cfg, s.lg)
 		done <- started{srv, err}
 	}()
 	var first time.Time
 	for {
 		select {
-		case s := <-done:
-			return s.srv, signalled, s.err
-		case sig := <-a.signals:
+		case result := <-done:
+			return result.srv, signalled, result.err
+		case sig := <-s.signals:
 			if !signalled {
-				lg.Info("received signal during start; stopping", zap.Stringer("signal", sig))
+				s.lg.Info("received signal during start; stopping", zap.Stringer("signal", sig))
 				signalled, first = true, time.Now()
 				cancel()
-			} else if time.Since(first) >= a.sameSignal {
+			} else if time.Since(first) >= s.sameSignal {
 				return nil, true, errImpatient
 			}
 		}
@@ -125,29 +133,29 @@ func (a *app) startUnlessSignalled(ctx context.Context, c config.Config, lg *zap
 }
 
 // serveUntilEnd returns when a signal or a fault has ended the node.
-func (a *app) serveUntilEnd(ctx context.Context, c config.Config, srv server, lg *zap.Logger) error {
-	lg.Info("ready to serve client requests", zap.String("address", srv.ClientAddr()))
+func (s service) serveUntilEnd(ctx context.Context, srv server) error {
+	s.lg.Info("ready to serve client requests", zap.String("address", srv.ClientAddr()))
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
-		lg.Warn("failed to notify systemd of readiness", zap.Error(err))
+		s.lg.Warn("failed to notify systemd of readiness", zap.Error(err))
 	}
 	select {
-	case sig := <-a.signals:
-		lg.Info("received signal; shutting down", zap.Stringer("signal", sig))
-		return a.stop(ctx, srv, lg)
+	case sig := <-s.signals:
+		s.lg.Info("received signal; shutting down", zap.Stringer("signal", sig))
+		return s.stop(ctx, srv)
 	case fault := <-srv.Err():
 		if fault == nil {
 			fault = errors.New("the node stopped unexpectedly")
 		}
 		if node.WasRemoved(fault) {
-			if len(c.Join) > 0 {
-				return a.idleAfterRemoval(ctx, c, srv, lg)
+			if len(s.cfg.Join) > 0 {
+				return s.idleAfterRemoval(ctx, srv)
 			}
 			// Exit 0, as etcd does, so that a service manager does not restart the node.
-			lg.Warn(fault.Error())
-			return a.stop(ctx, srv, lg)
+			s.lg.Warn(fault.Error())
+			return s.stop(ctx, srv)
 		}
-		lg.Error("the node failed", zap.Error(fault))
-		err := a.stop(ctx, srv, lg)
+		s.lg.Error("the node failed", zap.Error(fault))
+		err := s.stop(ctx, srv)
 		if !errors.Is(err, fault) { // else it tells of the fault already
 			err = errors.Join(fault, err)
 		}
@@ -156,9 +164,9 @@ func (a *app) serveUntilEnd(ctx context.Context, c config.Config, srv server, lg
 }
 
 // stop drains and ends the node. Another signal or drainTimeout ends the draining.
-func (a *app) stop(ctx context.Context, srv server, lg *zap.Logger) error {
+func (s service) stop(ctx context.Context, srv server) error {
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyStopping); err != nil {
-		lg.Warn("failed to notify systemd of shutdown", zap.Error(err))
+		s.lg.Warn("failed to notify systemd of shutdown", zap.Error(err))
 	}
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
@@ -169,13 +177,13 @@ func (a *app) stop(ctx context.Context, srv server, lg *zap.Logger) error {
 		select {
 		case err := <-done:
 			if err != nil && !node.WasRemoved(err) {
-				lg.Error("failed to stop cleanly", zap.Error(err))
+				s.lg.Error("failed to stop cleanly", zap.Error(err))
 				return failf(exitFailed, "stop: %w", err)
 			}
-			lg.Info("stopped")
+			s.lg.Info("stopped")
 			return nil
-		case sig := <-a.signals:
-			if time.Since(begun) >= a.sameSignal {
+		case sig := <-s.signals:
+			if time.Since(begun) >= s.sameSignal {
 				return failf(exitFailed, "second signal (%s) received during shutdown; exiting without waiting for in-flight requests", sig)
 			}
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -23,56 +25,26 @@ import (
 type setting struct {
 	name   string
 	parse  func(text string, into *adminpb.ClusterSettings) error
-	format func(settingsJSON) string
+	format func(*adminpb.ClusterSettings) string
+}
+
+// fieldSetting returns the setting for one field, which is shown as its zero value if it is not set.
+func fieldSetting[T any](name string, field func(*adminpb.ClusterSettings) **T, parse func(string) (*T, error), format func(T) string) setting {
+	return setting{name, func(text string, s *adminpb.ClusterSettings) (err error) {
+		*field(s), err = parse(text)
+		return err
+	}, func(s *adminpb.ClusterSettings) string { return format(*cmp.Or(*field(s), new(T))) }}
 }
 
 var clusterSettings = slices.Concat(placementSettings, backupSettings, tenantSettings)
 
 var placementSettings = []setting{
-	{
-		"replicas",
-		func(text string, s *adminpb.ClusterSettings) (err error) {
-			s.Replicas, err = parseReplicas(text)
-			s.ReplicasAuto = new(text == "auto")
-			return err
-		},
-		settingsJSON.replicasText,
-	}, {
-		"range-max-bytes",
-		func(text string, s *adminpb.ClusterSettings) (err error) {
-			s.RangeMaxBytes, err = parseByteSize(text)
-			return err
-		},
-		func(s settingsJSON) string { return exactSizeText(s.RangeMaxBytes) },
-	}, {
-		"merge-after",
-		func(text string, s *adminpb.ClusterSettings) (err error) {
-			s.MergeAfterMs, err = parseDelay(text)
-			return err
-		},
-		func(s settingsJSON) string { return delayText(s.MergeAfterMs) },
-	}, {
-		"repair-after",
-		func(text string, s *adminpb.ClusterSettings) (err error) {
-			s.RepairAfterMs, err = parseDelay(text)
-			return err
-		},
-		func(s settingsJSON) string { return delayText(s.RepairAfterMs) },
-	}, {
-		"planner",
-		func(text string, s *adminpb.ClusterSettings) (err error) {
-			s.Planner, err = parseSwitch(text)
-			return err
-		},
-		func(s settingsJSON) string { return switchText(s.Planner) },
-	}, {
-		"fast-ranges",
-		func(text string, s *adminpb.ClusterSettings) (err error) {
-			s.FastRanges, err = parseSwitch(text)
-			return err
-		},
-		func(s settingsJSON) string { return switchText(s.FastRanges) },
-	},
+	{"replicas", parseReplicas, func(s *adminpb.ClusterSettings) string { return settingsOf(s).replicasText() }},
+	fieldSetting("range-max-bytes", func(s *adminpb.ClusterSettings) **uint64 { return &s.RangeMaxBytes }, parseByteSize, exactSizeText),
+	fieldSetting("merge-after", func(s *adminpb.ClusterSettings) **uint64 { return &s.MergeAfterMs }, parseDelay, delayText),
+	fieldSetting("repair-after", func(s *adminpb.ClusterSettings) **uint64 { return &s.RepairAfterMs }, parseDelay, delayText),
+	fieldSetting("planner", func(s *adminpb.ClusterSettings) **bool { return &s.Planner }, parseSwitch, switchText),
+	fieldSetting("fast-ranges", func(s *adminpb.ClusterSettings) **bool { return &s.FastRanges }, parseSwitch, switchText),
 }
 
 func parseSwitch(text string) (*bool, error) {
@@ -111,7 +83,7 @@ type (
 
 func settingsOf(s *adminpb.ClusterSettings) settingsJSON {
 	j := settingsJSON{RangeMaxBytes: s.GetRangeMaxBytes(), MergeAfterMs: s.GetMergeAfterMs(), RepairAfterMs: s.GetRepairAfterMs(), Planner: s.GetPlanner()}
-	j.FastRanges = s == nil || s.FastRanges == nil || *s.FastRanges
+	j.FastRanges = s.GetFastRanges()
 	j.backupSettingsJSON = backupSettingsOf(s)
 	j.tenantSettingsJSON = tenantSettingsOf(s.GetTenantDefaults())
 	if s.GetReplicas() != 0 {
@@ -121,31 +93,58 @@ func settingsOf(s *adminpb.ClusterSettings) settingsJSON {
 	return j
 }
 
-func (a *app) clusterGetCommand(conn *connection) *cobra.Command {
-	var format outputFormat
-	cmd := &cobra.Command{
+// clusterGet is `cluster get`.
+type clusterGet struct {
+	env
+	// names is empty for all settings.
+	names []string
+}
+
+func clusterGetCommand(e env) *cobra.Command {
+	return &cobra.Command{
 		Use:       "get [NAME...]",
 		Short:     "Show the cluster settings",
 		Long:      "Prints NAME=VALUE for the named settings, or for all. JSON always has all of them.",
 		ValidArgs: settingNames(),
-		RunE: func(cmd *cobra.Command, names []string) error {
-			for _, name := range names {
-				if _, err := findSetting(name); err != nil {
-					return err
-				}
-			}
-			return a.showSettings(cmd.Context(), conn, format, names, func(srv *admin) (*adminpb.SettingsResponse, error) {
-				return call(cmd.Context(), srv, srv.GetSettings, &adminpb.GetSettingsRequest{})
-			})
-		},
+		RunE:      fetchAndPrint(&clusterGet{env: e}),
 	}
-	format.addFlag(cmd)
-	return cmd
 }
 
-func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
-	var format outputFormat
-	var noWait, allowSingleCopy bool
+func (c *clusterGet) parse(_ *pflag.FlagSet, names []string) error {
+	for _, name := range names {
+		if _, err := findSetting(name); err != nil {
+			return err
+		}
+	}
+	c.names = names
+	return nil
+}
+
+func (*clusterGet) fetch(ctx context.Context, srv *admin) (*adminpb.SettingsResponse, error) {
+	return call(ctx, srv, srv.GetSettings, &adminpb.GetSettingsRequest{})
+}
+
+func (c *clusterGet) print(resp *adminpb.SettingsResponse) {
+	if resp.Stale {
+		fmt.Fprintln(c.stderr, "The sequencer does not answer. These are the last settings that this server has seen.")
+	}
+	c.out.json(settingsResponseJSON{settingsOf(resp.Settings), resp.Stale})
+	for _, s := range clusterSettings {
+		if len(c.names) == 0 || slices.Contains(c.names, s.name) {
+			c.out.line("%s=%s", s.name, s.format(cmp.Or(resp.Settings, &adminpb.ClusterSettings{})))
+		}
+	}
+}
+
+// clusterSet is `cluster set`. It prints all settings afterwards.
+type clusterSet struct {
+	clusterGet
+	request adminpb.SetSettingsRequest
+	noWait  bool
+}
+
+func clusterSetCommand(e env) *cobra.Command {
+	c := &clusterSet{clusterGet: clusterGet{env: e}}
 	cmd := &cobra.Command{
 		Use:   "set NAME=VALUE...",
 		Short: "Change cluster settings, all or none",
@@ -161,55 +160,27 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
   fast-ranges=on|off         off costs writes a round trip, and no range can delay a failover
 ` + backupSettingsHelp + tenantSettingsHelp,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			settings, err := parseSettings(args)
-			if err != nil {
-				return err
-			}
-			return a.showSettings(cmd.Context(), conn, format, nil, func(srv *admin) (*adminpb.SettingsResponse, error) {
-				resp, err := call(cmd.Context(), srv, srv.SetSettings, &adminpb.SetSettingsRequest{Settings: settings, AllowSingleCopy: allowSingleCopy})
-				if exit := (*exitError)(nil); errors.As(err, &exit) && exit.code == exitNoAnswer {
-					err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
-				}
-				if err == nil && settings.Replicas != nil && !noWait {
-					err = a.finishReplicas(cmd.Context(), srv)
-				}
-				return resp, err
-			})
-		},
+		RunE: fetchAndPrint(c),
 	}
-	cmd.Flags().BoolVar(&allowSingleCopy, string(risk.AllowSingleCopy), false, "accept that replicas=1 deletes all but one copy of the data")
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for new replicas")
-	format.addFlag(cmd)
+	cmd.Flags().BoolVar(&c.request.AllowSingleCopy, string(risk.AllowSingleCopy), false, "accept that replicas=1 deletes all but one copy of the data")
+	cmd.Flags().BoolVar(&c.noWait, "no-wait", false, "do not wait for new replicas")
 	return cmd
 }
 
-// showSettings prints the named settings, or all, as a call returns them.
-func (a *app) showSettings(ctx context.Context, conn *connection, format outputFormat, names []string, get func(*admin) (*adminpb.SettingsResponse, error)) error {
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return err
+func (c *clusterSet) parse(_ *pflag.FlagSet, args []string) (err error) {
+	c.request.Settings, err = parseSettings(args)
+	return err
+}
+
+func (c *clusterSet) fetch(ctx context.Context, srv *admin) (*adminpb.SettingsResponse, error) {
+	resp, err := call(ctx, srv, srv.SetSettings, &c.request)
+	if exitCodeIs(err, exitNoAnswer) {
+		err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
 	}
-	defer closeQuietly(srv.conn)
-	resp, err := get(srv)
-	if err != nil {
-		return err
+	if err == nil && c.request.Settings.Replicas != nil && !c.noWait {
+		err = finishReplicas(ctx, c.stderr, srv)
 	}
-	if resp.Stale {
-		fmt.Fprintln(a.stderr, "The sequencer does not answer. These are the last settings that this server has seen.")
-	}
-	values := settingsOf(resp.Settings)
-	if format == outputJSON {
-		return writeJSON(a.stdout, settingsResponseJSON{values, resp.Stale})
-	}
-	for _, s := range clusterSettings {
-		if len(names) == 0 || slices.Contains(names, s.name) {
-			if _, err := fmt.Fprintf(a.stdout, "%s=%s\n", s.name, s.format(values)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return resp, err
 }
 
 func settingNames() (names []string) {
@@ -250,15 +221,15 @@ func parseSettings(args []string) (*adminpb.ClusterSettings, error) {
 	return parsed, nil
 }
 
-func parseReplicas(text string) (*uint32, error) {
-	if text == "auto" {
-		return new(uint32(placementpb.AutoReplicas)), nil
-	}
+func parseReplicas(text string, s *adminpb.ClusterSettings) error {
 	n, err := strconv.ParseUint(text, 10, 32)
-	if err != nil || n == 0 {
-		return nil, errors.New("must be auto or a whole number from 1")
+	if text == "auto" {
+		n = placementpb.AutoReplicas
+	} else if err != nil || n == 0 {
+		return errors.New("must be auto or a whole number from 1")
 	}
-	return new(uint32(n)), nil
+	s.Replicas, s.ReplicasAuto = new(uint32(n)), new(text == "auto")
+	return nil
 }
 
 // replicasText returns the setting replicas as `cluster set` takes it.

@@ -24,7 +24,7 @@ func TestSettingsAreParsedAndPrintedAlike(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := s.format(settingsOf(parsed))
+		got := s.format(parsed)
 		if again, err := parseSettings([]string{name + "=" + got}); got != want || err != nil || !proto.Equal(again, parsed) {
 			t.Errorf("%s is printed as %s, want %s; parsed again: %v, %v", given, got, want, again, err)
 		}

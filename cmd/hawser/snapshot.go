@@ -23,51 +23,53 @@ import (
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
-func (a *app) snapshotCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "snapshot",
-		Short: "Save, inspect and restore snapshot files of Hawser or etcd",
-		Long:  "status and restore take the flags of 'etcdutl snapshot'.",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(a.snapshotSaveCommand(), a.snapshotStatusCommand(), a.snapshotRestoreCommand())
+func snapshotCommand(a *app) *cobra.Command {
+	cmd := group("snapshot", "Save, inspect and restore snapshot files of Hawser or etcd", "status and restore take the flags of 'etcdutl snapshot'.")
+	cmd.AddCommand(snapshotSaveCommand(a), snapshotStatusCommand(a), snapshotRestoreCommand(a))
 	return cmd
 }
 
 const skipVersionCheckUsage = "read a snapshot of a later etcd 3 than this release knows, as if the schema had not changed"
 
-func (a *app) snapshotStatusCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "status FILE", Short: "Verify a snapshot and print its hash, revision, keys and size", Args: cobra.ExactArgs(1)}
-	format := cmd.Flags().StringP("write-out", "w", "simple", "output format: simple, table, json or fields")
-	var opts etcdfile.ReadOptions
-	cmd.Flags().BoolVar(&opts.SkipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !slices.Contains([]string{"simple", "table", "json", "fields"}, *format) {
-			return failf(exitUsage, "--write-out must be simple, table, json or fields")
-		}
-		status, err := a.snapshotStatus(cmd.Context(), args[0], opts)
-		if err != nil {
-			return unchangedIfInterrupted(err)
-		}
-		return a.writeSnapshotStatus(status, *format)
-	}
+// snapshotStatus is `snapshot status`.
+type snapshotStatus struct {
+	*app
+	format string
+	opts   etcdfile.ReadOptions
+}
+
+func snapshotStatusCommand(a *app) *cobra.Command {
+	c := &snapshotStatus{app: a}
+	cmd := &cobra.Command{Use: "status FILE", Short: "Verify a snapshot and print its hash, revision, keys and size", Args: cobra.ExactArgs(1), RunE: c.run}
+	cmd.Flags().StringVarP(&c.format, "write-out", "w", "simple", "output format: simple, table, json or fields")
+	cmd.Flags().BoolVar(&c.opts.SkipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
 	return cmd
 }
 
-func (a *app) snapshotStatus(ctx context.Context, path string, opts etcdfile.ReadOptions) (status etcdfile.Status, err error) {
+func (c *snapshotStatus) run(cmd *cobra.Command, args []string) error {
+	if !slices.Contains([]string{"simple", "table", "json", "fields"}, c.format) {
+		return failf(exitUsage, "--write-out must be simple, table, json or fields")
+	}
+	status, err := c.read(cmd.Context(), args[0])
+	if err == nil {
+		c.print(status)
+	}
+	return unchangedIfInterrupted(err)
+}
+
+func (c *snapshotStatus) read(ctx context.Context, path string) (status etcdfile.Status, err error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return status, err
 	}
 	defer file.Close()
 	interrupted := func(int) error { return ctx.Err() }
-	snapshot, err := opts.ReadFile(file)
+	snapshot, err := c.opts.ReadFile(file)
 	if err == nil {
 		err = snapshot.VerifyChecksum(interrupted)
 	}
 	if errors.Is(err, etcdfile.ErrNoChecksum) {
-		fmt.Fprintln(a.stderr, "Warning: the file has no checksum, so only its structure is checked.")
+		warn(c.stderr, "the file has no checksum, so only its structure is checked.")
 		err = nil
 	}
 	if err == nil {
@@ -79,39 +81,46 @@ func (a *app) snapshotStatus(ctx context.Context, path string, opts etcdfile.Rea
 	return status, nil
 }
 
-func (a *app) writeSnapshotStatus(s etcdfile.Status, format string) (err error) {
+func (c *snapshotStatus) print(s etcdfile.Status) {
 	version := config.PlainText(s.Version)
 	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), version}
-	switch format {
+	switch c.format {
 	case "json":
-		return writeJSON(a.stdout, s)
+		c.out.format = outputJSON
+		c.out.json(s)
 	case "table":
-		return writeTable(a.stdout, []string{"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, [][]string{row})
+		c.out.table([]string{"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, [][]string{row})
 	case "fields":
-		_, err = fmt.Fprintf(a.stdout, "\"Hash\" : %d\n\"Revision\" : %d\n\"Keys\" : %d\n\"Size\" : %d\n\"Version\" : %s\n",
-			s.Hash, s.Revision, s.TotalKey, s.TotalSize, version)
+		c.out.line("\"Hash\" : %d\n\"Revision\" : %d\n\"Keys\" : %d\n\"Size\" : %d\n\"Version\" : %s", s.Hash, s.Revision, s.TotalKey, s.TotalSize, version)
 	default:
-		_, err = fmt.Fprintln(a.stdout, strings.Join(row, ", "))
+		c.out.line("%s", strings.Join(row, ", "))
 	}
-	return err
 }
 
-// restoreFlags are the flags of 'snapshot restore'.
+// restoreFlags describe the member whose data directory a restore or a recovery creates.
 type restoreFlags struct {
 	node.RestoreConfig
 	peerURLs, replicas string
 	markCompacted      bool
 }
 
-func (a *app) snapshotRestoreCommand() *cobra.Command {
+// snapshotRestore is `snapshot restore`.
+type snapshotRestore struct {
+	*app
+	member restoreFlags
+}
+
+func snapshotRestoreCommand(a *app) *cobra.Command {
+	c := &snapshotRestore{app: a}
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Create a member's data directory from a snapshot",
 		Long: `Run this on every member of the new cluster, with the same file and the same
 flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 		Args: cobra.ExactArgs(1),
+		RunE: c.run,
 	}
-	f, flags := &restoreFlags{}, cmd.Flags()
+	f, flags := &c.member, cmd.Flags()
 	flags.SortFlags = false
 	f.addMemberFlags(flags)
 	flags.BoolVar(&f.SkipHashCheck, "skip-hash-check", false, "do not verify the checksum; needed for a file from an etcd data directory")
@@ -119,13 +128,29 @@ flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 	addCorruptionFlag(cmd, &f.RestoreOptions.AllowCorruptData)
 	flags.String("wal-dir", "", "no effect: the WAL is kept in the data directory")
 	flags.Uint64("initial-memory-map-size", 0, "no effect")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := f.parse(); err != nil {
-			return failf(exitUsage, "%w", err)
-		}
-		return unchangedIfInterrupted(a.restoreSnapshot(cmd.Context(), args[0], f.RestoreConfig))
-	}
 	return cmd
+}
+
+func (c *snapshotRestore) run(cmd *cobra.Command, args []string) error {
+	if err := c.member.parse(); err != nil {
+		return failf(exitUsage, "%w", err)
+	}
+	path := args[0]
+	if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 { // Opening it could take for ever.
+		return fmt.Errorf("%s is a pipe; save the snapshot in a file first", path)
+	}
+	r, err := c.member.create(c.app, func(target datadir.Target) (datadir.Restored, error) {
+		return datadir.Restore(cmd.Context(), path, target)
+	})
+	if err != nil {
+		return err
+	}
+	if r.UnleasedKeys > 0 {
+		fmt.Fprintf(c.stderr, "Warning: %d keys have a lease that is not in the snapshot. As in etcd, they do not expire.\n", r.UnleasedKeys)
+	}
+	c.out.line("Restored revision %d into %s (keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)",
+		r.Revision, config.PlainText(c.member.DataDir), r.Keys, r.Leases, r.Ranges, r.ClusterID, r.NodeID)
+	return nil
 }
 
 func addCorruptionFlag(cmd *cobra.Command, allow *bool) {
@@ -166,29 +191,21 @@ func (f *restoreFlags) parse() (err error) {
 	return err
 }
 
-func (a *app) restoreSnapshot(ctx context.Context, path string, cfg node.RestoreConfig) error {
+// create has restore build the member's directory, and shows its progress and warnings.
+func (f *restoreFlags) create(a *app, restore func(datadir.Target) (datadir.Restored, error)) (datadir.Restored, error) {
+	target, err := f.Target()
+	if err != nil {
+		return datadir.Restored{}, err
+	}
 	bar := newStageMeter(a.stderr)
-	cfg.Progress = bar.update
-	target, err := cfg.Target()
-	if err != nil {
-		return err
-	}
-	if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 { // Opening it could take for ever.
-		return fmt.Errorf("%s is a pipe; save the snapshot in a file first", path)
-	}
+	target.Progress = bar.update
 	defer a.writingFiles()()
-	r, err := datadir.Restore(ctx, path, target)
-	bar.end(err == nil)
-	if err != nil {
-		return err
+	done, err := restore(target)
+	if bar.end(err == nil); err != nil {
+		return done, unchangedIfInterrupted(err)
 	}
-	for _, warning := range r.Warnings {
+	for _, warning := range done.Warnings {
 		warn(a.stderr, warning)
 	}
-	if r.UnleasedKeys > 0 {
-		fmt.Fprintf(a.stderr, "Warning: %d keys have a lease that is not in the snapshot. As in etcd, they do not expire.\n", r.UnleasedKeys)
-	}
-	_, err = fmt.Fprintf(a.stdout, "Restored revision %d into %s (keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)\n",
-		r.Revision, config.PlainText(cfg.DataDir), r.Keys, r.Leases, r.Ranges, r.ClusterID, r.NodeID)
-	return err
+	return done, nil
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 
@@ -18,35 +17,40 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 )
 
-func (a *app) snapshotSaveCommand() *cobra.Command {
+// snapshotSave is `snapshot save`.
+type snapshotSave struct {
+	env
+	accepted risk.Consent
+}
+
+func snapshotSaveCommand(a *app) *cobra.Command {
+	c := &snapshotSave{}
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Take a snapshot, with flags that accept its risks",
 		Long:  "This writes the same file as 'etcdctl snapshot save'. Use it if the server refuses that, as it may without a quorum.",
 		Args:  cobra.ExactArgs(1),
+		RunE:  c.run,
 	}
-	conn := &connection{environ: a.environ}
-	conn.addFlags(cmd)
-	var consent risk.Consent
-	addRecoveryFlags(cmd, &consent)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		server, err := conn.open(cmd.Context())
-		if err != nil {
-			return err
-		}
-		defer closeQuietly(server.conn)
-		defer a.writingFiles()()
-		err = saveSnapshot(export.WithConsent(cmd.Context(), consent), online.Cluster{Conn: server.conn}, args[0])
-		if _, fromServer := status.FromError(err); fromServer {
-			err = server.explain(err)
-		}
-		if err != nil {
-			return unchangedIfInterrupted(err)
-		}
-		_, err = fmt.Fprintln(a.stdout, "Snapshot saved at", config.PlainText(args[0]))
+	c.env = a.newEnv(cmd)
+	addRecoveryFlags(cmd, &c.accepted)
+	return cmd
+}
+
+func (c *snapshotSave) run(cmd *cobra.Command, args []string) error {
+	srv, err := c.connect(cmd.Context())
+	if err != nil {
 		return err
 	}
-	return cmd
+	defer c.writingFiles()()
+	err = saveSnapshot(export.WithConsent(cmd.Context(), c.accepted), online.Cluster{Conn: srv.conn}, args[0])
+	if _, fromServer := status.FromError(err); fromServer {
+		err = srv.explain(err)
+	}
+	if err == nil {
+		c.out.line("Snapshot saved at %s", config.PlainText(args[0]))
+	}
+	return unchangedIfInterrupted(err)
 }
 
 // saveSnapshot replaces the file at path only with a snapshot that is verified and durable.

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -23,6 +25,114 @@ const (
 	// progressEvery is how often the progress of many splits is told.
 	progressEvery = time.Second
 )
+
+// rangeSplit is `range split`, which is given keys or one range.
+type rangeSplit struct {
+	env
+	keysFile     string
+	hexKeys      bool
+	keyFormat    keyFormat
+	id           string
+	skipExisting bool
+}
+
+func rangeSplitCommand(e env) *cobra.Command {
+	c := &rangeSplit{env: e}
+	cmd := &cobra.Command{
+		Use:   "split KEY... | --keys-file FILE | --id N",
+		Short: "Split ranges at keys, or halve one by size",
+		Long: `Each KEY becomes the first key of a new range. Keys may be given in any order. The
+command stops at the first split that fails and prints the completed ones. With --id, the
+range is split near the middle of its data.`,
+		RunE: c.run,
+	}
+	f := cmd.Flags()
+	f.StringVar(&c.keysFile, "keys-file", "", "file with one key per line, - for standard input; blank lines are skipped")
+	f.BoolVar(&c.hexKeys, "hex", false, "keys are given in hexadecimal")
+	c.keyFormat.addFlag(cmd)
+	f.StringVar(&c.id, "id", "", "split this range in half by size")
+	f.BoolVar(&c.skipExisting, "skip-existing", false, "skip keys that are already boundaries")
+	return cmd
+}
+
+func (c *rangeSplit) run(cmd *cobra.Command, args []string) error {
+	requests, err := c.requests(args)
+	if err != nil {
+		return err
+	}
+	srv, err := c.connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	s := &splits{srv: srv, skipExisting: c.skipExisting}
+	stop := s.tellProgress(c.stderr, len(requests), time.Tick(progressEvery))
+	done, err := s.run(cmd.Context(), byHalves(requests))
+	stop()
+	c.print(done) // What was done stays done, also after a failure.
+	return err
+}
+
+func (c *rangeSplit) print(done splitsJSON) {
+	c.out.json(done)
+	for _, key := range done.Existing {
+		c.out.line("%s is a boundary already", boundary(key))
+	}
+	var rows [][]string
+	for _, s := range done.Splits {
+		rows = append(rows, cells(boundary(s.Right.Start), s.Left.ID, s.Right.ID))
+	}
+	if len(rows) > 0 {
+		c.out.table([]string{"SPLIT AT", "LEFT", "RIGHT"}, rows)
+	}
+}
+
+// requests checks everything that can be checked before the first split.
+func (c *rangeSplit) requests(args []string) ([]*adminpb.SplitRangeRequest, error) {
+	if c.hexKeys {
+		if c.keyFormat != keysByDefault && c.keyFormat != keysInHex {
+			return nil, failf(exitUsage, "--hex contradicts --key-format %s", c.keyFormat)
+		}
+		c.keyFormat = keysInHex
+	}
+	keys := make([][]byte, len(args))
+	for i, arg := range args {
+		var err error
+		if keys[i], err = c.keyFormat.argument(arg, c.stderr); err != nil {
+			return nil, err
+		}
+	}
+	if c.keysFile != "" {
+		fromFile, err := readKeys(c.app, c.keysFile, c.keyFormat)
+		if err != nil {
+			return nil, failf(exitUsage, "--keys-file: %w", err)
+		}
+		keys = append(keys, fromFile...)
+	}
+	if c.id != "" {
+		if len(keys) > 0 {
+			return nil, failf(exitUsage, "--id and keys exclude each other")
+		}
+		id, err := parseRangeID(c.id)
+		if err != nil {
+			return nil, err
+		}
+		return []*adminpb.SplitRangeRequest{{At: &adminpb.SplitRangeRequest_RangeId{RangeId: id}}}, nil
+	}
+	if len(keys) == 0 && c.keysFile != "" {
+		return nil, failf(exitUsage, "--keys-file: %s has no keys", c.keysFile)
+	}
+	if len(keys) == 0 {
+		return nil, failf(exitUsage, "name at least one key, or --keys-file, or --id")
+	}
+	requests := make([]*adminpb.SplitRangeRequest, len(keys))
+	for i, key := range keys {
+		if len(key) == 0 {
+			return nil, failf(exitUsage, "the empty key is the start of the keyspace; nothing can be split there")
+		}
+		requests[i] = &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: key}}
+	}
+	return requests, nil
+}
 
 // byHalves orders splits so that each range is cut near the middle of what is
 // still to be cut in it, whatever the order of the keys: a range at the end of the
@@ -109,9 +219,8 @@ func (s *splits) take(requests []*adminpb.SplitRangeRequest) *adminpb.SplitRange
 func (s *splits) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeResponse, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var exit *exitError
 	switch {
-	case errors.As(err, &exit) && exit.code == exitBoundary && s.skipExisting:
+	case exitCodeIs(err, exitBoundary) && s.skipExisting:
 		s.mu.done.Existing = append(s.mu.done.Existing, r.GetKey())
 	case err != nil:
 		if s.mu.err == nil {
@@ -120,6 +229,22 @@ func (s *splits) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeRespo
 	default:
 		s.mu.done.Splits = append(s.mu.done.Splits, splitJSON{Left: rangeOf(resp.GetLeft()), Right: rangeOf(resp.GetRight())})
 	}
+}
+
+// describeSplitFailure says which of several splits failed, that one whose answer
+// is missing may have been done, and how to go on past a boundary.
+func describeSplitFailure(err error, req *adminpb.SplitRangeRequest) error {
+	what := fmt.Sprintf("split of range %d", req.GetRangeId())
+	if key := req.GetKey(); key != nil {
+		what = "split at " + adminpb.KeyText(key)
+	}
+	switch {
+	case exitCodeIs(err, exitNoAnswer):
+		return fmt.Errorf("%s: %w; the split may still have succeeded; check with \"hawser range list\"", what, err)
+	case exitCodeIs(err, exitBoundary):
+		return fmt.Errorf("%s: %w; use --skip-existing to ignore such keys", what, err)
+	}
+	return fmt.Errorf("%s: %w", what, err)
 }
 
 // made is the number of keys that are dealt with.
@@ -131,14 +256,14 @@ func (s *splits) made() int {
 
 // tellProgress says on standard error how far the splits are, at each tick until
 // the function that it returns is called.
-func (a *app) tellProgress(s *splits, total int, tick <-chan time.Time) (stop func()) {
+func (s *splits) tellProgress(stderr io.Writer, total int, tick <-chan time.Time) (stop func()) {
 	end, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
 		for {
 			select {
 			case <-tick:
-				fmt.Fprintf(a.stderr, "%d of %d splits are done\n", s.made(), total)
+				fmt.Fprintf(stderr, "%d of %d splits are done\n", s.made(), total)
 			case <-end:
 				return
 			}

@@ -84,11 +84,10 @@ func (w *watched) Write(p []byte) (int, error) {
 
 func TestProgressOfManySplits(t *testing.T) {
 	errs := &watched{wrote: make(chan struct{}, 10)}
-	a := &app{stderr: errs}
 	s := &splits{}
 	s.put(&adminpb.SplitRangeRequest{}, &adminpb.SplitRangeResponse{}, nil)
 	tick := make(chan time.Time)
-	stop := a.tellProgress(s, 3, tick)
+	stop := s.tellProgress(errs, 3, tick)
 	tick <- time.Time{}
 	deadline.Receive(t, errs.wrote)
 	stop()

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -39,23 +38,29 @@ func findingsOf(resp *adminpb.CheckFollowingResponse) []findingJSON {
 	return findings
 }
 
-func writeFindings(w io.Writer, findings []findingJSON) error {
-	var b strings.Builder
-	for _, f := range findings {
-		fmt.Fprintf(&b, "%s (%s): %s\n", strings.ToUpper(f.Severity[:1])+f.Severity[1:], printable(f.ID), printable(f.Message))
-		if f.Remedy != "" {
-			fmt.Fprintf(&b, "  %s\n", printable(f.Remedy))
-		}
-		if f.Flag != "" {
-			fmt.Fprintf(&b, "  This is refused as a risk, unless --%s accepts it.\n", printable(f.Flag))
-		}
+// text is a finding's lines, without the last line break.
+func (f findingJSON) text() string {
+	text := fmt.Sprintf("%s (%s): %s", strings.ToUpper(f.Severity[:1])+f.Severity[1:], printable(f.ID), printable(f.Message))
+	if f.Remedy != "" {
+		text += "\n  " + printable(f.Remedy)
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	if f.Flag != "" {
+		text += fmt.Sprintf("\n  This is refused as a risk, unless --%s accepts it.", printable(f.Flag))
+	}
+	return text
 }
 
-func (c *standbyCommands) checkCommand() *cobra.Command {
-	var flags startFlags
+// followCheck is `follow check`.
+type followCheck struct {
+	*standby
+	// own are the flags of start.
+	start   startFlags
+	own     *pflag.FlagSet
+	request adminpb.CheckFollowingRequest
+}
+
+func followCheckCommand(s *standby) *cobra.Command {
+	c := &followCheck{standby: s, own: pflag.NewFlagSet("", pflag.ContinueOnError)}
 	cmd := &cobra.Command{
 		Use:   "check [--source ENDPOINTS]",
 		Short: "Report what will break when clients move to this cluster",
@@ -66,64 +71,66 @@ A finding that is a risk names the flag that the start or the promotion needs fo
 Before following, give the flags of "hawser follow start". The check changes nothing. The exit code is
 7 if it finds an error, and 0 if it finds only warnings. It sees the flags of the server that answers.`,
 		Example: "  hawser follow check --endpoints hawser1:2379 --source etcd1:2379,etcd2:2379,etcd3:2379 --forward",
+		RunE:    fetchAndPrint(c),
 	}
-	own := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.add(own, c.subject)
-	cmd.Flags().AddFlagSet(own)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		r, given := new(adminpb.CheckFollowingRequest), false
-		own.VisitAll(func(f *pflag.Flag) { given = given || f.Changed })
-		if given {
-			if r.Start, err = flags.request(c.app.environ); err != nil {
-				return err
-			}
-		}
-		return c.check(cmd.Context(), r)
-	}
+	c.start.add(c.own, s.subject)
+	cmd.Flags().AddFlagSet(c.own)
 	return cmd
 }
 
-func (c *standbyCommands) check(ctx context.Context, r *adminpb.CheckFollowingRequest) error {
+func (c *followCheck) parse(*pflag.FlagSet, []string) (err error) {
 	c.allowForSource()
-	srv, err := c.conn.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, adminpb.NewPreflightClient(c.through(srv)).CheckFollowing, r)
-	if err != nil {
-		return err
-	}
-	findings := findingsOf(resp)
-	switch {
-	case c.format == outputJSON:
-		err = writeJSON(c.app.stdout, map[string]any{"findings": findings})
-	case len(findings) == 0:
-		_, err = fmt.Fprintln(c.app.stdout, "The check found nothing.")
-	default:
-		err = writeFindings(c.app.stdout, findings)
-	}
-	if err == nil && slices.ContainsFunc(findings, findingJSON.isError) {
-		return failf(exitPrecondition, "the check has found an error")
+	given := false
+	c.own.VisitAll(func(f *pflag.Flag) { given = given || f.Changed })
+	if given {
+		c.request.Start, err = c.start.request(c.environ)
 	}
 	return err
 }
 
-// preflight prints the findings of a check, and never stops the command: the server itself refuses
-// what is unsafe or cannot succeed, so errors are left to it. It returns nil if there was no check.
-func (c *standbyCommands) preflight(ctx context.Context, srv *admin, r *adminpb.CheckFollowingRequest) []findingJSON {
+func (c *followCheck) fetch(ctx context.Context, srv *admin) ([]findingJSON, error) {
+	resp, err := call(ctx, srv, adminpb.NewPreflightClient(c.through(srv)).CheckFollowing, &c.request)
+	return findingsOf(resp), err
+}
+
+func (c *followCheck) print(findings []findingJSON) {
+	c.out.json(map[string]any{"findings": findings})
+	if len(findings) == 0 {
+		c.out.line("The check found nothing.")
+	}
+	for _, f := range findings {
+		c.out.line("%s", f.text())
+	}
+	if slices.ContainsFunc(findings, findingJSON.isError) {
+		c.out.fail(failf(exitPrecondition, "the check has found an error"))
+	}
+}
+
+// preflight prints the findings of a check before a change, and keeps them. No finding stops the command: the server
+// itself refuses what is unsafe or cannot succeed. start is nil before a promotion.
+func (s *standby) preflight(ctx context.Context, start *adminpb.StartFollowingRequest) error {
+	s.allowForSource()
+	srv, err := s.connect(ctx)
+	if err != nil {
+		return err
+	}
 	limited, cancel := context.WithTimeout(ctx, min(preflightTimeout, srv.timeout))
 	defer cancel()
-	resp, err := adminpb.NewPreflightClient(c.through(srv)).CheckFollowing(limited, r)
-	if code := status.Code(err); code == codes.DeadlineExceeded || code == codes.Unavailable {
-		fmt.Fprintln(c.app.stderr, "Warning:", c.command("check"), "got no answer:", printable(status.Convert(err).Message()))
+	resp, err := adminpb.NewPreflightClient(s.through(srv)).CheckFollowing(limited, &adminpb.CheckFollowingRequest{Start: start})
+	s.findings = nil
+	switch code := status.Code(err); { // The change meets any other error too.
+	case ctx.Err() != nil:
+		return failf(exitInterrupted, "interrupted; nothing was changed")
+	case code == codes.DeadlineExceeded, code == codes.Unavailable:
+		fmt.Fprintln(s.stderr, "Warning:", s.command("check"), "got no answer:", printable(status.Convert(err).Message()))
+	case err == nil:
+		s.findings = findingsOf(resp)
 	}
-	if err != nil { // An earlier release has no check, and the change meets any other error too.
-		return nil
+	for _, f := range s.findings {
+		// The server's answer has the errors, and the risks of a promotion.
+		if !f.isError() && (f.Flag == "" || start != nil) {
+			fmt.Fprintln(s.stderr, f.text())
+		}
 	}
-	findings := findingsOf(resp)
-	// The server's answer has the errors, and the risks of a promotion.
-	inAnswer := func(f findingJSON) bool { return f.isError() || f.Flag != "" && r.Start == nil }
-	_ = writeFindings(c.app.stderr, slices.DeleteFunc(slices.Clone(findings), inAnswer)) // as for any warning
-	return findings
+	return nil
 }

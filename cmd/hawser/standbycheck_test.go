@@ -53,7 +53,7 @@ func TestFindingsArePrintedAndStopOnlyTheCheck(t *testing.T) {
 		{"start --source a:1", status.Error(codes.Unavailable, "busy"), 0, "Following", "got no answer: busy"},
 		{"promote", warning, 0, "Promoted", printed},
 		{"promote -o json", fence, 0, `"step": "done"`, "Stop etcd now"},
-		{"promote", status.Error(codes.Unimplemented, "an earlier release"), 0, "Promoted", "Stop etcd now"},
+		{"promote", status.Error(codes.Internal, "broken"), 0, "Promoted", "Stop etcd now"},
 	} {
 		standby := &scriptedStandby{script: []any{`phase: FOLLOW_PHASE_FOLLOWING source_version: "3.4.16" promotion {step: STEP_DONE held_unix_ms: 1}`}}
 		addr := listen(t, func(g *grpc.Server) {

@@ -2,19 +2,14 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// standbyMeter shows the progress of a load or a promotion: a bar on a terminal if the total is
+// updateStandby shows the progress of a load or a promotion: a bar on a terminal if the total is
 // known, and otherwise a line now and then.
-type standbyMeter struct{ jobMeter }
-
-func newStandbyMeter(out io.Writer) *standbyMeter { return &standbyMeter{*newJobMeter(out)} }
-
-func (m *standbyMeter) update(now time.Time, s *adminpb.FollowStatus) {
+func (m *jobMeter) updateStandby(now time.Time, s *adminpb.FollowStatus) {
 	st := followStatusOf(s)
 	if st.Error != "" && st.State != "halted" {
 		m.notify("retrying: " + printable(st.Error))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -20,8 +21,15 @@ const releaseWait = 10 * time.Second
 // tenantBump is the server's default for a tenant's forced promotion.
 const tenantBump = 10_000_000
 
-func (c *standbyCommands) promoteCommand() *cobra.Command {
-	var r adminpb.PromoteRequest
+// promote is `follow promote`.
+type promote struct {
+	*standby
+	flags   *pflag.FlagSet
+	request adminpb.PromoteRequest
+}
+
+func promoteCommand(s *standby) *cobra.Command {
+	c := &promote{standby: s}
 	cmd := &cobra.Command{
 		Use:   "promote",
 		Short: "Fence the source, and accept writes in its place",
@@ -32,30 +40,10 @@ because it would go on answering them with outdated data. The promotion first lo
 
 --force is for a source that is gone. Writes that have not arrived are LOST, and nothing fences the
 source. "hawser follow status" shows how far behind the copy is.`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			switch {
-			case !r.Force && cmd.Flags().Changed("bump-revision"):
-				return failf(exitUsage, "--bump-revision needs --force")
-			case !r.Force && r.AllowExposedKeys:
-				return failf(exitUsage, "--allow-exposed-keys needs --force")
-			case !r.Force:
-				r.BumpRevision, c.checkFirst = 0, new(adminpb.CheckFollowingRequest)
-			case r.BumpRevision <= 0:
-				return failf(exitUsage, "--bump-revision must be above 0, or lost revisions would be used again")
-			}
-			if !r.Force && !r.AllowDirectClients {
-				c.serverWaits = follow.QuietWindow
-			}
-			return changeStandby(cmd.Context(), c, adminpb.FollowClient.Promote, &r, func(ctx context.Context, s *standbySession) (string, error) {
-				suspends := s.fenceSuspendsAuth()
-				text, err := awaitPromotion(ctx, s)
-				if p := s.status.Promotion; suspends && p.GetHeldUnixMs() != 0 {
-					fmt.Fprintln(c.app.stderr, "Warning:", suspendedAuthAdvice(p))
-				}
-				return text, err
-			})
-		},
+		RunE: startingJob(c.run),
 	}
+	r := &c.request
+	c.flags = cmd.Flags()
 	c.addRetryFlag(cmd)
 	bump := int64(follow.DefaultBump)
 	if c.isTenant {
@@ -72,9 +60,37 @@ source. "hawser follow status" shows how far behind the copy is.`,
 	return cmd
 }
 
+func (c *promote) run(ctx context.Context, _ []string) error {
+	r := &c.request
+	switch {
+	case !r.Force && c.flags.Changed("bump-revision"):
+		return failf(exitUsage, "--bump-revision needs --force")
+	case !r.Force && r.AllowExposedKeys:
+		return failf(exitUsage, "--allow-exposed-keys needs --force")
+	case !r.Force:
+		if r.BumpRevision = 0; !r.AllowDirectClients {
+			c.conn.serverWaits = follow.QuietWindow
+		}
+		if err := c.preflight(ctx, nil); err != nil {
+			return err
+		}
+	case r.BumpRevision <= 0:
+		return failf(exitUsage, "--bump-revision must be above 0, or lost revisions would be used again")
+	}
+	if err := changeStandby(ctx, c.standby, adminpb.FollowClient.Promote, r); err != nil {
+		return err
+	}
+	suspends := c.fenceSuspendsAuth()
+	text, err := c.awaitPromotion(ctx)
+	if p := c.status.Promotion; suspends && p.GetHeldUnixMs() != 0 {
+		warn(c.stderr, suspendedAuthAdvice(p))
+	}
+	return c.finish(text, err)
+}
+
 // fenceSuspendsAuth needs a status from before the end of the promotion. Without a complete check, it
 // assumes that the source has authentication on.
-func (s *standbySession) fenceSuspendsAuth() bool {
+func (s *standby) fenceSuspendsAuth() bool {
 	found := func(id string) bool {
 		return slices.ContainsFunc(s.findings, func(f findingJSON) bool { return f.ID == id })
 	}
@@ -92,7 +108,7 @@ func suspendedAuthAdvice(p *adminpb.FollowPromotion) string {
 		"Stop etcd now, or restart each member, which keeps the fence and restores the checks."
 }
 
-func awaitPromotion(ctx context.Context, s *standbySession) (string, error) {
+func (s *standby) awaitPromotion(ctx context.Context) (string, error) {
 	attempt := s.status.Promotion.GetAttempt()
 	var failed time.Time
 	err := s.await(ctx, "the promotion", func(st *adminpb.FollowStatus) bool {

@@ -23,49 +23,16 @@ const (
 	caughtUp = 2 * time.Second
 )
 
-// sourceFlags mirror etcdctl's connection flags.
-type sourceFlags struct {
-	endpoints         []string
-	cacert, cert, key string
-	skipVerify        bool
-	user, password    string
-}
-
-// startFlags make the request of `follow start`.
+// startFlags make the request of `follow start`. Those of the source mirror etcdctl's connection flags.
 type startFlags struct {
-	sourceFlags
-	forward, skipVersionCheck                                                 bool
-	replaceAuth, allowAnonymous, allowExposedKeys, allowRevisionJump, discard bool
+	start                        adminpb.StartFollowingRequest
+	endpoints                    []string
+	cacert, cert, key            string
+	user, password               string
+	skipVerify, skipVersionCheck bool
 }
 
 func (s *startFlags) add(f *pflag.FlagSet, of subject) {
-	s.sourceFlags.add(f)
-	f.BoolVar(&s.skipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
-	f.BoolVar(&s.discard, string(risk.Discard), false, "accept that a load deletes or overwrites keys which a restored source has lost")
-	if of.isTenant {
-		f.BoolVar(&s.allowRevisionJump, string(risk.AllowRevisionJump), false, "accept that this cluster's revision jumps by more than 100,000,000")
-		f.BoolVar(&s.forward, "forward", false, "serve the tenant's users from the source until the promotion")
-		return
-	}
-	f.BoolVar(&s.forward, "forward", false, "send clients' writes to the source, and serve linearizable reads")
-	f.BoolVar(&s.allowExposedKeys, string(risk.AllowExposedKeys), false, "accept that this cluster learns late of a permission that etcd 3.4 revokes")
-	f.BoolVar(&s.replaceAuth, string(risk.ReplaceAuth), false, "accept that the source's users and roles replace existing ones")
-	f.BoolVar(&s.allowAnonymous, string(risk.AllowAnonymous), false, "accept that clients without a certificate or a login reach the data of a tenant, or of a source that demands certificates")
-}
-
-func (s *startFlags) request(environ []string) (*adminpb.StartFollowingRequest, error) {
-	source, err := s.source(environ)
-	if err != nil {
-		return nil, err
-	}
-	source.SkipVersionCheck = s.skipVersionCheck
-	return &adminpb.StartFollowingRequest{
-		Source: source, Forward: s.forward,
-		ReplaceAuth: s.replaceAuth, AllowAnonymous: s.allowAnonymous, AllowExposedKeys: s.allowExposedKeys, AllowRevisionJump: s.allowRevisionJump, Discard: s.discard,
-	}, nil
-}
-
-func (s *sourceFlags) add(f *pflag.FlagSet) {
 	f.StringSliceVar(&s.endpoints, "source", nil, "client addresses of the source, as this cluster's servers reach them")
 	f.StringVar(&s.cacert, "source-cacert", "", "CA bundle that verifies the source (default: that of each server's system)")
 	f.StringVar(&s.cert, "source-cert", "", "client certificate for the source")
@@ -73,12 +40,23 @@ func (s *sourceFlags) add(f *pflag.FlagSet) {
 	f.BoolVar(&s.skipVerify, "source-insecure-skip-tls-verify", false, "do not verify the source's certificates")
 	f.StringVar(&s.user, "source-user", "", "NAME[:PASSWORD] of a user with the root role at the source, or of the tenant to follow (or $HAWSER_SOURCE_USER)")
 	f.StringVar(&s.password, "source-password", "", "password, if --source-user has none (or $HAWSER_SOURCE_PASSWORD)")
+	f.BoolVar(&s.skipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
+	f.BoolVar(&s.start.Discard, string(risk.Discard), false, "accept that a load deletes or overwrites keys which a restored source has lost")
+	if of.isTenant {
+		f.BoolVar(&s.start.AllowRevisionJump, string(risk.AllowRevisionJump), false, "accept that this cluster's revision jumps by more than 100,000,000")
+		f.BoolVar(&s.start.Forward, "forward", false, "serve the tenant's users from the source until the promotion")
+		return
+	}
+	f.BoolVar(&s.start.Forward, "forward", false, "send clients' writes to the source, and serve linearizable reads")
+	f.BoolVar(&s.start.AllowExposedKeys, string(risk.AllowExposedKeys), false, "accept that this cluster learns late of a permission that etcd 3.4 revokes")
+	f.BoolVar(&s.start.ReplaceAuth, string(risk.ReplaceAuth), false, "accept that the source's users and roles replace existing ones")
+	f.BoolVar(&s.start.AllowAnonymous, string(risk.AllowAnonymous), false, "accept that clients without a certificate or a login reach the data of a tenant, or of a source that demands certificates")
 }
 
-// source reads the files. As in etcdctl, a separate password makes a colon part of the name.
-func (s *sourceFlags) source(environ []string) (*adminpb.FollowSource, error) {
+// request reads the files. As in etcdctl, a separate password makes a colon part of the name.
+func (s *startFlags) request(environ []string) (*adminpb.StartFollowingRequest, error) {
 	source := &adminpb.FollowSource{
-		Endpoints: s.endpoints, InsecureSkipVerify: s.skipVerify,
+		Endpoints: s.endpoints, InsecureSkipVerify: s.skipVerify, SkipVersionCheck: s.skipVersionCheck,
 		Login: cmp.Or(s.user, lookupEnv(environ, "HAWSER_SOURCE_USER")), Password: s.password,
 	}
 	if source.Password == "" {
@@ -104,7 +82,8 @@ func (s *sourceFlags) source(environ []string) (*adminpb.FollowSource, error) {
 			return nil, failf(exitUsage, "%s: %w", file.flag, err)
 		}
 	}
-	return source, nil
+	s.start.Source = source
+	return &s.start, nil
 }
 
 // readSourceFile returns nil for no path. It does not quote a private key that was given as the path.
@@ -122,9 +101,15 @@ func readSourceFile(path string) ([]byte, error) {
 	return content, err
 }
 
-func (c *standbyCommands) startCommand() *cobra.Command {
-	var flags startFlags
-	var wait bool
+// followStart is `follow start`.
+type followStart struct {
+	*standby
+	flags startFlags
+	wait  bool
+}
+
+func followStartCommand(s *standby) *cobra.Command {
+	c := &followStart{standby: s}
 	cmd := &cobra.Command{
 		Use:   "start --source ENDPOINTS",
 		Short: "Make an empty or fenced cluster a follower",
@@ -134,32 +119,37 @@ changes. The source is etcd 3.4 to 3.7, or Hawser. Its users and roles replace t
 The cluster stores the login and the content of the TLS files until it is stopped or promoted.
 Repeat the command, with all its flags, to change them or --forward, or to resume.`,
 		Example: "  hawser follow start --endpoints hawser1:2379 --source etcd1:2379,etcd2:2379,etcd3:2379 --forward --wait",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			r, err := flags.request(c.app.environ)
-			if err != nil {
-				return err
-			}
-			c.checkFirst = &adminpb.CheckFollowingRequest{Start: r}
-			return changeStandby(cmd.Context(), c, adminpb.FollowClient.StartFollowing, r, func(ctx context.Context, s *standbySession) (string, error) {
-				if wait {
-					if err := s.awaitCatchUp(ctx, r.Source); err != nil {
-						return "", err
-					}
-				}
-				return c.startedText(followStatusOf(s.status))
-			})
-		},
+		RunE:    startingJob(c.run),
 	}
-	flags.add(cmd.Flags(), c.subject)
-	cmd.Flags().BoolVar(&wait, "wait", false, "return when the copy is loaded and has caught up, or has kept failing for --retry-for")
+	c.flags.add(cmd.Flags(), c.subject)
+	cmd.Flags().BoolVar(&c.wait, "wait", false, "return when the copy is loaded and has caught up, or has kept failing for --retry-for")
 	c.addRetryFlag(cmd)
 	return cmd
+}
+
+func (c *followStart) run(ctx context.Context, _ []string) error {
+	r, err := c.flags.request(c.environ)
+	if err != nil {
+		return err
+	}
+	if err := c.preflight(ctx, r); err != nil {
+		return err
+	}
+	if err := changeStandby(ctx, c.standby, adminpb.FollowClient.StartFollowing, r); err != nil {
+		return err
+	}
+	if c.wait {
+		if err := c.awaitCatchUp(ctx, r.Source); err != nil {
+			return c.finish("", err)
+		}
+	}
+	return c.finish(c.startedText(followStatusOf(c.status)))
 }
 
 // awaitCatchUp also waits while the phase is FOLLOWING, because a follower that resumes may yet find
 // that it must load again, or halt. A load brings the source's users, so if the command is rejected
 // meanwhile, it goes on as the source's user.
-func (s *standbySession) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource) error {
+func (s *standby) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource) error {
 	what := "following, which replaces the users,"
 	if s.isTenant {
 		what = "the move"
@@ -186,10 +176,9 @@ func (s *standbySession) awaitCatchUp(ctx context.Context, source *adminpb.Follo
 		return st.NodeId != 0 && st.Load == nil && st.Error == "" && st.Revision >= target && st.LagMs < caughtUp.Milliseconds()
 	}
 	err := s.await(ctx, what, done)
-	var exit *exitError
-	if !s.isTenant && errors.As(err, &exit) && exit.code == exitFailed && source.Login != "" && !strings.Contains(source.Login, ":") {
-		s.servers.disconnect()
-		s.servers.conn.user, s.servers.conn.password = source.Login, source.Password
+	if !s.isTenant && exitCodeIs(err, exitFailed) && source.Login != "" && !strings.Contains(source.Login, ":") {
+		s.conn.leave()
+		s.conn.user, s.conn.password = source.Login, source.Password
 		err = s.await(ctx, what, done)
 	}
 	return cmp.Or(err, lasting)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 	"time"
@@ -67,7 +66,7 @@ func clusterFollowOf(s *adminpb.FollowStatus) *followStatusJSON {
 
 func followStatusOf(s *adminpb.FollowStatus) followStatusJSON {
 	st := followStatusJSON{
-		State: enumWord(s.Phase, "FOLLOW_PHASE_"), Source: orEmpty(s.Endpoints), SourceClusterID: s.SourceClusterId, SourceVersion: s.SourceVersion,
+		State: enumWord(s.Phase, "FOLLOW_PHASE_"), Source: notNil(s.Endpoints), SourceClusterID: s.SourceClusterId, SourceVersion: s.SourceVersion,
 		Forward: s.Forward, Revision: s.Revision, SourceRevision: s.SourceRevision, Error: s.Error, NodeID: s.NodeId,
 		FenceToken: tokenText(s.FenceToken), Stale: s.Stale,
 	}
@@ -95,7 +94,7 @@ func followStatusOf(s *adminpb.FollowStatus) followStatusJSON {
 }
 
 func enumWord(value fmt.Stringer, prefix string) string {
-	return strings.ToLower(strings.TrimPrefix(value.String(), prefix))
+	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(value.String(), prefix)), "_", "-")
 }
 
 // tokenText is decimal, as in the server's errors and in etcdctl's list of alarms.
@@ -106,6 +105,7 @@ func tokenText(token uint64) string {
 	return decimal(token)
 }
 
+// unixMsText returns nil for "never".
 func unixMsText(ms int64) *string {
 	if ms == 0 {
 		return nil
@@ -184,7 +184,7 @@ func (p *promotionJSON) text() string {
 	return fmt.Sprintf("%s: %s compared", p.Step, risk.Amount(p.ComparedKeys, "key"))
 }
 
-func writeFollowStatus(w io.Writer, st followStatusJSON) error {
+func (st followStatusJSON) printText(out *output) {
 	var rows [][]string
 	add := func(name, text string) { rows = append(rows, []string{name, text}) }
 	if st.State != "none" && st.State != "fenced" && (!st.ofTenant || st.SourceKind != "") {
@@ -207,14 +207,11 @@ func writeFollowStatus(w io.Writer, st followStatusJSON) error {
 	if st.Error != "" {
 		add("Error", printable(st.Error))
 	}
-	var b strings.Builder
-	_ = writeTable(&b, []string{"State", st.State}, rows) // A strings.Builder does not fail.
+	out.table([]string{"State", st.State}, rows)
 	if st.Promotion != nil && st.Promotion.FenceRemains {
-		fmt.Fprintf(&b, "\n%s\n", fenceAdvice(st))
+		out.line("\n%s", fenceAdvice(st))
 	}
 	if st.Stale {
-		b.WriteString("\nThis server has no quorum, so this is the last state that it has seen.\n")
+		out.line("\nThis server has no quorum, so this is the last state that it has seen.")
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }

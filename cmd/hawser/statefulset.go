@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,17 +26,11 @@ const (
 	maxHookDialTimeout = 40 * time.Second
 )
 
-func (a *app) statefulSetCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "statefulset",
-		Short: "Match the cluster to a Kubernetes StatefulSet; the Helm chart's hooks",
-		Long: `The commands act on the members whose peer URLs have the host NAME-ORDINAL.DOMAIN, and never call
-Kubernetes. They retry until --timeout, and are safe to interrupt and repeat.`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	h := &hook{app: a, conn: &connection{environ: a.environ}}
-	h.conn.addFlags(cmd)
+func statefulSetCommand(a *app) *cobra.Command {
+	cmd := group("statefulset", "Match the cluster to a Kubernetes StatefulSet; the Helm chart's hooks",
+		`The commands act on the members whose peer URLs have the host NAME-ORDINAL.DOMAIN, and never call
+Kubernetes. They retry until --timeout, and are safe to interrupt and repeat.`)
+	h := &hook{env: a.newEnv(cmd)}
 	prepare := &cobra.Command{
 		Use:   "prepare [SETTING=VALUE...]",
 		Short: "Drain and remove the members whose pods are about to go",
@@ -69,15 +62,14 @@ make it 0 if the command also runs before the first installation.`,
 
 // hook is one run of a statefulset command.
 type hook struct {
-	app                     *app
-	conn                    *connection
+	env
 	set                     statefulSet
 	timeout                 time.Duration
 	checkHealth, enableAuth bool
 	// settings is nil if none is given.
 	settings *adminpb.ClusterSettings
 
-	// srv is nil between a failure and the next connection.
+	// srv is the server of the step that runs.
 	srv *admin
 	// said is the last line of progress.
 	said string
@@ -90,7 +82,7 @@ type pending string
 
 func (p pending) Error() string { return string(p) }
 
-func (h *hook) command(run func(context.Context) error) func(*cobra.Command, []string) error {
+func (h *hook) command(run func(context.Context) error) runFunc {
 	return func(cmd *cobra.Command, args []string) (err error) {
 		if h.set.name == "" || h.set.domain == "" || h.set.replicas < 1 || h.timeout <= 0 {
 			return failf(exitUsage, "--name and --domain are required, and --replicas and --timeout must be above zero")
@@ -103,10 +95,8 @@ func (h *hook) command(run func(context.Context) error) func(*cobra.Command, []s
 		if err := h.conn.readEnvironment(); err != nil {
 			return err
 		}
-		h.conn.environ = nil // already applied
 		ctx, cancel := context.WithTimeout(cmd.Context(), h.timeout)
 		defer cancel()
-		defer h.disconnect()
 		return run(ctx)
 	}
 }
@@ -114,7 +104,7 @@ func (h *hook) command(run func(context.Context) error) func(*cobra.Command, []s
 func (h *hook) prepare(ctx context.Context) error {
 	shrinking := true
 	for _, variable := range []string{defaultReplicasVariable, currentReplicasVariable} {
-		if text := lookupEnv(h.app.environ, variable); text != "" {
+		if text := lookupEnv(h.environ, variable); text != "" {
 			current, err := strconv.Atoi(text)
 			if err != nil {
 				return failf(exitUsage, "%s=%q is not a number", variable, text)
@@ -162,7 +152,7 @@ func (h *hook) prepare(ctx context.Context) error {
 func (h *hook) reconcile(ctx context.Context) error {
 	var steps []func(context.Context) error
 	if h.enableAuth {
-		password := lookupEnv(h.app.environ, rootPasswordVariable)
+		password := lookupEnv(h.environ, rootPasswordVariable)
 		if password == "" {
 			return failf(exitUsage, "--enable-auth needs a password in %s", rootPasswordVariable)
 		}
@@ -173,7 +163,7 @@ func (h *hook) reconcile(ctx context.Context) error {
 			_, err := call(ctx, h.srv, h.srv.SetSettings, &adminpb.SetSettingsRequest{Settings: h.settings})
 			switch {
 			case err != nil && strings.Contains(err.Error(), "--backup-allowed-urls"):
-				h.disconnect() // the rolling update brings the new flag
+				// The rolling update brings the new flag.
 			case risk.Needs(err, risk.AllowSingleCopy):
 				return rejectedError{failf(exitPrecondition, "%v; run \"hawser cluster set replicas=1\" yourself first", risk.Refused(err)[0].Message)}
 			case exitCodeIs(err, exitUsage):
@@ -187,19 +177,14 @@ func (h *hook) reconcile(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintln(h.app.stdout, "Every pod is a voting member and has caught up.")
-	return err
+	h.out.line("Every pod is a voting member and has caught up.")
+	return nil
 }
 
 // rejectedError is a failure that repeating cannot cure.
 type rejectedError struct{ error }
 
 func (e rejectedError) Unwrap() error { return e.error }
-
-func exitCodeIs(err error, code int) bool {
-	var exit *exitError
-	return errors.As(err, &exit) && exit.code == code
-}
 
 // repeat runs a step until it succeeds.
 func (h *hook) repeat(ctx context.Context, step func(context.Context) error) error {
@@ -217,24 +202,17 @@ func (h *hook) repeat(ctx context.Context, step func(context.Context) error) err
 // try runs a step once. After a failure the next try has a new connection, because the server may be
 // a learner, or a member that was just removed.
 func (h *hook) try(ctx context.Context, step func(context.Context) error) (err error) {
-	if h.srv == nil {
-		began := time.Now()
-		// A timeout may come from slow DNS, which the same timeout would never get past.
-		if h.srv, err = h.conn.open(ctx); err != nil && time.Since(began) >= h.conn.dialTimeout && 2*h.conn.dialTimeout <= maxHookDialTimeout {
-			h.conn.dialTimeout *= 2
-		}
-	}
-	if err == nil {
+	began := time.Now()
+	if h.srv, err = h.connect(ctx); err == nil {
 		err = step(ctx)
+	} else if time.Since(began) >= h.conn.dialTimeout && 2*h.conn.dialTimeout <= maxHookDialTimeout {
+		h.conn.dialTimeout *= 2 // A timeout may come from slow DNS, which the same timeout would never get past.
 	}
 	if err != nil && ctx.Err() == nil && !errors.As(err, new(rejectedError)) {
 		h.say(err.Error())
 	}
 	if err != nil && !errors.As(err, new(pending)) {
-		h.disconnect()
-		if e := h.conn.endpoints; len(e) > 1 {
-			h.conn.endpoints = slices.Concat(e[1:], e[:1])
-		}
+		h.conn.leave()
 	}
 	return err
 }
@@ -255,13 +233,6 @@ func (h *hook) pause(ctx context.Context) error {
 func (h *hook) say(line string) {
 	if line != h.said {
 		h.said = line
-		fmt.Fprintln(h.app.stderr, config.PlainText(line))
-	}
-}
-
-func (h *hook) disconnect() {
-	if h.srv != nil {
-		closeQuietly(h.srv.conn)
-		h.srv = nil
+		fmt.Fprintln(h.stderr, config.PlainText(line))
 	}
 }

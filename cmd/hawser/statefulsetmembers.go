@@ -158,7 +158,7 @@ func (h *hook) removeNext(ctx context.Context, p podMembers) error {
 	if _, err := call(ctx, h.srv, pb.NewClusterClient(h.srv.conn).MemberRemove, &pb.MemberRemoveRequest{ID: m.ID}); err != nil {
 		return fmt.Errorf("removing %s: %w", m.Name, err)
 	}
-	h.disconnect()
+	h.conn.close()
 	return pending("removed " + m.Name)
 }
 

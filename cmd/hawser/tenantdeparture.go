@@ -1,44 +1,55 @@
 package main
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (t *tenantCommands) allowMoveCommand() *cobra.Command {
-	var revoke bool
+// allowMove is `tenant allow-move`.
+type allowMove struct {
+	tenantList
+	revoke bool
+}
+
+func allowMoveCommand(e env) *cobra.Command {
+	c := &allowMove{tenantList: tenantList{env: e}}
 	cmd := &cobra.Command{
 		Use:   "allow-move NAME",
 		Short: "Let a tenant move to another cluster",
 		Long: `Any user of a tenant can have another cluster follow it. To promote that cluster, the user must fence
 the tenant, which needs this consent. --revoke prevents new fences, and leaves one that is set.`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return t.show(cmd.Context(), args[0], func(srv *admin) error {
-				_, err := call(cmd.Context(), srv, adminpb.NewTenantDeparturesClient(srv.conn).AllowMove, &adminpb.AllowMoveRequest{Name: args[0], Revoke: revoke})
-				return err
-			})
-		},
+		RunE: fetchAndPrint(c),
 	}
-	cmd.Flags().BoolVar(&revoke, "revoke", false, "take the consent back")
+	cmd.Flags().BoolVar(&c.revoke, "revoke", false, "take the consent back")
 	return cmd
 }
 
-func (t *tenantCommands) unfenceCommand() *cobra.Command {
+func (c *allowMove) fetch(ctx context.Context, srv *admin) ([]tenantJSON, error) {
+	_, err := call(ctx, srv, adminpb.NewTenantDeparturesClient(srv.conn).AllowMove, &adminpb.AllowMoveRequest{Name: c.name, Revoke: c.revoke})
+	return c.fetchAfter(ctx, srv, err)
+}
+
+// unfence is `tenant unfence`.
+type unfence struct{ tenantList }
+
+func unfenceCommand(e env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "unfence NAME",
 		Short: "Put a fenced tenant back into service",
 		Long: `Lift the fence that a move to another cluster has left on a tenant. If that cluster was promoted or
 still can be, BOTH then accept writes.`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return t.show(cmd.Context(), args[0], func(srv *admin) error {
-				_, err := call(cmd.Context(), srv, adminpb.NewTenantDeparturesClient(srv.conn).Unfence, &adminpb.UnfenceRequest{Name: args[0]})
-				return err
-			})
-		},
+		RunE: fetchAndPrint(&unfence{tenantList{env: e}}),
 	}
+}
+
+func (c *unfence) fetch(ctx context.Context, srv *admin) ([]tenantJSON, error) {
+	_, err := call(ctx, srv, adminpb.NewTenantDeparturesClient(srv.conn).Unfence, &adminpb.UnfenceRequest{Name: c.name})
+	return c.fetchAfter(ctx, srv, err)
 }
 
 // departureText is the note after a tenant's users.

@@ -43,8 +43,8 @@ func tenantName(ctx context.Context, conn *connection, text string, deletes bool
 	if err != nil {
 		return "", err
 	}
-	defer closeQuietly(srv.conn)
-	list, err := call(ctx, srv, srv.ListTenants, &adminpb.ListTenantsRequest{})
+	defer conn.close() // The command may connect with other timeouts.
+	list, err := call(ctx, srv, srv.tenants().ListTenants, &adminpb.ListTenantsRequest{})
 	if err != nil && marked {
 		return "", err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
@@ -16,7 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/backup/tenantimport"
-	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
@@ -24,18 +22,17 @@ const jumpWarning = `Warning: The cluster's revision jumps by up to %d. Take a b
 If you choose a --bump-revision for a restore, recovery or forced promotion from before the jump, add that number to it.
 `
 
-// tenantImport holds the flags of `tenant import`.
+// tenantImport is `tenant import`.
 type tenantImport struct {
-	*tenantCommands
-	stderr  io.Writer
+	tenantList
 	path    string
 	abandon bool
-	jump    bool
+	target  tenantimport.Target
 	opts    backup.RestoreOptions
 }
 
-func (a *app) tenantImportCommand(t *tenantCommands) *cobra.Command {
-	i := &tenantImport{tenantCommands: t, stderr: a.stderr}
+func tenantImportCommand(e env) *cobra.Command {
+	i := &tenantImport{tenantList: tenantList{env: e}}
 	cmd := &cobra.Command{
 		Use:   "import NAME",
 		Short: "Fill an empty tenant from a snapshot",
@@ -45,10 +42,7 @@ again, or with --abandon.`,
 		Example: "  hawser tenant import team-a --snapshot etcd.db",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if i.abandon == (i.path != "") {
-				return failf(exitUsage, "give either --snapshot or --abandon")
-			}
-			return unchangedIfInterrupted(i.run(cmd.Context(), args[0]))
+			return unchangedIfInterrupted(i.run(cmd.Context(), args))
 		},
 	}
 	flags := cmd.Flags()
@@ -58,23 +52,34 @@ again, or with --abandon.`,
 	flags.BoolVar(&i.opts.SkipHashCheck, "skip-hash-check", false, "accept a copy of etcd's member/snap/db, which has no checksum")
 	flags.BoolVar(&i.opts.SkipVersionCheck, "skip-version-check", false, "accept a newer storage version of etcd 3")
 	addCorruptionFlag(cmd, &i.opts.AllowCorruptData)
-	flags.BoolVar(&t.exposed, string(risk.AllowExposedKeys), false, "accept that the tenant's users read keys which the source kept from them")
-	flags.BoolVar(&i.jump, string(risk.AllowRevisionJump), false, "accept that the cluster's revision jumps by more than 100 million")
+	flags.BoolVar(&i.target.AllowExposedKeys, string(risk.AllowExposedKeys), false, "accept that the tenant's users read keys which the source kept from them")
+	flags.BoolVar(&i.target.AllowRevisionJump, string(risk.AllowRevisionJump), false, "accept that the cluster's revision jumps by more than 100 million")
 	return cmd
 }
 
-func (i *tenantImport) run(ctx context.Context, name string) error {
-	target := func(srv *admin) tenantimport.Target {
-		return tenantimport.Target{Tenant: name, Conn: srv.conn, Timeout: srv.timeout, AllowExposedKeys: i.exposed, AllowRevisionJump: i.jump}
+func (i *tenantImport) run(ctx context.Context, args []string) error {
+	if i.abandon == (i.path != "") {
+		return failf(exitUsage, "give either --snapshot or --abandon")
+	} else if err := i.parse(nil, args); err != nil {
+		return err
 	}
-	if i.abandon {
-		return i.show(ctx, name, func(srv *admin) error { return srv.explain(target(srv).Abandon(ctx)) })
-	}
-	srv, err := i.open(ctx, name)
+	srv, err := i.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer closeQuietly(srv.conn)
+	i.target.Tenant, i.target.Conn, i.target.Timeout = i.name, srv.conn, srv.timeout
+	if !i.abandon {
+		return i.load(ctx, srv)
+	}
+	tenants, err := i.fetchAfter(ctx, srv, srv.explain(i.target.Abandon(ctx)))
+	if err == nil {
+		i.print(tenants)
+	}
+	return err
+}
+
+// load imports the snapshot, and prints what it had.
+func (i *tenantImport) load(ctx context.Context, srv *admin) error {
 	source, err := i.read(ctx)
 	if status.Code(err) == codes.FailedPrecondition {
 		return srv.explain(err)
@@ -83,16 +88,13 @@ func (i *tenantImport) run(ctx context.Context, name string) error {
 	}
 	defer source.Close()
 	for _, warning := range source.Warnings {
-		fmt.Fprintln(i.stderr, "Warning:", config.PlainText(warning))
+		warn(i.stderr, warning)
 	}
-	to, bar := target(srv), newStageMeter(i.stderr)
-	to.Progress = func(keys int64) { bar.update(backup.Loading, float64(keys)/float64(source.Keys)) }
-	var jump int64
-	to.Jumped = func(revisions int64) { jump = revisions }
-	revision, err := to.Import(ctx, source)
+	bar := newStageMeter(i.stderr)
+	done, err := i.target.Import(ctx, source, func(keys int64) { bar.update(backup.Loading, float64(keys)/float64(source.Keys)) })
 	bar.end(err == nil)
-	if jump > 0 {
-		fmt.Fprintf(i.stderr, jumpWarning, jump)
+	if done.Jump > 0 {
+		fmt.Fprintf(i.stderr, jumpWarning, done.Jump)
 	}
 	explain := srv.explain
 	if ctx.Err() != nil {
@@ -103,11 +105,10 @@ func (i *tenantImport) run(ctx context.Context, name string) error {
 		return fmt.Errorf("%w; if `hawser tenant list` shows the tenant as being imported, run the command again, or with --abandon", explain(unsettled.Cause))
 	case err != nil:
 		return fmt.Errorf("nothing was imported: %w", explain(err))
-	case i.format == outputJSON:
-		return writeJSON(i.stdout, map[string]any{"name": name, "keys": source.Keys, "leases": len(source.Leases), "revision": revision})
 	}
-	_, err = fmt.Fprintf(i.stdout, "Imported the snapshot into tenant %s (keys: %d, leases: %d, revision: %d)\n", name, source.Keys, len(source.Leases), revision)
-	return err
+	i.out.json(map[string]any{"name": i.name, "keys": source.Keys, "leases": len(source.Leases), "revision": done.Revision})
+	i.out.line("Imported the snapshot into tenant %s (keys: %d, leases: %d, revision: %d)", i.name, source.Keys, len(source.Leases), done.Revision)
+	return nil
 }
 
 func (i *tenantImport) read(ctx context.Context) (*tenantimport.Source, error) {

@@ -14,9 +14,9 @@ import (
 )
 
 // tenantMoveCommands returns the commands of `follow`, for a tenant.
-func (a *app) tenantMoveCommands(conn *connection) []*cobra.Command {
-	c := &standbyCommands{app: a, conn: conn, subject: subject{isTenant: true}}
-	check, start, status, promote := c.checkCommand(), c.startCommand(), c.statusCommand(), c.promoteCommand()
+func tenantMoveCommands(e env) []*cobra.Command {
+	s := &standby{env: e, subject: subject{isTenant: true}}
+	check, start, status, promote := followCheckCommand(s), followStartCommand(s), followStatusCommand(s), promoteCommand(s)
 
 	check.Use, check.Short = "check NAME [--source ENDPOINTS]", "Report what will break when a source's clients move to a tenant"
 	check.Long = `Compare a tenant with its source: quotas, request limits and certificates. It also reports whether the
@@ -50,16 +50,21 @@ because it would go on answering them with outdated data.
 --force is for a source that is gone, or has lost its data. Writes that have not arrived are LOST, and
 nothing fences the source. "hawser tenant status" shows how far behind the copy is.`
 
-	all := []*cobra.Command{check, start, status, promote, c.abandonCommand()}
+	all := []*cobra.Command{check, start, status, promote, abandonCommand(s)}
 	for _, sub := range all {
-		sub.Args, sub.PreRun = cobra.ExactArgs(1), func(_ *cobra.Command, args []string) { c.tenant = args[0] }
-		c.format.addFlag(sub)
+		sub.Args, sub.PreRun = cobra.ExactArgs(1), func(_ *cobra.Command, args []string) { s.tenant = args[0] }
 	}
 	return all
 }
 
-func (c *standbyCommands) abandonCommand() *cobra.Command {
-	var open bool
+// abandon is `tenant abandon`.
+type abandon struct {
+	*standby
+	open bool
+}
+
+func abandonCommand(s *standby) *cobra.Command {
+	c := &abandon{standby: s}
 	cmd := &cobra.Command{
 		Use:   "abandon NAME",
 		Short: "End a tenant's move, and delete what it has copied",
@@ -69,29 +74,30 @@ history, the tenant may have the only copy, and the command needs --discard.
 
 After --forward the tenant stays closed, because a client that still comes here would take it for an
 empty etcd. "hawser tenant follow" can fill it again, and --open opens it.`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return changeStandby(cmd.Context(), c, adminpb.FollowClient.StopFollowing, &adminpb.StopFollowingRequest{}, func(ctx context.Context, s *standbySession) (string, error) {
-				if s.status.Promotion.GetFenceRemains() {
-					fmt.Fprintln(c.app.stderr, "Warning:", fenceAdvice(followStatusOf(s.status)))
-				}
-				srv := s.servers.srv
-				target := tenantimport.Target{Tenant: c.tenant, Conn: srv.conn, Timeout: srv.timeout}
-				switch {
-				case s.status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_STOPPED:
-					return "The move was abandoned before.", nil
-				case s.status.Forward && !open:
-					return "Abandoned the move. The tenant is empty and closed. Once no client of the source comes here, repeat this with --open.", srv.explain(target.Clear(ctx))
-				}
-				if err := target.Abandon(ctx); err != nil {
-					return "", srv.explain(err)
-				}
-				return "Abandoned the move. The tenant is empty and open.", srv.explain(s.poll(ctx, srv))
-			})
-		},
+		RunE: startingJob(c.run),
 	}
-	cmd.Flags().BoolVar(&open, "open", false, "open the empty tenant although it has forwarded")
+	cmd.Flags().BoolVar(&c.open, "open", false, "open the empty tenant although it has forwarded")
 	cmd.Flags().BoolVar(&c.discard, string(risk.Discard), false, "delete the copy although the source may have lost its keys")
 	return cmd
+}
+
+func (c *abandon) run(ctx context.Context, _ []string) error {
+	if err := c.stop(ctx); err != nil {
+		return err
+	}
+	srv := c.conn.srv
+	target := tenantimport.Target{Tenant: c.tenant, Conn: srv.conn, Timeout: srv.timeout}
+	switch {
+	case c.status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_STOPPED:
+		return c.finish("The move was abandoned before.", nil)
+	case c.status.Forward && !c.open:
+		return c.finish("Abandoned the move. The tenant is empty and closed. Once no client of the source comes here, repeat this with --open.", srv.explain(target.Clear(ctx)))
+	}
+	err := target.Abandon(ctx)
+	if err == nil {
+		err = c.poll(ctx, srv)
+	}
+	return c.finish("Abandoned the move. The tenant is empty and open.", srv.explain(err))
 }
 
 // subject is what follows a source: the cluster, or one tenant.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/timing/durations"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const tenantSettingsHelp = `
@@ -24,39 +23,35 @@ These are what "tenant create" gives a new tenant, unless its flags say otherwis
   tenant-retention=DURATION          the age at which its history is compacted`
 
 var tenantSettings = []setting{
-	tenantBound("tenant-quota-bytes", true, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaBytes }, func(s settingsJSON) int64 { return s.TenantQuotaBytes }),
-	tenantBound("tenant-quota-keys", false, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaKeys }, func(s settingsJSON) int64 { return s.TenantQuotaKeys }),
-	tenantBound("tenant-requests-per-second", false, func(d *adminpb.TenantDefaults) **int64 { return &d.RequestsPerSecond }, func(s settingsJSON) int64 { return s.TenantRequestsPerSecond }),
-	tenantBound("tenant-bytes-per-second", true, func(d *adminpb.TenantDefaults) **int64 { return &d.BytesPerSecond }, func(s settingsJSON) int64 { return s.TenantBytesPerSecond }),
-	tenantBound("tenant-watchers", false, func(d *adminpb.TenantDefaults) **int64 { return &d.Watchers }, func(s settingsJSON) int64 { return s.TenantWatchers }),
-	tenantBound("tenant-leases", false, func(d *adminpb.TenantDefaults) **int64 { return &d.Leases }, func(s settingsJSON) int64 { return s.TenantLeases }),
-	tenantBound("tenant-history-quota", true, func(d *adminpb.TenantDefaults) **int64 { return &d.HistoryBytes }, func(s settingsJSON) int64 { return s.TenantHistoryQuota }),
-	{
-		"tenant-retention",
-		func(text string, s *adminpb.ClusterSettings) error {
-			d, err := durations.Parse(text)
-			if err != nil || d < time.Second || d%time.Second != 0 {
-				return errors.New("must be a duration of whole seconds and at least 1s, such as 90s or 24h")
-			}
-			tenantDefaultsIn(s).RetentionSeconds = new(int64(d / time.Second))
-			return nil
-		},
-		func(s settingsJSON) string { return delayText(1000 * uint64(s.TenantRetentionSeconds)) },
-	},
+	tenantBound("tenant-quota-bytes", true, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaBytes }),
+	tenantBound("tenant-quota-keys", false, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaKeys }),
+	tenantBound("tenant-requests-per-second", false, func(d *adminpb.TenantDefaults) **int64 { return &d.RequestsPerSecond }),
+	tenantBound("tenant-bytes-per-second", true, func(d *adminpb.TenantDefaults) **int64 { return &d.BytesPerSecond }),
+	tenantBound("tenant-watchers", false, func(d *adminpb.TenantDefaults) **int64 { return &d.Watchers }),
+	tenantBound("tenant-leases", false, func(d *adminpb.TenantDefaults) **int64 { return &d.Leases }),
+	tenantBound("tenant-history-quota", true, func(d *adminpb.TenantDefaults) **int64 { return &d.HistoryBytes }),
+	fieldSetting("tenant-retention", func(s *adminpb.ClusterSettings) **int64 { return &tenantDefaultsIn(s).RetentionSeconds }, parseRetention,
+		func(seconds int64) string { return delayText(1000 * uint64(seconds)) }),
 }
 
-func tenantBound(name string, isSize bool, field func(*adminpb.TenantDefaults) **int64, value func(settingsJSON) int64) setting {
+func parseRetention(text string) (*int64, error) {
+	d, err := durations.Parse(text)
+	if err != nil || d < time.Second || d%time.Second != 0 {
+		return nil, errors.New("must be a duration of whole seconds and at least 1s, such as 90s or 24h")
+	}
+	return new(int64(d / time.Second)), nil
+}
+
+func tenantBound(name string, isSize bool, field func(*adminpb.TenantDefaults) **int64) setting {
 	text := countBoundText
 	if isSize {
 		text = sizeBoundText
 	}
-	return setting{
-		name,
-		func(given string, s *adminpb.ClusterSettings) error {
-			return boundFlag{field(tenantDefaultsIn(s)), isSize}.Set(given)
-		},
-		func(s settingsJSON) string { return text(value(s)) },
+	parse := func(given string) (bound *int64, _ error) {
+		err := boundFlag{&bound, isSize}.Set(given)
+		return bound, err
 	}
+	return fieldSetting(name, func(s *adminpb.ClusterSettings) **int64 { return field(tenantDefaultsIn(s)) }, parse, text)
 }
 
 func tenantDefaultsIn(s *adminpb.ClusterSettings) *adminpb.TenantDefaults {
@@ -78,7 +73,6 @@ type tenantSettingsJSON struct {
 
 func tenantSettingsOf(d *adminpb.TenantDefaults) tenantSettingsJSON {
 	return tenantSettingsJSON{
-		d.GetQuotaBytes(), d.GetQuotaKeys(), d.GetRequestsPerSecond(), d.GetBytesPerSecond(), d.GetWatchers(), d.GetLeases(), d.GetHistoryBytes(),
-		cmp.Or(d.GetRetentionSeconds(), placementpb.DefaultRetentionSeconds),
+		d.GetQuotaBytes(), d.GetQuotaKeys(), d.GetRequestsPerSecond(), d.GetBytesPerSecond(), d.GetWatchers(), d.GetLeases(), d.GetHistoryBytes(), d.GetRetentionSeconds(),
 	}
 }

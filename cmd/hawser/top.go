@@ -2,23 +2,27 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (a *app) topCommand() *cobra.Command {
-	conn := &connection{environ: a.environ}
-	var format outputFormat
-	var keys keyFormat
-	var r adminpb.TopRequest
-	var window time.Duration
-	var order string
+// top is `top`.
+type top struct {
+	env
+	request adminpb.TopRequest
+	keys    keyFormat
+	window  time.Duration
+	order   string
+}
+
+func topCommand(a *app) *cobra.Command {
+	c := &top{}
 	cmd := &cobra.Command{
 		Use:   "top [PREFIX]",
 		Short: "Show the busiest prefixes, keys and clients",
@@ -26,36 +30,37 @@ func (a *app) topCommand() *cobra.Command {
 is the share of an estimate of the CPU time, which counts scanned keys even if they are not returned.
 The other figures are per second. All are estimated from samples.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if !cmd.Flags().Changed("sort") && format == outputJSON {
-				order = "total" // as scripts have always had it
-			}
-			value, known := adminpb.TopRequest_Order_value["ORDER_"+strings.ToUpper(order)]
-			switch {
-			case !known:
-				return failf(exitUsage, "--sort must be work, total, reads, writes, watch or bytes")
-			case window < time.Second || window > time.Minute:
-				return failf(exitUsage, "--window must be between 1s and 1m")
-			case r.Limit == 0 || r.Depth == 0:
-				return failf(exitUsage, "--limit and --depth must be at least 1")
-			}
-			if r.Prefix, err = keys.argument(strings.Join(args, ""), a.stderr); err != nil {
-				return err
-			}
-			r.Order, r.WindowSeconds = adminpb.TopRequest_Order(value), uint32(window/time.Second)
-			return a.top(cmd.Context(), conn, &r, format)
-		},
+		RunE: fetchAndPrint(c),
 	}
 	f := cmd.Flags()
-	f.Uint32Var(&r.Depth, "depth", 2, "levels below PREFIX by which keys are grouped")
-	f.Uint32Var(&r.Limit, "limit", 10, "length of each list")
-	durationVar(f, &window, "window", 10*time.Second, "how far to look back, at most 1m")
-	f.StringVar(&order, "sort", "work", "work, total, reads, writes, watch or bytes; with -o json the default is total")
-	f.BoolVar(&r.ByConnection, "connections", false, "list each connection of a client by itself")
-	conn.addFlags(cmd)
-	format.addFlag(cmd)
-	keys.addFlag(cmd)
+	f.Uint32Var(&c.request.Depth, "depth", 2, "levels below PREFIX by which keys are grouped")
+	f.Uint32Var(&c.request.Limit, "limit", 10, "length of each list")
+	durationVar(f, &c.window, "window", 10*time.Second, "how far to look back, at most 1m")
+	f.StringVar(&c.order, "sort", "work", "work, total, reads, writes, watch or bytes; with -o json the default is total")
+	f.BoolVar(&c.request.ByConnection, "connections", false, "list each connection of a client by itself")
+	c.env = a.newEnv(cmd)
+	a.out.addFlag(cmd)
+	c.keys.addFlag(cmd)
 	return cmd
+}
+
+func (c *top) parse(flags *pflag.FlagSet, args []string) (err error) {
+	if !flags.Changed("sort") && c.out.isJSON() {
+		c.order = "total" // as scripts have always had it
+	}
+	r := &c.request
+	value, known := adminpb.TopRequest_Order_value["ORDER_"+strings.ToUpper(c.order)]
+	switch {
+	case !known:
+		return failf(exitUsage, "--sort must be work, total, reads, writes, watch or bytes")
+	case c.window < time.Second || c.window > time.Minute:
+		return failf(exitUsage, "--window must be between 1s and 1m")
+	case r.Limit == 0 || r.Depth == 0:
+		return failf(exitUsage, "--limit and --depth must be at least 1")
+	}
+	r.Order, r.WindowSeconds = adminpb.TopRequest_Order(value), uint32(c.window/time.Second)
+	r.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr)
+	return err
 }
 
 // The JSON of `top`.
@@ -75,7 +80,6 @@ type (
 		WriteBytes  float32 `json:"write_bytes_per_second"`
 		WatchEvents float32 `json:"watch_events_per_second"`
 		WatchBytes  float32 `json:"watch_bytes_per_second"`
-		// These are 0 if the server runs 0.7.0 or earlier.
 		Work        float32 `json:"work_per_second"`
 		ScannedKeys float32 `json:"scanned_keys_per_second"`
 		LeaseCalls  float32 `json:"lease_calls_per_second"`
@@ -123,19 +127,13 @@ func (t trafficJSON) row(total trafficJSON, name string) []string {
 	}
 }
 
-// top prints the lists.
-func (a *app) top(ctx context.Context, conn *connection, r *adminpb.TopRequest, format outputFormat) error {
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, srv.Top, r)
-	if err != nil {
-		return err
-	}
+func (c *top) fetch(ctx context.Context, srv *admin) (*adminpb.TopResponse, error) {
+	return call(ctx, srv, srv.Top, &c.request)
+}
+
+func (c *top) print(resp *adminpb.TopResponse) {
 	out := topJSON{
-		WindowSeconds: r.WindowSeconds, Total: trafficOf(resp.Total), Servers: a.warnOfServers(resp.Servers),
+		WindowSeconds: c.request.WindowSeconds, Total: trafficOf(resp.Total), Servers: warnOfServers(c.stderr, resp.Servers),
 		Prefixes: []topPrefixJSON{}, Keys: []topKeyJSON{}, Clients: []topClientJSON{},
 	}
 	prefixes := [][]string{out.Total.row(out.Total, "(total)")}
@@ -161,21 +159,15 @@ func (a *app) top(ctx context.Context, conn *connection, r *adminpb.TopRequest, 
 		}
 		out.Clients, clients = append(out.Clients, topClientJSON{e.Address, e.User, t}), append(clients, t.row(out.Total, name))
 	}
-	if format == outputJSON {
-		return writeJSON(a.stdout, out)
-	}
+	c.out.json(out)
 	if len(resp.Prefixes) == 0 && len(resp.Clients) == 0 {
-		_, err := fmt.Fprintf(a.stdout, "No such traffic in the last %d s.\n", r.WindowSeconds)
-		return err
+		c.out.line("No such traffic in the last %d s.", out.WindowSeconds)
+		return
 	}
 	for i, rows := range [][][]string{prefixes, keys, clients} {
 		if i > 0 {
-			fmt.Fprintln(a.stdout)
+			c.out.line("")
 		}
-		header := []string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", []string{"PREFIX", "KEY", "CLIENT"}[i]}
-		if err := writeTable(a.stdout, header, rows); err != nil {
-			return err
-		}
+		c.out.table([]string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", []string{"PREFIX", "KEY", "CLIENT"}[i]}, rows)
 	}
-	return nil
 }

@@ -3,51 +3,53 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (a *app) transferLeaderCommand(conn *connection) *cobra.Command {
+// transferLeader is `range transfer-leader`.
+type transferLeader struct {
+	env
+	id   uint64
+	node string
+}
+
+func transferLeaderCommand(e env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "transfer-leader ID NODE",
 		Short: "Transfer the leadership of a range to a node",
 		Long: `Transfers the leadership of range ID to NODE, a name or ID from "hawser node list".
 Clients see no errors. The cluster balances leaders automatically and may move this one again.`,
 		Args: cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseRangeID(args[0])
-			if err != nil {
-				return err
-			}
-			return a.transferLeader(cmd.Context(), conn, id, args[1])
-		},
+		RunE: fetchAndPrint(&transferLeader{env: e}),
 	}
 }
 
-func (a *app) transferLeader(ctx context.Context, conn *connection, id uint64, node string) error {
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeQuietly(srv.conn)
+func (c *transferLeader) parse(_ *pflag.FlagSet, args []string) (err error) {
+	c.node = args[1]
+	c.id, err = parseRangeID(args[0])
+	return err
+}
+
+func (c *transferLeader) fetch(ctx context.Context, srv *admin) (*adminpb.TransferLeaderResponse, error) {
 	nodes, err := call(ctx, srv, srv.ListNodes, &adminpb.ListNodesRequest{})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	to, err := nodeOf(node, nodes.GetNodes())
+	to, err := nodeOf(c.node, nodes.Nodes)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if _, err := call(ctx, srv, srv.TransferLeader, &adminpb.TransferLeaderRequest{RangeId: id, NodeId: to}); err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(a.stdout, "node %s leads range %d\n", printable(node), id)
-	return err
+	return call(ctx, srv, srv.TransferLeader, &adminpb.TransferLeaderRequest{RangeId: c.id, NodeId: to})
+}
+
+func (c *transferLeader) print(*adminpb.TransferLeaderResponse) {
+	c.out.line("node %s leads range %d", printable(c.node), c.id)
 }
 
 // nodeOf finds a node by its name, or by its id: in hexadecimal, as tables have it, or else in decimal, as JSON does.

@@ -14,7 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
-// keyUndo holds the flags of `undo`.
+// keyUndo is `undo`.
 type keyUndo struct {
 	pastCommand
 	preview             preview
@@ -25,7 +25,7 @@ type keyUndo struct {
 	opts                past.UndoOptions
 }
 
-func (a *app) undoCommand() *cobra.Command {
+func undoCommand(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "undo {KEY | --prefix PREFIX | --match PATTERN | --namespace NAME} {--to WHEN | --revision WHEN}",
 		Short: "Put keys back as they were",
@@ -35,7 +35,7 @@ owners, and as they were before their deletion began. The command exits with 7 i
 out a key, such as one that is written after the preview, or whose lease has ended.` + selectionHelp + momentHelp,
 		Args: cobra.MaximumNArgs(1),
 	}
-	u, flags := &keyUndo{pastCommand: a.newPastCommand()}, cmd.Flags()
+	u, flags := &keyUndo{}, cmd.Flags()
 	u.writes = true
 	flags.Var(&u.to, "to", "undo the changes after this")
 	flags.Var(&u.until, "until", "undo only the changes up to this, and leave alone the keys that were written later")
@@ -47,7 +47,7 @@ out a key, such as one that is written after the preview, or whose lease has end
 	flags.BoolVar(&u.diff, "diff", false, "show in the preview how the value of each listed key changes, in full")
 	u.preview.addFlags(cmd)
 	addExposureFlag(cmd, &u.opts.AllowExposedKeys)
-	u.addFlags(cmd)
+	u.addFlags(a, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch err := u.by.check(&u.auditLogs); {
 		case err != nil:
@@ -86,9 +86,8 @@ func (u *keyUndo) run(ctx context.Context) error {
 	if err == nil {
 		err = u.review(ctx, plan, report)
 	}
-	if errors.Is(err, errDryRun) && u.format == outputJSON {
-		return writeJSON(u.stdout, report)
-	} else if errors.Is(err, errDryRun) {
+	if errors.Is(err, errDryRun) {
+		u.out.json(report)
 		return nil
 	} else if err != nil || ctx.Err() != nil {
 		return u.beforeWriting(ctx, err)

@@ -117,9 +117,9 @@ func (u *keyUndo) notes(plan *past.Undo) (notes []string, _ error) {
 func (u *keyUndo) review(ctx context.Context, plan *past.Undo, report *undoJSON) error {
 	refusal := u.preview.check(plan.Plan)
 	out := u.stdout
-	if u.format == outputJSON && refusal != nil && !u.preview.dryRun {
+	if u.out.isJSON() && refusal != nil && !u.preview.dryRun {
 		out = u.stderr
-	} else if u.format == outputJSON {
+	} else if u.out.isJSON() {
 		out = io.Discard
 	}
 	by := ""
@@ -183,40 +183,37 @@ func isJSONDocument(value []byte) bool {
 }
 
 // finish reports what was written. It fails if the undo is incomplete.
-func (u *keyUndo) finish(report *undoJSON, planned *rewrite.Tally, done *rewrite.Result) (err error) {
+func (u *keyUndo) finish(report *undoJSON, planned *rewrite.Tally, done *rewrite.Result) error {
 	shortfalls := report.shortfalls(planned, &done.Tally)
 	report.Result, report.Complete = tallyOf(&done.Tally), len(shortfalls) == 0
 	report.Revisions, report.FirstRevision, report.LastRevision = done.Revisions, done.First, done.Last
 	if done.Revisions > 0 {
 		report.UndoCommand = undoCommandLine(u.conn, u.selection, done.First-1, done.Last, u.backupFlags()...)
 	}
-	if u.format == outputJSON {
-		err = writeJSON(u.stdout, report)
-	} else {
-		err = u.writeReport(report, done)
-	}
-	if err == nil && !report.Complete {
+	u.out.json(report)
+	if u.printResult(report, done); !report.Complete {
 		return failf(exitPrecondition, "the undo is incomplete: %s; the rest is done", strings.Join(shortfalls, "; "))
 	}
-	return err
+	return nil
 }
 
-func (u *keyUndo) writeReport(report *undoJSON, done *rewrite.Result) (err error) {
-	listKeys(u.stdout, &done.Tally, rewrite.Keep, nil)
+func (u *keyUndo) printResult(report *undoJSON, done *rewrite.Result) {
+	if !u.out.isJSON() {
+		listKeys(u.stdout, &done.Tally, rewrite.Keep, nil)
+	}
 	if done.StandIns > 0 {
-		fmt.Fprintf(u.stdout, "Kubernetes made %d objects anew during the undo. The originals have replaced them.\n", done.StandIns)
+		u.out.line("Kubernetes made %d objects anew during the undo. The originals have replaced them.", done.StandIns)
 	}
 	switch done.Revisions {
 	case 0:
-		_, err = fmt.Fprintln(u.stdout, "Nothing was changed.")
-		return err
+		u.out.line("Nothing was changed.")
+		return
 	case 1:
-		fmt.Fprintf(u.stdout, "Undone in revision %d (%s)\n", done.Last, writtenCounts(done))
+		u.out.line("Undone in revision %d (%s)", done.Last, writtenCounts(done))
 	default:
-		fmt.Fprintf(u.stdout, "Undone in revisions %d to %d (%s)\n", done.First, done.Last, writtenCounts(done))
+		u.out.line("Undone in revisions %d to %d (%s)", done.First, done.Last, writtenCounts(done))
 	}
-	_, err = fmt.Fprintln(u.stdout, "To undo this:", report.UndoCommand)
-	return err
+	u.out.line("To undo this: %s", report.UndoCommand)
 }
 
 func writtenCounts(done *rewrite.Result) string {

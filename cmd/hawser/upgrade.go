@@ -10,36 +10,23 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func (a *app) upgradeCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "upgrade",
-		Short: "Show or raise the cluster version",
+func upgradeCommand(a *app) *cobra.Command {
+	cmd := group("upgrade", "Show or raise the cluster version", "")
+	e := a.newEnv(cmd)
+	a.addWithOutput(cmd, &cobra.Command{
+		Use:   "status",
+		Short: "Show the cluster version and what each member supports",
+		Long:  `Ask a member that runs the new release. The command needs no quorum.`,
 		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	conn := &connection{environ: a.environ}
-	conn.addFlags(cmd)
-	sub := func(use, short, long string, run func(context.Context, *admin, outputFormat) error) {
-		var format outputFormat
-		c := &cobra.Command{
-			Use: use, Short: short, Long: long, Args: cobra.NoArgs,
-			RunE: func(cmd *cobra.Command, _ []string) error {
-				srv, err := conn.open(cmd.Context())
-				if err != nil {
-					return err
-				}
-				defer closeQuietly(srv.conn)
-				return run(cmd.Context(), srv, format)
-			},
-		}
-		format.addFlag(c)
-		cmd.AddCommand(c)
-	}
-	sub("status", "Show the cluster version and what each member supports",
-		`Ask a member that runs the new release. The command needs no quorum.`, a.upgradeStatus)
-	sub("finish", "Raise the cluster version, which ends the option to roll back",
-		`Every member must be running the new release. Afterwards earlier releases refuse
-the data directories. Repeating the command is safe.`, a.upgradeFinish)
+		RunE:  fetchAndPrint(upgradeStatus{e}),
+	}, &cobra.Command{
+		Use:   "finish",
+		Short: "Raise the cluster version, which ends the option to roll back",
+		Long: `Every member must be running the new release. Afterwards earlier releases refuse
+the data directories. Repeating the command is safe.`,
+		Args: cobra.NoArgs,
+		RunE: fetchAndPrint(upgradeFinish{e}),
+	})
 	return cmd
 }
 
@@ -66,11 +53,14 @@ type (
 	}
 )
 
-func (a *app) upgradeStatus(ctx context.Context, srv *admin, format outputFormat) error {
-	resp, err := call(ctx, srv, srv.UpgradeStatus, &adminpb.UpgradeStatusRequest{})
-	if err != nil {
-		return err
-	}
+// upgradeStatus is `upgrade status`.
+type upgradeStatus struct{ env }
+
+func (upgradeStatus) fetch(ctx context.Context, srv *admin) (*adminpb.UpgradeStatusResponse, error) {
+	return call(ctx, srv, srv.UpgradeStatus, &adminpb.UpgradeStatusRequest{})
+}
+
+func (c upgradeStatus) print(resp *adminpb.UpgradeStatusResponse) {
 	pending := resp.ClusterVersion < resp.TargetVersion
 	st := upgradeStatusJSON{ClusterVersion: resp.ClusterVersion, TargetVersion: resp.TargetVersion, CanFinish: pending, Members: []memberVersionJSON{}}
 	var rows [][]string
@@ -85,32 +75,29 @@ func (a *app) upgradeStatus(ctx context.Context, srv *admin, format outputFormat
 		st.Members = append(st.Members, j)
 		rows = append(rows, []string{strconv.FormatUint(j.ID, 16), orDash(j.Name), orDash(j.Release), strconv.FormatBool(j.Alive), supports, data})
 	}
-	if format == outputJSON {
-		return writeJSON(a.stdout, st)
-	}
-	if err := writeTable(a.stdout, []string{"ID", "NAME", "RELEASE", "ALIVE", "MAX VERSION", "DATA VERSION"}, rows); err != nil {
-		return err
-	}
+	c.out.json(st)
+	c.out.table([]string{"ID", "NAME", "RELEASE", "ALIVE", "MAX VERSION", "DATA VERSION"}, rows)
 	next := "There is nothing to finish."
 	if st.CanFinish {
 		next = fmt.Sprintf("Run 'hawser upgrade finish' to raise it to %d.", st.TargetVersion)
 	} else if pending {
 		next = fmt.Sprintf("To raise it, every member must be running and support version %d.", st.TargetVersion)
 	}
-	_, err = fmt.Fprintf(a.stdout, "\nThe cluster version is %d. %s\n", st.ClusterVersion, next)
-	return err
+	c.out.line("\nThe cluster version is %d. %s", st.ClusterVersion, next)
 }
 
-func (a *app) upgradeFinish(ctx context.Context, srv *admin, format outputFormat) error {
-	resp, err := call(ctx, srv, srv.FinishUpgrade, &adminpb.FinishUpgradeRequest{})
-	switch {
-	case err != nil:
-	case format == outputJSON:
-		err = writeJSON(a.stdout, upgradeFinishJSON{PreviousVersion: resp.PreviousVersion, ClusterVersion: resp.ClusterVersion})
-	case resp.PreviousVersion == resp.ClusterVersion:
-		_, err = fmt.Fprintf(a.stdout, "The cluster version is already %d.\n", resp.ClusterVersion)
-	default:
-		_, err = fmt.Fprintf(a.stdout, "Raised the cluster version from %d to %d.\n", resp.PreviousVersion, resp.ClusterVersion)
+// upgradeFinish is `upgrade finish`.
+type upgradeFinish struct{ env }
+
+func (upgradeFinish) fetch(ctx context.Context, srv *admin) (*adminpb.FinishUpgradeResponse, error) {
+	return call(ctx, srv, srv.FinishUpgrade, &adminpb.FinishUpgradeRequest{})
+}
+
+func (c upgradeFinish) print(resp *adminpb.FinishUpgradeResponse) {
+	c.out.json(upgradeFinishJSON{PreviousVersion: resp.PreviousVersion, ClusterVersion: resp.ClusterVersion})
+	if resp.PreviousVersion == resp.ClusterVersion {
+		c.out.line("The cluster version is already %d.", resp.ClusterVersion)
+	} else {
+		c.out.line("Raised the cluster version from %d to %d.", resp.PreviousVersion, resp.ClusterVersion)
 	}
-	return err
 }

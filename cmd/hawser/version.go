@@ -1,33 +1,24 @@
 package main
 
 import (
-	"fmt"
-	"io"
-
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/cmd/version"
 )
 
-func (a *app) versionCommand() *cobra.Command {
-	var format outputFormat
-	cmd := &cobra.Command{
-		Use:   "version",
-		Short: "Print the version of this binary",
-		Args:  cobra.NoArgs,
-		RunE:  func(*cobra.Command, []string) error { return writeVersion(a.stdout, format) },
-	}
-	format.addFlag(cmd)
+// versionPrinter is `version`, and the server's --version.
+type versionPrinter struct{ *app }
+
+func versionCommand(a *app) *cobra.Command {
+	cmd := &cobra.Command{Use: "version", Short: "Print the version of this binary", Args: cobra.NoArgs, RunE: versionPrinter{a}.run}
+	a.out.addFlag(cmd)
 	return cmd
 }
 
-func writeVersion(w io.Writer, format outputFormat) error {
+func (c versionPrinter) run(*cobra.Command, []string) error {
 	v := version.Get()
-	if format == outputJSON {
-		return writeJSON(w, v)
-	}
-	_, err := fmt.Fprintf(w, "Hawser Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s\netcd Version: %s\n",
-		v.Version, v.Commit, v.Go, v.Platform, node.EtcdVersion)
-	return err
+	c.out.json(v)
+	c.out.line("Hawser Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s\netcd Version: %s", v.Version, v.Commit, v.Go, v.Platform, node.EtcdVersion)
+	return nil
 }

@@ -50,7 +50,7 @@ func (w *withTenants) awaitRemoval(floor int64) {
 func (w *withTenants) wantBackup(dir string, want ...online.Reason) {
 	w.t.Helper()
 	var r recorder
-	check(w.t, online.Create(w.t.Context(), dir, online.Options{Dial: inTurn(w.cluster()), Interval: hangLimit, Observer: &r}))
+	check(w.t, online.Create(w.t.Context(), dir, online.Options{Open: archive.OpenDirectory, Dial: inTurn(w.cluster()), Interval: hangLimit, Observer: &r}))
 	if !slices.Equal(r.reasons, want) {
 		w.t.Fatalf("wrote files for the reasons %q, want %q", r.reasons, want)
 	}

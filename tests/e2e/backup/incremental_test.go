@@ -37,6 +37,7 @@ type recorder struct {
 
 func (r *recorder) StartingFull(string)     {}
 func (r *recorder) Unchanged(*archive.File) {}
+func (r *recorder) Pruned([]string, error)  {}
 func (r *recorder) Retrying(error)          {}
 
 func (r *recorder) Progress(_, _ int64) {
@@ -71,7 +72,7 @@ func inTurn(clusters ...online.Cluster) func(context.Context) (online.Cluster, e
 func create(t *testing.T, dir string, n *testcluster.Node, want ...online.Reason) {
 	t.Helper()
 	var r recorder
-	check(t, online.Create(t.Context(), dir, online.Options{Dial: inTurn(connect(t, n)), Interval: hangLimit, Observer: &r}))
+	check(t, online.Create(t.Context(), dir, online.Options{Open: archive.OpenDirectory, Dial: inTurn(connect(t, n)), Interval: hangLimit, Observer: &r}))
 	if !slices.Equal(r.reasons, want) {
 		t.Fatalf("wrote files for the reasons %q, want %q", r.reasons, want)
 	}
@@ -144,7 +145,7 @@ func follow(t *testing.T, dir string, via ...online.Cluster) (wait func(int64), 
 	var r recorder
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := online.Create(ctx, dir, online.Options{Dial: inTurn(via...), Follow: true, Interval: 20 * time.Millisecond, Observer: &r}); err != nil {
+		if err := online.Create(ctx, dir, online.Options{Open: archive.OpenDirectory, Dial: inTurn(via...), Follow: true, Interval: 20 * time.Millisecond, Observer: &r}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -275,7 +276,7 @@ func TestFullBackupThatOutlastsCompactionsAndMovesCanBeContinued(t *testing.T) {
 			must(c.Compact(t.Context(), revision, clientv3.WithCompactPhysical()))(t)
 		}
 	})}
-	check(t, online.Create(t.Context(), dir, online.Options{Dial: inTurn(online.Cluster{Conn: streams, Timeout: hangLimit}), Interval: 20 * time.Millisecond, Observer: r}))
+	check(t, online.Create(t.Context(), dir, online.Options{Open: archive.OpenDirectory, Dial: inTurn(online.Cluster{Conn: streams, Timeout: hangLimit}), Interval: 20 * time.Millisecond, Observer: r}))
 	must(c.Put(t.Context(), "later", ""))(t)
 	create(t, dir, n, "")
 	for s, want := range map[archive.Selector]int64{{Revision: accounts + 1}: accounts, {}: accounts - 1} {

@@ -21,7 +21,7 @@ import (
 
 func createFull(t *testing.T, dir string, n *testcluster.Node) {
 	t.Helper()
-	check(t, online.Create(t.Context(), dir, online.Options{Dial: inTurn(connect(t, n)), Full: true, Interval: hangLimit, Observer: &recorder{}}))
+	check(t, online.Create(t.Context(), dir, online.Options{Open: archive.OpenDirectory, Dial: inTurn(connect(t, n)), Full: true, Interval: hangLimit, Observer: &recorder{}}))
 }
 
 func TestBucketWithTheFilesOfALostDirectory(t *testing.T) {

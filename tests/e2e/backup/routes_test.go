@@ -351,7 +351,7 @@ func TestWhatHawserAcceptsSurvivesEveryRoute(t *testing.T) {
 		n, full, increments := newHawser(t, 1, 0).start().Nodes[0], t.TempDir(), t.TempDir()
 		backUp := func(dir, user string) {
 			cluster := online.Cluster{Conn: must(login(t, address(n), user))(t).ActiveConnection(), Timeout: hangLimit}
-			check(t, online.Create(t.Context(), dir, online.Options{Dial: inTurn(cluster), Interval: hangLimit, Observer: &recorder{}}))
+			check(t, online.Create(t.Context(), dir, online.Options{Open: archive.OpenDirectory, Dial: inTurn(cluster), Interval: hangLimit, Observer: &recorder{}}))
 		}
 		c := comparison{t: t, compacted: sendAll(t, address(n), seed, func() { backUp(increments, "") })}
 		backUp(increments, "root")

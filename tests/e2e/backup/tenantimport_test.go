@@ -114,11 +114,11 @@ func startImporting(t *testing.T) importing {
 
 // run imports, and calls midway after the first batch.
 func (i importing) run(ctx context.Context, midway func()) error {
-	_, err := tenantimport.Target{Tenant: "c", Conn: repeating{i.root.ActiveConnection()}, Timeout: hangLimit, Progress: func(keys int64) {
+	_, err := tenantimport.Target{Tenant: "c", Conn: repeating{i.root.ActiveConnection()}, Timeout: hangLimit}.Import(ctx, i.source, func(keys int64) {
 		if keys == 1 {
 			midway()
 		}
-	}}.Import(ctx, i.source)
+	})
 	return err
 }
 
@@ -226,19 +226,17 @@ func TestTenantImportKnowsWhoEndedIt(t *testing.T) {
 	for _, takeOver := range []func(){
 		func() { check(t, other.Abandon(ctx)) },
 		func() {
-			first := must(other.Import(ctx, i.source))(t)
+			first := must(other.Import(ctx, i.source, func(int64) {}))(t).Revision
 			if now := must(i.c.Get(ctx, "key"))(t).Header.Revision; first != now {
 				t.Errorf("the first revision is %d, want %d", first, now)
 			}
 		},
 	} {
-		overtaken := other
-		overtaken.Progress = func(keys int64) {
+		_, err := other.Import(ctx, i.source, func(keys int64) {
 			if keys == i.source.Keys {
 				takeOver()
 			}
-		}
-		_, err := overtaken.Import(ctx, i.source)
+		})
 		wantError(t, err, "no open import")
 	}
 	wantSame(t, "the tenant", contentsOf(t, i.c), i.want)

@@ -66,7 +66,7 @@ func (w *withTenants) cluster() online.Cluster {
 }
 
 func (w *withTenants) backUp(dir string) {
-	check(w.t, online.Create(w.t.Context(), dir, online.Options{Dial: inTurn(w.cluster()), Interval: hangLimit, Observer: &recorder{}}))
+	check(w.t, online.Create(w.t.Context(), dir, online.Options{Open: archive.OpenDirectory, Dial: inTurn(w.cluster()), Interval: hangLimit, Observer: &recorder{}}))
 }
 
 // tenantView describes a client's keys, without revisions, and the TTL of the lease of "key".

@@ -118,7 +118,7 @@ func (a *arrival) importFrom(from *clientv3.Client, tenant string) error {
 		return err
 	}
 	defer source.Close()
-	_, err = tenantimport.Target{Tenant: tenant, Conn: a.root.ActiveConnection(), Timeout: time.Minute}.Import(a.ctx, source)
+	_, err = tenantimport.Target{Tenant: tenant, Conn: a.root.ActiveConnection(), Timeout: time.Minute}.Import(a.ctx, source, func(int64) {})
 	return err
 }
 
@@ -128,6 +128,7 @@ func (silentObserver) StartingFull(string)                {}
 func (silentObserver) Progress(int64, int64)              {}
 func (silentObserver) Wrote(*archive.File, online.Reason) {}
 func (silentObserver) Unchanged(*archive.File)            {}
+func (silentObserver) Pruned([]string, error)             {}
 func (silentObserver) Retrying(error)                     {}
 
 func TestEveryRouteKeepsTheSourcesNumbers(t *testing.T) {
@@ -148,7 +149,7 @@ func TestEveryRouteKeepsTheSourcesNumbers(t *testing.T) {
 
 	// A prefix restore writes new versions, as its manual says.
 	dir, cluster := t.TempDir(), online.Cluster{Conn: a.user.ActiveConnection(), Timeout: time.Minute, OfTenant: true}
-	r.must(nil, online.Create(r.ctx, dir, online.Options{Dial: func(context.Context) (online.Cluster, error) { return cluster, nil }, Interval: time.Minute, Observer: silentObserver{}}))
+	r.must(nil, online.Create(r.ctx, dir, online.Options{Open: archive.OpenDirectory, Dial: func(context.Context) (online.Cluster, error) { return cluster, nil }, Interval: time.Minute, Observer: silentObserver{}}))
 	files, err := archive.List(dir)
 	r.must(files, err)
 	point, err := files.Find(archive.Selector{})

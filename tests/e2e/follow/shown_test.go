@@ -191,7 +191,7 @@ func (l *lodger) fill(snapshot *etcdfile.Reader, conn grpc.ClientConnInterface) 
 	source, err := tenantimport.Read(l.ctx, snapshot, scratch.Temporary(l.TempDir()), backup.RestoreOptions{})
 	l.must(source, err)
 	defer source.Close()
-	l.must(tenantimport.Target{Tenant: l.name, Conn: conn, Timeout: time.Minute}.Import(l.ctx, source))
+	l.must(tenantimport.Target{Tenant: l.name, Conn: conn, Timeout: time.Minute}.Import(l.ctx, source, func(int64) {}))
 	l.user = l.as("a", l.root.Endpoints()[0])
 }
 

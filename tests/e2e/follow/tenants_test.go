@@ -114,5 +114,5 @@ func importTenant(s serving, from *clientv3.Client, to tenantimport.Target) {
 	source, err := tenantimport.Read(s.ctx, reader, scratch.Temporary(s.TempDir()), backup.RestoreOptions{BumpRevision: 1e12})
 	s.must(source, err)
 	defer source.Close()
-	s.must(to.Import(s.ctx, source))
+	s.must(to.Import(s.ctx, source, func(int64) {}))
 }
