@@ -335,7 +335,7 @@ func TestSequencerServesAgainAfterADroppedProposal(t *testing.T) {
 				t.Errorf("sessions of the epochs %v, S is %d", n.epochs, s.svc.Stats().Epoch)
 			}
 			var compacted *placementpb.CompactResult
-			n.c.Compact(0, 1, func(r *placementpb.CompactResult, err error) { compacted = r })
+			n.c.Compact(&placementpb.CompactRequest{Revision: 1}, func(r *placementpb.CompactResult, err error) { compacted = r })
 			n.run()
 			if compacted == nil || compacted.Refused {
 				t.Errorf("a proposal of the new reign: %v", compacted)
@@ -401,7 +401,7 @@ func TestSequencerOfARestoredReplica(t *testing.T) {
 	n.c.Split(0, []byte("m"), func(*placementpb.SplitResult, error) {})
 	n.run()
 	var compacted *placementpb.CompactResult
-	n.c.Compact(0, 1, func(r *placementpb.CompactResult, _ error) { compacted = r })
+	n.c.Compact(&placementpb.CompactRequest{Revision: 1}, func(r *placementpb.CompactResult, _ error) { compacted = r })
 	n.run()
 	if compacted == nil || compacted.Refused {
 		t.Errorf("a proposal of the new reign: %v", compacted)

@@ -418,7 +418,7 @@ func TestCallbacksMayCallTheService(t *testing.T) {
 	n := open(t, memDB(t), 2, 1)
 	n.group.run(t)
 	var revision int64
-	n.c.Compact(0, 1, func(r *placementpb.CompactResult, err error) {
+	n.c.Compact(&placementpb.CompactRequest{Revision: 1}, func(r *placementpb.CompactResult, err error) {
 		n.svc.Receive(&placementpb.ToSequencer{ClusterId: 8})
 		n.c.Query(0, nil, func(a *placementpb.QueryAnswer, _ error) { revision = a.GetCompacted() })
 	})

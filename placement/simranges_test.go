@@ -218,7 +218,7 @@ func (s *sim) rangeStep() {
 		s.deactivate(x)
 	case p < 288:
 		n := pick(s, s.nodes)
-		n.c.Compact(0, s.rng.Int64N(s.acked+3), func(*placementpb.CompactResult, error) {})
+		n.c.Compact(&placementpb.CompactRequest{Revision: s.rng.Int64N(s.acked + 3)}, func(*placementpb.CompactResult, error) {})
 	case p < 292: // something waits too long, or was dropped: a leader registers again
 		if l := x.true; l != nil && (!l.registered || len(l.queue) == 0 || s.one(2)) {
 			s.register(l)

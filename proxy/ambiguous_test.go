@@ -24,7 +24,7 @@ func (lossyBackend) Write(_, _ uint64, _ *mvcc.Request, done func(*mvcc.Result, 
 	return func() {}
 }
 
-func (lossyBackend) Compact(_ uint64, _ int64, done func(*placementpb.CompactResult, error)) func() {
+func (lossyBackend) Compact(_ *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
 	done(nil, errors.New("ended session"))
 	return func() {}
 }

@@ -272,7 +272,7 @@ func (b *backend) Split(_ uint64, key []byte, done func(*placementpb.SplitResult
 	return func() {}
 }
 
-func (b *backend) CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
+func (b *backend) Compact(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
 	rev := r.Revision
 	b.mu.Lock()
 	res := &placementpb.CompactResult{Revision: b.mu.next - 1}

@@ -30,7 +30,7 @@ func TestDamagedRangeHoldsUpACompaction(t *testing.T) {
 	_, session, _ := d.Client.Session()
 	d.Placement.Receive(&placementpb.ToSequencer{ClusterId: d.ClusterID, NodeId: d.NodeID, Session: session,
 		Body: &placementpb.ToSequencer_Grant{Grant: &placementpb.GrantRequest{RangeId: 1, Epoch: 1, Term: d.leaderTerm(), Seq: 1 << 40, Count: 1}}})
-	d.Client.Compact(0, rev+1, func(res *placementpb.CompactResult, err error) {
+	d.Client.Compact(&placementpb.CompactRequest{Revision: rev + 1}, func(res *placementpb.CompactResult, err error) {
 		if err != nil || res.Refused {
 			t.Errorf("compact: %v, %v", res, err)
 		}

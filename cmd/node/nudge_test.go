@@ -129,7 +129,7 @@ func TestTheFrontierNudgesARangeThatNobodyReads(t *testing.T) {
 	w.Create(watch.CreateRequest{Start: []byte("a"), StartRevision: lost, Current: lost, Compacted: -1})
 	d.take(w)
 	w.RequestProgress(lost)
-	d.Client.Compact(0, lost, func(res *placementpb.CompactResult, err error) {
+	d.Client.Compact(&placementpb.CompactRequest{Revision: lost}, func(res *placementpb.CompactResult, err error) {
 		if err != nil || res.Refused {
 			t.Errorf("compact: %v, %v", res, err)
 		}

@@ -19,7 +19,7 @@ func TestRevisionsOfACoreThatHasJustOpened(t *testing.T) {
 		d.write(k)
 	}
 	last := d.write("a")
-	d.Client.Compact(0, last-1, func(res *placementpb.CompactResult, err error) {
+	d.Client.Compact(&placementpb.CompactRequest{Revision: last - 1}, func(res *placementpb.CompactResult, err error) {
 		if err != nil || res.Refused {
 			t.Errorf("compact: %v, %v", res, err)
 		}

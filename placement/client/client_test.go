@@ -270,8 +270,8 @@ func TestCallsWhenTheSessionEnds(t *testing.T) {
 	c.Query(0, nil, func(_ *placementpb.QueryAnswer, err error) { query(err) })
 	c.Commit(&placementpb.TxnCommit{Owner: c.NewOwner()}, func(_ *placementpb.TxnResult, err error) { commit(err) })
 	c.Split(0, []byte("m"), func(_ *placementpb.SplitResult, err error) { split(err) })
-	c.Compact(0, 3, func(_ *placementpb.CompactResult, err error) { compact(err) })
-	c.Compact(0, 4, func(_ *placementpb.CompactResult, err error) { more(err) }) // MaxCalls
+	c.Compact(&placementpb.CompactRequest{Revision: 3}, func(_ *placementpb.CompactResult, err error) { compact(err) })
+	c.Compact(&placementpb.CompactRequest{Revision: 4}, func(_ *placementpb.CompactResult, err error) { more(err) }) // MaxCalls
 	log.want(t, "more overloaded")
 	wantSent(t, f, "Query/10 TxnCommit/10 Split/10 Compact/10")
 
@@ -286,7 +286,7 @@ func TestCallsWhenTheSessionEnds(t *testing.T) {
 
 	c.Stop()
 	log.want(t, "query stopped")
-	c.Compact(0, 3, func(_ *placementpb.CompactResult, err error) { compact(err) })
+	c.Compact(&placementpb.CompactRequest{Revision: 3}, func(_ *placementpb.CompactResult, err error) { compact(err) })
 	log.want(t, "compact stopped")
 	c.Start()
 	f.say(6, 12, &placementpb.Cut{First: true})
@@ -308,7 +308,7 @@ func TestAnswersFindTheirQuestions(t *testing.T) {
 			log = append(log, fmt.Sprintf("txn %d at %d %v", o.Number, r.GetRevision(), err))
 		})
 	}
-	c.Compact(0, 3, func(r *placementpb.CompactResult, err error) {
+	c.Compact(&placementpb.CompactRequest{Revision: 3}, func(r *placementpb.CompactResult, err error) {
 		log = append(log, fmt.Sprintf("compact at %d %v", r.GetRevision(), err))
 	})
 	f.say(5, 10, &placementpb.TxnResult{Owner: owners[1], Revision: 8})
@@ -434,9 +434,9 @@ func TestDismissedNodeAsksAgain(t *testing.T) {
 	c.Start()
 	f.say(2, 10, &placementpb.Cut{First: true})
 	unanswered := func(_ *placementpb.CompactResult, err error) { t.Errorf("the request ends: %v", err) }
-	c.Compact(0, 3, unanswered)
+	c.Compact(&placementpb.CompactRequest{Permit: 0, Revision: 3}, unanswered)
 	c.Deliver(&placementpb.FromSequencer{ClusterId: 7, Epoch: 2, Session: 10, Dismissed: true})
-	c.Compact(0, 4, unanswered)
+	c.Compact(&placementpb.CompactRequest{Permit: 0, Revision: 4}, unanswered)
 	wantSent(t, f, "Subscribe/10 Compact/10 Subscribe/11")
 	if e, session, ok := c.Session(); e != 2 || session != 10 || !ok {
 		t.Errorf("ranges see session %d of epoch %d, %v", session, e, ok)

@@ -2,19 +2,9 @@ package client
 
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
-// GrantLease asks S for a lease of so many seconds (R8). After ErrSessionOver it may have
-// been granted.
-func (c *Client) GrantLease(lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
-	return c.GrantUserLease("", lease, ttl, done)
-}
-
-// GrantUserLease is GrantLease for a lease that counts against a user's limit.
-func (c *Client) GrantUserLease(user string, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
-	return c.GrantTenantLease(user, 0, lease, ttl, done)
-}
-
-// GrantTenantLease is GrantUserLease for a lease that records a tenant, unless that is 0 (R15).
-func (c *Client) GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
+// GrantLease asks S for a lease of so many seconds (R8). It counts against the user's limit, and records the
+// tenant unless that is 0 (R15). After ErrSessionOver it may have been granted.
+func (c *Client) GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
 	return ask(c, once, (*placementpb.FromSequencer).GetLease, done, func(id uint64) placementpb.ToSequencerBody {
 		return &placementpb.ToSequencer_LeaseGrant{LeaseGrant: &placementpb.LeaseGrant{Id: id, Lease: lease, Ttl: ttl, User: user, Tenant: tenant}}
 	})

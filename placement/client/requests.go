@@ -40,13 +40,6 @@ func (c *Client) SplitAutomatically(key []byte, done func(*placementpb.SplitResu
 	})
 }
 
-// Compact asks S to raise the compacted revision (R9, etcd/C1).
-func (c *Client) Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) (withdraw func()) {
-	return ask(c, once, (*placementpb.FromSequencer).GetCompact, done, func(id uint64) placementpb.ToSequencerBody {
-		return &placementpb.ToSequencer_Compact{Compact: &placementpb.CompactRequest{Id: id, Revision: rev, Permit: permit}}
-	})
-}
-
 // ChangeAuth asks S to change authentication, as the user (R9). The change must not
 // change any more.
 func (c *Client) ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func()) {
@@ -80,8 +73,8 @@ func (c *Client) Register(node *placementpb.Node, done func(*placementpb.NodeRes
 	})
 }
 
-// CompactTenants is Compact for a request that names a tenant or floors (R15). It fills in the id.
-func (c *Client) CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func()) {
+// Compact asks S to raise the compacted revision (R9, etcd/C1), or floors (R15). It fills in the id.
+func (c *Client) Compact(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func()) {
 	return ask(c, once, (*placementpb.FromSequencer).GetCompact, done, func(id uint64) placementpb.ToSequencerBody {
 		return &placementpb.ToSequencer_Compact{Compact: &placementpb.CompactRequest{Id: id, Revision: r.Revision, Permit: r.Permit, Tenant: r.Tenant, Writer: r.Writer, Retention: r.Retention}}
 	})

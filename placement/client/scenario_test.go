@@ -125,7 +125,7 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 	case "split":
 		p.c.Split(0, []byte("m"), func(r *placementpb.SplitResult, err error) { end(err, "done") })
 	case "compact":
-		p.c.Compact(0, 3, func(r *placementpb.CompactResult, err error) { end(err, "done R=%d", r.GetRevision()) })
+		p.c.Compact(&placementpb.CompactRequest{Revision: 3}, func(r *placementpb.CompactResult, err error) { end(err, "done R=%d", r.GetRevision()) })
 	case "auth":
 		p.c.ChangeAuth("root", &placementpb.AuthChange{}, func(r *placementpb.AuthResult, err error) { end(err, "done R=%d", r.GetRevision()) })
 	case "alarm":

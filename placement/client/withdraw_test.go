@@ -46,7 +46,7 @@ func TestWithdrawalAfterSending(t *testing.T) {
 	f.take()
 	var errs []error
 	compact := func() func() {
-		return c.Compact(0, 5, func(_ *placementpb.CompactResult, err error) { errs = append(errs, err) })
+		return c.Compact(&placementpb.CompactRequest{Revision: 5}, func(_ *placementpb.CompactResult, err error) { errs = append(errs, err) })
 	}
 
 	compact()() // still in the link's queue

@@ -152,7 +152,7 @@ func (n *scaleNode) prepare() {
 		<-n.answers[id]
 	}
 	granted := make(chan struct{})
-	n.client.GrantLease(n.lease(), 3600, func(a *placementpb.LeaseAnswer, err error) {
+	n.client.GrantLease("", 0, n.lease(), 3600, func(a *placementpb.LeaseAnswer, err error) {
 		accepted(a.GetRefused(), a, err)
 		close(granted)
 	})

@@ -56,7 +56,7 @@ func askSequencer[T refusable](ctx context.Context, r *Router, isWrite bool, cal
 // tenants (R15). It returns the current revision. mvcc.ErrCompacted, mvcc.ErrFutureRev.
 func (r *Router) Compact(ctx context.Context, permit, tenant uint64, rev int64) (int64, error) {
 	res, err := askSequencer(ctx, r, true, func(done func(*placementpb.CompactResult, error)) func() {
-		return r.cfg.Sequencer.CompactTenants(&placementpb.CompactRequest{Permit: permit, Tenant: tenant, Revision: rev}, done)
+		return r.cfg.Sequencer.Compact(&placementpb.CompactRequest{Permit: permit, Tenant: tenant, Revision: rev}, done)
 	})
 	if err != nil {
 		return 0, err
@@ -69,7 +69,7 @@ func (r *Router) Compact(ctx context.Context, permit, tenant uint64, rev int64) 
 // once, on any goroutine, unless cancel was called before.
 func (r *Router) StartCompact(req *placementpb.CompactRequest, done func(error)) (cancel func()) {
 	call := func(done func(*placementpb.CompactResult, error)) func() {
-		return r.cfg.Sequencer.CompactTenants(req, done)
+		return r.cfg.Sequencer.Compact(req, done)
 	}
 	return start(r, r.cfg.Go, func(t *task) (*placementpb.CompactResult, error) {
 		return ask(r, t, false, func(int) (*placementpb.CompactResult, error) { return await(t, call) })

@@ -611,7 +611,7 @@ func (w *world) split(key []byte, done func(*placementpb.SplitResult, error)) {
 	w.post("split result", func() { done(&placementpb.SplitResult{Left: left, Right: right}, nil) })
 }
 
-func (w fakeSequencer) CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
+func (w fakeSequencer) Compact(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
 	rev := r.Revision
 	w.post("compact", func() {
 		res := &placementpb.CompactResult{Revision: w.next - 1}

@@ -38,7 +38,7 @@ func (l Leasing) Gated(ctx context.Context, isWrite bool, attempt func(context.C
 // revision at the grant. ErrLeaseExists, ErrTooManyLeases, ErrForeignLease.
 func (l Leasing) Grant(ctx context.Context, user string, tenant uint64, id, ttl int64) (granted, revision int64, _ error) {
 	a, err := askSequencer(ctx, l.r, true, func(done func(*placementpb.LeaseAnswer, error)) func() {
-		return l.r.cfg.Sequencer.GrantTenantLease(user, tenant, id, ttl, done)
+		return l.r.cfg.Sequencer.GrantLease(user, tenant, id, ttl, done)
 	})
 	if err != nil {
 		return 0, 0, err

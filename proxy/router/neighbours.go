@@ -103,17 +103,17 @@ type Sequencer interface {
 	// ChangeAuth asks S to change authentication as the user, nil: for the auth revision
 	// (R9).
 	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
-	// CompactTenants asks S to forget the revisions below one, of a tenant or of the keys outside all
+	// Compact asks S to forget the revisions below one, of a tenant or of the keys outside all
 	// tenants, or to raise floors (R9, R15).
-	CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func())
+	Compact(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func())
 	// Send sends a message that has no answer, and may lose it.
 	Send(*placementpb.ToSequencer)
 
 	// QueryLeases is Query that also says which of the leases do not live (R8).
 	QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done func(*placementpb.QueryAnswer, error)) (withdraw func())
-	// GrantTenantLease asks for a lease, with its TTL in seconds. It counts against the limit of the user,
+	// GrantLease asks for a lease, with its TTL in seconds. It counts against the limit of the user,
 	// unless that is empty, and records the tenant, unless that is 0 (R15).
-	GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
+	GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 	// KeepLeaseAlive renews a lease.
 	KeepLeaseAlive(lease int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 	// QueryLease asks how long a lease lives and where it is used.

@@ -404,9 +404,9 @@ func (w toldSequencer) Split(permit uint64, key []byte, done func(*placementpb.S
 	return func() {}
 }
 
-func (w toldSequencer) CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
+func (w toldSequencer) Compact(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
 	rev := r.Revision
 	w.p.note("> compact at %d", rev)
-	w.fakeSequencer.CompactTenants(r, done)
+	w.fakeSequencer.Compact(r, done)
 	return func() {}
 }

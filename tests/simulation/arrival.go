@@ -143,7 +143,7 @@ func (a *arrival) load(s session, attempt uint64) error {
 	ids := leaseowner.Mapping(t)
 	for _, l := range a.source.ttls(a.source.leaseIDs()) {
 		if _, err := askSequencer(s, func(done func(*placementpb.LeaseAnswer, error)) func() {
-			return s.front.Client.GrantTenantLease("root", t.Id, ids.Stored(l.ID), l.TTL, done)
+			return s.front.Client.GrantLease("root", t.Id, ids.Stored(l.ID), l.TTL, done)
 		}); err != nil {
 			return err
 		}

@@ -113,7 +113,7 @@ func TestLeasesLeaveACutOffSequencer(t *testing.T) {
 	m := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0}, client: viaProxy})
 	w, front := m.w, m.node.front()
 	m.time(func(done func(error)) {
-		front.Client.GrantLease(1, 3600, func(_ *placementpb.LeaseAnswer, err error) { done(err) })
+		front.Client.GrantLease("", 0, 1, 3600, func(_ *placementpb.LeaseAnswer, err error) { done(err) })
 	})
 	m.requests(putOf("a", 1))
 	w.cutFromMembers(w.nodes[0])

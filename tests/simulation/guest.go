@@ -206,7 +206,7 @@ func (g *guest) grant() {
 	}
 	g.leases++
 	id, answered, fence := g.tenant.LeaseBase()+100+g.leases, n.asks(), g.departure.standing
-	n.front().Client.GrantUserLease(guestName, id, 1, func(a *placementpb.LeaseAnswer, err error) {
+	n.front().Client.GrantLease(guestName, 0, id, 1, func(a *placementpb.LeaseAnswer, err error) {
 		if answered(); err != nil || a.Refused {
 			return
 		}

@@ -92,7 +92,7 @@ func (c *simClient) lease() {
 		for range left {
 			w.leases.last++
 			l := &simLease{id: w.leases.last, granted: asked}
-			n.front().Client.GrantLease(l.id, ttl, func(a *placementpb.LeaseAnswer, err error) {
+			n.front().Client.GrantLease("", 0, l.id, ttl, func(a *placementpb.LeaseAnswer, err error) {
 				if left--; left == 0 {
 					answered()
 				}
@@ -154,7 +154,7 @@ func (l *leases) useLasting(n *simNode) {
 		l.last++
 		l.lasting = append(l.lasting, l.last)
 		answered := n.asks()
-		n.front().Client.GrantLease(l.last, 600+rng.Int64N(600), func(*placementpb.LeaseAnswer, error) { answered() })
+		n.front().Client.GrantLease("", 0, l.last, 600+rng.Int64N(600), func(*placementpb.LeaseAnswer, error) { answered() })
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 func (w *world) grant(t *testing.T, n *simNode, lease, ttl int64, keys ...string) {
 	t.Helper()
 	granted := false
-	n.core.Client.GrantLease(lease, ttl, func(a *placementpb.LeaseAnswer, err error) { granted = err == nil && !a.Refused })
+	n.core.Client.GrantLease("", 0, lease, ttl, func(a *placementpb.LeaseAnswer, err error) { granted = err == nil && !a.Refused })
 	w.until(t, 5*time.Second, "a lease", func() bool { return granted })
 	for _, key := range keys {
 		w.ask(t, n, putOf(key, lease))

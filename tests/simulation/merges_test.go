@@ -88,7 +88,7 @@ func TestNoKeyOutlivesItsLeaseAfterAMerge(t *testing.T) {
 	for plant, want := range map[Plant]int64{NoPlant: 0, LeasePairByRangeID: 1} {
 		c := newMergeWorld(t, plant)
 		c.await(t, func(n *simNode, done func(error)) {
-			n.core.Client.GrantLease(1, 1000, func(_ *placementpb.LeaseAnswer, err error) { done(err) })
+			n.core.Client.GrantLease("", 0, 1, 1000, func(_ *placementpb.LeaseAnswer, err error) { done(err) })
 		})
 		c.leases.known = []*simLease{{id: 1, until: time.Hour}}
 		c.putLeased(t, "a", 1)

@@ -117,7 +117,7 @@ func (o *outage) attachHerd(kept, lost [][]byte) error {
 	for range herdLeases {
 		w.leases.last++
 		id := w.leases.last
-		n.core.Client.GrantLease(id, leaseTTL, func(a *placementpb.LeaseAnswer, err error) {
+		n.core.Client.GrantLease("", 0, id, leaseTTL, func(a *placementpb.LeaseAnswer, err error) {
 			if left--; err == nil && !a.Refused {
 				w.run.Leases[id], granted = true, append(granted, id)
 			}

@@ -207,7 +207,7 @@ func (p *prober) expire(op *history.Op) {
 	w, answered, granted := p.o.w, false, false
 	w.leases.last++
 	id := w.leases.last
-	p.client.server.front().Client.GrantLease(id, probeTTL, func(a *placementpb.LeaseAnswer, err error) { answered, granted = true, err == nil && !a.Refused })
+	p.client.server.front().Client.GrantLease("", 0, id, probeTTL, func(a *placementpb.LeaseAnswer, err error) { answered, granted = true, err == nil && !a.Refused })
 	settling := w.time.now < p.o.began+outageSettled
 	p.await("lease", 0, func() bool {
 		if !granted {

@@ -135,7 +135,7 @@ func (m *meter) measure() (b budget) {
 			get:           m.requests(&mvcc.Request{Range: &pb.RangeRequest{Key: []byte(keyIn(0, "key"))}}),
 			failedCompare: m.requests(failingCompare(keyIn(0, "key"))),
 			grant: m.time(func(done func(error)) {
-				m.node.front().Client.GrantLease(lease, 3600, func(_ *placementpb.LeaseAnswer, err error) { done(err) })
+				m.node.front().Client.GrantLease("", 0, lease, 3600, func(_ *placementpb.LeaseAnswer, err error) { done(err) })
 			}),
 			leasedPut: m.requests(putOf(keyIn(0, "leased"), lease)),
 			revoke:    m.time(func(done func(error)) { m.node.front().Router.Leasing().StartRevoke(0, lease, inline, done) }),

@@ -24,7 +24,7 @@ func (l *landlord) useWideLease(n *simNode, t *placementpb.Tenant) {
 	stored := leaseowner.Mapping(t).Stored(-1 - w.rng.Int64N(4)) // all tenants use the same few
 	l.wide.Set(stored, t.Id)
 	granted, listed := n.asks(), n.asks()
-	n.front().Client.GrantTenantLease(user, t.Id, stored, leaseTTL, func(a *placementpb.LeaseAnswer, err error) {
+	n.front().Client.GrantLease(user, t.Id, stored, leaseTTL, func(a *placementpb.LeaseAnswer, err error) {
 		if granted(); err == nil && !a.Refused && user != "root" {
 			w.failed(fmt.Errorf("a stranger was granted a wide lease of tenant %s (R15)", t.Name))
 		}

@@ -110,7 +110,7 @@ func (l *landlord) create(n *simNode, wanted *placementpb.Tenant) {
 	w, before, written := l.w, n.front().Auth.View(), l.w.lastAnswered
 	taken, takenUntil := &placementpb.Tenant{Id: before.LastTenant() + 1}, w.time.now+lasting(leaseTTL)
 	answered, life := n.asks(), n.life
-	n.front().Client.GrantLease(taken.LeaseBase()+2, leaseTTL, func(a *placementpb.LeaseAnswer, err error) {
+	n.front().Client.GrantLease("", 0, taken.LeaseBase()+2, leaseTTL, func(a *placementpb.LeaseAnswer, err error) {
 		if answered(); n.life != life || !w.playing {
 			return
 		}
@@ -155,7 +155,7 @@ func (l *landlord) compact(n *simNode, t *placementpb.Tenant, permit uint64) {
 // intrude asks for one of a tenant's lease ids as a user who does not exist.
 func (l *landlord) intrude(n *simNode, t *placementpb.Tenant) {
 	answered := n.asks()
-	n.front().Client.GrantUserLease("stranger", t.LeaseBase()+1, 1, func(a *placementpb.LeaseAnswer, err error) {
+	n.front().Client.GrantLease("stranger", 0, t.LeaseBase()+1, 1, func(a *placementpb.LeaseAnswer, err error) {
 		if answered(); err == nil && !a.Refused {
 			l.w.failed(fmt.Errorf("a stranger was granted a lease of tenant %s", t.Name))
 		}

@@ -308,7 +308,7 @@ func (r ring) transact(i int, done func(error)) {
 
 func (r ring) putLeased(i int, done func(error)) {
 	lease := r.tick()
-	r.node(i).core.Client.GrantLease(lease, 3600, func(_ *placementpb.LeaseAnswer, err error) {
+	r.node(i).core.Client.GrantLease("", 0, lease, 3600, func(_ *placementpb.LeaseAnswer, err error) {
 		if err != nil {
 			done(err)
 			return

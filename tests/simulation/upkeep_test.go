@@ -116,7 +116,7 @@ func TestLeaseExpiresOnTheLeaseClockAfterAFailover(t *testing.T) {
 	defer func() { must(t, c.close()) }()
 	leader := c.sequencerNode(t)
 	survivor := c.other(leader)
-	survivor.core.Client.GrantLease(7, int64(ttl/time.Second), func(_ *placementpb.LeaseAnswer, err error) { c.failedIf(err) })
+	survivor.core.Client.GrantLease("", 0, 7, int64(ttl/time.Second), func(_ *placementpb.LeaseAnswer, err error) { c.failedIf(err) })
 	exists := func() bool { return len(survivor.core.Placement.ListLeases().Leases) == 1 }
 	must(t, c.until("the grant", 2*time.Second, exists))
 	must(t, c.pass(ttl-time.Second))

@@ -128,7 +128,7 @@ func (c *Copy) grant(t *background.Task, leases []ingest.Lease) error {
 		return c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
 			stored := leaseowner.Mapping(closed).Stored(l.ID)
 			_, err := ask(t, func(done func(*placementpb.LeaseAnswer, error)) func() {
-				return c.node.Sequencer.GrantTenantLease(root, leaseowner.ToRecord(closed, stored), stored, l.TTL, done)
+				return c.node.Sequencer.GrantLease(root, leaseowner.ToRecord(closed, stored), stored, l.TTL, done)
 			})
 			return err
 		})

@@ -48,7 +48,7 @@ func unfit(format string, args ...any) error { return UnfitError(fmt.Sprintf(for
 type Sequencer interface {
 	ingest.Sequencer
 	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
-	GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
+	GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 }
 
 // Node is what all the copies on one node share. It is safe for concurrent use.
