@@ -113,10 +113,7 @@ func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 		resp.Enabled, resp.AuthRevision = c.view.Enabled(), c.view.Revision()
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
+	return resp, err
 }
 
 // AuthEnable turns authentication on (etcd/A1).
@@ -260,10 +257,7 @@ func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb
 		resp.Roles = roles
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
+	return resp, err
 }
 
 // UserList returns all users.
@@ -271,13 +265,13 @@ func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*
 	resp := &pb.AuthUserListResponse{}
 	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
+		if err := c.view.Admin(c.User); err != nil {
+			return s.Guard.count(err)
+		}
 		resp.Users = c.view.Users()
-		return s.Guard.count(c.view.Admin(c.User))
+		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
+	return resp, err
 }
 
 // UserGrantRole gives a user a role (etcd/A9).
@@ -331,10 +325,7 @@ func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
+	return resp, err
 }
 
 // RoleList returns all roles.
@@ -342,13 +333,13 @@ func (s *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (*
 	resp := &pb.AuthRoleListResponse{}
 	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
+		if err := c.view.Admin(c.User); err != nil {
+			return s.Guard.count(err)
+		}
 		resp.Roles = c.view.Roles()
-		return s.Guard.count(c.view.Admin(c.User))
+		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
+	return resp, err
 }
 
 // RoleGrantPermission gives a role a permission (etcd/A10).

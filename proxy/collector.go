@@ -90,66 +90,73 @@ var (
 	descRangeLatches    = desc("hawser_range_latches", "Latches that multi-range transactions hold on the range. Busiest ranges only.", "range")
 )
 
+// scrape takes the metrics of one scrape.
+type scrape chan<- prometheus.Metric
+
+func (s scrape) gauge(d *prometheus.Desc, v float64, labels ...string) {
+	s <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+}
+
+func (s scrape) counter(d *prometheus.Desc, v uint64, labels ...string) {
+	s <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
+}
+
 // Describe sends nothing: the collector is unchecked, for its label sets come
 // and go with loaded replicas.
 func (c *collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect reads the node.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
-	}
+	out := scrape(ch)
 	leader := c.cfg.Meta.Leader()
 	committed, applied := c.cfg.Meta.Indexes()
-	gauge(descHasLeader, bit(leader != 0))
-	gauge(descIsLeader, bit(leader == c.cfg.MemberID))
-	gauge(descIsLearner, bit(c.cfg.Members.IsLearner()))
-	gauge(descCommitted, float64(committed))
-	gauge(descApplied, float64(applied))
+	out.gauge(descHasLeader, bit(leader != 0))
+	out.gauge(descIsLeader, bit(leader == c.cfg.MemberID))
+	out.gauge(descIsLearner, bit(c.cfg.Members.IsLearner()))
+	out.gauge(descCommitted, float64(committed))
+	out.gauge(descApplied, float64(applied))
 	pending := float64(c.cfg.Router.Pending())
-	gauge(descPending, float64(c.cfg.Router.PendingWrites()))
-	gauge(descRequests, pending)
+	out.gauge(descPending, float64(c.cfg.Router.PendingWrites()))
+	out.gauge(descRequests, pending)
 	held, _ := c.cfg.Router.Responses().Held()
-	gauge(descResponseBytes, float64(held))
+	out.gauge(descResponseBytes, float64(held))
 
 	size, inUse := c.cfg.Storage.Size()
 	if c.cfg.QuotaBytes > 0 {
-		gauge(descQuota, float64(c.cfg.QuotaBytes))
+		out.gauge(descQuota, float64(c.cfg.QuotaBytes))
 	}
-	gauge(descSize, float64(size))
-	gauge(descInUse, float64(inUse))
-	gauge(descRevision, float64(c.cfg.Router.LocalRevision()))
+	out.gauge(descSize, float64(size))
+	out.gauge(descInUse, float64(inUse))
+	out.gauge(descRevision, float64(c.cfg.Router.LocalRevision()))
 	for _, a := range c.cfg.shownAlarms() {
-		gauge(descAlarms, 1, strconv.FormatUint(a.MemberID, 16), a.Alarm.String())
+		out.gauge(descAlarms, 1, strconv.FormatUint(a.MemberID, 16), a.Alarm.String())
 	}
 	damaged, _ := c.cfg.Storage.Damaged()
-	gauge(descDamaged, float64(len(damaged)))
+	out.gauge(descDamaged, float64(len(damaged)))
 	if used, limit, err := fileDescriptors(); err == nil {
-		gauge(descFDUsed, float64(used))
-		gauge(descFDLimit, float64(limit))
+		out.gauge(descFDUsed, float64(used))
+		out.gauge(descFDLimit, float64(limit))
 	}
-	c.collectRouter(ch)
-	c.collectAuth(ch, gauge)
-	c.collectStats(ch, gauge, size)
-	c.collectRanges(gauge)
+	c.collectAdmission(out)
+	c.collectRouter(out)
+	c.collectAuth(out)
+	c.collectStats(out, size)
+	c.collectRanges(out)
 }
 
-func (c *collector) collectAuth(ch chan<- prometheus.Metric, gauge func(*prometheus.Desc, float64, ...string)) {
-	counter := func(d *prometheus.Desc, v uint64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
-	}
+func (c *collector) collectAuth(out scrape) {
 	g := c.cfg.Guard
 	v := g.auth.View()
-	gauge(descAuthRevision, float64(v.Revision()))
-	gauge(descAuthEnabled, bit(v.Enabled()))
-	counter(descAuthDenied, g.denied.Load())
-	counter(descAuthStale, g.stale.Load())
-	gauge(descAuthTokens, float64(g.tokens.Len()))
+	out.gauge(descAuthRevision, float64(v.Revision()))
+	out.gauge(descAuthEnabled, bit(v.Enabled()))
+	out.counter(descAuthDenied, g.denied.Load())
+	out.counter(descAuthStale, g.stale.Load())
+	out.gauge(descAuthTokens, float64(g.tokens.Len()))
 	s := c.cfg.Passwords.Stats()
-	counter(descPasswords, s.Checked-s.Wrong, "true")
-	counter(descPasswords, s.Wrong, "false")
-	counter(descPasswordsBusy, s.Refused)
-	gauge(descPasswordsWait, float64(s.Waiting))
+	out.counter(descPasswords, s.Checked-s.Wrong, "true")
+	out.counter(descPasswords, s.Wrong, "false")
+	out.counter(descPasswordsBusy, s.Refused)
+	out.gauge(descPasswordsWait, float64(s.Waiting))
 }
 
 // fileDescriptors returns how many this process has and may have. An error
@@ -166,60 +173,54 @@ func fileDescriptors() (used int, limit uint64, err error) {
 	return len(open) - 1, r.Cur, nil // one of them was for reading the directory
 }
 
-func (c *collector) collectRouter(ch chan<- prometheus.Metric) {
+func (c *collector) collectRouter(out scrape) {
 	s := c.cfg.Router.Stats()
-	counter := func(d *prometheus.Desc, v uint64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
-	}
-	counter(descSlowReads, s.SlowReads)
-	counter(descFailedReads, s.FailedQueries)
-	counter(descTransactions, s.Transactions)
-	counter(descRereads, s.Rereads)
-	counter(descRetries, s.TransactionRetries, "transaction")
-	counter(descRetries, s.WriteRetries, "write")
-	counter(descRetries, s.ReadRetries, "read")
-	counter(descRetries, s.RoomWaits, "room")
-	counter(descRetries, s.OutageWaits, "unavailable")
-	counter(descDeposits, s.Deposits)
-	counter(descDepositsRefused, s.RejectedDeposits)
+	out.counter(descSlowReads, s.SlowReads)
+	out.counter(descFailedReads, s.FailedQueries)
+	out.counter(descTransactions, s.Transactions)
+	out.counter(descRereads, s.Rereads)
+	out.counter(descRetries, s.TransactionRetries, "transaction")
+	out.counter(descRetries, s.WriteRetries, "write")
+	out.counter(descRetries, s.ReadRetries, "read")
+	out.counter(descRetries, s.RoomWaits, "room")
+	out.counter(descRetries, s.OutageWaits, "unavailable")
+	out.counter(descDeposits, s.Deposits)
+	out.counter(descDepositsRefused, s.RejectedDeposits)
 	f := s.DepositFallbacks
-	counter(descFallbacks, f.Failed, "failed")
-	counter(descFallbacks, f.Timeout, "timeout")
-	counter(descFallbacks, f.Unavailable, "unavailable")
-	counter(descFallbacks, f.TooLarge, "too-large")
-	counter(descFallbacks, f.Delete, "delete")
+	out.counter(descFallbacks, f.Failed, "failed")
+	out.counter(descFallbacks, f.Timeout, "timeout")
+	out.counter(descFallbacks, f.Unavailable, "unavailable")
+	out.counter(descFallbacks, f.TooLarge, "too-large")
+	out.counter(descFallbacks, f.Delete, "delete")
 }
 
-func (c *collector) collectStats(ch chan<- prometheus.Metric, gauge func(*prometheus.Desc, float64, ...string), size int64) {
+func (c *collector) collectStats(out scrape, size int64) {
 	s := c.cfg.Storage.Stats()
-	counter := func(d *prometheus.Desc, v uint64) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v))
-	}
-	gauge(descCompacted, float64(s.Compacted))
+	out.gauge(descCompacted, float64(s.Compacted))
 	if c.cfg.QuotaBytes <= 0 && (s.DiskFree > 0 || s.DiskFreeKnown) {
-		gauge(descQuota, float64(size)+max(float64(s.DiskFree)-float64(s.ReserveBytes), 0))
+		out.gauge(descQuota, float64(size)+max(float64(s.DiskFree)-float64(s.ReserveBytes), 0))
 	}
-	gauge(descPendingEvents, float64(s.PendingEvents))
-	counter(descCompactedKeys, s.RemovedVersions)
-	counter(descLeasesGranted, s.LeasesGranted)
-	counter(descLeasesRenewed, s.LeasesRenewed)
-	counter(descLeasesRevoked, s.LeasesRevoked)
-	counter(descLeasesExpired, s.LeasesExpired)
-	gauge(descLeases, float64(s.Leases))
-	gauge(descLeasesWaiting, float64(s.ExpiredLeases))
-	gauge(descWatchStreams, float64(s.WatchStreams))
-	gauge(descWatchers, float64(s.Watchers))
-	gauge(descSlowWatchers, float64(s.SlowWatchers))
-	gauge(descWALBytes, float64(s.WALBytes)) // a gauge in etcd, too
-	gauge(descFeeds, float64(s.Feeds))
-	counter(descHistoryReads, s.HistoryReads)
-	counter(descHistoryRows, s.HistoryRows)
-	counter(descRounds, s.Rounds)
-	counter(descCommits, s.Commits)
-	counter(descSyncs, s.Syncs)
+	out.gauge(descPendingEvents, float64(s.PendingEvents))
+	out.counter(descCompactedKeys, s.RemovedVersions)
+	out.counter(descLeasesGranted, s.LeasesGranted)
+	out.counter(descLeasesRenewed, s.LeasesRenewed)
+	out.counter(descLeasesRevoked, s.LeasesRevoked)
+	out.counter(descLeasesExpired, s.LeasesExpired)
+	out.gauge(descLeases, float64(s.Leases))
+	out.gauge(descLeasesWaiting, float64(s.ExpiredLeases))
+	out.gauge(descWatchStreams, float64(s.WatchStreams))
+	out.gauge(descWatchers, float64(s.Watchers))
+	out.gauge(descSlowWatchers, float64(s.SlowWatchers))
+	out.gauge(descWALBytes, float64(s.WALBytes)) // a gauge in etcd, too
+	out.gauge(descFeeds, float64(s.Feeds))
+	out.counter(descHistoryReads, s.HistoryReads)
+	out.counter(descHistoryRows, s.HistoryRows)
+	out.counter(descRounds, s.Rounds)
+	out.counter(descCommits, s.Commits)
+	out.counter(descSyncs, s.Syncs)
 	if s.FsyncNanoseconds != nil {
 		if m, err := fsyncSeconds(s.FsyncNanoseconds); err == nil {
-			ch <- m
+			out <- m
 		}
 	}
 }
@@ -248,15 +249,15 @@ func fsyncSeconds(h prometheus.Histogram) (prometheus.Metric, error) {
 // answers, as while the disk stands still, it has everything else.
 const askRanges = time.Second
 
-func (c *collector) collectRanges(gauge func(*prometheus.Desc, float64, ...string)) {
+func (c *collector) collectRanges(out scrape) {
 	dir := c.cfg.Router.Directory()
 	if dir == nil {
 		return
 	}
 	loaded := c.cfg.Storage.Loaded()
-	gauge(descRanges, float64(dir.Len()))
-	gauge(descLoaded, float64(len(loaded)))
-	gauge(descKeys, float64(c.cfg.Storage.LiveKeys()))
+	out.gauge(descRanges, float64(dir.Len()))
+	out.gauge(descLoaded, float64(len(loaded)))
+	out.gauge(descKeys, float64(c.cfg.Storage.LiveKeys()))
 	loaded = slices.DeleteFunc(c.cfg.Storage.BusiestRanges(), func(id uint64) bool { return !slices.Contains(loaded, id) })
 	ctx, cancel := context.WithTimeout(context.Background(), askRanges)
 	defer cancel()
@@ -267,14 +268,14 @@ func (c *collector) collectRanges(gauge func(*prometheus.Desc, float64, ...strin
 			continue // begun here, its cut is still to come
 		}
 		c.cfg.Storage.Info(id, &info)
-		gauge(descRangeResolved, float64(info.Resolved), label)
-		gauge(descRangeKeys, float64(info.LiveKeys), label)
-		gauge(descRangeBytes, float64(info.ApproximateBytes), label)
+		out.gauge(descRangeResolved, float64(info.Resolved), label)
+		out.gauge(descRangeKeys, float64(info.LiveKeys), label)
+		out.gauge(descRangeBytes, float64(info.ApproximateBytes), label)
 		if raft := c.cfg.Storage.Raft(ctx, id); raft != nil {
-			gauge(descRangeTerm, float64(raft.Term), label)
-			gauge(descRangeAppliedIdx, float64(raft.AppliedIndex), label)
-			gauge(descRangeQueued, float64(raft.Queued), label)
-			gauge(descRangeLatches, float64(raft.Latches), label)
+			out.gauge(descRangeTerm, float64(raft.Term), label)
+			out.gauge(descRangeAppliedIdx, float64(raft.AppliedIndex), label)
+			out.gauge(descRangeQueued, float64(raft.Queued), label)
+			out.gauge(descRangeLatches, float64(raft.Latches), label)
 		}
 	}
 }

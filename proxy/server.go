@@ -98,7 +98,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	}))
 	s.refusals = newRefusalLog(cfg.Logger)
 	cfg.Metrics.describe(cfg.MemberID, cfg.Version)
-	cfg.Metrics.registry.MustRegister(&collector{cfg: &s.cfg}, admissionCollector{cfg.Admission})
+	cfg.Metrics.registry.MustRegister(&collector{cfg: &s.cfg})
 
 	if err := s.observers.open(&s.cfg); err != nil {
 		return nil, err

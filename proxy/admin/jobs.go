@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"strings"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -31,7 +30,7 @@ func jobList(result *placementpb.MemberResult, planner *placementpb.PlacementSta
 	resp := &adminpb.ListJobsResponse{Nodes: nodeNames(result.Nodes)}
 	for _, j := range result.Jobs {
 		resp.Jobs = append(resp.Jobs, &adminpb.JobInfo{
-			Kind:   strings.ToLower(strings.TrimPrefix(j.Kind.String(), "KIND_")),
+			Kind:   enumWord(j.Kind, "KIND_"),
 			NodeId: j.NodeId, NodeName: result.Nodes.Get(j.NodeId).GetName(),
 			State: jobState(j), GroupsDone: j.Total - j.Remaining, GroupsTotal: j.Total,
 		})

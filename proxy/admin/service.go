@@ -21,12 +21,7 @@ type Service struct {
 	*backupService
 	*followService
 	*moveService
-	unimplemented
-}
-
-// unimplemented puts gRPC's defaults one level deeper than the jobs' methods, which thus win.
-type unimplemented struct {
-	adminpb.UnimplementedAdminServer
+	adminpb.UnsafeAdminServer
 }
 
 // New returns the service.

@@ -34,8 +34,7 @@ type emptyStream struct {
 func (s emptyStream) Context() context.Context { return s.ctx }
 func (emptyStream) RecvMsg(any) error          { return nil }
 
-// The service has no other parts here, so a call that used one before its check would panic. A call
-// that no job implements would return Unimplemented.
+// The service has no other parts here, so a call that used one before its check would panic.
 func TestEveryCallIsImplementedAndChecksItsCallerFirst(t *testing.T) {
 	s := New(Config{Access: denyAll{}, Members: deniedMembers{}, Backups: func(context.Context) (Backups, uint64, error) { return nil, 0, errNotRoot }})
 	stream := emptyStream{ctx: t.Context()}

@@ -42,9 +42,6 @@ const (
 	laneCount
 )
 
-// Lanes lists the lanes.
-var Lanes = [laneCount]Lane{Read, Write, BulkWrite, Scan, Fetch}
-
 func (l Lane) String() string {
 	return [laneCount]string{"read", "write", "bulk_write", "scan", "fetch"}[l]
 }
