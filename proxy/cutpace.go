@@ -32,9 +32,6 @@ func (p *cutPace) need() {
 func (p *cutPace) newSession() { p.relaxed.Store(false) }
 
 func (p *cutPace) tick(watched bool, electionTicks int) {
-	if p.send == nil {
-		return
-	}
 	if p.quiet++; p.used.Swap(false) || watched {
 		p.quiet = 0
 	}

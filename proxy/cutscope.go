@@ -44,7 +44,7 @@ func (s *cutScope) needWhole() {
 
 // widenSoon has a request sent without waiting for a tick. It may be called under any lock.
 func (s *cutScope) widenSoon() {
-	if s.send == nil || !s.possible() || s.scheduled.Swap(true) {
+	if !s.possible() || s.scheduled.Swap(true) {
 		return
 	}
 	s.after(0, func() {
@@ -56,9 +56,6 @@ func (s *cutScope) widenSoon() {
 }
 
 func (s *cutScope) tick(electionTicks int) {
-	if s.send == nil {
-		return
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.wholeFor = max(s.mu.wholeFor-1, 0); s.read.Swap(false) {

@@ -12,13 +12,6 @@ import (
 var errNotLoaded = status.Error(codes.FailedPrecondition,
 	"hawser: this follower has not finished loading its source, so there is nothing to back up yet; see `hawser follow status`")
 
-func (k *Keyspace) followState() *placementpb.FollowState {
-	if k.follow == nil {
-		return nil
-	}
-	return k.follow()
-}
-
 // checkLoaded returns an error if a point, which the sequencer has just given, is in the middle of a
 // load. The node's copy of the state is at least as new as the point, so the load may have ended since.
 func (k *Keyspace) checkLoaded(at router.Point) error {

@@ -1,16 +1,12 @@
 package proxy
 
 import (
-	"cmp"
-	"runtime"
+	"math"
 	"slices"
-	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -19,41 +15,53 @@ import (
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
-// KeyspaceConfig configures a Keyspace. NewKeyspace fills in how its parts reach each other.
+// KeyspaceConfig configures a Keyspace. NewKeyspace fills in how its parts reach each other. All but WrapRanges is required.
 type KeyspaceConfig struct {
 	// Ranges says how nodes are reached. Descriptor, Lookup and After are filled in.
 	Ranges remote.Config
-	// Router has the way to the sequencer, and the clock. Ranges, Peers and Frontier are filled in.
-	Router router.Config
-	// Admission may lack its clock and its cores.
+	// Router has the way to the sequencer, and the clock. Ranges, Peers, Frontier, ReadLatest and NewHashSorter are filled in.
+	Router    router.Config
 	Admission admission.Config
 	// Watch has the limits of watchers. History, EventsComplete, DemandChanged and Opened are filled in.
 	Watch watch.Config
-	// History has the readers of this node's history. Feeds is filled in. nil: there are none.
+	// History has the readers of this node's history. Feeds is filled in.
 	History *remote.History
-	// Deletions are this node's large deletions. nil: the node stores nothing.
-	Deletions Deletions
-	// Damaged reports whether this node's replica of a range has stopped. May be nil.
-	Damaged func(rangeID uint64) bool
-	// PaceCuts tells the sequencer whether this node can wait for its cuts, and reports whether
-	// the sequencer understands that. nil: cuts are always prompt.
+	Local   LocalData
+	// PaceCuts tells the sequencer whether this node can wait for its cuts. It reports false if that is too early.
 	PaceCuts func(relaxed bool) (sent bool)
 	// ScopeCuts tells the sequencer which ranges this node needs in its cuts. It is first called while
-	// CanScopeCuts is true. Without them, cuts are always whole.
+	// CanScopeCuts is true.
 	ScopeCuts    func(*placementpb.CutScope)
 	CanScopeCuts func() bool
-	// Follow returns the node's copy of the follow state. May be nil.
+	// Follow returns the node's copy of the follow state.
 	Follow func() *placementpb.FollowState
-	// WrapRanges lets a test come between the router and the ranges. May be nil.
+	// WrapRanges lets a test come between the router and the ranges.
 	WrapRanges func(router.Ranges) router.Ranges
-	// Logger may be nil.
-	Logger *zap.Logger
+	Logger     *zap.Logger
 }
 
-// Deletions are the deletions of spans that a node has not written out yet: mvcc.Store.
-type Deletions interface {
+// LocalData is what a keyspace needs of its node's own data, besides the replicas.
+type LocalData interface {
+	// PendingSpans and EventsComplete concern the deletions of spans that are not written out yet: see mvcc.Store.
 	PendingSpans() int
 	EventsComplete(start, end []byte, after int64) int64
+	// Damaged reports whether the replica of a range has stopped.
+	Damaged(rangeID uint64) bool
+	// ReadLatest and NewSorter are those of router.Config.
+	ReadLatest(pieces []rangepb.Piece, read func(mvcc.View) error) error
+	NewSorter() mvcc.Sorter
+}
+
+// NoData is the LocalData of a server without a disk.
+type NoData struct{}
+
+func (NoData) PendingSpans() int                         { return 0 }
+func (NoData) EventsComplete(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
+func (NoData) Damaged(uint64) bool                       { return false }
+func (NoData) NewSorter() mvcc.Sorter                    { return nil }
+
+func (NoData) ReadLatest([]rangepb.Piece, func(mvcc.View) error) error {
+	return &rangepb.Error{Kind: rangepb.Unresolved}
 }
 
 // Keyspace is all keys of the cluster as one proxy serves them, wherever their replicas are:
@@ -68,9 +76,9 @@ type Keyspace struct {
 	Frontier  *watch.Frontier
 	Watch     *watch.Service
 
-	nodeID  uint64
-	damaged func(rangeID uint64) bool
-	follow  func() *placementpb.FollowState
+	nodeID      uint64
+	local       LocalData
+	followState func() *placementpb.FollowState
 	// ticks counts the calls of Tick.
 	ticks int
 	pace  cutPace
@@ -84,20 +92,13 @@ const releaseTimeouts = 2
 // NewKeyspace returns a keyspace that serves from the first cut on. The caller starts and stops
 // Watch, stops Router and closes Ranges.
 func NewKeyspace(cfg KeyspaceConfig) *Keyspace {
-	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), nodeID: cfg.Ranges.NodeID, damaged: cfg.Damaged, follow: cfg.Follow}
-	if k.History == nil {
-		k.History = &remote.History{}
-	}
+	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), nodeID: cfg.Ranges.NodeID, local: cfg.Local, followState: cfg.Follow}
 	cfg.Ranges.Descriptor, cfg.Ranges.Lookup, cfg.Ranges.After = k.Descriptor, k.lookup, cfg.Router.After
 	k.Ranges = remote.New(cfg.Ranges)
 
 	cfg.Watch.History, cfg.Watch.Logger = k.History, cfg.Logger
 	cfg.Watch.EventsComplete = func(start, end []byte, after int64) int64 {
-		complete := k.Feeds.EventsComplete(start, end, after)
-		if cfg.Deletions != nil {
-			complete = min(complete, cfg.Deletions.EventsComplete(start, end, after))
-		}
-		return complete
+		return min(k.Feeds.EventsComplete(start, end, after), k.local.EventsComplete(start, end, after))
 	}
 	cfg.Watch.DemandChanged = func(ids []uint64) {
 		k.Feeds.DemandChanged(ids)
@@ -112,29 +113,14 @@ func NewKeyspace(cfg KeyspaceConfig) *Keyspace {
 	k.Feeds.Previous = k.Watch.PreviousDemand()
 	k.Frontier.OnDemand(k.Ranges.IsRemote)
 
-	cfg.Router.Ranges, cfg.Router.Peers, cfg.Router.Frontier = k.Ranges, k.Ranges, routerFrontier{k.Frontier, k.Ranges, &k.pace, k, cfg.Deletions}
+	cfg.Router.Ranges, cfg.Router.Peers, cfg.Router.Frontier = k.Ranges, k.Ranges, routerFrontier{k.Frontier, k}
+	cfg.Router.ReadLatest, cfg.Router.NewHashSorter = k.local.ReadLatest, k.local.NewSorter
 	if cfg.WrapRanges != nil {
 		cfg.Router.Ranges = cfg.WrapRanges(k.Ranges)
 	}
 	k.Router = router.New(cfg.Router)
-	k.Admission = newAdmission(cfg.Admission, k.Router.HasRoomFor)
+	k.Admission = admission.New(cfg.Admission, k.Router.HasRoomFor)
 	return k
-}
-
-// newAdmission returns a controller, by default on the system's clock and processors. hasRoom is Router.HasRoomFor.
-func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) bool) *admission.Controller {
-	if cfg.Now == nil {
-		start := time.Now()
-		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
-	}
-	cfg.Cores = cmp.Or(cfg.Cores, runtime.GOMAXPROCS(0))
-	if cfg.Congested == nil {
-		cfg.Congested = func() bool { return false }
-	}
-	if cfg.Background == nil {
-		cfg.Background = workbudget.New(cfg.Now, new(monitor.Monitor), float64(max(cfg.Cores, 2)))
-	}
-	return admission.New(cfg, hasRoom)
 }
 
 // Descriptor returns the newest known descriptor of a range, or nil.
@@ -183,7 +169,7 @@ func (k *Keyspace) Tick(patience int) (nudged []uint64) {
 		k.Watch.Release(k.Feeds.HasPending)
 	}
 	for _, id := range k.Frontier.Tick(patience) {
-		if k.damaged != nil && k.damaged(id) && k.Ranges.IsHere(id) {
+		if k.local.Damaged(id) && k.Ranges.IsHere(id) {
 			continue // no other node has it, so nothing would come of it
 		}
 		k.Nudge(id)
@@ -202,19 +188,12 @@ func (k *Keyspace) Nudge(rangeID uint64) {
 // routerFrontier implements router.Frontier.
 type routerFrontier struct {
 	*watch.Frontier
-	ranges    *remote.Ranges
-	pace      *cutPace
-	keyspace  *Keyspace
-	deletions Deletions
+	keyspace *Keyspace
 }
 
 // PendingSpans implements router.Frontier.
 func (f routerFrontier) PendingSpans() int {
-	n := f.keyspace.Feeds.PendingSpans()
-	if f.deletions != nil {
-		n += f.deletions.PendingSpans()
-	}
-	return n
+	return f.keyspace.Feeds.PendingSpans() + f.keyspace.local.PendingSpans()
 }
 
 // DeletingSpan implements router.Frontier.
@@ -222,13 +201,13 @@ func (f routerFrontier) DeletingSpan(span rangepb.Span) { f.keyspace.Watch.Follo
 
 // Revision implements router.Frontier.
 func (f routerFrontier) Revision() (rev, compacted int64) {
-	f.pace.need()
+	f.keyspace.pace.need()
 	return f.Frontier.Revision()
 }
 
 // Confirm implements router.Frontier.
 func (f routerFrontier) Confirm(rev int64, pieces []rangepb.Piece) (int64, error) {
-	err := f.ranges.ResolvedAll(pieces, func(rangeID uint64, resolved int64) { rev = min(rev, f.CompleteAt(rangeID, resolved)) })
+	err := f.keyspace.Ranges.ResolvedAll(pieces, func(rangeID uint64, resolved int64) { rev = min(rev, f.CompleteAt(rangeID, resolved)) })
 	if err != nil {
 		return 0, err
 	}

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"math"
 	"net/http"
+	"runtime"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,6 +14,9 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -52,6 +56,17 @@ func (b *backend) config(change ...func(*Config)) *Config {
 	c.fillDefaults()
 	c.Admission = cmp.Or(c.Admission, newAdmission(admission.Config{MaxWait: c.RequestTimeout / 2}, c.Router.HasRoomFor))
 	return c
+}
+
+// newAdmission returns a controller on an idle machine, by default with the system's clock.
+func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) bool) *admission.Controller {
+	if cfg.Now == nil {
+		start := time.Now()
+		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
+	}
+	cfg.Cores, cfg.Congested = runtime.GOMAXPROCS(0), func() bool { return false }
+	cfg.Background = workbudget.New(cfg.Now, new(monitor.Monitor), float64(max(cfg.Cores, 2)))
+	return admission.New(cfg, hasRoom)
 }
 
 // newWatchServer is NewWatchServer with stand-ins for the parts that cfg lacks.

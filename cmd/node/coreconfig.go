@@ -5,11 +5,13 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"io"
+	"runtime"
 	"strconv"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
@@ -164,9 +166,12 @@ func (n *process) frontendConfig() FrontendConfig {
 		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Readers: n.machine.HistoryReaders(), Limits: watch.Limits{
 			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
 		}},
-		Follow:   follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
-		Ceiling:  n.ceiling(),
-		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: timeout / 2, Congested: n.monitor.LinkFull, Background: n.budget},
+		Follow:  follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
+		Ceiling: n.ceiling(),
+		Requests: admission.Config{
+			Now: background.Uptime, After: background.System{}.After, Cores: runtime.GOMAXPROCS(0),
+			MaxBytes: memory.Requests, MaxWait: timeout / 2, Congested: n.monitor.LinkFull, Background: n.budget,
+		},
 		Router: router.Config{
 			RequestTimeout: timeout,
 			QueryWindow:    n.pacer.QueryWindow,

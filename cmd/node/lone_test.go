@@ -9,7 +9,11 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/store"
@@ -40,6 +44,10 @@ func (lone) Forget(uint64)                       {}
 func loneConfig(e engine.Config) CoreConfig {
 	return CoreConfig{
 		FrontendConfig: FrontendConfig{
+			Requests: admission.Config{
+				Now: background.Uptime, After: background.System{}.After, Congested: func() bool { return false },
+				Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),
+			},
 			Resources: NewResources(time.Second), Logger: zap.NewNop(), Now: time.Now, Tick: 100 * time.Millisecond, ElectionTicks: 10,
 		},
 		Engine: e, Store: store.Config{ManualSync: true}, Connect: connectAlone, Random: rand.Reader,

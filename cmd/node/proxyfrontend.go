@@ -5,11 +5,9 @@ import (
 
 	"github.com/hawser-kv/hawser/availability"
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/space/quota"
@@ -31,10 +29,7 @@ func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *pl
 		LeasesExpired: func([]int64) {}, Heartbeat: func(uint64, *placementpb.Heartbeat) {},
 	})
 	noData := localData{load: func(*placementpb.LoadRequest) *placementpb.NodeLoad { return nil }, quota: quota.New(quota.Config{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
-	kc := proxy.KeyspaceConfig{Router: cfg.Router, History: &remote.History{}}
-	kc.Router.NewHashSorter = func() mvcc.Sorter { return nil }
-	kc.Router.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return &rangepb.Error{Kind: rangepb.Unresolved} }
-	f = openFrontend(s, noData, kc)
+	f = openFrontend(s, noData, proxy.KeyspaceConfig{Router: cfg.Router, History: &remote.History{}, Local: proxy.NoData{}})
 	f.Outages = availability.NewMonitor(monitorConfig(f))
 	return f, nil
 }

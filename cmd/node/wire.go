@@ -123,6 +123,19 @@ func (c *Core) hostConfig() host.Config {
 	return hc
 }
 
+// memberData is the proxy.LocalData of a member.
+type memberData struct {
+	*mvcc.Store
+	c *Core
+}
+
+func (d memberData) Damaged(rangeID uint64) bool { return d.c.Ranges.Damaged.Has(rangeID) }
+func (d memberData) NewSorter() mvcc.Sorter      { return d.c.newSorter() }
+
+func (d memberData) ReadLatest(pieces []rangepb.Piece, read func(mvcc.View) error) error {
+	return d.c.Ranges.Readers.Steady(pieces, func() error { return read(d.Latest()) }, nil)
+}
+
 // openMemberFrontend makes a frontend that serves from the local replicas where it can.
 func (c *Core) openMemberFrontend() *Frontend {
 	kc := proxy.KeyspaceConfig{
@@ -130,11 +143,7 @@ func (c *Core) openMemberFrontend() *Frontend {
 			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposit: c.Deposits.Submit,
 			ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,
 		},
-		Router: c.cfg.Router, History: &c.history.all, Deletions: c.MVCC, Damaged: c.Ranges.Damaged.Has,
-	}
-	kc.Router.NewHashSorter = c.newSorter
-	kc.Router.ReadLatest = func(pieces []rangepb.Piece, read func(mvcc.View) error) error {
-		return c.Ranges.Readers.Steady(pieces, func() error { return read(c.MVCC.Latest()) }, nil)
+		Router: c.cfg.Router, History: &c.history.all, Local: memberData{c.MVCC, c},
 	}
 	f := openFrontend(c.session, localData{
 		quota: c.Quota, lowSpace: c.LowSpace, moved: func(id uint64, name string, open bool) { c.events.TenantMove(id, name, open) },

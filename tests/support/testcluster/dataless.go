@@ -13,15 +13,17 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
-	"github.com/hawser-kv/hawser/mvcc"
 	placementclient "github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -118,11 +120,17 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 			ClusterID: p.core.ClusterID, NodeID: datalessID, ChunkBytes: opt.ChunkBytes,
 			Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
 		},
-		Watch: watch.Config{Floors: func() gc.Thresholds { return gc.Thresholds{} }}, Logger: sc.Logger,
+		Watch: watch.Config{Floors: func() gc.Thresholds { return gc.Thresholds{} }},
+		Admission: admission.Config{
+			Now: background.Uptime, After: background.System{}.After, Congested: func() bool { return false },
+			Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),
+		},
+		History: new(remote.History), Local: proxy.NoData{}, Logger: sc.Logger, Follow: func() *placementpb.FollowState { return nil },
+		// Its cuts are always prompt and whole.
+		PaceCuts: func(bool) bool { return false }, CanScopeCuts: func() bool { return false }, ScopeCuts: func(*placementpb.CutScope) {},
 		Router: router.Config{
 			Sequencer: p.client, RequestTimeout: farOff, SpanKeys: opt.SpanKeys, Now: time.Now,
-			ReadLatest: func([]rangepb.Piece, func(mvcc.View) error) error { return &rangepb.Error{Kind: rangepb.Unresolved} },
-			Fenced:     func() bool { return false }, NewHashSorter: func() mvcc.Sorter { return nil }, Floors: func() gc.Thresholds { return gc.Thresholds{} },
+			Fenced: func() bool { return false }, Floors: func() gc.Thresholds { return gc.Thresholds{} },
 			QueryWindow: func() time.Duration { return 0 }, Slack: func() time.Duration { return 0 },
 		},
 	})
