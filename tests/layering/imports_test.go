@@ -196,7 +196,7 @@ proxy/traffic          proto/adminpb proxy/internal/callstats              !net 
 proxy/inspect          internal/tenancy/history internal/eventlog proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/auth             internal/textfile proto/placementpb                                   !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/check            internal/storage/gc mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/console          proxy/audit proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb proto/lockpb proto/placementpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
