@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/proto/rangepb"
-
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // outsideFloors is what a point knows about the keys outside its tenants, besides the one floor that each file

@@ -67,7 +67,7 @@ type Config struct {
 	Policy   func() placementpb.BackupPolicy
 	// Leads reports whether this node is the sequencer's.
 	Leads func() bool
-	// Date converts a time of this server to the date on which the cluster agrees. nil: the wall clock.
+	// Date converts a time of this server to the date on which the cluster agrees.
 	Date func(time.Time) time.Time
 	// Report sends a report to the sequencer. It may be lost.
 	Report func(*placementpb.BackupReport)
@@ -182,7 +182,7 @@ func (s *scheduler) tendHold(policy placementpb.BackupPolicy) {
 func (s *scheduler) due(policy placementpb.BackupPolicy, now time.Time) time.Time {
 	m := s.term
 	expected := m.beganDate.Add(now.Sub(m.began))
-	if m.pause == 0 && clusterclock.Convert(s.cfg.Date, now).Sub(expected).Abs() > maxDateJump {
+	if m.pause == 0 && s.cfg.Date(now).Sub(expected).Abs() > maxDateJump {
 		return m.began.Add(min(policy.Interval, minPause))
 	}
 	due := m.due(policy, s.cfg.Progress.compacted.Load())
@@ -210,7 +210,7 @@ func (s *scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
 		return
 	}
 	state := s.cfg.Progress.State().Of(policy.URL)
-	date := clusterclock.Convert(s.cfg.Date, now)
+	date := s.cfg.Date(now)
 	s.term = &term{
 		writer:   &writer{url: policy.URL, recipients: policy.Recipients, access: s.cfg.Access, log: s.cfg.Logger},
 		report:   &placementpb.BackupReport{Url: policy.URL, UnixMs: date.UnixMilli()},
@@ -252,7 +252,7 @@ func (s *scheduler) start(t *background.Task, run func(context.Context, *backgro
 func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) {
 	m, began, own := s.term, t.Now(), s.term.file
 	m.began, m.prunable = began, false
-	date := clusterclock.Convert(s.cfg.Date, began)
+	date := s.cfg.Date(began)
 	m.beganDate = date
 	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
 		file, err := m.writer.backUp(ctx, t, policy, own, date)
@@ -279,7 +279,7 @@ func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 func (s *scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
 	m, began := s.term, t.Now()
 	m.pruned, m.prunable = began, false
-	date := clusterclock.Convert(s.cfg.Date, began)
+	date := s.cfg.Date(began)
 	before := m.expiry.Cutoff(date, began, policy.Retention)
 	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
 		err := m.writer.prune(ctx, t, before, date)

@@ -15,9 +15,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/risk"
-
 	"go.etcd.io/etcd/client/pkg/v3/transport"
+
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 // Disabled is the value of a duration that is switched off. It is not zero,

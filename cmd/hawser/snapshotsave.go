@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/hawser-kv/hawser/internal/risk"
-
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/status"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 // snapshotSave is `snapshot save`.

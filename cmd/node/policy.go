@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
-
 	"github.com/hawser-kv/hawser/background"
+	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"

@@ -10,11 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/survey"
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
-
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/survey"
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/traffic"

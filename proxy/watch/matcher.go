@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/proto/rangepb"
-
 	"github.com/hawser-kv/hawser/mvcc/spans"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // matcher finds those of some spans that hold a key, each with what belongs to it:

@@ -5,10 +5,9 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )

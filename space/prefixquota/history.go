@@ -1,12 +1,11 @@
 package prefixquota
 
 import (
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
-	"github.com/hawser-kv/hawser/proto/placementpb"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // NewHistoryGate returns the gate of the tenants' history quotas. Its measurements are verdicts, so an account

@@ -7,11 +7,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )

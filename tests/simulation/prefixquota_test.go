@@ -7,12 +7,11 @@ import (
 	"testing"
 	"time"
 
-	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
+	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -3,9 +3,8 @@ package history
 import (
 	"errors"
 
-	"github.com/hawser-kv/hawser/internal/survey"
-
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/survey"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
