@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"net"
-	"runtime"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -54,44 +53,11 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 	if share == nil {
 		return c.marshalUnattached(v)
 	}
-	if spill.Bytes(v) > 0 {
-		return marshalSpilled(v.(proto.Message), share)
-	}
-	// The count is encoded last, so the last buffer is not empty.
-	if list, ok := v.(*pb.RangeResponse); ok && list.Count > 0 {
-		buffers, last, err := encodeRange(list, releasing{share})
-		if err != nil {
-			share.Release()
-			return nil, err
-		}
-		runtime.AddCleanup(last, (*router.Share).Release, share)
-		return buffers, nil
-	}
-	m := v.(proto.Message) // what is attached is a response
-	size := proto.Size(m)
-	if mem.IsBelowBufferPoolingThreshold(size) { // gRPC does not say when it has written it
-		share.Release()
-		return c.marshalUnattached(v)
-	}
-	// Not from gRPC's pool, which would keep the memory.
-	data, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, size), m)
-	if err != nil {
-		share.Release()
-		return nil, err
-	}
-	held := &data
-	// A connection that breaks may leave the buffer to the garbage collector.
-	runtime.AddCleanup(held, (*router.Share).Release, share)
-	return mem.BufferSlice{mem.NewBuffer(held, releasing{share})}, nil
-}
-
-// marshalSpilled encodes a response whose rows are in the share's file.
-func marshalSpilled(m proto.Message, share *router.Share) (mem.BufferSlice, error) {
 	file := share.File()
-	if file == nil { // The end of its connection has released the share.
+	if file == nil && spill.Bytes(v) > 0 { // The end of its connection has released the share.
 		return nil, net.ErrClosed
 	}
-	buffers, err := spill.Encode(m, file, share.Release)
+	buffers, err := spill.Encode(v.(proto.Message), file, share.Release) // what is attached is a response
 	if err != nil {
 		share.Release()
 	}
@@ -120,13 +86,6 @@ func (c *countingCodec) marshalUnattached(v any) (mem.BufferSlice, error) {
 	kvcodec.Fill(out.data, m)
 	return out.list[:], nil
 }
-
-// releasing is the pool of one buffer: what comes back to it has been written.
-type releasing struct{ share *router.Share }
-
-func (releasing) Get(length int) *[]byte { b := make([]byte, length); return &b }
-
-func (r releasing) Put(*[]byte) { r.share.Release() }
 
 // Unmarshal counts and decodes a request. The request keeps no reference to data.
 func (c *countingCodec) Unmarshal(data mem.BufferSlice, v any) error {

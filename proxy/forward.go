@@ -147,11 +147,10 @@ func (f forwarder) write(ctx context.Context, source *standby.Source, req *mvcc.
 
 // count waits until the budget of responses has room for one of the source.
 func (f forwarder) count(ctx context.Context, resp proto.Message) (*router.Share, error) {
-	share := f.Router.Responses().NewShare()
 	waiting, cancel := context.WithTimeout(ctx, f.RequestTimeout/2)
 	defer cancel()
-	if f.Router.Responses().Wait(waiting, share, 2*int64(proto.Size(resp))) != nil {
-		share.Release()
+	share, err := f.Router.Responses().Hold(waiting, 2*int64(proto.Size(resp)))
+	if err != nil {
 		return nil, router.ErrTimeout // a write is applied, so the error must not invite a retry
 	}
 	return share, nil

@@ -35,13 +35,15 @@ func (g *jsonGateway) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerIn
 		}
 		m := resp.(proto.Message)
 		size := proto.Size(m)
-		if share := g.responses.Attached(resp); share != nil {
-			g.Adopt(ctx, share.File(), share.Release)
-		} else if size < largejson.MinBytes {
+		share := g.responses.Attached(resp)
+		if share == nil && size < largejson.MinBytes {
 			return resp, nil
 		}
 		g.sent.Add(float64(size + spill.Bytes(resp)))
-		return largejson.Pass(ctx, m), nil
+		if share == nil {
+			return largejson.Pass(ctx, m, nil, func() {}), nil
+		}
+		return largejson.Pass(ctx, m, share.File(), share.Release), nil
 	}
 }
 
@@ -74,10 +76,7 @@ func (s gatewayStream) SendMsg(m any) error {
 }
 
 func (s gatewayStream) sendPacked(p *packedResponse) error {
-	size := len(p.frame) + int(p.fileBytes)
-	for _, encoded := range p.events {
-		size += len(encoded)
-	}
+	size := p.size()
 	if p.share != nil {
 		defer p.share.Release()
 	} else if size < largejson.MinBytes {

@@ -48,7 +48,7 @@ func (s *kvServer) checkStreamStart(ctx context.Context, c *caller, r *pb.RangeR
 	if oldest == 0 {
 		return nil
 	}
-	res, share, err := s.Router.DoShared(ctx, probe)
+	res, share, err := s.Router.DoShared(ctx, probe, nil)
 	if err != nil {
 		return err
 	}

@@ -104,7 +104,7 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 		oldest := s.oldestReadable(ctx, &c, req)
 		floored, err := s.aboveFloors(ctx, &c, req)
 		if err == nil {
-			res, share, err = s.Router.DoSpilling(ctx, floored, space)
+			res, share, err = s.Router.DoShared(ctx, floored, space)
 		}
 		if err == nil && reads && s.Guard.outdated(&c) && req.IsSerializable() {
 			share.Release()

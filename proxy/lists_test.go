@@ -126,8 +126,8 @@ func TestAPageThatWaitsInVainIsWholeOrRefused(t *testing.T) {
 		return func() { timer.Stop() }
 	}
 	b, kv, logs := serveLargeList(t, router.Config{Responses: responses, RequestTimeout: timeout, After: after})
-	other := responses.NewShare()
-	if err := other.HoldEncoded(responses.Limit()); err != nil {
+	other, err := responses.Hold(t.Context(), responses.Limit())
+	if err != nil {
 		t.Fatal(err)
 	}
 	page := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 10_000}

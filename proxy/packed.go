@@ -1,9 +1,10 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"runtime"
+	"iter"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -30,6 +31,14 @@ type packedResponse struct {
 	fileBytes int64
 }
 
+func (p *packedResponse) size() int64 {
+	size := int64(len(p.frame)) + p.fileBytes
+	for _, b := range p.events {
+		size += int64(len(b))
+	}
+	return size
+}
+
 func (p *packedResponse) buffers() mem.BufferSlice {
 	if p.file != nil {
 		return spill.Buffers(p.file, p.fileBytes, p.frame, p.share.Release)
@@ -42,16 +51,7 @@ func (p *packedResponse) buffers() mem.BufferSlice {
 	if p.share == nil {
 		return out
 	}
-	held := new([]byte)
-	*held = p.events[len(p.events)-1]
-	if mem.IsBelowBufferPoolingThreshold(cap(*held)) { // gRPC does not say when it has written it
-		p.share.Release()
-		return out
-	}
-	// A connection that breaks may leave the buffer to the garbage collector.
-	runtime.AddCleanup(held, (*router.Share).Release, p.share)
-	out[len(out)-1] = mem.NewBuffer(held, releasing{p.share})
-	return out
+	return spill.Releasing(out, p.share.Release)
 }
 
 // sendPacked sends a response with the events of a large revision, which are encoded:
@@ -72,22 +72,44 @@ func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previou
 	return err
 }
 
-// sendPackedWhole sends the events in one message, from memory or else from a scratch file.
+// sendPackedWhole sends the events in one message, from memory or else from a scratch file. A caller within the
+// process would hold all of a file anyway, and so would the compressor of a stream.
 func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream *boundStream) error {
 	frame, err := proto.Marshal(wr)
 	if err != nil {
 		return err
 	}
-	p := &packedResponse{frame: frame}
+	p, events := &packedResponse{frame: frame}, r.Encoded(previous)
 	if r.ReadsPrevious() {
-		err := s.sendHeld(ctx, p, stream, func(share *router.Share) error { return s.encode(r, previous, p, share.HoldEncoded) })
-		return s.spillIfTooLarge(ctx, err, r, r.Encoded(previous), stream)
+		err = s.sendHeld(ctx, p, stream, func(share *router.Share) error { return p.collect(events, share.HoldEncoded) })
+	} else if err = p.collect(events, func(int64) error { return nil }); err == nil {
+		events, err = p.all, s.sendEncoded(ctx, p, stream) // r gives such events only once
 	}
-	if err := s.encode(r, previous, p, func(int64) error { return nil }); err != nil {
+	if _, large := errors.AsType[*router.ResponseTooLargeError](err); !large || copiesResponses(ctx) || isCompressed(ctx) {
 		return err
 	}
-	err = s.sendEncoded(ctx, p, stream)
-	return s.spillIfTooLarge(ctx, err, r, p.all, stream)
+	spilled := &packedResponse{frame: frame}
+	spillErr := s.sendHeld(ctx, spilled, stream, func(share *router.Share) error { return spilled.spill(ctx, share, events, stream) })
+	if errors.Is(spillErr, spill.ErrUnavailable) {
+		return err
+	}
+	return spillErr
+}
+
+// collect keeps the events in memory. hold is told of the bytes of each piece; after its error p has no events.
+func (p *packedResponse) collect(events iter.Seq2[[]byte, error], hold func(n int64) error) error {
+	var pieces [][]byte
+	for b, err := range events {
+		if err = cmp.Or(err, hold(int64(len(b)))); err != nil {
+			return err
+		}
+		pieces = append(pieces, b)
+	}
+	err := hold(int64(len(p.frame)))
+	if err == nil {
+		p.events = pieces
+	}
+	return err
 }
 
 // all yields the events.
@@ -101,51 +123,20 @@ func (p *packedResponse) all(yield func([]byte, error) bool) {
 
 // sendEncoded sends a complete response when there is memory for it.
 func (s *watchServer) sendEncoded(ctx context.Context, p *packedResponse, stream grpc.ServerStream) error {
-	size := len(p.frame)
-	for _, b := range p.events {
-		size += len(b)
-	}
-	return s.sendHeld(ctx, p, stream, func(share *router.Share) error { return share.HoldEncoded(int64(size)) })
+	return s.sendHeld(ctx, p, stream, func(share *router.Share) error { return share.HoldEncoded(p.size()) })
 }
 
-// sendHeld sends p once hold, which may be repeated, has got the memory for it.
+// sendHeld sends p once hold, which may be repeated, has got the memory or the file for it.
 func (s *watchServer) sendHeld(ctx context.Context, p *packedResponse, stream grpc.ServerStream, hold func(*router.Share) error) error {
-	share := s.cfg.Responses.NewShare()
-	if err := s.cfg.Responses.Try(ctx, share, func() error { return hold(share) }); err != nil {
-		share.Release()
+	share, err := s.cfg.Responses.Make(ctx, hold)
+	if err != nil {
 		return err
 	}
 	if share.Large() {
-		share.ReleaseAfter(ctx) // gRPC may keep what it does not send any more
+		share.ReleaseAfter(ctx)
 		p.share = share
 	}
 	return stream.SendMsg(p)
-}
-
-// encode puts the events of a response into p. hold is told of the bytes of each
-// piece; after its error p has no events.
-func (s *watchServer) encode(r *watch.Response, previous watch.PreviousReader, p *packedResponse, hold func(n int64) error) error {
-	events, err := s.pieces(r, previous, hold)
-	if err == nil {
-		err = hold(int64(len(p.frame)))
-	}
-	if err == nil {
-		p.events = events
-	}
-	return err
-}
-
-func (s *watchServer) pieces(r *watch.Response, previous watch.PreviousReader, hold func(n int64) error) (events [][]byte, err error) {
-	for b, err := range r.Encoded(previous) {
-		if err != nil {
-			return nil, err
-		}
-		if err := hold(int64(len(b))); err != nil {
-			return nil, err
-		}
-		events = append(events, b)
-	}
-	return events, nil
 }
 
 // sendPackedFragments cuts where sendFragments does. A compaction that overtakes it after the first fragment ends

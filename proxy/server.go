@@ -185,7 +185,7 @@ func (s *Server) register() (*etcdServices, error) {
 	base := service{Config: c, gate: admit, forward: forwarder{Config: c, gate: admit, tokens: &certificateTokens{}}}
 	s.enableSpilling()
 	c.Router.Responses().Identify = admit.identify
-	c.Router.Responses().OnSending(stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch)
+	c.Router.Responses().Sending = stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch
 	kv := &kvServer{service: base, tenants: &tenantMetrics{Config: c}}
 	c.Metrics.registry.MustRegister(kv.tenants)
 	lease := gatedLeases{&leaseServer{service: base, leases: c.Router.Leasing(), renewals: newRenewals(), stopping: s.draining}}

@@ -3,19 +3,15 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"errors"
 	"iter"
 
 	"github.com/prometheus/client_golang/prometheus"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding/gzip"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // enableSpilling lets large responses use Config.Scratch.
@@ -40,31 +36,6 @@ func (s *Server) enableSpilling() {
 	}
 }
 
-// spillIfTooLarge sends the encoded events of a watch response from a scratch file, if cause says that they do
-// not fit in memory. Otherwise it returns cause. A caller within the process would hold them all anyway,
-// and so would the compressor of a stream. events is read again after a wait for scratch space.
-func (s *watchServer) spillIfTooLarge(ctx context.Context, cause error, r *watch.Response, events iter.Seq2[[]byte, error], stream *boundStream) error {
-	if _, large := errors.AsType[*router.ResponseTooLargeError](cause); !large || copiesResponses(ctx) || isCompressed(ctx) {
-		return cause
-	}
-	wr := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: r.Revision}, WatchId: r.WatchID}
-	s.cfg.FillHeader(wr.Header)
-	frame, err := proto.Marshal(wr)
-	if err != nil {
-		return err
-	}
-	p := &packedResponse{frame: frame, share: s.cfg.Responses.NewShare()}
-	if err := s.cfg.Responses.Try(ctx, p.share, func() error { return p.spill(ctx, events, stream) }); err != nil {
-		p.share.Release()
-		if errors.Is(err, spill.ErrUnavailable) {
-			return cause
-		}
-		return err
-	}
-	p.share.ReleaseAfter(ctx)
-	return stream.SendMsg(p)
-}
-
 // isCompressed reports whether gRPC compresses the responses of a stream.
 func isCompressed(ctx context.Context) bool {
 	stream, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ SendCompress() string })
@@ -72,9 +43,9 @@ func isCompressed(ctx context.Context) bool {
 }
 
 // spill writes events to a new scratch file, as the stream's client is to see them.
-func (p *packedResponse) spill(ctx context.Context, events iter.Seq2[[]byte, error], stream *boundStream) (err error) {
+func (p *packedResponse) spill(ctx context.Context, share *router.Share, events iter.Seq2[[]byte, error], stream *boundStream) (err error) {
 	p.fileBytes = 0
-	p.file, err = p.share.CreateFile(ctx)
+	p.file, err = share.CreateFile()
 	if err != nil {
 		return err
 	}

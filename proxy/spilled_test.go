@@ -20,7 +20,7 @@ import (
 func serveWithoutMemory(t *testing.T, space scratch.Space) (*Server, pb.KVClient) {
 	const timeout = time.Hour
 	responses := router.NewResponses(router.MinResponseBytes)
-	if err := responses.NewShare().HoldEncoded(responses.Limit()); err != nil {
+	if _, err := responses.Hold(t.Context(), responses.Limit()); err != nil {
 		t.Fatal(err)
 	}
 	b := newBackend(t, router.Config{Responses: responses, RequestTimeout: timeout, SpanKeys: 20, After: func(d time.Duration, f func()) func() {

@@ -35,8 +35,8 @@ func TestSlowReaderKeepsMoreThanItsShareOnlyWhileNobodyWaits(t *testing.T) {
 				}
 			}
 		}()
-		large := responses.NewShare()
-		if err := responses.Wait(t.Context(), large, 30<<20); err != nil {
+		large, err := responses.Hold(t.Context(), 30<<20)
+		if err != nil {
 			t.Fatal(err)
 		}
 		stalledReaders{responses, patience, zap.NewNop()}.watch(peer.NewContext(t.Context(), &peer.Peer{Addr: c}), large)
@@ -46,7 +46,9 @@ func TestSlowReaderKeepsMoreThanItsShareOnlyWhileNobodyWaits(t *testing.T) {
 		case <-time.After(time.Minute):
 		}
 		tenant = "neighbour"
-		if err := responses.WaitAtMost(t.Context(), patience/2, responses.NewShare(), 4<<20); err != nil {
+		waiting, cancel := context.WithTimeout(t.Context(), patience/2)
+		defer cancel()
+		if _, err := responses.Hold(waiting, 4<<20); err != nil {
 			t.Errorf("the neighbour gets %v", err)
 		}
 	})

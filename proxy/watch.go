@@ -372,21 +372,11 @@ func (s *watchServer) sendWhole(ctx context.Context, wr *pb.WatchResponse, send 
 	for _, e := range wr.Events {
 		size += int64(len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetKey()) + len(e.PrevKv.GetValue()))
 	}
-	share := s.cfg.Responses.NewShare()
-	if err := s.cfg.Responses.Wait(ctx, share, size); err != nil {
-		share.Release()
+	share, err := s.cfg.Responses.Hold(ctx, size)
+	if err != nil {
 		return err
 	}
-	if !share.Large() {
-		return send(wr)
-	}
-	share.ReleaseAfter(ctx) // gRPC may keep what it does not send any more
-	s.cfg.Responses.Attach(wr, share)
-	err := send(wr)
-	if left := s.cfg.Responses.Attached(wr); left != nil {
-		left.Release() // it was not encoded
-	}
-	return err
+	return share.Send(ctx, wr, func() error { return send(wr) })
 }
 
 // sendFragments sends a response in pieces below limit bytes, except that a

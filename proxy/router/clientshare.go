@@ -1,11 +1,5 @@
 package router
 
-import (
-	"context"
-
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
-)
-
 // A client that does not read keeps the memory of its responses. These rules leave some to the others.
 
 // assuredBytes of the reserve are there for each account in a cluster with tenants, even if others have
@@ -16,35 +10,24 @@ const assuredBytes = 4 * smallResponseBytes
 type account struct {
 	principal string
 	events    bool
+	// forDisk is set only in the roomQueue.
+	forDisk bool
 }
 
-func (s *Share) account() account { return account{s.client.Principal, s.client.Events} }
-
-// belongsTo names the call that a response answers. Only a large one asks who its client is.
-func (s *Share) belongsTo(call context.Context) {
-	if !s.identified {
-		s.call = call
-	}
+func (s *reservation) account() account {
+	return account{principal: s.client.Principal, events: s.client.Events}
 }
 
 // identify comes before a share first holds anything. It forgets the call, which would lead from the
 // cleanup of the encoded buffers back to them.
-func (s *Share) identify() {
-	if !s.identified {
-		s.client, s.identified, s.call = s.of.clientOf(s.call), true, nil
+func (s *reservation) identify() {
+	if s.call != nil {
+		s.client, s.call = s.of.Identify(s.call), nil
 	}
-}
-
-// clientOf accepts a nil call, which is the server's own.
-func (r *Responses) clientOf(call context.Context) fairshare.Client {
-	if call == nil || r.Identify == nil {
-		return fairshare.Client{}
-	}
-	return r.Identify(call)
 }
 
 // ceiling returns the most that one response gets of the limit.
-func (s *Share) ceiling() int64 {
+func (s *reservation) ceiling() int64 {
 	if s.client.Tenant && !s.oversize {
 		return s.of.limit / 8 * 3
 	}
@@ -53,12 +36,12 @@ func (s *Share) ceiling() int64 {
 
 // pooledByLocked returns what both accounts of a principal hold of the limit.
 func (r *Responses) pooledByLocked(principal string) int64 {
-	return r.mu.pooled.Of(account{principal, false}) + r.mu.pooled.Of(account{principal, true})
+	return r.mu.pooled.Of(account{principal: principal}) + r.mu.pooled.Of(account{principal: principal, events: true})
 }
 
 // withinPartLocked reports whether a share's principal may have n more bytes of the limit. Its only
 // response always may, so every response is served once the principal's earlier ones are read.
-func (r *Responses) withinPartLocked(s *Share, n int64) bool {
+func (r *Responses) withinPartLocked(s *reservation, n int64) bool {
 	held, both := r.mu.pooled.Of(s.account()), r.pooledByLocked(s.client.Principal)
 	free := r.limit - r.mu.pooled.Total() - n
 	switch c := s.client; {
@@ -76,7 +59,7 @@ func (r *Responses) withinPartLocked(s *Share, n int64) bool {
 
 // fitsLimitLocked reports whether the others leave a share n more bytes of the limit. Tenants do not fill it
 // between them: a response leaves as much as it takes, or as others hold, or an eighth.
-func (r *Responses) fitsLimitLocked(s *Share, n int64) bool {
+func (r *Responses) fitsLimitLocked(s *reservation, n int64) bool {
 	var leave int64
 	if s.client.Tenant {
 		leave = min(s.pooled+n, r.mu.pooled.Total()-s.pooled, r.limit/8)
@@ -86,7 +69,7 @@ func (r *Responses) fitsLimitLocked(s *Share, n int64) bool {
 
 // fitsReserveLocked reports whether a share may have n more bytes of the reserve. A connection holds at most
 // half of what the others leave, so there is room for its principal's other connections.
-func (r *Responses) fitsReserveLocked(s *Share, n int64) bool {
+func (r *Responses) fitsReserveLocked(s *reservation, n int64) bool {
 	free := r.reserve - r.mu.reserved.Total() - n
 	held, onConnection := r.mu.reserved.Of(s.account()), r.mu.reservedBy.Of(s.client)
 	switch c, only := s.client, held == s.reserved; {
@@ -104,7 +87,7 @@ func (r *Responses) fitsReserveLocked(s *Share, n int64) bool {
 
 // Obstructs reports whether the share is that of a tenant, and the next to be served waits for memory
 // although its principal holds less and asks for no more than its part. oversize: the share also exceeds a tenant's part.
-func (s *Share) Obstructs() (obstructs, oversize bool) {
+func (s *reservation) Obstructs() (obstructs, oversize bool) {
 	r := s.of
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -117,7 +100,7 @@ func (s *Share) Obstructs() (obstructs, oversize bool) {
 }
 
 // countLocked changes what a share holds of the limit and of the reserve.
-func (r *Responses) countLocked(s *Share, pooled, reserved int64) {
+func (r *Responses) countLocked(s *reservation, pooled, reserved int64) {
 	r.mu.pooled.Add(s.account(), pooled)
 	r.mu.reserved.Add(s.account(), reserved)
 	r.mu.reservedBy.Add(s.client, reserved)

@@ -176,7 +176,7 @@ func (d *Delegated) start(done func(*mvcc.Result, rangepb.WriteAnswer), request 
 	d.r.coroutines.newTask(cfg.Go, func(t *task) {
 		defer d.leave()
 		t.leaveWorker()
-		share := cfg.Responses.NewShare()
+		share := cfg.Responses.newShare()
 		defer share.Release()
 		var timeout repeater
 		extended := false

@@ -49,11 +49,11 @@ func (r *Router) readSerializable(t *task, plan *readPlan) error {
 		if errors.Is(err, errAskAgain) || passes(err) { // a piece on another node is refused only when it is read
 			return r.readLinearizable(t, plan)
 		}
-		if !errors.Is(err, ErrNoRoom) {
+		if !lacksRoom(err) {
 			return err
 		}
 		plan.timing.Enter(stages.Queue)
-		if err := r.waitForRoom(t, plan.share); err != nil {
+		if err := r.waitForRoom(t, plan.share, err); err != nil {
 			return err
 		}
 	}
@@ -110,8 +110,7 @@ func (r *Router) readHere(plan *readPlan, confirm bool) error {
 	}
 	defer v.Close()
 	r.cfg.Ranges.Prefetch(v, plan.spans, false)
-	plan.share.again()
-	err = plan.eval(p, v, pieces)
+	err = plan.share.evaluate(func() error { return plan.eval(p, v, pieces) })
 	if err == nil {
 		r.Saw(p.Revision)
 	}

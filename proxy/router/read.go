@@ -117,8 +117,8 @@ func (o *read) pause(cause error, dir *Directory, attempt int) error {
 		return o.r.suspend(o.t, e, o.share)
 	}
 	o.timing.Enter(stages.Queue)
-	if errors.Is(cause, ErrNoRoom) {
-		return o.r.waitForRoom(o.t, o.share)
+	if lacksRoom(cause) {
+		return o.r.waitForRoom(o.t, o.share, cause)
 	}
 	o.r.counters.add(&o.r.counters.ReadRetries, 1)
 	return o.r.backOff(o.t, dir, attempt)
@@ -285,7 +285,6 @@ func (r *Router) startResolution(t *task, pieces []rangepb.Piece) *resolution {
 // evaluate opens the view and evaluates the read on it.
 func (o *read) evaluate(point Point, pieces []rangepb.Piece) error {
 	o.timing.Enter(stages.Read)
-	o.share.again()
 	if o.noView {
 		return o.eval(point, nil, pieces)
 	}
@@ -298,14 +297,14 @@ func (o *read) evaluate(point Point, pieces []rangepb.Piece) error {
 	defer v.Close()
 	o.endTurn()
 	o.r.cfg.Ranges.Prefetch(v, o.spans, false)
-	return o.eval(point, v, pieces)
+	return o.share.evaluate(func() error { return o.eval(point, v, pieces) })
 }
 
 // failed returns a retry for an error of a range or of the evaluation that passes, and any other as it is.
 func (o *read) failed(err error) error {
 	// After errAskAgain the revision was forgotten between the query and the read. The sequencer says
 	// compacted now, or gives a newer R (R9).
-	if errors.Is(err, errAskAgain) || errors.Is(err, ErrNoRoom) {
+	if errors.Is(err, errAskAgain) || lacksRoom(err) {
 		return retry{err}
 	}
 	if isSentBack(err) {

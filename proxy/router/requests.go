@@ -23,7 +23,7 @@ import (
 // after it was left: it may still be under way. What the response holds counts
 // until done returns.
 func (r *Router) Start(req *mvcc.Request, exec Exec, done func(*mvcc.Result, error)) (cancel func()) {
-	share := r.cfg.Responses.NewShare()
+	share := r.cfg.Responses.newShare()
 	leave := start(r, exec, func(t *task) (*mvcc.Result, error) { return r.do(t, req, share, false) }, func(res *mvcc.Result, err error) {
 		done(res, err)
 		share.Release()
@@ -79,21 +79,15 @@ func (r *Router) query(t *task, req *mvcc.Request, share *Share, gated bool) (*m
 // and of this package, and for what only reads the context's. The share is what the
 // response holds; the caller releases it, or has that done (Responses.Attach). After
 // an error it is nil.
-func (r *Router) DoShared(ctx context.Context, req *mvcc.Request) (*mvcc.Result, *Share, error) {
-	return r.DoSpilling(ctx, req, nil)
-}
-
-// DoSpilling is DoShared for a caller that can send rows from Share.File. Those have passed through t,
+//
+// A caller that can send rows from Share.File passes a translator. Those rows have passed through it,
 // and the result has placeholders for them. If t is nil, nothing spills.
-func (r *Router) DoSpilling(ctx context.Context, req *mvcc.Request, t translator) (*mvcc.Result, *Share, error) {
-	share := r.cfg.Responses.NewShare()
-	share.translator = t
-	share.belongsTo(ctx)
+func (r *Router) DoShared(ctx context.Context, req *mvcc.Request, t translator) (*mvcc.Result, *Share, error) {
+	share := r.cfg.Responses.newShare()
+	share.call, share.translator = ctx, t
 	if req.Put == nil {
 		share.pacer = pacerFrom(ctx)
-		share.list = req.Range != nil
-		share.mayExceed = len(req.Range.GetRangeEnd()) > 0 && ctx.Value(listKey{}) != nil
-		share.page = mvcc.IsPage(req.Range)
+		share.list = rangeCall{r: r, req: req.Range, mayExceed: len(req.Range.GetRangeEnd()) > 0 && ctx.Value(listKey{}) != nil}
 	}
 	if timing := stages.From(ctx); timing != nil {
 		req.Stages = timing
@@ -109,7 +103,7 @@ func (r *Router) DoSpilling(ctx context.Context, req *mvcc.Request, t translator
 
 // Do is DoShared for who needs the response for a moment.
 func (r *Router) Do(ctx context.Context, req *mvcc.Request) (*mvcc.Result, error) {
-	res, share, err := r.DoShared(ctx, req)
+	res, share, err := r.DoShared(ctx, req, nil)
 	if err == nil {
 		share.Release()
 	}
@@ -136,11 +130,8 @@ func (r *Router) planRange(req *mvcc.Request, share *Share, res *mvcc.Result) re
 	return readPlan{
 		spans: req.Spans(), rev: req.Range.Revision, permit: req.Permit, serializable: req.Range.Serializable, share: share,
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
-			share.source = r.sourceOf(rng, p.At)
+			share.list.revision = p.At
 			resp, err := evaluateRange(v, rng, share)
-			for share.takeRestart() {
-				resp, err = evaluateRange(v, rng, share)
-			}
 			if err != nil && req.Range.Revision > 0 {
 				return err // a GC threshold follows only committed compactions (R9)
 			} else if err != nil {
@@ -172,9 +163,6 @@ func (r *Router) planTxn(req *mvcc.Request, share *Share, res *mvcc.Result) read
 		spans: req.Spans(), permit: req.Permit, serializable: req.IsSerializable(), share: share,
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
 			found, err := evaluate(p, v, req, r.env(share))
-			for share.takeRestart() {
-				found, err = evaluate(p, v, req, r.env(share))
-			}
 			if err != nil {
 				return err
 			}

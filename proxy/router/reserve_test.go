@@ -8,7 +8,7 @@ import (
 func TestModestResponsesPassHugeOnes(t *testing.T) {
 	const limit = 64 << 20
 	r := NewResponsesWithReserve(limit)
-	holder, waiter := r.NewShare(), r.NewShare()
+	holder, waiter := r.newShare(), r.newShare()
 	if err := holder.HoldEncoded(limit); err != nil {
 		t.Fatal(err)
 	}
@@ -16,10 +16,10 @@ func TestModestResponsesPassHugeOnes(t *testing.T) {
 		t.Fatalf("a second huge response: %v", err)
 	}
 	served := false
-	r.whenRoom(waiter, func() { served = true })
+	waiter.enqueue(false, func() { served = true })
 
 	modest := 0
-	for ; modest < 100 && r.NewShare().HoldEncoded(1<<20) == nil; modest++ {
+	for ; modest < 100 && r.newShare().HoldEncoded(1<<20) == nil; modest++ {
 	}
 	if held, _ := r.Held(); modest < 4 || held > limit+limit/8 {
 		t.Errorf("%d modest responses passed, and %d bytes are held", modest, held)

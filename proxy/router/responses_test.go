@@ -20,14 +20,18 @@ const mib = 1 << 20
 
 // fill has a share hold rows of 1 MiB of memory each until it has n or an error.
 func fill(s *Share, n int) error {
-	s.again()
 	kv := &mvccpb.KeyValue{Value: make([]byte, (mib-rowBytes)/2)}
-	for range n {
-		if err := s.Hold(kv); err != nil {
-			return err
+	return s.evaluate(func() (err error) {
+		for i := 0; i < n && err == nil; i++ {
+			err = s.Hold(kv)
 		}
-	}
-	return nil
+		return err
+	})
+}
+
+// startWaitForRoom calls done when the wait of a share has ended.
+func (r *Router) startWaitForRoom(s *Share, cause error, done func(error)) {
+	start(r, r.cfg.Go, func(t *task) (none struct{}, _ error) { return none, r.waitForRoom(t, s, cause) }, func(_ struct{}, err error) { done(err) })
 }
 
 func (r *Responses) wantHeld(t *testing.T, low, high int64) {
@@ -42,7 +46,7 @@ func (r *Responses) wantHeld(t *testing.T, low, high int64) {
 // end, and never more than the limit is held.
 func TestResponsesTakeTurns(t *testing.T) {
 	r := NewResponses(16 * mib)
-	a, b, c, small := r.NewShare(), r.NewShare(), r.NewShare(), r.NewShare()
+	a, b, c, small := r.newShare(), r.newShare(), r.newShare(), r.newShare()
 	if err := fill(a, 9); err != nil {
 		t.Fatal(err)
 	}
@@ -52,12 +56,12 @@ func TestResponsesTakeTurns(t *testing.T) {
 	}
 	var turns []string
 	turn := func(name string) func() { return func() { turns = append(turns, name) } }
-	r.whenRoom(b, turn("b"))
+	b.enqueue(false, turn("b"))
 	r.wantHeld(t, 9*mib, 11*mib)
 	if err := fill(c, 1); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("it goes past who waits: %v", err)
 	}
-	r.whenRoom(c, turn("c"))
+	c.enqueue(false, turn("c"))
 	if err := small.Hold(&mvccpb.KeyValue{Value: make([]byte, 1000)}); err != nil || small.Large() {
 		t.Errorf("a small response counts: %v", err)
 	}
@@ -76,7 +80,7 @@ func TestResponsesTakeTurns(t *testing.T) {
 			t.Fatalf("try %d: %v", tries, err)
 		}
 		again := false
-		cancel := r.whenRoom(b, func() { again = true })
+		cancel := b.enqueue(false, func() { again = true })
 		c.Release()
 		if !again {
 			cancel()
@@ -94,7 +98,7 @@ func TestResponsesTakeTurns(t *testing.T) {
 
 func TestResponsesThatAreLeft(t *testing.T) {
 	r := NewResponses(16 * mib)
-	a, b, c := r.NewShare(), r.NewShare(), r.NewShare()
+	a, b, c := r.newShare(), r.newShare(), r.newShare()
 	if err := fill(a, 10); err != nil {
 		t.Fatal(err)
 	}
@@ -104,8 +108,8 @@ func TestResponsesThatAreLeft(t *testing.T) {
 		}
 	}
 	served := false
-	cancel := r.whenRoom(b, func() {})
-	r.whenRoom(c, func() { served = true })
+	cancel := b.enqueue(false, func() {})
+	c.enqueue(false, func() { served = true })
 	b.Release() // its client has left; it is still in the queue
 	a.Release()
 	if !served {
@@ -125,7 +129,7 @@ func TestNoTimerIsLeftOfAWaitForRoom(t *testing.T) {
 	r := NewResponses(16 * mib)
 	w := newWorld(t, 1)
 	w.router.cfg.Responses = r
-	a, b := r.NewShare(), r.NewShare()
+	a, b := r.newShare(), r.newShare()
 	if err := fill(a, 10); err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +138,7 @@ func TestNoTimerIsLeftOfAWaitForRoom(t *testing.T) {
 	}
 	before := len(w.timers)
 	var got []error
-	w.router.whenRoom(b, func(err error) { got = append(got, err) })
+	w.router.startWaitForRoom(b, ErrNoRoom, func(err error) { got = append(got, err) })
 	if len(w.timers) != before+1 || len(got) != 0 {
 		t.Fatalf("%d timers beside %d, answers %v", len(w.timers), before, got)
 	}
@@ -149,7 +153,7 @@ func TestNoTimerIsLeftOfAWaitForRoom(t *testing.T) {
 
 // TestMessageAboveGRPCsLimitIsRefusedWithRoomToSpare: etcd/X7.
 func TestMessageAboveGRPCsLimitIsRefusedWithRoomToSpare(t *testing.T) {
-	s := NewResponses(1 << 40).NewShare()
+	s := NewResponses(1 << 40).newShare()
 	if err := s.HoldEncoded(maxMessageBytes); err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +165,7 @@ func TestMessageAboveGRPCsLimitIsRefusedWithRoomToSpare(t *testing.T) {
 
 func TestResponseThatNeverFits(t *testing.T) {
 	r := NewResponses(16 * mib)
-	s := r.NewShare()
+	s := r.newShare()
 	var large *ResponseTooLargeError
 	if err := fill(s, 17); !errors.As(err, &large) || large.Max != 16*mib || large.Bytes > 17*mib {
 		t.Errorf("%v", err)
@@ -169,7 +173,7 @@ func TestResponseThatNeverFits(t *testing.T) {
 	s.Release()
 	r.wantHeld(t, 0, 0)
 	r = NewResponses(1 << 40)
-	s = r.NewShare()
+	s = r.newShare()
 	row := &mvccpb.KeyValue{Value: make([]byte, 256*mib)}
 	var err error
 	rows := 0
@@ -198,7 +202,7 @@ func TestRequestsWaitForRoom(t *testing.T) {
 		t.Fatalf("limit %d", r.Limit())
 	}
 	r.limit = MinResponseBytes
-	other := r.NewShare()
+	other := r.newShare()
 	if err := fill(other, 10); err != nil {
 		t.Fatal(err)
 	}
@@ -235,7 +239,7 @@ func TestRequestsWaitForRoom(t *testing.T) {
 func TestReleasedSharesForgetTheirStream(t *testing.T) {
 	r := NewResponses(MinResponseBytes)
 	ctx, end := context.WithCancel(t.Context())
-	s := r.NewShare()
+	s := r.newShare()
 	s.ReleaseAfter(ctx)
 	end()
 	s.Release() // that of ReleaseAfter may still be on its way
@@ -261,7 +265,7 @@ type callPacer struct {
 
 func TestAnAttachedShareDoesNotKeepItsCall(t *testing.T) {
 	r := NewResponses(MinResponseBytes)
-	share, pacer := r.NewShare(), new(callPacer)
+	share, pacer := r.newShare(), new(callPacer)
 	call := weak.Make(pacer)
 	share.pacer = pacer
 	if err := share.HoldEncoded(MinResponseBytes / 2); err != nil {

@@ -105,7 +105,7 @@ func (l Leasing) Revoke(ctx context.Context, permit uint64, lease int64, check f
 
 // run ends the leases.
 func (rv *revoke) run(t *task) (revoked Revoked, err error) {
-	rv.t, rv.share = t, rv.r.cfg.Responses.NewShare()
+	rv.t, rv.share = t, rv.r.cfg.Responses.newShare()
 	defer rv.share.Release()
 	_, err = rv.repeat(func() (_ *mvcc.Result, err error) {
 		revoked, err = rv.attempt()

@@ -1,16 +1,18 @@
 package router
 
 import (
+	"cmp"
 	"container/list"
+	"slices"
 
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
-// roomQueue orders the responses that wait for memory. Accounts share it by the bytes that they are
+// roomQueue orders the responses that wait for memory or for the disk. Accounts share the memory by the bytes that they are
 // given, through self-clocked fair queueing. The responses of one account keep the order in which
 // they first waited, so that the oldest is finished before the next one grows.
 type roomQueue struct {
-	// root has a flow for each account that waits.
+	// root has a flow for each account that waits for memory, and for each principal that waits for the disk.
 	root     fairshare.Flow[account, roomFlow]
 	arrivals uint64
 }
@@ -22,10 +24,10 @@ type roomFlow struct {
 
 // roomWait is a response that waits for its turn.
 type roomWait struct {
-	share  *Share
-	need   int64
-	f      func()
-	modest bool
+	share           *reservation
+	need            int64
+	turn            func()
+	modest, forDisk bool
 	// flow is nil unless it is in the queue.
 	flow               *fairshare.Flow[account, roomFlow]
 	place, amongModest *list.Element
@@ -38,10 +40,10 @@ func (q *roomQueue) empty() bool { return q.root.Len() == 0 }
 
 // head returns whose turn is next, or nil. It leaves out the principals that may not have what they
 // need: they wait for their own responses to be read.
-func (q *roomQueue) head(may func(*Share, int64) bool) *roomWait {
+func (q *roomQueue) head(may func(*reservation, int64) bool) *roomWait {
 	next := q.root.FirstOf(func(_ account, f *roomFlow) bool {
 		w := f.front()
-		return w.share.released || may(w.share, w.need)
+		return !w.forDisk && (w.share.released || may(w.share, w.need))
 	})
 	if next == nil {
 		return nil
@@ -50,7 +52,7 @@ func (q *roomQueue) head(may func(*Share, int64) bool) *roomWait {
 }
 
 // firstModest returns one that fits and is the oldest modest one of its account, or nil.
-func (q *roomQueue) firstModest(fits func(*Share, int64) bool) *roomWait {
+func (q *roomQueue) firstModest(fits func(*reservation, int64) bool) *roomWait {
 	next := q.root.FirstOf(func(_ account, f *roomFlow) bool {
 		return f.modest.Len() > 0 && fits(f.firstModest().share, f.firstModest().need)
 	})
@@ -61,7 +63,11 @@ func (q *roomQueue) firstModest(fits func(*Share, int64) bool) *roomWait {
 }
 
 func (q *roomQueue) push(w *roomWait) {
-	w.flow = q.root.Child(w.share.account())
+	key := w.share.account()
+	if w.forDisk {
+		key = account{principal: key.principal, forDisk: true}
+	}
+	w.flow = q.root.Child(key)
 	f := &w.flow.Value
 	if w.place = f.waits.PushBack(w); w.modest {
 		w.amongModest = f.modest.PushBack(w)
@@ -79,10 +85,10 @@ func (q *roomQueue) push(w *roomWait) {
 	w.flow.SetNext(f.front().need)
 }
 
-// remove does nothing if w has left the queue.
-func (q *roomQueue) remove(w *roomWait) {
+// remove reports false if w has left the queue before.
+func (q *roomQueue) remove(w *roomWait) bool {
 	if w.flow == nil {
-		return
+		return false
 	}
 	f := &w.flow.Value
 	if f.waits.Remove(w.place); w.modest {
@@ -94,6 +100,21 @@ func (q *roomQueue) remove(w *roomWait) {
 		w.flow.Remove()
 	}
 	w.flow = nil
+	return true
+}
+
+// takeFirstForDisk removes the first of each principal that waits for the disk. The pool decides who has room there.
+func (q *roomQueue) takeFirstForDisk() (first []*roomWait) {
+	for _, f := range q.root.Children() {
+		if f.Key.forDisk {
+			first = append(first, f.Value.front())
+		}
+	}
+	slices.SortFunc(first, func(a, b *roomWait) int { return cmp.Compare(a.share.arrival, b.share.arrival) })
+	for _, w := range first {
+		q.remove(w)
+	}
+	return first
 }
 
 // serve removes the head, and charges its account.
@@ -103,7 +124,7 @@ func (q *roomQueue) serve(w *roomWait) {
 }
 
 // passes reports whether a share may have n more bytes before all who wait, and charges for them if so.
-func (q *roomQueue) passes(s *Share, n int64, may func(*Share, int64) bool) bool {
+func (q *roomQueue) passes(s *reservation, n int64, may func(*reservation, int64) bool) bool {
 	if q.empty() {
 		return true
 	}

@@ -18,11 +18,11 @@ type listers struct {
 
 // shareOf takes a name such as "user", "tenant a" or "tenant a's events".
 func (l *listers) shareOf(name string) *Share {
-	s := l.NewShare()
+	s := l.newShare()
 	principal, events := strings.CutSuffix(name, "'s events")
 	tenant := strings.HasPrefix(principal, "tenant")
 	l.hasTenants = l.hasTenants || tenant
-	s.client, s.identified = fairshare.Client{Principal: principal, Tenant: tenant, AmongTenants: l.hasTenants, Events: events}, true
+	s.client = fairshare.Client{Principal: principal, Tenant: tenant, AmongTenants: l.hasTenants, Events: events}
 	return s
 }
 
@@ -33,7 +33,7 @@ func (l *listers) begin(principal string, mibs int) *Share {
 		if fill(s, mibs) == nil {
 			l.complete = append(l.complete, s)
 		} else {
-			l.whenRoom(s, func() { l.ready = append(l.ready, try) })
+			s.enqueue(false, func() { l.ready = append(l.ready, try) })
 		}
 	}
 	try()

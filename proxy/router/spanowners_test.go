@@ -19,8 +19,8 @@ func TestPendingSpansOfOneClientLeaveRoomForAnother(t *testing.T) {
 		for _, k := range []string{"a", "b", "x", "y"} {
 			w.must(put(k, "1"))
 		}
-		o, share := &op{}, cfg.Responses.NewShare()
-		share.client, share.identified = fairshare.Client{Principal: principal}, true
+		o, share := &op{}, cfg.Responses.newShare()
+		share.client = fairshare.Client{Principal: principal}
 		req := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}}
 		request := func(t *task) (*mvcc.Result, error) { return w.router.do(t, req, share, false) }
 		start(w.router, func(f func()) { f() }, request, func(_ *mvcc.Result, err error) { o.done, o.err = true, err })

@@ -36,7 +36,7 @@ const (
 func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRequest, chunkBytes int, send func(*pb.RangeResponse) error) error {
 	whole := mvcc.Request{Range: req, Permit: permit}
 	if req.GetCountOnly() || req.GetSortTarget() != pb.RangeRequest_KEY {
-		res, share, err := r.DoSpilling(ctx, &whole, storedRows{})
+		res, share, err := r.DoShared(ctx, &whole, storedRows{})
 		if err != nil {
 			return err
 		}
@@ -49,9 +49,8 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 	s := r.newStream(ctx, permit, req, chunkBytes)
 	keys := int64(firstChunkKeys)
 	newShare := func() *Share {
-		share := r.cfg.Responses.NewShare()
-		share.pacer = s.pacer
-		share.belongsTo(ctx)
+		share := r.cfg.Responses.newShare()
+		share.call, share.pacer = ctx, s.pacer
 		return share
 	}
 	share := newShare()
@@ -89,7 +88,7 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 		}
 		sent := share
 		share = newShare()
-		if err := r.sendChunk(ctx, resp, sent, send); err != nil || last {
+		if err := sent.Send(ctx, resp, func() error { return send(resp) }); err != nil || last {
 			return err
 		}
 		// A stream that waited with its next chunk in hand would hold memory that nothing counts.
@@ -130,17 +129,11 @@ func sendWhole(resp *pb.RangeResponse, file io.ReaderAt, chunkBytes int, send fu
 // awaitRoom waits until a share holds a chunk of that size: what slow clients have not
 // taken yet counts.
 func (r *Router) awaitRoom(ctx context.Context, share *Share, size int) error {
-	share.again()
-	return r.cfg.Responses.WaitAtMost(ctx, r.cfg.RequestTimeout/2, share, 2*int64(size))
-}
-
-// sendChunk sends a chunk, and has its share released.
-func (r *Router) sendChunk(ctx context.Context, resp *pb.RangeResponse, share *Share, send func(*pb.RangeResponse) error) error {
-	share.ReleaseAfter(ctx) // gRPC may keep what it does not send any more
-	r.cfg.Responses.Attach(resp, share)
-	err := send(resp)
-	if left := r.cfg.Responses.Attached(resp); left != nil {
-		left.Release() // it was not encoded
+	waiting, cancel := context.WithTimeoutCause(ctx, r.cfg.RequestTimeout/2, errWaitedForRoom)
+	defer cancel()
+	err := share.try(waiting, func() error { return share.HoldEncoded(2 * int64(size)) })
+	if err != nil && waiting.Err() != nil {
+		return context.Cause(waiting)
 	}
 	return err
 }

@@ -140,8 +140,11 @@ func (x *transaction) effects(evaluate evaluation) (steps [][]mvcc.Effect, err e
 	}
 	defer v.Close()
 	x.r.cfg.Ranges.Prefetch(v, x.spans, ignoresValues(x.req))
-	x.share.again()
-	if steps, err = evaluate(v); err != nil {
+	err = x.share.evaluate(func() (err error) {
+		steps, err = evaluate(v)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	starts := make([][]byte, len(x.parts))

@@ -123,14 +123,6 @@ func (r *Router) suspend(t *task, e *outage, share *Share) error {
 	return awaitErr(t, func(done func(error)) func() { return r.outages.wait(e, fairshare.Client{}, done) })
 }
 
-// empty gives back what a share was given for its next try. The share may be nil.
-func (s *Share) empty() {
-	if s != nil {
-		s.room = smallResponseBytes
-		s.of.giveUp(s, false, nil)
-	}
-}
-
 type gatedKey struct{}
 
 // isGated reports whether ctx is that of an attempt of Gated.
@@ -180,7 +172,7 @@ func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, beg
 	bounded, cancel := context.WithTimeout(ctx, left)
 	defer cancel()
 	_, err := block(bounded, r, isWrite, func(t *task) (none struct{}, _ error) {
-		return none, awaitErr(t, func(done func(error)) func() { return r.outages.wait(e, r.cfg.Responses.clientOf(ctx), done) })
+		return none, awaitErr(t, func(done func(error)) func() { return r.outages.wait(e, r.cfg.Responses.Identify(ctx), done) })
 	})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return ErrTimeout

@@ -222,8 +222,8 @@ var shortcutMutants = []mutant{
 	{
 		name: "large-list-loses-leases", rule: shortcutRule,
 		change: "The encoder of large lists leaves out the leases.",
-		edits:  []edit{{"proxy/rangecodec.go", "e.number(leaseField, kv.Lease)", ""}},
-		test:   &unitTest{"./proxy", "TestListsAreEncodedAsProtobufDoes"},
+		edits:  []edit{{"proxy/internal/spill/encode.go", "e.number(leaseField, kv.Lease)", ""}},
+		test:   &unitTest{"./proxy/internal/spill", "TestListsAreEncodedAsProtobufDoes"},
 	},
 	{
 		name: "hash-stops-at-window", rule: shortcutRule,

@@ -68,6 +68,9 @@ func (f *Flow[K, T]) Parent() *Flow[K, T] { return f.parent }
 // Len returns the number of children.
 func (f *Flow[K, T]) Len() int { return len(f.children) }
 
+// Children returns the children, in no useful order. The caller must not change or keep the list.
+func (f *Flow[K, T]) Children() []*Flow[K, T] { return f.children }
+
 // First returns the child whose turn it is. There must be one.
 func (f *Flow[K, T]) First() *Flow[K, T] { return f.children[0] }
 

@@ -45,8 +45,7 @@ func (a *Answer) Done() {
 type Slot struct {
 	id      string
 	request context.Context
-	// file is that of Adopt, and passed the response that the next stand-in is for. Either may be nil.
-	file   atomic.Pointer[io.ReaderAt]
+	// passed is the response that the next stand-in is for, or nil.
 	passed atomic.Pointer[Answer]
 }
 
@@ -93,23 +92,15 @@ func pass(call context.Context, a *Answer) proto.Message {
 	return standIn
 }
 
-// Adopt takes what the response to a gateway's unary call holds. file, which may be nil, has the rows of its
-// placeholders. release is called when the request has ended.
-func Adopt(call context.Context, file io.ReaderAt, release func()) {
-	s := slotOf(call)
-	if s == nil {
+// Pass takes the response to a gateway's unary call, and returns the message to send in its place. file, which
+// may be nil, has the rows of its placeholders. release is called when the request has ended.
+func Pass(call context.Context, response proto.Message, file io.ReaderAt, release func()) proto.Message {
+	if s := slotOf(call); s != nil {
+		context.AfterFunc(s.request, release)
+	} else {
 		release()
-		return
 	}
-	if file != nil {
-		s.file.Store(&file)
-	}
-	context.AfterFunc(s.request, release)
-}
-
-// Pass takes the response to a gateway's unary call, and returns the message to send in its place.
-func Pass(call context.Context, response proto.Message) proto.Message {
-	return pass(call, &Answer{message: response})
+	return pass(call, &Answer{message: response, file: file})
 }
 
 // Send is SendMsg for a gateway's stream, and returns when the response has been written. events, unless nil,
@@ -130,18 +121,13 @@ func Send(stream grpc.ServerStream, response proto.Message, events func() io.Rea
 
 // Take returns the answer for a message that the gateway has received, or nil if the message is small and complete.
 func (s *Slot) Take(received proto.Message) *Answer {
-	file := s.file.Load()
-	var a *Answer
 	switch {
 	case bytes.Equal(received.ProtoReflect().GetUnknown(), standInField):
-		a = s.passed.Swap(nil)
-	case file != nil || proto.Size(received) >= MinBytes:
-		a = &Answer{message: received}
+		return s.passed.Swap(nil)
+	case proto.Size(received) >= MinBytes:
+		return &Answer{message: received}
 	}
-	if a != nil && file != nil {
-		a.file = *file
-	}
-	return a
+	return nil
 }
 
 // connKey is the key of a request's net.Conn in its context.

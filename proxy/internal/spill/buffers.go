@@ -64,8 +64,8 @@ func (b *block) Slice(start, end int) mem.Buffer { return mem.SliceBuffer(b.Read
 // malformed returns a varint that never ends.
 func malformed(length int) []byte { return bytes.Repeat([]byte{0xff}, length) }
 
-// trailer is the last buffer of a message, and begins with a field. A buffer cannot return an error, so
-// after a failed read the trailer makes the message undecodable.
+// trailer is the last buffer of a message, which gRPC frees last. A buffer cannot return an error, so after a failed
+// read of a file the trailer makes the message undecodable. For that it begins with a field.
 type trailer struct {
 	mem.Buffer
 	source  *source
@@ -74,12 +74,19 @@ type trailer struct {
 	release func()
 }
 
-func (s *source) trailer(fields []byte, release func()) *trailer {
-	t := &trailer{source: s, fields: fields, release: release}
+// withTrailer makes a trailer of the last buffer of a message, which must be in memory.
+func (s *source) withTrailer(message mem.BufferSlice, release func()) mem.BufferSlice {
+	last := len(message) - 1
+	if last < 0 {
+		release()
+		return nil
+	}
+	t := &trailer{source: s, fields: message[last].ReadOnlyData(), release: release}
 	t.Ref()
 	// A connection that breaks may leave its buffers to the garbage collector.
 	runtime.AddCleanup(t, func(release func()) { release() }, release)
-	return t
+	message[last] = t
+	return message
 }
 
 func (t *trailer) ReadOnlyData() []byte {

@@ -51,7 +51,7 @@ type expander struct {
 }
 
 func (x *expander) message(message proto.Message) {
-	if !message.ProtoReflect().IsValid() {
+	if message == nil || !message.ProtoReflect().IsValid() {
 		return
 	}
 	switch m := message.(type) {
@@ -63,10 +63,8 @@ func (x *expander) message(message proto.Message) {
 		m.PrevKv = x.rows(m.PrevKv)[0]
 	case *pb.TxnResponse:
 		for _, op := range m.Responses {
-			x.message(op.GetResponseRange())
-			x.message(op.GetResponseDeleteRange())
-			x.message(op.GetResponsePut())
-			x.message(op.GetResponseTxn())
+			_, result := resultOf(op)
+			x.message(result)
 		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // A page of a Replay ends when it has so many bytes or rows.
@@ -19,26 +18,19 @@ const (
 
 var errChanged = errors.New("spill: the rows of a response have changed since they were measured")
 
-// Source is a list at a fixed revision.
-type Source struct {
-	// First is the key at which it begins.
-	First []byte
-	// Read returns so many rows from a key on, and the key at which the next rows begin.
-	Read func(from []byte, rows int64) (kvs []*mvccpb.KeyValue, next []byte, err error)
-}
-
-// Translate turns a row of a Source into the one that is sent.
-type Translate func(*mvccpb.KeyValue) (*mvccpb.KeyValue, error)
+// Source is a list at a fixed revision. It returns so many rows from a key on, as they are sent, and the key
+// at which the next rows begin.
+type Source func(from []byte, rows int64) (kvs []*mvccpb.KeyValue, next []byte, err error)
 
 // Replay takes the place of a scratch file for a list that can be read twice. It keeps only the sizes and checksums
 // of what is written, and reads the rows from their source again when they are sent, a page at a time.
 // Each Write must be one row, and all must come before the first ReadAt.
 type Replay struct {
-	source    Source
-	translate Translate
-	field     protowire.Number
-	hold      func(bytes int64) error
-	pages     []replayPage
+	source Source
+	// first is the key at which the list begins.
+	first []byte
+	hold  func(bytes int64) error
+	pages []replayPage
 	// largest is the size of the largest page.
 	largest int
 	mu      struct {
@@ -62,10 +54,10 @@ type replayCursor struct {
 	nextKey  []byte
 }
 
-// NewReplay returns an empty Replay of rows that are the given field of their message. Write calls hold
-// when sending will need more memory, and returns its error.
-func NewReplay(source Source, translate Translate, field protowire.Number, hold func(bytes int64) error) *Replay {
-	return &Replay{source: source, translate: translate, field: field, hold: hold}
+// NewReplay returns an empty Replay of the rows of a RangeResponse, which begin at the key first. Write calls
+// hold when sending will need more memory, and returns its error.
+func NewReplay(first []byte, source Source, hold func(bytes int64) error) *Replay {
+	return &Replay{first: first, source: source, hold: hold}
 }
 
 // Write measures a row.
@@ -88,7 +80,7 @@ func (r *Replay) ReadAt(p []byte, offset int64) (n int, _ error) {
 	defer r.mu.Unlock()
 	at := &r.mu.cursor
 	if at.nextPage == 0 || offset < at.offset {
-		*at = replayCursor{nextKey: r.source.First}
+		*at = replayCursor{nextKey: r.first}
 	}
 	for n < len(p) {
 		if skip := offset + int64(n) - at.offset; skip < int64(len(at.data)) {
@@ -106,18 +98,14 @@ func (r *Replay) advance(at *replayCursor) error {
 		return io.EOF
 	}
 	page := r.pages[at.nextPage]
-	rows, nextKey, err := r.source.Read(at.nextKey, page.rows)
+	rows, nextKey, err := r.source(at.nextKey, page.rows)
 	if err != nil {
 		return err
 	}
 	encoded := bytes.NewBuffer(make([]byte, 0, page.bytes))
 	writer := Writer{File: encoded}
-	for _, stored := range rows {
-		kv, err := r.translate(stored)
-		if err != nil {
-			return err
-		}
-		if err := writer.Write(r.field, kv); err != nil {
+	for _, kv := range rows {
+		if err := writer.Write(kvsField, kv); err != nil {
 			return err
 		}
 	}

@@ -19,8 +19,7 @@ func TestAReplayEqualsAFileOrFails(t *testing.T) {
 		return rows[first : first+n], strconv.AppendInt(nil, first+n, 10), err
 	}
 	var held int64
-	unchanged := func(kv *mvccpb.KeyValue) (*mvccpb.KeyValue, error) { return kv, nil }
-	replay := NewReplay(Source{First: []byte("0"), Read: read}, unchanged, 2, func(bytes int64) error {
+	replay := NewReplay([]byte("0"), read, func(bytes int64) error {
 		held += bytes
 		return nil
 	})

@@ -39,8 +39,7 @@ type Writer struct {
 // Write encodes a row as a field whose number is below 16.
 func (w *Writer) Write(field protowire.Number, kv *mvccpb.KeyValue) error {
 	size := proto.Size(kv)
-	b := make([]byte, 0, 1+protowire.SizeBytes(size))
-	b = protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(size))
+	b := appendLength(make([]byte, 0, 1+protowire.SizeBytes(size)), field, size)
 	b, err := proto.MarshalOptions{}.MarshalAppend(b, kv)
 	if err != nil {
 		return err
@@ -125,7 +124,8 @@ func Bytes(message any) (bytes int) {
 		return listBytes(m.GetPrevKvs()...)
 	case *pb.TxnResponse:
 		for _, op := range m.GetResponses() {
-			bytes += Bytes(op.GetResponseRange()) + Bytes(op.GetResponsePut()) + Bytes(op.GetResponseDeleteRange()) + Bytes(op.GetResponseTxn())
+			_, result := resultOf(op)
+			bytes += Bytes(result)
 		}
 	}
 	return bytes

@@ -32,25 +32,25 @@ func TestSpillingResponsesWaitTheirTurn(t *testing.T) {
 	responses := NewResponses(0)
 	responses.CreateFile = new(onlyFile).create
 	var timers []func()
-	r := &Router{cfg: Config{Responses: responses, After: func(_ time.Duration, f func()) func() {
+	r := newRouter(Config{Responses: responses, After: func(_ time.Duration, f func()) func() {
 		timers = append(timers, f)
 		return func() {}
-	}}}
+	}})
 	var shares, served []*Share
 	var failures []error
 	for range 4 {
-		s := responses.NewShare()
+		s := responses.newShare()
 		shares = append(shares, s)
 		var try func(error)
 		try = func(err error) {
 			if err == nil {
-				_, err = s.createFile()
+				_, err = s.CreateFile()
 			}
 			switch {
 			case err == nil:
 				served = append(served, s)
-			case errors.Is(err, ErrNoRoom):
-				r.whenRoom(s, try)
+			case errors.Is(err, spill.ErrBusy) && !errors.Is(err, ErrTooManyRequests):
+				r.startWaitForRoom(s, err, try)
 			default:
 				failures = append(failures, err)
 			}
@@ -66,7 +66,7 @@ func TestSpillingResponsesWaitTheirTurn(t *testing.T) {
 	for i := 1; i < len(timers); i++ {
 		timers[i]()
 	}
-	if len(failures) != 1 || !errors.Is(failures[0], ErrTooManyRequests) || len(responses.scratch.waiting) > 0 {
-		t.Errorf("after all pauses: %v, and %d wait", failures, len(responses.scratch.waiting))
+	if len(failures) != 1 || !errors.Is(failures[0], ErrTooManyRequests) || !responses.mu.queue.empty() {
+		t.Errorf("after all pauses: %v, and %d wait", failures, responses.mu.queue.root.Len())
 	}
 }

@@ -1,7 +1,10 @@
 package router
 
 import (
+	"errors"
 	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -28,21 +31,28 @@ func TestOverloadShedsTheSameListsOnBothWaysToDisk(t *testing.T) {
 		responses := NewResponses(0)
 		responses.CreateFile = new(onlyFile).create
 		newShare := func() *Share {
-			s := responses.NewShare()
+			s := responses.newShare()
 			s.translator = storedRows{}
-			s.mayExceed = true
-			s.page = c.page
+			s.list = rangeCall{req: &pb.RangeRequest{}, mayExceed: true}
+			if c.page {
+				s.list.req.Limit = 10
+			}
 			s.pacer = loadPacer{overloaded: c.overloaded}
 			s.client.Host = c.host
 			return s
 		}
 		large := newShare()
-		if err := large.outgrow(); large.spills != c.spills {
-			t.Errorf("%s: spills for its size: %t (%v)", name, large.spills, err)
+		if err := large.outgrow(); (large.place == inFile) != c.spills {
+			t.Errorf("%s: for its size it takes place %d (%v)", name, large.place, err)
 		}
-		late := newShare()
-		if retries := late.settle(); late.spills != c.spills || retries != c.spills {
-			t.Errorf("%s: spills after a wait: %t; gets another try: %t", name, late.spills, retries)
+		late, w := newShare(), newWorld(t, 1)
+		if _, err := responses.Hold(t.Context(), responses.Limit()); err != nil {
+			t.Fatal(err)
+		}
+		waited := errors.New("it still waits")
+		w.router.startWaitForRoom(late, ErrNoRoom, func(err error) { waited = err })
+		if w.tick(); (late.place == inFile) != c.spills || (waited == nil) != c.spills {
+			t.Errorf("%s: after a wait it takes place %d (%v)", name, late.place, waited)
 		}
 	}
 }
