@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/placement"
@@ -85,7 +86,8 @@ func newMetaGroup(t *testing.T, voters int) *metaGroup {
 		log, err := raftlog.Load(nd.db, keys.MetaGroupID)
 		n.must(err)
 		nd.group, err = raftgroup.New(raftgroup.Config{ID: keys.MetaGroupID, ReplicaID: id, Log: log, Machine: nd.svc,
-			Snapshots: true, KeepEntries: 1, KeepBytes: 1, MaxLogBytes: 1})
+			Logger: zap.NewNop(), Budget: raftlog.Unbounded(), LogLimit: func() uint64 { return 0 }, SlackTicks: func() int { return 0 },
+			KeepEntries: 1, KeepBytes: 1, MaxLogBytes: 1})
 		n.must(err)
 		nd.member = placement.NewMember(nd.svc, droppingGroup{nd.group, nd})
 		n.nodes = append(n.nodes, nd)
@@ -220,7 +222,7 @@ func (nd *metaNode) install(i *raftgroup.Install) {
 	}
 	t.must(b.Commit(pebble.NoSync))
 	t.must(errors.Join(b.Close(), rows.Close()))
-	t.must(nd.group.Installed())
+	t.must(nd.group.Installed(nd.svc.Restored))
 	nd.restored++
 }
 

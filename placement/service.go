@@ -419,6 +419,9 @@ func (s *Service) ApplyConfChange(_ *pebble.Batch, index, _ uint64, _ *raftpb.Co
 // beside its rows.
 func (s *Service) AppliedState(dst []byte) []byte { return dst }
 
+// NeedsCommitted implements the state machine too: no entry reads the engine.
+func (s *Service) NeedsCommitted([]byte) bool { return false }
+
 // Restored implements the state machine of the meta group: its rows were replaced by
 // those of a snapshot, which only a replica that does not lead gets. S, if it has not
 // noticed that it leads no more, ends here: it judged on the state of before.

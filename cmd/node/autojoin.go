@@ -90,7 +90,6 @@ func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
 	cfg := join.CandidateConfig{
 		Node: l.joinNode(newID()), JoinOnly: c.InitialClusterState == config.ClusterExisting, WasMember: engine.HasRetired(c.FS, c.DataDir),
 		Replicas: cmp.Or(c.Replicas, placementpb.AutoReplicas), MaxVersion: placementpb.MaxVersion, Now: time.Now, Logger: n.log,
-		AwaitWitnesses: true,
 	}
 	if err := keepPromiseIn(promises, &cfg); err != nil {
 		return nil, err

@@ -18,9 +18,9 @@ import (
 func wireIntegrity(c *Core) {
 	c.Integrity.Connect(integrity.Config{
 		ClusterID: c.ClusterID, ElectionTimeout: c.cfg.electionTimeout(), HasCut: c.Version.Known,
-		Store: c.MVCC, Ranges: c.Ranges, Compactor: c.Compactor, Routes: c.Keyspace.Ranges, Frontier: c.Frontier,
-		CompleteFor: c.Frontier.CompleteFor, AwaitRemoval: c.Compactor.Await,
-		FeedLost: c.Keyspace.Feeds.Lost, EndWatchers: c.Watch.Damaged, Alarms: c.Alarms,
+		Store: c.MVCC, Ranges: c.Ranges, Compactor: c.Compactor, Routes: c.Keyspace.Ranges,
+		CompleteFor: c.Frontier.CompleteFor,
+		FeedLost:    c.Keyspace.Feeds.Lost, EndWatchers: c.Watch.Damaged, Alarms: c.Alarms,
 		Query: checkClientOf(c.Frontend).Query, CPUQuota: c.cfg.cpuQuota, UseIndex: c.history.useIndex,
 		Yield: c.Keyspace.Admission.Yield,
 		Directory: func() integrity.Directory {
@@ -91,18 +91,13 @@ func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.front)
 
 // HashReplica implements placementpb.NodesServer.
 func (s nodesServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {
-	hasher := &s.core.Integrity.Hasher
-	err = hasher.Serve(func() (err error) {
-		background.Run(ctx, func(t *background.Task) { resp, err = hasher.Hash(t, r) })
-		return err
-	})
+	background.Run(ctx, func(t *background.Task) { resp, err = s.core.Integrity.Hasher.Hash(t, r) })
 	return resp, err
 }
 
 // MarkCorrupt implements placementpb.NodesServer.
 func (s nodesServer) MarkCorrupt(_ context.Context, r *placementpb.MarkCorruptRequest) (*placementpb.MarkCorruptResponse, error) {
-	hasher := &s.core.Integrity.Hasher
-	return &placementpb.MarkCorruptResponse{}, hasher.Serve(func() error { return hasher.MarkCorrupt(r) })
+	return &placementpb.MarkCorruptResponse{}, s.core.Integrity.Hasher.MarkCorrupt(r)
 }
 
 // CompactionHash implements placementpb.NodesServer.

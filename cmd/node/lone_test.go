@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/space"
 )
 
 // lone is the Peers of a core without a network. Its owner attaches the client to the placement service.
@@ -50,6 +51,7 @@ func loneConfig(e engine.Config) CoreConfig {
 			},
 			Resources: NewResources(time.Second), Logger: zap.NewNop(), Now: time.Now, Tick: 100 * time.Millisecond, ElectionTicks: 10,
 		},
-		Engine: e, Store: store.Config{ManualSync: true}, Connect: connectAlone, Random: rand.Reader,
+		Engine: e, Connect: connectAlone, Random: rand.Reader,
+		Store: store.Config{ManualSync: true, FreeBytes: func() (uint64, error) { return 1 << 40, nil }, Reserve: func() uint64 { return space.Reserve }},
 	}
 }

@@ -79,7 +79,7 @@ func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
 			Unmigrated: func() bool { return unmigrated && !c.Version.Known() },
 		}),
 		metaReplica: metagroup.New(metagroup.Config{
-			Group: g, Service: placement.NewMember(c.Placement, g), Logger: c.log,
+			Group: g, Service: placement.NewMember(c.Placement, g), Restored: c.Placement.Restored, Logger: c.log,
 			Changed: func() { c.Meta.Set(g) }, LeaderCommitted: c.Meta.SawCommitted,
 			ReplicaOf:   func(node uint64) uint64 { return c.Members.List().MetaReplica(node) },
 			DiskStalled: func() bool { return c.pulse.Stalled() },
@@ -91,8 +91,8 @@ func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
 func (c *Core) metaConfig(log *raftlog.Log) raftgroup.Config {
 	return raftgroup.Config{
 		ID: keys.MetaGroupID, ReplicaID: c.founding.MetaReplica(c.self.nodeID), Log: log, Machine: c.Placement, Logger: c.log,
-		ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Snapshots: true,
-		KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes,
+		ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed,
+		KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, Budget: raftlog.Unbounded(), LogLimit: func() uint64 { return 0 },
 		SlackTicks: func() int { return c.Store.SlackTicks() }, // the store opens later
 	}
 }

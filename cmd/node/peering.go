@@ -247,7 +247,6 @@ func (p *peering) stop() {
 	p.link.Stop()
 	if p.server != nil {
 		p.server.Stop()
-		p.core.Integrity.Hasher.Close()
 	}
 	p.transport.Stop()
 }

@@ -27,7 +27,7 @@ type identity struct {
 	clusterID, nodeID uint64
 	members           *membership.View
 	clock             *clusterclock.Clock
-	// directory and record are what a member has stored of its cluster. A standalone proxy has neither.
+	// directory and record are what a member has stored of its cluster. A standalone proxy has no directory, and an empty record.
 	directory membership.Directory
 	record    *membership.Record
 }
@@ -35,7 +35,7 @@ type identity struct {
 func newIdentity(cfg *FrontendConfig, clusterID, nodeID uint64, incarnation []byte, initial *placementpb.NodeList) identity {
 	members := membership.NewView(nodeID, incarnation, initial)
 	clock := clusterclock.New(clusterclock.Config{NodeID: nodeID, Now: cfg.Now, Logger: cfg.Logger, Members: members.Known})
-	return identity{clusterID: clusterID, nodeID: nodeID, members: members, clock: clock}
+	return identity{clusterID: clusterID, nodeID: nodeID, members: members, clock: clock, record: new(membership.Record)}
 }
 
 // session is a server's conversation with the sequencer, and its copies of the cluster's state.

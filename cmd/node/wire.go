@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"go.uber.org/zap"
@@ -24,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/materialiser"
+	"github.com/hawser-kv/hawser/range/raftlog"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/shortage"
@@ -53,7 +55,7 @@ func (c *Core) openRanges() (*localRanges, error) {
 		Ranges: host.New(c.hostConfig()), Statistics: newStatistics(c),
 		catchUp: catchup.New(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c}),
 	}
-	c.metaReplica.UseCarrier(r.Ranges.Snapshots.Carrier())
+	c.metaReplica.UseCarrier(r.Ranges.Snapshots)
 	if err := r.Ranges.Snapshots.Recover(c.replicaIDs); err != nil {
 		return nil, c.explain("replicas of this node", err)
 	}
@@ -80,47 +82,53 @@ func (c *Core) openRanges() (*localRanges, error) {
 
 func (c *Core) hostConfig() host.Config {
 	hc := host.Config{
-		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Failed: c.Integrity.Reroute,
-		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
-	}
-	hc.Meta, hc.Pressure, hc.LogCacheBytes = c.metaReplica, c.WritePressure, c.cfg.LogCacheBytes
-	hc.Limits.TickMillis = int(c.cfg.Tick.Milliseconds())
-	hc.Limits.HoldTicks = ticksOf(c.cfg.Router.RequestTimeout/5*4, c.cfg.Tick)
-	hc.Prefetchers = c.cfg.machine.Prefetchers()
-	if c.cfg.MaxLogBytes == 0 {
-		hc.NodeLogLimit = func(used uint64) uint64 {
-			return c.Store.Disk().NodeLogLimit(used, uint64(c.cfg.machine.RaftLogBytes()))
-		}
-		hc.LogLimit = func(id uint64) uint64 {
-			return space.LogLimit(c.Statistics.Bytes(id))
-		}
+		Config: c.replicaConfig(), Meta: c.metaReplica, Failed: c.Integrity.Reroute, Prefetchers: c.cfg.machine.Prefetchers(),
+		// The host asks this already while it opens, if it finds damage.
+		Elsewhere: func(id uint64) bool {
+			return c.Frontend != nil && c.Keyspace.Ranges.HasOthers(c.Keyspace.Descriptor(id))
+		},
+		ReadKey: func(id uint64, key []byte, bytes int) {
+			c.Statistics.Sampler.Observe(id, key, load.OfReads(1, float64(bytes)))
+		},
+		Snapshots: host.SnapshotConfig{
+			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
+			CatchingUp: func() bool { return c.catchUp.State().Behind },
+			Installing: c.installing,
+			Patching:   c.Integrity.Compactions.Patching,
+			Installed:  func() { c.Compactor.Kick() },
+		},
 	}
 	if c.cfg.Simulation == nil {
 		hc.Measures = c.measures
-		hc.ReadKey = func(id uint64, key []byte, bytes int) {
-			c.Statistics.Sampler.Observe(id, key, load.OfReads(1, float64(bytes)))
-		}
 	}
 	for _, m := range c.Members.Known() {
 		if m.NodeId != c.NodeID {
 			hc.Others = append(hc.Others, m.NodeId)
 		}
 	}
-	// The host asks this already while it opens, if it finds damage.
-	hc.Elsewhere = func(id uint64) bool {
-		return c.Frontend != nil && c.Keyspace.Ranges.HasOthers(c.Keyspace.Descriptor(id))
-	}
-	hc.Home = c.Meta.Leader
-	hc.Silent = func(node uint64) bool { return c.Keyspace.Ranges.Silent(node) }
-	hc.SpaceElsewhere = func(id uint64) bool { return c.Leaders.HasTaker(id) }
-	hc.Snapshots = &host.SnapshotConfig{
-		Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
-		CatchingUp: func() bool { return c.catchUp.State().Behind },
-		Installing: c.installing,
-		Patching:   c.Integrity.Compactions.Patching,
-		Installed:  func() { c.Compactor.Kick() },
-	}
 	return hc
+}
+
+func (c *Core) replicaConfig() replica.Config {
+	rc := replica.Config{
+		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Home: c.Meta.Leader, Pressure: c.WritePressure,
+		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
+		Silent:         func(node uint64) bool { return c.Keyspace.Ranges.Silent(node) },
+		SpaceElsewhere: func(id uint64) bool { return c.Leaders.HasTaker(id) },
+		LogLimit:       func(id uint64) uint64 { return space.LogLimit(c.Statistics.Bytes(id)) },
+		LogBudget: &raftlog.Budget{
+			TailBytes: cmp.Or(uint64(c.cfg.LogCacheBytes), 64<<20),
+			RowLimit: func(used uint64) uint64 {
+				return c.Store.Disk().NodeLogLimit(used, uint64(c.cfg.machine.RaftLogBytes()))
+			},
+		},
+	}
+	rc.Limits.TickMillis = int(c.cfg.Tick.Milliseconds())
+	rc.Limits.HoldTicks = ticksOf(c.cfg.Router.RequestTimeout/5*4, c.cfg.Tick)
+	if c.cfg.MaxLogBytes != 0 { // A fixed limit replaces those that follow the sizes of range and disk.
+		rc.LogLimit, rc.LogBudget.RowLimit = func(uint64) uint64 { return 0 }, func(uint64) uint64 { return 2 << 30 }
+	}
+	return rc
 }
 
 // memberData is the proxy.LocalData of a member.

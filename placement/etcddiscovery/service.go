@@ -14,6 +14,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 const (
@@ -74,8 +76,8 @@ func (s Service) Members(ctx context.Context) (string, error) {
 			s.Logger.Warn("discovery failed; retrying", zap.Strings("endpoints", s.Client.Endpoints), zap.Error(err))
 		}
 		logged = err.Error()
-		if err := sleep(ctx, s.Pause); err != nil {
-			return "", err
+		if !waits.Sleep(ctx, s.Pause) {
+			return "", ctx.Err()
 		}
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // Resolver is the part of net.Resolver that SRV uses.
@@ -53,8 +55,8 @@ func (s SRV) Members(ctx context.Context) (string, error) {
 		case attempt == 1:
 			s.Logger.Warn("discovery failed; retrying", zap.Error(err))
 		}
-		if err := sleep(ctx, s.Pause); err != nil {
-			return "", err
+		if !waits.Sleep(ctx, s.Pause) {
+			return "", ctx.Err()
 		}
 	}
 }
@@ -140,13 +142,4 @@ func (s SRV) addresses(ctx context.Context, host string) (addrs []netip.Addr) {
 		addrs = append(addrs, addr.Unmap())
 	}
 	return addrs
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

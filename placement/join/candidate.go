@@ -40,15 +40,12 @@ type CandidateConfig struct {
 	// ChooseSeed names the backup from which a new cluster starts. It may be nil.
 	ChooseSeed func(context.Context) ([]byte, error)
 	// Promise is what an earlier process stored with StorePromise, or nil. StorePromise returns when
-	// the promise is durable. If it is nil, a restart is like the loss of the disk.
+	// the promise is durable.
 	Promise      *placementpb.JoinPromise
 	StorePromise func(*placementpb.JoinPromise) error
 	MaxVersion   placementpb.Version
 	Now          func() time.Time
 	Logger       *zap.Logger
-	// AwaitWitnesses keeps the candidate from taking a voter's place until DialledBy has named a
-	// majority of the voters.
-	AwaitWitnesses bool
 }
 
 // Ticket is a candidate's place in a cluster: what it needs to create its data directory.
@@ -308,10 +305,8 @@ func (c *Candidate) join(t *background.Task, members []answer) (Ticket, error) {
 
 // askToJoin asks one member for a place, unless that would replace a voter without enough witnesses.
 func (c *Candidate) askToJoin(t *background.Task, member answer) (*placementpb.JoinResponse, error) {
-	if c.cfg.AwaitWitnesses {
-		if err := c.witnesses.check(member.JoinStatus, c.cfg.Self.PeerUrls, c.cfg.Now()); err != nil {
-			return nil, err
-		}
+	if err := c.witnesses.check(member.JoinStatus, c.cfg.Self.PeerUrls, c.cfg.Now()); err != nil {
+		return nil, err
 	}
 	request := &placementpb.JoinRequest{Caller: c.cfg.caller(), ClusterId: member.ClusterId, MaxVersion: uint32(c.cfg.MaxVersion)}
 	return background.Await(t, c.joinTimeout()<<c.cfg.MaxDoublings, func(done func(*placementpb.JoinResponse, error)) func() {

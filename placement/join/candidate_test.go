@@ -46,7 +46,8 @@ func (h hosts) node(i int, id uint64) Node {
 
 // candidate puts a process with an id at a seed.
 func (h hosts) candidate(i int, id uint64) *Candidate {
-	c := NewCandidate(CandidateConfig{Node: h.node(i, id), Replicas: 5, Now: time.Now, Logger: zap.NewNop()})
+	c := NewCandidate(CandidateConfig{Node: h.node(i, id), Replicas: 5, Now: time.Now, Logger: zap.NewNop(),
+		StorePromise: func(*placementpb.JoinPromise) error { return nil }})
 	h.serve(seeds[i], c.Answer)
 	return c
 }
@@ -157,7 +158,11 @@ func TestOnlyTheNodeThatAgreedTakesAFoundersSeat(t *testing.T) {
 			h, f := hosts{}, agreed(9, seeds...)
 			h.member(0, f, false)
 			h.member(1, f, false)
-			if ticket, outcome := run(h.candidate(2, id)); (ticket.NodeID == 3) != seats || strings.Contains(outcome, "asked to join") == seats {
+			c := h.candidate(2, id)
+			c.witnesses.validFor = time.Hour
+			c.DialledBy(9, 1)
+			c.DialledBy(9, 2)
+			if ticket, outcome := run(c); (ticket.NodeID == 3) != seats || strings.Contains(outcome, "asked to join") == seats {
 				t.Errorf("node %d: %v %q", id, ticket, outcome)
 			}
 		})

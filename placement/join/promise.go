@@ -52,10 +52,8 @@ func (c *Candidate) promiseLocked(ballot *placementpb.JoinBallot, proposal *plac
 	if proposal != nil {
 		next.Accepted, next.Proposal = ballot, proposal
 	}
-	if c.cfg.StorePromise != nil {
-		if err := c.cfg.StorePromise(next); err != nil {
-			return fmt.Errorf("it cannot write to its data directory: %w", err)
-		}
+	if err := c.cfg.StorePromise(next); err != nil {
+		return fmt.Errorf("it cannot write to its data directory: %w", err)
 	}
 	c.mu.promise = next
 	return nil

@@ -20,7 +20,7 @@ type Local interface {
 	// Transfer moves the leadership of one range to another node.
 	Transfer(rangeID, to uint64, done func(error))
 	// Leave transfers all of them, and reports how many found no transferee.
-	Leave(done func(kept int)) (stop func())
+	Leave(t *background.Task) (kept int)
 	// Leaving reports whether Leave has been called.
 	Leaving() bool
 }

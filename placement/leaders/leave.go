@@ -17,11 +17,8 @@ func (b *Balancer) Leave(t *background.Task) bool {
 	if err != nil && !t.Stopped() {
 		b.cfg.Logger.Warn("stopping without transferring the sequencer", zap.Error(err))
 	}
-	kept, err := background.Await(t, background.Forever, func(done func(int, error)) func() {
-		return b.cfg.Local.Leave(func(kept int) { done(kept, nil) })
-	})
-	if kept > 0 {
+	if kept := b.cfg.Local.Leave(t); kept > 0 && !t.Stopped() {
 		b.cfg.Logger.Warn("stopping without transferring leadership of some ranges", zap.Int("ranges", kept))
 	}
-	return err == nil && !t.Stopped()
+	return !t.Stopped()
 }

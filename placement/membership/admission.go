@@ -29,8 +29,8 @@ import (
 //
 // Each node writes the voters of the first range from its own --replicas. Nodes that differ in
 // it open no streams to each other, and do not count each other's answers: so all that take part
-// have the value that most of the meta group's voters have. Older releases did not compare it, so
-// a node that is on record does not end because one other differs: that one may be the odd one.
+// have the value that most of the meta group's voters have. A node that is on record
+// does not end because one other differs: that one may be the odd one.
 //
 // Once the members have changed, the founders may be gone, so there is no fixed quorum to ask. A
 // node whose data directory is on record then takes part at once, and each peer checks it on
@@ -45,9 +45,9 @@ type AdmissionConfig struct {
 	Members   *View
 	// Recorded returns the nodes in this node's own data: its replica of the meta group, or its Record.
 	Recorded func() meta.Nodes
-	// MetaVoters returns the nodes that vote in the meta group. It may be nil.
+	// MetaVoters returns the nodes that vote in the meta group.
 	MetaVoters func() []uint64
-	// HasQuorum reports whether a sequencer answers this node. It may be nil.
+	// HasQuorum reports whether a sequencer answers this node.
 	HasQuorum func() bool
 	// StoredVersion is the cluster version of this node's data directory.
 	StoredVersion uint32
@@ -94,7 +94,7 @@ func NewAdmission(c AdmissionConfig) *Admission {
 	a.needed = len(voters)/2 + 1 - (len(voters) - len(a.unconvinced))
 	// But two that have both lost their disks do not know each other. So a node that is not on
 	// record listens to all that can be reached.
-	if !a.onRecord() {
+	if !a.OnRecord() {
 		a.untried = slices.Clone(a.unconvinced)
 	}
 	c.Members.Observe(func(*placementpb.NodeList) { a.update(func() {}) })
@@ -156,7 +156,7 @@ func (a *Admission) Awaited() []uint64 {
 func (a *Admission) Introduction(to uint64) *placementpb.IntroduceRequest {
 	c := &a.cfg
 	return &placementpb.IntroduceRequest{
-		ClusterId: c.ClusterID, NodeId: a.nodeID, Incarnation: a.incarnation, To: to, Members: c.Members.ifChanged(), HasQuorum: a.hasQuorum(),
+		ClusterId: c.ClusterID, NodeId: a.nodeID, Incarnation: a.incarnation, To: to, Members: c.Members.ifChanged(), HasQuorum: c.HasQuorum(),
 	}
 }
 
@@ -177,14 +177,11 @@ func (a *Admission) Answer(r *placementpb.IntroduceRequest) (*placementpb.Introd
 	if !other { // else its members may be those of another cluster with the same id
 		a.learn(r.Members, r.HasQuorum)
 	}
-	resp := &placementpb.IntroduceResponse{
+	return &placementpb.IntroduceResponse{
 		Other: other, Incarnation: a.incarnation, TakesPart: a.Admitted(),
-		Replicas: uint32(c.Founding.Replication()), Members: c.Members.List(), HasQuorum: a.hasQuorum(), StoredVersion: c.StoredVersion,
-	}
-	if c.MetaVoters != nil {
-		resp.MetaVoters = c.MetaVoters()
-	}
-	return resp, nil
+		Replicas: uint32(c.Founding.Replication()), Members: c.Members.List(), HasQuorum: c.HasQuorum(), StoredVersion: c.StoredVersion,
+		MetaVoters: c.MetaVoters(),
+	}, nil
 }
 
 // Take takes a peer's answer. It returns nil if the two may talk, and otherwise why not. If the
@@ -199,7 +196,7 @@ func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error
 	rivals := a.noteRival(node, foreign && resp.TakesPart)
 	var err error
 	switch here, there := c.Founding.Replication(), int(resp.Replicas); {
-	case resp.Other && !a.Admitted() && !a.onRecord():
+	case resp.Other && !a.Admitted() && !a.OnRecord():
 		c.Members.Refused()
 	case foreign && resp.TakesPart && a.NoQuorumWithout(rivals):
 		c.Members.Exclude(MadeAnewError{node})
@@ -211,12 +208,12 @@ func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error
 		// It gets no message, so it can neither elect this node nor meet a format that it does not know.
 		// A member of a migrated cluster goes on, and the sequencer tells the older one to upgrade.
 		err = OlderPeerError{placementpb.NodeID(node).String()}
-		if c.Unmigrated() || !a.Admitted() && !a.onRecord() {
+		if c.Unmigrated() || !a.Admitted() && !a.OnRecord() {
 			c.Members.Exclude(err)
 		}
 	case here != 0 && there != 0 && here != there:
 		err = ReplicasError{NodeID: node, Here: here, There: there}
-		if resp.TakesPart && !a.Admitted() && !a.onRecord() {
+		if resp.TakesPart && !a.Admitted() && !a.OnRecord() {
 			c.Members.Exclude(fmt.Errorf("%w; if this node has never served, start it with the cluster's value and an empty --data-dir", err))
 		}
 	}
@@ -252,21 +249,12 @@ func (a *Admission) CheckCaller(node uint64, incarnation []byte) error {
 // KnowsOther reports whether this node knows another one with a different data directory. That
 // one must then take part in nothing.
 func (a *Admission) KnowsOther(node uint64, incarnation []byte) bool {
-	// What is on record here may be newer than the last cut, or older.
-	return a.isOther(node, incarnation) || meta.Nodes(a.cfg.Members.Known()).IsOther(node, incarnation)
+	// No other node's word changes the record of this one's own data. It may be newer than the last cut, or older.
+	return a.cfg.Recorded().IsOther(node, incarnation) || meta.Nodes(a.cfg.Members.Known()).IsOther(node, incarnation)
 }
 
-// isOther says that a node had another data directory when it was put on record. The record is
-// that of this node's own data: no other node's word changes it.
-func (a *Admission) isOther(node uint64, incarnation []byte) bool {
-	return a.cfg.Recorded().IsOther(node, incarnation)
-}
-
-// OnRecord reports whether this node's data has taken part in a cluster.
-func (a *Admission) OnRecord() bool { return a.onRecord() }
-
-// onRecord says that this node's own data shows that it has taken part in the cluster.
-func (a *Admission) onRecord() bool {
+// OnRecord reports whether this node's own data shows that it has taken part in the cluster.
+func (a *Admission) OnRecord() bool {
 	c := &a.cfg
 	return bytes.Equal(c.Recorded().Get(a.nodeID).GetIncarnation(), a.incarnation)
 }

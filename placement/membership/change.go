@@ -20,7 +20,7 @@ type Policy struct {
 }
 
 // Prepare adds the policy to a request that is about to go to the sequencer, and returns a gRPC
-// status if it must not. canListen returns why a lone node could not accept peers. It may be nil.
+// status if it must not. canListen returns why a lone node could not accept peers.
 func (m *View) Prepare(r *placementpb.MemberRequest, policy Policy, canListen func() error) error {
 	r.Strict, r.MaxLearners = !policy.Lax, uint32(min(policy.MaxLearners, 1<<16))
 	switch r.Action {
@@ -45,7 +45,7 @@ func (m *View) OwnRemoval(r *placementpb.MemberRequest) *placementpb.MemberResul
 // prepareToGrow makes sure that a new member could reach a node that has been alone so far.
 func (m *View) prepareToGrow(peerURLs []string, canListen func() error) error {
 	nodes := m.Known()
-	if len(nodes) > 1 || canListen == nil {
+	if len(nodes) > 1 {
 		return nil
 	}
 	if own := nodes[0].PeerUrls; len(own) > 0 && allLocal(own) && !allLocal(peerURLs) {

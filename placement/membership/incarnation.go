@@ -45,9 +45,5 @@ func OpenIncarnation(db *pebble.DB, random io.Reader) ([]byte, error) {
 	if _, err := io.ReadFull(random, name); err != nil {
 		return nil, fmt.Errorf("no random name for the data directory: %w", err)
 	}
-	return name, db.Set(incarnationKey, sealIncarnation(name), pebble.Sync)
-}
-
-func sealIncarnation(name []byte) []byte {
-	return incarnationRows.Seal(append(incarnationRows.Begin(nil), name...), 0, incarnationKey)
+	return name, db.Set(incarnationKey, incarnationRows.Seal(append(incarnationRows.Begin(nil), name...), 0, incarnationKey), pebble.Sync)
 }

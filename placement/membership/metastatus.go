@@ -13,9 +13,9 @@ import (
 // MetaStatusConfig says where a MetaStatus learns what the local replica does not tell.
 type MetaStatusConfig struct {
 	Members *View
-	// Record is nil on a standalone proxy.
+	// Record stays empty on a standalone proxy.
 	Record *Record
-	// Followed returns the node that the sequencer is on, and its epoch. It may be nil.
+	// Followed returns the node that the sequencer is on, and its epoch.
 	Followed func() (nodeID, epoch uint64)
 	// ContactLost reports whether the sequencer has stopped answering this node.
 	ContactLost func() bool
@@ -70,9 +70,6 @@ func (s *MetaStatus) LeaderCommitted() uint64 { return s.leaderCommitted.Load() 
 
 // outside returns what the sequencer last told this node, if the node is outside the meta group.
 func (s *MetaStatus) outside() *placementpb.ClusterRecord {
-	if s.cfg.Record == nil {
-		return nil
-	}
 	if told := s.cfg.Record.told.Load(); meta.Outside(told, s.applied.Load()) {
 		return told
 	}
@@ -81,7 +78,7 @@ func (s *MetaStatus) outside() *placementpb.ClusterRecord {
 
 // onDisk reports whether the node's own data shows that it is a started member.
 func (s *MetaStatus) onDisk() bool {
-	return !s.SecondHand() || s.cfg.Record != nil && s.cfg.Record.Stored().GetMembers().Get(s.cfg.Members.nodeID).Started()
+	return !s.SecondHand() || s.cfg.Record.Stored().GetMembers().Get(s.cfg.Members.nodeID).Started()
 }
 
 // Voters returns the replicas that vote in the applied configuration. The result is immutable.
@@ -109,7 +106,7 @@ func (s *MetaStatus) ReplicaOf(node uint64) (replica uint64, votes bool) {
 
 // SecondHand reports whether the local replica is uninitialized, or has been removed from the group.
 func (s *MetaStatus) SecondHand() bool {
-	return s.cfg.Followed != nil && (s.applied.Load() == 0 || s.outside() != nil)
+	return s.applied.Load() == 0 || s.outside() != nil
 }
 
 // Leader returns the node that leads the group, 0 if none does.

@@ -13,8 +13,6 @@ import (
 // lists. A node ends only if its own side cannot have a quorum, or if a quorum of the older
 // cluster knows it with another data directory.
 
-func (a *Admission) hasQuorum() bool { return a.cfg.HasQuorum != nil && a.cfg.HasQuorum() }
-
 // contradicts reports whether a member list gives some member another data directory than the one
 // that this node knows, or is no older and still has a member that was removed. Neither happens within
 // one cluster.
@@ -63,7 +61,7 @@ func (a *Admission) NoQuorumWithout(lost []uint64) bool {
 			members = append(members, m.NodeId)
 		}
 	}
-	return !keepsMajority(members) && (a.cfg.MetaVoters == nil || !keepsMajority(a.cfg.MetaVoters()))
+	return !keepsMajority(members) && !keepsMajority(a.cfg.MetaVoters())
 }
 
 // rivalError says why a rival is rejected.

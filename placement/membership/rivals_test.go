@@ -23,6 +23,7 @@ func TestRemovedFoundersCannotRemoveAMember(t *testing.T) {
 	own := list(10, []uint64{1, 2}, 3, 4, 5)
 	a := NewAdmission(AdmissionConfig{
 		ClusterID: 7, Founding: Alone(3), Members: NewView(3, incarnation(3), own), Recorded: func() meta.Nodes { return own.Nodes },
+		MetaVoters: func() []uint64 { return nil }, HasQuorum: func() bool { return false },
 	})
 	hear := func(node uint64, l *placementpb.NodeList) error {
 		if _, err := a.Answer(&placementpb.IntroduceRequest{ClusterId: 7, NodeId: node, Incarnation: incarnation(node), To: 3, Members: l, HasQuorum: true}); err != nil {

@@ -609,3 +609,7 @@ func TestSerializableReadPassesOverAReplicaBehindTheFeed(t *testing.T) {
 		t.Errorf("served by a replica that has resolved %d of %d: %v", servedBy, last, err)
 	}
 }
+
+func (*node) PinVersions(int64, int64, []rangepb.Piece) (mvcc.PinnedVersions, error) {
+	return nil, errors.ErrUnsupported
+}

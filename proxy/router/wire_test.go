@@ -150,3 +150,7 @@ func cross(from, to any) error {
 	}
 	return proto.Unmarshal(b, to.(proto.Message))
 }
+
+func (served) PinVersions(int64, int64, []rangepb.Piece) (mvcc.PinnedVersions, error) {
+	return nil, errors.ErrUnsupported
+}

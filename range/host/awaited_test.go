@@ -4,32 +4,13 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
 // newHost returns a host over an empty engine.
 func newHost(t *testing.T) *Host {
 	t.Helper()
-	e, err := engine.Open(engine.Config{
-		FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 1 },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := e.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	store, err := mvcc.Open(e.DB, mvcc.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return New(Config{NodeID: 1, DB: e.DB, MVCC: store})
+	return newReceiver(t).Host
 }
 
 // Ranges that are asked for and never come do not keep one from being awaited
@@ -44,7 +25,7 @@ func TestRangesThatNeverComeMakeRoom(t *testing.T) {
 			}
 		}
 	}
-	if n := len(h.roster.mu.awaited.ids); n > maxAwaited {
+	if n := len(h.roster.mu.awaited); n > maxAwaited {
 		t.Errorf("%d ranges are awaited, want at most %d", n, maxAwaited)
 	}
 	if h.roster.takeAwaited(first) {

@@ -11,7 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
-// Write posts a write to the range's leader, once it is admitted.
+// Write posts a write to the range's leader.
 func (h *Host) Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
 	m := h.cfg.Measures
 	var began time.Time
@@ -27,10 +27,6 @@ func (h *Host) Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.R
 		}
 		done(res, a)
 	}}
-	if admit := h.cfg.AdmitWrite; admit != nil {
-		admit(rangeID, w, h.postWrite)
-		return
-	}
 	h.postWrite(rangeID, w)
 }
 

@@ -158,7 +158,5 @@ func (h *Host) damaged(id uint64, err error) {
 func (h *Host) failed(id uint64) {
 	h.Damaged.add(id)
 	h.Eraser.note(id)
-	if h.cfg.Failed != nil {
-		h.cfg.Failed()
-	}
+	h.cfg.Failed()
 }

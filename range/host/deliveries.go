@@ -43,7 +43,7 @@ type carrierError interface {
 }
 
 // waitsForAnotherReplica reports whether a receiver has refused for that reason. Only the text of its
-// error arrives, also from earlier releases, so these texts are part of the protocol.
+// error arrives, so these texts are part of the protocol.
 func waitsForAnotherReplica(cause string) bool {
 	return slices.ContainsFunc([]error{snapshot.ErrOverlap, snapshot.ErrPending, errNotErased, errRoomClaimed}, func(err error) bool {
 		return strings.Contains(cause, err.Error())
@@ -115,7 +115,7 @@ func (s *Snapshots) endedLocked(o *OutgoingSnapshot, err error) {
 func (o *OutgoingSnapshot) OnGiveUp(cancel func()) {
 	o.s.mu.Lock()
 	defer o.s.mu.Unlock()
-	o.giveUp = &cancel
+	o.giveUp = cancel
 }
 
 // Review judges the snapshots that this node sends. Call it about once per election timeout.
@@ -174,7 +174,7 @@ func (s *Snapshots) review(to recipient, learner, left bool) (handOver bool, can
 		d.idle, d.moving = 0, sent > d.furthest
 		d.silent = o.quiet >= patience || d.silent && !d.moving
 		if o.giveUp != nil && (left || o.quiet >= giveUpFactor*patience) {
-			cancels = append(cancels, *o.giveUp)
+			cancels = append(cancels, o.giveUp)
 		}
 	}
 	if d.stuck++; !d.isStuck(learner) {

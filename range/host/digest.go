@@ -25,11 +25,6 @@ const digestStepBytes = 64 << 10
 // ErrDiverged is the fault of a replica whose hash differs from that of a majority.
 var ErrDiverged = fmt.Errorf("%w: its data differs from that of the other replicas", replica.ErrCorrupt)
 
-// Digest is DigestAbove for one compacted revision.
-func (h *Host) Digest(ctx context.Context, p rangepb.Piece, rev, compacted int64, pause func()) (*placementpb.HashReplicaResponse, error) {
-	return h.DigestAbove(ctx, p, rev, gc.Uniform(compacted), pause)
-}
-
 // DigestAbove hashes the versions of a piece that a store holds at rev once each key is compacted at
 // its floor. So replicas agree however far each has compacted. The versions are pinned first: no
 // later compaction, split or removal changes the result. It calls pause between steps.
@@ -55,7 +50,7 @@ func (h *Host) DigestAbove(ctx context.Context, p rangepb.Piece, rev int64, floo
 		for _, n := range [...]int64{v.Revision, int64(v.Origin)<<32 | int64(v.Sub), v.CreateRevision, v.Number, v.Lease, int64(len(v.Key)), int64(len(v.Value))} {
 			head = binary.AppendVarint(head, n)
 		}
-		if v.SourceRevision != 0 { // Any other version has the digest of earlier releases.
+		if v.SourceRevision != 0 { // Any other version has the digest that it always had.
 			head = binary.AppendVarint(head, v.SourceRevision)
 		}
 		head = append(head, v.Key...)
@@ -93,7 +88,7 @@ var ErrOtherEpoch = errors.New("host: the range was split or merged")
 // first tries to hand over, so that writers do not wait for an election.
 func (h *Host) MarkCorrupt(rangeID, replicaID, epoch uint64) error {
 	d := h.Readers.Known(rangeID)
-	if h.Snapshots.cfg == nil || !h.HasReplica(rangeID, replicaID) {
+	if !h.HasReplica(rangeID, replicaID) {
 		return ErrOtherReplica
 	}
 	if d == nil || d.Epoch != epoch {

@@ -79,7 +79,7 @@ func nearest(spans map[uint64]rangepb.Span, s rangepb.Span, after bool) (best ra
 // range's only replica keeps serving what it can.
 func (h *Host) condemn(e entanglement, ids ...uint64) {
 	for _, id := range ids {
-		if e.cause != nil && !h.Damaged.Has(id) && h.cfg.Elsewhere != nil && h.cfg.Elsewhere(h.successor(id)) {
+		if e.cause != nil && !h.Damaged.Has(id) && h.cfg.Elsewhere(h.successor(id)) {
 			h.damaged(id, e.cause)
 		}
 	}
@@ -88,7 +88,7 @@ func (h *Host) condemn(e entanglement, ids ...uint64) {
 // successor returns the range that a local replica was merged into, or else its own.
 func (h *Host) successor(id uint64) uint64 {
 	local := h.Readers.Known(id)
-	if local == nil || h.Eraser.cfg == nil {
+	if local == nil {
 		return id
 	}
 	if dir := h.Eraser.cfg.Directory(); dir != nil {

@@ -20,7 +20,7 @@ type Directory interface {
 	Lookup(key []byte) *rangepb.RangeDescriptor
 }
 
-// EraserConfig connects the Eraser to the rest of the node. All fields but Leaving and Busy are required,
+// EraserConfig connects the Eraser to the rest of the node. All fields are required,
 // and none may block or call the Eraser.
 type EraserConfig struct {
 	// Directory returns nil before the first cut.
@@ -58,7 +58,7 @@ const (
 // cut shows the same replicas again. Safe for concurrent use.
 type Eraser struct {
 	h   *Host
-	cfg *EraserConfig
+	cfg EraserConfig
 	// sweeper removes what erased replicas leave in the indexes.
 	sweeper sweeper
 	// confirmed: the directory is at least as new as the process. confirming: that is being asked.
@@ -102,12 +102,8 @@ func newEraser(h *Host) *Eraser {
 	return e
 }
 
-// Connect enables the eraser, before the first cut. A node that takes no snapshots erases nothing.
-func (e *Eraser) Connect(cfg EraserConfig) {
-	if e.h.Snapshots.cfg != nil {
-		e.cfg = &cfg
-	}
-}
+// Connect completes the eraser, before any replica runs.
+func (e *Eraser) Connect(cfg EraserConfig) { e.cfg = cfg }
 
 // note has a range looked at again: its replica or its descriptor has changed.
 func (e *Eraser) note(id uint64) {
@@ -119,7 +115,7 @@ func (e *Eraser) note(id uint64) {
 // Cut takes a cut after the directory has. Reads leave a removed replica at once. A first cut names
 // no removed ranges, so every initialized or corrupt replica is reviewed then.
 func (e *Eraser) Cut(c *placementpb.Cut) {
-	if e.cfg == nil || !c.First && len(c.Descriptors) == 0 && len(c.Removed) == 0 {
+	if !c.First && len(c.Descriptors) == 0 && len(c.Removed) == 0 {
 		return
 	}
 	if c.First {
@@ -144,9 +140,6 @@ func (e *Eraser) Cut(c *placementpb.Cut) {
 
 // Tick passes one heartbeat interval.
 func (e *Eraser) Tick() {
-	if e.cfg == nil {
-		return
-	}
 	e.mu.Lock()
 	e.mu.ticks++
 	e.reviewLocked()
@@ -162,7 +155,7 @@ func (e *Eraser) Idle() bool {
 	defer e.mu.Unlock()
 	e.changed.Lock()
 	defer e.changed.Unlock()
-	return e.cfg == nil || len(e.changed.ids)+len(e.mu.queue) == 0 && e.sweeper.idle()
+	return len(e.changed.ids)+len(e.mu.queue) == 0 && e.sweeper.idle()
 }
 
 // Corrupt returns the corrupt replicas that their ranges still count on.
@@ -220,7 +213,7 @@ func (e *Eraser) updateLocked(dir Directory, id uint64) verdict {
 	}
 	if v.erase && v.initialized && !x.retired {
 		x.retired = true
-		if e.cfg.Leaving != nil && e.cfg.Leaving() {
+		if e.cfg.Leaving() {
 			e.mu.pausedUntil = e.mu.ticks + leavingPauseTicks
 		}
 		e.h.Readers.Retire(id)
@@ -283,10 +276,7 @@ func (e *Eraser) pick() (uint64, verdict) {
 // moved away. Its erasure flushes a memtable, just when the node has not yet felt the relief of the move.
 func (e *Eraser) shouldWait(listed *rangepb.RangeDescriptor, v verdict) bool {
 	movedAway := v.erase && listed != nil && listed.ReplicaOn(e.h.cfg.NodeID) == nil && len(v.heirs) == 0
-	if !movedAway || e.h.Damaged.Has(listed.RangeId) || e.h.Store.LowSpace() {
-		return false
-	}
-	return e.cfg.Busy != nil && e.cfg.Busy()
+	return movedAway && !e.h.Damaged.Has(listed.RangeId) && !e.h.Store.LowSpace() && e.cfg.Busy()
 }
 
 // ended takes the result of a removal.

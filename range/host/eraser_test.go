@@ -49,6 +49,7 @@ func connect(r *receiver) *cluster {
 		Nudge:    func(id uint64) { c.nudged = append(c.nudged, id) },
 		Withdraw: func(d *rangepb.RangeDescriptor) { c.withdrawn = append(c.withdrawn, d.RangeId) },
 		Erased:   func(uint64, bool) {},
+		Leaving:  func() bool { return false },
 		Busy:     func() bool { return c.busy },
 	})
 	return c

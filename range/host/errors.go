@@ -42,7 +42,7 @@ func (h *Host) viewError(pieces []rangepb.Piece, err error) error {
 func (h *Host) errorOf(rangeID uint64, err error) error {
 	out := ErrorOf(rangeID, err)
 	var re *rangepb.Error
-	if errors.As(out, &re) && re.Kind == rangepb.Corrupt && h.cfg.Elsewhere != nil && h.cfg.Elsewhere(rangeID) {
+	if errors.As(out, &re) && re.Kind == rangepb.Corrupt && h.cfg.Elsewhere(rangeID) {
 		return &rangepb.Error{Kind: rangepb.Damaged, RangeID: rangeID, Err: err}
 	}
 	return out
@@ -57,14 +57,12 @@ func ErrorOf(rangeID uint64, err error) error {
 	case errors.As(err, &out):
 	case errors.Is(err, replica.ErrLeaseNotFound):
 		return mvcc.ErrLeaseNotFound
-	case shortage.Is(err) && errors.Is(err, replica.ErrUnknownFate):
+	case errors.Is(err, replica.ErrUnknownFate) && (shortage.Is(err) || errors.Is(err, replica.ErrFailed)):
 		out.Kind = rangepb.Unknown
 	case shortage.OfSpace(err):
 		out.Kind = rangepb.NoSpace
 	case shortage.Is(err):
 		out.Kind = rangepb.Shortage
-	case errors.Is(err, replica.ErrFailed) && errors.Is(err, replica.ErrUnknownFate):
-		out.Kind = rangepb.Unknown
 	case errors.Is(err, replica.ErrFailed), errors.Is(err, store.ErrNotServed):
 		out.Kind = rangepb.Corrupt
 	case errors.Is(err, store.ErrStopped):
@@ -86,7 +84,7 @@ func ErrorOf(rangeID uint64, err error) error {
 		out.Kind = rangepb.Unresolved
 	case errors.Is(err, replica.ErrNoReplica):
 		out.Kind = rangepb.Stale
-	case replica.NotApplied(err), errors.Is(err, replica.ErrKept), errors.Is(err, replica.ErrNoHeir):
+	case replica.NotApplied(err):
 		out.Kind = rangepb.Dropped
 	}
 	return out

@@ -59,7 +59,7 @@ func TestErrorsHaveTheKindOfTheirCause(t *testing.T) {
 // range's.
 func TestErrorsOfReadingThatAreNoRanges(t *testing.T) {
 	pieces := []rangepb.Piece{{RangeID: 4}, {RangeID: 5}}
-	h := &Host{Damaged: newDamagedRanges()}
+	h := &Host{Damaged: newDamagedRanges(), cfg: Config{Elsewhere: func(uint64) bool { return false }}}
 	for _, err := range []error{mvcc.ErrCompacted, context.Canceled, context.DeadlineExceeded} {
 		if got := h.viewError(pieces, err); got != err {
 			t.Errorf("%v became %v", err, got)

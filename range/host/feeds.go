@@ -12,13 +12,9 @@ import (
 // of this node: see mvcc.Store.ReadEvents. Each piece has resolved what it must, under the
 // checks of View.
 func (h *Host) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error) {
-	spans := make([]mvcc.Access, len(pieces))
-	for i, p := range pieces {
-		spans[i] = mvcc.Access{Start: p.Start, End: p.End}
-	}
 	var part mvcc.EventsPart
 	err := h.Readers.Steady(pieces, func() (err error) {
-		part, err = h.cfg.MVCC.ReadEvents(spans, from, upTo, limit, pause)
+		part, err = h.cfg.MVCC.ReadEvents(accessesOf(pieces), from, upTo, limit, pause)
 		if err == nil {
 			err = h.Readers.Check(pieces...) // the index is a hint for keys that are not of this node any more
 		}

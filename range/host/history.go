@@ -73,7 +73,7 @@ func (x History) failed(err error) error {
 		return err
 	}
 	for id, span := range h.Readers.Spans() { // in any order: one has it
-		if span.Contains(of.Key) && h.cfg.Elsewhere != nil && h.cfg.Elsewhere(id) {
+		if span.Contains(of.Key) && h.cfg.Elsewhere(id) {
 			h.damaged(id, err)
 			return h.errorOf(id, &rangepb.Error{Kind: rangepb.Corrupt, RangeID: id, Err: err})
 		}

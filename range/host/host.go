@@ -5,7 +5,6 @@
 package host
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -23,57 +22,25 @@ import (
 
 // Config says what a Host works with. All fields without a default are required.
 type Config struct {
-	NodeID uint64
-	DB     *pebble.DB
-	MVCC   *mvcc.Store
-	// Link is the node's end of the conversation with the sequencer.
-	Link replica.SequencerLink
-	// Events takes what the replicas have applied.
-	Events replica.EventSink
+	replica.Config
 	// Failed is called when a range was found damaged and noted in Host.Damaged, on any
-	// goroutine; it must not block, nor call Readers. May be nil.
+	// goroutine; it must not block, nor call Readers.
 	Failed func()
 	// Elsewhere reports whether other nodes have a replica of a range, which serve when the one
-	// here is damaged. It must not call Readers. nil: they have none.
+	// here is damaged. It must not call Readers.
 	Elsewhere func(rangeID uint64) bool
-	// Silent is that of replica.Config. May be nil.
-	Silent func(nodeID uint64) bool
-	// SpaceElsewhere is that of replica.Config. May be nil.
-	SpaceElsewhere func(rangeID uint64) bool
-	// Home is that of replica.Config. May be nil.
-	Home func() uint64
-	// Pressure is that of the engine, which slows the writers. May be nil.
-	Pressure func() int
-	// AdmitWrite gives each write to post, now or later, or refuses it. It must not block. May be nil.
-	AdmitWrite func(rangeID uint64, w *replica.Write, post func(uint64, *replica.Write))
 	// Meta is the member of the meta group, which the store drives beside the replicas.
 	Meta store.Member
 	// Measures takes what the ranges do. nil: nothing is measured, and no clock is
 	// read for it.
 	Measures Measures
-	// ReadKey is told of each read that Measures is, with its first key and the bytes returned. May be nil.
+	// ReadKey is told of each read that Measures is, with its first key and the bytes returned.
 	ReadKey func(rangeID uint64, key []byte, bytes int)
-	Limits  replica.Limits
 	// Others are the other nodes of the cluster. They count as gone until NodeBack.
-	Others []uint64
-	// Snapshots may be nil: there are none then, as for a node that is alone.
-	Snapshots *SnapshotConfig
-	// KeepEntries and MaxLogBytes are the Raft groups'; zero: raftgroup's defaults.
-	KeepEntries, MaxLogBytes uint64
-	// LogCacheBytes bounds the entries that all logs cache for followers. 0: 64 MiB.
-	LogCacheBytes int64
+	Others    []uint64
+	Snapshots SnapshotConfig
 	// Prefetchers is the number of cold reads in flight. 0: 16.
 	Prefetchers int
-	// NodeLogLimit is the RowLimit of the node's replica.LogBudget. May be nil.
-	NodeLogLimit func(used uint64) uint64
-	// LogLimit is that of replica.Config. May be nil.
-	LogLimit func(rangeID uint64) uint64
-	// ElectionTicks is Raft's election timeout; 0: raftgroup's default.
-	ElectionTicks int
-	// Seed of the election timeouts: see raftgroup.Config.
-	Seed uint64
-	// Logger may be nil.
-	Logger *zap.Logger
 }
 
 // Measures takes what the ranges do. All methods are called by many goroutines.
@@ -108,8 +75,8 @@ type Host struct {
 
 	cfg Config
 	log *zap.Logger
-	// logBudget is shared by the logs of all replicas.
-	logBudget *replica.LogBudget
+	// env is complete after Open.
+	env replica.Env
 	// hashAwaited is the result of HashAwaited.
 	hashAwaited atomic.Int64
 	splits      splitLog
@@ -132,31 +99,22 @@ type Host struct {
 
 // New returns the ranges of a node for reading. Nothing is loaded before Open.
 func New(cfg Config) *Host {
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
-	h := &Host{
-		Readers: replica.NewReaders(cfg.DB, cfg.MVCC), Damaged: newDamagedRanges(),
-		cfg: cfg, log: cfg.Logger, logBudget: replica.NewLogBudget(), roster: newRoster(),
-	}
-	h.logBudget.TailBytes = cmp.Or(uint64(cfg.LogCacheBytes), h.logBudget.TailBytes)
-	if cfg.NodeLogLimit != nil {
-		h.logBudget.RowLimit = &cfg.NodeLogLimit
-	}
+	cfg.Limits.EnsureDefaults()
+	h := &Host{Damaged: newDamagedRanges(), cfg: cfg, log: cfg.Logger, roster: newRoster()}
+	h.Readers = replica.NewReaders(cfg.DB, cfg.MVCC, h.Damaged.add, h.failed)
 	h.History = History{h}
 	h.Leaders = Leaders{h}
 	h.merges = &merges{h: h, stopping: map[uint64]takeover{}}
-	h.Readers.Failing, h.Readers.Failed = h.Damaged.add, h.failed
 	h.mu.gone = slices.Clone(cfg.Others)
 	h.overtaking = newOvertaking(h)
 	h.Eraser = newEraser(h)
-	h.Snapshots = newSnapshots(h, cfg.Snapshots)
+	h.Snapshots = newSnapshots(h, &h.cfg.Snapshots)
 	return h
 }
 
 // LogBytes returns the size of the Raft logs of the loaded ranges. Safe for concurrent use.
 func (h *Host) LogBytes() int64 {
-	_, rows := h.logBudget.Used()
+	_, rows := h.cfg.LogBudget.Used()
 	return int64(rows)
 }
 
@@ -185,6 +143,10 @@ func (h *Host) EnsureBoundaries(ids []uint64) error {
 func (h *Host) Open(cfg store.Config) (err error) {
 	cfg.DB, cfg.Loader, cfg.Logger = h.cfg.DB, h.load, h.log
 	h.Store, err = store.Open(cfg)
+	h.env = replica.Env{
+		Config: h.cfg.Config, Readers: h.Readers, Merges: h.merges, Carrier: h.Snapshots, Worker: h.Store,
+		Began: h.began, LinkAllows: h.flow.Allows, FencePolls: h.fencePolls.Load,
+	}
 	return err
 }
 

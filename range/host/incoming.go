@@ -20,7 +20,7 @@ import (
 type IncomingSnapshot struct {
 	// Superseded is called, on any goroutine and perhaps repeatedly, when a leader of a later term
 	// is heard, or the range is merged away, before this one has ended. Its carrier should then Abort it. It must
-	// not block. Who carries it may set it before the first Take.
+	// not block. Who carries it may replace it before the first Take.
 	Superseded func()
 	// SortBytes, if the carrier sets it, replaces that of snapshot.Incoming.
 	SortBytes int
@@ -56,22 +56,15 @@ type reservation struct {
 	superseded func()
 }
 
-var (
-	errNoSnapshots = errors.New("host: this node takes no snapshots")
-	errNotErased   = errors.New("host: an earlier replica of the range is not erased yet")
-)
+var errNotErased = errors.New("host: an earlier replica of the range is not erased yet")
 
 // Take begins to take a snapshot.
 func (s *Snapshots) Take() (*IncomingSnapshot, error) {
-	if s.cfg == nil {
-		return nil, errNoSnapshots
-	}
 	in, err := s.newIncoming()
 	if err != nil {
 		return nil, err
 	}
-	i := &IncomingSnapshot{s: s, in: in, breaks: s.cfg.Engine.Breaks()}
-	i.catchingUp = s.cfg.CatchingUp != nil && s.cfg.CatchingUp()
+	i := &IncomingSnapshot{s: s, in: in, breaks: s.cfg.Engine.Breaks(), catchingUp: s.cfg.CatchingUp(), Superseded: func() {}}
 	in.Rest, in.ClipAt = i.rest, s.h.overtaking.clipAt
 	return i, nil
 }
@@ -163,7 +156,7 @@ func (s *Snapshots) supersede(group, term uint64) {
 	s.mu.Lock()
 	earlier, ok := s.mu.receiving[group]
 	s.mu.Unlock()
-	if ok && earlier.term < term && earlier.superseded != nil {
+	if ok && earlier.term < term {
 		earlier.superseded()
 	}
 }

@@ -2,8 +2,8 @@ package host
 
 import (
 	"errors"
-	"sync"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -32,89 +32,39 @@ func (l Leaders) Transfer(rangeID, node uint64, done func(error)) {
 // election of theirs; were there thousands at once they would wait for all of them.
 const leavingAtOnce = 64
 
-// Leave hands over every range that this node leads, until it leads none or those that it
-// leads have no heir. done is called once, with how many these are. After stop nothing
-// more is begun, and done is not called.
-func (l Leaders) Leave(done func(kept int)) (stop func()) {
+// Leave hands over every range that this node leads, and returns how many have no heir. It goes
+// over the ranges again until none was handed over, because some may have come meanwhile.
+func (l Leaders) Leave(t *background.Task) (kept int) {
 	l.host.leaving.Store(true)
-	v := &leaving{leaders: l, done: done}
-	v.mu.waiting = l.host.Loaded()
-	v.run()
-	return func() {
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		v.mu.over = true
+	answers := make(chan error, leavingAtOnce)
+	var arrived background.Signal
+	for moved := 1; moved > 0; {
+		moved, kept = 0, 0
+		for waiting, underWay := l.host.Loaded(), 0; len(waiting)+underWay > 0; {
+			switch {
+			case t.Stopped(), kept >= leavingAtOnce && moved == 0: // or nobody takes any
+				return kept
+			case len(answers) > 0:
+				underWay--
+				var refused *rangepb.Error
+				if err := <-answers; err == nil {
+					moved++
+				} else if !errors.As(err, &refused) || refused.Kind != rangepb.NotLeader {
+					kept++
+				}
+			case len(waiting) > 0 && underWay < leavingAtOnce:
+				l.Transfer(waiting[0], 0, func(err error) {
+					answers <- err
+					arrived.Notify()
+				})
+				waiting, underWay = waiting[1:], underWay+1
+			default:
+				t.Wait(&arrived, background.Forever)
+			}
+		}
 	}
+	return kept
 }
 
 // Leaving reports whether Leave was called: the node is about to end.
 func (l Leaders) Leaving() bool { return l.host.leaving.Load() }
-
-// leaving is one Leave. It goes over the ranges again until none was handed over: some may
-// have come meanwhile.
-type leaving struct {
-	leaders Leaders
-	done    func(kept int)
-
-	mu struct {
-		sync.Mutex
-		// running: somebody is in run, and goes on with what is answered meanwhile.
-		running, over bool
-		waiting       []uint64
-		underWay      int
-		// moved and kept ranges of this turn.
-		moved, kept int
-	}
-}
-
-func (v *leaving) run() {
-	v.mu.Lock()
-	if v.mu.running {
-		v.mu.Unlock()
-		return
-	}
-	v.mu.running = true
-	for !v.mu.over {
-		switch {
-		case v.mu.kept >= leavingAtOnce && v.mu.moved == 0:
-			v.mu.over = true // nobody takes any
-		case len(v.mu.waiting) > 0 && v.mu.underWay < leavingAtOnce:
-			id := v.mu.waiting[0]
-			v.mu.waiting = v.mu.waiting[1:]
-			v.mu.underWay++
-			v.mu.Unlock()
-			v.leaders.Transfer(id, 0, v.answered)
-			v.mu.Lock()
-			continue
-		case v.mu.underWay > 0:
-			v.mu.running = false
-			v.mu.Unlock()
-			return
-		case v.mu.moved > 0:
-			v.mu.waiting = v.leaders.host.Loaded()
-			v.mu.moved, v.mu.kept = 0, 0
-			continue
-		default:
-			v.mu.over = true
-		}
-		kept := v.mu.kept
-		v.mu.Unlock()
-		v.done(kept)
-		return
-	}
-	v.mu.Unlock()
-}
-
-func (v *leaving) answered(err error) {
-	v.mu.Lock()
-	v.mu.underWay--
-	var re *rangepb.Error
-	switch {
-	case err == nil:
-		v.mu.moved++
-	case !errors.As(err, &re) || re.Kind != rangepb.NotLeader:
-		v.mu.kept++
-	}
-	v.mu.Unlock()
-	v.run()
-}

@@ -16,9 +16,6 @@ import (
 // load is the store's loader.
 func (h *Host) load(id uint64) (store.Member, error) {
 	if id == keys.MetaGroupID {
-		if h.cfg.Meta == nil {
-			return nil, fmt.Errorf("%w: the meta group has no replica here", store.ErrNotServed)
-		}
 		return h.cfg.Meta, nil
 	}
 	if h.Snapshots.replaces(id) {
@@ -31,7 +28,7 @@ func (h *Host) load(id uint64) (store.Member, error) {
 	if err := h.merges.admit(id); err != nil {
 		return nil, err
 	}
-	r, err := replica.New(h.replicaConfig(id))
+	r, err := replica.New(&h.env, id)
 	// A replica that has applied its own removal keeps its rows until it is erased, but never runs again.
 	if errors.Is(err, replica.ErrNoReplica) && !errors.Is(err, replica.ErrRemoved) {
 		h.roster.await(id)
@@ -40,7 +37,7 @@ func (h *Host) load(id uint64) (store.Member, error) {
 		if h.Readers.Descriptor(id) != nil && !h.Damaged.Has(id) && h.roster.takeAwaited(id) {
 			return h.load(id)
 		}
-		if called != 0 && h.cfg.Snapshots != nil {
+		if called != 0 {
 			return h.loadBlank(id, called)
 		}
 	}
@@ -66,7 +63,7 @@ func (h *Host) checkCorruptMark(id uint64) error {
 // loadBlank has the place held of a replica that has not begun here, and that others have
 // spoken to. The range stays awaited: when a split begins it, the replica is loaded.
 func (h *Host) loadBlank(id, replicaID uint64) (store.Member, error) {
-	p, err := replica.NewBlank(h.replicaConfig(id), replicaID)
+	p, err := replica.NewBlank(&h.env, id, replicaID)
 	if err != nil {
 		return nil, notLoaded(h.Readers, id, err)
 	}
@@ -111,17 +108,6 @@ func (h *Host) isRemovedCandidate(rangeID uint64, m *raftpb.Message) bool {
 	}
 	d := h.Readers.Known(rangeID)
 	return m.GetFrom() < d.GetNextReplicaId() && d.Replica(m.GetFrom()) == nil
-}
-
-func (h *Host) replicaConfig(id uint64) replica.Config {
-	return replica.Config{
-		RangeID: id, NodeID: h.cfg.NodeID, DB: h.cfg.DB, MVCC: h.cfg.MVCC, Readers: h.Readers,
-		Link: h.cfg.Link, Events: h.cfg.Events, Logger: h.log, Limits: h.cfg.Limits,
-		ElectionTicks: h.cfg.ElectionTicks, Seed: h.cfg.Seed, LogBudget: h.logBudget, Began: h.began, Merges: h.merges, Silent: h.cfg.Silent, Pressure: h.cfg.Pressure,
-		SpaceElsewhere: h.cfg.SpaceElsewhere, SlackTicks: h.Store.SlackTicks, Worker: h.Store,
-		Carrier: h.Snapshots.Carrier(), KeepEntries: h.cfg.KeepEntries, MaxLogBytes: h.cfg.MaxLogBytes, LogLimit: h.cfg.LogLimit, Home: h.cfg.Home,
-		FencePolls: h.fencePolls.Load, LinkAllows: h.flow.Allows,
-	}
 }
 
 // began loads a replica that a split has begun if somebody waits for it: the sequencer's

@@ -12,20 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/range/store"
 )
-
-// TestAReplicaGetsWhatTheNodeIsToldToGive: a limit that got lost on the way would be the
-// default without anybody's noticing.
-func TestAReplicaGetsWhatTheNodeIsToldToGive(t *testing.T) {
-	h := newHost(t)
-	h.cfg.NodeID, h.cfg.ElectionTicks, h.cfg.Limits.IdleTicks = 3, 17, 23
-	h.cfg.Seed = 29
-	c := h.replicaConfig(5)
-	if c.RangeID != 5 || c.NodeID != 3 || c.ElectionTicks != 17 || c.Limits.IdleTicks != 23 || c.Seed != 29 {
-		t.Errorf("range %d on node %d, %d ticks to an election, %d to sleep, seed %d", c.RangeID, c.NodeID, c.ElectionTicks, c.Limits.IdleTicks, c.Seed)
-	}
-}
 
 // What a node leads is known while its workers stand still, as they do when its disk does,
 // and who asks for more waits no longer than it wants to.
@@ -136,23 +123,17 @@ func TestDamagedRangesAreToldOnce(t *testing.T) {
 
 // When a node dies, thousands of ranges that sleep must not wake to elect a leader.
 func TestNodeThatIsGoneLoadsNoRange(t *testing.T) {
-	h := newHost(t)
-	if err := h.Open(store.Config{}); err != nil {
-		t.Fatal(err)
-	}
+	h := newReceiver(t, descriptor(1, "", "")).Host
 	h.NodeGone(2)
 	h.NodeBack(2)
-	if worked, err := h.Store.RunRound(0); worked || err != nil {
-		t.Errorf("a round had work: %v, %v", worked, err)
+	if _, err := h.Store.RunRound(0); err != nil || len(h.Loaded()) > 0 || h.Store.Stats().Loads != 1 {
+		t.Errorf("more than the meta group was loaded: %+v, %v", h.Store.Stats(), err)
 	}
 }
 
 // A message that was lost loads no range: one that is not in memory has sent none.
 func TestUnreachableReplicaLoadsNoRange(t *testing.T) {
 	h := newHost(t)
-	if err := h.Open(store.Config{}); err != nil {
-		t.Fatal(err)
-	}
 	h.Unreachable(5, 2)
 	if worked, err := h.Store.RunRound(0); worked || err != nil {
 		t.Errorf("a round had work: %v, %v", worked, err)

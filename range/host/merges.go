@@ -66,8 +66,8 @@ func (m *merges) Merged(left, right uint64) {
 	m.mu.Unlock()
 	wasCorrupt := m.h.Damaged.Has(right)
 	m.h.forgetReplica(right)
-	if cfg := m.h.Eraser.cfg; wasCorrupt && cfg != nil {
-		cfg.Erased(right, true)
+	if wasCorrupt {
+		m.h.Eraser.cfg.Erased(right, true)
 	}
 	m.h.log.Info("ranges merged", zap.Uint64("range", left), zap.Uint64("removed-range", right))
 }

@@ -44,7 +44,7 @@ func (r *receiver) wantMergedAway(d *rangepb.RangeDescriptor) {
 	if r.votes(d.RangeId, 2, 3, 20) || r.votes(d.RangeId, 9, 3, 20) || r.roster.has(d.RangeId) {
 		r.t.Error("a message brings the range back")
 	}
-	if r.offer(d) == nil {
+	if r.takeAll(stream(r.t, d, string(d.Start))) == nil {
 		r.t.Error("a snapshot brings the range back")
 	}
 	var awaited error
@@ -182,7 +182,7 @@ func TestReplicaReportsOnlyAPositionThatItHasSynced(t *testing.T) {
 	d := descriptor(2, "m", "")
 	r := newReceiver(t, d)
 	link := &reportLink{SequencerLink: r}
-	r.cfg.Link = link
+	r.env.Link = link
 	poll := func(p *placementpb.ReplicaPosition) {
 		r.Store.Post(2, &placementpb.FromSequencer{Body: &placementpb.FromSequencer_MergePoll{MergePoll: p}})
 	}

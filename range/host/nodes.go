@@ -30,9 +30,7 @@ func (h *Host) setGone(nodeID uint64, gone bool) {
 		return
 	}
 	ev := replica.NodeGone{NodeID: nodeID, Back: !gone}
-	if h.cfg.Meta != nil {
-		h.Store.Post(keys.MetaGroupID, ev)
-	}
+	h.Store.Post(keys.MetaGroupID, ev)
 	// What is loaded from here on hears of it from tellGone.
 	for _, id := range h.Loaded() {
 		h.Store.Post(id, ev)

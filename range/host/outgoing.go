@@ -28,8 +28,7 @@ type OutgoingSnapshot struct {
 	m      *raftpb.Message
 	source *snapshot.Source
 	// endScan is set with source. Until it is called, what is read hardly grows the block cache.
-	// A pointer keeps the type comparable.
-	endScan *func()
+	endScan func()
 	// stale: a snapshot of the group is being installed here, and the versions that it
 	// replaces go from every view of the engine.
 	stale atomic.Bool
@@ -45,7 +44,7 @@ type OutgoingSnapshot struct {
 	// and giveUp are guarded by Snapshots.mu.
 	reviewed int64
 	quiet    int
-	giveUp   *func()
+	giveUp   func()
 }
 
 // Send implements raftgroup.Carrier.
@@ -57,7 +56,7 @@ func (s *Snapshots) Send(group uint64, m *raftpb.Message) {
 	s.cfg.Send(o)
 }
 
-// Expedite implements raftgroup.Expediter.
+// Expedite implements raftgroup.Carrier.
 func (s *Snapshots) Expedite(group, replica uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -68,7 +67,7 @@ func (s *Snapshots) Expedite(group, replica uint64) {
 	}
 }
 
-// Demand implements replica.Demander.
+// Demand implements replica.Carrier.
 func (s *Snapshots) Demand(rangeID uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,7 +96,7 @@ func (o *OutgoingSnapshot) IsMove(wantedVoters int) bool {
 		if !d.HasVoterOn(r.NodeId) {
 			continue
 		}
-		if r.ReplicaId == o.Replica || r.NodeId != h.cfg.NodeID && h.cfg.Silent != nil && h.cfg.Silent(r.NodeId) {
+		if r.ReplicaId == o.Replica || r.NodeId != h.cfg.NodeID && h.cfg.Silent(r.NodeId) {
 			return false
 		}
 		voters++
@@ -134,8 +133,7 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 			h.DiskBytes = o.s.diskBytes(h.Span)
 		}
 		o.source.ChunkBytes = o.ChunkBytes
-		endScan := o.s.cfg.Engine.BeginScan()
-		o.endScan = &endScan
+		o.endScan = o.s.cfg.Engine.BeginScan()
 	}
 	chunk, last, err = o.source.Next(dst)
 	if o.stale.Load() {
@@ -157,7 +155,7 @@ func (o *OutgoingSnapshot) Done(err error) {
 	s.mu.Unlock()
 	if o.source != nil {
 		err = errors.Join(err, o.source.Close())
-		(*o.endScan)()
+		o.endScan()
 	}
 	log := s.h.log.With(zap.Uint64("group", o.Group), zap.Uint64("to-replica", o.Replica))
 	if o.Group != keys.MetaGroupID && !o.stale.Load() && IsDamage(err) {

@@ -55,8 +55,6 @@ func newOvertaking(h *Host) *overtaking {
 	return o
 }
 
-func (o *overtaking) enabled() bool { return o.h.Eraser.cfg != nil }
-
 func (o *overtaking) electionTicks() int {
 	const raftDefault = 10
 	return cmp.Or(o.h.cfg.ElectionTicks, raftDefault)
@@ -77,7 +75,7 @@ func (o *overtaking) tick() {
 // stale returns the first and the last in key order of the replicas that hold keys of a snapshot, or nil unless the
 // snapshot may overtake them all. While its epoch is unknown, that counts as the later one.
 func (o *overtaking) stale(s *snapshot.Header) (first, last *rangepb.RangeDescriptor) {
-	if !o.enabled() || o.h.Readers.Known(s.Group) != nil {
+	if o.h.Readers.Known(s.Group) != nil {
 		return nil, nil
 	}
 	for id, span := range o.h.Readers.Spans() { // in any order: they are disjoint
@@ -205,7 +203,7 @@ func (o *overtaking) proceed(i *IncomingSnapshot, waited int) {
 func (o *overtaking) clipAt(d *rangepb.RangeDescriptor) (end []byte, err error) {
 	h := o.h
 	local := h.Readers.Known(d.RangeId)
-	if !o.enabled() || local == nil || local.Epoch > d.Epoch || local.Span().Covers(d.Span()) {
+	if local == nil || local.Epoch > d.Epoch || local.Span().Covers(d.Span()) {
 		return nil, nil
 	}
 	// Only a member is sure to miss no merge that gives the keys back.

@@ -59,9 +59,6 @@ func (h *Host) StartPrefetch(g *background.Group) {
 	})
 }
 
-// Prefetch is StartPrefetch on the system's runtime. It returns after stop is closed.
-func (h *Host) Prefetch(stop <-chan struct{}) { background.RunUntil(stop, h.StartPrefetch) }
-
 // Prefetched returns the number of writes whose cold reads were done ahead.
 func (h *Host) Prefetched() uint64 { return h.prefetch.done.Load() }
 

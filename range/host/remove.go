@@ -35,10 +35,6 @@ var errBadRemoval = errors.New("host: bad removal")
 // would go, too. The Eraser calls it.
 func (s *Snapshots) RemoveReplica(rangeID, replicaID uint64, start []byte, epoch uint64, done func(error)) {
 	h := s.h
-	if s.cfg == nil {
-		done(errNoSnapshots)
-		return
-	}
 	if rangeID == keys.MetaGroupID || replicaID == 0 || replicaID == math.MaxUint64 {
 		done(fmt.Errorf("%w: replica %d of group %d", errBadRemoval, replicaID, rangeID))
 		return

@@ -55,7 +55,7 @@ type need struct{ whole, patch int64 }
 func (i *IncomingSnapshot) admit(h *snapshot.Header) error {
 	s := i.s
 	local := s.h.Readers.Known(h.Group)
-	canPatch := s.cfg.Patching != nil && local != nil && local.Span().Covers(h.Span)
+	canPatch := local != nil && local.Span().Covers(h.Span)
 	n := i.need(h, canPatch)
 	ample, available := s.h.Store.Disk().SnapshotRoom(false), i.available(h)
 	borrowed := int64(s.BorrowedBytes())

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -14,8 +15,9 @@ type roster struct {
 		sync.Mutex
 		// loaded has, for each replica in memory, what waits for it to leave, or nil.
 		loaded map[uint64]func()
-		// awaited are the ranges without a replica here that somebody waits for.
-		awaited awaited
+		// awaited are the ranges without a replica here that somebody waits for, oldest first. The host
+		// loads them when a split has begun them.
+		awaited []uint64
 		// called are the replicas that others have spoken to, of groups that are not
 		// loaded, by group.
 		called map[uint64]uint64
@@ -23,6 +25,10 @@ type roster struct {
 		requests map[uint64]*raftpb.Message
 	}
 }
+
+// maxAwaited bounds the ranges that are awaited. A split begins one range at a time; a
+// range that is pushed out is loaded when the sequencer reminds its node of it.
+const maxAwaited = 1024
 
 func newRoster() *roster {
 	r := &roster{}
@@ -79,12 +85,7 @@ func (r *roster) has(id uint64) bool {
 func (r *roster) ids() []uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	ids := make([]uint64, 0, len(r.mu.loaded))
-	for id := range r.mu.loaded {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
+	return slices.Sorted(maps.Keys(r.mu.loaded))
 }
 
 // call notes that others have spoken to a replica of a group, unless it is in memory. Who
@@ -126,12 +127,16 @@ func (r *roster) takeRequest(group uint64) *raftpb.Message {
 func (r *roster) await(id uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.awaited.add(id)
+	if !slices.Contains(r.mu.awaited, id) {
+		r.mu.awaited = append(r.mu.awaited[max(len(r.mu.awaited)+1-maxAwaited, 0):], id)
+	}
 }
 
 // takeAwaited says whether somebody waited for a range, and forgets it.
 func (r *roster) takeAwaited(id uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.mu.awaited.take(id)
+	before := len(r.mu.awaited)
+	r.mu.awaited = slices.DeleteFunc(r.mu.awaited, func(other uint64) bool { return other == id })
+	return len(r.mu.awaited) < before
 }

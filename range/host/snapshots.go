@@ -19,8 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/range/store"
 )
 
-// SnapshotConfig says how the snapshots of a node's groups are carried. Fields are required
-// unless they say otherwise.
+// SnapshotConfig says how the snapshots of a node's groups are carried. All fields are required.
 type SnapshotConfig struct {
 	// Engine is the one of Config.DB. What is received lies in its SnapshotDir, which is
 	// cleared of earlier snapshots first.
@@ -29,17 +28,16 @@ type SnapshotConfig struct {
 	// was the last, and Done at the end, whatever happens. It does not block.
 	Send func(*OutgoingSnapshot)
 	// Installing is called in the background before a range's snapshot is installed, and may
-	// block. The function that it returns is called afterwards, also on failure. May be nil.
+	// block. The function that it returns is called afterwards, also on failure.
 	Installing func(rangeID uint64) (done func())
-	// Patching keeps compactions from the versions of a span, until done is called. It may block. Without it, no
-	// snapshot is written as a patch.
+	// Patching keeps compactions from the versions of a span, until done is called. It may block.
 	Patching func(rangepb.Span) (done func())
 	// Installed is told when one is installed: the engine has rows that were not applied
 	// here. It does not block.
 	Installed func()
 	// Background runs what blocks for as long as the engine needs, beside the workers.
 	Background func(func())
-	// CatchingUp reports that the node is not ready for clients, so it receives without rests. May be nil.
+	// CatchingUp reports that the node is not ready for clients, so it receives without rests.
 	CatchingUp func() bool
 }
 
@@ -49,8 +47,7 @@ type SnapshotConfig struct {
 //	leader    Send ─► OutgoingSnapshot ─► the network ─► raftgroup.Sent
 //	follower  the network ─► IncomingSnapshot ─► raftgroup.Received ─► Install ─► replica.Replaced
 type Snapshots struct {
-	h *Host
-	// cfg is nil if there are none, as for a node that is alone.
+	h     *Host
 	cfg   *SnapshotConfig
 	spans *snapshot.Spans
 	room  room
@@ -77,12 +74,6 @@ type Snapshots struct {
 	}
 }
 
-var (
-	_ raftgroup.Carrier   = (*Snapshots)(nil)
-	_ raftgroup.Expediter = (*Snapshots)(nil)
-	_ replica.Demander    = (*Snapshots)(nil)
-)
-
 func newSnapshots(h *Host, cfg *SnapshotConfig) *Snapshots {
 	s := &Snapshots{h: h, cfg: cfg, spans: snapshot.NewSpans(h.Readers.Spans)}
 	s.room.claims = make(map[*IncomingSnapshot]*claim)
@@ -93,14 +84,6 @@ func newSnapshots(h *Host, cfg *SnapshotConfig) *Snapshots {
 	s.mu.deliveries = make(map[recipient]*delivery)
 	s.mu.replacing = make(map[uint64]bool)
 	s.mu.absorbing = make(map[uint64]uint64)
-	return s
-}
-
-// Carrier is what the groups of the node are given for theirs, nil if there are none.
-func (s *Snapshots) Carrier() raftgroup.Carrier {
-	if s.cfg == nil {
-		return nil
-	}
 	return s
 }
 
@@ -134,7 +117,7 @@ func (s *Snapshots) Recover(ids []uint64) error {
 	if len(recovered) > 0 {
 		h.log.Info("completed snapshots that were interrupted by a shutdown", zap.Uint64s("ranges", recovered))
 	}
-	if err == nil && s.cfg != nil {
+	if err == nil {
 		err = removeReceived(s.cfg.Engine)
 	}
 	return err
@@ -163,9 +146,7 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		return
 	}
 	s.cfg.Background(func() {
-		if s.cfg.Installing != nil {
-			defer s.cfg.Installing(group)()
-		}
+		defer s.cfg.Installing(group)()
 		old := s.h.Readers.Known(cmp.Or(i.in.Absorbs, group))
 		dropsKeys := old != nil && !i.in.Header().Span.Covers(old.Span())
 		var endDrop func()
@@ -240,13 +221,13 @@ func (s *Snapshots) abandonSending(group uint64) {
 // there twice.
 func (s *Snapshots) installMeta(i *IncomingSnapshot, in *raftgroup.Install) {
 	s.cfg.Background(func() {
-		done := replica.Replaced{Err: s.put(i, in)}
-		if shortage.Is(done.Err) {
-			done.Again = func() { s.installMeta(i, in) }
-		} else {
-			i.end(done.Err)
+		err := s.put(i, in)
+		if shortage.Is(err) {
+			s.h.Store.Post(keys.MetaGroupID, replica.Postponed{Err: err, Again: func() { s.installMeta(i, in) }})
+			return
 		}
-		s.h.Store.Post(keys.MetaGroupID, done)
+		i.end(err)
+		s.h.Store.Post(keys.MetaGroupID, replica.Replaced{Err: err})
 	})
 }
 
@@ -295,12 +276,8 @@ func (s *Snapshots) complete(group uint64, why error) error {
 		if why == nil {
 			h.Eraser.note(group) // the replica may have been removed meanwhile
 		}
-		if h.cfg.Events != nil {
-			// There may have been events in between: they are in the history.
-			h.cfg.Events.Applied(rangepb.FeedChunk{
-				RangeID: group, Span: saved.Descriptor.Span(), After: saved.Resolved, UpTo: saved.Resolved,
-			}, nil)
-		}
+		// There may have been events in between: they are in the history.
+		h.cfg.Events.Applied(rangepb.FeedChunk{RangeID: group, Span: saved.Descriptor.Span(), After: saved.Resolved, UpTo: saved.Resolved}, nil)
 	}
 	s.mu.Lock()
 	delete(s.mu.replacing, group)

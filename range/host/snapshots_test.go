@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -24,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/snapshot"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/space"
 )
 
 func must(t *testing.T, err error) {
@@ -52,6 +54,15 @@ type receiver struct {
 func (r *receiver) Applied(c rangepb.FeedChunk, _ []mvcc.Event) { r.applied = append(r.applied, c) }
 func (r *receiver) Send(*placementpb.ToSequencer)               {}
 func (r *receiver) Session() (epoch, session uint64, ok bool)   { return 0, 0, false }
+
+// idleMeta is a meta group that does nothing.
+type idleMeta struct{}
+
+func (idleMeta) Handle(any)         {}
+func (idleMeta) Flush(*store.Round) {}
+func (idleMeta) Tick()              {}
+func (idleMeta) WantsTicks() bool   { return false }
+func (idleMeta) Close(error)        {}
 
 // shortFS opens no tables while the machine is short of file descriptors.
 type shortFS struct {
@@ -98,15 +109,24 @@ func openReceiver(t *testing.T, fs vfs.FS, ranges ...*rangepb.RangeDescriptor) *
 	}
 	ids, err := replica.List(e.DB)
 	must(t, err)
-	r.Host = New(Config{NodeID: 2, DB: e.DB, MVCC: data, Link: r, Events: r, Snapshots: &SnapshotConfig{
-		Patching: func(rangepb.Span) func() { return func() {} },
-		Engine:   e, Send: func(o *OutgoingSnapshot) { r.sent = append(r.sent, o) },
-		Installed:  func() { r.installed++ },
-		Background: func(f func()) { r.background = append(r.background, f) },
-	}})
+	no, idle := func(uint64) bool { return false }, func() {}
+	r.Host = New(Config{
+		Config: replica.Config{
+			NodeID: 2, DB: e.DB, MVCC: data, Link: r, Events: r, Logger: zap.NewNop(), Silent: no, SpaceElsewhere: no,
+			Pressure: func() int { return 0 }, Home: func() uint64 { return 0 }, LogBudget: raftlog.Unbounded(), LogLimit: func(uint64) uint64 { return 0 },
+		},
+		Failed: idle, Elsewhere: no, Meta: idleMeta{},
+		Snapshots: SnapshotConfig{
+			Patching: func(rangepb.Span) func() { return idle }, Installing: func(uint64) func() { return idle }, CatchingUp: func() bool { return false },
+			Engine: e, Send: func(o *OutgoingSnapshot) { r.sent = append(r.sent, o) },
+			Installed:  func() { r.installed++ },
+			Background: func(f func()) { r.background = append(r.background, f) },
+		},
+	})
+	r.Eraser.Connect(EraserConfig{Directory: func() Directory { return nil }, Erased: func(uint64, bool) {}})
 	must(t, r.Snapshots.Recover(ids))
 	must(t, r.Open(store.Config{ManualSync: true, Fault: e.Fault, Transport: &r.said,
-		FreeBytes: func() (uint64, error) { return r.free << 20, nil }}))
+		FreeBytes: func() (uint64, error) { return r.free << 20, nil }, Reserve: func() uint64 { return space.Reserve }}))
 	t.Cleanup(r.Store.Stop)
 	return r
 }
@@ -378,10 +398,7 @@ func TestSnapshotIsRefusedAtOnceWhileADeletionIsPending(t *testing.T) {
 
 func TestSnapshotForKeysOfAnotherReplicaIsRefused(t *testing.T) {
 	r := newReceiver(t, descriptor(1, "", ""))
-	in, err := r.Snapshots.Take()
-	must(t, err)
-	defer in.Abort()
-	if err := in.Take(stream(t, descriptor(2, "m", ""), "n")[0]); !errors.Is(err, snapshot.ErrOverlap) {
+	if err := r.takeAll(stream(t, descriptor(2, "m", ""), "n")); !errors.Is(err, snapshot.ErrOverlap) {
 		t.Errorf("%v", err)
 	}
 }
@@ -393,7 +410,7 @@ func TestRangeThatTakesASnapshotSendsNone(t *testing.T) {
 	r := newReceiver(t, d)
 	md, err := raftlog.ReadMetadata(r.engine.DB, 1)
 	must(t, err)
-	r.Snapshots.Carrier().Send(1, &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(2)), To: new(uint64(3)), Term: new(uint64(1)),
+	r.Snapshots.Send(1, &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(2)), To: new(uint64(3)), Term: new(uint64(1)),
 		Snapshot: &raftpb.Snapshot{Metadata: md}})
 	out := r.sent[0]
 	_, _, err = out.Next(nil)

@@ -7,11 +7,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc"
 	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/snapshot"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 	unknownDebt = 1 << 44
 )
 
-// sweptKey holds the debt as a uvarint. Releases up to 0.6.0 would drop keys without updating it.
+// sweptKey holds the debt as a uvarint.
 var sweptKey = keys.Node("swept")
 
 // sweepDebt is the bytes of dropped versions whose index rows may remain. A sweep reads the whole indexes,
@@ -74,10 +74,7 @@ func (d *sweepDebt) storeLocked(e *engine.Engine) error {
 // beginDrop is called before the versions of a span are dropped, which syncs the WAL first. end is called
 // once no replica claims the span.
 func (d *sweepDebt) beginDrop(e *engine.Engine, span rangepb.Span) (end func()) {
-	if len(span.End) == 0 {
-		span.End = nil
-	}
-	size, err := e.DB.EstimateDiskUsage(mvcc.VersionSpan(span.Start, span.End))
+	size, err := e.DB.EstimateDiskUsage(snapshot.VersionsOf(span))
 	if err != nil {
 		size = unknownDebt
 	}

@@ -37,7 +37,7 @@ type sweeper struct {
 
 // tick continues the current pass in the background, or begins one.
 func (s *sweeper) tick() {
-	if cfg := s.h.Snapshots.cfg; cfg != nil && s.debt.needsRecord() {
+	if cfg := s.h.Snapshots.cfg; s.debt.needsRecord() {
 		cfg.Background(func() { s.debt.record(cfg.Engine) })
 	}
 	if s.recheckIn.Add(-1) == 0 {

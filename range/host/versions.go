@@ -22,13 +22,9 @@ func (h *Host) PinVersions(rev, compacted int64, pieces []rangepb.Piece) (pinned
 
 // pinAbove is PinVersions with a floor for each key.
 func (h *Host) pinAbove(rev int64, floors gc.Thresholds, pieces []rangepb.Piece) (pinned mvcc.PinnedVersions, err error) {
-	spans := make([]mvcc.Access, len(pieces))
-	for i, p := range pieces {
-		spans[i] = mvcc.Access{Start: p.Start, End: p.End}
-	}
 	var failed error
 	err = h.Readers.Steady(pieces, func() error {
-		pinned, failed = h.cfg.MVCC.PinAbove(spans, rev, floors)
+		pinned, failed = h.cfg.MVCC.PinAbove(accessesOf(pieces), rev, floors)
 		return nil
 	}, func() error {
 		if failed != nil {
@@ -45,4 +41,13 @@ func (h *Host) pinAbove(rev int64, floors gc.Thresholds, pieces []rangepb.Piece)
 		return nil, h.viewError(pieces, failed)
 	}
 	return pinned, nil
+}
+
+// accessesOf returns the spans of pieces as mvcc takes them.
+func accessesOf(pieces []rangepb.Piece) []mvcc.Access {
+	spans := make([]mvcc.Access, len(pieces))
+	for i, p := range pieces {
+		spans[i] = mvcc.Access{Start: p.Start, End: p.End}
+	}
+	return spans
 }

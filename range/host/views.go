@@ -99,8 +99,8 @@ func (h *Host) Resolved(rangeID uint64) (rev int64, ok bool) { return h.Readers.
 // HalfKey halves the piece by the sizes of the local engine.
 func (h *Host) HalfKey(p rangepb.Piece) ([]byte, error) {
 	pieces := []rangepb.Piece{p}
-	if err := h.Readers.Check(pieces...); err != nil {
-		return nil, h.viewError(pieces, err)
+	if err := h.Check(pieces); err != nil {
+		return nil, err
 	}
 	key, err := h.cfg.MVCC.HalfKey(p.Start, p.End)
 	if err != nil {
@@ -191,16 +191,12 @@ func (v *guardedView) Close() error {
 
 // returned counts a read at or behind key, and its bytes.
 func (v *guardedView) returned(key []byte, size int) {
-	m := v.h.cfg.Measures
-	if m == nil || len(v.pieces) == 0 {
-		return
-	}
-	id := v.rangeOf(key)
-	if size > 0 {
-		m.ReadBytes(id, size)
-	}
-	if tell := v.h.cfg.ReadKey; tell != nil {
-		tell(id, key, size)
+	if m := v.h.cfg.Measures; m != nil && len(v.pieces) > 0 {
+		id := v.rangeOf(key)
+		if size > 0 {
+			m.ReadBytes(id, size)
+		}
+		v.h.cfg.ReadKey(id, key, size)
 	}
 }
 

@@ -84,9 +84,6 @@ func (c *Compactions) completeByKey() gc.Thresholds {
 // CompleteByKey may not know yet, or for the revision index.
 func (c *Compactions) Hold() bool { return c.installing.Load() > 0 || c.cfg.Store.Reindexing() }
 
-// Loaded does nothing: the compactor finds the replicas by itself.
-func (c *Compactions) Loaded(rangeID uint64) {}
-
 // Installing holds the compactor back for a snapshot: see host.SnapshotConfig.Installing.
 func (c *Compactions) Installing(rangeID uint64) (done func()) {
 	c.installing.Add(1)
@@ -153,7 +150,7 @@ func (c *Compactions) Wait(ctx context.Context, rev int64) error {
 // revision. It fails at once if a corrupt range prevents that.
 func (c *Compactions) WaitFor(ctx context.Context, want gc.Thresholds) error {
 	done := make(chan error, 1)
-	defer c.cfg.AwaitRemoval(want, func(err error) { done <- ClientError(err) })()
+	defer c.cfg.Compactor.Await(want, func(err error) { done <- ClientError(err) })()
 	for {
 		select {
 		case err := <-done:

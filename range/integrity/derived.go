@@ -59,7 +59,7 @@ func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace pac
 		rest := rangepb.Piece{RangeID: p.RangeID, Epoch: p.Epoch, Start: from, End: p.End}
 		next, n, err := x.cfg.Ranges.ScrubStep(rest, complete, pauseOf(t, pace))
 		switch found += n; {
-		case errors.Is(err, mvcc.ErrScrubLater) && retries < maxStepRetries && x.cfg.Query != nil:
+		case errors.Is(err, mvcc.ErrScrubLater) && retries < maxStepRetries:
 			if at, err := x.cfg.Query(t, d); err == nil && !at.Refused && len(at.Marks) == 1 {
 				rev, p.Resolve = at.Revision, min(at.Revision, at.Marks[0])
 			}

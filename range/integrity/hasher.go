@@ -2,7 +2,6 @@ package integrity
 
 import (
 	"errors"
-	"sync"
 	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
@@ -25,31 +24,9 @@ type Hasher struct {
 	cfg    *Config
 	engine *engine.Engine
 	scrub  *Scrub
-	// calls is read-locked by Serve, so that Close can wait for it.
-	calls struct {
-		sync.RWMutex
-		closed bool
-	}
 	// scans allows one scan at full speed at a time, however many checks run. Those of the scrub
 	// share a budget instead.
 	scans turn.Lock
-}
-
-// Close waits for the calls of Serve, whose contexts must have ended, and rejects later ones.
-func (h *Hasher) Close() {
-	h.calls.Lock()
-	defer h.calls.Unlock()
-	h.calls.closed = true
-}
-
-// Serve runs a peer's call unless the hasher is closed.
-func (h *Hasher) Serve(call func() error) error {
-	h.calls.RLock()
-	defer h.calls.RUnlock()
-	if h.calls.closed {
-		return status.Error(codes.Unavailable, "the node is stopping")
-	}
-	return call()
 }
 
 // Hash hashes a local replica at a revision and checks its derived state, or records a verdict.

@@ -32,32 +32,20 @@ type Directory interface {
 type Routes interface {
 	// HasOthers reports whether other nodes have a replica of a range.
 	HasOthers(*rangepb.RangeDescriptor) bool
-	// Shared returns the newest known descriptor of a range that other nodes have, or nil.
-	Shared(rangeID uint64) *rangepb.RangeDescriptor
-	// Arriving counts the listed local replicas that have not caught up.
-	Arriving() int
 	// Lose stops using the local replica of a range.
 	Lose(rangeID uint64)
 	// Nudge wakes a range on all nodes that have it.
 	Nudge(rangeID uint64)
 }
 
-// Frontier tells how far the node's watches have come.
-type Frontier interface {
-	Complete(start, end []byte) int64
-	Taken(rangepb.Span) int64
-	Lagging() []uint64
-}
-
 // Compactor removes the garbage of compactions.
 type Compactor interface {
-	Wanted() int64
-	WhenRemoved(revision int64, done func(error))
+	Await(want gc.Thresholds, done func(error)) (cancel func())
 	AwaitStep()
 	IsRemoving(start, end []byte) bool
 }
 
-// Config connects a Monitor to the rest of its node. Fields are required unless they say otherwise.
+// Config connects a Monitor to the rest of its node. All fields are required.
 type Config struct {
 	ClusterID       uint64
 	ElectionTimeout time.Duration
@@ -65,27 +53,23 @@ type Config struct {
 	Ranges          *host.Host
 	Compactor       Compactor
 	Routes          Routes
-	Frontier        Frontier
 	Alarms          Alarms
 	// Directory returns nil before the first cut.
 	Directory func() Directory
-	// CompleteFor is watch.Frontier.CompleteFor. If it is nil, a replica is complete as far as the
-	// frontier is, provided that it has resolved what the frontier has taken.
+	// CompleteFor is watch.Frontier.CompleteFor.
 	CompleteFor func(rangeID uint64, span rangepb.Span, resolved int64) int64
-	// AwaitRemoval is compactor.Compactor.Await. If it is nil, all keys are awaited.
-	AwaitRemoval func(want gc.Thresholds, done func(error)) (cancel func())
 	// HasCut reports whether the node has had its first cut.
 	HasCut func() bool
 	// FeedLost has another node feed the watchers of a range. EndWatchers ends those of a span.
 	FeedLost    func(*rangepb.RangeDescriptor)
 	EndWatchers func(start, end []byte)
-	// UseIndex is told when the revision index goes out of use, and when it is rebuilt. It may be nil.
+	// UseIndex is told when the revision index goes out of use, and when it is rebuilt.
 	UseIndex func(usable bool)
-	// Query asks the sequencer for R and a range's m. It may be nil.
+	// Query asks the sequencer for R and a range's m.
 	Query func(*background.Task, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
 	// CPUQuota is the cores that the process may use, or 0 if there is no quota.
 	CPUQuota float64
-	// Yield returns the least rest of the scrub after it has worked for a time. Default: none.
+	// Yield returns the least rest of the scrub after it has worked for a time.
 	Yield func(worked time.Duration) time.Duration
 }
 
@@ -122,26 +106,6 @@ func NewMonitor(e *engine.Engine, log *zap.Logger) *Monitor {
 // Connect completes the monitor. It must be called before any replica runs.
 func (m *Monitor) Connect(cfg Config) {
 	m.cfg = &cfg
-	if cfg.Yield == nil {
-		cfg.Yield = func(time.Duration) time.Duration { return 0 }
-	}
-	if cfg.UseIndex == nil {
-		cfg.UseIndex = func(bool) {}
-	}
-	if cfg.CompleteFor == nil {
-		cfg.CompleteFor = func(_ uint64, span rangepb.Span, resolved int64) int64 {
-			if complete := cfg.Frontier.Complete(span.Start, span.End); resolved >= cfg.Frontier.Taken(span) {
-				return max(complete, resolved)
-			}
-			return resolved
-		}
-	}
-	if cfg.AwaitRemoval == nil {
-		cfg.AwaitRemoval = func(want gc.Thresholds, done func(error)) func() {
-			cfg.Compactor.WhenRemoved(want.Highest(nil, nil), done)
-			return func() {}
-		}
-	}
 	if m.Index.Rebuilt() {
 		m.rescue.note()
 	}

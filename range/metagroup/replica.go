@@ -3,6 +3,7 @@
 package metagroup
 
 import (
+	"cmp"
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -26,6 +27,8 @@ type Service interface {
 type Config struct {
 	Group   *raftgroup.Group
 	Service Service
+	// Restored has the state machine read its rows again, after a snapshot that ends at (index, term).
+	Restored func(index, term uint64) error
 	// Changed is called by New and after each round, when the group's state may have changed.
 	Changed func()
 	// LeaderCommitted takes an index that a message has shown to be committed.
@@ -71,28 +74,20 @@ func (m *Replica) Handle(ev any) {
 		} else if msg, ok := ev.(*raftpb.Message); ok {
 			m.cfg.LeaderCommitted(raftgroup.CommittedAtSender(msg))
 		}
+	case replica.Postponed:
+		if m.tries++; m.tries == 1 {
+			m.cfg.Logger.Warn("failed to install a meta group snapshot; retrying", zap.Error(ev.Err))
+		}
+		m.again = ev.Again
 	case replica.Replaced:
-		switch {
-		case ev.Again != nil:
-			if m.tries++; m.tries == 1 {
-				m.cfg.Logger.Warn("failed to install a meta group snapshot; retrying", zap.Error(ev.Err))
-			}
-			m.again = ev.Again
-		case ev.Err != nil:
-			m.failed = ev.Err
-		default:
-			m.tries = 0
+		if m.tries = 0; m.check(ev.Err) {
 			m.installed()
 		}
 	case replica.Unreachable:
-		if err := m.group.ReportUnreachable(ev.ReplicaID); err != nil {
-			m.failed = err
-		}
+		m.check(m.group.ReportUnreachable(ev.ReplicaID))
 	case replica.NodeGone:
 		if id := m.cfg.ReplicaOf(ev.NodeID); id != 0 {
-			if err := m.group.ReplicaGone(id, !ev.Back); err != nil {
-				m.failed = err
-			}
+			m.check(m.group.ReplicaGone(id, !ev.Back))
 		}
 	case nil:
 	default:
@@ -100,9 +95,15 @@ func (m *Replica) Handle(ev any) {
 	}
 }
 
+// check keeps an error for the next Flush, which stops the store, and reports whether there was none.
+func (m *Replica) check(err error) bool {
+	m.failed = cmp.Or(err, m.failed)
+	return err == nil
+}
+
 // installed has the group go on from a snapshot, if that can be read by now.
 func (m *Replica) installed() {
-	err := m.group.Installed()
+	err := m.group.Installed(m.cfg.Restored)
 	if m.unread = shortage.Is(err); !m.unread {
 		m.failed = err
 	}
@@ -111,9 +112,7 @@ func (m *Replica) installed() {
 // Flush gives the service and the group their turns until neither wants more.
 func (m *Replica) Flush(r *store.Round) {
 	m.cfg.Service.Follow() // before a vote leaves with this round
-	if err := m.raft.Begin(r); err != nil {
-		m.failed = err
-	}
+	m.check(m.raft.Begin(r))
 	for m.failed == nil {
 		if r.Batch.Len() >= raftgroup.MaxBatchBytes {
 			r.Again() // the rest belongs to another batch
@@ -124,8 +123,7 @@ func (m *Replica) Flush(r *store.Round) {
 			break
 		}
 		work, err := m.raft.Advance(r.Batch, r)
-		if err != nil {
-			m.failed = err
+		if !m.check(err) {
 			break
 		}
 		for _, rs := range work.ReadStates {
@@ -149,15 +147,11 @@ func (m *Replica) Tick() {
 		m.again = nil
 		again()
 	}
-	if err := m.group.Tick(); err != nil {
-		m.failed = err
-	}
+	m.check(m.group.Tick())
 	if m.cfg.DiskStalled() {
 		// In order (placement.Service.Transfer) it would wait for this disk.
 		if heir, _, caughtUp := m.group.Heir(0); caughtUp {
-			if err := m.group.TransferLeader(heir); err != nil {
-				m.failed = err
-			}
+			m.check(m.group.TransferLeader(heir))
 		}
 	}
 	m.cfg.Service.Tick()

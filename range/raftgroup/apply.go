@@ -88,14 +88,14 @@ func (g *Group) acknowledge(entries []*raftpb.Entry) {
 	}
 }
 
-// settled returns how many of the entries can be applied now. A Settler waits for the
+// settled returns how many of the entries can be applied now. The machine may wait for the
 // commit of what comes before some of them. A change of the configuration waits until
 // it is durable here that it is committed: raft acts on it from when it is applied,
 // and a replica that acted on it never returns to the configuration of before.
 func (g *Group) settled(b *pebble.Batch, entries []*raftpb.Entry, w *Work) (int, error) {
 	for i, e := range entries {
 		if e.GetType() == raftpb.EntryNormal {
-			if g.settler != nil && (i > 0 || g.uncommitted) && g.settler.NeedsCommitted(e.GetData()) {
+			if (i > 0 || g.uncommitted) && g.machine.NeedsCommitted(e.GetData()) {
 				return i, nil
 			}
 			continue
@@ -127,7 +127,7 @@ func (g *Group) Unblock() {
 }
 
 // BatchCommitted says that the batches of all Readies so far are committed. Call Ready
-// after it. Only who drives the group of a Settler needs to call it.
+// after it. It is needed only if the machine has entries that wait for that.
 func (g *Group) BatchCommitted() {
 	g.uncommitted = false
 	g.dirty = g.dirty || len(g.held) > 0

@@ -37,7 +37,7 @@ func BenchmarkSoleVoter(b *testing.B) {
 					begin(b, db, id, 1)
 					l, err := raftlog.Load(db, id)
 					must(b, err)
-					g, err := New(Config{ID: id, ReplicaID: 1, Log: l, Machine: &counter{}})
+					g, err := New(complete(Config{ID: id, ReplicaID: 1, Log: l, Machine: &counter{}}))
 					must(b, err)
 					settle(b, db, g)
 					all = append(all, g)
@@ -102,3 +102,5 @@ func cpuTime() int64 {
 	check(syscall.Getrusage(syscall.RUSAGE_SELF, &u))
 	return u.Utime.Nano() + u.Stime.Nano()
 }
+
+func (*counter) NeedsCommitted([]byte) bool { return false }

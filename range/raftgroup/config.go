@@ -24,28 +24,12 @@ type Machine interface {
 	// last Apply. It is written with index and term of the entries of each Apply
 	// run, usually once a Ready.
 	AppliedState(dst []byte) []byte
-}
-
-// Settler is a Machine with entries that are applied only when everything before
-// them is committed to the engine, because Apply reads there what they left. Who
-// drives its group calls BatchCommitted.
-type Settler interface {
-	Machine
-	// NeedsCommitted says whether an entry is one of these.
+	// NeedsCommitted reports whether an entry is applied only when everything before it is committed to
+	// the engine, because Apply reads there what they left. Who drives the group then calls BatchCommitted.
 	NeedsCommitted(data []byte) bool
 }
 
-// Restorer is a Machine whose group goes on after a snapshot (Group.Installed).
-type Restorer interface {
-	Machine
-	// Restored says that the rows of the group, and the data of the machine, were
-	// replaced by those of a snapshot that ends with the entry at (index, term). The
-	// machine reads its state again.
-	Restored(index, term uint64) error
-}
-
-// Config says what a group is made of. ID, ReplicaID, Log and Machine have no
-// defaults.
+// Config says what a group is made of. Fields without a default are required.
 type Config struct {
 	// ID of the group: a range id, or 0 for the placement service.
 	ID uint64
@@ -54,7 +38,7 @@ type Config struct {
 	// Log as loaded; the group owns it from now on.
 	Log     *raftlog.Log
 	Machine Machine
-	// Logger gets what raft says, at debug level, and problems. Default: none.
+	// Logger gets what raft says, at debug level, and problems.
 	Logger *zap.Logger
 	// ElectionTicks without a word from its leader make a replica forget it; up
 	// to as many again and it campaigns. Default 10.
@@ -62,8 +46,6 @@ type Config struct {
 	// Seed of the election timeouts. They follow from it, ID and ReplicaID, so
 	// replicas of a group may share it.
 	Seed uint64
-	// HeartbeatTicks between two heartbeats of a leader. Default 1.
-	HeartbeatTicks int
 	// KeepEntries and KeepBytes bound what a replica keeps of its applied log for
 	// others that are close behind; a leader keeps what the slowest of them needs
 	// beyond that. What all replicas are known to have is not kept. Defaults 256 entries,
@@ -75,37 +57,11 @@ type Config struct {
 	MaxLogBytes uint64
 	// LogLimit raises that bound: it returns the size up to which the log is cheaper to send than
 	// a snapshot, or 0 for none. Otherwise only Budget bounds the log while a snapshot is
-	// under way. It must not block. May be nil.
+	// under way. It must not block.
 	LogLimit func() uint64
 	// SlackTicks returns how many ticks beyond ElectionTicks another replica may be silent now, or
-	// the disk may take. It must not block. May be nil.
+	// the disk may take. It must not block.
 	SlackTicks func() int
-	// Budget is the node's, for all its groups. nil: no bound.
+	// Budget is the node's, for all its groups.
 	Budget *raftlog.Budget
-	// Snapshots: the host sends and installs them (Work.Snapshots, Work.Install). Machine
-	// is a Restorer, or the host loads the group anew instead of calling Installed. Else
-	// raft is told that there are none for now, and one that arrives is refused with
-	// ErrSnapshot.
-	Snapshots bool
-}
-
-func (c *Config) ensureDefaults() {
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
-	if c.ElectionTicks == 0 {
-		c.ElectionTicks = defaultElection
-	}
-	if c.HeartbeatTicks == 0 {
-		c.HeartbeatTicks = defaultHeartbeat
-	}
-	if c.KeepEntries == 0 {
-		c.KeepEntries = defaultKeep
-	}
-	if c.KeepBytes == 0 {
-		c.KeepBytes = defaultKeepBytes
-	}
-	if c.MaxLogBytes == 0 {
-		c.MaxLogBytes = defaultMaxLog
-	}
 }

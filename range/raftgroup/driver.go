@@ -31,10 +31,6 @@ type Carrier interface {
 	// Install puts a snapshot in place that was Received, and then tells the group's
 	// member, which goes on with Group.Installed or begins again from its rows.
 	Install(group uint64, in *Install)
-}
-
-// Expediter is a Carrier that can prefer some snapshots to others.
-type Expediter interface {
 	// Expedite says that a quorum of the group waits for the snapshot that is in flight to a replica.
 	Expedite(group, replica uint64)
 }
@@ -80,8 +76,7 @@ type Driver struct {
 	promises []*raftpb.Message
 }
 
-// NewDriver returns the driver of a group. c is nil if the group has no snapshots
-// (Config.Snapshots).
+// NewDriver returns the driver of a group.
 func NewDriver(g *Group, c Carrier) *Driver { return &Driver{group: g, carrier: c} }
 
 // Close closes the group. A snapshot that is not being installed is given back with why.
@@ -105,7 +100,7 @@ func (d *Driver) Handle(ev any) error {
 	switch ev := ev.(type) {
 	case *raftpb.Message:
 		if ev.GetType() == raftpb.MsgSnap {
-			return fmt.Errorf("%w: a message without its data", ErrSnapshot)
+			return ErrSnapshot
 		}
 		return d.group.Step(ev)
 	case Sent:
@@ -171,10 +166,8 @@ func (d *Driver) Advance(b *pebble.Batch, r Round) (Work, error) {
 	for _, m := range w.Snapshots {
 		r.OnCommitted(func() { d.carrier.Send(d.group.ID(), m) })
 	}
-	if e, ok := d.carrier.(Expediter); ok {
-		for _, replica := range w.Urgent {
-			r.OnCommitted(func() { e.Expedite(d.group.ID(), replica) })
-		}
+	for _, replica := range w.Urgent {
+		r.OnCommitted(func() { d.carrier.Expedite(d.group.ID(), replica) })
 	}
 	d.judge()
 	if install := w.Install; install != nil {

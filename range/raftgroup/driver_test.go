@@ -89,7 +89,7 @@ func TestEveryReceivedSnapshotEnds(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			db := openDB(t, vfs.NewMem())
 			defer db.Close()
-			g, _ := loadWith(t, db, Config{ID: 1, ReplicaID: 2, Snapshots: true})
+			g, _ := loadWith(t, db, Config{ID: 1, ReplicaID: 2})
 			carrier := &installer{}
 			d := NewDriver(g, carrier)
 			receive := func(m *raftpb.Message) *outcome {
@@ -119,7 +119,7 @@ func TestEveryReceivedSnapshotEnds(t *testing.T) {
 func TestSnapshotWithoutItsDataIsRefused(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer db.Close()
-	g, _ := loadWith(t, db, Config{ID: 1, ReplicaID: 2, Snapshots: true})
+	g, _ := loadWith(t, db, Config{ID: 1, ReplicaID: 2})
 	d := NewDriver(g, &installer{})
 	if err := d.Handle(snapshotAt(3, 20, 2)); !errors.Is(err, ErrSnapshot) {
 		t.Errorf("%v", err)
@@ -129,3 +129,5 @@ func TestSnapshotWithoutItsDataIsRefused(t *testing.T) {
 		t.Error("raft has it")
 	}
 }
+
+func (*installer) Expedite(_, _ uint64) {}

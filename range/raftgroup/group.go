@@ -6,6 +6,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -25,8 +26,8 @@ var ErrNotLeader = errors.New("raftgroup: not leader")
 // this check itself only in groups of more than one voter.
 var ErrNotServing = errors.New("raftgroup: leader has not applied its own term")
 
-// ErrSnapshot says that a snapshot arrived at a group that takes none.
-var ErrSnapshot = errors.New("raftgroup: the group takes no snapshots")
+// ErrSnapshot says that the message of a snapshot arrived without its data.
+var ErrSnapshot = errors.New("raftgroup: a snapshot without its data")
 
 // ErrLostEntries says that the leader has from this replica an acknowledgement of
 // entries that it does not have: its disk has lost what was synced, or is another
@@ -46,7 +47,6 @@ const (
 	maxInflightMsgs  = 256
 	maxInflightBytes = 8 << 20
 	defaultElection  = 10
-	defaultHeartbeat = 1
 	defaultKeep      = 256
 	defaultKeepBytes = 256 << 10
 	truncateEntries  = 64       // entries worth a truncation: one row of state each time
@@ -64,15 +64,13 @@ type Group struct {
 	log         *raftlog.Log
 	machine     Machine
 	cut         cutter
-	snapshots   bool
 	maxBatch    int             // MaxBatchBytes; less in tests
 	proposal    *raftpb.Message // reused by offer
 
-	// settler is the machine, if it is one. uncommitted: entries were applied whose
+	// uncommitted: entries were applied whose
 	// batch is not known to be committed. held are raft's requests to apply that are
 	// not done, heldDone how many entries of the first are. short: the next one met a
 	// shortage, and waits for a tick.
-	settler     Settler
 	uncommitted bool
 	held        []*raftpb.Message
 	heldDone    int
@@ -117,7 +115,7 @@ type Group struct {
 // else can lead, so there is nothing to wait for. Errors wrap
 // raftlog.ErrCorrupt when the log says what cannot be.
 func New(cfg Config) (g *Group, err error) {
-	cfg.ensureDefaults()
+	cfg.ElectionTicks, cfg.KeepEntries = cmp.Or(cfg.ElectionTicks, defaultElection), cmp.Or(cfg.KeepEntries, defaultKeep)
 	index, _ := cfg.Log.Applied()
 	g = &Group{
 		id:      cfg.ID,
@@ -125,23 +123,19 @@ func New(cfg Config) (g *Group, err error) {
 		log:     cfg.Log,
 		machine: cfg.Machine,
 		cut: cutter{
-			keepEntries: cfg.KeepEntries, keepBytes: cfg.KeepBytes, maxLog: cfg.MaxLogBytes, budget: cfg.Budget,
+			keepEntries: cfg.KeepEntries, keepBytes: cmp.Or(cfg.KeepBytes, defaultKeepBytes), maxLog: cmp.Or(cfg.MaxLogBytes, defaultMaxLog), budget: cfg.Budget,
 			minEntries: min(truncateEntries, cfg.KeepEntries), minBytes: truncateBytes, limit: cfg.LogLimit,
 		},
-		snapshots: cfg.Snapshots,
-		election:  newElectionTimer(cfg.ElectionTicks, cfg.Seed, cfg.ID, cfg.ReplicaID),
-		maxBatch:  MaxBatchBytes,
+		election: newElectionTimer(cfg.ElectionTicks, cfg.Seed, cfg.ID, cfg.ReplicaID),
+		maxBatch: MaxBatchBytes,
 	}
 	g.Sleep.g, g.slack = g, cfg.SlackTicks
-	g.settler, _ = cfg.Machine.(Settler)
-	if cfg.Budget != nil {
-		cfg.Log.UseBudget(cfg.Budget)
-		defer func() {
-			if err != nil {
-				cfg.Log.Close()
-			}
-		}()
-	}
+	cfg.Log.UseBudget(cfg.Budget)
+	defer func() {
+		if err != nil {
+			cfg.Log.Close()
+		}
+	}()
 	// What the log finds applied may only be visible, when the group was unloaded
 	// and is loaded again. What was cut off was applied durably.
 	first, _ := cfg.Log.FirstIndex()
@@ -155,8 +149,8 @@ func New(cfg Config) (g *Group, err error) {
 	g.rn, err = raft.NewRawNode(&raft.Config{
 		ID:                        cfg.ReplicaID,
 		ElectionTick:              cfg.ElectionTicks,
-		HeartbeatTick:             cfg.HeartbeatTicks,
-		Storage:                   storage{cfg.Log, cfg.Snapshots, &g.resent},
+		HeartbeatTick:             1,
+		Storage:                   storage{cfg.Log, &g.resent},
 		Applied:                   index,
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             maxSizePerMsg,
@@ -201,49 +195,49 @@ func (g *Group) guard(err *error) {
 	}
 }
 
-// step gives raft a message, or the reason why not.
-func (g *Group) step(m *raftpb.Message) (err error) {
+// give runs a call that gives raft something to do, unless the group has stopped.
+func (g *Group) give(call func() error) (err error) {
 	if g.failed != nil {
 		return g.failed
 	}
 	defer g.guard(&err)
 	g.dirty = true
-	return g.rn.Step(m)
+	return call()
 }
+
+// giveAsLeader is give for a call that only a leader takes. Otherwise it returns ErrNotLeader.
+func (g *Group) giveAsLeader(call func() error) error {
+	if g.failed == nil && g.state != raft.StateLeader {
+		return ErrNotLeader
+	}
+	err := g.give(call)
+	if errors.Is(err, raft.ErrProposalDropped) {
+		return ErrNotLeader
+	}
+	return err
+}
+
+// step gives raft a message, or the reason why not.
+func (g *Group) step(m *raftpb.Message) error { return g.give(func() error { return g.rn.Step(m) }) }
 
 // Campaign starts an election, unless another replica has the vote of this one and may
 // still win.
-func (g *Group) Campaign() (err error) {
-	if g.failed != nil || g.lead == raft.None && g.election.pledged > 0 {
+func (g *Group) Campaign() error {
+	if g.lead == raft.None && g.election.pledged > 0 {
 		return g.failed
 	}
-	defer g.guard(&err)
-	g.dirty = true
-	return g.rn.Campaign()
+	return g.give(g.rn.Campaign)
 }
 
 // Propose offers an entry. ErrNotLeader says that it was not taken and will
 // never be in the log: what was evaluated on top of it is wrong, too. nil says
 // only that it was offered: it is in the log when Apply is called with it.
 // data is copied.
-func (g *Group) Propose(data []byte) (err error) {
-	if g.failed != nil {
-		return g.failed
-	}
+func (g *Group) Propose(data []byte) error {
 	if len(data) == 0 {
 		panic(fmt.Sprintf("raftgroup: group %d: empty proposal", g.id))
 	}
-	if g.state != raft.StateLeader {
-		return ErrNotLeader
-	}
-	defer g.guard(&err)
-	g.dirty = true
-	if err := g.offer(data); errors.Is(err, raft.ErrProposalDropped) {
-		return ErrNotLeader
-	} else if err != nil {
-		return err
-	}
-	return nil
+	return g.giveAsLeader(func() error { return g.offer(data) })
 }
 
 // offer is RawNode.Propose with one message for all calls. raft copies the entry and forwards no proposal.
@@ -260,21 +254,8 @@ func (g *Group) offer(data []byte) error {
 
 // ProposeConfChange offers a change of the configuration. Same answers as
 // Propose; a change that raft finds invalid now becomes an entry without effect.
-func (g *Group) ProposeConfChange(cc *raftpb.ConfChangeV2) (err error) {
-	if g.failed != nil {
-		return g.failed
-	}
-	if g.state != raft.StateLeader {
-		return ErrNotLeader
-	}
-	defer g.guard(&err)
-	g.dirty = true
-	if err := g.rn.ProposeConfChange(cc); errors.Is(err, raft.ErrProposalDropped) {
-		return ErrNotLeader
-	} else if err != nil {
-		return err
-	}
-	return nil
+func (g *Group) ProposeConfChange(cc *raftpb.ConfChangeV2) error {
+	return g.giveAsLeader(func() error { return g.rn.ProposeConfChange(cc) })
 }
 
 // Step takes a message of another replica. Messages that do not fit (from a
@@ -360,19 +341,11 @@ func (g *Group) tickElection() error {
 // ReadIndex starts a round that confirms that this replica is the leader. The
 // answer is a ReadState with the same context in the Work of a Ready; none
 // comes if leadership is lost. At most once per context. The context is kept.
-func (g *Group) ReadIndex(ctx []byte) (err error) {
-	switch {
-	case g.failed != nil:
-		return g.failed
-	case g.state != raft.StateLeader:
-		return ErrNotLeader
-	case !g.Serving():
+func (g *Group) ReadIndex(ctx []byte) error {
+	if g.failed == nil && g.IsLeader() && !g.Serving() {
 		return ErrNotServing
 	}
-	defer g.guard(&err)
-	g.dirty = true
-	g.rn.ReadIndex(ctx)
-	return nil
+	return g.giveAsLeader(func() error { g.rn.ReadIndex(ctx); return nil })
 }
 
 // Resign gives leadership up: this replica becomes a follower of the next term,
@@ -405,24 +378,11 @@ func (g *Group) Resign() (err error) {
 // ForgetLeader makes a follower forget its leader, whose node is known to be
 // gone, so that it votes for another. A follower ignores vote requests until its
 // election timeout passes, and that never happens to one that gets no ticks.
-func (g *Group) ForgetLeader() (err error) {
-	if g.failed != nil {
-		return g.failed
-	}
-	defer g.guard(&err)
-	g.dirty = true
-	return g.rn.ForgetLeader()
-}
+func (g *Group) ForgetLeader() error { return g.give(g.rn.ForgetLeader) }
 
 // ReportUnreachable says that messages to a replica were lost.
-func (g *Group) ReportUnreachable(replica uint64) (err error) {
-	if g.failed != nil {
-		return g.failed
-	}
-	defer g.guard(&err)
-	g.dirty = true
-	g.rn.ReportUnreachable(replica)
-	return nil
+func (g *Group) ReportUnreachable(replica uint64) error {
+	return g.give(func() error { g.rn.ReportUnreachable(replica); return nil })
 }
 
 // Close gives back what the group holds of the node's budget. The group is not used

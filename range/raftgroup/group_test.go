@@ -96,7 +96,7 @@ func TestDeadFollowerFillsNoDisk(t *testing.T) {
 		budget *raftlog.Budget
 	}{
 		{"group", 1 << 20, nil},
-		{"node", 1 << 40, &raftlog.Budget{TailBytes: 1 << 40, RowBytes: 3 << 20}},
+		{"node", 1 << 40, &raftlog.Budget{TailBytes: 1 << 40, RowLimit: func(uint64) uint64 { return 3 << 20 }}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			disks := map[uint64]*disk{1: newDisk(t), 2: newDisk(t), 3: newDisk(t)}
@@ -188,7 +188,7 @@ func TestSnapshotUnderWayKeepsTheLogBehindIt(t *testing.T) {
 
 // While the node has no room for them, leaders keep no entries in memory.
 func TestTailsShareABudget(t *testing.T) {
-	b := &raftlog.Budget{TailBytes: 64 << 10, RowBytes: 1 << 30}
+	b := &raftlog.Budget{TailBytes: 64 << 10, RowLimit: func(uint64) uint64 { return 1 << 30 }}
 	disks := map[uint64]*disk{1: newDisk(t), 2: newDisk(t), 3: newDisk(t)}
 	var groups []*network
 	for id := range uint64(8) {
@@ -225,8 +225,8 @@ func TestLogIsCutOnlyBelowWhatIsDurablyApplied(t *testing.T) {
 	var onDisk uint64 // applied, as of the newest sync
 	check := func(i int) {
 		t.Helper()
-		if cut := firstIndex(g) - 1; cut > onDisk || g.DurableApplied() > onDisk {
-			t.Fatalf("after %d proposals: cut to %d, durably applied %d, the disk has applied %d", i, cut, g.DurableApplied(), onDisk)
+		if cut := firstIndex(g) - 1; cut > onDisk || g.durableApplied > onDisk {
+			t.Fatalf("after %d proposals: cut to %d, durably applied %d, the disk has applied %d", i, cut, g.durableApplied, onDisk)
 		}
 	}
 	const proposals = 300
@@ -298,20 +298,20 @@ func TestSyncBeforeABatchDoesNotCoverWhatItApplies(t *testing.T) {
 	must(t, g.Propose([]byte("b")))
 	second := written(t, db, g)
 	durable(first)
-	before := g.DurableApplied()
+	before := g.durableApplied
 	third := written(t, db, g)
 	if third.NeedsSync || !third.Applied || len(third.WhenDurable) == 0 {
 		t.Fatalf("the third batch is not one that applies only and answers later: %s", third.describe())
 	}
 	durable(second)
 	durable(third)
-	if after := g.DurableApplied(); after != before {
+	if after := g.durableApplied; after != before {
 		t.Errorf("durably applied %d, no sync since %d", after, before)
 	}
 	must(t, g.Propose([]byte("c")))
 	fourth := written(t, db, g)
 	durable(fourth)
-	if after := g.DurableApplied(); after != third.appliedIndex+1 {
+	if after := g.durableApplied; after != third.appliedIndex+1 {
 		t.Errorf("durably applied %d after a sync that covers all, the third batch applied %d, the fourth one more", after, third.appliedIndex)
 	}
 }
@@ -339,8 +339,8 @@ func TestLoadedGroupTakesNothingVisibleForDurable(t *testing.T) {
 	if applied, _ := g.Applied(); applied <= a.Index {
 		t.Fatalf("applied %d, on the disk %d: the test loses nothing", applied, a.Index)
 	}
-	if g.DurableApplied() > a.Index {
-		t.Errorf("durably applied %d, on the disk %d", g.DurableApplied(), a.Index)
+	if g.durableApplied > a.Index {
+		t.Errorf("durably applied %d, on the disk %d", g.durableApplied, a.Index)
 	}
 }
 
@@ -481,7 +481,7 @@ func TestForeignMessagesChangeNothing(t *testing.T) {
 func TestBlankReplicaTakesNoEntries(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer db.Close()
-	g, _ := loadWith(t, db, Config{ID: 1, ReplicaID: 2, Snapshots: true})
+	g, _ := loadWith(t, db, Config{ID: 1, ReplicaID: 2})
 	if err := g.Step(&raftpb.Message{Type: raftpb.MsgApp.Enum(), To: new(uint64(2)), From: new(uint64(1)), Term: new(uint64(2)),
 		Entries: []*raftpb.Entry{{Index: new(uint64(1)), Term: new(uint64(1))}}}); err == nil {
 		t.Error("it took an entry")

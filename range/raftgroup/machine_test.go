@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -140,7 +142,7 @@ func loadWith(t testing.TB, db pebble.Reader, cfg Config) (*Group, *journal) {
 	j := &journal{id: cfg.ID}
 	must(t, j.load(db))
 	cfg.Log, cfg.Machine = l, j
-	g, err := New(cfg)
+	g, err := New(complete(cfg))
 	must(t, err)
 	return g, j
 }
@@ -162,3 +164,24 @@ func settle(t testing.TB, db *pebble.DB, g *Group) (applied bool) {
 	}
 	return applied
 }
+
+// complete gives a configuration what the test does not care about.
+func complete(c Config) Config {
+	c.Logger, c.Budget = cmp.Or(c.Logger, zap.NewNop()), cmp.Or(c.Budget, raftlog.Unbounded())
+	if c.LogLimit == nil {
+		c.LogLimit = func() uint64 { return 0 }
+	}
+	if c.SlackTicks == nil {
+		c.SlackTicks = func() int { return 0 }
+	}
+	return c
+}
+
+// Quiet reports whether the whole log is applied, no append waits for its sync, and raft has nothing to say.
+func (g *Group) Quiet() bool {
+	index, _ := g.log.Applied()
+	last, _ := g.log.LastIndex()
+	return index == last && g.unsynced == 0 && g.restoring == nil && !g.HasReady()
+}
+
+func (*journal) NeedsCommitted([]byte) bool { return false }

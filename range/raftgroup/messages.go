@@ -50,9 +50,6 @@ func (g *Group) checkMessage(m *raftpb.Message) error {
 			return g.fail(fmt.Errorf("%w: %d is committed and was acknowledged, the log ends at %d", ErrLostEntries, m.GetCommit(), last))
 		}
 	case raftpb.MsgSnap:
-		if !g.snapshots {
-			return ErrSnapshot
-		}
 		md := m.GetSnapshot().GetMetadata()
 		if md.GetIndex() == 0 || md.GetTerm() == 0 || md.GetTerm() > m.GetTerm() || len(md.GetConfState().GetVoters()) == 0 {
 			return bad(fmt.Sprintf("snapshot with %v", md))

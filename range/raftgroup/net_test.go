@@ -132,7 +132,7 @@ func (n *network) ids() []uint64 {
 
 func (nd *node) start() {
 	nd.reader = &shortReader{Reader: nd.db}
-	nd.g, nd.j = loadWith(nd.net.t, nd.reader, Config{ID: nd.net.id, ReplicaID: nd.id, Snapshots: true})
+	nd.g, nd.j = loadWith(nd.net.t, nd.reader, Config{ID: nd.net.id, ReplicaID: nd.id})
 	if nd.net.tune != nil {
 		nd.net.tune(nd.g)
 	}
@@ -217,8 +217,8 @@ func (nd *node) sync() bool {
 // checkDurable checks that the group takes nothing for durably applied, and cuts
 // nothing off its log, that the disk does not have applied.
 func (nd *node) checkDurable() {
-	if cut := firstIndex(nd.g) - 1; cut > nd.onDisk || nd.g.DurableApplied() > nd.onDisk {
-		nd.net.t.Fatalf("replica %d: cut to %d, durably applied %d, the disk has applied %d", nd.id, cut, nd.g.DurableApplied(), nd.onDisk)
+	if cut := firstIndex(nd.g) - 1; cut > nd.onDisk || nd.g.durableApplied > nd.onDisk {
+		nd.net.t.Fatalf("replica %d: cut to %d, durably applied %d, the disk has applied %d", nd.id, cut, nd.g.durableApplied, nd.onDisk)
 	}
 }
 
@@ -289,12 +289,12 @@ func (nd *node) installNow() bool {
 	nd.net.snapshots++
 	if nd.shortAfterSnapshot {
 		nd.reader.short = true
-		if err := nd.g.Installed(); !shortage.Is(err) {
+		if err := nd.g.Installed(nd.j.Restored); !shortage.Is(err) {
 			t.Fatal(err)
 		}
 		nd.reader.short = false
 	}
-	must(t, nd.g.Installed())
+	must(t, nd.g.Installed(nd.j.Restored))
 	nd.onDisk, _ = nd.g.Applied()
 	nd.reportTaken(true)
 	return true

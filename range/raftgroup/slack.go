@@ -16,9 +16,6 @@ type slack func() int
 
 // excuses reports whether a delay of so many ticks, which may exceed the timeout, is tolerated now.
 func (s slack) excuses(delay, timeout int) bool {
-	if s == nil {
-		return false
-	}
 	extra := s()
 	return extra > 0 && delay < timeout+extra
 }

@@ -75,9 +75,9 @@ func (r *restoring) hand(group uint64) *Install {
 }
 
 // Installed says that the snapshot of the last Work.Install is in the engine, durably.
-// Call Ready after it. After a shortage (range/shortage) nothing has changed, and it is to be
+// restored has the machine read its state again, as of the entry at (index, term). Call Ready after it. After a shortage (range/shortage) nothing has changed, and it is to be
 // called again. Another error is damage of this group, which has stopped.
-func (g *Group) Installed() (err error) {
+func (g *Group) Installed(restored func(index, term uint64) error) (err error) {
 	if g.failed != nil {
 		return g.failed
 	}
@@ -89,7 +89,7 @@ func (g *Group) Installed() (err error) {
 	md := r.message.GetSnapshot().GetMetadata()
 	err = g.log.Restored(md.GetIndex(), md.GetTerm(), r.hs)
 	if err == nil {
-		err = g.machine.(Restorer).Restored(md.GetIndex(), md.GetTerm())
+		err = restored(md.GetIndex(), md.GetTerm())
 	}
 	if err != nil {
 		err = fmt.Errorf("install snapshot: %w", err)
@@ -120,18 +120,12 @@ func (g *Group) Restoring() *raftpb.Snapshot {
 // installed it, or had no use for it; or it never will. Until then raft sends that
 // replica nothing, and the log behind the snapshot is kept, so every request ends with a
 // report.
-func (g *Group) ReportSnapshot(replica uint64, ok bool) (err error) {
-	if g.failed != nil {
-		return g.failed
-	}
-	defer g.guard(&err)
+func (g *Group) ReportSnapshot(replica uint64, ok bool) error {
 	status := raft.SnapshotFailure
 	if ok {
 		status = raft.SnapshotFinish
 	}
-	g.dirty = true
 	g.sending = slices.DeleteFunc(g.sending, func(id uint64) bool { return id == replica })
 	g.marks.snapshotEnded(g.committed)
-	g.rn.ReportSnapshot(replica, status)
-	return nil
+	return g.give(func() error { g.rn.ReportSnapshot(replica, status); return nil })
 }

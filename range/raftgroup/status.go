@@ -38,20 +38,6 @@ func (g *Group) Serving() bool {
 // Applied returns index and term of the last entry applied, staged or committed.
 func (g *Group) Applied() (index, term uint64) { return g.log.Applied() }
 
-// DurableApplied returns the highest index that is known to be applied durably:
-// a sync that covers it was reported to Durable. It lags while nothing is
-// appended, and after New, until the next sync.
-func (g *Group) DurableApplied() uint64 { return g.durableApplied }
-
-// Quiet says whether nothing is outstanding: the whole log is applied, no
-// append waits for its sync, raft has nothing to say. What is applied may not
-// be durable yet: see DurableApplied.
-func (g *Group) Quiet() bool {
-	index, _ := g.log.Applied()
-	last, _ := g.log.LastIndex()
-	return index == last && g.unsynced == 0 && g.restoring == nil && !g.HasReady()
-}
-
 // Failed returns the fault that stopped the group, nil if none did.
 func (g *Group) Failed() error { return g.failed }
 

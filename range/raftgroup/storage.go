@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -12,8 +11,7 @@ import (
 // storage is the log as raft sees it.
 type storage struct {
 	*raftlog.Log
-	snapshots bool
-	resent    *resendCache
+	resent *resendCache
 }
 
 // Entries implements raft.Storage. Repeated requests for a large applied entry share one copy of it.
@@ -44,12 +42,4 @@ func (s storage) verifyResent(e *raftpb.Entry, lo, hi, maxSize uint64) {
 	if err == nil && (len(plain) != 1 || !proto.Equal(plain[0], e)) {
 		invariants.Failf("resend: the cached entry %d of group %d is not the log's", lo, s.ID())
 	}
-}
-
-// Snapshot implements raft.Storage.
-func (s storage) Snapshot() (*raftpb.Snapshot, error) {
-	if !s.snapshots {
-		return nil, raft.ErrSnapshotTemporarilyUnavailable
-	}
-	return s.Log.Snapshot()
 }

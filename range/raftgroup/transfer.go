@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -40,18 +41,7 @@ const Keep = raft.None
 // TransferLeader asks to hand leadership to another voter, at once if it has the whole
 // log. Proposals are refused until that is done or given up: after an election timeout,
 // or with Keep. The other may have been asked to campaign by then, and win.
-func (g *Group) TransferLeader(to uint64) (err error) {
-	if g.failed != nil {
-		return g.failed
-	}
-	if g.state != raft.StateLeader {
-		return ErrNotLeader
-	}
-	defer g.guard(&err)
-	g.dirty = true
-	if to == Keep {
-		to = g.replica // ends any other
-	}
-	g.rn.TransferLeader(to)
-	return nil
+func (g *Group) TransferLeader(to uint64) error {
+	// A transfer to this replica ends any other.
+	return g.giveAsLeader(func() error { g.rn.TransferLeader(cmp.Or(to, g.replica)); return nil })
 }

@@ -54,9 +54,6 @@ func (c *cutter) allows(bytes uint64, snapshotUnderWay bool) bool {
 	if bytes <= c.maxLog || snapshotUnderWay && bytes <= c.maxLog*snapshotFactor {
 		return true
 	}
-	if c.limit == nil {
-		return false
-	}
 	// If the log outgrew a slow snapshot, it would outgrow the next one too.
 	limit := c.limit()
 	return bytes <= limit || snapshotUnderWay && limit > 0
@@ -119,7 +116,7 @@ func carriesFirstIndex(m *raftpb.Message) bool {
 }
 
 // announceFirstIndex puts the log's first index in the Vote field of appends and heartbeats. raft
-// does not use the field there, so earlier releases ignore it.
+// does not use the field there.
 func (g *Group) announceFirstIndex(msgs []*raftpb.Message) {
 	for _, m := range msgs {
 		if !carriesFirstIndex(m) {

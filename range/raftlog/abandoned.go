@@ -36,7 +36,7 @@ func (l *Log) StageAbandoned(b *pebble.Batch, a Abandoned) error {
 // the replica has seen a later term, whose leader may have committed the entries.
 func (l *Log) ReadAbandoned(r pebble.Reader) (a Abandoned) {
 	key := abandonedKey(l.id)
-	row, found, err := getRow(r, key)
+	row, found, err := GetRow(r, key)
 	if err != nil || !found {
 		return Abandoned{}
 	}

@@ -1,6 +1,9 @@
 package raftlog
 
-import "sync/atomic"
+import (
+	"math"
+	"sync/atomic"
+)
 
 // Budget bounds what the logs of a node keep beyond what they must: applied entries
 // in memory for followers close behind, and rows for followers that are far behind.
@@ -8,10 +11,10 @@ import "sync/atomic"
 // their number. Nothing is refused when a budget is used up: logs keep less then.
 // Safe for concurrent use.
 type Budget struct {
-	// TailBytes is for entries in memory, RowBytes for rows of entries.
-	TailBytes, RowBytes uint64
-	// RowLimit, unless nil, replaces RowBytes. It is given the bytes in use. A pointer keeps Budget comparable.
-	RowLimit *func(used uint64) uint64
+	// TailBytes is for entries in memory.
+	TailBytes uint64
+	// RowLimit returns the bound for rows of entries, given the bytes in use. It must not block.
+	RowLimit func(used uint64) uint64
 
 	tail, rows atomic.Int64
 }
@@ -24,20 +27,18 @@ func (b *Budget) Used() (tail, rows uint64) {
 	return uint64(b.tail.Load()), uint64(b.rows.Load())
 }
 
-// TailFree and RowsFree say whether there is room for more. A nil Budget always
-// has it.
-func (b *Budget) TailFree() bool { return b == nil || uint64(b.tail.Load()) < b.TailBytes }
+// Unbounded returns a budget that always has room.
+func Unbounded() *Budget {
+	return &Budget{TailBytes: math.MaxUint64, RowLimit: func(uint64) uint64 { return math.MaxUint64 }}
+}
+
+// TailFree and RowsFree say whether there is room for more.
+func (b *Budget) TailFree() bool { return uint64(b.tail.Load()) < b.TailBytes }
 
 // RowsFree: see TailFree.
 func (b *Budget) RowsFree() bool {
-	if b == nil {
-		return true
-	}
 	used := uint64(b.rows.Load())
-	if b.RowLimit != nil {
-		return used < (*b.RowLimit)(used)
-	}
-	return used < b.RowBytes
+	return used < b.RowLimit(used)
 }
 
 // UseBudget makes the log count what it keeps in b, until Close.

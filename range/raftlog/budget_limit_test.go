@@ -8,7 +8,7 @@ func TestRowLimitReplacesTheBudget(t *testing.T) {
 		limit uint64
 		free  bool
 	}{{49, 50, true}, {50, 50, false}, {799, 800, true}, {800, 800, false}} {
-		b := Budget{RowBytes: 100, RowLimit: new(func(uint64) uint64 { return c.limit })}
+		b := Budget{RowLimit: func(uint64) uint64 { return c.limit }}
 		b.rows.Store(c.used)
 		if b.RowsFree() != c.free {
 			t.Errorf("%+v: got the opposite", c)

@@ -26,7 +26,7 @@ func Load(db pebble.Reader, id uint64) (*Log, error) {
 
 func (l *Log) load() error {
 	csKey := keys.Group(l.id, keys.KindConfState)
-	csRow, found, err := getRow(l.db, csKey)
+	csRow, found, err := GetRow(l.db, csKey)
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func LoadBlank(db pebble.Reader, id uint64) (*Log, error) {
 	}
 	l = &Log{id: id, db: db, cs: &raftpb.ConfState{}, terms: []position{{}}}
 	key := keys.Group(id, keys.KindHardState)
-	row, found, err := getRow(db, key)
+	row, found, err := GetRow(db, key)
 	if err == nil && found {
 		l.hs, err = decodeHardState(key, row)
 	}
@@ -78,7 +78,7 @@ func (l *Log) Blank() bool { return l.trunc.index == 0 }
 // loadNothing tells a group that is not here from one that lost a row.
 func (l *Log) loadNothing() error {
 	for _, kind := range []byte{keys.KindTruncated, keys.KindApplied} {
-		_, found, err := getRow(l.db, keys.Group(l.id, kind))
+		_, found, err := GetRow(l.db, keys.Group(l.id, kind))
 		if err != nil {
 			return err
 		}
@@ -87,7 +87,7 @@ func (l *Log) loadNothing() error {
 		}
 		// A split, on another goroutine, may have begun the group since the conf state was
 		// looked for. It writes all rows at once.
-		_, begun, err := getRow(l.db, keys.Group(l.id, keys.KindConfState))
+		_, begun, err := GetRow(l.db, keys.Group(l.id, keys.KindConfState))
 		if err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (l *Log) loadNothing() error {
 
 func (l *Log) mustRow(kind byte) (key, row []byte, err error) {
 	key = keys.Group(l.id, kind)
-	row, found, err := getRow(l.db, key)
+	row, found, err := GetRow(l.db, key)
 	if err == nil && !found {
 		err = fmt.Errorf("no row of kind %c: %w", kind, ErrCorrupt)
 	}
@@ -137,7 +137,7 @@ func (l *Log) loadState() error {
 func (l *Log) loadHardState() error {
 	l.hs = HardState{Term: InitialTerm}
 	key := keys.Group(l.id, keys.KindHardState)
-	row, found, err := getRow(l.db, key)
+	row, found, err := GetRow(l.db, key)
 	if err == nil && found {
 		l.hs, err = decodeHardState(key, row)
 	}

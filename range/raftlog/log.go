@@ -105,7 +105,7 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 		return fmt.Errorf("raftlog: group %d: voters %v", id, voters)
 	}
 	for _, kind := range []byte{keys.KindApplied, keys.KindConfState, keys.KindTruncated} {
-		switch _, found, err := getRow(r, keys.Group(id, kind)); {
+		switch _, found, err := GetRow(r, keys.Group(id, kind)); {
 		case err != nil:
 			return err
 		case found:
@@ -131,7 +131,7 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 // ErrNotFound. Safe for concurrent use.
 func ReadApplied(r pebble.Reader, id uint64) (Applied, error) {
 	key := keys.Group(id, keys.KindApplied)
-	row, found, err := getRow(r, key)
+	row, found, err := GetRow(r, key)
 	if err != nil {
 		return Applied{}, err
 	}
@@ -141,8 +141,8 @@ func ReadApplied(r pebble.Reader, id uint64) (Applied, error) {
 	return DecodeApplied(key, row)
 }
 
-// getRow returns a copy of a row.
-func getRow(r pebble.Reader, key []byte) (row []byte, found bool, err error) {
+// GetRow returns a copy of a row of the engine. One in an unreadable blob file is an error.
+func GetRow(r pebble.Reader, key []byte) (row []byte, found bool, err error) {
 	v, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, false, nil

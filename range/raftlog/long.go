@@ -62,7 +62,7 @@ func (l *Log) findTerms(lo, hi position) error {
 
 func (l *Log) readPosition(index uint64) (_ position, rowBytes uint32, _ error) {
 	key := keys.LogEntry(l.id, index)
-	row, found, err := getRow(l.db, key)
+	row, found, err := GetRow(l.db, key)
 	if err != nil {
 		return position{}, 0, err
 	}

@@ -22,7 +22,7 @@ func ReadMetadata(r pebble.Reader, id uint64) (*raftpb.SnapshotMetadata, error) 
 		return nil, err
 	}
 	key := keys.Group(id, keys.KindConfState)
-	row, found, err := getRow(r, key)
+	row, found, err := GetRow(r, key)
 	if err == nil && !found {
 		err = fmt.Errorf("group %d: no row of kind %c: %w", id, keys.KindConfState, ErrCorrupt)
 	}

@@ -84,7 +84,7 @@ func TestRestoredLog(t *testing.T) {
 	stage(t, db, func(b *pebble.Batch) error {
 		must(t, b.DeleteRange(keys.Group(testGroup, 0), keys.Group(testGroup+1, 0), nil))
 		for _, kind := range []byte{keys.KindApplied, keys.KindConfState} {
-			row, _, err := getRow(from, keys.Group(testGroup, kind))
+			row, _, err := GetRow(from, keys.Group(testGroup, kind))
 			must(t, errors.Join(err, b.Set(keys.Group(testGroup, kind), row, nil)))
 		}
 		for _, r := range RestoredRows(testGroup, 3, 4, hs) {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -165,7 +167,7 @@ func decodeConfState(key, row []byte) (*raftpb.ConfState, error) {
 // key. Protobuf would cost a reflective walk per entry and carries no checksum.
 
 func entryRowSize(e *raftpb.Entry) int {
-	return durable.RowOverhead + 1 + uvarintLen(e.GetTerm()) + len(e.GetData())
+	return durable.RowOverhead + 1 + protowire.SizeVarint(e.GetTerm()) + len(e.GetData())
 }
 
 // putEntry fills row, whose length is entryRowSize(e).
@@ -196,13 +198,4 @@ func decodeEntry(key, row []byte, index uint64) (*raftpb.Entry, error) {
 		e.Data = append([]byte(nil), data...)
 	}
 	return e, nil
-}
-
-func uvarintLen(v uint64) int {
-	n := 1
-	for v >= 0x80 {
-		v >>= 7
-		n++
-	}
-	return n
 }

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"encoding/binary"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -296,7 +297,5 @@ func (l *Log) BytesTo(index uint64) (bytes uint64) {
 }
 
 func appendLogKey(dst []byte, id, index uint64) []byte {
-	dst = keys.AppendGroup(dst, id, keys.KindLog)
-	return append(dst, byte(index>>56), byte(index>>48), byte(index>>40), byte(index>>32),
-		byte(index>>24), byte(index>>16), byte(index>>8), byte(index))
+	return binary.BigEndian.AppendUint64(keys.AppendGroup(dst, id, keys.KindLog), index)
 }

@@ -6,10 +6,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // The calls in this file wait for a replica. Each has a Start form that does not block, which the
@@ -31,36 +29,6 @@ func wait[In, Out any](ctx context.Context, start func(In, func(Out)) error, m I
 	case <-ctx.Done():
 		return out, status.FromContextError(ctx.Err()).Err()
 	}
-}
-
-// WriteResult is the answer to a write before it is encoded, which a worker should not do.
-type WriteResult struct {
-	rangeID uint64
-	res     *mvcc.Result
-	a       rangepb.WriteAnswer
-	timing  *stages.Record
-}
-
-// Encode returns the answer as a message.
-func (w WriteResult) Encode() (*rangepb.WriteResponse, error) {
-	out := &rangepb.WriteResponse{Stages: w.timing.Report()}
-	if err := rangewire.AppendAnswer(out, w.res, w.a, w.rangeID); err != nil {
-		return nil, status.Errorf(codes.Internal, "answer of a write: %v", err)
-	}
-	return out, nil
-}
-
-// StartWrite gives a write to the leader of a range.
-func (s *Server) StartWrite(m *rangepb.WriteRequest, done func(WriteResult)) error {
-	id := m.GetRangeId()
-	if err := s.checkWrite(m); err != nil {
-		return err
-	}
-	timing := stages.New(s.cfg.Clock)
-	if err := s.submit(m, timing, func(res *mvcc.Result, a rangepb.WriteAnswer) { done(WriteResult{id, res, a, timing}) }); err != nil {
-		return malformed(err)
-	}
-	return nil
 }
 
 // StartLatch takes a latch.

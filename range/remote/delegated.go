@@ -1,8 +1,6 @@
 package remote
 
 import (
-	"fmt"
-
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -41,7 +39,7 @@ func (s *Server) submit(m *rangepb.WriteRequest, timing *stages.Record, done fun
 	}
 	req.Stages = timing
 	answered := done
-	if m.GetAnswerNoEffect() && s.delegated != nil {
+	if m.GetAnswerNoEffect() {
 		answered = func(res *mvcc.Result, a rangepb.WriteAnswer) {
 			if a.NoEffect && a.Err == nil {
 				s.delegated.AnswerNoEffect(req, done)
@@ -55,9 +53,6 @@ func (s *Server) submit(m *rangepb.WriteRequest, timing *stages.Record, done fun
 }
 
 func (s *Server) submitDelegated(m *rangepb.WriteRequest, timing *stages.Record, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
-	if s.delegated == nil {
-		return fmt.Errorf("%w: this node takes no delegated requests", rangewire.ErrMalformed)
-	}
 	decode := rangewire.WriteOf
 	switch b := m.GetRequest().(type) {
 	case *rangepb.WriteRequest_RevokeLease:

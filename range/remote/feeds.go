@@ -227,23 +227,18 @@ func (s *Server) subscribe(st *feedStream, m *rangepb.FeedsRequest) error {
 // feed sends what one feed has, or a part of it.
 func (s *Server) feed(st *feedStream, f *feed, send func(*rangepb.FeedsResponse) error) error {
 	st.mu.Lock()
-	merged := f.merged
-	st.mu.Unlock()
-	if merged {
-		return s.end(st, f, &rangepb.Error{Kind: rangepb.Unresolved, RangeID: f.rangeID}, send)
-	}
-	if f.sent < 0 {
-		return s.begin(st, f, send)
-	}
-	st.mu.Lock()
-	canceled, behind, news := f.canceled, f.behind, f.news
+	// A feed that has sent nothing is behind, and first tells what is pending.
+	merged, canceled, behind, news := f.merged, f.canceled, f.behind || f.sent < 0, f.news || f.sent < 0
 	f.news = false
 	var queue []appliedChunk
-	if !behind {
+	if !behind && !merged {
 		queue = st.takeTurnLocked(f)
 	}
 	st.mu.Unlock()
-	if canceled {
+	switch {
+	case merged:
+		return s.end(st, f, &rangepb.Error{Kind: rangepb.Unresolved, RangeID: f.rangeID}, send)
+	case canceled:
 		return nil
 	}
 	for i := range queue {
@@ -296,22 +291,6 @@ func joined(queue []appliedChunk) (appliedChunk, []appliedChunk) {
 
 func sameSpan(a, b rangepb.Span) bool {
 	return string(a.Start) == string(b.Start) && string(a.End) == string(b.End)
-}
-
-// begin sends from where the feed begins if all before it is left to the history. What is
-// pending is told first.
-func (s *Server) begin(st *feedStream, f *feed, send func(*rangepb.FeedsResponse) error) error {
-	st.mu.Lock()
-	f.news = false
-	canceled := f.canceled
-	st.mu.Unlock()
-	if canceled {
-		return nil
-	}
-	if err := s.sendPending(st, f, send); err != nil {
-		return err
-	}
-	return s.catchUp(st, f, send)
 }
 
 // catchUp sends a chunk from the index, and goes on with the queue if that follows. It skips

@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -201,11 +202,15 @@ var methods = append(slices.Clone(rangepb.Ranges_ServiceDesc.Methods),
 		if err := decode(m); err != nil {
 			return nil, err
 		}
-		result, err := wait(ctx, s.(*Server).StartWrite, m)
+		result, err := wait(ctx, func(m *rangepb.WriteRequest, done func(WriteResult)) error { return s.(*Server).StartWrite(0, m, done) }, m)
 		if err != nil {
 			return nil, err
 		}
-		return result.Encode()
+		a := result.Encode()
+		if a.Malformed != "" {
+			return nil, status.Error(codes.InvalidArgument, a.Malformed)
+		}
+		return a.Answer, nil
 	}},
 	grpc.MethodDesc{MethodName: "Latch", Handler: func(s any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		m := &rangepb.LatchRequest{}
@@ -278,4 +283,8 @@ func FuzzServer(f *testing.F) {
 			t.Fatalf("answer of %d bytes", size)
 		}
 	})
+}
+
+func (*strict) PinVersions(int64, int64, []rangepb.Piece) (mvcc.PinnedVersions, error) {
+	return nil, errors.ErrUnsupported
 }

@@ -86,16 +86,9 @@ type latchStream struct {
 	ready  []*rangepb.NumberedLatchAnswer
 }
 
-// latching is the gRPC service of the streams.
-type latching struct {
-	rangepb.UnimplementedLatchingServer
-	server *Server
-}
-
 // Latches takes and releases latches for another server. When the stream ends, it releases those whose
 // answers have not left. A commit may name any other (R7).
-func (service latching) Latches(g rangepb.Latching_LatchesServer) error {
-	s := service.server
+func (s *Server) Latches(g rangepb.Latching_LatchesServer) error {
 	l := &latchStream{server: s, wake: make(chan struct{}, 1), unsent: map[uint64]*rangepb.LatchRequest{}}
 	ctx, cancel := context.WithCancel(g.Context())
 	var sending sync.WaitGroup

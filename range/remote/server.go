@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -43,6 +42,7 @@ type Ranges interface {
 	Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error)
 	FeedChunk(rangeID uint64, after int64, limit mvcc.EventsLimit) (chunk rangepb.FeedChunk, events []mvcc.Event, skipped bool, err error)
 	PendingOf(rangeID uint64) ([]mvcc.PendingSpan, error)
+	PinVersions(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
 	// Check makes the checks of View alone.
 	Check(pieces []rangepb.Piece) error
 	// Resolved returns what the replica of a range has resolved, if there is one.
@@ -69,24 +69,23 @@ type Config struct {
 	Ranges    Ranges
 	// Transfer has this node's replica hand a range over: host.Leaders.Transfer.
 	Transfer func(rangeID, node uint64, done func(error))
-	// Deposits is served beside the ranges. May be nil.
+	// Deposits is served beside the ranges.
 	Deposits depositpb.DepositsServer
-	// Clock times the stages of writes for their senders. nil: they are not reported.
+	// Clock times the stages of writes for their senders.
 	Clock stages.Clock
-	// Pacer gives the senders of answers and feeds their turns. May be nil.
+	// Pacer gives the senders of answers and feeds their turns.
 	Pacer *batching.Pacer
 }
 
 // Server serves the ranges of a node to others.
 type Server struct {
 	rangepb.UnimplementedRangesServer
+	rangepb.UnimplementedLatchingServer
 	cfg Config
-	// pinner is cfg.Ranges, or nil if those serve no backups.
-	pinner extension.VersionPinner
 	// reading has room for the reads under way.
 	reading chan struct{}
 	feeds   feeds
-	// delegated is nil if the node has no router.
+	// delegated is that of AcceptDelegation.
 	delegated Delegated
 
 	writeActivity atomic.Uint64
@@ -96,17 +95,14 @@ type Server struct {
 
 // NewServer returns a server; Register makes gRPC serve it.
 func NewServer(cfg Config) *Server {
-	pinner, _ := cfg.Ranges.(extension.VersionPinner)
-	return &Server{cfg: cfg, pinner: pinner, reading: make(chan struct{}, maxReading)}
+	return &Server{cfg: cfg, reading: make(chan struct{}, maxReading)}
 }
 
 // Register registers the services of ranges and deposits.
 func (s *Server) Register(r grpc.ServiceRegistrar) {
 	rangepb.RegisterRangesServer(r, s)
-	rangepb.RegisterLatchingServer(r, latching{server: s})
-	if s.cfg.Deposits != nil {
-		depositpb.RegisterDepositsServer(r, s.cfg.Deposits)
-	}
+	rangepb.RegisterLatchingServer(r, s)
+	depositpb.RegisterDepositsServer(r, s.cfg.Deposits)
 }
 
 // check refuses a request of another cluster, or without a range.

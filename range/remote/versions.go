@@ -4,18 +4,12 @@ import (
 	"bytes"
 	"context"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 )
 
 // Versions pins the versions of pieces and streams them. The pin ends with the stream.
 func (s *Server) Versions(m *rangepb.VersionsRequest, stream rangepb.Ranges_VersionsServer) error {
-	if s.pinner == nil {
-		return status.Error(codes.Unimplemented, "this node serves no backups")
-	}
 	pieces, err := s.eventPieces(&rangepb.EventsRequest{ClusterId: m.GetClusterId(), Pieces: m.GetPieces(), FromRevision: 1, UpTo: m.GetRevision()})
 	if err != nil {
 		return err
@@ -30,7 +24,7 @@ func (s *Server) Versions(m *rangepb.VersionsRequest, stream rangepb.Ranges_Vers
 		return err
 	}
 	defer s.endReading()
-	pinned, err := s.pinner.PinVersions(m.GetRevision(), m.GetCompacted(), pieces)
+	pinned, err := s.cfg.Ranges.PinVersions(m.GetRevision(), m.GetCompacted(), pieces)
 	if err != nil {
 		return fail(err)
 	}

@@ -14,14 +14,30 @@ import (
 	"github.com/hawser-kv/hawser/stages"
 )
 
-// answeredWrite is an answer that is not encoded yet: the workers that give it do not do
-// that.
-type answeredWrite struct {
+// WriteResult is the answer to a write before it is encoded, which a worker should not do.
+type WriteResult struct {
 	number, rangeID uint64
 	res             *mvcc.Result
 	a               rangepb.WriteAnswer
 	malformed       string
 	timing          *stages.Record
+}
+
+// Encode returns the answer as a message.
+func (x *WriteResult) Encode() *rangepb.NumberedAnswer {
+	both := new(struct {
+		numbered rangepb.NumberedAnswer
+		answer   rangepb.WriteResponse
+	})
+	m := &both.numbered
+	m.Number, m.Malformed = x.number, x.malformed
+	if x.malformed == "" {
+		m.Answer, both.answer.Stages = &both.answer, x.timing.Report()
+		if err := rangewire.AppendAnswer(m.Answer, x.res, x.a, x.rangeID); err != nil {
+			m.Malformed = "answer of a write: " + err.Error()
+		}
+	}
+	return m
 }
 
 // answers are those of one stream of writes that wait to be sent.
@@ -30,11 +46,11 @@ type answers struct {
 	// activity is the server's.
 	activity *atomic.Uint64
 	mu       sync.Mutex
-	list     []answeredWrite
+	list     []WriteResult
 }
 
 // add takes an answer. It does not block.
-func (q *answers) add(a answeredWrite) {
+func (q *answers) add(a WriteResult) {
 	q.mu.Lock()
 	q.list = append(q.list, a)
 	first := len(q.list) == 1
@@ -47,7 +63,7 @@ func (q *answers) add(a answeredWrite) {
 	}
 }
 
-func (q *answers) take() []answeredWrite {
+func (q *answers) take() []WriteResult {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	list := q.list
@@ -69,18 +85,7 @@ func (q *answers) send(ctx context.Context, loop *batching.Loop, g grpc.BidiStre
 		loop.AwaitTurn()
 		out, size := &rangepb.WritesResponse{}, 0
 		for _, x := range q.take() {
-			both := new(struct {
-				numbered rangepb.NumberedAnswer
-				answer   rangepb.WriteResponse
-			})
-			m := &both.numbered
-			m.Number, m.Malformed = x.number, x.malformed
-			if x.malformed == "" {
-				m.Answer, both.answer.Stages = &both.answer, x.timing.Report()
-				if err := rangewire.AppendAnswer(m.Answer, x.res, x.a, x.rangeID); err != nil {
-					m.Malformed = "answer of a write: " + err.Error()
-				}
-			}
+			m := x.Encode()
 			out.Answers = append(out.Answers, m)
 			if size += len(m.Answer.GetResult()); size >= maxAnswersBytes {
 				if g.Send(out) != nil {
@@ -111,6 +116,7 @@ func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangep
 	sending.Go(func() { q.send(ctx, s.cfg.Pacer.NewLoop(), g) })
 	defer sending.Wait()
 	defer cancel()
+	add := q.add // bound once
 	for {
 		in, err := g.Recv()
 		if err != nil {
@@ -118,20 +124,28 @@ func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangep
 		}
 		s.writeActivity.Add(1)
 		for _, w := range in.Writes {
-			m := w.GetWrite()
-			if err := s.checkWrite(m); err != nil {
+			if err := s.StartWrite(w.GetNumber(), w.GetWrite(), add); err != nil {
 				return err
-			}
-			number, rangeID, timing := w.GetNumber(), m.GetRangeId(), stages.New(s.cfg.Clock)
-			s.pending.Add(1)
-			if err := s.submit(m, timing, func(res *mvcc.Result, a rangepb.WriteAnswer) {
-				timing.Leave()
-				s.pending.Add(-1)
-				q.add(answeredWrite{number: number, rangeID: rangeID, timing: timing, res: res, a: a})
-			}); err != nil {
-				s.pending.Add(-1)
-				q.add(answeredWrite{number: number, malformed: err.Error()})
 			}
 		}
 	}
+}
+
+// StartWrite gives a write to the leader of its range. It either returns an error, which ends the
+// sender's stream, or calls done once.
+func (s *Server) StartWrite(number uint64, m *rangepb.WriteRequest, done func(WriteResult)) error {
+	if err := s.checkWrite(m); err != nil {
+		return err
+	}
+	rangeID, timing := m.GetRangeId(), stages.New(s.cfg.Clock)
+	s.pending.Add(1)
+	if err := s.submit(m, timing, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+		timing.Leave()
+		s.pending.Add(-1)
+		done(WriteResult{number: number, rangeID: rangeID, timing: timing, res: res, a: a})
+	}); err != nil {
+		s.pending.Add(-1)
+		done(WriteResult{number: number, malformed: err.Error()})
+	}
+	return nil
 }

@@ -91,7 +91,7 @@ func (a *answers) add(p *proposal, e *appliedEntry) {
 // say gives the answers, now that what they speak of is visible.
 func (l *leader) say(a *answers) {
 	if l.term != 0 && l.term == a.term {
-		l.proposals.finish(a.finished, l.state.visibleState().resolved)
+		l.proposals.finish(a.finished, l.state.visible.resolved)
 		for _, metaIndex := range a.reports {
 			l.reg.report(metaIndex, l.followersBehind())
 		}

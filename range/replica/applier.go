@@ -17,17 +17,16 @@ import (
 )
 
 // applier applies the committed entries of a range's log. It is the state machine
-// of the range's Raft group (raftgroup.Settler), and a function of the state and
+// of the range's Raft group (raftgroup.Machine), and a function of the state and
 // the entries alone: it does not know whether this replica leads, nor what any
 // leader waits for. What it did it says in an outcome.
 type applier struct {
-	nodeID      uint64
-	db          *pebble.DB
-	mvcc        *mvcc.Store
-	merges      Merges
-	wantsEvents bool
-	log         *zap.Logger
-	work        work
+	nodeID uint64
+	db     *pebble.DB
+	mvcc   *mvcc.Store
+	merges Merges
+	log    *zap.Logger
+	work   work
 
 	// staged is the state with everything that was applied into engine batches,
 	// committed or not; visible is the state that readers see.
@@ -42,12 +41,12 @@ type applier struct {
 
 // newApplier returns the applier of a range whose rows say saved; term is that of
 // the last entry applied.
-func newApplier(cfg *Config, log *zap.Logger, saved Saved, term uint64) *applier {
+func newApplier(cfg *Env, log *zap.Logger, saved Saved, term uint64) *applier {
 	state := appliedState{desc: saved.Descriptor, resolved: saved.Resolved, clipped: saved.Clipped, term: term}
 	return &applier{
 		nodeID: cfg.NodeID, db: cfg.DB, mvcc: cfg.MVCC, merges: cfg.Merges,
-		wantsEvents: cfg.Events != nil, log: log, staged: state, visible: state,
-		work: work{worker: cfg.Worker, rangeID: cfg.RangeID},
+		log: log, staged: state, visible: state,
+		work: work{worker: cfg.Worker, rangeID: saved.Descriptor.RangeId},
 	}
 }
 
@@ -109,9 +108,7 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 	}
 	a.commands = commands
 	done.commands = len(commands)
-	if a.wantsEvents { // Most commands have one event.
-		a.outcome.events = slices.Grow(a.outcome.events, len(commands))
-	}
+	a.outcome.events = slices.Grow(a.outcome.events, len(commands)) // Most commands have one event.
 	for i := range commands {
 		why, err := a.applyCommand(b, &commands[i])
 		if i == 0 && errors.Is(err, raftgroup.ErrBlocked) {
@@ -137,7 +134,7 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 	return nil
 }
 
-// NeedsCommitted implements raftgroup.Settler: the deletion of a span counts, in the
+// NeedsCommitted implements raftgroup.Machine: the deletion of a span counts, in the
 // engine, what it ends.
 func (a *applier) NeedsCommitted(data []byte) bool {
 	e, err := openEntry(data)
@@ -159,12 +156,6 @@ type decodedCommand struct {
 
 // AppliedState implements raftgroup.Machine.
 func (a *applier) AppliedState(dst []byte) []byte { return appendRangeState(dst, a.staged.resolved) }
-
-// stagedState implements rangeState.
-func (a *applier) stagedState() appliedState { return a.staged }
-
-// visibleState implements rangeState.
-func (a *applier) visibleState() appliedState { return a.visible }
 
 // takeOutcome returns what the entries since the last call did. It counts as visible
 // when committed is called with it.
@@ -236,10 +227,8 @@ func (a *applier) applyCommand(b *pebble.Batch, c *decodedCommand) (refused stri
 				return "", err
 			}
 		}
-		if a.wantsEvents {
-			for i := range c.decoded {
-				a.outcome.events = append(a.outcome.events, mvcc.EventOf(c.decoded[i], c.revision))
-			}
+		for i := range c.decoded {
+			a.outcome.events = append(a.outcome.events, mvcc.EventOf(c.decoded[i], c.revision))
 		}
 	case commandSplit:
 		if err := a.applySplit(b, &c.command); err != nil {
@@ -263,5 +252,3 @@ func holdsEffect(s rangepb.Span, e *mvcc.Effect) bool {
 func (a *applier) logRefusal(why string) {
 	a.log.Error("command rejected at apply: "+why, zap.Stringer("state", a))
 }
-
-var _ raftgroup.Settler = (*applier)(nil)

@@ -59,7 +59,7 @@ func (a *appliedRange) open(state appliedState) {
 	if a.mvcc, err = mvcc.Open(a.db, mvcc.Options{}); err != nil {
 		a.t.Fatal(err)
 	}
-	cfg := &Config{NodeID: 1, DB: a.db, MVCC: a.mvcc, Events: deafSink{}}
+	cfg := IdleEnv(1, a.db, a.mvcc)
 	a.applier = newApplier(cfg, zap.NewNop(), Saved{Descriptor: state.desc, Resolved: state.resolved}, state.term)
 	if err := a.ensureBoundaries(state.desc); err != nil {
 		a.t.Fatal(err)
@@ -71,10 +71,6 @@ func (a *appliedRange) close() {
 		a.t.Fatal(err)
 	}
 }
-
-type deafSink struct{}
-
-func (deafSink) Applied(rangepb.FeedChunk, []mvcc.Event) {}
 
 type quiet struct{}
 

@@ -4,11 +4,12 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/hawser-kv/hawser/range/store"
+
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
@@ -41,45 +42,43 @@ type Begun struct{}
 type Replaced struct {
 	// Err says why it failed.
 	Err error
-	// Again is set for the meta group, which cannot begin again, if Err is a shortage. It
-	// tries once more and does not block; another Replaced follows.
+}
+
+// Postponed stands in for Replaced at the meta group, which cannot begin again, if a shortage has kept
+// its snapshot out of the engine. It is an inbox item.
+type Postponed struct {
+	Err error
+	// Again tries once more, and does not block. Another Postponed or Replaced follows.
 	Again func()
 }
 
-// NewBlank returns the place of a replica with an id that others know. Fields of the
-// configuration that concern more than Raft are not used. It returns ErrRemoved for an id
+// NewBlank returns the place of a replica with an id that others know. It returns ErrRemoved for an id
 // that the range's tombstone does not allow.
-func NewBlank(cfg Config, replicaID uint64) (*Blank, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
-	tombstone, err := ReadTombstone(cfg.DB, cfg.RangeID)
+func NewBlank(cfg *Env, rangeID, replicaID uint64) (*Blank, error) {
+	tombstone, err := ReadTombstone(cfg.DB, rangeID)
 	if err != nil {
 		return nil, err
 	}
 	if !tombstone.Allows(replicaID) {
-		return nil, fmt.Errorf("replica %d of range %d: %w", replicaID, cfg.RangeID, ErrRemoved)
+		return nil, fmt.Errorf("replica %d of range %d: %w", replicaID, rangeID, ErrRemoved)
 	}
-	log, err := raftlog.LoadBlank(cfg.DB, cfg.RangeID)
+	log, err := raftlog.LoadBlank(cfg.DB, rangeID)
 	if err != nil {
-		return nil, fmt.Errorf("replica of range %d: %w", cfg.RangeID, err)
+		return nil, fmt.Errorf("replica of range %d: %w", rangeID, err)
 	}
 	// A split may have begun the replica since the caller looked: then the Blank gives way at once.
 	begun := !log.Blank()
 	if begun {
-		if _, err := load(cfg.DB, cfg.RangeID); errors.Is(err, ErrNoReplica) {
-			return nil, fmt.Errorf("%w: range %d has a log but no descriptor", ErrCorrupt, cfg.RangeID)
+		if _, err := Load(cfg.DB, rangeID); errors.Is(err, ErrNoReplica) {
+			return nil, fmt.Errorf("%w: range %d has a log but no descriptor", ErrCorrupt, rangeID)
 		}
 	}
-	g, err := raftgroup.New(raftgroup.Config{
-		ID: cfg.RangeID, ReplicaID: replicaID, Log: log, Machine: blankMachine{}, Logger: cfg.Logger,
-		ElectionTicks: cfg.ElectionTicks, Seed: cfg.Seed, Snapshots: cfg.Carrier != nil,
-	})
+	g, err := cfg.newGroup(log, replicaID, blankMachine{})
 	if err != nil {
-		return nil, fmt.Errorf("replica of range %d: %w", cfg.RangeID, err)
+		return nil, fmt.Errorf("replica of range %d: %w", rangeID, err)
 	}
 	return &Blank{
-		log:   cfg.Logger.With(zap.Uint64("range", cfg.RangeID), zap.Uint64("replica", replicaID)),
+		log:   cfg.Logger.With(zap.Uint64("range", rangeID), zap.Uint64("replica", replicaID)),
 		group: g, raft: raftgroup.NewDriver(g, cfg.Carrier), id: replicaID, reload: begun,
 		splitTicks: splitTimeouts * g.ElectionTicks(),
 	}, nil
@@ -104,10 +103,8 @@ func (p *Blank) Handle(ev any) {
 		ev.Heard(nil)
 	case *AskStatus:
 		ev.Done(Status{Raft: p.group.Status()}, ErrNoReplica)
-	case interface{ Refuse(error) }:
-		ev.Refuse(ErrNoReplica)
-	case *placementpb.FromSequencer, SessionChanged, Nudge, Wake, Unreachable, NodeGone, *Unlatch:
-		// For others that have the range.
+	default: // Requests are refused, and the rest is for others that have the range.
+		store.Refuse(ev, ErrNoReplica)
 	}
 }
 
@@ -159,3 +156,5 @@ func (m blankMachine) ApplyConfChange(_ *pebble.Batch, index, term uint64, _ *ra
 }
 
 func (blankMachine) AppliedState(dst []byte) []byte { return dst }
+
+func (blankMachine) NeedsCommitted([]byte) bool { return false }

@@ -27,8 +27,8 @@ func TestBlankGivesWayToAReplicaThatHasJustBegun(t *testing.T) {
 	n.open()
 	defer n.close()
 	n.bootstrap(descriptor(1, "", "", 1, 1), 1)
-	cfg := replica.Config{RangeID: 1, DB: n.db}
-	blank, err := replica.NewBlank(cfg, 1)
+	cfg := n.env()
+	blank, err := replica.NewBlank(cfg, 1, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestBlankGivesWayToAReplicaThatHasJustBegun(t *testing.T) {
 	if err := n.db.Delete(keys.Group(1, keys.KindDescriptor), nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := replica.NewBlank(cfg, 1); !errors.Is(err, replica.ErrCorrupt) {
+	if _, err := replica.NewBlank(cfg, 1, 1); !errors.Is(err, replica.ErrCorrupt) {
 		t.Errorf("a log without a descriptor: %v", err)
 	}
 }
@@ -71,7 +71,9 @@ func TestBlankWaitsForItsSplitBeforeItAsksForASnapshot(t *testing.T) {
 			n := &node{tb: t, id: 1, link: &instantLink{next: 2}}
 			n.open()
 			defer n.close()
-			blank, err := replica.NewBlank(replica.Config{RangeID: 2, DB: n.db, ElectionTicks: electionTicks}, 1)
+			env := n.env()
+			env.ElectionTicks = electionTicks
+			blank, err := replica.NewBlank(env, 2, 1)
 			if err != nil {
 				t.Fatal(err)
 			}

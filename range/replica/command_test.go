@@ -132,12 +132,12 @@ func FuzzDescriptor(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, body []byte) {
 		// As found on disk, most likely refused by the checksum; and behind it.
-		if _, err := decodeDescriptor(key, body); err == nil && len(body) < 5 {
+		if _, err := DecodeDescriptor(key, body); err == nil && len(body) < 5 {
 			t.Fatal("a row without checksum passes")
 		}
 		row := append([]byte{descriptorFormat}, body...)
 		row = descriptorRows.Seal(row, 0, key)
-		if d, err := decodeDescriptor(key, row); err == nil && d == nil {
+		if d, err := DecodeDescriptor(key, row); err == nil && d == nil {
 			t.Fatal("neither a descriptor nor an error")
 		}
 		if _, err := decodeRangeState(body); err != nil && !errors.Is(err, ErrCorrupt) && !durable.IsNewer(err) {

@@ -12,66 +12,67 @@ import (
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
-// Config says what a replica works with. All fields without a default are
-// required.
+// Config is what the replicas of a node need of it. Its functions must not block.
 type Config struct {
-	RangeID uint64
-	NodeID  uint64
-	DB      *pebble.DB
-	MVCC    *mvcc.Store
-	Readers *Readers
-	Link    SequencerLink
-	// Events may be nil.
+	NodeID uint64
+	DB     *pebble.DB
+	MVCC   *mvcc.Store
+	Link   SequencerLink
 	Events EventSink
-	// Began is called, on the worker, when a split has begun a replica here and
-	// its rows are visible. May be nil.
-	Began func(*rangepb.RangeDescriptor)
-	// Merges may be nil if no other replica runs on the engine.
-	Merges Merges
 	// Silent reports whether a node does not answer this one, though its connection is open. It
-	// is asked, on the worker, about nodes without a replica, and must not block. May be nil.
+	// is asked about nodes without a replica.
 	Silent func(nodeID uint64) bool
 	// SpaceElsewhere reports whether another voter of a range can lead it while this node is low on
-	// space. Puts are then accepted. It must not block. May be nil.
+	// space. Puts are then accepted.
 	SpaceElsewhere func(rangeID uint64) bool
-	// Pressure says how far the engine is behind, from 0 to MaxPressure. It must not block. May be nil.
+	// Pressure says how far the engine is behind, from 0 to shortage.MaxPressure.
 	Pressure func() int
-	// LinkAllows reports whether the node's link can carry the copies of a write now. If not, it has the
-	// replica flushed again soon. waited says that it has refused this write before. It must not block. Default: always.
-	LinkAllows func(desc *rangepb.RangeDescriptor, bytes int, waited bool) bool
-	// Home returns the sequencer's node, or 0. Its replica is the first to campaign. It must not
-	// block. May be nil.
+	// Home returns the sequencer's node, or 0. Its replica is the first to campaign.
 	Home func() uint64
-	// FencePolls counts the fence polls (R13) that the node has received, for any range. It must not
-	// block. May be nil.
-	FencePolls func() uint64
-	// Carrier sends and installs snapshots. nil: there are none, and a replica that lacks
-	// what is cut off the logs of others stays behind.
-	Carrier raftgroup.Carrier
-	// Logger may be nil.
-	Logger *zap.Logger
-	Limits Limits
-	// LogBudget bounds what the logs of all ranges of a node keep for followers. May be
-	// nil.
-	LogBudget *LogBudget
-	// LogLimit is that of raftgroup.Config for a range. May be nil.
+	// LogBudget bounds what the logs of all ranges keep for followers.
+	LogBudget *raftlog.Budget
+	// LogLimit is that of raftgroup.Config for a range.
 	LogLimit func(rangeID uint64) uint64
-	// SlackTicks is that of raftgroup.Config. May be nil.
-	SlackTicks func() int
-	// Worker may be nil.
-	Worker Worker
-	// ElectionTicks, HeartbeatTicks, KeepEntries, MaxLogBytes and Seed are the Raft
-	// group's; zero: its defaults.
-	ElectionTicks, HeartbeatTicks  int
+	Logger   *zap.Logger
+	Limits   Limits
+	// ElectionTicks, KeepEntries, MaxLogBytes and Seed are the Raft group's; zero: its defaults.
+	ElectionTicks                  int
 	KeepEntries, MaxLogBytes, Seed uint64
 }
 
-// LogBudget is what the logs of all ranges of a node may keep for followers.
-type LogBudget = raftlog.Budget
+// Env is what the replicas of a node share: its Config, and what their host adds. It is immutable once
+// a replica runs. Its functions are called on the worker, and must not block.
+type Env struct {
+	Config
+	Readers *Readers
+	Merges  Merges
+	Carrier Carrier
+	Worker  Worker
+	// Began is called when a split has begun a replica here and its rows are visible.
+	Began func(*rangepb.RangeDescriptor)
+	// LinkAllows reports whether the node's link can carry the copies of a write now. If not, it has the
+	// replica flushed again soon. waited says that it has refused this write before.
+	LinkAllows func(desc *rangepb.RangeDescriptor, bytes int, waited bool) bool
+	// FencePolls counts the fence polls (R13) that the node has received, for any range.
+	FencePolls func() uint64
+}
 
-// NewLogBudget returns a budget of 64 MiB of entries in memory, for followers that are
-// close behind, and 2 GiB of rows, for those that are not: beyond it they get snapshots.
-func NewLogBudget() *LogBudget { return &LogBudget{TailBytes: 64 << 20, RowBytes: 2 << 30} }
+// newGroup returns the Raft group of a replica.
+func (e *Env) newGroup(log *raftlog.Log, replicaID uint64, machine raftgroup.Machine) (*raftgroup.Group, error) {
+	id := log.ID()
+	return raftgroup.New(raftgroup.Config{
+		ID: id, ReplicaID: replicaID, Log: log, Machine: machine, Logger: e.Logger, ElectionTicks: e.ElectionTicks, Seed: e.Seed,
+		Budget: e.LogBudget, KeepEntries: e.KeepEntries, MaxLogBytes: e.MaxLogBytes,
+		SlackTicks: e.Worker.SlackTicks, LogLimit: func() uint64 { return e.LogLimit(id) },
+	})
+}
+
+// Carrier sends and installs the snapshots of ranges.
+type Carrier interface {
+	raftgroup.Carrier
+	// Demand says that writes wait for the snapshots that a range is sending.
+	Demand(rangeID uint64)
+}
 
 // SequencerLink is the node's end of the conversation with the sequencer (S).
 type SequencerLink interface {
@@ -154,7 +155,7 @@ type Limits struct {
 	MaxDeletedKeys int
 }
 
-// EnsureDefaults fills the zero fields.
+// EnsureDefaults fills the zero fields. The replicas need it to have run.
 func (l *Limits) EnsureDefaults() {
 	for _, f := range []struct {
 		field *int

@@ -73,10 +73,6 @@ type ticket struct {
 	inline [1]access
 }
 
-func newConflicts(unblocked func(*ticket)) conflicts {
-	return conflicts{unblocked: unblocked}
-}
-
 // enter adds a request behind all that are there. It reports whether it is
 // free at once; if not, unblocked is called for it later.
 func (c *conflicts) enter(t *ticket) bool {

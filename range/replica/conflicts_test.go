@@ -53,13 +53,13 @@ func TestRequestsAreFreeExactlyWhenNoEarlierConflictIsLeft(t *testing.T) {
 		var naive naiveConflicts
 		freed := map[*ticket]bool{}
 		var order []*ticket // of those that became free since the last step
-		c := newConflicts(func(x *ticket) {
+		c := conflicts{unblocked: func(x *ticket) {
 			if freed[x] {
 				t.Fatalf("seed %d: %s becomes free twice", seed, x)
 			}
 			freed[x] = true
 			order = append(order, x)
-		})
+		}}
 		for range 150 {
 			order = order[:0]
 			if rng.Intn(2) == 0 || len(naive.present) == 0 {
@@ -220,7 +220,7 @@ func TestConflictTableLooksAtFewNodes(t *testing.T) {
 			for _, spans := range []int{1000, 10_000, 100_000} {
 				n := max(1, spans/tc.spans)
 				var free fifo[*ticket]
-				c := newConflicts(func(x *ticket) { free.push(x) })
+				c := conflicts{unblocked: func(x *ticket) { free.push(x) }}
 				// Each span is entered, taken out and looked for in two trees, twice at most.
 				most := n * tc.spans * 8 * bits.Len(uint(spans))
 				check := func() {
@@ -253,7 +253,7 @@ func TestConflictTableLooksAtFewNodes(t *testing.T) {
 // and what waited for it waits for whom it waited for.
 func TestGivingUpFreesAtOnce(t *testing.T) {
 	var free []*ticket
-	c := newConflicts(func(x *ticket) { free = append(free, x) })
+	c := conflicts{unblocked: func(x *ticket) { free = append(free, x) }}
 	var all []*ticket
 	for i := range 1000 {
 		x := &ticket{accesses: []access{pointAccess([]byte("hot"), true)}}

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -10,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
 // A corruption mark keeps a replica stopped across restarts when no read would find the fault
@@ -28,16 +28,12 @@ func StageCorruptMark(b *pebble.Batch, rangeID, replicaID uint64) error {
 }
 
 // CheckCorruptMark returns ErrCorrupt if the node's replica in d is marked.
-func CheckCorruptMark(r pebble.Reader, d *rangepb.RangeDescriptor, nodeID uint64) (err error) {
+func CheckCorruptMark(r pebble.Reader, d *rangepb.RangeDescriptor, nodeID uint64) error {
 	key := keys.Group(d.RangeId, keys.KindCorrupt)
-	row, closer, err := r.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
+	row, found, err := raftlog.GetRow(r, key)
+	if err != nil || !found {
+		return err
 	}
-	if err != nil {
-		return fmt.Errorf("replica: range %d: read corruption mark: %w", d.RangeId, err)
-	}
-	defer func() { err = errors.Join(err, closer.Close()) }()
 	payload, err := corruptMarks.Open("corruption mark", key, row)
 	if durable.IsNewer(err) {
 		return err

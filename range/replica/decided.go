@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -73,16 +74,16 @@ func (l *leader) takeDecided(d *placementpb.Decided) {
 
 // ownersOf yields the owners whose latches a decided entry releases: one for each step if
 // transactions share it, and none for an ingest or nil.
-func ownersOf(t *placementpb.DecidedTxn) iter.Seq[ownerID] {
-	return func(yield func(ownerID) bool) {
+func ownersOf(t *placementpb.DecidedTxn) iter.Seq[deposit.Owner] {
+	return func(yield func(deposit.Owner) bool) {
 		if steps := t.GetSteps(); len(steps) > 0 && steps[0].Owner != nil {
 			for _, s := range steps {
-				if !yield(ownerOf(s.Owner)) {
+				if !yield(deposit.OwnerOf(s.Owner)) {
 					return
 				}
 			}
 		} else if t.GetOwner() != nil {
-			yield(ownerOf(t.Owner))
+			yield(deposit.OwnerOf(t.Owner))
 		}
 	}
 }
@@ -109,8 +110,7 @@ func (l *leader) takeSplit(d *placementpb.Decided, s *placementpb.DecidedSplit) 
 
 // takeDescriptor refuses the requests that do not fit the descriptor that was just staged.
 func (l *leader) takeDescriptor(desc *rangepb.RangeDescriptor) {
-	for q := l.requests.live.first; q != nil; {
-		next := q.next
+	for q := range l.requests.live.all {
 		switch q.stage {
 		case stageWaiting, stageSettling:
 			// A latch must name the epoch it is given under.
@@ -128,7 +128,6 @@ func (l *leader) takeDescriptor(desc *rangepb.RangeDescriptor) {
 				l.requests.leave(q)
 			}
 		}
-		q = next
 	}
 	l.requests.moveEarly()
 }
@@ -148,9 +147,9 @@ func (l *leader) reportIngests() {
 // reportIfVisible reports a decided entry whose place in the log is committed;
 // others are reported when they are applied.
 func (l *leader) reportIfVisible(d *placementpb.Decided) {
-	visible := d.Revision <= l.state.visibleState().resolved
+	visible := d.Revision <= l.state.visible.resolved
 	if desc := d.NewDescriptor(); desc != nil {
-		visible = l.state.visibleState().desc.Epoch >= desc.Epoch
+		visible = l.state.visible.desc.Epoch >= desc.Epoch
 	}
 	if visible {
 		l.reg.report(d.MetaIndex, l.followersBehind())

@@ -123,9 +123,6 @@ func (a *applier) loadDeposits() (err error) {
 	return err
 }
 
-// appliedDeposits implements rangeState.
-func (a *applier) appliedDeposits() *deposit.Set { return &a.deposits }
-
 // decodeEffects decodes what a command writes. A reference is resolved here, before its entry is applied:
 // the deposit was committed before its transaction was, so it is in an earlier entry.
 func (a *applier) decodeEffects(c *decodedCommand) (err error) {

@@ -13,14 +13,10 @@ import (
 // election is what a replica does for its group to have a leader: it campaigns when one
 // is needed, and as leader hands over to another when it cannot reach the sequencer (S).
 type election struct {
-	nodeID                    uint64
-	retryTicks, abdicateTicks int
-	log                       *zap.Logger
-	group                     *raftgroup.Group
-	state                     rangeState
-	silent                    func(nodeID uint64) bool // Config.Silent
-	home                      func() uint64            // Config.Home
-	fencePolls                func() uint64            // Config.FencePolls
+	env   *Env
+	log   *zap.Logger
+	group *raftgroup.Group
+	state *applier
 
 	// needed: something waits for the range to have a leader that is registered.
 	needed     bool
@@ -31,7 +27,7 @@ type election struct {
 	// leadership for want of one to the heirs-th voter after this.
 	reachedAt uint64
 	heirs     int
-	// pollsSeen is the last result of fencePolls.
+	// pollsSeen is the last result of Env.FencePolls.
 	pollsSeen uint64
 }
 
@@ -43,7 +39,7 @@ func (e *election) need(tick uint64) {
 		return
 	}
 	e.needed = true
-	e.campaignAt = max(e.campaignAt, tick+uint64(e.turn()*e.retryTicks))
+	e.campaignAt = max(e.campaignAt, tick+uint64(e.turn()*e.env.Limits.RetryTicks))
 }
 
 // maybeCampaign starts an election, if a leader is needed and it is time.
@@ -57,7 +53,7 @@ func (e *election) maybeCampaign(tick uint64) {
 		return
 	}
 	// Each replica has another period, so that two which collide part again.
-	e.campaignAt = tick + uint64(e.retryTicks*(len(e.replicas())+e.turn()))
+	e.campaignAt = tick + uint64(e.env.Limits.RetryTicks*(len(e.replicas())+e.turn()))
 	if err := e.group.Campaign(); err != nil {
 		e.log.Warn("cannot campaign", zap.Error(err))
 	}
@@ -71,12 +67,10 @@ func (e *election) won(tick uint64) { e.reachedAt, e.heirs = tick, 0 }
 // because a new one would begin its snapshots again. That holds for a sole voter, while the
 // sequencer is behind its fence, and while the range's quorum waits for a snapshot.
 func (e *election) maybeAbdicate(tick uint64) {
-	if e.fencePolls != nil {
-		if polls := e.fencePolls(); polls != e.pollsSeen {
-			e.pollsSeen, e.reachedAt = polls, tick
-		}
+	if polls := e.env.FencePolls(); polls != e.pollsSeen {
+		e.pollsSeen, e.reachedAt = polls, tick
 	}
-	if e.group.SoleVoter() || tick < e.reachedAt+uint64(e.abdicateTicks) {
+	if e.group.SoleVoter() || tick < e.reachedAt+uint64(e.env.Limits.AbdicateTicks) {
 		return
 	}
 	if e.group.AwaitsSnapshot() {
@@ -118,17 +112,17 @@ func (e *election) level() zapcore.Level {
 }
 
 // replicas are those that can lead.
-func (e *election) replicas() []*rangepb.Replica { return e.state.visibleState().desc.Voters() }
+func (e *election) replicas() []*rangepb.Replica { return e.state.visible.desc.Voters() }
 
 // position is the place of this replica among the voters, -1 if it has none.
 func (e *election) position() int {
-	return slices.IndexFunc(e.replicas(), func(rep *rangepb.Replica) bool { return rep.NodeId == e.nodeID })
+	return slices.IndexFunc(e.replicas(), func(rep *rangepb.Replica) bool { return rep.NodeId == e.env.NodeID })
 }
 
 // turn is the place of this replica when all campaign whose nodes are not gone.
 func (e *election) turn() (turn int) {
-	desc := e.state.visibleState().desc
-	at := slices.Index(desc.Replicas, desc.ReplicaOn(e.nodeID))
+	desc := e.state.visible.desc
+	at := slices.Index(desc.Replicas, desc.ReplicaOn(e.env.NodeID))
 	if at < 0 {
 		return 0
 	}
@@ -142,10 +136,7 @@ func (e *election) turn() (turn int) {
 
 // before reports whether the replica at one place campaigns before that at another.
 func (e *election) before(desc *rangepb.RangeDescriptor, place, other int) bool {
-	var home uint64
-	if e.home != nil {
-		home = e.home()
-	}
+	home := e.env.Home()
 	return desc.TurnAfter(home, place) < desc.TurnAfter(home, other)
 }
 
@@ -155,12 +146,12 @@ func (e *election) hears(node uint64) bool {
 	switch id := e.replicaOn(node); {
 	case slices.Contains(e.gone, node):
 		return false
-	case node == e.nodeID:
+	case node == e.env.NodeID:
 		return true
 	case id != 0:
 		return e.group.Sleep.Hears(id)
 	}
-	return e.silent == nil || !e.silent(node)
+	return !e.env.Silent(node)
 }
 
 // nodeGone notes that a node is gone, or is there again.

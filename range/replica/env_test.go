@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/hawser-kv/hawser/range/engine"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -91,11 +94,11 @@ func (n *node) open() {
 	if n.mvcc, err = mvcc.Open(db, mvcc.Options{Counts: n.counts}); err != nil {
 		n.tb.Fatal(err)
 	}
-	n.readers = replica.NewReaders(db, n.mvcc)
+	n.readers = replica.NewReaders(db, n.mvcc, func(uint64) {}, func(uint64) {})
 	n.loaded = make(map[uint64]*replica.Replica)
 	n.store, err = store.Open(store.Config{
-		DB: db, Loader: n.load, ManualSync: true, Transport: n.transport,
-		FreeBytes: func() (uint64, error) { return n.free, nil }, ReserveBytes: plenty / 2,
+		DB: db, Loader: n.load, ManualSync: true, Transport: cmp.Or[store.Transport](n.transport, replica.Idle{}), Fault: engine.NewFault(), Logger: zap.NewNop(),
+		FreeBytes: func() (uint64, error) { return n.free, nil }, Reserve: func() uint64 { return plenty / 2 },
 		BeforeCommit: func(int, *pebble.Batch, bool) error {
 			if n.commits++; n.commits == n.dieAt {
 				n.dead = true
@@ -109,16 +112,26 @@ func (n *node) open() {
 	}
 }
 
+// env returns what a replica that is loaded now gets.
+func (n *node) env() *replica.Env {
+	env := replica.IdleEnv(n.id, n.db, n.mvcc)
+	env.Readers, env.Link, env.Logger, env.Limits = n.readers, n.link, n.logger, n.limits
+	env.Limits.EnsureDefaults()
+	env.Events, env.Worker = cmp.Or(n.events, env.Events), cmp.Or(n.worker, env.Worker)
+	if n.began != nil {
+		env.Began = n.began
+	}
+	env.Silent = func(node uint64) bool { return node == n.unheard }
+	env.LinkAllows = func(*rangepb.RangeDescriptor, int, bool) bool { return !n.linkFull }
+	env.Pressure = func() int { return n.pressure }
+	return env
+}
+
 func (n *node) load(id uint64) (store.Member, error) {
 	if id == neighbourID {
 		return &neighbour{tb: n.tb}, nil
 	}
-	r, err := replica.New(replica.Config{
-		RangeID: id, NodeID: n.id, DB: n.db, MVCC: n.mvcc, Readers: n.readers, Link: n.link,
-		Events: n.events, Began: n.began, Logger: n.logger, Limits: n.limits, Worker: n.worker,
-		Silent:     func(node uint64) bool { return node == n.unheard },
-		LinkAllows: func(*rangepb.RangeDescriptor, int, bool) bool { return !n.linkFull }, Pressure: func() int { return n.pressure },
-	})
+	r, err := replica.New(n.env(), id)
 	if err != nil {
 		return nil, err
 	}

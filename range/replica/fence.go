@@ -12,12 +12,12 @@ func (r *Replica) takeFencePoll(m *placementpb.FromSequencer) {
 // answerFencePoll reports once an entry of a later term is applied. That entry is committed, so
 // nothing that the polled term's leader appends from now on can be.
 func (r *Replica) answerFencePoll() {
-	term := r.applier.visibleState().term
+	term := r.applier.visible.term
 	if r.fencePoll == nil || term <= r.fencePoll.GetFencePoll().Term {
 		return
 	}
 	r.cfg.Link.Send(&placementpb.ToSequencer{Session: r.fencePoll.Session, Body: &placementpb.ToSequencer_FenceReport{
-		FenceReport: &placementpb.RangeTerm{RangeId: r.cfg.RangeID, Term: term}}})
+		FenceReport: &placementpb.RangeTerm{RangeId: r.rangeID, Term: term}}})
 	r.fencePoll = nil
 }
 

@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/internal/flow"
 )
 
@@ -23,9 +22,6 @@ const reserveDivisor = 8
 // hold has the state of the reasons to wait.
 type hold struct {
 	throttle throttle
-	// linkAllows and slackTicks are those of Config.
-	linkAllows func(desc *rangepb.RangeDescriptor, bytes int, waited bool) bool
-	slackTicks func() int
 	// lanes have the writes, and the latches with deposits, that wait for the link. Some may wait no longer.
 	lanes [flow.Lanes]fifo[*request]
 }
@@ -67,7 +63,7 @@ func (q *request) awaitsLink() bool { return q.held && q.stage != stageGone }
 // askLink makes a write or a deposit wait for releaseHeld, unless the link can carry it now.
 func (l *leader) askLink(q *request) {
 	lane := &l.hold.lanes[flow.LaneOf(q.linkBytes())]
-	if lane.len() > 0 || !l.hold.linkAllows(l.proposals.desc, q.linkBytes(), false) {
+	if lane.len() > 0 || !l.env.LinkAllows(l.proposals.desc, q.linkBytes(), false) {
 		q.held = true
 		lane.push(q)
 	}
@@ -81,7 +77,7 @@ func (l *leader) releaseHeld() {
 			if !q.awaitsLink() {
 				continue
 			}
-			if l.serving && !l.hold.linkAllows(l.proposals.desc, q.linkBytes(), true) {
+			if l.serving && !l.env.LinkAllows(l.proposals.desc, q.linkBytes(), true) {
 				break
 			}
 			if q.latch != nil {
@@ -107,11 +103,10 @@ func (l *leader) rejectLate() {
 	switch {
 	case l.hold.lanes[flow.Small].len()+l.hold.lanes[flow.Large].len() > 0:
 		limit, why = min(limit/2, 2*l.limits.AbdicateTicks), errLinkFull
-	case !l.holdsAll(), l.hold.slackTicks != nil && l.hold.slackTicks() > 0: // A large write extends all timeouts.
+	case !l.holdsAll(), l.env.Worker.SlackTicks() > 0: // A large write extends all timeouts.
 		return
 	}
-	for q := l.requests.live.first; q != nil; {
-		next := q.next
+	for q := range l.requests.live.all {
 		// A write of any age may wait briefly, so that a short queue rejects nothing.
 		late := int(l.tick-q.heldSince) > max(limit-q.earlierTicks, limit/reserveDivisor)
 		switch {
@@ -120,6 +115,5 @@ func (l *leader) rejectLate() {
 		case late && q.write != nil && q.stage == stageWaiting && !q.urgent():
 			l.requests.refuse(q, why)
 		}
-		q = next
 	}
 }

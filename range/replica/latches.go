@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -61,7 +62,7 @@ func (l *leader) giveLatches() {
 	if len(l.settling) == 0 || !l.reg.latchesOpen(l.proposals.visibleSeq) {
 		return
 	}
-	visible := l.state.visibleState()
+	visible := l.state.visible
 	l.settling = slices.DeleteFunc(l.settling, func(q *request) bool {
 		// A split may raise the epoch without raising the revision.
 		if q.stage == stageSettling && visible.resolved >= q.after && l.proposals.visibleSeq >= q.afterSeq && visible.desc.Epoch >= q.latch.Epoch {
@@ -76,7 +77,7 @@ func (l *leader) giveLatches() {
 
 // handleUnlatch is the owner's own word: it has sent no commit and never will.
 func (l *leader) handleUnlatch(u *Unlatch) {
-	if q := l.requests.latches[ownerOf(u.Owner)]; q != nil && l.fault == nil {
+	if q := l.requests.latches[deposit.OwnerOf(u.Owner)]; q != nil && l.fault == nil {
 		l.requests.refuse(q, ErrAborted)
 	}
 }
@@ -85,7 +86,7 @@ func (l *leader) handleUnlatch(u *Unlatch) {
 // effects here. Only the S of the latch's epoch may say so (R7); a latch that is not
 // given yet holds nothing that a commit could name, so it may go, too.
 func (l *leader) handleSequencerUnlatch(e uint64, u *placementpb.Unlatch) {
-	q := l.requests.latches[ownerOf(u.Owner)]
+	q := l.requests.latches[deposit.OwnerOf(u.Owner)]
 	if q == nil || q.stage == stageLatched && q.e != e {
 		return
 	}
@@ -101,7 +102,7 @@ func (l *leader) askAboutSilent() {
 		return
 	}
 	var unheard []uint64 // nodes
-	for q := l.requests.live.first; q != nil; q = q.next {
+	for q := range l.requests.live.all {
 		if q.stage != stageLatched || l.tick < q.arrived+uint64(l.limits.RetryTicks) {
 			continue
 		}

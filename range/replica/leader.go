@@ -5,7 +5,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -17,16 +16,14 @@ import (
 // them. What the log made of them it learns from outcomes; it changes nothing of what is
 // applied. It is driven by the Replica.
 type leader struct {
+	env     *Env
 	rangeID uint64
-	limits  Limits
+	limits  *Limits
 	log     *zap.Logger
 	group   *raftgroup.Group
-	link    SequencerLink
-	// state is that of the applier, latest what the engine shows of it.
-	state  rangeState
+	// state is the applier, which the leader only reads, and latest what the engine shows of it.
+	state  *applier
 	latest mvcc.View
-	// spaceElsewhere is Config.SpaceElsewhere.
-	spaceElsewhere func(rangeID uint64) bool
 
 	requests *requests
 	election *election
@@ -61,17 +58,6 @@ func (d *diskState) canPropose(round Round) bool {
 	return !d.heldBack
 }
 
-// rangeState is what the leader sees of the applier.
-type rangeState interface {
-	fmt.Stringer
-	// stagedState is the state with everything that was applied into engine batches.
-	stagedState() appliedState
-	// visibleState is the state that readers see.
-	visibleState() appliedState
-	// appliedDeposits are those of the staged state. They follow it.
-	appliedDeposits() *deposit.Set
-}
-
 // leadership is what a leader knows, from its election to its end. term 0: this
 // replica does not lead.
 //
@@ -101,19 +87,13 @@ type leadership struct {
 }
 
 // newLeader returns the leader's part of a replica.
-func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state rangeState) *leader {
-	e := &election{
-		nodeID: cfg.NodeID, retryTicks: cfg.Limits.RetryTicks, abdicateTicks: cfg.Limits.AbdicateTicks,
-		log: log, group: group, state: state, silent: cfg.Silent, home: cfg.Home, fencePolls: cfg.FencePolls, term: group.Term(),
-	}
+func newLeader(env *Env, rangeID uint64, log *zap.Logger, group *raftgroup.Group, state *applier) *leader {
+	e := &election{env: env, log: log, group: group, state: state, term: group.Term()}
 	l := &leader{
-		rangeID: cfg.RangeID, limits: cfg.Limits, log: log, group: group,
-		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),
-		election: e, transfer: transfer{election: e},
-		hold:           hold{throttle: throttle{pressure: cfg.Pressure}, linkAllows: cfg.LinkAllows, slackTicks: cfg.SlackTicks},
-		spaceElsewhere: cfg.SpaceElsewhere,
+		env: env, rangeID: rangeID, limits: &env.Limits, log: log, group: group, state: state, latest: env.MVCC.Latest(),
+		requests: newRequests(rangeID), election: e, transfer: transfer{election: e}, hold: hold{throttle: throttle{pressure: env.Pressure}},
+		work: work{worker: env.Worker, rangeID: rangeID},
 	}
-	l.work = work{worker: cfg.Worker, rangeID: cfg.RangeID}
 	l.progress = l.work.progress
 	return l
 }
@@ -130,7 +110,7 @@ func (l *leader) String() string {
 // last Flush ask for.
 func (l *leader) beforeRaft(round Round) {
 	// This node stores a put whoever leads, so rejecting one that the next leader takes saves nothing.
-	l.disk = diskState{lowSpace: round.LowSpace() && (l.spaceElsewhere == nil || !l.spaceElsewhere(l.rangeID))}
+	l.disk = diskState{lowSpace: round.LowSpace() && !l.env.SpaceElsewhere(l.rangeID)}
 	l.lookAtLeadership()
 	l.releaseHeld()
 	l.discardDeposits()
@@ -187,16 +167,16 @@ func (l *leader) lookAtLeadership() {
 	if l.term == 0 {
 		l.leadership = leadership{
 			term: term, grants: grantQueue{nextSeq: 1},
-			reg:       newRegistration(l.link, l.rangeID, term, 0, 0),
+			reg:       registration{link: l.env.Link, rangeID: l.rangeID, term: term},
 			proposals: newProposals(term, l.limits.TargetEntryBytes),
 		}
 		l.sleep.idleTicks, l.sleep.deactivating = 0, false
 		l.election.won(l.tick)
 		l.log.Log(l.election.level(), "became range leader", zap.Uint64("term", term))
 	}
-	if visible := l.state.visibleState(); !l.serving && visible.term == term {
+	if visible := l.state.visible; !l.serving && visible.term == term {
 		l.serving = true
-		l.proposals.appliedDeposits = l.state.appliedDeposits()
+		l.proposals.appliedDeposits = &l.state.deposits
 		l.proposals.begin(visible)
 		l.requests.moveEarly()
 		held := l.held
@@ -219,8 +199,7 @@ func (l *leader) lose() {
 	for _, q := range l.proposals.unapplied() {
 		l.requests.finish(q, nil, rangepb.WriteAnswer{Err: fmt.Errorf("%w: range %d", ErrUnknownFate, l.rangeID)})
 	}
-	for q := l.requests.live.first; q != nil; {
-		next := q.next
+	for q := range l.requests.live.all {
 		switch q.stage {
 		case stageLatched:
 			l.requests.leave(q)
@@ -228,7 +207,6 @@ func (l *leader) lose() {
 			q.stage = stageWaiting
 			l.requests.free.push(q)
 		}
-		q = next
 	}
 	l.leadership, l.requests.unlatched = leadership{}, nil
 	l.transfer.lost()
@@ -323,7 +301,7 @@ func (l *leader) logDescriptor() *rangepb.RangeDescriptor {
 	if l.serving {
 		return l.proposals.desc
 	}
-	return l.state.stagedState().desc
+	return l.state.staged.desc
 }
 
 // inflightBytes is the size of all that is evaluated and not visible.
@@ -350,7 +328,7 @@ func (l *leader) propose(round Round) {
 // dropStaged gives up what is staged and not proposed. The revisions it had are
 // lost; the registration that follows ends them with its Resolve.
 func (l *leader) dropStaged() {
-	for _, q := range l.proposals.drop(l.state.visibleState()) {
+	for _, q := range l.proposals.drop(l.state.visible) {
 		l.requests.refuse(q, ErrDropped)
 	}
 }

@@ -44,7 +44,7 @@ func (l *leader) takeMerge(d *placementpb.Decided, m *placementpb.Merge) {
 // widening reports whether the log has a merge that is not visible yet. Until then the new
 // keys belong to another replica, so the leader evaluates nothing.
 func (l *leader) widening() bool {
-	visible, logged := l.state.visibleState().desc, l.proposals.desc
+	visible, logged := l.state.visible.desc, l.proposals.desc
 	return visible.Epoch != logged.Epoch && !visible.Span().Covers(logged.Span())
 }
 
@@ -83,10 +83,10 @@ func (a *applier) applyMerge(b *pebble.Batch, m *placementpb.Merge) error {
 // absorb stages the end of the right replica of a merge, and returns where its keys end.
 func (a *applier) absorb(b *pebble.Batch, m *placementpb.Merge) (end []byte, err error) {
 	id := m.Right.RangeId
-	if a.merges != nil && !a.merges.Stop(m.Merged.RangeId, id) {
+	if !a.merges.Stop(m.Merged.RangeId, id) {
 		return nil, raftgroup.ErrBlocked
 	}
-	right, err := load(a.db, id)
+	right, err := Load(a.db, id)
 	if errors.Is(err, ErrNoReplica) {
 		// A range that was split off after the merge may have taken all its keys.
 		if t, err := ReadTombstone(a.db, id); err != nil || t.IsMergedAway() && t.Epoch > m.Merged.Epoch {
@@ -177,7 +177,7 @@ func (r *Replica) answerMergePoll(b *pebble.Batch, round Round) {
 	if r.poll == nil {
 		return
 	}
-	p, session, state := r.poll.GetMergePoll(), r.poll.Session, r.applier.visibleState()
+	p, session, state := r.poll.GetMergePoll(), r.poll.Session, r.applier.visible
 	if state.desc.Epoch != p.Epoch || state.desc.ReplicaSetVersion != p.ReplicaSetVersion || state.resolved < p.Resolved {
 		return
 	}
@@ -195,7 +195,7 @@ func (r *Replica) answerMergePoll(b *pebble.Batch, round Round) {
 // takeMergePoll keeps the newest poll. If the one before it is still unanswered, the replica
 // may be asleep with an old state, or a grant was lost.
 func (r *Replica) takeMergePoll(m *placementpb.FromSequencer) {
-	p, state := m.GetMergePoll(), r.applier.visibleState()
+	p, state := m.GetMergePoll(), r.applier.visible
 	switch {
 	case state.desc.Epoch >= p.Epoch && state.desc.ReplicaSetVersion >= p.ReplicaSetVersion && state.resolved >= p.Resolved:
 	case r.poll != nil:

@@ -15,7 +15,7 @@ type outcome struct {
 	state appliedState
 	// entries are those that were not without effect (R0), in the order of the log.
 	entries []appliedEntry
-	// events are in the order of revisions; empty if nobody wants them.
+	// events are in the order of revisions.
 	events []mvcc.Event
 	// began are the replicas that splits have begun here.
 	began []Saved

@@ -29,13 +29,8 @@ import (
 type Readers struct {
 	db    *pebble.DB
 	store *mvcc.Store
-	// Failed, if set before the first use, is called once for each range whose
-	// replica has found damage and is not served any more, on any goroutine; it must
-	// not block, nor call Readers.
-	Failed func(rangeID uint64)
-	// Failing is like Failed, but returns before any read gets ErrFailed. Goroutines that find the
-	// damage at the same time may each call it.
-	Failing func(rangeID uint64)
+	// failing and failed are those of NewReaders.
+	failing, failed func(rangeID uint64)
 
 	mu struct {
 		sync.RWMutex
@@ -54,9 +49,11 @@ type Readers struct {
 // maxAwaiting bounds the reads that wait at one range.
 const maxAwaiting = 100_000
 
-// NewReaders returns the reading side of the ranges on db.
-func NewReaders(db *pebble.DB, store *mvcc.Store) *Readers {
-	r := &Readers{db: db, store: store}
+// NewReaders returns the reading side of the ranges on db. failed is called once for each range whose replica
+// has found damage and is not served any more. failing returns before any read gets ErrFailed, and goroutines that
+// find the damage at the same time may each call it. Neither may block, or call Readers.
+func NewReaders(db *pebble.DB, store *mvcc.Store, failing, failed func(rangeID uint64)) *Readers {
+	r := &Readers{db: db, store: store, failing: failing, failed: failed}
 	r.mu.ranges = make(map[uint64]*readState)
 	return r
 }
@@ -65,6 +62,7 @@ func NewReaders(db *pebble.DB, store *mvcc.Store) *Readers {
 // or load on: a sleeping range keeps it. One without a replica on this node is
 // kept while somebody waits at it.
 type readState struct {
+	readers  *Readers
 	rangeID  uint64
 	resolved atomic.Int64
 	desc     atomic.Pointer[rangepb.RangeDescriptor] // nil while there is no replica
@@ -77,8 +75,6 @@ type readState struct {
 	replacing atomic.Bool
 	// retired: the replica was removed from its range. See Retire.
 	retired atomic.Bool
-
-	onFailing, onFail func(rangeID uint64)
 
 	awaiting atomic.Int64
 	mu       struct {
@@ -264,7 +260,7 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 		return s, nil
 	}
 	snap := r.db.NewSnapshot()
-	saved, err := load(snap, rangeID)
+	saved, err := Load(snap, rangeID)
 	err = errors.Join(err, snap.Close())
 	switch {
 	case errors.Is(err, ErrNoReplica):
@@ -288,7 +284,7 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 }
 
 func (r *Readers) newReadState(rangeID uint64) *readState {
-	s := &readState{rangeID: rangeID, onFailing: r.Failing, onFail: r.Failed}
+	s := &readState{rangeID: rangeID, readers: r}
 	s.resolved.Store(-1)
 	return s
 }
@@ -361,27 +357,19 @@ func (s *readState) noLeader() {
 	s.ledIn.Store(0)
 }
 
-// failUnlessShort ends the reading of a replica that cannot be loaded. After a
-// shortage another attempt may find it good.
-func (s *readState) failUnlessShort(err error) {
-	if !shortage.Is(err) {
-		s.fail()
-	}
-}
-
 // Lose says that the replica of a range never runs here: it cannot be loaded, or the one that it
 // would be split from is damaged. Who waits for it, and who asks later, hears ErrFailed.
 func (r *Readers) Lose(rangeID uint64) { r.begin(rangeID, nil).fail() }
 
 // fail ends the reading of a replica that found damage.
 func (s *readState) fail() {
-	if s.onFailing != nil && !s.failed.Load() {
-		s.onFailing(s.rangeID)
+	if !s.failed.Load() {
+		s.readers.failing(s.rangeID)
 	}
 	first := !s.failed.Swap(true)
 	s.refuse(fmt.Errorf("%w: range %d", ErrFailed, s.rangeID))
-	if first && s.onFail != nil {
-		s.onFail(s.rangeID)
+	if first {
+		s.readers.failed(s.rangeID)
 	}
 }
 

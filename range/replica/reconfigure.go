@@ -30,14 +30,14 @@ type intentState struct {
 // handleReplicaPoll carries out what a poll asks for, and reports.
 func (l *leader) handleReplicaPoll(m *placementpb.ReplicaPoll) {
 	l.sleep.idleTicks = 0
-	if in := m.Intent; in != nil && in.Version == l.state.stagedState().desc.ReplicaSetVersion {
+	if in := m.Intent; in != nil && in.Version == l.state.staged.desc.ReplicaSetVersion {
 		if l.intent.awaited != in.Version+1 {
 			l.intent = intentState{awaited: in.Version + 1, since: l.tick}
 		}
 		l.proposeIntent(in)
 	}
 	if m.HandOver {
-		l.transfer.ask(&Transfer{}, l.tick)
+		l.transfer.ask(&Transfer{Done: func(error) {}}, l.tick)
 	}
 	l.reportReplicas()
 }
@@ -61,16 +61,16 @@ func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
 	if l.group.ChangePending() || l.transfer.under() {
 		return
 	}
-	desc := l.state.stagedState().desc
+	desc := l.state.staged.desc
 	_, misfit := desc.After(in.Change)
-	demotesLeader := in.Change.GetKind() == rangepb.ReplicaChange_KIND_DEMOTE && in.Change.NodeId == l.election.nodeID
+	demotesLeader := in.Change.GetKind() == rangepb.ReplicaChange_KIND_DEMOTE && in.Change.NodeId == l.env.NodeID
 	switch safe := misfit == nil && in.Change.KeepsQuorum(l.group.Progress()); {
 	case safe && !demotesLeader:
 	case l.tick >= l.intent.since+uint64(l.limits.AbdicateTicks):
 		in = &placementpb.ReplicaIntent{RangeId: in.RangeId, Version: in.Version}
 	case safe:
 		// The next leader demotes this replica, so no write has an ambiguous result.
-		l.transfer.ask(&Transfer{Node: l.successor(desc)}, l.tick)
+		l.transfer.ask(&Transfer{Node: l.successor(desc), Done: func(error) {}}, l.tick)
 		return
 	default:
 		return
@@ -86,7 +86,7 @@ func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
 
 // maybeReportReplicas reports the end of an intent without waiting for the next poll.
 func (l *leader) maybeReportReplicas() {
-	if v := l.intent.awaited; v != 0 && l.state.visibleState().desc.ReplicaSetVersion >= v {
+	if v := l.intent.awaited; v != 0 && l.state.visible.desc.ReplicaSetVersion >= v {
 		l.intent = intentState{}
 		l.reportReplicas()
 	}
@@ -94,7 +94,7 @@ func (l *leader) maybeReportReplicas() {
 
 func (l *leader) reportReplicas() {
 	l.reg.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_ReplicaReport{ReplicaReport: &placementpb.ReplicaReport{
-		Desc: l.state.visibleState().desc, Progress: l.group.Progress(),
+		Desc: l.state.visible.desc, Progress: l.group.Progress(),
 	}}})
 }
 

@@ -39,7 +39,7 @@ func TestRecordedDescriptor(t *testing.T) {
 		t.Errorf("this release writes %s, want %s", got, want)
 	}
 	newer := durable.Rows{Format: clip.Rows.Format + 1, BigEndian: true}
-	if _, err := decodeDescriptor(key, newer.Seal(newer.Begin(nil), 0, key)); !durable.IsNewer(err) {
+	if _, err := DecodeDescriptor(key, newer.Seal(newer.Begin(nil), 0, key)); !durable.IsNewer(err) {
 		t.Errorf("a descriptor of a newer release: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ type registration struct {
 	rangeID, term uint64
 
 	phase          regPhase
-	e, session     uint64
+	e, session     uint64 // 0 while the node has no session
 	firstSeq       uint64 // of grants asked under it
 	r0             int64
 	resolveIn      uint64 // proposal with its Resolve(r0)
@@ -29,12 +29,6 @@ const (
 	regOpen              // Registered; grants flow
 	regInactive          // the range is inactive: nothing is to be registered
 )
-
-// newRegistration returns one that is not asked for yet. e and session are 0 while the node
-// has no session.
-func newRegistration(link SequencerLink, rangeID, term, e, session uint64) registration {
-	return registration{link: link, rangeID: rangeID, term: term, e: e, session: session}
-}
 
 func (g *registration) String() string {
 	return fmt.Sprintf("%s e=%d session=%d", [...]string{"unregistered", "registering", "registered", "inactive"}[g.phase], g.e, g.session)

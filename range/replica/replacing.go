@@ -59,7 +59,7 @@ func (r *Readers) Replacements() int64 { return r.replacements.Load() }
 // damaged. After a shortage nobody reads the range, and Replaced is called again.
 func (r *Readers) Replaced(rangeID uint64) (Saved, error) {
 	snap := r.db.NewSnapshot()
-	saved, err := load(snap, rangeID)
+	saved, err := Load(snap, rangeID)
 	err = errors.Join(err, snap.Close())
 	switch {
 	case errors.Is(err, ErrNoReplica):

@@ -10,6 +10,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/range/store"
+
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
@@ -25,7 +28,8 @@ import (
 // which is the group's state machine, the leader, which proposes to it, and the readers, who
 // see what is applied. The shard's worker owns it.
 type Replica struct {
-	cfg     Config
+	cfg     *Env
+	rangeID uint64
 	log     *zap.Logger
 	group   *raftgroup.Group
 	raft    *raftgroup.Driver
@@ -43,64 +47,46 @@ type Replica struct {
 
 // New starts the replica of a range from its rows. Errors: ErrNoReplica;
 // ErrCorrupt or raftlog.ErrCorrupt if it cannot be served.
-func New(cfg Config) (*Replica, error) {
-	if cfg.LinkAllows == nil {
-		cfg.LinkAllows = func(*rangepb.RangeDescriptor, int, bool) bool { return true }
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
-	cfg.Limits.EnsureDefaults()
-	saved, err := load(cfg.DB, cfg.RangeID)
+func New(cfg *Env, rangeID uint64) (*Replica, error) {
+	saved, err := Load(cfg.DB, rangeID)
 	if err != nil {
 		return nil, err
 	}
-	read, err := cfg.Readers.state(cfg.RangeID)
+	read, err := cfg.Readers.state(rangeID)
 	if err != nil {
 		return nil, err
 	}
-	id, ok := replicaOn(saved.Descriptor, cfg.NodeID)
-	if !ok && saved.Descriptor.NextReplicaId != 0 {
-		return nil, fmt.Errorf("range %d: %w", cfg.RangeID, ErrRemoved) // it applied its own removal
+	id := saved.Descriptor.ReplicaOn(cfg.NodeID).GetReplicaId()
+	if id == 0 && saved.Descriptor.NextReplicaId != 0 {
+		return nil, fmt.Errorf("range %d: %w", rangeID, ErrRemoved) // it applied its own removal
 	}
-	if !ok {
-		return nil, fmt.Errorf("%w: range %d: descriptor %v has no replica on node %x", ErrCorrupt, cfg.RangeID, saved.Descriptor, cfg.NodeID)
+	if id == 0 {
+		return nil, fmt.Errorf("%w: range %d: descriptor %v has no replica on node %x", ErrCorrupt, rangeID, saved.Descriptor, cfg.NodeID)
 	}
-	raftLog, err := raftlog.Load(cfg.DB, cfg.RangeID)
+	r := &Replica{cfg: cfg, rangeID: rangeID, log: cfg.Logger.With(zap.Uint64("range", rangeID), zap.Uint64("replica", id)), read: read}
+	unreadable := func(err error) (*Replica, error) {
+		if !shortage.Is(err) { // after which another attempt may find it good
+			read.fail()
+		}
+		return nil, fmt.Errorf("replica of range %d: %w", rangeID, err)
+	}
+	raftLog, err := raftlog.Load(cfg.DB, rangeID)
 	if err != nil {
-		read.failUnlessShort(err)
-		return nil, fmt.Errorf("replica of range %d: %w", cfg.RangeID, err)
-	}
-	r := &Replica{
-		cfg:  cfg,
-		log:  cfg.Logger.With(zap.Uint64("range", cfg.RangeID), zap.Uint64("replica", id)),
-		read: read,
+		return unreadable(err)
 	}
 	_, term := raftLog.Applied()
-	r.applier = newApplier(&cfg, r.log, saved, term)
+	r.applier = newApplier(cfg, r.log, saved, term)
 	if err := r.applier.ensureBoundaries(saved.Descriptor); err != nil {
 		return nil, err
 	}
 	if err := r.applier.loadDeposits(); err != nil {
-		read.failUnlessShort(err)
-		return nil, fmt.Errorf("replica of range %d: %w", cfg.RangeID, err)
+		return unreadable(err)
 	}
-	var logLimit func() uint64
-	if cfg.LogLimit != nil {
-		logLimit = func() uint64 { return cfg.LogLimit(cfg.RangeID) }
-	}
-	r.group, err = raftgroup.New(raftgroup.Config{
-		ID: cfg.RangeID, ReplicaID: id, Log: raftLog, Machine: r.applier, Logger: cfg.Logger,
-		ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: cfg.HeartbeatTicks, Seed: cfg.Seed,
-		Budget: cfg.LogBudget, Snapshots: cfg.Carrier != nil, SlackTicks: cfg.SlackTicks,
-		KeepEntries: cfg.KeepEntries, MaxLogBytes: cfg.MaxLogBytes, LogLimit: logLimit,
-	})
-	if err != nil {
-		read.failUnlessShort(err)
-		return nil, fmt.Errorf("replica of range %d: %w", cfg.RangeID, err)
+	if r.group, err = cfg.newGroup(raftLog, id, r.applier); err != nil {
+		return unreadable(err)
 	}
 	r.raft = raftgroup.NewDriver(r.group, cfg.Carrier)
-	r.leader = newLeader(&r.cfg, r.log, r.group, r.applier)
+	r.leader = newLeader(cfg, rangeID, r.log, r.group, r.applier)
 	r.leader.sleep.fresh = true
 	return r, nil
 }
@@ -177,7 +163,7 @@ func (r *Replica) Handle(ev any) {
 			r.log.Debug("raft message dropped", zap.Error(err))
 		}
 	default:
-		panic(fmt.Sprintf("replica: range %d: inbox item %T", r.cfg.RangeID, ev))
+		panic(fmt.Sprintf("replica: range %d: inbox item %T", r.rangeID, ev))
 	}
 	r.lookAtFault()
 }
@@ -185,7 +171,7 @@ func (r *Replica) Handle(ev any) {
 // NodeGone takes the word that a node is gone, or back, also before anything else comes.
 func (r *Replica) NodeGone(ev NodeGone) {
 	r.leader.election.nodeGone(ev)
-	if id, ok := replicaOn(r.applier.visible.desc, ev.NodeID); ok {
+	if id := r.leader.election.replicaOn(ev.NodeID); id != 0 {
 		if err := r.group.ReplicaGone(id, !ev.Back); err != nil {
 			r.fail(err)
 		}
@@ -194,12 +180,11 @@ func (r *Replica) NodeGone(ev NodeGone) {
 
 // refuse answers for a replica that has stopped.
 func (r *Replica) refuse(ev any) {
-	switch ev := ev.(type) {
-	case *AskStatus:
-		ev.Done(r.Status(), r.failed)
-	case interface{ Refuse(error) }:
-		ev.Refuse(r.failed)
+	if ask, ok := ev.(*AskStatus); ok {
+		ask.Done(r.Status(), r.failed)
+		return
 	}
+	store.Refuse(ev, r.failed)
 }
 
 // Flush does what items, ticks and durable batches since the last Flush ask
@@ -290,7 +275,7 @@ func (r *Replica) committed(o *outcome, a *answers) {
 	if r.failed != nil {
 		return
 	}
-	before := r.applier.visibleState()
+	before := r.applier.visible
 	if err := r.applier.committed(o); err != nil {
 		r.fail(err)
 		return
@@ -305,18 +290,12 @@ func (r *Replica) committed(o *outcome, a *answers) {
 	} else {
 		r.read.publish(o.state.desc, o.state.resolved)
 	}
-	if r.cfg.Events != nil {
-		o.tell(r.cfg.Events, before)
-	}
+	o.tell(r.cfg.Events, before)
 	for _, y := range o.began {
-		if r.cfg.Began != nil {
-			r.cfg.Began(y.Descriptor)
-		}
+		r.cfg.Began(y.Descriptor)
 	}
 	for _, id := range merged {
-		if r.cfg.Merges != nil {
-			r.cfg.Merges.Merged(r.cfg.RangeID, id)
-		}
+		r.cfg.Merges.Merged(r.rangeID, id)
 	}
 	r.leader.say(a)
 }
@@ -340,7 +319,7 @@ func (r *Replica) fail(err error) {
 		return
 	}
 	r.log.Error("replica failed", zap.Stringer("state", r), zap.Error(err))
-	r.failed = fmt.Errorf("%w: range %d: %w", ErrFailed, r.cfg.RangeID, err)
+	r.failed = fmt.Errorf("%w: range %d: %w", ErrFailed, r.rangeID, err)
 	r.read.fail()
 }
 
@@ -354,15 +333,9 @@ func (r *Replica) Tick() {
 		return
 	}
 	r.leader.timePassed()
-	if d, ok := r.cfg.Carrier.(Demander); ok && r.leader.requests.live.count > 0 && r.group.AwaitsSnapshot() {
-		d.Demand(r.cfg.RangeID)
+	if r.leader.requests.live.count > 0 && r.group.AwaitsSnapshot() {
+		r.cfg.Carrier.Demand(r.rangeID)
 	}
-}
-
-// Demander is a raftgroup.Carrier that orders urgent snapshots among themselves.
-type Demander interface {
-	// Demand says that writes wait for the snapshots that a range is sending.
-	Demand(rangeID uint64)
 }
 
 // WantsTicks reports that time matters to the replica: it is awake, or others are not

@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -38,7 +37,7 @@ type request struct {
 	charged int
 
 	// A latch.
-	owner    ownerID
+	owner    deposit.Owner
 	after    int64  // revision to be applied before it is given
 	afterSeq uint64 // the same for a proposal
 	e        uint64 // epoch of the sequencer under which it was given
@@ -69,11 +68,6 @@ const (
 	stageGone
 )
 
-// ownerID is a TxnID as a map key.
-type ownerID = deposit.Owner
-
-func ownerOf(t *placementpb.TxnID) ownerID { return deposit.OwnerOf(t) }
-
 func newWriteRequest(w *Write) *request {
 	q := &request{write: w, bytes: requestOverhead + int(w.Req.Class().Bytes)}
 	q.ticket.owner = q
@@ -90,7 +84,7 @@ func newWriteRequest(w *Write) *request {
 }
 
 func newLatchRequest(l *Latch) *request {
-	q := &request{latch: l, owner: ownerOf(l.Owner), bytes: requestOverhead}
+	q := &request{latch: l, owner: deposit.OwnerOf(l.Owner), bytes: requestOverhead}
 	q.ticket.owner = q
 	q.setAccesses(l.Spans)
 	for i := range l.Spans {

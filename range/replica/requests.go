@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -21,15 +22,15 @@ type requests struct {
 	// early requests name an epoch that the log has not reached.
 	early []*request
 	// latches are those in live, given or not.
-	latches map[ownerID]*request
+	latches map[deposit.Owner]*request
 	ages    ages
 	// unlatched are owners whose deposits may have outlived their latches.
-	unlatched []ownerID
+	unlatched []deposit.Owner
 }
 
 func newRequests(rangeID uint64) *requests {
-	r := &requests{rangeID: rangeID, latches: make(map[ownerID]*request)}
-	r.conflicts = newConflicts(func(t *ticket) { r.free.push(t.owner) })
+	r := &requests{rangeID: rangeID, latches: make(map[deposit.Owner]*request)}
+	r.conflicts = conflicts{unblocked: func(t *ticket) { r.free.push(t.owner) }}
 	return r
 }
 
@@ -103,15 +104,13 @@ func (r *requests) expire(tick, maxTicks uint64) {
 		return
 	}
 	before := tick - maxTicks
-	for q := r.live.first; q != nil; {
-		next := q.next
+	for q := range r.live.all {
 		if q.stage <= stageSettling {
 			if q.arrived >= before {
 				break // those behind came later
 			}
 			r.refuse(q, fmt.Errorf("%w: waited %d ticks", ErrDropped, maxTicks))
 		}
-		q = next
 	}
 	r.dropAnswered()
 }
@@ -125,12 +124,10 @@ func (r *requests) dropAnswered() {
 
 // refuseUnproposed refuses whatever is not proposed.
 func (r *requests) refuseUnproposed(err error) {
-	for q := r.live.first; q != nil; {
-		next := q.next
+	for q := range r.live.all {
 		if q.stage != stageProposed {
 			r.refuse(q, err)
 		}
-		q = next
 	}
 }
 
@@ -164,7 +161,7 @@ func (r *requests) forgetEarly() {
 }
 
 // givenLatch returns the latch that an owner holds, nil if it holds none.
-func (r *requests) givenLatch(owner ownerID) *request {
+func (r *requests) givenLatch(owner deposit.Owner) *request {
 	if q := r.latches[owner]; q != nil && q.stage == stageLatched {
 		return q
 	}
@@ -174,12 +171,10 @@ func (r *requests) givenLatch(owner ownerID) *request {
 // voidLatches ends the latches that were given under another sequencer than that of
 // epoch e; under this one they stay until it decides, refuses or aborts (R7).
 func (r *requests) voidLatches(e uint64) {
-	for q := r.live.first; q != nil; {
-		next := q.next
+	for q := range r.live.all {
 		if q.stage == stageLatched && q.e != e {
 			r.leave(q)
 		}
-		q = next
 	}
 }
 
@@ -199,6 +194,17 @@ type requestList struct {
 	first, last *request
 	count       int
 	bytes       int
+}
+
+// all yields the requests. The one that it has yielded may leave the list.
+func (l *requestList) all(yield func(*request) bool) {
+	for q := l.first; q != nil; {
+		next := q.next
+		if !yield(q) {
+			return
+		}
+		q = next
+	}
 }
 
 func (l *requestList) push(q *request) {
@@ -232,13 +238,9 @@ func (l *requestList) remove(q *request) {
 // dropWaitingLatches refuses the latches of a silent node that are not given yet: each would
 // be given in its turn, and keep others waiting until the sequencer has aborted its owner.
 func (r *requests) dropWaitingLatches(node uint64) {
-	var waiting []*request
-	for q := r.live.first; q != nil; q = q.next {
+	for q := range r.live.all {
 		if q.latch != nil && q.stage != stageLatched && q.latch.Owner.GetNodeId() == node {
-			waiting = append(waiting, q)
+			r.refuse(q, fmt.Errorf("%w: range %d: node %x is silent", ErrDropped, r.rangeID, node))
 		}
-	}
-	for _, q := range waiting {
-		r.refuse(q, fmt.Errorf("%w: range %d: node %x is silent", ErrDropped, r.rangeID, node))
 	}
 }

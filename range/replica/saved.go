@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -41,7 +40,7 @@ type Saved struct {
 // (revisions.md R11). The batch must be committed with a sync. It stages
 // nothing and returns false if the node is not in the descriptor.
 func Stage(r pebble.Reader, b *pebble.Batch, nodeID uint64, desc *rangepb.RangeDescriptor, resolved int64) (bool, error) {
-	if _, ok := replicaOn(desc, nodeID); !ok {
+	if desc.ReplicaOn(nodeID) == nil {
 		return false, nil
 	}
 	voters, learners := desc.ReplicaIDs()
@@ -74,21 +73,17 @@ func List(r pebble.Reader) (ids []uint64, err error) {
 }
 
 // Load returns the state of a replica without starting it, or ErrNoReplica.
-func Load(r pebble.Reader, rangeID uint64) (Saved, error) { return load(r, rangeID) }
-
-func load(r pebble.Reader, rangeID uint64) (Saved, error) {
+func Load(r pebble.Reader, rangeID uint64) (Saved, error) {
 	key := keys.Group(rangeID, keys.KindDescriptor)
-	row, closer, err := r.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return Saved{}, fmt.Errorf("%w: range %d", ErrNoReplica, rangeID)
-	}
+	row, found, err := raftlog.GetRow(r, key)
 	if err != nil {
 		return Saved{}, fmt.Errorf("replica: range %d: read descriptor: %w", rangeID, err)
 	}
-	desc, err := decodeDescriptor(key, row)
-	clipped := clip.IsRow(row)
-	// A row in an unreadable blob file comes back empty, and only Close says why.
-	if err = cmp.Or(closer.Close(), err); err != nil {
+	if !found {
+		return Saved{}, fmt.Errorf("%w: range %d", ErrNoReplica, rangeID)
+	}
+	desc, err := DecodeDescriptor(key, row)
+	if err != nil {
 		return Saved{}, err
 	}
 	if desc.RangeId != rangeID {
@@ -102,7 +97,7 @@ func load(r pebble.Reader, rangeID uint64) (Saved, error) {
 	if err != nil {
 		return Saved{}, fmt.Errorf("range %d: %w", rangeID, err)
 	}
-	return Saved{Descriptor: desc, Resolved: resolved, Clipped: clipped}, nil
+	return Saved{Descriptor: desc, Resolved: resolved, Clipped: clip.IsRow(row)}, nil
 }
 
 // descriptorFormat is the version of the row of a descriptor. clip.Rows has the next one.
@@ -132,21 +127,13 @@ func stageHeld(b *pebble.Batch, desc *rangepb.RangeDescriptor, clipped bool) err
 	return b.Set(key, row, nil)
 }
 
-// DecodeDescriptor decodes the row of a replica's descriptor, as a snapshot brings it.
+// DecodeDescriptor decodes the row of a replica's descriptor.
 func DecodeDescriptor(key, row []byte) (*rangepb.RangeDescriptor, error) {
-	return decodeDescriptor(key, row)
-}
-
-func decodeDescriptor(key, row []byte) (*rangepb.RangeDescriptor, error) {
 	rows := descriptorRows
 	if clip.IsRow(row) {
 		rows = clip.Rows
 	}
-	payload, err := rows.Open("descriptor row", key, row)
-	var damaged *durable.DamagedError
-	if errors.As(err, &damaged) {
-		return nil, fmt.Errorf("%w: descriptor row %x: %s", ErrCorrupt, key, damaged.Reason)
-	}
+	payload, err := openRow(rows, "descriptor row", key, row)
 	if err != nil {
 		return nil, err
 	}
@@ -192,12 +179,11 @@ func decodeRangeState(b []byte) (resolved int64, err error) {
 	return st.Resolved, nil
 }
 
-// replicaOn returns the replica id of a range on a node.
-func replicaOn(desc *rangepb.RangeDescriptor, nodeID uint64) (replicaID uint64, ok bool) {
-	for _, rep := range desc.Replicas {
-		if rep.NodeId == nodeID {
-			return rep.ReplicaId, true
-		}
+// openRow is rows.Open, with ErrCorrupt for damage.
+func openRow(rows durable.Rows, what string, key, row []byte) ([]byte, error) {
+	payload, err := rows.Open(what, key, row)
+	if damaged, ok := errors.AsType[*durable.DamagedError](err); ok {
+		return nil, fmt.Errorf("%w: %s %x: %s", ErrCorrupt, what, key, damaged.Reason)
 	}
-	return 0, false
+	return payload, err
 }

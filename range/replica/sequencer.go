@@ -14,7 +14,7 @@ func (l *leader) lookAtSession() {
 	if l.term == 0 {
 		return
 	}
-	e, session, ok := l.link.Session()
+	e, session, ok := l.env.Link.Session()
 	if !ok {
 		if l.reg.phase != regNone {
 			l.dropRegistration()
@@ -29,7 +29,7 @@ func (l *leader) lookAtSession() {
 		}
 		l.dropRegistration()
 		l.held = nil
-		l.reg = newRegistration(l.link, l.rangeID, l.term, e, session)
+		l.reg = registration{link: l.env.Link, rangeID: l.rangeID, term: l.term, e: e, session: session}
 	}
 	if l.reg.phase == regInactive && l.sleep.wanted {
 		l.reg.phase = regNone
@@ -89,7 +89,7 @@ func (l *leader) handleSequencer(m *placementpb.FromSequencer) {
 	}
 	// R3 a: what is of another registration is dropped, whenever it comes. The
 	// link is asked too: a session that is over but not looked at yet is over.
-	e, session, ok := l.link.Session()
+	e, session, ok := l.env.Link.Session()
 	if l.term == 0 || !ok || m.Epoch != e || m.Session != session || m.Epoch != l.reg.e || m.Session != l.reg.session {
 		return
 	}

@@ -62,7 +62,7 @@ func (l *leader) maybeSleep() {
 		}
 		return
 	}
-	if l.transfer.under() || l.grants.queue.len() != 0 || !l.proposals.none() || l.state.visibleState().resolved != l.proposals.revision {
+	if l.transfer.under() || l.grants.queue.len() != 0 || !l.proposals.none() || l.state.visible.resolved != l.proposals.revision {
 		return
 	}
 	switch {

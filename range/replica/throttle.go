@@ -6,9 +6,6 @@ import (
 	"github.com/hawser-kv/hawser/range/shortage"
 )
 
-// MaxPressure is the pressure at which a node accepts no more writes.
-const MaxPressure = shortage.MaxPressure
-
 const (
 	// unpressedTickBytes is halved for each step of pressure to give what a range may write per
 	// tick. So the rate settles where LSM compaction keeps up, whatever the number of ranges.
@@ -28,7 +25,7 @@ const (
 // throttle slows a range's writers while the engine of one of its replicas is behind. It acts
 // before evaluation: a write that has its revision is never held back, since reads wait for it.
 type throttle struct {
-	// pressure is that of this node. May be nil.
+	// pressure is that of this node.
 	pressure func() int
 	reports  map[uint64]pressureReport
 	// followers is the highest pressure among the reports that count.
@@ -43,23 +40,18 @@ type pressureReport struct {
 	age, stuck int
 }
 
-func (t *throttle) own() int {
-	if t.pressure == nil {
-		return 0
-	}
-	return t.pressure()
-}
-
-func (t *throttle) level() int { return max(t.own(), t.followers) }
+func (t *throttle) level() int { return max(t.pressure(), t.followers) }
 
 // admits reports whether another write may be evaluated.
 func (t *throttle) admits() bool {
 	level := t.level()
-	return level == 0 || level < MaxPressure && t.balance >= 0
+	return level == 0 || level < shortage.MaxPressure && t.balance >= 0
 }
 
 // stuckAlone reports whether this node admits nothing, and another would.
-func (t *throttle) stuckAlone() bool { return t.own() >= MaxPressure && len(t.reports) == 0 }
+func (t *throttle) stuckAlone() bool {
+	return t.pressure() >= shortage.MaxPressure && len(t.reports) == 0
+}
 
 func (t *throttle) charge(bytes int64, effects int) {
 	if t.level() > 0 {
@@ -94,7 +86,7 @@ func (t *throttle) tick() {
 func (t *throttle) receive(m *raftpb.Message) bool {
 	switch {
 	case m.GetType() == raftpb.MsgApp:
-		return len(m.GetEntries()) == 0 || t.own() < MaxPressure
+		return len(m.GetEntries()) == 0 || t.pressure() < shortage.MaxPressure
 	case m.GetType() != raftpb.MsgHeartbeatResp:
 	case m.GetVote() == 0:
 		delete(t.reports, m.GetFrom())
@@ -102,7 +94,7 @@ func (t *throttle) receive(m *raftpb.Message) bool {
 		if t.reports == nil {
 			t.reports = make(map[uint64]pressureReport)
 		}
-		report := pressureReport{pressure: int(min(m.GetVote(), MaxPressure))}
+		report := pressureReport{pressure: int(min(m.GetVote(), shortage.MaxPressure))}
 		if before := t.reports[m.GetFrom()]; before.pressure == report.pressure {
 			report.stuck = before.stuck
 		}
@@ -113,14 +105,14 @@ func (t *throttle) receive(m *raftpb.Message) bool {
 
 // reporting returns a round that tells the leader of this node's pressure.
 func (t *throttle) reporting(round Round) Round {
-	if pressure := t.own(); pressure > 0 {
+	if pressure := t.pressure(); pressure > 0 {
 		return reportingRound{round, uint64(pressure)}
 	}
 	return round
 }
 
 // reportingRound puts the pressure in the Vote field of heartbeat responses. Raft does not use the
-// field there, so earlier releases ignore it.
+// field there.
 type reportingRound struct {
 	Round
 	pressure uint64

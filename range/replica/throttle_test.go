@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // admitted returns the bytes that a writer who never pauses gets through in some ticks.
@@ -25,10 +27,10 @@ func pressureFrom(replica, pressure uint64) *raftpb.Message {
 }
 
 func TestThrottleHalvesTheRateWithEachStep(t *testing.T) {
-	for pressure := 1; pressure <= MaxPressure; pressure++ {
+	for pressure := 1; pressure <= shortage.MaxPressure; pressure++ {
 		got := admitted(&throttle{pressure: func() int { return pressure }}, 20, func() {})
 		want := int64(20 * (unpressedTickBytes >> pressure))
-		if pressure == MaxPressure {
+		if pressure == shortage.MaxPressure {
 			want = 0
 		}
 		if got < want || got > want+1<<10 {
@@ -52,7 +54,7 @@ func TestThrottleForgetsItsDebtWithThePressure(t *testing.T) {
 
 func TestFollowerSlowsItsLeaderButCannotStopIt(t *testing.T) {
 	const floor = unpressedTickBytes >> maxFollowerPressure
-	th := &throttle{}
+	th := &throttle{pressure: func() int { return 0 }}
 	report := func() { th.receive(pressureFrom(2, 1<<40)); th.receive(pressureFrom(3, 0)) }
 	if got := admitted(th, patienceTicks, report); got < patienceTicks*floor || got > (patienceTicks+1)*floor {
 		t.Errorf("%d bytes, want %d", got, patienceTicks*floor)
@@ -76,7 +78,7 @@ type sentRound struct {
 func (r *sentRound) Send(msgs []*raftpb.Message) { r.sent = append(r.sent, msgs...) }
 
 func TestOverloadedFollowerReportsAndDropsOnlyEntries(t *testing.T) {
-	follower, leader := &throttle{pressure: func() int { return MaxPressure }}, &throttle{}
+	follower, leader := &throttle{pressure: func() int { return shortage.MaxPressure }}, &throttle{pressure: func() int { return 0 }}
 	for kind, want := range map[raftpb.MessageType]bool{raftpb.MsgApp: false, raftpb.MsgHeartbeat: true, raftpb.MsgVote: true} {
 		if got := follower.receive(&raftpb.Message{Type: &kind, Entries: []*raftpb.Entry{{}}}); got != want {
 			t.Errorf("%s is passed on: %t", kind, got)
@@ -91,7 +93,7 @@ func TestOverloadedFollowerReportsAndDropsOnlyEntries(t *testing.T) {
 }
 
 func TestFollowerWithAHungDiskIsNotWaitedFor(t *testing.T) {
-	th := &throttle{}
+	th := &throttle{pressure: func() int { return 0 }}
 	if admitted(th, patienceTicks+1, func() { th.receive(pressureFrom(2, 5)) }); th.level() != 0 {
 		t.Errorf("level %d", th.level())
 	}

@@ -61,15 +61,11 @@ func (t Tombstone) Row() raftlog.Row {
 // replica. Errors: ErrCorrupt, *durable.NewerFormatError, those of the engine.
 func ReadTombstone(r pebble.Reader, rangeID uint64) (Tombstone, error) {
 	key := keys.Tombstone(rangeID)
-	row, closer, err := r.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return Tombstone{RangeID: rangeID}, nil
+	row, found, err := raftlog.GetRow(r, key)
+	if err != nil || !found {
+		return Tombstone{RangeID: rangeID}, err
 	}
-	if err != nil {
-		return Tombstone{}, fmt.Errorf("replica: range %d: read tombstone: %w", rangeID, err)
-	}
-	t, err := decodeTombstone(key, row)
-	return t, errors.Join(err, closer.Close())
+	return decodeTombstone(key, row)
 }
 
 // Tombstones returns all tombstones of the node. Errors are those of ReadTombstone.
@@ -95,11 +91,8 @@ func Tombstones(r pebble.Reader) (all []Tombstone, err error) {
 }
 
 func decodeTombstone(key, row []byte) (Tombstone, error) {
-	payload, err := tombstoneRows.Open("tombstone row", key, row)
-	var damaged *durable.DamagedError
+	payload, err := openRow(tombstoneRows, "tombstone row", key, row)
 	switch {
-	case errors.As(err, &damaged):
-		return Tombstone{}, fmt.Errorf("%w: tombstone row %x: %s", ErrCorrupt, key, damaged.Reason)
 	case err != nil:
 		return Tombstone{}, err
 	case len(payload) < 16:

@@ -17,16 +17,12 @@ type Transfer struct {
 	Node uint64
 	// Done is called once, on the worker: nil when the range has another leader. After
 	// an error this replica leads on, if it did; the error of one that does not lead
-	// says who does. May be nil.
+	// says who does.
 	Done func(error)
 }
 
 // Refuse answers when no replica can.
-func (t *Transfer) Refuse(err error) {
-	if t.Done != nil {
-		t.Done(err)
-	}
-}
+func (t *Transfer) Refuse(err error) { t.Done(err) }
 
 // Errors of a Transfer.
 var (
@@ -67,16 +63,6 @@ const (
 	transferOffered
 )
 
-// hands is what a leader has in its hands.
-type hands struct {
-	// latches that are given.
-	latches int
-	// evaluated: something that was evaluated or decided is not visible.
-	evaluated bool
-	// deactivating: the sequencer is asked to put the range to sleep.
-	deactivating bool
-}
-
 // latchPart is for which part of an election timeout a transfer waits for latches. An
 // owner that commits later is refused by the sequencer, and begins anew.
 const latchPart = 4
@@ -90,19 +76,17 @@ func (t *transfer) ask(a *Transfer, tick uint64) {
 	switch {
 	case !e.group.IsLeader():
 		a.Refuse(e.notLeader())
-	case a.Node == e.nodeID:
+	case a.Node == e.env.NodeID:
 		a.Refuse(nil)
 	case t.under() && a.Node != 0 && a.Node != t.to:
 		a.Refuse(fmt.Errorf("%w: it is on its way to another node", ErrKept))
-	case e.group.SoleVoter() || a.Node != 0 && !e.state.visibleState().desc.HasVoterOn(a.Node):
+	case e.group.SoleVoter() || a.Node != 0 && !e.state.visible.desc.HasVoterOn(a.Node):
 		a.Refuse(fmt.Errorf("%w: node %x", ErrNoHeir, a.Node))
 	default:
 		if !t.under() {
 			t.phase, t.to, t.began = transferAsked, a.Node, tick
 		}
-		if a.Done != nil {
-			t.done = append(t.done, a.Done)
-		}
+		t.done = append(t.done, a.Done)
 	}
 }
 
@@ -121,18 +105,16 @@ func (t *transfer) follow(tick uint64) {
 	case !t.under():
 	case leader != 0 && (t.to == 0 || leader == e.replicaOn(t.to)):
 		t.end(nil)
-	case leader != 0 || tick >= t.began+2*uint64(e.abdicateTicks):
+	case leader != 0 || tick >= t.began+2*uint64(e.env.Limits.AbdicateTicks):
 		t.end(e.notLeader())
 	}
 }
 
-// step takes the next step, if the leader can, given what it has in its hands. The error
-// is a fault of the group.
-func (t *transfer) step(tick uint64, has hands) error {
-	g, patience, waited := t.election.group, uint64(t.election.abdicateTicks), tick-t.began
-	if !t.under() {
-		return nil
-	}
+// step takes the next step of a transfer that is under way, if what the leader has in its hands allows
+// that. The error is a fault of the group.
+func (t *transfer) step(l *leader) error {
+	tick := l.tick
+	g, patience, waited := t.election.group, uint64(t.election.env.Limits.AbdicateTicks), tick-t.began
 	if t.phase == transferAsked && g.AwaitsSnapshot() {
 		t.end(ErrKept) // the next leader would begin the snapshot again
 		return nil
@@ -146,14 +128,14 @@ func (t *transfer) step(tick uint64, has hands) error {
 		}
 		return nil
 	}
-	if t.phase == transferAsked && !has.deactivating {
+	if t.phase == transferAsked && !l.sleep.deactivating {
 		heir, near, _ := g.Heir(t.election.replicaOn(t.to))
-		if !near || has.latches > 0 && waited < patience/latchPart {
+		if !near || l.requests.givenLatches() > 0 && waited < patience/latchPart {
 			return nil
 		}
 		t.phase, t.heir = transferDraining, heir
 	}
-	if t.phase != transferDraining || has.evaluated {
+	if t.phase != transferDraining || l.grants.queue.len() > 0 || !l.proposals.none() {
 		return nil
 	}
 	if _, _, caughtUp := g.Heir(t.heir); !caughtUp {
@@ -176,13 +158,12 @@ func (t *transfer) end(err error) {
 
 // replicaOn returns the id of the replica on a node, 0 if it has none.
 func (e *election) replicaOn(node uint64) uint64 {
-	id, _ := replicaOn(e.state.visibleState().desc, node)
-	return id
+	return e.state.visible.desc.ReplicaOn(node).GetReplicaId()
 }
 
 // notLeader says who leads, as far as is known.
 func (e *election) notLeader() error {
-	return &rangepb.Error{Kind: rangepb.NotLeader, RangeID: e.state.visibleState().desc.RangeId, Leader: e.group.Leader()}
+	return &rangepb.Error{Kind: rangepb.NotLeader, RangeID: e.state.visible.desc.RangeId, Leader: e.group.Leader()}
 }
 
 // lookAtTransfer has a transfer go on.
@@ -194,9 +175,7 @@ func (l *leader) lookAtTransfer() {
 	if !l.transfer.under() {
 		return
 	}
-	if err := l.transfer.step(l.tick, hands{
-		latches: l.requests.givenLatches(), evaluated: l.grants.queue.len() > 0 || !l.proposals.none(), deactivating: l.sleep.deactivating,
-	}); err != nil {
+	if err := l.transfer.step(l); err != nil {
 		l.fail(err)
 	}
 }

@@ -17,8 +17,8 @@ func (e *election) replaceStaleCandidate(m *raftpb.Message, tick uint64) {
 	if m.GetType() != raftpb.MsgPreVote || !stale || e.needed {
 		return
 	}
-	desc, turn := e.state.visibleState().desc, e.turn()
-	mine := slices.Index(desc.Replicas, desc.ReplicaOn(e.nodeID))
+	desc, turn := e.state.visible.desc, e.turn()
+	mine := slices.Index(desc.Replicas, desc.ReplicaOn(e.env.NodeID))
 	theirs := slices.IndexFunc(desc.Replicas, func(r *rangepb.Replica) bool { return r.ReplicaId == m.GetFrom() })
 	if mine < 0 || theirs < 0 {
 		return
@@ -26,7 +26,7 @@ func (e *election) replaceStaleCandidate(m *raftpb.Message, tick uint64) {
 	if e.before(desc, theirs, mine) && !slices.Contains(e.gone, desc.Replicas[theirs].NodeId) {
 		turn--
 	}
-	e.needed, e.campaignAt = true, max(e.campaignAt, tick+uint64(turn*e.retryTicks))
+	e.needed, e.campaignAt = true, max(e.campaignAt, tick+uint64(turn*e.env.Limits.RetryTicks))
 }
 
 // needForWrite is need for a request that only this replica gets. If it was quiesced, no other is

@@ -9,6 +9,8 @@ type Worker interface {
 	Progress(rangeID uint64, bytes int64)
 	// ExpectEntry announces effects of that weight, before they are copied.
 	ExpectEntry(bytes int)
+	// SlackTicks is that of raftgroup.Config.
+	SlackTicks() int
 }
 
 const (
@@ -24,7 +26,7 @@ const (
 	quickDecodeBytes = 128 << 10
 )
 
-// work reports to a Worker, which may be nil.
+// work reports to a Worker.
 type work struct {
 	worker  Worker
 	rangeID uint64
@@ -33,16 +35,14 @@ type work struct {
 }
 
 func (w *work) progress(bytes int64) {
-	if w.done += bytes; w.worker != nil {
-		w.worker.Progress(w.rangeID, bytes)
-	}
+	w.done += bytes
+	w.worker.Progress(w.rangeID, bytes)
 }
 
 // expect reports effects that are about to be encoded or applied.
 func (w *work) expect(weight int64) {
-	if w.progress(weight); w.worker != nil {
-		w.worker.ExpectEntry(int(weight))
-	}
+	w.progress(weight)
+	w.worker.ExpectEntry(int(weight))
 }
 
 // spent reports what an evaluation has taken of its budget.

@@ -106,3 +106,5 @@ func TestRequestsWithoutEffectsAreEvaluatedInTurns(t *testing.T) {
 		t.Errorf("%d requests were answered after %d MiB of progress", answered, log.progress>>20)
 	}
 }
+
+func (*workLog) SlackTicks() int { return 0 }

@@ -34,9 +34,6 @@ func (in *Incoming) removeFrom(db *pebble.DB, store *mvcc.Store, end []byte) err
 
 // clipStream narrows the stream to what ClipAt allows, and returns the descriptor row to install.
 func (in *Incoming) clipStream(d *rangepb.RangeDescriptor, row []byte) ([]byte, error) {
-	if in.ClipAt == nil {
-		return row, nil
-	}
 	end, err := in.ClipAt(d)
 	kept, clipped := clip.Descriptor(d, end)
 	if err != nil || !clipped {

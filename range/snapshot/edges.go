@@ -7,8 +7,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/extension"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -26,15 +24,17 @@ func (e *EdgeError) Error() string {
 
 func (e *EdgeError) Unwrap() error { return e.Err }
 
-// ExciseChecker is the part of *engine.Engine that tells whether an excise is safe.
+// ExciseChecker is the part of *engine.Engine that makes an excise safe.
 type ExciseChecker interface {
 	CheckExcise(lower, upper []byte) error
+	// GuardExcise runs an excise, and guards its reads.
+	GuardExcise(span pebble.KeyRange, excise func() error) error
 }
 
 // CheckEdges must pass before a span's versions are excised, or Pebble may drop rows beyond the
 // span as well. A table that cannot be cut gives an *EdgeError.
 func CheckEdges(x ExciseChecker, span rangepb.Span) error {
-	err := x.CheckExcise(mvcc.VersionSpan(span.Start, endOf(span)))
+	err := x.CheckExcise(VersionsOf(span))
 	var cut interface{ AtUpper() bool }
 	if errors.As(err, &cut) {
 		return &EdgeError{Span: span, AtEnd: cut.AtUpper(), Err: err}
@@ -44,15 +44,11 @@ func CheckEdges(x ExciseChecker, span rangepb.Span) error {
 
 // excise drops the rows of a span and adds the tables, if any, in one step.
 func (in *Incoming) excise(db *pebble.DB, span pebble.KeyRange, tables ...string) error {
-	run := func() error {
+	return in.excises.GuardExcise(span, func() error {
 		if len(tables) == 0 {
 			return db.Excise(context.Background(), span)
 		}
 		_, err := db.IngestAndExcise(context.Background(), tables, nil, nil, span)
 		return err
-	}
-	if e, ok := in.excises.(extension.ExciseGuard[pebble.KeyRange]); ok {
-		return e.GuardExcise(span, run)
-	}
-	return run()
+	})
 }

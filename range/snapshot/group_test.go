@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -79,7 +80,7 @@ func (c *cluster) load(n *node) *member {
 		must(c.t, err)
 		m.machine.resolved = saved.Resolved
 	}
-	m.group, err = raftgroup.New(raftgroup.Config{ID: c.id, ReplicaID: n.id, Log: l, Machine: m.machine, Snapshots: true, KeepEntries: 4, KeepBytes: 1 << 10, MaxLogBytes: 1})
+	m.group, err = raftgroup.New(raftgroup.Config{ID: c.id, ReplicaID: n.id, Log: l, Machine: m.machine, Logger: zap.NewNop(), Budget: raftlog.Unbounded(), LogLimit: func() uint64 { return 0 }, SlackTicks: func() int { return 0 }, KeepEntries: 4, KeepBytes: 1 << 10, MaxLogBytes: 1})
 	must(c.t, err)
 	c.members[n.id] = m
 	return m
@@ -155,7 +156,7 @@ func (c *cluster) install(m *member, i *raftgroup.Install) {
 		must(c.t, in.Take(chunk))
 	}
 	must(c.t, in.Install(m.db, m.store, i.Rows))
-	must(c.t, m.group.Installed())
+	must(c.t, m.group.Installed(m.machine.Restored))
 }
 
 // A group over real data: a member that lags behind what is cut off, and one that knows
@@ -225,3 +226,5 @@ func TestGroupSendsAndInstallsSnapshots(t *testing.T) {
 	same(t, leader.node, c.members[2].node, 1, 2, rev)
 	same(t, leader.node, c.members[3].node, 1, 2, rev)
 }
+
+func (*machine) NeedsCommitted([]byte) bool { return false }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -26,7 +27,7 @@ const maxGroupRows = 256 << 20
 // into tables in a directory of its own, on the engine's file system. Not safe for
 // concurrent use.
 type Incoming struct {
-	// Rest, if it is set, is called between the steps of an install, which may be many.
+	// Rest is called between the steps of an install, which may be many. At first it does nothing.
 	Rest func()
 	// Absorbs is the local range, if any, that was merged into the snapshot's. Install replaces it
 	// with a tombstone. The caller has stopped it.
@@ -38,8 +39,8 @@ type Incoming struct {
 	// Clips, if it is set, is the descriptor of a replica that Remove keeps. It loses only the span,
 	// which has its upper keys, and gets no tombstone.
 	Clips *rangepb.RangeDescriptor
-	// ClipAt, if it is set, is given the stream's descriptor. If it returns a key of that span, the
-	// replica is installed clipped there (R11), and the header's span ends there from then on.
+	// ClipAt is given the stream's descriptor. If it returns a key of that span, the
+	// replica is installed clipped there (R11), and the header's span ends there from then on. At first it returns none.
 	ClipAt func(*rangepb.RangeDescriptor) (end []byte, err error)
 	// SortBytes is the memory for sorting the indexes. NewIncoming sets it.
 	SortBytes int
@@ -62,8 +63,8 @@ type Incoming struct {
 	keptUpper    []byte // of those that are installed
 	descriptor   bool
 
-	// onStep is told of each step of an install; for tests.
-	onStep func(step string)
+	// step is told of each step of an install; for tests.
+	step func(step string)
 
 	versions     tableSet
 	scratchFiles int
@@ -82,6 +83,7 @@ func NewIncoming(db *pebble.DB, opts *pebble.Options, excises ExciseChecker, dir
 	opts = opts.Clone()
 	opts.EnsureDefaults()
 	in := &Incoming{fs: opts.FS, dir: dir, excises: excises, opts: opts.MakeWriterOptions(len(opts.Levels)-1, db.TableFormat())}
+	in.Rest, in.step, in.ClipAt = func() {}, func(string) {}, func(*rangepb.RangeDescriptor) ([]byte, error) { return nil, nil }
 	in.SortBytes = int(min(opts.MemTableSize, maxSortBytes))
 	in.versions = tableSet{fs: in.fs, prefix: in.fs.PathJoin(dir, "versions"), opts: in.opts}
 	in.outline.Create = in.createScratch
@@ -130,7 +132,7 @@ func (in *Incoming) begin(body []byte) error {
 	if h.HasData == (h.Group == keys.MetaGroupID) {
 		return fmt.Errorf("%w: versions of group %d", ErrStream, h.Group)
 	}
-	in.lower, in.upper = mvcc.VersionSpan(h.Span.Start, endOf(h.Span))
+	in.lower, in.upper = VersionsOf(h.Span)
 	in.header, in.keptUpper = h, in.upper
 	return nil
 }
@@ -216,12 +218,7 @@ func (in *Incoming) end(body []byte) error {
 		return fmt.Errorf("%w: %d rows of %d bytes came, sent were %d of %d", ErrStream, in.rows, in.bytes, rows, size)
 	}
 	has := func(kind byte) bool {
-		for _, r := range in.groupRows {
-			if bytes.Equal(r.Key, keys.Group(in.header.Group, kind)) {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(in.groupRows, func(r raftlog.Row) bool { return bytes.Equal(r.Key, keys.Group(in.header.Group, kind)) })
 	}
 	if !has(keys.KindApplied) || !has(keys.KindConfState) || in.descriptor != in.header.HasData {
 		return fmt.Errorf("%w: rows of the group are missing", ErrStream)

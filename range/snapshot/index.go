@@ -90,7 +90,7 @@ func (w *indexWriter) each(visit func(key, value []byte) error) error {
 	rows := 0
 	return w.sorter.Each(func(key, value []byte) error {
 		rows++
-		if rows%restEveryRows == 0 && w.in.Rest != nil {
+		if rows%restEveryRows == 0 {
 			w.in.Rest()
 		}
 		return visit(key, value)

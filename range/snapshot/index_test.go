@@ -73,7 +73,7 @@ func TestIngestedIndexSurvivesCrashesAndFailures(t *testing.T) {
 		in := b.take(a.chunks(1))
 		in.SortBytes = 256
 		var crashed *vfs.MemFS
-		in.onStep = func(step string) {
+		in.step = func(step string) {
 			switch {
 			case step == fault:
 				crashed = b.fs.CrashClone(vfs.CrashCloneCfg{})
@@ -118,7 +118,7 @@ func TestInstallDoesNotCountItsNeighbour(t *testing.T) {
 	for _, c := range a.chunks(1) {
 		must(t, large.Take(c))
 	}
-	large.onStep = func(step string) {
+	large.step = func(step string) {
 		if step != "ingested" {
 			return
 		}

@@ -146,12 +146,6 @@ func (in *Incoming) ingest(db *pebble.DB, groupTable string, replaced rangepb.Sp
 	return db.Ingest(context.Background(), tables)
 }
 
-func (in *Incoming) step(name string) {
-	if in.onStep != nil {
-		in.onStep(name)
-	}
-}
-
 // replaced returns the span whose versions are replaced: that of the snapshot, with what
 // the replica and the absorbed range have today. What they have not split off yet is nobody
 // else's here. absorbed is nil if there is none, or if the replica has applied the merge meanwhile.
@@ -241,15 +235,15 @@ func finish(db *pebble.DB, group uint64, r *mvcc.Replacement) error {
 func Recover(db *pebble.DB, store *mvcc.Store, groups []uint64) (recovered []uint64, err error) {
 	for _, id := range groups {
 		key := keys.Group(id, keys.KindRestored)
-		row, closer, err := db.Get(key)
-		if errors.Is(err, pebble.ErrNotFound) {
-			continue
-		}
+		row, found, err := raftlog.GetRow(db, key)
 		if err != nil {
 			return recovered, fmt.Errorf("snapshot: range %d: %w", id, err)
 		}
+		if !found {
+			continue
+		}
 		floor, err := decodeMark(key, row)
-		if err = errors.Join(err, closer.Close()); err != nil {
+		if err != nil {
 			return recovered, fmt.Errorf("snapshot: range %d: %w", id, err)
 		}
 		saved, err := replica.Load(db, id)

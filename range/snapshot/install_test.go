@@ -50,7 +50,7 @@ func TestCrashDuringInstall(t *testing.T) {
 				if at == "" {
 					crashed = clone()
 				}
-				in.onStep = func(step string) {
+				in.step = func(step string) {
 					if step == at {
 						crashed = clone()
 					}
@@ -251,7 +251,7 @@ func TestOtherRangesGoOnDuringAnInstall(t *testing.T) {
 	in := b.take(a.chunks(1))
 	own := b.ownRows(in)
 	rev := int64(121)
-	in.onStep = func(string) {
+	in.step = func(string) {
 		for range 20 {
 			b.write(2, rev, put(fmt.Sprint("p", rev%30), "during", 1))
 			rev++

@@ -54,7 +54,7 @@ func TestPatchLeavesWhatAWholeCopyWould(t *testing.T) {
 			other := b.versions(rangepb.Span{Start: []byte("m")})
 			in := b.takePatch(a, 1)
 			var crashed *vfs.MemFS
-			in.onStep = func(step string) {
+			in.step = func(step string) {
 				if step == "ingested" && seed%3 == 0 {
 					crashed = b.fs.CrashClone(vfs.CrashCloneCfg{})
 				}

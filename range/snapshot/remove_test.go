@@ -34,7 +34,7 @@ func TestCrashDuringRemoval(t *testing.T) {
 				}
 				var crashed *vfs.MemFS
 				in := b.incoming("removal")
-				in.onStep = func(step string) {
+				in.step = func(step string) {
 					if step == at {
 						crashed = b.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rand.New(rand.NewPCG(1, 1))})
 					}

@@ -19,6 +19,8 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -66,8 +68,8 @@ type Header struct {
 	// Epoch is the range's. The receiver takes it from the descriptor, which comes before the
 	// versions; it is 0 until then.
 	Epoch uint64
-	// DiskBytes estimates what the versions take on the sender's disk. It is 0 if they are few, or the sender does not say.
-	// It travels in the message's RejectHint, which raft does not read in a snapshot, so earlier releases ignore it.
+	// DiskBytes estimates what the versions take on the sender's disk. It is 0 if they are few.
+	// It travels in the message's RejectHint, which raft does not read in a snapshot.
 	DiskBytes int64
 }
 
@@ -126,10 +128,6 @@ func (s *sum) open(chunk []byte) (kind byte, body []byte, err error) {
 	return chunk[0], chunk[1:n], nil
 }
 
-func appendBytes(dst, b []byte) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
-}
-
 // append encodes the header in the oldest version that can hold it.
 func (h *Header) append(dst []byte) ([]byte, error) {
 	message := proto.CloneOf(h.Message)
@@ -143,18 +141,14 @@ func (h *Header) append(dst []byte) ([]byte, error) {
 	if h.Floors == nil {
 		dst = append(dst, streamVersion)
 	} else {
-		dst = appendBytes(append(dst, floorsStreamVersion), h.Floors.Encode())
+		dst = protowire.AppendBytes(append(dst, floorsStreamVersion), h.Floors.Encode())
 	}
 	dst = binary.AppendUvarint(dst, h.Group)
 	dst = binary.AppendUvarint(dst, uint64(h.Floor))
-	if h.HasData {
-		dst = append(dst, 1)
-	} else {
-		dst = append(dst, 0)
-	}
-	dst = appendBytes(dst, h.Span.Start)
-	dst = appendBytes(dst, h.Span.End)
-	return appendBytes(dst, m), nil
+	dst = binary.AppendUvarint(dst, protowire.EncodeBool(h.HasData))
+	dst = protowire.AppendBytes(dst, h.Span.Start)
+	dst = protowire.AppendBytes(dst, h.Span.End)
+	return protowire.AppendBytes(dst, m), nil
 }
 
 // fields reads the parts of a body.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -92,22 +94,19 @@ func (s *Source) addVersions(group uint64) error {
 		return err
 	}
 	s.floors = gc.Min(s.floors, gc.Within(span.Start, span.End, gc.Unbounded, 0))
-	lower, upper := mvcc.VersionSpan(span.Start, endOf(span))
+	lower, upper := VersionsOf(span)
 	s.parts = append(s.parts, part{lower, upper})
 	s.header.Span, s.header.HasData, s.header.Floor = span, true, floor
 	return nil
 }
 
-// endOf returns the end of a span as mvcc wants it: nil for the end of the keyspace.
-func endOf(s rangepb.Span) []byte {
-	if len(s.End) == 0 {
-		return nil
-	}
-	return s.End
-}
-
 // VersionsOf returns the bounds of the engine rows that hold a span's versions.
-func VersionsOf(s rangepb.Span) (lower, upper []byte) { return mvcc.VersionSpan(s.Start, endOf(s)) }
+func VersionsOf(s rangepb.Span) (lower, upper []byte) {
+	if len(s.End) == 0 {
+		s.End = nil // mvcc's end of the keyspace
+	}
+	return mvcc.VersionSpan(s.Start, s.End)
+}
 
 // Header says what the stream is of. Its DiskBytes may be set before the first Next.
 func (s *Source) Header() *Header { return s.header }
@@ -165,7 +164,7 @@ func (s *Source) Next(dst []byte) (chunk []byte, last bool, err error) {
 
 func (s *Source) appendRow(b, key, value []byte) []byte {
 	before := len(b)
-	b = appendBytes(appendBytes(b, key), value)
+	b = protowire.AppendBytes(protowire.AppendBytes(b, key), value)
 	s.rows++
 	s.bytes += uint64(len(b) - before)
 	return b

@@ -3,6 +3,7 @@ package snapshot
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -12,11 +13,7 @@ import (
 // CheckSpans returns ErrOverlap if a key belongs to two replicas of a node, which must not
 // run then.
 func CheckSpans(replicas map[uint64]rangepb.Span) error {
-	ids := make([]uint64, 0, len(replicas))
-	for id := range replicas { // in any order: sorted below
-		ids = append(ids, id)
-	}
-	slices.SortFunc(ids, func(a, b uint64) int {
+	ids := slices.SortedFunc(maps.Keys(replicas), func(a, b uint64) int {
 		return cmp.Or(slices.Compare(replicas[a].Start, replicas[b].Start), cmp.Compare(a, b))
 	})
 	for i, id := range ids {

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -92,7 +94,7 @@ func forge(h *Header, rows [][2]string) (chunks [][]byte) {
 	size := 0
 	for _, r := range rows {
 		before := len(body)
-		body = appendBytes(appendBytes(body, []byte(r[0])), []byte(r[1]))
+		body = protowire.AppendBytes(protowire.AppendBytes(body, []byte(r[0])), []byte(r[1]))
 		size += len(body) - before
 	}
 	s.seal(&body, 0)

@@ -294,3 +294,8 @@ func same(t testing.TB, a, b *node, group uint64, from, to int64, leases ...int6
 func countRows(n *int64) func(*mvccpb.KeyValue) (bool, error) {
 	return func(*mvccpb.KeyValue) (bool, error) { *n++; return true, nil }
 }
+
+func (intact) GuardExcise(_ pebble.KeyRange, excise func() error) error { return excise() }
+
+// endOf returns the end of a span as mvcc wants it: nil for the end of the keyspace.
+func endOf(s rangepb.Span) []byte { return append([]byte(nil), s.End...) }

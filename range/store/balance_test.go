@@ -152,7 +152,7 @@ func TestFaultClosesAMemberBetweenWorkers(t *testing.T) {
 func TestMovesKeepTheOrderOfItems(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	begin(t, db, 1, 2, 3)
-	s, err := Open(Config{DB: db, Shards: 2, BusyBytes: 1, TickInterval: time.Millisecond,
+	s, err := open(Config{DB: db, Shards: 2, BusyBytes: 1, TickInterval: time.Millisecond,
 		Loader: func(id uint64) (Member, error) { return newLedger(db, id, 1) }})
 	must(t, err)
 	s.Start(context.Background())

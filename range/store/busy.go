@@ -2,8 +2,8 @@ package store
 
 import "time"
 
-// Busy returns how long each worker of the ranges has spent in rounds. The times are 0 without
-// Timings, and for a store that is driven from outside.
+// Busy returns how long each worker of the ranges has spent in rounds. The times are 0
+// for a store that is driven from outside.
 func (s *Store) Busy() []time.Duration {
 	busy := make([]time.Duration, s.cfg.Shards)
 	for i := range busy {

@@ -68,7 +68,7 @@ func (h *heartbeats) age() {
 }
 
 // repeat sends each remembered message once. slackTicks, unless 0, announces a large entry to the
-// receiver. It travels in RejectHint, which raft and older releases ignore in these messages.
+// receiver. It travels in RejectHint, which raft ignores in these messages.
 func (h *heartbeats) repeat(t Transport, slackTicks uint64) {
 	h.mu.Lock()
 	all := slices.Concat(h.previous, h.current)
@@ -99,7 +99,7 @@ func (s *Store) noteLargeEntries(m *raftpb.Message) {
 // this process before they have received it. Safe for concurrent use.
 func (s *Store) ExpectEntry(size int) {
 	ticks := s.ticksFor(size)
-	if s.allow(ticks) && s.cfg.Transport != nil && s.Err() == nil {
+	if s.allow(ticks) && s.Err() == nil {
 		for _, sh := range s.shards {
 			sh.heartbeats.repeat(s.cfg.Transport, uint64(ticks))
 		}

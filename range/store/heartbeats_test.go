@@ -54,7 +54,7 @@ func TestHeartbeatsContinueWhileALargeEntryOccupiesTheWorkers(t *testing.T) {
 			defer func() { must(t, db.Close()) }()
 			members := []*beating{{kind: raftpb.MsgHeartbeat}, {kind: raftpb.MsgHeartbeatResp}, {kind: raftpb.MsgHeartbeat}}
 			var sent sentMessages
-			s, err := Open(Config{DB: db, Shards: 1, Transport: &sent, Loader: func(id uint64) (Member, error) { return members[id], nil }})
+			s, err := open(Config{DB: db, Shards: 1, Transport: &sent, Loader: func(id uint64) (Member, error) { return members[id], nil }})
 			must(t, err)
 			work := func() {
 				for worked := true; worked; {
@@ -104,7 +104,7 @@ func TestHeartbeatsContinueWhileALargeEntryOccupiesTheWorkers(t *testing.T) {
 func TestAnnouncedEntryGivesSlackThatRunsOut(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer func() { must(t, db.Close()) }()
-	s, err := Open(Config{DB: db, Shards: 1, Loader: func(uint64) (Member, error) { return &beating{}, nil }})
+	s, err := open(Config{DB: db, Shards: 1, Loader: func(uint64) (Member, error) { return &beating{}, nil }})
 	must(t, err)
 	if s.ExpectEntry(largeEntryBytes - 1); s.SlackTicks() != 0 {
 		t.Errorf("a small entry gives %d ticks", s.SlackTicks())
@@ -135,9 +135,9 @@ func TestOtherNodesHearOfAnEntryBeforeItIsEncoded(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer func() { must(t, db.Close()) }()
 	loader := func(uint64) (Member, error) { return &beating{kind: raftpb.MsgHeartbeat}, nil }
-	follower, err := Open(Config{DB: db, Shards: 1, Loader: loader})
+	follower, err := open(Config{DB: db, Shards: 1, Loader: loader})
 	must(t, err)
-	leader, err := Open(Config{DB: db, Shards: 1, Loader: loader, Transport: sentTo{follower}})
+	leader, err := open(Config{DB: db, Shards: 1, Loader: loader, Transport: sentTo{follower}})
 	must(t, err)
 	leader.Load(1)
 	for range 2 {
@@ -157,7 +157,7 @@ func TestHeartbeatsContinueWhileAWorkerMakesProgress(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer func() { must(t, db.Close()) }()
 	var sent sentMessages
-	s, err := Open(Config{DB: db, Shards: 1, Transport: &sent, Loader: func(uint64) (Member, error) { return &beating{kind: raftpb.MsgHeartbeat}, nil }})
+	s, err := open(Config{DB: db, Shards: 1, Transport: &sent, Loader: func(uint64) (Member, error) { return &beating{kind: raftpb.MsgHeartbeat}, nil }})
 	must(t, err)
 	s.Load(1)
 	for range 2 {

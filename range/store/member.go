@@ -36,7 +36,7 @@ type Refuser interface {
 
 // Transport sends Raft messages to other nodes. Its methods must not block, and are
 // called by all shards' workers; a message that cannot be sent is dropped, which Raft
-// expects. A release of one node has none.
+// expects.
 type Transport interface {
 	// Send takes messages of a group, which nobody changes any more.
 	Send(group uint64, msgs []*raftpb.Message)

@@ -22,7 +22,7 @@ func (s *shard) takeRevivals(sl *slot) {
 	}
 	if sl.failure != nil {
 		for _, ev := range s.items[:last] {
-			refuse(ev, sl.failure)
+			Refuse(ev, sl.failure)
 		}
 		s.items, sl.failure = slices.Delete(s.items, 0, last), ErrReloaded
 	}

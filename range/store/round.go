@@ -34,7 +34,7 @@ func (s *Store) Tick() {
 		sh.mu.ticks = min(sh.mu.ticks+1, maxLateTicks)
 		sh.mu.Unlock()
 		sh.wakeUp()
-		if late && now <= max(s.repeatUntil.Load(), sh.workingUntil.Load()) && s.cfg.Transport != nil && s.Err() == nil {
+		if late && now <= max(s.repeatUntil.Load(), sh.workingUntil.Load()) && s.Err() == nil {
 			sh.heartbeats.repeat(s.cfg.Transport, 0)
 		}
 	}
@@ -167,7 +167,7 @@ func (s *shard) commit(r *Round) error {
 // send sends the round's messages. They promise nothing that the batch holds, so
 // followers write the entries of a leader while it does itself.
 func (s *shard) send(r *Round) {
-	if t := s.store.cfg.Transport; t != nil && len(r.sends) > 0 {
+	if t := s.store.cfg.Transport; len(r.sends) > 0 {
 		s.heartbeats.record(r.sends)
 		for _, o := range r.sends {
 			for _, m := range o.msgs {
@@ -340,7 +340,7 @@ func (s *shard) shut(err error) {
 		s.close(s.loaded[0], err)
 	}
 	for _, ev := range items {
-		refuse(ev, err)
+		Refuse(ev, err)
 	}
 	if s.round.Batch != nil {
 		// It was never committed; the error of dropping it changes nothing.

@@ -118,10 +118,9 @@ type syncing struct {
 	began time.Time // of its write; see now
 }
 
-// now is the time for took: zero if nobody is told, or the store is driven from
-// outside.
+// now is the time for took: zero if the store is driven from outside.
 func (s *shard) now() time.Time {
-	if s.toSync == nil || s.store.cfg.Timings.Write == nil {
+	if s.toSync == nil {
 		return time.Time{}
 	}
 	return time.Now()

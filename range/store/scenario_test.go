@@ -100,7 +100,7 @@ func (p *rounds) open(d *datadriven.TestData) {
 		return nil
 	}
 	var err error
-	p.store, err = Open(cfg)
+	p.store, err = open(cfg)
 	must(p.t, err)
 }
 

@@ -224,7 +224,7 @@ func (s *shard) visit(sl *slot) {
 	s.takeRevivals(sl)
 	if err := s.load(sl); err != nil {
 		for _, ev := range s.items {
-			refuse(ev, err)
+			Refuse(ev, err)
 		}
 		clear(s.items)
 		return

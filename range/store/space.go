@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"math"
 
 	"go.uber.org/zap"
 
@@ -26,10 +25,6 @@ func (s *Store) Disk() space.Usage {
 
 // PollSpace looks how much room there is. Start does it every tick.
 func (s *Store) PollSpace() error {
-	if s.cfg.FreeBytes == nil {
-		s.free.Store(math.MaxUint64)
-		return nil
-	}
 	free, err := s.cfg.FreeBytes()
 	if err != nil {
 		return fmt.Errorf("store: free space: %w", err)

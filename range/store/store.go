@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +20,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
-	"github.com/hawser-kv/hawser/space"
 )
 
 // metaGroup is the slot that always goes first.
@@ -41,18 +39,16 @@ var (
 	ErrNotServed = errors.New("store: group is not served")
 )
 
-// Config says how a store works. Zero values mean defaults.
+// Config says how a store works. Fields without a default are required.
 type Config struct {
 	// DB is the node's engine. The store commits to it and does not close it.
 	DB *pebble.DB
 	// Loader makes the member of a group, on the worker. An error refuses what
 	// waited for it; one that wraps ErrNotServed closes the slot for good.
 	Loader func(id uint64) (Member, error)
-	// Fault is shared with others who write to DB; see there. Default: the
-	// store's own.
-	Fault  *engine.Fault
-	Logger *zap.Logger
-	// Transport may be nil: messages to peers are dropped.
+	// Fault is shared with others who write to DB; see there.
+	Fault     *engine.Fault
+	Logger    *zap.Logger
 	Transport Transport
 	// Shards is the number of workers that the ranges are spread over. A range starts
 	// on the worker of its id modulo Shards, and moves by load. Default 1.
@@ -80,16 +76,12 @@ type Config struct {
 	// MaxItems bounds the items of one inbox that are handled before the next
 	// member has its turn. Default 1024.
 	MaxItems int
-	// Pacer gives the workers their turns under Start. May be nil.
+	// Pacer gives the workers their turns under Start.
 	Pacer *batching.Pacer
 
-	// FreeBytes says how much room the engine's disk has; see LowSpace. Default:
-	// none, and room is never low.
+	// FreeBytes says how much room the engine's disk has; see LowSpace.
 	FreeBytes func() (uint64, error)
-	// ReserveBytes is the room that is left for what is under way, compactions
-	// and deletes. Default 256 MiB.
-	ReserveBytes uint64
-	// Reserve, unless nil, replaces ReserveBytes for a disk whose size can change. It must not block.
+	// Reserve returns the room that is left for what is under way, compactions and deletes. It must not block.
 	Reserve func() uint64
 
 	// Timings are told how long things take. Under Start only: who drives the store
@@ -105,7 +97,7 @@ type Config struct {
 	ManualSync bool
 }
 
-// Timings take durations. All are called by the shards' workers, or all are nil.
+// Timings take durations. They are called by the shards' workers.
 type Timings struct {
 	// Write: a batch was given to the engine, which put it into its log's buffer and
 	// its memtable.
@@ -118,12 +110,6 @@ type Timings struct {
 }
 
 func (c *Config) ensureDefaults() {
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
-	if c.Fault == nil {
-		c.Fault = engine.NewFault()
-	}
 	c.Shards = cmp.Or(c.Shards, 1)
 	c.BusyBytes = cmp.Or(c.BusyBytes, 4<<20)
 	c.TickInterval = cmp.Or(c.TickInterval, 100*time.Millisecond)
@@ -131,28 +117,6 @@ func (c *Config) ensureDefaults() {
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 4<<20)
 	c.MaxPasses = cmp.Or(c.MaxPasses, 16)
 	c.MaxItems = cmp.Or(c.MaxItems, 1024)
-	if c.Reserve == nil {
-		fixed := cmp.Or(c.ReserveBytes, space.Reserve)
-		c.Reserve = func() uint64 { return fixed }
-	}
-}
-
-func (c *Config) validate() error {
-	var errs []error
-	if c.DB == nil {
-		errs = append(errs, errors.New("no engine"))
-	}
-	if c.Loader == nil {
-		errs = append(errs, errors.New("no loader"))
-	}
-	if c.Shards < 1 || c.MaxSyncs < 1 || c.MaxBatchBytes < 1 || c.MaxPasses < 1 || c.MaxItems < 1 {
-		errs = append(errs, fmt.Errorf("limits below 1: %d shards, %d syncs, %d bytes, %d passes, %d items",
-			c.Shards, c.MaxSyncs, c.MaxBatchBytes, c.MaxPasses, c.MaxItems))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("store: config: %w", err)
-	}
-	return nil
 }
 
 // Store hosts the members of a node.
@@ -178,9 +142,6 @@ type Store struct {
 // RunRound, Tick and, under ManualSync, SyncNext from one thread.
 func Open(cfg Config) (*Store, error) {
 	cfg.ensureDefaults()
-	if err := cfg.validate(); err != nil {
-		return nil, err
-	}
 	s := &Store{cfg: cfg, busy: make([]atomic.Int64, cfg.workers())}
 	for i := range cfg.workers() {
 		s.shards = append(s.shards, newShard(s, i))
@@ -221,11 +182,12 @@ func (s *Store) Post(id uint64, ev any) {
 		s.noteLargeEntries(m)
 	}
 	if err := s.shardOf(id).post(id, ev); err != nil {
-		refuse(ev, err)
+		Refuse(ev, err)
 	}
 }
 
-func refuse(ev any, err error) {
+// Refuse answers an inbox item with an error, if its sender waits for an answer.
+func Refuse(ev any, err error) {
 	if r, ok := ev.(Refuser); ok {
 		r.Refuse(err)
 	}

@@ -499,7 +499,7 @@ func TestTicksReachWhoWantsThem(t *testing.T) {
 	defer db.Close()
 	var ticked []string
 	members := map[uint64]*clock{1: {name: "1", wants: true, log: &ticked}, 2: {name: "2", log: &ticked}, 3: {name: "3", wants: true, log: &ticked}}
-	s, err := Open(Config{DB: db, ManualSync: true, Loader: func(id uint64) (Member, error) { return members[id], nil }})
+	s, err := open(Config{DB: db, ManualSync: true, Loader: func(id uint64) (Member, error) { return members[id], nil }})
 	must(t, err)
 	defer s.Stop()
 	for _, id := range []uint64{3, 2, 1} {
@@ -550,7 +550,7 @@ func scripts(t *testing.T, change func(*Config)) *Store {
 	if change != nil {
 		change(&cfg)
 	}
-	s, err := Open(cfg)
+	s, err := open(cfg)
 	must(t, err)
 	t.Cleanup(func() { s.Stop(); must(t, db.Close()) })
 	return s
@@ -615,7 +615,7 @@ func TestDurableWithoutSyncWaitsForThoseBefore(t *testing.T) {
 func TestSyncCoversOnlyWhatWasCommittedBeforeIt(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	db := openDB(t, fs)
-	s, err := Open(Config{DB: db, ManualSync: true, Loader: func(uint64) (Member, error) { return new(script), nil }})
+	s, err := open(Config{DB: db, ManualSync: true, Loader: func(uint64) (Member, error) { return new(script), nil }})
 	must(t, err)
 	defer func() { s.Stop(); must(t, db.Close()) }()
 	var reported []string
@@ -727,8 +727,8 @@ func TestLowSpaceBeginsAtTheReserveAndEndsWithAMargin(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer db.Close()
 	free := uint64(1000)
-	s, err := Open(Config{
-		DB: db, ManualSync: true, ReserveBytes: 100,
+	s, err := open(Config{
+		DB: db, ManualSync: true, Reserve: func() uint64 { return 100 },
 		Loader:    func(uint64) (Member, error) { return nil, errors.New("none") },
 		FreeBytes: func() (uint64, error) { return free, nil },
 	})
@@ -742,15 +742,6 @@ func TestLowSpaceBeginsAtTheReserveAndEndsWithAMargin(t *testing.T) {
 		must(t, s.PollSpace())
 		if s.LowSpace() != step.low {
 			t.Errorf("%d bytes free: low is %v", free, s.LowSpace())
-		}
-	}
-}
-
-func TestConfigIsChecked(t *testing.T) {
-	_, err := Open(Config{Shards: -1})
-	for _, want := range []string{"no engine", "no loader", "limits below 1"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v does not say %q", err, want)
 		}
 	}
 }

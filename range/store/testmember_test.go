@@ -1,20 +1,25 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
+	"github.com/hawser-kv/hawser/space"
 )
 
 func must(t testing.TB, err error) {
@@ -98,7 +103,7 @@ func newLedger(db *pebble.DB, id, replica uint64) (*ledger, error) {
 		return nil, err
 	}
 	l.count, l.hash = decodeLedger(a.Machine)
-	l.group, err = raftgroup.New(raftgroup.Config{ID: id, ReplicaID: replica, Log: log, Machine: l})
+	l.group, err = raftgroup.New(raftgroup.Config{ID: id, ReplicaID: replica, Log: log, Machine: l, Logger: zap.NewNop(), Budget: raftlog.Unbounded(), LogLimit: func() uint64 { return 0 }, SlackTicks: func() int { return 0 }})
 	l.raft = raftgroup.NewDriver(l.group, nil)
 	return l, err
 }
@@ -207,7 +212,7 @@ func (l *ledger) Flush(r *Round) {
 			}
 		})
 	}
-	if l.sleep && l.group.Quiet() && len(l.waiting) == 0 {
+	if s := l.group.Status(); l.sleep && s.Applied == s.LastIndex && !l.group.HasReady() && len(l.waiting) == 0 {
 		r.Unload()
 	}
 }
@@ -275,7 +280,7 @@ func newRig(t testing.TB, db *pebble.DB, change func(*Config)) *rig {
 		change(&cfg)
 	}
 	var err error
-	r.store, err = Open(cfg)
+	r.store, err = open(cfg)
 	must(t, err)
 	return r
 }
@@ -327,3 +332,26 @@ func (quietLogger) Fatalf(format string, args ...any) {
 	}
 	panic(fatal)
 }
+
+// nowhere is a transport that drops all messages.
+type nowhere struct{}
+
+func (nowhere) Send(uint64, []*raftpb.Message) {}
+func (nowhere) Flush()                         {}
+
+// open opens a store, and gives it what the test does not care about.
+func open(c Config) (*Store, error) {
+	c.Logger, c.Fault, c.Transport = cmp.Or(c.Logger, zap.NewNop()), cmp.Or(c.Fault, engine.NewFault()), cmp.Or[Transport](c.Transport, nowhere{})
+	if c.FreeBytes == nil {
+		c.FreeBytes = func() (uint64, error) { return math.MaxUint64, nil }
+	}
+	if c.Reserve == nil {
+		c.Reserve = func() uint64 { return space.Reserve }
+	}
+	if ignore := func(time.Duration) {}; c.Timings.Write == nil {
+		c.Timings = Timings{ignore, ignore, ignore}
+	}
+	return Open(c)
+}
+
+func (*ledger) NeedsCommitted([]byte) bool { return false }

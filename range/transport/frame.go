@@ -5,7 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"math/bits"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -177,15 +178,13 @@ type decoder struct {
 
 func (d *decoder) uvarint() uint64 {
 	v, n := binary.Uvarint(d.rest)
-	if n <= 0 || n != uvarintLen(v) { // one encoding only
+	if n <= 0 || n != protowire.SizeVarint(v) { // one encoding only
 		d.bad, d.rest = true, nil
 		return 0
 	}
 	d.rest = d.rest[n:]
 	return v
 }
-
-func uvarintLen(v uint64) int { return max(1, (bits.Len64(v)+6)/7) }
 
 func (d *decoder) byte() byte {
 	if len(d.rest) == 0 {

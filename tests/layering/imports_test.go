@@ -84,7 +84,6 @@ internal/codec/pbregistry
 internal/deposit       durable proto/placementpb proto/rangepb range/keys  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/deposit/depositrpc internal/deposit proto/depositpb               !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 internal/eventlog      durable proto/adminpb proto/placementpb proto/rangepb range/keys  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-internal/extension     mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os
 internal/kube                                                              !time !net !os !k8s.io !sigs.k8s.io
 internal/migrate       mvcc/counts proto/placementpb                       !time !net !os
 internal/process/fatal                                                     !net
@@ -131,7 +130,7 @@ range/raftlog          durable range/keys range/shortage                   !time
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
 range/internal/clip    durable mvcc proto/rangepb range/keys               !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/internal/flow    proto/rangepb                                       !net !os
-range/replica          stages range/internal/flow range/internal/clip durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
+range/replica          stages range/internal/flow range/internal/clip durable range/store range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
 range/engine           loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys space  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/host             range/internal/flow durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/... space  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
@@ -140,7 +139,7 @@ range/remote           mvcc proto/...                                      !net 
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/peernet          loglimit range/peernet/route                        !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/transport        loglimit range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/snapshot         internal/storage/gc internal/extension range/internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
+range/snapshot         internal/storage/gc range/internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/internal/scrub   durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/integrity        internal/storage/gc range/internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
 range/stats/internal/sizerows durable range/keys                           !time !net !os
@@ -155,7 +154,7 @@ placement/meta         internal/tenancy/floors durable placement/auth range/keys
 placement/control      internal/capacity/load space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/sequencer    internal/tenancy/hold internal/tenancy/floors placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/contact      -  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/catchup      internal/extension placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/catchup      placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/expiry       -  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/autocompact  mvcc                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/retention    internal/tenancy/history internal/storage/gc internal/tenancy/floors mvcc proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -175,7 +174,7 @@ space/alarm            placement/retry proto/placementpb                   !net 
 space/prefixquota      internal/tenancy/history mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/quota                                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/budget                                                               !time !net !os
-space/reclaim          internal/extension range/engine                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+space/reclaim          range/engine                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
 # proxy: owns no data, so it never sees the engine
 proxy/internal/fairshare                                                   !time !net !os
@@ -187,8 +186,8 @@ proxy/internal/joining                                                     !time
 proxy/internal/largejson proxy/internal/spill                              !time !os
 proxy/internal/spill   backup/scratch proxy/internal/fairshare             !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/remote           internal/extension proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/router           proto/depositpb internal/deposit internal/storage/gc internal/extension internal/codec/kvcodec proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/remote           proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/router           proto/depositpb internal/deposit internal/storage/gc internal/codec/kvcodec proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/tenant           proxy/internal/spill mvcc proto/placementpb         !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/userlimit        proxy/userlimit/internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/internal/callstats proto/adminpb                                     !net !os
@@ -201,7 +200,7 @@ proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb prot
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/internal/movein  internal/extension proto/adminpb mvcc mvcc/spans proto/placementpb proxy/standby  !net !os
+proxy/internal/movein  proto/adminpb mvcc mvcc/spans proto/placementpb proxy/standby  !net !os
 proxy/gateway          proxy/internal/largejson proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            proxy/internal/joining internal/storage/gc internal/process/invariants mvcc mvcc/spans proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -223,9 +222,9 @@ backup/tenantimport    backup/... mvcc placement/auth proto/adminpb proto/placem
 follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/load            internal/storage/gc internal/tenancy/floors backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/internal/tenantcopy internal/tenancy/bulkload backup follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
-follow                 internal/extension backup/scratch follow/internal/tenantcopy placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow                 backup/scratch follow/internal/tenantcopy placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load internal/tenancy/cutover proto/adminpb  !net !os !google.golang.org/grpc
-follow/grpcsource      internal/extension proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+follow/grpcsource      proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # cmd knows everybody; its flags and commands know no data
 cmd/version
@@ -236,7 +235,7 @@ cmd/hawser/internal/kubeobject internal/kube                               !net 
 cmd/hawser/internal/valuetext cmd/hawser/internal/kubeobject internal/kube  !net !os
 cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject internal/kube internal/tenancy/bulkload  !net !os
 cmd/hawser/internal/past cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb  !net !os
-cmd/hawser             internal/textfile cmd/hawser/internal/... internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/hawser             internal/textfile cmd/hawser/internal/... internal/eventlog backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library
 embed/internal/disk

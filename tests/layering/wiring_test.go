@@ -72,7 +72,7 @@ func isOwnMethod(m *ast.Field) bool {
 func TestWiringFailsAtCompileTime(t *testing.T) {
 	product := slices.DeleteFunc(goFiles(t), func(f *goFile) bool { return f.isTest || strings.HasPrefix(f.name, "tests/") })
 	for _, place := range uncheckedAssertions(product) {
-		t.Errorf("%s: a misspelt method would switch this off unnoticed: pass a typed value or, for a released interface, see internal/extension", place)
+		t.Errorf("%s: a misspelt method would switch this off unnoticed: pass a typed value", place)
 	}
 }
 

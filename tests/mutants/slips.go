@@ -20,7 +20,7 @@ var slipMutants = []mutant{
 	{
 		name: "report-uncommitted-decided", rule: "R7",
 		change: "A leader that registers again reports a decided transaction that is only in its uncommitted tail.",
-		edits:  []edit{{"range/replica/decided.go", "visible := d.Revision <= l.state.visibleState().resolved", "visible := d.Revision <= l.proposals.revision"}},
+		edits:  []edit{{"range/replica/decided.go", "visible := d.Revision <= l.state.visible.resolved", "visible := d.Revision <= l.proposals.revision"}},
 	},
 	{
 		name: "durable-after-oldest-sync", rule: "R4",

@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/space"
 )
 
 // lone is the node.Peers of a core without a network. Its owner attaches the client to the placement service.
@@ -51,6 +52,7 @@ func loneConfig(e engine.Config) node.CoreConfig {
 			},
 			Resources: node.NewResources(time.Second), Logger: zap.NewNop(), Now: time.Now, Tick: 100 * time.Millisecond, ElectionTicks: 10,
 		},
-		Engine: e, Store: store.Config{ManualSync: true}, Connect: connectAlone, Random: rand.Reader,
+		Engine: e, Connect: connectAlone, Random: rand.Reader,
+		Store: store.Config{ManualSync: true, FreeBytes: func() (uint64, error) { return 1 << 40, nil }, Reserve: func() uint64 { return space.Reserve }},
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/stats"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/space"
 )
 
 // newIDs gives the nodes of a cluster their ids, and one that is alone any.
@@ -134,6 +135,7 @@ func (n *simNode) config() node.CoreConfig {
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true,
 			BusyBytes: 1, // Ranges move between workers under any load.
+			Reserve:   func() uint64 { return space.Reserve },
 			FreeBytes: func() (uint64, error) {
 				if n.full {
 					return 0, nil

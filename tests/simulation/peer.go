@@ -203,9 +203,12 @@ func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, 
 	}
 	out := &rangepb.WriteResponse{}
 	return p.call(m, func(err error) { done(out, err) }, func(x *exchange) {
-		x.refuse(p.to.core.Remote.StartWrite(proto.CloneOf(m), func(r rangeremote.WriteResult) {
-			result, err := r.Encode()
-			x.answer(out, result, err)
+		x.refuse(p.to.core.Remote.StartWrite(0, proto.CloneOf(m), func(r rangeremote.WriteResult) {
+			if a := r.Encode(); a.Malformed != "" {
+				x.answer(nil, nil, status.Error(codes.InvalidArgument, a.Malformed))
+			} else {
+				x.answer(out, a.Answer, nil)
+			}
 		}))
 	})
 }

@@ -107,7 +107,7 @@ func (p *pod) start() {
 	p.candidate = join.NewCandidate(join.CandidateConfig{
 		Node: s.joinNode(p.url, s.newID(), podNetwork{p}), Replicas: w.opt.Replicas,
 		Promise: p.promise, StorePromise: func(promise *placementpb.JoinPromise) error { p.promise = promise; return nil },
-		MaxVersion: placementpb.MaxVersion, Now: p.tasks.Now, Logger: zap.NewNop(), AwaitWitnesses: true,
+		MaxVersion: placementpb.MaxVersion, Now: p.tasks.Now, Logger: zap.NewNop(),
 	})
 	p.tasks.group.GoChecked(func(t *background.Task) error {
 		ticket, err := p.candidate.Run(t)
@@ -433,7 +433,8 @@ func (n podNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*p
 func (s *pods) phantom(url string) *join.Candidate {
 	if s.phantoms[url] == nil {
 		now := startTime
-		s.phantoms[url] = join.NewCandidate(join.CandidateConfig{Node: s.joinNode(url, s.newID(), nil), Now: func() time.Time { return now }})
+		s.phantoms[url] = join.NewCandidate(join.CandidateConfig{Node: s.joinNode(url, s.newID(), nil), Now: func() time.Time { return now },
+			StorePromise: func(*placementpb.JoinPromise) error { return nil }})
 		now = now.Add(time.Hour)
 	}
 	return s.phantoms[url]

@@ -131,18 +131,6 @@ func (t *Table) Tunnelled(id, via uint64) {
 	}
 }
 
-// Reachable returns the peers that have just answered over the direct link. Relayed peers
-// are left out, so a route has at most one relay.
-func (t *Table) Reachable() []uint64 {
-	var ids []uint64
-	for _, p := range t.peers {
-		if p.answered <= freshTicks {
-			ids = append(ids, p.id)
-		}
-	}
-	return ids
-}
-
 // Route returns the route to a peer.
 func (t *Table) Route(id uint64) Route {
 	if p := t.find(id); p != nil {
