@@ -4,6 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/placement/retry"
@@ -25,6 +30,21 @@ func askError(ctx context.Context, err error) error {
 		return endOf(ctx)
 	}
 	return fmt.Errorf("%w (%w)", router.ErrUnknownFate, err)
+}
+
+// call calls another node, and waits for its answer.
+func (f *Frontend) call(ctx context.Context, node uint64, method string, in, out proto.Message, timeout time.Duration) error {
+	answered := make(chan error, 1)
+	defer context.AfterFunc(ctx, f.Keyspace.Ranges.Call(node, method, in, out, timeout, func(err error) { answered <- err }))()
+	return <-answered
+}
+
+// checkCluster returns the status for a request that is meant for another cluster, or nil.
+func (s *session) checkCluster(id uint64) error {
+	if id != s.ClusterID {
+		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", s.ClusterID, id)
+	}
+	return nil
 }
 
 func endOf(ctx context.Context) error {

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/background"
@@ -73,27 +72,17 @@ func startBackups(c *Core, g *background.Group) {
 }
 
 // BackupState implements admin.BackupProgress.
-func (p placementAdmin) BackupState() *placementpb.BackupState { return p.front.BackupProgress.State() }
+func (p placementAdmin) BackupState() *placementpb.BackupState { return p.BackupProgress.State() }
 
 // rejectBackupSettings tells an operator at once what this member would refuse to use, or returns nil.
 func (p placementAdmin) rejectBackupSettings(s *placementpb.Settings) *placementpb.PlacementResult {
-	if access := p.front.local.backups; access != nil {
+	if access := p.local.backups; access != nil {
 		if err := access.CheckNew(s.GetBackupUrl(), s.GetBackupRecipients()); err != nil {
 			return &placementpb.PlacementResult{Outcome: placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID, Message: err.Error()}
 		}
 	}
 	return nil
 }
-
-var (
-	descBackupAge = prometheus.NewDesc("hawser_backup_age_seconds",
-		"Time since the last successful scheduled backup began. Without one, time since the first attempt or, before that, the first scrape.", nil, nil)
-	descBackupInterval = prometheus.NewDesc("hawser_backup_interval_seconds", "Value of the cluster setting backup-interval.", nil, nil)
-	descBackupSuccess  = prometheus.NewDesc("hawser_backup_last_success_timestamp_seconds",
-		"Unix time at which the last successful scheduled backup began, or 0.", nil, nil)
-	descBackupRevision = prometheus.NewDesc("hawser_backup_revision", "Revision of the last successful scheduled backup, or 0.", nil, nil)
-	descBackupFailing  = prometheus.NewDesc("hawser_backup_failing", "1 if the last scheduled backup or its pruning failed.", nil, nil)
-)
 
 // backupCollector exports a node's copy of the progress, so the age keeps growing without a quorum.
 type backupCollector struct {
@@ -118,25 +107,16 @@ func (c *backupCollector) state(url string) *placementpb.BackupState {
 	return c.unattempted
 }
 
-// Describe sends nothing, because the series come and go with the setting.
-func (*backupCollector) Describe(chan<- *prometheus.Desc) {}
-
-func (c *backupCollector) Collect(metrics chan<- prometheus.Metric) {
+func (c *backupCollector) collect(s samples) {
 	policy := c.front.backupPolicy()
 	state := c.state(policy.URL)
 	if state == nil {
 		return
 	}
-	gauge := func(d *prometheus.Desc, value float64) {
-		metrics <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value)
-	}
-	gauge(descBackupAge, state.Age(c.front.clock.Now()).Seconds())
-	gauge(descBackupInterval, policy.Interval.Seconds())
-	gauge(descBackupSuccess, float64(state.SuccessUnixMs)/1000)
-	gauge(descBackupRevision, float64(state.Revision))
-	if state.Error != "" {
-		gauge(descBackupFailing, 1)
-	} else {
-		gauge(descBackupFailing, 0)
-	}
+	s.gauge("hawser_backup_age_seconds", "Time since the last successful scheduled backup began. Without one, time since the first attempt or, before that, the first scrape.",
+		state.Age(c.front.clock.Now()).Seconds())
+	s.gauge("hawser_backup_interval_seconds", "Value of the cluster setting backup-interval.", policy.Interval.Seconds())
+	s.gauge("hawser_backup_last_success_timestamp_seconds", "Unix time at which the last successful scheduled backup began, or 0.", float64(state.SuccessUnixMs)/1000)
+	s.gauge("hawser_backup_revision", "Revision of the last successful scheduled backup, or 0.", float64(state.Revision))
+	s.flag("hawser_backup_failing", "1 if the last scheduled backup or its pruning failed.", state.Error != "")
 }

@@ -14,12 +14,14 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 )
 
-// securedPorts checks the TLS files of a server for the status. TLS reads them for each new connection, so a
+// securedPorts checks the TLS files of a server for the status and the metrics. TLS reads them for each new connection, so a
 // bad file shows nowhere else until an open connection breaks. The zero value has no ports.
 type securedPorts struct {
 	mu sync.Mutex
 	// byName has "client", "peer" or both.
 	byName map[string]securedPort
+	// expires has the last known end of each file's certificate, by flag.
+	expires map[string]time.Time
 }
 
 // securedPort is the TLS configuration of one port.
@@ -39,9 +41,12 @@ func (s *securedPorts) add(name, prefix string, info transport.TLSInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byName == nil {
-		s.byName = map[string]securedPort{}
+		s.byName, s.expires = map[string]securedPort{}, map[string]time.Time{}
 	}
 	s.byName[name] = port
+	if len(port.authorities) > 0 {
+		s.expires[prefix+"trusted-ca-file"] = authorityExpiry(port.authorities, readCertificates(info.CertFile))
+	}
 }
 
 // faults says why new connections, or the next start, would fail at a time. Each text begins with a flag.

@@ -5,40 +5,8 @@ import (
 	"encoding/pem"
 	"os"
 	"slices"
-	"sync"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 )
-
-var certificateExpiryDesc = prometheus.NewDesc("hawser_certificate_expiration_timestamp_seconds",
-	"Unix time at which the certificate in the file of each flag expires.", []string{"flag"}, nil)
-
-// certificateExpiry exports when the certificates in use expire. The zero value exports nothing.
-type certificateExpiry struct {
-	mu sync.Mutex
-	// files are read at each scrape, as they are for each connection. Both maps are by flag.
-	files   map[string]string
-	expires map[string]time.Time
-}
-
-// add exports the files of a port, whose flags have a prefix. Its CA file is read only now, as it is for TLS.
-func (c *certificateExpiry) add(prefix string, info transport.TLSInfo) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.files == nil {
-		c.files, c.expires = map[string]string{}, map[string]time.Time{}
-	}
-	for flag, file := range map[string]string{prefix + "cert-file": info.CertFile, prefix + "client-cert-file": info.ClientCertFile} {
-		if file != "" {
-			c.files[flag] = file
-		}
-	}
-	if authorities := readCertificates(info.TrustedCAFile); len(authorities) > 0 {
-		c.expires[prefix+"trusted-ca-file"] = authorityExpiry(authorities, readCertificates(info.CertFile))
-	}
-}
 
 // authorityExpiry returns when the last authority that has signed the chain expires, or the last of
 // all if none has. A bundle may keep expired ones that nobody uses.
@@ -65,18 +33,19 @@ func readCertificates(file string) (certificates []*x509.Certificate) {
 	return certificates
 }
 
-func (c *certificateExpiry) Describe(ch chan<- *prometheus.Desc) { ch <- certificateExpiryDesc }
-
-// Collect keeps the last time of a file that cannot be read, as while it is replaced.
-func (c *certificateExpiry) Collect(ch chan<- prometheus.Metric) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for flag, file := range c.files {
-		if chain := readCertificates(file); len(chain) > 0 {
-			c.expires[flag] = slices.MinFunc(chain, byExpiry).NotAfter
+// collect exports when the certificates in use expire. Their files are read at each scrape, as they are for each
+// connection. One that cannot be read, as while it is replaced, keeps its last time.
+func (s *securedPorts) collect(out samples) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.byName {
+		for flag, file := range map[string]string{"cert-file": p.info.CertFile, "client-cert-file": p.info.ClientCertFile} {
+			if chain := readCertificates(file); len(chain) > 0 {
+				s.expires[p.prefix+flag] = slices.MinFunc(chain, byExpiry).NotAfter
+			}
 		}
 	}
-	for flag, at := range c.expires {
-		ch <- prometheus.MustNewConstMetric(certificateExpiryDesc, prometheus.GaugeValue, float64(at.Unix()), flag)
+	for flag, at := range s.expires {
+		out.gauge("hawser_certificate_expiration_timestamp_seconds", "Unix time at which the certificate in the file of each flag expires.", float64(at.Unix()), "flag", flag)
 	}
 }

@@ -32,10 +32,10 @@ func TestCertificateExpiryFollowsTheFiles(t *testing.T) {
 	appendTo(ca.File, until(soon.AddDate(1, 0, 0)))
 	pair := until(soon)
 
-	var expiry certificateExpiry
+	var ports securedPorts
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(&expiry)
-	expiry.add("peer-", transport.TLSInfo{CertFile: pair.Cert, TrustedCAFile: ca.File})
+	registry.MustRegister(collector(ports.collect))
+	ports.add("peer", "peer-", transport.TLSInfo{CertFile: pair.Cert, TrustedCAFile: ca.File})
 	want := func(when string, at time.Time) {
 		t.Helper()
 		families, err := registry.Gather()

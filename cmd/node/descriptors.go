@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"go.uber.org/zap"
 )
@@ -25,6 +26,16 @@ const (
 	// hold all others do not starve health checks.
 	metricsConnections = 16
 )
+
+// descriptorLimit is how many file descriptors the process may have, 0 if that is
+// not known. The runtime has raised the soft limit to the hard one.
+func descriptorLimit() uint64 {
+	var l syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
+		return 0
+	}
+	return uint64(l.Cur)
+}
 
 // connectionLimit returns what a limit of file descriptors leaves for connections beside the engine's
 // open files. Both limits are 0 if there is none.

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/cmd/version"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -24,21 +25,14 @@ const collectTimeout = 30 * time.Second
 
 // Diagnose implements proxy.Cluster.
 func (p placementAdmin) Diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
-	n, c := p.process, p.front
-	if r.NodeId == 0 || r.NodeId == c.NodeID {
-		return n.collectDiagnostics(ctx, r.CpuSeconds), nil
+	if r.NodeId == 0 || r.NodeId == p.NodeID {
+		return p.process.collectDiagnostics(ctx, r.CpuSeconds), nil
 	}
-	resp, answered := &adminpb.DiagnoseResponse{}, make(chan error, 1)
-	cancel := c.Keyspace.Ranges.Call(r.NodeId, adminpb.Diagnostics_Collect_FullMethodName,
-		&adminpb.CollectRequest{ClusterId: c.ClusterID, CpuSeconds: r.CpuSeconds}, resp,
-		collectTimeout+time.Duration(r.CpuSeconds)*time.Second, func(err error) { answered <- err })
-	defer context.AfterFunc(ctx, cancel)()
-	switch err := <-answered; status.Code(err) {
-	case codes.OK:
-		return resp, nil
-	default:
+	req, resp := &adminpb.CollectRequest{ClusterId: p.ClusterID, CpuSeconds: r.CpuSeconds}, &adminpb.DiagnoseResponse{}
+	if err := p.call(ctx, r.NodeId, adminpb.Diagnostics_Collect_FullMethodName, req, resp, collectTimeout+time.Duration(r.CpuSeconds)*time.Second); err != nil {
 		return nil, status.Errorf(codes.Unavailable, "hawser: node %x does not answer: %v", r.NodeId, err)
 	}
+	return resp, nil
 }
 
 // diagnosticsServer gives other servers this member's files.
@@ -49,8 +43,8 @@ type diagnosticsServer struct {
 
 // Collect implements adminpb.DiagnosticsServer.
 func (s diagnosticsServer) Collect(ctx context.Context, r *adminpb.CollectRequest) (*adminpb.DiagnoseResponse, error) {
-	if ours := s.n.core.ClusterID; r.ClusterId != ours {
-		return nil, status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", ours, r.ClusterId)
+	if err := s.n.core.checkCluster(r.ClusterId); err != nil {
+		return nil, err
 	}
 	return s.n.collectDiagnostics(ctx, min(r.CpuSeconds, adminpb.MaxProfileSeconds)), nil
 }
@@ -105,10 +99,6 @@ func profileCPU(ctx context.Context, w io.Writer, length time.Duration) error {
 		return errors.New("another CPU profile is running; try again later")
 	}
 	defer pprof.StopCPUProfile()
-	select {
-	case <-time.After(length):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	waits.Sleep(ctx, length)
+	return ctx.Err()
 }

@@ -118,7 +118,7 @@ const forceTimeouts = 3
 // majorityRuns implements datadir.Force.MajorityRuns.
 func (n *process) majorityRuns(ctx context.Context, self engine.Identity, members *placementpb.NodeList) (runs bool, err error) {
 	c := &n.cfg
-	if n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs); err != nil {
+	if err := n.loadPeerTLS(); err != nil {
 		return false, err
 	}
 	err = search(ctx, discovery.URLsOf(members.Nodes), func(t *background.Task) error {

@@ -148,8 +148,8 @@ func (f *Frontend) scopeCuts(scope *placementpb.CutScope) {
 	f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_CutScope{CutScope: scope}})
 }
 
-// awaited says what reads on this node wait for.
-func (f *Frontend) awaited() string {
+// Awaited says what reads on this node wait for.
+func (f *Frontend) Awaited() string {
 	if f.Router.Directory() == nil {
 		return "the directory of the ranges, which the sequencer sends"
 	}

@@ -87,7 +87,7 @@ func periodicCheckOf(c *Core) check.Periodic {
 }
 
 // Checker implements admin.RangeChecker.
-func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.front).Checker(p.front.log) }
+func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.Frontend).Checker(p.log) }
 
 // HashReplica implements placementpb.NodesServer.
 func (s nodesServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {

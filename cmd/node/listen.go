@@ -96,8 +96,7 @@ func (n *process) listenForPeers() error {
 	if len(n.cfg.ListenPeerURLs) == 0 {
 		return errors.New("an embedded server needs ListenPeerUrls to have other members or proxies")
 	}
-	var err error
-	if n.peerTLS, err = n.certificates("peer", n.cfg.PeerTLS, n.cfg.PeerAutoTLS, n.cfg.ListenPeerURLs); err != nil {
+	if err := n.loadPeerTLS(); err != nil {
 		return err
 	}
 	refused := newRefusals("peer", n.log)

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 // busiestRanges is how many ranges have metrics of their own: the metrics of
@@ -47,8 +45,8 @@ func (l *rangeLoad) read(took time.Duration) {
 	l.readNanoseconds.Add(int64(took))
 }
 
-// loads has the load of each range of this node, and is the collector of those of
-// the busiest. Ids of ranges are small numbers, given one after the other, so it is
+// loads has the load of each range of this node.
+// Ids of ranges are small numbers, given one after the other, so it is
 // a table in pages: who counts takes no lock and allocates nothing.
 type loads struct {
 	pages atomic.Pointer[[]*loadPage]
@@ -153,36 +151,18 @@ func (s *loads) busiestIDs() []uint64 {
 	return ids
 }
 
-var (
-	descRangeWrites       = rangeDesc("writes_total", "Completed writes that involved only this range.")
-	descRangeWriteSeconds = rangeDesc("write_seconds_total", "Time that single-range writes took, from entering the range's queue until applied.")
-	descRangeVersions     = rangeDesc("versions_total", "Key versions applied, including tombstones.")
-	descRangeVersionBytes = rangeDesc("version_bytes_total", "Size of the keys and values of applied versions.")
-	descRangeReads        = rangeDesc("reads_total", "Reads of the range. A read of several ranges counts in each.")
-	descRangeReadSeconds  = rangeDesc("read_seconds_total", "Time that reads of the range spent in the engine.")
-	descRangeReadBytes    = rangeDesc("read_bytes_total", "Size of the keys and values that reads of the range returned.")
-)
-
-func rangeDesc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc("hawser_range_"+name, help+" Busiest ranges only.", []string{"range"}, nil)
-}
-
-// Describe sends nothing: which ranges there are changes.
-func (s *loads) Describe(chan<- *prometheus.Desc) {}
-
-// Collect sends the metrics of the busiest ranges.
-func (s *loads) Collect(ch chan<- prometheus.Metric) {
+// collect exports the loads of the busiest ranges.
+func (s *loads) collect(out samples) {
 	for _, l := range s.busiest() {
-		label := strconv.FormatUint(l.id, 10)
-		counter := func(d *prometheus.Desc, v float64) {
-			ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, v, label)
+		counter := func(name, help string, value float64) {
+			out.counter(name, help+" Busiest ranges only.", value, "range", strconv.FormatUint(l.id, 10))
 		}
-		counter(descRangeWrites, float64(l.writes.Load()))
-		counter(descRangeWriteSeconds, time.Duration(l.writeNanoseconds.Load()).Seconds())
-		counter(descRangeVersions, float64(l.versions.Load()))
-		counter(descRangeVersionBytes, float64(l.versionBytes.Load()))
-		counter(descRangeReads, float64(l.reads.Load()))
-		counter(descRangeReadSeconds, time.Duration(l.readNanoseconds.Load()).Seconds())
-		counter(descRangeReadBytes, float64(l.readBytes.Load()))
+		counter("hawser_range_writes_total", "Completed writes that involved only this range.", float64(l.writes.Load()))
+		counter("hawser_range_write_seconds_total", "Time that single-range writes took, from entering the range's queue until applied.", time.Duration(l.writeNanoseconds.Load()).Seconds())
+		counter("hawser_range_versions_total", "Key versions applied, including tombstones.", float64(l.versions.Load()))
+		counter("hawser_range_version_bytes_total", "Size of the keys and values of applied versions.", float64(l.versionBytes.Load()))
+		counter("hawser_range_reads_total", "Reads of the range. A read of several ranges counts in each.", float64(l.reads.Load()))
+		counter("hawser_range_read_seconds_total", "Time that reads of the range spent in the engine.", time.Duration(l.readNanoseconds.Load()).Seconds())
+		counter("hawser_range_read_bytes_total", "Size of the keys and values that reads of the range returned.", float64(l.readBytes.Load()))
 	}
 }

@@ -67,15 +67,15 @@ func newMeasures() *measures {
 	for kind, name := range writeKindNames {
 		m.apply[kind] = [2]prometheus.Observer{apply.WithLabelValues("v3", name, "false"), apply.WithLabelValues("v3", name, "true")}
 	}
-	m.all = append(all, apply, m.slowRounds, m.lastCompaction, &m.loads)
+	m.all = append(all, apply, m.slowRounds, m.lastCompaction, collector(m.loads.collect))
 	return m
 }
 
 // registerMetrics exports what a member measures of its data.
 func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	reg.MustRegister(c.measures.all...)
-	reg.MustRegister(engineCollector{c}, loadCollector{c.Statistics.Monitor, c.cfg.pacer}, &backupCollector{front: c.Frontend})
-	registerScrubMetrics(reg, c.Integrity)
+	backups := &backupCollector{front: c.Frontend}
+	reg.MustRegister(collector(c.collectEngine), collector(c.collectLoad), collector(c.collectScrub), collector(c.collectSequencer), collector(backups.collect))
 }
 
 // timings takes the store's times, and passes those of its syncs to the monitor of the load.

@@ -182,7 +182,7 @@ func TestOnlyTheBusiestRangesHaveMetrics(t *testing.T) {
 		s.of(id).read(time.Microsecond)
 	}
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(&s)
+	registry.MustRegister(collector(s.collect))
 	series := 0
 	for _, f := range gather(t, registry) {
 		series += len(f.Metric)

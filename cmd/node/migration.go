@@ -37,7 +37,7 @@ func (n *Node) refuseOlderPeers(ctx context.Context) error {
 	if err = errors.Join(err, stopped.Close()); err != nil || len(members.Nodes) < 2 {
 		return err
 	}
-	if n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs); err != nil {
+	if err := n.loadPeerTLS(); err != nil {
 		return err
 	}
 	n.log.Info("checking the other members' releases before migrating the data", zap.Int("members", len(members.Nodes)))

@@ -5,9 +5,7 @@ import (
 	"context"
 	"iter"
 	"strconv"
-	"strings"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/follow"
@@ -81,8 +79,8 @@ func dialMoveSource(settings *adminpb.FollowSource) (upstream.Reader, error) {
 	return grpcsource.Open(settings)
 }
 
-// openMoves returns this server's copy of the status of each tenant that follows a source.
-func (f *Frontend) openMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus] {
+// OpenMoves returns this server's copy of the status of each tenant that follows a source.
+func (f *Frontend) OpenMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus] {
 	return func(yield func(*placementpb.Tenant, *adminpb.FollowStatus) bool) {
 		for _, t := range f.Auth.View().Tenants().All() {
 			if state := f.Moves.State(t.Id); state.ReadOnly() && !yield(t, follow.StatusOf(state, state.Copied, f.clock.Now())) {
@@ -92,29 +90,17 @@ func (f *Frontend) openMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowSta
 	}
 }
 
-var (
-	descMoveState   = prometheus.NewDesc("hawser_tenant_move_state", "1 for the current state of a tenant that follows a source.", []string{"tenant", "state"}, nil)
-	descMoveFailing = prometheus.NewDesc("hawser_tenant_move_failing", "1 if following the tenant's source fails or has halted.", []string{"tenant"}, nil)
-	descMoveLag     = prometheus.NewDesc("hawser_tenant_move_lag_seconds", "Time since the tenant last had all of its source's changes.", []string{"tenant"}, nil)
-)
-
-// moveCollector exports the open moves, on the sequencer's node. It labels them by id, because metrics need no login.
-type moveCollector struct{ front *Frontend }
-
-// Describe sends nothing, because the series exist only during a move.
-func (moveCollector) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (c moveCollector) Collect(metrics chan<- prometheus.Metric) {
-	if !c.front.Policy.reports() {
+// collectMoves exports the open moves, on the sequencer's node. It labels them by id, because metrics need no login.
+func (f *Frontend) collectMoves(s samples) {
+	if !f.leads() {
 		return
 	}
-	for t, st := range c.front.openMoves() {
+	for t, st := range f.OpenMoves() {
 		id := strconv.FormatUint(t.Id, 10)
-		metrics <- prometheus.MustNewConstMetric(descMoveState, prometheus.GaugeValue, 1, id, strings.ToLower(strings.TrimPrefix(st.Phase.String(), "FOLLOW_PHASE_")))
-		metrics <- prometheus.MustNewConstMetric(descMoveFailing, prometheus.GaugeValue, float64(min(len(st.Error), 1)), id)
+		s.gauge("hawser_tenant_move_state", "1 for the current state of a tenant that follows a source.", 1, "tenant", id, "state", phaseLabel(st.Phase))
+		s.flag("hawser_tenant_move_failing", "1 if following the tenant's source fails or has halted.", st.Error != "", "tenant", id)
 		if st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING {
-			metrics <- prometheus.MustNewConstMetric(descMoveLag, prometheus.GaugeValue, float64(st.LagMs)/1000, id)
+			s.gauge("hawser_tenant_move_lag_seconds", "Time since the tenant last had all of its source's changes.", float64(st.LagMs)/1000, "tenant", id)
 		}
 	}
 }

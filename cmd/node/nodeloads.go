@@ -4,9 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -43,8 +40,8 @@ func (c *Core) answerLoad(r *placementpb.LoadRequest) *placementpb.NodeLoad {
 
 // Load implements placementpb.NodesServer.
 func (s nodesServer) Load(_ context.Context, r *placementpb.LoadRequest) (*placementpb.NodeLoad, error) {
-	if r.ClusterId != s.core.ClusterID {
-		return nil, status.Errorf(codes.FailedPrecondition, "this node is of cluster %x, not of %x", s.core.ClusterID, r.ClusterId)
+	if err := s.core.checkCluster(r.ClusterId); err != nil {
+		return nil, err
 	}
 	return s.core.answerLoad(r), nil
 }

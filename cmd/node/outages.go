@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -104,9 +103,9 @@ func unreportedReplicaSets(c *Core) (newer []*rangepb.RangeDescriptor) {
 	return slices.Compact(newer)
 }
 
-// ownStall returns why this server cannot advance its watches, or nil. It leaves out the ranges
+// Stalled returns why this server cannot advance its watches, or nil. It leaves out the ranges
 // without a quorum, which no other server could advance either.
-func (f *Frontend) ownStall() error {
+func (f *Frontend) Stalled() error {
 	w := f.watchdog()
 	w.Stalled = func(ticks int) []rangepb.Span {
 		return slices.DeleteFunc(f.Frontier.Stalled(ticks), func(s rangepb.Span) bool {
@@ -120,8 +119,8 @@ func (f *Frontend) ownStall() error {
 
 // AnswerOutages serves placementpb.AvailabilityServer's Outages. Its error is a gRPC status.
 func (f *Frontend) AnswerOutages(r *placementpb.OutagesRequest) (*placementpb.OutagesResponse, error) {
-	if r.ClusterId != f.ClusterID {
-		return nil, status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", f.ClusterID, r.ClusterId)
+	if err := f.checkCluster(r.ClusterId); err != nil {
+		return nil, err
 	}
 	if resp := f.Outages.Answer(r.NodeId); resp != nil {
 		return resp, nil
@@ -142,29 +141,16 @@ func (s availabilityServer) Outages(_ context.Context, r *placementpb.OutagesReq
 // outageRangeSeries is how many ranges of each outage have a series.
 const outageRangeSeries = 10
 
-var (
-	descOutage = prometheus.NewDesc("hawser_outage",
-		"1 while this server finds the cluster, or some ranges, unavailable for the reason.", []string{"reason"}, nil)
-	descOutageRange = prometheus.NewDesc("hawser_outage_range",
-		"1 for each range that an outage affects, for at most ten ranges.", []string{"reason", "range"}, nil)
-)
-
-// outageCollector exports the outages that a server has found. It needs no sequencer.
-type outageCollector struct{ monitor *availability.Monitor }
-
-// Describe sends nothing, because the series of ranges come and go.
-func (outageCollector) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (c outageCollector) Collect(ch chan<- prometheus.Metric) {
-	active := make(map[availability.Reason]float64)
-	for _, o := range c.monitor.Outages() {
-		active[o.Reason] = 1
+// collectOutages exports the outages that a server has found. It needs no sequencer.
+func (f *Frontend) collectOutages(s samples) {
+	active := make(map[availability.Reason]bool)
+	for _, o := range f.Outages.Outages() {
+		active[o.Reason] = true
 		for _, id := range o.Ranges[:min(len(o.Ranges), outageRangeSeries)] {
-			ch <- prometheus.MustNewConstMetric(descOutageRange, prometheus.GaugeValue, 1, string(o.Reason), strconv.FormatUint(id, 10))
+			s.gauge("hawser_outage_range", "1 for each range that an outage affects, for at most ten ranges.", 1, "reason", string(o.Reason), "range", strconv.FormatUint(id, 10))
 		}
 	}
 	for _, reason := range availability.Reasons() {
-		ch <- prometheus.MustNewConstMetric(descOutage, prometheus.GaugeValue, active[reason], string(reason))
+		s.flag("hawser_outage", "1 while this server finds the cluster, or some ranges, unavailable for the reason.", active[reason], "reason", string(reason))
 	}
 }

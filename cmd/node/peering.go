@@ -229,7 +229,7 @@ func (p *peering) begin(ctx context.Context) error {
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 		Proxy:  c.Members.AdmitProxy,
 	}).Register(p.server)
-	p.n.metrics.Registry().MustRegister(memberCollector{c.NodeID, c.Members.View}, peerCollector{c.NodeID, p.transport}, sequencerCollector{c.Placement})
+	p.n.metrics.Registry().MustRegister(collector(p.collect))
 	c.Members.Observe(p.followMembers)
 	if err := p.introduce(ctx); err != nil {
 		return err

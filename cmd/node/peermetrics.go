@@ -1,49 +1,36 @@
 package node
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/transport"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
-var (
-	descActivePeers = prometheus.NewDesc("etcd_network_active_peers",
-		"Whether Raft messages reach a peer. 1 if they do, 0 otherwise.", []string{"Local", "Remote"}, nil)
-	descPeerSent = prometheus.NewDesc("etcd_network_peer_sent_bytes_total",
-		"Bytes of Raft messages and snapshots sent to a peer.", []string{"To"}, nil)
-	descPeerReceived = prometheus.NewDesc("etcd_network_peer_received_bytes_total",
-		"Bytes of Raft messages and snapshots received from a peer.", []string{"From"}, nil)
-	descPeerMessages = prometheus.NewDesc("hawser_peer_sent_raft_messages_total",
-		"Raft messages of all groups sent to a peer.", []string{"peer"}, nil)
-)
-
-// peerCollector exports the state and the traffic of a node's Raft connections.
-type peerCollector struct {
-	self      uint64
-	transport *transport.Transport
-}
-
-func (peerCollector) Describe(descs chan<- *prometheus.Desc) {
-	descs <- descActivePeers
-	descs <- descPeerSent
-	descs <- descPeerReceived
-	descs <- descPeerMessages
-}
-
-func (c peerCollector) Collect(metrics chan<- prometheus.Metric) {
-	for _, node := range c.transport.Peers() {
-		stats, ok := c.transport.Stats(node)
+// collect exports the members that a node knows, and the state and the traffic of its Raft connections.
+func (p *peering) collect(s samples) {
+	self, list := placementpb.NodeID(p.core.NodeID).String(), p.core.Members.List()
+	known := func(node uint64, isMember bool) {
+		s.flag("etcd_network_known_peers", "Members as this node knows them, itself included. 1 for a member, 0 for a removed one.", isMember,
+			"Local", self, "Remote", placementpb.NodeID(node).String())
+	}
+	for _, m := range list.GetNodes() {
+		known(m.NodeId, true)
+	}
+	for _, node := range list.GetHeader().GetRemoved() {
+		known(node, false)
+	}
+	for _, node := range p.transport.Peers() {
+		stats, ok := p.transport.Stats(node)
 		if !ok {
 			continue // removed meanwhile
 		}
-		peer, active := placementpb.NodeID(node).String(), 0.0
-		if stats.Up {
-			active = 1
-		}
-		metrics <- prometheus.MustNewConstMetric(descActivePeers, prometheus.GaugeValue, active, placementpb.NodeID(c.self).String(), peer)
-		metrics <- prometheus.MustNewConstMetric(descPeerSent, prometheus.CounterValue, float64(stats.Bytes+stats.SnapshotBytes), peer)
-		metrics <- prometheus.MustNewConstMetric(descPeerReceived, prometheus.CounterValue, float64(stats.ReceivedBytes), peer)
-		metrics <- prometheus.MustNewConstMetric(descPeerMessages, prometheus.CounterValue, float64(stats.Messages), peer)
+		peer := placementpb.NodeID(node).String()
+		s.flag("etcd_network_active_peers", "Whether Raft messages reach a peer. 1 if they do, 0 otherwise.", stats.Up, "Local", self, "Remote", peer)
+		s.counter("etcd_network_peer_sent_bytes_total", "Bytes of Raft messages and snapshots sent to a peer.", float64(stats.Bytes+stats.SnapshotBytes), "To", peer)
+		s.counter("etcd_network_peer_received_bytes_total", "Bytes of Raft messages and snapshots received from a peer.", float64(stats.ReceivedBytes), "From", peer)
+		s.counter("hawser_peer_sent_raft_messages_total", "Raft messages of all groups sent to a peer.", float64(stats.Messages), "peer", peer)
+	}
+	for node, r := range p.transport.Routes() {
+		s.flag("hawser_peer_relayed", "Whether traffic to a peer goes through a third node because the direct link is down. 1 if it does, 0 otherwise.",
+			r.Kind == route.Relayed, "peer", placementpb.NodeID(node).String())
 	}
 }

@@ -9,12 +9,8 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
-	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // peerNetwork configures the connections to other nodes. Call it after listenForPeers.
@@ -88,24 +84,5 @@ func (n *process) bindForPeers(u url.URL, refused *refusals) (net.Listener, erro
 
 // servePeers serves the gRPC services and the relay on all peer listeners.
 func (p *peering) servePeers() {
-	p.n.metrics.Registry().MustRegister(routeCollector(p.transport.Routes))
 	p.n.serveOn(p.n.peerListeners, func(l net.Listener) error { return p.server.Serve(p.transport.Listen(l)) })
-}
-
-var descRelayed = prometheus.NewDesc("hawser_peer_relayed",
-	"Whether traffic to a peer goes through a third node because the direct link is down. 1 if it does, 0 otherwise.", []string{"peer"}, nil)
-
-// routeCollector exports the routes to peers.
-type routeCollector func() map[uint64]route.Route
-
-func (routeCollector) Describe(descs chan<- *prometheus.Desc) { descs <- descRelayed }
-
-func (routes routeCollector) Collect(metrics chan<- prometheus.Metric) {
-	for node, r := range routes() {
-		relayed := 0.0
-		if r.Kind == route.Relayed {
-			relayed = 1
-		}
-		metrics <- prometheus.MustNewConstMetric(descRelayed, prometheus.GaugeValue, relayed, placementpb.NodeID(node).String())
-	}
 }

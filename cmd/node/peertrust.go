@@ -3,9 +3,7 @@ package node
 import (
 	"bytes"
 	"crypto/x509"
-	"encoding/pem"
 	"net/url"
-	"os"
 	"slices"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
@@ -86,7 +84,7 @@ func limitsNames(info transport.TLSInfo) bool {
 // clientsPassAsPeers reports whether the peer port accepts any certificate of a CA for clients.
 func clientsPassAsPeers(cfg *config.Config) bool {
 	clients, peers := cfg.ClientTLS.TrustedCAFile, cfg.PeerTLS.TrustedCAFile
-	return !limitsNames(cfg.PeerTLS) && (clients == peers || trustsAny(readAuthorities(peers), readAuthorities(clients)))
+	return !limitsNames(cfg.PeerTLS) && (clients == peers || trustsAny(readCertificates(peers), readCertificates(clients)))
 }
 
 // trustsAny reports whether one of the others has the key of a root, or is signed by one.
@@ -99,21 +97,4 @@ func trustsAny(roots, others []*x509.Certificate) bool {
 		}
 	}
 	return false
-}
-
-// readAuthorities returns the certificates in a PEM file. checkAuthorities reports bad files.
-func readAuthorities(file string) (certs []*x509.Certificate) {
-	rest, err := os.ReadFile(file)
-	if err != nil {
-		return nil
-	}
-	for {
-		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
-			return certs
-		}
-		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
-			certs = append(certs, cert)
-		}
-	}
 }

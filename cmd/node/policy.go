@@ -44,15 +44,12 @@ func newPolicy(f *Frontend) *policy {
 // Start starts the background work.
 func (p *policy) Start(g *background.Group) {
 	p.group.Store(g)
-	p.Gate.Start(g, p.reports)
+	p.Gate.Start(g, p.front.leads)
 	p.HistoryGate.Start(g, func() bool { return false })
 	if meter := p.Meters.Meter; meter != nil { // A standalone proxy has none.
 		meter.Start(g)
 	}
 }
-
-// reports says whether this server exports the use of quotas: only the sequencer's node does.
-func (p *policy) reports() bool { return p.front.Meta.Leader() == p.front.NodeID }
 
 // Current returns the policy, which is immutable and may be nil.
 func (p *policy) Current() *placementpb.Policy { return p.current.Load() }

@@ -53,7 +53,6 @@ type process struct {
 	listeners, webListeners, metricsListeners, peerListeners []net.Listener
 	// peerTLS protects the connections between them, if their URLs are https.
 	peerTLS transport.TLSInfo
-	expiry  certificateExpiry
 	// sockets are those of clients and peers.
 	sockets sendlimit.Limiter
 	// tasks is the background work, and running the goroutines that serve the network.
@@ -97,7 +96,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 		n.endpoint = inprocess.NewEndpoint()
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}
-	n.metrics.Registry().MustRegister(&n.expiry)
+	n.metrics.Registry().MustRegister(collector(n.secured.collect))
 	// Its keys first: what is asked for and cannot be had is found before the data is
 	// touched.
 	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, tokenClocksOf(n), n.log); err != nil {

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 const profilesPath = "/debug/pprof/"
@@ -78,10 +80,6 @@ func traceExecution(ctx context.Context, w io.Writer, length time.Duration) erro
 		return errors.New("another trace is running; try again later")
 	}
 	defer trace.Stop()
-	select {
-	case <-time.After(length):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	waits.Sleep(ctx, length)
+	return ctx.Err()
 }

@@ -11,7 +11,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
@@ -89,10 +88,7 @@ func (p *Proxy) listenForClients() (err error) {
 		}
 		p.cfg.DataDir = p.certificateDir
 	}
-	// A proxy has no peer port, so the warning about client certificates on it does not apply.
-	dialer := &process{cfg: p.cfg, log: p.log, Resources: NewResources(p.cfg.ElectionTimeout)}
-	dialer.cfg.ClientTLS = config.Config{}.ClientTLS
-	if p.peerTLS, err = dialer.certificates("peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs); err != nil {
+	if p.peerTLS, err = p.certificates("peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs); err != nil {
 		return err
 	}
 	return p.listen()

@@ -67,7 +67,7 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 		return nil
 	}
 	if len(cluster.Members) > 1 {
-		if n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs); err != nil {
+		if err := n.loadPeerTLS(); err != nil {
 			return err
 		}
 	}

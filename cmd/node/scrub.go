@@ -1,12 +1,9 @@
 package node
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/proxy/check"
-	"github.com/hawser-kv/hawser/range/integrity"
 )
 
 // startScrub starts the checks of this node's replicas, part by part.
@@ -28,24 +25,17 @@ func startScrubGovernor(g *background.Group, c *Core) {
 	c.Integrity.Scrub.StartGovernor(g, c.cfg.ScrubInterval, maxShare, storedBytes, c.log)
 }
 
-func registerScrubMetrics(reg prometheus.Registerer, m *integrity.Monitor) {
-	counter := func(name, help string, labels prometheus.Labels, value func() float64) {
-		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help, ConstLabels: labels}, value))
-	}
+// collectScrub exports the progress of the scrub, and what it and the reads have found.
+func (c *Core) collectScrub(s samples) {
+	m := c.Integrity
 	for _, kind := range mismatch.Kinds() {
-		counter("hawser_derived_mismatches_total", "Times that derived state differed from the versions.",
-			prometheus.Labels{"kind": string(kind)}, func() float64 { return float64(m.Mismatches.Count(kind)) })
+		s.counter("hawser_derived_mismatches_total", "Times that derived state differed from the versions.", float64(m.Mismatches.Count(kind)), "kind", string(kind))
 	}
-	counter("hawser_scrub_bytes_total", "Bytes of keys and values that the scrub has checked on this node.",
-		nil, func() float64 { return float64(m.Scrub.Bytes.Load()) })
-	counter("hawser_scrub_busy_seconds_total", "Time that the scrub has worked on this node.",
-		nil, func() float64 { return m.Scrub.Budget.Spent().Seconds() })
-	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "hawser_scrub_passed_timestamp_seconds", Help: "Time since which every local replica has passed the scrub, or 0 if one never has.",
-	}, func() float64 {
-		if sum := m.Scrub.Summary.Load(); sum.GetPendingReplicas() == 0 {
-			return float64(sum.GetOldestUnixMs()) / 1000
-		}
-		return 0
-	}))
+	s.counter("hawser_scrub_bytes_total", "Bytes of keys and values that the scrub has checked on this node.", float64(m.Scrub.Bytes.Load()))
+	s.counter("hawser_scrub_busy_seconds_total", "Time that the scrub has worked on this node.", m.Scrub.Budget.Spent().Seconds())
+	var passed float64
+	if sum := m.Scrub.Summary.Load(); sum.GetPendingReplicas() == 0 {
+		passed = float64(sum.GetOldestUnixMs()) / 1000
+	}
+	s.gauge("hawser_scrub_passed_timestamp_seconds", "Time since which every local replica has passed the scrub, or 0 if one never has.", passed)
 }

@@ -1,40 +1,16 @@
 package node
 
-import (
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/hawser-kv/hawser/placement"
-)
-
-func sequencerDesc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc("hawser_sequencer_"+name, help+" Only on the sequencer's node.", nil, nil)
-}
-
-var (
-	descSequencerRevision  = sequencerDesc("revision", "The newest granted revision.")
-	descSequencerActive    = sequencerDesc("active_ranges", "Ranges that were written recently.")
-	descSequencerSessions  = sequencerDesc("sessions", "Nodes and proxies connected to the sequencer.")
-	descSequencerHeld      = sequencerDesc("held_messages", "Requests that the sequencer cannot answer yet.")
-	descSequencerProposals = sequencerDesc("pending_proposals", "Entries proposed to the meta group and not yet applied.")
-	descSequencerDecisions = sequencerDesc("pending_decisions", "Parts of committed transactions and splits that ranges have not yet reported as applied.")
-)
-
-// sequencerCollector exports the sequencer's state while it runs on this node.
-type sequencerCollector struct{ service *placement.Service }
-
-// Describe sends nothing, because the series come and go with the sequencer.
-func (sequencerCollector) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (c sequencerCollector) Collect(ch chan<- prometheus.Metric) {
-	st := c.service.Stats()
+// collectSequencer exports the sequencer's state while it runs on this node.
+func (c *Core) collectSequencer(s samples) {
+	st := c.Placement.Stats()
 	if st.Revision == 0 {
 		return
 	}
-	for d, value := range map[*prometheus.Desc]int64{
-		descSequencerRevision: st.Revision, descSequencerActive: int64(st.Active), descSequencerSessions: int64(st.Nodes),
-		descSequencerHeld: int64(st.Held), descSequencerProposals: int64(st.Proposed), descSequencerDecisions: int64(st.Unreported),
-	} {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value))
-	}
+	gauge := func(name, help string, value float64) { s.gauge(name, help+" Only on the sequencer's node.", value) }
+	gauge("hawser_sequencer_revision", "The newest granted revision.", float64(st.Revision))
+	gauge("hawser_sequencer_active_ranges", "Ranges that were written recently.", float64(st.Active))
+	gauge("hawser_sequencer_sessions", "Nodes and proxies connected to the sequencer.", float64(st.Nodes))
+	gauge("hawser_sequencer_held_messages", "Requests that the sequencer cannot answer yet.", float64(st.Held))
+	gauge("hawser_sequencer_pending_proposals", "Entries proposed to the meta group and not yet applied.", float64(st.Proposed))
+	gauge("hawser_sequencer_pending_decisions", "Parts of committed transactions and splits that ranges have not yet reported as applied.", float64(st.Unreported))
 }

@@ -99,7 +99,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		return err
 	}
 	n.server = server
-	n.metrics.Registry().MustRegister(policyCollector{c.Policy}, followCollector{c}, moveCollector{c}, outageCollector{c.Outages}, clockSkewGauge(c.clock))
+	n.metrics.Registry().MustRegister(collector(c.Policy.collect), collector(c.collectFollow), collector(c.collectMoves), collector(c.collectOutages), clockSkewGauge(c.clock))
 	clients := server.Serve
 	if len(n.webListeners) > 0 {
 		clients = server.ServeGRPC

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -102,9 +101,8 @@ type sourceLink struct {
 // openURL returns an address at which clients need no certificate, or "". A Unix socket has the
 // protection of its file.
 func openURL(c *config.Config) string {
-	demanded := c.ClientTLS.ClientCertAuth || c.ClientTLS.TrustedCAFile != ""
-	for _, u := range slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs) {
-		if u.Scheme == "http" || u.Scheme == "https" && !demanded {
+	for _, u := range clientURLs(c) {
+		if u.Scheme == "http" || u.Scheme == "https" && !verifiesCallers(c.ClientTLS) {
 			return u.String()
 		}
 	}

@@ -32,6 +32,7 @@ func (n *process) clientTLS() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.secured.add("client", "", info)
 	t, err := info.ServerConfig()
 	if err != nil {
 		return nil, fmt.Errorf("TLS for clients: %w", err)
@@ -42,15 +43,23 @@ func (n *process) clientTLS() (*tls.Config, error) {
 	return t, nil
 }
 
+// loadPeerTLS sets what protects a member's connections to the others.
+func (n *process) loadPeerTLS() (err error) {
+	if warning := peerTrustWarning(&n.cfg.Config); warning != "" {
+		n.log.Warn(warning)
+	}
+	if n.peerTLS, err = n.certificates("peer", n.cfg.PeerTLS, n.cfg.PeerAutoTLS, n.cfg.ListenPeerURLs); err == nil {
+		n.secured.add("peer", "peer-", n.peerTLS)
+	}
+	return err
+}
+
 // certificates completes and checks what protects a port, "client" or "peer".
 func (n *process) certificates(port string, info transport.TLSInfo, auto bool, listening []url.URL) (transport.TLSInfo, error) {
 	info.Logger = n.log
 	prefix := "" // of the port's flags
 	if port == "peer" {
 		prefix = "peer-"
-		if warning := peerTrustWarning(&n.cfg.Config); warning != "" {
-			n.log.Warn(warning)
-		}
 	}
 	if auto && info.Empty() {
 		var hosts []string
@@ -85,8 +94,6 @@ func (n *process) certificates(port string, info transport.TLSInfo, auto bool, l
 	if err := checkRevoked(info.CRLFile); err != nil {
 		return info, fmt.Errorf("--%s-crl-file=%s: %w", port, info.CRLFile, err)
 	}
-	n.expiry.add(prefix, info)
-	n.secured.add(port, prefix, info)
 	return n.cfg.WithSuites(info), nil
 }
 

@@ -2,11 +2,9 @@ package node
 
 import (
 	"os"
+	"syscall"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/range/stats"
 )
@@ -15,26 +13,22 @@ var processCPU = stats.NewCPUShare(os.DirFS("/"), cpuTime)
 
 func cpuTimePerCore() time.Duration { return processCPU.PerCore(time.Now()) }
 
-var descUtilization = prometheus.NewDesc("hawser_node_utilization_ratio",
-	"How busy a resource of this node was in the last ten seconds: cpu, worker, disk or link. From 0.85 it is saturated.", []string{"resource"}, nil)
-
-var descBatchCycle = prometheus.NewDesc("hawser_node_batch_cycle_seconds",
-	"How long this node's workers and senders may wait for fuller batches. It is 0 unless the node is short of CPU.", nil, nil)
-
-// loadCollector exports the measure of this node's load, and the cycle of its batches.
-type loadCollector struct {
-	monitor *stats.Monitor
-	pacer   *batching.Pacer
+// cpuTime returns the CPU time that the process has used, or 0 if it is not known.
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) != nil {
+		return 0
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-func (c loadCollector) Describe(descs chan<- *prometheus.Desc) {
-	prometheus.DescribeByCollect(c, descs)
-}
-
-func (c loadCollector) Collect(metrics chan<- prometheus.Metric) {
-	metrics <- prometheus.MustNewConstMetric(descBatchCycle, prometheus.GaugeValue, c.pacer.CycleLength().Seconds())
-	u := c.monitor.Gauge.Utilization()
+// collectLoad exports the measure of this node's load, and the cycle of its batches.
+func (c *Core) collectLoad(s samples) {
+	s.gauge("hawser_node_batch_cycle_seconds", "How long this node's workers and senders may wait for fuller batches. It is 0 unless the node is short of CPU.",
+		c.cfg.pacer.CycleLength().Seconds())
+	u := c.Statistics.Gauge.Utilization()
 	for resource, percent := range map[load.Resource]uint32{load.CPU: u.Cpu, load.Worker: u.Worker, load.Disk: u.Disk, load.Link: u.Link} {
-		metrics <- prometheus.MustNewConstMetric(descUtilization, prometheus.GaugeValue, float64(percent)/100, string(resource))
+		s.gauge("hawser_node_utilization_ratio", "How busy a resource of this node was in the last ten seconds: cpu, worker, disk or link. From 0.85 it is saturated.",
+			float64(percent)/100, "resource", string(resource))
 	}
 }
