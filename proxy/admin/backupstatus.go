@@ -45,13 +45,6 @@ func (v *clusterView) backupProblems() []*adminpb.Problem {
 	return nil
 }
 
-// takeBackupSettings copies the given settings of scheduled backups into a request.
-func takeBackupSettings(given *adminpb.ClusterSettings, into *placementpb.Settings) {
-	into.BackupUrl, into.BackupRecipients = given.BackupUrl, given.BackupRecipients
-	into.BackupIntervalMs, into.BackupFullIntervalMs = given.BackupIntervalMs, given.BackupFullIntervalMs
-	into.BackupRetentionMs, into.BackupHoldMs = given.BackupRetentionMs, given.BackupHoldMs
-}
-
 func showBackupSettings(p placementpb.BackupPolicy, into *adminpb.ClusterSettings) {
 	ms := func(d time.Duration) *uint64 { return new(uint64(d.Milliseconds())) }
 	into.BackupUrl, into.BackupRecipients = &p.URL, &p.Recipients

@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -156,7 +158,8 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 		return nil, err
 	}
 	given := cmp.Or(r.Settings, &adminpb.ClusterSettings{})
-	settings := &placementpb.Settings{RangeMaxBytes: given.RangeMaxBytes, MergeAfterMs: given.MergeAfterMs, RepairAfterMs: given.RepairAfterMs}
+	settings := &placementpb.Settings{}
+	copySettings(settings.ProtoReflect(), given.ProtoReflect())
 	replicas, err := takeReplicas(given, settings)
 	if err != nil {
 		return nil, err
@@ -167,10 +170,9 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 	if given.FastRanges != nil {
 		settings.FastRangesOff = new(!*given.FastRanges)
 	}
-	if err := s.takeTenantDefaults(given.TenantDefaults, settings); err != nil {
+	if err := checkTenantDefaults(given.TenantDefaults); err != nil {
 		return nil, err
 	}
-	takeBackupSettings(given, settings)
 	if err := s.checkReplicaTarget(ctx, replicas, r.AllowSingleCopy); err != nil {
 		return nil, err
 	}
@@ -181,6 +183,21 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 		return nil, err
 	}
 	return &adminpb.SettingsResponse{Settings: clusterSettings(result.Status.GetReplicas(), result.Status.GetSettings())}, nil
+}
+
+// copySettings copies the present fields that have the same name in the API's settings and the stored ones. So a
+// new setting needs no code here.
+func copySettings(to, from protoreflect.Message) {
+	from.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		switch same := to.Descriptor().Fields().ByName(field.Name()); {
+		case same == nil:
+		case field.Message() == nil:
+			to.Set(same, value)
+		case proto.Size(value.Message().Interface()) > 0:
+			copySettings(to.Mutable(same).Message(), value.Message())
+		}
+		return true
+	})
 }
 
 // takeReplicas returns the new replica target, or 0 for no change, and notes in a request whether it is auto.
@@ -207,10 +224,8 @@ func lastKnownSettings(members *placementpb.NodeList) *adminpb.ClusterSettings {
 // clusterSettings fills in the defaults. replicas is 0 if it is unknown.
 func clusterSettings(replicas uint32, stored *placementpb.Settings) *adminpb.ClusterSettings {
 	all := stored.WithDefaults()
-	settings := &adminpb.ClusterSettings{
-		RangeMaxBytes: all.RangeMaxBytes, MergeAfterMs: all.MergeAfterMs, RepairAfterMs: all.RepairAfterMs, Planner: new(!all.GetPlannerOff()),
-		FastRanges: new(!all.GetFastRangesOff()),
-	}
+	settings := &adminpb.ClusterSettings{Planner: new(!all.GetPlannerOff()), FastRanges: new(!all.GetFastRangesOff())}
+	copySettings(settings.ProtoReflect(), all.ProtoReflect())
 	settings.TenantDefaults = tenantDefaults(all.TenantDefaults)
 	showBackupSettings(stored.BackupPolicy(), settings)
 	if replicas != 0 {

@@ -17,31 +17,24 @@ import (
 // This file has the cluster settings for new tenants. They are copied at a creation, so changing
 // them leaves the existing tenants alone.
 
-// takeTenantDefaults copies the defaults into a request.
-func (s *plannerService) takeTenantDefaults(d *adminpb.TenantDefaults, into *placementpb.Settings) error {
+// checkTenantDefaults rejects the defaults, which may be nil, that no tenant can have.
+func checkTenantDefaults(d *adminpb.TenantDefaults) error {
 	bounds := []int64{d.GetQuotaBytes(), d.GetQuotaKeys(), d.GetRequestsPerSecond(), d.GetBytesPerSecond(), d.GetWatchers(), d.GetLeases(), d.GetHistoryBytes()}
 	switch retention := d.GetRetentionSeconds(); {
-	case proto.Size(d) == 0:
-		return nil
 	case slices.Min(bounds) < 0 || slices.Max(bounds) > placementpb.MaxPolicyValue:
 		return status.Errorf(codes.InvalidArgument, "hawser: a tenant's bounds must not be negative or above %d", int64(placementpb.MaxPolicyValue))
 	case retention < 0 || retention > placementpb.MaxRetentionSeconds:
 		return status.Error(codes.InvalidArgument, "hawser: tenant-retention must be between a second and 366 days")
-	}
-	into.TenantDefaults = &placementpb.TenantDefaults{
-		QuotaBytes: d.QuotaBytes, QuotaKeys: d.QuotaKeys, RequestsPerSecond: d.RequestsPerSecond, BytesPerSecond: d.BytesPerSecond,
-		Watchers: d.Watchers, Leases: d.Leases, HistoryBytes: d.HistoryBytes, RetentionSeconds: d.RetentionSeconds,
 	}
 	return nil
 }
 
 // tenantDefaults returns the stored defaults, which may be nil, with the retention filled in.
 func tenantDefaults(stored *placementpb.TenantDefaults) *adminpb.TenantDefaults {
-	d := cmp.Or(stored, &placementpb.TenantDefaults{})
-	return &adminpb.TenantDefaults{
-		QuotaBytes: d.QuotaBytes, QuotaKeys: d.QuotaKeys, RequestsPerSecond: d.RequestsPerSecond, BytesPerSecond: d.BytesPerSecond,
-		Watchers: d.Watchers, Leases: d.Leases, HistoryBytes: d.HistoryBytes, RetentionSeconds: new(cmp.Or(d.GetRetentionSeconds(), placementpb.DefaultRetentionSeconds)),
-	}
+	d := &adminpb.TenantDefaults{}
+	copySettings(d.ProtoReflect(), stored.ProtoReflect())
+	d.RetentionSeconds = new(cmp.Or(d.GetRetentionSeconds(), placementpb.DefaultRetentionSeconds))
+	return d
 }
 
 // withDefaults returns a copy of a request with the defaults for what it leaves out, and the quota for its prefix or nil.
