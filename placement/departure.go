@@ -120,7 +120,7 @@ func (m *Member) tickDepartureLocked() {
 	if d.phase == staying || d.phase == returning {
 		return
 	}
-	if d.ticks++; d.ticks < m.s.cfg.ElectionTicks {
+	if d.ticks++; d.ticks < m.s.cfg.Sequencer.ElectionTicks {
 		return
 	}
 	next := staying

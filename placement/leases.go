@@ -22,8 +22,7 @@ func (s *Service) ListLeases() *placementpb.LeaseListed {
 	return &placementpb.LeaseListed{Leases: ids, Tenants: records.Column(ids)}
 }
 
-// TickLeases advances the lease clock by one tick. Call it only with
-// sequencer.Config.SeparateLeaseTicks.
+// TickLeases advances the lease clock by lease.Config.TickMillis.
 func (s *Service) TickLeases() {
 	s.mu.Lock()
 	s.mu.seq.TickLeases()

@@ -97,7 +97,10 @@ func (m *Member) Drive() {
 		}
 	}
 	s.mu.wanted = s.mu.wanted || len(s.mu.proposals) > 0
-	done := append(s.takeHandedOverLocked(), s.mu.told...)
+	done := s.mu.told
+	if seq.HandedOver() {
+		done, s.mu.handedOver = append(s.mu.handedOver, done...), nil
+	}
 	s.mu.told = nil
 	s.unlockAndDeliver()
 	for _, f := range done {
@@ -121,7 +124,7 @@ func (m *Member) proposeLocked() {
 			// The sequencer validated every later command as if this one
 			// would commit, so it cannot continue without it.
 			s.log.Warn("meta group proposal dropped", zap.Uint64("epoch", m.led), zap.Error(err))
-			m.stepDownLocked()
+			m.s.stepDownLocked()
 			m.resign()
 			s.readyLocked()
 			return
@@ -155,13 +158,13 @@ func (m *Member) Follow() {
 func (m *Member) maybeStepDownLocked() {
 	if m.s.mu.seq.Leading() && (!m.group.Serving() || m.group.Term() != m.led) {
 		m.s.log.Info("sequencer stepped down", zap.Uint64("epoch", m.led))
-		m.stepDownLocked()
+		m.s.stepDownLocked()
 	}
 }
 
-func (m *Member) stepDownLocked() {
-	m.s.mu.seq.StepDown()
-	m.s.mu.proposals, m.s.mu.round = nil, 0
+func (s *Service) stepDownLocked() {
+	s.mu.seq.StepDown()
+	s.mu.proposals, s.mu.round = nil, 0
 }
 
 // resign ends the node's leadership after S has given up. S cannot begin anew

@@ -5,7 +5,6 @@
 package placement
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -33,8 +32,6 @@ type Config struct {
 	// ExpectEntry is told the size of each transaction that is about to be proposed, before the
 	// worker gets it. It must not block.
 	ExpectEntry func(bytes int)
-	// ElectionTicks is the election timeout of the meta group. 0: 10.
-	ElectionTicks int
 	// Follows returns the epoch that this node vouches for as a voter, or 0: client.Client.Follows.
 	// NodeID names the node in those answers.
 	Follows func() (epoch uint64)
@@ -102,8 +99,7 @@ type link struct {
 
 // Open loads the meta state from the engine. Errors are those of meta.Load.
 func Open(r pebble.Reader, cfg Config) (*Service, error) {
-	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, 10)
-	cfg.Sequencer.ElectionTicks = cmp.Or(cfg.Sequencer.ElectionTicks, cfg.ElectionTicks)
+	cfg.Sequencer.EnsureDefaults()
 	cfg.Sequencer.ProposeAtCut = true // only the worker can propose, and it cuts first
 	st, err := meta.Load(r)
 	if err != nil {
@@ -432,21 +428,10 @@ func (s *Service) Restored(index, term uint64) error {
 	}
 	s.mu.Lock()
 	if s.mu.seq.Leading() {
-		s.mu.seq.StepDown()
-		s.mu.proposals, s.mu.round = nil, 0
+		s.stepDownLocked()
 	}
 	s.mu.state = st
 	s.mu.wanted = true
 	s.unlockAndDeliver()
 	return nil
-}
-
-// takeHandedOverLocked returns the callbacks of HandOver that are due.
-func (s *Service) takeHandedOverLocked() []func() {
-	if len(s.mu.handedOver) == 0 || !s.mu.seq.HandedOver() {
-		return nil
-	}
-	done := slices.Clone(s.mu.handedOver)
-	s.mu.handedOver = nil
-	return done
 }

@@ -785,6 +785,7 @@ func (s *sim) heal() {
 			s.deliver()
 		}
 		s.leader.seq.Tick()
+		s.leader.seq.TickLeases()
 		s.ready(s.leader)
 		s.leader.seq.Cut()
 		s.ready(s.leader)

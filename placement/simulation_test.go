@@ -228,6 +228,7 @@ func (s *sim) step() {
 	case p < 58:
 		for _, v := range s.voters {
 			v.seq.Tick()
+			v.seq.TickLeases()
 			s.ready(v)
 		}
 	case p < 60:

@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/sequencer"
@@ -224,8 +225,8 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		AutoCompactionWindow: c.AutoCompactionWindow,
 		ScrubInterval:        c.ScrubInterval,
 		Sequencer: sequencer.Config{
-			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),
-			TickMillis: c.HeartbeatInterval.Milliseconds(), SeparateLeaseTicks: true,
+			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second),
+			Config: control.Config{TickMillis: c.HeartbeatInterval.Milliseconds(), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute)},
 			Leases: LeaseConfig(c.ElectionTimeout),
 		},
 		Limits: replica.Limits{
@@ -240,7 +241,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	}
 }
 
-// LeaseConfig returns the settings of the lease clock, for a sequencer with SeparateLeaseTicks.
+// LeaseConfig returns the settings of the lease clock.
 func LeaseConfig(electionTimeout time.Duration) lease.Config {
 	return lease.Config{
 		TickMillis: leaseTick.Milliseconds(), ExtensionMillis: electionTimeout.Milliseconds(),

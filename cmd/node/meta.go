@@ -23,7 +23,7 @@ import (
 func (c *Core) openPlacement() (*placement.Service, error) {
 	self, sc := c.self, c.cfg.Sequencer
 	sc.UnixMillis = func() int64 { return self.clock.Now().UnixMilli() }
-	sc.KeepFirstRevision = true
+	sc.KeepFirstRevision, sc.ElectionTicks = true, c.cfg.ElectionTicks
 	sc.NewSecret = membership.SecretsFrom(c.cfg.Random)
 	sc.Replicas = c.founding.ReplicaTarget(c.cfg.Replicas)
 	sc.AskedReplicas = c.cfg.Replicas
@@ -31,7 +31,7 @@ func (c *Core) openPlacement() (*placement.Service, error) {
 		sc.Bootstrap = c.founding.FirstRanges(self.clusterID, c.cfg.Boundaries)
 	}
 	service, err := placement.Open(c.DB, placement.Config{
-		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, TaskDelay: c.cfg.PlanningDelay, Clock: self.clock, Logger: c.log,
+		Sequencer: sc, TaskDelay: c.cfg.PlanningDelay, Clock: self.clock, Logger: c.log,
 		Wake:        func() { c.Store.Load(keys.MetaGroupID) },
 		ExpectEntry: func(bytes int) { c.Store.ExpectEntry(bytes) },
 		NodeID:      self.nodeID, Follows: func() uint64 { return c.Client.Follows() },

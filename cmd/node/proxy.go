@@ -104,11 +104,8 @@ func (p *Proxy) openFrontend(found *placementpb.MemberDescription) error {
 	p.link = placementremote.NewLink(placementremote.LinkConfig{
 		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: p.pacer, Logger: p.log,
 	})
-	f, err := OpenProxyFrontend(cc.FrontendConfig, found.ClusterId, id, found.Members, proxyNetwork{p.conns, p.link})
-	if err == nil {
-		p.use(f)
-	}
-	return err
+	p.use(OpenProxyFrontend(cc.FrontendConfig, found.ClusterId, id, found.Members, proxyNetwork{p.conns, p.link}))
+	return nil
 }
 
 // proxyNetwork is the Network of a standalone proxy, which has no peer port and does not measure its link.

@@ -15,7 +15,7 @@ import (
 
 // OpenProxyFrontend wires the parts of a standalone proxy. nodeID must be new at each start, and no
 // member's. The caller starts Client and the tasks.
-func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *placementpb.NodeList, network Network) (f *Frontend, _ error) {
+func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *placementpb.NodeList, network Network) (f *Frontend) {
 	cfg.Router.EnsureDefaults()
 	s := openSession(&cfg, newIdentity(&cfg, clusterID, nodeID, nil, members), network, nil, client.Config{
 		FirstSession: 1, Cut: func(cut *placementpb.Cut) { f.serveCut(cut) },
@@ -31,7 +31,7 @@ func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *pl
 	noData := localData{load: func(*placementpb.LoadRequest) *placementpb.NodeLoad { return nil }, quota: quota.New(quota.Config{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
 	f = openFrontend(s, noData, proxy.KeyspaceConfig{Router: cfg.Router, History: &remote.History{}, Local: proxy.NoData{}})
 	f.Outages = availability.NewMonitor(monitorConfig(f))
-	return f, nil
+	return f
 }
 
 // StartProxyTasks starts all background work of a standalone proxy. The server and the simulation

@@ -47,9 +47,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	g.GoChecked(compacting{c}.run, faulted("compaction, which has stopped"))
 	g.GoChecked(c.Materialiser.Run, faulted("a large deletion, which has stopped"))
 	c.self.record.Start(g, c.DB, c.engine.Fault.Write, faulted("the cluster record, which is no longer stored"))
-	if c.cfg.Sequencer.SeparateLeaseTicks {
-		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
-	}
+	g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
 	c.reclaimer.Start(g)
 	c.scratch.Start(g, c.log)
 	if !c.cfg.embedded {

@@ -147,10 +147,8 @@ func (s *State) Len() (users, roles int) { return s.users.Len(), s.roles.Len() }
 // RolesOf returns the names of the roles that the user holds, sorted.
 func (s *State) RolesOf(u *User) []string {
 	var names []string
-	for _, h := range u.held {
-		if s.holds(h) {
-			names = append(names, h.name)
-		}
+	for _, h := range s.current(u, "") {
+		names = append(names, h.name)
 	}
 	return names
 }

@@ -3,6 +3,7 @@ package auth_test
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -117,25 +118,11 @@ func (r *durableRows) take(c auth.Rows) {
 // check holds the rows, and the snapshot, against the state.
 func (r *durableRows) check(t *testing.T, s *auth.State) {
 	t.Helper()
-	l := auth.NewLoader()
-	var errs []error
-	if r.header != nil {
-		errs = append(errs, l.Header(r.header))
-	}
-	for _, o := range r.roles {
-		errs = append(errs, l.Role(o))
-	}
-	for _, p := range r.permissions {
-		errs = append(errs, l.Permission(p))
-	}
-	for _, u := range r.users {
-		errs = append(errs, l.User(u))
-	}
-	loaded, err := l.State()
-	for _, err := range append(errs, err) {
-		if err != nil {
-			t.Fatalf("the rows of\n%s%v", authtext.Dump(s), err)
-		}
+	loaded, err := auth.FromSnapshot(&placementpb.AuthSnapshot{
+		Header: r.header, Roles: slices.Collect(maps.Values(r.roles)), Permissions: slices.Collect(maps.Values(r.permissions)), Users: slices.Collect(maps.Values(r.users)),
+	})
+	if err != nil {
+		t.Fatalf("the rows of\n%s%v", authtext.Dump(s), err)
 	}
 	if got, want := authtext.Dump(loaded), authtext.Dump(s); got != want {
 		t.Fatalf("the rows say\n%swant\n%s", got, want)

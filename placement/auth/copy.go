@@ -27,14 +27,14 @@ type Copy struct {
 	// Ended is told of each user whose tokens are void from now on: it was deleted, or
 	// has another password. all: of all users, authentication was turned off. It is
 	// called when the change is seen, and before Cut returns: a token that was given on
-	// the state before is there then. By one goroutine at a time. Set it before the first
-	// cut; nil: nobody is told.
+	// the state before is there then. By one goroutine at a time. Whoever keeps tokens sets it
+	// before the first cut.
 	Ended func(user string, all bool)
 }
 
 // NewCopy returns the state of a new cluster, until the first cut.
 func NewCopy() *Copy {
-	c := &Copy{known: make(chan struct{})}
+	c := &Copy{known: make(chan struct{}), Ended: func(string, bool) {}}
 	c.markKnown = sync.OnceFunc(func() { close(c.known) })
 	c.view.Store(NewView(New()))
 	c.mu.changed = make(chan struct{})
@@ -120,13 +120,11 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 	close(c.mu.changed)
 	c.mu.changed = make(chan struct{})
 	c.mu.Unlock()
-	if c.Ended != nil {
-		for _, user := range ended {
-			c.Ended(user, false)
-		}
-		if all {
-			c.Ended("", true)
-		}
+	for _, user := range ended {
+		c.Ended(user, false)
+	}
+	if all {
+		c.Ended("", true)
 	}
 	return nil
 }

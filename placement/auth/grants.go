@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/access/exposure"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // This file relates the state to the keyspace's revisions (R16). A date is the newest revision at the
@@ -26,10 +27,10 @@ func (s *State) grantsOf(u *User) (all []exposure.Grant) {
 	if t := s.tenants.ByID(u.Tenant); t != nil {
 		return []exposure.Grant{{User: u.Name, Tenant: t.Name, Start: t.Prefix, End: t.End(), Since: max(u.since, t.Created), Undated: u.since == 0}}
 	}
-	for _, name := range s.RolesOf(u) {
-		for _, p := range s.Role(name).permissions {
+	for _, r := range s.heldRoles(u) {
+		for _, p := range r.permissions {
 			if keys := spanOf(p.Interval.Key, p.Interval.RangeEnd); allowsReads(p) {
-				all = append(all, exposure.Grant{User: u.Name, Start: keys.start, End: keys.end, Since: max(u.since, p.Since), Undated: u.since == 0 || p.Since == 0})
+				all = append(all, exposure.Grant{User: u.Name, Start: keys.Start, End: keys.End, Since: max(u.since, p.Since), Undated: u.since == 0 || p.Since == 0})
 			}
 		}
 	}
@@ -42,11 +43,11 @@ func allowsReads(p *placementpb.AuthPermission) bool {
 
 // Coverage returns a function that reports whether the grants together cover an interval, as etcd names it.
 func Coverage(grants []exposure.Grant) func(key, rangeEnd []byte) bool {
-	all := make([]span, len(grants))
+	all := make([]rangepb.Span, len(grants))
 	for i, g := range grants {
-		all[i] = span{g.Start, g.End}
+		all[i] = rangepb.Span{Start: g.Start, End: g.End}
 	}
-	return merge(all).cover
+	return spans(rangepb.Union(all)).cover
 }
 
 func anyUndated(grants []exposure.Grant) bool {

@@ -1,6 +1,8 @@
 package auth
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -29,134 +31,72 @@ func (u *User) row() *placementpb.AuthUser {
 	return row
 }
 
-// Loader makes a state of its rows: the header, then roles, permissions and users in
-// any order, a role before its permissions. It owns the rows.
-type Loader struct {
-	s *State
-	// roles by id, for their permissions; users have ids of their own.
-	roles   map[uint64]*Role
-	ids     map[uint64]struct{}
-	tenants []*placementpb.Tenant
-}
-
-// NewLoader returns a loader without rows.
-func NewLoader() *Loader {
-	return &Loader{s: New(), roles: map[uint64]*Role{}, ids: map[uint64]struct{}{}}
-}
-
-// Header takes the header.
-func (l *Loader) Header(h *placementpb.AuthHeader) error {
-	if h.Revision < FirstRevision || h.RootId > h.Revision {
-		return fmt.Errorf("auth revision %d, root %d", h.Revision, h.RootId)
-	}
-	l.s.enabled, l.s.revision, l.s.rootID = h.Enabled, h.Revision, h.RootId
-	l.s.lastTenant, l.s.personalSince = h.LastTenant, h.PersonalSince
-	return nil
-}
-
-// Role takes a role.
-func (l *Loader) Role(r *placementpb.AuthRole) error {
-	role := &Role{ID: r.Id, Name: r.Name}
-	if _, twice := l.s.roles.ReplaceOrInsert(role); twice || r.Name == "" || l.roles[r.Id] != nil {
-		return fmt.Errorf("role %q, id %d", r.Name, r.Id)
-	}
-	l.roles[r.Id] = role
-	return nil
-}
-
-// Permission takes a permission of a role, after those with lower ids.
-func (l *Loader) Permission(p *placementpb.AuthPermission) error {
-	r := l.roles[p.RoleId]
-	if r == nil || p.Interval == nil || !grantable(p.Interval) {
-		return fmt.Errorf("permission %d of role %d on %v", p.Id, p.RoleId, p.Interval)
-	}
-	r.permissions = append(r.permissions, p)
-	return nil
-}
-
-// User takes a user.
-func (l *Loader) User(row *placementpb.AuthUser) error {
-	u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant, since: row.Since, changed: row.Changed}
-	roles := row.Roles
-	if row.ReadOnlyTenant != 0 {
-		u.ReadOnly, u.Tenant, roles = true, row.ReadOnlyTenant, row.ReadOnlyRoles
-	}
-	for i, h := range roles {
-		if i > 0 && roles[i-1].Name >= h.Name {
-			return fmt.Errorf("user %q with roles that do not ascend", row.Name)
+// FromSnapshot makes a state of a snapshot, which it owns then, and verifies it. Its rows may be in any order.
+// nil gives the state of a new cluster.
+func FromSnapshot(all *placementpb.AuthSnapshot) (*State, error) {
+	s := New()
+	if h := all.GetHeader(); h != nil {
+		if h.Revision < FirstRevision || h.RootId > h.Revision {
+			return nil, fmt.Errorf("auth revision %d, root %d", h.Revision, h.RootId)
 		}
-		u.held = append(u.held, heldRole{h.Name, h.Id})
+		s.enabled, s.revision, s.rootID, s.lastTenant, s.personalSince = h.Enabled, h.Revision, h.RootId, h.LastTenant, h.PersonalSince
 	}
-	_, twice := l.s.users.ReplaceOrInsert(u)
-	if _, used := l.ids[row.Id]; twice || used || row.Name == "" {
-		return fmt.Errorf("user %q, id %d", row.Name, row.Id)
-	}
-	l.ids[row.Id] = struct{}{}
-	return nil
-}
-
-// Tenant takes a tenant, which State verifies.
-func (l *Loader) Tenant(t *placementpb.Tenant) { l.tenants = append(l.tenants, t) }
-
-// State returns the state of the rows; of none it is that of a new cluster. The
-// loader is not used after.
-func (l *Loader) State() (*State, error) {
-	s := l.s
-	for _, r := range l.roles {
-		sortPermissions(r.permissions)
-		want := r.ID
-		if r.Name == root {
-			want = s.rootID
-		}
-		if r.ID > s.revision || r.ID != want {
-			return nil, fmt.Errorf("role %q has id %d at auth revision %d", r.Name, r.ID, s.revision)
-		}
-		for _, p := range r.permissions {
-			if p.Id > s.revision {
-				return nil, fmt.Errorf("role %q has permission %d at auth revision %d", r.Name, p.Id, s.revision)
-			}
-		}
-	}
-	for id := range l.ids {
-		if id > s.revision {
-			return nil, fmt.Errorf("user with id %d at auth revision %d", id, s.revision)
-		}
+	if err := cmp.Or(s.loadRoles(all.GetRoles(), all.GetPermissions()), s.loadUsers(all.GetUsers())); err != nil {
+		return nil, err
 	}
 	if u := s.User(root); s.enabled && (u == nil || !s.IsRoot(u)) {
-		return nil, fmt.Errorf("authentication is on without root")
+		return nil, errors.New("authentication is on without root")
 	}
-	if err := s.loadTenants(l.tenants); err != nil {
+	if err := s.loadTenants(all.GetTenants()); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// FromSnapshot makes a state of a snapshot, which it owns then; nil gives that of a
-// new cluster.
-func FromSnapshot(all *placementpb.AuthSnapshot) (*State, error) {
-	l := NewLoader()
-	for _, t := range all.GetTenants() {
-		l.Tenant(t)
-	}
-	if h := all.GetHeader(); h != nil {
-		if err := l.Header(h); err != nil {
-			return nil, err
+func (s *State) loadRoles(roles []*placementpb.AuthRole, permissions []*placementpb.AuthPermission) error {
+	byID := make(map[uint64]*Role, len(roles))
+	for _, row := range roles {
+		r := &Role{ID: row.Id, Name: row.Name}
+		if _, twice := s.roles.ReplaceOrInsert(r); twice || r.Name == "" || byID[r.ID] != nil {
+			return fmt.Errorf("role %q, id %d", r.Name, r.ID)
 		}
-	}
-	for _, r := range all.GetRoles() {
-		if err := l.Role(r); err != nil {
-			return nil, err
+		if r.ID > s.revision || r.Name == root && r.ID != s.rootID {
+			return fmt.Errorf("role %q has id %d at auth revision %d", r.Name, r.ID, s.revision)
 		}
+		byID[r.ID] = r
 	}
-	for _, p := range all.GetPermissions() {
-		if err := l.Permission(p); err != nil {
-			return nil, err
+	for _, p := range permissions {
+		r := byID[p.RoleId]
+		if r == nil || p.Interval == nil || !grantable(p.Interval) || p.Id > s.revision {
+			return fmt.Errorf("permission %d of role %d on %v at auth revision %d", p.Id, p.RoleId, p.Interval, s.revision)
 		}
+		r.permissions = append(r.permissions, p)
 	}
-	for _, u := range all.GetUsers() {
-		if err := l.User(u); err != nil {
-			return nil, err
+	s.Roles(func(r *Role) { sortPermissions(r.permissions) })
+	return nil
+}
+
+func (s *State) loadUsers(users []*placementpb.AuthUser) error {
+	ids := make(map[uint64]bool, len(users))
+	for _, row := range users {
+		u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant, since: row.Since, changed: row.Changed}
+		roles := row.Roles
+		if row.ReadOnlyTenant != 0 {
+			u.ReadOnly, u.Tenant, roles = true, row.ReadOnlyTenant, row.ReadOnlyRoles
 		}
+		for i, h := range roles {
+			if i > 0 && roles[i-1].Name >= h.Name {
+				return fmt.Errorf("user %q with roles that do not ascend", u.Name)
+			}
+			u.held = append(u.held, heldRole{h.Name, h.Id})
+		}
+		if _, twice := s.users.ReplaceOrInsert(u); twice || ids[u.ID] || u.Name == "" {
+			return fmt.Errorf("user %q, id %d", u.Name, u.ID)
+		}
+		if u.ID > s.revision {
+			return fmt.Errorf("user with id %d at auth revision %d", u.ID, s.revision)
+		}
+		ids[u.ID] = true
 	}
-	return l.State()
+	return nil
 }

@@ -12,12 +12,27 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// Config has the fields of sequencer.Config with the same names. All are required.
+// Config is the part of sequencer.Config that the controller shares, and gets with its defaults filled in.
 type Config struct {
-	Replicas, PromoteTicks, UpgradeTicks int
-	AskedReplicas, ElectionTicks         int
-	MinRangeMaxBytes                     uint64
-	TickMillis                           int64
+	// TickMillis is the time for which a tick stands in the planner. Default 100.
+	TickMillis int64
+	// ElectionTicks is the election timeout of the meta group. A member outside it counts as down after as long
+	// a silence. Default 10.
+	ElectionTicks int
+	// UpgradeTicks is how long members have for each step of raising the cluster
+	// version before they are named as blockers. Default 30.
+	UpgradeTicks int
+	// Replicas is the most voters that a range gets. The first change of members records it,
+	// and from then on the record counts. Default 5.
+	Replicas int
+	// AskedReplicas is the number that --replicas names, or 0 for auto. Only the status uses it.
+	AskedReplicas int
+	// PromoteTicks is how long after its last request an unfinished promotion is undone.
+	// Default 600.
+	PromoteTicks int
+	// MinRangeMaxBytes is the lowest range-max-bytes that may be set. Default
+	// placementpb.MinRangeMaxBytes.
+	MinRangeMaxBytes uint64
 }
 
 // Records are the members and the cluster version, with and without the entries that are only
@@ -93,7 +108,7 @@ func New(cfg Config, cluster Cluster, host Ranges) *Controller {
 	presence := &Presence{view: v, last: map[uint64]sign{}}
 	r := &reconciler{view: v, table: table, cluster: cluster, host: host, presence: presence, changed: true}
 	p := &scheduler{view: v, table: table, host: host, reconciler: r, tasks: tasks}
-	tasks.recurring = []recurring{r, p}
+	tasks.reconciler, tasks.scheduler = r, p
 	upgrade := &Upgrade{view: v, cluster: cluster}
 	return &Controller{
 		Directory: &Directory{view: v, table: table, reconciler: r},

@@ -15,7 +15,7 @@ func (v *view) copysets(rebalance bool) bool {
 
 // planFor runs the planner, and separates its goals from what is to begin now.
 func planFor(s *snapshot, c *planner.Cluster) plan {
-	if s.copysets(true) && !s.copysets(false) && quorumRegistered(s.meta.Desc, s.records().Proposed) {
+	if !s.copysets(false) && quorumRegistered(s.meta.Desc, s.records().Proposed) {
 		if matters, fits := c.FitsCopysets(); matters && (fits || c.Thorough) {
 			return plan{adoptCopysets: true}
 		}

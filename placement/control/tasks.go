@@ -13,13 +13,6 @@ type work struct {
 	abandon func()
 }
 
-// recurring is work that falls due by itself.
-type recurring interface {
-	due() bool
-	// begin is called together with the taking of the snapshot.
-	begin() work
-}
-
 // Task is work on a snapshot. The driver takes it with Tasks.Next, runs it without the lock, and
 // returns it with Tasks.Finish.
 type Task struct {
@@ -41,10 +34,13 @@ type Tasks struct {
 	cluster Cluster
 	host    Ranges
 
-	recurring []recurring
-	queue     []work
-	running   *Task
-	wake      func()
+	// Their scans and steps fall due by themselves. Each begins together with the taking of its snapshot.
+	reconciler *reconciler
+	scheduler  *scheduler
+
+	queue   []work
+	running *Task
+	wake    func()
 }
 
 // SetRunner has wake called whenever Next has a task. With nil, each task runs inside the call
@@ -60,9 +56,12 @@ func (q *Tasks) Next() *Task {
 		return nil
 	}
 	t := &Task{snapshot: newSnapshot(q.view, q.table, q.host)}
-	if r := q.firstRecurring(); r != nil {
-		t.work = r.begin()
-	} else {
+	switch {
+	case q.reconciler.due():
+		t.work = q.reconciler.begin()
+	case q.scheduler.due():
+		t.work = q.scheduler.begin()
+	default:
 		t.work, q.queue[0] = q.queue[0], work{}
 		q.queue = q.queue[1:]
 	}
@@ -96,16 +95,7 @@ func (q *Tasks) abandonRunning() {
 }
 
 func (q *Tasks) due() bool {
-	return q.running == nil && q.cluster.Serving() && (len(q.queue) > 0 || q.firstRecurring() != nil)
-}
-
-func (q *Tasks) firstRecurring() recurring {
-	for _, r := range q.recurring {
-		if r.due() {
-			return r
-		}
-	}
-	return nil
+	return q.running == nil && q.cluster.Serving() && (len(q.queue) > 0 || q.reconciler.due() || q.scheduler.due())
 }
 
 func (q *Tasks) full() bool { return len(q.queue) >= maxQueued }

@@ -17,9 +17,9 @@ type Config struct {
 	// Revoke starts to revoke expired leases in one transaction. It gives exec the parts that may
 	// take long.
 	Revoke func(leases []int64, exec func(func()), done func(error)) (cancel func())
-	// ManyKeys is Revoke's error for leases that have too many keys for one transaction. May be nil.
+	// ManyKeys is Revoke's error for leases that have too many keys for one transaction.
 	ManyKeys error
-	// Busy is Revoke's error while it has no room to wait, as during an election. May be nil.
+	// Busy is Revoke's error while it has no room to wait, as during an election.
 	Busy   error
 	Logger *zap.Logger
 }

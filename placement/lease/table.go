@@ -15,6 +15,9 @@ import (
 // MaxTTL is the largest TTL of a lease, in seconds (etcd/L2).
 const MaxTTL = 9_000_000_000
 
+// maxNotes bounds the notes of one tick.
+const maxNotes = 100
+
 // Config are the limits of a Table; zero fields get their defaults.
 type Config struct {
 	// TickMillis is the time between two ticks. Default 100.
@@ -48,8 +51,6 @@ type Config struct {
 	// NoteMillis is how long a lease lives without a renewal before what is left of it is
 	// noted (etcd/L9); of those that live for less nothing is. Default 300,000.
 	NoteMillis int64
-	// MaxNotes bounds the notes of one tick. Default 100.
-	MaxNotes int
 	// SpreadAbove is with how many leases a new S spreads those that would expire
 	// together, and SpreadRate how many it lets expire in a second then (etcd/L9).
 	// Defaults 1000 and 750.
@@ -68,7 +69,6 @@ func (c *Config) EnsureDefaults() {
 	c.MinPerTick = cmp.Or(c.MinPerTick, 250)
 	c.RetryMillis = cmp.Or(c.RetryMillis, 3000)
 	c.NoteMillis = cmp.Or(c.NoteMillis, 300_000)
-	c.MaxNotes = cmp.Or(c.MaxNotes, 100)
 	c.SpreadAbove = cmp.Or(c.SpreadAbove, 1000)
 	c.SpreadRate = cmp.Or(c.SpreadRate, 750)
 }
@@ -302,7 +302,7 @@ func (t *Table) Tick(writes int64) (due Due) {
 	}
 	t.expiring.tick(writes, int64(t.cfg.MinPerTick))
 	due.Expired = append(t.expiring.again(t.now, &t.cfg), t.Next()...)
-	n := min(len(t.notes), t.cfg.MaxNotes)
+	n := min(len(t.notes), maxNotes)
 	for _, l := range t.notes[:n] {
 		if l.state == alive && l.noted && !l.Pending {
 			// Rounded up: what is noted as 0 would be all of it.

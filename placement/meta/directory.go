@@ -222,10 +222,8 @@ func (d *directory) split(e *entry, sp *placementpb.Split) error {
 	case sp.Revision > d.header.Bound:
 		return e.invalid("split of r%d at %d over the bound %d", left.RangeId, sp.Revision, d.header.Bound)
 	}
-	entry := &placementpb.Decided{
-		RangeId: left.RangeId, Revision: sp.Revision, MetaIndex: e.index,
-		Entry: &placementpb.Decided_Split{Split: &placementpb.DecidedSplit{Key: right.Start, Left: left, Right: right}},
-	}
+	entry := sp.Decided()
+	entry.MetaIndex = e.index
 	d.keepEnd(e, r)
 	r.Desc = left
 	r.Decided = append(r.Decided, entry)

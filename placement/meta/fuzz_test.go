@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -65,7 +64,7 @@ func FuzzRow(f *testing.F) {
 		// A right checksum: what is behind it is attacked.
 		v := append([]byte{formatVersion}, message...)
 		v = sealedRows.Seal(v, 0, key)
-		l := loader{New(), auth.NewLoader()}
+		l := loader{New(), &placementpb.AuthSnapshot{}}
 		var corrupt *CorruptError
 		var newer *durable.NewerFormatError
 		if err := l.take(row{key, v}); err != nil && !errors.As(err, &corrupt) && !errors.As(err, &newer) {

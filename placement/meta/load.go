@@ -26,7 +26,7 @@ func Load(r pebble.Reader) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("meta state: %w", err)
 	}
-	l, empty := loader{New(), auth.NewLoader()}, !it.First()
+	l, empty := loader{New(), &placementpb.AuthSnapshot{}}, !it.First()
 	for ok := !empty; ok && err == nil; ok = it.Next() {
 		var v []byte
 		if v, err = it.ValueAndErr(); err == nil {
@@ -47,7 +47,7 @@ var rowPrefix = keys.Group(keys.MetaGroupID, keys.KindState)
 // loader builds a state from its rows.
 type loader struct {
 	*State
-	users *auth.Loader
+	users *placementpb.AuthSnapshot
 }
 
 // row is a stored row whose key begins with rowPrefix.
@@ -88,15 +88,15 @@ func (l loader) take(r row) error {
 			return cmp.Or(r.has(uint64(m.Lease), m.RangeId), l.leases.loadPair(m))
 		})
 	case authRow:
-		return decode(r, 0, l.users.Header)
+		return decodeInto(r, &l.users.Header)
 	case roleRow:
-		return decode(r, 1, func(m *placementpb.AuthRole) error { return cmp.Or(r.has(m.Id), l.users.Role(m)) })
+		return decodeOnto(r, 1, &l.users.Roles, func(m *placementpb.AuthRole) error { return r.has(m.Id) })
 	case permissionRow:
-		return decode(r, 2, func(m *placementpb.AuthPermission) error { return cmp.Or(r.has(m.RoleId, m.Id), l.users.Permission(m)) })
+		return decodeOnto(r, 2, &l.users.Permissions, func(m *placementpb.AuthPermission) error { return r.has(m.RoleId, m.Id) })
 	case userRow:
-		return decode(r, 1, func(m *placementpb.AuthUser) error { return cmp.Or(r.has(m.Id), l.users.User(m)) })
+		return decodeOnto(r, 1, &l.users.Users, func(m *placementpb.AuthUser) error { return r.has(m.Id) })
 	case tenantRow:
-		return decode(r, 1, func(m *placementpb.Tenant) error { l.users.Tenant(m); return r.has(m.Id) })
+		return decodeOnto(r, 1, &l.users.Tenants, func(m *placementpb.Tenant) error { return r.has(m.Id) })
 	case moveRow:
 		return decode(r, 1, func(m *placementpb.FollowState) error { l.Moves[m.Tenant] = m; return r.has(m.Tenant) })
 	case floorRow:
@@ -164,6 +164,11 @@ func decodeInto[T any, M message[T]](r row, into *M) error {
 	return decode(r, 0, func(m M) error { *into = m; return nil })
 }
 
+// decodeOnto is decode that also appends the message to a list.
+func decodeOnto[T any, M message[T]](r row, ids int, list *[]M, check func(M) error) error {
+	return decode(r, ids, func(m M) error { *list = append(*list, m); return check(m) })
+}
+
 // has returns an error unless the row's key has the ids that its message names.
 func (r row) has(ids ...uint64) error {
 	if !bytes.Equal(r.key, rowKey(r.key[len(rowPrefix)], ids...)) {
@@ -180,7 +185,7 @@ func (l loader) finish() (err error) {
 	if l.Bound < FirstRevision || l.Compacted > l.Bound {
 		return corruptState("bound %d, compacted %d", l.Bound, l.Compacted)
 	}
-	if l.auth, err = l.users.State(); err != nil {
+	if l.auth, err = auth.FromSnapshot(l.users); err != nil {
 		return corruptState("authentication: %v", err)
 	}
 	if err := l.directory.check(); err != nil {

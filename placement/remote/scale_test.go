@@ -21,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -126,7 +127,7 @@ func startScaleSequencer(b *testing.B) string {
 	n.db, err = pebble.Open("", &pebble.Options{FS: vfs.NewMem(), Logger: quiet{}})
 	check(b, err)
 	n.svc, err = openService(n.db, placement.Config{Wake: n.rouse, Sequencer: sequencer.Config{
-		Bootstrap: scaleBootstrap(), Replicas: 3, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
+		Bootstrap: scaleBootstrap(), Config: control.Config{Replicas: 3}, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
 	}})
 	check(b, err)
 	n.member = placement.NewMember(n.svc, scaleGroup{n})

@@ -1,6 +1,8 @@
 package sequencer
 
 import (
+	"slices"
+
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -75,15 +77,10 @@ func (a *alarms) propose(c *placementpb.AlarmChange, next meta.Alarms, done func
 
 // withoutRoom refuses the writes of a request that put something.
 func withoutRoom(g *placementpb.GrantRequest) (refused []*placementpb.WriteRefusal) {
-	frees := g.Frees
 	for write := range g.Count {
-		if len(frees) > 0 && frees[0] == write {
-			for len(frees) > 0 && frees[0] == write {
-				frees = frees[1:]
-			}
-			continue
+		if _, frees := slices.BinarySearch(g.Frees, write); !frees {
+			refused = append(refused, &placementpb.WriteRefusal{Write: write, Reason: placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE})
 		}
-		refused = append(refused, &placementpb.WriteRefusal{Write: write, Reason: placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE})
 	}
 	return refused
 }

@@ -65,11 +65,9 @@ func (a *authChanges) judge(r *placementpb.AuthRequest) (*placementpb.AuthChange
 
 // complete adds to a change what the sequencer decides, and returns it with the state after it.
 func (a *authChanges) complete(asked *placementpb.AuthChange) (*placementpb.AuthChange, *auth.State, error) {
-	change := &placementpb.AuthChange{Change: asked.Change, At: a.bound.revision()} // R16
-	// A cluster without tenants logs nothing new.
-	change.Personal = a.users.proposed.Tenants().Len() > 0
+	change := &placementpb.AuthChange{Change: asked.Change, Personal: true, At: a.bound.revision()} // R15, R16
 	if c := asked.GetTenant(); c != nil {
-		change.Change, change.Personal = &placementpb.AuthChange_Tenant{Tenant: a.completeTenantChange(c)}, true
+		change.Change = &placementpb.AuthChange_Tenant{Tenant: a.completeTenantChange(c)}
 	}
 	next, _, err := a.users.proposed.Apply(change)
 	return change, next, err

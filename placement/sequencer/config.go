@@ -3,12 +3,15 @@ package sequencer
 import (
 	"cmp"
 
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // Config are the limits of a Sequencer; zero fields get their defaults.
 type Config struct {
+	control.Config
+
 	// Bootstrap is proposed when S leads a meta group that has no cluster yet;
 	// nil: S then waits for another to do it.
 	Bootstrap *placementpb.Bootstrap
@@ -28,9 +31,6 @@ type Config struct {
 	// node; beyond it the session is ended, which ends its owners too. Default
 	// 65536.
 	MaxAborted int
-	// ElectionTicks is for how long a member outside the meta group may be silent before it
-	// counts as down. Default 10.
-	ElectionTicks int
 	// HeavyRate is the requests per second from other servers at which the load of a cluster with a compact
 	// meta group counts as heavy. With 0, it is heavy from a low rate on, but only while a member's CPU is saturated.
 	HeavyRate int64
@@ -40,35 +40,16 @@ type Config struct {
 	// SplitTicks is for how many ticks a split waits for the range's leader to
 	// register before it is refused as BUSY. Default 50.
 	SplitTicks int
-	// UpgradeTicks is how long members have for each step of raising the cluster
-	// version before they are named as blockers. Default 30.
-	UpgradeTicks int
 	// NewSecret returns a new token secret of placementpb.TokenSecretBytes random
 	// bytes.
 	NewSecret func() []byte
 	// minVersion is the cluster version that the sequencer commits before it serves. Tests of upgrades lower it.
 	minVersion placementpb.Version
-	// Replicas is the most voters that a range gets. The first change of members records it,
-	// and from then on the record counts. Default 5.
-	Replicas int
-	// AskedReplicas is the number that --replicas names, or 0 for auto. Only the status uses it.
-	AskedReplicas int
-	// PromoteTicks is how long after its last request an unfinished promotion is undone.
-	// Default 600.
-	PromoteTicks int
-	// MinRangeMaxBytes is the lowest range-max-bytes that may be set. Default
-	// placementpb.MinRangeMaxBytes.
-	MinRangeMaxBytes uint64
 	// ProposeAtCut keeps proposals back until the Ready after a Cut. Requests can then share entries
 	// although the driver calls Ready after each of them.
 	ProposeAtCut bool
-	// TickMillis is the time for which a tick stands in the planner. Default 100.
-	TickMillis int64
 	// UnixMillis returns the cluster's date, by which revisions are dated. nil: they are not.
 	UnixMillis func() int64
-	// SeparateLeaseTicks: the driver calls TickLeases at an interval of its own. Otherwise
-	// Tick does.
-	SeparateLeaseTicks bool
 	// Leases are the limits of client leases.
 	Leases lease.Config
 }

@@ -20,7 +20,7 @@ import (
 // change together. A split costs the logarithm of their number.
 type directory struct {
 	byStart *btree.BTreeG[startEntry]
-	byID    ledgerTable
+	byID    map[uint64]*ledger
 	// nextID is the smallest id that no range has in the state judged by.
 	nextID uint64
 	// barrier is the number of the newest proposal that changes the directory.
@@ -37,6 +37,7 @@ type startEntry struct {
 const directoryDegree = 16
 
 func (d *directory) init() {
+	d.byID = map[uint64]*ledger{}
 	d.byStart = btree.NewG(directoryDegree, func(a, b startEntry) bool { return bytes.Compare(a.start, b.start) < 0 })
 }
 
@@ -44,14 +45,17 @@ func (d *directory) len() int { return d.byStart.Len() }
 
 // insert adds a range; its id and its start are new.
 func (d *directory) insert(x *ledger) {
-	d.byID.put(x)
+	if old := d.byID[x.id]; old != nil {
+		panic(fmt.Sprintf("sequencer: insert %s over %s", x, old))
+	}
+	d.byID[x.id] = x
 	if old, ok := d.byStart.ReplaceOrInsert(startEntry{x.desc.Start, x}); ok {
 		panic(fmt.Sprintf("sequencer: insert %s beside %s", x, old.ledger))
 	}
 }
 
 // get returns the range with the id, nil if there is none.
-func (d *directory) get(id uint64) *ledger { return d.byID.get(id) }
+func (d *directory) get(id uint64) *ledger { return d.byID[id] }
 
 // lookup returns the range that holds the key, nil in an empty directory.
 func (d *directory) lookup(key []byte) (x *ledger) {
@@ -177,39 +181,4 @@ func (d *directory) newer(ranges []*placementpb.RangeEpoch) []*rangepb.RangeDesc
 		})
 	}
 	return newer
-}
-
-// ledgerTable finds ledgers by id. Ids are given out one after the other, so a
-// slice finds nearly all of them; the hot path does one look-up per request.
-type ledgerTable struct {
-	dense []*ledger
-	rest  map[uint64]*ledger
-}
-
-// maxDense bounds the slice to 8 MiB.
-const maxDense = 1 << 20
-
-func (t *ledgerTable) get(id uint64) *ledger {
-	if id < uint64(len(t.dense)) {
-		return t.dense[id]
-	}
-	return t.rest[id]
-}
-
-// put adds a ledger; its id is new.
-func (t *ledgerTable) put(x *ledger) {
-	if old := t.get(x.id); old != nil {
-		panic(fmt.Sprintf("sequencer: put %s over %s", x, old))
-	}
-	if x.id >= maxDense {
-		if t.rest == nil {
-			t.rest = map[uint64]*ledger{}
-		}
-		t.rest[x.id] = x
-		return
-	}
-	if n := int(x.id) + 1 - len(t.dense); n > 0 {
-		t.dense = append(t.dense, make([]*ledger, n)...)
-	}
-	t.dense[x.id] = x
 }

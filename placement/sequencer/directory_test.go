@@ -146,17 +146,18 @@ func TestDirectoryAgainstAList(t *testing.T) {
 }
 
 func TestLedgersAreFoundByAnyID(t *testing.T) {
-	var table ledgerTable
-	ids := []uint64{1, 5, maxDense - 1, maxDense, 1 << 60}
+	var table directory
+	table.init()
+	ids := []uint64{1, 5, 1<<20 - 1, 1 << 20, 1 << 60}
 	for _, id := range ids {
-		table.put(newLedger(&rangepb.RangeDescriptor{RangeId: id}))
+		table.insert(newLedger(&rangepb.RangeDescriptor{RangeId: id, Start: fmt.Append(nil, len(table.byID))}))
 	}
 	for _, id := range ids {
 		if x := table.get(id); x == nil || x.id != id {
 			t.Errorf("r%d: %v", id, x)
 		}
 	}
-	for _, id := range []uint64{0, 2, maxDense + 1, 1<<60 + 1} {
+	for _, id := range []uint64{0, 2, 1<<20 + 1, 1<<60 + 1} {
 		if x := table.get(id); x != nil {
 			t.Errorf("r%d found: %v", id, x)
 		}
@@ -166,5 +167,5 @@ func TestLedgersAreFoundByAnyID(t *testing.T) {
 			t.Error("an id was put twice")
 		}
 	}()
-	table.put(newLedger(&rangepb.RangeDescriptor{RangeId: 5}))
+	table.insert(newLedger(&rangepb.RangeDescriptor{RangeId: 5, Start: fmt.Append(nil, len(table.byID))}))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -29,7 +30,7 @@ func newFastCluster(t *testing.T, replicas int) *fastCluster {
 	}
 	b := meta.NewBootstrap(7, nil, voters)
 	b.Nodes = []*placementpb.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}
-	c := &fastCluster{t: t, state: meta.New(), seq: New(Config{Bootstrap: b, Replicas: replicas, NewSecret: func() []byte {
+	c := &fastCluster{t: t, state: meta.New(), seq: New(Config{Bootstrap: b, Config: control.Config{Replicas: replicas}, NewSecret: func() []byte {
 		return bytes.Repeat([]byte{1}, placementpb.TokenSecretBytes)
 	}})}
 	c.lead()

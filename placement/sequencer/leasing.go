@@ -1,13 +1,13 @@
 package sequencer
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // leasing is the rules of client leases (R8), and what they rest on.
@@ -204,33 +204,14 @@ func (g *leasing) list(n *node, q *placementpb.LeaseList) {
 
 // spans are those outside of which no key is attached to leases with the pairs.
 func (g *leasing) spans(pairs []lease.Pair) (spans []*placementpb.LeaseSpan) {
-	seen := make(map[lease.Pair]struct{}, 1)
-	for _, p := range pairs {
-		if _, ok := seen[p]; ok {
-			continue
-		}
-		seen[p] = struct{}{}
-		s := g.spanOf(p)
+	all := make([]rangepb.Span, len(pairs))
+	for i, p := range pairs {
+		all[i] = g.spanOf(p)
+	}
+	for _, s := range rangepb.Union(all) {
 		spans = append(spans, &placementpb.LeaseSpan{Start: s.Start, End: s.End})
 	}
-	slices.SortFunc(spans, func(a, b *placementpb.LeaseSpan) int { return bytes.Compare(a.Start, b.Start) })
-	joined := spans[:0]
-	for _, s := range spans {
-		if n := len(joined); n > 0 {
-			last := joined[n-1]
-			if len(last.End) == 0 {
-				break
-			}
-			if bytes.Compare(s.Start, last.End) <= 0 {
-				if len(s.End) == 0 || bytes.Compare(s.End, last.End) > 0 {
-					last.End = s.End
-				}
-				continue
-			}
-		}
-		joined = append(joined, s)
-	}
-	return joined
+	return spans
 }
 
 // revoked says that the transaction with the number is committed, which ends these leases, if any.

@@ -97,11 +97,6 @@ func (x *ledger) forget(metaIndex uint64) {
 	}
 }
 
-// unreported says whether a decided entry of the range waits for its report.
-func (x *ledger) unreported() bool {
-	return slices.ContainsFunc(x.decided, func(d decided) bool { return !d.reporting })
-}
-
 // splitPending reports whether the range's log may still lack a decided split.
 func (x *ledger) splitPending() bool {
 	return slices.ContainsFunc(x.decided, func(d decided) bool { return d.entry.GetSplit() != nil && !d.reporting })

@@ -1,9 +1,13 @@
 package sequencer
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/hawser-kv/hawser/placement/control"
+)
 
 func TestRoundsReplaceWitnessesOnlyWhileCPUIsShort(t *testing.T) {
-	cfg := Config{TickMillis: 100, ElectionTicks: 10}
+	cfg := Config{Config: control.Config{TickMillis: 100, ElectionTicks: 10}}
 	var l load
 	for _, c := range []struct {
 		rate              int64

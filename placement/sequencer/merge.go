@@ -203,10 +203,7 @@ func (d *directory) merge(x, y *ledger, merged *rangepb.RangeDescriptor) {
 	x.ends = append(x.ends[:len(x.ends):len(x.ends)], meta.FormerEnd{Epoch: x.desc.Epoch, End: x.desc.End})
 	x.desc = merged
 	d.byStart.Delete(startEntry{start: y.desc.Start})
-	if y.id < uint64(len(d.byID.dense)) {
-		d.byID.dense[y.id] = nil
-	}
-	delete(d.byID.rest, y.id)
+	delete(d.byID, y.id)
 }
 
 // applied publishes the merge: one cut widens the left range and removes the right one.

@@ -51,7 +51,4 @@ func (s *Sequencer) refersTo(n *node) (refers bool) {
 func (t *sessions) forget(n *node) {
 	delete(t.nodes, n.id)
 	t.order = slices.DeleteFunc(t.order, func(other *node) bool { return other == n })
-	if t.newest == n {
-		t.newest = nil
-	}
 }

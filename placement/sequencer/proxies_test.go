@@ -81,6 +81,7 @@ func TestRelaxedCutsWaitForATick(t *testing.T) {
 	}
 	pace(true)
 	s.Tick()
+	s.TickLeases()
 	s.cuts = nil
 	write()
 	expect("many writes", relaxedCuts, false)
@@ -88,6 +89,7 @@ func TestRelaxedCutsWaitForATick(t *testing.T) {
 	expect("a compaction", 1, true)
 	write()
 	s.Tick()
+	s.TickLeases()
 	s.settle()
 	expect("a tick", 1, true)
 	write()

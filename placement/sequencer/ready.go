@@ -36,9 +36,7 @@ type Envelope struct {
 // Ready returns what is to do. Call it after every other call, until it
 // returns an empty Output.
 func (s *Sequencer) Ready() Output {
-	s.out.Proposals = s.out.Proposals[:0]
-	s.out.Messages = s.speech.swap(s.out.Messages)
-	s.out.Round, s.out.CutsDue, s.out.UrgentCuts = 0, false, false
+	s.out = Output{Proposals: s.out.Proposals[:0], Messages: s.out.Messages[:0]}
 	if s.phase == idle {
 		return s.out
 	}
@@ -50,6 +48,6 @@ func (s *Sequencer) Ready() Output {
 	s.speech.flushOutboxes()
 	s.flushCuts()
 	s.speech.flushReplies()
-	s.out.Messages = s.speech.drain(s.out.Messages)
+	s.out.Messages = s.speech.swap(s.out.Messages)
 	return s.out
 }

@@ -18,7 +18,7 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 		s.subscribe(m)
 		return
 	}
-	n := s.sessions.speaker(m.NodeId)
+	n := s.sessions.get(m.NodeId)
 	if s.phase == handedOver && n != nil && n.past(m.Session) {
 		return // it was told, and would subscribe once more for each message under way
 	}
@@ -218,10 +218,9 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 		return
 	}
 	n.support, n.incarnation = support, incarnation
-	n.revokes = m.GetSubscribe().GetRevokesLeases()
+	n.revokes, n.replica = m.GetSubscribe().GetRevokesLeases(), m.GetSubscribe().GetMetaReplica()
 	s.control.Upgrade.RaiseIfPrepared()
 	s.membership.heard(n)
-	s.sessions.setReplica(n, m.GetSubscribe().GetMetaReplica())
 	s.sessionOver(n)
 	if s.phase == serving {
 		s.firstCut(n)

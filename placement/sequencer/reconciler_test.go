@@ -79,7 +79,7 @@ func newElasticModel(t testing.TB, seed uint64, nodes, replicas, ranges int) *el
 	for _, d := range b.Ranges {
 		m.ranges[d.RangeId] = d
 	}
-	m.seq = New(Config{Bootstrap: b, Replicas: replicas, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) }})
+	m.seq = New(Config{Bootstrap: b, Config: control.Config{Replicas: replicas}, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) }})
 	m.lead()
 	m.tick()
 	return m

@@ -227,7 +227,7 @@ func (g *registrations) report(r *placementpb.Report) {
 func (g *registrations) deactivate(n *node, d *placementpb.Deactivate) {
 	x := g.directory.get(d.RangeId)
 	if x == nil || !x.openFor(n, n.session, d.Term) || x.last != d.Resolved ||
-		x.unreported() || !g.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || g.control.Directory.Busy(x.id) ||
+		x.backlog() > 0 || !g.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || g.control.Directory.Busy(x.id) ||
 		x.merge != nil && x.merge.left == x {
 		g.speech.deactivated(x, n, d, true)
 		return

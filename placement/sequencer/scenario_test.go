@@ -164,6 +164,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 	case "tick":
 		for range count {
 			v.seq.Tick()
+			v.seq.TickLeases()
 		}
 	case "handover":
 		v.seq.HandOver()

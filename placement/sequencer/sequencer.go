@@ -77,10 +77,7 @@ func (s *Sequencer) reset() {
 	}
 	s.directory.init()
 	s.changes.init()
-	s.control = control.New(control.Config{
-		Replicas: s.cfg.Replicas, AskedReplicas: s.cfg.AskedReplicas, PromoteTicks: s.cfg.PromoteTicks, UpgradeTicks: s.cfg.UpgradeTicks,
-		MinRangeMaxBytes: s.cfg.MinRangeMaxBytes, TickMillis: s.cfg.TickMillis, ElectionTicks: s.cfg.ElectionTicks,
-	}, controlledCluster{&s.core, &s.membership, &s.version}, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
+	s.control = control.New(s.cfg.Config, controlledCluster{&s.core, &s.membership, &s.version}, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
 	s.control.Tasks.SetRunner(s.wakeTaskRunner)
 	s.load(meta.New())
 }
@@ -91,8 +88,7 @@ func (s *Sequencer) reset() {
 // this node's: what S says to their nodes needs no round (speech.confirmation). The caller does
 // not change them any more.
 func (s *Sequencer) SetVoters(sole bool, partners []uint64) {
-	s.sessions.setPartners(partners)
-	s.speech.rounds.sole = sole
+	s.speech.partners, s.speech.rounds.sole = partners, sole
 	if sole && s.phase != idle {
 		s.speech.rounds.becomeSole()
 	}
@@ -290,9 +286,6 @@ func (s *Sequencer) Tick() {
 	s.holds.tick()
 	s.times.tick()
 	s.deferrals.tick()
-	if !s.cfg.SeparateLeaseTicks {
-		s.TickLeases()
-	}
 	s.registrations.tick()
 	s.splits.tick()
 }

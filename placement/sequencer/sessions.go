@@ -15,13 +15,9 @@ import (
 // message, and no owner of latches that began in it can be committed. So an
 // aborted owner is remembered only as long as its session may still commit.
 type sessions struct {
-	nodes map[uint64]*node
-	order []*node // by id
-	// newest is the node that spoke last.
-	newest     *node
+	nodes      map[uint64]*node
+	order      []*node // by id
 	maxAborted int
-	// partners are the replicas of the meta group that are a majority together with S's.
-	partners []uint64
 	// unbegun: some session may wait for its first cut.
 	unbegun bool
 }
@@ -41,9 +37,7 @@ type node struct {
 	// support is what it has said of cluster versions.
 	support control.Support
 	// replica of the meta group that the node has and that looks at check_term, 0: none.
-	// partner: with S it is a majority of the group.
 	replica uint64
-	partner bool
 	// probe is that of the message being judged, or 0. unconfirmed is the highest one that an
 	// answer has relied on since the last tick (R1).
 	probe, unconfirmed uint64
@@ -56,22 +50,6 @@ type node struct {
 	askedAt, answeredAt int64
 	// aborted owners of the session, and of later ones.
 	aborted map[ownerID]struct{}
-}
-
-// setPartners says which replicas of the meta group are a majority together with S's.
-func (t *sessions) setPartners(replicas []uint64) {
-	if slices.Equal(t.partners, replicas) {
-		return
-	}
-	t.partners = replicas
-	for _, n := range t.order {
-		t.setReplica(n, n.replica)
-	}
-}
-
-// setReplica notes which replica of the meta group looks at check_term on the node.
-func (t *sessions) setReplica(n *node, replica uint64) {
-	n.replica, n.partner = replica, replica != 0 && slices.Contains(t.partners, replica)
 }
 
 // ownerID is a placementpb.TxnID as a map key.
@@ -106,18 +84,6 @@ func (n *node) forgetPast() {
 
 // get returns the node, nil if it is not known.
 func (t *sessions) get(id uint64) *node { return t.nodes[id] }
-
-// speaker is get for the node of a message: mostly the one that spoke last.
-func (t *sessions) speaker(id uint64) *node {
-	if t.newest != nil && t.newest.id == id {
-		return t.newest
-	}
-	n := t.nodes[id]
-	if n != nil {
-		t.newest = n
-	}
-	return n
-}
 
 // know returns the node, known without a session if it was not known.
 func (t *sessions) know(id uint64) *node {

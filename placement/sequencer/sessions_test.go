@@ -31,12 +31,12 @@ func TestSessionsOfANodeOnlyGrow(t *testing.T) {
 
 func TestSessionsKnowNodesInOrder(t *testing.T) {
 	s := newSessions(10)
-	if s.get(2) != nil || s.speaker(2) != nil {
+	if s.get(2) != nil {
 		t.Fatal("an unknown node is known")
 	}
 	for _, id := range []uint64{5, 2, 9, 2} {
 		s.begin(id, 1)
-		if n := s.speaker(id); n == nil || n.id != id || s.newest != n {
+		if n := s.get(id); n == nil || n.id != id {
 			t.Fatalf("node %d spoke, found %+v", id, n)
 		}
 	}

@@ -18,13 +18,15 @@ type speech struct {
 
 	rounds rounds
 	voters metaVoters
-	load   load
+	// partners are the replicas of the meta group that are each a majority together with S's.
+	partners []uint64
+	load     load
 	// applied is the number of the newest proposal that is applied.
 	applied uint64
 
-	waiting   []*outbox  // those that hold something
-	byRound   replyQueue // replies that wait for a round
-	byBarrier []reply    // replies that wait for a barrier, too
+	waiting   []*outbox // those that hold something
+	byRound   []reply   // replies that wait for a round, in order
+	byBarrier []reply   // replies that wait for a barrier, too
 	// flushedRound and flushedBarrier were confirmed and applied at the last flush of the outboxes.
 	flushedRound, flushedBarrier uint64
 
@@ -51,12 +53,6 @@ type reply struct {
 	barrier uint64 // proposal that must be applied
 }
 
-// replyQueue is a queue in the order of rounds.
-type replyQueue struct {
-	replies []reply
-	head    int
-}
-
 // settled says whether the proposal with the number is applied, and so all
 // before it.
 func (p *speech) settled(barrier uint64) bool { return barrier <= p.applied }
@@ -67,7 +63,7 @@ func (p *speech) free(r *reply) bool {
 
 // holdsBack says that some message waits.
 func (p *speech) holdsBack() bool {
-	return len(p.waiting)+len(p.byBarrier) > 0 || p.byRound.head < len(p.byRound.replies)
+	return len(p.waiting)+len(p.byBarrier)+len(p.byRound) > 0
 }
 
 // confirmation returns the round that must be confirmed before the answer m may leave, 0
@@ -78,7 +74,7 @@ func (p *speech) holdsBack() bool {
 // has not by then. So no other S was elected when this one judged. Any other node collects
 // witnesses, unless the load is heavy.
 func (p *speech) confirmation(n *node, m *placementpb.FromSequencer) uint64 {
-	if n.partner && !p.rounds.sole {
+	if !p.rounds.sole && slices.Contains(p.partners, n.replica) {
 		m.CheckTerm = true
 		return 0
 	}
@@ -123,7 +119,7 @@ func (p *speech) reply(n *node, m *placementpb.FromSequencer, round, barrier uin
 // replyInOrder answers a node in the next flushReplies or later, behind what
 // waits for a round.
 func (p *speech) replyInOrder(n *node, m *placementpb.FromSequencer, round uint64) {
-	p.byRound.replies = append(p.byRound.replies, reply{n, m, round, 0})
+	p.byRound = append(p.byRound, reply{n, m, round, 0})
 }
 
 // emit lets a message out, unless the session it answers is over.
@@ -161,39 +157,22 @@ func (p *speech) flushOutboxes() {
 
 // flushReplies lets out what nothing holds back any more of the other answers.
 func (p *speech) flushReplies() {
-	q := &p.byRound
-	for q.head < len(q.replies) && q.replies[q.head].round <= p.rounds.confirmed {
-		p.emit(q.replies[q.head].node, q.replies[q.head].message)
-		q.replies[q.head] = reply{}
-		q.head++
+	n := 0
+	for ; n < len(p.byRound) && p.free(&p.byRound[n]); n++ {
+		p.emit(p.byRound[n].node, p.byRound[n].message)
 	}
-	if q.head == len(q.replies) {
-		q.replies, q.head = q.replies[:0], 0
-	} else if q.head > len(q.replies)/2 {
-		n := copy(q.replies, q.replies[q.head:])
-		clear(q.replies[n:])
-		q.replies, q.head = q.replies[:n], 0
-	}
-	if len(p.byBarrier) > 0 {
-		p.byBarrier = slices.DeleteFunc(p.byBarrier, func(r reply) bool {
-			if !p.free(&r) {
-				return false
-			}
-			p.emit(r.node, r.message)
-			return true
-		})
-	}
+	p.byRound = slices.Delete(p.byRound, 0, n)
+	p.byBarrier = slices.DeleteFunc(p.byBarrier, func(r reply) bool {
+		if !p.free(&r) {
+			return false
+		}
+		p.emit(r.node, r.message)
+		return true
+	})
 }
 
 // swap returns what may leave and uses the memory of what left before.
 func (p *speech) swap(left []Envelope) (leave []Envelope) {
 	leave, p.ready = p.ready, left[:0]
-	return leave
-}
-
-// drain appends what may leave.
-func (p *speech) drain(leave []Envelope) []Envelope {
-	leave = append(leave, p.ready...)
-	p.ready = p.ready[:0]
 	return leave
 }

@@ -84,12 +84,12 @@ func TestSpeech(t *testing.T) {
 			t.Fatalf("%s: unknown command %s", d.Pos, d.Cmd)
 		}
 		var left []string
-		for _, e := range p.drain(nil) {
+		for _, e := range p.swap(nil) {
 			left = append(left, fmt.Sprintf("%d", e.Message.GetQuery().Id))
 		}
 		if len(left) == 0 {
 			return fmt.Sprintf("nothing leaves; %d outboxes, %d by round, %d by barrier wait\n",
-				len(p.waiting), len(p.byRound.replies)-p.byRound.head, len(p.byBarrier))
+				len(p.waiting), len(p.byRound), len(p.byBarrier))
 		}
 		return "leaves: " + strings.Join(left, " ") + "\n"
 	})

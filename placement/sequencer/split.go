@@ -89,16 +89,14 @@ func (s *splits) split(x *ledger, r *splitRequest) {
 	y.desc.AutomaticStart = r.automatic
 	s.control.Directory.Split(x.forControl(), y.forControl())
 	left, right := x.desc, y.desc
-	s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand_Split{Split: &placementpb.Split{Left: left, Right: right, Revision: x.last}}, func() {
+	cmd := &placementpb.Split{Left: left, Right: right, Revision: x.last}
+	s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand_Split{Split: cmd}, func() {
 		x.committed, y.committed = left, right
 		s.changes.describe(x)
 		s.changes.describe(y)
 		s.speech.emit(r.node, s.speech.toSession(r.session, &placementpb.FromSequencer_Split{Split: &placementpb.SplitResult{Id: r.id, Left: left, Right: right}}))
 	})
-	s.decide(x, &placementpb.Decided{
-		RangeId: x.id, Revision: x.last,
-		Entry: &placementpb.Decided_Split{Split: &placementpb.DecidedSplit{Key: r.key, Left: left, Right: right}},
-	})
+	s.decide(x, cmd.Decided())
 	p := s.proposals.open()
 	p.ledgers, y.outbox.barrier = append(p.ledgers, y), s.directory.barrier
 }

@@ -1,7 +1,5 @@
 package sequencer
 
-import "slices"
-
 // wakes are the active ranges that are not open, which S asks their nodes again
 // and again to load: a Wake or a registration may be lost, or the range may have
 // had no leader. A range is in it exactly while it is active and not open.
@@ -17,14 +15,9 @@ func (w *wakes) remove(x *ledger) { delete(w.ticks, x.id) }
 
 // tick returns the ids of the ranges that are due, in order.
 func (w *wakes) tick() (due []uint64) {
-	// In any order: sorted below.
+	// In any order: each counts by itself.
 	for id := range w.ticks {
-		w.ticks[id]++
-		if w.ticks[id] >= w.after {
-			w.ticks[id] = 0
-			due = append(due, id)
-		}
+		w.ticks[id] = (w.ticks[id] + 1) % w.after
 	}
-	slices.Sort(due)
-	return due
+	return sortedKeys(w.ticks, func(ticks int) bool { return ticks == 0 })
 }

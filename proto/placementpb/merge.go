@@ -25,6 +25,11 @@ func (m *Merge) Decided() *Decided {
 	return &Decided{RangeId: m.Merged.RangeId, Revision: m.Revision, Entry: &Decided_Merge{Merge: m}}
 }
 
+// Decided returns the entry for the range that is split, without a meta index.
+func (s *Split) Decided() *Decided {
+	return &Decided{RangeId: s.Left.RangeId, Revision: s.Revision, Entry: &Decided_Split{Split: &DecidedSplit{Key: s.Right.Start, Left: s.Left, Right: s.Right}}}
+}
+
 // NewDescriptor returns the range's descriptor after a split or a merge, and nil for a
 // transaction.
 func (d *Decided) NewDescriptor() *rangepb.RangeDescriptor {

@@ -3,6 +3,7 @@ package rangepb
 import (
 	"bytes"
 	"fmt"
+	"slices"
 )
 
 // Span is the keys from Start up to End, which is not in it. An End without bytes, nil or
@@ -73,6 +74,21 @@ func (s Span) Clip(other Span) Span {
 		other.End = s.End
 	}
 	return other
+}
+
+// Union returns the same keys as spans that ascend and do not meet. It reuses the slice.
+func Union(spans []Span) []Span {
+	slices.SortFunc(spans, func(a, b Span) int { return bytes.Compare(a.Start, b.Start) })
+	joined := spans[:0]
+	for _, s := range spans {
+		switch last := len(joined) - 1; {
+		case last < 0 || !joined[last].endsAfter(s.Start) && !joined[last].Meets(s):
+			joined = append(joined, s)
+		case !joined[last].holdsEndOf(s):
+			joined[last].End = s.End
+		}
+	}
+	return joined
 }
 
 // Tiles reports whether the parts, in this order, cover the span without gap or overlap,

@@ -1,6 +1,7 @@
 package rangepb
 
 import (
+	"fmt"
 	"math/rand"
 	"testing"
 )
@@ -111,5 +112,13 @@ func TestSpanOfARangeHasNoEmptyEnd(t *testing.T) {
 	d.End = []byte("b\xff")
 	if s := d.Span(); s.String() != `["a", "b\xff")` {
 		t.Errorf("%v", s)
+	}
+}
+
+func TestUnion(t *testing.T) {
+	span := func(start, end string) Span { return Span{Start: []byte(start), End: []byte(end)} }
+	got := Union([]Span{span("x", "y"), span("c", "d"), span("a", "c"), span("w", ""), span("f", "k"), span("g", "h"), span("j", "m")})
+	if want := []Span{span("a", "d"), span("f", "m"), span("w", "")}; fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

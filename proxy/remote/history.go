@@ -298,8 +298,8 @@ func (h *History) pieces(spans []rangepb.Span, upTo int64, compacted func(start,
 }
 
 // union returns spans with the same keys that are in key order and apart.
-func union(spans []rangepb.Span) (out []rangepb.Span) {
-	spans = slices.Clone(spans)
+func union(spans []rangepb.Span) []rangepb.Span {
+	spans = slices.DeleteFunc(slices.Clone(spans), rangepb.Span.IsEmpty)
 	for i := range spans {
 		if spans[i].Start == nil {
 			spans[i].Start = []byte{}
@@ -308,21 +308,7 @@ func union(spans []rangepb.Span) (out []rangepb.Span) {
 			spans[i].End = nil
 		}
 	}
-	slices.SortFunc(spans, compareStarts)
-	for _, s := range spans {
-		if s.IsEmpty() {
-			continue
-		}
-		if n := len(out); n > 0 && (out[n-1].End == nil || string(s.Start) <= string(out[n-1].End)) {
-			last := &out[n-1]
-			if last.End != nil && (s.End == nil || string(s.End) > string(last.End)) {
-				last.End = s.End
-			}
-			continue
-		}
-		out = append(out, s)
-	}
-	return out
+	return rangepb.Union(spans)
 }
 
 // later says that the history cannot be read now.

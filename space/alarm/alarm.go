@@ -30,8 +30,7 @@ type Set struct {
 	nodeID    uint64
 	sequencer Sequencer
 
-	raised  atomic.Pointer[[]*pb.AlarmMember]
-	noSpace atomic.Bool
+	raised atomic.Pointer[[]*pb.AlarmMember]
 }
 
 // NewSet returns a set without alarms.
@@ -46,7 +45,6 @@ func (s *Set) Cut(c *placementpb.Cut) {
 	}
 	members := membersOf(c.Alarms)
 	s.raised.Store(&members)
-	s.noSpace.Store(hasNoSpace(members))
 }
 
 func hasNoSpace(members []*pb.AlarmMember) bool {
@@ -70,7 +68,7 @@ func (s *Set) Raised() []*pb.AlarmMember {
 }
 
 // NoSpace reports whether NOSPACE is raised for any member.
-func (s *Set) NoSpace() bool { return s.noSpace.Load() }
+func (s *Set) NoSpace() bool { return hasNoSpace(s.Raised()) }
 
 // confirmTimeout bounds how long a write under NOSPACE waits for its rejection.
 const confirmTimeout = time.Second

@@ -23,6 +23,10 @@ var memberMutants = []mutant{
 	{
 		name: "votes-stay-with-the-dead", rule: repairRule,
 		change: "Lost members keep their meta votes unless five others are up.",
-		edits:  []edit{{"placement/planner/metavoters.go", "m.Lost && group == nil && up", "m.Lost && up"}},
+		edits: []edit{
+			{"placement/planner/metavoters.go", "case m.Role != roleVoter:", "case m.Role != roleVoter, m.Lost && up < placementpb.MaxMetaVoters:"},
+			{"placement/planner/metavoters.go", "seated := 0", "seated, up := 0, 0"},
+			{"placement/planner/metavoters.go", "seated += count(fillsSeat(m, group))", "seated, up = seated+count(fillsSeat(m, group)), up+count(!m.Down)"},
+		},
 	},
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -129,8 +130,8 @@ func (n *simNode) config() node.CoreConfig {
 			},
 		},
 		Sequencer: sequencer.Config{
-			MinBoundStep: w.opt.BoundStep, HeavyRate: w.opt.HeavyRate, MinRangeMaxBytes: smallRangeBytes,
-			SeparateLeaseTicks: true, Leases: node.LeaseConfig(10 * tickInterval),
+			MinBoundStep: w.opt.BoundStep, HeavyRate: w.opt.HeavyRate, Config: control.Config{MinRangeMaxBytes: smallRangeBytes},
+			Leases: node.LeaseConfig(10 * tickInterval),
 		},
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true,

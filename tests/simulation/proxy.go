@@ -121,10 +121,7 @@ func (n *simNode) startProxy() {
 func (n *simNode) serveAsProxy(t *background.Task, cfg node.CoreConfig, cluster *discovery.Cluster) error {
 	w, p, found := n.w, n.proxy, cluster.Description()
 	var err error
-	p.front, err = node.OpenProxyFrontend(cfg.FrontendConfig, found.ClusterId, p.id, found.Members, memberNetwork{n: n})
-	if err != nil {
-		return err
-	}
+	p.front = node.OpenProxyFrontend(cfg.FrontendConfig, found.ClusterId, p.id, found.Members, memberNetwork{n: n})
 	p.cluster, n.down = cluster, false
 	n.keepTokens()
 	node.StartProxyTasks(t.Group(), p.front, cluster, func(err error) { w.failed(fmt.Errorf("proxy %d ends: %w", n.index, err)) })
