@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -89,6 +90,10 @@ func (b *backend) newRouter(cfg router.Config) *router.Router {
 	cfg.Ranges, cfg.Sequencer = cmp.Or[router.Ranges](cfg.Ranges, b), cmp.Or[router.Sequencer](cfg.Sequencer, b)
 	cfg.Peers, cfg.Frontier, cfg.Now = alone{}, b, time.Now
 	cfg.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return errors.New("not resolved here") }
+	if cfg.After == nil {
+		cfg.After = background.System{}.After
+	}
+	cfg.Go = func(f func()) { go f() }
 	cfg.Fenced = func() bool { return false }
 	cfg.NewHashSorter = func() mvcc.Sorter { return nil }
 	cfg.Floors = func() gc.Thresholds { return gc.Thresholds{} }

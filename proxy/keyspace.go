@@ -108,9 +108,8 @@ func NewKeyspace(cfg KeyspaceConfig) *Keyspace {
 	k.scope.after = cfg.Router.After
 	k.pace.send, cfg.Watch.Opened = cfg.PaceCuts, k.pace.need
 	k.Watch = watch.NewService(k.Frontier, cfg.Watch)
-	k.Feeds = remote.NewFeeds(k.Ranges, k.Watch, cfg.Logger)
-	k.History.Feeds, k.Feeds.Wanted = k.Feeds, k.Frontier.Follows
-	k.Feeds.Previous = k.Watch.PreviousDemand()
+	k.Feeds = remote.NewFeeds(k.Ranges, k.Watch, k.Frontier.Follows, cfg.Logger)
+	k.History.Feeds = k.Feeds
 	k.Frontier.OnDemand(k.Ranges.IsRemote)
 
 	cfg.Router.Ranges, cfg.Router.Peers, cfg.Router.Frontier = k.Ranges, k.Ranges, routerFrontier{k.Frontier, k}

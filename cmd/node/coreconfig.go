@@ -176,6 +176,8 @@ func (n *process) frontendConfig() FrontendConfig {
 		Router: router.Config{
 			RequestTimeout: timeout,
 			QueryWindow:    n.pacer.QueryWindow,
+			After:          background.System{}.After,
+			Go:             func(f func()) { go f() },
 			MaxHeldBytes:   memory.Requests,
 			SpanKeys:       int64(wideDelete()),
 			Responses:      responses,

@@ -35,7 +35,7 @@ type history struct {
 
 func newHistory(c *Core) *history {
 	h := &history{core: c}
-	h.all.Here, h.all.HereEvents, h.all.HerePrevious = h, h.events, h.previous
+	h.all.Here = h
 	return h
 }
 
@@ -56,8 +56,8 @@ func (h *history) PickEventsOf(spans []rangepb.Span, after, upTo int64, pick fun
 	return ofHistory(h.elsewhere(err))
 }
 
-// events reads a part of the history of some ranges.
-func (h *history) events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error) {
+// Events reads a part of the history of some ranges.
+func (h *history) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error) {
 	part, err := h.core.Ranges.Events(pieces, from, upTo, limit, pause)
 	return part, h.elsewhere(err)
 }
@@ -134,8 +134,8 @@ func isOfIndex(err error) bool {
 	return engine.IsDamage(err) && !errors.As(err, &ofKey) && !errors.Is(err, replica.ErrFailed)
 }
 
-// previous reads the version of a key at a revision.
-func (h *history) previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
+// Previous reads the version of a key at a revision.
+func (h *history) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 	kv, err := h.core.Ranges.History.Previous(key, rev)
 	return kv, integrity.ClientError(err)
 }

@@ -28,7 +28,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Deposits is served by every node that holds replicas, and called from cluster version 6.
+// Deposits is served by every node that holds replicas.
 type DepositsClient interface {
 	// Deposit answers once the leader of a range has committed a transaction's effects (R7).
 	Deposit(ctx context.Context, in *DepositRequest, opts ...grpc.CallOption) (*DepositResponse, error)
@@ -56,7 +56,7 @@ func (c *depositsClient) Deposit(ctx context.Context, in *DepositRequest, opts .
 // All implementations must embed UnimplementedDepositsServer
 // for forward compatibility.
 //
-// Deposits is served by every node that holds replicas, and called from cluster version 6.
+// Deposits is served by every node that holds replicas.
 type DepositsServer interface {
 	// Deposit answers once the leader of a range has committed a transaction's effects (R7).
 	Deposit(context.Context, *DepositRequest) (*DepositResponse, error)

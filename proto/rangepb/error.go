@@ -1,6 +1,9 @@
 package rangepb
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // ErrorKind says what an error of a range means for the request.
 type ErrorKind int
@@ -85,6 +88,14 @@ func (e *Error) Error() string {
 		text += ": " + e.Err.Error()
 	}
 	return text
+}
+
+// KindOf returns the kind of a range's error, or 0 for any other.
+func KindOf(err error) ErrorKind {
+	if re, ok := errors.AsType[*Error](err); ok {
+		return re.Kind
+	}
+	return 0
 }
 
 // Unwrap returns the cause.

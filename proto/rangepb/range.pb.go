@@ -38,7 +38,7 @@ const (
 	MoveReason_MOVE_REASON_LOAD           MoveReason = 8
 	MoveReason_MOVE_REASON_DISK_SPACE     MoveReason = 9
 	MoveReason_MOVE_REASON_MERGE          MoveReason = 10
-	// The move lowers the number of nodes that share ranges. It needs cluster version 4.
+	// The move lowers the number of nodes that share ranges.
 	MoveReason_MOVE_REASON_COPYSET MoveReason = 11
 )
 
@@ -443,7 +443,7 @@ type ReplicaProgress struct {
 	// caught_up: it has the group's data and receives entries as they are appended.
 	CaughtUp bool `protobuf:"varint,6,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
 	// behind counts the committed entries that it lacks. It is 0 while it is empty or a snapshot is on
-	// its way, and from releases up to 0.5.0.
+	// its way.
 	Behind        uint64 `protobuf:"varint,45,opt,name=behind,proto3" json:"behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -380,8 +380,7 @@ type PieceRef struct {
 	Span    *KeySpan               `protobuf:"bytes,3,opt,name=span,proto3" json:"span,omitempty"`
 	// resolve is the revision that the replica must have resolved.
 	Resolve int64 `protobuf:"varint,4,opt,name=resolve,proto3" json:"resolve,omitempty"`
-	// floor, in a VersionsRequest, replaces the compacted revision if it is higher. Earlier releases
-	// ignore it, and send more history.
+	// floor, in a VersionsRequest, replaces the compacted revision if it is higher.
 	Floor         int64 `protobuf:"varint,50,opt,name=floor,proto3" json:"floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -469,13 +468,13 @@ type WriteRequest struct {
 	// permit under which the write was allowed (R9).
 	Permit uint64 `protobuf:"varint,7,opt,name=permit,proto3" json:"permit,omitempty"`
 	// answer_no_effect asks the leader's node to answer a write that changes nothing as a read
-	// (R4), instead of returning no_effect. Older releases ignore it.
+	// (R4), instead of returning no_effect.
 	AnswerNoEffect bool `protobuf:"varint,8,opt,name=answer_no_effect,json=answerNoEffect,proto3" json:"answer_no_effect,omitempty"`
-	// delegated asks the node to run the whole request as if its own client had sent it (cluster
-	// version 3). range_id is the first of its ranges, if it has any.
+	// delegated asks the node to run the whole request as if its own client had sent it.
+	// range_id is the first of its ranges, if it has any.
 	Delegated bool `protobuf:"varint,9,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// age_ms is how much of the request's timeout had passed when it was sent. A node with a full link
-	// holds it that much less. Releases up to 0.6.0 omit and ignore it.
+	// holds it that much less.
 	AgeMs         uint32 `protobuf:"varint,12,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -654,10 +653,9 @@ type WriteResponse struct {
 	Revision int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// result is the finished response (see rangewire), empty unless it was applied.
 	Result []byte `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
-	// stages says where the request's time went on this node (stages.Report). Older releases
-	// leave it out and ignore it.
+	// stages says where the request's time went on this node (stages.Report).
 	Stages []uint64 `protobuf:"varint,5,rep,packed,name=stages,proto3" json:"stages,omitempty"`
-	// revoked_keys: a revoke has deleted keys, and so made its revision. Older releases leave it out.
+	// revoked_keys: a revoke has deleted keys, and so made its revision.
 	RevokedKeys   bool `protobuf:"varint,6,opt,name=revoked_keys,json=revokedKeys,proto3" json:"revoked_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -998,7 +996,7 @@ type LatchRequest struct {
 	Epoch     uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Owner     *Owner                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	Spans     []*LatchSpan           `protobuf:"bytes,5,rep,name=spans,proto3" json:"spans,omitempty"`
-	// want_heads asks for LatchResponse.heads. It needs cluster version 7.
+	// want_heads asks for LatchResponse.heads.
 	WantHeads     bool `protobuf:"varint,6,opt,name=want_heads,json=wantHeads,proto3" json:"want_heads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1594,7 +1592,7 @@ type ReadOp struct {
 	Count bool `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	// plain asks for a scan that does not skip keys by the counts.
 	Plain bool `protobuf:"varint,5,opt,name=plain,proto3" json:"plain,omitempty"`
-	// descending asks for the last rows first. Releases up to 0.6.0 ignore this and the next two fields.
+	// descending asks for the last rows first.
 	Descending bool `protobuf:"varint,6,opt,name=descending,proto3" json:"descending,omitempty"`
 	// select_range and select_compare let the replica omit rows: see mvcc.Selection. They are an encoded
 	// RangeRequest and Compare of etcd.
@@ -2560,9 +2558,8 @@ type EventsRequest struct {
 	// max_bytes bounds the events. 0: the replica's own bound, which holds in any case.
 	MaxBytes uint32 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// previous asks for events with their previous versions. Any event may still come without.
-	// Older releases ignore it.
 	Previous bool `protobuf:"varint,7,opt,name=previous,proto3" json:"previous,omitempty"`
-	// max_revisions bounds the revisions that have events. 0: no bound. Older releases ignore it.
+	// max_revisions bounds the revisions that have events. 0: no bound.
 	MaxRevisions  uint32 `protobuf:"varint,8,opt,name=max_revisions,json=maxRevisions,proto3" json:"max_revisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2662,9 +2659,9 @@ type EventsResponse struct {
 	// next is where the rest begins, above up_to if there is none.
 	NextRevision int64  `protobuf:"varint,3,opt,name=next_revision,json=nextRevision,proto3" json:"next_revision,omitempty"`
 	NextSub      uint32 `protobuf:"varint,4,opt,name=next_sub,json=nextSub,proto3" json:"next_sub,omitempty"`
-	// complete: deletions of spans above it may lack their events.
+	// complete: deletions of spans above it may lack their events. Only 0.8.0 reads it.
 	Complete int64 `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
-	// pending names those deletions, up to up_to. Older releases leave it out.
+	// pending names those deletions, up to up_to.
 	Pending       *Pending `protobuf:"bytes,6,opt,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

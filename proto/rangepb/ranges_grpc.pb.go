@@ -30,7 +30,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Latching is served beside Ranges, from cluster version 7.
+// Latching is served beside Ranges.
 type LatchingClient interface {
 	// Latches is Ranges.Latch for all transactions of a server.
 	Latches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LatchesRequest, LatchesResponse], error)
@@ -61,7 +61,7 @@ type Latching_LatchesClient = grpc.BidiStreamingClient[LatchesRequest, LatchesRe
 // All implementations must embed UnimplementedLatchingServer
 // for forward compatibility.
 //
-// Latching is served beside Ranges, from cluster version 7.
+// Latching is served beside Ranges.
 type LatchingServer interface {
 	// Latches is Ranges.Latch for all transactions of a server.
 	Latches(grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]) error

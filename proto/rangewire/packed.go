@@ -32,12 +32,11 @@ var ErrMalformed = errors.New("rangewire: malformed message")
 //	entry  revision | sub | crc | length | flags
 //
 // The key of an event is followed by an end if it is the deletion of a span, and by the
-// rest if it is no deletion. The last part is the previous version, if a flag says so. From
-// cluster version 6, a 0 and the source revision precede the create revision of a version that has one.
+// rest if it is no deletion. The last part is the previous version, if a flag says so.
+// A 0 and the source revision precede the create revision of a version that has one.
 const (
 	minRowBytes   = 6
 	minEventBytes = 4
-	minEntryBytes = 5
 )
 
 const (
@@ -45,7 +44,7 @@ const (
 	eventSpan
 	eventSpanEnd
 	eventPrevious
-	// The next two bits are the origin of a put, from cluster version 5 on.
+	// The next two bits are the origin of a put.
 	eventOriginShift = iota
 
 	knownEventFlags = 3<<eventOriginShift | eventDelete | eventSpan | eventSpanEnd | eventPrevious
@@ -123,8 +122,7 @@ func (d *decoder) version(kv *mvccpb.KeyValue) {
 	d.bad = d.bad || len(kv.Key) == 0 || kv.CreateRevision > kv.ModRevision
 }
 
-// AppendEventWithPrevious appends an event and its previous version, which may be nil. It is only
-// for a peer that has asked: older releases take such an event for malformed.
+// AppendEventWithPrevious appends an event and its previous version, which may be nil.
 func AppendEventWithPrevious(dst []byte, e *mvcc.Event, previous *mvccpb.KeyValue) []byte {
 	flagsAt := len(dst)
 	if dst = AppendEvent(dst, e); previous == nil {

@@ -18,7 +18,7 @@ func TestPreviousVersionsCross(t *testing.T) {
 	for _, e := range []mvcc.Event{put, mvcc.EventOf(mvcc.Effect{Key: key, Tombstone: true}, 5)} {
 		plain := AppendEvent(nil, &e)
 		if e.PrevKv = previous; !bytes.Equal(AppendEvent(nil, &e), plain) || !bytes.Equal(AppendEventWithPrevious(nil, &e, nil), plain) {
-			t.Errorf("%+v: older releases could not decode the event without its previous version", e)
+			t.Errorf("%+v: the event differs without its previous version", e)
 		}
 		b := AppendEventWithPrevious(nil, &e, previous)
 		if got, err := DecodeEvents(b); err != nil || len(got) != 1 || !proto.Equal(got[0].Kv, e.Kv) || !proto.Equal(got[0].PrevKv, previous) {

@@ -47,7 +47,7 @@ func BenchmarkInMemory(b *testing.B) {
 			l := newLayout([]string{""}, replicas)
 			cfg := l.config(nil)
 			cfg.Local = idle{}
-			r := New(cfg)
+			r := newWithDefaults(cfg)
 			defer r.Close()
 			r.Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
 			r.learnLeader(1, 1)

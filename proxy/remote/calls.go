@@ -161,14 +161,10 @@ func (r *Ranges) PrepareSplit(key []byte) {
 	if r.shared.Load() == 0 {
 		r.cfg.Local.PrepareSplit(key)
 	} else if d := r.cfg.Lookup(key); d != nil {
-		r.prodAll(&rangepb.ProdRequest{ClusterId: r.cfg.ClusterID, RangeId: d.RangeId, PrepareSplit: key})
-	}
-}
-
-// prodAll tells every replica. If a message is lost, whoever still waits sends another.
-func (r *Ranges) prodAll(m *rangepb.ProdRequest) {
-	for _, node := range r.prodded(m.RangeId) {
-		r.endpoint(node).prod(m, r.cfg.ReadTimeout, func(error) {})
+		m := &rangepb.ProdRequest{ClusterId: r.cfg.ClusterID, RangeId: d.RangeId, PrepareSplit: key}
+		for _, node := range r.prodded(d.RangeId) {
+			r.endpoint(node).prod(m, r.cfg.ReadTimeout, func(error) {})
+		}
 	}
 }
 

@@ -209,7 +209,7 @@ func TestWakeIsToldToOne(t *testing.T) {
 	woken := make(chan uint64, 3)
 	l := newLayout([]string{""}, []uint64{2, 3, 4})
 	nodes := wire{3: {t: t, id: 3, woken: woken}, 4: {t: t, id: 4, woken: woken}}
-	r := New(l.config(nodes))
+	r := newWithDefaults(l.config(nodes))
 	r.Wake(1) // node 2 is not there
 	if id := <-woken; id != 3 {
 		t.Errorf("node %d was woken", id)
@@ -272,7 +272,7 @@ func TestCloseTellsWhoWaits(t *testing.T) {
 	asked := make(chan struct{})
 	n := &node{t: t, write: func(func(*mvcc.Result, rangepb.WriteAnswer)) { close(asked) }}
 	l := newLayout([]string{""}, []uint64{2})
-	r := New(l.config(wire{2: n}))
+	r := newWithDefaults(l.config(wire{2: n}))
 	done := make(chan rangepb.WriteAnswer, 1)
 	r.Write(1, 1, onePut, func(_ *mvcc.Result, a rangepb.WriteAnswer) { done <- a })
 	<-asked

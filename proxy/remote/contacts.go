@@ -9,9 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -213,7 +210,7 @@ func (c *contact) end(why error) {
 func (c *contact) overdue() bool {
 	cfg := &c.r.cfg
 	late := time.Duration(c.waited-silentTicks) * (cfg.SilentAfter / silentTicks)
-	return late >= 0 && (cfg.Slack == nil || late >= cfg.Slack())
+	return late >= 0 && late >= cfg.Slack()
 }
 
 // tick sends a ping, or counts how long the last one has waited.
@@ -244,7 +241,7 @@ func (c *contact) tick(vouchedFor bool) {
 	}
 }
 
-// pong takes the end of a ping. A release that does not know Ping answers by saying so.
+// pong takes the end of a ping.
 func (c *contact) pong(link Peer, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -252,7 +249,7 @@ func (c *contact) pong(link Peer, err error) {
 		return
 	}
 	c.pinged = nil
-	if c.refused = err != nil && status.Code(err) != codes.Unimplemented; !c.refused {
+	if c.refused = err != nil; !c.refused {
 		c.down = nil
 	}
 }

@@ -42,7 +42,7 @@ func (r *Ranges) Reader(rangeID uint64) (node uint64) {
 		if node == r.cfg.NodeID || r.cfg.Descriptor(rangeID).ReplicaOn(node) == nil {
 			continue
 		}
-		if node == r.home() {
+		if node == r.cfg.Home() {
 			return r.lessBusy(rangeID, node, headStart)
 		}
 		return r.lessBusy(rangeID, node, headStart/2)
@@ -77,7 +77,7 @@ var errNoDelegate = errors.New("remote: no other node is known to have the seque
 
 // DelegateRevoke has the sequencer's node revoke a lease.
 func (r *Ranges) DelegateRevoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) (withdraw func()) {
-	node := r.home()
+	node := r.cfg.Home()
 	if node == 0 || node == r.cfg.NodeID {
 		done(rangepb.WriteAnswer{Err: failed(rangepb.Dropped, 0, errNoDelegate)})
 		return nothing

@@ -1,34 +1,25 @@
 package remote
 
 import (
-	"context"
-
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // IsRemote reports whether a descriptor has replicas only on other nodes.
 func (r *Ranges) IsRemote(d *rangepb.RangeDescriptor) bool {
-	return r.cfg.Local == nil || r.HasOthers(d) && !hasReplica(d, r.cfg.NodeID)
+	return r.cfg.Local == nil || r.HasOthers(d) && d.ReplicaOn(r.cfg.NodeID) == nil
 }
 
-// Resolved asks a replica on another node what it has resolved of a piece's range. It blocks.
-func (r *Ranges) Resolved(p rangepb.Piece) (int64, error) {
-	p.Resolve = 0
-	r.mu.Lock()
-	if k := r.mu.known[p.RangeID]; k != nil {
-		p.Resolve = k.resolved // no replica that is behind the one that was read last
-	}
-	r.mu.Unlock()
-	ctx, cancel := context.WithCancel(r.ctx)
-	defer cancel()
-	out, err := r.read(ctx, &p, newest, []*rangepb.ReadOp{{Span: pointOf(p.Start), KeysOnly: true}})
+// resolved asks a replica on another node what it has resolved of a piece's range. It blocks.
+func (r *Ranges) resolved(p rangepb.Piece) (int64, error) {
+	p.Resolve = r.knownOf(p.RangeID).resolved // no replica that is behind the one that was read last
+	out, err := r.read(r.ctx, &p, newest, []*rangepb.ReadOp{{Span: pointOf(p.Start), KeysOnly: true}})
 	if err != nil {
 		return 0, err
 	}
 	return out.GetResolved(), nil
 }
 
-// ResolvedAll is Resolved for the pieces that are not here, all at once. It sets their Resolve,
+// ResolvedAll is resolved for the pieces that are not here, all at once. It sets their Resolve,
 // and then calls each for them.
 func (r *Ranges) ResolvedAll(pieces []rangepb.Piece, each func(rangeID uint64, resolved int64)) error {
 	var there []*rangepb.Piece
@@ -38,7 +29,7 @@ func (r *Ranges) ResolvedAll(pieces []rangepb.Piece, each func(rangeID uint64, r
 		}
 	}
 	err := r.parallel(len(there), aheadCounts, func(i int) (err error) {
-		there[i].Resolve, err = r.Resolved(*there[i])
+		there[i].Resolve, err = r.resolved(*there[i])
 		return err
 	})
 	if err != nil {
@@ -50,7 +41,7 @@ func (r *Ranges) ResolvedAll(pieces []rangepb.Piece, each func(rangeID uint64, r
 	return nil
 }
 
-// DemandChanged starts or ends the feeds of ranges for which Wanted has changed.
+// DemandChanged starts or ends the feeds of ranges that have become wanted or unwanted.
 func (f *Feeds) DemandChanged(rangeIDs []uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

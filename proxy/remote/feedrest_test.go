@@ -26,7 +26,7 @@ func newRestWorld(t *testing.T, starts ...string) (*restWorld, []*rangepb.RangeD
 		w.timers = append(w.timers, f)
 		return nothing
 	}
-	w.feeds = NewFeeds(newRanges(t, cfg), taken(1), nil)
+	w.feeds = newFeeds(newRanges(t, cfg), taken(1))
 	w.feeds.Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
 	return w, l.ranges
 }

@@ -29,6 +29,8 @@ type Watch interface {
 	Loaded(span rangepb.Span, upTo int64)
 	// HistoryGrew says that EventsComplete may have grown.
 	HistoryGrew()
+	// PreviousDemand returns the spans whose feeds carry previous versions.
+	PreviousDemand() *watch.PreviousDemand
 }
 
 // Feeds follows the ranges that have no replica on this node: it asks one of the nodes that
@@ -38,36 +40,26 @@ type Watch interface {
 // where the next one comes from, nor whether some come twice (R6). All methods are safe for
 // concurrent use, and none blocks but Close.
 type Feeds struct {
-	// Wanted reports whether a remote range needs its feed. nil: all do. Set it before the first cut.
-	Wanted func(rangeID uint64) bool
-	// Previous has the spans whose feeds carry previous versions. nil: none do. Set it before the
-	// first cut.
-	Previous *watch.PreviousDemand
-
 	r     *Ranges
 	watch Watch
-	log   *zap.Logger
+	// wanted reports whether a remote range needs its feed.
+	wanted func(rangeID uint64) bool
+	log    *zap.Logger
 
 	mu struct {
 		sync.Mutex
 		feeds   map[uint64]*feed
 		streams map[uint64]*feedStream
-		// previousVersion is that of Previous when the feeds were last compared with it.
+		// previousVersion is that of the PreviousDemand when the feeds were last compared with it.
 		previousVersion uint64
 	}
 }
 
-// NewFeeds returns the feeds of the ranges that are elsewhere; they end with r. logger may
-// be nil. It is called before the first View of r.
-func NewFeeds(r *Ranges, watch Watch, logger *zap.Logger) *Feeds {
-	if logger == nil {
-		logger = zap.NewNop()
-	}
+// NewFeeds returns the feeds of the ranges that are elsewhere and wanted; they end with r.
+// It is called before the first View of r.
+func NewFeeds(r *Ranges, watch Watch, wanted func(rangeID uint64) bool, logger *zap.Logger) *Feeds {
 	r.watch = watch
-	if watch != nil {
-		r.places.taken = watch.Taken
-	}
-	f := &Feeds{r: r, watch: watch, log: logger}
+	f := &Feeds{r: r, watch: watch, wanted: wanted, log: logger}
 	f.mu.feeds, f.mu.streams = make(map[uint64]*feed), make(map[uint64]*feedStream)
 	return f
 }
@@ -130,7 +122,7 @@ func (f *Feeds) Tick(patience int) {
 }
 
 func (f *Feeds) followLocked(d *rangepb.RangeDescriptor) {
-	if !f.r.needsFeed(d.RangeId) || f.Wanted != nil && !f.Wanted(d.RangeId) {
+	if !f.r.needsFeed(d.RangeId) || !f.wanted(d.RangeId) {
 		f.dropLocked(d.RangeId)
 		return
 	}
@@ -145,7 +137,7 @@ func (f *Feeds) followLocked(d *rangepb.RangeDescriptor) {
 	if !x.widest.Covers(d.Span()) {
 		x.widest = d.Span()
 	}
-	if merged || x.node == 0 || !hasReplica(d, x.node) {
+	if merged || x.node == 0 || d.ReplicaOn(x.node) == nil {
 		f.askLocked(d.RangeId, x)
 	}
 }
@@ -288,7 +280,7 @@ func (f *Feeds) request(id, node uint64) *rangepb.FeedsRequest {
 		return m
 	}
 	span := x.desc.Span()
-	x.previous = f.Previous != nil && f.Previous.Overlaps(span)
+	x.previous = f.watch.PreviousDemand().Overlaps(span)
 	m.Epoch, m.Previous = x.desc.Epoch, x.previous
 	f.mu.Unlock()
 	if m.After = f.watch.Taken(span); m.After == 0 {

@@ -231,14 +231,14 @@ func newFeedWorld(t *testing.T, seed int64) *feedWorld {
 		return w.l.lookup(key)
 	}
 	cfg.Conn = func(id uint64) (grpc.ClientConnInterface, error) { return conns[id], nil }
-	r := New(cfg)
+	r := newWithDefaults(cfg)
 	w.frontier = watch.NewFrontier()
 	h := &History{}
 	w.service = newWatchService(w.frontier, watch.Config{
 		History:        h,
 		EventsComplete: func(start, end []byte, after int64) int64 { return w.feeds.EventsComplete(start, end, after) },
 	})
-	w.feeds = NewFeeds(r, w.service, nil)
+	w.feeds = newFeeds(r, w.service)
 	h.Feeds = w.feeds
 	w.service.Start()
 	t.Cleanup(func() {
@@ -406,10 +406,10 @@ func TestFeedsRestWhenAllNodesFail(t *testing.T) {
 		asked <- struct{}{}
 		return nil, errors.New("the node is gone")
 	}
-	r := New(cfg)
+	r := newWithDefaults(cfg)
 	defer r.Close()
 	began := time.Now()
-	NewFeeds(r, nil, nil).Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
+	newFeeds(r, taken(0)).Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
 	for range 5 {
 		<-asked
 	}
@@ -447,10 +447,10 @@ func TestFeedsLeaveAStreamThatCannotSend(t *testing.T) {
 			asked.Add(1)
 			return halfBroken{}, nil
 		}
-		r := New(cfg)
+		r := newWithDefaults(cfg)
 		defer r.Close()
 		service := newWatchService(watch.NewFrontier(), watch.Config{})
-		NewFeeds(r, service, nil).Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
+		newFeeds(r, service).Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
 		synctest.Wait()
 		if got := asked.Load(); got != 2 {
 			t.Errorf("%d nodes were asked, want both", got)

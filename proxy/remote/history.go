@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
 	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -16,12 +18,15 @@ import (
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
-// LocalEvents reads events of pieces that have a replica here: range/host.
-type LocalEvents func(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error)
-
-// LocalHistory is the history of this node. pick may see rows of other keys, too.
+// LocalHistory is the history of the ranges that have a replica on this node. An error of kind
+// Unresolved says that some replica is not here for now.
 type LocalHistory interface {
+	// PickEventsOf walks the events of spans. pick may see rows of other keys, too.
 	PickEventsOf(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error
+	// Events reads a part of the events of pieces, for spans of which others are elsewhere.
+	Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error)
+	// Previous reads the version of a key at a revision.
+	Previous(key []byte, rev int64) (*mvccpb.KeyValue, error)
 }
 
 // History is the history that watchers read when ranges are elsewhere: the events of the
@@ -29,13 +34,8 @@ type LocalHistory interface {
 // megabyte.
 type History struct {
 	Feeds *Feeds
-	// Here is the history of this node, for the ranges that have a replica here. nil:
-	// there are none. Unresolved says that some replica is not here for now.
+	// Here is read only with Config.Local.
 	Here LocalHistory
-	// HereEvents is the same in parts, for spans of which others are elsewhere.
-	HereEvents LocalEvents
-	// HerePrevious reads previous versions of keys of the ranges that have a replica here.
-	HerePrevious watch.PreviousReader
 	// LaterPause is how long who cannot read now waits before it says so, except for Scan, whose
 	// caller serves other watchers meanwhile. 0: 50 ms; negative: not at all.
 	LaterPause time.Duration
@@ -61,7 +61,7 @@ const (
 // Scan implements watch.History.
 func (h *History) Scan(scan *watch.Scan) error {
 	if h.Feeds.r.elsewhere.Load() == 0 && !h.lost.Load() {
-		return h.here(scan.Spans, scan.After, scan.UpTo, scan.Pick, scan.Take)
+		return h.here(scan)
 	}
 	pieces, err := h.pieces(scan.Spans, scan.UpTo, func(start, end []byte) bool { return scan.Floors.Hides(scan.After+1, start, end) })
 	if err != nil {
@@ -74,8 +74,8 @@ func (h *History) Scan(scan *watch.Scan) error {
 	if invariants.Enabled {
 		verifySources(sources, scan)
 	}
-	if len(sources) == 1 && sources[0].node == h.Feeds.r.cfg.NodeID && h.Here != nil {
-		return h.here(scan.Spans, scan.After, scan.UpTo, scan.Pick, scan.Take)
+	if len(sources) == 1 && sources[0].node == h.Feeds.r.cfg.NodeID {
+		return h.here(scan)
 	}
 	return h.merge(sources, scan)
 }
@@ -156,10 +156,10 @@ func (h *History) sourcesOf(pieces []rangepb.Piece, after int64) (sources []*sou
 }
 
 // here reads the history of this node alone.
-func (h *History) here(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	err := h.Here.PickEventsOf(spans, after, upTo, pick, fn)
+func (h *History) here(scan *watch.Scan) error {
+	err := h.Here.PickEventsOf(scan.Spans, scan.After, scan.UpTo, scan.Pick, scan.Take)
 	if isUnresolved(err) {
-		pieces, _ := h.pieces(spans, upTo, func(_, _ []byte) bool { return false }) // none before the first cut
+		pieces, _ := h.pieces(scan.Spans, scan.UpTo, func(_, _ []byte) bool { return false }) // none before the first cut
 		for _, p := range pieces {
 			h.Feeds.r.suspect(p.RangeID)
 		}
@@ -170,8 +170,7 @@ func (h *History) here(spans []rangepb.Span, after, upTo int64, pick func(mvcc.E
 
 // isUnresolved reports whether this node does not have the history now, or not any more.
 func isUnresolved(err error) bool {
-	var re *rangepb.Error
-	return errors.As(err, &re) && (re.Kind == rangepb.Unresolved || re.Kind == rangepb.Damaged)
+	return isKind(err, rangepb.Unresolved) || isKind(err, rangepb.Damaged)
 }
 
 // source is the events of the pieces that one node is asked for.
@@ -196,16 +195,15 @@ func (h *History) read(s *source, p page) error {
 	r := h.Feeds.r
 	var part mvcc.EventsPart
 	var err error
-	if s.node == r.cfg.NodeID && h.HereEvents != nil {
-		part, err = h.HereEvents(s.pieces, s.next, p.upTo, mvcc.EventsLimit{Bytes: 1 << 20, Rows: 64 << 10, Revisions: p.revisions}, r.ctx.Err)
+	if s.node == r.cfg.NodeID {
+		part, err = h.Here.Events(s.pieces, s.next, p.upTo, mvcc.EventsLimit{Bytes: 1 << 20, Rows: 64 << 10, Revisions: p.revisions}, r.ctx.Err)
 	} else {
 		part, err = h.readAt(s, p)
 	}
-	var re *rangepb.Error
-	switch {
+	switch re, _ := errors.AsType[*rangepb.Error](err); {
 	case errors.Is(err, mvcc.ErrCompacted):
 		return err
-	case errors.As(err, &re) && re.Kind == rangepb.Shortage:
+	case isKind(err, rangepb.Shortage):
 		return fmt.Errorf("%w: %w", watch.ErrShortage, err)
 	case isDamaged(err) && len(r.nodes(re.RangeID, false)) == 1:
 		return fmt.Errorf("%w: %w", watch.ErrDamaged, err) // nobody else can be asked
@@ -249,9 +247,6 @@ func (h *History) readAt(s *source, p page) (part mvcc.EventsPart, err error) {
 		return part, err
 	}
 	part.Next = mvcc.Place{Revision: out.GetNextRevision(), Sub: out.GetNextSub()}
-	if out.GetPending() == nil && out.GetComplete() < upTo {
-		return part, mvcc.ErrPending // an older release does not say whom it concerns
-	}
 	if part.Pending, err = rangewire.PendingSpansOf(out.GetPending()); err != nil {
 		return part, err
 	}

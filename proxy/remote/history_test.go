@@ -1,14 +1,11 @@
 package remote
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand"
 	"slices"
 	"testing"
-
-	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -24,10 +21,17 @@ func (taken) Loaded(rangepb.Span, int64)              {}
 func (taken) HistoryGrew()                            {}
 
 // hereHistory is the history of this node.
-type hereHistory struct{ *mvcc.Store }
+type hereHistory struct {
+	LocalHistory
+	here *node
+}
+
+func (h hereHistory) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error) {
+	return h.here.Events(pieces, from, upTo, limit, pause)
+}
 
 func (h hereHistory) PickEventsOf(_ []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	return h.PickEvents(after, upTo, pick, fn)
+	return h.here.store.PickEvents(after, upTo, pick, fn)
 }
 
 // What watchers read of several nodes, and of this one, is what one store has, in its
@@ -41,7 +45,7 @@ func TestHistoryOfSeveralNodes(t *testing.T) {
 		cfg.ChunkBytes = uint32(1 + rnd.Intn(60))
 		here := &node{t: t, store: store}
 		cfg.Local = here
-		h := &History{Feeds: NewFeeds(newRanges(t, cfg), taken(last), nil), Here: hereHistory{store}, HereEvents: here.Events}
+		h := &History{Feeds: newFeeds(newRanges(t, cfg), taken(last)), Here: hereHistory{here: here}}
 		for round := range 40 {
 			var spans []rangepb.Span
 			for i := 0; round == 0 && i < maxHistoryPieces; i++ { // the later spans of a range are then joined
@@ -93,7 +97,7 @@ func TestHistoryWaitsForAnotherReplica(t *testing.T) {
 	bad, good := &node{t: t, store: store}, &node{t: t, store: store}
 	bad.refuse = func(p rangepb.Piece) error { return &rangepb.Error{Kind: rangepb.Unresolved, RangeID: p.RangeID} }
 	l := newLayout([]string{""}, []uint64{2, 3})
-	h := &History{Feeds: NewFeeds(newRanges(t, l.config(wire{2: bad, 3: good})), taken(last), nil)}
+	h := &History{Feeds: newFeeds(newRanges(t, l.config(wire{2: bad, 3: good})), taken(last))}
 	events := 0
 	read := func() error {
 		return h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { events++; return nil })
@@ -116,10 +120,7 @@ func TestLostHistoryIsReadOfOthers(t *testing.T) {
 	l := newLayout([]string{"", "m"}, []uint64{1, 2})
 	cfg := l.config(wire{2: {t: t, store: store}})
 	cfg.Local = &node{t: t, store: store}
-	h := &History{Feeds: NewFeeds(newRanges(t, cfg), taken(last), nil), HereEvents: func([]rangepb.Piece, mvcc.Place, int64, mvcc.EventsLimit, func() error) (mvcc.EventsPart, error) {
-		t.Error("the damaged history is read")
-		return mvcc.EventsPart{}, mvcc.ErrPending
-	}}
+	h := &History{Feeds: newFeeds(newRanges(t, cfg), taken(last))} // A read of Here would panic.
 	h.Lose()
 	events := 0
 	if err := h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { events++; return nil }); err != nil || events == 0 {
@@ -135,7 +136,7 @@ func TestHistoryOfADamagedReplica(t *testing.T) {
 		replicas []uint64
 		want     error
 	}{{[]uint64{2}, watch.ErrDamaged}, {[]uint64{2, 3}, watch.ErrLater}} {
-		h := &History{Feeds: NewFeeds(newRanges(t, newLayout([]string{""}, tt.replicas).config(wire{2: bad})), taken(last), nil)}
+		h := &History{Feeds: newFeeds(newRanges(t, newLayout([]string{""}, tt.replicas).config(wire{2: bad})), taken(last))}
 		err := h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil })
 		if !errors.Is(err, tt.want) {
 			t.Errorf("replicas on %v: %v, want %v", tt.replicas, err, tt.want)
@@ -157,38 +158,9 @@ func TestHistoryOfAnIdleRange(t *testing.T) {
 		return nil
 	}
 	l := newLayout([]string{""}, []uint64{2})
-	h := &History{Feeds: NewFeeds(newRanges(t, l.config(wire{2: n})), taken(resolved), nil)}
+	h := &History{Feeds: newFeeds(newRanges(t, l.config(wire{2: n})), taken(resolved))}
 	if err := h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil }); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// olderRelease is a node whose answers do not name pending deletions.
-type olderRelease struct{ grpc.ClientConnInterface }
-
-func (o olderRelease) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	err := o.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
-	if events, ok := reply.(*rangepb.EventsResponse); ok {
-		events.Pending = nil
-	}
-	return err
-}
-
-// During an upgrade, history is read only up to where an older node says that it is complete.
-func TestHistoryOfAnOlderRelease(t *testing.T) {
-	store, last := storeWithPendingDeletion(t)
-	nodes := wire{2: {t: t, store: store}}
-	cfg := newLayout([]string{""}, []uint64{2}).config(nodes)
-	cfg.Conn = func(id uint64) (grpc.ClientConnInterface, error) {
-		conn, err := nodes.conn(id)
-		return olderRelease{conn}, err
-	}
-	h := &History{Feeds: NewFeeds(newRanges(t, cfg), taken(last), nil), LaterPause: -1}
-	for upTo, want := range map[int64]error{5: nil, 6: watch.ErrLater} {
-		err := h.PickEvents(0, upTo, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil })
-		if !errors.Is(err, want) {
-			t.Errorf("up to %d: %v, want %v", upTo, err, want)
-		}
 	}
 }
 
@@ -200,7 +172,7 @@ func TestHistoryWaitsForADeletionThatIsPendingHere(t *testing.T) {
 	cfg := newLayout([]string{"", "m"}, []uint64{1}, []uint64{2}).config(wire{2: {t: t, store: written}})
 	here := &node{t: t, store: pending}
 	cfg.Local = here
-	h := &History{Feeds: NewFeeds(newRanges(t, cfg), taken(last), nil), HereEvents: here.Events, LaterPause: -1}
+	h := &History{Feeds: newFeeds(newRanges(t, cfg), taken(last)), Here: hereHistory{here: here}, LaterPause: -1}
 	read := func() error {
 		return h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil })
 	}

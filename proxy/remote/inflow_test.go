@@ -52,7 +52,7 @@ func TestALaggingFeedStaysOnlyOnABusyStream(t *testing.T) {
 					}
 				}}
 			}
-			f := NewFeeds(newRanges(t, cfg), taken(1), nil)
+			f := newFeeds(newRanges(t, cfg), taken(1))
 			f.Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
 			current := func() uint64 {
 				f.mu.Lock()

@@ -75,7 +75,7 @@ func (f *Feeds) serveElsewhere(d *rangepb.RangeDescriptor, rev int64) {
 		f.followLocked(d)
 	}
 	f.mu.Unlock()
-	r.retryReads(d.RangeId)
+	r.cfg.RetryReads(d.RangeId)
 }
 
 // fallBehind makes a range arriving until its replica has resolved rev. It reports false if the

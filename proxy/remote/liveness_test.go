@@ -9,7 +9,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -117,18 +116,16 @@ func TestReadPassesOverAReplicaThatIsBehind(t *testing.T) {
 	})
 }
 
-// olderConn leads to a release that has no Ping.
-type olderConn struct{ grpc.ClientConnInterface }
+// answeringConn answers every call.
+type answeringConn struct{ grpc.ClientConnInterface }
 
-func (olderConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
-	return status.Error(codes.Unimplemented, "unknown method")
-}
+func (answeringConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }
 
-// To ask about a node begins the pings. An older release ends its silence by refusing them.
-func TestSilenceOfAnOlderReleaseEnds(t *testing.T) {
+// To ask about a node begins the pings, and an answer ends its silence.
+func TestSilenceEndsWithAnAnswer(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		conn := pausedConn{olderConn{}, make(chan struct{})}
-		r := New(Config{SilentAfter: time.Second, Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil }})
+		conn := pausedConn{answeringConn{}, make(chan struct{})}
+		r := newWithDefaults(Config{SilentAfter: time.Second, Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil }})
 		defer r.Close()
 		before := r.Silent(2)
 		<-time.After(2 * time.Second)
@@ -144,8 +141,8 @@ func TestSilenceOfAnOlderReleaseEnds(t *testing.T) {
 // The copies of a large write can pause a process. Giving up its calls would fail that write.
 func TestALargeWriteExcusesSilenceForAWhile(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		conn := pausedConn{olderConn{}, make(chan struct{})}
-		r := New(Config{
+		conn := pausedConn{answeringConn{}, make(chan struct{})}
+		r := newWithDefaults(Config{
 			SilentAfter: time.Second, Slack: func() time.Duration { return 5 * time.Second },
 			Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
 		})

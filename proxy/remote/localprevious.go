@@ -46,7 +46,7 @@ func (h *History) localVersions(wanted iter.Seq2[[]byte, int64]) map[watch.KeyAt
 			if i >= len(reads) {
 				break
 			}
-			kv, err := h.HerePrevious(reads[i].key, reads[i].revision)
+			kv, err := h.Here.Previous(reads[i].key, reads[i].revision)
 			if err != nil {
 				return err
 			}
@@ -67,9 +67,6 @@ func (h *History) localVersions(wanted iter.Seq2[[]byte, int64]) map[watch.KeyAt
 
 func (h *History) hasPreviousHere(key []byte) bool {
 	r := h.Feeds.r
-	if h.HerePrevious == nil {
-		return false
-	}
 	if r.elsewhere.Load() == 0 {
 		return true
 	}

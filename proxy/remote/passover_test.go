@@ -14,7 +14,7 @@ func TestFailedReadsTryEveryReplicaInTurn(t *testing.T) {
 	for _, node := range all[1:] {
 		d.Replicas = append(d.Replicas, &rangepb.Replica{NodeId: node, ReplicaId: node})
 	}
-	r := New(l.config(nil))
+	r := newWithDefaults(l.config(nil))
 	defer r.Close()
 	var asked []uint64
 	for range 2 * len(all) {

@@ -50,8 +50,8 @@ type place struct {
 // Local.Check under its lock, because a replica that finds damage calls Lose.
 type places struct {
 	cfg *Config
-	// taken is Watch.Taken, or nil. It includes what was skipped while a range had no feed.
-	taken func(rangepb.Span) int64
+	// watch has what the feeds have brought, and what was skipped while a range had no feed.
+	watch Watch
 	// elsewhere counts the ranges that are not here, and shared those with a replica on another
 	// node. While they are zero, calls skip the lookup.
 	elsewhere, shared atomic.Int64
@@ -78,15 +78,7 @@ func (p *places) cut(c *placementpb.Cut) {
 		return
 	}
 	for _, id := range p.applyDescriptors(c) {
-		p.retryReads(id)
-	}
-}
-
-// retryReads must follow when a range stops being here. Reads may wait for a replica that a split
-// was to create, and nothing else would end that wait. The caller must not hold the lock.
-func (p *places) retryReads(rangeID uint64) {
-	if p.cfg.RetryReads != nil {
-		p.cfg.RetryReads(rangeID)
+		p.cfg.RetryReads(id)
 	}
 }
 
@@ -192,12 +184,7 @@ func (p *places) moveLocked(x *place, to presence) {
 
 // localReplica returns the id of this node's replica in a descriptor, or 0.
 func (p *places) localReplica(d *rangepb.RangeDescriptor) uint64 {
-	for _, x := range d.GetReplicas() {
-		if x.GetNodeId() == p.cfg.NodeID {
-			return x.GetReplicaId()
-		}
-	}
-	return 0
+	return d.ReplicaOn(p.cfg.NodeID).GetReplicaId()
 }
 
 func (p *places) presenceOf(rangeID uint64) presence {
@@ -362,8 +349,8 @@ func (p *places) advance(id uint64, from, to presence) *rangepb.RangeDescriptor 
 	}
 	p.mu.RUnlock()
 	span := d.Span()
-	if to == here && p.taken != nil {
-		target = max(target, p.taken(span))
+	if to == here {
+		target = max(target, p.watch.Taken(span))
 	}
 	// Have comes first, because Check reads the engine for a range without a replica.
 	if !p.cfg.Local.Have(span) ||
@@ -382,9 +369,4 @@ func (p *places) advance(id uint64, from, to presence) *rangepb.RangeDescriptor 
 // only reports whether this node has the only replica of a range.
 func (p *places) only(rangeID uint64) bool {
 	return p.shared.Load() == 0 || p.cfg.Local != nil && !p.HasOthers(p.cfg.Descriptor(rangeID))
-}
-
-// hasReplica reports whether a descriptor lists a node.
-func hasReplica(d *rangepb.RangeDescriptor, nodeID uint64) bool {
-	return slices.ContainsFunc(d.GetReplicas(), func(x *rangepb.Replica) bool { return x.GetNodeId() == nodeID })
 }

@@ -229,7 +229,7 @@ func TestRemovedMemberIsForgotten(t *testing.T) {
 
 // A replica that has not applied a split is behind. One that names other keys is wrong.
 func TestChunkFromBeforeASplitIsNotMalformed(t *testing.T) {
-	f := NewFeeds(newRanges(t, newLayout([]string{""}, []uint64{2}).config(nil)), nil, nil)
+	f := newFeeds(newRanges(t, newLayout([]string{""}, []uint64{2}).config(nil)), taken(0))
 	take := func(start, end string) error {
 		return f.takeChunk(1, rangepb.Span{Start: []byte("c"), End: []byte("f")},
 			&rangepb.Chunk{Span: &rangepb.KeySpan{Start: []byte(start), End: []byte(end)}, UpTo: 9})

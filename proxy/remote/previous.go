@@ -15,15 +15,12 @@ import (
 
 // followPreviousLocked subscribes again to the feeds whose demand for previous versions has changed.
 func (f *Feeds) followPreviousLocked() {
-	if f.Previous == nil {
-		return
-	}
-	version := f.Previous.Version()
+	version := f.watch.PreviousDemand().Version()
 	if version == f.mu.previousVersion {
 		return
 	}
 	f.mu.previousVersion = version
-	for _, id := range f.feedsLocked(func(_ uint64, x *feed) bool { return x.previous != f.Previous.Overlaps(x.desc.Span()) }) {
+	for _, id := range f.feedsLocked(func(_ uint64, x *feed) bool { return x.previous != f.watch.PreviousDemand().Overlaps(x.desc.Span()) }) {
 		// Without a stream the feed waits for its next attempt, which asks for what is wanted then.
 		if node := f.mu.feeds[id].node; f.mu.streams[node] != nil {
 			f.wantLocked(node, id)
@@ -41,8 +38,8 @@ func (h *History) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 		var kv *mvccpb.KeyValue
 		var err error
 		switch {
-		case r.elsewhere.Load() == 0 || h.HerePrevious != nil && d != nil && r.IsHere(d.RangeId):
-			kv, err = h.HerePrevious(key, rev)
+		case h.hasPreviousHere(key):
+			kv, err = h.Here.Previous(key, rev)
 		case d == nil:
 			err = &rangepb.Error{Kind: rangepb.Stale}
 		default:
@@ -53,8 +50,7 @@ func (h *History) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 				err = errors.Join(err, v.Close())
 			}
 		}
-		var re *rangepb.Error
-		if !errors.As(err, &re) || re.Kind != rangepb.Stale && !isUnresolved(err) || try == previousTries {
+		if !isKind(err, rangepb.Stale) && !isUnresolved(err) || try == previousTries {
 			return kv, err
 		}
 		if d != nil {

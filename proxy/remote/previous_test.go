@@ -24,8 +24,8 @@ const roundTrip = 10 * time.Millisecond
 
 // slowLink delays and measures the calls of a Ranges.
 type slowLink struct {
-	// older: the nodes ignore the request fields that older releases do not know.
-	older bool
+	// bare: the nodes send events without previous versions, as they always may.
+	bare bool
 	// bytes is the size of all answers.
 	bytes atomic.Int64
 }
@@ -45,12 +45,22 @@ type slowConn struct {
 
 func (c slowConn) Invoke(ctx context.Context, method string, in, out any, opts ...grpc.CallOption) error {
 	<-time.After(roundTrip)
-	if m, ok := in.(*rangepb.EventsRequest); ok && c.link.older {
+	if m, ok := in.(*rangepb.EventsRequest); ok && c.link.bare {
 		m.Previous, m.MaxRevisions = false, 0
 	}
 	err := c.ClientConnInterface.Invoke(ctx, method, in, out, opts...)
 	c.link.bytes.Add(int64(proto.Size(out.(proto.Message))))
 	return err
+}
+
+// previousBy is a LocalHistory that only has previous versions.
+type previousBy struct {
+	LocalHistory
+	read watch.PreviousReader
+}
+
+func (p previousBy) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
+	return p.read(key, rev)
 }
 
 // roundTrips returns how many round trips f waits for.
@@ -108,15 +118,15 @@ func TestRoundTripsOfAWatchFromHistory(t *testing.T) {
 		}
 		store, last := storeAfter(t, requests...)
 		for _, tt := range []struct {
-			name          string
-			older, prevKV bool
-			most          int
+			name         string
+			bare, prevKV bool
+			most         int
 		}{
 			{"plain", false, false, 3},
 			{"prev_kv", false, true, 3},
-			{"prev_kv from an older release", true, true, 6 + len(requests)/previousReads},
+			{"prev_kv of bare events", true, true, 6 + len(requests)/previousReads},
 		} {
-			if trips, _ := replay(t, store, 2, last, &slowLink{older: tt.older}, tt.prevKV); trips > tt.most {
+			if trips, _ := replay(t, store, 2, last, &slowLink{bare: tt.bare}, tt.prevKV); trips > tt.most {
 				t.Errorf("%s: %d round trips, want at most %d", tt.name, trips, tt.most)
 			}
 		}
@@ -152,13 +162,13 @@ func TestLocalPreviousVersionsAreReadInParallel(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			value := make([]byte, c.valueBytes)
 			h := &History{Feeds: &Feeds{r: &Ranges{}}}
-			h.HerePrevious = func(key []byte, revision int64) (*mvccpb.KeyValue, error) {
+			h.Here = previousBy{read: func(key []byte, revision int64) (*mvccpb.KeyValue, error) {
 				<-time.After(roundTrip)
 				if revision == 1 {
 					return nil, mvcc.ErrCompacted
 				}
 				return &mvccpb.KeyValue{Key: key, ModRevision: revision, Value: value}, nil
-			}
+			}}
 			var versions map[watch.KeyAt]*mvccpb.KeyValue
 			waits := roundTrips(func() {
 				versions = h.PreviousVersions(func(yield func([]byte, int64) bool) {

@@ -11,6 +11,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -53,29 +54,28 @@ type Config struct {
 	ClusterID, NodeID uint64
 	// Local has the ranges with a replica on this node. nil: there are none.
 	Local Local
-	// Transfer has the replica of this node, if it leads a range, hand it over to another
-	// node. nil if Local is.
+	// The next three are called only with Local. Transfer has the replica of this node, if it leads a
+	// range, hand it over to another node. Deposit gives it a deposit.
 	Transfer func(rangeID, node uint64, done func(error))
-	// Deposit gives a deposit to the replica of this node. nil if Local is.
-	Deposit func(m *depositpb.DepositRequest, done func(error))
-	// RetryReads fails the reads that wait for the local replica of a range, so that they are
-	// routed again. May be nil.
+	Deposit  func(m *depositpb.DepositRequest, done func(error))
+	// RetryReads fails the reads that wait for the local replica of a range, so that they are routed again.
+	// It follows, without a lock, when a range stops being here: reads may wait for a replica that a
+	// split was to create, and nothing else would end that wait.
 	RetryReads func(rangeID uint64)
-	// Descriptor returns the newest descriptor of a range that is known here, nil if it
-	// is none.
+	// Descriptor returns the newest descriptor of a range that is known here, or nil.
 	Descriptor func(rangeID uint64) *rangepb.RangeDescriptor
-	// Home returns the sequencer's node, or 0. Leaders are elected there first. May be nil.
+	// Home returns the sequencer's node, or 0. Leaders are elected there first.
 	Home func() uint64
 	// Lookup returns the descriptor of the range that holds a key.
 	Lookup func(key []byte) *rangepb.RangeDescriptor
 	// Conn returns the gRPC connection to a node. It does not block; the error says why there
 	// is none now. Not needed with Dial.
 	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
-	// Pacer gives the senders on those connections their turns. May be nil.
+	// Pacer gives the senders on those connections their turns.
 	Pacer *batching.Pacer
 	// Dial returns a new way to a node. It does not block. nil: gRPC over Conn.
 	Dial func(nodeID uint64) Peer
-	// After calls f once, d from now, unless stopped before. nil: time.AfterFunc.
+	// After calls f once, d from now, unless stopped before.
 	After func(d time.Duration, f func()) (stop func())
 	// Sequential has a read ask for its parts one by one, without goroutines.
 	Sequential bool
@@ -93,7 +93,7 @@ type Config struct {
 	// but not these. 0: 1 s.
 	ReplacedAfter time.Duration
 	// Congested reports whether this node's link has had a queue lately. ReplacedAfter is then
-	// longer for a write, because it may not have left yet. May be nil.
+	// longer for a write, because it may not have left yet.
 	Congested func() bool
 	// LostAfter is how long one replica has to resolve a revision, or to be woken, before the
 	// next one is asked. 0: 1 s.
@@ -102,7 +102,7 @@ type Config struct {
 	// an election timeout, after which others lead its ranges. 0: nodes are not pinged.
 	SilentAfter time.Duration
 	// Slack returns what is left of the time allowed for a large write, whose copies can pause a
-	// whole process. A ping may take that much longer. It must not block. May be nil.
+	// whole process. A ping may take that much longer. It must not block.
 	Slack func() time.Duration
 }
 
@@ -114,8 +114,6 @@ type Ranges struct {
 	// nudging has a nudgeID for each nudge that has no answer yet.
 	nudging  sync.Map
 	suspects suspects
-	// watch has what the feeds have brought; nil without feeds.
-	watch Watch
 	// ctx ends with Close.
 	ctx   context.Context
 	close context.CancelFunc
@@ -148,24 +146,10 @@ const maxKnown = 1 << 18
 
 // New returns the ranges of a cluster. Close ends the calls that wait.
 func New(cfg Config) *Ranges {
-	if cfg.ReadTimeout == 0 {
-		cfg.ReadTimeout = 3 * time.Second
-	}
-	if cfg.CallTimeout == 0 {
-		cfg.CallTimeout = 2 * time.Minute
-	}
-	if cfg.ReplacedAfter == 0 {
-		cfg.ReplacedAfter = time.Second
-	}
-	if cfg.LostAfter == 0 {
-		cfg.LostAfter = time.Second
-	}
-	if cfg.After == nil {
-		cfg.After = func(d time.Duration, f func()) func() {
-			t := time.AfterFunc(d, f)
-			return func() { t.Stop() }
-		}
-	}
+	cfg.ReadTimeout = cmp.Or(cfg.ReadTimeout, 3*time.Second)
+	cfg.CallTimeout = cmp.Or(cfg.CallTimeout, 2*time.Minute)
+	cfg.ReplacedAfter = cmp.Or(cfg.ReplacedAfter, time.Second)
+	cfg.LostAfter = cmp.Or(cfg.LostAfter, time.Second)
 	r := &Ranges{cfg: cfg}
 	if cfg.Dial == nil {
 		r.cfg.Dial = r.dialGRPC
@@ -281,10 +265,8 @@ func (r *Ranges) knownOf(rangeID uint64) known {
 
 // has reports whether the replica that reads go to has resolved a revision.
 func (r *Ranges) has(rangeID, epoch uint64, rev int64) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	k := r.mu.known[rangeID]
-	return k != nil && k.reader != 0 && k.epoch >= epoch && k.resolved >= rev
+	k := r.knownOf(rangeID)
+	return k.reader != 0 && k.epoch >= epoch && k.resolved >= rev
 }
 
 // nodes returns the nodes to ask, in order: the one that is known first. Then come, for
@@ -299,12 +281,7 @@ func (r *Ranges) nodes(rangeID uint64, leader bool) []uint64 {
 	if leader {
 		return r.inTurns(d)
 	}
-	r.mu.Lock()
-	var first uint64
-	if k := r.mu.known[rangeID]; k != nil {
-		first = k.reader
-	}
-	r.mu.Unlock()
+	first := r.knownOf(rangeID).reader
 	out := make([]uint64, 0, len(d.Replicas))
 	for _, x := range d.Replicas {
 		switch id := x.GetNodeId(); {
@@ -344,7 +321,7 @@ func (r *Ranges) inTurns(d *rangepb.RangeDescriptor) []uint64 {
 		k := r.knownOf(d.RangeId)
 		first, slow = k.leader, k.slow
 	}
-	out, home := make([]uint64, len(d.Replicas)), r.home()
+	out, home := make([]uint64, len(d.Replicas)), r.cfg.Home()
 	for i, x := range d.Replicas {
 		out[d.TurnAfter(home, i)] = x.GetNodeId()
 	}
@@ -356,13 +333,6 @@ func (r *Ranges) inTurns(d *rangepb.RangeDescriptor) []uint64 {
 		out[0] = first
 	}
 	return out
-}
-
-func (r *Ranges) home() uint64 {
-	if r.cfg.Home == nil {
-		return 0
-	}
-	return r.cfg.Home()
 }
 
 // followed returns the node of the leader that the replica here knows of, 0 if it knows
@@ -380,12 +350,7 @@ func (r *Ranges) nodeOf(rangeID, replicaID uint64) uint64 {
 	if replicaID == 0 {
 		return 0
 	}
-	for _, x := range r.cfg.Descriptor(rangeID).GetReplicas() {
-		if x.GetReplicaId() == replicaID {
-			return x.GetNodeId()
-		}
-	}
-	return 0
+	return r.cfg.Descriptor(rangeID).Replica(replicaID).GetNodeId()
 }
 
 // gone is the error of a range that nobody can be asked for: it is looked up again.
@@ -394,23 +359,17 @@ func gone(rangeID uint64) error { return &rangepb.Error{Kind: rangepb.Stale, Ran
 // isDamaged reports whether a node has said that it does not serve a range for damage. It has
 // done nothing then.
 func isDamaged(err error) bool {
-	var re *rangepb.Error
-	return errors.As(err, &re) && (re.Kind == rangepb.Damaged || re.Kind == rangepb.Corrupt)
+	return isKind(err, rangepb.Damaged) || isKind(err, rangepb.Corrupt)
 }
 
 // hasNoData reports whether a node has answered that it has no replica of a range. A replica that
 // finds the epoch stale sends its descriptors instead.
 func hasNoData(err error) bool {
-	var re *rangepb.Error
-	return errors.As(err, &re) && re.Kind == rangepb.Stale && len(re.Descriptors) == 0
+	re, ok := errors.AsType[*rangepb.Error](err)
+	return ok && re.Kind == rangepb.Stale && len(re.Descriptors) == 0
 }
 
-// corrupt is the error of a range of which too few replicas are whole.
-func corrupt(rangeID uint64, err error) error {
-	return &rangepb.Error{Kind: rangepb.Corrupt, RangeID: rangeID, Err: err}
-}
-
-// failed is the error of a range when no replica of it could be asked; nothing came of it.
+// failed is the error of a range whose replicas could not be asked, or did not serve.
 func failed(kind rangepb.ErrorKind, rangeID uint64, err error) error {
 	return &rangepb.Error{Kind: kind, RangeID: rangeID, Err: err}
 }

@@ -13,7 +13,7 @@ func TestGetsSpreadOverTheVotersThatAnswer(t *testing.T) {
 	d.Replicas = append(d.Replicas,
 		&rangepb.Replica{NodeId: 3, ReplicaId: 3}, &rangepb.Replica{NodeId: 4, ReplicaId: 4},
 		&rangepb.Replica{NodeId: 5, ReplicaId: 5}, &rangepb.Replica{NodeId: 6, ReplicaId: 6, Learner: true})
-	r := New(l.config(nil))
+	r := newWithDefaults(l.config(nil))
 	defer r.Close()
 	r.learnLeader(d.RangeId, 3)
 	r.contacts.get(5).end(errRemoved)

@@ -19,11 +19,7 @@ import (
 // atReplicas asks the nodes with a replica of a range, each for at most timeout, until one
 // answers. A range that was split is stale for all of them. If none answers, the next read awaits
 // the range again, which tells the router whether it is unavailable.
-func (r *Ranges) atReplicas(rangeID uint64, timeout time.Duration, ask func(ctx context.Context, node uint64, c rangepb.RangesClient) error) error {
-	return r.atReplicasUnder(r.ctx, rangeID, timeout, ask)
-}
-
-func (r *Ranges) atReplicasUnder(ctx context.Context, rangeID uint64, timeout time.Duration, ask func(ctx context.Context, node uint64, c rangepb.RangesClient) error) error {
+func (r *Ranges) atReplicas(ctx context.Context, rangeID uint64, timeout time.Duration, ask func(ctx context.Context, node uint64, c rangepb.RangesClient) error) error {
 	s := r.searchReplicas(rangeID)
 	for node := s.next(); node != 0; node = s.next() {
 		c, err := r.client(node)
@@ -53,9 +49,8 @@ func (r *Ranges) atReplicasUnder(ctx context.Context, rangeID uint64, timeout ti
 
 // another reports whether another replica may answer where one did not.
 func another(err error) bool {
-	var re *rangepb.Error
-	if errors.As(err, &re) {
-		return re.Kind != rangepb.Stale || hasNoData(err)
+	if kind := rangepb.KindOf(err); kind != 0 {
+		return kind != rangepb.Stale || hasNoData(err)
 	}
 	// What was forgotten at one replica need not be at another, but the sequencer (S) has said so then.
 	return isStatus(err) && status.Code(err) != codes.InvalidArgument
@@ -80,7 +75,7 @@ func (r *Ranges) readAtMost(ctx context.Context, piece *rangepb.Piece, rev int64
 		m.Revision = rev
 	}
 	var out *rangepb.ReadResponse
-	err := r.atReplicasUnder(ctx, piece.RangeID, r.cfg.ReadTimeout, func(ctx context.Context, node uint64, c rangepb.RangesClient) (err error) {
+	err := r.atReplicas(ctx, piece.RangeID, r.cfg.ReadTimeout, func(ctx context.Context, node uint64, c rangepb.RangesClient) (err error) {
 		if out, err = c.Read(ctx, m); err != nil {
 			return err
 		}
@@ -113,7 +108,7 @@ func (r *Ranges) HashVersions(rev, compacted int64, pieces []rangepb.Piece, h *m
 			here = append(here, p)
 			continue
 		}
-		if p.Resolve == 0 && r.watch != nil { // a serializable read: see View
+		if p.Resolve == 0 { // a serializable read: see View
 			p.Resolve = min(rev, r.watch.Taken(p.Span()))
 		}
 		there = append(there, p)
@@ -163,7 +158,7 @@ func (r *Ranges) hashPiece(rev, compacted int64, p rangepb.Piece, h *sharedHashe
 		rangewire.SetWindow(m, window)
 		var out *rangepb.HashResponse
 		var entries []mvcc.HashEntry
-		err = r.atReplicas(p.RangeID, 10*r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) (err error) {
+		err = r.atReplicas(r.ctx, p.RangeID, 10*r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) (err error) {
 			if out, err = c.Hash(ctx, m); err != nil {
 				return err
 			}
@@ -196,7 +191,7 @@ func (r *Ranges) HalfKey(p rangepb.Piece) ([]byte, error) {
 		return r.cfg.Local.HalfKey(p)
 	}
 	var key []byte
-	err := r.atReplicas(p.RangeID, 10*r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) error {
+	err := r.atReplicas(r.ctx, p.RangeID, 10*r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) error {
 		out, err := c.HalfKey(ctx, &rangepb.HalfKeyRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p)})
 		if err != nil {
 			return err
@@ -214,7 +209,7 @@ func (r *Ranges) LeaseKeys(lease int64, p rangepb.Piece, limit int) (keys [][]by
 	if r.IsHere(p.RangeID) {
 		return r.cfg.Local.LeaseKeys(lease, p, limit)
 	}
-	err = r.atReplicas(p.RangeID, r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) error {
+	err = r.atReplicas(r.ctx, p.RangeID, r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) error {
 		out, err := c.LeaseKeys(ctx, &rangepb.LeaseKeysRequest{
 			ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p), Lease: lease, Limit: uint32(max(limit, 0))})
 		if err != nil {

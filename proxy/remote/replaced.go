@@ -101,14 +101,14 @@ func (l *leaderCalls) age(c *leaderCall) error {
 	leader := l.r.followed(c.rangeID)
 	switch {
 	case c.rangeID == 0: // a revoke, which went to the sequencer's node
-		leader = l.r.home()
+		leader = l.r.cfg.Home()
 	case leader != 0:
 	case c.ticks == replacedTicks:
 		l.r.passOverLeader(c.rangeID, l.node)
 	case c.ticks > replacedTicks:
 		leader = l.r.knownOf(c.rangeID).leader
 	}
-	excused := c.write && c.ticks%congestedFactor != 0 && l.r.cfg.Congested != nil && l.r.cfg.Congested()
+	excused := c.write && c.ticks%congestedFactor != 0 && l.r.cfg.Congested()
 	if leader == l.node {
 		c.replaced = 0
 	} else if leader != 0 && !excused {

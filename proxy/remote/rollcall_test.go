@@ -27,7 +27,7 @@ func (p *pingCounter) Call(method string, _, _ proto.Message, done func(error)) 
 func TestOnlyNodesInDoubtArePinged(t *testing.T) {
 	const sequencer, other = 2, 3
 	peers := map[uint64]*pingCounter{sequencer: {}, other: {}}
-	r := New(Config{
+	r := newWithDefaults(Config{
 		NodeID: 1, SilentAfter: time.Second, Dial: func(node uint64) Peer { return peers[node] },
 		After: func(time.Duration, func()) func() { return nothing },
 	})
@@ -58,7 +58,7 @@ func TestOnlyNodesInDoubtArePinged(t *testing.T) {
 
 func TestOnlyCalledNodesAreTrackedWithoutHeartbeats(t *testing.T) {
 	const called, idle = 2, 3
-	r := New(Config{
+	r := newWithDefaults(Config{
 		NodeID: 1, SilentAfter: time.Second, Dial: func(uint64) Peer { return &pingCounter{} },
 		After: func(time.Duration, func()) func() { return nothing },
 	})

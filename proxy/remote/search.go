@@ -113,7 +113,7 @@ func (s *leaderSearch) answered(err error) {
 	case isDamaged(err):
 		// While the other voters are a majority, they have a leader or will elect one.
 		if s.damaged++; s.damaged > (len(s.r.cfg.Descriptor(s.rangeID).Voters())-1)/2 {
-			s.done(corrupt(s.rangeID, err))
+			s.done(failed(rangepb.Corrupt, s.rangeID, err))
 			return
 		}
 		s.refusal = failed(rangepb.NotLeader, s.rangeID, err)
@@ -142,13 +142,7 @@ func notLeader(err error) bool {
 	return isKind(err, rangepb.NotLeader) || isDamaged(err) || hasNoData(err)
 }
 
-func isKind(err error, kind rangepb.ErrorKind) bool {
-	if err == nil {
-		return false
-	}
-	var re *rangepb.Error
-	return errors.As(err, &re) && re.Kind == kind
-}
+func isKind(err error, kind rangepb.ErrorKind) bool { return rangepb.KindOf(err) == kind }
 
 // replicaSearch takes a read to any replica on another node that can answer it.
 type replicaSearch struct {
@@ -183,13 +177,12 @@ func (s *replicaSearch) refused(err error) {
 
 // err returns why no replica has answered.
 func (s *replicaSearch) err() error {
-	var re *rangepb.Error
 	switch {
 	case s.last == nil && s.damaged != nil:
-		return corrupt(s.rangeID, s.damaged)
+		return failed(rangepb.Corrupt, s.rangeID, s.damaged)
 	case s.last == nil:
 		return gone(s.rangeID)
-	case errors.As(s.last, &re) || !isStatus(s.last):
+	case rangepb.KindOf(s.last) != 0 || !isStatus(s.last):
 		return s.last
 	}
 	return failed(rangepb.Unresolved, s.rangeID, s.last)

@@ -11,7 +11,7 @@ import (
 func TestAskingAboutProxiesLeavesNothingBehind(t *testing.T) {
 	const member, firstProxy = 2, 100
 	timers := 0
-	r := New(Config{
+	r := newWithDefaults(Config{
 		NodeID: 1, SilentAfter: time.Second, Dial: func(uint64) Peer { return nil },
 		After: func(time.Duration, func()) func() { timers++; return func() {} },
 	})

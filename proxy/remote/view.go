@@ -54,7 +54,7 @@ func (r *Ranges) view(rev int64, pieces []rangepb.Piece, isLocal func(*rangepb.P
 	for i, p := range pieces {
 		if v.parts[i] = (part{piece: p, local: isLocal(&pieces[i])}); v.parts[i].local {
 			here = append(here, p)
-		} else if p.Resolve == 0 && rev != newest && r.watch != nil {
+		} else if p.Resolve == 0 && rev != newest {
 			v.parts[i].piece.Resolve = min(rev, r.watch.Taken(p.Span()))
 		}
 	}

@@ -364,7 +364,7 @@ func (l *layout) config(w wire) Config {
 }
 
 func newRanges(t *testing.T, cfg Config) *Ranges {
-	r := New(cfg)
+	r := newWithDefaults(cfg)
 	var ranges []*rangepb.RangeDescriptor
 	for id := uint64(1); cfg.Descriptor(id) != nil; id++ {
 		ranges = append(ranges, cfg.Descriptor(id))
@@ -599,7 +599,7 @@ func TestSerializableReadPassesOverAReplicaBehindTheFeed(t *testing.T) {
 		}}
 	}
 	r := newRanges(t, newLayout([]string{""}, []uint64{2, 3}).config(wire{2: resolved(last - 1), 3: resolved(last)}))
-	NewFeeds(r, takenUpTo{revision: last}, nil)
+	newFeeds(r, takenUpTo{revision: last})
 	v, err := r.View(last+5, []rangepb.Piece{{RangeID: 1, Epoch: 1}}) // other ranges were written to since
 	if err != nil {
 		t.Fatal(err)

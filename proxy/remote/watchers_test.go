@@ -38,7 +38,7 @@ func watchOver(t *testing.T, n *node, last int64) (*watch.Service, *Feeds) {
 		History:        h,
 		EventsComplete: func(start, end []byte, after int64) int64 { return h.Feeds.EventsComplete(start, end, after) },
 	})
-	h.Feeds = NewFeeds(newRanges(t, cfg), s, nil)
+	h.Feeds = newFeeds(newRanges(t, cfg), s)
 	s.Loaded(rangepb.Span{}, last)
 	s.Cut(&placementpb.Cut{
 		First: true, Revision: last, Compacted: -1,
@@ -192,7 +192,7 @@ func TestPreviousVersionsAreReadInBatches(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			n := &node{t: t, store: store}
 			s, feeds := watchOver(t, n, last)
-			(&slowLink{older: true}).install(feeds.r) // events come without their previous versions
+			(&slowLink{bare: true}).install(feeds.r) // events come without their previous versions
 			feeds.r.cfg.Sequential = true
 			stream := s.Open()
 			stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: 2, Current: last, PrevKV: true, NoPut: true})

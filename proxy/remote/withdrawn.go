@@ -16,7 +16,7 @@ func (f *Feeds) Withdraw(d *rangepb.RangeDescriptor) {
 	p.mu.Unlock()
 	if listed {
 		f.Lost(d)
-		p.retryReads(d.RangeId)
+		p.cfg.RetryReads(d.RangeId)
 	}
 }
 

@@ -26,7 +26,7 @@ func ask[T refusable](r *Router, t *task, idempotent bool, try func(attempt int)
 		case t.err() != nil:
 			return none, t.err()
 		case errors.As(err, new(retry)):
-		case kindOf(err) != 0: // A range's error comes before S is asked.
+		case rangepb.KindOf(err) != 0: // A range's error comes before S is asked.
 			return none, err
 		case !idempotent:
 			return none, fmt.Errorf("%w (%w)", ErrUnknownFate, err)

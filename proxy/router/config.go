@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -36,10 +35,9 @@ type Config struct {
 
 	// Now gives writes their age, by which a leader with a full link rejects them in time.
 	Now func() time.Time
-	// Go runs f apart from its caller, never inline, for the requests of other nodes. nil: on a new goroutine.
+	// Go runs f apart from its caller, never inline, for the requests of other nodes.
 	Go func(f func())
-	// After calls f once, d from now, unless stopped before. nil:
-	// time.AfterFunc.
+	// After calls f once, d from now, unless stopped before.
 	After func(d time.Duration, f func()) (stop func())
 
 	// RequestTimeout ends a request on the server's side (etcd/X8). 0:
@@ -72,12 +70,6 @@ type Config struct {
 
 // EnsureDefaults fills what is zero.
 func (c *Config) EnsureDefaults() {
-	if c.Go == nil {
-		c.Go = func(f func()) { go f() }
-	}
-	if c.After == nil {
-		c.After = background.System{}.After
-	}
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, 7*time.Second)
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
 	c.MaxHeldBytes = cmp.Or(c.MaxHeldBytes, 512<<20)

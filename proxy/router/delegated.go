@@ -107,7 +107,7 @@ func (d *Delegated) fits(dir *Directory, req *mvcc.Request) bool {
 // cannot, the answer is a plain NoEffect, and the sender reads for itself.
 func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
 	d.start(func(res *mvcc.Result, a rangepb.WriteAnswer) {
-		if kindOf(a.Err) == rangepb.TooWide || passes(a.Err) {
+		if rangepb.KindOf(a.Err) == rangepb.TooWide || passes(a.Err) {
 			a = rangepb.WriteAnswer{NoEffect: true}
 		}
 		done(res, a)

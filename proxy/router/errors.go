@@ -106,18 +106,10 @@ type retry struct{ cause error }
 func (e retry) Error() string { return fmt.Sprint("router: try again: ", e.cause) }
 func (e retry) Unwrap() error { return e.cause }
 
-// kindOf returns the kind of a range's error, or 0 for any other.
-func kindOf(err error) rangepb.ErrorKind {
-	if re, ok := errors.AsType[*rangepb.Error](err); ok {
-		return re.Kind
-	}
-	return 0
-}
-
 // passes reports whether err proves that nothing was applied and may be gone at
 // the next try.
 func passes(err error) bool {
-	switch kindOf(err) {
+	switch rangepb.KindOf(err) {
 	case rangepb.Stale, rangepb.NotLeader, rangepb.Dropped, rangepb.Unresolved, rangepb.Damaged:
 		return true
 	}
@@ -127,7 +119,7 @@ func passes(err error) bool {
 // isSentBack reports whether err says that a range is not the one named: a split
 // came before the request.
 func isSentBack(err error) bool {
-	return kindOf(err) == rangepb.Stale || errors.Is(err, refusal(placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH))
+	return rangepb.KindOf(err) == rangepb.Stale || errors.Is(err, refusal(placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH))
 }
 
 // isEvaluationError reports whether err is what mvcc.Evaluate says of a state.
@@ -151,11 +143,11 @@ var rangeErrors = []struct {
 
 // clientError turns an error of a range that ends a write into the router's.
 func clientError(err error) error {
-	if kindOf(err) == rangepb.Stopped {
+	if rangepb.KindOf(err) == rangepb.Stopped {
 		return fmt.Errorf("%w (%w)", ErrStopped, err)
 	}
 	for _, e := range rangeErrors {
-		if kindOf(err) == e.kind {
+		if rangepb.KindOf(err) == e.kind {
 			return fmt.Errorf("%w (%w)", e.err, err)
 		}
 	}

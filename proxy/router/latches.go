@@ -85,7 +85,7 @@ func (x *transaction) latch(from, to int, owner *placementpb.TxnID) error {
 		}
 		x.note(a)
 		// A latch that was not taken has changed nothing, even if its fate is unknown.
-		if passes(a.Err) || kindOf(a.Err) == rangepb.Unknown {
+		if passes(a.Err) || rangepb.KindOf(a.Err) == rangepb.Unknown {
 			return retry{a.Err}
 		} else if a.Err != nil {
 			return clientError(a.Err)

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
@@ -20,6 +21,10 @@ func newRouter(cfg Config) *Router {
 	cfg.Frontier = cmp.Or[Frontier](cfg.Frontier, noFrontier{})
 	cfg.Now = func() time.Time { return time.Time{} }
 	cfg.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return errors.New("not resolved here") }
+	if cfg.After == nil {
+		cfg.After = background.System{}.After
+	}
+	cfg.Go = func(f func()) { go f() }
 	cfg.Fenced = func() bool { return false }
 	cfg.NewHashSorter = func() mvcc.Sorter { return nil }
 	cfg.Floors = func() gc.Thresholds { return gc.Thresholds{} }

@@ -311,7 +311,7 @@ func (o *read) failed(err error) error {
 		o.takeTurn()
 	}
 	o.r.learnFrom(err)
-	if passes(err) || kindOf(err) == rangepb.Unknown {
+	if passes(err) || rangepb.KindOf(err) == rangepb.Unknown {
 		return retry{}
 	}
 	return err

@@ -66,10 +66,10 @@ func (r *Router) split(t *task, key []byte, request SplitRequester) (*placementp
 			switch err := r.latchForSplit(t, d, owner); {
 			case err == nil:
 				unlatch = func() { r.cfg.Ranges.Unlatch(d.RangeId, owner) }
-			case kindOf(err) == rangepb.Stale: // The range was split meanwhile.
+			case rangepb.KindOf(err) == rangepb.Stale: // The range was split meanwhile.
 				r.learnFrom(err)
 				return nil, retry{err}
-			case kindOf(err) == rangepb.Corrupt, kindOf(err) == rangepb.Shortage:
+			case rangepb.KindOf(err) == rangepb.Corrupt, rangepb.KindOf(err) == rangepb.Shortage:
 				return nil, err // The replica could not apply the split, or not now, and S does not know that.
 			}
 			// After any other error it goes on without the latch, and a transaction that holds one begins again.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -23,6 +24,11 @@ type elsewhere struct {
 	reads *remote.Ranges
 }
 
+// nothingTaken is a watch service without feeds.
+type nothingTaken struct{ remote.Watch }
+
+func (nothingTaken) Taken(rangepb.Span) int64 { return 0 }
+
 // putElsewhere makes the ranges of a world those of another node.
 func (w *world) putElsewhere() {
 	server := rangeremote.NewServer(rangeremote.Config{ClusterID: 7, Ranges: served{fakeRanges{w}}})
@@ -31,9 +37,11 @@ func (w *world) putElsewhere() {
 		Descriptor: func(id uint64) *rangepb.RangeDescriptor {
 			return &rangepb.RangeDescriptor{RangeId: id, Replicas: []*rangepb.Replica{{NodeId: 2, ReplicaId: 1}}}
 		},
+		After: background.System{}.After, Home: func() uint64 { return 0 },
 		Lookup: func([]byte) *rangepb.RangeDescriptor { return nil },
 		Conn:   func(uint64) (grpc.ClientConnInterface, error) { return loopback{server}, nil },
 	})
+	remote.NewFeeds(r, nothingTaken{}, nil, nil)
 	w.t.Cleanup(r.Close)
 	w.router.cfg.Ranges = elsewhere{fakeRanges{w}, r}
 }

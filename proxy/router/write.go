@@ -227,7 +227,7 @@ func (o *write) awaitWritten(answer *inbox[written], withdraw func()) (*mvcc.Res
 			panic(fmt.Sprintf("router: write answered with revision %d, result %v", w.Revision, w.res))
 		}
 		return o.finishAt(w.res, w.Revision)
-	case kindOf(w.Err) == rangepb.TooWide:
+	case rangepb.KindOf(w.Err) == rangepb.TooWide:
 		o.reach = onlyHere
 		return nil, retry{errChanged}
 	case passes(w.Err):

@@ -49,6 +49,6 @@ var blindMutants = []mutant{
 	{
 		name: "remote-serializable-unresolved", rule: "R5",
 		change: "A serializable read of a remote range does not require the replica to have resolved what the feeds brought, so a lagging one answers with an older state than the header names.",
-		edits:  []edit{{"proxy/remote/view.go", "\t\t} else if p.Resolve == 0 && rev != newest && r.watch != nil {\n\t\t\tv.parts[i].piece.Resolve = min(rev, r.watch.Taken(p.Span()))\n", ""}},
+		edits:  []edit{{"proxy/remote/view.go", "\t\t} else if p.Resolve == 0 && rev != newest {\n\t\t\tv.parts[i].piece.Resolve = min(rev, r.watch.Taken(p.Span()))\n", ""}},
 	},
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/store"
@@ -46,6 +47,7 @@ func (lone) Forget(uint64)                       {}
 func loneConfig(e engine.Config) node.CoreConfig {
 	return node.CoreConfig{
 		FrontendConfig: node.FrontendConfig{
+			Router: router.Config{After: background.System{}.After, Go: func(f func()) { go f() }, QueryWindow: func() time.Duration { return 0 }},
 			Requests: admission.Config{
 				Now: background.Uptime, After: background.System{}.After, Congested: func() bool { return false },
 				Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),

@@ -119,6 +119,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 		Ranges: remote.Config{
 			ClusterID: p.core.ClusterID, NodeID: datalessID, ChunkBytes: opt.ChunkBytes,
 			Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
+			Home: func() uint64 { return 0 }, Congested: func() bool { return false }, Slack: func() time.Duration { return 0 },
 		},
 		Watch: watch.Config{Floors: func() gc.Thresholds { return gc.Thresholds{} }},
 		Admission: admission.Config{
@@ -129,7 +130,8 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 		// Its cuts are always prompt and whole.
 		PaceCuts: func(bool) bool { return false }, CanScopeCuts: func() bool { return false }, ScopeCuts: func(*placementpb.CutScope) {},
 		Router: router.Config{
-			Sequencer: p.client, RequestTimeout: farOff, SpanKeys: opt.SpanKeys, Now: time.Now,
+			Sequencer: p.client, RequestTimeout: farOff, SpanKeys: opt.SpanKeys,
+			Now: time.Now, After: background.System{}.After, Go: func(f func()) { go f() },
 			Fenced: func() bool { return false }, Floors: func() gc.Thresholds { return gc.Thresholds{} },
 			QueryWindow: func() time.Duration { return 0 }, Slack: func() time.Duration { return 0 },
 		},
