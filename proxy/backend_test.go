@@ -16,6 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -363,7 +364,12 @@ func (f *fakeMembers) Current(context.Context) (*placementpb.NodeList, error) {
 
 // startServer serves a backend on a loopback port that the system chooses.
 func startServer(t testing.TB, b *backend, change ...func(*Config)) (*Server, string) {
-	s, err := NewServer(*b.config(change...))
+	return startWithWatch(t, b, pb.UnimplementedWatchServer{}, change...)
+}
+
+// startWithWatch is startServer with a Watch service.
+func startWithWatch(t testing.TB, b *backend, w pb.WatchServer, change ...func(*Config)) (*Server, string) {
+	s, err := newServer(*b.config(change...), func(*watchServer) pb.WatchServer { return w })
 	if err != nil {
 		t.Fatal(err)
 	}

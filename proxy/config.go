@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
@@ -163,10 +162,10 @@ type Config struct {
 	Version string
 	Settings
 
-	// The parts of the proxy that also run without a Server. Watch has the same ones.
+	// The parts of the proxy that also run without a Server.
 	Router    *router.Router
 	Admission *admission.Controller
-	Watch     pb.WatchServer
+	Watches   WatchSource
 	Guard     *Guard
 	Passwords *auth.Passwords
 	Standby   *standby.Gate

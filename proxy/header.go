@@ -14,8 +14,3 @@ func (c *Config) fillHeader(h *pb.ResponseHeader) {
 func (c *Config) signHeader(h *pb.ResponseHeader) {
 	h.ClusterId, h.MemberId, h.RaftTerm = c.ClusterID, c.MemberID, c.Meta.Term()
 }
-
-// FillHeader completes the header of a response that is made elsewhere (Watch).
-func FillHeader(clusterID, memberID uint64, meta Meta) func(*pb.ResponseHeader) {
-	return (&Config{ClusterID: clusterID, MemberID: memberID, Meta: meta}).signHeader
-}

@@ -153,7 +153,7 @@ func TestDrainLetsRequestsOverHTTP2End(t *testing.T) {
 
 func TestDrainCutsOffAStreamOverHTTP2(t *testing.T) {
 	b := newBackend(t, router.Config{})
-	s, addr := startServer(t, b, func(c *Config) { c.Watch = newEmptyWatchServer(b.router.Responses()) })
+	s, addr := startWithWatch(t, b, newEmptyWatchServer(b.router.Responses()))
 	stream := bufio.NewReader(newHTTP2Client(t, addr).send(t, http.MethodPost, "/v3/watch", "", strings.NewReader(`{"create_request":{}}`)).Body)
 	if line, err := stream.ReadString('\n'); !strings.Contains(line, "created") {
 		t.Fatalf("%q, %v", line, err)

@@ -240,10 +240,7 @@ func (h holdWatch) Watch(s grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchRes
 func TestRequireLeader(t *testing.T) {
 	b := newBackend(t, router.Config{})
 	hold := holdWatch{began: make(chan struct{})}
-	_, addr := startServer(t, b, func(c *Config) {
-		c.ElectionTimeout = 5 * time.Millisecond
-		c.Watch = hold
-	})
+	_, addr := startWithWatch(t, b, hold, func(c *Config) { c.ElectionTimeout = 5 * time.Millisecond })
 	conn := dial(t, addr)
 	kv, watch := pb.NewKVClient(conn), pb.NewWatchClient(conn)
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true")

@@ -124,9 +124,6 @@ func NewMetrics() *Metrics {
 	return m
 }
 
-// SentEvents counts events that were sent to watchers.
-func (m *Metrics) SentEvents(n int) { m.events.Add(float64(n)) }
-
 // Registry returns the registry, for what others measure.
 func (m *Metrics) Registry() *prometheus.Registry { return m.registry }
 

@@ -161,7 +161,7 @@ func (w *relayedWatchers) created(ctx context.Context, r *watch.Response) (taken
 		return false, nil
 	}
 	if e.move == nil {
-		if err := w.server.sendQueued(ctx, r, w.server.cfg.Previous, w.bound); err != nil {
+		if err := w.server.sendQueued(ctx, r, w.server.Watches.Previous, w.bound); err != nil {
 			return true, err
 		}
 		last := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: e.request.StartRevision}, WatchId: r.WatchID, Events: e.last}
@@ -189,7 +189,7 @@ func (w *relayedWatchers) lastChange(ctx context.Context, space tenant.Space, r 
 	if len(gets.Success) == 0 {
 		return nil, nil
 	}
-	res, err := w.server.cfg.Router.Do(ctx, space.Request(&mvcc.Request{Txn: gets, Permit: placementpb.Unchecked}))
+	res, err := w.server.Router.Do(ctx, space.Request(&mvcc.Request{Txn: gets, Permit: placementpb.Unchecked}))
 	if err == nil {
 		err = space.Result(res)
 	}
@@ -254,7 +254,7 @@ func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *mo
 		return nil
 	}
 	delete(w.twins, r.WatchID)
-	ahead := watch.ReadAhead{One: w.server.cfg.Previous, Many: w.server.cfg.PreviousVersions}
+	ahead := watch.ReadAhead{One: w.server.Watches.Previous, Many: w.server.Watches.PreviousVersions}
 	defer ahead.Release()
 	return w.server.sendQueued(ctx, r, ahead.For(r, nil), w.bound)
 }
@@ -262,7 +262,7 @@ func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *mo
 // Send is boundStream.Send for events that need no translation.
 func (w *relayedWatchers) Send(ctx context.Context, r *pb.WatchResponse, fragment bool) (err error) {
 	s, owner := w.bound, w.bound.owner.Load()
-	if s.rates, err = s.rates.pace(ctx, w.server.cfg.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
+	if s.rates, err = s.rates.pace(ctx, w.server.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
 		return err
 	}
 	if s.guard.moved(owner) {
@@ -278,6 +278,6 @@ func (w *relayedWatchers) Compact(id, revision int64) { w.client.Compact(id, rev
 func (w *relayedWatchers) Empty(ctx context.Context, r *pb.WatchCreateRequest, revision int64) bool {
 	probe := &pb.RangeRequest{Revision: revision, KeysOnly: true, Limit: 1}
 	probe.Key, probe.RangeEnd = w.bound.owner.Load().space.WatchInterval(r.Key, r.RangeEnd)
-	res, err := w.server.cfg.Router.Do(ctx, &mvcc.Request{Range: probe, Permit: placementpb.Unchecked})
+	res, err := w.server.Router.Do(ctx, &mvcc.Request{Range: probe, Permit: placementpb.Unchecked})
 	return err == nil && len(res.Range.Kvs) == 0
 }

@@ -38,7 +38,7 @@ func TestOnlyAJSONStreamEndsWhenItsTwinIsCompacted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sent := &sentResponses{}
-			server := newWatchServer(WatchConfig{FillHeader: func(*pb.ResponseHeader) {}})
+			server := newWatchServer(watchConfig{})
 			bound := &boundStream{Watch_WatchServer: sent, guard: NewGuard(enabledAuth{}, nil, false)}
 			bound.owner.Store(&caller{view: enabledAuth{}})
 			w := &relayedWatchers{server: server, bound: bound, stream: &movein.Stream{}, twins: map[int64]bool{1: true}}

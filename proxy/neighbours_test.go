@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.uber.org/zap"
 	"golang.org/x/crypto/bcrypt"
@@ -42,7 +41,7 @@ func (b *backend) config(change ...func(*Config)) *Config {
 	close(ready)
 	c := &Config{
 		ClusterID: clusterID, MemberID: memberID, Version: "v0-test",
-		Router: b.router, Watch: pb.UnimplementedWatchServer{}, Guard: NewGuard(off{}, names{}, false), Passwords: passwords,
+		Router: b.router, Guard: NewGuard(off{}, names{}, false), Passwords: passwords,
 		Standby: standby.New(standby.Config{}), Limiter: new(userlimit.Limiter), Inspector: inspect.New(inspect.Config{}),
 		Metrics: NewMetrics(), Logger: zap.NewNop(), Ready: ready, Debug: http.NotFoundHandler(),
 		Storage: fakeStorage{backend: b}, Cluster: &fakeCluster{}, ClusterVersion: unknownVersion{}, Meta: b, Alarms: &b.alarms, Policy: noPolicy{},
@@ -69,17 +68,40 @@ func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) b
 	return admission.New(cfg, hasRoom)
 }
 
-// newWatchServer is NewWatchServer with stand-ins for the parts that cfg lacks.
-func newWatchServer(cfg WatchConfig) *watchServer {
-	cfg.Guard = cmp.Or(cfg.Guard, NewGuard(off{}, names{}, false))
-	cfg.Responses = cmp.Or(cfg.Responses, router.NewResponses(math.MaxInt64/4))
-	cfg.Standby, cfg.Limiter, cfg.Sampler = standby.New(standby.Config{}), new(userlimit.Limiter), traffic.NewSampler(time.Now())
-	cfg.Logger, cfg.Sent = zap.NewNop(), func(int) {}
-	cfg.PreviousVersions = func(iter.Seq2[[]byte, int64]) map[watch.KeyAt]*mvccpb.KeyValue { return nil }
+// watchConfig has the parts of a Watch service that tests choose. All are optional.
+type watchConfig struct {
+	Service   *watch.Service
+	Current   func(context.Context, uint64) (revision, compacted int64, err error)
+	Known     func() (int64, bool)
+	Previous  watch.PreviousReader
+	Guard     *Guard
+	Admission *admission.Controller
+	Responses *router.Responses
+
+	MemberID      uint64
+	FragmentBytes int
+}
+
+// noTerm is a meta group that adds nothing to headers.
+type noTerm struct{ Meta }
+
+func (noTerm) Term() uint64 { return 0 }
+
+// newWatchServer returns a Watch service without a Server.
+func newWatchServer(cfg watchConfig) *watchServer {
 	if cfg.Known == nil {
 		cfg.Known = func() (int64, bool) { return 0, false }
 	}
-	return NewWatchServer(cfg).(*watchServer)
+	return &watchServer{refusals: newRefusalLog(zap.NewNop()), Config: &Config{
+		MemberID: cfg.MemberID, Settings: Settings{MaxRequestBytes: cfg.FragmentBytes - grpcOverheadBytes},
+		Watches: WatchSource{
+			Service: cfg.Service, Current: cfg.Current, Known: cfg.Known, Previous: cfg.Previous,
+			PreviousVersions: func(iter.Seq2[[]byte, int64]) map[watch.KeyAt]*mvccpb.KeyValue { return nil },
+		},
+		Router: router.New(router.Config{Responses: cmp.Or(cfg.Responses, router.NewResponses(math.MaxInt64/4))}),
+		Guard:  cmp.Or(cfg.Guard, NewGuard(off{}, names{}, false)), Admission: cfg.Admission, Meta: noTerm{}, Metrics: NewMetrics(),
+		Standby: standby.New(standby.Config{}), Limiter: new(userlimit.Limiter), Inspector: &inspect.Inspector{Sampler: traffic.NewSampler(time.Now())},
+	}}
 }
 
 // fakeStorage is a backend's data, which is never behind.

@@ -59,7 +59,7 @@ func (p *packedResponse) buffers() mem.BufferSlice {
 func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream) error {
 	n := r.NumEvents()
 	wr := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: r.Revision}, WatchId: r.WatchID}
-	s.cfg.FillHeader(wr.Header)
+	s.signHeader(wr.Header)
 	var err error
 	if r.Fragment {
 		err = s.sendPackedFragments(ctx, r, previous, wr, stream)
@@ -67,7 +67,7 @@ func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previou
 		err = s.sendPackedWhole(ctx, r, previous, wr, stream)
 	}
 	if err == nil {
-		s.cfg.Sent(n)
+		s.Metrics.events.Add(float64(n))
 	}
 	return err
 }
@@ -128,7 +128,7 @@ func (s *watchServer) sendEncoded(ctx context.Context, p *packedResponse, stream
 
 // sendHeld sends p once hold, which may be repeated, has got the memory or the file for it.
 func (s *watchServer) sendHeld(ctx context.Context, p *packedResponse, stream grpc.ServerStream, hold func(*router.Share) error) error {
-	share, err := s.cfg.Responses.Make(ctx, hold)
+	share, err := s.Router.Responses().Make(ctx, hold)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (s *watchServer) sendPackedFragments(ctx context.Context, r *watch.Response
 			if event < 0 {
 				return protowire.ParseError(event)
 			}
-			if n > 0 && size+event >= s.cfg.FragmentBytes {
+			if n > 0 && size+event >= s.fragmentBytes() {
 				if at > from {
 					piece.events = append(piece.events, b[from:at])
 				}

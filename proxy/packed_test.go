@@ -79,13 +79,12 @@ func TestALargeRevisionIsSentAsItIsEncoded(t *testing.T) {
 	defer s.Stop()
 	s.Cut(&placementpb.Cut{Revision: 2, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	responses := router.NewResponses(router.MinResponseBytes)
-	server := newWatchServer(WatchConfig{
+	server := newWatchServer(watchConfig{
 		Service:       s,
 		Current:       func(context.Context, uint64) (int64, int64, error) { return 2, 0, nil },
-		FillHeader:    func(h *pb.ResponseHeader) { h.MemberId = 7 },
+		MemberID:      7,
 		FragmentBytes: limit,
 		Responses:     responses,
-		Stopping:      make(chan struct{}),
 	})
 	for _, fragment := range []bool{false, true} {
 		want := []*pb.WatchResponse{whole}
@@ -146,7 +145,7 @@ func TestPreviousValuesOfALargeRevisionAreBounded(t *testing.T) {
 	s.Cut(&placementpb.Cut{Revision: 3, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	responses := router.NewResponses(router.MinResponseBytes)
 	var read atomic.Int64 // bytes of previous values
-	server := newWatchServer(WatchConfig{
+	server := newWatchServer(watchConfig{
 		Service: s,
 		Current: func(context.Context, uint64) (int64, int64, error) { return 3, 0, nil },
 		Previous: func(key []byte, _ int64) (*mvccpb.KeyValue, error) {
@@ -156,10 +155,8 @@ func TestPreviousValuesOfALargeRevisionAreBounded(t *testing.T) {
 			}
 			return &mvccpb.KeyValue{Key: key, Value: make([]byte, valueBytes), CreateRevision: 2, ModRevision: 2, Version: 1}, nil
 		},
-		FillHeader:    func(*pb.ResponseHeader) {},
 		FragmentBytes: limit,
 		Responses:     responses,
-		Stopping:      make(chan struct{}),
 	})
 	begin := func(end string, fragment bool) (*encodedCall, chan error, context.CancelFunc) {
 		ctx, cancel := context.WithCancel(t.Context())

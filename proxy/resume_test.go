@@ -27,12 +27,10 @@ func TestTransientErrorsLetWatchesResume(t *testing.T) {
 		&rangepb.Error{Kind: rangepb.Unresolved}: codes.Unavailable,
 		watch.ErrDamaged:                         codes.DataLoss,
 	} {
-		_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) {
-			c.Watch = newWatchServer(WatchConfig{
-				Service: newWatchService(watch.NewFrontier(), watch.Config{}),
-				Current: func(context.Context, uint64) (int64, int64, error) { return 0, 0, fmt.Errorf("current: %w", cause) },
-			})
-		})
+		_, addr := startWithWatch(t, newBackend(t, router.Config{}), newWatchServer(watchConfig{
+			Service: newWatchService(watch.NewFrontier(), watch.Config{}),
+			Current: func(context.Context, uint64) (int64, int64, error) { return 0, 0, fmt.Errorf("current: %w", cause) },
+		}))
 		stream, err := pb.NewWatchClient(dial(t, addr)).Watch(t.Context())
 		if err != nil {
 			t.Fatal(err)

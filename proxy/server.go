@@ -87,7 +87,12 @@ type Server struct {
 }
 
 // NewServer returns a server that is not serving yet.
-func NewServer(cfg Config) (_ *Server, err error) {
+func NewServer(cfg Config) (*Server, error) {
+	return newServer(cfg, func(w *watchServer) pb.WatchServer { return w })
+}
+
+// newServer is NewServer. A test may have watch return another Watch service than the server's own.
+func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, err error) {
 	cfg.fillDefaults()
 	if cfg.MaxRequestBytes < 0 || cfg.MaxRequestBytes > math.MaxInt32-grpcOverheadBytes {
 		return nil, errors.New("proxy: MaxRequestBytes is out of range")
@@ -142,7 +147,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		grpc.InitialWindowSize(streamWindow), grpc.InitialConnWindowSize(connWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout}),
 	)...)
-	services, err := s.register()
+	services, err := s.register(watch(&watchServer{Config: &s.cfg, refusals: s.refusals, stopping: s.draining}))
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +184,7 @@ type service struct {
 }
 
 // register registers all services for clients, and returns those of etcd's API.
-func (s *Server) register() (*etcdServices, error) {
+func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
 	c := &s.cfg
 	admit := gate{Config: c, probes: new(atomic.Int32)}
 	base := service{Config: c, gate: admit, forward: forwarder{Config: c, gate: admit, tokens: &certificateTokens{}}}
@@ -207,12 +212,12 @@ func (s *Server) register() (*etcdServices, error) {
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 
 	var err error
-	if s.inProcess, err = newInProcess(kv, lease, c.Watch, uncountedCodec(c.Router.Responses()), c.Logger); err != nil {
+	if s.inProcess, err = newInProcess(kv, lease, watch, uncountedCodec(c.Router.Responses()), c.Logger); err != nil {
 		return nil, fmt.Errorf("proxy: client of its own services: %w", err)
 	}
 	own := sessions{s.inProcess.client, s.draining}
 	services := &etcdServices{
-		kv: kv, watch: c.Watch, lease: lease,
+		kv: kv, watch: watch, lease: lease,
 		auth: &authServer{service: base}, cluster: &clusterServer{service: base}, maintenance: &maintenanceServer{service: base},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
 	}
@@ -282,8 +287,7 @@ func (s *Server) isStopped() bool {
 }
 
 // Drain makes health checks fail and stops taking connections and requests; it
-// returns when those under way have ended, or with ctx. Streams have to be ended
-// by who serves them (Watch).
+// returns when those under way have ended, or with ctx.
 func (s *Server) Drain(ctx context.Context) error {
 	s.health.Shutdown()
 	s.closeListeners()

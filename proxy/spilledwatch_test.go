@@ -24,8 +24,8 @@ func newEmptyWatchServer(responses *router.Responses) *watchServer {
 	service := newWatchService(watch.NewFrontier(), watch.Config{Limits: watch.Limits{StreamBytes: 1 << 30, BufferBytes: 1 << 30}})
 	service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	service.Step()
-	return newWatchServer(WatchConfig{
-		Service: service, Responses: responses, FillHeader: func(*pb.ResponseHeader) {},
+	return newWatchServer(watchConfig{
+		Service: service, Responses: responses,
 		Current: func(context.Context, uint64) (int64, int64, error) { return 1, -1, nil },
 	})
 }
@@ -37,7 +37,7 @@ type twinServer struct {
 }
 
 func (s twinServer) Watch(stream pb.Watch_WatchServer) error {
-	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard, sampler: s.cfg.Sampler}}
+	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.Guard, sampler: s.Inspector.Sampler}}
 	for {
 		responses, err := s.client.Next(stream.Context())
 		if err != nil {
@@ -74,7 +74,7 @@ func TestATwinSpillsItsOwnEventsAfterAWait(t *testing.T) {
 		return contendedFile{file, &writes}, err
 	}
 	server := newEmptyWatchServer(responses)
-	service := server.cfg.Service
+	service := server.Watches.Service
 	client := service.Open()
 	client.Create(watch.CreateRequest{Start: []byte("k"), End: []byte("l"), Current: 1})
 	events := []mvcc.Event{{Revision: 2, Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: 2}}}
@@ -88,7 +88,7 @@ func TestATwinSpillsItsOwnEventsAfterAWait(t *testing.T) {
 	service.Cut(&placementpb.Cut{Revision: 3, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 3}}})
 	service.Step()
 
-	_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) { c.Watch = twinServer{server, client} })
+	_, addr := startWithWatch(t, newBackend(t, router.Config{}), twinServer{server, client})
 	stream, err := pb.NewWatchClient(dial(t, addr)).Watch(t.Context(), grpc.MaxCallRecvMsgSize(maxSendBytes))
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +108,7 @@ func (compressionReporter) Watch(stream pb.Watch_WatchServer) error {
 
 // isCompressed uses a method of one of gRPC's internal types.
 func TestACompressedStreamIsRecognized(t *testing.T) {
-	_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) { c.Watch = compressionReporter{} })
+	_, addr := startWithWatch(t, newBackend(t, router.Config{}), compressionReporter{})
 	for compressor, want := range map[string]bool{gzip.Name: true, "identity": false} {
 		stream, err := pb.NewWatchClient(dial(t, addr)).Watch(t.Context(), grpc.UseCompressor(compressor))
 		if err != nil {

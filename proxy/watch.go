@@ -8,22 +8,19 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/proxy/traffic"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
-// WatchConfig is what the Watch service needs.
-type WatchConfig struct {
+// WatchSource is where the Watch service gets its events and revisions.
+type WatchSource struct {
 	Service *watch.Service
 	// Current returns a linearizable current revision and the compacted one, under a
 	// permit (R9); router.ErrStalePermit. Without contact with the sequencer it returns
@@ -32,65 +29,37 @@ type WatchConfig struct {
 	// Known returns the newest revision that this node has heard of, if the sequencer tells it of every
 	// revision at once. A progress request then waits for no query.
 	Known func() (revision int64, ok bool)
-	// Guard says who may watch what.
-	Guard *Guard
-	// Admission spaces out the bursts of a tenant's events.
-	Admission *admission.Controller
-	// Limiter bounds the watchers of each user.
-	Limiter *userlimit.Limiter
-	// Logger is told of watchers that a limit refuses.
-	Logger *zap.Logger
 	// Previous reads the version of a key at a revision, for prev_kv.
 	Previous watch.PreviousReader
 	// PreviousVersions reads many at once.
 	PreviousVersions watch.VersionsReader
-	// FillHeader completes a header that has its revision.
-	FillHeader func(*pb.ResponseHeader)
-	// FragmentBytes is the size from which a response is split for a watcher
-	// that asked for fragments (etcd/W14).
-	FragmentBytes int
-	// Responses bounds the memory of large responses.
-	Responses *router.Responses
-	// Sent is told how many events a response had that was sent.
-	Sent func(events int)
-	// Sampler is offered the events that are sent.
-	Sampler *traffic.Sampler
-	// Standby ends streams at a load, a revision bump and a fence.
-	Standby *standby.Gate
-	// Router reads for the tenants that move in (R19).
-	Router *router.Router
-	// Stopping is closed when the server drains: streams end then.
-	Stopping <-chan struct{}
 }
 
 // watchServer is etcd's Watch service: it turns requests into calls of
 // watch.Service and what that queues into etcd's responses.
 type watchServer struct {
 	pb.UnimplementedWatchServer
-	cfg      WatchConfig
+	*Config
 	refusals *refusalLog
-}
-
-// NewWatchServer returns etcd's Watch service.
-func NewWatchServer(cfg WatchConfig) pb.WatchServer {
-	return &watchServer{cfg: cfg, refusals: newRefusalLog(cfg.Logger)}
+	// stopping ends the streams.
+	stopping <-chan struct{}
 }
 
 // Watch serves one stream: the caller's goroutine sends, and others read and handle the requests.
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
-	served := s.cfg.Standby.Watch(stream.Context())
+	served := s.Standby.Watch(stream.Context())
 	if err := context.Cause(served); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(s.cfg.Guard.beginStream(stream.Context()))
+	ctx, cancel := context.WithCancelCause(s.Guard.beginStream(stream.Context()))
 	defer cancel(nil)
-	client := s.cfg.Service.Open()
+	client := s.Watches.Service.Open()
 	defer client.Close()
 	if requiresLeader(ctx) {
 		client.RequireLeader()
 	}
 
-	bound := &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard, sampler: s.cfg.Sampler, unshared: standby.WantsUnshared(ctx)}
+	bound := &boundStream{Watch_WatchServer: stream, guard: s.Guard, sampler: s.Inspector.Sampler, unshared: standby.WantsUnshared(ctx)}
 	bound.relayed = relayedWatchers{server: s, bound: bound, client: client}
 	go s.receive(ctx, bound, client, cancel)
 	go func() {
@@ -100,7 +69,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 				cancel(err)
 			}
 			select {
-			case <-s.cfg.Stopping:
+			case <-s.stopping:
 				cancel(rpctypes.ErrGRPCStopped)
 			case <-served.Done():
 				cancel(context.Cause(served))
@@ -143,7 +112,7 @@ func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *
 
 // handle carries out a batch of requests in order.
 func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *watch.Client, batch []*pb.WatchRequest) error {
-	query := batchQuery{ask: s.cfg.Current}
+	query := batchQuery{ask: s.Watches.Current}
 	var sourceRevision int64
 	for _, req := range batch {
 		if err := ctx.Err(); err != nil {
@@ -151,8 +120,8 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		}
 		answered := req.GetProgressRequest() != nil && s.requestKnownProgress(client)
 		revision, compacted, c, denied, err := s.admit(ctx, &query, req.GetCreateRequest())
-		if err == nil && req.GetCreateRequest() != nil && denied == "" && checkWatchStart(s.cfg.Standby, &c, revision) != nil {
-			s.cfg.Standby.Expect(ctx, c.grantedAt())
+		if err == nil && req.GetCreateRequest() != nil && denied == "" && checkWatchStart(s.Standby, &c, revision) != nil {
+			s.Standby.Expect(ctx, c.grantedAt())
 			query.forget()
 			revision, compacted, c, denied, err = s.admit(ctx, &query, req.GetCreateRequest())
 		}
@@ -168,24 +137,24 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		case *pb.WatchRequest_CreateRequest:
 			r := u.CreateRequest
 			audit.Watch(ctx, r, revision, denied)
-			who := s.cfg.Guard.client(ctx)
+			who := s.Guard.client(ctx)
 			create := watch.CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,
 				Principal: who.Principal, Tenant: who.Tenant,
-				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c, s.refusals),
+				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.Limiter, c, s.refusals),
 			}
 			if err := stream.relayed.expect(ctx, &c, r, &create, &sourceRevision); err != nil {
 				return err
 			}
 			if denied == "" {
-				if err := checkWatchStart(s.cfg.Standby, &c, revision); err != nil {
+				if err := checkWatchStart(s.Standby, &c, revision); err != nil {
 					return err
 				}
 				if err := stream.bind(c); err != nil {
 					return err
 				}
-				s.cfg.Guard.confineWatcher(ctx, &c, &create)
+				s.Guard.confineWatcher(ctx, &c, &create)
 			}
 			for _, f := range r.Filters {
 				switch f {
@@ -210,7 +179,7 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 // requestKnownProgress asks for progress up to the node's own revision, as a member of etcd does. It
 // reports false if the sequencer must be asked instead.
 func (s *watchServer) requestKnownProgress(client *watch.Client) bool {
-	revision, ok := s.cfg.Known()
+	revision, ok := s.Watches.Known()
 	if ok {
 		client.RequestProgress(revision)
 	}
@@ -225,7 +194,7 @@ func (s *watchServer) admit(ctx context.Context, query *batchQuery, create *pb.W
 		revision, compacted, err = query.current(ctx, placementpb.Unchecked)
 		return revision, compacted, caller{}, "", err
 	}
-	g := s.cfg.Guard
+	g := s.Guard
 	for {
 		c, refused := g.who(ctx)
 		if refused == nil {
@@ -258,7 +227,7 @@ func known(req *pb.WatchRequest) bool {
 
 // send sends what the service queues for the stream, until served ends.
 func (s *watchServer) send(ctx, served context.Context, stream *boundStream, client *watch.Client) error {
-	ahead := watch.ReadAhead{One: s.cfg.Previous, Many: s.cfg.PreviousVersions}
+	ahead := watch.ReadAhead{One: s.Watches.Previous, Many: s.Watches.PreviousVersions}
 	for {
 		ahead.Release()
 		responses, err := stream.relayed.next(ctx, client)
@@ -281,7 +250,7 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead 
 	owner := stream.owner.Load()
 	n, heavy := nextBurst(responses)
 	if heavy && owner != nil && owner.space.ID() != 0 {
-		t, err := admitBurst(ctx, s.cfg.Admission, owner)
+		t, err := admitBurst(ctx, s.Admission, owner)
 		if err != nil {
 			return nil, err
 		}
@@ -311,7 +280,7 @@ func (s *watchServer) deliver(ctx context.Context, r *watch.Response, previous w
 		return err
 	}
 	if r.NumEvents() > 0 {
-		if stream.rates, err = stream.rates.pace(ctx, s.cfg.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
+		if stream.rates, err = stream.rates.pace(ctx, s.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
 			return err
 		}
 	}
@@ -345,21 +314,24 @@ func (s *watchServer) sendPart(ctx context.Context, r *watch.Response, previous 
 	}
 	err = s.sendResponse(ctx, wr, r.Fragment, stream.Send)
 	if _, large := errors.AsType[*router.ResponseTooLargeError](err); large && !r.Fragment {
-		return s.sendPacked(ctx, r, s.cfg.Previous, stream)
+		return s.sendPacked(ctx, r, s.Watches.Previous, stream)
 	}
 	return err
 }
 
+// fragmentBytes is the size from which a response is split for a watcher that has asked for fragments (etcd/W14).
+func (s *watchServer) fragmentBytes() int { return s.MaxRequestBytes + grpcOverheadBytes }
+
 // sendResponse completes a response's header and sends it, in fragments if its watcher has asked for them.
 func (s *watchServer) sendResponse(ctx context.Context, wr *pb.WatchResponse, fragment bool, send func(*pb.WatchResponse) error) (err error) {
-	s.cfg.FillHeader(wr.Header)
+	s.signHeader(wr.Header)
 	if fragment {
-		err = sendFragments(wr, s.cfg.FragmentBytes, func(piece *pb.WatchResponse) error { return s.sendWhole(ctx, piece, send) })
+		err = sendFragments(wr, s.fragmentBytes(), func(piece *pb.WatchResponse) error { return s.sendWhole(ctx, piece, send) })
 	} else {
 		err = s.sendWhole(ctx, wr, send)
 	}
 	if err == nil && len(wr.Events) > 0 {
-		s.cfg.Sent(len(wr.Events))
+		s.Metrics.events.Add(float64(len(wr.Events)))
 	}
 	return err
 }
@@ -372,7 +344,7 @@ func (s *watchServer) sendWhole(ctx context.Context, wr *pb.WatchResponse, send 
 	for _, e := range wr.Events {
 		size += int64(len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetKey()) + len(e.PrevKv.GetValue()))
 	}
-	share, err := s.cfg.Responses.Hold(ctx, size)
+	share, err := s.Router.Responses().Hold(ctx, size)
 	if err != nil {
 		return err
 	}

@@ -58,11 +58,9 @@ func TestWatchGoesOnWhenTheClientHasNothingMoreToAsk(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	call := &watchCall{ctx: ctx, requests: make(chan *pb.WatchRequest, 1), responses: make(chan *pb.WatchResponse)}
-	server := newWatchServer(WatchConfig{
-		Service:    s,
-		Current:    func(context.Context, uint64) (int64, int64, error) { return 1, 0, nil },
-		FillHeader: func(*pb.ResponseHeader) {},
-		Stopping:   make(chan struct{}),
+	server := newWatchServer(watchConfig{
+		Service: s,
+		Current: func(context.Context, uint64) (int64, int64, error) { return 1, 0, nil },
 	})
 	call.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}}
 	close(call.requests)

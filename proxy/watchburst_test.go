@@ -47,7 +47,7 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			server := newWatchServer(WatchConfig{Guard: guard, Admission: gate, FillHeader: func(*pb.ResponseHeader) {}})
+			server := newWatchServer(watchConfig{Guard: guard, Admission: gate})
 			began, ended := time.Now(), make(chan error, 1)
 			go func() { ended <- server.send(t.Context(), t.Context(), stream, client) }()
 			for i := range 2 * c.watchers { // the creations, then the events

@@ -97,16 +97,14 @@ func (c watchCase) run(t *testing.T, open watchOpener) []*pb.WatchResponse {
 	service.Cut(&placementpb.Cut{Revision: current, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	responses := router.NewResponses(router.MinResponseBytes)
 	previous := make([]byte, c.previousBytes)
-	_, addr := startServer(t, newBackend(t, router.Config{Responses: responses}), func(cfg *Config) {
-		cfg.Scratch = scratch.Space{Dir: t.TempDir()}
-		cfg.Watch = newWatchServer(WatchConfig{
-			Service: service, Responses: responses, FillHeader: func(*pb.ResponseHeader) {}, FragmentBytes: 10 << 20,
-			Current: func(context.Context, uint64) (int64, int64, error) { return current, -1, nil },
-			Previous: func(key []byte, _ int64) (*mvccpb.KeyValue, error) {
-				return &mvccpb.KeyValue{Key: key, Value: previous, Version: 1}, nil
-			},
-		})
+	server := newWatchServer(watchConfig{
+		Service: service, Responses: responses, FragmentBytes: 10 << 20,
+		Current: func(context.Context, uint64) (int64, int64, error) { return current, -1, nil },
+		Previous: func(key []byte, _ int64) (*mvccpb.KeyValue, error) {
+			return &mvccpb.KeyValue{Key: key, Value: previous, Version: 1}, nil
+		},
 	})
+	_, addr := startWithWatch(t, newBackend(t, router.Config{Responses: responses}), server, func(cfg *Config) { cfg.Scratch = scratch.Space{Dir: t.TempDir()} })
 	create := &pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), StartRevision: 2, PrevKv: c.previousBytes > 0, Fragment: c.fragment}
 	next := open(t, addr, &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
 	if r, err := next(); err != nil || !r.Created {
@@ -297,8 +295,8 @@ type relayServer struct {
 }
 
 func (s relayServer) Watch(stream pb.Watch_WatchServer) error {
-	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard, sampler: s.cfg.Sampler}}
-	owner, err := s.cfg.Guard.who(stream.Context())
+	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.Guard, sampler: s.Inspector.Sampler}}
+	owner, err := s.Guard.who(stream.Context())
 	if err != nil {
 		return err
 	}
@@ -317,7 +315,7 @@ func (s relayServer) Watch(stream pb.Watch_WatchServer) error {
 func TestRelayedRevisionsFitADefaultClient(t *testing.T) {
 	c := watchCase{events: eventList{}.with(250, 2, 10_000)}
 	b := newBackend(t, router.Config{})
-	_, addr := startServer(t, b, func(cfg *Config) { cfg.Watch = relayServer{newEmptyWatchServer(b.router.Responses()), c.events} })
+	_, addr := startWithWatch(t, b, relayServer{newEmptyWatchServer(b.router.Responses()), c.events})
 	for _, open := range []watchOpener{overGRPC(), overWebSocket(32 << 10)} {
 		c.receive(t, open(t, addr, new(pb.WatchRequest)))
 	}

@@ -64,7 +64,7 @@ func (q *watchQueue) drain() {
 	q.mu.Unlock()
 }
 
-// batchQuery is WatchConfig.Current for one batch. All its requests arrived before the query was
+// batchQuery is WatchSource.Current for one batch. All its requests arrived before the query was
 // sent, so the answer is linearizable for each of them.
 type batchQuery struct {
 	ask func(ctx context.Context, permit uint64) (revision, compacted int64, err error)

@@ -38,10 +38,9 @@ func openLimitedStream(t *testing.T, requests int, limits watch.Limits) *queried
 	service.Start()
 	t.Cleanup(service.Stop)
 	service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
-	server := newWatchServer(WatchConfig{
-		Service:    service,
-		FillHeader: func(*pb.ResponseHeader) {},
-		Known:      func() (int64, bool) { return 1, s.known.Load() },
+	server := newWatchServer(watchConfig{
+		Service: service,
+		Known:   func() (int64, bool) { return 1, s.known.Load() },
 		Current: func(ctx context.Context, _ uint64) (int64, int64, error) {
 			s.queries.Add(1)
 			select {

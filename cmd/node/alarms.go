@@ -29,7 +29,7 @@ func (a *alarms) OverQuota(ctx context.Context, bytes int64) bool {
 	return !fits
 }
 
-// StillNoSpace implements proxy.LaggingAlarms.
+// StillNoSpace implements proxy.Alarms.
 func (a *alarms) StillNoSpace(ctx context.Context) (raised bool) {
 	background.Run(ctx, func(t *background.Task) { raised = a.ConfirmNoSpace(t) })
 	return raised

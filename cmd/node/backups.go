@@ -71,7 +71,7 @@ func startBackups(c *Core, g *background.Group) {
 	})
 }
 
-// BackupState implements admin.BackupProgress.
+// BackupState implements proxy.Cluster.
 func (p placementAdmin) BackupState() *placementpb.BackupState { return p.BackupProgress.State() }
 
 // rejectBackupSettings tells an operator at once what this member would refuse to use, or returns nil.

@@ -35,7 +35,7 @@ func (c *Frontend) currentOrLocal(ctx context.Context, permit uint64) (revision,
 	return revision, compacted, err
 }
 
-// knownRevision implements proxy.WatchConfig.Known. Partial cuts may bring a revision a tick late.
+// knownRevision implements proxy.WatchSource.Known. Partial cuts may bring a revision a tick late.
 func (c *Frontend) knownRevision() (revision int64, ok bool) {
 	return c.Router.LocalRevision(), !c.canScopeCuts()
 }

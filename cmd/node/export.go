@@ -59,7 +59,7 @@ func pinSnapshot(ctx context.Context, c *Core, local export.PinFunc) (*backup.So
 	return source, nil
 }
 
-// SaveSnapshot implements proxy.Snapshotter.
+// SaveSnapshot implements proxy.Storage.
 func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
 	file, err := c.saver.Save(ctx, acceptsLocalSnapshot(ctx), pause)
 	if err != nil {
@@ -74,7 +74,7 @@ func acceptsLocalSnapshot(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, standby.FollowerHeader)) == 0
 }
 
-// BackupSource implements proxy.BackupStorage.
+// BackupSource returns what backups read.
 func (f *Frontend) BackupSource() proxy.BackupSource {
 	state := export.BackupState{Auth: export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}, Members: f.Members.List, Policy: f.Policy.Current}
 	return proxy.BackupSource{

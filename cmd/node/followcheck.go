@@ -27,7 +27,7 @@ const sampleUser = "hawser-follow-check"
 
 var errNoSourceToCheck = status.Error(codes.FailedPrecondition, "hawser: this cluster follows no source; name one with --source")
 
-// followChecker implements admin.Follower and admin.FollowChecker.
+// followChecker implements admin.Follower.
 type followChecker struct {
 	followCalls
 	process *process

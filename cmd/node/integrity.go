@@ -86,7 +86,7 @@ func periodicCheckOf(c *Core) check.Periodic {
 	}
 }
 
-// Checker implements admin.RangeChecker.
+// Checker implements proxy.Cluster.
 func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.Frontend).Checker(p.log) }
 
 // HashReplica implements placementpb.NodesServer.

@@ -60,7 +60,7 @@ type process struct {
 	running sync.WaitGroup
 	// grid is that of tasks, for the tickers that run outside it.
 	grid beat.Grid
-	// draining ends the Watch streams, stopping the background work.
+	// draining ends the calls about following, stopping the background work.
 	draining chan struct{}
 	stopping chan struct{}
 	// giveUp ends the start, if it still goes on.

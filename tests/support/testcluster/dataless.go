@@ -138,13 +138,10 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 	})
 	sc.Settings, sc.Metrics = proxy.Settings{RequestTimeout: farOff}, proxy.NewMetrics()
 	sc.Router, sc.Admission = p.Router, p.Admission
-	sc.Watch = proxy.NewWatchServer(proxy.WatchConfig{
+	sc.Watches = proxy.WatchSource{
 		Service: p.Watch, Current: p.current, Previous: p.History.Previous, PreviousVersions: p.History.PreviousVersions,
-		Known:      func() (int64, bool) { return 0, false },
-		FillHeader: proxy.FillHeader(sc.ClusterID, sc.MemberID, sc.Meta), FragmentBytes: 2 << 20,
-		Router: p.Router, Responses: p.Router.Responses(), Admission: p.Admission, Guard: sc.Guard, Limiter: sc.Limiter,
-		Standby: sc.Standby, Sampler: sc.Inspector.Sampler, Sent: sc.Metrics.SentEvents, Logger: sc.Logger,
-	})
+		Known: func() (int64, bool) { return 0, false },
+	}
 	if opt.TuneServer != nil {
 		opt.TuneServer(&sc)
 	}
