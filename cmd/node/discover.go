@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 
@@ -29,24 +30,46 @@ const askRetries = 2
 // Discover implements placementpb.NodesServer.
 func (s nodesServer) Discover(_ context.Context, r *placementpb.DiscoverRequest) (*placementpb.MemberDescription, error) {
 	c := s.core
-	if current, supported := c.Version.Current(), placementpb.Version(r.MaxVersion); supported < current {
-		// With this code, the caller's --force-new-cluster check still counts this member as running.
-		return nil, status.Errorf(codes.Unimplemented,
-			"the cluster version is %d, and the joining node's release supports only %d: upgrade that node", current, supported)
+	if err := checkCallersRelease(c.Version.Current(), r); err != nil {
+		return nil, err
 	}
 	return &placementpb.MemberDescription{ClusterId: c.ClusterID, Members: c.Members.List(), ClusterVersion: c.engine.ClusterVersion()}, nil
+}
+
+// checkCallersRelease refuses a caller that does not support the current cluster version. With this code, its
+// --force-new-cluster check still counts this member as running.
+func checkCallersRelease(current placementpb.Version, r *placementpb.DiscoverRequest) error {
+	if supported := placementpb.Version(r.MaxVersion); supported < current {
+		return status.Errorf(codes.Unimplemented,
+			"the cluster version is %d, and the joining node's release supports only %d: upgrade that node", current, supported)
+	}
+	return nil
 }
 
 // question asks the other end of a connection for its description.
 type question = func(context.Context, grpc.ClientConnInterface) (*placementpb.MemberDescription, error)
 
+// newerClusterError is the discovery.ErrOtherRelease of a member whose cluster version is above this release's.
+type newerClusterError struct{}
+
+func (newerClusterError) Unwrap() error { return discovery.ErrOtherRelease }
+
+func (newerClusterError) Error() string {
+	return fmt.Sprintf("its cluster version is above %d, the highest that this release supports: upgrade this node", placementpb.MaxVersion)
+}
+
 // discover is the question of a member, or of a node that wants to become one.
 func discover(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
-	d, err := placementpb.NewNodesClient(conn).Discover(ctx, &placementpb.DiscoverRequest{MaxVersion: uint32(placementpb.MaxVersion)})
-	if status.Code(err) == codes.Unimplemented {
-		err = fmt.Errorf("%w: %s", discovery.ErrOtherRelease, status.Convert(err).Message())
+	nodes := placementpb.NewNodesClient(conn)
+	d, err := nodes.Discover(ctx, &placementpb.DiscoverRequest{MaxVersion: uint32(placementpb.MaxVersion)})
+	if status.Code(err) != codes.Unimplemented {
+		return validDescription(d, err)
 	}
-	return validDescription(d, err)
+	// A newer cluster refuses with the same code as a node without the call, but answers a caller that supports every version.
+	if _, err := nodes.Discover(ctx, &placementpb.DiscoverRequest{MaxVersion: math.MaxUint32}); err == nil {
+		return nil, newerClusterError{}
+	}
+	return nil, fmt.Errorf("%w: %s", discovery.ErrOtherRelease, status.Convert(err).Message())
 }
 
 // validDescription passes on the result of a question, unless its member list cannot be one.

@@ -32,14 +32,16 @@ func (j joinNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*p
 	}, done)
 }
 
-// Join first asks for the member's version, so that an older cluster adds no member that cannot run in it.
+// Join first asks for the member's version, so that a cluster adds no member that cannot run in it.
 func (j joinNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
 	return callJoins(j, urls, joinProbes, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.JoinResponse, error) {
 		stored, err := storedVersionAt(ctx, conn)
-		if err != nil {
+		switch {
+		case errors.Is(err, newerClusterError{}):
+			return &placementpb.JoinResponse{Refusal: err.Error(), Incompatible: true}, nil
+		case err != nil:
 			return nil, err
-		}
-		if migrate.Needed(stored) {
+		case migrate.Needed(stored):
 			return &placementpb.JoinResponse{Refusal: membership.OlderPeerError{Peer: urls[0]}.Error(), Incompatible: true}, nil
 		}
 		return placementpb.NewJoinsClient(conn).Join(ctx, r)

@@ -22,7 +22,8 @@ import (
 // migrate. A member of this release migrates before it answers, so only those others state an old version.
 
 // refuseOlderPeers asks each other member, if the data directory needs a migration, and fails if
-// an older one answers. It only reads the directory. A member that is down is left to the admission.
+// an older one answers, or one whose cluster is too new. It only reads the directory. A member that is down is left
+// to the admission.
 func (n *Node) refuseOlderPeers(ctx context.Context) error {
 	c := &n.cfg
 	// A directory that cannot be read is explained when it is opened.
@@ -43,18 +44,21 @@ func (n *Node) refuseOlderPeers(ctx context.Context) error {
 	n.log.Info("checking the other members' releases before migrating the data", zap.Int("members", len(members.Nodes)))
 	others := slices.DeleteFunc(slices.Clone(members.Nodes), func(m *placementpb.Node) bool { return m.NodeId == stopped.Identity.NodeID })
 	silent := func(a discovery.Answer) bool { return a.Err != nil && !errors.Is(a.Err, discovery.ErrOtherRelease) }
-	older := func(a discovery.Answer) bool {
+	incompatible := func(a discovery.Answer) bool {
 		return errors.Is(a.Err, discovery.ErrOtherRelease) || a.GetClusterId() == stopped.Identity.ClusterID && migrate.Needed(a.ClusterVersion)
 	}
 	targets := discovery.URLsOf(others)
 	return search(ctx, targets, func(t *background.Task) error {
 		answers := n.asker(discover, askRetries).Search(t, targets, c.ElectionTimeout,
 			func(a discovery.Answer) bool { return silent(a) && a.Asks < migrationAsks },
-			func(answers []discovery.Answer) bool { return slices.ContainsFunc(answers, older) })
+			func(answers []discovery.Answer) bool { return slices.ContainsFunc(answers, incompatible) })
 		name := func(i int) string {
 			return fmt.Sprintf("%s (%q)", placementpb.NodeID(others[i].NodeId), others[i].Name)
 		}
-		if i := slices.IndexFunc(answers, older); i >= 0 {
+		if i := slices.IndexFunc(answers, incompatible); i >= 0 {
+			if errors.Is(answers[i].Err, newerClusterError{}) {
+				return fmt.Errorf("member %s: %w; the data directory is unchanged", name(i), answers[i].Err)
+			}
 			return fmt.Errorf("%w; the data directory is unchanged", membership.OlderPeerError{Peer: name(i)})
 		}
 		for i, a := range answers {
@@ -74,7 +78,7 @@ const migrationAsks = 4
 // that in Discover, except those of version 1, which lack the call, and those of version 2, which count as 1.
 func storedVersionAt(ctx context.Context, conn grpc.ClientConnInterface) (uint32, error) {
 	found, err := discover(ctx, conn)
-	if err != nil && !errors.Is(err, discovery.ErrOtherRelease) {
+	if errors.Is(err, newerClusterError{}) || err != nil && !errors.Is(err, discovery.ErrOtherRelease) {
 		return 0, err
 	}
 	return max(found.GetClusterVersion(), 1), nil
