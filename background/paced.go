@@ -11,9 +11,9 @@ type Paced struct {
 	Step func() (more bool, err error)
 	// Pause returns the pause after a step that took so long and left more work.
 	Pause func(took time.Duration) time.Duration
-	// Transient reports whether a failed step is worth repeating. Nil means that none is.
+	// Transient reports whether a failed step is worth repeating. Steps that never fail need neither it nor Retrying.
 	Transient func(error) bool
-	// Retrying is told the first of each run of transient errors. It may be nil.
+	// Retrying is told the first of each run of transient errors.
 	Retrying func(error)
 }
 
@@ -26,10 +26,10 @@ func (p Paced) Run(t *Task) error {
 	for running := t.Wait(p.Wake, Forever); running; {
 		began := t.Now()
 		more, err := p.Step()
-		if err != nil && (p.Transient == nil || !p.Transient(err)) {
+		if err != nil && !p.Transient(err) {
 			return err
 		}
-		if failing.Begins(err) && p.Retrying != nil {
+		if failing.Begins(err) {
 			p.Retrying(err)
 		}
 		switch {

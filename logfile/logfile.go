@@ -22,7 +22,7 @@ type Config struct {
 	Mode fs.FileMode
 	// Rotation rotates a regular file that is not reached through a link. Its Filename is Path. May be nil.
 	Rotation *lumberjack.Logger
-	// RotationFailed is told why a file grows beyond its size. It is called during a write. May be nil.
+	// RotationFailed is told why a file grows beyond its size. It is called during a write, and only with a Rotation.
 	RotationFailed func(error)
 	// Retries says that the caller repeats a failed write. Without it, lines go to the old file
 	// while the path cannot be opened again.
@@ -145,9 +145,8 @@ func (f *file) isFull(size int64, more int) bool {
 func (f *file) rotate(size int64) error {
 	// lumberjack only renames and prunes. It would write without O_APPEND, which leaves a hole after a truncation.
 	if err := errors.Join(f.cfg.Rotation.Rotate(), f.cfg.Rotation.Close()); err != nil {
-		if f.failedAt = size; f.cfg.RotationFailed != nil {
-			f.cfg.RotationFailed(err)
-		}
+		f.failedAt = size
+		f.cfg.RotationFailed(err)
 	}
 	_, err := f.follow()
 	return err

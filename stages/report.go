@@ -5,7 +5,7 @@ import "time"
 // Report is the time that a forwarded request spent on the node that answers it. Each element is
 // a number of microseconds, shifted left over the number of a stage. Durations need no agreement
 // between the two clocks.
-type Report = []uint64
+type Report []uint64
 
 const stageBits = 4
 
@@ -39,8 +39,7 @@ func (r *Record) Forwarded(node uint64) {
 }
 
 // Answered ends the wait for another node, and moves the time that it reports from Forward to the
-// stages that it names. Unknown stages, and time beyond the wait, are ignored. An older release
-// reports nothing.
+// stages that it names. Unknown stages, and time beyond the wait, are ignored.
 func (r *Record) Answered(report Report) {
 	if r == nil {
 		return

@@ -59,7 +59,7 @@ var joinOptions = []option{
 }
 
 func discoveryText(name, usage string, field func(*Discovery) *string) option {
-	return optional(textOption("discovery-"+name, usage, func(c *Config) *string { return field(&c.Discovery) }, func(string) error { return nil }))
+	return optional(textOption("discovery-"+name, usage, func(c *Config) *string { return field(&c.Discovery) }, anyValue))
 }
 
 func discoveryTimeout(name, usage string, field func(*Discovery) *time.Duration) option {

@@ -147,8 +147,8 @@ func parsePeerURL(s string) (url.URL, error) {
 // checkAdvertised checks that what this node advertises is what --initial-cluster says
 // of it. Hosts that are written differently are compared by their addresses.
 func (c *Config) checkAdvertised(own []url.URL) error {
-	advertised := sortedTexts(c.InitialAdvertisePeerURLs)
-	named := sortedTexts(own)
+	advertised := SortedURLStrings(c.InitialAdvertisePeerURLs)
+	named := SortedURLStrings(own)
 	if slices.Equal(slices.Compact(advertised), slices.Compact(named)) || sameEndpoints(c.InitialAdvertisePeerURLs, own) {
 		return nil
 	}
@@ -182,15 +182,6 @@ func hasDuplicate(urls map[string][]url.URL) bool {
 	return false
 }
 
-func sortedTexts(urls []url.URL) []string {
-	texts := make([]string, len(urls))
-	for i := range urls {
-		texts[i] = urls[i].String()
-	}
-	slices.Sort(texts)
-	return texts
-}
-
 // formatMembers writes a cluster as etcd does in its errors.
 func formatMembers(urls map[string][]url.URL) string {
 	var pairs []string
@@ -205,7 +196,7 @@ func formatMembers(urls map[string][]url.URL) string {
 
 // memberID is etcd's. SHA-1 protects nothing here.
 func memberID(urls []url.URL, token string) uint64 {
-	sum := sha1.Sum([]byte(strings.Join(sortedTexts(urls), "") + token))
+	sum := sha1.Sum([]byte(strings.Join(SortedURLStrings(urls), "") + token))
 	return binary.BigEndian.Uint64(sum[:])
 }
 

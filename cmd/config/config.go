@@ -55,11 +55,8 @@ const (
 	// server's memory. 16,384 is above what one Kubernetes API server opens.
 	DefaultMaxConcurrentStreams = 16384
 
-	// What the engine gives a small store; etcd has none like these.
-	DefaultEngineCacheBytes = 128 << 20
-	// Of a cluster; etcd has none like these.
-	DefaultSnapshotRateBytes   = 96 << 20
-	DefaultEngineMemTableBytes = 16 << 20
+	// DefaultSnapshotRateBytes has no counterpart in etcd.
+	DefaultSnapshotRateBytes = 96 << 20
 )
 
 // DefaultShards leaves one core to requests and the network, because workers that compete with them

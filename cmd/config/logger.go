@@ -23,10 +23,10 @@ func (c *Config) NewLogger() (lg *zap.Logger, sync func(), err error) {
 	var encoder zapcore.Encoder
 	switch c.LogFormat {
 	case "json":
-		encoder = zapcore.NewJSONEncoder(withTimeKey(encoding))
+		encoder = zapcore.NewJSONEncoder(encoding)
 	case "console":
 		encoding.EncodeLevel = zapcore.CapitalLevelEncoder
-		encoder = zapcore.NewConsoleEncoder(withTimeKey(encoding))
+		encoder = zapcore.NewConsoleEncoder(encoding)
 	default:
 		return nil, nil, fmt.Errorf("log-format: unknown format %q", c.LogFormat)
 	}
@@ -42,11 +42,6 @@ func (c *Config) NewLogger() (lg *zap.Logger, sync func(), err error) {
 		_ = lg.Sync() // fails on terminals, which need none
 		closeSink()
 	}, nil
-}
-
-func withTimeKey(e zapcore.EncoderConfig) zapcore.EncoderConfig {
-	e.TimeKey = "ts"
-	return e
 }
 
 // logLevelOption accepts every spelling that zap does.

@@ -122,7 +122,7 @@ var accessOptions = []option{
 	textOption("auth-token", "token type: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION",
 		func(c *Config) *string { return &c.AuthToken }, checkAuthToken),
 	protective(optional(textOption("initial-root-password", "if authentication is off at a start, give root this password and enable it before serving; prefer the variable",
-		func(c *Config) *string { return &c.InitialRootPassword }, func(string) error { return nil }))),
+		func(c *Config) *string { return &c.InitialRootPassword }, anyValue))),
 	clamped(integerOption("auth-token-ttl", "seconds after which an unused simple token expires",
 		func(c *Config) *int64 { return &c.AuthTokenTTLSeconds }, 1, int64(maxInterval/time.Second))),
 	substituting(integerOption("bcrypt-cost", "bcrypt cost of password hashes; each step doubles the time",
@@ -140,7 +140,7 @@ var monitoringOptions = []option{
 		func(c *Config) *[]string { return &c.LogOutputs }, checkLogOutputs), journalAsStderr),
 	boolOption("enable-log-rotation", "rotate the files in --log-outputs", func(c *Config) *bool { return &c.EnableLogRotation }),
 	optional(textOption("log-rotation-config-json", "rotation settings; maxsize is in MiB, maxage in days",
-		func(c *Config) *string { return &c.LogRotationJSON }, func(string) error { return nil })),
+		func(c *Config) *string { return &c.LogRotationJSON }, anyValue)),
 	clamped(durationOption("warning-unary-request-duration", "log requests that take longer than this",
 		func(c *Config) *time.Duration { return &c.WarningUnaryRequestDuration }, time.Nanosecond, maxInterval)),
 	optional(urlsOption("listen-metrics-urls", "additional URLs that serve metrics and health checks",
@@ -207,17 +207,12 @@ func parseRetention(c *Config, text string) error {
 		return nil
 	}
 	maxHours := int64(maxRetention / time.Hour)
-	var window time.Duration
+	window, err := durations.Parse(text)
 	if isNumber {
-		if n < 0 || n > maxHours {
-			return fmt.Errorf("must be a number of hours from 0 to %d, or a duration such as 30m, in periodic mode", maxHours)
-		}
-		window = time.Duration(n) * time.Hour
-	} else {
-		window, err = durations.Parse(text)
-		if err != nil || window < 0 || window > maxRetention {
-			return fmt.Errorf("must be a number of hours from 0 to %d, or a duration such as 30m, in periodic mode", maxHours)
-		}
+		window, err = time.Duration(min(max(n, -1), maxHours+1))*time.Hour, nil
+	}
+	if err != nil || window < 0 || window > maxRetention {
+		return fmt.Errorf("must be a number of hours from 0 to %d, or a duration such as 30m, in periodic mode", maxHours)
 	}
 	if window > 0 {
 		window = max(window, minRetention)

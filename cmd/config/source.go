@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -22,7 +23,7 @@ var otherVariables = []string{"ETCD_UNSUPPORTED_ARCH"}
 // the flags; after the flag set has been parsed, Load does the rest.
 type Source struct {
 	// HasData reports whether a data directory is initialized, so that the --initial-* flags
-	// no longer matter. If it is nil, none is.
+	// no longer matter. By default none is.
 	HasData func(dir string) bool
 	// Base has the settings that flags, variables or a file override.
 	Base Config
@@ -38,7 +39,7 @@ type Source struct {
 
 // NewSource declares the server's options in fs. Those without effect are hidden.
 func NewSource(fs *pflag.FlagSet) *Source {
-	s := &Source{fs: fs, text: make(map[string]*string)}
+	s := &Source{HasData: func(string) bool { return false }, fs: fs, text: make(map[string]*string)}
 	fs.StringVar(&s.configFile, "config-file", "", configFileUsage)
 	for _, o := range options {
 		s.declare(o.name, o.usage, o.kind)
@@ -101,13 +102,13 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 	}
 	defaultDir := l.config.DataDir == ""
 	l.config.EnsureDefaults()
-	if defaultDir && s.HasData != nil {
+	if defaultDir {
 		l.checkEtcdsDefaultDir(s.HasData)
 	}
 	// Fields that failed to parse hold their default here, so what Validate
 	// adds is about other things.
 	l.problems = append(l.problems, l.config.Validate())
-	if err := errors.Join(append(l.bootstrapProblems, l.config.validateBootstrap())...); err != nil && s.HasData != nil && s.HasData(l.config.DataDir) {
+	if err := errors.Join(append(l.bootstrapProblems, l.config.validateBootstrap())...); err != nil && s.HasData(l.config.DataDir) {
 		l.warnings = append(l.warnings, "ignored because the data directory is already initialized: "+err.Error())
 		l.config.Join = nil // It would otherwise move the data aside after a removal.
 	} else {
@@ -173,11 +174,4 @@ func (s *Source) loadFile(l *loader, path string, env map[string]string) {
 	parseFile(l, path, content)
 }
 
-func sortedKeys[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
-}
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

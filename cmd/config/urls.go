@@ -95,13 +95,19 @@ func mustParseURLs(text string) []url.URL {
 	return urls
 }
 
-func formatURLs(urls []url.URL) string {
+// URLStrings returns the texts of some URLs, in their order.
+func URLStrings(urls []url.URL) []string {
 	texts := make([]string, len(urls))
 	for i, u := range urls {
 		texts[i] = u.String()
 	}
-	return strings.Join(texts, ",")
+	return texts
 }
+
+func formatURLs(urls []url.URL) string { return strings.Join(URLStrings(urls), ",") }
+
+// SortedURLStrings is URLStrings in ascending order.
+func SortedURLStrings(urls []url.URL) []string { return slices.Sorted(slices.Values(URLStrings(urls))) }
 
 // canListen refuses names: what a name resolves to when the server starts is
 // not what the operator can see in the configuration.

@@ -47,16 +47,7 @@ func (c *Config) Validate() error {
 	if c.AcceptJoins && c.InitialClusterToken == DefaultClusterToken {
 		problems = append(problems, errDefaultToken)
 	}
-	if err := c.checkAudit(); err != nil {
-		problems = append(problems, err)
-	}
-	if err := c.checkTLS(); err != nil {
-		problems = append(problems, err)
-	}
-	if err := c.checkListenTwice(); err != nil {
-		problems = append(problems, err)
-	}
-	return errors.Join(problems...)
+	return errors.Join(append(problems, c.checkAudit(), c.checkTLS(), c.checkListenTwice())...)
 }
 
 // validateBootstrap checks the settings that only a node without data needs.
@@ -72,11 +63,7 @@ func (c *Config) validateBootstrap() error {
 
 // formatCluster writes the initial cluster of one member.
 func formatCluster(name string, peers []url.URL) string {
-	entries := make([]string, len(peers))
-	for i, u := range peers {
-		entries[i] = name + "=" + u.String()
-	}
-	return strings.Join(entries, ",")
+	return name + "=" + strings.Join(URLStrings(peers), ","+name+"=")
 }
 
 // peerListeners are ListenPeerURLs, if they are listened on.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -29,8 +28,8 @@ import (
 func (n *process) joinNode(id uint64) join.Node {
 	c := &n.cfg
 	return join.Node{
-		Self:  &placementpb.FoundingMember{NodeId: id, Name: validText(c.Name), PeerUrls: slices.Sorted(slices.Values(urlStrings(c.InitialAdvertisePeerURLs)))},
-		Seeds: slices.Sorted(slices.Values(urlStrings(c.Join))), Token: c.InitialClusterToken,
+		Self:  &placementpb.FoundingMember{NodeId: id, Name: validText(c.Name), PeerUrls: config.SortedURLStrings(c.InitialAdvertisePeerURLs)},
+		Seeds: config.SortedURLStrings(c.Join), Token: c.InitialClusterToken,
 		Network: joinNetwork{&peernet.Caller{Config: n.peerNetwork()}}, NewID: newID, ElectionTimeout: c.ElectionTimeout, MaxDoublings: patience.MaxDoublings,
 	}
 }
@@ -94,9 +93,11 @@ func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
 	if err := keepPromiseIn(promises, &cfg); err != nil {
 		return nil, err
 	}
-	seeder := seederOf(n.process)
-	if seeder != nil {
-		cfg.ChooseSeed = seeder.Choose
+	if c.Backups.RestoreFrom != "" {
+		cfg.ChooseSeed = func(ctx context.Context) ([]byte, error) {
+			seed, err := seedOf(n.process).Choose(ctx)
+			return seed, ofRestoreFrom(err)
+		}
 	}
 	candidate.Store(join.NewCandidate(cfg))
 	defer l.serveCandidate(candidate.Load())()
@@ -118,7 +119,8 @@ func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
 		if err := promises.Close(); err != nil {
 			return nil, err
 		}
-		return nil, seeder.Restore(ctx, agreement.Seed, datadir.Founder{NodeID: ticket.NodeID, Cluster: ticket.Founding})
+		target := seedTarget(n.process, datadir.Founder{NodeID: ticket.NodeID, Cluster: ticket.Founding})
+		return nil, ofRestoreFrom(seedOf(n.process).Restore(ctx, agreement.Seed, target, nil))
 	}
 	return &ticket, nil
 }

@@ -37,20 +37,13 @@ func (c *Config) checkBackupFlags() error {
 	return nil
 }
 
-func (c *Config) backupOpener() archive.Opener {
-	if c.OpenBackups == nil {
-		return archive.OpenDirectory
-	}
-	return c.OpenBackups
-}
-
 // backupAccessOf may be used once the node has its server.
 func backupAccessOf(n *process) schedule.Access {
 	return schedule.Access{
 		Allowed: n.cfg.Backups.AllowedURLs,
 		Connect: func(_ *background.Task, use func(online.Cluster, archive.Opener) error) error {
 			return n.server.WithOwnBackups(func(conn grpc.ClientConnInterface) error {
-				return use(online.Cluster{Conn: conn, Timeout: backupCallTimeout}, n.cfg.backupOpener())
+				return use(online.Cluster{Conn: conn, Timeout: backupCallTimeout}, n.cfg.OpenBackups)
 			})
 		},
 	}

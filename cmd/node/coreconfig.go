@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"io"
 	"runtime"
-	"strconv"
 	"time"
 
 	"go.uber.org/zap"
@@ -132,7 +131,7 @@ func foundingOf(cluster config.Cluster, replicas int) *placementpb.Founding {
 	}
 	f := &placementpb.Founding{Replicas: uint32(min(replicas, len(cluster.Members)))}
 	for _, m := range cluster.Members {
-		f.Members = append(f.Members, &placementpb.FoundingMember{NodeId: m.ID, Name: validText(m.Name), PeerUrls: urlStrings(m.PeerURLs)})
+		f.Members = append(f.Members, &placementpb.FoundingMember{NodeId: m.ID, Name: validText(m.Name), PeerUrls: config.URLStrings(m.PeerURLs)})
 	}
 	return f
 }
@@ -250,22 +249,6 @@ func LeaseConfig(electionTimeout time.Duration) lease.Config {
 		// One and a half election timeouts, in whole seconds (etcd/L2).
 		MinTTL: int64((3*electionTimeout/2 + time.Second - 1) / time.Second),
 	}
-}
-
-// wideDeleteKeys is set by the linker (-X), in binaries for tests only: how many keys a
-// request may delete before that is a large deletion. Empty: the defaults.
-var wideDeleteKeys string
-
-// wideDelete returns wideDeleteKeys, 0 for the defaults.
-func wideDelete() int {
-	if wideDeleteKeys == "" {
-		return 0
-	}
-	n, err := strconv.Atoi(wideDeleteKeys)
-	if err != nil {
-		panic("node: wideDeleteKeys: " + err.Error())
-	}
-	return n
 }
 
 // ticksOf returns a duration in ticks of an interval, rounded up.

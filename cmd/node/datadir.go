@@ -18,8 +18,6 @@ type RestoreConfig struct {
 	// Config supplies Name, DataDir, Replicas and the --initial-* settings.
 	config.Config
 	backup.RestoreOptions
-	// FreeBytes replaces the check of the disk, for tests.
-	FreeBytes func() (uint64, error)
 }
 
 // Target returns the data directory that the flags describe.
@@ -32,13 +30,13 @@ func (c RestoreConfig) Target() (datadir.Target, error) {
 	_, nodeID := idsOf(cluster, c.Name)()
 	return datadir.Target{
 		Dir: c.DataDir, Founder: datadir.Founder{NodeID: nodeID, Cluster: foundingOf(cluster, c.Replicas)},
-		RestoreOptions: c.RestoreOptions, FreeBytes: c.FreeBytes,
+		RestoreOptions: c.RestoreOptions,
 	}, nil
 }
 
 func importOf(c *Config) *datadir.Import {
 	return &datadir.Import{
-		DataDir: c.DataDir, Name: c.Name, InitialCluster: c.InitialCluster, PeerURLs: urlStrings(c.InitialAdvertisePeerURLs), Logger: c.Logger,
+		DataDir: c.DataDir, Name: c.Name, InitialCluster: c.InitialCluster, PeerURLs: config.URLStrings(c.InitialAdvertisePeerURLs), Logger: c.Logger,
 		AllowCorruptData: c.AllowCorruptData,
 		Cluster: func(members []etcdfile.Member) (*placementpb.Founding, error) {
 			var cluster config.Cluster

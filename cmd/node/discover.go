@@ -129,7 +129,7 @@ func (n *process) askOnce(ctx context.Context, targets [][]string) (answers []di
 func peerURLsBeside(cluster config.Cluster, name string) (targets [][]string) {
 	for _, m := range cluster.Members {
 		if m.Name != name {
-			targets = append(targets, urlStrings(m.PeerURLs))
+			targets = append(targets, config.URLStrings(m.PeerURLs))
 		}
 	}
 	return targets

@@ -13,7 +13,7 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.serveCut(cut)
 	c.self.record.Cut(cut)
 	if cut.Auth != nil || len(cut.AuthChanges) > 0 {
-		c.events.Tenants(c.Auth.View().Tenants().All())
+		c.events.Tenants(c.tenants().All())
 	}
 	c.events.Cut(cut)
 	c.marks.Cut(cut)

@@ -4,14 +4,12 @@ import (
 	"context"
 
 	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // floorsOf returns the floors that move GC thresholds (R15).
 func floorsOf(f *Frontend) func() gc.Thresholds {
-	tenants := func() *placementpb.TenantSet { return f.Auth.View().Tenants() }
 	return func() gc.Thresholds {
-		return f.Floors.ByKey(tenants)
+		return f.Floors.ByKey(f.tenants)
 	}
 }
 

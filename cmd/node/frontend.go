@@ -118,7 +118,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 		f.Standby.set(f.Follow.State())
 	}
 	for _, id := range f.Moves.Cut(cut) {
-		state, tenant := f.Moves.State(id), f.Auth.View().Tenants().ByID(id)
+		state, tenant := f.Moves.State(id), f.tenants().ByID(id)
 		f.Gates.set(id, state, tenant)
 		f.local.moved(id, tenant.GetName(), state.ReadOnly())
 	}

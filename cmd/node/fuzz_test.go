@@ -8,13 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
 	"time"
-
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
+	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -48,7 +47,7 @@ type fuzzNode struct {
 }
 
 func startFuzzNode(f *testing.F) *fuzzNode {
-	cfg := Config{FS: vfs.NewMem()}
+	cfg := Config{Logger: zap.NewNop(), FS: vfs.NewMem()}
 	cfg.DataDir, cfg.BcryptCost = "data", bcrypt.MinCost
 	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	cfg.EnsureDefaults()

@@ -26,7 +26,7 @@ func (s *session) highestFloor() int64 { return s.Floors.Floor(s.tenants(), nil,
 
 // floorsAt implements proxy.BackupSource.Floors.
 func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, floors.Set) {
-	tenants := f.Auth.View().Tenants()
+	tenants := f.tenants()
 	return tenants, f.Floors.At(tenants, at.Compacted, at.Revision)
 }
 

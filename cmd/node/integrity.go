@@ -110,7 +110,7 @@ func (s compacting) Requested(rev int64) { s.c.MVCC.CompactionHashes.Observe(rev
 func (s compacting) Prepare(rev int64) (more bool) {
 	return s.c.MVCC.CompactionHashes.Step(rev, func() bool {
 		// With tenants the cluster compacts every few seconds, and each hash reads the keys of all (R15).
-		if s.c.Auth.View().Tenants().Len() > 0 {
+		if s.c.tenants().Len() > 0 {
 			return false
 		}
 		// The work grows with the size before compression, which only the statistics know.

@@ -30,7 +30,7 @@ func (n *Node) configureJoin(ctx context.Context, cluster config.Cluster, cc *Co
 	if n.cfg.InitialClusterState != config.ClusterExisting || len(cluster.Members) < 2 || engine.HasData(n.cfg.FS, n.cfg.DataDir) {
 		return nil
 	}
-	own := slices.Sorted(slices.Values(urlStrings(n.cfg.InitialAdvertisePeerURLs)))
+	own := config.SortedURLStrings(n.cfg.InitialAdvertisePeerURLs)
 	joiner := discovery.Joiner{
 		Name: n.cfg.Name, URLs: own, Others: peerURLsBeside(cluster, n.cfg.Name), Heartbeat: n.cfg.HeartbeatInterval, ElectionTimeout: n.cfg.ElectionTimeout,
 		Among: func(l *placementpb.NodeList) *placementpb.Node { return memberAt(ctx, l, own) },

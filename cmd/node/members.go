@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/version"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
@@ -63,7 +64,7 @@ func (c *Core) Join(t *background.Task, self *placementpb.Node) error {
 func (n *Node) self() *placementpb.Node {
 	return &placementpb.Node{
 		NodeId: n.core.NodeID, Name: validText(n.cfg.Name),
-		PeerUrls: urlStrings(n.cfg.InitialAdvertisePeerURLs), ClientUrls: urlStrings(n.cfg.AdvertiseClientURLs),
+		PeerUrls: config.URLStrings(n.cfg.InitialAdvertisePeerURLs), ClientUrls: config.URLStrings(n.cfg.AdvertiseClientURLs),
 		Version: version.Get().Version, Incarnation: n.core.Incarnation(), Zone: n.cfg.Zone,
 	}
 }

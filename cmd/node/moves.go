@@ -82,7 +82,7 @@ func dialMoveSource(settings *adminpb.FollowSource) (upstream.Reader, error) {
 // OpenMoves returns this server's copy of the status of each tenant that follows a source.
 func (f *Frontend) OpenMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus] {
 	return func(yield func(*placementpb.Tenant, *adminpb.FollowStatus) bool) {
-		for _, t := range f.Auth.View().Tenants().All() {
+		for _, t := range f.tenants().All() {
 			if state := f.Moves.State(t.Id); state.ReadOnly() && !yield(t, follow.StatusOf(state, state.Copied, f.clock.Now())) {
 				return
 			}

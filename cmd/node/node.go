@@ -32,7 +32,7 @@ type Config struct {
 	FS vfs.FS
 	// Heap is CoreConfig.Heap.
 	Heap reclaim.Heap
-	// OpenBackups opens the locations of backups. nil: only directories.
+	// OpenBackups opens the locations of backups.
 	OpenBackups archive.Opener
 	// Memory lets a node that has its process to itself enforce the memory limit. May be nil.
 	Memory reclaim.Process
@@ -242,6 +242,3 @@ func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan
 		}
 	}
 }
-
-// Core returns the parts of the node below its listeners, for tests.
-func (n *Node) Core() *Core { return n.core }

@@ -46,7 +46,7 @@ func (p *peering) followMembers(l *placementpb.NodeList) {
 	peers := make(map[uint64][]string)
 	var voters, sequencers []uint64
 	for i, m := range l.Nodes {
-		// Founders beyond the first five do not lead before the members change, and older releases do not serve them.
+		// Founders beyond the first five do not lead before the members change.
 		founderWithoutVote := l.Generation() == 0 && i >= placementpb.MaxMetaVoters
 		if !m.Role.IsLearner() && !founderWithoutVote && (m.Started() || l.Generation() == 0) {
 			voters = append(voters, m.NodeId)

@@ -59,7 +59,7 @@ func (p *policy) Cut(cut *placementpb.Cut) {
 	if cut.First || cut.Policy != nil {
 		p.current.Store(cut.Policy)
 	}
-	if tenants := p.front.Auth.View().Tenants(); cut.First || cut.Policy != nil || tenants != p.tenants {
+	if tenants := p.front.tenants(); cut.First || cut.Policy != nil || tenants != p.tenants {
 		p.tenants = tenants
 		p.Limiter.Set(userlimit.WithTenants(p.Current(), tenants))
 	}

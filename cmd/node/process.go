@@ -16,7 +16,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/sendlimit"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/process/inprocess"
 	"github.com/hawser-kv/hawser/internal/timing/beat"
@@ -53,8 +52,6 @@ type process struct {
 	listeners, webListeners, metricsListeners, peerListeners []net.Listener
 	// peerTLS protects the connections between them, if their URLs are https.
 	peerTLS transport.TLSInfo
-	// sockets are those of clients and peers.
-	sockets sendlimit.Limiter
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup
@@ -78,9 +75,6 @@ func newProcess(cfg Config) (_ *process, err error) {
 	if cfg.Embedded {
 		cfg.ListenClientURLs, cfg.AdvertiseClientURLs, cfg.ListenPeerURLs = given.ListenClientURLs, given.AdvertiseClientURLs, given.ListenPeerURLs
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
 	if cfg.FS == nil {
 		cfg.FS = vfs.Default
 	}
@@ -91,7 +85,6 @@ func newProcess(cfg Config) (_ *process, err error) {
 	n.machine, n.cpuQuota, n.cpuTime, n.hasMemory = machineOf(&cfg), cgroup.Cores(os.DirFS("/")), cpuTimePerCore, n.hasMemoryForFiles
 	n.budget = workbudget.New(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
 	n.grid = beat.NewGrid(n.tasks.Now()) // The group has begun its own just now.
-	n.monitor.Ticked = n.sockets.Tick
 	if cfg.Embedded {
 		n.endpoint = inprocess.NewEndpoint()
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.

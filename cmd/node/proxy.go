@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
@@ -54,7 +55,7 @@ func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
 	if err := p.listenForClients(); err != nil {
 		return err
 	}
-	if err := p.findCluster(ctx, urlStrings(seeds)); err != nil {
+	if err := p.findCluster(ctx, config.URLStrings(seeds)); err != nil {
 		return err
 	}
 	if err := p.openFrontend(p.cluster.Description()); err != nil {
@@ -132,9 +133,6 @@ func (p *Proxy) followMembers(l *placementpb.NodeList) {
 	}
 	p.link.SetOthers(ids)
 }
-
-// Frontend returns the parts of the proxy below its listeners, for tests.
-func (p *Proxy) Frontend() *Frontend { return p.front }
 
 // Close takes no new requests, ends the streams, lets running requests finish until ctx ends, and
 // stops the proxy. The fault that ended it, if any, is in the chain of the error.

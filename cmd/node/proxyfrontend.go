@@ -38,7 +38,7 @@ func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *pl
 // both call it. fail is told of a fault that must end the proxy.
 func StartProxyTasks(g *background.Group, f *Frontend, cluster *discovery.Cluster, fail func(error)) {
 	g.Every(f.cfg.Tick, func(*background.Task) { f.Keyspace.Tick(f.cfg.ElectionTicks) })
-	f.cfg.startMonitor(g, func() (uint64, bool) { return 0, false }, nil)
+	f.cfg.startMonitor(g, func() (uint64, bool) { return 0, false }, func() []uint64 { return nil })
 	f.Watch.StartTasks(g)
 	cluster.Start(g, f.Members.View, f.Meta.Leader, fail)
 	f.Members.Start(g, fail)

@@ -134,9 +134,6 @@ func (s proxyStorage) snapshotOn(ctx context.Context, node, tenant uint64, allow
 	if err == nil {
 		first, err = stream.Recv()
 	}
-	if err == nil && first.Tenant != tenant {
-		err = status.Error(codes.FailedPrecondition, "hawser: a member cannot save snapshots of tenants; upgrade it")
-	}
 	if err != nil {
 		cancel()
 		return nil, err

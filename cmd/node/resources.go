@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/sendlimit"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -22,6 +23,8 @@ type Resources struct {
 	cpuTime func() time.Duration
 	// hasMemory reports whether the process can spare so many bytes for scratch files.
 	hasMemory func(bytes int64) bool
+	// sockets are those of clients and peers.
+	sockets sendlimit.Limiter
 	// budget is that of the background work.
 	budget *workbudget.Budget
 	// pacer gives the workers and senders their turns.
@@ -39,7 +42,7 @@ func NewResources(electionTimeout time.Duration) *Resources {
 
 // startMonitor starts to measure the load. disk and peers are those of monitor.Sources.
 func (r *Resources) startMonitor(g *background.Group, disk func() (written uint64, behind bool), peers func() []uint64) {
-	r.monitor.Start(g, monitor.Sources{Cores: min(float64(r.machine.Cores), r.cpuQuota), CPUTime: r.cpuTime, Disk: disk, Peers: peers})
+	r.monitor.Start(g, monitor.Sources{Cores: min(float64(r.machine.Cores), r.cpuQuota), CPUTime: r.cpuTime, Disk: disk, Peers: peers, Ticked: r.sockets.Tick})
 }
 
 // writeSlack gives the store's time for large writes to the failure detectors, some of which start

@@ -27,10 +27,17 @@ func seedOf(n *process) datadir.Seed {
 			if l.Identities, err = readIdentities(flags.RestoreIdentityFile); err != nil {
 				return l, fmt.Errorf("--restore-identity-file: %w", err)
 			}
-			l.Store, err = n.cfg.backupOpener()(ctx, flags.RestoreFrom)
+			l.Store, err = n.cfg.OpenBackups(ctx, flags.RestoreFrom)
 			return l, err
 		},
 	}
+}
+
+func ofRestoreFrom(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("--restore-from: %w", err)
 }
 
 // maxIdentityFileBytes is far above any list of keys.

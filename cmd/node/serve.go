@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"net/url"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/version"
@@ -110,12 +109,4 @@ func (n *process) serveOn(ls []net.Listener, serve func(net.Listener) error) {
 			}
 		})
 	}
-}
-
-func urlStrings(us []url.URL) []string {
-	out := make([]string, len(us))
-	for i, u := range us {
-		out[i] = u.String()
-	}
-	return out
 }

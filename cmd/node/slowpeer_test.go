@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -38,7 +39,7 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	go server.Serve(network.Listen(l))
 	t.Cleanup(server.Stop)
 
-	urls := urlStrings([]url.URL{{Scheme: "https", Host: l.Addr().String()}})
+	urls := config.URLStrings([]url.URL{{Scheme: "https", Host: l.Addr().String()}})
 	joins, ofProxy := n.joinNode(1).Network, n.asker(descriptionOf, 0)
 	for name, ask := range map[string]func(context.Context) error{
 		"a probe of --join": func(context.Context) error {

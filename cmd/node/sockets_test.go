@@ -7,7 +7,7 @@ import (
 
 func TestPortIsSharedOnlyWithReusePort(t *testing.T) {
 	for _, reuse := range []bool{false, true} {
-		n := &process{}
+		n := &process{Resources: new(Resources)}
 		n.cfg.SocketOpts.ReusePort = reuse
 		first, err := n.bind(anyPort[0])
 		if err != nil {

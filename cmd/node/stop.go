@@ -93,19 +93,6 @@ func (n *Node) end(why error, stop func() error) error {
 	return err
 }
 
-// Kill stops as a crash would, for tests: nothing is drained or handed over.
-func (n *Node) Kill() error {
-	var err error
-	n.closeOnce.Do(func() {
-		close(n.draining)
-		err = n.end(nil, func() error {
-			n.server.Stop()
-			return n.stopCore(context.Background(), false)
-		})
-	})
-	return err
-}
-
 // stopCore ends all work, waits for everything that may use the engine, and closes it. The clients'
 // server has stopped.
 func (n *Node) stopCore(ctx context.Context, handOver bool) error {

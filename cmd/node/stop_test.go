@@ -134,7 +134,7 @@ func TestAStopWaitsForEveryReaderOfTheEngine(t *testing.T) {
 // startCold returns a node that has keys with a lease, none of them in memory.
 func startCold(t *testing.T, fs vfs.FS) (*Node, clientv3.LeaseID) {
 	ctx := deadline.Context(t)
-	cfg := Config{FS: fs, TestHooks: TestHooks{Tune: func(c *CoreConfig) { c.Engine.CacheBytes = 1 }}}
+	cfg := Config{Logger: zap.NewNop(), FS: fs, TestHooks: TestHooks{Tune: func(c *CoreConfig) { c.Engine.CacheBytes = 1 }}}
 	cfg.DataDir = t.TempDir()
 	cfg.ListenClientURLs = anyPort
 	cfg.ListenPeerURLs = []url.URL{{Scheme: "http", Host: ports.Loopback(t)}}
@@ -229,7 +229,7 @@ func (h *heldIO) wantAwaited(ctx context.Context, t *testing.T, stop func() erro
 // addLearner starts a new member beside a node. stop ends it, whether it is ready or not.
 func addLearner(t *testing.T, n *Node, fs vfs.FS) (stop func() error) {
 	ctx, cancel := context.WithCancel(deadline.Context(t))
-	cfg := Config{FS: fs}
+	cfg := Config{Logger: zap.NewNop(), FS: fs}
 	cfg.Name = "learner"
 	cfg.DataDir = t.TempDir()
 	cfg.ListenClientURLs = anyPort

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+	"strconv"
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
@@ -12,7 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/range/stats"
 )
 
-// This file has all that only tests and the simulation set. A server leaves it zero, and package embed
+// This file has all that only tests and the simulation use. A server leaves it zero, and package embed
 // offers no way to it.
 
 // TestHooks let a test change what flags do not reach. Each may be nil.
@@ -58,4 +60,39 @@ type Simulation interface {
 	Mismatch(mismatch.Report)
 	// TuneKeyspace changes how the frontend reaches other nodes.
 	TuneKeyspace(*proxy.KeyspaceConfig)
+}
+
+// wideDeleteKeys is set by the linker (-X), in binaries for tests only: how many keys a
+// request may delete before that is a large deletion. Empty: the defaults.
+var wideDeleteKeys string
+
+// wideDelete returns wideDeleteKeys, 0 for the defaults.
+func wideDelete() int {
+	if wideDeleteKeys == "" {
+		return 0
+	}
+	n, err := strconv.Atoi(wideDeleteKeys)
+	if err != nil {
+		panic("node: wideDeleteKeys: " + err.Error())
+	}
+	return n
+}
+
+// Core returns the parts of the node below its listeners.
+func (n *Node) Core() *Core { return n.core }
+
+// Frontend returns the parts of the proxy below its listeners.
+func (p *Proxy) Frontend() *Frontend { return p.front }
+
+// Kill stops as a crash would: nothing is drained or handed over.
+func (n *Node) Kill() error {
+	var err error
+	n.closeOnce.Do(func() {
+		close(n.draining)
+		err = n.end(nil, func() error {
+			n.server.Stop()
+			return n.stopCore(context.Background(), false)
+		})
+	})
+	return err
 }

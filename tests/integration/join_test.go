@@ -578,7 +578,7 @@ func TestDiscoverySRVBootstrapsACluster(t *testing.T) {
 	started := make(chan *node.Node, len(records))
 	for i, address := range records {
 		peer := mustURL("http://" + address.String())
-		cfg := node.Config{TestHooks: node.TestHooks{SRVResolver: &records}, Config: config.Config{
+		cfg := node.Config{Logger: zap.NewNop(), TestHooks: node.TestHooks{SRVResolver: &records}, Config: config.Config{
 			Name: fmt.Sprint("n", i), DataDir: testcluster.Dir(t), ListenClientURLs: mustURL("http://127.0.0.1:0"),
 			ListenPeerURLs: peer, InitialAdvertisePeerURLs: peer, Discovery: config.Discovery{SRV: "x.test", SRVName: "a"},
 		}}

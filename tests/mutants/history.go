@@ -36,7 +36,7 @@ var historyMutants = []mutant{
 	{
 		name: "floors-remove-nothing", rule: "R15",
 		change: "A tenant's compaction only hides its history.",
-		edits:  []edit{{"cmd/node/floors.go", "return f.Floors.ByKey(tenants)", "return gc.Min(gc.Thresholds{}, f.Floors.ByKey(tenants))"}},
+		edits:  []edit{{"cmd/node/floors.go", "return f.Floors.ByKey(f.tenants)", "return gc.Min(gc.Thresholds{}, f.Floors.ByKey(f.tenants))"}},
 	},
 	{
 		name: "outside-floor-removes-tenants", rule: "R15",

@@ -26,8 +26,10 @@ type Sources struct {
 	CPUTime func() time.Duration
 	// Disk returns the bytes written so far, and whether flushes or LSM compactions are behind.
 	Disk func() (written uint64, behind bool)
-	// Peers returns the other members that are reachable. It is nil on a server that has no link to measure.
+	// Peers returns the other members that are reachable.
 	Peers func() []uint64
+	// Ticked is told after each tick whether the link is full.
+	Ticked func(elapsed time.Duration, linkFull bool)
 }
 
 // Totals are the times for which each resource has been saturated.
@@ -39,9 +41,6 @@ type shares struct{ cpu, disk, link float64 }
 // Monitor is the measure of one node's load. The zero value finds no load until it is started. It
 // is safe for concurrent use.
 type Monitor struct {
-	// Ticked, if set before Start, is told after each tick whether the link is full.
-	Ticked func(elapsed time.Duration, linkFull bool)
-
 	cpu  cpu
 	link link
 
@@ -66,9 +65,7 @@ func (m *Monitor) Start(g *background.Group, from Sources) {
 				if m.tick(elapsed, from).cpu < quietShare {
 					interval += tickLength
 				}
-				if m.Ticked != nil {
-					m.Ticked(elapsed, m.LinkFull())
-				}
+				from.Ticked(elapsed, m.LinkFull())
 			}
 		}
 	})
@@ -84,10 +81,7 @@ func (m *Monitor) begin(now func() time.Time, from Sources) {
 // tick turns the samples since the last one into shares.
 func (m *Monitor) tick(elapsed time.Duration, from Sources) shares {
 	written, behind := from.Disk()
-	var reachable []uint64
-	if from.Peers != nil {
-		reachable = from.Peers()
-	}
+	reachable := from.Peers()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.countLocked()

@@ -203,7 +203,10 @@ func TestTotalsGrowLikeTheTimeWhileSaturated(t *testing.T) {
 		g, began := background.NewGroup(background.System{}), time.Now()
 		defer g.Wait()
 		defer g.Stop()
-		m.Start(g, Sources{Cores: 1, CPUTime: func() time.Duration { return time.Since(began) / 2 }, Disk: func() (uint64, bool) { return 0, true }})
+		m.Start(g, Sources{
+			Cores: 1, CPUTime: func() time.Duration { return time.Since(began) / 2 }, Disk: func() (uint64, bool) { return 0, true },
+			Peers: func() []uint64 { return nil }, Ticked: func(time.Duration, bool) {},
+		})
 		<-time.After(2 * time.Second)
 		before := m.Totals()
 		<-time.After(10 * time.Second)

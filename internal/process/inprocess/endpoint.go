@@ -34,7 +34,7 @@ type Endpoint struct {
 func NewEndpoint() *Endpoint {
 	return &Endpoint{
 		pipes: bufconn.Listen(bufferBytes), address: fmt.Sprint("server", lastEndpoint.Add(1), domain),
-		direct: direct{work: make(chan *call)},
+		direct: direct{service: Service{Cancel: func() {}}, work: make(chan *call)},
 	}
 }
 
@@ -81,7 +81,7 @@ func (e *Endpoint) Drain() {
 
 // Stop is Drain, but cancels the calls.
 func (e *Endpoint) Stop() {
-	if e != nil && e.service.Cancel != nil {
+	if e != nil {
 		e.service.Cancel()
 	}
 	e.Drain()

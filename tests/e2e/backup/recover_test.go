@@ -238,8 +238,9 @@ func TestRecoverCommands(t *testing.T) {
 	r := must(datadir.PlanRecovery(t.Context(), full[:1], recovery.Options{Consent: risk.Consent{AllowLostWrites: true}}))(t)
 	cfg, checks := node.RestoreConfig{}, 0
 	cfg.DataDir, cfg.BumpRevision = target, 1
-	cfg.FreeBytes = func() (uint64, error) { checks++; return 1 << 40 >> (40 * min(checks/3, 1)), nil }
-	if _, err := r.Apply(t.Context(), must(cfg.Target())(t)); !errors.Is(err, scratch.ErrNoSpace) {
+	filling := must(cfg.Target())(t)
+	filling.FreeBytes = func() (uint64, error) { checks++; return 1 << 40 >> (40 * min(checks/3, 1)), nil }
+	if _, err := r.Apply(t.Context(), filling); !errors.Is(err, scratch.ErrNoSpace) {
 		t.Errorf("a disk that fills up: %v", err)
 	}
 	check(t, r.Close())

@@ -76,12 +76,12 @@ func TestFailedRestoreLeavesNoDirectory(t *testing.T) {
 
 	// The disk fills up at each check in turn, until the restore needs no further one.
 	for allowed := 0; ; allowed++ {
-		left := allowed
-		cfg.FreeBytes = func() (uint64, error) {
+		left, target := allowed, must(cfg.Target())(t)
+		target.FreeBytes = func() (uint64, error) {
 			left--
 			return uint64(max(left+1, 0)) << 30, nil
 		}
-		if _, err = testcluster.Restore(t.Context(), path, cfg); err == nil {
+		if _, err = datadir.Restore(t.Context(), path, target); err == nil {
 			if allowed < 3 {
 				t.Errorf("the free space was checked only %d times", allowed)
 			}

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -300,7 +301,7 @@ func putSmall(t *testing.T, kv pb.KVClient, prefix string, n int64) int64 {
 func TestFullDisk(t *testing.T) {
 	var free atomic.Uint64
 	free.Store(1 << 40)
-	cfg := node.Config{}
+	cfg := node.Config{Logger: zap.NewNop()}
 	cfg.DataDir = filepath.Join(testcluster.Dir(t), "data")
 	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	cfg.Tune = func(c *node.CoreConfig) {

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/url"
@@ -18,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -52,7 +54,7 @@ const (
 
 // config returns the configuration of a node with its data in dir, which serves clients at address.
 func (o *Options) config(dir, address string) node.Config {
-	cfg := node.Config{FS: o.FS, Logger: o.Logger, TestHooks: node.TestHooks{TuneServer: o.TuneServer}}
+	cfg := node.Config{FS: o.FS, Logger: cmp.Or(o.Logger, zap.NewNop()), OpenBackups: archive.OpenDirectory, TestHooks: node.TestHooks{TuneServer: o.TuneServer}}
 	cfg.DataDir = dir
 	cfg.Shards = max(config.DefaultShards(), 2) // Ranges must run in parallel on a small machine too.
 	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: address}}
