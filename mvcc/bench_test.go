@@ -305,7 +305,7 @@ func BenchmarkListPage(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				resp, err := EvaluateRange(n, &pb.RangeRequest{Key: benchKey(rng.IntN(benchKeys)), RangeEnd: []byte{0}, Limit: limit}, nil)
+				resp, err := EvaluateRange(n, &Request{Range: &pb.RangeRequest{Key: benchKey(rng.IntN(benchKeys)), RangeEnd: []byte{0}, Limit: limit}}, nil)
 				if err != nil || len(resp.Kvs) == 0 {
 					b.Fatal(resp, err)
 				}

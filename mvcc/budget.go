@@ -96,6 +96,8 @@ func (b *Budget) single(kv *mvccpb.KeyValue) error {
 // what a scan only looks at is a Budget's.
 type Holder interface {
 	Hold(kv *mvccpb.KeyValue) error
+	// Pacer returns that of the evaluation, or nil if it takes no turns.
+	Pacer() Pacer
 }
 
 // hold asks h; a nil one has no bounds.

@@ -67,9 +67,6 @@ func TestSortedWritesOfAnOverlayReadAsItsTree(t *testing.T) {
 				must(t, v.Scan(nil, nil, ScanOptions{}, func(kv *mvccpb.KeyValue) (bool, error) { seen = append(seen, kv.ModRevision); return true, nil }))
 			case 2:
 				seen = append(seen, o.Touches([]byte{byte(key)}, nil))
-			case 3:
-				keys, err := v.leaseCandidates(1, nil, nil, 0)
-				seen = append(seen, len(keys), err)
 			}
 			for k := range 256 {
 				e, modified := v.lookup([]byte{byte(k)})

@@ -185,19 +185,6 @@ func (s *Store) SetForgotten(rev int64) error {
 	return s.GC.BeginPass(gc.Uniform(rev))
 }
 
-// CompactStep removes the garbage of at most maxEvents events, and reports whether all that the
-// forgotten revision allows to remove is gone.
-func (s *Store) CompactStep(maxEvents int) (done bool, err error) {
-	c, forgotten := &s.compaction, gc.Uniform(s.Forgotten())
-	c.Lock()
-	if c.pass == nil {
-		c.pass = newPass(c.Removed(), forgotten)
-	}
-	c.Unlock()
-	progress, err := c.StepPass(maxEvents)
-	return progress.Ended && !forgotten.Exceeds(c.Removed()), err
-}
-
 // Removed returns how many versions compactions have removed since the start.
 func (s *Store) Removed() uint64 { return s.compaction.removed.Load() }
 

@@ -268,5 +268,3 @@ func (c *cursor) history(from, lastImport int64, gaps *gaps, fn func(key []byte,
 	}
 	return nil
 }
-
-var _ counts.FlooredScanner = keyScanner{}

@@ -230,7 +230,7 @@ func (c *cursor) scanKeyValues(rev int64, opt ScanOptions, fn func(*mvccpb.KeyVa
 	return c.scan(rev, opt, need, func(r row) (_ bool, err error) {
 		switch {
 		case !filtered:
-		case !revisionsPass(r.createRevision, chooseModRevision(opt.Select.Range, r.modRevision, r.sourceRevision), opt.Select.Range):
+		case !revisionsPass(r.createRevision, opt.Select.Revisions.Choose(r.modRevision, r.sourceRevision), opt.Select.Range):
 			r.value = nil
 			r.compressed = false
 		case c.partial:

@@ -131,7 +131,7 @@ func (s *descendingScan) readWindow(from []byte, lazyValues bool) (rows []*mvccp
 // visit passes the rows of a window to the caller, the last one first.
 func (s *descendingScan) visit(rows []*mvccpb.KeyValue, lazyValues bool) (more bool, err error) {
 	for _, kv := range slices.Backward(rows) {
-		if lazyValues && (!s.opt.Select.hasFilters() || passes(kv, s.opt.Select.Range)) {
+		if lazyValues && (!s.opt.Select.hasFilters() || passes(kv, s.opt.Select.query())) {
 			if kv, err = s.view.Get(kv.Key); err != nil {
 				return false, err
 			}

@@ -115,8 +115,8 @@ func (r *Result) Response() Response {
 func (r *Result) Changes() bool { return len(r.Effects) > 0 || r.applied != 0 }
 
 type lateRange struct {
-	plan  RangePlan
-	piece RangePiece
+	plan  rangePlan
+	piece rangePiece
 	resp  *pb.RangeResponse
 }
 
@@ -136,12 +136,12 @@ func Evaluate(v View, r *Request, env Env) (*Result, error) {
 		e.result.DeleteRange, err = e.deleteRange(r.DeleteRange)
 		return e.result, err
 	case r.Txn != nil:
-		return evaluateTxn(v, r.Txn, env)
+		return evaluateTxn(v, r, env)
 	case r.Range != nil && env.Spill != nil:
-		resp, err := spillRange(v, r.Range, env)
+		resp, err := spillRange(v, query{r.Range, r.Revisions}, env)
 		return &Result{Range: resp}, err
 	case r.Range != nil:
-		resp, err := EvaluateRange(v, r.Range, env.Response)
+		resp, err := EvaluateRange(v, r, env.Response)
 		return &Result{Range: resp}, err
 	}
 	return nil, errors.New("mvcc: request without content")
@@ -191,7 +191,7 @@ func (r *Result) Finish(rev int64) {
 	}
 	for _, l := range r.late {
 		l.piece.filter(l.plan.req)
-		l.plan.assemble(l.resp, []RangePiece{l.piece})
+		l.plan.assemble(l.resp, l.piece)
 	}
 }
 
@@ -287,8 +287,9 @@ type evaluator struct {
 	own       *overlayView // the effects so far over base; nil until needed
 	ownSynced int          // effects that own has
 
-	imported []importmark.Numbers // for the next puts of an import (R18)
-	replaced head                 // by the last put
+	revisions importmark.Revisions
+	imported  []importmark.Numbers // for the next puts of an import (R18)
+	replaced  head                 // by the last put
 
 	credit credit // left by the sorts so far
 

@@ -242,10 +242,10 @@ func TestR3OlderRevisionsAreReadableUntilForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer snap.Close()
-	if _, err := EvaluateRange(snap, &pb.RangeRequest{Key: []byte("a"), Revision: 2}, nil); !errors.Is(err, ErrCompacted) {
+	if _, err := EvaluateRange(snap, &Request{Range: &pb.RangeRequest{Key: []byte("a"), Revision: 2}}, nil); !errors.Is(err, ErrCompacted) {
 		t.Errorf("forgotten revision: %v", err)
 	}
-	if _, err := EvaluateRange(snap, &pb.RangeRequest{Key: []byte("a"), Revision: 5}, nil); !errors.Is(err, ErrFutureRev) {
+	if _, err := EvaluateRange(snap, &Request{Range: &pb.RangeRequest{Key: []byte("a"), Revision: 5}}, nil); !errors.Is(err, ErrFutureRev) {
 		t.Errorf("future revision: %v", err)
 	}
 }
@@ -441,7 +441,7 @@ func TestL3RevokeDeletesTheKeysOfALeaseAndOnlyThose(t *testing.T) {
 	}
 	want(t, "lease 5", fmt.Sprintf("%q", keysOf(5)), `["a" "c"]`)
 	want(t, "lease 7", fmt.Sprintf("%q", keysOf(7)), `["b"]`)
-	effs, err := EvaluateRevoke(h.s.Latest(), 5, keysOf(5), 0)
+	effs, err := EvaluateRevokeWithin(h.s.Latest(), 5, keysOf(5), 0, []Access{{Write: true}})
 	if err != nil {
 		t.Fatal(err)
 	}

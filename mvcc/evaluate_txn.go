@@ -18,9 +18,11 @@ import (
 // those of the nested transactions on the way they lead, against the state
 // before (etcd/T5); then the checks of all operations on that way, also against the
 // state before (etcd/T6, etcd/T7); then the operations, each on what those before it left.
-func evaluateTxn(v View, txn *pb.TxnRequest, env Env) (*Result, error) {
-	e := evaluator{base: v, env: env, result: &Result{}}
-	_, e.imported, _ = importmark.Of(txn)
+func evaluateTxn(v View, r *Request, env Env) (*Result, error) {
+	txn, e := r.Txn, evaluator{base: v, env: env, result: &Result{}, revisions: r.Revisions}
+	if r.Import != nil {
+		e.imported = r.Import.Puts
+	}
 	var few [8]bool
 	path, err := e.compareAll(few[:0], txn)
 	if err != nil {
@@ -140,7 +142,7 @@ func (e *evaluator) execute(txn *pb.TxnRequest, path []bool) (resp *pb.TxnRespon
 		e.env.progress(operationBytes)
 		switch o := op.GetRequest().(type) {
 		case *pb.RequestOp_RequestRange:
-			resp.Responses[i], err = e.rangeOp(o.RequestRange)
+			resp.Responses[i], err = e.rangeOp(query{o.RequestRange, e.revisions})
 		case *pb.RequestOp_RequestPut:
 			resp.Responses[i], err = e.putOp(o.RequestPut)
 		case *pb.RequestOp_RequestDeleteRange:
@@ -204,10 +206,10 @@ func (e *evaluator) putOp(p *pb.PutRequest) (*pb.ResponseOp, error) {
 }
 
 // rangeOp reads a range of a transaction, on the state that its earlier operations have left.
-func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
+func (e *evaluator) rangeOp(rr query) (*pb.ResponseOp, error) {
 	r := &rangeOpResult{}
 	r.op.Response, r.oneof.ResponseRange, r.response.Header = &r.oneof, &r.response, &r.header
-	p := PlanRange(rr)
+	p := planRange(rr)
 	p.budget, p.response = e.env.Budget, e.env.Response
 	v := e.view()
 	if p.Revision > 0 {
@@ -238,7 +240,7 @@ func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
 		return &r.op, nil
 	}
 	piece.filter(rr)
-	p.assemble(&r.response, []RangePiece{piece})
+	p.assemble(&r.response, piece)
 	return &r.op, nil
 }
 
@@ -256,51 +258,51 @@ func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 			return err == nil && kv != nil && compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult()), err
 		}
 		h, err := e.baseHead(c.GetKey())
-		if err == nil && h.version > 0 && importmark.Undecided(c, h.createRevision, h.modRevision, h.sourceRevision) {
+		if err == nil && h.version > 0 && e.revisions.Undecided(c, h.createRevision, h.modRevision, h.sourceRevision) {
 			err = ErrCompacted
 		}
-		return err == nil && compareHead(h, c), err
+		return err == nil && compareHead(h, c, e.revisions), err
 	}
 	v := e.base
 	start, end := interval(c.GetKey(), c.GetRangeEnd())
 	holds, found, undecided := true, false, false
 	pacer := pacerOf(e.env.Response)
-	opt := ScanOptions{KeysOnly: c.GetTarget() != pb.Compare_VALUE, Budget: e.env.Budget, Pacer: pacer, Plain: true, Select: &Selection{Compare: c}}
+	opt := ScanOptions{KeysOnly: c.GetTarget() != pb.Compare_VALUE, Budget: e.env.Budget, Pacer: pacer, Plain: true, Select: &Selection{Compare: c, Revisions: e.revisions}}
 	err := v.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 		found = true
-		holds, undecided = compareRow(kv, c)
+		holds, undecided = compareRow(kv, c, e.revisions)
 		return holds && !undecided, pace(pacer, kv)
 	})
 	if err == nil && undecided { // As the scan's error, it would ask for a newer view.
 		err = ErrCompacted
 	}
 	if invariants.Enabled && err == nil && holds {
-		verifyCompare(v, c)
+		verifyCompare(v, c, e.revisions)
 	}
 	if err != nil || found {
 		return err == nil && holds, err
 	}
-	return c.GetTarget() != pb.Compare_VALUE && compareHead(head{}, c), nil
+	return c.GetTarget() != pb.Compare_VALUE && compareHead(head{}, c, e.revisions), nil
 }
 
-// compareRow evaluates a compare for one live key. undecided is as for importmark.Undecided.
-func compareRow(kv *mvccpb.KeyValue, c *pb.Compare) (holds, undecided bool) {
+// compareRow evaluates a compare for one live key. undecided is as for Revisions.Undecided.
+func compareRow(kv *mvccpb.KeyValue, c *pb.Compare, revisions importmark.Revisions) (holds, undecided bool) {
 	if c.GetTarget() == pb.Compare_VALUE {
 		return compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult()), false
 	}
 	h := headOf(kv)
-	return compareHead(h, c), importmark.Undecided(c, h.createRevision, h.modRevision, h.sourceRevision)
+	return compareHead(h, c, revisions), revisions.Undecided(c, h.createRevision, h.modRevision, h.sourceRevision)
 }
 
 // compareHead compares with what the request gives for the target; a target
 // union of another kind, or none, counts as zero.
-func compareHead(h head, c *pb.Compare) bool {
+func compareHead(h head, c *pb.Compare, revisions importmark.Revisions) bool {
 	order := 0
 	switch c.GetTarget() {
 	case pb.Compare_CREATE:
 		order = cmp.Compare(h.createRevision, c.GetCreateRevision())
 	case pb.Compare_MOD:
-		order = cmp.Compare(chooseModRevision(c, h.modRevision, h.sourceRevision), c.GetModRevision())
+		order = cmp.Compare(revisions.Choose(h.modRevision, h.sourceRevision), c.GetModRevision())
 	case pb.Compare_VERSION:
 		order = cmp.Compare(h.version, c.GetVersion())
 	case pb.Compare_LEASE:

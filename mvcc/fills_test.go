@@ -83,7 +83,7 @@ func rangeAt(t testing.TB, s *Store, rev int64, r *pb.RangeRequest) *pb.RangeRes
 		t.Fatal(err)
 	}
 	defer v.Close()
-	resp, err := EvaluateRange(v, r, nil)
+	resp, err := EvaluateRange(v, &Request{Range: r}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

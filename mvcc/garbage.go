@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
@@ -94,44 +93,4 @@ func (g *garbage) removeBefore(e namedVersion) error {
 		}
 	}
 	return it.Error()
-}
-
-// Garbage returns the number of versions that no read at or above their GC
-// threshold can see: none once a pass has reached all thresholds. It walks all
-// versions, for tests and for who looks for a leak.
-func (s *Store) Garbage() (n int64, err error) {
-	lower, upper := VersionSpan(nil, nil)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
-	if err != nil {
-		return 0, fmt.Errorf("mvcc: open iterator: %w", err)
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	var at []byte       // prefix of the key
-	superseded := false // by a version at or below the threshold
-	var threshold int64
-	for ok := it.First(); ok; ok = it.Next() {
-		prefix, rev, _, isVersion := splitVersionKey(it.Key())
-		if !isVersion {
-			return 0, fmt.Errorf("%w: version key %x", errCorruptRow, it.Key())
-		}
-		if !bytes.Equal(prefix, at) {
-			at, superseded, threshold = append(at[:0], prefix...), false, s.reader.gaps.floorOf(prefix)
-		}
-		if rev > threshold {
-			continue
-		}
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return 0, fmt.Errorf("mvcc: count garbage: %w", err)
-		}
-		v, err := decodeVersionValue(row, rev)
-		if err != nil {
-			return 0, err
-		}
-		if superseded || v.tombstone && rev < threshold {
-			n++
-		}
-		superseded = true
-	}
-	return n, it.Error()
 }

@@ -122,7 +122,7 @@ func BenchmarkListOverHistory(b *testing.B) {
 						if err != nil {
 							b.Fatal(err)
 						}
-						resp, err := EvaluateRange(v, &pb.RangeRequest{Key: []byte("/"), RangeEnd: []byte("0"), KeysOnly: keysOnly}, nil)
+						resp, err := EvaluateRange(v, &Request{Range: &pb.RangeRequest{Key: []byte("/"), RangeEnd: []byte("0"), KeysOnly: keysOnly}}, nil)
 						if err != nil || len(resp.Kvs) == 0 {
 							b.Fatal(resp, err)
 						}

@@ -8,9 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc/keys"
@@ -104,36 +102,10 @@ func (v *version) takeSourceNumber(n uint64, rev int64) bool {
 	return n>>1 <= uint64(rev-v.createRevision)
 }
 
-// modRevisionFor returns the mod revision of a row by which a request filters and sorts.
-func modRevisionFor(r *pb.RangeRequest, kv *mvccpb.KeyValue) int64 {
-	if importmark.UsesShown(r) {
-		return importmark.Shown(kv)
-	}
-	return kv.ModRevision
-}
-
-// chooseModRevision returns the mod revision that a range or a compare applies to, of a version's own and its
-// source revision.
-func chooseModRevision(request proto.Message, own, source int64) int64 {
-	if source != 0 && importmark.UsesShown(request) {
-		return source
-	}
-	return own
-}
-
-// copyShown makes a new request apply to the same mod revisions as another.
-func copyShown(to, from *pb.RangeRequest) *pb.RangeRequest {
-	if importmark.UsesShown(from) {
-		importmark.UseShown(to)
-		importmark.CopyGuard(to, from)
-	}
-	return to
-}
-
 // guarded returns the view from which to read a range, for which v has the right revision.
-func guarded(v View, r *pb.RangeRequest) View {
-	if importmark.Guarded(r) {
-		return guardedView{v, r}
+func guarded(v View, q query) View {
+	if q.revisions.Guards(q.RangeRequest) {
+		return guardedView{v, q}
 	}
 	return v
 }
@@ -143,12 +115,12 @@ var errLostSource = fmt.Errorf("%w: %w", ErrCompacted, importmark.ErrLost)
 // guardedView returns errLostSource at a key that has lost the source revision which a range's filter needs (R18).
 type guardedView struct {
 	View
-	req *pb.RangeRequest
+	req query
 }
 
 func (v guardedView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	kv, err := v.View.Get(key)
-	if kv != nil && importmark.FilterUndecided(v.req, kv) {
+	if kv != nil && v.req.undecided(kv) {
 		return nil, errLostSource
 	}
 	return kv, err
@@ -157,7 +129,7 @@ func (v guardedView) Get(key []byte) (*mvccpb.KeyValue, error) {
 func (v guardedView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	undecided := false
 	err := v.View.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
-		if importmark.FilterUndecided(v.req, kv) {
+		if v.req.undecided(kv) {
 			undecided = true
 			return false, nil
 		}

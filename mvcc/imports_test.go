@@ -23,7 +23,7 @@ func TestImportedKeysCountFromTheirArrival(t *testing.T) {
 			if target.SourceRevisions {
 				c.ModRevision = max(c.CreateRevision, rev-1-rng.Int64N(3))
 			}
-			req := &Request{Txn: target.Txn([]importmark.Change{{Key: key}, c})}
+			req := importing(target.Txn([]importmark.Change{{Key: key}, c}))
 			if step == 0 || step > 100 || rng.IntN(2) == 0 {
 				req, c.Version = &Request{Put: &pb.PutRequest{Key: key}}, 1
 			}
@@ -84,7 +84,7 @@ func TestRangesUseSourceRevisionsOnlyIfAsked(t *testing.T) {
 	for i := range changes {
 		changes[i] = importmark.Change{Key: fmt.Appendf(nil, "%05d", i), Value: []byte("v"), CreateRevision: 1, ModRevision: int64(keys - i), Version: 2}
 	}
-	res, err := Evaluate(s.Latest(), &Request{Txn: importmark.Target{SourceRevisions: true}.Txn(changes)}, Env{})
+	res, err := Evaluate(s.Latest(), importing(importmark.Target{SourceRevisions: true}.Txn(changes)), Env{})
 	must(t, err)
 	applied(t, s, keys+1, res.Effects...)
 	for name, env := range map[string]Env{"in memory": {}, "ranked": {Spill: &sortingSpill{free: 1 << 30}}, "staged": {Spill: new(sortingSpill)}} {
@@ -98,10 +98,8 @@ func TestRangesUseSourceRevisionsOnlyIfAsked(t *testing.T) {
 			{&pb.RangeRequest{MaxModRevision: 2}, true, []int64{2, 1}},
 			{&pb.RangeRequest{MaxModRevision: 2}, false, nil},
 		} {
-			if c.request.Key, c.request.RangeEnd = []byte{0}, []byte{0}; c.shown {
-				importmark.UseShown(c.request)
-			}
-			res, err := Evaluate(s.Latest(), &Request{Range: c.request}, env)
+			c.request.Key, c.request.RangeEnd = []byte{0}, []byte{0}
+			res, err := Evaluate(s.Latest(), &Request{Range: c.request, Revisions: importmark.Revisions{Shown: c.shown}}, env)
 			must(t, err)
 			var got []int64
 			for _, kv := range res.Range.Kvs {
@@ -112,4 +110,8 @@ func TestRangesUseSourceRevisionsOnlyIfAsked(t *testing.T) {
 			}
 		}
 	}
+}
+
+func importing(txn *pb.TxnRequest, imported *importmark.Import) *Request {
+	return &Request{Txn: txn, Import: imported}
 }

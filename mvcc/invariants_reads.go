@@ -66,7 +66,7 @@ func (p plainState) verifyScan(start, end []byte, opt ScanOptions, fn *func(*mvc
 	}
 	expect := func(got *mvccpb.KeyValue) {
 		r.allowance++
-		keysOnly := opt.KeysOnly || got != nil && opt.Select.hasFilters() && !passes(got, opt.Select.Range)
+		keysOnly := opt.KeysOnly || got != nil && opt.Select.hasFilters() && !passes(got, opt.Select.query())
 		if want := r.next().kv; !equalKeyValues(got, want, keysOnly) && r.conclusive() {
 			invariants.Failf("scan of [%q, %q) at %v returns %s next; the versions have %s", start, end, p, formatKeyValue(got), formatKeyValue(want))
 		}

@@ -90,7 +90,4 @@ func (l *Latest) At(rev int64) (View, error) {
 	return &Latest{l.s, rev}, nil
 }
 
-var (
-	_ leaseReader = (*Latest)(nil)
-	_ headReader  = (*Latest)(nil)
-)
+var _ headReader = (*Latest)(nil)

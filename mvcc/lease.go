@@ -4,36 +4,19 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// leaseReader is a view of the newest state that can name the keys that may be
-// attached to a lease.
-type leaseReader interface {
-	View
-	// leaseCandidates returns at least the keys of [start, end) that are
-	// attached to the lease in the view, ascending, none twice. With a limit above 0 it
-	// may leave out those behind the first limit.
-	leaseCandidates(lease int64, start, end []byte, limit int) ([][]byte, error)
-}
-
 // LeaseKeys returns the live keys of [start, end) that are attached to a lease,
-// ascending; a nil end is the end of the keyspace. The view is a Latest of the
-// newest state or an Overlay over one: which keys a lease had at an older
-// revision is not known. A limit above 0 bounds the work: next is where to go on,
-// nil if that were all.
-func LeaseKeys(v View, lease int64, start, end []byte, limit int) (keys [][]byte, next []byte, err error) {
-	r, ok := v.(leaseReader)
-	if !ok {
-		return nil, nil, fmt.Errorf("mvcc: a %T does not know the keys of a lease", v)
-	}
+// ascending; a nil end is the end of the keyspace. The view is of the newest state: which
+// keys a lease had at an older revision is not known. A limit above 0 bounds the work: next is
+// where to go on, nil if that were all.
+func LeaseKeys(l *Latest, lease int64, start, end []byte, limit int) (keys [][]byte, next []byte, err error) {
 	if emptyInterval(start, end) || lease == 0 {
 		return nil, nil, nil
 	}
-	candidates, err := r.leaseCandidates(lease, start, end, limit)
+	candidates, err := l.leaseCandidates(lease, start, end, limit)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -43,7 +26,7 @@ func LeaseKeys(v View, lease int64, start, end []byte, limit int) (keys [][]byte
 	// Rows are hints, as when the key's range left this node and came back.
 	attached := candidates[:0]
 	for _, key := range candidates {
-		h, err := readHead(v, key)
+		h, err := l.head(key)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -54,7 +37,8 @@ func LeaseKeys(v View, lease int64, start, end []byte, limit int) (keys [][]byte
 	return attached, next, nil
 }
 
-// leaseCandidates reads the lease index or, after that has proved costly, its cache.
+// leaseCandidates returns at least the keys of [start, end) that are attached to the lease, ascending and none twice. With a
+// limit above 0 it may leave out those behind the first limit. It reads the lease index or, after that has proved costly, its cache.
 func (l *Latest) leaseCandidates(lease int64, start, end []byte, limit int) (found [][]byte, err error) {
 	if l.rev != latestRevision {
 		return nil, fmt.Errorf("mvcc: keys of a lease at revision %d", l.rev)
@@ -91,26 +75,4 @@ func visitLeaseRows(db *pebble.DB, lease int64, start, end []byte, fn func(key [
 	}
 	hidden = hiddenRows(it)
 	return hidden, errors.Join(it.Error(), it.Close())
-}
-
-func (v *overlayView) leaseCandidates(lease int64, start, end []byte, _ int) ([][]byte, error) {
-	base, ok := v.base.(leaseReader)
-	if !ok {
-		return nil, fmt.Errorf("mvcc: a %T does not know the keys of a lease", v.base)
-	}
-	found, err := base.leaseCandidates(lease, start, end, 0)
-	if err != nil {
-		return nil, err
-	}
-	v.o.allItems().AscendGreaterOrEqual(overlayItem{key: start, rev: ownRevision, sub: math.MaxUint32}, func(it overlayItem) bool {
-		if end != nil && bytes.Compare(it.key, end) >= 0 {
-			return false
-		}
-		if it.eff.Lease == lease {
-			found = append(found, it.key)
-		}
-		return true
-	})
-	slices.SortFunc(found, bytes.Compare)
-	return slices.CompactFunc(found, bytes.Equal), nil
 }

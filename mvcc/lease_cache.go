@@ -167,7 +167,7 @@ func (c *leaseCache) maybeComplete(lease int64) {
 	l.complete = l.keys != nil
 }
 
-// lookUp is leaseReader.leaseCandidates. ok is false if the lease is not cached.
+// lookUp is Latest.leaseCandidates. ok is false if the lease is not cached.
 func (c *leaseCache) lookUp(lease int64, start, end []byte, limit int) (found [][]byte, ok bool) {
 	c.maybeComplete(lease)
 	c.mu.Lock()

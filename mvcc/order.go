@@ -18,7 +18,7 @@ type rowOrder func(a, b *mvccpb.KeyValue) int
 func byKey(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) }
 
 // orderOf returns the sort order of a request.
-func orderOf(r *pb.RangeRequest) rowOrder {
+func orderOf(r query) rowOrder {
 	ascending := byKey
 	switch r.GetSortTarget() {
 	case pb.RangeRequest_VERSION:
@@ -27,7 +27,7 @@ func orderOf(r *pb.RangeRequest) rowOrder {
 		ascending = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) }
 	case pb.RangeRequest_MOD:
 		ascending = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
-		if importmark.UsesShown(r) {
+		if r.revisions.Shown {
 			ascending = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(importmark.Shown(a), importmark.Shown(b)) }
 		}
 	case pb.RangeRequest_VALUE:
@@ -55,7 +55,7 @@ func (o rowOrder) thenByKey() rowOrder {
 
 // sortRows sorts as etcd does, with the same algorithm on rows in the same
 // order: so rows that compare equal end up in the same places, too (etcd/R9).
-func sortRows(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) {
+func sortRows(kvs []*mvccpb.KeyValue, r query) {
 	if r.GetSortTarget() != pb.RangeRequest_KEY || r.GetSortOrder() == pb.RangeRequest_DESCEND {
 		slices.SortFunc(kvs, orderOf(r))
 	}

@@ -155,9 +155,6 @@ func (o *Overlay) Applied(rev int64) {
 	}
 }
 
-// Reset drops everything, as when a term ends.
-func (o *Overlay) Reset() { *o = *NewOverlay() }
-
 // Len returns the number of revisions that are not applied.
 func (o *Overlay) Len() int { return len(o.queue) }
 
@@ -466,7 +463,4 @@ func (v *overlayView) At(rev int64) (View, error) {
 	return &overlayView{o: v.o, base: base, rev: rev}, nil
 }
 
-var (
-	_ leaseReader = (*overlayView)(nil)
-	_ headReader  = (*overlayView)(nil)
-)
+var _ headReader = (*overlayView)(nil)

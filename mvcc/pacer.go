@@ -10,16 +10,10 @@ type Pacer interface {
 	Pause()
 }
 
-// PacedHolder is a Holder whose evaluation has a Pacer.
-type PacedHolder interface {
-	Holder
-	// Pacer may return nil.
-	Pacer() Pacer
-}
-
+// pacerOf returns the Pacer of a Holder. Both may be nil.
 func pacerOf(h Holder) Pacer {
-	if paced, ok := h.(PacedHolder); ok {
-		return paced.Pacer()
+	if h == nil {
+		return nil
 	}
-	return nil
+	return h.Pacer()
 }

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"errors"
 	"math"
 	"slices"
 
@@ -9,15 +8,32 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 )
 
-// isSelective reports whether a filter, or a limit after a sort, drops rows that Read would keep or read.
-func (p *RangePlan) isSelective() bool {
-	return !p.CountOnly && p.Limit == 0 && (p.req.GetLimit() > 0 || hasFilters(p.req))
+// query is a range, with the meaning of its mod revisions.
+type query struct {
+	*pb.RangeRequest
+	revisions importmark.Revisions
+}
+
+// filters returns the selection of the rows that pass the revision filters. It sets omitted if a view leaves one out.
+func (q query) filters(omitted *bool) *Selection {
+	return &Selection{Range: filtersOf(q.RangeRequest), Revisions: q.revisions, Omitted: func() { *omitted = true }}
+}
+
+// undecided reports whether the filters need a source revision that a row has lost.
+func (q query) undecided(kv *mvccpb.KeyValue) bool {
+	return q.revisions.FilterUndecided(q.RangeRequest, kv)
+}
+
+// isSelective reports whether a filter, or a limit after a sort, drops rows that readInOrder would keep or read.
+func (p *rangePlan) isSelective() bool {
+	return !p.CountOnly && p.Limit == 0 && (p.req.GetLimit() > 0 || hasFilters(p.req.RangeRequest))
 }
 
 // readSelected reads the whole interval of a selective plan, in memory that follows the response.
-func (p *RangePlan) readSelected(v View) (piece RangePiece, err error) {
+func (p *rangePlan) readSelected(v View) (piece rangePiece, err error) {
 	if p.req.Limit > 0 && p.req.SortTarget != pb.RangeRequest_KEY {
 		piece, err = p.readRanked(v)
 	} else {
@@ -29,12 +45,9 @@ func (p *RangePlan) readSelected(v View) (piece RangePiece, err error) {
 	return piece, err
 }
 
-// errAscends reports a View from outside this module that does not know ScanOptions.Descending.
-var errAscends = errors.New("mvcc: a descending scan ascends")
-
 // readByKey reads the rows that pass the filters. With a limit, it scans in the requested order of
 // keys and stops at the first row beyond the limit.
-func (p *RangePlan) readByKey(v View) (piece RangePiece, err error) {
+func (p *rangePlan) readByKey(v View) (piece rangePiece, err error) {
 	pacer := pacerOf(p.response)
 	opt := ScanOptions{KeysOnly: p.KeysOnly, Budget: p.budget, Pacer: pacer}
 	left := int64(math.MaxInt64)
@@ -45,8 +58,8 @@ func (p *RangePlan) readByKey(v View) (piece RangePiece, err error) {
 		piece.sorted = true
 	}
 	omitted := false
-	if hasFilters(p.req) {
-		opt.Select = &Selection{Range: filtersOf(p.req), Omitted: func() { omitted = true }}
+	if hasFilters(p.req.RangeRequest) {
+		opt.Select = p.req.filters(&omitted)
 	}
 	err = v.Scan(p.Start, p.End, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 		piece.Count++
@@ -54,8 +67,6 @@ func (p *RangePlan) readByKey(v View) (piece RangePiece, err error) {
 			return false, err
 		}
 		switch {
-		case opt.Descending && len(piece.Kvs) == 1 && byKey(piece.Kvs[0], kv) < 0:
-			return false, errAscends
 		case p.filtersLater(kv):
 		case !passes(kv, p.req):
 			return true, nil
@@ -74,9 +85,6 @@ func (p *RangePlan) readByKey(v View) (piece RangePiece, err error) {
 		piece.Kvs = append(piece.Kvs, kv)
 		return true, nil
 	})
-	if errors.Is(err, errAscends) {
-		return p.Read(v, p.Start, p.End, 0)
-	}
 	if err == nil && (omitted || piece.more) {
 		piece.Count, err = p.countAfterScan(v)
 	}
@@ -84,16 +92,16 @@ func (p *RangePlan) readByKey(v View) (piece RangePiece, err error) {
 }
 
 // filtersLater reports whether the filters need the revision that a row's transaction has yet to get.
-func (p *RangePlan) filtersLater(kv *mvccpb.KeyValue) bool {
-	return kv.ModRevision == ownRevision && hasFilters(p.req)
+func (p *rangePlan) filtersLater(kv *mvccpb.KeyValue) bool {
+	return kv.ModRevision == ownRevision && hasFilters(p.req.RangeRequest)
 }
 
 // countAfterScan counts the interval of a scan that has not seen every row.
-func (p *RangePlan) countAfterScan(v View) (int64, error) {
+func (p *rangePlan) countAfterScan(v View) (int64, error) {
 	if pacer := pacerOf(p.response); pacer != nil {
 		pacer.Pause() // a count is quick, unless another node makes it
 	}
-	return p.count(v, p.Start, p.End)
+	return p.count(v)
 }
 
 // pace tells a pacer, which may be nil, of a row.
@@ -109,7 +117,7 @@ const maxVerifiedBytes = 16 << 20
 
 // verifySelected compares a piece with a filter and a sort of all rows. It leaves out the newest
 // state, which may change between two reads.
-func (p *RangePlan) verifySelected(v View, piece RangePiece) {
+func (p *rangePlan) verifySelected(v View, piece rangePiece) {
 	if v.Revision() == latestRevision || p.rowsFilteredLater {
 		return
 	}
@@ -137,12 +145,12 @@ func (p *RangePlan) verifySelected(v View, piece RangePiece) {
 	}
 	if !slices.EqualFunc(piece.Kvs, all[:kept], same) || piece.more != (kept < len(all)) {
 		invariants.Failf("selection {%v} at %d returns %d rows, more=%t; they are not the first %d of the %d that pass",
-			p.req, v.Revision(), len(piece.Kvs), piece.more, kept, len(all))
+			p.req.RangeRequest, v.Revision(), len(piece.Kvs), piece.more, kept, len(all))
 	}
 }
 
 // verifyCompare checks a compare that has held for the selected rows against all rows.
-func verifyCompare(v View, c *pb.Compare) {
+func verifyCompare(v View, c *pb.Compare, revisions importmark.Revisions) {
 	if v.Revision() == latestRevision {
 		return
 	}
@@ -150,7 +158,7 @@ func verifyCompare(v View, c *pb.Compare) {
 	start, end := interval(c.Key, c.RangeEnd)
 	opt := ScanOptions{KeysOnly: c.Target != pb.Compare_VALUE, Plain: true}
 	_ = v.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) { // an error only ends the check
-		if holds, _ := compareRow(kv, c); !holds {
+		if holds, _ := compareRow(kv, c, revisions); !holds {
 			invariants.Failf("selection of {%v} at %d has omitted %s", c, v.Revision(), formatKeyValue(kv))
 		}
 		size += rowMemory(kv)

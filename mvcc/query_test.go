@@ -17,6 +17,8 @@ func queryKey(i int) []byte { return fmt.Appendf(nil, "k%05d", i) }
 // tally is a Holder that counts.
 type tally struct{ bytes int }
 
+func (*tally) Pacer() Pacer { return nil }
+
 func (t *tally) Hold(kv *mvccpb.KeyValue) error {
 	t.bytes += len(kv.Value)
 	return nil
@@ -30,10 +32,10 @@ func (h *history) wantedRange(r *pb.RangeRequest) (_ *pb.RangeResponse, large bo
 		state[string(kv.Key)] = kv
 	}
 	want := modelRange(state, r, h.rev)
-	all = slices.DeleteFunc(all, func(kv *mvccpb.KeyValue) bool { return !passes(kv, r) })
+	all = slices.DeleteFunc(all, func(kv *mvccpb.KeyValue) bool { return !passes(kv, query{RangeRequest: r}) })
 	large = want.More && len(all) > fullSortRows
 	if large {
-		slices.SortStableFunc(all, orderOf(r))
+		slices.SortStableFunc(all, orderOf(query{RangeRequest: r}))
 		want.Kvs = all[:r.Limit]
 	}
 	return want, large
@@ -153,21 +155,21 @@ func TestDescendingScanKeepsTheEndOfALargeWindow(t *testing.T) {
 	}
 }
 
-// optionlessView is a View that was written before scans could descend or select.
+// optionlessView ignores a selection, which is only a hint.
 type optionlessView struct{ View }
 
 func (v optionlessView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
-	return v.View.Scan(start, end, ScanOptions{KeysOnly: opt.KeysOnly}, fn)
+	return v.View.Scan(start, end, ScanOptions{KeysOnly: opt.KeysOnly, Descending: opt.Descending}, fn)
 }
 
-func TestViewMayIgnoreOrderAndSelection(t *testing.T) {
+func TestViewMayIgnoreASelection(t *testing.T) {
 	h := newHistory(t)
 	for i := range 3 * eagerRows {
 		h.put(string(queryKey(i*7%100)), fmt.Sprint(i))
 	}
 	for target := range pb.RangeRequest_SortTarget(5) {
 		r := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 3, SortOrder: pb.RangeRequest_DESCEND, SortTarget: target}
-		got, err := EvaluateRange(optionlessView{h.view(h.rev)}, r, nil)
+		got, err := EvaluateRange(optionlessView{h.view(h.rev)}, &Request{Range: r}, nil)
 		if want, _ := h.wantedRange(r); err != nil || !proto.Equal(got, want) {
 			t.Errorf("%v: %v, %v; want %v", r, got, err, want)
 		}

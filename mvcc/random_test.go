@@ -541,13 +541,9 @@ func (u *storeUnderTest) checkReads() {
 		r := g.rangeRequest()
 		r.Revision = 0
 		want := modelRange(u.m.states[rev], r, rev)
-		got, err := EvaluateRange(snap, r, nil)
+		got, err := EvaluateRange(snap, &Request{Range: r}, nil)
 		if err != nil || !proto.Equal(got, want) {
 			u.t.Fatalf("at %d: %v (%v)\ngot  %v\nwant %v", rev, r, err, got, want)
-		}
-		// The same in pieces, as over several ranges.
-		if got := u.inPieces(snap, r); !proto.Equal(got, &pb.RangeResponse{Header: &pb.ResponseHeader{}, Kvs: want.Kvs, Count: want.Count, More: want.More}) {
-			u.t.Fatalf("in pieces at %d: %v\ngot  %v\nwant %v", rev, r, got, want)
 		}
 	}
 	// And what a leader sees of the past, through the overlay.
@@ -557,38 +553,9 @@ func (u *storeUnderTest) checkReads() {
 	}
 	r := g.rangeRequest()
 	r.Revision = 0
-	if got, err := EvaluateRange(at, r, nil); err != nil || !proto.Equal(got, modelRange(u.m.states[rev], r, rev)) {
+	if got, err := EvaluateRange(at, &Request{Range: r}, nil); err != nil || !proto.Equal(got, modelRange(u.m.states[rev], r, rev)) {
 		u.t.Fatalf("through the overlay at %d: %v (%v)\ngot  %v\nwant %v", rev, r, err, got, modelRange(u.m.states[rev], r, rev))
 	}
-}
-
-func (u *storeUnderTest) inPieces(v View, r *pb.RangeRequest) *pb.RangeResponse {
-	p := PlanRange(r)
-	cuts := [][]byte{p.Start}
-	for _, c := range [][]byte{[]byte("a"), []byte("k1"), []byte("k17"), []byte("k3")} {
-		if bytes.Compare(c, p.Start) > 0 && (p.End == nil || bytes.Compare(c, p.End) < 0) {
-			cuts = append(cuts, c)
-		}
-	}
-	var pieces []RangePiece
-	rows, together := 0, u.rng.IntN(2) == 0
-	for i, start := range cuts {
-		end := p.End
-		if i+1 < len(cuts) {
-			end = cuts[i+1]
-		}
-		limit := p.Remaining(rows)
-		if together {
-			limit = p.Remaining(0)
-		}
-		piece, err := p.Read(v, start, end, limit)
-		if err != nil {
-			u.t.Fatal(err)
-		}
-		pieces = append(pieces, piece)
-		rows += len(piece.Kvs)
-	}
-	return p.Assemble(pieces...)
 }
 
 func (u *storeUnderTest) checkEvents() {
@@ -639,14 +606,14 @@ func (u *storeUnderTest) checkLeases() {
 			continue
 		}
 		var want [][]byte
-		for _, k := range sortedKeys(u.m.states[u.m.current], []byte{0}, []byte{0}) {
-			if u.m.states[u.m.current][k].Lease == lease {
+		for _, k := range sortedKeys(u.m.states[u.applied], []byte{0}, []byte{0}) {
+			if u.m.states[u.applied][k].Lease == lease {
 				want = append(want, []byte(k))
 			}
 		}
-		got, _, err := LeaseKeys(u.view(), lease, nil, nil, 0)
+		got, _, err := LeaseKeys(u.s.Latest(), lease, nil, nil, 0)
 		if err != nil || fmt.Sprintf("%q", got) != fmt.Sprintf("%q", want) {
-			u.t.Fatalf("keys of lease %d at %d: %q (%v), want %q", lease, u.m.current, got, err, want)
+			u.t.Fatalf("keys of lease %d at %d: %q (%v), want %q", lease, u.applied, got, err, want)
 		}
 	}
 }

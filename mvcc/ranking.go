@@ -26,10 +26,10 @@ const (
 // ranking answers a request with a limit and a sort by anything but the key. It is a top-k selection
 // with late materialization: one scan without values, then point reads of the rows that have won.
 type ranking struct {
-	plan      *RangePlan
+	plan      *rangePlan
 	view      View
 	pacer     Pacer
-	selection Selection
+	selection *Selection
 
 	// best has all rows that pass the filters, in key order, until pruned is set. Then it is a heap.
 	best      topRows
@@ -43,15 +43,15 @@ type ranking struct {
 }
 
 // readRanked reads the plan's interval with a ranking.
-func (p *RangePlan) readRanked(v View) (piece RangePiece, err error) {
+func (p *rangePlan) readRanked(v View) (piece rangePiece, err error) {
 	r := &ranking{plan: p, view: v, pacer: pacerOf(p.response), best: topRows{order: orderOf(p.req).thenByKey()}}
-	r.selection = Selection{Range: filtersOf(p.req), Omitted: func() { r.omitted = true }}
+	r.selection = p.req.filters(&r.omitted)
 	rest, err := r.scanFirst()
 	if err != nil {
 		return piece, err
 	}
 	if rest != nil {
-		opt := ScanOptions{KeysOnly: !r.byValue(), Budget: p.budget, Pacer: r.pacer, Select: &r.selection}
+		opt := ScanOptions{KeysOnly: !r.byValue(), Budget: p.budget, Pacer: r.pacer, Select: r.selection}
 		if err := v.Scan(rest, p.End, opt, r.visit); err != nil {
 			return piece, err
 		}
@@ -125,7 +125,7 @@ func (r *ranking) maybePrune() {
 	heap.Init(&r.best)
 	r.pruned = true
 
-	narrowed := cmp.Or(filtersOf(req), copyShown(&pb.RangeRequest{}, req))
+	narrowed := cmp.Or(filtersOf(req.RangeRequest), &pb.RangeRequest{})
 	narrowed.SortTarget = req.SortTarget
 	narrowed.SortOrder = req.SortOrder
 	narrowed.Limit = req.Limit
@@ -145,17 +145,17 @@ func (r *ranking) cut(rows []*mvccpb.KeyValue) []*mvccpb.KeyValue {
 }
 
 // finish returns the piece, and those of its rows that may be in the response.
-func (r *ranking) finish() (piece RangePiece, winners []*mvccpb.KeyValue) {
+func (r *ranking) finish() (piece rangePiece, winners []*mvccpb.KeyValue) {
 	req := r.plan.req
 	rows := slices.Concat(r.best.rows, r.undecided)
 	switch {
 	case r.pruned:
 		slices.SortFunc(rows, r.best.order)
-		return RangePiece{Kvs: rows, sorted: true, more: true}, rows
+		return rangePiece{Kvs: rows, sorted: true, more: true}, rows
 	case len(r.undecided) == 0:
 		sortRows(rows, req)
 		winners = r.cut(rows)
-		return RangePiece{Kvs: winners, sorted: true, more: len(winners) < len(rows)}, winners
+		return rangePiece{Kvs: winners, sorted: true, more: len(winners) < len(rows)}, winners
 	}
 	// The order of ties depends on which undecided rows pass, so any row that ties with the last may win.
 	order := orderOf(req)
@@ -166,7 +166,7 @@ func (r *ranking) finish() (piece RangePiece, winners []*mvccpb.KeyValue) {
 		winners = slices.DeleteFunc(winners, func(kv *mvccpb.KeyValue) bool { return order(kv, last) > 0 })
 	}
 	slices.SortFunc(rows, byKey)
-	return RangePiece{Kvs: rows}, append(winners, r.undecided...)
+	return rangePiece{Kvs: rows}, append(winners, r.undecided...)
 }
 
 // readValues gives the rows from a key on their values.

@@ -27,7 +27,7 @@ type Reindexer struct {
 	Pause func() error
 }
 
-// Reindexing reports whether the revision index is incomplete. CompactStep makes no progress meanwhile.
+// Reindexing reports whether the revision index is incomplete. GC.StepPass makes no progress meanwhile.
 func (s *Store) Reindexing() bool { return s.reader.reindexing() }
 
 func (r *reader) reindexing() bool { return r.indexEpoch.Load()%2 == 1 }

@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/stages"
 )
 
@@ -17,6 +18,10 @@ type Request struct {
 	DeleteRange *pb.DeleteRangeRequest
 	Txn         *pb.TxnRequest
 	Range       *pb.RangeRequest
+	// Import is nil unless Txn is that of an import (R18). Only root may send one.
+	Import *importmark.Import
+	// Revisions says what the mod revisions in the request mean.
+	Revisions importmark.Revisions
 	// Permit is under which state of authentication the request was allowed (R9), for
 	// who orders it; this package does not look at it.
 	Permit uint64

@@ -8,12 +8,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// EvaluateRevoke is EvaluateRevokeWithin for a caller that keeps others from changing the
-// view anywhere from the first key to the last.
-func EvaluateRevoke(v View, lease int64, keys [][]byte, spanKeys int64) ([]Effect, error) {
-	return EvaluateRevokeWithin(v, lease, keys, spanKeys, []Access{{Write: true}})
-}
-
 // EvaluateRevokeWithin returns the effects of the end of a lease: those of the keys that are
 // attached to it are deleted in one revision, in the order given, which ascends
 // (etcd/L3). All keys that are attached to the lease in the view are among them. The

@@ -36,7 +36,7 @@ func TestRevokeDeletesAdjacentKeysAsSpans(t *testing.T) {
 					others++
 				}
 			}
-			effs, err := EvaluateRevoke(h.s.Latest(), 5, keys, 64)
+			effs, err := EvaluateRevokeWithin(h.s.Latest(), 5, keys, 64, []Access{{Write: true}})
 			if err != nil {
 				t.Fatal(err)
 			}

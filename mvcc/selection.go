@@ -19,11 +19,15 @@ type Selection struct {
 	Range *pb.RangeRequest
 	// Compare selects the first row for which it does not hold or, if there is none, any one row.
 	Compare *pb.Compare
+	// Revisions is that of the request with the Range or the Compare.
+	Revisions importmark.Revisions
 	// Keys selects these keys, which ascend. The scan must ascend too.
 	Keys [][]byte
 	// Omitted is called when Range has caused a row to be omitted. It may be nil.
 	Omitted func()
 }
+
+func (s *Selection) query() query { return query{s.Range, s.Revisions} }
 
 // hasKeys reports whether the selection, which may be nil, names its keys.
 func (s *Selection) hasKeys() bool { return s != nil && s.Keys != nil }
@@ -45,7 +49,7 @@ func (s *Selection) KeysIn(start, end []byte) [][]byte {
 // perRow returns the part of the selection that judges each row by itself. Only that part may pass
 // through an overlay, which could hide the very rows that its base has preferred to others.
 func (s *Selection) perRow() *Selection {
-	return &Selection{Range: filtersOf(s.Range), Keys: s.Keys, Omitted: s.Omitted}
+	return &Selection{Range: filtersOf(s.Range), Revisions: s.Revisions, Keys: s.Keys, Omitted: s.Omitted}
 }
 
 // filtersOf returns a request with only the revision filters of r, or nil if it has none.
@@ -53,10 +57,10 @@ func filtersOf(r *pb.RangeRequest) *pb.RangeRequest {
 	if !hasFilters(r) {
 		return nil
 	}
-	return copyShown(&pb.RangeRequest{
+	return &pb.RangeRequest{
 		MinModRevision: r.MinModRevision, MaxModRevision: r.MaxModRevision,
 		MinCreateRevision: r.MinCreateRevision, MaxCreateRevision: r.MaxCreateRevision,
-	}, r)
+	}
 }
 
 // scanKeys answers a scan that names its keys with point reads.
@@ -93,17 +97,17 @@ type Sieve struct {
 
 // NewSieve returns an empty sieve. If the selection has a limit, the scan must ascend.
 func NewSieve(s *Selection) *Sieve {
-	return &Sieve{selection: s, best: topRows{order: orderOf(s.Range).thenByKey()}}
+	return &Sieve{selection: s, best: topRows{order: orderOf(s.query()).thenByKey()}}
 }
 
 // Add takes the next row of the scan, and reports whether a later one could be selected.
 func (s *Sieve) Add(kv *mvccpb.KeyValue) (more bool) {
 	s.last = kv
-	switch r := s.selection.Range; {
+	switch r := s.selection.query(); {
 	case s.selection.Compare != nil:
-		holds, undecided := compareRow(kv, s.selection.Compare)
+		holds, undecided := compareRow(kv, s.selection.Compare, r.revisions)
 		return holds && !undecided
-	case importmark.FilterUndecided(r, kv):
+	case r.undecided(kv):
 		return false // The reader gets the last row.
 	case !passes(kv, r):
 	case r.GetLimit() <= 0:

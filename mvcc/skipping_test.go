@@ -82,7 +82,7 @@ func wastefulRange(rng *rand.Rand) *pb.RangeRequest {
 func checkLists(v View, rng *rand.Rand, state map[string]*mvccpb.KeyValue, exact bool) error {
 	for range 4 {
 		r := wastefulRange(rng)
-		got, err := EvaluateRange(v, r, nil)
+		got, err := EvaluateRange(v, &Request{Range: r}, nil)
 		if !exact && errors.Is(err, ErrCompacted) {
 			continue
 		}

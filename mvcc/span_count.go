@@ -79,7 +79,7 @@ func recountEmpty(v View, parts []Effect) error {
 		parts[i].Count++
 		return true, nil
 	}
-	if s, ok := v.(SpansScanner); ok {
+	if s := asRemote(v); s != nil {
 		return s.ScanSpans(spans, opt, count)
 	}
 	for _, s := range spans {
@@ -88,12 +88,6 @@ func recountEmpty(v View, parts []Effect) error {
 		}
 	}
 	return nil
-}
-
-// SpansScanner is a View for which a Scan of each span would cost a round trip.
-type SpansScanner interface {
-	// ScanSpans is one Scan over disjoint spans, which are in key order and not empty.
-	ScanSpans(spans []Access, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error
 }
 
 // CutSpans cuts deletions of spans at the keys cuts, which ascend, and returns the effects in the

@@ -177,7 +177,7 @@ func TestRevokeSparesAKeyThatIsNotCounted(t *testing.T) {
 		h.do(&Request{Put: &pb.PutRequest{Key: leased[i], Lease: derivedLease}})
 	}
 	h.put("k0500-other", "v")
-	effects, err := EvaluateRevoke(miscounting{h.s.Latest(), func(n int64) int64 { return n - 1 }}, derivedLease, leased, 4)
+	effects, err := EvaluateRevokeWithin(miscounting{h.s.Latest(), func(n int64) int64 { return n - 1 }}, derivedLease, leased, 4, []Access{{Write: true}})
 	if err != nil {
 		t.Fatal(err)
 	}

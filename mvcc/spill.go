@@ -59,7 +59,7 @@ func (env *Env) keepPrevious(kv *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 var errFilteredLater = errors.New("mvcc: the range is filtered at the commit")
 
 // spillRange is EvaluateRange into env.Spill. It leaves the header's revision to Finish.
-func spillRange(v View, r *pb.RangeRequest, env Env) (_ *pb.RangeResponse, err error) {
+func spillRange(v View, r query, env Env) (_ *pb.RangeResponse, err error) {
 	if r.GetRevision() > v.Revision() {
 		return nil, ErrFutureRev
 	}
@@ -76,7 +76,7 @@ func spillRange(v View, r *pb.RangeRequest, env Env) (_ *pb.RangeResponse, err e
 // spilledRange is a range whose rows go to a Spill.
 type spilledRange struct {
 	env  Env
-	req  *pb.RangeRequest
+	req  query
 	resp *pb.RangeResponse
 	rows int64
 	// values is nil unless the rows come without the values that the response needs.
@@ -86,8 +86,8 @@ type spilledRange struct {
 }
 
 // spillRows fills resp from a view at the request's revision.
-func spillRows(v View, r *pb.RangeRequest, env Env, resp *pb.RangeResponse) (err error) {
-	p := PlanRange(r)
+func spillRows(v View, r query, env Env, resp *pb.RangeResponse) (err error) {
+	p := planRange(r)
 	p.response = env.Response
 	if p.CountOnly {
 		resp.Count, err = v.Count(p.Start, p.End)
@@ -115,8 +115,8 @@ func spillRows(v View, r *pb.RangeRequest, env Env, resp *pb.RangeResponse) (err
 		opt.Descending = descending
 	}
 	omitted := false
-	if hasFilters(r) {
-		opt.Select = &Selection{Range: filtersOf(r), Omitted: func() { omitted = true }}
+	if hasFilters(r.RangeRequest) {
+		opt.Select = r.filters(&omitted)
 	}
 	complete := true
 	err = p.visitRows(v, opt, func(kv *mvccpb.KeyValue) (bool, error) {
@@ -145,7 +145,7 @@ func spillRows(v View, r *pb.RangeRequest, env Env, resp *pb.RangeResponse) (err
 }
 
 // visitRows scans the plan's interval. It reads a single key with Get, which a remote view has prefetched.
-func (p *RangePlan) visitRows(v View, opt ScanOptions, visit func(*mvccpb.KeyValue) (bool, error)) error {
+func (p *rangePlan) visitRows(v View, opt ScanOptions, visit func(*mvccpb.KeyValue) (bool, error)) error {
 	if len(p.req.GetRangeEnd()) > 0 {
 		return v.Scan(p.Start, p.End, opt, visit)
 	}
@@ -181,7 +181,7 @@ func (s *spilledRange) add(kv *mvccpb.KeyValue) (err error) {
 // rows leaves equal ones in etcd's order (etcd/R9).
 type stagedRows struct {
 	env        Env
-	req        *pb.RangeRequest
+	req        query
 	target     pb.RangeRequest_SortTarget
 	descending bool
 	// limit, if positive, and sortBytes decide whether ties are in key order instead, as in a ranking (D8).
@@ -221,7 +221,7 @@ func (s *stagedRows) rank(kv *mvccpb.KeyValue) uint64 {
 	case pb.RangeRequest_CREATE:
 		return uint64(kv.CreateRevision)
 	case pb.RangeRequest_MOD:
-		return uint64(modRevisionFor(s.req, kv))
+		return uint64(s.req.revisions.Of(kv))
 	}
 	var prefix [8]byte
 	copy(prefix[:], kv.Value)

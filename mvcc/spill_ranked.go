@@ -13,7 +13,7 @@ import (
 // errCannotBorrow means that a ranking has no memory, so its rows must be sorted in the Spill.
 var errCannotBorrow = errors.New("mvcc: no memory for a ranking")
 
-// borrower is the PacedHolder of a ranking whose response spills.
+// borrower is the Holder of a ranking whose response spills.
 type borrower struct {
 	env   Env
 	bytes int64
@@ -31,7 +31,7 @@ func (b *borrower) Hold(kv *mvccpb.KeyValue) error {
 }
 
 // addRanked fills the response with the winners of a ranking. After errCannotBorrow, it is unchanged.
-func (s *spilledRange) addRanked(v View, p RangePlan) error {
+func (s *spilledRange) addRanked(v View, p rangePlan) error {
 	memory := &borrower{env: s.env}
 	defer func() { s.env.Spill.Repay(memory.bytes) }()
 	p.response = memory

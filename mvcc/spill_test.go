@@ -34,7 +34,7 @@ func (v *tenKeyView) Scan(_, _ []byte, opt ScanOptions, fn func(*mvccpb.KeyValue
 		if !opt.KeysOnly {
 			kv.Value = []byte{key}
 		}
-		if opt.Select.hasFilters() && !passes(kv, opt.Select.Range) {
+		if opt.Select.hasFilters() && !passes(kv, opt.Select.query()) {
 			opt.Select.Omitted()
 			continue
 		}
@@ -57,7 +57,7 @@ func TestASpilledRangeScansOnlyTheRowsThatItReturns(t *testing.T) {
 	} {
 		v := new(tenKeyView)
 		resp := new(pb.RangeResponse)
-		err := spillRows(v, c.request, Env{Spill: listSpill{}}, resp)
+		err := spillRows(v, query{RangeRequest: c.request}, Env{Spill: listSpill{}}, resp)
 		if err != nil || len(resp.Kvs) != c.rows || resp.Count != c.count || v.scanned != c.scanned {
 			t.Errorf("%s: %d rows, count %d, %d scanned, %v", name, len(resp.Kvs), resp.Count, v.scanned, err)
 		}
@@ -98,7 +98,7 @@ func TestASpilledSortStagesOnlyTheValuesOfItsWinners(t *testing.T) {
 		file := &sortingSpill{free: c.free}
 		resp := new(pb.RangeResponse)
 		r := &pb.RangeRequest{Key: []byte{1}, RangeEnd: []byte{11}, Limit: 2, SortTarget: c.target, SortOrder: pb.RangeRequest_DESCEND}
-		err := spillRows(new(tenKeyView), r, Env{Spill: file}, resp)
+		err := spillRows(new(tenKeyView), query{RangeRequest: r}, Env{Spill: file}, resp)
 		if err != nil || len(resp.Kvs) != 2 || resp.Kvs[0].Value[0] != 10 || resp.Kvs[1].Value[0] != 9 || !resp.More || resp.Count != 10 {
 			t.Errorf("%v: %v, %v", c, resp, err)
 		}

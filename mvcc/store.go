@@ -20,11 +20,9 @@ import (
 // a whole; rows have their own (rowFormat). A store of the format before becomes
 // one of this when it is opened: it only has fewer kinds of rows.
 const (
-	storeFormatHeads  byte = 5 // keys may have head rows; written with the first one
-	storeFormat       byte = 4 // spans may have a gap
-	storeFormatSpans  byte = 3 // deletions of spans may be pending
-	storeFormatBefore byte = 2 // events may name the prior
-	storeFormatFirst  byte = 1
+	storeFormatHeads byte = 5 // keys may have head rows; written with the first one
+	storeFormat      byte = 4 // spans may have a gap
+	storeFormatFirst byte = 1 // from 2 on, events may name the prior; from 3 on, deletions of spans may be pending
 )
 
 var storeFormatKey = keys.MVCCMeta("format")

@@ -216,3 +216,6 @@ func TestCorruptRowsAreErrors(t *testing.T) {
 		t.Errorf("evaluate: %v", err)
 	}
 }
+
+// storeFormatBefore is the first format whose events may name the prior.
+const storeFormatBefore byte = 2

@@ -66,8 +66,8 @@ func TestRunOutgrowsItsPendingSplit(t *testing.T) {
 		t.Fatal(err)
 	}
 	index := h.s.counts.index
-	if err := index.Maintain(h.s.counts.keys(), n); err != nil || index.Runs() < 10 {
-		t.Fatalf("%d runs: %v", index.Runs(), err)
+	if err := index.Maintain(h.s.counts.keys(), n); err != nil || index.Stats().Runs < 10 {
+		t.Fatalf("%d runs: %v", index.Stats().Runs, err)
 	}
 	h.checkPages(n, 500, key)
 }

@@ -114,7 +114,7 @@ func TestReadsDoNotPassDeadKeysOrTheirTombstones(t *testing.T) {
 				h.must(h.s.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
 			}
 			h.compactAll()
-			if runs := h.s.counts.index.Runs(); runs > 3 {
+			if runs := h.s.counts.index.Stats().Runs; runs > 3 {
 				t.Errorf("%d runs outlast their tombstones", runs)
 			}
 		})

@@ -90,7 +90,7 @@ func newBackend(t testing.TB, cfg router.Config, boundaries ...string) *backend 
 func (b *backend) newRouter(cfg router.Config) *router.Router {
 	cfg.Ranges, cfg.Sequencer = cmp.Or[router.Ranges](cfg.Ranges, b), cmp.Or[router.Sequencer](cfg.Sequencer, b)
 	cfg.Peers, cfg.Frontier, cfg.Now = alone{}, b, time.Now
-	cfg.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return errors.New("not resolved here") }
+	cfg.ReadLatest = func([]rangepb.Piece, func(*mvcc.Latest) error) error { return errors.New("not resolved here") }
 	if cfg.After == nil {
 		cfg.After = background.System{}.After
 	}

@@ -166,7 +166,7 @@ func (k *keyCall) attemptForTenant(ctx context.Context) keyOutcome {
 func translate(ctx context.Context, k keyCall) keyOutcome {
 	k.space = k.caller.space
 	k.stored = k.space.Request(k.asked)
-	if importsAhead(k.stored.Txn, k.s.Router) {
+	if importsAhead(k.stored.Import, k.s.Router) {
 		return keyOutcome{err: mvcc.ErrFutureRev}
 	}
 	return k.next(ctx)

@@ -240,8 +240,8 @@ func (g *Guard) admin(ctx context.Context) (caller, error) {
 // allow says whether the caller may do what the request may do, in whatever branch
 // (etcd/R11, etcd/P5, etcd/T12). reads: the request changes nothing.
 func (g *Guard) allow(c *caller, req *mvcc.Request, reads bool) error {
-	if isImport(req.Txn) {
-		if err := c.mayImport(req.Txn); err != nil {
+	if req.Import != nil {
+		if err := c.mayImport(req); err != nil {
 			return g.count(err)
 		}
 	}

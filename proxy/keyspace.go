@@ -48,7 +48,7 @@ type LocalData interface {
 	// Damaged reports whether the replica of a range has stopped.
 	Damaged(rangeID uint64) bool
 	// ReadLatest and NewSorter are those of router.Config.
-	ReadLatest(pieces []rangepb.Piece, read func(mvcc.View) error) error
+	ReadLatest(pieces []rangepb.Piece, read func(*mvcc.Latest) error) error
 	NewSorter() mvcc.Sorter
 }
 
@@ -60,7 +60,7 @@ func (NoData) EventsComplete(_, _ []byte, _ int64) int64 { return math.MaxInt64 
 func (NoData) Damaged(uint64) bool                       { return false }
 func (NoData) NewSorter() mvcc.Sorter                    { return nil }
 
-func (NoData) ReadLatest([]rangepb.Piece, func(mvcc.View) error) error {
+func (NoData) ReadLatest([]rangepb.Piece, func(*mvcc.Latest) error) error {
 	return &rangepb.Error{Kind: rangepb.Unresolved}
 }
 

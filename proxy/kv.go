@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
@@ -159,7 +160,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (r
 
 // Txn runs a transaction (etcd/T1 to etcd/T12).
 func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnResponse, err error) {
-	req := &mvcc.Request{Txn: r}
+	req := &mvcc.Request{Txn: r, Import: importmark.Of(r)}
 	duration := s.Metrics.requests.txn
 	if req.IsReadOnly() {
 		duration = s.Metrics.requests.readonlyTxn
@@ -195,7 +196,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Mess
 		return nil, nil, toGRPC(err)
 	}
 	// An import adds its prefix and its mark to a put that its source has accepted.
-	if s.tooLarge(req, body) && !(isImport(req.Txn) && c.mayImport(req.Txn) == nil) {
+	if s.tooLarge(req, body) && !(req.Import != nil && c.mayImport(req) == nil) {
 		return nil, nil, toGRPC(errRequestTooLarge)
 	}
 	if req.IsReadOnly() {

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -240,7 +241,7 @@ func TestRangeStreamKeepsItsRevision(t *testing.T) {
 		}
 	}
 	chunks := 0
-	err := b.router.RangeStream(t.Context(), 0, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, 1<<20, func(r *pb.RangeResponse) error {
+	err := b.router.RangeStream(t.Context(), &mvcc.Request{Range: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, Permit: 0}, 1<<20, func(r *pb.RangeResponse) error {
 		if chunks++; chunks == 1 {
 			if _, err := c.Put(t.Context(), "k29", "new"); err != nil {
 				return err

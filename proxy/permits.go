@@ -20,7 +20,7 @@ func (g *Guard) permit(c *caller, shared bool) uint64 {
 
 // permitFor is permit for a request of the KV service. That of an import ends with any change, such as a new attempt.
 func (g *Guard) permitFor(c *caller, req *mvcc.Request, leases []int64) uint64 {
-	if isImport(req.Txn) {
+	if req.Import != nil {
 		return c.view.Permit()
 	}
 	return g.permit(c, len(leases) > 0 || tenant.NamesRevision(req))

@@ -89,7 +89,8 @@ func (k *keyCall) sendChunks(ctx context.Context) (sent bool, _ error) {
 	if err := s.checkStreamStart(ctx, c, r); err != nil {
 		return false, err
 	}
-	err := s.Router.RangeStream(ctx, s.Guard.permit(c, r.Revision > 0), r, s.MaxRequestBytes, func(chunk *pb.RangeResponse) error {
+	req := &mvcc.Request{Range: r, Revisions: k.stored.Revisions, Permit: s.Guard.permit(c, r.Revision > 0)}
+	err := s.Router.RangeStream(ctx, req, s.MaxRequestBytes, func(chunk *pb.RangeResponse) error {
 		if !sent && r.Serializable && s.Guard.outdated(c) {
 			return router.ErrStalePermit
 		}

@@ -10,32 +10,27 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-func isImport(txn *pb.TxnRequest) bool {
-	_, _, marked := importmark.Of(txn)
-	return marked
-}
-
 // importsAhead reports whether an import names a revision that the cluster has not reached. A standby that
 // was promoted by force may have a tenant's ceiling without its jump.
-func importsAhead(txn *pb.TxnRequest, cluster interface{ LocalRevision() int64 }) bool {
-	_, puts, _ := importmark.Of(txn)
-	return slices.ContainsFunc(puts, func(n importmark.Numbers) bool {
+func importsAhead(imported *importmark.Import, cluster interface{ LocalRevision() int64 }) bool {
+	return imported != nil && slices.ContainsFunc(imported.Puts, func(n importmark.Numbers) bool {
 		return max(n.CreateRevision, n.SourceRevision) > cluster.LocalRevision()
 	})
 }
 
-// mayImport accepts a transaction with an import's mark only from root, and only for the tenant that this attempt
+// mayImport accepts the transaction of an import only from root, and only for the tenant that this attempt
 // is loading (R18).
-func (c *caller) mayImport(txn *pb.TxnRequest) error {
+func (c *caller) mayImport(req *mvcc.Request) error {
 	if err := c.view.Admin(c.User); err != nil {
 		return err
 	}
 	err := importmark.ErrOver
-	if t := soleTenant(c.view.Tenants(), txn.Success); t.GetImport().GetLoading() {
-		err = cutover.Target(t).Check(txn)
+	if t := soleTenant(c.view.Tenants(), req.Txn.Success); t.GetImport().GetLoading() {
+		err = cutover.Target(t).Check(req.Txn, req.Import)
 	}
 	if err != nil {
 		return status.Errorf(codes.FailedPrecondition, "hawser: %v", err)

@@ -68,7 +68,8 @@ func (w *writer) grant(ctx context.Context, l etcdfile.Lease) error {
 
 // commit writes keys in one transaction. An attempt writes each key once, so even a late repeat changes nothing.
 func (w *writer) commit(ctx context.Context, batch []importmark.Change) error {
-	resp, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Txn, cutover.Target(w.tenant).Txn(batch))
+	txn, imported := cutover.Target(w.tenant).Txn(batch)
+	resp, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Txn, imported.Mark(txn))
 	if len(batch) == 1 && bulkload.ExceedsLimits(err) {
 		return status.Errorf(codes.FailedPrecondition, "key %.200q is too large for the cluster; raise its --max-request-bytes", batch[0].Key)
 	} else if err != nil {

@@ -140,7 +140,7 @@ type memberData struct {
 func (d memberData) Damaged(rangeID uint64) bool { return d.c.Ranges.Damaged.Has(rangeID) }
 func (d memberData) NewSorter() mvcc.Sorter      { return d.c.newSorter() }
 
-func (d memberData) ReadLatest(pieces []rangepb.Piece, read func(mvcc.View) error) error {
+func (d memberData) ReadLatest(pieces []rangepb.Piece, read func(*mvcc.Latest) error) error {
 	return d.c.Ranges.Readers.Steady(pieces, func() error { return read(d.Latest()) }, nil)
 }
 

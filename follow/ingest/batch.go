@@ -7,8 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
@@ -154,21 +152,10 @@ func (b *batch) readHeads(t *background.Task, versions []mvcc.Version) error {
 
 func headsOf(v mvcc.View, keys [][]byte) (heads []head, err error) {
 	heads = make([]head, 0, len(keys))
-	many, remote := v.(mvcc.HeadsReader)
-	for kvs := make([]*mvccpb.KeyValue, 1); len(heads) < len(keys); {
-		if remote {
-			kvs, err = many.Heads(keys[len(heads):])
-		} else {
-			kvs[0], err = v.Get(keys[len(heads)])
-		}
-		if err != nil {
-			return nil, err
-		}
-		for _, kv := range kvs {
-			heads = append(heads, head{kv.GetCreateRevision(), kv.GetVersion(), kv.GetLease()})
-		}
-	}
-	return heads, nil
+	err = mvcc.VisitNumbers(v, keys, func(createRevision, version, lease int64) {
+		heads = append(heads, head{createRevision, version, lease})
+	})
+	return heads, err
 }
 
 // commit makes the effects part of the history, which is then complete up to through.

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // source is a model of etcd that remembers every version.
@@ -313,10 +314,7 @@ func (f *follower) Compact(_ *background.Task, revision int64) error {
 		}
 	})
 	if err == nil && f.compacted > 0 {
-		err = f.store.SetForgotten(f.compacted)
-	}
-	for done := false; err == nil && !done; {
-		done, err = f.store.CompactStep(4096)
+		err = history.Compact(f.store.GC, f.compacted, 4096, f.store.Reindexing)
 	}
 	return err
 }

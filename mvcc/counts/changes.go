@@ -12,20 +12,6 @@ type keyChange struct {
 	delta int64
 }
 
-// FlooredScanner is a Scanner whose spans have GC thresholds of their own.
-type FlooredScanner interface {
-	GapFloor(start, end []byte) int64
-}
-
-// gapFloor returns the highest GC threshold in a span. Up to it, History may show only the outcome of
-// changes. It is 0 for a Scanner without thresholds of its own. It may be called under the index's locks.
-func gapFloor(scan Scanner, start, end []byte) int64 {
-	if s, ok := scan.(FlooredScanner); ok {
-		return s.GapFloor(start, end)
-	}
-	return 0
-}
-
 // scanChanges collects what the keys of a span say of their history.
 func scanChanges(scan Scanner, start, end []byte, after int64) ([]keyChange, error) {
 	out := make([]keyChange, 0, DefaultRunKeys)

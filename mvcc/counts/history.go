@@ -76,14 +76,6 @@ func (h *history) packTail() {
 	h.tailRev, h.tailDelta = 0, 0
 }
 
-// newest returns the revision of the newest entry, 0 if there is none.
-func (h *history) newest() int64 {
-	if h.tailRev != 0 {
-		return h.tailRev
-	}
-	return h.packedRev
-}
-
 // after returns the sum of the changes after rev.
 func (h *history) after(rev int64) int64 {
 	if h.tailRev == 0 || rev >= h.tailRev {

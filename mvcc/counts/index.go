@@ -71,9 +71,12 @@ type Scanner interface {
 	// History visits the keys of [start, end) in ascending order and tells of
 	// each, in any order: (key, after, +1) if it was live at the revision after,
 	// and every creation (+1) and deletion (-1) at a later revision. A key whose own GC
-	// threshold is higher shows its state at that threshold instead (gapFloor). The key
+	// threshold is higher shows its state at that threshold instead (GapFloor). The key
 	// belongs to the scanner.
 	History(start, end []byte, after int64, fn func(key []byte, rev int64, delta int) error) error
+	// GapFloor returns the highest GC threshold in a span. Up to it, History may show only the outcome of
+	// changes. It may be called under the index's locks.
+	GapFloor(start, end []byte) int64
 }
 
 // Change is a key that came to life (+1) or died (-1), or the death of all keys of
@@ -226,17 +229,6 @@ func (x *Index) startRun(key []byte) {
 	default:
 		x.tryCutLocked(slices.Clone(r.minKey))
 	}
-}
-
-// Runs returns the number of runs.
-func (x *Index) Runs() int {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	n := 0
-	for _, p := range x.mu.dir.pages {
-		n += len(p.runs)
-	}
-	return n
 }
 
 // Stats describes the size of an Index.

@@ -302,3 +302,5 @@ func (failing) History(_, _ []byte, _ int64, _ func([]byte, int64, int) error) e
 }
 
 const newest = math.MaxInt64
+
+func (failing) GapFloor(_, _ []byte) int64 { return 0 }

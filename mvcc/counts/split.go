@@ -148,7 +148,7 @@ func (x *Index) splitRun(r *run, at []byte, committed bool, scan Scanner) (done 
 // floorLocked returns the highest GC threshold in s. It is at least what an earlier look at the keys
 // has met, and what the runs of s are folded to.
 func (x *Index) floorLocked(scan Scanner, s span) int64 {
-	return max(x.mu.forgotten, gapFloor(scan, s.start, s.end))
+	return max(x.mu.forgotten, scan.GapFloor(s.start, s.end))
 }
 
 // splitParts is into how many parts a run is cut that is full. With k parts each

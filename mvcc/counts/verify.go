@@ -45,7 +45,7 @@ func (x *Index) verify(r *run, rev int64, scan Scanner) (end []byte, differed bo
 	if f.changes, err = scanChanges(scan, f.start, f.end, at.Revision); err != nil {
 		return nil, false, err
 	}
-	f.floor = max(at.Revision, gapFloor(scan, f.start, f.end))
+	f.floor = max(at.Revision, scan.GapFloor(f.start, f.end))
 	f.upTo = max(rev, f.floor)
 	f.changes = slices.DeleteFunc(f.changes, func(c keyChange) bool { return c.rev > f.upTo })
 	f.count, f.hist = fold(f.changes, f.floor)

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -43,11 +44,11 @@ func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 		m.Request = &rangepb.WriteRequest_DeleteRange{DeleteRange: b}
 		return err
 	case r.Txn != nil:
-		b, err := kvcodec.Marshal(r.Txn)
+		b, err := kvcodec.Marshal(r.Import.Mark(r.Revisions.MarkTxn(r.Txn)))
 		m.Request = &rangepb.WriteRequest_Txn{Txn: b}
 		return err
 	case r.Range != nil && m.Delegated:
-		b, err := kvcodec.Marshal(r.Range)
+		b, err := kvcodec.Marshal(r.Revisions.MarkRange(r.Range))
 		m.Request = &rangepb.WriteRequest_Range{Range: b}
 		return err
 	}
@@ -77,6 +78,8 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	case *rangepb.WriteRequest_Txn:
 		r.Txn = &pb.TxnRequest{}
 		err = kvcodec.UnmarshalOwned(b.Txn, r.Txn)
+		r.Import = importmark.Of(r.Txn)
+		r.Revisions.ReadTxn(r.Txn)
 	default:
 		return nil, fmt.Errorf("%w: write without content", ErrMalformed)
 	}
@@ -97,6 +100,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 func GetOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	r := &mvcc.Request{Permit: m.GetPermit(), Range: &pb.RangeRequest{}}
 	err := kvcodec.Unmarshal(m.GetRange(), r.Range)
+	r.Revisions.ReadRange(r.Range)
 	if err == nil {
 		err = mvcc.CheckRequest(r, mvcc.Limits{})
 	}

@@ -17,8 +17,8 @@ func SetSelection(op *rangepb.ReadOp, s *mvcc.Selection) {
 		return
 	}
 	// Neither message has a string or a required field, so encoding cannot fail.
-	op.SelectRange, _ = proto.Marshal(s.Range)
-	op.SelectCompare, _ = proto.Marshal(s.Compare)
+	op.SelectRange, _ = proto.Marshal(s.Revisions.MarkRange(s.Range))
+	op.SelectCompare, _ = proto.Marshal(s.Revisions.MarkCompare(s.Compare))
 }
 
 // SelectionOf returns the selection of a read, or nil if it has none.
@@ -27,9 +27,11 @@ func SelectionOf(op *rangepb.ReadOp) (s *mvcc.Selection, err error) {
 	case len(op.GetSelectCompare()) > 0:
 		s = &mvcc.Selection{Compare: &pb.Compare{}}
 		err = proto.Unmarshal(op.SelectCompare, s.Compare)
+		s.Revisions.ReadCompare(s.Compare)
 	case len(op.GetSelectRange()) > 0:
 		s = &mvcc.Selection{Range: &pb.RangeRequest{}}
 		err = proto.Unmarshal(op.SelectRange, s.Range)
+		s.Revisions.ReadRange(s.Range)
 		if s.Range.Limit > 0 && op.Descending {
 			err = errors.New("a limit in a descending scan")
 		}

@@ -215,7 +215,7 @@ func (v *view) takeFirst(batches []*pointBatch, pacer mvcc.Pacer) (*mvccpb.KeyVa
 	return kv, nil
 }
 
-// Heads implements mvcc.HeadsReader.
+// Heads implements mvcc.RemoteView.
 func (v *view) Heads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
 	var batches []*pointBatch
 	if _, prefetched := v.points[string(keys[0])]; !prefetched {
@@ -244,7 +244,4 @@ func (v *view) Heads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
 	return heads, nil
 }
 
-var (
-	_ mvcc.HeadsReader  = (*view)(nil)
-	_ mvcc.SpansScanner = (*view)(nil)
-)
+var _ mvcc.RemoteView = (*view)(nil)

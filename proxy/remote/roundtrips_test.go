@@ -132,7 +132,7 @@ func TestRoundTripsOfReads(t *testing.T) {
 				return n, nil
 			}, len(keys), 2},
 			{"revoke", func(_ *Ranges, v *view) (int, error) {
-				effects, err := mvcc.EvaluateRevoke(v, lease, keys, 0)
+				effects, err := mvcc.EvaluateRevokeWithin(v, lease, keys, 0, []mvcc.Access{{Write: true}})
 				return len(effects), err
 			}, len(keys), 1 + ranges/headReads},
 			{"hash", func(r *Ranges, _ *view) (int, error) {

@@ -438,11 +438,11 @@ func compareOnce(t *testing.T, rnd *rand.Rand, r *Ranges, l *layout, store *mvcc
 	if rnd.Intn(3) == 0 && rev != newest {
 		req.Revision = 1 + rnd.Int63n(rev)
 	}
-	got, err := mvcc.EvaluateRange(v, req, nil)
+	got, err := mvcc.EvaluateRange(v, &mvcc.Request{Range: req}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	expected, err := mvcc.EvaluateRange(want, req, nil)
+	expected, err := mvcc.EvaluateRange(want, &mvcc.Request{Range: req}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ type Config struct {
 
 	// ReadLatest calls read, perhaps again, with a view that is the newest state of all pieces. It fails
 	// unless this node has resolved them.
-	ReadLatest func(pieces []rangepb.Piece, read func(mvcc.View) error) error
+	ReadLatest func(pieces []rangepb.Piece, read func(*mvcc.Latest) error) error
 	// Fenced reports whether the cluster is fenced or follows another. Other nodes then read for
 	// themselves, which tells them so.
 	Fenced func() bool

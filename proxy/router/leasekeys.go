@@ -96,7 +96,7 @@ func (l Leasing) localKeys(leases []int64, pieces []rangepb.Piece) (found [][][]
 		return !pieces[after-1].Span().Contains(key)
 	}
 	found = make([][][]byte, len(leases))
-	err := l.r.cfg.ReadLatest(pieces, func(v mvcc.View) error {
+	err := l.r.cfg.ReadLatest(pieces, func(v *mvcc.Latest) error {
 		size := 0
 		for i, lease := range leases {
 			keys, next, err := mvcc.LeaseKeys(v, lease, pieces[0].Start, pieces[len(pieces)-1].End, firstLeaseKeys)

@@ -20,7 +20,7 @@ func newRouter(cfg Config) *Router {
 	cfg.Peers = cmp.Or[Peers](cfg.Peers, alone{})
 	cfg.Frontier = cmp.Or[Frontier](cfg.Frontier, noFrontier{})
 	cfg.Now = func() time.Time { return time.Time{} }
-	cfg.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return errors.New("not resolved here") }
+	cfg.ReadLatest = func([]rangepb.Piece, func(*mvcc.Latest) error) error { return errors.New("not resolved here") }
 	if cfg.After == nil {
 		cfg.After = background.System{}.After
 	}

@@ -26,7 +26,7 @@ func pacerFrom(ctx context.Context) Pacer {
 	return p
 }
 
-// Pacer implements mvcc.PacedHolder.
+// Pacer implements mvcc.Holder.
 func (s *Share) Pacer() mvcc.Pacer {
 	if s == nil {
 		return nil
@@ -45,4 +45,4 @@ func (s *Share) overloaded() bool {
 	return s.pacer != nil && s.pacer.Overloaded()
 }
 
-var _ mvcc.PacedHolder = (*Share)(nil)
+var _ mvcc.Holder = (*Share)(nil)

@@ -131,7 +131,7 @@ func (r *Router) planRange(req *mvcc.Request, share *Share, res *mvcc.Result) re
 		spans: req.Spans(), rev: req.Range.Revision, permit: req.Permit, serializable: req.Range.Serializable, share: share,
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
 			share.list.revision = p.At
-			resp, err := evaluateRange(v, rng, share)
+			resp, err := evaluateRange(v, &mvcc.Request{Range: rng, Revisions: req.Revisions}, share)
 			if err != nil && req.Range.Revision > 0 {
 				return err // a GC threshold follows only committed compactions (R9)
 			} else if err != nil {
@@ -145,12 +145,12 @@ func (r *Router) planRange(req *mvcc.Request, share *Share, res *mvcc.Result) re
 }
 
 // evaluateRange reads a range into memory or into the share's file.
-func evaluateRange(v mvcc.View, req *pb.RangeRequest, share *Share) (*pb.RangeResponse, error) {
+func evaluateRange(v mvcc.View, req *mvcc.Request, share *Share) (*pb.RangeResponse, error) {
 	rows := share.spill()
 	if rows == nil {
 		return mvcc.EvaluateRange(v, req, share)
 	}
-	res, err := mvcc.Evaluate(v, &mvcc.Request{Range: req}, mvcc.Env{Response: share, Spill: rows})
+	res, err := mvcc.Evaluate(v, req, mvcc.Env{Response: share, Spill: rows})
 	if err != nil {
 		return nil, err
 	}

@@ -241,7 +241,7 @@ func splitWorld(t *testing.T, each int) (w *world, s *checkedSequencer, ranges *
 	w, s = leasedWorld(t, 4096, boundaries[1:], []string{"k"}, each*len(leases), leases...)
 	ranges = &watchedRanges{Ranges: w.router.cfg.Ranges}
 	w.router.cfg.Ranges = ranges
-	w.router.cfg.ReadLatest = func(_ []rangepb.Piece, read func(mvcc.View) error) error { return read(w.store.Latest()) }
+	w.router.cfg.ReadLatest = func(_ []rangepb.Piece, read func(*mvcc.Latest) error) error { return read(w.store.Latest()) }
 	return w, s, ranges, leases
 }
 
@@ -273,7 +273,7 @@ func TestOneLookupFindsWhatThoseOfEachRangeFind(t *testing.T) {
 		if fellBack := ranges.lookups > 0; err != nil || fellBack != (each > firstLeaseKeys) {
 			t.Errorf("%d keys each: %d lookups in single ranges: %v", each, ranges.lookups, err)
 		}
-		w.router.cfg.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return errors.New("not resolved here") }
+		w.router.cfg.ReadLatest = func([]rangepb.Piece, func(*mvcc.Latest) error) error { return errors.New("not resolved here") }
 		if want, err := w.router.Leasing().ends(leases[:3], pieces); err != nil || len(want) != 3 || !reflect.DeepEqual(got, want) {
 			t.Errorf("%d keys each: the keys differ: %v", each, err)
 		}

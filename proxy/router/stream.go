@@ -33,10 +33,10 @@ const (
 // come with the last. What is asked has neither an order other than that of the keys
 // nor filters. A sort target without an order sorts, as in Range: then all is read
 // before the first chunk is sent. An error of send ends the stream and is returned.
-func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRequest, chunkBytes int, send func(*pb.RangeResponse) error) error {
-	whole := mvcc.Request{Range: req, Permit: permit}
+func (r *Router) RangeStream(ctx context.Context, whole *mvcc.Request, chunkBytes int, send func(*pb.RangeResponse) error) error {
+	req, permit := whole.Range, whole.Permit
 	if req.GetCountOnly() || req.GetSortTarget() != pb.RangeRequest_KEY {
-		res, share, err := r.DoShared(ctx, &whole, storedRows{})
+		res, share, err := r.DoShared(ctx, whole, storedRows{})
 		if err != nil {
 			return err
 		}

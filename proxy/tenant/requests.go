@@ -14,12 +14,13 @@ import (
 // Requests are copied, because the audit log and a standby use the originals. Values are shared. Each
 // field is named, so one that etcd adds later reaches the store only once it is handled here.
 
-// Request returns the request to run for one that has passed mvcc.CheckRequest.
+// Request returns the request to run for one that has passed mvcc.CheckRequest. A tenant's user imports nothing.
 func (s Space) Request(r *mvcc.Request) *mvcc.Request {
 	if s.t == nil {
 		return r
 	}
 	stored := *r
+	stored.Import, stored.Revisions = nil, s.revisions()
 	switch {
 	case r.Range != nil:
 		stored.Range = s.rangeRequest(r.Range)
@@ -33,6 +34,10 @@ func (s Space) Request(r *mvcc.Request) *mvcc.Request {
 	return &stored
 }
 
+func (s Space) revisions() importmark.Revisions {
+	return importmark.Revisions{Shown: s.t.SourceRevisions, Ceiling: s.t.ImportCeiling, Ended: s.t.Created}
+}
+
 // rangeRequest also translates the revisions of an import's source (R18).
 func (s Space) rangeRequest(r *pb.RangeRequest) *pb.RangeRequest {
 	key, end := s.storedInterval(r.GetKey(), r.GetRangeEnd())
@@ -42,13 +47,7 @@ func (s Space) rangeRequest(r *pb.RangeRequest) *pb.RangeRequest {
 		MinModRevision: r.GetMinModRevision(), MaxModRevision: r.GetMaxModRevision(),
 		MinCreateRevision: r.GetMinCreateRevision(), MaxCreateRevision: r.GetMaxCreateRevision(),
 	}
-	switch {
-	case s.t.SourceRevisions:
-		if stored.MinModRevision != 0 || stored.MaxModRevision != 0 || stored.SortTarget == pb.RangeRequest_MOD {
-			importmark.UseShown(stored)
-			importmark.GuardRange(stored, s.t.ImportCeiling, s.t.Created)
-		}
-	case importmark.OfSource(stored.MaxModRevision, s.t.ImportCeiling):
+	if !s.t.SourceRevisions && s.revisions().OfSource(stored.MaxModRevision) {
 		stored.Revision = 1 // below the floor, because the filter would hide all imported keys
 	}
 	return stored
@@ -86,12 +85,6 @@ func (s Space) compare(c *pb.Compare) *pb.Compare {
 		stored.TargetUnion = &pb.Compare_Lease{Lease: max(id, ids.Base+(placementpb.TenantLeaseIDs-1))}
 	default:
 		stored.TargetUnion = &pb.Compare_Lease{Lease: ids.Stored(id)}
-	}
-	if !s.t.SourceRevisions {
-		importmark.MarkCompare(stored, s.t.ImportCeiling, s.t.Created)
-	} else if stored.Target == pb.Compare_MOD {
-		importmark.UseShown(stored)
-		importmark.GuardCompare(stored, s.t.ImportCeiling, s.t.Created)
 	}
 	return stored
 }

@@ -267,7 +267,7 @@ func (m *logMaker) step() {
 		if d := m.staged.desc; len(d.End) > 0 && bytes.Compare(end, d.End) > 0 {
 			end = d.End
 		}
-		resp, err := mvcc.EvaluateRange(m.mvcc.Latest(), &pb.RangeRequest{Key: []byte("a"), RangeEnd: end, CountOnly: true}, nil)
+		resp, err := mvcc.EvaluateRange(m.mvcc.Latest(), &mvcc.Request{Range: &pb.RangeRequest{Key: []byte("a"), RangeEnd: end, CountOnly: true}}, nil)
 		if err != nil {
 			m.t.Fatal(err)
 		}

@@ -310,7 +310,7 @@ func (n *node) dump(rev int64) string {
 		n.tb.Fatal(err)
 	}
 	defer s.Close()
-	resp, err := mvcc.EvaluateRange(s, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}, nil)
+	resp, err := mvcc.EvaluateRange(s, &mvcc.Request{Range: &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}}, nil)
 	if err != nil {
 		n.tb.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // pair returns a node with two ranges, and one that lags behind it.
@@ -162,7 +163,7 @@ func TestFloorOfASnapshot(t *testing.T) {
 	if rows := b.rows([]byte{6, 'g'}, []byte{6, 'h'}); strings.Contains(rows, fmt.Sprintf("%x", "gap.")) {
 		t.Errorf("rows of gaps are left: %s", rows)
 	}
-	if left, err := b.store.Garbage(); err != nil || left != 0 {
+	if left, err := history.Garbage(b.store.GC, b.store.Sizes); err != nil || left != 0 {
 		t.Errorf("%d versions are garbage, %v", left, err)
 	}
 	a.compact(110)
@@ -259,7 +260,7 @@ func TestOtherRangesGoOnDuringAnInstall(t *testing.T) {
 	}
 	must(t, in.Install(b.db, b.store, own))
 	same(t, a, b, 1, 2, 120, 1, 2)
-	resp, err := mvcc.EvaluateRange(b.store.Latest(), &pb.RangeRequest{Key: []byte("p"), RangeEnd: []byte("q"), CountOnly: true}, mvcc.Env{}.Response)
+	resp, err := mvcc.EvaluateRange(b.store.Latest(), &mvcc.Request{Range: &pb.RangeRequest{Key: []byte("p"), RangeEnd: []byte("q"), CountOnly: true}}, mvcc.Env{}.Response)
 	must(t, err)
 	scanned := int64(0)
 	must(t, b.store.Latest().Scan([]byte("p"), []byte("q"), mvcc.ScanOptions{}, countRows(&scanned)))

@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 func must(t testing.TB, err error) {
@@ -146,14 +147,7 @@ func del(key string) *mvcc.Request {
 
 // compact forgets what is below a revision, and removes it.
 func (n *node) compact(rev int64) {
-	must(n.t, n.store.SetForgotten(rev))
-	for {
-		done, err := n.store.CompactStep(100)
-		must(n.t, err)
-		if done {
-			return
-		}
-	}
+	must(n.t, history.Compact(n.store.GC, rev, 100, n.store.Reindexing))
 }
 
 // message is raft's, for the replica of another node.
@@ -249,7 +243,7 @@ func (n *node) observe(span rangepb.Span, from, to int64, leases ...int64) strin
 		if len(r.RangeEnd) == 0 {
 			r.RangeEnd = []byte{0}
 		}
-		resp, err := mvcc.EvaluateRange(v, r, mvcc.Env{}.Response)
+		resp, err := mvcc.EvaluateRange(v, &mvcc.Request{Range: r}, mvcc.Env{}.Response)
 		must(n.t, err)
 		count, err := v.Count(span.Start, endOf(span))
 		must(n.t, err)

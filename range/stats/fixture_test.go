@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // fixture is a node with a real store and a manual clock.
@@ -137,12 +138,7 @@ func (f *fixture) delete(key string) {
 
 func (f *fixture) compact() {
 	f.put("\xff", 0)
-	must(f.t, f.SetForgotten(f.rev))
-	for done := false; !done; {
-		var err error
-		done, err = f.CompactStep(1000)
-		must(f.t, err)
-	}
+	must(f.t, history.Compact(f.GC, f.rev, 1000, f.Reindexing))
 }
 
 // exact measures a span by reading it.

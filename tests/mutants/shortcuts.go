@@ -50,7 +50,7 @@ var shortcutMutants = []mutant{
 	{
 		name: "verify-below-threshold", rule: shortcutRule,
 		change: "The scrub compares a run with history that a span has removed.",
-		edits:  []edit{{"mvcc/counts/changes.go", "return s.GapFloor(start, end)", "return 0 * s.GapFloor(start, end)"}},
+		edits:  []edit{{"mvcc/counts/verify.go", "scan.GapFloor(", "0 * scan.GapFloor("}, {"mvcc/counts/split.go", "scan.GapFloor(", "0 * scan.GapFloor("}},
 		test:   &unitTest{"./mvcc/counts", "TestCountIsExactAtEveryReadableRevision"},
 	},
 	{

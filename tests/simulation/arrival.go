@@ -155,11 +155,11 @@ func (a *arrival) load(s session, attempt uint64) error {
 	for batch := range slices.Chunk(changes, 6) {
 		target := cutover.Target(t)
 		target.Attempt = attempt
-		txn := target.Txn(batch)
+		txn, imported := target.Txn(batch)
 		if err := s.AsRoot(s.t.Context(), func(permit uint64) error {
-			err := cutover.Target(s.tenant()).Check(txn)
+			err := cutover.Target(s.tenant()).Check(txn, imported)
 			if err == nil {
-				_, err = s.run(&mvcc.Request{Txn: txn, Permit: permit})
+				_, err = s.run(&mvcc.Request{Txn: txn, Import: imported, Permit: permit})
 			}
 			return err
 		}); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // This file checks what nodes hold while replicas come and go.
@@ -121,7 +122,7 @@ func (n *simNode) checkGarbage() error {
 	if c.MVCC.GC.Thresholds().Exceeds(c.MVCC.GC.Removed()) || len(damaged) > 0 || !c.Ranges.Eraser.Idle() {
 		return nil
 	}
-	left, err := c.MVCC.Garbage()
+	left, err := history.Garbage(c.MVCC.GC, c.MVCC.Sizes)
 	if err == nil && left != 0 {
 		err = fmt.Errorf("node %d: %d versions are left by the compaction at %v", n.index, left, c.MVCC.GC.Thresholds())
 	}

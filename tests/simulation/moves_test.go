@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // newCalmWithSpare returns a calm world of four nodes with three replicas per range.
@@ -73,7 +74,7 @@ func TestCompactionsDuringAMove(t *testing.T) {
 			compact()
 		})
 		must(t, c.until("the compaction", 3*time.Second, func() bool { compact(); return !to.core.Compactor.Waiting() }))
-		left, err := to.core.MVCC.Garbage()
+		left, err := history.Garbage(to.core.MVCC.GC, to.core.MVCC.Sizes)
 		must(t, err)
 		return left
 	}

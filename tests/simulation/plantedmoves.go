@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // eraseListed erases a replica that its range still counts on, after a restart. Under
@@ -43,11 +44,7 @@ func (n *simNode) forgetByFeed() (err error) {
 	if n.w.opt.Plant != ForgottenByFeed || c.Keyspace.Ranges.Arriving() == 0 {
 		return nil
 	}
-	err = c.MVCC.SetForgotten(min(c.Compactor.Wanted(), c.Frontier.Complete(nil, nil), c.MVCC.PendingFrom()-1))
-	for done := false; err == nil && !done && !c.MVCC.Reindexing(); {
-		done, err = c.MVCC.CompactStep(100)
-	}
-	return err
+	return history.Compact(c.MVCC.GC, min(c.Compactor.Wanted(), c.Frontier.Complete(nil, nil), c.MVCC.PendingFrom()-1), 100, c.MVCC.Reindexing)
 }
 
 // readErasedHistory answers a read of history as the node's own index would after it has erased

@@ -48,8 +48,8 @@ func TestImportSurvivesFailovers(t *testing.T) {
 		granted := false
 		e.home().core.Client.GrantLease("root", 0, e.tenant(name).LeaseBase()+1, 10, func(a *placementpb.LeaseAnswer, err error) { granted = err == nil && !a.Refused })
 		e.until(t, time.Minute, "the lease", func() bool { return granted })
-		txn := importmark.Target{Attempt: 7, Prefix: e.tenant(name).Prefix, Leases: leaseowner.Mapping(e.tenant(name))}.Txn([]importmark.Change{{Key: []byte("k"), CreateRevision: 5, Version: 9, Lease: 1}})
-		written := e.write(&mvcc.Request{Txn: txn})
+		txn, imported := importmark.Target{Attempt: 7, Prefix: e.tenant(name).Prefix, Leases: leaseowner.Mapping(e.tenant(name))}.Txn([]importmark.Change{{Key: []byte("k"), CreateRevision: 5, Version: 9, Lease: 1}})
+		written := e.write(&mvcc.Request{Txn: txn, Import: imported})
 		e.pass(t, 19*time.Second)
 
 		end := &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_END_IMPORT, Tenant: named}

@@ -227,11 +227,11 @@ func (c *Copy) commit(t *background.Task, changes []importmark.Change) error {
 	}
 	if err := c.permitted(t, func(closed *placementpb.Tenant, permit uint64) error {
 		target := cutover.Target(closed)
-		txn := target.Txn(changes)
-		if err := target.Check(txn); err != nil {
+		txn, imported := target.Txn(changes)
+		if err := target.Check(txn, imported); err != nil {
 			return err
 		}
-		res, err := c.node.runAdmitted(t, closed, &mvcc.Request{Txn: txn, Permit: permit})
+		res, err := c.node.runAdmitted(t, closed, &mvcc.Request{Txn: txn, Import: imported, Permit: permit})
 		if err == nil {
 			c.written = max(c.written, res.Response().GetHeader().GetRevision())
 		}

@@ -1,33 +1,19 @@
-// Package importmark has what a tenant's import (R18) adds to etcd's messages, in fields that etcd does not
-// define: the transaction that sets keys to their state at the source, the origin of the versions that it writes,
-// and the mark on compares with the source's revisions.
+// Package importmark has what a tenant's import (R18) adds to etcd's requests and versions: the numbers that its
+// transactions give to keys, the origin of the versions that they write, and the meaning of mod revisions afterwards.
 package importmark
 
 import (
-	"encoding/binary"
 	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
 )
 
-const (
-	// Field is the number of the mark in every message.
-	Field protowire.Number = 7005
-	// SourceField follows it. It has the source's mod revisions in a key-value or a transaction, and asks for them in
-	// a range or a compare.
-	SourceField protowire.Number = 7006
-	// LostField is in a range or a compare that uses source revisions, and names one. It has the revision at which
-	// the import has ended. A version up to that without a source revision has lost it.
-	LostField protowire.Number = 7007
-	// MaxNumber bounds the revision and the key versions of a source, so that no import uses them up.
-	MaxNumber = 1 << 50
-)
+// MaxNumber bounds the revision and the key versions of a source, so that no import uses them up.
+const MaxNumber = 1 << 50
 
 // Errors of Check.
 var (
@@ -51,6 +37,15 @@ func ChangeOf(kv *mvccpb.KeyValue) Change {
 // not keep mod revisions.
 type Numbers struct{ CreateRevision, SourceRevision, Version int64 }
 
+// Import makes a transaction one that sets keys to their state at the source.
+type Import struct {
+	Attempt uint64
+	// Puts has the numbers of each put, in order.
+	Puts []Numbers
+	// SourceRevisions is that of Target.
+	SourceRevisions bool
+}
+
 // Target is a tenant that an attempt is loading.
 type Target struct {
 	Attempt uint64
@@ -63,13 +58,12 @@ type Target struct {
 
 // Txn returns the transaction that brings each key to its last change. A repeat of it changes nothing. It must pass
 // Check before it runs.
-func (t Target) Txn(changes []Change) *pb.TxnRequest {
+func (t Target) Txn(changes []Change) (*pb.TxnRequest, *Import) {
 	last := make(map[string]int, len(changes))
 	for i, c := range changes {
 		last[string(c.Key)] = i
 	}
-	txn, mark := &pb.TxnRequest{}, binary.BigEndian.AppendUint64(nil, t.Attempt)
-	var sources []byte
+	txn, imported := &pb.TxnRequest{}, &Import{Attempt: t.Attempt, SourceRevisions: t.SourceRevisions}
 	for i, c := range changes {
 		if last[string(c.Key)] != i {
 			continue
@@ -79,47 +73,24 @@ func (t Target) Txn(changes []Change) *pb.TxnRequest {
 			op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}
 		} else {
 			op.Request = &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: c.Value, Lease: t.Leases.Stored(c.Lease)}}
-			mark = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(mark, uint64(c.CreateRevision)), uint64(c.Version))
-			sources = binary.BigEndian.AppendUint64(sources, uint64(c.ModRevision))
+			n := Numbers{CreateRevision: c.CreateRevision, Version: c.Version}
+			if t.SourceRevisions {
+				n.SourceRevision = c.ModRevision
+			}
+			imported.Puts = append(imported.Puts, n)
 		}
 		txn.Success = append(txn.Success, op)
 	}
-	unknown := protowire.AppendBytes(protowire.AppendTag(nil, Field, protowire.BytesType), mark)
-	if t.SourceRevisions {
-		unknown = protowire.AppendBytes(protowire.AppendTag(unknown, SourceField, protowire.BytesType), sources)
-	}
-	txn.ProtoReflect().SetUnknown(unknown)
-	return txn
-}
-
-// Of returns the attempt of an import's transaction, and the numbers of its puts. Any other, or nil, is not marked.
-func Of(txn *pb.TxnRequest) (attempt uint64, puts []Numbers, marked bool) {
-	if txn == nil {
-		return 0, nil, false
-	}
-	mark, _ := protowire.ConsumeBytes(markOf(txn, Field, protowire.BytesType))
-	if len(mark)%16 != 8 {
-		return 0, nil, false
-	}
-	sources, _ := protowire.ConsumeBytes(markOf(txn, SourceField, protowire.BytesType))
-	for n := range slices.Chunk(mark[8:], 16) {
-		put := Numbers{CreateRevision: int64(binary.BigEndian.Uint64(n)), Version: int64(binary.BigEndian.Uint64(n[8:]))}
-		if len(sources) >= 8 {
-			put.SourceRevision = int64(binary.BigEndian.Uint64(sources))
-			sources = sources[8:]
-		}
-		puts = append(puts, put)
-	}
-	return binary.BigEndian.Uint64(mark), puts, true
+	return txn, imported
 }
 
 // Check accepts what Txn has made, if it has no revision above the ceiling. A replica cannot apply a version that
 // is older than the revisions that it names.
-func (t Target) Check(txn *pb.TxnRequest) error {
-	named, puts, marked := Of(txn)
-	if !marked || named != t.Attempt {
+func (t Target) Check(txn *pb.TxnRequest, imported *Import) error {
+	if imported.Attempt != t.Attempt {
 		return ErrOver
 	}
+	puts := imported.Puts
 	for _, op := range txn.Success {
 		switch d := op.GetRequestDeleteRange(); {
 		case d != nil && len(d.RangeEnd) == 0:
@@ -145,37 +116,4 @@ func (t Target) allows(n Numbers) bool {
 		return n.SourceRevision >= n.CreateRevision
 	}
 	return n.SourceRevision == 0
-}
-
-// markOf returns what follows the tag of a message's mark, or nil.
-func markOf(m proto.Message, field protowire.Number, want protowire.Type) []byte {
-	for unknown := m.ProtoReflect().GetUnknown(); len(unknown) > 0; {
-		number, kind, n := protowire.ConsumeTag(unknown)
-		if n < 0 {
-			break
-		}
-		if number == field && kind == want {
-			return unknown[n:]
-		}
-		size := protowire.ConsumeFieldValue(number, kind, unknown[n:])
-		if size < 0 {
-			break
-		}
-		unknown = unknown[n+size:]
-	}
-	return nil
-}
-
-// number returns a mark that is a number, or 0.
-func number(m proto.Message, field protowire.Number) uint64 {
-	n, _ := protowire.ConsumeVarint(markOf(m, field, protowire.VarintType))
-	return n
-}
-
-// addNumber adds a mark to a message that lacks it.
-func addNumber(m proto.Message, field protowire.Number, n uint64) {
-	const markBytes = 3 + binary.MaxVarintLen64
-	fields := m.ProtoReflect()
-	unknown := append(make([]byte, 0, len(fields.GetUnknown())+markBytes), fields.GetUnknown()...)
-	fields.SetUnknown(protowire.AppendVarint(protowire.AppendTag(unknown, field, protowire.VarintType), n))
 }

@@ -44,7 +44,7 @@ func (o Origin) Mark(kv *mvccpb.KeyValue) {
 	if o == Ordinary {
 		return
 	}
-	// Release 0.6.0 looks for the origin only in the first field.
+	// The origin is the first field. Their order is part of a snapshot's bytes.
 	source := SourceOf(kv)
 	kv.ProtoReflect().SetUnknown(nil)
 	addNumber(kv, Field, uint64(o))

@@ -2,7 +2,6 @@ package importmark
 
 import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 )
 
 // This file has the marks of a version's source revision: the mod revision that it had at the source of its import.
@@ -24,12 +23,6 @@ func Shown(kv *mvccpb.KeyValue) int64 {
 	}
 	return kv.ModRevision
 }
-
-// UseShown makes a new range filter and sort by Shown, or a new compare apply to it.
-func UseShown(request proto.Message) { addNumber(request, SourceField, 1) }
-
-// UsesShown is the inverse of UseShown. The request may be a nil pointer.
-func UsesShown(request proto.Message) bool { return number(request, SourceField) != 0 }
 
 // AllowsSource reports whether a put of this origin can have a source revision, which may be 0, beside its other numbers.
 func (o Origin) AllowsSource(source, createRevision, version, revision int64) bool {
