@@ -20,6 +20,8 @@ import (
 type Options struct {
 	// Dial checks the settings and does not wait.
 	Dial func(*adminpb.FollowSource) (Source, error)
+	// NoTasks starts no follower task, for a test that writes the copy itself or has no source.
+	NoTasks bool
 	// Load has no Progress: the follower sets its own.
 	Load load.Options
 	// PageKeys bounds a page of the comparison. 0 means 4,096.

@@ -22,6 +22,9 @@ const (
 // Start starts the follower task of a member. It works while its node is the sequencer's, and only
 // waits in a cluster that does not follow.
 func Start(g *background.Group, cfg Config) {
+	if cfg.NoTasks {
+		return
+	}
 	f := &follower{Config: cfg, newTarget: newClusterCopy}
 	cfg.Cluster.Notify(&f.changed)
 	g.Go(func(t *background.Task) {

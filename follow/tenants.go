@@ -123,6 +123,9 @@ func (m *Tenants) reserve(tenant uint64) (release func(), _ error) {
 
 // Start starts a member's follower tasks, with the options of the cluster's. A tenant has one while its move is open.
 func (m *Tenants) Start(g *background.Group, opts Options) {
+	if opts.NoTasks {
+		return
+	}
 	opts.PageKeys = cmp.Or(opts.PageKeys, tenantPageKeys)
 	g.Go(func(t *background.Task) {
 		for running := true; running; running = t.Wait(&m.changed, background.Forever) {

@@ -75,7 +75,7 @@ func (f fixture) cluster(nodes int, opt testcluster.Options) *testcluster.Cluste
 	}
 	tune := opt.Tune
 	opt.Tune = func(c *node.CoreConfig) {
-		c.Follow.Dial = nil // no follower task: the test is the writer
+		c.Follow.NoTasks = true // the test is the writer
 		if tune != nil {
 			tune(c)
 		}

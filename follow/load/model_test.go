@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -407,4 +408,8 @@ func inMemory(all []mvcc.Version) func(visit func(*mvcc.Version) error) error {
 		}
 		return nil
 	}
+}
+
+func comparePlaces(a, b mvcc.Place) int {
+	return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Sub, b.Sub))
 }

@@ -74,10 +74,6 @@ type Skipped struct{ After, Through int64 }
 
 func (s Skipped) contains(revision int64) bool { return s.After < revision && revision <= s.Through }
 
-func comparePlaces(a, b mvcc.Place) int {
-	return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Sub, b.Sub))
-}
-
 // Options configure Receive and Load.
 type Options struct {
 	// Space holds the snapshot, and the sorts that exceed SortBytes.

@@ -199,7 +199,7 @@ proxy/console          proxy/audit proto/adminpb                                
 proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb proto/lockpb proto/placementpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/standby          internal/upstream proto/placementpb                 !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/internal/movein  proto/adminpb mvcc mvcc/spans proto/placementpb proxy/standby  !net !os
 proxy/gateway          proxy/internal/largejson proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            proxy/internal/joining internal/storage/gc internal/process/invariants mvcc mvcc/spans proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2

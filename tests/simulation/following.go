@@ -110,10 +110,10 @@ func (f *following) pace() {
 	}
 }
 
-// followOptions returns no dialer in a world without a source.
+// followOptions starts no follower in a world without a source.
 func (w *world) followOptions(n *simNode) follow.Options {
 	if !w.opt.Follow && !w.opt.LiveMove {
-		return follow.Options{}
+		return follow.Options{NoTasks: true}
 	}
 	batchBytes := []int{4000, 16_000, 0}[w.opt.Seed%3]
 	if w.opt.LargeValues {

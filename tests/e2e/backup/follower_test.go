@@ -57,7 +57,7 @@ type follower struct {
 func withoutTask(opt testcluster.Options) testcluster.Options {
 	tune := opt.Tune
 	opt.Tune = func(c *node.CoreConfig) {
-		if c.Follow.Dial = nil; tune != nil {
+		if c.Follow.NoTasks = true; tune != nil {
 			tune(c)
 		}
 	}
