@@ -6,6 +6,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -44,7 +45,7 @@ func (a *Admission) keepIntroducing(t *background.Task, node uint64, carry Carri
 			err = a.Take(node, resp)
 		}
 		switch {
-		case err == nil, isClosed(a.ready), a.cfg.Members.Excluded() != nil:
+		case err == nil, waits.Closed(a.ready), a.cfg.Members.Excluded() != nil:
 			return
 		case errors.As(err, new(otherDirectoryError)):
 			if wiped.Begins(err) {

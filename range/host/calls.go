@@ -22,7 +22,7 @@ func (h *Host) Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.R
 		if m != nil {
 			m.Wrote(rangeID, req, time.Since(began), a.Err)
 		}
-		if a.Err != nil && !a.NoEffect {
+		if !a.NoEffect {
 			a.Err = h.errorOf(rangeID, a.Err)
 		}
 		done(res, a)
@@ -49,12 +49,7 @@ func (h *Host) Unlatch(rangeID uint64, owner *placementpb.TxnID) {
 
 // Await waits for the local replica.
 func (h *Host) Await(rangeID, epoch uint64, rev int64, done func(error)) {
-	h.Readers.Await(rangeID, epoch, rev, func(err error) {
-		if err != nil {
-			err = h.errorOf(rangeID, err)
-		}
-		done(err)
-	})
+	h.Readers.Await(rangeID, epoch, rev, func(err error) { done(h.errorOf(rangeID, err)) })
 }
 
 // PrepareSplit cuts the counts at the key.

@@ -19,10 +19,10 @@ func IsDamage(err error) bool {
 	return engine.IsDamage(err) || errors.Is(err, replica.ErrCorrupt)
 }
 
-// viewError maps an error of a read. It passes mvcc's own errors, and that the client has
+// viewError maps an error of a read. It passes nil, mvcc's own errors, and that the client has
 // left, as they are.
 func (h *Host) viewError(pieces []rangepb.Piece, err error) error {
-	if errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+	if err == nil || errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	var id uint64
@@ -38,8 +38,11 @@ func (h *Host) viewError(pieces []rangepb.Piece, err error) error {
 }
 
 // errorOf is ErrorOf for who can ask other nodes: it says Damaged of a replica that is
-// damaged, if they have one.
+// damaged, if they have one. It passes nil.
 func (h *Host) errorOf(rangeID uint64, err error) error {
+	if err == nil {
+		return nil
+	}
 	out := ErrorOf(rangeID, err)
 	var re *rangepb.Error
 	if errors.As(out, &re) && re.Kind == rangepb.Corrupt && h.cfg.Elsewhere(rangeID) {

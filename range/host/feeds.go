@@ -20,10 +20,7 @@ func (h *Host) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit
 		}
 		return guard{h, pieces}.checkEvents(err)
 	}, nil)
-	if err != nil {
-		return mvcc.EventsPart{}, h.viewError(pieces, err)
-	}
-	return part, nil
+	return part, h.viewError(pieces, err)
 }
 
 // FeedChunk reads the next chunk of a range's feed from the revision index. Skipped: it
@@ -34,10 +31,7 @@ func (h *Host) FeedChunk(rangeID uint64, after int64, limit mvcc.EventsLimit) (c
 		chunk, events, skipped, err = h.History.chunk(rangeID, after, limit)
 		return err
 	}, nil)
-	if err != nil {
-		return rangepb.FeedChunk{}, nil, false, h.errorOf(rangeID, err)
-	}
-	return chunk, events, skipped, nil
+	return chunk, events, skipped, h.errorOf(rangeID, err)
 }
 
 // PendingOf returns the deletions of keys of a range whose events the history does not

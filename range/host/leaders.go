@@ -20,12 +20,7 @@ func (l Leaders) Transfer(rangeID, node uint64, done func(error)) {
 		done(&rangepb.Error{Kind: rangepb.NotLeader, RangeID: rangeID})
 		return
 	}
-	l.host.Store.Post(rangeID, &replica.Transfer{Node: node, Done: func(err error) {
-		if err != nil {
-			err = l.host.errorOf(rangeID, err)
-		}
-		done(err)
-	}})
+	l.host.Store.Post(rangeID, &replica.Transfer{Node: node, Done: func(err error) { done(l.host.errorOf(rangeID, err)) }})
 }
 
 // leavingAtOnce is how many ranges are handed over side by side. Writers wait for an

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/snapshot"
@@ -72,7 +73,7 @@ func (s *Snapshots) Demand(rangeID uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.mu.sending[rangeID] {
-		if o.IsUrgent() && !isClosed(o.demanded) {
+		if o.IsUrgent() && !waits.Closed(o.demanded) {
 			close(o.demanded)
 		}
 	}
@@ -86,7 +87,7 @@ func (o *OutgoingSnapshot) Demanded() <-chan struct{} { return o.demanded }
 func (o *OutgoingSnapshot) Urgent() <-chan struct{} { return o.urgent }
 
 // IsUrgent reports whether Urgent is closed.
-func (o *OutgoingSnapshot) IsUrgent() bool { return isClosed(o.urgent) }
+func (o *OutgoingSnapshot) IsUrgent() bool { return waits.Closed(o.urgent) }
 
 // IsMove reports whether the snapshot adds a replica to a range that has so many working voters already.
 func (o *OutgoingSnapshot) IsMove(wantedVoters int) bool {
@@ -102,15 +103,6 @@ func (o *OutgoingSnapshot) IsMove(wantedVoters int) bool {
 		voters++
 	}
 	return d != nil && voters >= wantedVoters
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 var errStale = errors.New("host: the range itself takes a snapshot")

@@ -36,7 +36,7 @@ func (h *Host) pinAbove(rev int64, floors gc.Thresholds, pieces []rangepb.Piece)
 	case err != nil:
 		return nil, h.viewError(pieces, err)
 	case errors.Is(failed, mvcc.ErrPending):
-		return nil, h.hashError(rev, pieces[0].Start, pieces, failed) // This hurries the materialiser.
+		return nil, h.viewError(pieces, h.hashError(rev, pieces[0].Start, pieces, failed)) // This hurries the materialiser.
 	case failed != nil:
 		return nil, h.viewError(pieces, failed)
 	}

@@ -32,64 +32,40 @@ func (h *Host) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error) {
 
 // HashVersions gives hasher the versions of the pieces in the local engine.
 func (h *Host) HashVersions(rev, compacted int64, pieces []rangepb.Piece, hasher *mvcc.Hasher) error {
-	var failed error
-	err := h.Readers.Steady(pieces, func() error {
+	return h.viewError(pieces, h.Readers.Steady(pieces, func() error {
 		for _, p := range pieces {
 			if err := h.cfg.MVCC.HashVersions(p.Start, p.End, rev, compacted, hasher); err != nil {
-				failed = h.hashError(rev, p.Start, pieces, err)
-				return failed
+				return h.hashError(rev, p.Start, pieces, err)
 			}
 		}
 		return nil
 	}, func() error {
-		failed = nil
 		return replica.ErrNotResolved // what the hasher has cannot be taken back
-	})
-	if err == nil || failed != nil {
-		return failed
-	}
-	return h.viewError(pieces, err)
+	}))
 }
 
 // HashEntries returns a part of what HashVersions gives to a hasher; see
 // mvcc.Store.HashEntries.
-func (h *Host) HashEntries(rev, compacted int64, piece rangepb.Piece, window mvcc.HashWindow, limit int, pause func() error) ([]mvcc.HashEntry, []byte, error) {
+func (h *Host) HashEntries(rev, compacted int64, piece rangepb.Piece, window mvcc.HashWindow, limit int, pause func() error) (entries []mvcc.HashEntry, next []byte, err error) {
 	pieces := []rangepb.Piece{piece}
-	var entries []mvcc.HashEntry
-	var next []byte
-	var failed error
-	err := h.Readers.Steady(pieces, func() error {
-		var err error
-		failed = nil
-		if entries, next, err = h.cfg.MVCC.HashEntries(piece.Start, piece.End, rev, compacted, window, limit, pause); err != nil {
-			failed = h.hashError(rev, piece.Start, pieces, err)
-		}
-		return failed
+	err = h.Readers.Steady(pieces, func() (err error) {
+		entries, next, err = h.cfg.MVCC.HashEntries(piece.Start, piece.End, rev, compacted, window, limit, pause)
+		return h.hashError(rev, piece.Start, pieces, err)
 	}, nil)
-	switch {
-	case failed != nil:
-		return nil, nil, failed
-	case err != nil:
-		return nil, nil, h.viewError(pieces, err)
-	}
-	return entries, next, nil
+	return entries, next, h.viewError(pieces, err)
 }
 
-// hashError notes which revision is waited for, and maps the error of the piece that
-// begins at key.
+// hashError notes which revision is waited for, and guards the piece that begins at key.
 func (h *Host) hashError(rev int64, key []byte, pieces []rangepb.Piece, err error) error {
 	if errors.Is(err, mvcc.ErrPending) {
 		h.awaitDeletions(rev)
 	}
-	return h.viewError(pieces, guard{h, pieces}.check(key, err))
+	return guard{h, pieces}.check(key, err)
 }
 
 // Check makes the checks of View alone (R5).
 func (h *Host) Check(pieces []rangepb.Piece) error {
-	if err := h.Readers.Check(pieces...); err != nil {
-		return h.viewError(pieces, err)
-	}
-	return nil
+	return h.viewError(pieces, h.Readers.Check(pieces...))
 }
 
 // Resolved returns what the replica of a range has resolved; ok is false if there is none
@@ -103,10 +79,7 @@ func (h *Host) HalfKey(p rangepb.Piece) ([]byte, error) {
 		return nil, err
 	}
 	key, err := h.cfg.MVCC.HalfKey(p.Start, p.End)
-	if err != nil {
-		return nil, h.viewError(pieces, guard{h, pieces}.check(p.Start, err))
-	}
-	return key, nil
+	return key, h.viewError(pieces, guard{h, pieces}.check(p.Start, err))
 }
 
 // LeaseKeys returns keys of the piece that are attached to a lease in the newest state of
@@ -117,10 +90,7 @@ func (h *Host) LeaseKeys(lease int64, p rangepb.Piece, limit int) (keys [][]byte
 		keys, next, err = mvcc.LeaseKeys(h.cfg.MVCC.Latest(), lease, p.Start, p.End, limit)
 		return guard{h, pieces}.check(p.Start, err)
 	}, nil)
-	if err != nil {
-		return nil, nil, h.viewError(pieces, err)
-	}
-	return keys, next, nil
+	return keys, next, h.viewError(pieces, err)
 }
 
 // guard stops the replica whose data a read finds damaged: from then on the
@@ -146,18 +116,13 @@ func (g guard) check(key []byte, err error) error {
 
 // checkEvents is check for who reads events: damage of the revision index stops no replica.
 func (g guard) checkEvents(err error) error {
-	var of *mvcc.KeyError
-	if err == nil || !engine.IsDamage(err) || errors.As(err, &of) {
-		return g.check(keyOf(of), err)
+	if of, ok := errors.AsType[*mvcc.KeyError](err); ok {
+		return g.check(of.Key, err)
+	}
+	if !engine.IsDamage(err) {
+		return g.check(nil, err)
 	}
 	return &rangepb.Error{Kind: rangepb.Corrupt, RangeID: g.pieces[0].RangeID, Err: err}
-}
-
-func keyOf(e *mvcc.KeyError) []byte {
-	if e == nil {
-		return nil
-	}
-	return e.Key
 }
 
 // rangeOf returns the range of the pieces that has the key.

@@ -251,10 +251,3 @@ func either(a, b context.Context) (context.Context, context.CancelFunc) {
 func closeWith(ctx context.Context, conn net.Conn) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { _ = conn.Close() })
 }
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
@@ -58,7 +59,7 @@ func (n *Network) keepRoutes() {
 			}
 		}
 		for _, id := range n.table.Probes() {
-			signal(n.peers[id].due)
+			waits.Wake(n.peers[id].due)
 		}
 		n.mu.Unlock()
 		for _, c := range changes {
@@ -204,7 +205,7 @@ func (n *Network) answerProbes(from *peer, conn net.Conn) error {
 	if err := reply(conn, accepted); err != nil {
 		return err
 	}
-	signal(from.seen)
+	waits.Wake(from.seen)
 	var answer []byte
 	for reader := bufio.NewReader(conn); ; {
 		sought, err := readIDs[uint8](reader)
@@ -214,7 +215,7 @@ func (n *Network) answerProbes(from *peer, conn net.Conn) error {
 		n.mu.Lock()
 		ids, probeNow := n.table.Asked(sought)
 		for _, id := range probeNow {
-			signal(n.peers[id].due)
+			waits.Wake(n.peers[id].due)
 		}
 		n.mu.Unlock()
 		answer = appendIDs(binary.BigEndian.AppendUint16(answer[:0], uint16(len(ids))), ids)

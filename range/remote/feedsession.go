@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -66,12 +67,7 @@ func (s *Server) Feeds(stream grpc.BidiStreamingServer[rangepb.FeedsRequest, ran
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	ready := make(chan struct{}, 1)
-	session := s.OpenFeeds(func() {
-		select {
-		case ready <- struct{}{}:
-		default:
-		}
-	})
+	session := s.OpenFeeds(func() { waits.Wake(ready) })
 	defer session.Close()
 	go func() { // it ends with the stream
 		for {

@@ -78,24 +78,21 @@ func readHeads(view mvcc.View, keys [][]byte) ([][]byte, error) {
 // latchStream is the server's side of one stream of latches.
 type latchStream struct {
 	server *Server
-	wake   chan struct{} // of one element
+	ready  *outbox[*rangepb.NumberedLatchAnswer]
 
 	mu sync.Mutex
-	// unsent has the latch requests whose answers have not left, by number. ready has the answers that could.
+	// unsent has the latch requests whose answers have not left, by number.
 	unsent map[uint64]*rangepb.LatchRequest
-	ready  []*rangepb.NumberedLatchAnswer
 }
 
 // Latches takes and releases latches for another server. When the stream ends, it releases those whose
 // answers have not left. A commit may name any other (R7).
 func (s *Server) Latches(g rangepb.Latching_LatchesServer) error {
-	l := &latchStream{server: s, wake: make(chan struct{}, 1), unsent: map[uint64]*rangepb.LatchRequest{}}
-	ctx, cancel := context.WithCancel(g.Context())
-	var sending sync.WaitGroup
-	sending.Go(func() { l.send(ctx, g) })
+	l := &latchStream{server: s, unsent: map[uint64]*rangepb.LatchRequest{}}
+	var stop func()
+	l.ready, stop = startOutbox(g.Context(), s.cfg.Pacer, func(answers []*rangepb.NumberedLatchAnswer) error { return l.send(g, answers) })
 	err := l.receive(g)
-	cancel()
-	sending.Wait()
+	stop()
 	for _, m := range l.unsent { // in any order: each has its own owner or range
 		s.AbandonLatch(m)
 	}
@@ -143,13 +140,7 @@ func (l *latchStream) start(r *rangepb.NumberedLatch) error {
 // answer queues an answer. It does not block.
 func (l *latchStream) answer(a *rangepb.NumberedLatchAnswer) {
 	l.server.pending.Add(-1)
-	l.mu.Lock()
-	l.ready = append(l.ready, a)
-	l.mu.Unlock()
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	l.ready.add(a)
 }
 
 // forget returns the request with a number, if it took a latch. The end of the stream no longer releases that.
@@ -161,32 +152,13 @@ func (l *latchStream) forget(number uint64) *rangepb.LatchRequest {
 	return m
 }
 
-func (l *latchStream) takeReady() []*rangepb.NumberedLatchAnswer {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	ready := l.ready
-	l.ready = nil
-	return ready
-}
-
-// send sends a batch of answers in each turn, until ctx ends or the stream takes no more.
-func (l *latchStream) send(ctx context.Context, g rangepb.Latching_LatchesServer) {
-	loop := l.server.cfg.Pacer.NewLoop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.wake:
-		}
-		loop.AwaitTurn()
-		answers, began := l.takeReady(), time.Now()
-		for _, a := range answers {
-			if m := l.forget(a.Number); m != nil && time.Since(began) < headsTime {
-				l.server.AddHeads(m, a.Answer)
-			}
-		}
-		if len(answers) > 0 && g.Send(&rangepb.LatchesResponse{Answers: answers}) != nil {
-			return // Recv ends, too
+// send sends a batch of answers, with the heads that there is time for.
+func (l *latchStream) send(g rangepb.Latching_LatchesServer, answers []*rangepb.NumberedLatchAnswer) error {
+	began := time.Now()
+	for _, a := range answers {
+		if m := l.forget(a.Number); m != nil && time.Since(began) < headsTime {
+			l.server.AddHeads(m, a.Answer)
 		}
 	}
+	return g.Send(&rangepb.LatchesResponse{Answers: answers})
 }

@@ -1,13 +1,8 @@
 package remote
 
 import (
-	"context"
-	"sync"
-	"sync/atomic"
-
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -40,65 +35,27 @@ func (x *WriteResult) Encode() *rangepb.NumberedAnswer {
 	return m
 }
 
-// answers are those of one stream of writes that wait to be sent.
-type answers struct {
-	wake chan struct{} // of one element
-	// activity is the server's.
-	activity *atomic.Uint64
-	mu       sync.Mutex
-	list     []WriteResult
-}
-
-// add takes an answer. It does not block.
-func (q *answers) add(a WriteResult) {
-	q.mu.Lock()
-	q.list = append(q.list, a)
-	first := len(q.list) == 1
-	q.mu.Unlock()
-	if first {
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
-	}
-}
-
-func (q *answers) take() []WriteResult {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	list := q.list
-	q.list = nil
-	return list
-}
-
 // maxAnswersBytes is the size at which a message with answers is closed.
 const maxAnswersBytes = 1 << 20
 
-// send sends answers, a batch in each turn of the loop, until ctx ends or the stream takes no more.
-func (q *answers) send(ctx context.Context, loop *batching.Loop, g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse]) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-q.wake:
-		}
-		loop.AwaitTurn()
-		out, size := &rangepb.WritesResponse{}, 0
-		for _, x := range q.take() {
-			m := x.Encode()
-			out.Answers = append(out.Answers, m)
-			if size += len(m.Answer.GetResult()); size >= maxAnswersBytes {
-				if g.Send(out) != nil {
-					return // Recv ends, too
-				}
-				out, size = &rangepb.WritesResponse{}, 0
+// sendAnswers sends a batch of answers to writes.
+func (s *Server) sendAnswers(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse], list []WriteResult) error {
+	var (
+		answers []*rangepb.NumberedAnswer
+		size    int
+	)
+	for i := range list {
+		m := list[i].Encode()
+		answers = append(answers, m)
+		if size += len(m.Answer.GetResult()); size >= maxAnswersBytes || i == len(list)-1 {
+			if err := g.Send(&rangepb.WritesResponse{Answers: answers}); err != nil {
+				return err
 			}
+			answers, size = nil, 0
 		}
-		if len(out.Answers) > 0 && g.Send(out) != nil {
-			return
-		}
-		q.activity.Add(1)
 	}
+	s.writeActivity.Add(1)
+	return nil
 }
 
 // WriteActivity grows whenever forwarded writes arrive or their answers leave.
@@ -110,12 +67,8 @@ func (s *Server) Pending() int64 { return s.pending.Load() }
 // Writes gives writes to the leaders of ranges. One that is not understood is answered so
 // and disturbs no other. That the stream ends withdraws none.
 func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse]) error {
-	q := &answers{wake: make(chan struct{}, 1), activity: &s.writeActivity}
-	ctx, cancel := context.WithCancel(g.Context())
-	var sending sync.WaitGroup
-	sending.Go(func() { q.send(ctx, s.cfg.Pacer.NewLoop(), g) })
-	defer sending.Wait()
-	defer cancel()
+	q, stop := startOutbox(g.Context(), s.cfg.Pacer, func(list []WriteResult) error { return s.sendAnswers(g, list) })
+	defer stop()
 	add := q.add // bound once
 	for {
 		in, err := g.Recv()

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/codec/fields"
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -36,21 +37,8 @@ const (
 )
 
 func (k commandKind) String() string {
-	switch k {
-	case commandWrite:
-		return "write"
-	case commandResolve:
-		return "resolve"
-	case commandTxn:
-		return "txn"
-	case commandSplit:
-		return "split"
-	case commandMerge:
-		return "merge"
-	case commandDeposit:
-		return "deposit"
-	case commandDiscard:
-		return "discard"
+	if commandWrite <= k && k <= commandDiscard {
+		return [...]string{"write", "resolve", "txn", "split", "merge", "deposit", "discard"}[k-commandWrite]
 	}
 	return fmt.Sprintf("command(%d)", byte(k))
 }
@@ -166,7 +154,7 @@ func appendCommand(dst []byte, c command) []byte {
 // entryReader decodes an entry step by step without allocating per command.
 type entryReader struct {
 	entryHeader
-	rest []byte
+	in   fields.Reader
 	done bool // a split was read: nothing may follow
 }
 
@@ -174,107 +162,62 @@ type entryReader struct {
 // *durable.NewerFormatError.
 func openEntry(data []byte) (entryReader, error) {
 	var r entryReader
-	if len(data) > maxEntryBytes {
+	if len(data) == 0 || len(data) > maxEntryBytes {
 		return r, fmt.Errorf("%w: %d bytes", errBadEntry, len(data))
-	}
-	if len(data) == 0 {
-		return r, fmt.Errorf("%w: empty", errBadEntry)
 	}
 	if data[0] > entryFormat {
 		return r, &durable.NewerFormatError{What: "raft entry", Format: uint32(data[0]), Known: entryFormat}
 	}
-	if data[0] != entryFormat {
-		return r, fmt.Errorf("%w: format %d", errBadEntry, data[0])
-	}
-	r.rest = data[1:]
-	for _, f := range []*uint64{&r.term, &r.epoch, &r.seq} {
-		var err error
-		if *f, err = r.uvarint(); err != nil {
-			return r, err
-		}
+	r.in.Rest = data[1:]
+	r.term, r.epoch, r.seq = r.in.Uvarint(), r.in.Uvarint(), r.in.Uvarint()
+	if data[0] != entryFormat || r.in.Bad {
+		return r, fmt.Errorf("%w: a bad header of format %d", errBadEntry, data[0])
 	}
 	return r, nil
 }
 
 // next decodes the next command. ok is false at the end of the entry.
 func (r *entryReader) next() (c command, ok bool, err error) {
-	if len(r.rest) == 0 {
+	in := &r.in
+	if len(in.Rest) == 0 {
 		return c, false, nil
 	}
 	if r.done {
-		return c, false, fmt.Errorf("%w: %d bytes after a split", errBadEntry, len(r.rest))
+		return c, false, fmt.Errorf("%w: %d bytes after a split", errBadEntry, len(in.Rest))
 	}
-	c.kind = commandKind(r.rest[0])
-	r.rest = r.rest[1:]
-	rev, err := r.uvarint()
-	if err != nil {
-		return c, false, err
-	}
-	c.revision = int64(rev)
-	if c.revision < 0 {
-		return c, false, fmt.Errorf("%w: revision %d", errBadEntry, rev)
-	}
+	c.kind, c.revision = commandKind(in.Byte()), int64(in.Uvarint())
 	switch c.kind {
 	case commandResolve:
-		return c, true, nil
-	case commandWrite, commandDeposit, commandDiscard:
-	case commandTxn, commandSplit, commandMerge:
-		if c.metaIndex, err = r.uvarint(); err != nil {
-			return c, false, err
-		}
+	case commandWrite:
+		c.effects = r.body()
+	case commandTxn:
+		c.metaIndex, c.effects = in.Uvarint(), r.body()
+	case commandDeposit, commandDiscard:
+		c.deposit, err = deposit.Decode(r.body())
+	case commandSplit:
+		r.done, c.metaIndex, c.split = true, in.Uvarint(), new(placementpb.DecidedSplit)
+		err = proto.Unmarshal(r.body(), c.split)
+		in.Bad = in.Bad || c.split.Left == nil || c.split.Right == nil || len(c.split.Key) == 0
+	case commandMerge:
+		r.done, c.metaIndex, c.merge = true, in.Uvarint(), new(placementpb.Merge)
+		err = proto.Unmarshal(r.body(), c.merge)
+		in.Bad = in.Bad || c.merge.Merged == nil || c.merge.Right == nil || c.merge.Revision != c.revision
 	default:
 		return c, false, fmt.Errorf("%w: unknown command %d", errBadEntry, c.kind)
 	}
-	body, err := r.body()
-	if err != nil {
-		return c, false, err
-	}
-	if c.kind == commandMerge {
-		r.done, c.merge = true, new(placementpb.Merge)
-		if err := proto.Unmarshal(body, c.merge); err != nil || c.merge.Merged == nil || c.merge.Right == nil || c.merge.Revision != c.revision {
-			return c, false, fmt.Errorf("%w: unreadable or incomplete merge", errBadEntry)
-		}
-		return c, true, nil
-	}
-	if c.kind == commandDeposit || c.kind == commandDiscard {
-		if c.deposit, err = deposit.Decode(body); err != nil {
-			return c, false, fmt.Errorf("%w: %w", errBadEntry, err)
-		}
-		return c, true, nil
-	}
-	if c.kind != commandSplit {
-		c.effects = body
-		return c, true, nil
-	}
-	r.done = true
-	c.split = new(placementpb.DecidedSplit)
-	if err := proto.Unmarshal(body, c.split); err != nil {
-		return c, false, fmt.Errorf("%w: split: %v", errBadEntry, err)
-	}
-	if c.split.Left == nil || c.split.Right == nil || len(c.split.Key) == 0 {
-		return c, false, fmt.Errorf("%w: incomplete split", errBadEntry)
+	switch {
+	case err != nil:
+		return c, false, fmt.Errorf("%w: %s: %w", errBadEntry, c.kind, err)
+	case in.Bad || c.revision < 0:
+		return c, false, fmt.Errorf("%w: an incomplete %s at revision %d", errBadEntry, c.kind, c.revision)
 	}
 	return c, true, nil
 }
 
-func (r *entryReader) uvarint() (uint64, error) {
-	v, n := binary.Uvarint(r.rest)
-	if n <= 0 {
-		return 0, fmt.Errorf("%w: bad number", errBadEntry)
+// body takes a length and so many bytes.
+func (r *entryReader) body() []byte {
+	if length := r.in.Take(4); length != nil {
+		return r.in.Take(uint64(binary.BigEndian.Uint32(length)))
 	}
-	r.rest = r.rest[n:]
-	return v, nil
-}
-
-func (r *entryReader) body() ([]byte, error) {
-	if len(r.rest) < 4 {
-		return nil, fmt.Errorf("%w: truncated length", errBadEntry)
-	}
-	n := binary.BigEndian.Uint32(r.rest)
-	if uint64(n) > uint64(len(r.rest)-4) {
-		return nil, fmt.Errorf("%w: %d bytes announced, %d left", errBadEntry, n, len(r.rest)-4)
-	}
-	body := r.rest[4 : 4+n : 4+n]
-	r.rest = r.rest[4+n:]
-	return body, nil
+	return nil
 }

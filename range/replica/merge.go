@@ -71,7 +71,7 @@ func (a *applier) applyMerge(b *pebble.Batch, m *placementpb.Merge) error {
 		applied.merge.Right.End = end
 	}
 	merged, clipped := clip.Descriptor(m.Merged, end)
-	if err := stageHeld(b, merged, clipped); err != nil {
+	if err := stageDescriptor(b, merged, clipped); err != nil {
 		return err
 	}
 	a.outcome.splits = append(a.outcome.splits, applied)

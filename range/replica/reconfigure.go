@@ -106,7 +106,7 @@ func (a *applier) ApplyConfChange(b *pebble.Batch, index, term uint64, conf *raf
 		if err != nil {
 			return fmt.Errorf("entry %d: %w", index, err)
 		}
-		if err := stageHeld(b, next, a.staged.clipped); err != nil {
+		if err := stageDescriptor(b, next, a.staged.clipped); err != nil {
 			return err
 		}
 		a.staged.desc = next

@@ -22,7 +22,7 @@ func TestRecordedDescriptor(t *testing.T) {
 	defer db.Close()
 	desc := &rangepb.RangeDescriptor{RangeId: 7, Start: []byte("a"), End: []byte("m"), Epoch: 3, Replicas: []*rangepb.Replica{{ReplicaId: 1, NodeId: 9}}}
 	b := db.NewBatch()
-	if err := stageDescriptor(b, desc); err != nil {
+	if err := stageDescriptor(b, desc, false); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Commit(pebble.NoSync); err != nil {

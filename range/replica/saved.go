@@ -47,7 +47,7 @@ func Stage(r pebble.Reader, b *pebble.Batch, nodeID uint64, desc *rangepb.RangeD
 	if err := raftlog.BootstrapWithLearners(r, b, desc.RangeId, voters, learners, appendRangeState(nil, resolved)); err != nil {
 		return false, fmt.Errorf("replica: begin range %d: %w", desc.RangeId, err)
 	}
-	return true, stageDescriptor(b, desc)
+	return true, stageDescriptor(b, desc, false)
 }
 
 // List returns the ids of the ranges that have a replica on the engine, in
@@ -106,25 +106,25 @@ const descriptorFormat = 1
 // descriptorRows says how it is sealed. The payload is the RangeDescriptor.
 var descriptorRows = durable.Rows{Format: descriptorFormat, BigEndian: true}
 
-func stageDescriptor(b *pebble.Batch, desc *rangepb.RangeDescriptor) error {
-	key := keys.Group(desc.RangeId, keys.KindDescriptor)
-	row, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(descriptorRows.Begin(nil), desc)
-	if err != nil {
-		return fmt.Errorf("replica: encode descriptor of range %d: %w", desc.RangeId, err)
+// DescriptorRow returns the row of the descriptor of a replica, which may be clipped.
+func DescriptorRow(desc *rangepb.RangeDescriptor, clipped bool) (raftlog.Row, error) {
+	key, rows := keys.Group(desc.RangeId, keys.KindDescriptor), descriptorRows
+	if clipped {
+		rows = clip.Rows
 	}
-	return b.Set(key, descriptorRows.Seal(row, 0, key), nil)
+	row, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(rows.Begin(nil), desc)
+	if err != nil {
+		return raftlog.Row{}, fmt.Errorf("replica: encode descriptor of range %d: %w", desc.RangeId, err)
+	}
+	return raftlog.Row{Key: key, Value: rows.Seal(row, 0, key)}, nil
 }
 
-// stageHeld stages the descriptor of a replica that may be clipped.
-func stageHeld(b *pebble.Batch, desc *rangepb.RangeDescriptor, clipped bool) error {
-	if !clipped {
-		return stageDescriptor(b, desc)
-	}
-	key, row, err := clip.Row(desc)
+func stageDescriptor(b *pebble.Batch, desc *rangepb.RangeDescriptor, clipped bool) error {
+	row, err := DescriptorRow(desc, clipped)
 	if err != nil {
 		return err
 	}
-	return b.Set(key, row, nil)
+	return b.Set(row.Key, row.Value, nil)
 }
 
 // DecodeDescriptor decodes the row of a replica's descriptor.

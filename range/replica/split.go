@@ -27,7 +27,7 @@ func (a *applier) applySplit(b *pebble.Batch, c *command) error {
 		}
 	}
 	left, clipped := clip.Descriptor(s.Left, held.End)
-	if err := stageHeld(b, left, clipped); err != nil {
+	if err := stageDescriptor(b, left, clipped); err != nil {
 		return err
 	}
 	a.outcome.splits = append(a.outcome.splits, appliedSplit{before: held, revision: c.revision})
@@ -50,7 +50,7 @@ func (a *applier) beginRight(b *pebble.Batch, right Saved) error {
 		return err
 	}
 	if right.Clipped {
-		err = stageHeld(b, d, true)
+		err = stageDescriptor(b, d, true)
 	}
 	if err == nil && marked {
 		err = StageCorruptMark(b, d.RangeId, d.ReplicaOn(a.nodeID).GetReplicaId())

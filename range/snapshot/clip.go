@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/internal/clip"
 	"github.com/hawser-kv/hawser/range/raftlog"
+	"github.com/hawser-kv/hawser/range/replica"
 )
 
 // removeFrom takes the keys from end on away from the replica that Clips describes (R11). One ingest
@@ -19,7 +20,7 @@ func (in *Incoming) removeFrom(db *pebble.DB, store *mvcc.Store, end []byte) err
 	if !clipped || kept.Span().IsEmpty() {
 		panic(fmt.Sprintf("snapshot: clip of %v at %q", d, end))
 	}
-	key, value, err := clip.Row(kept)
+	row, err := replica.DescriptorRow(kept, true)
 	if err != nil {
 		return err
 	}
@@ -29,7 +30,7 @@ func (in *Incoming) removeFrom(db *pebble.DB, store *mvcc.Store, end []byte) err
 		return err
 	}
 	in.header = &Header{Group: d.RangeId, HasData: true, Span: rangepb.Span{Start: end, End: d.Span().End}}
-	return in.install(db, store, []raftlog.Row{{Key: key, Value: value}})
+	return in.install(db, store, []raftlog.Row{row})
 }
 
 // clipStream narrows the stream to what ClipAt allows, and returns the descriptor row to install.
@@ -41,6 +42,6 @@ func (in *Incoming) clipStream(d *rangepb.RangeDescriptor, row []byte) ([]byte, 
 	}
 	in.header.Span = kept.Span()
 	_, in.keptUpper = mvcc.VersionSpan(kept.Start, kept.End)
-	_, row, err = clip.Row(kept)
-	return row, err
+	clippedRow, err := replica.DescriptorRow(kept, true)
+	return clippedRow.Value, err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/codec/fields"
 	"github.com/hawser-kv/hawser/internal/storage/outline"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -138,16 +139,16 @@ func (in *Incoming) begin(body []byte) error {
 }
 
 func (in *Incoming) takeRows(body []byte) error {
-	f := &fields{rest: body}
-	for len(f.rest) > 0 {
-		before := len(f.rest)
-		key, value := f.bytes(), f.bytes()
-		if f.bad || bytes.Compare(key, in.last) <= 0 {
+	f := &fields.Reader{Rest: body}
+	for len(f.Rest) > 0 {
+		before := len(f.Rest)
+		key, value := f.Bytes(), f.Bytes()
+		if f.Bad || bytes.Compare(key, in.last) <= 0 {
 			return fmt.Errorf("%w: row %x after %x", ErrStream, key, in.last)
 		}
 		in.last = append(in.last[:0], key...)
 		in.rows++
-		in.bytes += uint64(before - len(f.rest))
+		in.bytes += uint64(before - len(f.Rest))
 		var err error
 		switch {
 		case in.header.HasData && bytes.Compare(in.lower, key) <= 0 && bytes.Compare(key, in.upper) < 0:
@@ -213,8 +214,8 @@ func (in *Incoming) addVersion(key, value []byte) error {
 }
 
 func (in *Incoming) end(body []byte) error {
-	f := &fields{rest: body}
-	if rows, size := f.uvarint(), f.uvarint(); f.bad || len(f.rest) > 0 || rows != in.rows || size != in.bytes {
+	f := &fields.Reader{Rest: body}
+	if rows, size := f.Uvarint(), f.Uvarint(); !f.Done() || rows != in.rows || size != in.bytes {
 		return fmt.Errorf("%w: %d rows of %d bytes came, sent were %d of %d", ErrStream, in.rows, in.bytes, rows, size)
 	}
 	has := func(kind byte) bool {

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/codec/fields"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -151,34 +152,6 @@ func (h *Header) append(dst []byte) ([]byte, error) {
 	return protowire.AppendBytes(dst, m), nil
 }
 
-// fields reads the parts of a body.
-type fields struct {
-	rest []byte
-	bad  bool
-}
-
-func (f *fields) uvarint() uint64 {
-	v, n := binary.Uvarint(f.rest)
-	if n <= 0 {
-		f.bad, f.rest = true, nil
-		return 0
-	}
-	f.rest = f.rest[n:]
-	return v
-}
-
-// bytes aliases the body.
-func (f *fields) bytes() []byte {
-	n := f.uvarint()
-	if n > uint64(len(f.rest)) {
-		f.bad, f.rest = true, nil
-		return nil
-	}
-	b := f.rest[:n:n]
-	f.rest = f.rest[n:]
-	return b
-}
-
 // decodeHeader reads a header of any version.
 func decodeHeader(body []byte) (*Header, error) {
 	if len(body) > 0 && body[0] > floorsStreamVersion {
@@ -187,29 +160,24 @@ func decodeHeader(body []byte) (*Header, error) {
 	if len(body) < 1 || body[0] < streamVersion {
 		return nil, fmt.Errorf("%w: no header", ErrStream)
 	}
-	f, h := &fields{rest: body[1:]}, &Header{}
+	f, h := &fields.Reader{Rest: body[1:]}, &Header{}
 	if body[0] == floorsStreamVersion {
-		floors, err := gc.Decode(f.bytes())
-		h.Floors, f.bad = &floors, f.bad || err != nil
+		floors, err := gc.Decode(f.Bytes())
+		h.Floors, f.Bad = &floors, f.Bad || err != nil
 	}
-	h.Group, h.Floor = f.uvarint(), int64(f.uvarint())
-	switch f.uvarint() {
-	case 0:
-	case 1:
-		h.HasData = true
-	default:
-		f.bad = true
-	}
-	h.Span.Start = append([]byte(nil), f.bytes()...)
-	h.Span.End = append([]byte(nil), f.bytes()...)
+	h.Group, h.Floor = f.Uvarint(), int64(f.Uvarint())
+	hasData := f.Uvarint()
+	h.HasData = hasData == 1
+	h.Span.Start = append([]byte(nil), f.Bytes()...)
+	h.Span.End = append([]byte(nil), f.Bytes()...)
 	h.Message = new(raftpb.Message)
-	if err := proto.Unmarshal(f.bytes(), h.Message); err != nil {
+	if err := proto.Unmarshal(f.Bytes(), h.Message); err != nil {
 		return nil, fmt.Errorf("%w: header: %w", ErrStream, err)
 	}
 	h.DiskBytes = int64(min(h.Message.GetRejectHint(), maxDiskBytes))
 	h.Message.RejectHint = nil
 	index, term := h.Index()
-	if f.bad || len(f.rest) > 0 || h.Floor < 0 || h.Message.GetType() != raftpb.MsgSnap || index == 0 || term == 0 ||
+	if !f.Done() || hasData > 1 || h.Floor < 0 || h.Message.GetType() != raftpb.MsgSnap || index == 0 || term == 0 ||
 		len(h.Message.GetSnapshot().GetData()) > 0 || len(h.Message.GetSnapshot().GetMetadata().GetConfState().GetVoters()) == 0 {
 		return nil, fmt.Errorf("%w: malformed header", ErrStream)
 	}

@@ -103,7 +103,7 @@ func (q *bulkQueue) pop(n int) (released []outgoing) {
 func (p *peer) sendBulk(ctx context.Context) {
 	for ctx.Err() == nil {
 		p.mu.Lock()
-		n, _ := frameLength(p.mu.bulk.waiting, bulkFrameFactor*p.t.cfg.targetFrameBytes)
+		n := frameLength(p.mu.bulk.waiting, bulkFrameFactor*p.t.cfg.targetFrameBytes)
 		msgs := slices.Clone(p.mu.bulk.waiting[:n])
 		p.mu.Unlock()
 		if n == 0 {

@@ -9,6 +9,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // Control traffic has a connection of its own, so that it does not wait in the socket behind values.
@@ -69,7 +71,7 @@ func (c *controlLane) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.waiting) > 0 {
-		signal(c.wake)
+		waits.Wake(c.wake)
 	}
 }
 

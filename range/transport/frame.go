@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"hash/crc32"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/hawser-kv/hawser/internal/codec/fields"
 )
 
 // A frame is what one node sends to another at once:
@@ -36,32 +36,20 @@ const (
 // errFrame says that a frame is damaged or no frame.
 var errFrame = errors.New("bad frame")
 
-// NewerVersionError says that a frame is of a protocol that this release does not know.
-type NewerVersionError struct{ Version byte }
-
-func (e *NewerVersionError) Error() string {
-	return fmt.Sprintf("frame of protocol version %d; this release knows %d", e.Version, frameVersion)
-}
+// errNewerVersion says that a frame is of a protocol that this release does not know.
+var errNewerVersion = errors.New("frame of a newer protocol")
 
 // envelope says who sends a frame to whom.
 type envelope struct{ cluster, from, to uint64 }
 
-// Bits of the bitmap of fields, in the order of the fields.
+// The first bits of the bitmap of fields stand for the numbers of a message, in the order of appendMessage.
 const (
-	fieldFrom = 1 << iota
-	fieldTo
-	fieldTerm
-	fieldLogTerm
-	fieldIndex
-	fieldCommit
-	fieldVote
-	fieldRejectHint
-	fieldReject
-	fieldContext
-	fieldEntries
-	knownFields = 1<<iota - 1
+	numbers = 8
 
-	numbers = 8 // the fields before fieldReject
+	fieldReject  = 1 << numbers
+	fieldContext = fieldReject << 1
+	fieldEntries = fieldContext << 1
+	knownFields  = fieldEntries<<1 - 1
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -139,7 +127,7 @@ func appendMessage(dst []byte, group uint64, m *raftpb.Message) []byte {
 // it.
 func openFrame(b []byte) (e envelope, messages []byte, err error) {
 	if len(b) > 0 && b[0] > frameVersion {
-		return e, nil, &NewerVersionError{b[0]}
+		return e, nil, fmt.Errorf("%w: version %d; this release knows %d", errNewerVersion, b[0], frameVersion)
 	}
 	if len(b) < frameHeader+frameTrailer || b[0] != frameVersion {
 		return e, nil, fmt.Errorf("%w of %d bytes", errFrame, len(b))
@@ -171,71 +159,32 @@ type inboundEntry struct {
 
 // decoder reads the messages of a frame. A frame is from another node: no length in it
 // is believed beyond the bytes that are there.
-type decoder struct {
-	rest []byte
-	bad  bool
-}
-
-func (d *decoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 || n != protowire.SizeVarint(v) { // one encoding only
-		d.bad, d.rest = true, nil
-		return 0
-	}
-	d.rest = d.rest[n:]
-	return v
-}
-
-func (d *decoder) byte() byte {
-	if len(d.rest) == 0 {
-		d.bad = true
-		return 0
-	}
-	b := d.rest[0]
-	d.rest = d.rest[1:]
-	return b
-}
+type decoder struct{ fields.Reader }
 
 // bytes returns a copy, so that a message keeps no frame in memory.
-func (d *decoder) bytes() []byte {
-	n := d.uvarint()
-	if n > uint64(len(d.rest)) {
-		d.bad, d.rest = true, nil
-		return nil
-	}
-	if n == 0 {
-		return nil
-	}
-	out := appendYielding(nil, d.rest[:n])
-	d.rest = d.rest[n:]
-	return out
-}
+func (d *decoder) bytes() []byte { return appendYielding(nil, d.Bytes()) }
 
 // next returns the next message. ok is false at the end.
 func (d *decoder) next() (group uint64, m *raftpb.Message, ok bool, err error) {
-	if len(d.rest) == 0 {
+	if len(d.Rest) == 0 {
 		return 0, nil, false, nil
 	}
 	in := new(inbound)
-	group = d.uvarint()
-	in.typ = raftpb.MessageType(d.byte())
-	fields := d.uvarint()
+	group = d.Uvarint()
+	in.typ = raftpb.MessageType(d.Byte())
+	fields := d.Uvarint()
 	if fields&^knownFields != 0 {
 		return 0, nil, false, fmt.Errorf("%w: a message has fields %#x", errFrame, fields)
 	}
 	in.Type = &in.typ
-	for i, set := range [numbers]func(*uint64){
-		func(v *uint64) { in.From = v }, func(v *uint64) { in.To = v }, func(v *uint64) { in.Term = v },
-		func(v *uint64) { in.LogTerm = v }, func(v *uint64) { in.Index = v }, func(v *uint64) { in.Commit = v },
-		func(v *uint64) { in.Vote = v }, func(v *uint64) { in.RejectHint = v },
-	} {
+	for i, field := range [numbers]**uint64{&in.From, &in.To, &in.Term, &in.LogTerm, &in.Index, &in.Commit, &in.Vote, &in.RejectHint} {
 		if fields&(1<<i) == 0 {
 			continue
 		}
-		if in.numbers[i] = d.uvarint(); in.numbers[i] == 0 {
-			d.bad = true
+		if in.numbers[i] = d.Uvarint(); in.numbers[i] == 0 {
+			d.Bad = true
 		}
-		set(&in.numbers[i])
+		*field = &in.numbers[i]
 	}
 	if fields&fieldReject != 0 {
 		in.reject = true
@@ -243,13 +192,13 @@ func (d *decoder) next() (group uint64, m *raftpb.Message, ok bool, err error) {
 	}
 	if fields&fieldContext != 0 {
 		if in.Context = d.bytes(); in.Context == nil {
-			d.bad = true
+			d.Bad = true
 		}
 	}
 	if fields&fieldEntries != 0 {
 		in.Entries = d.entries(in.GetIndex())
 	}
-	if d.bad {
+	if d.Bad {
 		return 0, nil, false, fmt.Errorf("%w: a message is cut off or malformed", errFrame)
 	}
 	return group, &in.Message, true, nil
@@ -257,9 +206,9 @@ func (d *decoder) next() (group uint64, m *raftpb.Message, ok bool, err error) {
 
 func (d *decoder) entries(before uint64) []*raftpb.Entry {
 	const minEntrySize = 3
-	count := d.uvarint()
-	if count == 0 || count > maxEntries || count > uint64(len(d.rest)/minEntrySize) || before+count < before {
-		d.bad = true
+	count := d.Uvarint()
+	if count == 0 || count > maxEntries || count > uint64(len(d.Rest)/minEntrySize) || before+count < before {
+		d.Bad = true
 		return nil
 	}
 	room := make([]inboundEntry, count)
@@ -267,12 +216,12 @@ func (d *decoder) entries(before uint64) []*raftpb.Entry {
 	for i := range room {
 		e := &room[i]
 		e.index = before + 1 + uint64(i)
-		e.typ = raftpb.EntryType(d.byte())
-		e.term = d.uvarint()
+		e.typ = raftpb.EntryType(d.Byte())
+		e.term = d.Uvarint()
 		e.Data = d.bytes()
 		e.Index, e.Term, e.Type = &e.index, &e.term, &e.typ
 		out[i] = &e.Entry
-		if d.bad {
+		if d.Bad {
 			return nil
 		}
 	}

@@ -8,6 +8,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/codec/fields"
 )
 
 func ptr[T any](v T) *T { return &v }
@@ -53,7 +55,7 @@ func TestFrameCarriesMessages(t *testing.T) {
 	if err != nil || e != from {
 		t.Fatalf("%v, %v", e, err)
 	}
-	d := &decoder{rest: rest}
+	d := &decoder{fields.Reader{Rest: rest}}
 	for i, w := range want {
 		group, m, ok, err := d.next()
 		if err != nil || !ok || group != uint64(i) || !proto.Equal(m, w) {
@@ -95,8 +97,7 @@ func TestDamagedFrameIsRefused(t *testing.T) {
 	}
 	newer := bytes.Clone(whole)
 	newer[0] = frameVersion + 1
-	var n *NewerVersionError
-	if _, _, err := openFrame(newer); !errors.As(err, &n) || n.Version != frameVersion+1 {
+	if _, _, err := openFrame(newer); !errors.Is(err, errNewerVersion) {
 		t.Errorf("a newer protocol: %v", err)
 	}
 }
@@ -112,7 +113,7 @@ func TestLengthsAreNotBelieved(t *testing.T) {
 		{1, byte(raftpb.MsgHeartbeat)},
 		{0xff},
 	} {
-		d := &decoder{rest: body}
+		d := &decoder{fields.Reader{Rest: body}}
 		if _, m, ok, err := d.next(); ok || !errors.Is(err, errFrame) {
 			t.Errorf("%x: %v, %v", body, m, err)
 		}
@@ -132,7 +133,7 @@ func FuzzFrame(f *testing.F) {
 			return
 		}
 		again := beginFrame(nil, e)
-		for d := (&decoder{rest: rest}); ; {
+		for d := (&decoder{fields.Reader{Rest: rest}}); ; {
 			group, m, ok, err := d.next()
 			if err != nil {
 				return
@@ -170,7 +171,7 @@ func BenchmarkHeartbeatFrame(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				_, rest, _ := openFrame(buf)
-				for d := (&decoder{rest: rest}); ; {
+				for d := (&decoder{fields.Reader{Rest: rest}}); ; {
 					if _, _, ok, _ := d.next(); !ok {
 						break
 					}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // peer is the way to one node: a queue, and a goroutine that sends what is in it as
@@ -109,7 +110,7 @@ func (p *peer) queue(group uint64, m *raftpb.Message) {
 	case p.mu.bulk.takes(o):
 		o.queuedAt = background.Uptime()
 		full = !p.mu.bulk.push(o)
-		signal(p.wakeBulk)
+		waits.Wake(p.wakeBulk)
 	case p.mu.repeats.has(o):
 	case p.mu.bytes+o.size > limit && p.mu.bytes > 0: // one message always fits an empty queue
 		full = true
@@ -148,14 +149,6 @@ func (p *peer) enqueueLocked(o outgoing) {
 	p.mu.unsent = true
 }
 
-// signal wakes the goroutine that waits on a channel of one element.
-func signal(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
-}
-
 // slow names the event that the queue overflows.
 func (p *peer) slow() string { return fmt.Sprintf("slow %d", p.node) }
 
@@ -167,7 +160,7 @@ func (p *peer) flush() {
 	p.mu.unsent = false
 	p.mu.Unlock()
 	if unsent {
-		signal(p.wake)
+		waits.Wake(p.wake)
 	}
 }
 
@@ -217,7 +210,7 @@ func (p *peer) sendAll(s grpc.ClientStream) error {
 	taken := p.take()
 	defer p.recycle(taken)
 	for len(taken) > 0 {
-		n, _ := frameLength(taken, p.t.cfg.targetFrameBytes)
+		n := frameLength(taken, p.t.cfg.targetFrameBytes)
 		if err := p.sendFrame(s, taken[:n]); err != nil {
 			p.drop(taken)
 			return err
@@ -256,13 +249,14 @@ func (p *peer) sendFrame(s grpc.ClientStream, msgs []outgoing) error {
 }
 
 // frameLength returns how many of msgs fit a frame of the target size, at least one if there
-// are any, and their size.
-func frameLength(msgs []outgoing, target int) (n, size int) {
-	for n < len(msgs) && (n == 0 || size+msgs[n].size <= target) {
-		size += msgs[n].size
-		n++
+// are any.
+func frameLength(msgs []outgoing, target int) int {
+	for n, o := range msgs {
+		if target -= o.size; target < 0 && n > 0 {
+			return n
+		}
 	}
-	return n, size
+	return len(msgs)
 }
 
 // appendsLast moves heartbeats, votes and responses ahead of a backlog of appends. Both kinds

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // This file keeps a peer's stream open: it greets the node, notices a break, and retries with a back-off.
@@ -68,7 +69,7 @@ func (p *peer) backOff(pause time.Duration) {
 // heardFrom takes the news that the node has opened a stream to this one.
 func (p *peer) heardFrom() {
 	if !p.up.Load() {
-		signal(p.called)
+		waits.Wake(p.called)
 	}
 }
 
@@ -89,9 +90,7 @@ func (p *peer) stream() error {
 		others.Wait()
 	}()
 	broken := make(chan error, 1)
-	p.t.running.Add(1)
-	go func() {
-		defer p.t.running.Done()
+	p.t.running.Go(func() {
 		var m message
 		err := s.RecvMsg(&m)
 		if err == nil {
@@ -100,7 +99,7 @@ func (p *peer) stream() error {
 		}
 		broken <- err
 		cancel()
-	}()
+	})
 	for {
 		select {
 		case err := <-broken:
@@ -131,11 +130,7 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelFunc, conn *m
 	}
 	// The receiver says that it takes frames from here, and then nothing but why it
 	// ends the stream.
-	hello, err := p.t.frameOf(p.node, nil)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.SendMsg(hello); err != nil {
+	if err := p.t.sendHello(s, p.node); err != nil {
 		return nil, err
 	}
 	var ready message
@@ -149,7 +144,7 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelFunc, conn *m
 
 // isNode checks that the process at the address is the node.
 func (p *peer) isNode(ready *message) error {
-	e, msgs, err := openFrame(ready.buf.ReadOnlyData())
+	e, msgs, err := openFrame(ready.data())
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/mem"
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/codec/fields"
 )
 
 const (
@@ -25,6 +27,13 @@ const (
 
 // message is a frame as gRPC carries it.
 type message struct{ buf mem.Buffer }
+
+func (m *message) data() []byte {
+	if m.buf == nil {
+		return nil
+	}
+	return m.buf.ReadOnlyData()
+}
 
 func (m *message) free() {
 	if m.buf != nil {
@@ -127,43 +136,54 @@ func (t *Transport) Register(s *grpc.Server) {
 // frames takes the frames of one node until its stream ends.
 func (t *Transport) frames(s grpc.ServerStream) error {
 	var node uint64
-	for first := true; ; first = false {
-		var m message
-		if err := s.RecvMsg(&m); err != nil {
-			if status.Code(err) == codes.ResourceExhausted {
-				t.refused(addressOf(s), err)
-			}
-			return err
-		}
-		err := t.takeFrame(&m, &node)
-		m.free()
-		if err != nil {
-			t.refused(addressOf(s), err)
-			return refusal(err)
-		}
-		if !first {
-			continue
-		}
-		if p := t.peer(node); p != nil {
-			p.heardFrom()
-		}
-		hello, err := t.frameOf(node, nil)
-		if err != nil {
-			return err
-		}
-		if err := s.SendMsg(hello); err != nil {
-			return err
-		}
+	err := t.receiveFrame(s, &node)
+	if err != nil {
+		return err
 	}
+	if p := t.peer(node); p != nil {
+		p.heardFrom()
+	}
+	for err = t.sendHello(s, node); err == nil; {
+		err = t.receiveFrame(s, &node)
+	}
+	return err
+}
+
+// receiveFrame takes the next frame of a stream, or returns the status that ends the stream.
+func (t *Transport) receiveFrame(s grpc.ServerStream, node *uint64) error {
+	var m message
+	if err := s.RecvMsg(&m); err != nil {
+		if status.Code(err) == codes.ResourceExhausted {
+			t.refused(addressOf(s), err)
+		}
+		return err
+	}
+	defer m.free()
+	err := t.takeFrame(m.data(), node)
+	if err == nil {
+		return nil
+	}
+	t.refused(addressOf(s), err)
+	switch {
+	case errors.Is(err, errNewerVersion):
+		return status.Error(codes.Unimplemented, err.Error())
+	case errors.Is(err, errRefused):
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return status.Error(codes.InvalidArgument, err.Error())
+}
+
+// sender is either end of a stream.
+type sender interface{ SendMsg(any) error }
+
+// sendHello sends a frame without messages, which says who sends to whom.
+func (t *Transport) sendHello(s sender, node uint64) error {
+	return s.SendMsg(&message{mem.SliceBuffer(sealFrame(beginFrame(nil, envelope{t.cfg.ClusterID, t.cfg.NodeID, node})))})
 }
 
 // takeFrame checks a frame and hands its messages over. node is the one that this stream
 // is of, 0 before the first frame.
-func (t *Transport) takeFrame(m *message, node *uint64) error {
-	var b []byte
-	if m.buf != nil {
-		b = m.buf.ReadOnlyData()
-	}
+func (t *Transport) takeFrame(b []byte, node *uint64) error {
 	e, msgs, err := openFrame(b)
 	if err != nil {
 		return err
@@ -182,7 +202,7 @@ func (t *Transport) takeFrame(m *message, node *uint64) error {
 	}
 	*node = e.from
 	t.received(e.from, len(b))
-	for d := (&decoder{rest: msgs}); ; {
+	for d := (&decoder{fields.Reader{Rest: msgs}}); ; {
 		group, m, ok, err := d.next()
 		if err != nil || !ok {
 			return err
@@ -222,18 +242,6 @@ func checkMessage(m *raftpb.Message) error {
 
 // errRefused says that a frame is whole and not for this node.
 var errRefused = errors.New("refused")
-
-// refusal is what the sender hears.
-func refusal(err error) error {
-	var newer *NewerVersionError
-	switch {
-	case errors.As(err, &newer):
-		return status.Error(codes.Unimplemented, err.Error())
-	case errors.Is(err, errRefused):
-		return status.Error(codes.FailedPrecondition, err.Error())
-	}
-	return status.Error(codes.InvalidArgument, err.Error())
-}
 
 // refused logs that frames of an address are refused, once a minute.
 func (t *Transport) refused(from string, why error) {

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // Snapshots go over a second connection to a node, so that no heartbeat waits behind one,
@@ -50,9 +52,6 @@ const (
 	DefaultSnapshotRate = 96 << 20
 )
 
-// ErrTooManySnapshots refuses a snapshot while as many as may are being received.
-var ErrTooManySnapshots = errors.New("transport: too many snapshots are being received")
-
 // sendError is the failure of a snapshot's stream. Its methods tell the sender what it means.
 type sendError struct{ error }
 
@@ -64,8 +63,8 @@ func (e sendError) ReceiverBusy() bool { return errors.Is(e.error, errReceiverBu
 // Unconnected reports that the receiver was not reached, or that the connection broke.
 func (e sendError) Unconnected() bool { return status.Code(e.error) == codes.Unavailable }
 
-// errReceiverBusy is ErrTooManySnapshots on the wire.
-var errReceiverBusy = status.Error(codes.ResourceExhausted, ErrTooManySnapshots.Error())
+// errReceiverBusy refuses a snapshot while all slots are taken.
+var errReceiverBusy = status.Error(codes.ResourceExhausted, "transport: too many snapshots are being received")
 
 var snapshotDesc = grpc.ServiceDesc{
 	ServiceName: snapshotService,
@@ -108,11 +107,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, u Urgency, ne
 	if err != nil {
 		return err
 	}
-	hello, err := t.frameOf(node, nil)
-	if err != nil {
-		return err
-	}
-	if err := s.SendMsg(hello); err != nil {
+	if err := t.sendHello(s, node); err != nil {
 		return answer(s, err)
 	}
 	paused := cmp.Or(u.Paused, new(atomic.Bool))
@@ -140,10 +135,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, u Urgency, ne
 			return answer(s, err)
 		}
 	}
-	if err := s.CloseSend(); err != nil {
-		return answer(s, err)
-	}
-	return answer(s, nil)
+	return answer(s, s.CloseSend())
 }
 
 // awaitTurn waits until a chunk of n bytes may follow those that were sent to a peer. Unless it is
@@ -151,7 +143,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, u Urgency, ne
 func (t *Transport) awaitTurn(ctx context.Context, p *peer, u Urgency, n, sent int, rest time.Duration) error {
 	if u.now() {
 		t.precedence.flowing()
-		if !isClosed(u.Demanded) {
+		if !waits.Closed(u.Demanded) {
 			return p.demand.giveWay(ctx, u.Demanded)
 		}
 		// Until then the receiver may still reject it, because it needs another snapshot first.
@@ -184,16 +176,9 @@ func answer(s grpc.ClientStream, failed error) error {
 
 // takeSnapshot takes one snapshot of another node.
 func (t *Transport) takeSnapshot(s grpc.ServerStream) (err error) {
-	var hello message
-	if err := s.RecvMsg(&hello); err != nil {
-		return err
-	}
 	var node uint64
-	err = t.takeFrame(&hello, &node)
-	hello.free()
-	if err != nil {
-		t.refused(addressOf(s), err)
-		return refusal(err)
+	if err := t.receiveFrame(s, &node); err != nil {
+		return err
 	}
 	r := reception{t: t, from: node}
 	err = receive(s, &r)
@@ -203,11 +188,7 @@ func (t *Transport) takeSnapshot(s grpc.ServerStream) (err error) {
 		}
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
-	done, err := t.frameOf(node, nil)
-	if err != nil {
-		return err
-	}
-	return s.SendMsg(done)
+	return t.sendHello(s, node)
 }
 
 // receive passes on the chunks of a stream, and its end. It gives up on a silent or superseded sender.
@@ -251,11 +232,7 @@ func receive(s grpc.ServerStream, into *reception) error {
 			if r.err != nil {
 				return r.err
 			}
-			var b []byte
-			if r.m.buf != nil {
-				b = r.m.buf.ReadOnlyData()
-			}
-			err := into.take(ctx, b)
+			err := into.take(ctx, r.m.data())
 			r.m.free()
 			if err != nil {
 				return err

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // Urgency says when a snapshot is one that a quorum waits for. Such a snapshot has slots of its
@@ -22,16 +24,7 @@ type Urgency struct {
 	Paused *atomic.Bool
 }
 
-func (u Urgency) now() bool { return isClosed(u.Begun) }
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
+func (u Urgency) now() bool { return waits.Closed(u.Begun) }
 
 const (
 	// urgentPause is how long after an urgent chunk other snapshots wait.

@@ -1,4 +1,4 @@
-// Package fields reads and writes the fields of protobuf messages, for codecs that avoid reflection.
+// Package fields reads and writes the fields of protobuf messages and of plain binary formats, for codecs that avoid reflection.
 package fields
 
 import (

@@ -4,7 +4,6 @@ package clip
 
 import (
 	"bytes"
-	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
@@ -12,7 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // rowFormat follows that of an ordinary descriptor.
@@ -21,16 +19,6 @@ const rowFormat = 2
 // Rows seals the descriptor of a clipped replica. The format is all that marks it, so the mark
 // travels in snapshots, and releases that would misread the log reject it.
 var Rows = durable.Rows{Format: rowFormat, BigEndian: true}
-
-// Row returns the engine row of a clipped descriptor.
-func Row(d *rangepb.RangeDescriptor) (key, value []byte, err error) {
-	key = keys.Group(d.RangeId, keys.KindDescriptor)
-	value, err = proto.MarshalOptions{Deterministic: true}.MarshalAppend(Rows.Begin(nil), d)
-	if err != nil {
-		return nil, nil, fmt.Errorf("encode the clipped descriptor of range %d: %w", d.RangeId, err)
-	}
-	return key, Rows.Seal(value, 0, key), nil
-}
 
 // IsRow reports whether a descriptor row is that of a clipped replica.
 func IsRow(value []byte) bool { return len(value) > 0 && value[0] == Rows.Format }
