@@ -27,9 +27,7 @@ func abandonedKey(id uint64) []byte {
 // StageAbandoned replaces the group's record. It needs no sync, since a recovery asks for consent without it.
 func (l *Log) StageAbandoned(b *pebble.Batch, a Abandoned) error {
 	key := abandonedKey(l.id)
-	row := binary.AppendUvarint(rows.Begin(nil), a.Term)
-	row = binary.AppendUvarint(row, a.After)
-	return b.Set(key, rows.Seal(row, 0, key), nil)
+	return b.Set(key, rows.Seal(beginRow(nil, a.Term, a.After), 0, key), nil)
 }
 
 // ReadAbandoned returns the group's record. It returns the zero value if there is no readable one, or if
@@ -37,14 +35,7 @@ func (l *Log) StageAbandoned(b *pebble.Batch, a Abandoned) error {
 func (l *Log) ReadAbandoned(r pebble.Reader) (a Abandoned) {
 	key := abandonedKey(l.id)
 	row, found, err := GetRow(r, key)
-	if err != nil || !found {
-		return Abandoned{}
-	}
-	payload, err := openRow(key, row)
-	if err == nil {
-		_, err = uvarints(key, payload, &a.Term, &a.After)
-	}
-	if err != nil || a.Term != l.hs.Term {
+	if err != nil || !found || decodeNumbers(key, row, &a.Term, &a.After) != nil || a.Term != l.hs.Term {
 		return Abandoned{}
 	}
 	return a

@@ -53,11 +53,7 @@ func LoadBlank(db pebble.Reader, id uint64) (*Log, error) {
 		return l, err
 	}
 	l = &Log{id: id, db: db, cs: &raftpb.ConfState{}, terms: []position{{}}}
-	key := keys.Group(id, keys.KindHardState)
-	row, found, err := GetRow(db, key)
-	if err == nil && found {
-		l.hs, err = decodeHardState(key, row)
-	}
+	err = l.loadHardState()
 	if err == nil && l.hs.Commit != 0 {
 		err = fmt.Errorf("a blank replica has %d committed: %w", l.hs.Commit, ErrCorrupt)
 	}
@@ -98,9 +94,10 @@ func (l *Log) loadNothing() error {
 	return ErrNotFound
 }
 
-func (l *Log) mustRow(kind byte) (key, row []byte, err error) {
-	key = keys.Group(l.id, kind)
-	row, found, err := GetRow(l.db, key)
+// mustRow returns a row that every group has.
+func mustRow(r pebble.Reader, id uint64, kind byte) (key, row []byte, err error) {
+	key = keys.Group(id, kind)
+	row, found, err := GetRow(r, key)
 	if err == nil && !found {
 		err = fmt.Errorf("no row of kind %c: %w", kind, ErrCorrupt)
 	}
@@ -108,14 +105,14 @@ func (l *Log) mustRow(kind byte) (key, row []byte, err error) {
 }
 
 func (l *Log) loadState() error {
-	key, row, err := l.mustRow(keys.KindTruncated)
+	key, row, err := mustRow(l.db, l.id, keys.KindTruncated)
 	if err != nil {
 		return err
 	}
 	if l.trunc, err = decodePosition(key, row); err != nil {
 		return err
 	}
-	if key, row, err = l.mustRow(keys.KindApplied); err != nil {
+	if key, row, err = mustRow(l.db, l.id, keys.KindApplied); err != nil {
 		return err
 	}
 	a, err := DecodeApplied(key, row)
@@ -123,26 +120,26 @@ func (l *Log) loadState() error {
 		return err
 	}
 	l.applied, l.released = position{a.Index, a.Term}, a.Index
+	// A group that has just begun may have no HardState (Bootstrap); where a later term wrote entries,
+	// check finds it missing. A vote before the beginning knows of no commit.
+	l.hs = HardState{Term: InitialTerm}
 	if err := l.loadHardState(); err != nil {
 		return err
 	}
+	l.hs.Commit = max(l.hs.Commit, InitialIndex)
 	if len(l.cs.GetVoters()) == 0 {
 		return fmt.Errorf("conf state without voters: %w", ErrCorrupt)
 	}
 	return nil
 }
 
-// loadHardState reads the term and vote. A group that has just begun may have none
-// (Bootstrap); where a later term wrote entries, check finds it missing.
+// loadHardState reads the term and vote, if they have a row.
 func (l *Log) loadHardState() error {
-	l.hs = HardState{Term: InitialTerm}
 	key := keys.Group(l.id, keys.KindHardState)
 	row, found, err := GetRow(l.db, key)
 	if err == nil && found {
 		l.hs, err = decodeHardState(key, row)
 	}
-	// A vote before the beginning knows of no commit.
-	l.hs.Commit = max(l.hs.Commit, InitialIndex)
 	return err
 }
 

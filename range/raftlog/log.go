@@ -119,7 +119,7 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 		return err
 	}
 	truncKey, appliedKey := keys.Group(id, keys.KindTruncated), keys.Group(id, keys.KindApplied)
-	applied := append(beginApplied(nil, start.index, start.term), machine...)
+	applied := append(beginRow(nil, start.index, start.term), machine...)
 	return errors.Join(
 		b.Set(csKey, csRow, nil),
 		b.Set(truncKey, appendPosition(nil, truncKey, start), nil),

@@ -21,11 +21,7 @@ func ReadMetadata(r pebble.Reader, id uint64) (*raftpb.SnapshotMetadata, error) 
 	if err != nil {
 		return nil, err
 	}
-	key := keys.Group(id, keys.KindConfState)
-	row, found, err := GetRow(r, key)
-	if err == nil && !found {
-		err = fmt.Errorf("group %d: no row of kind %c: %w", id, keys.KindConfState, ErrCorrupt)
-	}
+	key, row, err := mustRow(r, id, keys.KindConfState)
 	if err != nil {
 		return nil, err
 	}

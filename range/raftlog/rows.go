@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/codec/fields"
 )
 
 // ErrCorrupt says that a group's rows in the engine are damaged or contradict
@@ -41,23 +42,35 @@ func openRow(key, row []byte) ([]byte, error) {
 	return payload, err
 }
 
-// uvarints decodes n varints that begin p and returns the rest.
-func uvarints(key, p []byte, dst ...*uint64) ([]byte, error) {
-	for _, d := range dst {
-		v, n := binary.Uvarint(p)
-		if n <= 0 {
-			return nil, fmt.Errorf("row %x: bad number: %w", key, ErrCorrupt)
-		}
-		*d, p = v, p[n:]
+// beginRow begins a row with some numbers. The caller may append more, and seals it.
+func beginRow(dst []byte, numbers ...uint64) []byte {
+	dst = rows.Begin(dst)
+	for _, n := range numbers {
+		dst = binary.AppendUvarint(dst, n)
 	}
-	return p, nil
+	return dst
 }
 
-func noRest(key, p []byte) error {
-	if len(p) != 0 {
-		return fmt.Errorf("row %x: %d bytes too many: %w", key, len(p), ErrCorrupt)
+// openNumbers checks a row, and decodes the numbers that begin it. It returns the rest, which aliases row.
+func openNumbers(key, row []byte, numbers ...*uint64) ([]byte, error) {
+	payload, err := openRow(key, row)
+	r := fields.Reader{Rest: payload}
+	for _, n := range numbers {
+		*n = r.Uvarint()
 	}
-	return nil
+	if err == nil && r.Bad {
+		err = fmt.Errorf("row %x: bad number: %w", key, ErrCorrupt)
+	}
+	return r.Rest, err
+}
+
+// decodeNumbers is openNumbers for a row that has nothing else.
+func decodeNumbers(key, row []byte, numbers ...*uint64) error {
+	rest, err := openNumbers(key, row, numbers...)
+	if len(rest) != 0 {
+		return fmt.Errorf("row %x: %d bytes too many: %w", key, len(rest), ErrCorrupt)
+	}
+	return err
 }
 
 // HardState is raft's term and vote. Commit is a lower bound of the commit
@@ -67,23 +80,12 @@ type HardState struct {
 }
 
 func appendHardState(dst, key []byte, hs HardState) []byte {
-	start := len(dst)
-	dst = rows.Begin(dst)
-	dst = binary.AppendUvarint(dst, hs.Term)
-	dst = binary.AppendUvarint(dst, hs.Vote)
-	dst = binary.AppendUvarint(dst, hs.Commit)
-	return rows.Seal(dst, start, key)
+	return rows.Seal(beginRow(dst, hs.Term, hs.Vote, hs.Commit), len(dst), key)
 }
 
 func decodeHardState(key, row []byte) (hs HardState, err error) {
-	p, err := openRow(key, row)
-	if err != nil {
-		return HardState{}, err
-	}
-	if p, err = uvarints(key, p, &hs.Term, &hs.Vote, &hs.Commit); err != nil {
-		return HardState{}, err
-	}
-	return hs, noRest(key, p)
+	err = decodeNumbers(key, row, &hs.Term, &hs.Vote, &hs.Commit)
+	return hs, err
 }
 
 // position is a place in the log.
@@ -92,22 +94,12 @@ type position struct {
 }
 
 func appendPosition(dst, key []byte, at position) []byte {
-	start := len(dst)
-	dst = rows.Begin(dst)
-	dst = binary.AppendUvarint(dst, at.index)
-	dst = binary.AppendUvarint(dst, at.term)
-	return rows.Seal(dst, start, key)
+	return rows.Seal(beginRow(dst, at.index, at.term), len(dst), key)
 }
 
 func decodePosition(key, row []byte) (at position, err error) {
-	p, err := openRow(key, row)
-	if err != nil {
-		return position{}, err
-	}
-	if p, err = uvarints(key, p, &at.index, &at.term); err != nil {
-		return position{}, err
-	}
-	return at, noRest(key, p)
+	err = decodeNumbers(key, row, &at.index, &at.term)
+	return at, err
 }
 
 // Applied is the applied state of a group: the last applied entry and what the
@@ -119,26 +111,12 @@ type Applied struct {
 	Machine []byte
 }
 
-// beginApplied and rows.Seal are two halves so that the machine can append its
-// part in place.
-func beginApplied(dst []byte, index, term uint64) []byte {
-	dst = rows.Begin(dst)
-	dst = binary.AppendUvarint(dst, index)
-	return binary.AppendUvarint(dst, term)
-}
-
 // DecodeApplied decodes the applied state in a group's row. What it returns
 // aliases row. Errors:
 // ErrCorrupt, *durable.NewerFormatError.
 func DecodeApplied(key, row []byte) (a Applied, err error) {
-	p, err := openRow(key, row)
-	if err != nil {
-		return Applied{}, err
-	}
-	if a.Machine, err = uvarints(key, p, &a.Index, &a.Term); err != nil {
-		return Applied{}, err
-	}
-	return a, nil
+	a.Machine, err = openNumbers(key, row, &a.Index, &a.Term)
+	return a, err
 }
 
 func appendConfState(dst, key []byte, cs *raftpb.ConfState) ([]byte, error) {
@@ -180,22 +158,13 @@ func putEntry(row, key []byte, e *raftpb.Entry) {
 
 // decodeEntry's result does not alias row.
 func decodeEntry(key, row []byte, index uint64) (*raftpb.Entry, error) {
-	p, err := openRow(key, row)
+	var kind, term uint64
+	data, err := openNumbers(key, row, &kind, &term)
 	if err != nil {
 		return nil, err
 	}
-	if len(p) < 2 || p[0] > byte(raftpb.EntryConfChangeV2) {
+	if kind > uint64(raftpb.EntryConfChangeV2) {
 		return nil, fmt.Errorf("row %x: bad entry type: %w", key, ErrCorrupt)
 	}
-	typ := raftpb.EntryType(p[0])
-	var term uint64
-	data, err := uvarints(key, p[1:], &term)
-	if err != nil {
-		return nil, err
-	}
-	e := &raftpb.Entry{Term: &term, Index: &index, Type: &typ}
-	if len(data) > 0 {
-		e.Data = append([]byte(nil), data...)
-	}
-	return e, nil
+	return &raftpb.Entry{Term: &term, Index: &index, Type: raftpb.EntryType(kind).Enum(), Data: append([]byte(nil), data...)}, nil
 }

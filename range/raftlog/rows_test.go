@@ -112,7 +112,7 @@ func TestRowsThatContradictEachOtherAreDetected(t *testing.T) {
 		return func(b *pebble.Batch) error { return b.Set(key, row(key), nil) }
 	}
 	applied := func(index, term uint64) func(b *pebble.Batch) error {
-		return set(keys.KindApplied, func(key []byte) []byte { return rows.Seal(beginApplied(nil, index, term), 0, key) })
+		return set(keys.KindApplied, func(key []byte) []byte { return rows.Seal(beginRow(nil, index, term), 0, key) })
 	}
 	hard := func(hs HardState) func(b *pebble.Batch) error {
 		return set(keys.KindHardState, func(key []byte) []byte { return appendHardState(nil, key, hs) })
@@ -163,7 +163,7 @@ func FuzzRows(f *testing.F) {
 			}
 		}
 		if a, err := DecodeApplied(key, row); err == nil {
-			again := rows.Seal(append(beginApplied(nil, a.Index, a.Term), a.Machine...), 0, key)
+			again := rows.Seal(append(beginRow(nil, a.Index, a.Term), a.Machine...), 0, key)
 			if b, err := DecodeApplied(key, again); err != nil || fmt.Sprint(a) != fmt.Sprint(b) {
 				t.Errorf("applied %+v: %+v, %v", a, b, err)
 			}

@@ -93,10 +93,8 @@ func (l *Log) cut(index uint64) {
 }
 
 func (l *Log) deleteEntry(b *pebble.Batch, index uint64) error {
-	op := b.DeleteDeferred(len(appendLogKey(l.keyBuf[:0], l.id, index)))
 	l.keyBuf = appendLogKey(l.keyBuf[:0], l.id, index)
-	copy(op.Key, l.keyBuf)
-	return op.Finish()
+	return b.Delete(l.keyBuf, nil)
 }
 
 // deleteEntries stages the removal of the entries [lo, hi).
@@ -189,7 +187,7 @@ func (l *Log) SetApplied(b *pebble.Batch, index, term uint64, machine func(dst [
 	}
 	l.applied = position{index, term}
 	l.keyBuf = keys.AppendGroup(l.keyBuf[:0], l.id, keys.KindApplied)
-	l.rowBuf = machine(beginApplied(l.rowBuf[:0], index, term))
+	l.rowBuf = machine(beginRow(l.rowBuf[:0], index, term))
 	l.rowBuf = rows.Seal(l.rowBuf, 0, l.keyBuf)
 	return b.Set(l.keyBuf, l.rowBuf, nil)
 }

@@ -3,6 +3,8 @@ package store
 import (
 	"fmt"
 	"slices"
+
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // handOver gives a slot, with its member, inbox and callbacks, to another worker unless that has stopped.
@@ -35,7 +37,7 @@ func (s *shard) handOver(sl *slot, to *shard) (moved bool) {
 	to.mu.slots[sl.id] = sl
 	to.queueLocked(sl)
 	s.store.assignment.set(sl.id, to)
-	to.wakeUp()
+	waits.Wake(to.wake)
 	return true
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/range/shortage"
 )
 
@@ -68,8 +69,8 @@ type shard struct {
 	items    []any   // likewise
 	toSync   chan syncing
 	counters struct {
-		rounds, commits, syncs, flushes, batchBytes, loads, unloads atomic.Uint64
-		loaded, syncing                                             atomic.Int64
+		rounds, commits, syncs, batchBytes, loads, unloads atomic.Uint64
+		loaded, syncing                                    atomic.Int64
 	}
 }
 
@@ -112,13 +113,6 @@ func newShard(s *Store, index int) *shard {
 	return sh
 }
 
-func (s *shard) wakeUp() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
-
 // post queues an item, or returns why it is refused. It follows a group that has just moved.
 func (s *shard) post(id uint64, ev any) error {
 	s.mu.Lock()
@@ -140,7 +134,7 @@ func (s *shard) post(id uint64, ev any) error {
 	}
 	s.queueLocked(sl)
 	s.mu.Unlock()
-	s.wakeUp()
+	waits.Wake(s.wake)
 	return nil
 }
 
@@ -237,7 +231,6 @@ func (s *shard) visit(sl *slot) {
 	clear(items)
 	s.round.slot = sl
 	sl.unload = false
-	s.counters.flushes.Add(1)
 	sl.member.Flush(&s.round)
 	s.round.slot = nil
 	sl.work += s.workInRound() - before + int64(len(items))*itemBytes

@@ -212,7 +212,7 @@ func (s *Store) fail(err error) {
 
 // Stats are counters of a shard since Open.
 type Stats struct {
-	Rounds, Commits, Syncs, Flushes, BatchBytes, Loads, Unloads uint64
+	Rounds, Commits, Syncs, BatchBytes, Loads, Unloads uint64
 	// Loaded members and syncs in flight now.
 	Loaded, Syncing int
 }
@@ -225,7 +225,6 @@ func (s *Store) Stats() Stats {
 		sum.Rounds += c.rounds.Load()
 		sum.Commits += c.commits.Load()
 		sum.Syncs += c.syncs.Load()
-		sum.Flushes += c.flushes.Load()
 		sum.BatchBytes += c.batchBytes.Load()
 		sum.Loads += c.loads.Load()
 		sum.Unloads += c.unloads.Load()
