@@ -26,8 +26,10 @@ func askError(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case ctx.Err() != nil && errors.Is(err, context.Canceled):
-		return endOf(ctx)
+	case errors.Is(err, context.Canceled) && errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return router.ErrTimeout
+	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
+		return ctx.Err()
 	}
 	return fmt.Errorf("%w (%w)", router.ErrUnknownFate, err)
 }
@@ -45,11 +47,4 @@ func (s *session) checkCluster(id uint64) error {
 		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", s.ClusterID, id)
 	}
 	return nil
-}
-
-func endOf(ctx context.Context) error {
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return router.ErrTimeout
-	}
-	return ctx.Err()
 }

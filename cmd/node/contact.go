@@ -3,9 +3,14 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
 
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/contact"
+	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/stall"
 )
 
@@ -15,9 +20,61 @@ func (c *Frontend) watchdog() stall.Watchdog {
 		Tick: c.cfg.Tick, ElectionTicks: c.cfg.ElectionTicks, StallTicks: contact.StallTimeouts * c.cfg.ElectionTicks,
 		Alone:   c.Members.Alone,
 		Contact: c.Meta.contact, Stalled: c.Frontier.Stalled, End: c.Watch.EndStalled, Logger: c.log,
-		Probe: func(done func(answered bool)) {
-			c.Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) { done(err == nil && !a.Refused) })
-		},
+		Probe: c.probe,
+	}
+}
+
+// probe tells done whether a sequencer answers a query.
+func (s *session) probe(done func(answered bool)) {
+	s.Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) { done(err == nil && !a.Refused) })
+}
+
+// currentUnless asks the sequencer for the current revision and the compacted one, under a permit
+// (R9), and retries while none serves. It returns router.ErrStalePermit for an old permit, and
+// errContactLost when lost is closed.
+func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan struct{}) (revision, compacted int64, err error) {
+	type answer struct {
+		a   *placementpb.QueryAnswer
+		err error
+	}
+	for {
+		select {
+		case <-lost:
+			return 0, 0, errContactLost
+		default:
+		}
+		got := make(chan answer, 1)
+		withdraw := c.Client.Query(permit, nil, func(a *placementpb.QueryAnswer, err error) { got <- answer{a, err} })
+		select {
+		case a := <-got:
+			if errors.Is(a.err, client.ErrOverloaded) {
+				break // ask again
+			}
+			if a.err != nil {
+				return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, a.err)
+			}
+			if !a.a.Refused {
+				c.Router.Saw(a.a.Revision) // it goes into a header of a watch
+				return a.a.Revision, a.a.Compacted, nil
+			}
+			if a.a.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
+				return 0, 0, router.ErrStalePermit
+			}
+		case <-lost:
+			withdraw()
+			return 0, 0, errContactLost
+		case <-ctx.Done():
+			withdraw()
+			return 0, 0, ctx.Err()
+		case <-c.local.failed:
+			withdraw()
+			return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, c.local.err())
+		}
+		select {
+		case <-time.After(retry.Pause):
+		case <-ctx.Done():
+			return 0, 0, ctx.Err()
+		}
 	}
 }
 

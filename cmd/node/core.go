@@ -8,8 +8,11 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/placement"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // Core is everything of a node below its listeners. Its parts are the stages of OpenCore, in their order.
@@ -81,6 +84,37 @@ func (c *Core) open(e *engine.Engine) (err error) {
 	c.Frontend = c.openMemberFrontend()
 	c.upkeep = c.newUpkeep()
 	return c.resume()
+}
+
+// resume tells the parts what the node has stored, for what it serves before the first cut. It then connects
+// those that must exist before their neighbours.
+func (c *Core) resume() error {
+	// A revision that is answered before the first cut is not below the forgotten one.
+	c.Router.Saw(c.MVCC.Forgotten())
+	served := 0
+	for _, id := range c.replicaIDs {
+		if resolved, ok := c.Ranges.Readers.Resolved(id); ok {
+			c.Watch.Loaded(c.Ranges.Readers.Descriptor(id).Span(), resolved)
+			c.Router.Saw(resolved)
+			served++
+			continue
+		}
+		// Requests to this range are answered with the error. Other ranges go on.
+		_, err := replica.Load(c.DB, id)
+		if shortage.Is(err) {
+			return c.explain("list of the replicas", err)
+		}
+		c.log.Error("failed to load replica", zap.Uint64("range", id), zap.Error(err))
+	}
+	c.log.Info("loaded local replicas", zap.Int("served", served), zap.Int("not-served", len(c.replicaIDs)-served))
+	c.Follow.Cut(&placementpb.Cut{Follow: c.Placement.FollowState()})
+	c.Follow.Cut(&placementpb.Cut{Follow: c.self.record.Stored().GetFollow()})
+	c.Standby.Set(standbyStateOf(c.Follow.State()))
+	loadMarks(c)
+	wireIntegrity(c)
+	wireEraser(c)
+	c.engine.HurryIf(c.reclaimer.Urgent)
+	return nil
 }
 
 // Begin loads the meta group and subscribes to the sequencer. What those two say starts everything else.

@@ -81,11 +81,9 @@ func (f *Frontend) FollowStatus() *adminpb.FollowStatus {
 	return f.FollowAdmin.LocalStatus(f.clock.Now())
 }
 
-// followCalls has the calls of admin.Follower that need no survey of the source.
+// followCalls implements admin.Follower. followcheck.go has the calls that survey the source.
 type followCalls struct {
-	front *Frontend
-	// stopping ends the calls.
-	stopping <-chan struct{}
+	*process
 	// tenant, unless nil, names the follower.
 	tenant *string
 	// discard is that of adminpb.MoveRequest.
@@ -95,13 +93,7 @@ type followCalls struct {
 func (c followCalls) run(ctx context.Context, call func(*follow.Admin, *background.Task) (*adminpb.FollowStatus, error)) (result *adminpb.FollowStatus, err error) {
 	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() {
-		select {
-		case <-c.stopping:
-			cancel()
-		case <-limited.Done():
-		}
-	}()
+	defer context.AfterFunc(c.serving, cancel)()
 	err = runTask(limited, func(t *background.Task) (err error) {
 		admin := c.front.FollowAdmin
 		if c.tenant != nil {

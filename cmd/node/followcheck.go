@@ -27,19 +27,13 @@ const sampleUser = "hawser-follow-check"
 
 var errNoSourceToCheck = status.Error(codes.FailedPrecondition, "hawser: this cluster follows no source; name one with --source")
 
-// followChecker implements admin.Follower.
-type followChecker struct {
-	followCalls
-	process *process
-}
-
 // ForTenant returns the same calls for the tenant that a request names (R19).
-func (c followChecker) ForTenant(r *adminpb.MoveRequest) admin.Follower {
+func (c followCalls) ForTenant(r *adminpb.MoveRequest) admin.Follower {
 	c.tenant, c.discard = &r.Name, r.Discard
 	return c
 }
 
-func (c followChecker) Check(ctx context.Context, r *adminpb.CheckFollowingRequest) (*adminpb.CheckFollowingResponse, error) {
+func (c followCalls) Check(ctx context.Context, r *adminpb.CheckFollowingRequest) (*adminpb.CheckFollowingResponse, error) {
 	facts := preflight.Facts{Cluster: c.cluster()}
 	_, err := c.run(ctx, func(a *follow.Admin, t *background.Task) (_ *adminpb.FollowStatus, err error) {
 		if r.Start != nil {
@@ -69,7 +63,7 @@ func (c followChecker) Check(ctx context.Context, r *adminpb.CheckFollowingReque
 
 // Promote surveys an etcd source first, because its fence stops only writes. A short survey finds most risks at once,
 // and a long one the clients that call only now and then.
-func (c followChecker) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
+func (c followCalls) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
 	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) {
 		return a.Promote(t, r, func(state *placementpb.FollowState) (err error) {
 			record := follow.RecordOf(state)
@@ -95,7 +89,7 @@ func (c followChecker) Promote(ctx context.Context, r *adminpb.PromoteRequest) (
 }
 
 // readStart adds the facts of a start that has not been made.
-func (c followChecker) readStart(t *background.Task, a *follow.Admin, start *adminpb.StartFollowingRequest, facts *preflight.Facts) error {
+func (c followCalls) readStart(t *background.Task, a *follow.Admin, start *adminpb.StartFollowingRequest, facts *preflight.Facts) error {
 	if facts.Refusal = a.CheckStart(t, c.withDiscard(start)); facts.Refusal != nil && !errors.Is(facts.Refusal, follow.ErrRefused) && risk.Refused(facts.Refusal) == nil {
 		return facts.Refusal
 	}
@@ -105,7 +99,7 @@ func (c followChecker) readStart(t *background.Task, a *follow.Admin, start *adm
 }
 
 // readFollowing adds the facts of the source that is followed.
-func (c followChecker) readFollowing(t *background.Task, facts *preflight.Facts) error {
+func (c followCalls) readFollowing(t *background.Task, facts *preflight.Facts) error {
 	current, err := c.front.Follow.Read(t)
 	if err != nil {
 		return err
@@ -120,7 +114,7 @@ func (c followChecker) readFollowing(t *background.Task, facts *preflight.Facts)
 }
 
 // readMove is readFollowing for a tenant.
-func (c followChecker) readMove(t *background.Task, a *follow.Admin, facts *preflight.Facts) (err error) {
+func (c followCalls) readMove(t *background.Task, a *follow.Admin, facts *preflight.Facts) (err error) {
 	if facts.Status, err = a.Status(t); err != nil {
 		return err
 	}
@@ -133,8 +127,8 @@ func (c followChecker) readMove(t *background.Task, a *follow.Admin, facts *pref
 }
 
 // cluster describes this side.
-func (c followChecker) cluster() preflight.Cluster {
-	cfg, policy := &c.process.cfg, c.front.Policy.Current()
+func (c followCalls) cluster() preflight.Cluster {
+	cfg, policy := &c.cfg, c.front.Policy.Current()
 	own := preflight.Cluster{
 		OpenURL: c.front.FollowAdmin.OpenURL(), CertificateUsers: cfg.ClientTLS.ClientCertAuth,
 		MaxRequestBytes: cfg.MaxRequestBytes, MaxTxnOps: cfg.MaxTxnOps, QuotaBytes: max(cfg.QuotaBackendBytes, 0),
@@ -142,8 +136,8 @@ func (c followChecker) cluster() preflight.Cluster {
 		AutoCompaction: cfg.AutoCompactionWindow > 0 || cfg.AutoCompactionRevisions > 0,
 		Policies:       preflight.Policies{ScheduledBackups: c.front.backupPolicy().URL != ""},
 	}
-	if c.process.tokens.Portable() {
-		own.SampleToken, _ = c.process.tokens.Assign(sampleUser, 1) // There is none without a private key.
+	if c.tokens.Portable() {
+		own.SampleToken, _ = c.tokens.Assign(sampleUser, 1) // There is none without a private key.
 	}
 	own.Tenant, own.Revision = c.tenant != nil, c.front.Router.LocalRevision()
 	for _, q := range policy.GetQuotas() {

@@ -41,9 +41,7 @@ func wireEraser(c *Core) {
 			}
 			return nil
 		},
-		Confirm: func(done func(bool)) {
-			c.Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) { done(err == nil && !a.Refused) })
-		},
+		Confirm: c.probe,
 		HasData: func(node uint64, d *rangepb.RangeDescriptor, done func(bool)) {
 			c.Keyspace.Ranges.HasData(node, d.RangeId, done)
 		},

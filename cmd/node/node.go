@@ -5,9 +5,6 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
@@ -16,11 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/retry"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/inspect"
-	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
@@ -162,7 +155,7 @@ func (n *Node) begin(ctx context.Context) error {
 	c.Store.Start(context.WithoutCancel(ctx))
 	c.StartTasks(n.tasks, n.fail)
 	n.background(n.watchStore)
-	n.background(func() { n.peering.successor.run(n.process, c) })
+	n.tasks.Go(func(t *background.Task) { n.peering.successor.run(t.Context(), n.process, c) })
 	// Probes are answered before anything that waits for other nodes.
 	ready := make(chan struct{})
 	if err := n.serve(n.services(), ready); err != nil {
@@ -188,57 +181,5 @@ func (n *Node) watchStore() {
 	case <-n.stopping:
 	case <-n.core.Store.Failed():
 		n.fail(n.core.Err())
-	}
-}
-
-// askAgainAfter is the pause before S is asked again when it does not serve.
-const askAgainAfter = retry.Pause
-
-// currentUnless asks the sequencer for the current revision and the compacted one, under a permit
-// (R9), and retries while none serves. It returns router.ErrStalePermit for an old permit, and
-// errContactLost when lost is closed.
-func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan struct{}) (revision, compacted int64, err error) {
-	type answer struct {
-		a   *placementpb.QueryAnswer
-		err error
-	}
-	for {
-		select {
-		case <-lost:
-			return 0, 0, errContactLost
-		default:
-		}
-		got := make(chan answer, 1)
-		withdraw := c.Client.Query(permit, nil, func(a *placementpb.QueryAnswer, err error) { got <- answer{a, err} })
-		select {
-		case a := <-got:
-			if errors.Is(a.err, client.ErrOverloaded) {
-				break // ask again
-			}
-			if a.err != nil {
-				return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, a.err)
-			}
-			if !a.a.Refused {
-				c.Router.Saw(a.a.Revision) // it goes into a header of a watch
-				return a.a.Revision, a.a.Compacted, nil
-			}
-			if a.a.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
-				return 0, 0, router.ErrStalePermit
-			}
-		case <-lost:
-			withdraw()
-			return 0, 0, errContactLost
-		case <-ctx.Done():
-			withdraw()
-			return 0, 0, ctx.Err()
-		case <-c.local.failed:
-			withdraw()
-			return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, c.local.err())
-		}
-		select {
-		case <-time.After(askAgainAfter):
-		case <-ctx.Done():
-			return 0, 0, ctx.Err()
-		}
 	}
 }

@@ -57,8 +57,10 @@ type process struct {
 	running sync.WaitGroup
 	// grid is that of tasks, for the tickers that run outside it.
 	grid beat.Grid
-	// draining ends the calls about following, stopping the background work.
-	draining chan struct{}
+	// serving ends when the server begins to drain, and with it the calls about following.
+	serving    context.Context
+	endServing context.CancelFunc
+	// stopping ends the background work.
 	stopping chan struct{}
 	// giveUp ends the start, if it still goes on.
 	giveUp    context.CancelFunc
@@ -80,8 +82,9 @@ func newProcess(cfg Config) (_ *process, err error) {
 	}
 	n := &process{
 		cfg: cfg, Resources: NewResources(cfg.ElectionTimeout), log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
-		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
+		stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
+	n.serving, n.endServing = context.WithCancel(context.Background())
 	n.machine, n.cpuQuota, n.cpuTime, n.hasMemory = machineOf(&cfg), cgroup.Cores(os.DirFS("/")), cpuTimePerCore, n.hasMemoryForFiles
 	n.budget = workbudget.New(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
 	n.grid = beat.NewGrid(n.tasks.Now()) // The group has begun its own just now.

@@ -138,7 +138,6 @@ func (p *Proxy) followMembers(l *placementpb.NodeList) {
 // stops the proxy. The fault that ended it, if any, is in the chain of the error.
 func (p *Proxy) Close(ctx context.Context) (err error) {
 	p.closeOnce.Do(func() {
-		close(p.draining)
 		err = p.drain(ctx)
 		p.stop()
 		if fault := p.fault.Load(); fault != nil {

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/loglimit"
+	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -34,7 +35,7 @@ func (n *process) requireLogins(ctx context.Context) error {
 		}
 		select {
 		case <-f.Auth.Changed(view):
-		case <-time.After(askAgainAfter):
+		case <-time.After(retry.Pause):
 		case <-ctx.Done():
 			return ctx.Err()
 		}

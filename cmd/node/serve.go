@@ -67,7 +67,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 			Previous: c.Keyspace.History.Previous, PreviousVersions: c.Keyspace.History.PreviousVersions,
 		},
 		Meta: own.Meta, Storage: own.Storage, Inspector: own.Inspector, Alarms: c.Alarms, Backups: c.BackupSource(),
-		Cluster: placementAdmin{c, n}, Follower: followChecker{followCalls{front: c, stopping: n.draining}, n},
+		Cluster: placementAdmin{c, n}, Follower: followCalls{process: n},
 		Metrics: n.metrics, Logger: n.log, Ready: ready, Debug: debug, Embedded: n.endpoint,
 		Settings: proxy.Settings{
 			QuotaBytes: own.QuotaBytes, Scratch: own.Scratch,

@@ -24,7 +24,6 @@ func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() {
 		err = n.end(nil, func() error {
 			n.leave(ctx)
-			close(n.draining)
 			return errors.Join(n.drain(ctx), n.stopCore(ctx, true))
 		})
 	})
@@ -34,6 +33,7 @@ func (n *Node) Close(ctx context.Context) error {
 // drain lets running requests finish and stops the server. Whatever outlasts the request
 // timeout, such as a watch whose client does not read, is cut off, and that is no error.
 func (n *process) drain(ctx context.Context) error {
+	n.endServing()
 	defer n.server.Stop()
 	if n.front.Members.Excluded() != nil {
 		// The cluster no longer answers this node, so no request that waits for it can finish.

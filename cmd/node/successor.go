@@ -50,12 +50,9 @@ func (s *successorCheck) take(voters []*placementpb.Node) []*placementpb.Node {
 	return found
 }
 
-// run returns when the node stops or is excluded. A node that has never served has nothing to
+// run returns when ctx ends or the node is excluded. A node that has never served has nothing to
 // protect, and keeps waiting for its peers. One whose meta group can still have a quorum stays too.
-func (s *successorCheck) run(n *process, c *Core) {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	n.background(func() { <-n.stopping; cancel() })
+func (s *successorCheck) run(ctx context.Context, n *process, c *Core) {
 	for {
 		select {
 		case <-s.wake:

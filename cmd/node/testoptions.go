@@ -88,7 +88,7 @@ func (p *Proxy) Frontend() *Frontend { return p.front }
 func (n *Node) Kill() error {
 	var err error
 	n.closeOnce.Do(func() {
-		close(n.draining)
+		n.endServing()
 		err = n.end(nil, func() error {
 			n.server.Stop()
 			return n.stopCore(context.Background(), false)

@@ -56,9 +56,6 @@ func (e *Engine) releaseOutgrownMemTables(task *background.Task) {
 	_ = e.ReleaseMemTables(ctx) // The engine reports failed flushes itself.
 }
 
-// Tend is StartTending on the system's runtime. It returns after stop is closed.
-func (e *Engine) Tend(stop <-chan struct{}) { background.RunUntil(stop, e.StartTending) }
-
 type tender struct {
 	e        *Engine
 	surveyed time.Time

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
 )
 
@@ -132,9 +133,9 @@ func TestSmallStoreKeepsSmallMemTables(t *testing.T) {
 func TestPressureFollowsLevel0(t *testing.T) {
 	e := openSmall(t, vfs.NewMem(), func(o *pebble.Options) { o.DisableAutomaticCompactions = true })
 	s := &blobStore{Engine: e, t: t}
-	stop, stopped := make(chan struct{}), make(chan struct{})
-	go func() { defer close(stopped); e.Tend(stop) }()
-	defer func() { close(stop); <-stopped; s.close() }()
+	g := background.NewGroup(background.System{})
+	e.StartTending(g)
+	defer func() { g.Stop(); g.Wait(); s.close() }()
 	defer e.Hurry()()
 	for sublevels := 1; sublevels < pressedSublevels+MaxPressure+2; sublevels++ {
 		s.must(e.DB.Set([]byte("k"), nil, pebble.NoSync))

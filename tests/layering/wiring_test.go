@@ -12,7 +12,7 @@ import (
 var foreignMethods = []string{"CloseWrite", "GetHeader", "GetKey", "SendCompress"}
 
 // uncheckedAssertions returns the places that assert an interface of which no declaration has the compiler check an
-// implementation. Such a declaration is "var _ I = v", or an interface named full... that embeds I.
+// implementation. Such a declaration is "var _ I = v".
 func uncheckedAssertions(files []*goFile) (found []string) {
 	interfaces, checked := map[string]bool{}, map[string]bool{}
 	asserted := map[string]string{}
@@ -31,15 +31,8 @@ func uncheckedAssertions(files []*goFile) (found []string) {
 					checked[name(n.Type)] = true
 				}
 			case *ast.TypeSpec:
-				declared, ok := n.Type.(*ast.InterfaceType)
-				if !ok {
-					continue
-				}
-				interfaces[name(n.Name)] = true
-				if strings.HasPrefix(n.Name.Name, "full") {
-					for _, embedded := range declared.Methods.List {
-						checked[name(embedded.Type)] = true
-					}
+				if _, ok := n.Type.(*ast.InterfaceType); ok {
+					interfaces[name(n.Name)] = true
 				}
 			case *ast.TypeAssertExpr:
 				if literal, ok := n.Type.(*ast.InterfaceType); ok && slices.ContainsFunc(literal.Methods.List, isOwnMethod) {
@@ -78,8 +71,8 @@ func TestWiringFailsAtCompileTime(t *testing.T) {
 
 func TestUncheckedAssertionsAreFound(t *testing.T) {
 	const source = `package p
-type ( A interface{ A() }; B interface{ B() }; C interface{ C() }; fullB interface{ B } )
-var _ A = v
+type ( A interface{ A() }; B interface{ B() }; C interface{ C() } )
+var _ A = v; var _ B = v
 var a = v.(A)
 var b = v.(B)
 var c = v.(C)
