@@ -116,7 +116,12 @@ func (c *Core) replicaConfig() replica.Config {
 }
 
 // The store finds out at run time which items have a caller that waits for an answer.
-var _ = []store.Refuser{
-	(*deposit.Request)(nil), raftgroup.Received{}, (*replica.AskStatus)(nil), (*replica.Latch)(nil),
-	replica.Stop{}, (*replica.Transfer)(nil), (*replica.Write)(nil),
-}
+var (
+	_ store.Refuser = (*deposit.Request)(nil)
+	_ store.Refuser = raftgroup.Received{}
+	_ store.Refuser = (*replica.AskStatus)(nil)
+	_ store.Refuser = (*replica.Latch)(nil)
+	_ store.Refuser = replica.Stop{}
+	_ store.Refuser = (*replica.Transfer)(nil)
+	_ store.Refuser = (*replica.Write)(nil)
+)

@@ -176,7 +176,7 @@ func stopDuring(t *testing.T, call func(longCall) error, function string, proxie
 	n, lease := startCold(t, read.fs())
 	endpoint := n.ClientAddr()
 	if proxied {
-		var cfg Config
+		cfg := Config{Logger: zap.NewNop()}
 		cfg.ListenClientURLs = anyPort
 		p, err := StartProxy(ctx, cfg, n.cfg.ListenPeerURLs)
 		if err != nil {

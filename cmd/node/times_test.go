@@ -76,7 +76,7 @@ func TestTimesKeepTheirLengthWhateverTheTick(t *testing.T) {
 func TestExistingClusterNeedsData(t *testing.T) {
 	dir := t.TempDir()
 	start := func() (*Node, error) {
-		var cfg Config
+		cfg := Config{Logger: zap.NewNop()}
 		cfg.DataDir, cfg.InitialClusterState = dir, config.ClusterExisting
 		cfg.ListenClientURLs = anyPort
 		return Start(t.Context(), cfg)

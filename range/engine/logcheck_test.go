@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -22,7 +23,7 @@ import (
 // startNode starts a node on a port the system chose, with data in dir.
 func startNode(t *testing.T, dir string) (*node.Node, *clientv3.Client) {
 	t.Helper()
-	var cfg node.Config
+	cfg := node.Config{Logger: zap.NewNop()}
 	cfg.DataDir = dir
 	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	n, err := node.Start(t.Context(), cfg)
