@@ -32,7 +32,7 @@ func restoreAuth(t *testing.T, users []*authpb.User, roles ...*authpb.Role) (*au
 		t.Fatal(err)
 	}
 	content = bytes.ReplaceAll(content, []byte("name~"), []byte("name\xff"))
-	file, err := etcdfile.NewReader(bytes.NewReader(content), w.Size())
+	file, err := etcdfile.ReadOptions{}.NewReader(bytes.NewReader(content), w.Size())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,11 +13,12 @@ import (
 
 // decodeAuth returns the users and roles of a backup, and the configuration that is stored with
 // them. That is nil if the cluster had none, or if its release did not save it.
-func decodeAuth(encoded []byte) (state *auth.State, _ *placementpb.Configuration, err error) {
-	var all placementpb.AuthSnapshot
-	if err = proto.Unmarshal(encoded, &all); err == nil {
-		state, err = auth.FromSnapshot(&all)
+func decodeAuth(saved archive.State) (*auth.State, *placementpb.Configuration, error) {
+	all, err := saved.Users()
+	if err != nil {
+		return nil, nil, err
 	}
+	state, err := auth.FromSnapshot(all)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: its users and roles are invalid: %w", archive.ErrDamaged, err)
 	}

@@ -5,11 +5,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
 	"maps"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
@@ -40,9 +37,9 @@ func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, state ar
 	if err != nil {
 		return err
 	}
-	var users placementpb.AuthSnapshot // the restore of a prefix has none in r.Meta
-	if err := proto.Unmarshal(state.Auth, &users); err != nil {
-		return fmt.Errorf("%w: its users: %w", archive.ErrDamaged, err)
+	users, err := state.Users() // The restore of a prefix has none in r.Meta.
+	if err != nil {
+		return err
 	}
 	tenants := placementpb.NewTenantSet(users.Tenants)
 	content := slices.Clone(r.Fingerprint[:])

@@ -2,12 +2,10 @@ package backup
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
@@ -107,13 +105,9 @@ func (k Keys) FirstRevision(full *archive.File) (int64, error) {
 		return max(full.Compacted, 1), nil
 	}
 	p := &archive.Point{Revision: full.Revision, Files: []*archive.File{full}}
-	state, _, err := p.State()
+	users, err := p.Users()
 	if err != nil {
 		return 0, err
-	}
-	var users placementpb.AuthSnapshot
-	if err := proto.Unmarshal(state.Auth, &users); err != nil {
-		return 0, fmt.Errorf("%w: its tenants are invalid: %w", archive.ErrDamaged, err)
 	}
 	tenants := placementpb.NewTenantSet(users.Tenants)
 	set := floorsOf(p, tenants, outsideFloors{users.OutsideFloors, users.OutsideFloors, tenants})
@@ -130,13 +124,13 @@ func (r *Restore) adoptFloorsOfPoint(p *archive.Point, last archive.State, recor
 	if len(p.File().Floors) == 0 {
 		return nil
 	}
-	first, _, err := (&archive.Point{Files: p.Files[:1]}).State()
+	ofFirst, err := (&archive.Point{Files: p.Files[:1]}).Users()
 	if err != nil {
 		return err
 	}
-	var ofFirst, ofLast placementpb.AuthSnapshot
-	if err := errors.Join(proto.Unmarshal(first.Auth, &ofFirst), proto.Unmarshal(last.Auth, &ofLast)); err != nil {
-		return fmt.Errorf("%w: its tenants are invalid: %w", archive.ErrDamaged, err)
+	ofLast, err := last.Users()
+	if err != nil {
+		return err
 	}
 	r.adoptFloors(floorsOf(p, r.Meta.Auth.Tenants(), outsideFloors{ofFirst.OutsideFloors, ofLast.OutsideFloors, recorded}))
 	return nil

@@ -27,7 +27,7 @@ func NewPartialRestore(ctx context.Context, p *archive.Point, includes func(key 
 
 // readPoint adopts the state of a point, and sorts the versions of the included keys.
 func (r *Restore) readPoint(ctx context.Context, p *archive.Point, includes func([]byte) bool, withAuth bool) error {
-	state, _, err := p.State()
+	state, err := p.State()
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, includes func
 		return err
 	}
 	if r.Meta.Auth = auth.New(); withAuth {
-		if r.Meta.Auth, r.Meta.Configuration, err = decodeAuth(state.Auth); err != nil {
+		if r.Meta.Auth, r.Meta.Configuration, err = decodeAuth(state); err != nil {
 			return err
 		}
 	}
@@ -80,8 +80,8 @@ func Verify(ctx context.Context, b *archive.Backup, progress func(Stage, float64
 		return nil
 	}
 	r := Restore{opts: RestoreOptions{Progress: progress}}
-	return b.Verify(r.stage(ctx, Verifying, b.End().Size()), func(encoded []byte) error {
-		_, _, err := decodeAuth(encoded)
+	return b.Verify(r.stage(ctx, Verifying, b.End().Size()), func(state archive.State) error {
+		_, _, err := decodeAuth(state)
 		return err
 	})
 }

@@ -22,11 +22,11 @@ type pointAccess struct {
 }
 
 func usersOf(p *archive.Point) (*auth.State, error) {
-	state, _, err := p.State()
+	state, err := p.State()
 	if err != nil {
 		return nil, err
 	}
-	users, _, err := decodeAuth(state.Auth)
+	users, _, err := decodeAuth(state)
 	return users, err
 }
 

@@ -42,10 +42,10 @@ func saveAndLoad(t *testing.T, versions versionList, compacted int64) (*Restore,
 		}
 	}
 	space := scratch.Space{Dir: t.TempDir()}
-	file, err := Save(t.Context(), &Source{Compacted: compacted, Versions: versions, Leases: map[int64]int64{}, Auth: auth.New()}, space, func() {})
+	file, err := Save(t.Context(), &Source{Compacted: compacted, Versions: Decoded{versions}, Leases: map[int64]int64{}, Auth: auth.New()}, space, func() {})
 	must(err)
 	defer file.Close()
-	reader, err := etcdfile.NewReader(file, file.Size())
+	reader, err := etcdfile.ReadOptions{}.NewReader(file, file.Size())
 	must(err)
 	r, err := NewRestore(t.Context(), reader, space, RestoreOptions{SkipHashCheck: true, RangeBytes: 1})
 	if err != nil {

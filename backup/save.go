@@ -21,17 +21,37 @@ type Source struct {
 	// Floors are as in etcdfile.State.
 	Floors []*placementpb.Floor
 	// Versions are pinned at Revision.
-	Versions mvcc.PinnedVersions
+	Versions Versions
 	// Leases maps lease IDs to their TTLs, and Auth is the state of authentication. Both were read
 	// after the versions were pinned.
 	Leases map[int64]int64
 	Auth   *auth.State
 	// LeaseTenants has the tenants that leases record (R15).
 	LeaseTenants map[int64]uint64
-	// Translate, unless nil, changes a version or leaves it out. It may add to Leases.
-	Translate func(*mvcc.Version) (keep bool, err error)
-	// Complete, unless nil, follows the last Translate. It returns deletions to add, and may lower Compacted.
-	Complete func() []mvcc.Version
+}
+
+// Versions are those of a Source.
+type Versions interface {
+	// DiskBytes estimates their compressed size.
+	DiskBytes() int64
+	// Each visits them once, with a key's newest version before its others. A version is valid during the call.
+	// Until it returns, it may add to the source's Leases, and lower its Compacted.
+	Each(visit func(*mvcc.Version) error) error
+	Close() error
+}
+
+// Decoded is the Versions of pinned rows.
+type Decoded struct{ mvcc.PinnedVersions }
+
+// Each implements Versions.
+func (d Decoded) Each(visit func(*mvcc.Version) error) error {
+	var v mvcc.Version
+	return d.PinnedVersions.Each(func(key, row []byte) error {
+		if err := v.DecodeRow(key, row); err != nil {
+			return err
+		}
+		return visit(&v)
+	})
 }
 
 const (
@@ -76,44 +96,21 @@ func Save(ctx context.Context, source *Source, space scratch.Space, pause func()
 
 // sortByRevision feeds the versions to sorter, and adds the leases that live keys lack.
 func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
-	var (
-		v       mvcc.Version
-		encoder etcdfile.RowEncoder
-		lastKey []byte
-	)
-	add := func(v *mvcc.Version) error {
-		key, value, err := encoder.Encode(v)
-		if err != nil {
-			return err
-		}
-		return sorter.Add(key, value)
-	}
-	err := source.Versions.Each(func(key, row []byte) error {
-		if err := cmp.Or(v.DecodeRow(key, row), pace.step(len(key)+max(len(row), len(v.Value)))); err != nil {
-			return err
-		}
-		if source.Translate != nil {
-			if keep, err := source.Translate(&v); err != nil || !keep {
-				return err
-			}
-		}
+	var encoder etcdfile.RowEncoder
+	var lastKey []byte
+	return source.Versions.Each(func(v *mvcc.Version) error {
 		if newest := string(v.Key) != string(lastKey); newest {
 			lastKey = append(lastKey[:0], v.Key...)
 			if v.Lease != 0 && source.Leases[v.Lease] == 0 {
 				source.Leases[v.Lease] = endedLeaseTTL
 			}
 		}
-		return add(&v)
-	})
-	if err != nil || source.Complete == nil {
-		return err
-	}
-	for _, deletion := range source.Complete() {
-		if err := add(&deletion); err != nil {
+		key, value, err := encoder.Encode(v)
+		if err != nil {
 			return err
 		}
-	}
-	return nil
+		return cmp.Or(pace.step(len(key)+len(value)), sorter.Add(key, value))
+	})
 }
 
 // state leaves out the remaining time of leases: an etcd without lease checkpoints would renew a

@@ -17,7 +17,7 @@ func (s *State) Source(release func() error) *Source {
 	return &Source{Revision: s.Revision, Compacted: s.Revision, Versions: stateVersions{s, release}, Leases: leases, LeaseTenants: records, Auth: s.Auth}
 }
 
-// stateVersions implements mvcc.PinnedVersions.
+// stateVersions implements Versions.
 type stateVersions struct {
 	state   *State
 	release func() error
@@ -26,10 +26,4 @@ type stateVersions struct {
 func (s stateVersions) DiskBytes() int64 { return s.state.Bytes }
 func (s stateVersions) Close() error     { return s.release() }
 
-func (s stateVersions) Each(visit func(key, row []byte) error) error {
-	var key, row []byte
-	return s.state.Each(func(v *mvcc.Version) error {
-		key, row = v.AppendRow(key[:0], row[:0])
-		return visit(key, row)
-	})
-}
+func (s stateVersions) Each(visit func(*mvcc.Version) error) error { return s.state.Each(visit) }

@@ -80,7 +80,7 @@ func read(dir string, s Selector) (versions []string, state State, _ error) {
 	if err != nil {
 		return nil, state, err
 	}
-	if state, _, err = p.State(); err != nil {
+	if state, err = p.State(); err != nil {
 		return nil, state, err
 	}
 	err = p.Versions(noProgress, func(v *mvcc.Version) error {

@@ -31,14 +31,14 @@ func (b *Backup) Last() *File { return b.Files[len(b.Files)-1] }
 func (b *Backup) FirstRevision() int64 { return max(b.Files[0].Compacted, 1) }
 
 // Verify reads all files. If one is damaged, it cuts Files before it and sets Problem. checkAuth is
-// given each new state of authentication. progress is as for Point.Versions.
-func (b *Backup) Verify(progress func(bytes int) error, checkAuth func([]byte) error) error {
+// given each state with new users. progress is as for Point.Versions.
+func (b *Backup) Verify(progress func(bytes int) error, checkAuth func(State) error) error {
 	var state State
 	for i, f := range b.Files {
 		old := state.Auth
-		_, err := f.applyState(&state)
+		err := f.applyState(&state)
 		if err == nil && (i == 0 || !bytes.Equal(old, state.Auth)) {
-			err = checkAuth(state.Auth)
+			err = checkAuth(state)
 		}
 		if err == nil {
 			err = f.readVersions(progress, func(*mvcc.Version) error { return nil })
@@ -65,9 +65,6 @@ type Catalog struct {
 	now time.Time
 }
 
-// List reads the summaries of all files of a directory. Errors: ErrNotCovered if it has no backup.
-func List(dir string) (*Catalog, error) { return Location{Store: directory(dir)}.List() }
-
 // List reads the summaries of all files. Errors: ErrNotCovered if there is no backup.
 func (l Location) List() (*Catalog, error) {
 	chains, strays, err := l.scan()
@@ -78,7 +75,7 @@ func (l Location) List() (*Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Catalog{Strays: strays, now: l.now()}
+	c := &Catalog{Strays: strays, now: time.Now()}
 	for _, i := range rank(extents).order {
 		b, err := chains[i].load()
 		if err != nil {

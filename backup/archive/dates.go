@@ -145,10 +145,3 @@ func (b *Backup) endsShowDates(times ...time.Time) bool {
 
 // datesInOrder reports whether it is known that no date falls from the full backup to this file.
 func (s *Summary) datesInOrder() bool { return s.Sequence == 0 || s.DatesInOrder }
-
-func (l *Location) now() time.Time {
-	if l.Now == nil {
-		return time.Now()
-	}
-	return l.Now()
-}

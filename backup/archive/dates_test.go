@@ -177,7 +177,7 @@ func TestPruningAfterAChangeOfTheClock(t *testing.T) {
 				backups = append(backups, saved{continues: true, files: files})
 			}
 			bucket, ids := fillBucket(t, backups)
-			if removed, err := lock(t, bucket).Prune(timeOf(before), ""); err != nil || !slices.Equal(removed, ids[:c.removed]) {
+			if removed, err := lock(t, bucket).Prune(timeOf(before), time.Now(), ""); err != nil || !slices.Equal(removed, ids[:c.removed]) {
 				t.Errorf("removed %q of %q, want %d (%v)", removed, ids, c.removed, err)
 			}
 		})

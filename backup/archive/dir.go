@@ -21,9 +21,6 @@ type Dir struct {
 	Session
 }
 
-// Lock creates a directory if needed, locks it and removes the remains of interrupted writers.
-func Lock(path string) (*Dir, error) { return Location{Store: directory(path)}.Lock() }
-
 // Lock locks the location and removes the remains of interrupted writers. Errors: ErrBusy.
 func (l Location) Lock() (*Dir, error) {
 	session, err := l.Store.Lock()
@@ -55,7 +52,7 @@ func (d *Dir) Head() (*Head, error) {
 	}
 	var state State
 	for _, f := range b.Files {
-		if _, err := f.applyPublicState(&state); err != nil {
+		if err := f.applyPublicState(&state); err != nil {
 			return nil, err
 		}
 	}

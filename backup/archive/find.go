@@ -1,6 +1,9 @@
 package archive
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // Find is Catalog.Find for the location's backups. It reads both ends of each backup, and the files
 // in between only where the result depends on them, so its work does not grow with the retained
@@ -14,7 +17,7 @@ func (l Location) Find(s Selector) (*Point, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Catalog{now: l.now()}
+	c := &Catalog{now: time.Now()}
 	for _, i := range rank(extents).order {
 		b := chains[i].outline(extents[i])
 		if len(b.Files) == 0 || !s.Time.IsZero() && !b.endsShowDates(s.Time, c.now.Add(dateSlack)) {

@@ -15,8 +15,11 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -193,6 +196,15 @@ type State struct {
 	authDigest []byte
 }
 
+// Users decodes Auth. Errors: ErrDamaged.
+func (s State) Users() (*placementpb.AuthSnapshot, error) {
+	users := new(placementpb.AuthSnapshot)
+	if err := proto.Unmarshal(s.Auth, users); err != nil {
+		return nil, fmt.Errorf("%w: its users and roles are invalid: %w", ErrDamaged, err)
+	}
+	return users, nil
+}
+
 func (s State) sameAuth(other State) bool {
 	if s.authDigest == nil && other.authDigest == nil {
 		return bytes.Equal(s.Auth, other.Auth)
@@ -242,8 +254,8 @@ func (s State) appendChanges(dst []byte, old State) []byte {
 	return dst
 }
 
-// apply is the inverse of appendChanges. It returns the TTLs of the leases that ended.
-func (s *State) apply(changes []byte) (ended map[int64]int64, ok bool) {
+// apply is the inverse of appendChanges. It reports whether the changes are valid.
+func (s *State) apply(changes []byte) bool {
 	d := decoder{rest: changes}
 	if auth := d.bytes(); len(auth) > 0 {
 		s.Auth = bytes.Clone(auth)
@@ -251,7 +263,6 @@ func (s *State) apply(changes []byte) (ended map[int64]int64, ok bool) {
 	if s.Leases == nil {
 		s.Leases = make(map[int64]int64)
 	}
-	ended = make(map[int64]int64)
 	for previous := int64(0); len(d.rest) > 0; {
 		id, ttl := d.number(), d.number()
 		if delete(s.LeaseTenants, id); id == previous && ttl > 0 && s.Leases[id] > 0 {
@@ -262,15 +273,14 @@ func (s *State) apply(changes []byte) (ended map[int64]int64, ok bool) {
 		}
 		switch previous = id; {
 		case id == 0 || ttl < 0:
-			return nil, false
+			return false
 		case ttl == 0:
-			ended[id] = s.Leases[id]
 			delete(s.Leases, id)
 		default:
 			s.Leases[id] = ttl
 		}
 	}
-	return ended, !d.failed
+	return !d.failed
 }
 
 // sourceFollows is the bit of a sub-revision that announces a source revision.

@@ -23,7 +23,7 @@ func (p *Point) FindTTLs(ctx context.Context, ids []int64) (map[int64]int64, err
 				break
 			}
 			var granted State
-			if _, err := f.applyPublicState(&granted); errors.Is(err, ErrDamaged) && !own {
+			if err := f.applyPublicState(&granted); errors.Is(err, ErrDamaged) && !own {
 				continue
 			} else if err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // Point is one revision of a backup.
@@ -35,14 +36,23 @@ func (p *Point) Size() (size int64) {
 	return size
 }
 
-// State returns the state of the last file, and the TTLs of the leases that ended with that file.
-func (p *Point) State() (s State, ended map[int64]int64, err error) {
+// State returns the state of the last file.
+func (p *Point) State() (s State, _ error) {
 	for _, f := range p.Files {
-		if ended, err = f.applyState(&s); err != nil {
-			return State{}, nil, err
+		if err := f.applyState(&s); err != nil {
+			return State{}, err
 		}
 	}
-	return s, ended, nil
+	return s, nil
+}
+
+// Users returns those of State.
+func (p *Point) Users() (*placementpb.AuthSnapshot, error) {
+	state, err := p.State()
+	if err != nil {
+		return nil, err
+	}
+	return state.Users()
 }
 
 // Versions visits the versions up to the point's revision, in no order, and verifies all files.

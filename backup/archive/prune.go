@@ -11,13 +11,14 @@ import (
 const pruneSlack = time.Hour
 
 // Prune removes the backups of a lineage that no restore of a time from before on needs, and returns
-// their IDs. An empty lineage means all. A backup goes only if a newer one of its lineage had begun by then
+// their IDs. No file can have been saved after now. An empty lineage means all.
+// A backup goes only if a newer one of its lineage had begun by then
 // and is intact, which Prune checks by reading all of it. So a cluster that starts again empty never
 // removes what its predecessor left. A date that is behind that of an earlier file does not show when
 // a backup began. Prune decrypts nothing, and may run beside a Writer. Errors: ErrDamaged if a backup
 // stays because the newer ones are corrupt, or the error of a file that could not be read, whose
 // backup stays.
-func (d *Dir) Prune(before time.Time, lineage string) (removed []string, _ error) {
+func (d *Dir) Prune(before, now time.Time, lineage string) (removed []string, _ error) {
 	chains, _, err := d.location.scan()
 	if errors.Is(err, ErrNotCovered) || err == nil && len(chains) == 1 {
 		return nil, nil
@@ -37,7 +38,7 @@ func (d *Dir) Prune(before time.Time, lineage string) (removed []string, _ error
 		}
 		return foreign || e.last == nil || e.unread != nil
 	})
-	present := d.location.now().Add(pruneSlack)
+	present := now.Add(pruneSlack)
 	gone := make(map[int]bool)
 	var behind map[string]bool
 	for at := len(order) - 1; at > 0; at-- {

@@ -156,41 +156,41 @@ func (f *File) readEnds() error {
 }
 
 // applyState applies the file's changes to the state of the preceding file.
-func (f *File) applyState(s *State) (ended map[int64]int64, _ error) {
-	ended, sealed, err := f.applyChanges(s)
+func (f *File) applyState(s *State) error {
+	sealed, err := f.applyChanges(s)
 	if err == nil && sealed != nil {
 		s.Auth, err = f.unseal(sealed)
 	}
-	return ended, err
+	return err
 }
 
 // applyPublicState is applyState without decryption. It leaves only the digest of encrypted users.
-func (f *File) applyPublicState(s *State) (ended map[int64]int64, _ error) {
-	ended, sealed, err := f.applyChanges(s)
+func (f *File) applyPublicState(s *State) error {
+	sealed, err := f.applyChanges(s)
 	if err == nil && sealed != nil {
 		s.Auth, s.authDigest = nil, sealed[:sha256.Size]
 	}
-	return ended, err
+	return err
 }
 
 // applyChanges returns encrypted users instead of applying them.
-func (f *File) applyChanges(s *State) (ended map[int64]int64, sealed []byte, _ error) {
+func (f *File) applyChanges(s *State) (sealed []byte, _ error) {
 	changes, err := f.block(f.stateAt, f.summaryAt)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	old := s.Auth
 	if f.Encrypted() {
 		s.Auth = nil
 	}
-	ended, ok := s.apply(changes)
+	ok := s.apply(changes)
 	if f.Encrypted() {
 		sealed, s.Auth = s.Auth, old
 	}
 	if !ok || sealed != nil && len(sealed) <= sha256.Size {
-		return nil, nil, f.damaged("has invalid leases or users")
+		return nil, f.damaged("has invalid leases or users")
 	}
-	return ended, sealed, nil
+	return sealed, nil
 }
 
 // readChecked gives use the section of the versions, and then checks the SHA-256 of the whole file.

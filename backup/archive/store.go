@@ -75,8 +75,6 @@ type Location struct {
 	Interval time.Duration
 	// Random is the source of backup IDs. The default is crypto/rand.
 	Random io.Reader
-	// Now returns the present date, after which no file can have been saved. The default is time.Now.
-	Now func() time.Time
 }
 
 var (

@@ -74,7 +74,7 @@ func (c *Import) Run(ctx context.Context) error {
 }
 
 func (c *Import) build(ctx context.Context) error {
-	dir, err := etcdfile.OpenDataDir(c.DataDir)
+	dir, err := etcdfile.ReadOptions{}.OpenDataDir(c.DataDir)
 	if err != nil {
 		return err
 	}
@@ -83,9 +83,8 @@ func (c *Import) build(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	job := restoreJob{snapshot: dir.Reader}
-	job.Founder.NodeID = membership.Self
-	job.RestoreOptions = backup.RestoreOptions{SkipHashCheck: true, AllowCorruptData: c.AllowCorruptData, Progress: logProgress(c.Logger)}
+	opts := backup.RestoreOptions{SkipHashCheck: true, AllowCorruptData: c.AllowCorruptData, Progress: logProgress(c.Logger)}
+	job := newJob(Target{Founder: Founder{NodeID: membership.Self}, RestoreOptions: opts}, backup.NewRestore, dir.Reader)
 	if job.Founder.Cluster, err = c.Cluster(membership.Members); err != nil {
 		return err
 	}
@@ -97,7 +96,7 @@ func (c *Import) build(ctx context.Context) error {
 		return err
 	}
 	c.Logger.Info("importing an etcd data directory", zap.String("data-dir", c.DataDir), zap.Int("members", len(membership.Members)))
-	restored, err := job.run(ctx, staging)
+	restored, err := job.run(ctx, staging, AnyCluster)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/range/engine"
 )
@@ -42,7 +43,7 @@ func PlanRecoveryOn(ctx context.Context, fs vfs.FS, dirs []string, opts recovery
 }
 
 func survivorOf(s *engine.Stopped) recovery.Survivor {
-	return recovery.Survivor{Dir: s.Dir(), ClusterID: s.Identity.ClusterID, NodeID: s.Identity.NodeID, DB: s.DB, IsDamage: engine.IsDamage}
+	return recovery.Survivor{Dir: s.Dir(), ClusterID: s.Identity.ClusterID, NodeID: s.Identity.NodeID, DB: s.DB}
 }
 
 // Close unlocks the directories.
@@ -59,6 +60,5 @@ func (r *Recovery) Apply(ctx context.Context, target Target) (Restored, error) {
 	if err != nil {
 		return Restored{}, err
 	}
-	job := restoreJob{Target: target, state: &state}
-	return job.create(ctx, "the surviving data")
+	return newJob(target, backup.NewStateRestore, &state).create(ctx, "the surviving data")
 }

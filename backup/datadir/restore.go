@@ -73,28 +73,32 @@ func Restore(ctx context.Context, path string, target Target) (Restored, error) 
 	if err != nil {
 		return Restored{}, fmt.Errorf("%s: %w", path, err)
 	}
-	job := restoreJob{Target: target, snapshot: snapshot}
-	return job.create(ctx, path)
+	return newJob(target, backup.NewRestore, snapshot).create(ctx, path)
 }
 
 // RestoreBackup is Restore for one revision of a backup.
 func RestoreBackup(ctx context.Context, point *archive.Point, target Target) (Restored, error) {
-	job := restoreJob{Target: target, point: point}
-	return job.create(ctx, "backup "+point.File().Backup)
+	return newJob(target, backup.NewPointRestore, point).create(ctx, "backup "+point.File().Backup)
 }
 
 // restoreJob builds one member's data directory.
 type restoreJob struct {
 	Target
-	// One of snapshot, point and state is set.
-	snapshot *etcdfile.Reader
-	point    *archive.Point
-	state    *backup.State
+	// read verifies and sorts the data.
+	read func(context.Context, scratch.Space) (*backup.Restore, error)
 	// source identifies an imported etcd data directory.
 	source string
-	// accept, unless nil, may reject the cluster ID before the directory is committed.
-	accept func(clusterID uint64) error
 }
+
+// newJob returns the job that restores a snapshot, a point of a backup or a state.
+func newJob[Data any](target Target, read func(context.Context, Data, scratch.Space, backup.RestoreOptions) (*backup.Restore, error), data Data) *restoreJob {
+	return &restoreJob{Target: target, read: func(ctx context.Context, space scratch.Space) (*backup.Restore, error) {
+		return read(ctx, data, space, target.RestoreOptions)
+	}}
+}
+
+// AnyCluster accepts every cluster ID.
+func AnyCluster(uint64) error { return nil }
 
 // create builds a directory that is missing or empty. what names the source in errors.
 func (j *restoreJob) create(ctx context.Context, what string) (Restored, error) {
@@ -102,20 +106,20 @@ func (j *restoreJob) create(ctx context.Context, what string) (Restored, error) 
 	if err != nil {
 		return Restored{}, err
 	}
-	restored, err := j.run(ctx, staging)
+	restored, err := j.run(ctx, staging, AnyCluster)
 	if err != nil {
 		err = fmt.Errorf("restore %s: %w", what, err)
 	}
 	return restored, err
 }
 
-// run commits or aborts staging. It also aborts it if the engine ends the process.
-func (j *restoreJob) run(ctx context.Context, staging *engine.Staging) (Restored, error) {
+// run commits or aborts staging. It also aborts it if the engine ends the process. accept may reject the cluster ID.
+func (j *restoreJob) run(ctx context.Context, staging *engine.Staging, accept func(clusterID uint64) error) (Restored, error) {
 	removeHook := fatal.OnExit(func(error) { _ = staging.Abort() }) // Whatever remains is marked as unfinished.
 	restored, err := j.build(ctx, staging.Dir())
 	removeHook()
-	if err == nil && j.accept != nil {
-		err = j.accept(restored.ClusterID)
+	if err == nil {
+		err = accept(restored.ClusterID)
 	}
 	if err == nil {
 		err = staging.Commit(j.source)
@@ -165,16 +169,6 @@ func ScratchSpace(fs vfs.FS, dir string, free func() (uint64, error)) scratch.Sp
 	}
 	usage, _ := vfs.Default.GetDiskUsage(dir) // A volume of unknown size counts as large.
 	return scratch.Space{Dir: dir, Reserve: int64(space.ReserveOf(usage.TotalBytes) / reservePerMarginByte), Free: free}
-}
-
-func (j *restoreJob) read(ctx context.Context, space scratch.Space) (*backup.Restore, error) {
-	if j.state != nil {
-		return backup.NewStateRestore(ctx, j.state, space, j.RestoreOptions)
-	}
-	if j.point != nil {
-		return backup.NewPointRestore(ctx, j.point, space, j.RestoreOptions)
-	}
-	return backup.NewRestore(ctx, j.snapshot, space, j.RestoreOptions)
 }
 
 // fill loads the data into a new engine, writes the rows of the founder and completes it.

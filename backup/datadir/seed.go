@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -99,7 +100,7 @@ func (s Seed) checkEmptyStart(store archive.Store, empty error) error {
 }
 
 // Restore builds a founder's data directory from what Choose returned, on any founder. It replaces
-// the remains of an interrupted restore. accept, unless nil, may reject the new cluster's ID. After
+// the remains of an interrupted restore. accept may reject the new cluster's ID. After
 // an error the directory has no data.
 func (s Seed) Restore(ctx context.Context, chosen []byte, target Target, accept func(clusterID uint64) error) error {
 	point, err := s.find(ctx, chosen)
@@ -108,12 +109,12 @@ func (s Seed) Restore(ctx context.Context, chosen []byte, target Target, accept 
 	}
 	s.Logger.Info("restoring a backup", zap.String("file", point.File().Name()), zap.Int64("revision", point.Revision), zap.Time("saved", point.File().Time))
 	target.Progress = logProgress(s.Logger)
-	job := restoreJob{Target: target, point: point, accept: accept}
+	job := newJob(target, backup.NewPointRestore, point)
 	staging, err := engine.BeginImport(job.fs(), job.Dir)
 	if err != nil {
 		return err
 	}
-	restored, err := job.run(ctx, staging)
+	restored, err := job.run(ctx, staging, accept)
 	if err != nil {
 		return fmt.Errorf("restore backup %s: %w", point.File().Backup, err)
 	}

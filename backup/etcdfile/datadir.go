@@ -26,9 +26,6 @@ type DataDir struct {
 	file *os.File
 }
 
-// OpenDataDir is ReadOptions.OpenDataDir with the default options.
-func OpenDataDir(path string) (*DataDir, error) { return ReadOptions{}.OpenDataDir(path) }
-
 // OpenDataDir opens the database of an etcd data directory. It returns ErrUnsafe if an etcd is
 // running there.
 func (o ReadOptions) OpenDataDir(path string) (_ *DataDir, err error) {
@@ -44,9 +41,6 @@ func (o ReadOptions) OpenDataDir(path string) (_ *DataDir, err error) {
 	}
 	return d, nil
 }
-
-// ReadFile is ReadOptions.ReadFile with the default options.
-func ReadFile(file *os.File) (*Reader, error) { return ReadOptions{}.ReadFile(file) }
 
 // ReadFile is NewReader for an open file.
 func (o ReadOptions) ReadFile(file *os.File) (*Reader, error) {

@@ -46,7 +46,7 @@ func sampleDatabase(t testing.TB) []byte {
 
 // readAll uses every part of the reader, and returns the number of versions.
 func readAll(content []byte) (versions int, err error) {
-	r, err := NewReader(bytes.NewReader(content), int64(len(content)))
+	r, err := (ReadOptions{}).NewReader(bytes.NewReader(content), int64(len(content)))
 	if err != nil {
 		return 0, err
 	}

@@ -36,11 +36,6 @@ type ReadOptions struct {
 	SkipVersionCheck bool
 }
 
-// NewReader is ReadOptions.NewReader with the default options.
-func NewReader(file io.ReaderAt, size int64) (*Reader, error) {
-	return ReadOptions{}.NewReader(file, size)
-}
-
 // NewReader opens a snapshot or a database of the given size. Errors: ErrNotEtcd, ErrDamaged,
 // ErrNewerVersion.
 func (o ReadOptions) NewReader(file io.ReaderAt, size int64) (r *Reader, err error) {

@@ -77,24 +77,15 @@ const leaseReaders = 64
 
 // Leases reads the cluster's leases.
 type Leases struct {
-	List func(context.Context) ([]int64, error)
-	// Listed, unless nil, replaces List, and adds the tenants that the leases record.
+	// Listed returns their IDs, and the tenants that they record.
 	Listed func(context.Context) (*placementpb.LeaseListed, error)
 	// TTL returns the granted TTL of a lease, or mvcc.ErrLeaseNotFound.
 	TTL func(ctx context.Context, id int64) (int64, error)
 }
 
-func (l Leases) list(ctx context.Context) (*placementpb.LeaseListed, error) {
-	if l.Listed != nil {
-		return l.Listed(ctx)
-	}
-	ids, err := l.List(ctx)
-	return &placementpb.LeaseListed{Leases: ids}, err
-}
-
 // all returns the granted TTL of every lease, and the tenants that they record.
 func (l Leases) all(ctx context.Context) (map[int64]int64, leaseowner.Records, error) {
-	listed, err := l.list(ctx)
+	listed, err := l.Listed(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -104,7 +95,7 @@ func (l Leases) all(ctx context.Context) (map[int64]int64, leaseowner.Records, e
 
 // of returns the granted TTLs of a tenant's leases.
 func (l Leases) of(ctx context.Context, tenant uint64) (map[int64]int64, error) {
-	listed, err := l.list(ctx)
+	listed, err := l.Listed(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -177,7 +177,7 @@ func (s *Saver) planLocal(ctx context.Context, opts recovery.Options) (_ *backup
 			_ = view.Close() // It only reads.
 		}
 	}()
-	self := recovery.Survivor{Dir: e.Dir(), ClusterID: e.Identity.ClusterID, NodeID: e.Identity.NodeID, DB: view, IsDamage: engine.IsDamage}
+	self := recovery.Survivor{Dir: e.Dir(), ClusterID: e.Identity.ClusterID, NodeID: e.Identity.NodeID, DB: view}
 	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{self}, opts)
 	if err != nil {
 		return nil, 0, err

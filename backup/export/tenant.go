@@ -48,7 +48,8 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 		return nil, err
 	}
 	source := &backup.Source{Auth: auth.New(), Leases: map[int64]int64{}}
-	if source.Revision, source.Compacted, source.Versions, err = of.Pin(ctx, t); err != nil {
+	var pinned backup.Decoded
+	if source.Revision, source.Compacted, pinned.PinnedVersions, err = of.Pin(ctx, t); err != nil {
 		return nil, err
 	}
 	ttls, err := s.cfg.Leases.of(ctx, t.Id)
@@ -56,36 +57,54 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 		t, err = lookUp() // otherwise the pinned keys may be a successor's, or need a new lease secret
 	}
 	if err != nil {
-		return nil, errors.Join(err, source.Versions.Close())
+		return nil, errors.Join(err, pinned.Close())
 	}
 	// In any order: they go into a map.
 	for id, ttl := range ttls {
 		source.Leases[of.Lease(t, id)] = ttl
 	}
-	// A key may have a lease from root or from before the tenant. The file needs that too. Only the newest version
-	// of a key counts, since the others may name any number of ended leases.
-	asked := map[int64]bool{0: true}
+	source.Versions = &tenantVersions{Decoded: pinned, ctx: ctx, of: of, tenant: t, source: source, leases: s.cfg.Leases, own: ttls}
+	return source, nil
+}
+
+// tenantVersions are a tenant's versions as its users see them.
+type tenantVersions struct {
+	backup.Decoded
+	ctx    context.Context
+	of     Tenant
+	tenant *placementpb.Tenant
+	source *backup.Source
+	leases Leases
+	// own has the TTLs of the tenant's leases, by their stored ids.
+	own map[int64]int64
+}
+
+// Each ends with the deletions of an import's last change. It also gives the source the leases that keys have from
+// root or from before the tenant. Only the newest version of a key counts, since the others may name any number of
+// ended leases.
+func (t *tenantVersions) Each(visit func(*mvcc.Version) error) error {
+	asked, imported := map[int64]bool{0: true}, newImportedState(t.tenant)
 	var lastKey []byte
-	imported := newImportedState(t)
-	source.Complete = func() (deletions []mvcc.Version) {
-		source.Compacted, deletions = imported.lastChange(source.Compacted)
-		return deletions
-	}
-	source.Translate = func(v *mvcc.Version) (keep bool, _ error) {
+	err := t.Decoded.Each(func(v *mvcc.Version) error {
 		stored, newest := v.Lease, !bytes.Equal(v.Key, lastKey)
 		lastKey = append(lastKey[:0], v.Key...)
-		imported.place(v)
-		if keep = of.Version(t, v); !keep || !newest || asked[stored] || ttls[stored] > 0 || placementpb.LeaseBlock(stored) == t.Id {
-			return keep, nil
+		if imported.place(v); !t.of.Version(t.tenant, v) {
+			return t.ctx.Err()
 		}
-		asked[stored] = true
-		ttl, err := s.cfg.Leases.TTL(ctx, stored)
-		if err == nil {
-			source.Leases[v.Lease] = ttl
-		} else if errors.Is(err, mvcc.ErrLeaseNotFound) {
-			err = nil
+		if newest && !asked[stored] && t.own[stored] == 0 && placementpb.LeaseBlock(stored) != t.tenant.Id {
+			asked[stored] = true
+			if ttl, err := t.leases.TTL(t.ctx, stored); err == nil {
+				t.source.Leases[v.Lease] = ttl
+			} else if !errors.Is(err, mvcc.ErrLeaseNotFound) {
+				return err
+			}
 		}
-		return true, err
+		return visit(v)
+	})
+	var deletions []mvcc.Version
+	t.source.Compacted, deletions = imported.lastChange(t.source.Compacted)
+	for i := 0; i < len(deletions) && err == nil; i++ {
+		err = visit(&deletions[i])
 	}
-	return source, nil
+	return err
 }

@@ -1,7 +1,6 @@
 package online
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,16 +79,15 @@ func Create(ctx context.Context, path string, opts Options) error {
 	if err != nil {
 		return err
 	}
-	expiry := &pruner{retention: opts.Retention, observer: opts.Observer}
-	dir, err := archive.Location{Store: store, Recipients: opts.Recipients, Now: func() time.Time { return expiry.date }}.Lock()
+	dir, err := archive.Location{Store: store, Recipients: opts.Recipients}.Lock()
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	expiry.dir = dir
+	expiry := &pruner{dir: dir, retention: opts.Retention, observer: opts.Observer}
 	defer expiry.wait(storeCtx)
 	defer endCalls()
-	j := &job{Options: opts, dir: dir, cluster: cluster, path: path}
+	j := &job{Options: opts, dir: dir, cluster: cluster, connected: true, path: path}
 	for failures, succeeded := 0, false; ; {
 		pause := opts.Interval
 		switch err := j.update(ctx); {
@@ -108,7 +106,7 @@ func Create(ctx context.Context, path string, opts Options) error {
 			return err
 		default:
 			opts.Observer.Retrying(err)
-			j.cluster, pause, failures = Cluster{}, retryPause, failures+1
+			j.connected, pause, failures = false, retryPause, failures+1
 		}
 		select {
 		case <-time.After(pause):
@@ -140,8 +138,9 @@ func isTransient(err error) bool {
 type job struct {
 	Options
 	dir *archive.Dir
-	// cluster has no Conn after a failure.
-	cluster Cluster
+	// cluster is not connected after a failure.
+	cluster   Cluster
+	connected bool
 	// path is the path or URL of dir.
 	path string
 	// head is nil until it is read from the directory.
@@ -156,8 +155,7 @@ func (j *job) readDate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	j.dateRead = time.Now()
-	j.serverDate = time.Unix(0, cmp.Or(info.UnixNanos, j.dateRead.UnixNano()))
+	j.serverDate, j.dateRead = time.Unix(0, info.UnixNanos), time.Now()
 	return nil
 }
 
@@ -165,12 +163,12 @@ func (j *job) date() time.Time { return j.serverDate.Add(time.Since(j.dateRead))
 
 // update adds the changes, or a full backup.
 func (j *job) update(ctx context.Context) (err error) {
-	if j.cluster.Conn == nil {
+	if !j.connected {
 		if j.cluster, err = j.Dial(ctx); err != nil {
 			return err
 		}
 	}
-	j.cluster.Holder = holderOf(j.path)
+	j.connected, j.cluster.Holder = true, holderOf(j.path)
 	if err := j.joinSchedule(ctx); err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/access/exposure"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // grants is auth.State.Grants, without dates, for a running Hawser or etcd.
@@ -35,7 +35,7 @@ func (c Cluster) grants(ctx context.Context) (all []exposure.Grant, err error) {
 	for _, t := range tenants.GetTenants() {
 		for _, user := range t.Users {
 			inTenant[user] = true
-			all = append(all, exposure.Grant{User: user, Tenant: t.Name, Start: t.Prefix, End: (&placementpb.Tenant{Prefix: t.Prefix}).End()})
+			all = append(all, exposure.Grant{User: user, Tenant: t.Name, Start: t.Prefix, End: rangepb.PrefixSpan(t.Prefix).End})
 		}
 	}
 	users, err := call(ctx, c, client.UserList, &pb.AuthUserListRequest{})

@@ -2,11 +2,9 @@ package online
 
 import (
 	"context"
-	"fmt"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
@@ -34,18 +32,16 @@ type lease struct {
 	id, ttl int64
 	// record is the tenant that it records, or 0.
 	record uint64
+	// isUnknown means that no file has its TTL.
+	isUnknown bool
 }
 
 // newLeaseIDs reads the tenants of a point and of a cluster. A cluster that does not tell them has none
 // in whose blocks the caller could grant a lease.
 func newLeaseIDs(ctx context.Context, c Cluster, p *archive.Point, r *backup.Restore, moved bool) (*leaseIDs, error) {
-	state, _, err := p.State()
+	users, err := p.Users()
 	if err != nil {
 		return nil, err
-	}
-	var users placementpb.AuthSnapshot
-	if err := proto.Unmarshal(state.Auth, &users); err != nil {
-		return nil, fmt.Errorf("the users of the backup: %w", err)
 	}
 	listed, err := call(ctx, c, adminpb.NewTenantsClient(c.Conn).ListTenants, &adminpb.ListTenantsRequest{})
 	if code := status.Code(err); err != nil && code != codes.Unimplemented && code != codes.PermissionDenied {

@@ -56,8 +56,7 @@ type PrefixOptions struct {
 	ToPrefix []byte
 	ToTenant string
 	// Space holds the sorted versions of the prefix.
-	Space    scratch.Space
-	Progress func(backup.Stage, float64)
+	Space scratch.Space
 	// UnknownLeaseTTL is as in backup.RestoreOptions.
 	UnknownLeaseTTL int64
 	// AllowExposedKeys accepts that users might read keys that they never had access to.
@@ -66,31 +65,41 @@ type PrefixOptions struct {
 	AllowEncryptedObjects bool
 	// NamesAll makes the plan's tally name every key.
 	NamesAll bool
-	// GrantedUnknown, unless nil, is told each lease that was granted with UnknownLeaseTTL.
-	GrantedUnknown func(id int64)
-	// Warn, unless nil, is told of users whose access to the keys could not be checked, and of a key that is left out.
-	Warn func(text string)
 	// Yes accepts that live keys are changed or deleted.
 	Yes bool
-	// Review, unless nil, sees the plan before anything is written, with the refusal of its risks or nil. Its
-	// result replaces the refusal, so nil means that the user has accepted this very plan.
-	Review func(_ *rewrite.Plan, refusal error) error
-	// Wrote, unless nil, is told the prefix in the cluster and the revisions of the first and the last write. It is
-	// called at the end, also after an error, if there was a write.
-	Wrote func(prefix []byte, first, last int64)
 }
 
-// PrefixResult counts what RestorePrefix has done, also after an error.
-type PrefixResult struct {
+// Operator follows a prefix restore, and decides about its risks.
+type Operator interface {
+	Progress(stage backup.Stage, fraction float64)
+	// Warn is told of users whose access to the keys could not be checked, and of a key that is left out.
+	Warn(text string)
+	// Review sees the plan before anything is written, with the refusal of its risks or nil. Its result replaces
+	// the refusal, so nil means that the operator has accepted this very plan.
+	Review(ctx context.Context, plan *rewrite.Plan, refusal error) error
+}
+
+// PrefixCounts count what RestorePrefix has done.
+type PrefixCounts struct {
 	Written, Kept, Deleted, LeasesGranted int64
 	// Begun is true once a write was sent. One that failed may still have been applied.
 	Begun bool
 }
 
+// PrefixResult is what RestorePrefix has done, also after an error.
+type PrefixResult struct {
+	PrefixCounts
+	// Prefix is that in the cluster. First and Last are the revisions of the writes, or 0 if there was none.
+	Prefix      []byte
+	First, Last int64
+	// UnknownLeases were granted with UnknownLeaseTTL.
+	UnknownLeases []int64
+}
+
 // RestorePrefix writes the keys of a prefix at a point into a running cluster, in many transactions and in the
 // order of a rewrite.Writer. It writes nothing unless all files of the point are intact. Without consent, no live
 // key is changed or deleted, and the keys get no new readers.
-func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions) (PrefixResult, error) {
+func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions, operator Operator) (PrefixResult, error) {
 	m, err := newMove(ctx, c, opts)
 	if err == nil && p.Files[0].OfTenant && !c.OfTenant && opts.ToTenant == "" {
 		err = m.checkSparesTenants(ctx, c)
@@ -98,13 +107,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	if err != nil {
 		return PrefixResult{}, err
 	}
-	if opts.Warn == nil {
-		opts.Warn = func(string) {}
-	}
-	if opts.Progress == nil {
-		opts.Progress = func(backup.Stage, float64) {}
-	}
-	r := &prefixRestore{PrefixOptions: opts, cluster: c, kv: pb.NewKVClient(c.Conn), move: m}
+	r := &prefixRestore{PrefixOptions: opts, Operator: operator, cluster: c, kv: pb.NewKVClient(c.Conn), move: m}
 	r.leases = restoredLeases{cluster: c, all: map[int64]lease{}, present: map[int64]bool{}}
 	plan := rewrite.NewPlan(func() rewrite.Sorter { return scratch.NewSorter(opts.Space, scratch.DefaultSortBytes) }, opts.NamesAll)
 	defer plan.Close()
@@ -112,35 +115,31 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 		return PrefixResult{}, err
 	}
 	err = risk.Check(slices.Concat(r.exposures, r.losses(&plan.Tally), plan.EncryptionRisks(opts.AllowEncryptedObjects))...)
-	if opts.Review != nil {
-		err = opts.Review(plan, err)
-	}
-	if err != nil {
+	if err = r.Review(ctx, plan, err); err != nil {
 		return PrefixResult{}, err
 	}
 	// Only Yes covers a key that is written after the plan was made.
 	guarded := !r.overwrites() || !opts.Yes
 	w := rewrite.Writer{
 		KV: r.kv, Client: bulkload.Client{Timeout: c.Timeout}, Leases: &r.leases, After: r.compared, Guarded: guarded, ForceLarge: true,
-		Progress: func(fraction float64) { opts.Progress(backup.Loading, fraction) },
+		Progress: func(fraction float64) { r.Progress(backup.Loading, fraction) },
 	}
-	done, err := w.Write(ctx, plan)
+	done, err := w.Write(ctx, plan, rewrite.SparesNone)
 	if err == nil {
-		opts.Progress(backup.Loading, 1)
+		r.Progress(backup.Loading, 1)
 	}
-	if done.Revisions > 0 && opts.Wrote != nil {
-		opts.Wrote(m.to, done.First, done.Last)
-	}
-	return PrefixResult{
+	counts := PrefixCounts{
 		Written: done.Tally[rewrite.Create].Count + done.Tally[rewrite.Change].Count, Deleted: done.Tally[rewrite.Delete].Count,
 		Kept: plan.Tally[rewrite.Keep].Count + done.Tally[rewrite.Conflict].Count, LeasesGranted: r.leases.count,
 		Begun: done.Begun,
-	}, err
+	}
+	return PrefixResult{counts, m.to, done.First, done.Last, r.leases.grantedUnknown}, err
 }
 
 // prefixRestore is one run of RestorePrefix.
 type prefixRestore struct {
 	PrefixOptions
+	Operator
 	cluster Cluster
 	kv      pb.KVClient
 	move    move
@@ -205,12 +204,6 @@ func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *rewrit
 	if err != nil {
 		return err
 	}
-	unknown := sorted.UnknownLeases
-	r.leases.granted = func(id int64) {
-		if _, found := slices.BinarySearch(unknown, ids.original[id]); found && r.GrantedUnknown != nil {
-			r.GrantedUnknown(id)
-		}
-	}
 	return r.compare(ctx, sorted, existing, ids, plan)
 }
 
@@ -233,6 +226,7 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 		if err != nil {
 			return err
 		}
+		_, l.isUnknown = slices.BinarySearch(sorted.UnknownLeases, v.Lease)
 		r.leases.all[l.id] = l
 		present, err := existing.Seek(key, other)
 		if err != nil {
@@ -314,9 +308,9 @@ type restoredLeases struct {
 	// all are those of the plan. The present ones are known to have existed during the restore.
 	all     map[int64]lease
 	present map[int64]bool
-	// granted is told each lease that the restore grants, and count is their number.
-	granted func(id int64)
-	count   int64
+	// count is the number that the restore has granted. grantedUnknown are those of them with an unknown TTL.
+	count          int64
+	grantedUnknown []int64
 }
 
 func (r *restoredLeases) Usable(ctx context.Context, id int64) (bool, error) {
@@ -326,8 +320,9 @@ func (r *restoredLeases) Usable(ctx context.Context, id int64) (bool, error) {
 	l := r.all[id]
 	_, err := call(ctx, r.cluster, pb.NewLeaseClient(r.cluster.Conn).LeaseGrant, leaseowner.With(&pb.LeaseGrantRequest{ID: id, TTL: l.ttl}, l.record))
 	if err == nil {
-		r.count++
-		r.granted(id)
+		if r.count++; l.isUnknown {
+			r.grantedUnknown = append(r.grantedUnknown, id)
+		}
 	} else if rpctypes.Error(err) != rpctypes.ErrLeaseExist {
 		return false, err
 	}

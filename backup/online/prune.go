@@ -18,9 +18,9 @@ type pruner struct {
 	retention time.Duration
 	observer  Observer
 
-	// started is when the last pruning began, and date is the cluster's date then.
-	started, date time.Time
-	expiry        clusterclock.Expiry
+	// started is when the last pruning began.
+	started time.Time
+	expiry  clusterclock.Expiry
 	// running is nil while there is no pruning.
 	running chan pruned
 }
@@ -39,9 +39,8 @@ func (p *pruner) poll(ctx context.Context, lineage string, date time.Time) {
 		return
 	}
 	p.started, p.running = time.Now(), make(chan pruned, 1)
-	p.date = date
 	go func(result chan<- pruned, before time.Time) {
-		removed, err := p.dir.Prune(before, lineage)
+		removed, err := p.dir.Prune(before, date, lineage)
 		result <- pruned{removed, err}
 	}(p.running, p.expiry.Cutoff(date, p.started, p.retention))
 }

@@ -33,7 +33,7 @@ func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupH
 	if err != nil {
 		return err
 	}
-	reader, err := etcdfile.NewReader(file, size)
+	reader, err := etcdfile.ReadOptions{}.NewReader(file, size)
 	if err != nil {
 		return err
 	}

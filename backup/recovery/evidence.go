@@ -438,9 +438,9 @@ func (e *evidence) isApplied(revision int64, indexes []*pebble.Iterator) (bool, 
 	if _, found := slices.BinarySearch(e.partial, revision); found {
 		return true, nil
 	}
-	for i, index := range indexes {
+	for _, index := range indexes {
 		key, err := mvcc.FirstEventKey(index, revision)
-		if err != nil && !e.survivors[i].isDamage(err) {
+		if err != nil && !isDamage(err) {
 			return false, err
 		}
 		// Index rows outlive an erased replica.

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -23,8 +24,6 @@ type Survivor struct {
 	Dir               string
 	ClusterID, NodeID uint64
 	DB                pebble.Reader
-	// IsDamage, unless nil, recognises the errors by which DB reports damaged files.
-	IsDamage func(error) bool
 }
 
 // survivor adds what was read from the engine.
@@ -105,14 +104,14 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 	ids, listErr := replica.List(s.DB)
 	deletions, pendingErr := mvcc.PendingDeletionsIn(s.DB)
 	s.forgotten, err = mvcc.ForgottenIn(s.DB)
-	if err = cmp.Or(listErr, pendingErr, err); s.isDamage(err) {
+	if err = cmp.Or(listErr, pendingErr, err); isDamage(err) {
 		warn("%s is damaged, and its ranges are not used: %v", s.Dir, err)
 		return s, nil
 	} else if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Dir, err)
 	}
 	s.pending.spans = deletions
-	if err := mvcc.CheckIndexComplete(s.DB); s.isDamage(err) {
+	if err := mvcc.CheckIndexComplete(s.DB); isDamage(err) {
 		s.partialIndex = true
 		warn("%s: the revision index is incomplete, so the recovery may end at an earlier revision; to complete it, "+
 			"start that node as usual until it logs 'rebuilt the revision index': %v", s.Dir, err)
@@ -132,7 +131,7 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 		switch r, err := s.readReplica(id); {
 		case err == nil:
 			s.replicas = append(s.replicas, r)
-		case s.isDamage(err):
+		case isDamage(err):
 			s.lacksReplicas = true
 			if saved, err := replica.Load(s.DB, id); err == nil {
 				s.skipped = append(s.skipped, stage{saved.Descriptor, saved.Resolved})
@@ -145,9 +144,9 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 	return s, nil
 }
 
-func (s *survivor) isDamage(err error) bool {
-	return !durable.IsNewer(err) && (pebble.IsCorruptionError(err) || s.IsDamage != nil && s.IsDamage(err) ||
-		errors.Is(err, replica.ErrCorrupt) || errors.Is(err, raftlog.ErrCorrupt) || errors.Is(err, mvcc.ErrCorruptEffects) ||
+func isDamage(err error) bool {
+	return !durable.IsNewer(err) && (pebble.IsCorruptionError(err) || engine.IsDamage(err) ||
+		errors.Is(err, replica.ErrCorrupt) || errors.Is(err, mvcc.ErrCorruptEffects) ||
 		errors.Is(err, deposit.ErrMalformed) || errors.Is(err, deposit.ErrMissing))
 }
 

@@ -62,9 +62,6 @@ func (o *Opener) abandoned(owner string) bool {
 	return slices.Contains(o.owners, owner)
 }
 
-// Open is Opener.Open for a process that opens one store.
-func Open(ctx context.Context, url string) (archive.Store, error) { return new(Opener).Open(ctx, url) }
-
 // Open is an archive.Opener of s3://bucket/prefix. It sends no request.
 func (o *Opener) Open(ctx context.Context, url string) (archive.Store, error) {
 	bucket, prefix, err := archive.SplitURL(url)

@@ -71,8 +71,7 @@ type Config struct {
 	Date func(time.Time) time.Time
 	// Report sends a report to the sequencer. It may be lost.
 	Report func(*placementpb.BackupReport)
-	// Holds keeps the history of the next increment from the floors of tenants (R17). If it is nil, so
-	// are HighestFloor and SpaceIsShort.
+	// Holds keeps the history of the next increment from the floors of tenants (R17).
 	Holds        *hold.Copy
 	HighestFloor func() int64
 	SpaceIsShort func() bool
@@ -169,7 +168,6 @@ func (s *scheduler) step(t *background.Task) time.Duration {
 // tendHold renews the hold, which a cluster that has just got its first tenant lacks, or ends it.
 func (s *scheduler) tendHold(policy placementpb.BackupPolicy) {
 	switch holds := s.cfg.Holds; {
-	case holds == nil:
 	case policy.URL == "" && s.cfg.Leads():
 		holds.Release(holder)
 	case s.term != nil && s.term.revision > 0:
@@ -186,7 +184,7 @@ func (s *scheduler) due(policy placementpb.BackupPolicy, now time.Time) time.Tim
 		return m.began.Add(min(policy.Interval, minPause))
 	}
 	due := m.due(policy, s.cfg.Progress.compacted.Load())
-	if s.cfg.Holds == nil || m.pause > 0 || s.cfg.HighestFloor() <= m.revision {
+	if m.pause > 0 || s.cfg.HighestFloor() <= m.revision {
 		return due
 	}
 	wait := policy.PauseAfterCompaction(false)

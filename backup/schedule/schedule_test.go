@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -74,6 +75,7 @@ func startEmptyClusterEvery(t *testing.T, id uint64, bucket *memstore.Bucket, in
 	})
 	Start(g, Config{
 		NodeID: 1, Progress: &c.progress, Leads: func() bool { return !c.follows.Load() }, Date: c.date, Logger: zap.NewNop(),
+		Holds: hold.NewCopy(hold.Config{Possible: func() bool { return false }}), HighestFloor: func() int64 { return -1 }, SpaceIsShort: func() bool { return false },
 		Policy: func() placementpb.BackupPolicy {
 			return placementpb.BackupPolicy{URL: "s3://bucket", Interval: time.Duration(c.interval.Load()), FullInterval: time.Hour, Retention: 2 * time.Hour}
 		},

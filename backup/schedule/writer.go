@@ -266,13 +266,12 @@ func backupOf(file string) string {
 // successful backUp. date is the cluster's.
 func (w *writer) prune(ctx context.Context, t *background.Task, before, date time.Time) error {
 	err := w.access.open(ctx, t, w.url, w.recipients, func(_ online.Cluster, location archive.Location) error {
-		location.Now = func() time.Time { return date }
 		dir, err := location.Lock()
 		if err != nil {
 			return err
 		}
 		defer dir.Close()
-		removed, err := dir.Prune(before, w.head.File.Lineage)
+		removed, err := dir.Prune(before, date, w.head.File.Lineage)
 		if len(removed) > 0 {
 			w.log.Info("removed expired backups", zap.String("url", w.url), zap.Strings("backups", removed))
 		}

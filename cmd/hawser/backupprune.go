@@ -32,7 +32,7 @@ func (c *backupPrune) run(cmd *cobra.Command, args []string) error {
 	if !cmd.Flags().Changed("retention") || c.retention < 0 {
 		return failf(exitUsage, "give --retention, such as 168h or 7d; 0s keeps only the newest backup")
 	}
-	removed, err := c.prune(cmd.Context(), args[0], time.Now().Add(-c.retention))
+	removed, err := c.prune(cmd.Context(), args[0])
 	if err = withBackupExitCode(err); err != nil && len(removed) == 0 {
 		return unchangedIfInterrupted(err)
 	}
@@ -46,7 +46,7 @@ func (c *backupPrune) run(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-func (c *backupPrune) prune(ctx context.Context, url string, before time.Time) ([]string, error) {
+func (c *backupPrune) prune(ctx context.Context, url string) ([]string, error) {
 	store, err := openBackupStore(ctx, url)
 	if err != nil {
 		return nil, err
@@ -63,5 +63,6 @@ func (c *backupPrune) prune(ctx context.Context, url string, before time.Time) (
 		return nil, err
 	}
 	defer dir.Close()
-	return dir.Prune(before, "")
+	now := time.Now()
+	return dir.Prune(now.Add(-c.retention), now, "")
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
 	"github.com/hawser-kv/hawser/internal/timing/revtime"
@@ -136,7 +135,7 @@ func TestTimesSurviveARestartAndGoIntoBackups(t *testing.T) {
 	r.expect(exitNotFound, fmt.Sprintf("--to r%d takes .* --to r%d keeps", good-1, good), "undo", "k", "--to", uncertain, "--dry-run")
 
 	r.expect(0, "", "backup", "create", dir)
-	catalog, err := archive.List(dir)
+	catalog, err := testcluster.ListBackups(dir)
 	r.check(catalog, err)
 	for i, revision := range []int64{good, bad} {
 		marks, err := revtime.Decode(catalog.Backups[0].Files[i].Marks)

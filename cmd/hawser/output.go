@@ -79,10 +79,7 @@ func (o *output) table(header []string, rows [][]string) {
 	for _, row := range append([][]string{header}, rows...) {
 		row = slices.Clone(row)
 		for i, cell := range row {
-			// Members choose their own names and URLs, which must not control the terminal.
-			if strings.ContainsFunc(cell, func(r rune) bool { return !strconv.IsPrint(r) }) {
-				row[i] = strconv.Quote(cell)
-			}
+			row[i] = printable(cell) // Members choose their own names and URLs.
 		}
 		fmt.Fprintln(t, strings.Join(row, "\t"))
 	}

@@ -69,10 +69,7 @@ func (p *pastCommand) withSource(ctx context.Context, args []string, argKind sel
 			return listBackups(ctx, location, p.identityFiles)
 		},
 		Progress: p.bar.update,
-		Warn: func(text string) {
-			p.bar.keep()
-			warn(p.stderr, text)
-		},
+		Warn:     p.bar.warn,
 	})
 	if err == nil {
 		err = run(ctx)

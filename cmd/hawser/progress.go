@@ -44,6 +44,12 @@ func (b *progressBar) keep() {
 	}
 }
 
+// warn prints a warning below the bar.
+func (b *progressBar) warn(text string) {
+	b.keep()
+	warn(b.out, text)
+}
+
 // erase removes the bar from the terminal.
 func (b *progressBar) erase() {
 	if b.drawn > 0 {

@@ -27,7 +27,7 @@ func newScheduledRig(t *testing.T, withTenant bool) (r *undoRig, dir string) {
 func lockBackups(t *testing.T, dir string) (locked *archive.Dir) {
 	testcluster.Wait(t, func() string { return "the lock" }, func() bool {
 		var err error
-		locked, err = archive.Lock(dir)
+		locked, err = testcluster.LockBackups(dir)
 		return err == nil
 	})
 	return locked

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -170,65 +171,48 @@ func byHalves(requests []*adminpb.SplitRangeRequest) []*adminpb.SplitRangeReques
 type splits struct {
 	srv          *admin
 	skipExisting bool
-	mu           struct {
-		sync.Mutex
-		next int
-		done splitsJSON
-		err  error // the first failure; nothing is asked for after it
-	}
+
+	mu   sync.Mutex
+	done splitsJSON
 }
 
 // run asks for the splits and returns what was done, in the order of keys, and the
-// first failure.
+// first failure. Nothing is asked for after that.
 func (s *splits) run(ctx context.Context, requests []*adminpb.SplitRangeRequest) (splitsJSON, error) {
-	s.mu.done = splitsJSON{Splits: []splitJSON{}, Existing: [][]byte{}}
-	workers := splitsAtOnce
-	if len(requests) <= oneByOne {
-		workers = 1
+	calls, failed := errgroup.WithContext(context.Background()) // A failure lets the calls in flight finish.
+	if calls.SetLimit(splitsAtOnce); len(requests) <= oneByOne {
+		calls.SetLimit(1)
 	}
-	var running sync.WaitGroup
-	for range workers {
-		running.Go(func() {
-			for r := s.take(requests); r != nil; r = s.take(requests) {
-				resp, err := call(ctx, s.srv, s.srv.SplitRange, r)
-				s.put(r, resp, err)
+	for _, r := range requests {
+		calls.Go(func() error {
+			if failed.Err() != nil {
+				return nil
 			}
+			resp, err := call(ctx, s.srv, s.srv.SplitRange, r)
+			return s.put(r, resp, err)
 		})
 	}
-	running.Wait()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	slices.SortFunc(s.mu.done.Splits, func(a, b splitJSON) int {
+	err := calls.Wait()
+	slices.SortFunc(s.done.Splits, func(a, b splitJSON) int {
 		return cmp.Or(bytes.Compare(a.Right.Start, b.Right.Start), cmp.Compare(a.Right.ID, b.Right.ID))
 	})
-	slices.SortFunc(s.mu.done.Existing, bytes.Compare)
-	return s.mu.done, s.mu.err
+	slices.SortFunc(s.done.Existing, bytes.Compare)
+	return splitsJSON{notNil(s.done.Splits), notNil(s.done.Existing)}, err
 }
 
-// take returns the next request, nil if there is none.
-func (s *splits) take(requests []*adminpb.SplitRangeRequest) *adminpb.SplitRangeRequest {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.err != nil || s.mu.next == len(requests) {
-		return nil
-	}
-	s.mu.next++
-	return requests[s.mu.next-1]
-}
-
-func (s *splits) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeResponse, err error) {
+// put records the result of a split, and returns its failure.
+func (s *splits) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeResponse, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case exitCodeIs(err, exitBoundary) && s.skipExisting:
-		s.mu.done.Existing = append(s.mu.done.Existing, r.GetKey())
+		s.done.Existing = append(s.done.Existing, r.GetKey())
 	case err != nil:
-		if s.mu.err == nil {
-			s.mu.err = describeSplitFailure(err, r)
-		}
+		return describeSplitFailure(err, r)
 	default:
-		s.mu.done.Splits = append(s.mu.done.Splits, splitJSON{Left: rangeOf(resp.GetLeft()), Right: rangeOf(resp.GetRight())})
+		s.done.Splits = append(s.done.Splits, splitJSON{Left: rangeOf(resp.GetLeft()), Right: rangeOf(resp.GetRight())})
 	}
+	return nil
 }
 
 // describeSplitFailure says which of several splits failed, that one whose answer
@@ -251,7 +235,7 @@ func describeSplitFailure(err error, req *adminpb.SplitRangeRequest) error {
 func (s *splits) made() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.mu.done.Splits) + len(s.mu.done.Existing)
+	return len(s.done.Splits) + len(s.done.Existing)
 }
 
 // tellProgress says on standard error how far the splits are, at each tick until

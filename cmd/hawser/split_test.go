@@ -85,7 +85,9 @@ func (w *watched) Write(p []byte) (int, error) {
 func TestProgressOfManySplits(t *testing.T) {
 	errs := &watched{wrote: make(chan struct{}, 10)}
 	s := &splits{}
-	s.put(&adminpb.SplitRangeRequest{}, &adminpb.SplitRangeResponse{}, nil)
+	if err := s.put(&adminpb.SplitRangeRequest{}, &adminpb.SplitRangeResponse{}, nil); err != nil {
+		t.Fatal(err)
+	}
 	tick := make(chan time.Time)
 	stop := s.tellProgress(errs, 3, tick)
 	tick <- time.Time{}

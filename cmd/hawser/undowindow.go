@@ -64,11 +64,10 @@ func (u *keyUndo) bounds(ctx context.Context) (first, last bound, err error) {
 
 // judgeChanges prepares --by and --deleted-only for the changes with after < revision <= upTo.
 func (u *keyUndo) judgeChanges(after, upTo int64) error {
-	if u.by.given() {
-		u.opts.Judge = func(c *past.Change) past.Verdict { return u.by.judge(u.auditLogs.authorOf(u.source, c)) }
-	}
+	u.opts.Selective = u.by.given()
+	u.opts.Judge = func(c *past.Change) past.Verdict { return u.by.judge(u.auditLogs.authorOf(u.source, c)) }
 	u.matters = func(c past.Change) bool {
-		return (c.IsDeletion() || !u.opts.DeletedOnly) && (u.opts.Judge == nil || u.opts.Judge(&c) != past.Good)
+		return (c.IsDeletion() || !u.opts.DeletedOnly) && (!u.opts.Selective || u.opts.Judge(&c) != past.Good)
 	}
 	return u.auditLogs.read(u.stderr, after, upTo)
 }

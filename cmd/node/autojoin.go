@@ -120,7 +120,7 @@ func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
 			return nil, err
 		}
 		target := seedTarget(n.process, datadir.Founder{NodeID: ticket.NodeID, Cluster: ticket.Founding})
-		return nil, ofRestoreFrom(seedOf(n.process).Restore(ctx, agreement.Seed, target, nil))
+		return nil, ofRestoreFrom(seedOf(n.process).Restore(ctx, agreement.Seed, target, datadir.AnyCluster))
 	}
 	return &ticket, nil
 }

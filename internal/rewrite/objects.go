@@ -118,7 +118,7 @@ func (w *Writer) writeObject(ctx context.Context, s Step) error {
 			deleted, err := w.transact(ctx, []Step{{Action: Delete, Key: s.Key, Seen: s.Seen, object: s.object}})
 			if err != nil {
 				return err
-			} else if deleted.applied[0] {
+			} else if deleted[0] {
 				s.Seen, s.object.standIn = 0, 0
 			}
 		}

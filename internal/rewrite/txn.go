@@ -80,7 +80,7 @@ func (w *Writer) get(ctx context.Context, key []byte) (_ *mvccpb.KeyValue, revis
 }
 
 // outcome says for each step of a request whether it has changed its key.
-type outcome struct{ applied []bool }
+type outcome []bool
 
 // transact gives each step its own guard, so that a conflict costs no other key its write, and no second revision.
 func (w *Writer) transact(ctx context.Context, steps []Step) (outcome, error) {
@@ -102,7 +102,7 @@ func (w *Writer) transact(ctx context.Context, steps []Step) (outcome, error) {
 	earlier := max(w.After, w.result.Last)
 	done, repeated, err := call(ctx, w, w.Guarded, w.KV.Txn, txn)
 	if err != nil {
-		return outcome{}, err
+		return nil, err
 	}
 	responses := done.Responses
 	if grouped {
@@ -112,13 +112,13 @@ func (w *Writer) transact(ctx context.Context, steps []Step) (outcome, error) {
 		}
 	}
 	if len(responses) != len(steps) {
-		return outcome{}, fmt.Errorf("the server answered %d of %d operations", len(responses), len(steps))
+		return nil, fmt.Errorf("the server answered %d of %d operations", len(responses), len(steps))
 	}
 	var o outcome
 	for _, r := range responses {
-		o.applied = append(o.applied, r.GetResponseTxn().GetSucceeded() || r.GetResponsePut() != nil || r.GetResponseDeleteRange().GetDeleted() > 0)
+		o = append(o, r.GetResponseTxn().GetSucceeded() || r.GetResponsePut() != nil || r.GetResponseDeleteRange().GetDeleted() > 0)
 	}
-	if revision := done.Header.GetRevision(); slices.Contains(o.applied, true) {
+	if revision := done.Header.GetRevision(); slices.Contains(o, true) {
 		w.result.wrote(revision, revision)
 	}
 	if repeated {
@@ -132,7 +132,7 @@ func (w *Writer) transact(ctx context.Context, steps []Step) (outcome, error) {
 func (w *Writer) findApplied(ctx context.Context, steps []Step, o outcome, earlier int64) error {
 	var first, last int64
 	for i, s := range steps {
-		if o.applied[i] {
+		if o[i] {
 			continue
 		}
 		found, revision, err := w.get(ctx, s.Key)
@@ -140,11 +140,11 @@ func (w *Writer) findApplied(ctx context.Context, steps []Step, o outcome, earli
 		case err != nil:
 			return err
 		case s.Action == Delete && found == nil:
-			if o.applied[i] = true; last == 0 {
+			if o[i] = true; last == 0 {
 				first, last = earlier+1, revision
 			}
 		case s.Action != Delete && found != nil && found.Lease == s.Lease && bytes.Equal(found.Value, s.Value):
-			o.applied[i], first, last = true, found.ModRevision, found.ModRevision
+			o[i], first, last = true, found.ModRevision, found.ModRevision
 		}
 	}
 	if last != 0 {
@@ -155,7 +155,7 @@ func (w *Writer) findApplied(ctx context.Context, steps []Step, o outcome, earli
 
 // writeAlone writes one step without a transaction.
 func (w *Writer) writeAlone(ctx context.Context, steps []Step) (outcome, error) {
-	s, o := &steps[0], outcome{applied: []bool{false}}
+	s, o := &steps[0], outcome{false}
 	if w.Guarded {
 		if found, _, err := w.get(ctx, s.Key); err != nil || found.GetModRevision() != s.Seen {
 			return o, err
@@ -176,6 +176,6 @@ func (w *Writer) writeAlone(ctx context.Context, steps []Step) (outcome, error) 
 		header = done.Header
 	}
 	w.result.wrote(header.GetRevision(), header.GetRevision())
-	o.applied[0] = true
+	o[0] = true
 	return o, nil
 }

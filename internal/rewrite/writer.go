@@ -42,9 +42,7 @@ type Writer struct {
 	ForceLarge bool
 	// Whole writes the keys that are no Kubernetes objects as one revision, if the server accepts that.
 	Whole bool
-	// Spares, unless nil, is asked for each write in key order, and reports a Conflict that no guard would notice.
-	Spares func(key []byte) (bool, error)
-	// Progress, unless nil, is told the finished fraction of a plan that takes several transactions.
+	// Progress is told the finished fraction of a plan that takes several transactions.
 	Progress func(fraction float64)
 
 	// mu is held by whoever writes, except while it waits for the server.
@@ -78,14 +76,20 @@ func (r *Result) wrote(first, last int64) {
 	r.Last = max(r.Last, last)
 }
 
+// Spares is asked for each write in key order, and reports a Conflict that no guard would notice.
+type Spares func(key []byte) (bool, error)
+
+// SparesNone is the Spares of a plan whose guards suffice.
+func SparesNone([]byte) (bool, error) { return false, nil }
+
 // Write carries out the steps that write: Kubernetes' objects in waves, after all other keys in key order.
 // The result includes that of earlier plans.
-func (w *Writer) Write(ctx context.Context, p *Plan) (Result, error) {
+func (w *Writer) Write(ctx context.Context, p *Plan, spares Spares) (Result, error) {
 	w.plan, w.done, w.orphans = p, 0, newOrphans()
 	p.objects.markOwners()
 	objects := &waves{objects: &p.objects, sorter: p.newSorter(), settles: map[uint32]bool{}}
 	defer objects.sorter.Close()
-	err := w.writeKeys(ctx, objects)
+	err := w.writeKeys(ctx, objects, spares)
 	if err == nil {
 		err = w.writeObjects(ctx, objects)
 	}
@@ -96,7 +100,7 @@ func (w *Writer) Write(ctx context.Context, p *Plan) (Result, error) {
 }
 
 // writeKeys carries out the plan's steps, except that it adds those of objects to the waves.
-func (w *Writer) writeKeys(ctx context.Context, objects *waves) error {
+func (w *Writer) writeKeys(ctx context.Context, objects *waves, spares Spares) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	whole := w.Whole && w.plan.plain.fits()
@@ -115,7 +119,7 @@ func (w *Writer) writeKeys(ctx context.Context, objects *waves) error {
 		if !s.Action.Writes() {
 			return nil
 		}
-		if spared, err := w.spares(&s); spared || err != nil {
+		if spared, err := w.spare(&s, spares); spared || err != nil {
 			return err
 		}
 		if s.IsObject() {
@@ -149,15 +153,15 @@ func (w *Writer) tally(action Action, key []byte) {
 
 // advance reports that some more steps are finished, unless they are the last.
 func (w *Writer) advance(steps int) {
-	if w.done += int64(steps); w.Progress != nil && w.done > 0 && w.done < w.plan.Tally.Writes() {
+	if w.done += int64(steps); w.done > 0 && w.done < w.plan.Tally.Writes() {
 		w.Progress(float64(w.done) / float64(w.plan.Tally.Writes()))
 	}
 }
 
-// spares reports whether a step is left out, because of a conflict that its guard would not notice.
-func (w *Writer) spares(s *Step) (spared bool, err error) {
-	if w.Spares != nil && !s.object.isEnding {
-		spared, err = w.Spares(s.Key)
+// spare reports whether a step is left out, because of a conflict that its guard would not notice.
+func (w *Writer) spare(s *Step, spares Spares) (spared bool, err error) {
+	if !s.object.isEnding {
+		spared, err = spares(s.Key)
 	}
 	if spared && s.IsObject() {
 		w.objectConflict(s.Key)
@@ -187,7 +191,7 @@ func (w *Writer) commit(ctx context.Context, steps []Step) (conflicts []Step, _ 
 			return nil, fmt.Errorf("key %.200q is too large for the cluster; raise its --max-request-bytes: %v", steps[0].Key, err)
 		}
 	}
-	for i, applied := range o.applied {
+	for i, applied := range o {
 		if applied {
 			w.tally(steps[i].Action, steps[i].Key)
 		} else if w.Guarded && err == nil {
@@ -209,7 +213,7 @@ func (w *Writer) withLeases(ctx context.Context, steps []Step, send func(context
 			}
 			switch {
 			case err != nil:
-				return nil, outcome{}, err
+				return nil, nil, err
 			case ok:
 				usable = append(usable, s)
 			case s.IsObject():
@@ -227,5 +231,5 @@ func (w *Writer) withLeases(ctx context.Context, steps []Step, send func(context
 		}
 		w.Leases.Forget()
 	}
-	return nil, outcome{}, nil
+	return nil, nil, nil
 }

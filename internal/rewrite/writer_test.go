@@ -158,7 +158,7 @@ func (s *store) rewrite(t *testing.T, values map[string][]byte) rewrite.Result {
 		}
 	}
 	s.writes = nil
-	done, err := (&rewrite.Writer{KV: s, Client: bulkload.Client{Timeout: time.Minute}, After: s.revision, Guarded: true, Whole: true}).Write(t.Context(), plan)
+	done, err := (&rewrite.Writer{KV: s, Client: bulkload.Client{Timeout: time.Minute}, After: s.revision, Guarded: true, Whole: true, Progress: func(float64) {}}).Write(t.Context(), plan, rewrite.SparesNone)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -207,14 +207,14 @@ proxy/admin            availability proxy/check proxy/console proxy/inspect prox
 proxy                  internal/storage/gc internal/deposit/depositrpc internal/tenancy/floors backup/scratch proxy/internal/movein proxy/internal/fairshare loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
-backup/recovery        placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
+backup/recovery        placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/engine range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
 backup/etcdfile        backup/scratch internal/storage/unlinked mvcc proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-backup/archive         durable mvcc                                        !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+backup/archive         durable mvcc proto/placementpb                      !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/s3              backup/archive                                      !go.etcd.io/raft/v3 !google.golang.org/grpc
 backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/... space  !net !go.etcd.io/raft/v3
 backup/export          backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
 backup/schedule        backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup/online          placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+backup/online          placement/auth backup/... mvcc proto/adminpb proto/placementpb proto/rangepb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup                 internal/storage/gc proto/rangepb backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 backup/tenantimport    backup/... mvcc placement/auth proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
 
@@ -234,7 +234,7 @@ cmd/hawser/internal/authors proto/adminpb proxy/audit  !net !os
 cmd/hawser/internal/kubeobject internal/kube                               !net !os
 cmd/hawser/internal/valuetext cmd/hawser/internal/kubeobject internal/kube  !net !os
 cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject internal/kube internal/tenancy/bulkload  !net !os
-cmd/hawser/internal/past cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb  !net !os
+cmd/hawser/internal/past cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os
 cmd/hawser             internal/textfile cmd/hawser/internal/... internal/eventlog backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library

@@ -192,7 +192,7 @@ func TestBackupsOfAFollower(t *testing.T) {
 		t.Helper()
 		stream := must(pb.NewMaintenanceClient(f.Client().ActiveConnection()).Snapshot(t.Context(), &pb.SnapshotRequest{}))(t)
 		_, snapshotErr := stream.Recv()
-		locked := must(archive.Lock(t.TempDir()))(t)
+		locked := must(testcluster.LockBackups(t.TempDir()))(t)
 		defer locked.Close()
 		_, backupErr := connect(t, f.Node).AddFull(t.Context(), locked, online.Succession{}, hangLimit)
 		for _, err := range []error{snapshotErr, backupErr} {

@@ -80,7 +80,7 @@ func create(t *testing.T, dir string, n *testcluster.Node, want ...online.Reason
 
 func find(t testing.TB, dir string, s archive.Selector) *archive.Point {
 	t.Helper()
-	return must(must(archive.List(dir))(t).Find(s))(t)
+	return must(must(testcluster.ListBackups(dir))(t).Find(s))(t)
 }
 
 func (h *hawser) restorePoint(p *archive.Point) (r datadir.Restored) {
@@ -239,7 +239,7 @@ func TestReasonsForAFullBackup(t *testing.T) {
 	create(t, dir, other, online.OtherCluster) // It is behind.
 	check(t, os.Truncate(dir+"/"+newestIn(t, dir).Last().Name(), 100))
 	create(t, dir, other, online.Damaged)
-	if _, err := must(archive.List(dir))(t).Find(archive.Selector{Revision: revision}); err == nil {
+	if _, err := must(testcluster.ListBackups(dir))(t).Find(archive.Selector{Revision: revision}); err == nil {
 		t.Error("a revision of two histories was not ambiguous")
 	}
 }

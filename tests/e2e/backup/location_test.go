@@ -26,7 +26,7 @@ func filesIn(t *testing.T, dir string) []string {
 }
 
 func newestIn(t *testing.T, dir string) *archive.Backup {
-	backups := must(archive.List(dir))(t).Backups
+	backups := must(testcluster.ListBackups(dir))(t).Backups
 	return backups[len(backups)-1]
 }
 
@@ -149,7 +149,7 @@ func TestPrefixRestoreChangesLiveKeysOnlyWithConsent(t *testing.T) {
 
 func wantOnlyEncrypted(t *testing.T, dir string) {
 	t.Helper()
-	for _, b := range must(archive.List(dir))(t).Backups {
+	for _, b := range must(testcluster.ListBackups(dir))(t).Backups {
 		if !b.Last().Encrypted() {
 			t.Fatalf("backup %s is not encrypted", b.ID)
 		}
@@ -164,7 +164,7 @@ func TestEncryptedLocationGetsNoPlaintext(t *testing.T) {
 	n := startCluster(t, 1, scheduledIn(dir, nil)).Nodes[0]
 	putTimes(t, n.Client(), "key", 1)
 	// The location stays empty while it is locked.
-	locked := must(archive.Lock(dir))(t)
+	locked := must(testcluster.LockBackups(dir))(t)
 	setSchedule(t, n.Client(), &adminpb.ClusterSettings{BackupUrl: &dir, BackupRecipients: &recipient})
 	n.Close()
 	check(t, locked.Close())

@@ -38,20 +38,20 @@ func TestRestorePrefix(t *testing.T) {
 		existing online.Existing
 		has      []string
 		want     string
-		result   online.PrefixResult
+		result   online.PrefixCounts
 	}{
-		{online.Fail, nil, "b=old d=old e=old leased=old", online.PrefixResult{Written: 4, LeasesGranted: 1, Begun: true}},
-		{online.Fail, []string{"/p/z"}, "z=new", online.PrefixResult{}},
-		{online.Keep, []string{"/p/a", "/p/d"}, "a=new b=old d=new e=old leased=old", online.PrefixResult{Written: 3, Kept: 1, Begun: true}},
-		{online.Overwrite, []string{"/p/a", "/p/d"}, "a=new b=old d=old e=old leased=old", online.PrefixResult{Written: 4, Begun: true}},
-		{online.Replace, []string{"/p/a", "/p/c", "/p/d", "/p/z"}, "b=old d=old e=old leased=old", online.PrefixResult{Written: 4, Deleted: 3, Begun: true}},
+		{online.Fail, nil, "b=old d=old e=old leased=old", online.PrefixCounts{Written: 4, LeasesGranted: 1, Begun: true}},
+		{online.Fail, []string{"/p/z"}, "z=new", online.PrefixCounts{}},
+		{online.Keep, []string{"/p/a", "/p/d"}, "a=new b=old d=new e=old leased=old", online.PrefixCounts{Written: 3, Kept: 1, Begun: true}},
+		{online.Overwrite, []string{"/p/a", "/p/d"}, "a=new b=old d=old e=old leased=old", online.PrefixCounts{Written: 4, Begun: true}},
+		{online.Replace, []string{"/p/a", "/p/c", "/p/d", "/p/z"}, "b=old d=old e=old leased=old", online.PrefixCounts{Written: 4, Deleted: 3, Begun: true}},
 	} {
 		if tc.result.LeasesGranted > 0 {
 			must(c.Revoke(ctx, lease))(t)
 		}
 		must(c.Delete(ctx, "/p/", clientv3.WithPrefix()))(t)
 		put("new", append(tc.has, "/p", "/p0")...)
-		result, err := online.RestorePrefix(ctx, connect(t, n), point, online.PrefixOptions{
+		result, err := testcluster.RestorePrefix(ctx, connect(t, n), point, online.PrefixOptions{
 			Prefix: []byte("/p/"), Existing: tc.existing, Yes: true, Space: scratch.Space{Dir: t.TempDir()},
 		})
 		if result != tc.result || (err == nil) != result.Begun || err != nil && !errors.Is(err, online.ErrPrefixNotEmpty) {
@@ -86,7 +86,7 @@ func TestReplaceManyKeys(t *testing.T) {
 	fill(2, strings.Repeat("v", 2000))
 	create(t, dir, n, online.First)
 	fill(3, "new")
-	result := must(online.RestorePrefix(t.Context(), connect(t, n), find(t, dir, archive.Selector{}), online.PrefixOptions{
+	result := must(testcluster.RestorePrefix(t.Context(), connect(t, n), find(t, dir, archive.Selector{}), online.PrefixOptions{
 		Existing: online.Replace, Yes: true, Space: scratch.Space{Dir: t.TempDir()},
 	}))(t)
 	if count := must(c.Get(t.Context(), "", clientv3.WithFromKey(), clientv3.WithCountOnly()))(t).Count; count != 1200 || result.Written != 1200 || result.Deleted != 800 {
@@ -115,11 +115,11 @@ func TestRestorePrefixOfTheLargestPuts(t *testing.T) {
 	putLargest(func(padding string) clientv3.Op { return clientv3.OpPut("c", padding, clientv3.WithLease(lease)) })
 	create(t, dir, n, online.First)
 	want := liveKeys(t, address(n), "")
-	restore := func(existing online.Existing, want online.PrefixResult) []string {
+	restore := func(existing online.Existing, want online.PrefixCounts) []string {
 		t.Helper()
 		want.Begun = want.Written > 0
 		opts := online.PrefixOptions{Existing: existing, Yes: true, Space: scratch.Space{Dir: t.TempDir()}}
-		if got, err := online.RestorePrefix(ctx, connect(t, n), find(t, dir, archive.Selector{}), opts); got != want || err != nil {
+		if got, err := testcluster.RestorePrefix(ctx, connect(t, n), find(t, dir, archive.Selector{}), opts); got != want || err != nil {
 			t.Errorf("%s: %+v, %v, want %+v", existing, got, err, want)
 		}
 		return liveKeys(t, address(n), "")
@@ -127,11 +127,11 @@ func TestRestorePrefixOfTheLargestPuts(t *testing.T) {
 	for _, existing := range []online.Existing{online.Fail, online.Keep, online.Overwrite} {
 		must(c.Revoke(ctx, lease))(t)
 		must(c.Delete(ctx, "", clientv3.WithFromKey()))(t)
-		wantSame(t, string(existing), restore(existing, online.PrefixResult{Written: 3, LeasesGranted: 1}), want)
+		wantSame(t, string(existing), restore(existing, online.PrefixCounts{Written: 3, LeasesGranted: 1}), want)
 	}
 	must(c.Put(ctx, long, "new"))(t)
 	putLargest(func(padding string) clientv3.Op { return clientv3.OpPut("d"+padding, "") })
 	changed := liveKeys(t, address(n), "")
-	wantSame(t, "keep", restore(online.Keep, online.PrefixResult{Kept: 3}), changed)
-	wantSame(t, "replace", restore(online.Replace, online.PrefixResult{Written: 3, Deleted: 1}), want)
+	wantSame(t, "keep", restore(online.Keep, online.PrefixCounts{Kept: 3}), changed)
+	wantSame(t, "replace", restore(online.Replace, online.PrefixCounts{Written: 3, Deleted: 1}), want)
 }

@@ -32,7 +32,7 @@ func wantEtcdutlStatus(t *testing.T, path string) {
 	check(t, json.Unmarshal([]byte(run(t, etcdtools.Etcdutl.Path(t), "snapshot", "status", "-w", "json", path)), &want))
 	file := must(os.Open(path))(t)
 	defer file.Close()
-	got := must(must(etcdfile.ReadFile(file))(t).Status(scratch.Space{Dir: t.TempDir()}, func(int) error { return nil }))(t)
+	got := must(must(etcdfile.ReadOptions{}.ReadFile(file))(t).Status(scratch.Space{Dir: t.TempDir()}, func(int) error { return nil }))(t)
 	if got != want {
 		t.Errorf("status %+v, etcdutl says %+v", got, want)
 	}

@@ -362,7 +362,7 @@ func TestWhatHawserAcceptsSurvivesEveryRoute(t *testing.T) {
 		// A restore of a prefix keeps only keys, values and leases.
 		other := testcluster.Start(t, testcluster.Options{})
 		opts := online.PrefixOptions{Existing: online.Fail, Space: scratch.Space{Dir: t.TempDir()}}
-		must(online.RestorePrefix(t.Context(), connect(t, other), find(t, increments, archive.Selector{}), opts))(t)
+		must(testcluster.RestorePrefix(t.Context(), connect(t, other), find(t, increments, archive.Selector{}), opts))(t)
 		wantSame(t, "a prefix", liveKeys(t, address(other), ""), liveKeys(t, address(n), "root"))
 		other.Close()
 		n.Close()

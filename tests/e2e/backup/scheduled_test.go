@@ -80,7 +80,7 @@ func blockLocation(t *testing.T, n *testcluster.Node, dir string) (unblock func(
 	t.Helper()
 	var locked *archive.Dir
 	testcluster.Wait(t, func() string { return "the lock" }, func() bool {
-		locked, _ = archive.Lock(dir)
+		locked, _ = testcluster.LockBackups(dir)
 		return locked != nil
 	})
 	awaitFailure(t, n, "another process")
@@ -238,7 +238,7 @@ func TestRestoredClusterLeavesALiveOnesLocationAlone(t *testing.T) {
 	// An idle cluster shows that it is alive.
 	setSchedule(t, live.Client(), often(dir))
 	awaitProgress(t, live, "further files", func(s *placementpb.BackupState) bool { return s.File > first.File })
-	if catalog := must(archive.List(dir))(t); len(catalog.Backups) != 1 || len(catalog.Backups[0].Files) < 2 {
+	if catalog := must(testcluster.ListBackups(dir))(t); len(catalog.Backups) != 1 || len(catalog.Backups[0].Files) < 2 {
 		t.Errorf("the location has %d backups, the first of %d files", len(catalog.Backups), len(catalog.Backups[0].Files))
 	}
 

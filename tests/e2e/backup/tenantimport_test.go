@@ -106,7 +106,7 @@ func startImporting(t *testing.T) importing {
 	must(w.b.Put(t.Context(), "second", strings.Repeat("v", 256<<10), clientv3.WithIgnoreLease()))(t)
 	putWithID(t, w.b, "third", 3)
 	file := must(os.ReadFile(save(t, w.b)))(t)
-	reader := must(etcdfile.NewReader(bytes.NewReader(file), int64(len(file))))(t)
+	reader := must(etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file))))(t)
 	source := must(tenantimport.Read(t.Context(), reader, scratch.Temporary(t.TempDir()), backup.RestoreOptions{}))(t)
 	t.Cleanup(func() { check(t, source.Close()) })
 	return importing{w, w.add("c"), source, contentsOf(t, w.b)}

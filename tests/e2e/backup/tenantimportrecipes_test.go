@@ -88,7 +88,7 @@ func TestOldRevisionsNeverCompareWronglyAfterAnImportThatRenumbers(t *testing.T)
 	}
 	last := mod["later"]
 	file := must(os.ReadFile(save(t, w.b)))(t)
-	source := must(tenantimport.Read(ctx, must(etcdfile.NewReader(bytes.NewReader(file), int64(len(file))))(t), scratch.Temporary(t.TempDir()), backup.RestoreOptions{}))(t)
+	source := must(tenantimport.Read(ctx, must(etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file))))(t), scratch.Temporary(t.TempDir()), backup.RestoreOptions{}))(t)
 	defer source.Close()
 	must(tenantimport.Target{Tenant: "c", Conn: earlierCommand{w.root.ActiveConnection()}, Timeout: hangLimit}.Import(ctx, source, func(int64) {}))(t)
 	mod["later"] = must(c.Put(ctx, "later", ""))(t).Header.Revision

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // putWithID grants a lease, and puts a key with it unless that is empty.
@@ -76,7 +77,7 @@ func TestWideLeasesReturnAfterEveryRestore(t *testing.T) {
 	}), want)
 
 	other := startWithTenants(t)
-	must(online.RestorePrefix(ctx, other.cluster(), find(t, dir, earlier), online.PrefixOptions{
+	must(testcluster.RestorePrefix(ctx, other.cluster(), find(t, dir, earlier), online.PrefixOptions{
 		Prefix: []byte("/a/"), Existing: online.Replace, Yes: true, Space: scratch.Temporary(t.TempDir()),
 	}))(t)
 	delete(want, "")

@@ -91,7 +91,7 @@ func TestTenantsSurviveRestoresAndRecovery(t *testing.T) {
 	must(w.root.Put(ctx, "/late/key", "v"))(t)
 	w.create("late", []string{}...)
 	w.backUp(dir)
-	if files := must(archive.List(dir))(t); len(files.Backups) != 1 {
+	if files := must(testcluster.ListBackups(dir))(t); len(files.Backups) != 1 {
 		t.Fatalf("a tenant's compaction has broken the chain of increments: %d backups", len(files.Backups))
 	}
 
@@ -142,7 +142,7 @@ func TestOneTenantIsRestoredBesideAnother(t *testing.T) {
 	w.backUp(dir)
 	must(w.b.Put(ctx, "after the backup", "v"))(t)
 	other := tenantView(t, w.b)
-	must(online.RestorePrefix(ctx, w.cluster(), find(t, dir, archive.Selector{Revision: point}), online.PrefixOptions{
+	must(testcluster.RestorePrefix(ctx, w.cluster(), find(t, dir, archive.Selector{Revision: point}), online.PrefixOptions{
 		Prefix: []byte("/a/"), Existing: online.Replace, Yes: true, Space: scratch.Temporary(t.TempDir()),
 	}))(t)
 	wantSame(t, "the restored tenant", tenantView(t, w.a), want)
@@ -167,7 +167,7 @@ func TestTenantIsRestoredWhereANeighbourHasItsID(t *testing.T) {
 	must(from.a.Put(ctx, "key", "v", clientv3.WithLease(lease)))(t)
 	from.backUp(dir)
 	restore := func() {
-		must(online.RestorePrefix(ctx, to.cluster(), find(t, dir, archive.Selector{}), online.PrefixOptions{
+		must(testcluster.RestorePrefix(ctx, to.cluster(), find(t, dir, archive.Selector{}), online.PrefixOptions{
 			Prefix: []byte("/a/"), Existing: online.Replace, Yes: true, Space: scratch.Temporary(t.TempDir()),
 		}))(t)
 		if leases := must(to.b.Leases(ctx))(t).Leases; len(leases) != 0 {

@@ -309,7 +309,7 @@ func (a *arrival) backUp() *archive.Point {
 	dir, cluster := a.TempDir(), online.Cluster{Conn: a.root.ActiveConnection(), Timeout: time.Minute}
 	dial := func(context.Context) (online.Cluster, error) { return cluster, nil }
 	a.must(nil, online.Create(a.ctx, dir, online.Options{Open: archive.OpenDirectory, Dial: dial, Interval: time.Minute, Observer: silentObserver{}}))
-	files, err := archive.List(dir)
+	files, err := testcluster.ListBackups(dir)
 	a.must(files, err)
 	point, err := files.Find(archive.Selector{})
 	a.must(point, err)

@@ -111,7 +111,7 @@ func (a *arrival) importFrom(from *clientv3.Client, tenant string) error {
 	a.must(stream, err)
 	file, err := io.ReadAll(stream)
 	a.must(file, err)
-	reader, err := etcdfile.NewReader(bytes.NewReader(file), int64(len(file)))
+	reader, err := etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file)))
 	a.must(reader, err)
 	source, err := tenantimport.Read(a.ctx, reader, scratch.Temporary(a.TempDir()), backup.RestoreOptions{})
 	if err != nil {
@@ -150,12 +150,12 @@ func TestEveryRouteKeepsTheSourcesNumbers(t *testing.T) {
 	// A prefix restore writes new versions, as its manual says.
 	dir, cluster := t.TempDir(), online.Cluster{Conn: a.user.ActiveConnection(), Timeout: time.Minute, OfTenant: true}
 	r.must(nil, online.Create(r.ctx, dir, online.Options{Open: archive.OpenDirectory, Dial: func(context.Context) (online.Cluster, error) { return cluster, nil }, Interval: time.Minute, Observer: silentObserver{}}))
-	files, err := archive.List(dir)
+	files, err := testcluster.ListBackups(dir)
 	r.must(files, err)
 	point, err := files.Find(archive.Selector{})
 	r.must(point, err)
 	cluster.Conn = restored.ActiveConnection()
-	r.must(online.RestorePrefix(r.ctx, cluster, point, online.PrefixOptions{Existing: online.Replace, Yes: true, Space: scratch.Temporary(dir)}))
+	r.must(testcluster.RestorePrefix(r.ctx, cluster, point, online.PrefixOptions{Existing: online.Replace, Yes: true, Space: scratch.Temporary(dir)}))
 	withoutNumbers := func(c *clientv3.Client) []string {
 		all, err := c.Get(r.ctx, "k/", clientv3.WithPrefix())
 		r.must(all, err)

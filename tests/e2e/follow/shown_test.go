@@ -48,7 +48,7 @@ func (r rig) snapshotOf(c *clientv3.Client) *etcdfile.Reader {
 	r.must(stream, err)
 	file, err := io.ReadAll(stream)
 	r.must(file, err)
-	reader, err := etcdfile.NewReader(bytes.NewReader(file), int64(len(file)))
+	reader, err := etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file)))
 	r.must(reader, err)
 	return reader
 }

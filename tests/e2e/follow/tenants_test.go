@@ -109,7 +109,7 @@ func importTenant(s serving, from *clientv3.Client, to tenantimport.Target) {
 	s.must(stream, err)
 	file, err := io.ReadAll(stream)
 	s.must(file, err)
-	reader, err := etcdfile.NewReader(bytes.NewReader(file), int64(len(file)))
+	reader, err := etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file)))
 	s.must(reader, err)
 	source, err := tenantimport.Read(s.ctx, reader, scratch.Temporary(s.TempDir()), backup.RestoreOptions{BumpRevision: 1e12})
 	s.must(source, err)

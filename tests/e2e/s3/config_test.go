@@ -95,7 +95,7 @@ func TestConfiguration(t *testing.T) {
 			p.Setenv("AWS_CONFIG_FILE", p.file("[default]\ncredential_process = exec sleep 50 2>&-"))
 			ctx, cancel := context.WithTimeout(p.Context(), 200*time.Millisecond)
 			defer cancel()
-			store, result := must(s3.Open(ctx, p.url))(p), make(chan error, 1)
+			store, result := must(new(s3.Opener).Open(ctx, p.url))(p), make(chan error, 1)
 			go func() {
 				_, err := store.List("")
 				result <- err
@@ -154,7 +154,7 @@ func TestConfiguration(t *testing.T) {
 			} {
 				p.Run(c[0], func(t *testing.T) {
 					t.Setenv(c[0], c[1])
-					_, err := s3.Open(t.Context(), p.url)
+					_, err := new(s3.Opener).Open(t.Context(), p.url)
 					wantError(t, err, nil, c[2])
 				})
 			}

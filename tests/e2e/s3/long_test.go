@@ -22,7 +22,7 @@ func TestOnlyWithARealServer(t *testing.T) {
 func lockLastsAsLongAsItsHolder(p place) {
 	ctx, crash := context.WithCancel(p.Context())
 	defer crash()
-	must(archive.Location{Store: must(s3.Open(ctx, p.url))(p)}.Lock())(p)
+	must(archive.Location{Store: must(new(s3.Opener).Open(ctx, p.url))(p)}.Lock())(p)
 	// lockWithin reports whether a second writer gets the lock.
 	lockWithin := func(limit time.Duration) bool {
 		for ticks, end := time.Tick(time.Second), time.Now().Add(limit); time.Now().Before(end); <-ticks {

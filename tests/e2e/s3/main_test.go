@@ -80,7 +80,7 @@ func runAll(t *testing.T, server *s3server.Server, tests map[string]func(place))
 }
 
 func (p place) location() archive.Location {
-	return archive.Location{Store: must(s3.Open(p.Context(), p.url))(p)}
+	return archive.Location{Store: must(new(s3.Opener).Open(p.Context(), p.url))(p)}
 }
 
 func (p place) lock() *archive.Dir {

@@ -200,7 +200,7 @@ func plainRequests(p place) {
 	d := p.lock()
 	must(write(d, nil, 2, 0))(p)
 	must(write(d, nil, 3, 9))(p)
-	must(d.Prune(time.Now(), ""))(p)
+	must(d.Prune(time.Now(), time.Now(), ""))(p)
 	p.wantVersions(10)
 }
 

@@ -55,7 +55,7 @@ func manyFiles(p place) {
 		p.Errorf("the head is %s", found.File.Name())
 	}
 	newer := must(write(d, nil, 5000, 0))(p)
-	if removed := must(d.Prune(time.Now(), head.File.Lineage))(p); len(removed) != 1 || removed[0] != head.File.Backup {
+	if removed := must(d.Prune(time.Now(), time.Now(), head.File.Lineage))(p); len(removed) != 1 || removed[0] != head.File.Backup {
 		p.Errorf("removed %q", removed)
 	}
 	if left := must(p.location().Store.List(""))(p); len(left) != 1 || left[0].Name != newer.File.Name() || len(p.get("nested/000009-00000000-000000000.hbk")) == 0 {
@@ -78,7 +78,7 @@ func archived(p place) {
 	p.wantVersions(1)
 	_, err := must(p.location().List())(p).Find(archive.Selector{Backup: old.Backup})
 	wantError(p, err, archive.ErrDamaged, "storage class")
-	if removed := must(d.Prune(time.Now(), ""))(p); len(removed) > 0 {
+	if removed := must(d.Prune(time.Now(), time.Now(), ""))(p); len(removed) > 0 {
 		p.Errorf("removed %q", removed)
 	}
 }
@@ -275,7 +275,7 @@ func pausedWriter(p place) {
 	wantError(p, err, archive.ErrBusy, p.url)
 	_, err = commit(large, nil, 3)
 	wantError(p, err, archive.ErrBusy, p.url)
-	_, err = old.Prune(time.Now(), "")
+	_, err = old.Prune(time.Now(), time.Now(), "")
 	wantError(p, err, archive.ErrBusy, p.url)
 	wantError(p, old.Close(), archive.ErrBusy, p.url)
 

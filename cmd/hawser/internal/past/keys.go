@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/internal/kube"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // maxSpans bounds the spans that are described and watched one by one.
@@ -32,7 +33,7 @@ type span struct{ start, end []byte }
 
 func successor(key []byte) []byte { return slices.Concat(key, []byte{0}) }
 
-func prefixSpan(prefix []byte) span { return span{prefix, backup.KeysWithPrefix(prefix).End} }
+func prefixSpan(prefix []byte) span { return span{prefix, rangepb.PrefixSpan(prefix).End} }
 
 func (s span) endsAfter(key []byte) bool { return s.end == nil || bytes.Compare(key, s.end) < 0 }
 

@@ -137,7 +137,7 @@ func (m *merge) openEdits(ctx context.Context) *cursor[edits] {
 	opts := m.opts
 	window := ChangesOptions{After: opts.To, UpTo: opts.Until}
 	switch {
-	case opts.Judge != nil:
+	case opts.Selective:
 		return newCursor(m.s.edits(ctx, window, func(c *Change) Verdict {
 			if opts.DeletedOnly && !c.IsDeletion() {
 				return Good
@@ -180,9 +180,9 @@ func (m *merge) add(ctx context.Context, k *keyStates) error {
 	switch {
 	case isRepair && !m.only.covers(k), !isRepair && m.opts.DeletedOnly && !isGone(k.mistake):
 		return nil
-	case m.opts.Judge != nil && k.edits != nil && k.edits.since == Good && k.edits.anyMistaken:
+	case m.opts.Selective && k.edits != nil && k.edits.since == Good && k.edits.anyMistaken:
 		return m.Add(rewrite.Step{Action: rewrite.WrittenLater, Key: k.key}, nil)
-	case m.opts.Judge != nil && (k.edits == nil || k.edits.since == Good):
+	case m.opts.Selective && (k.edits == nil || k.edits.since == Good):
 		return nil
 	}
 	target, kept, err := m.targetOf(ctx, k)

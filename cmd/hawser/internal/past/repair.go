@@ -73,8 +73,7 @@ func (u *Undo) writeRepair(ctx context.Context, w *rewrite.Writer, done rewrite.
 		return done, err
 	}
 	defer second.Close()
-	w.Spares = nil
-	return w.Write(ctx, second.Plan)
+	return w.Write(ctx, second.Plan, rewrite.SparesNone)
 }
 
 // awaitQuiet returns the source at a moment when none of some keys has been deleted for a while.

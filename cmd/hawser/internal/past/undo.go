@@ -21,8 +21,9 @@ type UndoOptions struct {
 	Deletion Deletion
 	// DeletedOnly brings back absent keys with their last values, and changes no others.
 	DeletedOnly bool
-	// Judge, unless nil, selects among the changes. A key goes back to what its last good change left.
-	Judge func(*Change) Verdict
+	// Selective undoes only the changes that Judge finds mistaken. A key goes back to what its last good change left.
+	Selective bool
+	Judge     func(*Change) Verdict
 	// AllowExposedKeys accepts that users might read keys from a backup that they never had access to.
 	AllowExposedKeys bool
 	// Resumes means that an earlier run was interrupted. The stand-ins that controllers have made since are no later writes.
@@ -84,6 +85,7 @@ func (u *Undo) Write(ctx context.Context) (rewrite.Result, error) {
 		KV: pb.NewKVClient(s.cfg.Conn), Client: bulkload.Client{Timeout: s.cfg.Timeout}, Leases: &u.leases, After: s.Revision(), Guarded: true, Whole: true,
 		Progress: func(fraction float64) { s.cfg.Progress(writing, fraction) },
 	}
+	spares := rewrite.SparesNone
 	if u.Tally[rewrite.Create].Count > 0 {
 		// No comparison can tell that an absent key was put and deleted again while the user read the preview.
 		later, err := s.later(ctx)
@@ -92,12 +94,12 @@ func (u *Undo) Write(ctx context.Context) (rewrite.Result, error) {
 		}
 		deleted := newCursor(later.deleted(ctx, s.Revision(), later.Revision()))
 		defer deleted.close()
-		w.Spares = func(key []byte) (bool, error) {
+		spares = func(key []byte) (bool, error) {
 			found := seek(deleted, key) != nil
 			return found, deleted.err
 		}
 	}
-	done, err := w.Write(ctx, u.Plan)
+	done, err := w.Write(ctx, u.Plan, spares)
 	if err != nil || len(u.repair.keys.Selectors) == 0 {
 		return done, err
 	}
