@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -206,5 +207,27 @@ func TestPromotionIsAwaitedOnAnotherEndpointAndNotRequestedAgain(t *testing.T) {
 	code, stdout, stderr := execute(t, "", "follow", "promote", "--dial-timeout", "1m", "--endpoints", first+","+second)
 	if _, polled := other.call(0).(*adminpb.GetFollowStatusRequest); code != 0 || !polled || !strings.HasPrefix(stdout, "Promoted") {
 		t.Errorf("code %d, stdout %q, stderr %q, second server got %T", code, stdout, stderr, other.call(0))
+	}
+}
+
+// The server looks for direct clients on purpose, so that time is added to the timeout wherever that comes from.
+func TestPromotionOutlastsTheTimeoutOfTheEnvironment(t *testing.T) {
+	left := make(chan time.Duration, 1)
+	addr := listen(t, func(g *grpc.Server) {
+		adminpb.RegisterAdminServer(g, newFakeAdmin())
+		adminpb.RegisterFollowServer(g, &scriptedStandby{script: []any{`promotion {step: STEP_DONE}`}})
+	}, grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if end, _ := ctx.Deadline(); info.FullMethod == adminpb.Follow_Promote_FullMethodName {
+			left <- time.Until(end)
+		}
+		return handle(ctx, req)
+	}))
+	var out strings.Builder
+	a := &app{stdout: &out, stderr: &out, environ: []string{"ETCDCTL_COMMAND_TIMEOUT=1h"}}
+	if code := a.run([]string{"follow", "promote", "--dial-timeout", "1m", "--endpoints", addr}); code != 0 {
+		t.Fatalf("exit code %d: %s", code, &out)
+	}
+	if got := <-left; got <= time.Hour {
+		t.Errorf("the promotion has %v", got)
 	}
 }
