@@ -2,14 +2,6 @@ package placement
 
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
-// clusterClock keeps the cluster's time while this node has the sequencer. It is called under the service's lock.
-type clusterClock interface {
-	// Note takes a server's question when it arrives.
-	Note(nodeID uint64, question *placementpb.ClockReading)
-	// Answer answers it when the next message leaves for that server.
-	Answer(question *placementpb.ClockReading) *placementpb.ClockReading
-}
-
 // timeQuestion waits for the next message of its session.
 type timeQuestion struct {
 	session uint64

@@ -91,7 +91,7 @@ func (m *Member) departLocked() {
 	case d.phase == stopping && d.dismissal.Send():
 		d.phase, d.dismissed = dismissing, d.ticks
 		m.departLocked() // there may be nobody to wait for
-	case d.phase == dismissing && (d.dismissal.HeardBy(m.s.mu.nodes) || d.ticks >= d.dismissed+dismissTicks):
+	case d.phase == dismissing && (d.dismissal.HeardBy(m.s.nodesLocked()) || d.ticks >= d.dismissed+dismissTicks):
 		d.phase = offered
 		m.transferLocked(d.heir)
 	case d.phase == returning && seq.HandedOver():
@@ -110,7 +110,7 @@ func (s *Service) stayLocked() {
 // transferLocked has raft hand leadership over, or with 0 keep it.
 func (m *Member) transferLocked(to uint64) {
 	if err := m.group.TransferLeader(to); err != nil {
-		m.s.log.Warn("failed to transfer meta group leadership") // the next Drive sees why
+		m.s.cfg.Logger.Warn("failed to transfer meta group leadership") // the next Drive sees why
 	}
 }
 

@@ -75,7 +75,7 @@ func (m *Member) Drive() {
 	m.maybeStepDownLocked()
 	if term := m.group.Term(); m.group.Serving() && term > m.led && !s.mu.leaving {
 		m.led = term
-		s.log.Info("became the sequencer", zap.Uint64("epoch", term), zap.Int64("bound", s.mu.state.Bound),
+		s.cfg.Logger.Info("became the sequencer", zap.Uint64("epoch", term), zap.Int64("bound", s.mu.state.Bound),
 			zap.Int("ranges", s.mu.state.Len()))
 		seq.SetVoters(m.group.SoleVoter(), m.group.Partners())
 		seq.Lead(term, s.mu.state)
@@ -93,7 +93,7 @@ func (m *Member) Drive() {
 		// An error says that leadership is lost: the next Drive sees it. A
 		// round that is lost is begun again by a later tick.
 		if err := m.group.ReadIndex(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, m.led), round)); err != nil {
-			s.log.Debug("round not begun", zap.Error(err))
+			s.cfg.Logger.Debug("round not begun", zap.Error(err))
 		}
 	}
 	s.mu.wanted = s.mu.wanted || len(s.mu.proposals) > 0
@@ -123,7 +123,7 @@ func (m *Member) proposeLocked() {
 		if err != nil {
 			// The sequencer validated every later command as if this one
 			// would commit, so it cannot continue without it.
-			s.log.Warn("meta group proposal dropped", zap.Uint64("epoch", m.led), zap.Error(err))
+			s.cfg.Logger.Warn("meta group proposal dropped", zap.Uint64("epoch", m.led), zap.Error(err))
 			m.s.stepDownLocked()
 			m.resign()
 			s.readyLocked()
@@ -157,7 +157,7 @@ func (m *Member) Follow() {
 
 func (m *Member) maybeStepDownLocked() {
 	if m.s.mu.seq.Leading() && (!m.group.Serving() || m.group.Term() != m.led) {
-		m.s.log.Info("sequencer stepped down", zap.Uint64("epoch", m.led))
+		m.s.cfg.Logger.Info("sequencer stepped down", zap.Uint64("epoch", m.led))
 		m.s.stepDownLocked()
 	}
 }
@@ -173,7 +173,7 @@ func (s *Service) stepDownLocked() {
 func (m *Member) resign() {
 	if err := m.group.Resign(); err != nil {
 		// A fault of the group: who drives it hears of it and stops the node.
-		m.s.log.Error("failed to resign meta group leadership", zap.Uint64("term", m.led), zap.Error(err))
+		m.s.cfg.Logger.Error("failed to resign meta group leadership", zap.Uint64("term", m.led), zap.Error(err))
 	}
 }
 

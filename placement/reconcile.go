@@ -29,14 +29,14 @@ func (m *Member) reconcileLocked() {
 	switch {
 	case s.mu.departure.phase != staying:
 	case step.TransferTo != 0:
-		s.log.Info("transferring the sequencer because this member is losing its vote")
+		s.cfg.Logger.Info("transferring the sequencer because this member is losing its vote")
 		s.mu.departure = departure{phase: seeking, to: step.TransferTo}
 	case step.Change != nil:
 		if err := m.group.ChangeReplica(step.Change, nil); err != nil {
-			s.log.Debug("meta group change not proposed", zap.Error(err))
+			s.cfg.Logger.Debug("meta group change not proposed", zap.Error(err))
 			return
 		}
-		s.log.Info("reconfiguring the meta group",
+		s.cfg.Logger.Info("reconfiguring the meta group",
 			zap.Stringer("change", step.Change.Kind), zap.Stringer("member", placementpb.NodeID(step.Change.NodeId)))
 	}
 }

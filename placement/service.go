@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -39,8 +40,8 @@ type Config struct {
 	// TaskDelay, if not nil, says how long each task of Start waits after its snapshot. In the
 	// simulation, where computing takes no time, it stands for the task's duration.
 	TaskDelay func() time.Duration
-	// Clock answers the servers that ask for the time.
-	Clock  clusterClock
+	// Clock answers the servers that ask for the time. It is called under the service's lock.
+	Clock  *clusterclock.Clock
 	Logger *zap.Logger
 }
 
@@ -53,7 +54,6 @@ type Config struct {
 // goroutine is delivering to the same node just then).
 type Service struct {
 	cfg  Config
-	log  *zap.Logger
 	rows pebble.Reader // the engine's, where the meta state is
 
 	mu struct {
@@ -63,8 +63,6 @@ type Service struct {
 		applied uint64
 		seq     *sequencer.Sequencer
 		links   map[uint64]*link
-		// nodes are the keys of links in order: what goes to all goes in order.
-		nodes []uint64
 		// dirty links have a queue and nobody who delivers it.
 		dirty []*link
 		// proposals and round wait for the worker.
@@ -105,7 +103,7 @@ func Open(r pebble.Reader, cfg Config) (*Service, error) {
 	if err != nil {
 		return nil, fmt.Errorf("placement: %w", err)
 	}
-	s := &Service{cfg: cfg, log: cfg.Logger, rows: r}
+	s := &Service{cfg: cfg, rows: r}
 	s.mu.state = st
 	s.mu.seq = sequencer.New(cfg.Sequencer)
 	s.mu.links = map[uint64]*link{}
@@ -120,7 +118,6 @@ func (s *Service) Attach(nodeID uint64, deliver func(*placementpb.FromSequencer)
 	l := &link{deliver: deliver}
 	s.mu.Lock()
 	s.mu.links[nodeID] = l
-	s.nodesLocked()
 	if hello := s.mu.seq.Hello(); hello != nil {
 		s.enqueueLocked(l, hello)
 	}
@@ -129,8 +126,7 @@ func (s *Service) Attach(nodeID uint64, deliver func(*placementpb.FromSequencer)
 		s.mu.Lock()
 		if s.mu.links[nodeID] == l {
 			delete(s.mu.links, nodeID)
-			s.nodesLocked()
-			s.mu.seq.Disconnected(nodeID)
+			s.mu.seq.Control().Presence.Disconnected(nodeID)
 			s.dropProxiesLocked()
 		}
 		s.mu.Unlock()
@@ -142,9 +138,8 @@ func (s *Service) dropProxiesLocked() {
 	s.mu.seq.DropProxies(func(id uint64) bool { return s.mu.links[id] != nil })
 }
 
-func (s *Service) nodesLocked() {
-	s.mu.nodes = slices.Sorted(maps.Keys(s.mu.links))
-}
+// nodesLocked returns the attached nodes in order, so that what goes to all does not depend on map order.
+func (s *Service) nodesLocked() []uint64 { return slices.Sorted(maps.Keys(s.mu.links)) }
 
 // maxBatch bounds the messages that are handled under one hold of the lock.
 const maxBatch = 64
@@ -303,7 +298,7 @@ func (s *Service) readyLocked() {
 
 // helloLocked tells all nodes to subscribe, if S leads a cluster.
 func (s *Service) helloLocked() {
-	for _, id := range s.mu.nodes {
+	for _, id := range s.nodesLocked() {
 		if hello := s.mu.seq.Hello(); hello != nil {
 			s.enqueueLocked(s.mu.links[id], hello)
 		}
@@ -406,7 +401,7 @@ func (s *Service) ApplyConfChange(_ *pebble.Batch, index, _ uint64, _ *raftpb.Co
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.applied = index
-	s.mu.seq.MetaReconfigured()
+	s.mu.seq.Control().ReconcileSoon()
 	s.mu.wanted = true
 	return nil
 }

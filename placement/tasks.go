@@ -34,12 +34,12 @@ func (s *Service) setTaskRunner(wake func()) {
 func (s *Service) nextTask() *control.Task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.seq.NextTask()
+	return s.mu.seq.Control().Tasks.Next()
 }
 
 func (s *Service) finishTask(task *control.Task) {
 	s.mu.Lock()
-	s.mu.seq.FinishTask(task)
+	s.mu.seq.Control().Tasks.Finish(task)
 	s.mu.wanted = s.mu.wanted || s.mu.seq.ReconcileDue()
 	s.readyLocked()
 	s.unlockAndDeliver()

@@ -19,13 +19,9 @@ type Rows struct {
 	Roles       []*placementpb.AuthRole
 	Permissions []*placementpb.AuthPermission
 	Tenants     []*placementpb.Tenant
-	// Ids of those that are deleted; of permissions with that of their role.
-	DroppedUsers, DroppedRoles, DroppedTenants []uint64
-	DroppedPermissions                         []PermissionID
+	// Dropped has the rows that are deleted, at least with their ids. It is nil if there are none.
+	Dropped *placementpb.AuthSnapshot
 }
-
-// PermissionID names a permission of a role.
-type PermissionID struct{ Role, Permission uint64 }
 
 // Apply returns the state after a change, and the rows that differ. A refusal is a
 // *placementpb.AuthError; the state is not changed then. A change that changes nothing
@@ -145,7 +141,7 @@ func (s *State) deleteUser(name string) (*State, Rows, error) {
 	}
 	n, rows := s.next()
 	n.users.Delete(u)
-	rows.DroppedUsers = []uint64{u.ID}
+	rows.Dropped = &placementpb.AuthSnapshot{Users: []*placementpb.AuthUser{{Id: u.ID}}}
 	return n, rows, nil
 }
 
@@ -262,10 +258,7 @@ func (s *State) deleteRole(name string) (*State, Rows, error) {
 		n.rootID = n.revision
 		rows.Header = n.header()
 	}
-	rows.DroppedRoles = []uint64{r.ID}
-	for _, p := range r.permissions {
-		rows.DroppedPermissions = append(rows.DroppedPermissions, PermissionID{r.ID, p.Id})
-	}
+	rows.Dropped = &placementpb.AuthSnapshot{Roles: []*placementpb.AuthRole{{Id: r.ID}}, Permissions: r.permissions}
 	return n, rows, nil
 }
 
@@ -311,10 +304,10 @@ func (s *State) revokePermission(c *placementpb.AuthRevokePermission) (*State, R
 	}
 	changed := *r
 	changed.permissions = nil
-	var dropped []PermissionID
+	var dropped []*placementpb.AuthPermission
 	for _, p := range r.permissions {
 		if sameInterval(p.Interval, c.Interval) {
-			dropped = append(dropped, PermissionID{r.ID, p.Id})
+			dropped = append(dropped, p)
 		} else {
 			changed.permissions = append(changed.permissions, p)
 		}
@@ -324,7 +317,7 @@ func (s *State) revokePermission(c *placementpb.AuthRevokePermission) (*State, R
 	}
 	n, rows := s.next()
 	n.roles.ReplaceOrInsert(&changed)
-	rows.DroppedPermissions = dropped
+	rows.Dropped = &placementpb.AuthSnapshot{Permissions: dropped}
 	return n, rows, nil
 }
 

@@ -81,13 +81,13 @@ type durableRows struct {
 	header      *placementpb.AuthHeader
 	users       map[uint64]*placementpb.AuthUser
 	roles       map[uint64]*placementpb.AuthRole
-	permissions map[auth.PermissionID]*placementpb.AuthPermission
+	permissions map[[2]uint64]*placementpb.AuthPermission
 }
 
 func newRows() *durableRows {
 	return &durableRows{
 		users: map[uint64]*placementpb.AuthUser{}, roles: map[uint64]*placementpb.AuthRole{},
-		permissions: map[auth.PermissionID]*placementpb.AuthPermission{},
+		permissions: map[[2]uint64]*placementpb.AuthPermission{},
 	}
 }
 
@@ -102,16 +102,16 @@ func (r *durableRows) take(c auth.Rows) {
 		r.roles[o.Id] = o
 	}
 	for _, p := range c.Permissions {
-		r.permissions[auth.PermissionID{Role: p.RoleId, Permission: p.Id}] = p
+		r.permissions[[2]uint64{p.RoleId, p.Id}] = p
 	}
-	for _, id := range c.DroppedUsers {
-		delete(r.users, id)
+	for _, u := range c.Dropped.GetUsers() {
+		delete(r.users, u.Id)
 	}
-	for _, id := range c.DroppedRoles {
-		delete(r.roles, id)
+	for _, o := range c.Dropped.GetRoles() {
+		delete(r.roles, o.Id)
 	}
-	for _, id := range c.DroppedPermissions {
-		delete(r.permissions, id)
+	for _, p := range c.Dropped.GetPermissions() {
+		delete(r.permissions, [2]uint64{p.RoleId, p.Id})
 	}
 }
 
@@ -267,7 +267,7 @@ func TestAChangeCostsWhatItChanges(t *testing.T) {
 		must(fmt.Sprintf("grant-role u%06d r", i))
 	}
 	rows := must("delete-role r")
-	if len(rows.Users) > 0 || len(rows.DroppedRoles) != 1 {
+	if len(rows.Users) > 0 || len(rows.Dropped.GetRoles()) != 1 {
 		t.Errorf("a deleted role changes %d rows of users", len(rows.Users))
 	}
 	must("add-role r")

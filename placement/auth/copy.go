@@ -18,12 +18,6 @@ type Copy struct {
 	// known is closed by markKnown.
 	known     chan struct{}
 	markKnown func()
-
-	mu struct {
-		sync.Mutex
-		// changed is closed with the next change.
-		changed chan struct{}
-	}
 	// Ended is told of each user whose tokens are void from now on: it was deleted, or
 	// has another password. all: of all users, authentication was turned off. It is
 	// called when the change is seen, and before Cut returns: a token that was given on
@@ -37,7 +31,6 @@ func NewCopy() *Copy {
 	c := &Copy{known: make(chan struct{}), Ended: func(string, bool) {}}
 	c.markKnown = sync.OnceFunc(func() { close(c.known) })
 	c.view.Store(NewView(New()))
-	c.mu.changed = make(chan struct{})
 	return c
 }
 
@@ -47,21 +40,8 @@ func (c *Copy) View() *View { return c.view.Load() }
 // WhenKnown returns a channel that is closed once View has the state of a cut.
 func (c *Copy) WhenKnown() <-chan struct{} { return c.known }
 
-// Changed returns a channel that is closed when the state is another than v.
-func (c *Copy) Changed(v *View) <-chan struct{} {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.view.Load() != v {
-		return closed
-	}
-	return c.mu.changed
-}
-
-var closed = func() chan struct{} {
-	ch := make(chan struct{})
-	close(ch)
-	return ch
-}()
+// Changed returns a channel that is closed when the state is another than v, which View has returned.
+func (c *Copy) Changed(v *View) <-chan struct{} { return v.superseded }
 
 // Cut takes what a cut of the node's subscription says; the calls come in order. An
 // error means that the sequencer said what cannot be: it is not taken.
@@ -115,11 +95,10 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 	if s == old.State {
 		return nil
 	}
-	c.mu.Lock()
-	c.view.Store(old.of(s))
-	close(c.mu.changed)
-	c.mu.changed = make(chan struct{})
-	c.mu.Unlock()
+	next := NewView(s)
+	next.before = old.now
+	c.view.Store(next)
+	close(old.superseded)
 	for _, user := range ended {
 		c.Ended(user, false)
 	}

@@ -68,7 +68,7 @@ func (s *State) changeTenant(c *placementpb.TenantChange, date int64) (*State, R
 	n, rows := s.next()
 	all := slices.DeleteFunc(slices.Clone(s.tenants.All()), func(o *placementpb.Tenant) bool { return o == old })
 	if t == nil {
-		n.tenants, rows.DroppedTenants = placementpb.NewTenantSet(all), []uint64{old.Id}
+		n.tenants, rows.Dropped = placementpb.NewTenantSet(all), &placementpb.AuthSnapshot{Tenants: []*placementpb.Tenant{old}}
 		return n, rows, nil
 	}
 	n.tenants, n.lastTenant = placementpb.NewTenantSet(append(all, t)), max(s.lastTenant, t.Id)

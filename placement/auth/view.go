@@ -14,6 +14,8 @@ type View struct {
 	// before has what was merged for the view before: what still holds is taken over.
 	before *subjects
 	now    *subjects
+	// superseded is closed when its Copy has a newer one.
+	superseded chan struct{}
 }
 
 // subjects are the users that asked, with what they may do.
@@ -34,12 +36,9 @@ type subject struct {
 }
 
 // NewView returns a view of a state.
-func NewView(s *State) *View { return &View{State: s, now: newSubjects()} }
-
-func newSubjects() *subjects { return &subjects{byName: map[string]*subject{}} }
-
-// of returns a view of another state that takes over what was merged for this one.
-func (v *View) of(s *State) *View { return &View{State: s, before: v.now, now: newSubjects()} }
+func NewView(s *State) *View {
+	return &View{State: s, now: &subjects{byName: map[string]*subject{}}, superseded: make(chan struct{})}
+}
 
 // Allows says whether a user may read, or write, all keys of an interval as etcd
 // names them (etcd/A11). revision is the auth revision of its token, 0 if nobody is

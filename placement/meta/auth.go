@@ -27,44 +27,37 @@ func (s *State) changeAuth(e *entry, c *placementpb.AuthChange) error {
 		e.drop(rowKey(moveRow, tenant))
 	}
 	authRows(&placementpb.AuthSnapshot{Header: rows.Header, Tenants: rows.Tenants, Users: rows.Users, Roles: rows.Roles, Permissions: rows.Permissions}, e.set)
-	for _, id := range rows.DroppedTenants {
-		e.drop(rowKey(tenantRow, id))
-	}
-	for _, id := range rows.DroppedUsers {
-		e.drop(rowKey(userRow, id))
-	}
-	for _, id := range rows.DroppedRoles {
-		e.drop(rowKey(roleRow, id))
-	}
-	for _, p := range rows.DroppedPermissions {
-		e.drop(rowKey(permissionRow, p.Role, p.Permission))
-	}
+	e.dropAuth(rows.Dropped)
 	return nil
 }
 
 // replaceAuth takes the auth state of a follower's source.
 func (s *State) replaceAuth(e *entry, users *auth.State) {
-	authRows(s.auth.Snapshot(), func(key []byte, _ proto.Message) { e.drop(key) })
+	e.dropAuth(s.auth.Snapshot())
 	authRows(users.Snapshot(), e.set)
 	s.auth = users
 	s.dropLimits(e, PolicyForUsers(s.policy, users))
 }
 
-// authRows visits the rows of an auth state, or of a part of one.
+func (e *entry) dropAuth(rows *placementpb.AuthSnapshot) {
+	authRows(rows, func(key []byte, _ proto.Message) { e.drop(key) })
+}
+
+// authRows visits the rows of an auth state, or of a part of one, which may be nil.
 func authRows(all *placementpb.AuthSnapshot, visit func(key []byte, m proto.Message)) {
-	if all.Header != nil {
+	if all.GetHeader() != nil {
 		visit(rowKey(authRow), all.Header)
 	}
-	for _, t := range all.Tenants {
+	for _, t := range all.GetTenants() {
 		visit(rowKey(tenantRow, t.Id), t)
 	}
-	for _, u := range all.Users {
+	for _, u := range all.GetUsers() {
 		visit(rowKey(userRow, u.Id), u)
 	}
-	for _, r := range all.Roles {
+	for _, r := range all.GetRoles() {
 		visit(rowKey(roleRow, r.Id), r)
 	}
-	for _, p := range all.Permissions {
+	for _, p := range all.GetPermissions() {
 		visit(rowKey(permissionRow, p.RoleId, p.Id), p)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 
@@ -72,13 +73,7 @@ func (s *State) Range(id uint64) *Range { return s.directory.ranges[id] }
 func (s *State) Ranges() []*Range { return s.directory.sorted() }
 
 func (d *directory) sorted() []*Range {
-	all := make([]*Range, 0, len(d.ranges))
-	// In any order: sorted below.
-	for _, r := range d.ranges {
-		all = append(all, r)
-	}
-	slices.SortFunc(all, func(a, b *Range) int { return bytes.Compare(a.Desc.Start, b.Desc.Start) })
-	return all
+	return slices.SortedFunc(maps.Values(d.ranges), func(a, b *Range) int { return bytes.Compare(a.Desc.Start, b.Desc.Start) })
 }
 
 // bootstrap takes the id and the ranges of a new cluster.

@@ -155,7 +155,7 @@ func dump(s *State) string {
 		out += authtext.Dump(a)
 	}
 	for _, a := range s.Alarms() {
-		out += fmt.Sprintf("alarm %d of %d\n", a.Kind, a.Member)
+		out += fmt.Sprintf("alarm %d of %d\n", a.Kind, a.MemberId)
 	}
 	for _, n := range s.Nodes() {
 		out += fmt.Sprintf("node %d %q peers=%v clients=%v version=%q incarnation=%.8q\n", n.NodeId, n.Name, n.PeerUrls, n.ClientUrls, n.Version, n.Incarnation)

@@ -75,20 +75,14 @@ func weigh(m proto.Message, size int) int {
 
 func newQueue(limit int) *queue { return &queue{limit: limit, wake: make(chan struct{}, 1)} }
 
-// push encodes a message, which the caller may change afterwards. It reports false if the
-// queue takes no more, now and later. One message passes the limit, however large it is.
-func (q *queue) push(m proto.Message) bool {
-	_, ok := q.add(m)
-	return ok
-}
-
 // position is where a message waits in a queue.
 type position struct {
 	takes uint64
 	index int
 }
 
-// add is push that also returns the message's position, for recall.
+// add encodes a message, which the caller may change afterwards, and returns its position. ok is false if the
+// queue takes no more, now and later. One message passes the limit, however large it is.
 func (q *queue) add(m proto.Message) (at position, ok bool) {
 	b, err := proto.Marshal(m)
 	q.mu.Lock()

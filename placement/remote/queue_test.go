@@ -51,3 +51,8 @@ func TestLargeTransactionDoesNotEndTheStream(t *testing.T) {
 		})
 	}
 }
+
+func (q *queue) push(m proto.Message) bool {
+	_, ok := q.add(m)
+	return ok
+}

@@ -190,7 +190,7 @@ func (c *conversation) attach(to Service) bool {
 	defer c.mu.Unlock()
 	if !c.mu.over {
 		c.mu.detach = to.Attach(c.node, func(m *placementpb.FromSequencer) {
-			if !c.push(m) {
+			if _, ok := c.add(m); !ok {
 				c.end(errSlow)
 			}
 		})

@@ -28,15 +28,14 @@ func (a *alarms) fill(cut *placementpb.Cut, after uint64) {
 // asked raises or disarms an alarm, or says which are raised (etcd/MA1). What needs no
 // change is answered in order with what is under way (I6), by an S that still leads.
 func (a *alarms) asked(n *node, r *placementpb.AlarmRequest) {
-	alarm := meta.AlarmOf(r.Alarm)
 	disarm := r.Action == placementpb.AlarmAction_ALARM_ACTION_DISARM
 	result := &placementpb.AlarmResult{Id: r.Id}
 	answer := &placementpb.FromSequencer_Alarm{Alarm: result}
 	next, changes := a.proposed, false
 	if disarm || r.Action == placementpb.AlarmAction_ALARM_ACTION_RAISE {
-		next, changes = a.proposed.Change(alarm, disarm)
+		next, changes = a.proposed.Change(r.Alarm, disarm)
 		switch {
-		case alarm.Kind == 0:
+		case r.Alarm.GetKind() == 0:
 			result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_INVALID
 		case len(next) > meta.MaxAlarms:
 			result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_BUSY
@@ -58,9 +57,9 @@ func (a *alarms) asked(n *node, r *placementpb.AlarmRequest) {
 
 // disarmMember proposes to disarm all alarms of a member.
 func (a *alarms) disarmMember(member uint64) {
-	for _, alarm := range a.proposed.List().Alarms {
+	for _, alarm := range a.proposed {
 		if alarm.MemberId == member {
-			next, _ := a.proposed.Change(meta.AlarmOf(alarm), true)
+			next, _ := a.proposed.Change(alarm, true)
 			a.propose(&placementpb.AlarmChange{Alarm: alarm, Disarm: true}, next, func() {})
 		}
 	}

@@ -19,18 +19,11 @@ type authentication struct {
 	proposed, committed *auth.State
 	// barrier is the number of the newest proposal that changes it.
 	barrier uint64
-	// recent are the committed changes that some node's newest cut may lack.
-	recent []authChange
+	recent  unsent[*placementpb.AuthChange]
 	// replaced numbers the newest committed replacement of the whole state (R14).
 	replaced uint64
 	// history has the committed changes of this term, for personal permits.
 	history permit.History
-}
-
-// authChange is a committed change, by its number among all changes.
-type authChange struct {
-	number uint64
-	change *placementpb.AuthChange
 }
 
 func newAuthentication(s *auth.State) authentication {
@@ -93,7 +86,7 @@ func (a *authentication) commit(change *placementpb.AuthChange, number uint64) {
 	}
 	a.record(change, next, rows)
 	a.committed = next
-	a.recent = append(a.recent, authChange{number, change})
+	a.recent.add(number, change)
 }
 
 // replace takes a whole state that was proposed, the number-th of all changes.
@@ -111,14 +104,5 @@ func (a *authentication) fill(cut *placementpb.Cut, after uint64) {
 		cut.Auth = a.committed.Snapshot()
 		return
 	}
-	for _, c := range a.recent {
-		if c.number > after {
-			cut.AuthChanges = append(cut.AuthChanges, c.change)
-		}
-	}
-}
-
-// forget drops the changes that no node's newest cut lacks.
-func (a *authentication) forget(sent uint64) {
-	a.recent = slices.DeleteFunc(a.recent, func(c authChange) bool { return c.number <= sent })
+	cut.AuthChanges = a.recent.after(after)
 }

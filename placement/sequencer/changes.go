@@ -1,8 +1,6 @@
 package sequencer
 
 import (
-	"slices"
-
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -29,11 +27,9 @@ type changes struct {
 	quietTicks int
 	ticked     uint64
 	// removals are the ranges that have left the directory and that some node has not heard of.
-	removals []removal
+	removals unsent[uint64]
 	round    recentChanges
 }
-
-type removal struct{ rangeID, number uint64 }
 
 // change is the last change of a ledger.
 type change struct {
@@ -68,7 +64,7 @@ func (c *changes) remove(x *ledger) {
 	e.prev.next, e.next.prev = e.next, e.prev
 	e.prev, e.next = nil, nil
 	c.urgent = c.newest
-	c.removals = append(c.removals, removal{x.id, e.number})
+	c.removals.add(e.number, x.id)
 }
 
 // oweLastCuts has the next Ready bring every node a whole cut with the final R, if the sequencer was serving.
@@ -95,7 +91,7 @@ func (c *changes) tick() {
 // forgetSent drops the removals that every node has been sent.
 func (c *changes) forgetSent() {
 	c.told = max(c.told, c.sent)
-	c.removals = slices.DeleteFunc(c.removals, func(r removal) bool { return r.number <= c.sent })
+	c.removals.forget(c.sent)
 }
 
 // publish notes a committed change to anything but the ranges, and returns its number. The next Ready sends

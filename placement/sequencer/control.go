@@ -27,11 +27,12 @@ type controlledRanges struct {
 	*merges
 }
 
+// Control returns the controller of the current term. The driver takes its tasks, and tells it of streams that end
+// and of changes of the meta group.
+func (s *Sequencer) Control() *control.Controller { return s.control }
+
 // ReconcileDue reports whether the driver should call Reconcile.
 func (s *Sequencer) ReconcileDue() bool { return s.phase == serving && s.control.ReconcileDue() }
-
-// MetaReconfigured says that a change of the meta group's configuration was applied.
-func (s *Sequencer) MetaReconfigured() { s.control.ReconcileSoon() }
 
 // Reconcile takes the meta group's progress, works on the ranges, and returns the next step
 // for the meta group. busy says that an earlier step is not applied yet. It also removes the marks
@@ -66,23 +67,13 @@ func (s *Sequencer) SendHeartbeats(metaIndex uint64) {
 	})
 }
 
-// Disconnected says that a node's stream has ended.
-func (s *Sequencer) Disconnected(nodeID uint64) { s.control.Presence.Disconnected(nodeID) }
-
 // SetTaskRunner lets the driver run the work that visits all ranges, such as planner steps, beside
-// its other calls. wake is called whenever NextTask has a task, and must not call the sequencer.
+// its other calls. wake is called whenever the controller has a task, and must not call the sequencer.
 // With nil, the default, each task runs inside the call that makes it due.
 func (s *Sequencer) SetTaskRunner(wake func()) {
 	s.wakeTaskRunner = wake
 	s.control.Tasks.SetRunner(wake)
 }
-
-// NextTask takes a snapshot for the next task. It returns nil if none is due, or if the last one
-// is not finished.
-func (s *Sequencer) NextTask() *control.Task { return s.control.Tasks.Next() }
-
-// FinishTask uses what still holds of the result of a task that has run.
-func (s *Sequencer) FinishTask(t *control.Task) { s.control.Tasks.Finish(t) }
 
 // operator passes requests about members, settings and jobs to the controller, which may answer later.
 type operator struct {

@@ -33,8 +33,8 @@ func (s *Sequencer) flushCuts() {
 	default:
 		c.sent = c.newest
 	}
-	s.authentication.forget(c.sent)
-	s.floors.forget(c.sent)
+	s.authentication.recent.forget(c.sent)
+	s.floors.recent.forget(c.sent)
 	c.forgetSent()
 }
 

@@ -41,7 +41,7 @@ func (m *holdMeter) work() {
 		}
 		for m.hold(func() { m.beginTask() }); m.task != nil; m.hold(func() { m.beginTask() }) {
 			m.task.Run()
-			m.hold(func() { m.seq.FinishTask(m.task) })
+			m.hold(func() { m.seq.Control().Tasks.Finish(m.task) })
 			m.task = nil
 		}
 	}

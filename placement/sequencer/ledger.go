@@ -34,7 +34,7 @@ type ledger struct {
 	open bool
 	// asking is a registration that waits for undecided entries of the range.
 	asking *registration
-	// opening: the ledger is in Sequencer.opening.
+	// opening: the ledger is in registrations.opening.
 	opening bool
 
 	// decided entries that the range has not reported, in order.
@@ -42,8 +42,6 @@ type ledger struct {
 	outbox  outbox
 	// splits wait for the range to be open.
 	splits []*splitRequest
-	// listedSplits: the ledger is in splitting.
-	listedSplits bool
 
 	// intent is the open change of replicas, proposed or committed (R12). intentBarrier is the
 	// proposal that began it.

@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -14,8 +15,8 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 	if s.phase == idle || m.NodeId == 0 || m.ClusterId != s.speech.clusterID && s.speech.clusterID != 0 {
 		return
 	}
-	if _, ok := m.Body.(*placementpb.ToSequencer_Subscribe); ok {
-		s.subscribe(m)
+	if sub := m.GetSubscribe(); sub != nil {
+		s.subscribe(m, sub)
 		return
 	}
 	n := s.sessions.get(m.NodeId)
@@ -193,8 +194,8 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 }
 
 // subscribe begins a session (R6). The newest session of a node wins.
-func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
-	if meta.Nodes(s.membership.committed.Nodes).IsOther(m.NodeId, m.GetSubscribe().GetIncarnation()) {
+func (s *Sequencer) subscribe(m *placementpb.ToSequencer, sub *placementpb.Subscribe) {
+	if meta.Nodes(s.membership.committed.Nodes).IsOther(m.NodeId, sub.Incarnation) {
 		// Its sessions may begin anew, too, and be below those that S knows.
 		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION)
 		return
@@ -203,13 +204,13 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE)
 		return
 	}
-	support := supportOf(m.GetSubscribe())
+	support := control.Support{Max: placementpb.Version(sub.MaxVersion), Stored: placementpb.Version(sub.StoredVersion)}
 	if support.Max < s.version.committed.Number() {
 		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
 		return
 	}
 	n, newer := s.sessions.begin(m.NodeId, m.Session)
-	incarnation := string(m.GetSubscribe().GetIncarnation())
+	incarnation := string(sub.Incarnation)
 	if !newer {
 		// A node subscribes once with each number. It ignores this unless the number is its current one.
 		if incarnation != "" && incarnation == n.incarnation && (m.Session < n.session || !n.ended) {
@@ -218,7 +219,7 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 		return
 	}
 	n.support, n.incarnation = support, incarnation
-	n.revokes, n.replica = m.GetSubscribe().GetRevokesLeases(), m.GetSubscribe().GetMetaReplica()
+	n.revokes, n.replica = sub.RevokesLeases, sub.MetaReplica
 	s.control.Upgrade.RaiseIfPrepared()
 	s.membership.heard(n)
 	s.sessionOver(n)
@@ -227,7 +228,7 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 		return
 	}
 	s.changes.sent = 0 // when S serves
-	if m.GetSubscribe().GetEpoch() >= s.epoch {
+	if sub.Epoch >= s.epoch {
 		s.fence.subscribed(n.id)
 	}
 	s.fence.poll(n, &s.directory, &s.speech)

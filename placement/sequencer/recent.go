@@ -95,11 +95,7 @@ func (r *recentChanges) fill(cut *placementpb.Cut, after uint64) {
 	if r.changes.urgent <= after {
 		return
 	}
-	for _, gone := range r.changes.removals {
-		if gone.number > after {
-			cut.Removed = append(cut.Removed, gone.rangeID)
-		}
-	}
+	cut.Removed = r.changes.removals.after(after)
 	slices.SortFunc(r.described, func(a, b *ledger) int { return cmp.Compare(a.change.described, b.change.described) })
 	for _, x := range r.described {
 		if x.change.described > after {

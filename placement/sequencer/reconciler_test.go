@@ -137,7 +137,7 @@ func (m *elasticModel) settle() {
 				} else {
 					m.metaGroup = m.after(m.metaGroup, c)
 				}
-				m.seq.MetaReconfigured()
+				m.seq.Control().ReconcileSoon()
 			}
 		}
 		out := m.seq.Ready()

@@ -298,7 +298,7 @@ func parseMessage(t *testing.T, from, line string) *placementpb.ToSequencer {
 	switch words[0] {
 	case "subscribe": // subscribe [incarnation=LETTER] [replica=ID]
 		m.Body = &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{
-			RevokesLeases: true, Incarnation: []byte(strings.Repeat(text("incarnation"), meta.IncarnationBytes)), MetaReplica: get("replica")}}
+			MaxVersion: 1, StoredVersion: 1, RevokesLeases: true, Incarnation: []byte(strings.Repeat(text("incarnation"), meta.IncarnationBytes)), MetaReplica: get("replica")}}
 	case "register":
 		m.Body = &placementpb.ToSequencer_Register{Register: &placementpb.Register{
 			RangeId: rangeID(), Epoch: get("epoch"), Term: get("term"), OnlyActive: get("only-active") != 0}}

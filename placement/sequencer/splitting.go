@@ -1,14 +1,16 @@
 package sequencer
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // splitting is the requests to split ranges that are not open: they wait for
 // the range's leader to register, for so many ticks.
-//
-// A ledger with requests is listed once; one without may be, until the next
-// tick. The requests of a range stay in the order in which they came.
+// The requests of a range stay in the order in which they came.
 type splitting struct {
-	ledgers []*ledger
+	// ledgers are those with requests, by id.
+	ledgers map[uint64]*ledger
 	after   int
 }
 
@@ -23,32 +25,28 @@ type splitRequest struct {
 
 // add makes a request wait for the range.
 func (q *splitting) add(x *ledger, r *splitRequest) {
-	x.splits = append(x.splits, r)
-	if !x.listedSplits {
-		x.listedSplits = true
-		q.ledgers = append(q.ledgers, x)
-	}
+	x.splits, q.ledgers[x.id] = append(x.splits, r), x
 }
 
 // take returns the requests that wait for the range; they wait no more.
 func (q *splitting) take(x *ledger) []*splitRequest {
 	splits := x.splits
 	x.splits = nil
+	delete(q.ledgers, x.id)
 	return splits
 }
 
 // tick returns the requests that waited too long; they wait no more.
 func (q *splitting) tick() (late []*splitRequest) {
-	q.ledgers = slices.DeleteFunc(q.ledgers, func(x *ledger) bool {
-		x.splits = slices.DeleteFunc(x.splits, func(r *splitRequest) bool {
+	for _, id := range slices.Sorted(maps.Keys(q.ledgers)) {
+		x := q.ledgers[id]
+		for _, r := range q.take(x) {
 			if r.ticks++; r.ticks < q.after {
-				return false
+				q.add(x, r)
+			} else {
+				late = append(late, r)
 			}
-			late = append(late, r)
-			return true
-		})
-		x.listedSplits = len(x.splits) > 0
-		return !x.listedSplits
-	})
+		}
+	}
 	return late
 }

@@ -45,7 +45,7 @@ func (s *Sequencer) load(st *meta.State) {
 	c, users := &s.core, &s.authentication
 	s.subjects = subjects{
 		registrations:  registrations{core: c, wakes: newWakes(s.cfg.WakeTicks), splits: &s.splits, fast: &s.fast},
-		splits:         splits{core: c, waiting: splitting{after: s.cfg.SplitTicks}, users: users, registrations: &s.registrations, merges: &s.merges, deferrals: &s.deferrals},
+		splits:         splits{core: c, waiting: splitting{ledgers: map[uint64]*ledger{}, after: s.cfg.SplitTicks}, users: users, registrations: &s.registrations, merges: &s.merges, deferrals: &s.deferrals},
 		merges:         merges{core: c, registrations: &s.registrations, splits: &s.splits, leasing: &s.leasing, deferrals: &s.deferrals},
 		intents:        intents{core: c, registrations: &s.registrations, fast: &s.fast},
 		fast:           fastRanges{core: c, marks: map[uint64]fastMark{}, inherited: st.FastRanges() != nil},

@@ -34,14 +34,14 @@ func (m *elasticModel) slowDownTasks() {
 // beginTask takes a snapshot, unless a task is running, and reports whether one is running now.
 func (m *elasticModel) beginTask() bool {
 	if m.task == nil {
-		m.task = m.seq.NextTask()
+		m.task = m.seq.Control().Tasks.Next()
 	}
 	return m.task != nil
 }
 
 func (m *elasticModel) finishTask() {
 	m.task.Run()
-	m.seq.FinishTask(m.task)
+	m.seq.Control().Tasks.Finish(m.task)
 	m.task = nil
 	m.settle()
 }

@@ -2,7 +2,6 @@ package sequencer
 
 import (
 	"maps"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -62,14 +61,7 @@ type floors struct {
 	proposed, committed placementpb.Floors
 	// former are the committed floors of removed tenants.
 	former tenantfloors.Former
-	// recent are the committed rises that some node's newest cut may lack.
-	recent []floorChange
-}
-
-// floorChange is a committed command, by its number among all changes.
-type floorChange struct {
-	number uint64
-	risen  []*placementpb.Floor
+	recent unsent[*placementpb.Floor]
 }
 
 func newFloors(stored placementpb.Floors, former tenantfloors.Former) floors {
@@ -86,7 +78,7 @@ func (f *floors) authCommitted(c *placementpb.AuthChange, number uint64) {
 	f.committed.AuthChanged(c)
 	if left := c.GetTenant().GetFloor(); left != nil {
 		f.former, _ = f.former.With(left)
-		f.recent = append(f.recent, floorChange{number, []*placementpb.Floor{left}})
+		f.recent.add(number, left)
 	}
 }
 
@@ -96,16 +88,7 @@ func (f *floors) fill(cut *placementpb.Cut, after uint64) {
 		cut.Floors = append(f.committed.List(), f.former...)
 		return
 	}
-	for _, c := range f.recent {
-		if c.number > after {
-			cut.Floors = append(cut.Floors, c.risen...)
-		}
-	}
-}
-
-// forget drops the rises that no node's newest cut lacks.
-func (f *floors) forget(sent uint64) {
-	f.recent = slices.DeleteFunc(f.recent, func(c floorChange) bool { return c.number <= sent })
+	cut.Floors = f.recent.after(after)
 }
 
 // movesFloors reports whether a compaction is for a part of the keyspace. The last tenant may have
@@ -162,7 +145,7 @@ func (c *compaction) proposeFloors(cmd *placementpb.RaiseFloors, done func()) {
 			c.committed = *cmd.Compacted
 		}
 		c.floors.committed.Set(cmd.Floors)
-		c.floors.recent = append(c.floors.recent, floorChange{c.changes.publish(), cmd.Floors})
+		c.floors.recent.add(c.changes.publish(), cmd.Floors...)
 	}, done)
 }
 

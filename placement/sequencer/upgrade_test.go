@@ -80,7 +80,7 @@ func (c *upgradeCluster) subscribe(id uint64) {
 	n := c.nodes[id-1]
 	n.session++
 	c.send(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{
-		Subscribe: &placementpb.Subscribe{MaxVersion: n.max, StoredVersion: n.stored, RevokesLeases: id == 1 || c.state.Nodes().Get(id) != nil}}})
+		Subscribe: &placementpb.Subscribe{MaxVersion: max(n.max, 1), StoredVersion: max(n.stored, 1), RevokesLeases: id == 1 || c.state.Nodes().Get(id) != nil}}})
 	c.settle()
 }
 
@@ -120,7 +120,7 @@ func (c *upgradeCluster) deliver(id uint64, m *placementpb.FromSequencer) {
 			n.stored = max(n.stored, step.Prepare)
 		}
 		c.send(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_VersionReport{
-			VersionReport: &placementpb.VersionReport{Attempt: step.Attempt, StoredVersion: n.stored}}})
+			VersionReport: &placementpb.VersionReport{Attempt: step.Attempt, StoredVersion: max(n.stored, 1)}}})
 	}
 }
 
@@ -151,7 +151,7 @@ func (c *upgradeCluster) want(want string) {
 	c.t.Helper()
 	var stored []placementpb.Version
 	for _, n := range c.nodes {
-		stored = append(stored, placementpb.VersionOf(n.stored))
+		stored = append(stored, placementpb.Version(max(n.stored, 1)))
 	}
 	if got := fmt.Sprint(c.state.Version(), stored); got != want {
 		c.t.Errorf("version and directories are %s, want %s", got, want)

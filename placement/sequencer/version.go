@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -73,14 +72,9 @@ func (v *clusterVersion) propose(record *placementpb.ClusterVersion) {
 	})
 }
 
-func supportOf(s *placementpb.Subscribe) control.Support {
-	supported := placementpb.VersionOf(s.GetMaxVersion())
-	return control.Support{Max: supported, Stored: min(placementpb.VersionOf(s.GetStoredVersion()), supported)}
-}
-
 // reported takes a node's answer to a step.
 func (v *clusterVersion) reported(n *node, r *placementpb.VersionReport) {
 	n.support.Attempt = r.Attempt
-	n.support.Stored = min(placementpb.VersionOf(r.StoredVersion), n.support.Max)
+	n.support.Stored = placementpb.Version(r.StoredVersion)
 	v.control.Upgrade.RaiseIfPrepared()
 }

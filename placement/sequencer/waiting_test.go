@@ -72,7 +72,7 @@ func TestWakesAreRepeatedUntilTheRangeOpens(t *testing.T) {
 
 func TestSplitsWaitInOrderAndNotForEver(t *testing.T) {
 	xs := testLedgers(3)
-	q := splitting{after: 2}
+	q := splitting{ledgers: map[uint64]*ledger{}, after: 2}
 	r := make([]*splitRequest, 5)
 	for i := range r {
 		r[i] = &splitRequest{asker: asker{id: uint64(i)}}
@@ -94,7 +94,7 @@ func TestSplitsWaitInOrderAndNotForEver(t *testing.T) {
 	if late := q.tick(); !slices.Equal(late, r[2:3]) {
 		t.Fatalf("late %v", late)
 	}
-	if late := q.tick(); !slices.Equal(late, r[3:4]) || len(q.ledgers) != 0 || xs[2].listedSplits {
+	if late := q.tick(); !slices.Equal(late, r[3:4]) || len(q.ledgers) != 0 {
 		t.Fatalf("late %v, listed %v", late, q.ledgers)
 	}
 }

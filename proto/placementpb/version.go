@@ -22,11 +22,8 @@ const (
 // TokenSecretBytes is the length of ClusterVersion.TokenSecret.
 const TokenSecretBytes = 32
 
-// VersionOf reads a version field of a message, which earlier releases leave out.
-func VersionOf(field uint32) Version { return max(Version(field), 1) }
-
 // Number returns the version; a cluster without a record has version 1.
-func (v *ClusterVersion) Number() Version { return VersionOf(v.GetVersion()) }
+func (v *ClusterVersion) Number() Version { return max(Version(v.GetVersion()), 1) }
 
 // UpgradeError names the members that keep the cluster from rising to a version.
 type UpgradeError struct {

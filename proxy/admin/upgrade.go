@@ -31,8 +31,8 @@ func (s *upgradeService) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeSt
 		info := &adminpb.MemberVersion{NodeId: m.NodeId, Name: m.Name, Release: m.Version}
 		if load := loads[m.NodeId]; load != nil {
 			info.Alive = true
-			info.MaxVersion = uint32(placementpb.VersionOf(load.MaxVersion))
-			info.StoredVersion = uint32(placementpb.VersionOf(load.StoredVersion))
+			info.MaxVersion = load.MaxVersion
+			info.StoredVersion = load.StoredVersion
 		}
 		resp.Members = append(resp.Members, info)
 	}

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -19,22 +20,17 @@ import (
 // ErrRefused is returned when the sequencer rejects a change, as it does at the limit on alarms.
 var ErrRefused = errors.New("alarm refused")
 
-// Sequencer is the node's session with the sequencer.
-type Sequencer interface {
-	Alarm(action placementpb.AlarmAction, alarm *placementpb.Alarm, done func(*placementpb.AlarmResult, error)) (withdraw func())
-}
-
 // Set is the raised alarms as one node knows them. It follows the cuts, so it has every change
 // that was acknowledged to a client of that node. It is safe for concurrent use.
 type Set struct {
 	nodeID    uint64
-	sequencer Sequencer
+	sequencer *client.Client
 
 	raised atomic.Pointer[[]*pb.AlarmMember]
 }
 
 // NewSet returns a set without alarms.
-func NewSet(nodeID uint64, sequencer Sequencer) *Set {
+func NewSet(nodeID uint64, sequencer *client.Client) *Set {
 	return &Set{nodeID: nodeID, sequencer: sequencer}
 }
 
@@ -90,13 +86,7 @@ func (s *Set) ConfirmNoSpace(t *background.Task) bool {
 // afterwards, and whether it changed them. Errors are ErrRefused and those of
 // retry.WhileNotServing.
 func (s *Set) Request(t *background.Task, timeout time.Duration, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error) {
-	what := placementpb.AlarmAction_ALARM_ACTION_LIST
-	switch action {
-	case pb.AlarmRequest_ACTIVATE:
-		what = placementpb.AlarmAction_ALARM_ACTION_RAISE
-	case pb.AlarmRequest_DEACTIVATE:
-		what = placementpb.AlarmAction_ALARM_ACTION_DISARM
-	}
+	what := placementpb.AlarmAction(action) // Actions and kinds have etcd's numbers.
 	res, err := retry.WhileNotServing(t, timeout, func(done func(*placementpb.AlarmResult, error)) func() {
 		return s.sequencer.Alarm(what, &placementpb.Alarm{Kind: int32(alarm.GetAlarm()), MemberId: alarm.GetMemberID()}, done)
 	})

@@ -9,7 +9,7 @@ import (
 )
 
 // maxSequencerMethods only goes down. Give a feature its own type.
-const maxSequencerMethods = 95
+const maxSequencerMethods = 58
 
 func TestSequencerDoesNotGrow(t *testing.T) {
 	methods := 0

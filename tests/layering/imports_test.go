@@ -170,7 +170,7 @@ placement/remote       loglimit placement/client proto/placementpb  !os !go.etcd
 placement              placement/... proto/rangepb proto/placementpb range/keys  !net !google.golang.org/grpc
 
 # keeping a node within its storage space
-space/alarm            placement/retry proto/placementpb                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+space/alarm            placement/client placement/retry proto/placementpb                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/prefixquota      internal/tenancy/history mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/quota                                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/budget                                                               !time !net !os

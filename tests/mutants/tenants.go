@@ -28,7 +28,7 @@ var tenantMutants = []mutant{
 	{
 		name: "floors-wait-for-a-session", rule: "R15",
 		change: "A server learns of a tenant's compaction only when it subscribes again.",
-		edits:  []edit{{"placement/sequencer/tenants.go", "if c.number > after {", "if false {"}},
+		edits:  []edit{{"placement/sequencer/tenants.go", "cut.Floors = f.recent.after(after)", ""}},
 	},
 	{
 		name: "lease-block-is-open", rule: "R15",

@@ -75,7 +75,7 @@ var version4Mutants = []mutant{
 		name: "floor-cut-is-deferred", rule: "R15",
 		change: "The cut with a tenant's compaction may be deferred or left out, like one with only R and m.",
 		edits: []edit{
-			{"placement/sequencer/tenants.go", "c.floors.recent = append(c.floors.recent, floorChange{c.changes.publish(), cmd.Floors})", "urgent := c.changes.urgent; c.floors.recent = append(c.floors.recent, floorChange{c.changes.publish(), cmd.Floors}); if cmd.Compacted == nil { c.changes.urgent = urgent }"},
+			{"placement/sequencer/tenants.go", "c.floors.recent.add(c.changes.publish(), cmd.Floors...)", "urgent := c.changes.urgent; c.floors.recent.add(c.changes.publish(), cmd.Floors...); if cmd.Compacted == nil { c.changes.urgent = urgent }"},
 			{"placement/sequencer/subjects.go", "if !cut.First && n.cut >= s.changes.urgent {", "if false {"},
 		},
 	},
@@ -87,8 +87,8 @@ var version4Mutants = []mutant{
 	{
 		name: "tenant-id-is-reused", rule: "R15",
 		change: "The id of a removed tenant is free again, and with it its floor and its block of lease ids.",
-		edits: []edit{{"placement/auth/tenants.go", "n.tenants, rows.DroppedTenants = placementpb.NewTenantSet(all), []uint64{old.Id}",
-			"n.tenants, rows.DroppedTenants = placementpb.NewTenantSet(all), []uint64{old.Id}; n.lastTenant = 0; " +
+		edits: []edit{{"placement/auth/tenants.go", "n.tenants, rows.Dropped = placementpb.NewTenantSet(all), &placementpb.AuthSnapshot{Tenants: []*placementpb.Tenant{old}}",
+			"n.tenants, rows.Dropped = placementpb.NewTenantSet(all), &placementpb.AuthSnapshot{Tenants: []*placementpb.Tenant{old}}; n.lastTenant = 0; " +
 				"for _, o := range all { n.lastTenant = max(n.lastTenant, o.Id) }; rows.Header = n.header()"}},
 	},
 }
