@@ -200,5 +200,5 @@ func (l *loader) endRange(end []byte) error {
 	versions := l.outline
 	defer versions.Close()
 	l.outline = outline.Outline{Create: l.createScratch}
-	return l.tables.target.Store.LoadedAs(l.rangeStart, end, &versions)
+	return l.tables.target.Store.Loaded(l.rangeStart, end, &versions)
 }

@@ -73,7 +73,7 @@ type EventRow struct {
 //
 // It walks the revision index, so its cost is that of all events between the
 // two revisions on this engine, whatever the span. Who wants the events of many
-// spans reads them in one walk (PickEvents).
+// spans reads them in one walk (PickEventsOf).
 func (s *Store) Events(start, end []byte, after, upTo int64, prevKV bool, fn func(Event) (more bool, err error)) error {
 	if emptyInterval(start, end) {
 		return nil
@@ -83,16 +83,9 @@ func (s *Store) Events(start, end []byte, after, upTo int64, prevKV bool, fn fun
 	}, fn)
 }
 
-// PickEvents walks the revision index as Events does, over all keys. pick sees
-// every row, and says whether fn gets its event, without PrevKv, and whether the
-// walk goes on to it at all. A row whose version is not there any more is picked
-// in vain.
-func (s *Store) PickEvents(after, upTo int64, pick func(EventRow) (want, more bool), fn func(Event) error) error {
-	return s.PickEventsOf([]Access{{}}, after, upTo, pick, fn)
-}
-
-// PickEventsOf is PickEvents for a caller who needs only the events of spans. pick also sees rows of
-// other keys, but those may be incomplete.
+// PickEventsOf walks the revision index as Events does, for a caller who needs the events of spans. pick sees
+// every row, and says whether fn gets its event, without PrevKv, and whether the walk goes on to it at all. The
+// rows of other keys may be incomplete. A row whose version is not there any more is picked in vain.
 func (s *Store) PickEventsOf(spans []Access, after, upTo int64, pick func(EventRow) (want, more bool), fn func(Event) error) error {
 	return s.walkEvents(spans, Place{Revision: after + 1}, upTo, false, pick, func(e Event) (bool, error) { return true, fn(e) })
 }

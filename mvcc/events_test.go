@@ -16,7 +16,7 @@ func TestPickEvents(t *testing.T) {
 	h.put("b", "w")
 	h.put("a", "w")
 	var rows, got []string
-	err := h.s.PickEvents(2, h.rev, func(row EventRow) (want, more bool) {
+	err := h.s.PickEventsOf([]Access{{}}, 2, h.rev, func(row EventRow) (want, more bool) {
 		rows = append(rows, fmt.Sprintf("%d:%s delete=%t", row.Revision, row.Key, row.Delete))
 		return row.Delete || string(row.Key) == "b", row.Revision < h.rev
 	}, func(e Event) error {
@@ -32,7 +32,7 @@ func TestPickEvents(t *testing.T) {
 	if s := fmt.Sprint(got); s != "[3:b v 4:a  5:b w]" {
 		t.Errorf("events %s", s)
 	}
-	if err := h.s.PickEvents(2, h.rev, func(EventRow) (want, more bool) { return true, true }, func(e Event) error {
+	if err := h.s.PickEventsOf([]Access{{}}, 2, h.rev, func(EventRow) (want, more bool) { return true, true }, func(e Event) error {
 		return errCorruptRow
 	}); !errors.Is(err, errCorruptRow) {
 		t.Errorf("the error of fn came back as %v", err)

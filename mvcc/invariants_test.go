@@ -37,7 +37,7 @@ func TestInvariantsFindDamage(t *testing.T) {
 		{mismatch.Heads, 0, scan, "version 2"},
 		{mismatch.Recent, 0, func(_ *Store, v View) { _, _ = v.Get(key) }, "get of"},
 		{mismatch.Recent, 0, func(_ *Store, v View) { _, _ = readHead(v, key) }, "head of"},
-		{mismatch.Events, 0, func(s *Store, _ View) { _, _, _ = s.Scrubber.Step(nil, nil, 8, nil) }, "has no event"},
+		{mismatch.Events, 0, func(s *Store, _ View) { _, _, _ = s.Scrubber.Step(nil, nil, 8, noPause) }, "has no event"},
 	} {
 		for _, leader := range []bool{false, true} {
 			h := newHistory(t)

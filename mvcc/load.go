@@ -8,13 +8,10 @@ import (
 )
 
 // Loaded tells a new store that the versions of [start, end), end nil for the end of the keyspace,
-// were ingested into its engine, and counts them. None is newer than rev. Load the ranges in key
+// were ingested into its engine, and counts them. It reads no version if their outline, which may be nil, is complete. Load the ranges in key
 // order and call Loaded after each, so that it reads one range at a time. The caller also ingests
 // the rows of a Deriver, and then closes the store.
-func (s *Store) Loaded(start, end []byte, rev int64) error { return s.LoadedAs(start, end, nil) }
-
-// LoadedAs is Loaded that reads no version if their outline is complete.
-func (s *Store) LoadedAs(start, end []byte, versions *outline.Outline) error {
+func (s *Store) Loaded(start, end []byte, versions *outline.Outline) error {
 	b := s.db.NewBatch()
 	defer b.Close() // Never committed: a load that fails is discarded as a whole.
 	if err := s.counts.index.Invalidate(b, start, end); err != nil {

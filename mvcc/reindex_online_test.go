@@ -90,7 +90,7 @@ func TestRebuildIndexOnline(t *testing.T) {
 		if done, err := s.CompactStep(1000); done || err != nil {
 			t.Fatalf("a compaction ends on an incomplete index: %v", err)
 		}
-		if _, found, _ := s.Scrubber.Step(nil, nil, rev, nil); found > 0 {
+		if _, found, _ := s.Scrubber.Step(nil, nil, rev, noPause); found > 0 {
 			t.Fatal("the scrub reports the events that are still to come")
 		}
 		if crashed == nil {

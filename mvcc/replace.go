@@ -28,7 +28,7 @@ type Replacement struct {
 	// Floors, which may be set before Begin, has the keys whose versions are complete only from a
 	// later revision on.
 	Floors *gc.Thresholds
-	// Rest, if it is set, is called between the steps of Finish.
+	// Rest is called between the steps of Finish. At first it does nothing.
 	Rest func()
 	// Outline, if it is complete, has all new versions, and Finish does not read them.
 	Outline *outline.Outline
@@ -53,7 +53,7 @@ func (s *Store) Replace(start, end []byte, floor int64) *Replacement {
 	if len(end) == 0 {
 		end = nil
 	}
-	return &Replacement{s: s, start: start, end: end, floor: floor}
+	return &Replacement{s: s, start: start, end: end, floor: floor, Rest: func() {}}
 }
 
 // Begin stages what must be durable before the versions change. The GC thresholds rise at once, and
@@ -93,7 +93,7 @@ func (r *Replacement) Finish() error {
 	return nil
 }
 
-// restingScanner calls rest, unless it is nil, between the steps of a long history.
+// restingScanner calls rest between the steps of a long history.
 type restingScanner struct {
 	outlineScanner
 	rest func()
@@ -105,7 +105,7 @@ const restEveryChanges = 2048
 func (s restingScanner) History(start, end []byte, after int64, fn func(key []byte, rev int64, delta int) error) error {
 	changes := 0
 	return s.outlineScanner.History(start, end, after, func(key []byte, rev int64, delta int) error {
-		if changes++; changes%restEveryChanges == 0 && s.rest != nil {
+		if changes++; changes%restEveryChanges == 0 {
 			s.rest()
 		}
 		return fn(key, rev, delta)
@@ -139,7 +139,7 @@ func (r *Replacement) deriveRows() (err error) {
 			}
 			b.Reset()
 		}
-		if r.Rest != nil && (full || versions%restEveryChanges == 0) {
+		if full || versions%restEveryChanges == 0 {
 			r.Rest()
 		}
 		return nil

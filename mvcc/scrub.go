@@ -28,7 +28,7 @@ func (sc Scrubber) Distrusted() (spans []Access) {
 
 // Step scrubs the first keys of [from, end), about one run of the counts. The span belongs to one
 // replica, whose changes up to the revision complete are applied and committed. An empty end is the
-// end of the keyspace. pause, which may be nil, is called between slices of work.
+// end of the keyspace. pause is called between slices of work.
 //
 // It returns the key to continue from, or nil at the end, and the number of differences, which is
 // valid with an error too. A *KeyError says that versions are unreadable.
@@ -85,7 +85,7 @@ func (sc Scrubber) Shared(resolved func(key []byte) int64, pause func() error) (
 		lower, err = scrubEvents(repairs, lower, upper, resolved)
 		repairs.close()
 		found += repairs.found
-		if err == nil && pause != nil {
+		if err == nil {
 			err = pause()
 		}
 		if err != nil {
@@ -204,7 +204,7 @@ func (r *repairs) maybePause() error {
 		return nil
 	}
 	r.work = 0
-	if err := r.commit(); err != nil || r.pause == nil {
+	if err := r.commit(); err != nil {
 		return err
 	}
 	return r.pause()

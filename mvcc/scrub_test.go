@@ -20,7 +20,7 @@ import (
 func scrubSpan(s *Store, start, end []byte, complete int64) (found int, err error) {
 	for more := true; more && err == nil; more = start != nil {
 		var n int
-		start, n, err = s.Scrubber.Step(start, end, complete, nil)
+		start, n, err = s.Scrubber.Step(start, end, complete, noPause)
 		found += n
 	}
 	return found, err
@@ -30,7 +30,7 @@ func scrubSpan(s *Store, start, end []byte, complete int64) (found int, err erro
 func scrubAll(t testing.TB, s *Store, complete int64) int {
 	t.Helper()
 	inSpan, err := scrubSpan(s, nil, nil, complete)
-	shared, sharedErr := s.Scrubber.Shared(func([]byte) int64 { return complete }, nil)
+	shared, sharedErr := s.Scrubber.Shared(func([]byte) int64 { return complete }, noPause)
 	if err := errors.Join(err, sharedErr); err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func (d *derivedStore) answers() string {
 		fmt.Fprintln(&out, kv.GetVersion(), page.Count, show(page.Kvs...))
 	}
 	leased, _, err := LeaseKeys(d.s.Latest(), derivedLease, nil, nil, 0)
-	d.must(err, d.s.PickEvents(0, d.rev, func(row EventRow) (want, more bool) {
+	d.must(err, d.s.PickEventsOf([]Access{{}}, 0, d.rev, func(row EventRow) (want, more bool) {
 		fmt.Fprintln(&out, row)
 		return false, true
 	}, nil))
@@ -269,3 +269,5 @@ func TestScrubRepairsAnEventThatCompactionIsAboutToUse(t *testing.T) {
 		t.Error("the compaction removed a live key")
 	}
 }
+
+func noPause() error { return nil }

@@ -188,7 +188,9 @@ func (b *backend) LeaseKeys(lease int64, p rangepb.Piece, limit int) ([][]byte, 
 	return mvcc.LeaseKeys(b.store.Latest(), lease, p.Start, p.End, limit)
 }
 
-func (b *backend) HalfKey(p rangepb.Piece) ([]byte, error) { return b.store.HalfKey(p.Start, p.End) }
+func (b *backend) HalfKey(p rangepb.Piece) ([]byte, error) {
+	return b.store.HalfKey(p.Start, p.End, func() ([]byte, error) { return nil, nil })
+}
 
 func (b *backend) PrepareSplit([]byte) {}
 

@@ -50,7 +50,8 @@ func (w *writer) write(ctx context.Context, s *Source) error {
 			return err
 		}
 	}
-	loader := &bulkload.Loader{MaxKeys: txnKeys, TooLarge: bulkload.ExceedsLimits, Commit: func(batch []importmark.Change) error { return w.commit(ctx, batch) }}
+	commit := func(batch []importmark.Change) error { return w.commit(ctx, batch) }
+	loader := &bulkload.Loader{MaxKeys: txnKeys, Commit: func(batch []importmark.Change) error { return bulkload.InHalves(batch, commit, bulkload.ExceedsLimits) }}
 	if err := s.each(ctx, loader.Add); err != nil {
 		return err
 	}

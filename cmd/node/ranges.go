@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/placement/catchup"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -71,6 +72,7 @@ func (c *Core) hostConfig() host.Config {
 		Elsewhere: func(id uint64) bool {
 			return c.Frontend != nil && c.Keyspace.Ranges.HasOthers(c.Keyspace.Descriptor(id))
 		},
+		HalfKey: func(span rangepb.Span) ([]byte, error) { return c.Statistics.HalfKey(span) },
 		ReadKey: func(id uint64, key []byte, bytes int) {
 			c.Statistics.Sampler.Observe(id, key, load.OfReads(1, float64(bytes)))
 		},

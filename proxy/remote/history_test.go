@@ -31,7 +31,7 @@ func (h hereHistory) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64,
 }
 
 func (h hereHistory) PickEventsOf(_ []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	return h.here.store.PickEvents(after, upTo, pick, fn)
+	return h.here.store.PickEventsOf([]mvcc.Access{{}}, after, upTo, pick, fn)
 }
 
 // What watchers read of several nodes, and of this one, is what one store has, in its
@@ -80,7 +80,7 @@ func TestHistoryOfSeveralNodes(t *testing.T) {
 				return h.pickEventsOf(spans, after, upTo, pick, fn)
 			})
 			want := read(func(pick func(mvcc.EventRow) (bool, bool), fn func(mvcc.Event) error) error {
-				return store.PickEvents(after, upTo, pick, fn)
+				return store.PickEventsOf([]mvcc.Access{{}}, after, upTo, pick, fn)
 			})
 			if !slices.Equal(got, want) {
 				t.Fatalf("seed %d: events of %v from %d to %d:\n%v\nwant\n%v", seed, spans, after, upTo, got, want)

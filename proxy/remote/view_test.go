@@ -129,9 +129,11 @@ func (n *node) Await(_, _ uint64, _ int64, done func(error)) {
 func (n *node) LeaseKeys(lease int64, p rangepb.Piece, limit int) ([][]byte, []byte, error) {
 	return mvcc.LeaseKeys(n.store.Latest(), lease, p.Start, p.End, limit)
 }
-func (n *node) HalfKey(p rangepb.Piece) ([]byte, error) { return n.store.HalfKey(p.Start, p.End) }
-func (n *node) PrepareSplit([]byte)                     {}
-func (n *node) Nudge(uint64)                            {}
+func (n *node) HalfKey(p rangepb.Piece) ([]byte, error) {
+	return n.store.HalfKey(p.Start, p.End, func() ([]byte, error) { return nil, nil })
+}
+func (n *node) PrepareSplit([]byte) {}
+func (n *node) Nudge(uint64)        {}
 func (n *node) Wake(uint64) {
 	if n.woken != nil {
 		n.woken <- n.id

@@ -430,7 +430,9 @@ func (w fakeRanges) LeaseKeys(lease int64, p rangepb.Piece, limit int) ([][]byte
 	return mvcc.LeaseKeys(w.store.Latest(), lease, p.Start, p.End, limit)
 }
 
-func (w fakeRanges) HalfKey(p rangepb.Piece) ([]byte, error) { return w.store.HalfKey(p.Start, p.End) }
+func (w fakeRanges) HalfKey(p rangepb.Piece) ([]byte, error) {
+	return w.store.HalfKey(p.Start, p.End, func() ([]byte, error) { return nil, nil })
+}
 
 func (w fakeRanges) PrepareSplit(key []byte) {
 	if err := w.store.PrepareBoundary(key); err != nil {

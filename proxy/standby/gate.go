@@ -129,7 +129,7 @@ type Config struct {
 	Timeout time.Duration
 }
 
-// Gate is one server's view of following. It is safe for concurrent use. A nil Gate is Primary.
+// Gate is one server's view of following. It is safe for concurrent use.
 type Gate struct {
 	cfg     Config
 	current atomic.Pointer[period]
@@ -208,18 +208,12 @@ func (g *Gate) Set(s State) {
 
 // State returns the current state.
 func (g *Gate) State() State {
-	if g == nil {
-		return State{}
-	}
 	return g.current.Load().State
 }
 
 // Watch returns the lifetime of a watch stream that begins now. Its cause is the stream's error.
 // Check it between reading events and sending them.
 func (g *Gate) Watch(stream context.Context) context.Context {
-	if g == nil {
-		return context.Background()
-	}
 	of := func(p *period) context.Context {
 		if FromFollower(stream) {
 			return p.followerWatches.Context
@@ -234,7 +228,7 @@ func (g *Gate) Watch(stream context.Context) context.Context {
 
 // Ready returns why clients should not be sent to this server, or nil. A promotion does not hold it.
 func (g *Gate) Ready(ctx context.Context) error {
-	for g != nil {
+	for {
 		switch p := g.current.Load(); {
 		case p.Mode == Loading, p.Mode == Stopped, p.Mode == Fenced:
 			return p.Mode.rejection()
@@ -246,5 +240,4 @@ func (g *Gate) Ready(ctx context.Context) error {
 			}
 		}
 	}
-	return nil
 }

@@ -7,12 +7,7 @@ import "context"
 type Mark uint64
 
 // Mark returns what Current needs. Take it before the read passes the gate.
-func (g *Gate) Mark() Mark {
-	if g == nil {
-		return 0
-	}
-	return g.current.Load().mark
-}
+func (g *Gate) Mark() Mark { return g.current.Load().mark }
 
 // Current returns an error if a load or a fence has overtaken a linearizable read.
 func (g *Gate) Current(ctx context.Context, began Mark) error {

@@ -56,9 +56,6 @@ func (g *Gate) Renew(ctx context.Context, attempt Attempt) error {
 }
 
 func (g *Gate) do(ctx context.Context, k kind, reserve Reserve, attempt Attempt) error {
-	if g == nil {
-		return attempt(ctx, nil)
-	}
 	var (
 		memory                   reservation
 		heldSince, rejectedSince time.Time

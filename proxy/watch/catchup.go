@@ -13,7 +13,7 @@ import (
 
 // History reads events from the revision index of the node, which holds those of
 // all its ranges; mvcc.ErrCompacted if they are not all there any more. See
-// mvcc.Store.PickEvents.
+// mvcc.Store.PickEventsOf.
 type History interface {
 	Scan(*Scan) error
 }

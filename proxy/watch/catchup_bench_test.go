@@ -143,4 +143,6 @@ func cpuTime(b *testing.B) float64 {
 
 type storedHistory struct{ *mvcc.Store }
 
-func (h storedHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+func (h storedHistory) Scan(s *Scan) error {
+	return h.PickEventsOf([]mvcc.Access{{}}, s.After, s.UpTo, s.Pick, s.Take)
+}

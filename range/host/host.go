@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/internal/flow"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
@@ -29,6 +30,8 @@ type Config struct {
 	// Elsewhere reports whether other nodes have a replica of a range, which serve when the one
 	// here is damaged. It must not call Readers.
 	Elsewhere func(rangeID uint64) bool
+	// HalfKey estimates the middle of a span that is too large to be read.
+	HalfKey func(rangepb.Span) ([]byte, error)
 	// Meta is the member of the meta group, which the store drives beside the replicas.
 	Meta store.Member
 	// Measures takes what the ranges do. nil: nothing is measured, and no clock is

@@ -72,13 +72,13 @@ func (h *Host) Check(pieces []rangepb.Piece) error {
 // here.
 func (h *Host) Resolved(rangeID uint64) (rev int64, ok bool) { return h.Readers.Resolved(rangeID) }
 
-// HalfKey halves the piece by the sizes of the local engine.
+// HalfKey halves the piece by size: exactly if it is small, and otherwise by the node's statistics.
 func (h *Host) HalfKey(p rangepb.Piece) ([]byte, error) {
 	pieces := []rangepb.Piece{p}
 	if err := h.Check(pieces); err != nil {
 		return nil, err
 	}
-	key, err := h.cfg.MVCC.HalfKey(p.Start, p.End)
+	key, err := h.cfg.MVCC.HalfKey(p.Start, p.End, func() ([]byte, error) { return h.cfg.HalfKey(p.Span()) })
 	return key, h.viewError(pieces, guard{h, pieces}.check(p.Start, err))
 }
 

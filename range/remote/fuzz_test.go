@@ -138,7 +138,7 @@ func (s *strict) HashEntries(rev, compacted int64, p rangepb.Piece, w mvcc.HashW
 
 func (s *strict) HalfKey(p rangepb.Piece) ([]byte, error) {
 	s.piece(p)
-	return s.store.HalfKey(p.Start, p.End)
+	return s.store.HalfKey(p.Start, p.End, func() ([]byte, error) { return nil, nil })
 }
 
 func (s *strict) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error) {

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 const (
@@ -25,6 +26,8 @@ type chooser struct {
 	total, window int64
 	// offset moves the middle, for sides that are to be unequal.
 	offset int64
+	// nearest takes the boundary that is nearest to the middle, however long it is and however little it cuts off.
+	nearest bool
 	// before is the weight of the keys up to previous.
 	before   int64
 	previous []byte
@@ -44,7 +47,7 @@ const (
 // add takes the next key, and reports whether a later one could be better.
 func (c *chooser) add(key []byte, weight int64) (more bool) {
 	if n := commonPrefix(c.previous, key); n < len(key) && c.previous != nil {
-		if slash := bytes.IndexByte(key[n:], '/'); slash >= 0 && n+slash < maxBoundaryBytes {
+		if slash := bytes.IndexByte(key[n:], '/'); slash >= 0 && !c.nearest && n+slash < maxBoundaryBytes {
 			c.consider(key[:n+slash+1], bytes.Count(key[:n], []byte{'/'}))
 		} else {
 			c.consider(key[:n+1], plainDepth)
@@ -57,7 +60,7 @@ func (c *chooser) add(key []byte, weight int64) (more bool) {
 
 // consider offers a boundary that has the weight c.before on its left.
 func (c *chooser) consider(boundary []byte, depth int) {
-	if smaller := min(c.before, c.total-c.before); smaller <= 0 || smaller < c.total/minSideShare || len(boundary) > maxBoundaryBytes {
+	if smaller := min(c.before, c.total-c.before); smaller <= 0 || !c.nearest && (smaller < c.total/minSideShare || len(boundary) > maxBoundaryBytes) {
 		return
 	}
 	middle := c.total/2 + c.offset
@@ -70,23 +73,36 @@ func (c *chooser) consider(boundary []byte, depth int) {
 	}
 }
 
-// middle returns a boundary near the middle of a measured range, or nil if none divides it.
-func (s *sizes) middle(start, end []byte) ([]byte, error) {
-	var c chooser
-	s.mu.Lock()
-	buckets := overlapping(s.mu.buckets, start, end)
-	for _, b := range buckets {
-		c.total += b.bytes
+// HalfKey returns the boundary that is nearest to the middle of all versions in a span, or nil if they have only one
+// key. It scans the bucket with the middle, and those whose sizes in the span are not known yet.
+func (m *Monitor) HalfKey(span rangepb.Span) ([]byte, error) { return m.middle(span, true) }
+
+// middle returns a boundary near the middle of a span, or nil if none divides it. nearest is that of chooser.
+func (m *Monitor) middle(span rangepb.Span, nearest bool) ([]byte, error) {
+	c, buckets := chooser{nearest: nearest}, m.In(span)
+	for i := range buckets {
+		b := &buckets[i]
+		if b.Memo == nil {
+			if err := m.cfg.Data.ScanFootprints(b.Span.Start, b.Span.End, func(_ []byte, f mvcc.Footprint) bool {
+				b.Bytes += f.Bytes
+				return true
+			}); err != nil {
+				return nil, err
+			}
+		}
+		c.total += b.Bytes
 	}
-	c.window = min(c.total*windowPercent/100, maxWindowBytes)
+	if !nearest {
+		c.window = min(c.total*windowPercent/100, maxWindowBytes)
+	}
+	var start []byte
 	for _, b := range buckets {
-		if start = b.start; c.before+b.bytes >= c.total/2-c.window {
+		if start = b.Span.Start; c.before+b.Bytes >= c.total/2-c.window {
 			break
 		}
-		c.before += b.bytes
+		c.before += b.Bytes
 	}
-	s.mu.Unlock()
 	c.consider(start, plainDepth)
-	err := s.data.ScanFootprints(start, end, func(key []byte, f mvcc.Footprint) bool { return c.add(key, f.Bytes) })
+	err := m.cfg.Data.ScanFootprints(start, span.End, func(key []byte, f mvcc.Footprint) bool { return c.add(key, f.Bytes) })
 	return c.best, err
 }

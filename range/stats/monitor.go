@@ -57,7 +57,7 @@ type Config struct {
 	Hurry func() bool
 	// Tenants returns the tenants, at whose prefixes buckets begin and end.
 	Tenants func() *placementpb.TenantSet
-	// Policy returns the quotas, whose prefixes do the same. Its result is immutable, and may be nil.
+	// Policy returns the quotas, whose prefixes do the same. Its result is immutable, and nil without a policy.
 	Policy  func() *placementpb.Policy
 	Storage *Storage
 	Logger  *zap.Logger

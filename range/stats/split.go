@@ -76,8 +76,7 @@ func (m *Monitor) middleOf(r *replica) []byte {
 		max(size-last, last-size) <= last/indivisibleShare && m.ticks < r.split.indivisibleAt+indivisibleTicks {
 		return nil
 	}
-	span := r.desc.Span()
-	key, err := m.sizes.middle(span.Start, span.End)
+	key, err := m.middle(r.desc.Span(), false)
 	switch {
 	case err != nil:
 		m.cfg.Logger.Warn("failed to choose a split key", zap.Uint64("range", r.desc.RangeId), zap.Error(err))

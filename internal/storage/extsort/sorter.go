@@ -9,7 +9,7 @@ import (
 )
 
 // File is an empty temporary file. Closing it frees its space.
-type File = interface {
+type File interface {
 	io.Writer
 	io.ReaderAt
 	io.Closer

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// ExceedsLimits is Loader.TooLarge for a client. The server's limits may be lower than the defaults.
+// ExceedsLimits reports whether a server has refused a request as too large. The server's limits may be lower than the defaults.
 func ExceedsLimits(err error) bool {
 	switch known := rpctypes.Error(err); known {
 	case rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge:

@@ -19,8 +19,6 @@ type Loader struct {
 	MaxKeys int
 	// Commit writes one transaction. It must not keep the slice.
 	Commit func([]importmark.Change) error
-	// TooLarge, unless nil, recognizes the errors after which both halves of a transaction are committed instead.
-	TooLarge func(error) bool
 	// Existing, unless nil, lists the keys that the load replaces. Keys must then be added in ascending order,
 	// and those that are left out are deleted.
 	Existing *Listing
@@ -90,16 +88,17 @@ func (l *Loader) flush() error {
 	if len(batch) == 0 {
 		return nil
 	}
-	return l.commit(batch)
+	return l.Commit(batch)
 }
 
-func (l *Loader) commit(batch []importmark.Change) error {
-	err := l.Commit(batch)
-	if err == nil || len(batch) == 1 || l.TooLarge == nil || !l.TooLarge(err) {
+// InHalves calls commit, and after an error that tooLarge recognizes does the same for each half of the batch.
+func InHalves(batch []importmark.Change, commit func([]importmark.Change) error, tooLarge func(error) bool) error {
+	err := commit(batch)
+	if err == nil || len(batch) == 1 || !tooLarge(err) {
 		return err
 	}
-	if err := l.commit(batch[:len(batch)/2]); err != nil {
+	if err := InHalves(batch[:len(batch)/2], commit, tooLarge); err != nil {
 		return err
 	}
-	return l.commit(batch[len(batch)/2:])
+	return InHalves(batch[len(batch)/2:], commit, tooLarge)
 }

@@ -28,7 +28,7 @@ func TestLoadWritesExactlyTheDifferences(t *testing.T) {
 			return kvs
 		}
 		store, want := draw(), draw()
-		loader := Loader{MaxKeys: 8, Differences: true, TooLarge: func(err error) bool { return errors.Is(err, errTooLarge) }}
+		loader := Loader{MaxKeys: 8, Differences: true}
 		loader.Existing = NewListing([]byte{0}, func(from []byte, limit int64) (*pb.RangeResponse, error) {
 			page := new(pb.RangeResponse)
 			for _, key := range slices.Sorted(maps.Keys(store)) {
@@ -38,7 +38,11 @@ func TestLoadWritesExactlyTheDifferences(t *testing.T) {
 			}
 			return page, nil
 		})
+		var commit func([]importmark.Change) error
 		loader.Commit = func(batch []importmark.Change) error {
+			return InHalves(batch, commit, func(err error) bool { return errors.Is(err, errTooLarge) })
+		}
+		commit = func(batch []importmark.Change) error {
 			if len(batch) > 5 {
 				return errTooLarge
 			}

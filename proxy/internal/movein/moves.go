@@ -20,7 +20,7 @@ import (
 // been told one just before, and go on to watch from it or to read its next page.
 const grace = time.Minute
 
-// Moves has a server's moves, by tenant id. It is safe for concurrent use, and nil has none.
+// Moves has a server's moves, by tenant id. It is safe for concurrent use.
 type Moves struct {
 	// Timeout is the request timeout.
 	Timeout time.Duration
@@ -41,7 +41,7 @@ type Dialer struct {
 }
 
 // Any reports whether some tenant has a move.
-func (all *Moves) Any() bool { return all != nil && all.count.Load() > 0 }
+func (all *Moves) Any() bool { return all.count.Load() > 0 }
 
 // Of returns a tenant's move, until the grace after its promotion is over, or nil.
 func (all *Moves) Of(tenant uint64) *Move {
