@@ -73,7 +73,7 @@ func (f forwarder) mayLeases(ctx context.Context, source *standby.Source, c *cal
 		return err
 	}
 	for _, id := range ids {
-		if err := f.Guard.mayLease(ctx, f.Router.Leasing(), c, id, write); err != nil {
+		if err := f.Guard.mayLease(ctx, f.Router, c, id, write); err != nil {
 			return err
 		}
 	}

@@ -289,7 +289,7 @@ func (c *caller) mayAll(keys [][]byte, write bool) error {
 // is, when authentication changes meanwhile. A lease that does not live is nobody's.
 // The id is a stored one. A tenant's lease is for its users alone, whatever its keys, and they get
 // mvcc.ErrLeaseNotFound for any other that lives (R15).
-func (g *Guard) mayLease(ctx context.Context, leases router.Leasing, c *caller, id int64, write bool) error {
+func (g *Guard) mayLease(ctx context.Context, leases *router.Router, c *caller, id int64, write bool) error {
 	for {
 		if !c.view.Enabled() || c.view.Admin(c.User) == nil {
 			return nil
@@ -301,7 +301,7 @@ func (g *Guard) mayLease(ctx context.Context, leases router.Leasing, c *caller, 
 		if err != nil || c.inOwnBlock(id) {
 			return g.count(err)
 		}
-		l, err := leases.Get(ctx, g.permit(c, true), id, c.space.ID() == 0)
+		l, err := leases.GetLease(ctx, g.permit(c, true), id, c.space.ID() == 0)
 		switch {
 		case errors.Is(err, mvcc.ErrLeaseNotFound):
 			return nil

@@ -91,7 +91,7 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 		if view := c.view; view.Enabled() {
 			leases = router.NamedLeases(req)
 			for _, id := range leases {
-				if err := s.Guard.mayLease(ctx, s.Router.Leasing(), &c, id, true); err != nil && sameSpace(c.space, space) {
+				if err := s.Guard.mayLease(ctx, s.Router, &c, id, true); err != nil && sameSpace(c.space, space) {
 					return nil, nil, err
 				}
 			}

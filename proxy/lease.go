@@ -31,7 +31,6 @@ var errLeaseTTLTooLarge = errors.New("proxy: too large lease TTL")
 type leaseServer struct {
 	pb.UnsafeLeaseServer
 	service
-	leases    router.Leasing
 	renewals  renewals
 	listTurns tenantTurns
 	// stopping ends the streams.
@@ -72,7 +71,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		if t := c.space.Tenant(); t != nil {
 			record = leaseowner.ToRecord(t, stored)
 		}
-		ttl, revision, err := s.leases.Grant(ctx, c.User, record, stored, r.TTL)
+		ttl, revision, err := s.Router.GrantLease(ctx, c.User, record, stored, r.TTL)
 		foreign := errors.Is(err, router.ErrForeignLease)
 		if foreign {
 			s.Guard.catchUp(ctx, s.Router)
@@ -105,7 +104,7 @@ func (s *leaseServer) countFailed(err error) {
 // runLease admits and runs a call of the Lease service that may read or delete keys. While it waits
 // for an unavailable range, it is outside admission.
 func (s *leaseServer) runLease(ctx context.Context, lane admission.Lane, run func(context.Context) error) error {
-	return s.leases.Gated(ctx, lane == admission.Write, func(ctx context.Context) error {
+	return s.Router.Gated(ctx, lane == admission.Write, func(ctx context.Context) error {
 		leave, err := s.gate.enterLease(ctx, lane)
 		if err != nil {
 			return err
@@ -130,8 +129,8 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 			if !c.inOwnBlock(id) && c.view.Enabled() && c.view.Admin(c.User) != nil {
 				check = func(keys [][]byte) error { return s.Guard.count(c.mayAll(keys, true)) }
 			}
-			if err = s.Guard.mayRevoke(ctx, s.leases, &c, id); err == nil {
-				revoked, err = s.leases.Revoke(ctx, s.Guard.permit(&c, true), id, check)
+			if err = s.Guard.mayRevoke(ctx, s.Router, &c, id); err == nil {
+				revoked, err = s.Router.RevokeLease(ctx, s.Guard.permit(&c, true), id, check)
 			}
 			if !s.Guard.again(ctx, &c, err) && !s.Guard.missedLease(&c, err) {
 				return err
@@ -163,7 +162,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 			if err := c.mayName(id); err != nil {
 				return s.Guard.count(err)
 			}
-			if l, err = s.leases.Get(ctx, s.Guard.permit(&c, true), id, r.Keys); err == nil {
+			if l, err = s.Router.GetLease(ctx, s.Guard.permit(&c, true), id, r.Keys); err == nil {
 				err = s.Guard.count(cmp.Or(c.mayUse(id, l), c.mayAll(l.Keys, false)))
 			}
 			if s.Guard.again(ctx, &c, err) || s.Guard.moved(&c) || s.Guard.missedLease(&c, err) {
@@ -197,7 +196,7 @@ func (s *leaseServer) listFor(ctx context.Context, listed *placementpb.LeaseList
 	for i, id := range ids {
 		if space.ID() != 0 {
 			ids[i] = space.Lease(id)
-		} else if err := s.Guard.mayLease(ctx, s.leases, &c, id, false); err != nil {
+		} else if err := s.Guard.mayLease(ctx, s.Router, &c, id, false); err != nil {
 			return nil, err
 		}
 	}
@@ -216,11 +215,11 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	}
 	var ids []int64
 	err := s.runLease(ctx, admission.Read, func(ctx context.Context) (err error) {
-		listed, err := askOrLocal(ctx, s.Cluster, s.leases.Listed, func(ctx context.Context) (*placementpb.LeaseListed, error) {
+		listed, err := askOrLocal(ctx, s.Cluster, s.Router.ListLeases, func(ctx context.Context) (*placementpb.LeaseListed, error) {
 			if listed := s.Storage.LocalLeases(); listed != nil {
 				return listed, nil
 			}
-			return s.leases.Listed(ctx)
+			return s.Router.ListLeases(ctx)
 		})
 		if err != nil {
 			return err
@@ -299,8 +298,8 @@ func (s *leaseServer) renew(ctx context.Context, id int64) (_ *pb.LeaseKeepAlive
 		return nil, err
 	}
 	stored := c.space.StoredLease(id)
-	if err = s.Guard.mayLease(ctx, s.leases, &c, stored, true); err == nil {
-		resp.TTL, err = s.leases.KeepAlive(ctx, stored)
+	if err = s.Guard.mayLease(ctx, s.Router, &c, stored, true); err == nil {
+		resp.TTL, err = s.Router.KeepLeaseAlive(ctx, stored)
 	}
 	if s.Guard.missedLease(&c, err) {
 		return s.renew(ctx, id)

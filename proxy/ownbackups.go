@@ -58,7 +58,8 @@ func (o ownReads) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespo
 }
 
 func (o ownReads) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	ids, err := o.router.Leasing().List(ctx)
+	listed, err := o.router.ListLeases(ctx)
+	ids := listed.GetLeases()
 	resp := &pb.LeaseLeasesResponse{Leases: make([]*pb.LeaseStatus, len(ids))}
 	for i, id := range ids {
 		resp.Leases[i] = &pb.LeaseStatus{ID: id}
@@ -67,7 +68,7 @@ func (o ownReads) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*p
 }
 
 func (o ownReads) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	lease, err := o.router.Leasing().Get(ctx, placementpb.Unchecked, r.ID, false)
+	lease, err := o.router.GetLease(ctx, placementpb.Unchecked, r.ID, false)
 	if errors.Is(err, mvcc.ErrLeaseNotFound) {
 		err = nil
 	}

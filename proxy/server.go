@@ -193,7 +193,7 @@ func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
 	c.Router.Responses().Sending = stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch
 	kv := &kvServer{service: base, tenants: &tenantMetrics{Config: c}}
 	c.Metrics.registry.MustRegister(kv.tenants)
-	lease := gatedLeases{&leaseServer{service: base, leases: c.Router.Leasing(), renewals: newRenewals(), stopping: s.draining}}
+	lease := gatedLeases{&leaseServer{service: base, renewals: newRenewals(), stopping: s.draining}}
 	s.admin = admin.New(s.adminConfig())
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	adminpb.RegisterEventsServer(s.grpc, s.admin)

@@ -129,11 +129,11 @@ func (a adminTenants) Change(ctx context.Context, change *placementpb.TenantChan
 }
 
 func (a adminTenants) Listed(ctx context.Context) (*placementpb.LeaseListed, error) {
-	return a.Router.Leasing().Listed(ctx)
+	return a.Router.ListLeases(ctx)
 }
 
 func (a adminTenants) Revoke(ctx context.Context, permit uint64, lease int64) error {
-	if _, err := a.Router.Leasing().Revoke(ctx, permit, lease, nil); !errors.Is(err, mvcc.ErrLeaseNotFound) {
+	if _, err := a.Router.RevokeLease(ctx, permit, lease, nil); !errors.Is(err, mvcc.ErrLeaseNotFound) {
 		return err
 	}
 	return nil

@@ -44,12 +44,12 @@ func (g *Guard) checkFence(ctx context.Context, c *caller) error {
 }
 
 // checkLeaseFence keeps root from revoking a lease of a fenced tenant.
-func (c *caller) checkLeaseFence(ctx context.Context, leases router.Leasing, id int64) error {
+func (c *caller) checkLeaseFence(ctx context.Context, leases *router.Router, id int64) error {
 	tenants := c.view.Tenants()
 	if !slices.ContainsFunc(tenants.All(), departure.Fenced) {
 		return nil
 	}
-	l, err := leases.Get(ctx, placementpb.Unchecked, id, false)
+	l, err := leases.GetLease(ctx, placementpb.Unchecked, id, false)
 	if t := tenants.ByID(leaseowner.Of(id, l.Tenant)); err == nil && departure.Fenced(t) {
 		return departure.Conflict(t)
 	}

@@ -52,7 +52,7 @@ func (c *caller) sees(tenant uint64) bool {
 }
 
 // mayRevoke checks the tenant of a lease. It asks the sequencer unless the id tells enough.
-func (g *Guard) mayRevoke(ctx context.Context, leases router.Leasing, c *caller, id int64) error {
+func (g *Guard) mayRevoke(ctx context.Context, leases *router.Router, c *caller, id int64) error {
 	err := g.count(cmp.Or(c.mayName(id), c.mayChangeTenant()))
 	if err != nil || c.inOwnBlock(id) {
 		return err
@@ -65,7 +65,7 @@ func (g *Guard) mayRevoke(ctx context.Context, leases router.Leasing, c *caller,
 	if c.space.ID() == 0 && !slices.ContainsFunc(c.view.Tenants().All(), hasSecret) {
 		return nil
 	}
-	l, err := leases.Get(ctx, placementpb.Unchecked, id, false)
+	l, err := leases.GetLease(ctx, placementpb.Unchecked, id, false)
 	if err != nil {
 		return err
 	}

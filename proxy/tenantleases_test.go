@@ -19,7 +19,7 @@ func (writersView) Allows(string, uint64, []byte, []byte, bool) error { return n
 
 func TestRevokeAsksTheSequencerOnlyIfTheIDHidesTheOwner(t *testing.T) {
 	asks := mvcc.ErrLeaseNotFound // the answer of a sequencer without leases
-	leases := newBackend(t, router.Config{}).router.Leasing()
+	leases := newBackend(t, router.Config{}).router
 	withSecret := &placementpb.Tenant{Id: 1, Name: "a", Prefix: []byte("/a/"), LeaseSecret: make([]byte, leaseid.SecretBytes)}
 	inBlock := someTenant.LeaseBase() + 1
 	for _, tc := range []struct {

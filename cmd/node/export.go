@@ -19,14 +19,14 @@ import (
 
 // newSaver returns what builds a node's snapshots.
 func newSaver(c *Core) *export.Saver {
-	leasing, local := c.Router.Leasing(), export.ForScan(c.engine, c.Ranges.PinVersions)
+	local := export.ForScan(c.engine, c.Ranges.PinVersions)
 	return export.NewSaver(export.Config{
 		Engine: c.engine, Scratch: c.scratch.forWork(), SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
 		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log, AllowExposedKeys: c.cfg.allowExposedKeys,
 		Pin:  func(ctx context.Context) (*backup.Source, error) { return pinSnapshot(ctx, c, local) },
 		Auth: export.Auth{Copy: c.Auth, Change: c.Router.ChangeAuth},
-		Leases: export.Leases{Listed: leasing.Listed, TTL: func(ctx context.Context, id int64) (int64, error) {
-			lease, err := leasing.Get(ctx, 0, id, false)
+		Leases: export.Leases{Listed: c.Router.ListLeases, TTL: func(ctx context.Context, id int64) (int64, error) {
+			lease, err := c.Router.GetLease(ctx, 0, id, false)
 			return lease.Granted, err
 		}},
 		Ranges: func() []*rangepb.RangeDescriptor {

@@ -39,7 +39,7 @@ func (c *Core) newUpkeep() *upkeep {
 		expirer: expiry.New(expiry.Config{
 			Logger: c.log, ManyKeys: router.ErrManyKeys, Busy: router.ErrTooManyRequests,
 			Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
-				return c.Router.Leasing().StartExpired(leases, exec, done)
+				return c.Router.StartExpired(leases, exec, done)
 			},
 		}),
 	}

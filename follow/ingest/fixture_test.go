@@ -232,11 +232,11 @@ func deleteEvent(key string, revision int64) *mvccpb.Event {
 func events(all ...*mvccpb.Event) []*mvccpb.Event { return all }
 
 func (f fixture) grant(n *testcluster.Node, lease, ttl int64) error {
-	_, _, err := core(n).Router.Leasing().Grant(f.ctx, "", 0, lease, ttl)
+	_, _, err := core(n).Router.GrantLease(f.ctx, "", 0, lease, ttl)
 	return err
 }
 
 func (f fixture) revoke(n *testcluster.Node, lease int64) error {
-	_, err := core(n).Router.Leasing().Revoke(f.ctx, unchecked, lease, nil)
+	_, err := core(n).Router.RevokeLease(f.ctx, unchecked, lease, nil)
 	return err
 }

@@ -380,7 +380,7 @@ func TestLeasesWaitForThePromotion(t *testing.T) {
 			w = f.takeOver(n, following)
 		}
 		f.change(n, none)
-		if l, err := core(n).Router.Leasing().Get(f.ctx, unchecked, -1, true); err != nil || l.Remaining < 200 || len(l.Keys) != 1 {
+		if l, err := core(n).Router.GetLease(f.ctx, unchecked, -1, true); err != nil || l.Remaining < 200 || len(l.Keys) != 1 {
 			f.Fatalf("after the promotion: %+v, %v", l, err)
 		}
 		tick(400)

@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // Scan implements mvcc.View. Rows come in chunks, of a piece one after the other. While one
@@ -46,7 +47,7 @@ func (v *view) ScanSpans(spans []mvcc.Access, opt mvcc.ScanOptions, fn func(*mvc
 func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	ctx, cancel := context.WithCancel(v.ctx)
 	s := &scan{v: v, ctx: ctx, span: span, opt: opt, left: opt.Limit, bounded: opt.Limit > 0}
-	s.pacer, _ = opt.Pacer.(fetchPacer)
+	s.pacer, _ = opt.Pacer.(*admission.Scanner)
 	defer s.fetches.Wait()
 	defer cancel()
 	if s.width = aheadParts; s.bounded {
@@ -67,20 +68,14 @@ func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, 
 	return nil
 }
 
-// fetchPacer is a mvcc.Pacer that also limits the chunks in flight. See admission.Scanner.
-type fetchPacer interface {
-	Fetch() func(ctx context.Context, read func() (bytes int)) error
-	Omitted(rows, bytes int64)
-}
-
 // scan is where a scan stands.
 type scan struct {
 	v    *view
 	ctx  context.Context
 	span rangepb.Span
 	opt  mvcc.ScanOptions
-	// pacer may be nil.
-	pacer fetchPacer
+	// pacer, unless nil, limits the chunks in flight.
+	pacer *admission.Scanner
 	// left is how many rows the caller may still take, if that is bounded.
 	left    int64
 	bounded bool

@@ -26,7 +26,7 @@ func (o *write) deferReshaping(parts []txn.Participant) {
 	if c.deferral == 0 {
 		c.deferral = o.r.deferrals.Add(1)
 	}
-	o.r.sendDeferral(&placementpb.Deferral{Id: c.deferral, Start: parts[0].Start, End: parts[len(parts)-1].End})
+	o.r.sendDeferral(&placementpb.Deferral{Id: c.deferral, Start: parts[0].Range.Start, End: parts[len(parts)-1].Range.End})
 }
 
 func (r *Router) sendDeferral(d *placementpb.Deferral) {

@@ -124,7 +124,7 @@ func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, ra
 	})
 }
 
-// Revoke revokes a lease. The answer's revision is that of Leasing.Revoke.
+// Revoke revokes a lease. The answer's revision is that of Router.RevokeLease.
 func (d *Delegated) Revoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) {
 	var revoked Revoked
 	d.start(func(_ *mvcc.Result, a rangepb.WriteAnswer) {
@@ -133,7 +133,7 @@ func (d *Delegated) Revoke(permit uint64, lease int64, timing *stages.Record, do
 		}
 		done(a)
 	}, func(t *task, _ *Share) (_ *mvcc.Result, err error) {
-		rv := d.r.Leasing().newRevoke(permit, lease)
+		rv := d.r.newRevoke(permit, lease)
 		rv.origin.delegated, rv.reach, rv.req.Stages = true, notDelegated, timing
 		revoked, err = rv.run(t)
 		return nil, err

@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/txn"
 )
 
 // Directory is an immutable picture of the ranges: they tile the keyspace. A
@@ -38,41 +40,21 @@ type idEntry struct {
 // directoryDegree makes nodes of a few cache lines.
 const directoryDegree = 16
 
-func newDirectory() *Directory {
-	return &Directory{
-		byStart: btree.NewG(directoryDegree, func(a, b startEntry) bool { return bytes.Compare(a.start, b.start) < 0 }),
-		byID:    btree.NewG(directoryDegree, func(a, b idEntry) bool { return a.id < b.id }),
-	}
-}
-
 // NewDirectory returns the directory of the given descriptors, in any order. An
 // error if they do not tile the keyspace.
 func NewDirectory(ranges []*rangepb.RangeDescriptor) (*Directory, error) {
-	d := newDirectory()
-	for _, r := range ranges {
-		if err := d.insert(r); err != nil {
-			return nil, err
-		}
-	}
 	if len(ranges) == 0 {
-		return nil, fmt.Errorf("directory is empty")
+		return nil, errors.New("directory is empty")
 	}
-	for _, r := range ranges {
-		if err := d.checkAt(r.Start); err != nil {
-			return nil, err
-		}
+	none := &Directory{
+		byStart: btree.NewG(directoryDegree, func(a, b startEntry) bool { return bytes.Compare(a.start, b.start) < 0 }),
+		byID:    btree.NewG(directoryDegree, func(a, b idEntry) bool { return a.id < b.id }),
 	}
-	return d, nil
-}
-
-func (d *Directory) insert(r *rangepb.RangeDescriptor) error {
-	if old, ok := d.byID.ReplaceOrInsert(idEntry{r.RangeId, r}); ok {
-		return fmt.Errorf("directory names range %d twice, from %q and %q", r.RangeId, old.desc.Start, r.Start)
+	d, err := none.with(ranges, nil)
+	if err == nil && d.Len() != len(ranges) {
+		return nil, errors.New("directory names a range twice")
 	}
-	if old, ok := d.byStart.ReplaceOrInsert(startEntry{r.Start, r}); ok {
-		return fmt.Errorf("directory has an overlap: ranges %d and %d start at %q", old.desc.RangeId, r.RangeId, r.Start)
-	}
-	return nil
+	return d, err
 }
 
 // checkAt verifies that there is no hole and no overlap around key: the range at or
@@ -187,8 +169,9 @@ func (d *Directory) with(changed []*rangepb.RangeDescriptor, removed []uint64) (
 			continue
 		}
 		last[c.RangeId] = nil // once
-		if err := n.insert(c); err != nil {
-			return nil, err
+		n.byID.ReplaceOrInsert(idEntry{c.RangeId, c})
+		if old, ok := n.byStart.ReplaceOrInsert(startEntry{c.Start, c}); ok {
+			return nil, fmt.Errorf("directory has an overlap: ranges %d and %d start at %q", old.desc.RangeId, c.RangeId, c.Start)
 		}
 		touched = append(touched, c.Start)
 	}
@@ -256,10 +239,14 @@ func (d *Directory) Pieces(spans []mvcc.Access) []rangepb.Piece {
 		})
 		return out
 	}
-	parts := d.cut(spans)
+	return piecesOf(d.cut(spans))
+}
+
+// piecesOf returns the hull of what is touched in each range.
+func piecesOf(parts []txn.Participant) []rangepb.Piece {
 	out := make([]rangepb.Piece, len(parts))
 	for i, p := range parts {
-		out[i] = pieceOf(p.desc, p.spans)
+		out[i] = pieceOf(p.Range, p.Spans)
 	}
 	return out
 }
@@ -281,16 +268,10 @@ func pieceOf(r *rangepb.RangeDescriptor, spans []mvcc.Access) rangepb.Piece {
 // keysOf returns the keys of an access.
 func keysOf(a mvcc.Access) rangepb.Span { return rangepb.Span{Start: a.Start, End: a.End} }
 
-// part is what spans touch in a range.
-type part struct {
-	desc  *rangepb.RangeDescriptor
-	spans []mvcc.Access
-}
-
 // cut divides spans over the ranges, in key order.
-func (d *Directory) cut(spans []mvcc.Access) []part {
+func (d *Directory) cut(spans []mvcc.Access) []txn.Participant {
 	if r, ok := d.within(spans); ok { // nearly always
-		return []part{{desc: r, spans: spans}}
+		return []txn.Participant{{Range: r, Spans: spans}}
 	}
 	return d.divide(spans)
 }
@@ -311,9 +292,9 @@ func (d *Directory) within(spans []mvcc.Access) (r *rangepb.RangeDescriptor, ok 
 	return r, true
 }
 
-func (d *Directory) divide(spans []mvcc.Access) []part {
+func (d *Directory) divide(spans []mvcc.Access) []txn.Participant {
 	at := make(map[*rangepb.RangeDescriptor]int)
-	var parts []part
+	var parts []txn.Participant
 	for _, a := range spans {
 		s := keysOf(a)
 		if s.IsEmpty() {
@@ -328,13 +309,13 @@ func (d *Directory) divide(spans []mvcc.Access) []part {
 			if !ok {
 				i = len(parts)
 				at[r] = i
-				parts = append(parts, part{desc: r})
+				parts = append(parts, txn.Participant{Range: r})
 			}
-			parts[i].spans = append(parts[i].spans, mvcc.Access{Start: c.Start, End: c.End, Write: a.Write})
+			parts[i].Spans = append(parts[i].Spans, mvcc.Access{Start: c.Start, End: c.End, Write: a.Write})
 			return true
 		})
 	}
-	slices.SortFunc(parts, func(a, b part) int { return bytes.Compare(a.desc.Start, b.desc.Start) })
+	slices.SortFunc(parts, func(a, b txn.Participant) int { return bytes.Compare(a.Range.Start, b.Range.Start) })
 	return parts
 }
 

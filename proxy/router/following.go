@@ -17,7 +17,7 @@ func (r *Router) StartView(spans []mvcc.Access, exec Exec, eval func(Point, mvcc
 
 // AdmitSpans reports whether so few span deletions are pending that those among the effects may follow.
 func (r *Router) AdmitSpans(effects []mvcc.Effect) bool {
-	n, err := r.takeSpans([][]mvcc.Effect{effects}, r.cfg.MaxPendingSpans)
+	n, err := r.takeSpans([][]mvcc.Effect{effects}, func() int { return r.cfg.MaxPendingSpans })
 	r.giveSpans(n)
 	return err == nil
 }

@@ -34,7 +34,7 @@ func TestKeepAliveOutlastsARevokeButNotASilentSequencer(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			revoke := slowRevoke{until: time.Now().Add(time.Minute), last: last}
 			r := newRouter(Config{Ranges: fakeRanges{}, Sequencer: revoke})
-			if _, err := r.Leasing().KeepAlive(t.Context(), 1); !errors.Is(err, want) || time.Now().Before(revoke.until) {
+			if _, err := r.KeepLeaseAlive(t.Context(), 1); !errors.Is(err, want) || time.Now().Before(revoke.until) {
 				t.Errorf("%v, %v before the revoke ends; want %v", err, time.Until(revoke.until), want)
 			}
 		})

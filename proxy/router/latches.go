@@ -97,7 +97,7 @@ func (x *transaction) latch(from, to int, owner *placementpb.TxnID) error {
 // request asks for the latch of a participant. If its range is or turns out to be unavailable, the
 // attempt ends, and so releases its other latches.
 func (x *transaction) request(index int, owner *placementpb.TxnID) {
-	r, p, spans := x.r, x.parts[index], x.spans
+	r, p, spans := x.r, &x.pieces[index], x.spans
 	x.latches[index] = latchRequested
 	answered := func(a rangepb.LatchAnswer) {
 		if x.unanswered.Add(-1) == 0 {
@@ -117,7 +117,7 @@ func (x *transaction) request(index int, owner *placementpb.TxnID) {
 		x.unavailable.Store(true)
 		x.t.wake()
 	})
-	r.cfg.Ranges.Latch(p.RangeID, p.Epoch, owner, p.Spans, func(a rangepb.LatchAnswer) {
+	r.cfg.Ranges.Latch(p.RangeID, p.Epoch, owner, x.parts[index].Spans, func(a rangepb.LatchAnswer) {
 		r.outages.end(call, a.Err)
 		answered(a)
 	})
@@ -141,12 +141,12 @@ func (x *transaction) unlatch() {
 	}
 	for i, state := range slices.Backward(x.latches) {
 		if state == latchHeld {
-			x.r.cfg.Ranges.Unlatch(x.parts[i].RangeID, x.owner)
+			x.r.cfg.Ranges.Unlatch(x.pieces[i].RangeID, x.owner)
 		}
 	}
 	for i, state := range x.latches {
 		if state == latchRequested {
-			x.r.cfg.Ranges.Unlatch(x.parts[i].RangeID, x.owner)
+			x.r.cfg.Ranges.Unlatch(x.pieces[i].RangeID, x.owner)
 		}
 	}
 }

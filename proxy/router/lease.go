@@ -22,39 +22,28 @@ type Lease struct {
 	Tenant uint64
 }
 
-// Leasing is the router's requests about client leases.
-type Leasing struct{ r *Router }
-
-// Leasing returns them.
-func (r *Router) Leasing() Leasing { return Leasing{r} }
-
-// Gated is Router.Gated.
-func (l Leasing) Gated(ctx context.Context, isWrite bool, attempt func(context.Context) error) error {
-	return l.r.Gated(ctx, isWrite, attempt)
-}
-
-// Grant grants a lease (etcd/L1, etcd/L2). It counts against the limit of the user, unless that is empty, and
-// records the tenant, unless that is 0 (R15). Grant returns the TTL that the lease has got, and the newest
+// GrantLease grants a lease (etcd/L1, etcd/L2). It counts against the limit of the user, unless that is empty, and
+// records the tenant, unless that is 0 (R15). It returns the TTL that the lease has got, and the newest
 // revision at the grant. ErrLeaseExists, ErrTooManyLeases, ErrForeignLease.
-func (l Leasing) Grant(ctx context.Context, user string, tenant uint64, id, ttl int64) (granted, revision int64, _ error) {
-	a, err := askSequencer(ctx, l.r, true, func(done func(*placementpb.LeaseAnswer, error)) func() {
-		return l.r.cfg.Sequencer.GrantLease(user, tenant, id, ttl, done)
+func (r *Router) GrantLease(ctx context.Context, user string, tenant uint64, id, ttl int64) (granted, revision int64, _ error) {
+	a, err := askSequencer(ctx, r, true, func(done func(*placementpb.LeaseAnswer, error)) func() {
+		return r.cfg.Sequencer.GrantLease(user, tenant, id, ttl, done)
 	})
 	if err != nil {
 		return 0, 0, err
 	}
-	l.r.Saw(a.Revision)
+	r.Saw(a.Revision)
 	return a.Granted, a.Revision, nil
 }
 
-// KeepAlive renews a lease and returns its TTL (etcd/L4). It waits for the fate of
+// KeepLeaseAlive renews a lease and returns its TTL (etcd/L4). It waits for the fate of
 // one that is being revoked, beyond the request timeout while the sequencer answers: a timeout would
 // end the stream, which carries other leases too. mvcc.ErrLeaseNotFound.
-func (l Leasing) KeepAlive(ctx context.Context, id int64) (int64, error) {
+func (r *Router) KeepLeaseAlive(ctx context.Context, id int64) (int64, error) {
 	for {
 		var revoking atomic.Bool
-		a, err := askSequencer(ctx, l.r, false, func(done func(*placementpb.LeaseAnswer, error)) func() {
-			return l.r.cfg.Sequencer.KeepLeaseAlive(id, func(a *placementpb.LeaseAnswer, err error) {
+		a, err := askSequencer(ctx, r, false, func(done func(*placementpb.LeaseAnswer, error)) func() {
+			return r.cfg.Sequencer.KeepLeaseAlive(id, func(a *placementpb.LeaseAnswer, err error) {
 				revoking.Store(a.GetReason() == placementpb.RefusalReason_REFUSAL_REASON_LEASE_CLOSED)
 				done(a, err)
 			})
@@ -68,34 +57,32 @@ func (l Leasing) KeepAlive(ctx context.Context, id int64) (int64, error) {
 	}
 }
 
-// Get returns what there is to know of a lease (etcd/L6). mvcc.ErrLeaseNotFound.
-func (l Leasing) Get(ctx context.Context, permit uint64, id int64, keys bool) (Lease, error) {
-	a, err := askSequencer(ctx, l.r, false, func(done func(*placementpb.LeaseAnswer, error)) func() {
-		return l.r.cfg.Sequencer.QueryLease(id, done)
+// GetLease returns what there is to know of a lease (etcd/L6). mvcc.ErrLeaseNotFound.
+func (r *Router) GetLease(ctx context.Context, permit uint64, id int64, keys bool) (Lease, error) {
+	a, err := askSequencer(ctx, r, false, func(done func(*placementpb.LeaseAnswer, error)) func() {
+		return r.cfg.Sequencer.QueryLease(id, done)
 	})
 	if err != nil {
 		return Lease{}, err
 	}
 	got := Lease{Granted: a.Granted, Remaining: a.Remaining, Tenant: a.Tenant}
 	if keys && len(a.Spans) > 0 {
-		err = l.r.readAt(ctx, readPlan{spans: leaseAccesses(a.Spans), permit: permit, noView: true,
-			eval: func(_ Point, _ mvcc.OpenView, pieces []rangepb.Piece) (err error) {
-				got.Keys, err = l.keys(id, pieces)
-				return err
+		err = r.readAt(ctx, readPlan{spans: leaseAccesses(a.Spans), permit: permit, noView: true,
+			eval: func(_ Point, _ mvcc.OpenView, pieces []rangepb.Piece) error {
+				got.Keys = nil
+				return r.eachLeaseKeys([]int64{id}, pieces, func(_ int64, some [][]byte) error {
+					got.Keys = append(got.Keys, some...)
+					return nil
+				})
 			}})
 	}
 	return got, err
 }
 
-// List returns the ids of all leases: those that expire first come first (etcd/L7).
-func (l Leasing) List(ctx context.Context) ([]int64, error) {
-	listed, err := l.Listed(ctx)
-	return listed.GetLeases(), err
-}
-
-// Listed is List with the tenants that the leases record (R15).
-func (l Leasing) Listed(ctx context.Context) (*placementpb.LeaseListed, error) {
-	return askSequencer(ctx, l.r, false, l.r.cfg.Sequencer.ListLeases)
+// ListLeases returns the ids of all leases, with the tenants that they record (R15). Those that expire
+// first come first (etcd/L7).
+func (r *Router) ListLeases(ctx context.Context) (*placementpb.LeaseListed, error) {
+	return askSequencer(ctx, r, false, r.cfg.Sequencer.ListLeases)
 }
 
 // NamedLeases returns the leases that the puts of a request name, in any branch.

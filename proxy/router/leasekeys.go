@@ -36,13 +36,13 @@ func (k *leaseLookup) fetch(ranges Ranges, limit int) error {
 	return err
 }
 
-// eachKeys calls f with the keys of each lease in the pieces, ordered by lease and then by key.
+// eachLeaseKeys calls f with the keys of each lease in the pieces, ordered by lease and then by key.
 // Lookups in remote ranges overlap, so that they do not cost a round trip each.
-func (l Leasing) eachKeys(leases []int64, pieces []rangepb.Piece, f func(lease int64, keys [][]byte) error) error {
-	cfg := &l.r.cfg
+func (r *Router) eachLeaseKeys(leases []int64, pieces []rangepb.Piece, f func(lease int64, keys [][]byte) error) error {
+	cfg := &r.cfg
 	remote := slices.ContainsFunc(pieces, func(p rangepb.Piece) bool { return cfg.Peers.Reader(p.RangeID) != 0 })
 	if !remote {
-		if found, ok := l.localKeys(leases, pieces); ok {
+		if found, ok := r.localLeaseKeys(leases, pieces); ok {
 			for i, keys := range found {
 				if err := f(leases[i], keys); err != nil {
 					return err
@@ -84,10 +84,10 @@ func (l Leasing) eachKeys(leases []int64, pieces []rangepb.Piece, f func(lease i
 	return nil
 }
 
-// localKeys finds the keys of each lease in several pieces with one lookup. A lease whose range has
+// localLeaseKeys finds the keys of each lease in several pieces with one lookup. A lease whose range has
 // split counts as used in every part, so lookups by range would mostly find nothing. ok is false for
 // a large lease and after any error: those lookups then go on in pages, or blame the right range.
-func (l Leasing) localKeys(leases []int64, pieces []rangepb.Piece) (found [][][]byte, ok bool) {
+func (r *Router) localLeaseKeys(leases []int64, pieces []rangepb.Piece) (found [][][]byte, ok bool) {
 	if len(pieces) < 2 {
 		return nil, false
 	}
@@ -96,7 +96,7 @@ func (l Leasing) localKeys(leases []int64, pieces []rangepb.Piece) (found [][][]
 		return !pieces[after-1].Span().Contains(key)
 	}
 	found = make([][][]byte, len(leases))
-	err := l.r.cfg.ReadLatest(pieces, func(v *mvcc.Latest) error {
+	err := r.cfg.ReadLatest(pieces, func(v *mvcc.Latest) error {
 		size := 0
 		for i, lease := range leases {
 			keys, next, err := mvcc.LeaseKeys(v, lease, pieces[0].Start, pieces[len(pieces)-1].End, firstLeaseKeys)
@@ -114,13 +114,4 @@ func (l Leasing) localKeys(leases []int64, pieces []rangepb.Piece) (found [][][]
 		return nil
 	})
 	return found, err == nil
-}
-
-// keys returns the keys of the pieces that are attached to a lease.
-func (l Leasing) keys(lease int64, pieces []rangepb.Piece) (keys [][]byte, err error) {
-	err = l.eachKeys([]int64{lease}, pieces, func(_ int64, some [][]byte) error {
-		keys = append(keys, some...)
-		return nil
-	})
-	return keys, err
 }

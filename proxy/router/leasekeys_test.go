@@ -56,7 +56,7 @@ func TestKeysOfLeasesAreFetchedTogether(t *testing.T) {
 		for i := range tc.ranges {
 			pieces = append(pieces, rangepb.Piece{RangeID: uint64(i + 1)})
 		}
-		ends, err := (&Router{cfg: Config{Ranges: remote, Peers: remote, SpanKeys: 4096}}).Leasing().ends(leases, pieces)
+		ends, err := (&Router{cfg: Config{Ranges: remote, Peers: remote, SpanKeys: 4096}}).leaseEnds(leases, pieces)
 		incomplete := slices.ContainsFunc(ends, func(e leaseEnd) bool {
 			return len(e.keys) != tc.ranges*tc.keys || !slices.IsSortedFunc(e.keys, slices.Compare)
 		})

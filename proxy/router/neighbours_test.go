@@ -81,7 +81,7 @@ type pendingSpans struct {
 func (f pendingSpans) PendingSpans() int { return f.count() }
 
 // QueryLeases says that no lease lives.
-func (w fakeSequencer) QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done queryDone) func() {
+func (w fakeSequencer) QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done func(*placementpb.QueryAnswer, error)) func() {
 	return w.Query(permit, ranges, func(a *placementpb.QueryAnswer, err error) {
 		if err == nil {
 			a.Missing = leases

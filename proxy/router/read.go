@@ -150,7 +150,7 @@ func (o *read) attempt(dir *Directory) error {
 		return err
 	}
 	if err := o.evaluate(point, pieces); err != nil {
-		pause(o.share.Pacer())
+		o.share.pause()
 		return o.failed(err)
 	}
 	o.r.Saw(point.Revision)
@@ -159,7 +159,7 @@ func (o *read) attempt(dir *Directory) error {
 
 // query asks the sequencer for R, and for the m of each piece.
 func (o *read) query(pieces []rangepb.Piece) (*placementpb.QueryAnswer, error) {
-	a, err := await(o.t, func(done queryDone) func() {
+	a, err := await(o.t, func(done func(*placementpb.QueryAnswer, error)) func() {
 		if len(o.leases) > 0 {
 			return o.r.cfg.Sequencer.QueryLeases(o.permit, rangeEpochs(pieces), o.leases, done)
 		}

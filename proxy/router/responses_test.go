@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 const mib = 1 << 20
@@ -257,15 +258,10 @@ func TestReleasedSharesForgetTheirStream(t *testing.T) {
 	}
 }
 
-// callPacer stands for a pacer that has its call's context, and through it the connection.
-type callPacer struct {
-	Pacer
-	_ [64]byte
-}
-
+// A pacer has its call's context, and through it the connection.
 func TestAnAttachedShareDoesNotKeepItsCall(t *testing.T) {
 	r := NewResponses(MinResponseBytes)
-	share, pacer := r.newShare(), new(callPacer)
+	share, pacer := r.newShare(), new(admission.Scanner)
 	call := weak.Make(pacer)
 	share.pacer = pacer
 	if err := share.HoldEncoded(MinResponseBytes / 2); err != nil {

@@ -65,18 +65,18 @@ var ErrApart = errors.New("router: the leases cannot end together")
 var ErrManyKeys = fmt.Errorf("%w: they have many keys", ErrApart)
 
 // StartRevoke begins the end of a lease; see Start. mvcc.ErrLeaseNotFound, ErrStalePermit.
-func (l Leasing) StartRevoke(permit uint64, lease int64, exec Exec, done func(error)) (cancel func()) {
-	return start(l.r, exec, l.newRevoke(permit, lease).run, func(_ Revoked, err error) { done(err) })
+func (r *Router) StartRevoke(permit uint64, lease int64, exec Exec, done func(error)) (cancel func()) {
+	return start(r, exec, r.newRevoke(permit, lease).run, func(_ Revoked, err error) { done(err) })
 }
 
 // StartExpired begins the end of leases, of which it leaves out those that S does not count
 // as expired; see Start. ErrApart, if they are several.
-func (l Leasing) StartExpired(leases []int64, exec Exec, done func(error)) (cancel func()) {
-	rv := l.newRevoke(placementpb.Unchecked, leases...)
+func (r *Router) StartExpired(leases []int64, exec Exec, done func(error)) (cancel func()) {
+	rv := r.newRevoke(placementpb.Unchecked, leases...)
 	rv.origin.expiry = true
-	return start(l.r, exec, func(t *task) (Revoked, error) {
+	return start(r, exec, func(t *task) (Revoked, error) {
 		if len(leases) > 1 {
-			stop := l.r.cfg.After(togetherFor, func() { t.end(ErrApart) })
+			stop := r.cfg.After(togetherFor, func() { t.end(ErrApart) })
 			defer stop()
 		}
 		return rv.run(t)
@@ -88,19 +88,19 @@ func (l Leasing) StartExpired(leases []int64, exec Exec, done func(error)) (canc
 	})
 }
 
-func (l Leasing) newRevoke(permit uint64, leases ...int64) *revoke {
-	return &revoke{write: write{r: l.r, req: &mvcc.Request{Permit: permit}, size: 512 * int64(len(leases))}, leases: leases}
+func (r *Router) newRevoke(permit uint64, leases ...int64) *revoke {
+	return &revoke{write: write{r: r, req: &mvcc.Request{Permit: permit}, size: 512 * int64(len(leases))}, leases: leases}
 }
 
-// Revoke ends a lease and deletes the keys that are attached to it, in one revision
+// RevokeLease ends a lease and deletes the keys that are attached to it, in one revision
 // if there are any (etcd/L3). check, if any, is given all its keys, to which none is
 // added any more; its error ends the request, and the lease lives on.
-func (l Leasing) Revoke(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) (Revoked, error) {
+func (r *Router) RevokeLease(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) (Revoked, error) {
 	timing := stages.From(ctx)
 	defer timing.Leave()
-	rv := l.newRevoke(permit, lease)
+	rv := r.newRevoke(permit, lease)
 	rv.check, rv.req.Stages, rv.origin.gated = check, timing, isGated(ctx)
-	return block(ctx, l.r, true, rv.run)
+	return block(ctx, r, true, rv.run)
 }
 
 // run ends the leases.
@@ -218,7 +218,7 @@ func (rv *revoke) findKeys(spans []*placementpb.LeaseSpan) (ends []leaseEnd, err
 		return nil, nil
 	}
 	err = rv.read(readPlan{spans: leaseAccesses(spans), noView: true, eval: func(_ Point, _ mvcc.OpenView, pieces []rangepb.Piece) (err error) {
-		ends, err = rv.r.Leasing().ends(rv.leases, pieces)
+		ends, err = rv.r.leaseEnds(rv.leases, pieces)
 		return err
 	}})
 	if err == nil && rv.check != nil {
@@ -257,11 +257,11 @@ func allKeys(ends []leaseEnd) (keys [][]byte) {
 	return keys
 }
 
-// ends returns those of the leases that have keys in the pieces. ErrManyKeys: they are several,
+// leaseEnds returns those of the leases that have keys in the pieces. ErrManyKeys: they are several,
 // and have many.
-func (l Leasing) ends(leases []int64, pieces []rangepb.Piece) (ends []leaseEnd, err error) {
+func (r *Router) leaseEnds(leases []int64, pieces []rangepb.Piece) (ends []leaseEnd, err error) {
 	number, size := 0, 0
-	err = l.eachKeys(leases, pieces, func(id int64, keys [][]byte) error {
+	err = r.eachLeaseKeys(leases, pieces, func(id int64, keys [][]byte) error {
 		if len(keys) == 0 {
 			return nil
 		}
@@ -273,7 +273,7 @@ func (l Leasing) ends(leases []int64, pieces []rangepb.Piece) (ends []leaseEnd, 
 		for _, key := range keys {
 			number, size = number+1, size+len(key)
 		}
-		if len(leases) > 1 && (int64(number) > l.r.cfg.SpanKeys || size > maxTogetherBytes) {
+		if len(leases) > 1 && (int64(number) > r.cfg.SpanKeys || size > maxTogetherBytes) {
 			return ErrManyKeys
 		}
 		return nil

@@ -106,7 +106,7 @@ func leasedWorld(t *testing.T, spanKeys int64, boundaries, prefixes []string, n 
 // expire ends leases, and lets the ranges apply that.
 func (w *world) expire(leases ...int64) error {
 	o := &op{}
-	w.router.Leasing().StartExpired(leases, w.exec, func(err error) { o.done, o.err = true, err })
+	w.router.StartExpired(leases, w.exec, func(err error) { o.done, o.err = true, err })
 	w.run(o)
 	for len(w.events) > 0 {
 		w.step()
@@ -177,7 +177,7 @@ func TestPutDuringARevokeSurvives(t *testing.T) {
 func TestRevokeOfARangeThatIsSplitBeforeItsLatch(t *testing.T) {
 	w, s := leasedWorld(t, 10, nil, []string{"a", "x"}, 600, 5)
 	o := &op{}
-	w.router.Leasing().StartExpired([]int64{5}, w.exec, func(err error) { o.done, o.err = true, err })
+	w.router.StartExpired([]int64{5}, w.exec, func(err error) { o.done, o.err = true, err })
 	latch := w.until("latch")
 	for _, key := range []string{"h", "p"} {
 		w.split([]byte(key), func(*placementpb.SplitResult, error) {})
@@ -269,12 +269,12 @@ func TestOneLookupFindsWhatThoseOfEachRangeFind(t *testing.T) {
 	for _, each := range []int{40, 2 * firstLeaseKeys} {
 		w, _, ranges, leases := splitWorld(t, each)
 		pieces := slices.Delete(w.router.dir.Load().Pieces([]mvcc.Access{{Start: []byte("k0003")}}), 4, 9)
-		got, err := w.router.Leasing().ends(leases[:3], pieces)
+		got, err := w.router.leaseEnds(leases[:3], pieces)
 		if fellBack := ranges.lookups > 0; err != nil || fellBack != (each > firstLeaseKeys) {
 			t.Errorf("%d keys each: %d lookups in single ranges: %v", each, ranges.lookups, err)
 		}
 		w.router.cfg.ReadLatest = func([]rangepb.Piece, func(*mvcc.Latest) error) error { return errors.New("not resolved here") }
-		if want, err := w.router.Leasing().ends(leases[:3], pieces); err != nil || len(want) != 3 || !reflect.DeepEqual(got, want) {
+		if want, err := w.router.leaseEnds(leases[:3], pieces); err != nil || len(want) != 3 || !reflect.DeepEqual(got, want) {
 			t.Errorf("%d keys each: the keys differ: %v", each, err)
 		}
 	}

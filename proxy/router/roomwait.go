@@ -33,7 +33,7 @@ func (s *Share) enqueue(forDisk bool, turn func()) (leave func() bool) {
 		w.need = max(s.need, smallResponseBytes)
 		w.modest = w.need <= r.reserve/2
 	}
-	pause(s.pacer)
+	s.pause()
 	r.waits.Add(1) // Clients that do not read now lose what they hold.
 	s.giveUpAndLock()
 	r.mu.queue.push(w)

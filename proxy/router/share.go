@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 )
 
@@ -50,7 +51,7 @@ type Share struct {
 	waited bool
 	pauses int
 	// pacer is nil unless admission paces the evaluation.
-	pacer Pacer
+	pacer *admission.Scanner
 	// stop ends ReleaseAfter. It is guarded by Responses.mu.
 	stop func() bool
 }
@@ -166,7 +167,7 @@ func (s *Share) evaluate(f func() error) error {
 		if err := f(); !errors.Is(err, errOtherSink) {
 			return err
 		}
-		pause(s.pacer)
+		s.pause()
 		s.empty()
 	}
 }

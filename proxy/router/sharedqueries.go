@@ -19,7 +19,7 @@ type sharedQueries struct {
 
 type queryKey struct{ permit, rangeID, epoch uint64 }
 
-type queryDone = func(*placementpb.QueryAnswer, error)
+type queryDone func(*placementpb.QueryAnswer, error)
 
 // sharedQuery is guarded by sharedQueries.mu.
 type sharedQuery struct {

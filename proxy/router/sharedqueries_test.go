@@ -18,7 +18,7 @@ type heldQueries struct {
 	got []int64
 }
 
-func (h *heldQueries) Query(_ uint64, _ []*placementpb.RangeEpoch, done queryDone) func() {
+func (h *heldQueries) Query(_ uint64, _ []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
 	h.answers = append(h.answers, done)
 	return func() { h.withdrawn++ }
 }

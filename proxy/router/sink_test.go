@@ -3,20 +3,32 @@ package router
 import (
 	"errors"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
-// loadPacer only says whether the node is overloaded.
-type loadPacer struct {
-	mvcc.Pacer
-	overloaded bool
+// newPacer returns that of a list. If overloaded, its admission has just rejected a request.
+func newPacer(t *testing.T, overloaded bool) *admission.Scanner {
+	c := admission.New(admission.Config{
+		MaxBytes: 1 << 20, Now: func() time.Duration { return time.Second }, After: func(time.Duration, func()) func() { return func() {} },
+		Congested: func() bool { return false }, Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),
+	}, func(int64, bool) bool { return true })
+	request := admission.ForLease(admission.Client{Principal: "flood"}, admission.Write)
+	ticket, err := c.Submit(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for overloaded && err == nil {
+		_, err = c.Submit(request)
+	}
+	return ticket.Scanner(t.Context())
 }
-
-func (p loadPacer) Overloaded() bool { return p.overloaded }
-func (loadPacer) Pause()             {}
 
 // A response spills after it has outgrown its memory, or has waited for it in vain.
 func TestOverloadShedsTheSameListsOnBothWaysToDisk(t *testing.T) {
@@ -37,7 +49,7 @@ func TestOverloadShedsTheSameListsOnBothWaysToDisk(t *testing.T) {
 			if c.page {
 				s.list.req.Limit = 10
 			}
-			s.pacer = loadPacer{overloaded: c.overloaded}
+			s.pacer = newPacer(t, c.overloaded)
 			s.client.Host = c.host
 			return s
 		}

@@ -36,9 +36,6 @@ func (s *spanOwners) hasFewer(principal string, n int) bool {
 
 // principal returns whose write it is.
 func (o *write) principal() string {
-	if o.share == nil {
-		return ""
-	}
 	o.share.identify()
 	return o.share.client.Principal
 }

@@ -12,9 +12,9 @@ import (
 // spansPause is how long a request waits before it looks again whether there are fewer.
 const spansPause = 10 * time.Millisecond
 
-// takeSpans counts the deletions of spans among the effects of steps as under way, and
-// returns their number for giveSpans. ErrManySpans if there are most or more before them.
-func (r *Router) takeSpans(steps [][]mvcc.Effect, most int) (n int64, err error) {
+// takeSpans counts the deletions of spans among the effects of steps as under way, and returns their
+// number for giveSpans. ErrManySpans if there are most or more before them. most is called only if there is any.
+func (r *Router) takeSpans(steps [][]mvcc.Effect, most func() int) (n int64, err error) {
 	for _, effs := range steps {
 		for i := range effs {
 			if effs[i].IsSpan() {
@@ -23,26 +23,11 @@ func (r *Router) takeSpans(steps [][]mvcc.Effect, most int) (n int64, err error)
 			}
 		}
 	}
-	if n == 0 {
-		return 0, nil
-	}
-	if before := r.spansUnderWay.Add(n) - n; !r.roomForSpans(before, most) {
+	if n > 0 && !r.roomForSpans(r.spansUnderWay.Add(n)-n, most()) {
 		r.giveSpans(n)
 		return 0, ErrManySpans
 	}
 	return n, nil
-}
-
-// deletesSpans reports whether any effect is the deletion of a span.
-func deletesSpans(steps [][]mvcc.Effect) bool {
-	for _, effs := range steps {
-		for i := range effs {
-			if effs[i].IsSpan() {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 func (r *Router) giveSpans(n int64) { r.spansUnderWay.Add(-n) }
@@ -66,10 +51,7 @@ func (o *write) maxPendingSpans() int {
 
 // takeSpans is Router.takeSpans with the write's limit, and records whose deletions they are.
 func (o *write) takeSpans(steps [][]mvcc.Effect) (n int64, err error) {
-	if !deletesSpans(steps) { // it need not ask who its client is
-		return 0, nil
-	}
-	if n, err = o.r.takeSpans(steps, o.maxPendingSpans()); err == nil {
+	if n, err = o.r.takeSpans(steps, o.maxPendingSpans); n > 0 {
 		o.r.spanOwners.add(o.principal(), n, o.r.cfg.MaxPendingSpans)
 	}
 	return n, err

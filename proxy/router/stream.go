@@ -41,7 +41,7 @@ func (r *Router) RangeStream(ctx context.Context, whole *mvcc.Request, chunkByte
 			return err
 		}
 		defer share.Release()
-		pause(share.pacer)
+		share.pause()
 		file := share.File()
 		share.Sending(ctx)
 		return sendWhole(res.Range, file, chunkBytes, send)
@@ -50,7 +50,7 @@ func (r *Router) RangeStream(ctx context.Context, whole *mvcc.Request, chunkByte
 	keys := int64(firstChunkKeys)
 	newShare := func() *Share {
 		share := r.cfg.Responses.newShare()
-		share.call, share.pacer = ctx, s.pacer
+		share.call, share.pacer = ctx, pacerFrom(ctx)
 		return share
 	}
 	share := newShare()
@@ -70,7 +70,7 @@ func (r *Router) RangeStream(ctx context.Context, whole *mvcc.Request, chunkByte
 			resp.More = chunk.more
 			resp.Count = s.count
 			if chunk.more {
-				pause(s.pacer)
+				share.pause()
 				rest, err := s.countRest(ctx, proto.Size(resp))
 				if err != nil {
 					return err
@@ -82,7 +82,7 @@ func (r *Router) RangeStream(ctx context.Context, whole *mvcc.Request, chunkByte
 			s.plain.verifyChunk(req, resp, last)
 		}
 		size := proto.Size(resp)
-		pause(s.pacer)
+		share.pause()
 		if err := r.awaitRoom(ctx, share, size); err != nil {
 			return err
 		}
@@ -162,9 +162,7 @@ type stream struct {
 	chunkBytes  int
 	// left is how many keys may still be sent, count how many were.
 	left, count int64
-	// pacer may be nil.
-	pacer Pacer
-	// reserved holds the memory of the next chunk. A replay, which holds its own, leaves it nil.
+	// reserved holds the memory of the next chunk, and paces its reading. A replay, which holds its own, leaves it nil.
 	reserved *Share
 	// plain is kept only in the invariants build.
 	plain plainStream
@@ -176,7 +174,7 @@ func (r *Router) newStream(ctx context.Context, permit uint64, req *pb.RangeRequ
 	s := &stream{
 		r: r, req: req, permit: permit, next: span.Start, end: span.End,
 		rev: max(req.GetRevision(), 0), chunkBytes: chunkBytes,
-		left: req.GetLimit(), pacer: pacerFrom(ctx),
+		left: req.GetLimit(),
 	}
 	if empty(req) {
 		s.end = span.Start
@@ -197,7 +195,7 @@ func (s *stream) readAt(ctx context.Context, holds int, plan readPlan) error {
 		if e == nil || first && isGated(ctx) {
 			return err
 		}
-		pause(s.pacer)
+		s.reserved.pause()
 		s.reserved.empty()
 		e.bytes += int64(holds)
 		if err := s.r.awaitRecovery(ctx, false, e, began); err != nil {
@@ -229,7 +227,7 @@ func (s *stream) read(ctx context.Context, keys int64) (chunk, error) {
 				c = chunk{kvs: kvs}
 				size = had
 				// One more key than the chunk takes tells whether there are more.
-				opt := mvcc.ScanOptions{KeysOnly: s.req.GetKeysOnly(), Limit: keys - int64(len(kvs)) + 1, Pacer: s.pacer}
+				opt := mvcc.ScanOptions{KeysOnly: s.req.GetKeysOnly(), Limit: keys - int64(len(kvs)) + 1, Pacer: s.reserved.Pacer()}
 				return forgotten(v.Scan(segment.Start, segment.End, opt,
 					func(kv *mvccpb.KeyValue) (bool, error) {
 						full := int64(len(c.kvs)) == keys || size >= 2*s.chunkBytes
@@ -239,8 +237,8 @@ func (s *stream) read(ctx context.Context, keys int64) (chunk, error) {
 						}
 						c.kvs = append(c.kvs, kv)
 						size += proto.Size(kv)
-						if s.pacer != nil {
-							return true, s.pacer.Scanned(kv)
+						if opt.Pacer != nil {
+							return true, opt.Pacer.Scanned(kv)
 						}
 						return true, nil
 					}))

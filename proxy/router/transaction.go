@@ -48,23 +48,9 @@ type evaluation func(mvcc.View) (steps [][]mvcc.Effect, err error)
 
 func (o *write) newTransaction(owner *placementpb.TxnID) *transaction {
 	x := &transaction{write: o, owner: owner, answers: inbox[latchAnswer]{t: o.t}}
-	x.parts, x.pieces = o.dir.participants(o.spans)
-	x.latches = make([]latchState, len(x.parts))
+	x.parts = o.dir.cut(o.spans)
+	x.pieces, x.latches = piecesOf(x.parts), make([]latchState, len(x.parts))
 	return x
-}
-
-// participants divides spans over the ranges, for the coordinator and for the
-// view of what it has latched: the same ranges in the same order.
-func (d *Directory) participants(spans []mvcc.Access) ([]txn.Participant, []rangepb.Piece) {
-	cut := d.cut(spans)
-	parts, pieces := make([]txn.Participant, len(cut)), make([]rangepb.Piece, len(cut))
-	for i, p := range cut {
-		r := p.desc
-		whole := r.Span()
-		parts[i] = txn.Participant{RangeID: r.RangeId, Epoch: r.Epoch, Start: whole.Start, End: whole.End, Spans: p.spans}
-		pieces[i] = pieceOf(r, p.spans)
-	}
-	return parts, pieces
 }
 
 // run latches, evaluates and commits. It returns the revision of the commit.
@@ -149,7 +135,7 @@ func (x *transaction) effects(evaluate evaluation) (steps [][]mvcc.Effect, err e
 	}
 	starts := make([][]byte, len(x.parts))
 	for i := range x.parts {
-		starts[i] = x.parts[i].Start
+		starts[i] = x.parts[i].Range.Start
 	}
 	for i := range steps {
 		if steps[i], err = mvcc.CutSpans(v, steps[i], starts); err != nil {

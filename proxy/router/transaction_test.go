@@ -82,7 +82,7 @@ func beginScript(t *testing.T, d *datadriven.TestData, owner uint64) *script {
 	}
 	s.r = newRouter(cfg)
 	t.Cleanup(s.r.Stop)
-	o := &write{r: s.r, req: &mvcc.Request{}, spans: s.setDirectory(t, d), dir: s.r.Directory()}
+	o := &write{r: s.r, req: &mvcc.Request{}, share: s.r.cfg.Responses.newShare(), spans: s.setDirectory(t, d), dir: s.r.Directory()}
 	exec := func(f func()) { s.evaluate = f; s.called("evaluating", "evaluate") }
 	s.cancel = start(s.r, exec, func(t *task) (int64, error) {
 		defer func() { s.state = "ended" }()
@@ -147,10 +147,10 @@ func (s *script) setDirectory(t *testing.T, d *datadriven.TestData) (spans []mvc
 		cut.Descriptors, from = append(cut.Descriptors, &rangepb.RangeDescriptor{RangeId: id, Epoch: epoch, Start: from, End: end}), end
 	}
 	for i, p := range parseParts(t, d) {
-		if string(from) != string(p.Start) {
-			add(uint64(101+i), 1, p.Start)
+		if string(from) != string(p.Range.Start) {
+			add(uint64(101+i), 1, p.Range.Start)
 		}
-		add(p.RangeID, p.Epoch, p.End)
+		add(p.Range.RangeId, p.Range.Epoch, p.Range.End)
 		spans = append(spans, p.Spans...)
 	}
 	if from != nil {
@@ -178,8 +178,8 @@ func (s *script) Latch(id, epoch uint64, _ *placementpb.TxnID, _ []mvcc.Access, 
 }
 
 func (s *script) Unlatch(id uint64, _ *placementpb.TxnID) {
-	i := slices.IndexFunc(s.x.parts, func(p txn.Participant) bool { return p.RangeID == id })
-	s.called(s.state, "unlatch %v", &s.x.parts[i])
+	i := slices.IndexFunc(s.x.parts, func(p txn.Participant) bool { return p.Range.RangeId == id })
+	s.called(s.state, "unlatch r%d@%d", id, s.x.parts[i].Range.Epoch)
 }
 
 // unreadView is for an evaluation that reads nothing.
@@ -235,12 +235,12 @@ func parseParts(t *testing.T, d *datadriven.TestData) []txn.Participant {
 		if !ok {
 			epoch = "1"
 		}
-		var p txn.Participant
-		if _, err := fmt.Sscanf(id+" "+epoch, "r%d %d", &p.RangeID, &p.Epoch); err != nil {
+		p := txn.Participant{Range: &rangepb.RangeDescriptor{}}
+		if _, err := fmt.Sscanf(id+" "+epoch, "r%d %d", &p.Range.RangeId, &p.Range.Epoch); err != nil {
 			d.Fatalf(t, "%s: %v", line, err)
 		}
-		p.Start, p.End = parseSpan(words[1])
-		p.Spans = []mvcc.Access{{Start: p.Start, End: p.End, Write: true}}
+		p.Range.Start, p.Range.End = parseSpan(words[1])
+		p.Spans = []mvcc.Access{{Start: p.Range.Start, End: p.Range.End, Write: true}}
 		switch {
 		case len(words) == 3 && words[2] == "reads":
 			p.Spans[0].Write = false

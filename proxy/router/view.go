@@ -96,18 +96,3 @@ func (n *notingView) note(err error) {
 		n.forgotten = true
 	}
 }
-
-// allows is the check of an explicit revision inside a transaction, as
-// mvcc.Evaluate does it on the branch that is taken (etcd/T6): only 0 means the
-// current state. A negative one is compacted, but for -1 while nothing was.
-func (p *Point) allows(rev int64) error {
-	switch {
-	case rev == 0:
-		return nil
-	case rev > p.Revision:
-		return mvcc.ErrFutureRev
-	case rev < p.Compacted:
-		return mvcc.ErrCompacted
-	}
-	return nil
-}

@@ -161,7 +161,7 @@ func (o *write) attempt() (*mvcc.Result, error) {
 	}
 	// A revision that is out of bounds or negative matters only in the branch that is taken. The
 	// evaluation finds that branch, so it must see the bounds.
-	outOfBounds := slices.ContainsFunc(revs, func(rev int64) bool { return rev < 0 || o.point.allows(rev) != nil })
+	outOfBounds := slices.ContainsFunc(revs, func(rev int64) bool { return rev < max(o.point.Compacted, 0) || rev > o.point.Revision })
 	if outOfBounds || o.reach == onlyHere {
 		return o.transact()
 	}

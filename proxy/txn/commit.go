@@ -15,11 +15,7 @@ import (
 
 // Participant is a range that the transaction reads or writes.
 type Participant struct {
-	RangeID uint64
-	Epoch   uint64
-	// Start and End bound the range's span, End nil: to the end of the
-	// keyspace.
-	Start, End []byte
+	Range *rangepb.RangeDescriptor
 	// Spans are what the transaction touches in it.
 	Spans []mvcc.Access
 
@@ -28,21 +24,16 @@ type Participant struct {
 	Term, Session uint64
 }
 
-func (p *Participant) span() rangepb.Span { return rangepb.Span{Start: p.Start, End: p.End} }
-
-// String prints the participant as r7@3.
-func (p *Participant) String() string { return fmt.Sprintf("r%d@%d", p.RangeID, p.Epoch) }
-
 // Commit divides effects over the participants, which are in key order and do not overlap. Each step
 // has effects, and gets the next revision after the step before.
 func Commit(owner *placementpb.TxnID, parts []Participant, steps [][]mvcc.Effect) *placementpb.TxnCommit {
 	msg := &placementpb.TxnCommit{Owner: owner, Frees: true}
 	for i := range parts {
 		p := &parts[i]
-		if i > 0 && parts[i-1].span().Overlaps(rangepb.Span{Start: p.Start}) {
-			panic(fmt.Sprintf("txn: %v does not come after %v", p, &parts[i-1]))
+		if i > 0 && parts[i-1].Range.Span().Overlaps(rangepb.Span{Start: p.Range.Start}) {
+			panic(fmt.Sprintf("txn: %v does not come after %v", p.Range, parts[i-1].Range))
 		}
-		msg.Participants = append(msg.Participants, &placementpb.Participant{RangeId: p.RangeID, Epoch: p.Epoch, Term: p.Term, Session: p.Session})
+		msg.Participants = append(msg.Participants, &placementpb.Participant{RangeId: p.Range.RangeId, Epoch: p.Range.Epoch, Term: p.Term, Session: p.Session})
 	}
 	own := make([][]mvcc.Effect, len(parts))
 	for at, effects := range steps {
@@ -82,11 +73,11 @@ func leasesOf(effects []mvcc.Effect) (leases []int64) {
 // means that the evaluation wrote what was not latched.
 func partOf(parts []Participant, key []byte) int {
 	// The last that does not start after the key.
-	i, found := slices.BinarySearchFunc(parts, key, func(p Participant, key []byte) int { return bytes.Compare(p.Start, key) })
+	i, found := slices.BinarySearchFunc(parts, key, func(p Participant, key []byte) int { return bytes.Compare(p.Range.Start, key) })
 	if !found {
 		i--
 	}
-	if i >= 0 && parts[i].span().Contains(key) {
+	if i >= 0 && parts[i].Range.Span().Contains(key) {
 		return i
 	}
 	panic(fmt.Sprintf("txn: effect on key %q outside the participants %v", key, parts))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 func TestEffectOutsideTheLatchedRangesPanics(t *testing.T) {
@@ -15,7 +16,7 @@ func TestEffectOutsideTheLatchedRangesPanics(t *testing.T) {
 			t.Fatal("no panic")
 		}
 	}()
-	Commit(&placementpb.TxnID{Number: 1}, []Participant{{RangeID: 1, Start: []byte("a"), End: []byte("c")}}, [][]mvcc.Effect{{{Key: []byte("z"), Version: 1}}})
+	Commit(&placementpb.TxnID{Number: 1}, []Participant{{Range: &rangepb.RangeDescriptor{RangeId: 1, Start: []byte("a"), End: []byte("c")}}}, [][]mvcc.Effect{{{Key: []byte("z"), Version: 1}}})
 }
 
 // TestEffectsFindTheirParticipant holds the search for a participant against a scan, for
@@ -25,10 +26,10 @@ func TestEffectsFindTheirParticipant(t *testing.T) {
 	var parts []Participant
 	for i := 10; i < 990; i += 10 {
 		if i%30 != 0 {
-			parts = append(parts, Participant{RangeID: uint64(i), Start: key(i), End: key(i + 10)})
+			parts = append(parts, Participant{Range: &rangepb.RangeDescriptor{RangeId: uint64(i), Start: key(i), End: key(i + 10)}})
 		}
 	}
-	parts = append(parts, Participant{RangeID: 990, Start: key(990)})
+	parts = append(parts, Participant{Range: &rangepb.RangeDescriptor{RangeId: 990, Start: key(990)}})
 	find := func(k []byte) (i int) {
 		defer func() {
 			if recover() != nil {
@@ -39,7 +40,7 @@ func TestEffectsFindTheirParticipant(t *testing.T) {
 	}
 	for i := range 1000 {
 		for _, k := range [][]byte{key(i), append(key(i), 0)} {
-			want := slices.IndexFunc(parts, func(p Participant) bool { return p.span().Contains(k) })
+			want := slices.IndexFunc(parts, func(p Participant) bool { return p.Range.Span().Contains(k) })
 			if got := find(k); got != want {
 				t.Errorf("key %q is in participant %d, want %d", k, got, want)
 			}

@@ -119,11 +119,11 @@ func TestLeasesLeaveACutOffSequencer(t *testing.T) {
 	w.cutFromMembers(w.nodes[0])
 	// A revoke that went to the old sequencer's node has an ambiguous result.
 	renewed, ended, revoked := false, false, false
-	front.Router.Leasing().StartRevoke(0, 2, inline, func(error) { ended = true })
+	front.Router.StartRevoke(0, 2, inline, func(error) { ended = true })
 	w.until(t, fewTimeouts, "the end of the revoke in flight", func() bool { return ended })
 	front.Client.KeepLeaseAlive(1, func(a *placementpb.LeaseAnswer, err error) { renewed = err == nil && !a.Refused })
 	w.until(t, fewTimeouts, "a renewal", func() bool { return renewed })
-	front.Router.Leasing().StartRevoke(0, 1, inline, func(err error) { revoked = err == nil })
+	front.Router.StartRevoke(0, 1, inline, func(err error) { revoked = err == nil })
 	w.until(t, fewTimeouts, "a revoke", func() bool { return revoked })
 }
 

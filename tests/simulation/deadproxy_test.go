@@ -23,7 +23,7 @@ func newLeaseRace(t *testing.T, ttl int64) *leaseRace {
 }
 
 func (r *leaseRace) revoke() {
-	r.node.front().Router.Leasing().StartRevoke(0, 1, inline, func(err error) { r.revoked = err == nil })
+	r.node.front().Router.StartRevoke(0, 1, inline, func(err error) { r.revoked = err == nil })
 }
 
 // renew repeats a keep-alive while the lease is closed.

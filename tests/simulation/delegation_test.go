@@ -66,7 +66,7 @@ func TestDelegatedErrorsReachTheClient(t *testing.T) {
 	}{
 		{request(leased), mvcc.ErrLeaseNotFound},
 		{request(&mvcc.Request{Range: &pb.RangeRequest{Key: []byte("a"), Revision: 1 << 40}}), mvcc.ErrFutureRev},
-		{func(done func(error)) { m.node.core.Router.Leasing().StartRevoke(0, 99, inline, done) }, mvcc.ErrLeaseNotFound},
+		{func(done func(error)) { m.node.core.Router.StartRevoke(0, 99, inline, done) }, mvcc.ErrLeaseNotFound},
 	} {
 		var got error
 		before := m.w.stats.Delegated

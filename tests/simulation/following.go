@@ -363,7 +363,7 @@ func (f *following) revokeCopied() {
 		}
 		if n := w.pick(); n != nil && n.up() {
 			for _, id := range ids {
-				n.core.Router.Leasing().StartRevoke(placementpb.Unchecked, id, func(f func()) { f() }, func(error) {})
+				n.core.Router.StartRevoke(placementpb.Unchecked, id, func(f func()) { f() }, func(error) {})
 			}
 		}
 		f.revokeCopied()

@@ -130,7 +130,7 @@ func (c *simClient) lease() {
 		})
 	default:
 		l.revoked = true
-		n.front().Router.Leasing().StartRevoke(placementpb.Unchecked, l.id, func(f func()) { f() }, func(err error) {
+		n.front().Router.StartRevoke(placementpb.Unchecked, l.id, func(f func()) { f() }, func(err error) {
 			answered()
 			l.over = l.over || n.life == life && (err == nil || errors.Is(err, mvcc.ErrLeaseNotFound))
 			if l.over {
@@ -146,7 +146,7 @@ func (l *leases) useLasting(n *simNode) {
 	if len(l.lasting) > 0 && rng.IntN(3) > 0 {
 		i := rng.IntN(len(l.lasting))
 		answered := n.asks()
-		n.front().Router.Leasing().StartRevoke(placementpb.Unchecked, l.lasting[i], func(f func()) { f() }, func(error) { answered() })
+		n.front().Router.StartRevoke(placementpb.Unchecked, l.lasting[i], func(f func()) { f() }, func(error) { answered() })
 		l.lasting = slices.Delete(l.lasting, i, i+1)
 		return
 	}

@@ -95,7 +95,7 @@ func TestNoKeyOutlivesItsLeaseAfterAMerge(t *testing.T) {
 		must(t, c.merge())
 		c.putLeased(t, "x", 1)
 		c.await(t, func(n *simNode, done func(error)) {
-			n.core.Router.Leasing().StartRevoke(placementpb.Unchecked, 1, func(f func()) { f() }, done)
+			n.core.Router.StartRevoke(placementpb.Unchecked, 1, func(f func()) { f() }, done)
 		})
 		must(t, c.pass(100*time.Millisecond))
 		if left, err := c.nodes[0].core.MVCC.Latest().Count(nil, nil); err != nil || left != want {

@@ -138,7 +138,7 @@ func (m *meter) measure() (b budget) {
 				m.node.front().Client.GrantLease("", 0, lease, 3600, func(_ *placementpb.LeaseAnswer, err error) { done(err) })
 			}),
 			leasedPut: m.requests(putOf(keyIn(0, "leased"), lease)),
-			revoke:    m.time(func(done func(error)) { m.node.front().Router.Leasing().StartRevoke(0, lease, inline, done) }),
+			revoke:    m.time(func(done func(error)) { m.node.front().Router.StartRevoke(0, lease, inline, done) }),
 			hotKey:    m.requests(slices.Repeat([]*mvcc.Request{putOf(keyIn(0, "hot"), 0)}, 24)...),
 		}
 	}

@@ -124,6 +124,6 @@ func (s session) Listed(context.Context) (*placementpb.LeaseListed, error) {
 
 func (s session) Revoke(_ context.Context, permit uint64, lease int64) error {
 	return cmp.Or(background.AwaitErr(s.t, guestTimeout, func(done func(error)) func() {
-		return s.front.Router.Leasing().StartRevoke(permit, lease, s.t.Group().Exec, done)
+		return s.front.Router.StartRevoke(permit, lease, s.t.Group().Exec, done)
 	}), errRevoked)
 }

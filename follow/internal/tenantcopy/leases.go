@@ -142,7 +142,7 @@ func (c *Copy) revoke(t *background.Task, ids []int64) error {
 	return inParallel(t, ids, func(t *background.Task, id int64) error {
 		err := c.permitted(t, func(closed *placementpb.Tenant, permit uint64) error {
 			return background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() {
-				return c.node.Router.Leasing().StartRevoke(permit, leaseowner.Mapping(closed).Stored(id), t.Group().Exec, done)
+				return c.node.Router.StartRevoke(permit, leaseowner.Mapping(closed).Stored(id), t.Group().Exec, done)
 			})
 		})
 		if errors.Is(err, mvcc.ErrLeaseNotFound) {

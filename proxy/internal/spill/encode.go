@@ -128,7 +128,7 @@ func (e *encoder) nested(field protowire.Number, m proto.Message) {
 
 func (e *encoder) rows(field protowire.Number, list ...*mvccpb.KeyValue) {
 	for _, kv := range list {
-		if e.source.file != nil && IsPlaceholder(kv) {
+		if IsPlaceholder(kv) {
 			e.flush()
 			e.out = append(e.out, e.source.blocks(runOf(kv))...)
 		} else {

@@ -134,7 +134,7 @@ func Bytes(message any) (bytes int) {
 func listBytes(list ...*mvccpb.KeyValue) (bytes int) {
 	for _, kv := range list {
 		if IsPlaceholder(kv) {
-			bytes += int(runOf(kv).bytes)
+			bytes += int(max(runOf(kv).bytes, 0))
 		}
 	}
 	return bytes
