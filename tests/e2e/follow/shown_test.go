@@ -18,7 +18,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup"
@@ -26,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -217,10 +217,12 @@ func (c losing) Invoke(ctx context.Context, method string, req, resp any, opts .
 	if !ok {
 		return c.ClientConn.Invoke(ctx, method, req, resp, opts...)
 	}
-	marks := txn.ProtoReflect().GetUnknown()
-	_, _, origins := protowire.ConsumeField(marks)
-	txn.ProtoReflect().SetUnknown(marks[:origins])
-	res, err := c.to.cluster.Nodes[0].Inside().Core().Router.Do(ctx, &mvcc.Request{Txn: txn, Permit: placementpb.Unchecked})
+	imported := importmark.Of(txn)
+	imported.SourceRevisions = false
+	for i := range imported.Puts {
+		imported.Puts[i].SourceRevision = 0
+	}
+	res, err := c.to.cluster.Nodes[0].Inside().Core().Router.Do(ctx, &mvcc.Request{Txn: txn, Import: imported, Permit: placementpb.Unchecked})
 	if err == nil {
 		proto.Merge(resp.(proto.Message), res.Txn)
 	}
