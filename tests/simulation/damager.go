@@ -202,7 +202,8 @@ var rowDamages = []struct {
 func (n *simNode) scrubAt(r *rangepb.RangeDescriptor, key []byte, shared bool) (found int, err error) {
 	scrubber := n.core.MVCC.Scrubber
 	resolved, _ := n.core.Ranges.Readers.Resolved(r.RangeId)
-	if _, found, err = scrubber.Step(key, r.End, resolved, nil); err != nil || !shared {
+	noPause := func() error { return nil }
+	if _, found, err = scrubber.Step(key, r.End, resolved, noPause); err != nil || !shared {
 		return found, err
 	}
 	strays, err := scrubber.Shared(func(key []byte) int64 {
@@ -210,7 +211,7 @@ func (n *simNode) scrubAt(r *rangepb.RangeDescriptor, key []byte, shared bool) (
 			return 0
 		}
 		return resolved
-	}, nil)
+	}, noPause)
 	return found + strays, err
 }
 
