@@ -10,8 +10,8 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 )
 
-// DefaultAuditRotationJSON keeps the audit log at about 1 GiB.
-const DefaultAuditRotationJSON = `{"maxsize": 100, "maxbackups": 10}`
+// defaultAuditRotation keeps the audit log at about 1 GiB.
+const defaultAuditRotation = `{"maxsize": 100, "maxbackups": 10}`
 
 // Audit configures the audit log.
 type Audit struct {
@@ -23,15 +23,16 @@ type Audit struct {
 	RotationJSON string
 }
 
-var auditOptions = []option{
-	protective(optional(pathOption("audit-log-path", "file for an audit log of writes and administration, in JSON lines; - for stdout",
-		func(c *Config) *string { return &c.Audit.Path }))),
-	boolOption("audit-log-reads", "add reads and watches to the audit log", func(c *Config) *bool { return &c.Audit.Reads }),
-	textOption("audit-log-rotation-config-json", "rotation of the audit log; maxsize is in MiB, maxage in days",
-		func(c *Config) *string { return &c.Audit.RotationJSON }, func(text string) error {
-			_, err := Audit{RotationJSON: text}.File()
-			return err
-		}),
+func (c *Config) auditOptions() []option {
+	return []option{
+		protective(optional(pathOption("audit-log-path", "file for an audit log of writes and administration, in JSON lines; - for stdout", &c.Audit.Path))),
+		boolOption("audit-log-reads", "add reads and watches to the audit log", &c.Audit.Reads),
+		textOption("audit-log-rotation-config-json", "rotation of the audit log; maxsize is in MiB, maxage in days",
+			&c.Audit.RotationJSON, func(text string) error {
+				_, err := Audit{RotationJSON: text}.File()
+				return err
+			}).byDefault(defaultAuditRotation),
+	}
 }
 
 // File returns a writer that rotates the log. It opens nothing. An unknown setting is an error,

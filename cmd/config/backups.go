@@ -28,45 +28,44 @@ type BackupConfig struct {
 }
 
 // The node checks the URLs at every start. An error from here would quote a password in one.
-var backupOptions = []option{
-	protective(optional(listOption("backup-allowed-urls", "buckets and directories in which the setting backup-url may lie (default: any bucket, no directory)",
-		func(c *Config) *[]string { return &c.Backups.AllowedURLs }, anyList))),
-	optional(textOption("restore-from", "start a new cluster from the newest backup at this s3:// URL or directory; ignored on restarts and joins",
-		func(c *Config) *string { return &c.Backups.RestoreFrom }, checkNotBlank)),
-	boolOption("allow-exposed-keys", "with --restore-from or --force-new-cluster, and in snapshots, accept that users might read keys that they never had access to",
-		func(c *Config) *bool { return &c.Backups.AllowExposedKeys }),
-	boolOption("restore-allow-empty", "start an empty cluster if --restore-from has no backup",
-		func(c *Config) *bool { return &c.Backups.RestoreAllowEmpty }),
-	optional(pathOption("restore-identity-file", "age identity file that decrypts the backup",
-		func(c *Config) *string { return &c.Backups.RestoreIdentityFile })),
-	optional(textOption("restore-backup", "ID of the backup to restore, if several clusters have written to the location",
-		func(c *Config) *string { return &c.Backups.RestoreBackup }, checkNotBlank)),
-	integerOption("restore-revision", "revision to restore; 0 for the newest",
-		func(c *Config) *int64 { return &c.Backups.RestoreRevision }, 0, maxRestoreRevision),
-	optional(textOption("restore-ignore-newest", "name of the newest backup file, to confirm that --restore-backup or --restore-revision discards a later cluster's data",
-		func(c *Config) *string { return &c.Backups.RestoreIgnoreNewest }, checkNotBlank)),
-	{
-		name: "restore-bump-revision", usage: "added to the restored revision, so that watchers list again; auto never repeats a revision, and 0 keeps the history",
-		kind: numberOrText, highest: maxRestoreRevision,
-		get: func(c *Config) string {
-			if c.Backups.RestoreBump == nil {
-				return "auto"
-			}
-			return strconv.FormatUint(*c.Backups.RestoreBump, 10)
-		},
-		set: func(c *Config, text string) error {
-			if text == "auto" {
-				c.Backups.RestoreBump = nil
+func (c *Config) backupOptions() []option {
+	return []option{
+		protective(optional(listOption("backup-allowed-urls", "buckets and directories in which the setting backup-url may lie (default: any bucket, no directory)",
+			&c.Backups.AllowedURLs, anyList))),
+		optional(textOption("restore-from", "start a new cluster from the newest backup at this s3:// URL or directory; ignored on restarts and joins",
+			&c.Backups.RestoreFrom, checkNotBlank)),
+		boolOption("allow-exposed-keys", "with --restore-from or --force-new-cluster, and in snapshots, accept that users might read keys that they never had access to",
+			&c.Backups.AllowExposedKeys),
+		boolOption("restore-allow-empty", "start an empty cluster if --restore-from has no backup", &c.Backups.RestoreAllowEmpty),
+		optional(pathOption("restore-identity-file", "age identity file that decrypts the backup", &c.Backups.RestoreIdentityFile)),
+		optional(textOption("restore-backup", "ID of the backup to restore, if several clusters have written to the location",
+			&c.Backups.RestoreBackup, checkNotBlank)),
+		integerOption("restore-revision", "revision to restore; 0 for the newest", &c.Backups.RestoreRevision, 0, maxRestoreRevision),
+		optional(textOption("restore-ignore-newest", "name of the newest backup file, to confirm that --restore-backup or --restore-revision discards a later cluster's data",
+			&c.Backups.RestoreIgnoreNewest, checkNotBlank)),
+		{
+			name: "restore-bump-revision", usage: "added to the restored revision, so that watchers list again; auto never repeats a revision, and 0 keeps the history",
+			kind: numberOrText, highest: maxRestoreRevision,
+			get: func() string {
+				if c.Backups.RestoreBump == nil {
+					return "auto"
+				}
+				return strconv.FormatUint(*c.Backups.RestoreBump, 10)
+			},
+			set: func(text string) error {
+				if text == "auto" {
+					c.Backups.RestoreBump = nil
+					return nil
+				}
+				n, ok := parseInteger(text)
+				if !ok || n < 0 || n > maxRestoreRevision {
+					return fmt.Errorf("must be auto, or a whole number from 0 to %d", int64(maxRestoreRevision))
+				}
+				c.Backups.RestoreBump = new(uint64(n))
 				return nil
-			}
-			n, ok := parseInteger(text)
-			if !ok || n < 0 || n > maxRestoreRevision {
-				return fmt.Errorf("must be auto, or a whole number from 0 to %d", int64(maxRestoreRevision))
-			}
-			c.Backups.RestoreBump = new(uint64(n))
-			return nil
+			},
 		},
-	},
+	}
 }
 
 const maxRestoreRevision = 1 << 62

@@ -23,47 +23,39 @@ type Discovery struct {
 	User, Password string
 }
 
-func (d *Discovery) ensureDefaults() {
-	setDefault(&d.DialTimeout, 2*time.Second)
-	setDefault(&d.RequestTimeout, 5*time.Second)
-	setDefault(&d.KeepAliveTime, 2*time.Second)
-	setDefault(&d.KeepAliveTimeout, 6*time.Second)
-}
-
 // Enabled reports whether the initial members are discovered.
 func (d *Discovery) Enabled() bool { return d.SRV != "" || len(d.Endpoints) > 0 }
 
-var joinOptions = []option{
-	optional(urlsOption("join", "peer URLs to ask at a start without data: join their cluster, or bootstrap one if none of them has one",
-		func(c *Config) *[]url.URL { return &c.Join }, canAdvertise)),
-	boolOption("accept-joins", "let nodes with --join and the same --initial-cluster-token add or replace themselves",
-		func(c *Config) *bool { return &c.AcceptJoins }),
-	discoveryText("srv", "domain whose DNS SRV records list the initial members", func(d *Discovery) *string { return &d.SRV }),
-	discoveryText("srv-name", "suffix of the SRV service names", func(d *Discovery) *string { return &d.SRVName }),
-	optional(listOption("discovery-endpoints", "client endpoints of an etcd or Hawser cluster at which the initial members register",
-		func(c *Config) *[]string { return &c.Discovery.Endpoints }, anyList)),
-	discoveryText("token", "name of the new cluster at the discovery service", func(d *Discovery) *string { return &d.Token }),
-	discoveryTimeout("dial-timeout", "timeout for connecting to the discovery service", func(d *Discovery) *time.Duration { return &d.DialTimeout }),
-	discoveryTimeout("request-timeout", "timeout of a request to the discovery service", func(d *Discovery) *time.Duration { return &d.RequestTimeout }),
-	discoveryTimeout("keepalive-time", "idle time before the discovery service is pinged", func(d *Discovery) *time.Duration { return &d.KeepAliveTime }),
-	discoveryTimeout("keepalive-timeout", "time to wait for the reply to that ping", func(d *Discovery) *time.Duration { return &d.KeepAliveTimeout }),
-	inverted(boolOption("discovery-insecure-transport", "allow a connection to the discovery service without TLS",
-		func(c *Config) *bool { return &c.Discovery.SecureTransport })),
-	boolOption("discovery-insecure-skip-tls-verify", "do not verify the certificate of the discovery service",
-		func(c *Config) *bool { return &c.Discovery.SkipTLSVerify }),
-	discoveryText("cert", "client certificate file for the discovery service", func(d *Discovery) *string { return &d.Cert }),
-	discoveryText("key", "key file of that certificate", func(d *Discovery) *string { return &d.Key }),
-	discoveryText("cacert", "CA file that verifies the discovery service", func(d *Discovery) *string { return &d.CACert }),
-	discoveryText("user", "NAME[:PASSWORD] for the discovery service", func(d *Discovery) *string { return &d.User }),
-	discoveryText("password", "password of --discovery-user", func(d *Discovery) *string { return &d.Password }),
+func (c *Config) joinOptions() []option {
+	return []option{
+		optional(urlsOption("join", "peer URLs to ask at a start without data: join their cluster, or bootstrap one if none of them has one",
+			&c.Join, canAdvertise)),
+		boolOption("accept-joins", "let nodes with --join and the same --initial-cluster-token add or replace themselves", &c.AcceptJoins),
+		discoveryText("srv", "domain whose DNS SRV records list the initial members", &c.Discovery.SRV),
+		discoveryText("srv-name", "suffix of the SRV service names", &c.Discovery.SRVName),
+		optional(listOption("discovery-endpoints", "client endpoints of an etcd or Hawser cluster at which the initial members register",
+			&c.Discovery.Endpoints, anyList)),
+		discoveryText("token", "name of the new cluster at the discovery service", &c.Discovery.Token),
+		discoveryTimeout("dial-timeout", "timeout for connecting to the discovery service", &c.Discovery.DialTimeout, 2*time.Second),
+		discoveryTimeout("request-timeout", "timeout of a request to the discovery service", &c.Discovery.RequestTimeout, 5*time.Second),
+		discoveryTimeout("keepalive-time", "idle time before the discovery service is pinged", &c.Discovery.KeepAliveTime, 2*time.Second),
+		discoveryTimeout("keepalive-timeout", "time to wait for the reply to that ping", &c.Discovery.KeepAliveTimeout, 6*time.Second),
+		inverted(boolOption("discovery-insecure-transport", "allow a connection to the discovery service without TLS", &c.Discovery.SecureTransport)),
+		boolOption("discovery-insecure-skip-tls-verify", "do not verify the certificate of the discovery service", &c.Discovery.SkipTLSVerify),
+		discoveryText("cert", "client certificate file for the discovery service", &c.Discovery.Cert),
+		discoveryText("key", "key file of that certificate", &c.Discovery.Key),
+		discoveryText("cacert", "CA file that verifies the discovery service", &c.Discovery.CACert),
+		discoveryText("user", "NAME[:PASSWORD] for the discovery service", &c.Discovery.User),
+		discoveryText("password", "password of --discovery-user", &c.Discovery.Password),
+	}
 }
 
-func discoveryText(name, usage string, field func(*Discovery) *string) option {
-	return optional(textOption("discovery-"+name, usage, func(c *Config) *string { return field(&c.Discovery) }, anyValue))
+func discoveryText(name, usage string, field *string) option {
+	return optional(textOption("discovery-"+name, usage, field, anyValue))
 }
 
-func discoveryTimeout(name, usage string, field func(*Discovery) *time.Duration) option {
-	return clamped(durationOption("discovery-"+name, usage, func(c *Config) *time.Duration { return field(&c.Discovery) }, time.Millisecond, maxInterval))
+func discoveryTimeout(name, usage string, field *time.Duration, byDefault time.Duration) option {
+	return clamped(durationOption("discovery-"+name, usage, field, time.Millisecond, maxInterval).byDefault(byDefault))
 }
 
 var errDefaultToken = errors.New("--join and --accept-joins need an --initial-cluster-token of your own: " +

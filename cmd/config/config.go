@@ -25,38 +25,20 @@ import (
 // etcd.
 const Disabled time.Duration = -1
 
-// Defaults, those of etcd 3.7 unless a comment says otherwise.
+// Defaults that more than their option needs. They are those of etcd 3.7, except DefaultMaxResponseBytes.
 const (
-	DefaultName                        = "default"
-	DefaultClientURL                   = "http://localhost:2379"
-	DefaultPeerURL                     = "http://localhost:2380"
-	DefaultClusterToken                = "etcd-cluster"
-	DefaultHeartbeatInterval           = 100 * time.Millisecond
-	DefaultElectionTimeout             = time.Second
-	DefaultMaxTxnOps                   = 128
-	DefaultMaxRequestBytes             = 1536 << 10
-	DefaultMaxResponseBytes            = 2 << 30 // not etcd's
-	DefaultGRPCKeepAliveMinTime        = 5 * time.Second
-	DefaultGRPCKeepAliveInterval       = 2 * time.Hour
-	DefaultGRPCKeepAliveTimeout        = 20 * time.Second
-	DefaultCompactionBatchLimit        = 1000
-	DefaultCompactionSleepInterval     = 10 * time.Millisecond
-	defaultScrubInterval               = 24 * time.Hour
-	DefaultWatchProgressNotifyInterval = 10 * time.Minute
-	DefaultWarningUnaryRequestDuration = 300 * time.Millisecond
-	DefaultAuthToken                   = "simple"
-	DefaultAuthTokenTTLSeconds         = 300
-	DefaultBcryptCost                  = 10
-	DefaultLogRotationJSON             = `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`
-	DefaultTLSMinVersion               = "TLS1.2"
+	DefaultName                 = "default"
+	DefaultClientURL            = "http://localhost:2379"
+	DefaultPeerURL              = "http://localhost:2380"
+	DefaultClusterToken         = "etcd-cluster"
+	DefaultMaxResponseBytes     = 2 << 30
+	DefaultGRPCKeepAliveTimeout = 20 * time.Second
+	DefaultBcryptCost           = 10
 
 	// DefaultMaxConcurrentStreams bounds the streams of one connection. etcd
 	// has no bound; a client that opens streams without end then takes the
 	// server's memory. 16,384 is above what one Kubernetes API server opens.
 	DefaultMaxConcurrentStreams = 16384
-
-	// DefaultSnapshotRateBytes has no counterpart in etcd.
-	DefaultSnapshotRateBytes = 96 << 20
 )
 
 // DefaultShards leaves one core to requests and the network, because workers that compete with them
@@ -298,63 +280,21 @@ type Config struct {
 
 // EnsureDefaults fills in every field that is zero.
 func (c *Config) EnsureDefaults() {
-	setDefault(&c.Name, DefaultName)
-	setDefault(&c.DataDir, c.Name+".hawser")
-	if len(c.ListenClientURLs) == 0 {
-		c.ListenClientURLs = mustParseURLs(DefaultClientURL)
+	for _, o := range c.options() {
+		if o.fallback != "" && o.isZero() {
+			if err := o.set(o.fallback); err != nil {
+				panic(fmt.Sprintf("config: default of --%s: %v", o.name, err))
+			}
+		}
 	}
+	// These depend on other fields.
+	setDefault(&c.DataDir, c.Name+".hawser")
 	if len(c.AdvertiseClientURLs) == 0 && firstWildcard(c.ListenClientURLs) == nil {
 		c.AdvertiseClientURLs = c.ListenClientURLs
-	}
-	if len(c.ListenPeerURLs) == 0 {
-		c.ListenPeerURLs = mustParseURLs(DefaultPeerURL)
-	}
-	if len(c.InitialAdvertisePeerURLs) == 0 {
-		c.InitialAdvertisePeerURLs = mustParseURLs(DefaultPeerURL)
 	}
 	if c.InitialCluster == "" {
 		c.InitialCluster = formatCluster(c.Name, c.InitialAdvertisePeerURLs)
 	}
-	setDefault(&c.InitialClusterState, ClusterNew)
-	setDefault(&c.InitialClusterToken, DefaultClusterToken)
-	c.Discovery.ensureDefaults()
-	setDefault(&c.MaxLearners, DefaultMaxLearners)
-	setDefault(&c.SnapshotRateBytes, DefaultSnapshotRateBytes)
-	setDefault(&c.TLSMinVersion, DefaultTLSMinVersion)
-	setDefault(&c.SelfSignedCertYears, 1)
-	setDefault(&c.HeartbeatInterval, DefaultHeartbeatInterval)
-	setDefault(&c.ElectionTimeout, DefaultElectionTimeout)
-	setDefault(&c.Shards, DefaultShards())
-	setDefault(&c.MaxTxnOps, DefaultMaxTxnOps)
-	setDefault(&c.MaxRequestBytes, DefaultMaxRequestBytes)
-	setDefault(&c.MaxConcurrentStreams, DefaultMaxConcurrentStreams)
-	setDefault(&c.GRPCKeepAliveMinTime, DefaultGRPCKeepAliveMinTime)
-	setDefault(&c.GRPCKeepAliveInterval, DefaultGRPCKeepAliveInterval)
-	setDefault(&c.GRPCKeepAliveTimeout, DefaultGRPCKeepAliveTimeout)
-	setDefault(&c.AutoCompactionMode, Periodic)
-	setDefault(&c.CompactionBatchLimit, DefaultCompactionBatchLimit)
-	setDefault(&c.CompactionSleepInterval, DefaultCompactionSleepInterval)
-	setDefault(&c.ScrubInterval, defaultScrubInterval)
-	setDefault(&c.WatchProgressNotifyInterval, DefaultWatchProgressNotifyInterval)
-	setDefault(&c.AuthToken, DefaultAuthToken)
-	setDefault(&c.AuthTokenTTLSeconds, DefaultAuthTokenTTLSeconds)
-	setDefault(&c.BcryptCost, DefaultBcryptCost)
-	setDefault(&c.LogLevel, "info")
-	setDefault(&c.LogFormat, "json")
-	if len(c.LogOutputs) == 0 {
-		c.LogOutputs = []string{"default"}
-	}
-	for _, list := range []*[]string{&c.CORS, &c.HostWhitelist} {
-		if len(*list) == 0 {
-			*list = []string{"*"}
-		}
-	}
-	setDefault(&c.LogRotationJSON, DefaultLogRotationJSON)
-	setDefault(&c.Metrics, "basic")
-	setDefault(&c.Audit.RotationJSON, DefaultAuditRotationJSON)
-	setDefault(&c.Tracing.Address, DefaultTracingAddress)
-	setDefault(&c.Tracing.ServiceName, DefaultTracingServiceName)
-	setDefault(&c.WarningUnaryRequestDuration, DefaultWarningUnaryRequestDuration)
 }
 
 func setDefault[T comparable](field *T, value T) {

@@ -80,8 +80,8 @@ func TestEtcdsDefaultsGivenExplicitlyAskForNothing(t *testing.T) {
 			t.Errorf("all from %s: warnings %q, error %v", source, warnings, err)
 		}
 		for _, o := range options {
-			if o.get(&c) != o.get(&want) {
-				t.Errorf("all from %s: --%s=%s, want Hawser's default %s", source, o.name, o.get(&c), o.get(&want))
+			if c.option(o.name).get() != want.option(o.name).get() {
+				t.Errorf("all from %s: --%s=%s, want Hawser's default %s", source, o.name, c.option(o.name).get(), want.option(o.name).get())
 			}
 		}
 	}

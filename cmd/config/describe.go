@@ -15,11 +15,11 @@ var secretOptions = map[string]bool{
 // Describe returns the effective value of every option, one a line, without secrets.
 func (c *Config) Describe() string {
 	var text strings.Builder
-	for _, o := range options {
+	for _, o := range c.options() {
 		if secretOptions[o.name] {
 			fmt.Fprintf(&text, "--%s (redacted)\n", o.name)
 		} else {
-			fmt.Fprintf(&text, "--%s=%q\n", o.name, o.get(c))
+			fmt.Fprintf(&text, "--%s=%q\n", o.name, o.get())
 		}
 	}
 	return text.String()

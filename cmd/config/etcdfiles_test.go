@@ -31,8 +31,8 @@ func (want outcome) check(t *testing.T, c Config, warnings []string, err error) 
 	}
 	for _, pair := range strings.Fields(want.values) {
 		name, value, _ := strings.Cut(pair, "=")
-		if o, _ := findOption(name); o.get(&c) != value {
-			t.Errorf("%q: %s is %s, want %s", want.input, name, o.get(&c), value)
+		if o, _ := findOption(name); c.option(o.name).get() != value {
+			t.Errorf("%q: %s is %s, want %s", want.input, name, c.option(o.name).get(), value)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func (l *loader) apply(lookup func(name string, k kind) (setting, bool)) {
 			l.foreign(o, s.label(o.name), s.text)
 		}
 	}
-	for _, o := range options {
+	for _, o := range l.config.options() {
 		if s, ok := lookup(o.name, o.kind); ok {
 			l.checkLineEnding(s)
 			if err := l.set(o, s.label(o.name), s.text); err != nil {
@@ -95,12 +95,12 @@ func (l *loader) set(o option, label, text string) error {
 		}
 		return nil
 	}
-	err := o.set(&l.config, text)
+	err := o.set(text)
 	if err == nil || o.substitute == nil {
 		return err
 	}
 	other := o.substitute(text)
-	if other == "" || o.set(&l.config, other) != nil {
+	if other == "" || o.set(other) != nil {
 		return err
 	}
 	l.warnf("%s: %v; using %s", label, err, other)
@@ -121,8 +121,7 @@ func (l *loader) foreign(o foreignOption, label, text string) {
 		if !fixed {
 			value = text
 		}
-		successor, _ := findOption(name)
-		if err := l.set(successor, label, value); err != nil {
+		if err := l.set(l.config.option(name), label, value); err != nil {
 			l.warnf("%s is ignored: %v", label, err)
 		} else {
 			l.warnf("%s: this is an old name; use --%s", label, o.successor)

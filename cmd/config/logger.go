@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -45,17 +46,12 @@ func (c *Config) NewLogger() (lg *zap.Logger, sync func(), err error) {
 }
 
 // logLevelOption accepts every spelling that zap does.
-func logLevelOption() option {
-	return option{
-		name: "log-level", usage: "debug, info, warn, error, panic or fatal",
-		get: func(c *Config) string { return c.LogLevel },
-		set: func(c *Config, text string) error {
-			level, err := zapcore.ParseLevel(text)
-			if err != nil {
-				return errors.New("must be one of debug, info, warn, error, panic, fatal")
-			}
-			c.LogLevel = level.String()
-			return nil
-		},
-	}
+func (c *Config) logLevelOption() option {
+	return fieldOption("log-level", "debug, info, warn, error, panic or fatal", anyText, &c.LogLevel, strings.Clone, func(text string) (string, error) {
+		level, err := zapcore.ParseLevel(text)
+		if err != nil {
+			return "", errors.New("must be one of debug, info, warn, error, panic, fatal")
+		}
+		return level.String(), nil
+	})
 }

@@ -12,8 +12,6 @@ import (
 const (
 	// ReplicasAuto is --replicas=auto, the default: the number follows the cluster's size.
 	ReplicasAuto = 0
-	// DefaultMaxLearners is etcd's.
-	DefaultMaxLearners = 1
 	// NoLearners is --max-learners=0. A zero field would mean the default.
 	NoLearners = -1
 )
@@ -21,21 +19,20 @@ const (
 // LearnerLimit returns how many learner members the cluster may have at once.
 func (c *Config) LearnerLimit() int { return max(c.MaxLearners, 0) }
 
-func replicasOption() option {
-	o := integerOption("replicas", "replicas per range in a new cluster: auto (one per member, at most 5) or a number",
-		func(c *Config) *int { return &c.Replicas }, 1, maxReplicas)
+func (c *Config) replicasOption() option {
+	o := integerOption("replicas", "replicas per range in a new cluster: auto (one per member, at most 5) or a number", &c.Replicas, 1, maxReplicas)
 	o.kind = numberOrText
 	get, set := o.get, o.set
-	o.get = func(c *Config) string {
+	o.get = func() string {
 		if c.Replicas == ReplicasAuto {
 			return "auto"
 		}
-		return get(c)
+		return get()
 	}
-	o.set = func(c *Config, text string) error {
+	o.set = func(text string) error {
 		if text == "auto" {
 			c.Replicas = ReplicasAuto
-		} else if err := set(c, text); err != nil {
+		} else if err := set(text); err != nil {
 			return fmt.Errorf("%w, or auto", err)
 		}
 		return nil
@@ -53,12 +50,12 @@ func checkZone(zone string) error {
 	return nil
 }
 
-func maxLearnersOption() option {
-	o := integerOption("max-learners", "maximum number of learner members", func(c *Config) *int { return &c.MaxLearners }, 0, math.MaxInt)
+func (c *Config) maxLearnersOption() option {
+	o := integerOption("max-learners", "maximum number of learner members", &c.MaxLearners, 0, math.MaxInt)
 	set := o.set
-	o.get = func(c *Config) string { return strconv.Itoa(c.LearnerLimit()) }
-	o.set = func(c *Config, text string) error {
-		err := set(c, text)
+	o.get = func() string { return strconv.Itoa(c.LearnerLimit()) }
+	o.set = func(text string) error {
+		err := set(text)
 		if err == nil && c.MaxLearners == 0 {
 			c.MaxLearners = NoLearners
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,146 +19,170 @@ type group struct {
 	options []option
 }
 
-var groups = []group{
-	{"Member", memberOptions}, {"Cluster", clusterOptions}, {"Joining and discovery", joinOptions},
-	{"Storage", storageOptions}, {"Client requests", requestOptions},
-	{"TLS", tlsOptions}, {"Authentication and HTTP access", accessOptions}, {"Logging and monitoring", monitoringOptions},
-	{"Backups", backupOptions}, {"Audit log", auditOptions}, {"Tracing", tracingOptions}, {"Unsafe", unsafeOptions},
-	{"Accepting risks", riskOptions},
+// groups returns every flag that has an effect, on the fields of c.
+func (c *Config) groups() []group {
+	return []group{
+		{"Member", c.memberOptions()}, {"Cluster", c.clusterOptions()}, {"Joining and discovery", c.joinOptions()},
+		{"Storage", c.storageOptions()}, {"Client requests", c.requestOptions()},
+		{"TLS", c.tlsOptions()}, {"Authentication and HTTP access", c.accessOptions()}, {"Logging and monitoring", c.monitoringOptions()},
+		{"Backups", c.backupOptions()}, {"Audit log", c.auditOptions()}, {"Tracing", c.tracingOptions()}, {"Unsafe", c.unsafeOptions()},
+		{"Accepting risks", c.riskOptions()},
+	}
 }
 
-// options is every flag that has an effect.
-var options = func() (all []option) {
-	for _, g := range groups {
+func (c *Config) options() (all []option) {
+	for _, g := range c.groups() {
 		all = append(all, g.options...)
 	}
 	return all
-}()
-
-var memberOptions = []option{
-	textOption("name", "name of this member", func(c *Config) *string { return &c.Name }, checkName),
-	pathOption("data-dir", "data directory (default NAME.hawser)", func(c *Config) *string { return &c.DataDir }),
-	required(urlsOption("listen-client-urls", "URLs to listen on for clients: http(s)://IP:PORT or unix(s):///PATH",
-		func(c *Config) *[]url.URL { return &c.ListenClientURLs }, canListen)),
-	urlsOption("advertise-client-urls", "client URLs to publish in the member list (default: --listen-client-urls)",
-		func(c *Config) *[]url.URL { return &c.AdvertiseClientURLs }, canAdvertise),
-	optional(urlsOption("listen-client-http-urls", "URLs to serve HTTP on; the client URLs then serve only gRPC",
-		func(c *Config) *[]url.URL { return &c.ListenClientHTTPURLs }, canListen)),
-	urlsOption("listen-peer-urls", "URLs to listen on for other members",
-		func(c *Config) *[]url.URL { return &c.ListenPeerURLs }, canListen),
-	boolOption("accept-proxies", "admit proxies that have no peer certificate, and open the peer port of a single node", func(c *Config) *bool { return &c.AcceptProxies }),
-	boolOption("socket-reuse-port", "set SO_REUSEPORT on listeners", func(c *Config) *bool { return &c.SocketOpts.ReusePort }),
-	boolOption("socket-reuse-address", "set SO_REUSEADDR on listeners", func(c *Config) *bool { return &c.SocketOpts.ReuseAddress }),
 }
 
-var clusterOptions = []option{
-	urlsOption("initial-advertise-peer-urls", "URLs at which other members reach this one",
-		func(c *Config) *[]url.URL { return &c.InitialAdvertisePeerURLs }, canAdvertise),
-	textOption("initial-cluster", "members for the first start, NAME=URL[,...] (default: this member alone)",
-		func(c *Config) *string { return &c.InitialCluster }, checkNotBlank),
-	textOption("initial-cluster-state", "new to bootstrap a cluster, existing if it already runs",
-		func(c *Config) *string { return &c.InitialClusterState }, oneOf(ClusterNew, ClusterExisting)),
-	textOption("initial-cluster-token", "distinguishes clusters that are bootstrapped with the same settings",
-		func(c *Config) *string { return &c.InitialClusterToken }, checkNotBlank),
-	replicasOption(),
-	textOption("zone", "failure domain of this member; the replicas of a range are spread over zones",
-		func(c *Config) *string { return &c.Zone }, checkZone),
-	inverted(boolOption("strict-reconfig-check", "reject membership changes that would lose quorum", func(c *Config) *bool { return &c.NoStrictReconfigCheck })),
-	maxLearnersOption(),
-	millisecondsOption("heartbeat-interval", "Raft heartbeat interval in milliseconds",
-		func(c *Config) *time.Duration { return &c.HeartbeatInterval }, time.Millisecond, 10*time.Second),
-	millisecondsOption("election-timeout", "Raft election timeout in milliseconds, at least 5 heartbeats",
-		func(c *Config) *time.Duration { return &c.ElectionTimeout }, time.Millisecond, maxElectionTimeout),
-	inBytes(integerOption("snapshot-rate-bytes", "bytes per second for all Raft snapshots that this member sends",
-		func(c *Config) *int64 { return &c.SnapshotRateBytes }, 1<<16, 1<<40)),
+// option returns the option of a name that exists.
+func (c *Config) option(name string) option {
+	all := c.options()
+	return all[slices.IndexFunc(all, func(o option) bool { return o.name == name })]
 }
 
-var storageOptions = []option{
-	inBytes(quotaOption()),
-	integerOption("shards", "workers that run the ranges (default: cores minus one, from 1 to 16)",
-		func(c *Config) *int { return &c.Shards }, 1, maxShards),
-	inBytes(automaticOption("engine-cache-bytes", "memory for the block cache and memtables, in bytes (default: by load and memory limit)",
-		func(c *Config) *int64 { return &c.EngineCacheBytes }, minEngineBytes, maxEngineCacheBytes)),
-	inBytes(automaticOption("engine-memtable-bytes", "memtable size in bytes, at most half of --engine-cache-bytes (default: by store size and memory limit)",
-		func(c *Config) *int64 { return &c.EngineMemTableBytes }, minEngineBytes, maxMemTableBytes)),
-	textOption("auto-compaction-mode", "unit of the retention: periodic (time) or revision (count)",
-		func(c *Config) *string { return (*string)(&c.AutoCompactionMode) }, oneOf(string(Periodic), string(Revision))),
-	{
-		name: "auto-compaction-retention", usage: "history to keep: hours, a duration such as 30m, or revisions; 0 disables auto-compaction",
-		kind: numberOrText, get: formatRetention, set: parseRetention, substitute: durationAsRevisions,
-	},
-	clamped(integerOption("compaction-batch-limit", "revisions to delete in one compaction batch",
-		func(c *Config) *int { return &c.CompactionBatchLimit }, 1, math.MaxInt32)),
-	clamped(switchableDurationOption("compaction-sleep-interval", "minimum pause between compaction batches; 0 for none",
-		func(c *Config) *time.Duration { return &c.CompactionSleepInterval }, time.Microsecond, time.Hour)),
-	switchableDurationOption("scrub-interval", "time between two background checks of all data; 0 disables them",
-		func(c *Config) *time.Duration { return &c.ScrubInterval }, 100*time.Millisecond, maxInterval),
+// defaults has every default, and options are its options. Neither may be set.
+var (
+	defaults = new(Config)
+	options  = func() []option {
+		defaults.EnsureDefaults()
+		return defaults.options()
+	}()
+)
+
+func (c *Config) memberOptions() []option {
+	return []option{
+		textOption("name", "name of this member", &c.Name, checkName).byDefault(DefaultName),
+		pathOption("data-dir", "data directory (default NAME.hawser)", &c.DataDir),
+		required(urlsOption("listen-client-urls", "URLs to listen on for clients: http(s)://IP:PORT or unix(s):///PATH",
+			&c.ListenClientURLs, canListen).byDefault(DefaultClientURL)),
+		urlsOption("advertise-client-urls", "client URLs to publish in the member list (default: --listen-client-urls)",
+			&c.AdvertiseClientURLs, canAdvertise),
+		optional(urlsOption("listen-client-http-urls", "URLs to serve HTTP on; the client URLs then serve only gRPC", &c.ListenClientHTTPURLs, canListen)),
+		urlsOption("listen-peer-urls", "URLs to listen on for other members", &c.ListenPeerURLs, canListen).byDefault(DefaultPeerURL),
+		boolOption("accept-proxies", "admit proxies that have no peer certificate, and open the peer port of a single node", &c.AcceptProxies),
+		boolOption("socket-reuse-port", "set SO_REUSEPORT on listeners", &c.SocketOpts.ReusePort),
+		boolOption("socket-reuse-address", "set SO_REUSEADDR on listeners", &c.SocketOpts.ReuseAddress),
+	}
 }
 
-var requestOptions = []option{
-	clamped(integerOption("max-txn-ops", "maximum number of operations in a transaction",
-		func(c *Config) *int { return &c.MaxTxnOps }, 1, maxTxnOpsLimit)),
-	inBytes(clamped(integerOption("max-request-bytes", "maximum request size in bytes",
-		func(c *Config) *int { return &c.MaxRequestBytes }, 1, maxRequestBytesLimit))),
-	inBytes(automaticOption("memory-limit-bytes", "resident memory to stay below, in bytes (default: the limit of the cgroup or the machine)",
-		func(c *Config) *int64 { return &c.MemoryLimitBytes }, 256<<20, 1<<50)),
-	inBytes(automaticOption("max-response-bytes", "memory for all large responses in bytes (default: by memory limit, at most 2 GiB)",
-		func(c *Config) *int64 { return &c.MaxResponseBytes }, 16<<20, 1<<40)),
-	clamped(integerOption("max-concurrent-streams", "maximum number of gRPC streams per connection",
-		func(c *Config) *uint32 { return &c.MaxConcurrentStreams }, 1, math.MaxUint32)),
-	clamped(durationOption("grpc-keepalive-min-time", "minimum interval between a client's pings",
-		func(c *Config) *time.Duration { return &c.GRPCKeepAliveMinTime }, time.Nanosecond, maxInterval)),
-	clamped(switchableDurationOption("grpc-keepalive-interval", "idle time before the server pings a client; 0 disables pings",
-		func(c *Config) *time.Duration { return &c.GRPCKeepAliveInterval }, time.Second, maxInterval)),
-	clamped(switchableDurationOption("grpc-keepalive-timeout", "time to wait for a ping reply before closing; 0 for gRPC's default",
-		func(c *Config) *time.Duration { return &c.GRPCKeepAliveTimeout }, time.Millisecond, maxInterval)),
-	clamped(durationOption("watch-progress-notify-interval", "interval between progress notifications on an idle watch",
-		func(c *Config) *time.Duration { return &c.WatchProgressNotifyInterval }, 10*time.Millisecond, maxInterval)),
-	clamped(switchableDurationOption("corrupt-check-time", "pause between two full-speed checks of all replicas, beside the scrub; 0 for none",
-		func(c *Config) *time.Duration { return &c.CorruptCheckTime }, time.Millisecond, maxInterval)),
-	inverted(boolOption("enable-grpc-gateway", "serve the API as JSON over HTTP under /v3/", func(c *Config) *bool { return &c.NoGRPCGateway })),
+func (c *Config) clusterOptions() []option {
+	return []option{
+		urlsOption("initial-advertise-peer-urls", "URLs at which other members reach this one",
+			&c.InitialAdvertisePeerURLs, canAdvertise).byDefault(DefaultPeerURL),
+		textOption("initial-cluster", "members for the first start, NAME=URL[,...] (default: this member alone)", &c.InitialCluster, checkNotBlank),
+		textOption("initial-cluster-state", "new to bootstrap a cluster, existing if it already runs",
+			&c.InitialClusterState, oneOf(ClusterNew, ClusterExisting)).byDefault(ClusterNew),
+		textOption("initial-cluster-token", "distinguishes clusters that are bootstrapped with the same settings",
+			&c.InitialClusterToken, checkNotBlank).byDefault(DefaultClusterToken),
+		c.replicasOption(),
+		textOption("zone", "failure domain of this member; the replicas of a range are spread over zones", &c.Zone, checkZone),
+		inverted(boolOption("strict-reconfig-check", "reject membership changes that would lose quorum", &c.NoStrictReconfigCheck)),
+		c.maxLearnersOption().byDefault(1),
+		millisecondsOption("heartbeat-interval", "Raft heartbeat interval in milliseconds",
+			&c.HeartbeatInterval, time.Millisecond, 10*time.Second).byDefault(100),
+		millisecondsOption("election-timeout", "Raft election timeout in milliseconds, at least 5 heartbeats",
+			&c.ElectionTimeout, time.Millisecond, maxElectionTimeout).byDefault(1000),
+		inBytes(integerOption("snapshot-rate-bytes", "bytes per second for all Raft snapshots that this member sends",
+			&c.SnapshotRateBytes, 1<<16, 1<<40).byDefault(96 << 20)),
+	}
 }
 
-var accessOptions = []option{
-	textOption("auth-token", "token type: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION",
-		func(c *Config) *string { return &c.AuthToken }, checkAuthToken),
-	protective(optional(textOption("initial-root-password", "if authentication is off at a start, give root this password and enable it before serving; prefer the variable",
-		func(c *Config) *string { return &c.InitialRootPassword }, anyValue))),
-	clamped(integerOption("auth-token-ttl", "seconds after which an unused simple token expires",
-		func(c *Config) *int64 { return &c.AuthTokenTTLSeconds }, 1, int64(maxInterval/time.Second))),
-	substituting(integerOption("bcrypt-cost", "bcrypt cost of password hashes; each step doubles the time",
-		func(c *Config) *int { return &c.BcryptCost }, 4, 31), defaultBcryptCost),
-	protective(optional(listOption("cors", "origins allowed to make cross-origin HTTP requests; * for any",
-		func(c *Config) *[]string { return &c.CORS }, checkOrigins))),
-	protective(optional(listOption("host-whitelist", "Host headers allowed in HTTP requests without TLS; * for any",
-		func(c *Config) *[]string { return &c.HostWhitelist }, anyList))),
+func (c *Config) storageOptions() []option {
+	return []option{
+		inBytes(quotaOption(&c.QuotaBackendBytes)),
+		integerOption("shards", "workers that run the ranges (default: cores minus one, from 1 to 16)", &c.Shards, 1, maxShards).byDefault(DefaultShards()),
+		inBytes(automaticOption("engine-cache-bytes", "memory for the block cache and memtables, in bytes (default: by load and memory limit)",
+			&c.EngineCacheBytes, minEngineBytes, maxEngineCacheBytes)),
+		inBytes(automaticOption("engine-memtable-bytes", "memtable size in bytes, at most half of --engine-cache-bytes (default: by store size and memory limit)",
+			&c.EngineMemTableBytes, minEngineBytes, maxMemTableBytes)),
+		textOption("auto-compaction-mode", "unit of the retention: periodic (time) or revision (count)",
+			(*string)(&c.AutoCompactionMode), oneOf(string(Periodic), string(Revision))).byDefault(Periodic),
+		{
+			name: "auto-compaction-retention", usage: "history to keep: hours, a duration such as 30m, or revisions; 0 disables auto-compaction",
+			kind: numberOrText, get: c.formatRetention, set: c.parseRetention, substitute: durationAsRevisions,
+		},
+		clamped(integerOption("compaction-batch-limit", "revisions to delete in one compaction batch",
+			&c.CompactionBatchLimit, 1, math.MaxInt32).byDefault(1000)),
+		clamped(switchableDurationOption("compaction-sleep-interval", "minimum pause between compaction batches; 0 for none",
+			&c.CompactionSleepInterval, time.Microsecond, time.Hour).byDefault(10 * time.Millisecond)),
+		switchableDurationOption("scrub-interval", "time between two background checks of all data; 0 disables them",
+			&c.ScrubInterval, 100*time.Millisecond, maxInterval).byDefault(24 * time.Hour),
+	}
 }
 
-var monitoringOptions = []option{
-	logLevelOption(),
-	textOption("log-format", "json or console", func(c *Config) *string { return &c.LogFormat }, oneOf("json", "console")),
-	substituting(listOption("log-outputs", "default (stderr), stdout, stderr, or file paths",
-		func(c *Config) *[]string { return &c.LogOutputs }, checkLogOutputs), journalAsStderr),
-	boolOption("enable-log-rotation", "rotate the files in --log-outputs", func(c *Config) *bool { return &c.EnableLogRotation }),
-	optional(textOption("log-rotation-config-json", "rotation settings; maxsize is in MiB, maxage in days",
-		func(c *Config) *string { return &c.LogRotationJSON }, anyValue)),
-	clamped(durationOption("warning-unary-request-duration", "log requests that take longer than this",
-		func(c *Config) *time.Duration { return &c.WarningUnaryRequestDuration }, time.Nanosecond, maxInterval)),
-	optional(urlsOption("listen-metrics-urls", "additional URLs that serve metrics and health checks",
-		func(c *Config) *[]url.URL { return &c.ListenMetricsURLs }, canListen)),
-	substituting(textOption("metrics", "basic, or extensive to add gRPC latency histograms", func(c *Config) *string { return &c.Metrics },
-		oneOf("basic", "extensive")), func(string) string { return "basic" }),
-	inverted(boolOption("enable-ui", "serve the read-only web console at /ui", func(c *Config) *bool { return &c.NoConsole })),
-	boolOption("enable-pprof", "serve profiles at /debug/pprof", func(c *Config) *bool { return &c.EnablePprof }),
+func (c *Config) requestOptions() []option {
+	return []option{
+		clamped(integerOption("max-txn-ops", "maximum number of operations in a transaction", &c.MaxTxnOps, 1, maxTxnOpsLimit).byDefault(128)),
+		inBytes(clamped(integerOption("max-request-bytes", "maximum request size in bytes",
+			&c.MaxRequestBytes, 1, maxRequestBytesLimit).byDefault(1536 << 10))),
+		inBytes(automaticOption("memory-limit-bytes", "resident memory to stay below, in bytes (default: the limit of the cgroup or the machine)",
+			&c.MemoryLimitBytes, 256<<20, 1<<50)),
+		inBytes(automaticOption("max-response-bytes", "memory for all large responses in bytes (default: by memory limit, at most 2 GiB)",
+			&c.MaxResponseBytes, 16<<20, 1<<40)),
+		clamped(integerOption("max-concurrent-streams", "maximum number of gRPC streams per connection",
+			&c.MaxConcurrentStreams, 1, math.MaxUint32).byDefault(DefaultMaxConcurrentStreams)),
+		clamped(durationOption("grpc-keepalive-min-time", "minimum interval between a client's pings",
+			&c.GRPCKeepAliveMinTime, time.Nanosecond, maxInterval).byDefault(5 * time.Second)),
+		clamped(switchableDurationOption("grpc-keepalive-interval", "idle time before the server pings a client; 0 disables pings",
+			&c.GRPCKeepAliveInterval, time.Second, maxInterval).byDefault(2 * time.Hour)),
+		clamped(switchableDurationOption("grpc-keepalive-timeout", "time to wait for a ping reply before closing; 0 for gRPC's default",
+			&c.GRPCKeepAliveTimeout, time.Millisecond, maxInterval).byDefault(DefaultGRPCKeepAliveTimeout)),
+		clamped(durationOption("watch-progress-notify-interval", "interval between progress notifications on an idle watch",
+			&c.WatchProgressNotifyInterval, 10*time.Millisecond, maxInterval).byDefault(10 * time.Minute)),
+		clamped(switchableDurationOption("corrupt-check-time", "pause between two full-speed checks of all replicas, beside the scrub; 0 for none",
+			&c.CorruptCheckTime, time.Millisecond, maxInterval)),
+		inverted(boolOption("enable-grpc-gateway", "serve the API as JSON over HTTP under /v3/", &c.NoGRPCGateway)),
+	}
 }
 
-var unsafeOptions = []option{
-	boolOption("force-new-cluster", "after a loss of quorum, start a new cluster of this member alone from its data",
-		func(c *Config) *bool { return &c.ForceNewCluster }),
-	boolOption("unsafe-no-fsync", "disable fsync; a machine crash loses data", func(c *Config) *bool { return &c.UnsafeNoFsync }),
+func (c *Config) accessOptions() []option {
+	return []option{
+		textOption("auth-token", "token type: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION",
+			&c.AuthToken, checkAuthToken).byDefault("simple"),
+		protective(optional(textOption("initial-root-password", "if authentication is off at a start, give root this password and enable it before serving; prefer the variable",
+			&c.InitialRootPassword, anyValue))),
+		clamped(integerOption("auth-token-ttl", "seconds after which an unused simple token expires",
+			&c.AuthTokenTTLSeconds, 1, int64(maxInterval/time.Second)).byDefault(300)),
+		substituting(integerOption("bcrypt-cost", "bcrypt cost of password hashes; each step doubles the time",
+			&c.BcryptCost, 4, 31).byDefault(DefaultBcryptCost), defaultBcryptCost),
+		protective(optional(listOption("cors", "origins allowed to make cross-origin HTTP requests; * for any", &c.CORS, checkOrigins).byDefault("*"))),
+		protective(optional(listOption("host-whitelist", "Host headers allowed in HTTP requests without TLS; * for any",
+			&c.HostWhitelist, anyList).byDefault("*"))),
+	}
 }
 
-func pathOption(name, usage string, field func(*Config) *string) option {
+func (c *Config) monitoringOptions() []option {
+	return []option{
+		c.logLevelOption().byDefault("info"),
+		textOption("log-format", "json or console", &c.LogFormat, oneOf("json", "console")).byDefault("json"),
+		substituting(listOption("log-outputs", "default (stderr), stdout, stderr, or file paths",
+			&c.LogOutputs, checkLogOutputs).byDefault("default"), journalAsStderr),
+		boolOption("enable-log-rotation", "rotate the files in --log-outputs", &c.EnableLogRotation),
+		optional(textOption("log-rotation-config-json", "rotation settings; maxsize is in MiB, maxage in days",
+			&c.LogRotationJSON, anyValue).byDefault(defaultLogRotation)),
+		clamped(durationOption("warning-unary-request-duration", "log requests that take longer than this",
+			&c.WarningUnaryRequestDuration, time.Nanosecond, maxInterval).byDefault(300 * time.Millisecond)),
+		optional(urlsOption("listen-metrics-urls", "additional URLs that serve metrics and health checks", &c.ListenMetricsURLs, canListen)),
+		substituting(textOption("metrics", "basic, or extensive to add gRPC latency histograms", &c.Metrics,
+			oneOf("basic", "extensive")).byDefault("basic"), func(string) string { return "basic" }),
+		inverted(boolOption("enable-ui", "serve the read-only web console at /ui", &c.NoConsole)),
+		boolOption("enable-pprof", "serve profiles at /debug/pprof", &c.EnablePprof),
+	}
+}
+
+func (c *Config) unsafeOptions() []option {
+	return []option{
+		boolOption("force-new-cluster", "after a loss of quorum, start a new cluster of this member alone from its data", &c.ForceNewCluster),
+		boolOption("unsafe-no-fsync", "disable fsync; a machine crash loses data", &c.UnsafeNoFsync),
+	}
+}
+
+const defaultLogRotation = `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`
+
+func pathOption(name, usage string, field *string) option {
 	o := textOption(name, usage, field, checkPath)
 	o.kind = filePath
 	o.path = field
@@ -181,22 +206,18 @@ func durationAsRevisions(text string) string {
 	return strconv.FormatInt(int64(d), 10)
 }
 
-func quotaOption() option {
-	return option{
-		name: "quota-backend-bytes", usage: "reject puts once the store uses this many bytes; 0 or less for no quota", kind: number,
-		get: func(c *Config) string { return strconv.FormatInt(c.QuotaBackendBytes, 10) },
-		set: func(c *Config, text string) error {
-			v, ok := parseInteger(text)
-			if !ok {
-				return errors.New("must be a whole number of bytes")
-			}
-			c.QuotaBackendBytes = v
-			return nil
-		},
-	}
+func quotaOption(field *int64) option {
+	const usage = "reject puts once the store uses this many bytes; 0 or less for no quota"
+	return fieldOption("quota-backend-bytes", usage, number, field, func(v int64) string { return fmt.Sprint(v) }, func(text string) (int64, error) {
+		v, ok := parseInteger(text)
+		if !ok {
+			return 0, errors.New("must be a whole number of bytes")
+		}
+		return v, nil
+	})
 }
 
-func parseRetention(c *Config, text string) error {
+func (c *Config) parseRetention(text string) error {
 	n, err := strconv.ParseInt(text, 10, 64)
 	isNumber := err == nil
 	if c.AutoCompactionMode == Revision {
@@ -221,7 +242,7 @@ func parseRetention(c *Config, text string) error {
 	return nil
 }
 
-func formatRetention(c *Config) string {
+func (c *Config) formatRetention() string {
 	if c.AutoCompactionMode == Revision {
 		return strconv.FormatInt(c.AutoCompactionRevisions, 10)
 	}

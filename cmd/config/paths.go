@@ -13,15 +13,11 @@ import (
 // ResolvePaths makes the paths of all files and directories absolute, so that a later change of
 // the working directory does not affect the server.
 func (c *Config) ResolvePaths() error {
-	for _, o := range options {
-		if o.path == nil {
+	for _, o := range c.options() {
+		if o.path == nil || o.path == &c.Audit.Path && logfile.IsStream(*o.path) {
 			continue
 		}
-		path := o.path(c)
-		if path == &c.Audit.Path && logfile.IsStream(*path) {
-			continue
-		}
-		if err := makeAbsolute(path); err != nil {
+		if err := makeAbsolute(o.path); err != nil {
 			return fmt.Errorf("--%s: %w", o.name, err)
 		}
 	}

@@ -23,7 +23,9 @@ var proxyOptions = []string{
 	"heartbeat-interval", "election-timeout", "strict-reconfig-check", "max-learners",
 }
 
-var proxyGroups = [][]option{requestOptions, tlsOptions, accessOptions, monitoringOptions, auditOptions, tracingOptions}
+var proxyGroups = [][]option{
+	defaults.requestOptions(), defaults.tlsOptions(), defaults.accessOptions(), defaults.monitoringOptions(), defaults.auditOptions(), defaults.tracingOptions(),
+}
 
 // memberOnlyOptions are in those groups, but concern a peer port or replicas.
 var memberOnlyOptions = []string{
@@ -49,8 +51,8 @@ func NewProxySource(fs *pflag.FlagSet) *ProxySource {
 	s := NewSource(fs)
 	fs.VisitAll(func(f *pflag.Flag) {
 		o, known := findOption(f.Name)
-		if f.Hidden = !known || !appliesToProxy(f.Name); !f.Hidden && o.defaultText() != "false" {
-			f.DefValue = o.defaultText()
+		if f.Hidden = !known || !appliesToProxy(f.Name); !f.Hidden && o.get() != "false" {
+			f.DefValue = o.get()
 		}
 	})
 	join := fs.Lookup("join")

@@ -38,8 +38,8 @@ func inBytes(o option) option {
 		return text
 	}
 	set, substitute := o.set, o.substitute
-	o.set = func(c *Config, text string) error {
-		if err := set(c, number(text)); err != nil {
+	o.set = func(text string) error {
+		if err := set(number(text)); err != nil {
 			return fmt.Errorf("%w, or such a size with a unit, like 64MiB or 1.5GB", err)
 		}
 		return nil

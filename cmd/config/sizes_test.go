@@ -22,8 +22,8 @@ func TestEveryFlagOfBytesTakesUnits(t *testing.T) {
 			for _, source := range []struct{ args, environ []string }{
 				{args: []string{"--" + o.name, text}}, {environ: []string{variableOf(o.name) + "=" + text}}, {args: []string{"--config-file", file}},
 			} {
-				if c, _, err := load(t, source.args, source.environ...); err != nil || o.get(&c) != want {
-					t.Errorf("%s=%s from %v: %s, %v", o.name, text, source, o.get(&c), err)
+				if c, _, err := load(t, source.args, source.environ...); err != nil || c.option(o.name).get() != want {
+					t.Errorf("%s=%s from %v: %s, %v", o.name, text, source, c.option(o.name).get(), err)
 				}
 			}
 		}

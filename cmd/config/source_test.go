@@ -222,7 +222,7 @@ func TestEveryOptionReadsTheSameFromFlagVariableAndFile(t *testing.T) {
 			}
 		}
 	}
-	for _, o := range joinOptions { // They are valid only together: see TestBootstrapMethods.
+	for _, o := range defaults.joinOptions() { // They are valid only together: see TestBootstrapMethods.
 		tested[o.name] = true
 	}
 	for _, o := range options {
@@ -519,7 +519,7 @@ func TestConfigFileReplacesFlagsAndVariables(t *testing.T) {
 		t.Fatal(err)
 	}
 	c, warnings, err := load(t, []string{"--max-txn-ops=7"}, "ETCD_CONFIG_FILE="+file, "ETCD_NAME=env")
-	if err != nil || c.Name != "from-file" || c.MaxTxnOps != DefaultMaxTxnOps {
+	if err != nil || c.Name != "from-file" || c.MaxTxnOps != 128 {
 		t.Fatalf("config %+v, error %v", c, err)
 	}
 	if !slices.Equal(warnings, []string{"ignored because of the config file: --max-txn-ops, ETCD_NAME"}) {

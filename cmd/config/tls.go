@@ -11,58 +11,52 @@ import (
 )
 
 // tlsOptions are the flags that protect the ports.
-var tlsOptions = slices.Concat(
-	portTLSOptions("", "client", func(c *Config) *transport.TLSInfo { return &c.ClientTLS }, func(c *Config) *bool { return &c.ClientAutoTLS }),
-	[]option{
-		fileOption("client-crl-file", "revocation list for client certificates", func(c *Config) *string { return &c.ClientTLS.CRLFile }),
-		allowListOption("client-cert-allowed-cn", "common names allowed in client certificates",
-			func(c *Config) *[]string { return &c.ClientTLS.AllowedCNs }),
-		allowListOption("client-cert-allowed-hostname", "host names allowed in client certificates",
-			func(c *Config) *[]string { return &c.ClientTLS.AllowedHostnames }),
-	},
-	portTLSOptions("peer-", "peer", func(c *Config) *transport.TLSInfo { return &c.PeerTLS }, func(c *Config) *bool { return &c.PeerAutoTLS }),
-	[]option{
-		fileOption("peer-crl-file", "revocation list for peer certificates", func(c *Config) *string { return &c.PeerTLS.CRLFile }),
-		allowListOption("peer-cert-allowed-cn", "common names allowed in peer certificates",
-			func(c *Config) *[]string { return &c.PeerTLS.AllowedCNs }),
-		allowListOption("peer-cert-allowed-hostname", "host names allowed in peer certificates",
-			func(c *Config) *[]string { return &c.PeerTLS.AllowedHostnames }),
-		boolOption("peer-skip-client-san-verification", "do not check a peer's address against its certificate",
-			func(c *Config) *bool { return &c.PeerTLS.SkipClientSANVerify }),
+func (c *Config) tlsOptions() []option {
+	return slices.Concat(
+		portTLSOptions("", "client", &c.ClientTLS, &c.ClientAutoTLS),
+		[]option{
+			fileOption("client-crl-file", "revocation list for client certificates", &c.ClientTLS.CRLFile),
+			allowListOption("client-cert-allowed-cn", "common names allowed in client certificates", &c.ClientTLS.AllowedCNs),
+			allowListOption("client-cert-allowed-hostname", "host names allowed in client certificates", &c.ClientTLS.AllowedHostnames),
+		},
+		portTLSOptions("peer-", "peer", &c.PeerTLS, &c.PeerAutoTLS),
+		[]option{
+			fileOption("peer-crl-file", "revocation list for peer certificates", &c.PeerTLS.CRLFile),
+			allowListOption("peer-cert-allowed-cn", "common names allowed in peer certificates", &c.PeerTLS.AllowedCNs),
+			allowListOption("peer-cert-allowed-hostname", "host names allowed in peer certificates", &c.PeerTLS.AllowedHostnames),
+			boolOption("peer-skip-client-san-verification", "do not check a peer's address against its certificate", &c.PeerTLS.SkipClientSANVerify),
 
-		protective(optional(listOption("cipher-suites", "cipher suites allowed with TLS 1.2 (default: Go's)",
-			func(c *Config) *[]string { return &c.CipherSuites }, checkCipherSuites))),
-		protective(optional(textOption("tls-min-version", "TLS1.2 or TLS1.3", func(c *Config) *string { return &c.TLSMinVersion }, checkTLSVersion))),
-		optional(textOption("tls-max-version", "TLS1.2 or TLS1.3 (default: the newest)",
-			func(c *Config) *string { return &c.TLSMaxVersion }, checkTLSVersion)),
-		clamped(integerOption("self-signed-cert-validity", "validity of generated certificates in years",
-			func(c *Config) *int { return &c.SelfSignedCertYears }, 1, maxCertYears)),
-	},
-)
+			protective(optional(listOption("cipher-suites", "cipher suites allowed with TLS 1.2 (default: Go's)", &c.CipherSuites, checkCipherSuites))),
+			protective(optional(textOption("tls-min-version", "TLS1.2 or TLS1.3", &c.TLSMinVersion, checkTLSVersion).byDefault("TLS1.2"))),
+			optional(textOption("tls-max-version", "TLS1.2 or TLS1.3 (default: the newest)", &c.TLSMaxVersion, checkTLSVersion)),
+			clamped(integerOption("self-signed-cert-validity", "validity of generated certificates in years",
+				&c.SelfSignedCertYears, 1, maxCertYears).byDefault(1)),
+		},
+	)
+}
 
 // maxCertYears is below what a time.Duration can hold.
 const maxCertYears = 100
 
 // portTLSOptions are the flags that each port has, with prefix before their names.
-func portTLSOptions(prefix, who string, info func(*Config) *transport.TLSInfo, auto func(*Config) *bool) []option {
+func portTLSOptions(prefix, who string, info *transport.TLSInfo, auto *bool) []option {
 	return []option{
-		fileOption(prefix+"cert-file", "server certificate for "+who+" connections", func(c *Config) *string { return &info(c).CertFile }),
-		fileOption(prefix+"key-file", "private key of --"+prefix+"cert-file", func(c *Config) *string { return &info(c).KeyFile }),
-		fileOption(prefix+"client-cert-file", "certificate for outgoing connections (default: --"+prefix+"cert-file)",
-			func(c *Config) *string { return &info(c).ClientCertFile }),
-		fileOption(prefix+"client-key-file", "private key of --"+prefix+"client-cert-file", func(c *Config) *string { return &info(c).ClientKeyFile }),
+		fileOption(prefix+"cert-file", "server certificate for "+who+" connections", &info.CertFile),
+		fileOption(prefix+"key-file", "private key of --"+prefix+"cert-file", &info.KeyFile),
+		fileOption(prefix+"client-cert-file", "certificate for outgoing connections (default: --"+prefix+"cert-file)", &info.ClientCertFile),
+		fileOption(prefix+"client-key-file", "private key of --"+prefix+"client-cert-file", &info.ClientKeyFile),
 		protective(boolOption(prefix+"client-cert-auth", "require a trusted certificate from every "+who,
-			func(c *Config) *bool { return &info(c).ClientCertAuth })),
-		fileOption(prefix+"trusted-ca-file", "CA bundle that verifies "+who+" certificates", func(c *Config) *string { return &info(c).TrustedCAFile }),
+			&info.ClientCertAuth)),
+		fileOption(prefix+"trusted-ca-file", "CA bundle that verifies "+who+" certificates", &info.TrustedCAFile),
 		boolOption(prefix+"auto-tls", "generate a self-signed certificate for "+who+" connections", auto),
 	}
 }
 
-func fileOption(name, usage string, field func(*Config) *string) option {
+func fileOption(name, usage string, field *string) option {
 	return protective(optional(pathOption(name, usage, field)))
 }
 
-func allowListOption(name, usage string, field func(*Config) *[]string) option {
+func allowListOption(name, usage string, field *[]string) option {
 	return protective(optional(listOption(name, usage, field, anyList)))
 }
 

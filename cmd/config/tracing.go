@@ -4,12 +4,6 @@ import (
 	"strconv"
 )
 
-// etcd's defaults for tracing.
-const (
-	DefaultTracingAddress     = "localhost:4317"
-	DefaultTracingServiceName = "etcd"
-)
-
 const maxSamplesPerMillion = 1_000_000
 
 // Tracing configures OpenTelemetry tracing.
@@ -22,14 +16,15 @@ type Tracing struct {
 	SamplesPerMillion int
 }
 
-var tracingOptions = []option{
-	boolOption("enable-distributed-tracing", "export OpenTelemetry spans of client calls", func(c *Config) *bool { return &c.Tracing.Enabled }),
-	textOption("distributed-tracing-address", "HOST:PORT of the OTLP/gRPC collector", func(c *Config) *string { return &c.Tracing.Address }, anyValue),
-	textOption("distributed-tracing-service-name", "service.name of the spans", func(c *Config) *string { return &c.Tracing.ServiceName }, anyValue),
-	optional(textOption("distributed-tracing-instance-id", "service.instance.id of the spans; unique for each server",
-		func(c *Config) *string { return &c.Tracing.InstanceID }, anyValue)),
-	substituting(integerOption("distributed-tracing-sampling-rate", "calls to trace per million, beside those whose client traces them",
-		func(c *Config) *int { return &c.Tracing.SamplesPerMillion }, 0, maxSamplesPerMillion), nearestSamplingRate),
+func (c *Config) tracingOptions() []option {
+	return []option{
+		boolOption("enable-distributed-tracing", "export OpenTelemetry spans of client calls", &c.Tracing.Enabled),
+		textOption("distributed-tracing-address", "HOST:PORT of the OTLP/gRPC collector", &c.Tracing.Address, anyValue).byDefault("localhost:4317"),
+		textOption("distributed-tracing-service-name", "service.name of the spans", &c.Tracing.ServiceName, anyValue).byDefault("etcd"),
+		optional(textOption("distributed-tracing-instance-id", "service.instance.id of the spans; unique for each server", &c.Tracing.InstanceID, anyValue)),
+		substituting(integerOption("distributed-tracing-sampling-rate", "calls to trace per million, beside those whose client traces them",
+			&c.Tracing.SamplesPerMillion, 0, maxSamplesPerMillion), nearestSamplingRate),
+	}
 }
 
 func anyValue(string) error { return nil }

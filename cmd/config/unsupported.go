@@ -101,7 +101,7 @@ func experimentalOptions() []foreignOption {
 		"distributed-tracing-instance-id", "distributed-tracing-sampling-rate",
 	} {
 		o, _ := findOption(name)
-		list = append(list, foreignOption{name: name, kind: o.kind, etcdDefault: o.defaultText(), successor: name})
+		list = append(list, foreignOption{name: name, kind: o.kind, etcdDefault: o.get(), successor: name})
 	}
 	for _, o := range currentForeignOptions {
 		if slices.Contains([]string{

@@ -14,13 +14,13 @@ func (c *Config) Validate() error {
 	report := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 
 	// Every field must be what its own option would accept.
-	scratch := Config{AutoCompactionMode: c.AutoCompactionMode}
-	for _, o := range options {
-		text := o.get(c)
+	scratch := (&Config{AutoCompactionMode: c.AutoCompactionMode}).options()
+	for i, o := range c.options() {
+		text := o.get()
 		if text == "" && (o.optional || o.name == "advertise-client-urls") {
 			continue
 		}
-		if err := o.set(&scratch, text); err != nil {
+		if err := scratch[i].set(text); err != nil {
 			report("--%s=%s: %w", o.name, text, err)
 		}
 	}

@@ -12,16 +12,19 @@ import (
 	"github.com/hawser-kv/hawser/internal/timing/durations"
 )
 
-// An option is one flag: how its text becomes a field, and back. set checks
+// An option is one flag of one Config: how its text becomes a field, and back. set checks
 // the value on its own; what depends on other fields is in Validate.
 type option struct {
 	name  string
 	usage string
-	set   func(c *Config, text string) error
-	get   func(c *Config) string
-	kind  kind
+	set   func(text string) error
+	get   func() string
+	// fallback is the text of the default, if that is not zero. It is for a field that isZero.
+	fallback string
+	isZero   func() bool
+	kind     kind
 	// path is the field of an option that names a file or directory, and otherwise nil.
-	path func(c *Config) *string
+	path *string
 	// substitute returns what to use, with a warning, for a value that etcd starts with and set
 	// rejects. If it is nil or returns "", the value is an error.
 	substitute func(text string) string
@@ -33,6 +36,14 @@ type option struct {
 	protective bool
 	// optional: it has no value by default, and an empty one means none.
 	optional bool
+	// switchable: 0 switches it off.
+	switchable bool
+}
+
+// byDefault gives the option a default.
+func (o option) byDefault(value any) option {
+	o.fallback = fmt.Sprint(value)
+	return o
 }
 
 func optional(o option) option {
@@ -68,10 +79,10 @@ func clamped(o option) option {
 		switch {
 		case !ok, v < 0 && o.kind == number:
 			return ""
-		case v < 0 && o.set(&Config{}, "0s") == nil:
-			return "0s" // it can be switched off
+		case v < 0 && o.switchable:
+			return "0s"
 		case v <= 0:
-			return o.defaultText()
+			return o.fallback
 		}
 		return format(min(max(v, o.lowest), o.highest))
 	})
@@ -116,33 +127,34 @@ type integer interface {
 	~int | ~int64 | ~uint32
 }
 
-func textOption(name, usage string, field func(*Config) *string, check func(string) error) option {
+// fieldOption is an option whose field changes only if parse accepts the text.
+func fieldOption[T any](name, usage string, k kind, field *T, format func(T) string, parse func(text string) (T, error)) option {
 	return option{
-		name: name, usage: usage,
-		get: func(c *Config) string { return *field(c) },
-		set: func(c *Config, text string) error {
-			if err := check(text); err != nil {
-				return err
+		name: name, usage: usage, kind: k,
+		get:    func() string { return format(*field) },
+		isZero: func() bool { return format(*field) == format(*new(T)) },
+		set: func(text string) error {
+			v, err := parse(text)
+			if err == nil {
+				*field = v
 			}
-			*field(c) = text
-			return nil
+			return err
 		},
 	}
 }
 
-func boolOption(name, usage string, field func(*Config) *bool) option {
-	return option{
-		name: name, usage: usage, kind: boolean,
-		get: func(c *Config) string { return strconv.FormatBool(*field(c)) },
-		set: func(c *Config, text string) error {
-			v, err := strconv.ParseBool(text)
-			if err != nil {
-				return errors.New("must be true or false")
-			}
-			*field(c) = v
-			return nil
-		},
-	}
+func textOption(name, usage string, field *string, check func(string) error) option {
+	return fieldOption(name, usage, anyText, field, strings.Clone, func(text string) (string, error) { return text, check(text) })
+}
+
+func boolOption(name, usage string, field *bool) option {
+	return fieldOption(name, usage, boolean, field, strconv.FormatBool, func(text string) (bool, error) {
+		v, err := strconv.ParseBool(text)
+		if err != nil {
+			return false, errors.New("must be true or false")
+		}
+		return v, nil
+	})
 }
 
 // inverted is a bool option that is on by default: its field says that it is off.
@@ -155,74 +167,76 @@ func inverted(o option) option {
 		}
 		return strconv.FormatBool(!v)
 	}
-	o.get = func(c *Config) string { return not(get(c)) }
-	o.set = func(c *Config, text string) error { return set(c, not(text)) }
+	o.get = func() string { return not(get()) }
+	o.set = func(text string) error { return set(not(text)) }
 	return o
 }
 
-func integerOption[T integer](name, usage string, field func(*Config) *T, lowest, highest int64) option {
-	return option{
-		name: name, usage: usage, kind: number, lowest: lowest, highest: highest,
-		get: func(c *Config) string { return strconv.FormatInt(int64(*field(c)), 10) },
-		set: func(c *Config, text string) error {
-			v, ok := parseInteger(text)
-			if !ok || v < lowest || v > highest {
-				return fmt.Errorf("must be a whole number from %d to %d", lowest, highest)
-			}
-			*field(c) = T(v)
-			return nil
-		},
+func integerOption[T integer](name, usage string, field *T, lowest, highest int64) option {
+	o := fieldOption(name, usage, number, field, func(v T) string { return fmt.Sprint(v) }, func(text string) (T, error) {
+		v, ok := parseInteger(text)
+		if !ok || v < lowest || v > highest {
+			return 0, fmt.Errorf("must be a whole number from %d to %d", lowest, highest)
+		}
+		return T(v), nil
+	})
+	o.lowest, o.highest = lowest, highest
+	return o
+}
+
+// automaticOption is a size that the node chooses while it is 0. Only leaving the option out does that.
+func automaticOption(name, usage string, field *int64, lowest, highest int64) option {
+	o := optional(integerOption(name, usage, field, lowest, highest))
+	o.get = func() string {
+		if *field == 0 {
+			return ""
+		}
+		return fmt.Sprint(*field)
 	}
+	return o
 }
 
 // millisecondsOption is a duration that the command line gives as a plain
 // number of milliseconds, as etcd does for Raft's times.
-func millisecondsOption(name, usage string, field func(*Config) *time.Duration, lowest, highest time.Duration) option {
-	return option{
-		name: name, usage: usage, kind: number,
-		get: func(c *Config) string { return strconv.FormatInt(field(c).Milliseconds(), 10) },
-		set: func(c *Config, text string) error {
-			v, ok := parseInteger(text)
-			if !ok || v < lowest.Milliseconds() || v > highest.Milliseconds() {
-				return fmt.Errorf("must be a whole number of milliseconds from %d to %d", lowest.Milliseconds(), highest.Milliseconds())
-			}
-			*field(c) = time.Duration(v) * time.Millisecond
-			return nil
-		},
-	}
+func millisecondsOption(name, usage string, field *time.Duration, lowest, highest time.Duration) option {
+	return fieldOption(name, usage, number, field, func(d time.Duration) string { return fmt.Sprint(d.Milliseconds()) }, func(text string) (time.Duration, error) {
+		v, ok := parseInteger(text)
+		if !ok || v < lowest.Milliseconds() || v > highest.Milliseconds() {
+			return 0, fmt.Errorf("must be a whole number of milliseconds from %d to %d", lowest.Milliseconds(), highest.Milliseconds())
+		}
+		return time.Duration(v) * time.Millisecond, nil
+	})
 }
 
-func durationOption(name, usage string, field func(*Config) *time.Duration, lowest, highest time.Duration) option {
-	return option{
-		name: name, usage: usage, kind: duration, lowest: int64(lowest), highest: int64(highest),
-		get: func(c *Config) string { return field(c).String() },
-		set: func(c *Config, text string) error {
-			v, err := durations.Parse(text)
-			if err != nil || v < lowest || v > highest {
-				return fmt.Errorf("must be a duration with a unit, such as 500ms or 10s, from %s to %s", lowest, highest)
-			}
-			*field(c) = v
-			return nil
-		},
-	}
+func durationOption(name, usage string, field *time.Duration, lowest, highest time.Duration) option {
+	o := fieldOption(name, usage, duration, field, time.Duration.String, func(text string) (time.Duration, error) {
+		v, err := durations.Parse(text)
+		if err != nil || v < lowest || v > highest {
+			return 0, fmt.Errorf("must be a duration with a unit, such as 500ms or 10s, from %s to %s", lowest, highest)
+		}
+		return v, nil
+	})
+	o.lowest, o.highest = int64(lowest), int64(highest)
+	return o
 }
 
 // switchableDurationOption is a duration that 0 switches off.
-func switchableDurationOption(name, usage string, field func(*Config) *time.Duration, lowest, highest time.Duration) option {
+func switchableDurationOption(name, usage string, field *time.Duration, lowest, highest time.Duration) option {
 	o := durationOption(name, usage, field, lowest, highest)
 	get, set := o.get, o.set
-	o.get = func(c *Config) string {
-		if *field(c) == Disabled {
+	o.switchable = true
+	o.get = func() string {
+		if *field == Disabled {
 			return "0s"
 		}
-		return get(c)
+		return get()
 	}
-	o.set = func(c *Config, text string) error {
+	o.set = func(text string) error {
 		if v, err := durations.Parse(text); err == nil && v == 0 {
-			*field(c) = Disabled
+			*field = Disabled
 			return nil
 		}
-		if err := set(c, text); err != nil {
+		if err := set(text); err != nil {
 			return fmt.Errorf("%w, or 0 to switch it off", err)
 		}
 		return nil
@@ -230,47 +244,30 @@ func switchableDurationOption(name, usage string, field func(*Config) *time.Dura
 	return o
 }
 
-func urlsOption(name, usage string, field func(*Config) *[]url.URL, check func(url.URL) error) option {
-	return option{
-		name: name, usage: usage, kind: urlList,
-		get: func(c *Config) string { return formatURLs(*field(c)) },
-		set: func(c *Config, text string) error {
-			urls, err := parseURLs(text)
-			if err != nil {
-				return err
+func urlsOption(name, usage string, field *[]url.URL, check func(url.URL) error) option {
+	return fieldOption(name, usage, urlList, field, formatURLs, func(text string) ([]url.URL, error) {
+		urls, err := parseURLs(text)
+		for _, u := range urls {
+			if err := check(u); err != nil {
+				return nil, err
 			}
-			for _, u := range urls {
-				if err := check(u); err != nil {
-					return err
-				}
-			}
-			*field(c) = urls
-			return nil
-		},
-	}
+		}
+		return urls, err
+	})
 }
 
-func listOption(name, usage string, field func(*Config) *[]string, check func([]string) error) option {
-	return option{
-		name: name, usage: usage, kind: textList,
-		get: func(c *Config) string { return strings.Join(*field(c), ",") },
-		set: func(c *Config, text string) error {
-			var list []string
-			for _, s := range strings.Split(text, ",") {
-				if s = strings.TrimSpace(s); s != "" && !slices.Contains(list, s) {
-					list = append(list, s)
-				}
+func listOption(name, usage string, field *[]string, check func([]string) error) option {
+	return fieldOption(name, usage, textList, field, func(list []string) string { return strings.Join(list, ",") }, func(text string) (list []string, _ error) {
+		for _, s := range strings.Split(text, ",") {
+			if s = strings.TrimSpace(s); s != "" && !slices.Contains(list, s) {
+				list = append(list, s)
 			}
-			if len(list) == 0 {
-				return errors.New("must have an entry")
-			}
-			if err := check(list); err != nil {
-				return err
-			}
-			*field(c) = list
-			return nil
-		},
-	}
+		}
+		if len(list) == 0 {
+			return nil, errors.New("must have an entry")
+		}
+		return list, check(list)
+	})
 }
 
 func anyList([]string) error { return nil }
