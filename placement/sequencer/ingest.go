@@ -214,9 +214,7 @@ func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCo
 			if g.table.Get(id) == nil {
 				adopt(id, placementpb.UnknownLeaseTTL, presumed[id])
 			}
-			if l := g.table.Get(id); !g.directory.get(p.RangeId).recorded(l) {
-				l.Record(p.RangeId, p.Epoch)
-			}
+			g.directory.get(p.RangeId).record(g.table.Get(id))
 			f.named[id] = in.Through
 		}
 	}

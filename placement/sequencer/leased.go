@@ -25,8 +25,7 @@ func (g *leasing) judge(x *ledger, q *placementpb.GrantRequest) (refused []*plac
 			refused = append(refused, &placementpb.WriteRefusal{Write: write, Reason: reason})
 			continue
 		}
-		if !x.recorded(l) {
-			l.Record(x.id, x.desc.Epoch)
+		if x.record(l) {
 			pairs = append(pairs, &placementpb.MetaLeasePair{Lease: id, RangeId: x.id, Epoch: x.desc.Epoch})
 		}
 	}
@@ -82,10 +81,7 @@ func (g *leasing) judgeCommit(t *placementpb.TxnCommit) (reason placementpb.Refu
 func (g *leasing) committed(t *placementpb.TxnCommit, number uint64) {
 	for _, p := range t.Participants {
 		for _, id := range p.Leases {
-			// The entry of the transaction puts it on record.
-			if l := g.table.Get(id); !g.directory.get(p.RangeId).recorded(l) {
-				l.Record(p.RangeId, p.Epoch)
-			}
+			g.directory.get(p.RangeId).record(g.table.Get(id)) // The entry of the transaction puts it on record.
 		}
 	}
 	if len(t.Revokes) > 0 {

@@ -31,8 +31,8 @@ type leasing struct {
 	// gone are the leases whose revoke is proposed and not committed, with the number
 	// of the proposal: that they are not found rests on it (I6).
 	gone map[int64]uint64
-	// former are the ranges that were merged away, which pairs may still name.
-	former map[uint64]formerRange
+	// former are the ranges that were merged away, which pairs may still name. Only Desc and Ends are set.
+	former map[uint64]*meta.Range
 
 	counts LeaseStats
 	// ended are the revisions that revokes have taken in this tick.
@@ -51,9 +51,9 @@ type renewal struct {
 // were renewed last, and the time beside it that it took to get a new S.
 func (g *leasing) load(st *meta.State) {
 	g.table = lease.NewTable(g.cfg.Leases, g.owners.spared)
-	g.closed, g.renewals, g.gone, g.former = map[int64]closing{}, map[int64][]renewal{}, map[int64]uint64{}, map[uint64]formerRange{}
+	g.closed, g.renewals, g.gone, g.former = map[int64]closing{}, map[int64][]renewal{}, map[int64]uint64{}, map[uint64]*meta.Range{}
 	for _, r := range st.FormerRanges() {
-		g.former[r.Desc.RangeId] = formerRange{r.Desc, r.Ends}
+		g.former[r.Desc.RangeId] = r
 	}
 	g.table.Reserve(st.Leases())
 	st.EachLease(func(id int64, l *meta.Lease) {

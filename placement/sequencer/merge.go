@@ -191,7 +191,7 @@ func (s *merges) propose(m *merge) {
 	s.decide(x, cmd.Decided())
 
 	s.directory.merge(x, y, cmd.Merged)
-	s.leasing.former[y.id] = formerRange{y.desc, y.ends}
+	s.leasing.former[y.id] = &meta.Range{Desc: y.desc, Ends: y.ends}
 	y.active, y.open, y.asking = false, false, nil
 	s.registrations.wakes.remove(y)
 	s.splits.refuseAsBusy(s.splits.waiting.take(y)...)

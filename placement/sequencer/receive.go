@@ -231,7 +231,7 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer, sub *placementpb.Subsc
 	if sub.Epoch >= s.epoch {
 		s.fence.subscribed(n.id)
 	}
-	s.fence.poll(n, &s.directory, &s.speech)
+	s.fence.poll(n, &s.core)
 	s.maybeServe()
 }
 

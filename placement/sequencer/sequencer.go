@@ -275,7 +275,7 @@ func (s *Sequencer) Tick() {
 	s.speech.confirmProbes(s.sessions.order)
 	if s.phase != serving {
 		for _, n := range s.sessions.order {
-			s.fence.poll(n, &s.directory, &s.speech)
+			s.fence.poll(n, &s.core)
 		}
 		return
 	}
