@@ -7,6 +7,7 @@ import (
 	"math"
 	"net"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -84,7 +85,13 @@ func validDescription(d *placementpb.MemberDescription, err error) (*placementpb
 func (n *process) asker(q question, retries int) discovery.Ask {
 	caller := &peernet.Caller{Config: n.peerNetwork(), Retries: retries}
 	return func(t *background.Task, urls []string) (*placementpb.MemberDescription, error) {
-		return callAt(t.Context(), caller, urls, 1, q)
+		return callAt(t.Context(), caller, urls, 1, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
+			d, err := q(ctx, conn)
+			if err != nil { // That of a dial names the URL already.
+				err = fmt.Errorf("%s: %w", strings.Join(urls, ","), err)
+			}
+			return d, err
+		})
 	}
 }
 

@@ -45,7 +45,7 @@ func (s servers) config() Config {
 			if d := s[urls[0]]; d != nil {
 				return d, nil
 			}
-			return nil, errors.New("refused")
+			return nil, errors.New(urls[0] + ": refused")
 		},
 	}
 }
@@ -169,7 +169,7 @@ func TestJoinerWaitsForAMemberThatListsIt(t *testing.T) {
 					task.Sleep(4 * time.Second)
 					fallthrough
 				case passed < tc.answers:
-					return nil, errors.New("refused")
+					return nil, errors.New(urls[0] + ": refused")
 				case passed < tc.lists:
 					return &placementpb.MemberDescription{}, nil
 				}

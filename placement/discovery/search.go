@@ -5,9 +5,7 @@ package discovery
 
 import (
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +21,7 @@ const timeouts = 5
 var ErrOtherRelease = errors.New("it runs another release, or this is a client URL")
 
 // Ask returns the description that the node at some peer URLs gives, with a valid member list. It uses a
-// new connection, so that names are resolved again, and gives up by itself if the node is silent.
+// new connection, so that names are resolved again, and gives up by itself if the node is silent. Its error names the URLs.
 type Ask func(t *background.Task, urls []string) (*placementpb.MemberDescription, error)
 
 // Answer is the last word of one node: a description or an error. It has neither while Asks is 0.
@@ -51,9 +49,7 @@ func (ask Ask) Search(t *background.Task, targets [][]string, pause time.Duratio
 		t.Group().Go(func(t *background.Task) {
 			for asks := 1; ; asks++ {
 				a := Answer{Asks: asks}
-				if a.MemberDescription, a.Err = ask(t, urls); a.Err != nil {
-					a.Err = fmt.Errorf("%s: %w", strings.Join(urls, ","), a.Err)
-				}
+				a.MemberDescription, a.Err = ask(t, urls)
 				last := !again(a)
 				mu.Lock()
 				if answers[i] = a; last {
