@@ -58,13 +58,13 @@ func saveAndLoad(t *testing.T, versions versionList, compacted int64) (*Restore,
 	target.DB, err = pebble.Open("engine", target.Options)
 	must(err)
 	t.Cleanup(func() { must(target.DB.Close()) })
-	target.Store, err = mvcc.Open(target.DB, mvcc.Options{RecentBytes: 1 << 20})
+	target.Store, err = mvcc.Open(target.DB, mvcc.NoHost, mvcc.Options{RecentBytes: 1 << 20})
 	must(err)
 	if err := r.Load(t.Context(), target); err != nil {
 		return nil, nil, err
 	}
 	must(target.Store.Close())
-	store, err := mvcc.Open(target.DB, mvcc.Options{RecentBytes: 1 << 20})
+	store, err := mvcc.Open(target.DB, mvcc.NoHost, mvcc.Options{RecentBytes: 1 << 20})
 	must(err)
 	return r, store, nil
 }

@@ -36,7 +36,7 @@ func benchStore(b *testing.B) *Store {
 		if err != nil {
 			b.Fatal(err)
 		}
-		s, err := Open(db, Options{})
+		s, err := Open(db, NoHost, Options{})
 		if err != nil {
 			b.Fatal(err)
 		}

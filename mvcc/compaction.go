@@ -30,7 +30,7 @@ import (
 type compaction struct {
 	reader        *reader
 	counts        *liveCounts
-	indexComplete func() int64 // may be nil
+	indexComplete func() int64
 	// done is what Removed returns. It changes under the mutex.
 	done    atomic.Pointer[gc.Thresholds]
 	removed atomic.Uint64 // versions, since the start
@@ -69,10 +69,7 @@ func (c *compaction) again(start, end []byte) {
 
 // BeginPass returns ErrPending while a deletion at or below the target of its keys is not written out.
 func (c *compaction) BeginPass(to gc.Thresholds) error {
-	var complete int64
-	if c.indexComplete != nil {
-		complete = c.indexComplete()
-	}
+	complete := c.indexComplete()
 	c.Lock()
 	defer c.Unlock()
 	if list := c.reader.pending.list.Load(); list != nil {

@@ -30,9 +30,6 @@ type CompactionHash struct {
 // does: HashKV at such a revision gives the same answer before and after the compaction. It is
 // safe for concurrent use, but only one caller at a time may Step.
 type CompactionHashes struct {
-	// NewSorter, if it is set before the first Step, limits a long history to two walks.
-	NewSorter func() Sorter
-
 	store *Store
 	// walk is the hash in progress, or nil. Only Step uses it.
 	walk *compactionWalk
@@ -94,8 +91,9 @@ func (c *CompactionHashes) Get(rev int64) (h *CompactionHash, pending bool) {
 // Step does a bounded part of the hashing that must precede SetForgotten(rev), and reports
 // whether more remains. Everything up to rev must be applied. A hash that cannot be computed is
 // left out, because it must never hold up a compaction; whoever reads the data meets the cause.
-// whole reports whether the store has the whole keyspace, and its caller wants it hashed.
-func (c *CompactionHashes) Step(rev int64, whole func() bool) (more bool) {
+// whole reports whether the store has the whole keyspace, and its caller wants it hashed. A sorter
+// limits a long history to two walks.
+func (c *CompactionHashes) Step(rev int64, whole func() bool, newSorter func() Sorter) (more bool) {
 	next, ok := c.oldestPending(rev)
 	if !ok {
 		c.dropWalk()
@@ -127,8 +125,8 @@ func (c *CompactionHashes) Step(rev int64, whole func() bool) (more bool) {
 	if !w.hasher.EndWalk() {
 		return c.finish(rev, true)
 	}
-	if w.sorter == nil && c.NewSorter != nil {
-		w.sorter = c.NewSorter()
+	if w.sorter == nil {
+		w.sorter = newSorter()
 		w.hasher.Sorter = w.sorter
 	}
 	return true

@@ -23,7 +23,7 @@ func newHashedHistory(t *testing.T) *hashedHistory {
 }
 
 func (h *hashedHistory) step(rev int64) (more bool) {
-	return h.hashes.Step(rev, func() bool { return h.whole })
+	return h.hashes.Step(rev, func() bool { return h.whole }, func() Sorter { return nil })
 }
 
 // removeUpTo does what a compactor does, and returns the number of hashing steps.

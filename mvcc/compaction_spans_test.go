@@ -200,7 +200,7 @@ func TestSnapshotsDoNotStarveTheCompactionOfOtherKeys(t *testing.T) {
 
 // A pass reads the revisions that some span needs, and none of those between them.
 func TestAPassSkipsTheHistoryThatOthersKeep(t *testing.T) {
-	db, s := openStore(t, vfs.NewMem(), Options{})
+	db, s := openStore(t, vfs.NewMem(), NoHost, Options{})
 	defer db.Close()
 	const revisions = 4000
 	b := db.NewBatch()

@@ -39,6 +39,7 @@ type compactionTest struct {
 	db  *pebble.DB
 	s   *Store
 
+	host     Host
 	opts     Options
 	writes   []appliedWrite
 	versions map[string][]writtenVersion // per key, oldest first
@@ -61,8 +62,9 @@ func newCompactionTest(t testing.TB, seed uint64) *compactionTest {
 	h := &compactionTest{t: t, rng: rand.New(rand.NewPCG(seed, 2)), fs: vfs.NewCrashableMem(), versions: map[string][]writtenVersion{}, rev: 1}
 	// Windows of 40 or 80 events, or one of all.
 	h.opts = Options{Counts: counts.Options{RunKeys: 8}, CompactionWindow: int(seed%3) * 40}
-	h.opts.IndexComplete = func() int64 { return h.rev - int64(seed%4)*10 }
-	h.db, h.s = openStore(t, h.fs, h.opts)
+	h.host = NoHost
+	h.host.IndexComplete = func() int64 { return h.rev - int64(seed%4)*10 }
+	h.db, h.s = openStore(t, h.fs, h.host, h.opts)
 	t.Cleanup(func() {
 		if err := h.db.Close(); err != nil {
 			t.Error(err)
@@ -148,7 +150,7 @@ func (h *compactionTest) crash() {
 		h.t.Fatal(err)
 	}
 	h.fs = fs
-	h.db, h.s = openStore(h.t, fs, h.opts)
+	h.db, h.s = openStore(h.t, fs, h.host, h.opts)
 	lower, upper := EventSpan(0, latestRevision)
 	it, err := h.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
@@ -439,7 +441,7 @@ func TestForgottenIsDurableBeforeAnythingGoes(t *testing.T) { // R9
 		t.Fatal(err)
 	}
 	fs := h.fs.CrashClone(vfs.CrashCloneCfg{})
-	db, s := openStore(t, fs, h.opts)
+	db, s := openStore(t, fs, h.host, h.opts)
 	if s.Forgotten() != 30 {
 		t.Fatalf("forgotten after the crash: %d", s.Forgotten())
 	}

@@ -35,15 +35,15 @@ type liveCounts struct {
 }
 
 // load reads the count index. It counts a bounded number of keys for corrupt rows, and all keys if there are no rows.
-func (c *liveCounts) load(opts counts.Options, mismatches mismatchReporter) error {
+func (c *liveCounts) load(opts counts.Options, onMismatch func(mismatch.Report)) error {
 	x, _, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
 	if pebble.IsCorruptionError(err) {
-		mismatches.report(mismatch.Report{Kind: mismatch.Counts, Detail: err.Error()})
+		onMismatch(mismatch.Report{Kind: mismatch.Counts, Detail: err.Error()})
 	} else if err != nil {
 		return err
 	}
 	x.OnMismatch(func(start, end []byte, detail string) {
-		mismatches.report(mismatch.Report{Kind: mismatch.Counts, Start: start, End: end, Detail: detail})
+		onMismatch(mismatch.Report{Kind: mismatch.Counts, Start: start, End: end, Detail: detail})
 	})
 	x.SetHost(c)
 	c.index = x

@@ -28,6 +28,7 @@ type skewedRange struct {
 type skewedStore struct {
 	*history
 	rng    *rand.Rand
+	host   Host
 	opts   Options
 	ranges []*skewedRange
 	used   map[int64]bool // revisions
@@ -73,7 +74,7 @@ func (s *skewedStore) advance(r *skewedRange) {
 // crash opens the store again without closing it, and compares counts with the keys.
 func (s *skewedStore) crash(from string) {
 	var err error
-	s.s, err = Open(s.s.db, s.opts)
+	s.s, err = Open(s.s.db, s.host, s.opts)
 	s.must(err)
 	s.bound()
 	if s.rng.IntN(2) == 0 { // a count restores histories
@@ -236,12 +237,13 @@ func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
 			s := &skewedStore{
 				history: newHistory(t),
 				rng:     rand.New(rand.NewPCG(seed, 0)),
+				host:    NoHost,
 				opts:    Options{Counts: counts.Options{RunKeys: []int{3, 6, 100}[seed%3]}, RecentBytes: 1 << 16},
 				ranges:  []*skewedRange{{start: "a", end: "z", applied: 1}},
 				used:    map[int64]bool{},
 			}
 			s.opts.Counts.HistoryBytes = []int64{0, 0, 1, 1, 1500}[seed%5]
-			s.opts.OnMismatch = func(m mismatch.Report) {
+			s.host.OnMismatch = func(m mismatch.Report) {
 				if !s.damaged && m.Kind != mismatch.Deletion {
 					t.Errorf("a mismatch without damage: %+v", m)
 				}

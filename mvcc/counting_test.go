@@ -114,7 +114,7 @@ func TestReplacedSpanIsCountedAnew(t *testing.T) {
 	for _, crash := range []bool{false, true} {
 		t.Run(fmt.Sprintf("crash=%t", crash), func(t *testing.T) {
 			fs := vfs.NewCrashableMem()
-			db, s := openStore(t, fs, Options{})
+			db, s := openStore(t, fs, NoHost, Options{})
 			boundary := []byte("m")
 			b := db.NewBatch()
 			if err := s.EnsureBoundary(b, boundary); err != nil {
@@ -154,7 +154,7 @@ func TestReplacedSpanIsCountedAnew(t *testing.T) {
 				if err := db.Close(); err != nil {
 					t.Fatal(err)
 				}
-				db, s = openStore(t, fs, Options{})
+				db, s = openStore(t, fs, NoHost, Options{})
 			} else if err := s.Replace(boundary, nil, 0).Finish(); err != nil {
 				t.Fatal(err)
 			}
@@ -181,7 +181,7 @@ func fullSizeStore(b *testing.B) *Store {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = db.Close() })
-	s, err := Open(db, Options{})
+	s, err := Open(db, NoHost, Options{})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -79,10 +79,10 @@ func (c *cursor) get(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 	return newKeyValue(key, &v, modRevision)
 }
 
-func (c *cursor) head(key []byte, rev int64) (head, error) {
+func (c *cursor) head(key []byte, rev int64) (Head, error) {
 	v, modRevision, found, err := c.seekVersion(key, rev, withoutValue)
 	if err != nil || !found || v.tombstone {
-		return head{}, err
+		return Head{}, err
 	}
 	return v.head(Place{modRevision, c.sub}), nil
 }

@@ -3,7 +3,7 @@
 //
 // It evaluates etcd's requests against a view into effects (Evaluate), applies
 // effects at a granted revision (Store.Apply), and reads: states at a revision
-// (View), events between revisions (Store.Events), exact counts, hashes. What
+// (View), events between revisions (Store.PickEventsOf), exact counts, hashes. What
 // it answers is what etcd 3.7 answers for the same history.
 //
 // It knows no Raft, no network and no clock: the same calls in the same order

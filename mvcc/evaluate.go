@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -34,12 +35,12 @@ type Env struct {
 	// SpanKeys is how many keys the deletes of intervals may end one by one: what
 	// would go beyond becomes the deletion of a span, one effect. 0: none does.
 	SpanKeys int64
-	// MaxEffectsBytes is what the effects may weigh: ErrTooLarge. 0, and anything
-	// above it, means the constant MaxEffectsBytes.
-	MaxEffectsBytes int64
 	// Progress is told of the work of a transaction while it is done, in bytes. That includes what
 	// no Budget bounds: the operations themselves, and the values that ignore_value keeps. May be nil.
 	Progress func(bytes int64)
+
+	// effectsLimit, unless 0, replaces MaxEffectsBytes in tests.
+	effectsLimit int64
 }
 
 // operationBytes is the work of a compare or an operation beside its values: a look into the engine
@@ -52,12 +53,7 @@ func (env *Env) progress(bytes int) {
 	}
 }
 
-func (env *Env) maxEffectsBytes() int64 {
-	if env.MaxEffectsBytes <= 0 {
-		return MaxEffectsBytes
-	}
-	return min(env.MaxEffectsBytes, MaxEffectsBytes)
-}
+func (env *Env) maxEffectsBytes() int64 { return cmp.Or(env.effectsLimit, MaxEffectsBytes) }
 
 // Result is what a request evaluates to: its effects, and its response, which
 // Finish completes. One of the responses is set.
@@ -230,7 +226,7 @@ func checkLease(p *pb.PutRequest, env Env) error {
 
 // put fills the effect and the response of a put on v, the state so far.
 func (e *evaluator) put(v View, p *pb.PutRequest, eff *Effect, resp *pb.PutResponse) error {
-	var h head
+	var h Head
 	eff.Key, eff.Value, eff.Lease = p.GetKey(), p.GetValue(), p.GetLease()
 	if p.GetPrevKv() || p.GetIgnoreValue() {
 		kv, err := v.Get(eff.Key)
@@ -238,7 +234,7 @@ func (e *evaluator) put(v View, p *pb.PutRequest, eff *Effect, resp *pb.PutRespo
 			return err
 		}
 		if kv != nil {
-			h = headOf(kv)
+			h = HeadOf(kv)
 			if p.GetIgnoreValue() {
 				eff.Value = kv.Value
 			}
@@ -254,7 +250,7 @@ func (e *evaluator) put(v View, p *pb.PutRequest, eff *Effect, resp *pb.PutRespo
 		if e.own == nil { // v is the state before
 			h, err = e.baseHead(eff.Key)
 		} else {
-			h, err = readHead(v, eff.Key)
+			h, err = v.Head(eff.Key)
 		}
 		if err != nil {
 			return err
@@ -289,12 +285,12 @@ type evaluator struct {
 
 	revisions importmark.Revisions
 	imported  []importmark.Numbers // for the next puts of an import (R18)
-	replaced  head                 // by the last put
+	replaced  Head                 // by the last put
 
 	credit credit // left by the sorts so far
 
 	lastKey  []byte // last key read by baseHead, nil if none
-	lastHead head
+	lastHead Head
 }
 
 // view returns the state with the request's own effects so far.
@@ -304,9 +300,7 @@ func (e *evaluator) view() View {
 		return e.base
 	}
 	if e.own == nil {
-		e.own = &overlayView{o: NewOverlay(), base: e.base, rev: ownRevision, own: func(kv *mvccpb.KeyValue) {
-			e.result.own = append(e.result.own, kv)
-		}}
+		e.own = &overlayView{o: NewOverlay(), base: e.base, rev: ownRevision, own: &e.result.own}
 	}
 	// The overlay gets copies, as the array behind effs still moves.
 	for _, eff := range effs[e.ownSynced:] {
@@ -343,7 +337,7 @@ func (e *evaluator) note(h *pb.ResponseHeader) {
 	}
 }
 
-func (e *evaluator) delete(key []byte, h head) error {
+func (e *evaluator) delete(key []byte, h Head) error {
 	return e.add(Effect{
 		Key: key, Sub: e.sub, OldLease: h.lease, Tombstone: true, Prior: h.place,
 	})
@@ -378,7 +372,7 @@ func (e *evaluator) deleteRange(d *pb.DeleteRangeRequest) (*pb.DeleteRangeRespon
 		if e.env.Spill != nil {
 			key = bytes.Clone(key) // It may share its memory with the value.
 		}
-		if err := e.delete(key, headOf(kv)); err != nil {
+		if err := e.delete(key, HeadOf(kv)); err != nil {
 			return false, err
 		}
 		resp.Deleted++
@@ -388,7 +382,7 @@ func (e *evaluator) deleteRange(d *pb.DeleteRangeRequest) (*pb.DeleteRangeRespon
 		return err == nil, err
 	}
 	if len(d.GetRangeEnd()) == 0 && !d.GetPrevKv() {
-		h, err := readHead(v, start)
+		h, err := v.Head(start)
 		if err != nil {
 			return nil, err
 		}
@@ -430,11 +424,11 @@ func (e *evaluator) deleteRange(d *pb.DeleteRangeRequest) (*pb.DeleteRangeRespon
 // baseHead reads the head of a key in the state before. The key that a
 // transaction compares is most often the one that it writes: the last head
 // read is remembered.
-func (e *evaluator) baseHead(key []byte) (head, error) {
+func (e *evaluator) baseHead(key []byte) (Head, error) {
 	if e.lastKey != nil && bytes.Equal(e.lastKey, key) {
 		return e.lastHead, nil
 	}
-	h, err := readHead(e.base, key)
+	h, err := e.base.Head(key)
 	if err == nil {
 		e.lastKey, e.lastHead = key, h
 	}

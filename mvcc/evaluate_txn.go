@@ -282,7 +282,7 @@ func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 	if err != nil || found {
 		return err == nil && holds, err
 	}
-	return c.GetTarget() != pb.Compare_VALUE && compareHead(head{}, c, e.revisions), nil
+	return c.GetTarget() != pb.Compare_VALUE && compareHead(Head{}, c, e.revisions), nil
 }
 
 // compareRow evaluates a compare for one live key. undecided is as for Revisions.Undecided.
@@ -290,13 +290,13 @@ func compareRow(kv *mvccpb.KeyValue, c *pb.Compare, revisions importmark.Revisio
 	if c.GetTarget() == pb.Compare_VALUE {
 		return compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult()), false
 	}
-	h := headOf(kv)
+	h := HeadOf(kv)
 	return compareHead(h, c, revisions), revisions.Undecided(c, h.createRevision, h.modRevision, h.sourceRevision)
 }
 
 // compareHead compares with what the request gives for the target; a target
 // union of another kind, or none, counts as zero.
-func compareHead(h head, c *pb.Compare, revisions importmark.Revisions) bool {
+func compareHead(h Head, c *pb.Compare, revisions importmark.Revisions) bool {
 	order := 0
 	switch c.GetTarget() {
 	case pb.Compare_CREATE:

@@ -64,30 +64,16 @@ type EventRow struct {
 	Delete   bool
 }
 
-// Events visits the events of the keys of [start, end), end nil for the end of
-// the keyspace, with after < revision <= upTo in the order of (revision, sub),
-// until fn returns false or an error. Everything up to upTo is applied.
+// PickEventsOf walks the revision index over after < revision <= upTo in the order of (revision, sub), for a
+// caller who needs the events of spans. Everything up to upTo is applied. pick sees every row, and says
+// whether fn gets its event, without PrevKv, and whether the walk goes on to it at all. The rows of other
+// keys may be incomplete. A row whose version is not there any more is picked in vain.
 //
-// ErrCompacted if a revision above after is below a GC threshold of these keys, so that the events could
-// not be complete. What is compacted while it runs is still there.
-//
-// It walks the revision index, so its cost is that of all events between the
-// two revisions on this engine, whatever the span. Who wants the events of many
-// spans reads them in one walk (PickEventsOf).
-func (s *Store) Events(start, end []byte, after, upTo int64, prevKV bool, fn func(Event) (more bool, err error)) error {
-	if emptyInterval(start, end) {
-		return nil
-	}
-	return s.walkEvents([]Access{{Start: start, End: end}}, Place{Revision: after + 1}, upTo, prevKV, func(row EventRow) (want, more bool) {
-		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0), true
-	}, fn)
-}
-
-// PickEventsOf walks the revision index as Events does, for a caller who needs the events of spans. pick sees
-// every row, and says whether fn gets its event, without PrevKv, and whether the walk goes on to it at all. The
-// rows of other keys may be incomplete. A row whose version is not there any more is picked in vain.
+// It returns ErrCompacted if a revision above after is below a GC threshold of the spans, so that the events
+// could not be complete. What is compacted while it runs is still there. Its cost is that of all events
+// between the two revisions on this engine, whatever the spans.
 func (s *Store) PickEventsOf(spans []Access, after, upTo int64, pick func(EventRow) (want, more bool), fn func(Event) error) error {
-	return s.walkEvents(spans, Place{Revision: after + 1}, upTo, false, pick, func(e Event) (bool, error) { return true, fn(e) })
+	return s.walkEvents(spans, Place{Revision: after + 1}, upTo, pick, func(e Event) (bool, error) { return true, fn(e) })
 }
 
 // KeyError says that an event cannot be read because of the data of its key, not of the
@@ -103,7 +89,7 @@ func (e *KeyError) Error() string { return fmt.Sprintf("mvcc: events of %q: %v",
 func (e *KeyError) Unwrap() error { return e.Err }
 
 // walkEvents walks the rows of all keys from a place on, if those of spans are complete.
-func (s *Store) walkEvents(spans []Access, from Place, upTo int64, prevKV bool, pick func(EventRow) (want, more bool), fn func(Event) (more bool, err error)) (err error) {
+func (s *Store) walkEvents(spans []Access, from Place, upTo int64, pick func(EventRow) (want, more bool), fn func(Event) (more bool, err error)) (err error) {
 	if from.Revision > upTo {
 		return nil
 	}
@@ -153,7 +139,7 @@ func (s *Store) walkEvents(spans []Access, from Place, upTo int64, prevKV bool, 
 		if !want {
 			continue
 		}
-		ev, ok, err := c.event(key, rev, sub, prevKV && !thresholds.HidesKey(rev-1, key))
+		ev, ok, err := c.event(key, rev, sub)
 		if err != nil {
 			return &KeyError{Key: bytes.Clone(key), Err: err}
 		}
@@ -172,7 +158,7 @@ func (s *Store) walkEvents(spans []Access, from Place, upTo int64, prevKV bool, 
 
 // event makes the event that a row of the index names, from its version. Rows are hints: ok is
 // false if the version is not there, as when the key's range left this node.
-func (c *cursor) event(key []byte, rev int64, sub uint32, prevKV bool) (ev Event, ok bool, err error) {
+func (c *cursor) event(key []byte, rev int64, sub uint32) (ev Event, ok bool, err error) {
 	ev = Event{Revision: rev, Sub: sub}
 	c.seek = appendVersionKey(c.seek[:0], key, rev, sub)
 	if !c.it.SeekPrefixGE(c.seek) || !bytes.Equal(c.it.Key(), c.seek) {
@@ -193,13 +179,6 @@ func (c *cursor) event(key []byte, rev int64, sub uint32, prevKV bool) (ev Event
 	}
 	ev.Origin = v.origin
 	ev.Origin.Mark(ev.Kv)
-	if prevKV && v.eventKind() != eventCreate {
-		// The previous key-value is that of the revision before: not one that the same
-		// transaction has overwritten.
-		if ev.PrevKv, err = c.get(ev.Kv.Key, rev-1); err != nil {
-			return ev, false, err
-		}
-	}
 	return ev, true, nil
 }
 

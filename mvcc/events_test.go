@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"testing"
@@ -37,4 +38,27 @@ func TestPickEvents(t *testing.T) {
 	}); !errors.Is(err, errCorruptRow) {
 		t.Errorf("the error of fn came back as %v", err)
 	}
+}
+
+// Events visits the events of [start, end) with after < revision <= upTo, as a watcher gets them, until fn
+// returns false. A nil end is the end of the keyspace.
+func (s *Store) Events(start, end []byte, after, upTo int64, prevKV bool, fn func(Event) (more bool, err error)) error {
+	if end != nil && bytes.Compare(start, end) >= 0 {
+		return nil
+	}
+	more := true
+	return s.PickEventsOf([]Access{{Start: start, End: end}}, after, upTo, func(row EventRow) (want, _ bool) {
+		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0), more
+	}, func(e Event) (err error) {
+		if prevKV && (e.Delete || !e.Origin.Creates(e.Kv.Version)) {
+			switch previous, err := s.PrevKV(e.Kv.Key, e.Revision); {
+			case err == nil:
+				e.PrevKv = previous
+			case !errors.Is(err, ErrCompacted):
+				return err
+			}
+		}
+		more, err = fn(e)
+		return err
+	})
 }

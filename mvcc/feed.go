@@ -114,7 +114,7 @@ func (s *Store) readEvents(part *EventsPart, spans []Access, from Place, upTo in
 	rows, size := 0, 0
 	revisions, last := 0, int64(0)
 	var paused error
-	err := s.walkEvents(spans, from, upTo, false, func(row EventRow) (want, more bool) {
+	err := s.walkEvents(spans, from, upTo, func(row EventRow) (want, more bool) {
 		if rows > 0 && (rows >= limit.Rows || size >= limit.Bytes || limit.Revisions > 0 && revisions >= limit.Revisions && row.Revision > last) {
 			part.Next = Place{row.Revision, row.Sub}
 			return false, false

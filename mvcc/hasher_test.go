@@ -32,7 +32,7 @@ func TestHashWithASorterNeedsOneWalk(t *testing.T) {
 			}
 			entries[i] = e
 		}
-		sorter := extsort.New(extsort.Config{Create: c.create, MemoryBytes: 64 << 10})
+		sorter := extsort.New(extsort.Config{Require: extsort.Unlimited, Go: extsort.Inline, Create: c.create, MemoryBytes: 64 << 10})
 		h, walks := NewHasher(1000), 0
 		for more := true; more; more = h.EndWalk() {
 			walks++

@@ -61,7 +61,7 @@ func coldHistory(t *testing.T) (h *history, reads *atomic.Int64) {
 		}
 		return nil
 	}))
-	db, s := openSeparatingStore(t, fs, Options{})
+	db, s := openSeparatingStore(t, fs, NoHost, Options{})
 	t.Cleanup(func() { must(t, db.Close()) })
 	h = &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, Current: 1}}
 	for i := range 100 + 2*maxHeadSteps {
@@ -151,7 +151,7 @@ func TestPrefetchSparesTheEvaluationItsReads(t *testing.T) {
 }
 
 func TestHeadRowsBeginWithTheFirstSeparatedValue(t *testing.T) {
-	db, s := openSeparatingStore(t, vfs.NewMem(), Options{})
+	db, s := openSeparatingStore(t, vfs.NewMem(), NoHost, Options{})
 	defer func() { must(t, db.Close()) }()
 	h := &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, Current: 1}}
 	check := func(wantFormat byte, wantRows int) {
@@ -190,7 +190,7 @@ func TestHeadRowsBeginWithTheFirstSeparatedValue(t *testing.T) {
 	if n, err := s.Garbage(); n != 0 || err != nil {
 		t.Errorf("%d versions are garbage, %v", n, err)
 	}
-	_, err = Open(db, Options{})
+	_, err = Open(db, NoHost, Options{})
 	must(t, err)
 	check(storeFormatHeads, 2)
 }
@@ -215,7 +215,7 @@ func TestPrefetchedAbsenceEndsWithTheFirstVersion(t *testing.T) {
 			}
 		}
 		h.rev++
-		if got, err := h.s.Latest().head(key); err != nil || got.version != 1 {
+		if got, err := h.s.Latest().Head(key); err != nil || got.version != 1 {
 			t.Errorf("%s: %+v, %v", steps, got, err)
 		}
 	}

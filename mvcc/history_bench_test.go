@@ -44,7 +44,7 @@ func (shape listShape) write(b *testing.B) (*Store, int64) {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = db.Close() })
-	s, err := Open(db, Options{})
+	s, err := Open(db, NoHost, Options{})
 	if err != nil {
 		b.Fatal(err)
 	}

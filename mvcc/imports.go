@@ -82,7 +82,7 @@ func (c *cursor) stepToCreation(v version, at Place, after int64) (_ int64, err 
 
 // adopt gives the effect of an import's put the source's numbers, and reports whether the key lacks them. old is
 // the key's head.
-func (e *Effect) adopt(n importmark.Numbers, old head) (changes bool) {
+func (e *Effect) adopt(n importmark.Numbers, old Head) (changes bool) {
 	had := importmark.Numbers{CreateRevision: old.createRevision, SourceRevision: old.sourceRevision, Version: old.version}
 	e.Origin, e.CreateRevision, e.Version = importmark.Over(had.Version > 0), n.CreateRevision, n.Version
 	e.SourceRevision = n.SourceRevision
@@ -125,6 +125,12 @@ func (v guardedView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	}
 	return kv, err
 }
+
+// Head implements View.
+func (v guardedView) Head(key []byte) (Head, error) { return HeadByGet(v, key) }
+
+// Batch implements View.
+func (v guardedView) Batch() BatchReader { return OneByOne{View: v} }
 
 func (v guardedView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	undecided := false

@@ -22,14 +22,14 @@ func (p plainState) verifyGet(key []byte, got **mvccpb.KeyValue, err *error) {
 }
 
 // verifyHead also covers the prior of the effect that is made from the head.
-func (p plainState) verifyHead(key []byte, got *head, err *error) {
+func (p plainState) verifyHead(key []byte, got *Head, err *error) {
 	if *err != nil {
 		return
 	}
-	var want head
+	var want Head
 	k, ok := p.get(key, withValue)
 	if k.kv != nil {
-		want = headOf(k.kv)
+		want = HeadOf(k.kv)
 		want.place = Place{k.kv.ModRevision, k.sub}
 	}
 	if ok && *got != want {
@@ -92,7 +92,7 @@ func equalKeyValues(a, b *mvccpb.KeyValue, keysOnly bool) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return bytes.Equal(a.Key, b.Key) && headOf(a) == headOf(b) && (keysOnly || bytes.Equal(a.Value, b.Value))
+	return bytes.Equal(a.Key, b.Key) && HeadOf(a) == HeadOf(b) && (keysOnly || bytes.Equal(a.Value, b.Value))
 }
 
 func formatKeyValue(kv *mvccpb.KeyValue) string {

@@ -36,12 +36,12 @@ func TestInvariantsFindDamage(t *testing.T) {
 		{mismatch.Counts, 2, scan, "returns no key next"},
 		{mismatch.Heads, 0, scan, "version 2"},
 		{mismatch.Recent, 0, func(_ *Store, v View) { _, _ = v.Get(key) }, "get of"},
-		{mismatch.Recent, 0, func(_ *Store, v View) { _, _ = readHead(v, key) }, "head of"},
+		{mismatch.Recent, 0, func(_ *Store, v View) { _, _ = v.Head(key) }, "head of"},
 		{mismatch.Events, 0, func(s *Store, _ View) { _, _, _ = s.Scrubber.Step(nil, nil, 8, noPause) }, "has no event"},
 	} {
 		for _, leader := range []bool{false, true} {
 			h := newHistory(t)
-			_, h.s = openSeparatingStore(t, vfs.NewMem(), Options{Counts: counts.Options{RunKeys: 8}})
+			_, h.s = openSeparatingStore(t, vfs.NewMem(), NoHost, Options{Counts: counts.Options{RunKeys: 8}})
 			for i := range 6 {
 				h.put(fmt.Sprint("k", i), strings.Repeat("v", LargeRowBytes))
 			}

@@ -39,17 +39,20 @@ func (l *Latest) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return kv, l.s.reader.releaseAfter(c, err)
 }
 
-// head reads the engine only if the recent versions have neither the key nor its absence.
-func (l *Latest) head(key []byte) (head, error) {
+// Batch implements View.
+func (l *Latest) Batch() BatchReader { return OneByOne{View: l} }
+
+// Head reads the engine only if the recent versions have neither the key nor its absence.
+func (l *Latest) Head(key []byte) (Head, error) {
 	if h, ok := l.s.reader.recentHead(key, l.rev); ok {
 		return h, l.s.reader.checkKey(l.rev, key)
 	}
 	if l.rev == latestRevision && l.s.recent.isAbsent(key) {
-		return head{}, nil
+		return Head{}, nil
 	}
 	c, err := l.s.reader.openKeyAt(l.rev, key)
 	if err != nil {
-		return head{}, err
+		return Head{}, err
 	}
 	h, err := c.head(key, l.rev)
 	return h, l.s.reader.releaseAfter(c, err)
@@ -89,5 +92,3 @@ func (l *Latest) At(rev int64) (View, error) {
 	}
 	return &Latest{l.s, rev}, nil
 }
-
-var _ headReader = (*Latest)(nil)

@@ -26,7 +26,7 @@ func LeaseKeys(l *Latest, lease int64, start, end []byte, limit int) (keys [][]b
 	// Rows are hints, as when the key's range left this node and came back.
 	attached := candidates[:0]
 	for _, key := range candidates {
-		h, err := l.head(key)
+		h, err := l.Head(key)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -204,7 +204,7 @@ func (c *leaseCache) verifyLocked(lease int64, l *cachedLease) {
 			return false
 		}
 		defer v.Close()
-		h, err := v.head(key)
+		h, err := v.Head(key)
 		if err == nil && h.lease == lease && c.s.counts.index.Valid(key) && c.s.recent.cleared.Load() == c.mu.cleared {
 			invariants.Failf("the cache of lease %d lacks the key %q", lease, key)
 		}

@@ -33,7 +33,7 @@ func (h *history) isCached(lease int64) bool {
 func TestKeysThatLeftALeaseCostNothing(t *testing.T) {
 	for name, stride := range map[string]int{"the same keys": 0, "new keys": 100} {
 		t.Run(name, func(t *testing.T) {
-			h := newMeteredHistory(t, Options{})
+			h := newMeteredHistory(t, NoHost)
 			h.do(&Request{Put: &pb.PutRequest{Key: []byte("m"), Lease: 1}})
 			for round := range 50 {
 				from := round * stride
@@ -50,7 +50,7 @@ func TestKeysThatLeftALeaseCostNothing(t *testing.T) {
 }
 
 func TestLeaseCacheWaitsForEarlierBatches(t *testing.T) {
-	h := newMeteredHistory(t, Options{})
+	h := newMeteredHistory(t, NoHost)
 	h.must(h.s.EnsureBoundary(nil, []byte("k")))
 	slow := h.s.db.NewBatch()
 	h.must(h.s.Apply(slow, 1000, []Effect{{Key: []byte("a"), Version: 1, Lease: 1}}))
@@ -72,7 +72,7 @@ func TestLeaseCacheWaitsForEarlierBatches(t *testing.T) {
 }
 
 func TestLeaseCacheFollowsASnapshot(t *testing.T) {
-	h := newMeteredHistory(t, Options{})
+	h := newMeteredHistory(t, NoHost)
 	h.each(0, 1, Effect{Version: 1, Lease: 1})
 	h.s.leases.track(1)
 	h.leaseKeys(1)

@@ -61,6 +61,12 @@ func (v sameValue) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return &mvccpb.KeyValue{Key: key, Value: v.value, CreateRevision: 1, ModRevision: 1, Version: 1}, nil
 }
 
+// Head implements View.
+func (v sameValue) Head(key []byte) (Head, error) { return HeadByGet(v, key) }
+
+// Batch implements View.
+func (v sameValue) Batch() BatchReader { return OneByOne{View: v} }
+
 // The effects of one revision weigh at most so much, whatever makes them large: a
 // small request may, which puts leases on large values. The next byte is refused.
 func TestEffectsAboveTheLimitAreRefused(t *testing.T) {
@@ -107,11 +113,11 @@ func TestEffectsAboveTheLimitAreRefused(t *testing.T) {
 		"wide in txn":     {&Request{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{deleteOp(del(false))}}}, 2 * tombstone},
 	} {
 		env := h.env
-		env.MaxEffectsBytes = tc.weight
+		env.effectsLimit = tc.weight
 		if res, err := Evaluate(h.s.Latest(), tc.req, env); err != nil || EffectsWeight(res.Effects) != tc.weight {
 			t.Errorf("%s: effects of just the weight: %v", name, err)
 		}
-		env.MaxEffectsBytes--
+		env.effectsLimit--
 		if _, err := Evaluate(h.s.Latest(), tc.req, env); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("%s: effects that weigh more: %v", name, err)
 		}

@@ -236,7 +236,7 @@ func (m *materialising) write(maxKeys int) error {
 		return nil
 	}
 	if detail := p.miscount(); detail != "" {
-		m.s.mismatches.report(mismatch.Report{Kind: mismatch.Deletion, Start: p.start, End: p.end, Detail: detail, Inherited: p.inherited})
+		m.s.onMismatch(mismatch.Report{Kind: mismatch.Deletion, Start: p.start, End: p.end, Detail: detail, Inherited: p.inherited})
 	}
 	return nil
 }
@@ -291,7 +291,7 @@ func (m *materialising) leave(e *Effect) error {
 	v, at, known := m.s.recent.newest(e.Key)
 	switch {
 	case at <= m.p.rev: // not there, or what dies
-		h, err := m.s.Latest().head(e.Key)
+		h, err := m.s.Latest().Head(e.Key)
 		if err != nil {
 			return err
 		}

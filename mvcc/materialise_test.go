@@ -123,7 +123,7 @@ func TestDamageHoldsUpOnlyTheDeletionThatHasIt(t *testing.T) {
 	if err := h.s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s, err := Open(h.s.db, Options{})
+	s, err := Open(h.s.db, NoHost, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestWhatIsNotCommittedHoldsUpNoOther(t *testing.T) {
 // A run of keys that is to be cut belongs to whatever range has them. If they are
 // damaged, it stays whole, and what is applied to other ranges goes on.
 func TestDamageInARunThatIsCutConcernsNoOtherRange(t *testing.T) {
-	_, s := openStore(t, vfs.NewMem(), Options{Counts: counts.Options{RunKeys: 8}})
+	_, s := openStore(t, vfs.NewMem(), NoHost, Options{Counts: counts.Options{RunKeys: 8}})
 	h := &history{t: t, s: s, rev: 1, env: Env{Compacted: -1}}
 	b := h.s.db.NewBatch()
 	defer b.Close()
@@ -199,7 +199,7 @@ func TestShortageWhileARunIsCut(t *testing.T) {
 		}
 		return nil
 	}))
-	_, s := openStore(t, fs, Options{Counts: counts.Options{RunKeys: 8}})
+	_, s := openStore(t, fs, NoHost, Options{Counts: counts.Options{RunKeys: 8}})
 	h := &history{t: t, s: s, rev: 1, env: Env{Compacted: -1}}
 	h.put("z", "1")
 	created := h.rev

@@ -3,11 +3,13 @@ package mvcc
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/storage/extsort"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/storage/outline"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
@@ -26,7 +28,7 @@ func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
 		put.Value, put.Lease = make([]byte, rng.IntN(2*LargeRowBytes)), -rng.Int64N(2)
 		h.do(&Request{Put: put})
 	}
-	r, versions := h.s.Replace(nil, nil, 0), new(outline.Outline)
+	r, versions := h.s.Replace(nil, nil, 0), newOutline(t)
 	must(t, r.eachVersion(func(key, row []byte, _ int) error { versions.Add(key, row); return nil }))
 	must(t, h.s.reader.raiseThresholds(gc.Within([]byte("k\x003"), []byte("k\x007"), h.rev/2, 0), 0, pebble.NoSync))
 	derive := func(from int64) string {
@@ -54,8 +56,14 @@ func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
 	b := h.s.db.NewBatch()
 	must(t, h.s.Apply(b, h.rev+1, []Effect{{Key: []byte("z"), CreateRevision: 2, Version: 7, Origin: importmark.Added}}))
 	must(t, b.Commit(nil))
-	plain, imported := derive(0), new(outline.Outline)
+	plain, imported := derive(0), newOutline(t)
 	must(t, r.eachVersion(func(key, row []byte, _ int) error { imported.Add(key, row); return nil }))
 	r.Outline = imported
 	want(t, "history with an import", derive(0), plain)
+}
+
+func newOutline(t *testing.T) *outline.Outline {
+	o := &outline.Outline{Create: func() (extsort.File, error) { return os.CreateTemp(t.TempDir(), "") }}
+	t.Cleanup(o.Close)
+	return o
 }

@@ -181,8 +181,8 @@ type overlayView struct {
 
 	// own is set when the overlay holds the effects of the write under
 	// evaluation, at ownRevision: they are on top of whatever base is, and each
-	// key-value made of one is reported, to learn its revision in the end.
-	own func(*mvccpb.KeyValue)
+	// key-value made of one is added to it, to learn its revision in the end.
+	own *[]*mvccpb.KeyValue
 }
 
 // ownRevision stands for the revision of the write under evaluation.
@@ -271,7 +271,7 @@ func (v *overlayView) keyValue(e *Effect, rev int64, keysOnly bool) *mvccpb.KeyV
 		kv.Value = nil
 	}
 	if v.own != nil {
-		v.own(kv)
+		*v.own = append(*v.own, kv)
 	}
 	return kv
 }
@@ -295,22 +295,25 @@ func (v *overlayView) Get(key []byte) (kv *mvccpb.KeyValue, err error) {
 	return v.keyValue(e, rev, false), nil
 }
 
-func (v *overlayView) head(key []byte) (h head, err error) {
+// Batch implements View.
+func (v *overlayView) Batch() BatchReader { return OneByOne{View: v} }
+
+func (v *overlayView) Head(key []byte) (h Head, err error) {
 	if invariants.Enabled {
 		defer v.plain().verifyHead(key, &h, &err)
 	}
 	e, rev := v.lookup(key)
 	switch {
 	case e == nil:
-		h, err := readHead(v.base, key)
+		h, err := v.base.Head(key)
 		if h.version > 0 && v.ended(key, h.modRevision) {
-			h = head{}
+			h = Head{}
 		}
 		return h, err
 	case e.Tombstone:
-		return head{}, nil
+		return Head{}, nil
 	}
-	h = head{e.CreateRevision, rev, e.Version, e.Lease, Place{rev, e.Sub}, e.SourceRevision}
+	h = Head{e.CreateRevision, rev, e.Version, e.Lease, Place{rev, e.Sub}, e.SourceRevision}
 	if h.createRevision == 0 {
 		h.createRevision = rev
 	}
@@ -462,5 +465,3 @@ func (v *overlayView) At(rev int64) (View, error) {
 	}
 	return &overlayView{o: v.o, base: base, rev: rev}, nil
 }
-
-var _ headReader = (*overlayView)(nil)

@@ -12,7 +12,7 @@ import (
 // That log has a creation, a large delete and a split.
 func TestReplicaCatchesUpBelowTheGCThreshold(t *testing.T) {
 	fs := vfs.NewMem()
-	db, s := openStore(t, fs, Options{})
+	db, s := openStore(t, fs, NoHost, Options{})
 	commit := func(stage func(*pebble.Batch) error) {
 		t.Helper()
 		b := db.NewBatch()
@@ -48,7 +48,7 @@ func TestReplicaCatchesUpBelowTheGCThreshold(t *testing.T) {
 			t.Fatal(err)
 		}
 		if start == 0 {
-			db, s = openStore(t, fs, Options{})
+			db, s = openStore(t, fs, NoHost, Options{})
 		}
 	}
 }

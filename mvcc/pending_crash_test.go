@@ -16,7 +16,7 @@ func crashed(t *testing.T, db *pebble.DB, fs *vfs.MemFS) (*pebble.DB, *Store, *v
 		t.Fatal(err)
 	}
 	clone := fs.CrashClone(vfs.CrashCloneCfg{})
-	db, s := openStore(t, clone, Options{})
+	db, s := openStore(t, clone, NoHost, Options{})
 	return db, s, clone
 }
 
@@ -87,7 +87,7 @@ func TestCrashesAroundALargeDeletionKeepTheCounts(t *testing.T) {
 	for _, staged := range []int{0, 1, 2, 5} { // steps between Apply and the commit
 		t.Run(fmt.Sprintf("staged=%d", staged), func(t *testing.T) {
 			fs := vfs.NewCrashableMem()
-			db, s := openStore(t, fs, Options{})
+			db, s := openStore(t, fs, NoHost, Options{})
 			for i := range 6 {
 				applied(t, s, int64(i+2), Effect{Key: fmt.Append(nil, "k", i), Version: 1})
 			}

@@ -58,7 +58,7 @@ func TestAnOldReaderBringsNoDeletedKeyBack(t *testing.T) {
 func TestCountsOfLargeDeletions(t *testing.T) {
 	fs := vfs.NewMem()
 	opts := Options{Counts: counts.Options{RunKeys: 50}}
-	db, s := openStore(t, fs, opts)
+	db, s := openStore(t, fs, NoHost, opts)
 	h := &history{t: t, s: s, rev: 1, env: Env{Compacted: -1}}
 	const keys = 2000
 	want := map[int64]map[string]bool{1: {}}
@@ -112,7 +112,7 @@ func TestCountsOfLargeDeletions(t *testing.T) {
 		if err := db.Close(); err != nil {
 			t.Fatal(err)
 		}
-		db, s = openStore(t, fs, opts)
+		db, s = openStore(t, fs, NoHost, opts)
 		h.s = s
 	}
 	fill(0, keys, 1)
@@ -226,7 +226,7 @@ func TestDamagedPendingDeletionIsFound(t *testing.T) {
 		if err := h.s.db.Set(p.key(), row, pebble.NoSync); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Open(h.s.db, Options{}); err == nil {
+		if _, err := Open(h.s.db, NoHost, Options{}); err == nil {
 			t.Errorf("%s: opened", name)
 		}
 	}

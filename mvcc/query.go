@@ -19,7 +19,7 @@ type query struct {
 
 // filters returns the selection of the rows that pass the revision filters. It sets omitted if a view leaves one out.
 func (q query) filters(omitted *bool) *Selection {
-	return &Selection{Range: filtersOf(q.RangeRequest), Revisions: q.revisions, Omitted: func() { *omitted = true }}
+	return &Selection{Range: filtersOf(q.RangeRequest), Revisions: q.revisions, Omitted: omitted}
 }
 
 // undecided reports whether the filters need a source revision that a row has lost.

@@ -35,28 +35,28 @@ func testEngineOptions(t testing.TB, fs vfs.FS) *pebble.Options {
 }
 
 // openStore opens an engine on fs and the store in it; both are closed with the test.
-func openStore(t testing.TB, fs vfs.FS, opts Options) (*pebble.DB, *Store) {
+func openStore(t testing.TB, fs vfs.FS, host Host, opts Options) (*pebble.DB, *Store) {
 	t.Helper()
-	return openStoreIn(t, testEngineOptions(t, fs), opts)
+	return openStoreIn(t, testEngineOptions(t, fs), host, opts)
 }
 
 // openSeparatingStore is openStore with an engine that keeps large values in blob files.
-func openSeparatingStore(t testing.TB, fs vfs.FS, opts Options) (*pebble.DB, *Store) {
+func openSeparatingStore(t testing.TB, fs vfs.FS, host Host, opts Options) (*pebble.DB, *Store) {
 	t.Helper()
 	engine := testEngineOptions(t, fs)
 	engine.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: LargeRowBytes, MaxBlobReferenceDepth: 10, TargetGarbageRatio: 0.3}
 	}
-	return openStoreIn(t, engine, opts)
+	return openStoreIn(t, engine, host, opts)
 }
 
-func openStoreIn(t testing.TB, engine *pebble.Options, opts Options) (*pebble.DB, *Store) {
+func openStoreIn(t testing.TB, engine *pebble.Options, host Host, opts Options) (*pebble.DB, *Store) {
 	t.Helper()
 	db, err := pebble.Open("db", engine)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := Open(db, opts)
+	s, err := Open(db, host, opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func openStoreIn(t testing.TB, engine *pebble.Options, opts Options) (*pebble.DB
 
 func newStore(t testing.TB) *Store {
 	t.Helper()
-	db, s := openStore(t, vfs.NewMem(), Options{})
+	db, s := openStore(t, vfs.NewMem(), NoHost, Options{})
 	t.Cleanup(func() {
 		if err := db.Close(); err != nil {
 			t.Error(err)
@@ -298,8 +298,9 @@ func (u *storeUnderTest) open() {
 	if u.separates {
 		open = openSeparatingStore
 	}
-	u.db, u.s = open(u.t, u.fs, Options{Counts: cmp.Or(u.counts, counts.Options{RunKeys: 8}), RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30,
-		OnMismatch: func(m mismatch.Report) { u.t.Errorf("%+v", m) }})
+	host := NoHost
+	host.OnMismatch = func(m mismatch.Report) { u.t.Errorf("%+v", m) }
+	u.db, u.s = open(u.t, u.fs, host, Options{Counts: cmp.Or(u.counts, counts.Options{RunKeys: 8}), RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30})
 }
 
 func (u *storeUnderTest) view() View { return u.overlay.Over(u.s.Latest()) }

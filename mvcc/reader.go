@@ -25,7 +25,7 @@ type reader struct {
 
 	lastImport lastImport
 
-	// filtersExceedCache is that of Options.
+	// filtersExceedCache is that of Host.
 	filtersExceedCache func() bool
 
 	// gaps has the GC thresholds, and forgotten is a revision that none is below.
@@ -67,7 +67,7 @@ func (r *reader) openKeyAt(rev int64, key []byte) (*cursor, error) {
 // costs up to a megabyte, many times that block.
 func (r *reader) openCursor(lower, upper []byte, pointReads bool) (*cursor, error) {
 	pending := r.pending.list.Load() // before the iterator: see pendings
-	lastFilters := pointReads && (r.filtersExceedCache == nil || !r.filtersExceedCache())
+	lastFilters := pointReads && !r.filtersExceedCache()
 	it, err := r.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: lastFilters})
 	if err != nil {
 		return nil, fmt.Errorf("mvcc: open iterator: %w", err)
@@ -142,11 +142,11 @@ func (r *reader) recentGet(key []byte, rev int64) (kv *mvccpb.KeyValue, ok bool,
 	return kv, err == nil, err
 }
 
-func (r *reader) recentHead(key []byte, rev int64) (h head, ok bool) {
+func (r *reader) recentHead(key []byte, rev int64) (h Head, ok bool) {
 	pending := r.pending.list.Load() // before the look: see pendings
 	v, at, ok := r.recent.head(key, rev)
 	if !ok || v.tombstone || pending != nil && pending.killsKey(key, at.Revision, rev) {
-		return head{}, ok
+		return Head{}, ok
 	}
 	return v.head(at), true
 }

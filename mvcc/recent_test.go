@@ -181,7 +181,7 @@ func TestVersionsAppliedAgainAreNotTakenForTheNewest(t *testing.T) {
 	first := h.do(&Request{Put: &pb.PutRequest{Key: []byte("a"), Value: []byte("1")}})
 	rev := h.rev
 	h.put("a", "2")
-	reopened, err := Open(h.s.db, Options{})
+	reopened, err := Open(h.s.db, NoHost, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

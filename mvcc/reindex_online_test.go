@@ -28,7 +28,7 @@ func TestRebuildIndexOnline(t *testing.T) {
 	}
 	disk := vfs.NewCrashableMem()
 	db := open(disk)
-	s, err := Open(db, Options{})
+	s, err := Open(db, NoHost, Options{})
 	check(err)
 	rev, live, counts := int64(1), map[string]bool{}, map[int64]int{}
 	write := func(size int) {
@@ -106,7 +106,7 @@ func TestRebuildIndexOnline(t *testing.T) {
 		t.Fatalf("an interrupted rebuild: %v", err)
 	}
 	check(errors.Join(x.Rebuild(exciser{db: db}), x.Check()))
-	restarted, err := Open(open(disk.CrashClone(vfs.CrashCloneCfg{})), Options{})
+	restarted, err := Open(open(disk.CrashClone(vfs.CrashCloneCfg{})), NoHost, Options{})
 	check(err)
 	verify(restarted, rev)
 	verify(s, rev)
@@ -116,7 +116,7 @@ func TestRebuildIndexOnline(t *testing.T) {
 		t.Fatalf("after a crash during the rebuild: %v", err)
 	}
 	check(RebuildIndex(early, exciser{db: early}))
-	restarted, err = Open(early, Options{})
+	restarted, err = Open(early, NoHost, Options{})
 	check(err)
 	verify(restarted, crashedAt)
 }

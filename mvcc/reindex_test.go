@@ -36,7 +36,7 @@ func TestRebuildIndex(t *testing.T) {
 	db, err := pebble.Open("db", EngineOptions(vfs.NewMem()))
 	check(err)
 	defer func() { check(db.Close()) }()
-	s, err := Open(db, Options{})
+	s, err := Open(db, NoHost, Options{})
 	check(err)
 	compact := func(rev int64) {
 		check(s.SetForgotten(rev))
@@ -86,11 +86,11 @@ func TestRebuildIndex(t *testing.T) {
 	if err := RebuildIndex(db, exciser{db: db, after: failed}); !errors.Is(err, failed) {
 		t.Fatal(err)
 	}
-	if _, err := Open(db, Options{}); !pebble.IsCorruptionError(err) || !pebble.IsCorruptionError(CheckIndex(db)) {
+	if _, err := Open(db, NoHost, Options{}); !pebble.IsCorruptionError(err) || !pebble.IsCorruptionError(CheckIndex(db)) {
 		t.Fatalf("an incomplete index is opened: %v", err)
 	}
 	check(RebuildIndex(db, exciser{db: db}))
-	s, err = Open(db, Options{})
+	s, err = Open(db, NoHost, Options{})
 	check(err)
 	if got := observe(); got != want {
 		t.Errorf("after the rebuild:\n%s\nbefore:\n%s", got, want)
@@ -120,7 +120,7 @@ func TestRebuildIndexWithALaggingRange(t *testing.T) {
 		db, err := pebble.Open("db", EngineOptions(vfs.NewMem()))
 		check(err)
 		defer func() { check(db.Close()) }()
-		s, err := Open(db, Options{})
+		s, err := Open(db, NoHost, Options{})
 		check(err)
 		keyAt := func(rev int64) []byte { return fmt.Appendf(nil, "k%02d", rev*7%19) }
 		lags := func(rev int64) bool { return rev >= lagsFrom && bytes.Compare(keyAt(rev), boundary) >= 0 }
@@ -159,7 +159,7 @@ func TestRebuildIndexWithALaggingRange(t *testing.T) {
 		}
 		if rebuild {
 			check(RebuildIndex(db, exciser{db: db}))
-			s, err = Open(db, Options{})
+			s, err = Open(db, NoHost, Options{})
 			check(err)
 			// A node announces the boundaries of its ranges at every start.
 			b := db.NewBatch()
@@ -171,7 +171,7 @@ func TestRebuildIndexWithALaggingRange(t *testing.T) {
 			}
 		}
 		observe()
-		s, err = Open(db, Options{}) // as after a crash
+		s, err = Open(db, NoHost, Options{}) // as after a crash
 		check(err)
 		observe()
 		return text

@@ -35,12 +35,10 @@ type Replacement struct {
 	// Changed, if it is complete, has the head keys of the only user keys whose versions have changed.
 	// Finish leaves the derived rows of the others as they are.
 	Changed *outline.Outline
-	// Index, if it is set, writes the revision index and the lease index for Finish.
-	Index indexWriter
 }
 
-// indexWriter adds rows to the engine in bulk.
-type indexWriter interface {
+// IndexWriter adds rows to the engine in bulk.
+type IndexWriter interface {
 	// Set copies a row. Rows come in any order, and each key once.
 	Set(key, value []byte) error
 	// Flush makes all rows visible. They must survive any crash that a later write survives.
@@ -81,7 +79,22 @@ const replaceBatchBytes = 64 << 10
 
 // Finish makes what the engine has beside the versions. It may be called again.
 func (r *Replacement) Finish() error {
-	if err := r.deriveRows(); err != nil {
+	return r.finish(func(b *pebble.Batch) IndexWriter { return batchIndex{b} })
+}
+
+// FinishWith is Finish with a writer for the revision index and the lease index.
+func (r *Replacement) FinishWith(index IndexWriter) error {
+	return r.finish(func(*pebble.Batch) IndexWriter { return index })
+}
+
+// batchIndex adds index rows to a batch that deriveRows commits.
+type batchIndex struct{ b *pebble.Batch }
+
+func (x batchIndex) Set(key, value []byte) error { return x.b.Set(key, value, nil) }
+func (batchIndex) Flush() error                  { return nil }
+
+func (r *Replacement) finish(indexFor func(*pebble.Batch) IndexWriter) error {
+	if err := r.deriveRows(indexFor); err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
 	}
 	r.s.recent.clearSpan(r.start, r.end)
@@ -114,13 +127,13 @@ func (s restingScanner) History(start, end []byte, after int64, fn func(key []by
 
 // deriveRows writes the events, the head rows and the lease index of the versions. Those below the
 // GC threshold get events too: old index rows remain, and compaction needs a key's events to have no gap.
-func (r *Replacement) deriveRows() (err error) {
+func (r *Replacement) deriveRows(indexFor func(*pebble.Batch) IndexWriter) (err error) {
 	b := r.s.db.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
-	d := r.s.NewDeriver()
+	d, index := r.s.NewDeriver(), indexFor(b)
 	set := func(key, value []byte) error {
-		if r.Index != nil && !IsHeadKey(key) {
-			return r.Index.Set(key, value)
+		if !IsHeadKey(key) {
+			return index.Set(key, value)
 		}
 		return b.Set(key, value, nil)
 	}
@@ -147,10 +160,10 @@ func (r *Replacement) deriveRows() (err error) {
 	if err == nil && !b.Empty() {
 		err = b.Commit(pebble.NoSync)
 	}
-	if err != nil || r.Index == nil {
+	if err != nil {
 		return err
 	}
-	return r.Index.Flush()
+	return index.Flush()
 }
 
 // eachVersion visits the versions of the keys that may have changed, in the engine's order. Their values may be cut off.

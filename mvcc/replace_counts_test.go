@@ -51,7 +51,7 @@ func TestCountsAfterANarrowerSnapshot(t *testing.T) {
 						err = s.Close()
 					}
 					if err == nil && how != "nothing" {
-						s, err = Open(s.db, Options{})
+						s, err = Open(s.db, NoHost, Options{})
 					}
 					if err != nil {
 						t.Fatal(err)
@@ -84,7 +84,7 @@ func TestCountsFollowChangesBelowAGap(t *testing.T) {
 				return errors.Join(stage(b), b.Commit(pebble.NoSync), b.Close())
 			}
 			reopen := func() (err error) {
-				h.s, err = Open(h.s.db, Options{Counts: counts.Options{RunKeys: 6}})
+				h.s, err = Open(h.s.db, NoHost, Options{Counts: counts.Options{RunKeys: 6}})
 				return err
 			}
 			for range 10 {
@@ -150,7 +150,7 @@ func TestCountsOfASplitBelowAGapSurviveACrash(t *testing.T) {
 	b = h.s.db.NewBatch()
 	must(h.s.EnsureBoundary(b, []byte("m")), b.Commit(pebble.NoSync), b.Close())
 	putAt(20, "y")
-	s, err := Open(h.s.db, Options{})
+	s, err := Open(h.s.db, NoHost, Options{})
 	must(err)
 	if n, err := s.counts.count(nil, nil, 45); n != 5 || err != nil {
 		t.Errorf("the count is %d (%v), want 5", n, err)

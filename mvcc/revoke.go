@@ -28,7 +28,7 @@ func EvaluateRevokeWithin(v View, lease int64, keys [][]byte, spanKeys int64, la
 		}
 		r.minSpanBytes = max(minRevokedSpanBytes, size/maxLongKeySpans)
 	}
-	err := readHeads(v, keys, func(key []byte, h head) {
+	err := v.Batch().Heads(keys, func(key []byte, h Head) {
 		if h.version > 0 && h.lease == lease {
 			r.keys = append(r.keys, key)
 			r.heads = append(r.heads, h)
@@ -71,7 +71,7 @@ type revoking struct {
 	latched []Access
 	// keys are attached to the lease, heads what stands there.
 	keys  [][]byte
-	heads []head
+	heads []Head
 	// Adjacent keys become a span from minSpan keys or minSpanBytes on; never if minSpan is 0.
 	minSpan, minSpanBytes int
 }

@@ -14,7 +14,7 @@ import (
 var ErrScrubLater = errors.New("mvcc: the scrub must be repeated later")
 
 // Scrubber compares the store's derived state with the versions and repairs it, while reads and
-// writes go on. It reports each difference to Options.OnMismatch. It is safe for concurrent use.
+// writes go on. It reports each difference to Host.OnMismatch. It is safe for concurrent use.
 type Scrubber struct{ s *Store }
 
 // Distrusted returns the spans whose counts are known to be wrong. Reads scan there until a Step
@@ -227,7 +227,7 @@ func (r *repairs) commit() error {
 	s.recent.clear() // it may have learned from a wrong head row
 	s.compaction.again(nil, nil)
 	for _, m := range r.staged {
-		s.mismatches.report(m)
+		s.onMismatch(m)
 	}
 	r.found, r.staged = r.found+len(r.staged), nil
 	r.batch.Reset()

@@ -45,6 +45,7 @@ const (
 // derivedStore has every kind of derived state, and records its mismatches.
 type derivedStore struct {
 	*history
+	host       Host
 	opts       Options
 	mismatches []mismatch.Report
 }
@@ -52,14 +53,14 @@ type derivedStore struct {
 func derivedKey(i int) []byte { return fmt.Appendf(nil, "k%03d", i) }
 
 func newDerivedStore(t *testing.T) *derivedStore {
-	d := &derivedStore{}
+	d := &derivedStore{host: NoHost}
+	d.host.OnMismatch = func(m mismatch.Report) { d.mismatches = append(d.mismatches, m) }
 	d.opts = Options{
 		Counts: counts.Options{RunKeys: 16}, RecentBytes: 4 << 20,
-		OnMismatch: func(m mismatch.Report) { d.mismatches = append(d.mismatches, m) },
 		// Its tests plant damage, and expect the mismatches.
 		DamagedForTesting: true,
 	}
-	db, s := openSeparatingStore(t, vfs.NewMem(), d.opts)
+	db, s := openSeparatingStore(t, vfs.NewMem(), d.host, d.opts)
 	d.history = &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, Current: 1}}
 	t.Cleanup(func() { d.must(db.Close()) })
 	for i := range 2 * derivedKeys {
@@ -85,7 +86,7 @@ func (d *derivedStore) damage(kind mismatch.Kind, key, variant int) {
 func (d *derivedStore) reopen() {
 	d.t.Helper()
 	var err error
-	d.s, err = Open(d.s.db, d.opts)
+	d.s, err = Open(d.s.db, d.host, d.opts)
 	d.must(err)
 }
 

@@ -23,8 +23,8 @@ type Selection struct {
 	Revisions importmark.Revisions
 	// Keys selects these keys, which ascend. The scan must ascend too.
 	Keys [][]byte
-	// Omitted is called when Range has caused a row to be omitted. It may be nil.
-	Omitted func()
+	// Omitted is set when Range has caused a row to be omitted. It may be nil.
+	Omitted *bool
 }
 
 func (s *Selection) query() query { return query{s.Range, s.Revisions} }

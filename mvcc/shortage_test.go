@@ -22,7 +22,7 @@ import (
 func TestShortageBeforeADeletion(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	opts := Options{Counts: counts.Options{RunKeys: 50}}
-	db, s := openStore(t, mem, opts)
+	db, s := openStore(t, mem, NoHost, opts)
 	h := &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, SpanKeys: 1}}
 	const keys = 400
 	value := strings.Repeat("v", 2000) // some keys a block
@@ -72,7 +72,7 @@ func TestShortageBeforeADeletion(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, err := Open(db, opts)
+		s, err := Open(db, NoHost, opts)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -49,7 +49,7 @@ func (e *evaluator) deleteSpan(v View, d *pb.DeleteRangeRequest, start, end []by
 		if err := e.deleteGaps(start, key, spans); err != nil {
 			return err
 		}
-		h, err := readHead(v, key)
+		h, err := v.Head(key)
 		if err != nil {
 			return err
 		}

@@ -79,15 +79,7 @@ func recountEmpty(v View, parts []Effect) error {
 		parts[i].Count++
 		return true, nil
 	}
-	if s := asRemote(v); s != nil {
-		return s.ScanSpans(spans, opt, count)
-	}
-	for _, s := range spans {
-		if err := v.Scan(s.Start, s.End, opt, count); err != nil {
-			return err
-		}
-	}
-	return nil
+	return v.Batch().ScanSpans(spans, opt, count)
 }
 
 // CutSpans cuts deletions of spans at the keys cuts, which ascend, and returns the effects in the

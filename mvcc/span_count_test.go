@@ -155,7 +155,7 @@ func TestPlainScanSkipsOnlyAfterVeryManyDeadKeys(t *testing.T) {
 	d.apply(d.rev+1, puts)
 	d.apply(d.rev+2, []Effect{{Key: []byte("m"), Tombstone: true, Count: 2 * limit}})
 	var err error
-	d.s, err = Open(d.s.db, d.opts)
+	d.s, err = Open(d.s.db, d.host, d.opts)
 	d.must(err)
 	for _, want := range []int64{limit, limit, 0} {
 		live, budget := 0, Budget{Rows: 4 * limit, Bytes: 1 << 30}

@@ -24,9 +24,15 @@ type tenKeyView struct {
 
 func (*tenKeyView) Count(_, _ []byte) (int64, error) { return 10, nil }
 
-func (*tenKeyView) Get(key []byte) (*mvccpb.KeyValue, error) {
+func (v *tenKeyView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return &mvccpb.KeyValue{Key: key, ModRevision: int64(key[0])}, nil
 }
+
+// Head implements View.
+func (v *tenKeyView) Head(key []byte) (Head, error) { return HeadByGet(v, key) }
+
+// Batch implements View.
+func (v *tenKeyView) Batch() BatchReader { return OneByOne{View: v} }
 
 func (v *tenKeyView) Scan(_, _ []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	for key := byte(1); key <= 10; key++ {
@@ -35,7 +41,7 @@ func (v *tenKeyView) Scan(_, _ []byte, opt ScanOptions, fn func(*mvccpb.KeyValue
 			kv.Value = []byte{key}
 		}
 		if opt.Select.hasFilters() && !passes(kv, opt.Select.query()) {
-			opt.Select.Omitted()
+			*opt.Select.Omitted = true
 			continue
 		}
 		v.scanned++

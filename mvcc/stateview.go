@@ -110,7 +110,10 @@ func (n *StateView) Get(key []byte) (kv *mvccpb.KeyValue, err error) {
 	return newKeyValue(key, &v, modRevision)
 }
 
-func (n *StateView) head(key []byte) (h head, err error) {
+// Batch implements View.
+func (n *StateView) Batch() BatchReader { return OneByOne{View: n} }
+
+func (n *StateView) Head(key []byte) (h Head, err error) {
 	if invariants.Enabled {
 		defer n.plain().verifyHead(key, &h, &err)
 	}
@@ -121,7 +124,7 @@ func (n *StateView) head(key []byte) (h head, err error) {
 	}
 	v, modRevision, found, err := n.seek(key, withoutValue)
 	if err != nil || !found || v.tombstone {
-		return head{}, err
+		return Head{}, err
 	}
 	return v.head(Place{modRevision, n.base.gets.sub}), nil
 }

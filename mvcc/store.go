@@ -41,17 +41,28 @@ type Options struct {
 	// CompactionWindow is how many events a compaction puts in order at a time,
 	// each some 150 bytes of memory; 0 means DefaultCompactionWindow.
 	CompactionWindow int
-	// IndexComplete returns the revision up to which no key will get another event, except by a
-	// Replacement that has not begun. GC.BeginPass calls it. May be nil.
-	IndexComplete func() int64
-	// FiltersExceedCache reports whether the engine cannot cache all Bloom filters. May be nil.
-	FiltersExceedCache func() bool
-	// OnMismatch is told of derived state that differs from the versions. It is called from any
-	// goroutine, also during Open, and must not call the store. May be nil.
-	OnMismatch func(mismatch.Report)
 	// DamagedForTesting says that a test damages this store or its peers, so that a build with
 	// invariants must not check it.
 	DamagedForTesting bool
+}
+
+// Host connects a Store to the node that it is part of. All fields are required.
+type Host struct {
+	// IndexComplete returns the revision up to which no key will get another event, except by a
+	// Replacement that has not begun. GC.BeginPass calls it.
+	IndexComplete func() int64
+	// FiltersExceedCache reports whether the engine cannot cache all Bloom filters.
+	FiltersExceedCache func() bool
+	// OnMismatch is told of derived state that differs from the versions. It is called from any
+	// goroutine, also during Open, and must not call the store.
+	OnMismatch func(mismatch.Report)
+}
+
+// NoHost is the Host of a store that no node serves, as during a restore.
+var NoHost = Host{
+	IndexComplete:      func() int64 { return 0 },
+	FiltersExceedCache: func() bool { return false },
+	OnMismatch:         func(mismatch.Report) {},
 }
 
 // DefaultCompactionWindow takes about 3 MiB with the keys of Kubernetes, and 10 ms
@@ -82,7 +93,7 @@ type Store struct {
 	leases     leaseCache
 	// replacements counts those that began.
 	replacements atomic.Int64
-	mismatches   mismatchReporter
+	onMismatch   func(mismatch.Report)
 	// damaged is set by DamageForTesting.
 	damaged atomic.Bool
 	// plainDebt is how many rows the checks of invariants have read beyond their allowance.
@@ -91,11 +102,11 @@ type Store struct {
 
 // Open opens the MVCC data of an engine made with EngineOptions, also a new one. Data
 // that a newer release wrote is a *durable.NewerFormatError.
-func Open(db *pebble.DB, opts Options) (*Store, error) {
+func Open(db *pebble.DB, host Host, opts Options) (*Store, error) {
 	if opts.RecentBytes == 0 {
 		opts.RecentBytes = DefaultRecentBytes
 	}
-	s := &Store{db: db, pending: &pendings{}, recent: newRecent(opts.RecentBytes), mismatches: opts.OnMismatch}
+	s := &Store{db: db, pending: &pendings{}, recent: newRecent(opts.RecentBytes), onMismatch: host.OnMismatch}
 	s.recent.fixed = opts.FixedHash
 	s.damaged.Store(opts.DamagedForTesting)
 	if invariants.Enabled {
@@ -103,12 +114,12 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	}
 	s.CompactionHashes.store, s.Scrubber.s = s, s
 	s.Sizes.store = s
-	s.reader.filtersExceedCache = opts.FiltersExceedCache
+	s.reader.filtersExceedCache = host.FiltersExceedCache
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
 	s.counts.db, s.counts.reader = db, &s.reader
 	s.compaction.reader, s.compaction.counts, s.GC = &s.reader, &s.counts, &s.compaction
 	s.leases.s = s
-	s.compaction.indexComplete = opts.IndexComplete
+	s.compaction.indexComplete = host.IndexComplete
 	s.compaction.done.Store(&gc.Thresholds{})
 	s.compaction.windowEvents = cmp.Or(max(opts.CompactionWindow, 0), DefaultCompactionWindow)
 	format, err := s.readFormat()
@@ -132,7 +143,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if s.recent.known, err = s.lastRevision(); err != nil {
 		return nil, err
 	}
-	if err := s.counts.load(opts.Counts, s.mismatches); err != nil {
+	if err := s.counts.load(opts.Counts, s.onMismatch); err != nil {
 		return nil, err
 	}
 	if format < storeFormat {

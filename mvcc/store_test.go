@@ -20,7 +20,7 @@ func TestStoreOfANewerFormatIsNotOpened(t *testing.T) {
 	if err := s.db.Set(storeFormatKey, []byte{storeFormatHeads + 1}, pebble.Sync); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(s.db, Options{}); !durable.IsNewer(err) {
+	if _, err := Open(s.db, NoHost, Options{}); !durable.IsNewer(err) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -32,7 +32,7 @@ func TestStoreOfTheFormatBefore(t *testing.T) {
 	if err := s.db.Set(storeFormatKey, []byte{storeFormatBefore}, pebble.Sync); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(s.db, Options{}); err != nil {
+	if _, err := Open(s.db, NoHost, Options{}); err != nil {
 		t.Fatal(err)
 	}
 	if row, err := s.metaRow(storeFormatKey); err != nil || string(row) != string([]byte{storeFormat}) {
@@ -53,7 +53,7 @@ func TestStoreThatCannotBeOpenedKeepsItsFormat(t *testing.T) {
 	if err := b.Commit(pebble.Sync); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(s.db, Options{}); !errors.Is(err, errCorruptRow) {
+	if _, err := Open(s.db, NoHost, Options{}); !errors.Is(err, errCorruptRow) {
 		t.Fatalf("opened with a damaged row: %v", err)
 	}
 	if row, err := s.metaRow(storeFormatKey); err != nil || string(row) != string([]byte{storeFormatBefore}) {
@@ -91,7 +91,7 @@ func TestApplyingAgainChangesNothing(t *testing.T) {
 	}
 	everything := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
 	before := h.list(everything)
-	reopened, err := Open(h.s.db, Options{})
+	reopened, err := Open(h.s.db, NoHost, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +200,7 @@ func TestEventRowsWithoutAVersionAreSkipped(t *testing.T) {
 }
 
 func TestCorruptRowsAreErrors(t *testing.T) {
-	db, s := openStore(t, vfs.NewMem(), Options{})
+	db, s := openStore(t, vfs.NewMem(), NoHost, Options{})
 	defer db.Close()
 	key := appendVersionKey(nil, []byte("k"), 5, 0)
 	if err := db.Set(key, []byte{0x7f, 1, 1}, pebble.NoSync); err != nil {

@@ -24,7 +24,7 @@ type meteredHistory struct {
 
 const meteredRunKeys = 256
 
-func newMeteredHistory(t *testing.T, opts Options) *meteredHistory {
+func newMeteredHistory(t *testing.T, host Host) *meteredHistory {
 	h := &meteredHistory{history: &history{t: t, rev: 1, env: Env{Compacted: -1, Current: 1}}}
 	engine := EngineOptions(vfs.NewMem())
 	engine.MemTableSize = 256 << 20
@@ -38,8 +38,7 @@ func newMeteredHistory(t *testing.T, opts Options) *meteredHistory {
 	db, err := pebble.Open("db", engine)
 	h.must(err)
 	t.Cleanup(func() { h.must(db.Close()) })
-	opts.Counts.RunKeys = meteredRunKeys
-	h.s, err = Open(db, opts)
+	h.s, err = Open(db, host, Options{Counts: counts.Options{RunKeys: meteredRunKeys}})
 	h.must(err)
 	h.s.damaged.Store(true) // the checks of invariants read every row
 	return h
@@ -91,7 +90,7 @@ func TestReadsDoNotPassDeadKeysOrTheirTombstones(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newMeteredHistory(t, Options{})
+			h := newMeteredHistory(t, NoHost)
 			h.each(0, dead, Effect{Version: 1})
 			deleteAll(h)
 			h.each(dead/2, dead/2+1, Effect{Version: 1})
@@ -122,7 +121,7 @@ func TestReadsDoNotPassDeadKeysOrTheirTombstones(t *testing.T) {
 }
 
 func TestScanDoesNotPassTheRemovedVersionsOfAKey(t *testing.T) {
-	h := newMeteredHistory(t, Options{})
+	h := newMeteredHistory(t, NoHost)
 	for range 2000 {
 		h.put("k", "")
 	}
@@ -134,7 +133,7 @@ func TestScanDoesNotPassTheRemovedVersionsOfAKey(t *testing.T) {
 
 func TestRepeatedScanSkipsTombstonesBetweenLiveKeys(t *testing.T) {
 	const groups, groupKeys = 64, 128
-	h := newMeteredHistory(t, Options{})
+	h := newMeteredHistory(t, NoHost)
 	h.each(0, groups*groupKeys, Effect{Version: 1})
 	for i := range groups {
 		h.each(i*groupKeys, (i+1)*groupKeys-1, Effect{Tombstone: true})
@@ -149,7 +148,9 @@ func TestRepeatedScanSkipsTombstonesBetweenLiveKeys(t *testing.T) {
 // A tenant compacts beside one that keeps its history, and whose replica lags.
 func TestCompactionOfASpanRemovesIndexRowsInStretches(t *testing.T) {
 	const keys, lagging = 20_000, 200
-	h := newMeteredHistory(t, Options{IndexComplete: func() int64 { return lagging - 1 }})
+	host := NoHost
+	host.IndexComplete = func() int64 { return lagging - 1 }
+	h := newMeteredHistory(t, host)
 	h.put("a", "")
 	for i := 0; i < keys; i += 100 {
 		if h.rev == lagging-1 {

@@ -21,6 +21,11 @@ type View interface {
 	Revision() int64
 	// Get returns the key-value of a key, nil if the key is not live.
 	Get(key []byte) (*mvccpb.KeyValue, error)
+	// Head is Get for a caller that needs only the key's numbers.
+	Head(key []byte) (Head, error)
+	// Batch returns the way to read many keys or spans. A view that wraps another in order to see its
+	// reads overrides Batch and Head too.
+	Batch() BatchReader
 	// Scan visits the live keys of [start, end) in key order until fn
 	// returns false or an error; a nil end is the end of the keyspace. fn may
 	// use the view.
@@ -90,8 +95,8 @@ func (o *ScanOptions) live(kv *mvccpb.KeyValue) {
 	}
 }
 
-// head is what a write must know of the key's present version.
-type head struct {
+// Head is what a write must know of the key's present version.
+type Head struct {
 	createRevision int64
 	modRevision    int64
 	version        int64 // 0: the key is not live
@@ -103,29 +108,21 @@ type head struct {
 	sourceRevision int64
 }
 
-// headReader is a View that can tell the head of a key without making a
-// key-value of it.
-type headReader interface {
-	head(key []byte) (head, error)
-}
-
-// readHead reads the head of a key from any view.
-func readHead(v View, key []byte) (head, error) {
-	if h, ok := v.(headReader); ok {
-		return h.head(key)
-	}
+// HeadByGet is View.Head for a view that must make the key-value anyway, or that has to see every Get.
+func HeadByGet(v View, key []byte) (Head, error) {
 	kv, err := v.Get(key)
-	if err != nil || kv == nil {
-		return head{}, err
-	}
-	return headOf(kv), nil
+	return HeadOf(kv), err
 }
 
 // head of a live version at a place.
-func (v *version) head(at Place) head {
-	return head{v.createRevision, at.Revision, v.version, v.lease, at, v.sourceRevision}
+func (v *version) head(at Place) Head {
+	return Head{v.createRevision, at.Revision, v.version, v.lease, at, v.sourceRevision}
 }
 
-func headOf(kv *mvccpb.KeyValue) head {
-	return head{createRevision: kv.CreateRevision, modRevision: kv.ModRevision, version: kv.Version, lease: kv.Lease, sourceRevision: importmark.SourceOf(kv)}
+// HeadOf returns the head of a key-value, which is nil for a key that is not live.
+func HeadOf(kv *mvccpb.KeyValue) Head {
+	if kv == nil {
+		return Head{}
+	}
+	return Head{createRevision: kv.CreateRevision, modRevision: kv.ModRevision, version: kv.Version, lease: kv.Lease, sourceRevision: importmark.SourceOf(kv)}
 }

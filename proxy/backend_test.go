@@ -74,7 +74,7 @@ func newBackend(t testing.TB, cfg router.Config, boundaries ...string) *backend 
 		}
 	})
 	b := &backend{t: t, db: db, asked: make(chan struct{}, 1)}
-	if b.store, err = mvcc.Open(db, mvcc.Options{}); err != nil {
+	if b.store, err = mvcc.Open(db, mvcc.NoHost, mvcc.Options{}); err != nil {
 		t.Fatal(err)
 	}
 	b.mu.next, b.mu.compacted = 2, -1

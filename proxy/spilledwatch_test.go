@@ -76,7 +76,7 @@ func TestATwinSpillsItsOwnEventsAfterAWait(t *testing.T) {
 	server := newEmptyWatchServer(responses)
 	service := server.Watches.Service
 	client := service.Open()
-	client.Create(watch.CreateRequest{Start: []byte("k"), End: []byte("l"), Current: 1})
+	client.Create(watch.CreateRequest{Start: []byte("k"), End: []byte("l"), Current: 1}, watch.AdmitAll)
 	events := []mvcc.Event{{Revision: 2, Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: 2}}}
 	own := mvcc.Event{Revision: 3}
 	for i := range byte(keys) {

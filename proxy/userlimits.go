@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
+	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 var errUserRate = fmt.Errorf("%w: the user's rate limit is reached", router.ErrTooManyRequests)
@@ -204,10 +205,10 @@ func (s *chargedStream) SendMsg(m any) (err error) {
 }
 
 // watcherLimit returns the function by which a watcher asks for a place among those of its user and
-// its tenant, or nil if there is no user.
-func watcherLimit(ctx context.Context, l *userlimit.Limiter, c caller, log *refusalLog) func() (release func(), ok bool) {
+// its tenant. A caller without a user has none.
+func watcherLimit(ctx context.Context, l *userlimit.Limiter, c caller, log *refusalLog) watch.Admit {
 	if c.User == "" {
-		return nil
+		return watch.AdmitAll
 	}
 	return func() (func(), bool) {
 		if !ratesOf(l, &c).admit(nil) {

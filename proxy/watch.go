@@ -137,12 +137,12 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		case *pb.WatchRequest_CreateRequest:
 			r := u.CreateRequest
 			audit.Watch(ctx, r, revision, denied)
-			who := s.Guard.client(ctx)
+			who, admit := s.Guard.client(ctx), watcherLimit(ctx, s.Limiter, c, s.refusals)
 			create := watch.CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,
 				Principal: who.Principal, Tenant: who.Tenant,
-				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.Limiter, c, s.refusals),
+				Current: revision, Compacted: compacted, Denied: denied,
 			}
 			if err := stream.relayed.expect(ctx, &c, r, &create, &sourceRevision); err != nil {
 				return err
@@ -164,7 +164,7 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 					create.NoDelete = true
 				}
 			}
-			client.Create(create)
+			client.Create(create, admit)
 		case *pb.WatchRequest_CancelRequest:
 			client.Cancel(u.CancelRequest.WatchId, revision)
 		case *pb.WatchRequest_ProgressRequest:

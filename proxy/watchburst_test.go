@@ -30,7 +30,7 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 			service.Step()
 			key, client := []byte("/a/k"), service.Open()
 			for range c.watchers {
-				client.Create(watch.CreateRequest{Start: key, Current: 1})
+				client.Create(watch.CreateRequest{Start: key, Current: 1}, watch.AdmitAll)
 			}
 			service.Applied(rangepb.FeedChunk{RangeID: 1, UpTo: 2}, []mvcc.Event{{Revision: 2, Kv: &mvccpb.KeyValue{Key: key, ModRevision: 2}}})
 			service.Cut(&placementpb.Cut{Revision: 2, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 2}}})

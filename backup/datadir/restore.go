@@ -14,7 +14,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
@@ -144,10 +143,10 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 	}
 	defer r.Close()
 	clusterID, nodeID := j.Founder.clusterID(r.Fingerprint), j.Founder.NodeID
-	e, err := engine.Open(engine.Config{
-		FS: j.fs(), Dir: dir, CacheBytes: restoreCacheBytes, Logger: zap.NewNop(),
+	e, err := engine.Open(engine.Standalone(engine.Config{
+		FS: j.fs(), Dir: dir, CacheBytes: restoreCacheBytes,
 		NewIDs: func() (uint64, uint64) { return clusterID, nodeID },
-	})
+	}))
 	if err != nil {
 		return Restored{}, err
 	}
@@ -173,7 +172,7 @@ func ScratchSpace(fs vfs.FS, dir string, free func() (uint64, error)) scratch.Sp
 
 // fill loads the data into a new engine, writes the rows of the founder and completes it.
 func (j *restoreJob) fill(ctx context.Context, e *engine.Engine, r *backup.Restore) error {
-	store, err := mvcc.Open(e.DB, mvcc.Options{})
+	store, err := mvcc.Open(e.DB, mvcc.NoHost, mvcc.Options{})
 	if err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func (c Cluster) marks(ctx context.Context, first, last int64) []byte {
 
 // call makes one request, which is applied at most once.
 func call[Req, Resp any](ctx context.Context, c Cluster, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	return bulkload.Call(ctx, bulkload.Client{Timeout: c.Timeout}, rpc, req)
+	return bulkload.Call(ctx, c.Timeout, rpc, req)
 }
 
 // ownCopy has a follower or a fenced cluster answer reads from the data that is being backed up.

@@ -121,7 +121,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	// Only Yes covers a key that is written after the plan was made.
 	guarded := !r.overwrites() || !opts.Yes
 	w := rewrite.Writer{
-		KV: r.kv, Client: bulkload.Client{Timeout: c.Timeout}, Leases: &r.leases, After: r.compared, Guarded: guarded, ForceLarge: true,
+		KV: r.kv, Timeout: c.Timeout, Leases: &r.leases, After: r.compared, Guarded: guarded, ForceLarge: true,
 		Progress: func(fraction float64) { r.Progress(backup.Loading, fraction) },
 	}
 	done, err := w.Write(ctx, plan, rewrite.SparesNone)

@@ -94,7 +94,7 @@ func TestInterruptedIndexRebuildIsReportedAndVoidsNothing(t *testing.T) {
 	cluster := meta.NewBootstrap(7, nil, nil)
 	held := survivorAt(t, 1, cluster, 9, cluster.Ranges[0])
 	db, effects := held.DB.(*pebble.DB), []mvcc.Effect{{Key: []byte("a"), Version: 1}}
-	store, err := mvcc.Open(db, mvcc.Options{})
+	store, err := mvcc.Open(db, mvcc.NoHost, mvcc.Options{})
 	check(t, err)
 	b := db.NewBatch()
 	check(t, errors.Join(store.Apply(b, 5, effects), b.Commit(pebble.NoSync)))

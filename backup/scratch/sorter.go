@@ -15,7 +15,7 @@ type Sorter struct {
 
 // NewSorter returns an empty sorter that uses about budget bytes of memory.
 func NewSorter(space Space, budget int) *Sorter {
-	cfg := extsort.Config{MemoryBytes: budget, Require: space.Require, Create: space.createRunFile}
+	cfg := extsort.Config{MemoryBytes: budget, Require: space.Require, Create: space.createRunFile, Go: extsort.Inline}
 	if !space.BesideServer {
 		cfg.Go = func(write func()) { go write() }
 	}

@@ -199,7 +199,7 @@ func (w *writer) fill(ctx context.Context, s *Source) (revision int64, err error
 
 // call makes a request that is safe to repeat.
 func call[Req, Resp any](ctx context.Context, t Target, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	return bulkload.Call(ctx, bulkload.Client{Timeout: t.Timeout, Transient: isTransient}, rpc, req)
+	return bulkload.Repeat(ctx, t.Timeout, isTransient, rpc, req)
 }
 
 // isTransient includes ErrFutureRev, the answer of a leader of release 0.8.0 that has had no cut yet.

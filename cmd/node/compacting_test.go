@@ -33,7 +33,7 @@ func TestNoPreviousValueFromBelowTheCompactedRevision(t *testing.T) {
 	current := d.write("a")
 	w := d.Watch.Open()
 	defer w.Close()
-	w.Create(watch.CreateRequest{Start: []byte("a"), StartRevision: compacted, PrevKV: true, Current: current, Compacted: compacted})
+	w.Create(watch.CreateRequest{Start: []byte("a"), StartRevision: compacted, PrevKV: true, Current: current, Compacted: compacted}, watch.AdmitAll)
 	d.settle()
 	if got := d.events(w); len(got) != 2 || got[0].PrevKv != nil || got[1].PrevKv == nil {
 		t.Errorf("events: %v", got)
@@ -51,7 +51,7 @@ func TestWatcherReadsALargeDeletionBeforeItIsCompacted(t *testing.T) {
 	d.write("a")
 	w := d.Watch.Open()
 	defer w.Close()
-	w.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("c"), PrevKV: true, Current: d.write("b"), Compacted: -1})
+	w.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("c"), PrevKV: true, Current: d.write("b"), Compacted: -1}, watch.AdmitAll)
 	var later []func()
 	d.Router.Start(&mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("c")}},
 		func(f func()) { later = append(later, f) }, func(*mvcc.Result, error) {})

@@ -197,7 +197,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.machine.OpenFiles(), NoSync: c.UnsafeNoFsync,
-			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, DiskReadBytes: diskReadBytes, Background: n.budget,
+			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, DiskReadBytes: diskReadBytes, Background: n.budget, Discard: engine.KeepData,
 		},
 		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions, Counts: counts.Options{MemoryBytes: n.memory.Counts}},
 		Founding: foundingOf(cluster, c.Replicas),

@@ -57,7 +57,7 @@ func (wholeNode) Have(rangepb.Span) bool { return true }
 // historyOfReplicas returns the history of a node whose range has so many replicas, and its logged errors.
 func historyOfReplicas(t *testing.T, n uint32) (*history, *observer.ObservedLogs) {
 	core, log := observer.New(zap.ErrorLevel)
-	e, err := engine.Open(engine.Config{FS: vfs.NewMem(), Dir: "data", Logger: zap.NewNop(), NewIDs: newIDs})
+	e, err := engine.Open(engine.Standalone(engine.Config{FS: vfs.NewMem(), Dir: "data", NewIDs: newIDs}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -113,7 +113,7 @@ func (s compacting) Prepare(rev int64) (more bool) {
 		}
 		// The work grows with the size before compression, which only the statistics know.
 		return s.c.Integrity.Compactions.CanHash() && s.c.Statistics.Compression().Bytes <= mvcc.MaxCompactionHashBytes
-	})
+	}, s.c.newSorter)
 }
 
 // CompactionHash returns the hash taken before the compaction at rev, or nil. A node that lacks

@@ -53,7 +53,7 @@ func loneConfig(e engine.Config) CoreConfig {
 			},
 			Resources: NewResources(time.Second), Logger: zap.NewNop(), Now: time.Now, Tick: 100 * time.Millisecond, ElectionTicks: 10,
 		},
-		Engine: e, Connect: connectAlone, Random: rand.Reader,
+		Engine: engine.Standalone(e), Connect: connectAlone, Random: rand.Reader,
 		Store: store.Config{ManualSync: true, FreeBytes: func() (uint64, error) { return 1 << 40, nil }, Reserve: func() uint64 { return space.Reserve }},
 	}
 }

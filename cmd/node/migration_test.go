@@ -81,9 +81,9 @@ func TestNewerClusterIsToldFromAnEarlierRelease(t *testing.T) {
 // writeUnmigratedData makes the data directory of an old cluster's member, whose only peer is at some URLs.
 func writeUnmigratedData(t *testing.T, cfg Config, peerURLs []string) {
 	t.Helper()
-	e, err := engine.Open(engine.Config{
+	e, err := engine.Open(engine.Standalone(engine.Config{
 		FS: cfg.FS, Dir: cfg.DataDir, Logger: cfg.Logger, ClusterVersion: uint32(placementpb.MinVersion - 1), NewIDs: func() (uint64, uint64) { return 7, 1 },
-	})
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}

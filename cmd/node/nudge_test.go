@@ -126,7 +126,7 @@ func TestTheFrontierNudgesARangeThatNobodyReads(t *testing.T) {
 
 	w := d.Watch.Open()
 	defer w.Close()
-	w.Create(watch.CreateRequest{Start: []byte("a"), StartRevision: lost, Current: lost, Compacted: -1})
+	w.Create(watch.CreateRequest{Start: []byte("a"), StartRevision: lost, Current: lost, Compacted: -1}, watch.AdmitAll)
 	d.take(w)
 	w.RequestProgress(lost)
 	d.Client.Compact(&placementpb.CompactRequest{Revision: lost}, func(res *placementpb.CompactResult, err error) {

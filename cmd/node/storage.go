@@ -43,14 +43,13 @@ func openStorage(cfg *CoreConfig, e *engine.Engine) (_ *storage, err error) {
 		return nil, fmt.Errorf("%s: %w", e.Dir(), err)
 	}
 	s := &storage{engine: e, DB: e.DB, Integrity: integrity.NewMonitor(e, cfg.Logger)}
-	options := cfg.MVCC
-	options.IndexComplete, options.FiltersExceedCache = s.Integrity.Compactions.Complete, e.FiltersExceedCache
-	options.OnMismatch = func(m mismatch.Report) {
+	node := mvcc.Host{IndexComplete: s.Integrity.Compactions.Complete, FiltersExceedCache: e.FiltersExceedCache}
+	node.OnMismatch = func(m mismatch.Report) {
 		if s.Integrity.Mismatches.Note(m); cfg.Simulation != nil {
 			cfg.Simulation.Mismatch(m)
 		}
 	}
-	if s.MVCC, err = s.Integrity.Index.OpenStore(options); err != nil {
+	if s.MVCC, err = s.Integrity.Index.OpenStore(node, cfg.MVCC); err != nil {
 		return nil, s.explain("open the engine", err)
 	}
 	s.founding, err = datadir.Bootstrap{
@@ -72,7 +71,6 @@ func openStorage(cfg *CoreConfig, e *engine.Engine) (_ *storage, err error) {
 		return nil, s.explain("cluster record", err)
 	}
 	s.scratch = memberScratch(cfg.Engine.FS, e.Dir(), cfg.hasMemory)
-	s.MVCC.CompactionHashes.NewSorter = s.newSorter
 	return s, nil
 }
 

@@ -169,7 +169,7 @@ func newFollower(t *testing.T) *follower {
 	var err error
 	f.db, err = pebble.Open("", opts)
 	must(t, err)
-	f.store, err = mvcc.Open(f.db, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}, RecentBytes: 1 << 20})
+	f.store, err = mvcc.Open(f.db, mvcc.NoHost, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}, RecentBytes: 1 << 20})
 	must(t, err)
 	t.Cleanup(func() { must(t, errors.Join(f.store.Close(), f.db.Close())) })
 	return f
@@ -368,7 +368,7 @@ func (f *follower) observe(eventsFrom int64) []string {
 		}
 		seen = append(seen, fmt.Sprint(revision, ": count ", all, " and ", some, ", hash ", h.Sum()))
 	}
-	must(f.t, f.store.Events(nil, nil, max(eventsFrom, 1)-1, f.revision, true, func(e mvcc.Event) (bool, error) {
+	must(f.t, history.Events(f.store, nil, nil, max(eventsFrom, 1)-1, f.revision, true, func(e mvcc.Event) (bool, error) {
 		seen = append(seen, fmt.Sprint("event ", describe(e.Kv), " after ", describe(e.PrevKv)))
 		return true, nil
 	}))

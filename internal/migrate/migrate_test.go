@@ -23,7 +23,7 @@ func TestEveryVersionEndsAtTheLowestThatRuns(t *testing.T) {
 	for from := uint32(1); from <= uint32(placementpb.MinVersion); from++ {
 		fs := vfs.NewCrashableMem()
 		cfg := engine.Config{FS: fs, Dir: "data", ClusterVersion: from, NewIDs: func() (uint64, uint64) { return 1, 2 }}
-		e, err := engine.Open(cfg)
+		e, err := engine.Open(engine.Standalone(cfg))
 		must(err)
 		must(e.DB.Set(countRow, nil, pebble.Sync))
 		must(e.Complete())
@@ -31,7 +31,7 @@ func TestEveryVersionEndsAtTheLowestThatRuns(t *testing.T) {
 		cfg.FS = fs.CrashClone(vfs.CrashCloneCfg{})
 		must(e.Close())
 
-		e, err = engine.Open(cfg)
+		e, err = engine.Open(engine.Standalone(cfg))
 		must(err)
 		_, closer, err := e.DB.Get(countRow)
 		if err == nil {

@@ -61,15 +61,14 @@ func guarded(s *Step) *pb.RequestOp {
 // It then reports that an earlier try may have been applied.
 func call[Req, Resp any](ctx context.Context, w *Writer, repeatable bool,
 	rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (_ Resp, repeated bool, _ error) {
-	client := w.Client
-	client.Transient = func(err error) bool {
+	transient := func(err error) bool {
 		lost := repeatable && bulkload.Unanswered(err)
 		repeated = repeated || lost
 		return lost
 	}
 	w.mu.Unlock()
 	defer w.mu.Lock()
-	resp, err := bulkload.Call(ctx, client, rpc, req)
+	resp, err := bulkload.Repeat(ctx, w.Timeout, transient, rpc, req)
 	return resp, repeated, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -30,9 +31,10 @@ type Leases interface {
 
 // Writer carries out plans. It makes no concurrent calls of its Leases and functions.
 type Writer struct {
-	KV     pb.KVClient
-	Client bulkload.Client
-	Leases Leases
+	KV pb.KVClient
+	// Timeout bounds each try of a request.
+	Timeout time.Duration
+	Leases  Leases
 	// After is a revision that the cluster had reached before the first write.
 	After int64
 	// Guarded writes a key only if it still has the mod revision that the plan saw. Such a write is

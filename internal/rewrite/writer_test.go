@@ -21,7 +21,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/kube"
 	"github.com/hawser-kv/hawser/internal/rewrite"
-	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/kubevalue"
 )
@@ -158,7 +157,7 @@ func (s *store) rewrite(t *testing.T, values map[string][]byte) rewrite.Result {
 		}
 	}
 	s.writes = nil
-	done, err := (&rewrite.Writer{KV: s, Client: bulkload.Client{Timeout: time.Minute}, After: s.revision, Guarded: true, Whole: true, Progress: func(float64) {}}).Write(t.Context(), plan, rewrite.SparesNone)
+	done, err := (&rewrite.Writer{KV: s, Timeout: time.Minute, After: s.revision, Guarded: true, Whole: true, Progress: func(float64) {}}).Write(t.Context(), plan, rewrite.SparesNone)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -70,7 +70,7 @@ type Reading struct {
 	Revision int64
 	// Resets is the result of Index.Resets from before the scan's view of the keys was fixed.
 	Resets int64
-	// Thresholds are the current GC thresholds, which rise before a span's history is folded. nil: none.
+	// Thresholds are the current GC thresholds, which rise before a span's history is folded.
 	Thresholds interface {
 		Hides(revision int64, start, end []byte) bool
 	}
@@ -97,7 +97,7 @@ func (x *Index) RunKeys() int64 { return x.runKeys }
 // describesLocked reports whether the runs describe s as the reader sees it.
 func (x *Index) describesLocked(s span, at Reading) bool {
 	return at.Revision >= x.mu.forgotten && at.Resets == x.resets.Load() &&
-		(at.Thresholds == nil || !at.Thresholds.Hides(at.Revision, s.start, s.end)) &&
+		!at.Thresholds.Hides(at.Revision, s.start, s.end) &&
 		!slices.ContainsFunc(x.mu.invalid.open, s.overlaps)
 }
 

@@ -1,15 +1,19 @@
 package spans
 
-import "errors"
-
 // Balanced is a balanced search tree (AVL). Adding and removing go into O(log n)
 // nodes. What an item knows of its subtree is brought up to date from the leaves
 // upwards, in every node whose subtree has changed. Only searches are safe for
-// concurrent use.
-type Balanced[V any] struct {
-	root    *Node[V]
-	compare func(a, b *V) int
-	refresh func(n *Node[V])
+// concurrent use. The zero value is empty.
+type Balanced[V any, O Order[V]] struct {
+	order O
+	root  *Node[V]
+}
+
+// Order is a type without state that arranges the items of a tree.
+type Order[V any] interface {
+	Compare(a, b *V) int
+	// Refresh says what an item knows of its subtree, given that those below it do.
+	Refresh(n *Node[V])
 }
 
 // Node stays where it is in memory for as long as its item is in the tree. Searches
@@ -22,36 +26,30 @@ type Node[V any] struct {
 	Left, Right, up *Node[V]
 }
 
-// NewBalanced returns an empty tree in the order of compare. refresh says what an
-// item knows of its subtree, given that those below it do.
-func NewBalanced[V any](compare func(a, b *V) int, refresh func(n *Node[V])) Balanced[V] {
-	return Balanced[V]{compare: compare, refresh: refresh}
-}
-
 // Root returns the topmost node, nil if the tree is empty.
-func (t *Balanced[V]) Root() *Node[V] { return t.root }
+func (t *Balanced[V, O]) Root() *Node[V] { return t.root }
 
 // Insert adds an item; the tree has none that is equal to it.
-func (t *Balanced[V]) Insert(item V) *Node[V] {
+func (t *Balanced[V, O]) Insert(item V) *Node[V] {
 	n := &Node[V]{Item: item}
-	t.edit(&edit[V]{tree: t, at: &n.Item, fresh: n})
+	t.edit(&edit[V, O]{tree: t, at: &n.Item, by: inserter[V]{}, fresh: n})
 	return n
 }
 
 // Remove takes a node of the tree out.
-func (t *Balanced[V]) Remove(n *Node[V]) {
-	t.edit(&edit[V]{tree: t, at: &n.Item})
+func (t *Balanced[V, O]) Remove(n *Node[V]) {
+	t.edit(&edit[V, O]{tree: t, at: &n.Item, by: remover[V]{}})
 }
 
 // Refreshed tells that an item has changed: what those above know of it is wrong.
-func (t *Balanced[V]) Refreshed(n *Node[V]) {
+func (t *Balanced[V, O]) Refreshed(n *Node[V]) {
 	for ; n != nil; n = n.up {
-		t.refresh(n)
+		t.order.Refresh(n)
 	}
 }
 
 // Each calls fn for every item, in order.
-func (t *Balanced[V]) Each(fn func(*V)) { t.root.each(fn) }
+func (t *Balanced[V, O]) Each(fn func(*V)) { t.root.each(fn) }
 
 func (n *Node[V]) each(fn func(*V)) {
 	if n != nil {
@@ -61,57 +59,43 @@ func (n *Node[V]) each(fn func(*V)) {
 	}
 }
 
-// Check returns an error unless the tree is balanced, in order, and each node knows
-// which is above it. It goes into all nodes: it is for tests.
-func (t *Balanced[V]) Check() error {
-	if t.root != nil && t.root.up != nil {
-		return errors.New("spans: something is above the root")
-	}
-	var last *V
-	err := t.root.check()
-	t.Each(func(v *V) {
-		if last != nil && t.compare(last, v) >= 0 {
-			err = errors.Join(err, errors.New("spans: items are not in order"))
-		}
-		last = v
-	})
-	return err
-}
-
-func (n *Node[V]) check() error {
-	if n == nil {
-		return nil
-	}
-	if l, r := n.Left.depth(), n.Right.depth(); n.height != 1+max(l, r) || max(l, r)-min(l, r) > 1 {
-		return errors.New("spans: a node is out of balance")
-	}
-	for _, c := range []*Node[V]{n.Left, n.Right} {
-		if c != nil && c.up != n {
-			return errors.New("spans: a node does not know which is above it")
-		}
-	}
-	return errors.Join(n.Left.check(), n.Right.check())
-}
-
 // editor says what becomes of an item.
 type editor[V any] interface {
 	// edited is called once with the item that is equal to the one that is looked for, or
-	// with that itself if there is none. It may change what compare does not look at, and
+	// with that itself if there is none. It may change what Compare does not look at, and
 	// nothing that those above know, and says whether the tree is to have it.
 	edited(item *V, found bool) (keep bool)
 }
 
-// edit is one change of a tree: what by says of the item that is equal to at, if there
-// is by; else fresh is inserted; or the item is removed if there is none of the two.
-type edit[V any] struct {
-	tree  *Balanced[V]
+type inserter[V any] struct{}
+
+func (inserter[V]) edited(_ *V, found bool) (keep bool) {
+	if found {
+		panic("spans: an item is in the tree already")
+	}
+	return true
+}
+
+type remover[V any] struct{}
+
+func (remover[V]) edited(_ *V, found bool) (keep bool) {
+	if !found {
+		panic("spans: an item is not in the tree")
+	}
+	return false
+}
+
+// edit is one change of a tree: what by says of the item that is equal to at. A new item gets
+// the node fresh, if there is one.
+type edit[V any, O Order[V]] struct {
+	tree  *Balanced[V, O]
 	at    *V
 	by    editor[V]
 	fresh *Node[V]
 	nodes int
 }
 
-func (t *Balanced[V]) edit(e *edit[V]) {
+func (t *Balanced[V, O]) edit(e *edit[V, O]) {
 	t.root = e.in(t.root)
 	if t.root != nil {
 		t.root.up = nil
@@ -119,33 +103,26 @@ func (t *Balanced[V]) edit(e *edit[V]) {
 }
 
 // in returns the subtree n after the edit.
-func (e *edit[V]) in(n *Node[V]) *Node[V] {
+func (e *edit[V, O]) in(n *Node[V]) *Node[V] {
 	t := e.tree
 	if n == nil {
-		switch {
-		case e.by == nil && e.fresh == nil:
-			panic("spans: an item is not in the tree")
-		case e.by == nil:
-			n = e.fresh
-		case e.by.edited(e.at, false):
-			n = &Node[V]{Item: *e.at}
-		default:
+		if !e.by.edited(e.at, false) {
 			return nil
+		}
+		if n = e.fresh; n == nil {
+			n = &Node[V]{Item: *e.at}
 		}
 		t.update(n)
 		return n
 	}
 	e.nodes++
-	switch c := t.compare(e.at, &n.Item); {
+	switch c := t.order.Compare(e.at, &n.Item); {
 	case c < 0:
 		n.Left = e.in(n.Left)
 	case c > 0:
 		n.Right = e.in(n.Right)
 	default:
-		if e.fresh != nil {
-			panic("spans: an item is in the tree already")
-		}
-		if e.by != nil && e.by.edited(&n.Item, true) {
+		if e.by.edited(&n.Item, true) {
 			return n
 		}
 		if n.Right == nil {
@@ -159,7 +136,7 @@ func (e *edit[V]) in(n *Node[V]) *Node[V] {
 }
 
 // withoutFirst takes the first node out of a subtree.
-func (e *edit[V]) withoutFirst(n *Node[V]) (first, rest *Node[V]) {
+func (e *edit[V, O]) withoutFirst(n *Node[V]) (first, rest *Node[V]) {
 	e.nodes++
 	if n.Left == nil {
 		return n, n.Right
@@ -170,7 +147,7 @@ func (e *edit[V]) withoutFirst(n *Node[V]) (first, rest *Node[V]) {
 
 // balanced returns the subtree of n, whose children are in balance, after one of
 // them has grown or shrunk by one.
-func (t *Balanced[V]) balanced(n *Node[V]) *Node[V] {
+func (t *Balanced[V, O]) balanced(n *Node[V]) *Node[V] {
 	switch d := n.Left.depth() - n.Right.depth(); {
 	case d > 1:
 		if n.Left.Left.depth() < n.Left.Right.depth() {
@@ -187,7 +164,7 @@ func (t *Balanced[V]) balanced(n *Node[V]) *Node[V] {
 	return n
 }
 
-func (t *Balanced[V]) rotatedLeft(n *Node[V]) *Node[V] {
+func (t *Balanced[V, O]) rotatedLeft(n *Node[V]) *Node[V] {
 	top := n.Right
 	n.Right, top.Left = top.Left, n
 	t.update(n)
@@ -195,7 +172,7 @@ func (t *Balanced[V]) rotatedLeft(n *Node[V]) *Node[V] {
 	return top
 }
 
-func (t *Balanced[V]) rotatedRight(n *Node[V]) *Node[V] {
+func (t *Balanced[V, O]) rotatedRight(n *Node[V]) *Node[V] {
 	top := n.Left
 	n.Left, top.Right = top.Right, n
 	t.update(n)
@@ -204,7 +181,7 @@ func (t *Balanced[V]) rotatedRight(n *Node[V]) *Node[V] {
 }
 
 // update brings what n knows of its subtree up to date.
-func (t *Balanced[V]) update(n *Node[V]) {
+func (t *Balanced[V, O]) update(n *Node[V]) {
 	n.height = 1 + max(n.Left.depth(), n.Right.depth())
 	if n.Left != nil {
 		n.Left.up = n
@@ -212,7 +189,7 @@ func (t *Balanced[V]) update(n *Node[V]) {
 	if n.Right != nil {
 		n.Right.up = n
 	}
-	t.refresh(n)
+	t.order.Refresh(n)
 }
 
 func (n *Node[V]) depth() int {

@@ -21,7 +21,7 @@ import (
 // The zero value is an empty tree. It keeps the slices it is given, which nobody may
 // change. Only searches are safe for concurrent use.
 type Tree[V any] struct {
-	nodes Balanced[item[V]]
+	nodes Balanced[item[V], itemOrder[V]]
 	// Of the change under way: its span, what it has there, and whether that is to stay;
 	// or fn, if that decides.
 	at   item[V]
@@ -59,11 +59,8 @@ func (t *Tree[V]) Delete(start, end []byte, place uint64) (nodes int) {
 }
 
 func (t *Tree[V]) change(at item[V]) (nodes int) {
-	if t.nodes.compare == nil {
-		t.nodes = NewBalanced(compareItems[V], refreshItem[V])
-	}
 	t.at = at
-	e := edit[item[V]]{tree: &t.nodes, at: &t.at, by: t}
+	e := edit[item[V], itemOrder[V]]{tree: &t.nodes, at: &t.at, by: t}
 	t.nodes.edit(&e)
 	t.at, t.fn = item[V]{}, nil
 	return e.nodes
@@ -161,7 +158,9 @@ func compareEnds(a, b []byte) int {
 	return bytes.Compare(a, b)
 }
 
-func compareItems[V any](a, b *item[V]) int {
+type itemOrder[V any] struct{}
+
+func (itemOrder[V]) Compare(a, b *item[V]) int {
 	if c := bytes.Compare(a.start, b.start); c != 0 {
 		return c
 	}
@@ -171,7 +170,7 @@ func compareItems[V any](a, b *item[V]) int {
 	return cmp.Compare(a.place, b.place)
 }
 
-func refreshItem[V any](n *Node[item[V]]) {
+func (itemOrder[V]) Refresh(n *Node[item[V]]) {
 	i := &n.Item
 	last, least, greatest := i.end, i.place, i.place
 	for _, c := range [...]*Node[item[V]]{n.Left, n.Right} {

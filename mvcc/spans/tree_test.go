@@ -3,6 +3,7 @@ package spans
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"math/bits"
 	"math/rand/v2"
@@ -149,7 +150,7 @@ func TestTreeFindsWhatAScanFinds(t *testing.T) {
 
 func checkNodes(t *testing.T, tree *Tree[int], in []*span) {
 	t.Helper()
-	if err := tree.nodes.Check(); err != nil {
+	if err := checkTree(&tree.nodes); err != nil {
 		t.Fatal(err)
 	}
 	nodes := check(t, tree.nodes.root)
@@ -281,4 +282,36 @@ func endOf(tree *Tree[int], value int) (end []byte) {
 		}
 	})
 	return end
+}
+
+// checkTree returns an error unless the tree is balanced, in order, and each node knows
+// which is above it.
+func checkTree[V any, O Order[V]](t *Balanced[V, O]) error {
+	if t.root != nil && t.root.up != nil {
+		return errors.New("spans: something is above the root")
+	}
+	var last *V
+	err := checkNode(t.root)
+	t.Each(func(v *V) {
+		if last != nil && t.order.Compare(last, v) >= 0 {
+			err = errors.Join(err, errors.New("spans: items are not in order"))
+		}
+		last = v
+	})
+	return err
+}
+
+func checkNode[V any](n *Node[V]) error {
+	if n == nil {
+		return nil
+	}
+	if l, r := n.Left.depth(), n.Right.depth(); n.height != 1+max(l, r) || max(l, r)-min(l, r) > 1 {
+		return errors.New("spans: a node is out of balance")
+	}
+	for _, c := range []*Node[V]{n.Left, n.Right} {
+		if c != nil && c.up != n {
+			return errors.New("spans: a node does not know which is above it")
+		}
+	}
+	return errors.Join(checkNode(n.Left), checkNode(n.Right))
 }

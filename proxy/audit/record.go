@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/electionpb"
 	"github.com/hawser-kv/hawser/proto/lockpb"
 )
@@ -161,8 +162,6 @@ func revisionOf(resp any) int64 {
 	switch p := resp.(type) {
 	case atRevision:
 		return int64(p)
-	case interface{ GetHeader() *pb.ResponseHeader }:
-		return p.GetHeader().GetRevision()
 	case *lockpb.LockResponse:
 		return p.GetHeader().GetRevision()
 	case *lockpb.UnlockResponse:
@@ -178,7 +177,7 @@ func revisionOf(resp any) int64 {
 	case *pb.RangeStreamResponse:
 		return p.GetRangeResponse().GetHeader().GetRevision()
 	}
-	return 0
+	return upstream.HeaderOf(resp).GetRevision()
 }
 
 func (r *record) put(q *pb.PutRequest) {

@@ -52,7 +52,7 @@ func numberedStore(t *testing.T, keys, valueBytes int) (_ *mvcc.Store, rev int64
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
-	store, err := mvcc.Open(db, mvcc.Options{})
+	store, err := mvcc.Open(db, mvcc.NoHost, mvcc.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,6 +30,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/watch"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // feedNode is a node whose replicas apply what the test tells them to, and which serves
@@ -63,7 +64,7 @@ func newFeedNode(t *testing.T) *feedNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	store, err := mvcc.Open(db, mvcc.Options{})
+	store, err := mvcc.Open(db, mvcc.NoHost, mvcc.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -468,7 +469,7 @@ func TestFeedsFromReplicasThatFail(t *testing.T) {
 			defer cancel()
 			c := w.service.Open()
 			defer c.Close()
-			c.Create(watch.CreateRequest{Start: []byte("\x00"), End: []byte("\x00"), StartRevision: 1, WatchID: 1, Current: 1, Compacted: -1})
+			c.Create(watch.CreateRequest{Start: []byte("\x00"), End: []byte("\x00"), StartRevision: 1, WatchID: 1, Current: 1, Compacted: -1}, watch.AdmitAll)
 			for range 600 {
 				switch n := w.nodes[2+uint64(w.rnd.Intn(2))]; w.rnd.Intn(14) {
 				case 0:
@@ -519,7 +520,7 @@ func TestFeedsFromReplicasThatFail(t *testing.T) {
 			}
 			var want []string
 			n := w.nodes[2]
-			if err := n.store.Events([]byte{}, nil, 0, math.MaxInt64-1, false, func(e mvcc.Event) (bool, error) {
+			if err := history.Events(n.store, []byte{}, nil, 0, math.MaxInt64-1, false, func(e mvcc.Event) (bool, error) {
 				want = append(want, fmt.Sprintf("%d %q %v", e.Revision, e.Kv.Key, e.Delete))
 				return true, nil
 			}); err != nil {

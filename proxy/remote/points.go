@@ -215,8 +215,30 @@ func (v *view) takeFirst(batches []*pointBatch, pacer mvcc.Pacer) (*mvccpb.KeyVa
 	return kv, nil
 }
 
-// Heads implements mvcc.RemoteView.
-func (v *view) Heads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
+// Head implements mvcc.View.
+func (v *view) Head(key []byte) (mvcc.Head, error) { return mvcc.HeadByGet(v, key) }
+
+// Batch implements mvcc.View.
+func (v *view) Batch() mvcc.BatchReader { return v }
+
+// Heads implements mvcc.BatchReader.
+func (v *view) Heads(keys [][]byte, visit func(key []byte, h mvcc.Head)) error {
+	for len(keys) > 0 {
+		kvs, err := v.firstHeads(keys)
+		if err != nil {
+			return err
+		}
+		for i, kv := range kvs {
+			visit(keys[i], mvcc.HeadOf(kv))
+		}
+		keys = keys[len(kvs):]
+	}
+	return nil
+}
+
+// firstHeads returns the key-values of the first keys, at least one, and nil for a key that is not
+// live. Values may be left out.
+func (v *view) firstHeads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
 	var batches []*pointBatch
 	if _, prefetched := v.points[string(keys[0])]; !prefetched {
 		batches = v.batchesOf(keys, headReads)
@@ -243,5 +265,3 @@ func (v *view) Heads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
 	}
 	return heads, nil
 }
-
-var _ mvcc.RemoteView = (*view)(nil)

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // roundTrip is what each call over a slowLink takes on the clock of a synctest bubble. Time passes
@@ -78,10 +79,10 @@ func replay(t *testing.T, store *mvcc.Store, from, last int64, link *slowLink, p
 	feeds.r.learnResolved(2, 3, 0, 0) // each range is read from another node
 	h := &History{Feeds: feeds}
 	stream := s.Open()
-	stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: from, Current: last, PrevKV: prevKV})
+	stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: from, Current: last, PrevKV: prevKV}, watch.AdmitAll)
 	ahead := watch.ReadAhead{One: h.Previous, Many: h.PreviousVersions}
 	var want []mvcc.Event
-	must(t, store.Events([]byte("a"), []byte("y"), from-1, last, prevKV, func(e mvcc.Event) (bool, error) {
+	must(t, history.Events(store, []byte("a"), []byte("y"), from-1, last, prevKV, func(e mvcc.Event) (bool, error) {
 		want = append(want, e)
 		return true, nil
 	}))

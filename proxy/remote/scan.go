@@ -171,7 +171,7 @@ func (s *scan) noteOmitted(c *scanChunk) {
 		s.pacer.Omitted(c.omittedRows, c.omittedBytes)
 	}
 	if s.opt.Select != nil && s.opt.Select.Omitted != nil {
-		s.opt.Select.Omitted()
+		*s.opt.Select.Omitted = true
 	}
 }
 

@@ -38,7 +38,7 @@ func newStore(t *testing.T, rnd *rand.Rand) (*mvcc.Store, int64) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
-	store, err := mvcc.Open(db, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}})
+	store, err := mvcc.Open(db, mvcc.NoHost, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -88,7 +88,7 @@ func storeAfter(t *testing.T, requests ...*mvcc.Request) (store *mvcc.Store, las
 	db, err := pebble.Open("", opts)
 	must(t, err)
 	t.Cleanup(func() { _ = db.Close() })
-	store, err = mvcc.Open(db, mvcc.Options{})
+	store, err = mvcc.Open(db, mvcc.NoHost, mvcc.Options{})
 	must(t, err)
 	last = 1
 	for _, req := range requests {
@@ -130,8 +130,8 @@ func TestWatcherWaitsForADeletionThatTheReplicaHasNotWrittenOut(t *testing.T) {
 			feeds.mu.feeds[1] = &feed{pending: store.PendingIn([]byte{}, []byte("m"))}
 			stream := s.Open()
 			tt.watcher.Current = last
-			stream.Create(tt.watcher)
-			s.Open().Create(watch.CreateRequest{Start: []byte("a"), End: []byte("b"), StartRevision: 2, Current: last})
+			stream.Create(tt.watcher, watch.AdmitAll)
+			s.Open().Create(watch.CreateRequest{Start: []byte("a"), End: []byte("b"), StartRevision: 2, Current: last}, watch.AdmitAll)
 			catchUp(s)
 			if tt.writeOut {
 				writeOut(t, store)
@@ -160,7 +160,7 @@ func TestWatcherIsCompactedBeforeTheCutSaysSo(t *testing.T) {
 	store, last := newStore(t, rand.New(rand.NewSource(1)))
 	s, _ := watchOver(t, &node{t: t, store: store, refuse: func(rangepb.Piece) error { return mvcc.ErrCompacted }}, last)
 	stream := s.Open()
-	stream.Create(watch.CreateRequest{Start: []byte("x"), End: []byte("y"), StartRevision: 2, Current: last})
+	stream.Create(watch.CreateRequest{Start: []byte("x"), End: []byte("y"), StartRevision: 2, Current: last}, watch.AdmitAll)
 	catchUp(s)
 	responses, err := stream.Next(t.Context())
 	must(t, err)
@@ -195,7 +195,7 @@ func TestPreviousVersionsAreReadInBatches(t *testing.T) {
 			(&slowLink{bare: true}).install(feeds.r) // events come without their previous versions
 			feeds.r.cfg.Sequential = true
 			stream := s.Open()
-			stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: 2, Current: last, PrevKV: true, NoPut: true})
+			stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: 2, Current: last, PrevKV: true, NoPut: true}, watch.AdmitAll)
 			catchUp(s)
 			responses, err := stream.Next(t.Context())
 			must(t, err)

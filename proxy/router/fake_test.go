@@ -115,7 +115,7 @@ func newWorld(t testing.TB, seed int64, boundaries ...string) *world {
 			t.Error(err)
 		}
 	})
-	store, err := mvcc.Open(db, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}})
+	store, err := mvcc.Open(db, mvcc.NoHost, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}})
 	if err != nil {
 		t.Fatal(err)
 	}

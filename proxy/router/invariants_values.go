@@ -58,6 +58,12 @@ func (v uniformView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return &mvccpb.KeyValue{Key: key, Value: v.value, CreateRevision: 1, ModRevision: 1, Version: 1}, nil
 }
 
+// Head implements mvcc.View.
+func (v uniformView) Head(key []byte) (mvcc.Head, error) { return mvcc.HeadByGet(v, key) }
+
+// Batch implements mvcc.View.
+func (v uniformView) Batch() mvcc.BatchReader { return mvcc.OneByOne{View: v} }
+
 func (v uniformView) Scan(start, _ []byte, _ mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	kv, _ := v.Get(start)
 	_, err := fn(kv)

@@ -483,6 +483,12 @@ type refusingView struct {
 
 func (v refusingView) Get([]byte) (*mvccpb.KeyValue, error) { return nil, v.err }
 
+// Head implements mvcc.View.
+func (v refusingView) Head(key []byte) (mvcc.Head, error) { return mvcc.HeadByGet(v, key) }
+
+// Batch implements mvcc.View.
+func (v refusingView) Batch() mvcc.BatchReader { return mvcc.OneByOne{View: v} }
+
 // lagging is a frontier that always stands at revision 2.
 type lagging struct{ *world }
 

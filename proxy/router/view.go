@@ -77,6 +77,12 @@ func (n *notingView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return kv, err
 }
 
+// Head implements mvcc.View.
+func (n *notingView) Head(key []byte) (mvcc.Head, error) { return mvcc.HeadByGet(n, key) }
+
+// Batch implements mvcc.View.
+func (n *notingView) Batch() mvcc.BatchReader { return mvcc.OneByOne{View: n} }
+
 // Scan reads a span.
 func (n *notingView) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	err := n.View.Scan(start, end, opt, fn)

@@ -93,7 +93,7 @@ func catchUpStore(b *testing.B, revisions, keys int, key func(int) []byte) *mvcc
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = db.Close() })
-	store, err := mvcc.Open(db, mvcc.Options{})
+	store, err := mvcc.Open(db, mvcc.NoHost, mvcc.Options{})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -18,7 +18,9 @@ import (
 // It knows keys, and neither ranges, epochs nor replicas. So a feed may go on from
 // another replica, chunks may come twice, and of two ranges that a split made the one
 // goes on where the other was, whoever tells of the split first.
-type coverage struct{ segments spans.Balanced[segment] }
+type coverage struct {
+	segments spans.Balanced[segment, segmentOrder]
+}
 
 // segment is a span whose keys all have their events taken up to the same revision.
 // Segments tile the keyspace; their bounds are those of chunks.
@@ -29,11 +31,12 @@ type segment struct {
 	gone bool
 }
 
-func newCoverage() coverage {
-	c := coverage{spans.NewBalanced(
-		func(a, b *segment) int { return bytes.Compare(a.span.Start, b.span.Start) },
-		func(*spans.Node[segment]) {},
-	)}
+type segmentOrder struct{}
+
+func (segmentOrder) Compare(a, b *segment) int    { return bytes.Compare(a.span.Start, b.span.Start) }
+func (segmentOrder) Refresh(*spans.Node[segment]) {}
+
+func newCoverage() (c coverage) {
 	c.segments.Insert(segment{})
 	return c
 }

@@ -70,7 +70,7 @@ func TestCoverageTakesWhatIsNew(t *testing.T) {
 		if got := fmt.Sprint(covered); got != "["+step.covered+"]" {
 			t.Errorf("%s: covered is %s, want [%s]", step.what, got, step.covered)
 		}
-		if err := c.segments.Check(); err != nil {
+		if err := checkOrder(&c.segments); err != nil {
 			t.Errorf("%s: %v", step.what, err)
 		}
 	}
@@ -88,7 +88,7 @@ func TestEventsThatAReplicaHasSkippedAreReadFromHistory(t *testing.T) {
 	s.Step()
 	c := s.Open()
 	defer c.Close()
-	c.Create(CreateRequest{Start: []byte("a"), End: []byte("z"), Current: 2})
+	c.Create(CreateRequest{Start: []byte("a"), End: []byte("z"), Current: 2}, AdmitAll)
 	for s.ReadHistory() {
 		continue
 	}

@@ -18,7 +18,7 @@ type demand struct {
 	// remote reports whether a range may be unfollowed. nil: none may.
 	remote func(*rangepb.RangeDescriptor) bool
 	// unfollowed has those ranges in key order, and followed the other remote ones.
-	unfollowed spans.Balanced[*mark]
+	unfollowed spans.Balanced[*mark, markOrder]
 	followed   map[uint64]*mark
 	// skipped is the highest revision that an unfollowed range has left to history.
 	skipped int64
@@ -43,11 +43,13 @@ type markDemand struct {
 // again.
 const quietTicks = 100
 
+type markOrder struct{}
+
+func (markOrder) Compare(a, b **mark) int    { return bytes.Compare((*a).start, (*b).start) }
+func (markOrder) Refresh(*spans.Node[*mark]) {}
+
 func (d *demand) reset() {
-	d.unfollowed = spans.NewBalanced(
-		func(a, b **mark) int { return bytes.Compare((*a).start, (*b).start) },
-		func(*spans.Node[*mark]) {},
-	)
+	d.unfollowed = spans.Balanced[*mark, markOrder]{}
 	d.followed = make(map[uint64]*mark)
 }
 

@@ -31,7 +31,7 @@ func TestWatcherReadsWhatWasSkipped(t *testing.T) {
 		t.Fatalf("frontier %d, want 2: an unwatched range holds it back", got)
 	}
 	c := s.Open()
-	c.Create(CreateRequest{Start: []byte("b1"), StartRevision: 2, Current: 2})
+	c.Create(CreateRequest{Start: []byte("b1"), StartRevision: 2, Current: 2}, AdmitAll)
 	if got := s.Stats().Behind; got != 1 {
 		t.Errorf("%d watchers read history, want 1", got)
 	}
@@ -55,7 +55,7 @@ func TestWatcherReadsWhatWasSkipped(t *testing.T) {
 // Demand belongs to keys: it outlasts merges and new subscriptions.
 func TestDemandSurvivesLayoutChanges(t *testing.T) {
 	f, s, _ := remoteRanges()
-	s.Open().Create(CreateRequest{Start: []byte("c1"), Current: 1})
+	s.Open().Create(CreateRequest{Start: []byte("c1"), Current: 1}, AdmitAll)
 	left, merged := &rangepb.RangeDescriptor{RangeId: 4, End: []byte("b")}, &rangepb.RangeDescriptor{RangeId: 2, Start: []byte("b")}
 	s.Cut(&placementpb.Cut{Revision: 1, Descriptors: []*rangepb.RangeDescriptor{merged}, Removed: []uint64{3}})
 	if !f.Follows(2) {

@@ -80,7 +80,6 @@ func NewFrontier() *Frontier {
 	f.mu.byID = make(map[uint64]*mark)
 	f.mu.covered = newCoverage()
 	f.mu.pending = make(map[uint64]*mark)
-	f.mu.tiles = newTiling()
 	f.mu.demand.reset()
 	return f
 }
@@ -159,7 +158,7 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before *horizon) {
 	if c.First {
 		f.mu.byID = make(map[uint64]*mark, len(named))
 		f.mu.pending = make(map[uint64]*mark)
-		f.mu.tiles = newTiling()
+		f.mu.tiles = tiling{}
 		f.mu.news.reset()
 		f.mu.demand.reset()
 	}

@@ -343,8 +343,6 @@ func (h *Hub) drop(w *watcher) {
 	}
 	h.leave(w)
 	h.watchers--
-	if w.release != nil {
-		w.release()
-	}
+	w.release()
 	delete(w.stream.watchers, w.id)
 }

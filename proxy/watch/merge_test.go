@@ -25,7 +25,7 @@ func TestMergeWithALaggingRangeTakesNoWatcherBack(t *testing.T) {
 		},
 		"another watcher joins": {
 			func(s *Service, c *Client) {
-				c.Create(watch)
+				c.Create(watch, AdmitAll)
 				s.Applied(rangepb.FeedChunk{RangeID: 1, Span: left, After: 1, UpTo: 2}, events[:1])
 			},
 			map[int64][]string{0: {"3 x", "4 y"}, 1: {"3 x", "4 y"}},
@@ -44,7 +44,7 @@ func TestMergeWithALaggingRangeTakesNoWatcherBack(t *testing.T) {
 			settle()
 			client := s.Open()
 			defer client.Close()
-			client.Create(watch)
+			client.Create(watch, AdmitAll)
 			s.Cut(&placementpb.Cut{Revision: 3, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 2}, {RangeId: 2, Revision: 3}}})
 			s.Applied(rangepb.FeedChunk{RangeID: 2, Span: right, After: 1, UpTo: 3}, events[1:2])
 			settle()

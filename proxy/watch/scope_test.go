@@ -16,7 +16,7 @@ func TestWholeCutReleasesAnEventOutsideTheScope(t *testing.T) {
 	_, s, _ := remoteRanges()
 	s.Cut(&placementpb.Cut{Revision: 1, Scope: &placementpb.CutScope{Partial: true, Ranges: []uint64{1}}})
 	c := s.Open()
-	c.Create(CreateRequest{Start: []byte("b1"), Current: 1})
+	c.Create(CreateRequest{Start: []byte("b1"), Current: 1}, AdmitAll)
 	noWait, cancel := context.WithCancel(t.Context())
 	cancel()
 	events := func() (n int) {

@@ -232,7 +232,7 @@ func (s *Service) Open() *Client {
 }
 
 // Create makes a watcher or queues its refusal.
-func (c *Client) Create(r CreateRequest) { c.do(func() { c.stream.Create(r) }) }
+func (c *Client) Create(r CreateRequest, admit Admit) { c.do(func() { c.stream.CreateIf(r, admit) }) }
 
 // Cancel ends a watcher; current is the header's revision.
 func (c *Client) Cancel(id, current int64) { c.do(func() { c.stream.Cancel(id, current) }) }

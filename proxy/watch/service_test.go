@@ -25,10 +25,10 @@ func TestRequestsWaitForAClientThatDoesNotRead(t *testing.T) {
 	}{
 		{"progress", func(c *Client) { c.RequestProgress(1) }},
 		{"create and cancel", func(c *Client) {
-			c.Create(CreateRequest{Start: []byte("k"), WatchID: 7, Current: 1})
+			c.Create(CreateRequest{Start: []byte("k"), WatchID: 7, Current: 1}, AdmitAll)
 			c.Cancel(7, 1)
 		}},
-		{"refused", func(c *Client) { c.Create(CreateRequest{Start: []byte("k"), StartRevision: -1, Current: 1}) }},
+		{"refused", func(c *Client) { c.Create(CreateRequest{Start: []byte("k"), StartRevision: -1, Current: 1}, AdmitAll) }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestRequestsWaitForAClientThatDoesNotRead(t *testing.T) {
 				s := newService(f, Config{Limits: limits})
 				s.Step()
 				c := s.Open()
-				c.Create(CreateRequest{Start: []byte("a"), Current: 1})
+				c.Create(CreateRequest{Start: []byte("a"), Current: 1}, AdmitAll)
 				asked, done := 0, make(chan struct{})
 				go func() {
 					defer close(done)
@@ -92,7 +92,7 @@ func TestReadersRestSoThatWatchersGather(t *testing.T) {
 		defer c.Close()
 		for range watchers {
 			<-time.After(time.Millisecond)
-			c.Create(CreateRequest{Start: []byte("k"), StartRevision: 2, Current: 5})
+			c.Create(CreateRequest{Start: []byte("k"), StartRevision: 2, Current: 5}, AdmitAll)
 		}
 		<-time.After(10 * takes)
 		synctest.Wait()

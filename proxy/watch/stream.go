@@ -125,14 +125,17 @@ type CreateRequest struct {
 	Tenant bool
 	// Denied is why the client may not watch this, "" if it may.
 	Denied string
-	// Admit, unless nil, may reject a valid watcher. Otherwise release is called when it ends.
-	// Neither may block.
-	Admit func() (release func(), ok bool)
 }
 
-// Create makes a watcher, or queues the refusal (etcd/W2 to etcd/W9). The request may have
+// Admit may reject a valid watcher. Otherwise release is called when it ends. Neither may block.
+type Admit func() (release func(), ok bool)
+
+// AdmitAll sets no limit.
+func AdmitAll() (release func(), ok bool) { return func() {}, true }
+
+// CreateIf makes a watcher, or queues the refusal (etcd/W2 to etcd/W9). The request may have
 // been on its way when the call ended: a closed stream gets no watcher.
-func (s *Stream) Create(r CreateRequest) {
+func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 	if s.closed {
 		return
 	}
@@ -184,9 +187,9 @@ func (s *Stream) Create(r CreateRequest) {
 	if w.min == 0 {
 		w.min = r.Current + 1
 	}
-	if r.Admit != nil && w.min >= r.Compacted {
+	if w.min >= r.Compacted {
 		var ok bool
-		if w.release, ok = r.Admit(); !ok {
+		if w.release, ok = admit(); !ok {
 			s.refuse(r.Current, reasonLimited)
 			return
 		}

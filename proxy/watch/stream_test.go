@@ -384,3 +384,6 @@ func TestLoadedReplicaLosesNothingForWatchers(t *testing.T) {
 		t.Errorf("%d events came, want 4", got)
 	}
 }
+
+// Create is CreateIf without a limit.
+func (s *Stream) Create(r CreateRequest) { s.CreateIf(r, AdmitAll) }

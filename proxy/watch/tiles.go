@@ -9,7 +9,9 @@ import (
 
 // tiling holds a revision for each of some spans that tile the keyspace, and finds
 // the least of those that a span touches. All of it costs O(log n).
-type tiling struct{ tiles spans.Balanced[tile] }
+type tiling struct {
+	tiles spans.Balanced[tile, tileOrder]
+}
 
 // tile is one span, of one range.
 type tile struct {
@@ -24,22 +26,21 @@ type tile struct {
 	blocked blockedGroups
 }
 
-func newTiling() tiling {
-	return tiling{spans.NewBalanced(
-		func(a, b *tile) int { return bytes.Compare(a.start, b.start) },
-		func(n *spans.Node[tile]) {
-			least := n
-			if n.Left != nil {
-				least = lesser(least, n.Left.Item.least)
-			}
-			if n.Right != nil {
-				least = lesser(least, n.Right.Item.least)
-			}
-			if least != n.Item.least {
-				n.Item.least = least // mostly it stays: the collector likes that
-			}
-		},
-	)}
+type tileOrder struct{}
+
+func (tileOrder) Compare(a, b *tile) int { return bytes.Compare(a.start, b.start) }
+
+func (tileOrder) Refresh(n *spans.Node[tile]) {
+	least := n
+	if n.Left != nil {
+		least = lesser(least, n.Left.Item.least)
+	}
+	if n.Right != nil {
+		least = lesser(least, n.Right.Item.least)
+	}
+	if least != n.Item.least {
+		n.Item.least = least // mostly it stays: the collector likes that
+	}
 }
 
 func lesser(a, b *spans.Node[tile]) *spans.Node[tile] {

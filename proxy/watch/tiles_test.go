@@ -2,6 +2,7 @@ package watch
 
 import (
 	"bytes"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -23,7 +24,7 @@ func nodesOf(n *spans.Node[tile]) (nodes []*spans.Node[tile]) {
 func TestTilingFindsWhatAScanFinds(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 19))
-		tiles := newTiling()
+		tiles := tiling{}
 		all := []*spans.Node[tile]{tiles.add(0, nil, nil)} // in key order
 		for op := range 1000 {
 			switch i := rng.IntN(len(all)); {
@@ -46,7 +47,7 @@ func TestTilingFindsWhatAScanFinds(t *testing.T) {
 				tiles.tiles.Remove(right)
 				all = slices.Replace(all, i-1, i+1, tiles.add(0, left.Item.start, right.Item.end))
 			}
-			if err := tiles.tiles.Check(); err != nil {
+			if err := checkOrder(&tiles.tiles); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 			if nodes := nodesOf(tiles.tiles.Root()); !slices.Equal(nodes, all) {
@@ -64,4 +65,17 @@ func TestTilingFindsWhatAScanFinds(t *testing.T) {
 			}
 		}
 	}
+}
+
+// checkOrder fails if a change of an item has put it out of order.
+func checkOrder[V any, O spans.Order[V]](tree *spans.Balanced[V, O]) (err error) {
+	var order O
+	var last *V
+	tree.Each(func(v *V) {
+		if last != nil && order.Compare(last, v) >= 0 {
+			err = errors.New("items are not in order")
+		}
+		last = v
+	})
+	return err
 }

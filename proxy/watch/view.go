@@ -67,7 +67,7 @@ type view struct {
 	version uint64
 }
 
-func newView() view { return view{tiles: newTiling(), byID: make(map[uint64]*spans.Node[tile])} }
+func newView() view { return view{byID: make(map[uint64]*spans.Node[tile])} }
 
 // complete returns the revision up to which [start, end) is complete.
 func (v *view) complete(start, end []byte) int64 {
@@ -87,7 +87,7 @@ func (v *view) learn(news viewNews, release func(*group)) {
 	v.ahead.release(v.horizon.revision, release)
 	if news.whole {
 		v.tiles.tiles.Each(func(t *tile) { t.blocked.releaseAll(release) })
-		v.tiles, v.byID = newTiling(), make(map[uint64]*spans.Node[tile], len(news.layout))
+		v.tiles, v.byID = tiling{}, make(map[uint64]*spans.Node[tile], len(news.layout))
 	}
 	for _, l := range news.layout {
 		if !l.gone {

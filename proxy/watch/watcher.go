@@ -18,7 +18,7 @@ type watcher struct {
 	id         int64
 	stream     *Stream
 	start, end []byte // end empty: to the end of the keyspace
-	// release is that of CreateRequest.Admit, or nil.
+	// release is that of its Admit.
 	release func()
 
 	// compacted is the compacted revision when it was created. An event of that revision has

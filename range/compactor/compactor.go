@@ -55,7 +55,7 @@ type Config struct {
 	// Spread is how long a compaction with much to do should take: what it
 	// removes goes through the engine's flushes and merges, which are felt less
 	// one after the other than in a row. It may take longer by Pause, and is done
-	// sooner if there is little to do, or if somebody waits for it (WhenRemoved).
+	// sooner if there is little to do, or if somebody waits for it (Await).
 	// Default one minute, negative for as soon as Pause allows.
 	Spread time.Duration
 	// GraceTicks is the length of a grace period (BeginGrace) in calls of Tick. 0: none.

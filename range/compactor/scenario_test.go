@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
+
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // TestScenarios drives a compactor step by step (testdata).
@@ -108,7 +110,7 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 		p.c.Kick()
 	case "wait":
 		name, revision := d.CmdArgs[0].Key, number(1)
-		p.c.WhenRemoved(revision, func(err error) {
+		p.c.Await(gc.Uniform(revision), func(err error) {
 			if err == nil {
 				p.note("%s is told: removed", name)
 			} else {

@@ -69,7 +69,7 @@ func (s *schedule) ended(pass gc.Pass, gatherTicks int) {
 
 // BeginGrace says that events of an old revision are about to become readable. A compaction
 // that becomes ready in the next Config.GraceTicks waits until those have passed, unless
-// somebody waits for it (WhenRemoved) or room is short. Call it before Config.CompleteByKey rises.
+// somebody waits for it (Await) or room is short. Call it before Config.CompleteByKey rises.
 func (c *Compactor) BeginGrace() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -88,7 +88,7 @@ func TestAnIncompleteRangeHoldsOnlyItsOwnGarbage(t *testing.T) {
 	}
 	flushed, all := false, false
 	s.Flush(func(error) { flushed = true })
-	s.WhenRemoved(20, func(error) { all = true })
+	s.Await(gc.Uniform(20), func(error) { all = true })
 	if s.expect(1, 0, 20); !flushed || all {
 		t.Fatalf("flushed %t, told of all keys %t", flushed, all)
 	}

@@ -14,14 +14,8 @@ type waiter struct {
 	done  func(error)
 }
 
-// WhenRemoved calls done once everything that the compaction of revision made
-// garbage is removed: at once if it is. An error is the fault that ended the
-// compactor.
-func (c *Compactor) WhenRemoved(revision int64, done func(error)) {
-	c.Await(gc.Uniform(revision), done)
-}
-
-// Await is WhenRemoved with a revision for each key. done may still be called after cancel.
+// Await calls done once all garbage below the revision that want gives each key is removed: at once if it is.
+// An error is the fault that ended the compactor. done may still be called after cancel.
 func (c *Compactor) Await(want gc.Thresholds, done func(error)) (cancel func()) {
 	c.refresh()
 	return c.add(&waiter{want: want, done: done})
@@ -49,7 +43,7 @@ func (c *Compactor) add(w *waiter) (cancel func()) {
 // requests for other keys.
 func (w *waiter) partial() bool { return !w.flush && w.want.Lowest(nil, nil) <= 0 }
 
-// Awaited says whether somebody waits for what a compaction of all keys removes (WhenRemoved).
+// Awaited says whether somebody waits for what a compaction of all keys removes (Await).
 func (c *Compactor) Awaited() bool {
 	return c.hasWaiter(func(w *waiter) bool { return !w.flush && !w.partial() })
 }

@@ -19,10 +19,10 @@ func TestAFullDiskAtTheEndOfABlobFileHaltsWithoutAPanic(t *testing.T) {
 		}
 		return nil
 	})
-	e, err := Open(Config{
+	e, err := Open(Standalone(Config{
 		FS: full, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }, ClusterVersion: 2,
-		Abort: func(err error) { ended <- err; select {} },
-	})
+		abort: func(err error) { ended <- err; select {} },
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,9 +51,13 @@ type tendedStore struct {
 }
 
 func openTended(t *testing.T, diskReadBytes func() (int64, bool)) *tendedStore {
-	e, err := Open(Config{
-		FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64, DiskReadBytes: diskReadBytes,
+	cfg := Standalone(Config{
+		FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64,
 	})
+	if diskReadBytes != nil {
+		cfg.DiskReadBytes = diskReadBytes
+	}
+	e, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

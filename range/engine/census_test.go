@@ -24,13 +24,13 @@ func withKeys(t *testing.T, cfg Config) (*blobStore, *tender) {
 	cfg.Dir = "data"
 	cfg.NewIDs = func() (uint64, uint64) { return 7, 9 }
 	cfg.Simulated = true
-	e, err := Open(cfg)
+	e, err := Open(Standalone(cfg))
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &blobStore{Engine: e, t: t}
 	t.Cleanup(s.close)
-	store, err := mvcc.Open(e.DB, mvcc.Options{})
+	store, err := mvcc.Open(e.DB, mvcc.NoHost, mvcc.Options{})
 	s.must(err)
 	for i := range censusKeys {
 		b := e.DB.NewBatch()
@@ -47,8 +47,10 @@ func withKeys(t *testing.T, cfg Config) (*blobStore, *tender) {
 	return s, tender
 }
 
-func (s *blobStore) getAnywhere(opts mvcc.Options, gets int) {
-	store, err := mvcc.Open(s.DB, opts)
+func (s *blobStore) getAnywhere(gets int) {
+	host := mvcc.NoHost
+	host.FiltersExceedCache = s.FiltersExceedCache
+	store, err := mvcc.Open(s.DB, host, mvcc.Options{})
 	s.must(err)
 	random := rand.New(rand.NewPCG(1, 0))
 	for range gets {
@@ -67,7 +69,7 @@ func TestFiltersThatExceedTheCacheAreNotRead(t *testing.T) {
 			return filter.Hits + filter.Misses
 		}
 		before := read()
-		s.getAnywhere(mvcc.Options{FiltersExceedCache: s.FiltersExceedCache}, 100)
+		s.getAnywhere(100)
 		if n := read() - before; s.FiltersExceedCache() != exceed || (n < 10) != exceed && !invariants.Enabled {
 			t.Errorf("with %d bytes of blocks, 100 gets read %d filters", blocks, n)
 		}

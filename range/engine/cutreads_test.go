@@ -79,11 +79,11 @@ func (b *blocks) must(err error) {
 func (b *blocks) open(mem *vfs.MemFS) {
 	var err error
 	b.mem = mem
-	b.Engine, err = Open(Config{
+	b.Engine, err = Open(Standalone(Config{
 		FS: unreadableFS{mem, b}, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }, ClusterVersion: 1, // no blob files
-		Abort: func(err error) { b.ended <- err; select {} },
+		abort: func(err error) { b.ended <- err; select {} },
 		Tune:  func(o *pebble.Options) { o.DisableAutomaticCompactions, o.DisableTableStats = true, true },
-	})
+	}))
 	b.must(err)
 }
 

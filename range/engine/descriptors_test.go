@@ -103,12 +103,14 @@ func TestNoDescriptorLeft(t *testing.T) {
 	fs.limit.Store(1 << 20)
 	seen, logs := observer.New(zap.DebugLevel)
 	var rotations atomic.Int64
-	e, err := Open(Config{
-		FS: fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 2 }, MemTableBytes: 256 << 10, Logger: zap.New(seen),
+	cfg := Standalone(Config{
+		FS: fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 2 }, MemTableBytes: 256 << 10,
 		Tune: func(o *pebble.Options) {
 			o.EventListener.WALCreated = func(pebble.WALCreateInfo) { rotations.Add(1) }
 		},
 	})
+	cfg.Logger = zap.New(seen)
+	e, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +182,7 @@ func TestFullDiskIsNotBusy(t *testing.T) {
 		}
 		return nil
 	})
-	e, err := Open(Config{FS: errorfs.Wrap(vfs.NewMem(), disk), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 2 }})
+	e, err := Open(Standalone(Config{FS: errorfs.Wrap(vfs.NewMem(), disk), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 2 }}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,7 +228,7 @@ func TestMergeWithoutDescriptorsIsNotBusy(t *testing.T) {
 		}
 		return syscall.EMFILE
 	})
-	e, err := Open(Config{FS: errorfs.Wrap(vfs.NewMem(), disk), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 2 }})
+	e, err := Open(Standalone(Config{FS: errorfs.Wrap(vfs.NewMem(), disk), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 2 }}))
 	if err != nil {
 		t.Fatal(err)
 	}

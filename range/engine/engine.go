@@ -6,6 +6,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -15,6 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
 
@@ -29,7 +32,8 @@ const (
 	maxMemTables = 8
 )
 
-// Config says which engine is opened, and how.
+// Config says which engine is opened, and how. Only Tune may be nil, and NewIDs if the data exists.
+// Standalone fills in what a node provides.
 type Config struct {
 	// FS is the disk.
 	FS vfs.FS
@@ -41,7 +45,7 @@ type Config struct {
 	ClusterVersion uint32
 	// MustExist refuses a directory without data with ErrNoData.
 	MustExist bool
-	// Discard, unless nil, tells Close whether to remove the data again. It is asked only if Open created it.
+	// Discard tells Close whether to remove the data again. It is asked only if Open created it.
 	Discard func() bool
 	// CacheBytes bounds the memory for blocks of tables that were read, with that of
 	// the memtables in it. It is taken as it is needed. 0 means DefaultCacheBytes.
@@ -59,28 +63,39 @@ type Config struct {
 	// MemTableBytes of 0 follows from it, from the store and from the load, provided that Tend runs.
 	MemoryLimit int64
 	// DiskReadBytes returns what the process has read from disks, past the page cache. The cache grows
-	// only by such reads. If it is nil or does not know, every miss counts as one.
+	// only by such reads. If it does not know, every miss counts as one.
 	DiskReadBytes func() (bytes int64, known bool)
 	// Cores is how many the process may use, which bounds the concurrent LSM compactions. 0 means two.
 	Cores int
-	// Background says how long flushes, LSM compactions and scans rest. Default: a budget of its own for Cores.
+	// Background says how long flushes, LSM compactions and scans rest.
 	Background *workbudget.Budget
 	// NoSync never waits for the disk (--unsafe-no-fsync): a power failure loses
 	// what was acknowledged, and may damage the rest.
 	NoSync bool
 	// Stalled is told when the engine begins to make all writers wait, again for
-	// each further reason, and when it ends. May be nil.
+	// each further reason, and when it ends.
 	Stalled func(bool)
-	// Abort is called once after a fatal error, when writes have stopped, to end the process in the
-	// caller's own way. It must not use the engine. If it is nil or returns, the hawser binary exits
-	// with code 1. In other programs the error becomes the Fault, and Pebble may panic.
-	Abort func(error)
 	// Simulated is for a caller with a clock of its own: Pebble's goroutines do not wake Tend, and
 	// flushes and LSM compactions never rest.
 	Simulated bool
 	// Tune changes the options before the engine is opened, for tests. May be nil.
 	Tune   func(*pebble.Options)
 	Logger *zap.Logger
+
+	// abort is halter.abort, for tests.
+	abort func(error)
+}
+
+// KeepData is the Config.Discard of an engine whose data always stays.
+func KeepData() bool { return false }
+
+// Standalone returns c for an engine that no node serves, as during a restore. That logs nothing, keeps
+// its data, and has a budget of its own for background work.
+func Standalone(c Config) Config {
+	c.Logger, c.Stalled, c.Discard = zap.NewNop(), func(bool) {}, KeepData
+	c.DiskReadBytes = func() (int64, bool) { return 0, false }
+	c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), float64(cmp.Or(c.Cores, 2)))
+	return c
 }
 
 // Engine is the open engine of a data directory, which it keeps locked.
@@ -138,9 +153,6 @@ type Engine struct {
 // engine. The error names what to do where the user can do something; the data is
 // untouched then.
 func Open(cfg Config) (_ *Engine, err error) {
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
 	newID := func() Identity {
 		cluster, node := cfg.NewIDs()
 		return Identity{Format: formatFor(cfg.ClusterVersion), ClusterID: cluster, NodeID: node}
@@ -159,7 +171,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 		e.memory.memTable = fitMemTable(e.memory.memTable, e.ReserveBytes())
 	}
 	cfg.CacheBytes, cfg.MemTableBytes = e.memory.cache, e.memory.memTable
-	e.halter.abort = cfg.Abort
+	e.halter.abort = cfg.abort
 	e.halter.survived = func(err error) { e.Fault.Set(err) }
 	e.cuts.halter, e.cuts.needs = &e.halter, e.cutNeeds
 	dir.fs = haltFS{withEngineLock(cfg.FS), &e.halter}
@@ -250,7 +262,7 @@ func (e *Engine) Close() error {
 	if e.spare != nil {
 		e.spare.close()
 	}
-	if err == nil && e.dir.created != nil && e.discard != nil && e.discard() {
+	if err == nil && e.dir.created != nil && e.discard() {
 		err = e.dir.created.undo()
 	}
 	return errors.Join(err, e.dir.close())

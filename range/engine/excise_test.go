@@ -34,9 +34,9 @@ func TestExciseOfACorruptBlock(t *testing.T) {
 				}
 			}
 			fs := vfs.NewMem()
-			e, err := Open(Config{FS: fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }, Tune: func(o *pebble.Options) {
+			e, err := Open(Standalone(Config{FS: fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }, Tune: func(o *pebble.Options) {
 				o.DisableAutomaticCompactions = true
-			}})
+			}}))
 			check(err)
 			defer func() { check(e.Close()) }()
 			for i := range 100 {

@@ -10,7 +10,8 @@ import (
 // halter is the one path of an engine's fatal errors. Pebble's memory no longer matches its files
 // after one, so any further write could make the difference durable.
 type halter struct {
-	// abort is Config.Abort.
+	// abort, which tests set, ends the process in their own way once writes have stopped. Otherwise the hawser
+	// binary exits with code 1. In other programs the error becomes the Fault, and Pebble may panic.
 	abort func(error)
 	// survived, unless nil, is called if the process outlives the error.
 	survived func(error)

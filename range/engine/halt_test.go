@@ -107,9 +107,9 @@ func openModelled(t *testing.T, abort func(error), inject errorfs.InjectorFunc) 
 		}
 		return inject(op)
 	}))
-	cfg.Abort = abort
+	cfg.abort = abort
 	var err error
-	if m.Engine, err = Open(cfg); err != nil {
+	if m.Engine, err = Open(Standalone(cfg)); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(m.Complete(), m.put("1"), m.flush(), m.put("2"), m.flush()); err != nil {
@@ -202,7 +202,7 @@ func (m *modelled) checkRestart(t *testing.T, when string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, kept := range []int{100, 0} {
-		e, err := Open(modelConfig(m.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(rand.NewPCG(1, 1))})))
+		e, err := Open(Standalone(modelConfig(m.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(rand.NewPCG(1, 1))}))))
 		if err != nil {
 			t.Fatalf("%s, %d%% kept: %v", when, kept, err)
 		}

@@ -68,7 +68,7 @@ func TestEngineOpensAfterAnIngest(t *testing.T) {
 
 // The first memtables are small, so a new engine soon has as many as stop Pebble from deferring a cut.
 func TestAnExciseAmongManyMemTablesFlushesThemFirst(t *testing.T) {
-	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemTableBytes: 256 << 20})
+	e, err := Open(Standalone(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemTableBytes: 256 << 20}))
 	if err != nil {
 		t.Fatal(err)
 	}

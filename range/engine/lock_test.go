@@ -12,7 +12,7 @@ import (
 )
 
 func openComplete(fs vfs.FS, dir string) (*Engine, error) {
-	e, err := Open(Config{FS: fs, Dir: dir, NewIDs: func() (uint64, uint64) { return 1, 1 }})
+	e, err := Open(Standalone(Config{FS: fs, Dir: dir, NewIDs: func() (uint64, uint64) { return 1, 1 }}))
 	if err != nil {
 		return nil, err
 	}

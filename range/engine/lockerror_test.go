@@ -20,7 +20,7 @@ func (fs unlockableFS) Lock(string) (io.Closer, error) { return nil, fs.err }
 
 func TestOnlyAHeldLockMeansInUse(t *testing.T) {
 	disk := vfs.NewMem()
-	e, err := Open(Config{FS: disk, Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 1 }})
+	e, err := Open(Standalone(Config{FS: disk, Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 1 }}))
 	if err == nil {
 		err = errors.Join(e.Complete(), e.Close())
 	}

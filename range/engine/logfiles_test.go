@@ -15,9 +15,9 @@ import (
 // openSmall opens an engine whose memtables are full soon.
 func openSmall(t *testing.T, fs vfs.FS, tune func(*pebble.Options)) *Engine {
 	t.Helper()
-	e, err := Open(Config{
+	e, err := Open(Standalone(Config{
 		FS: fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemTableBytes: 256 << 10, Tune: tune,
-	})
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}

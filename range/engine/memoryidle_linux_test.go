@@ -29,7 +29,7 @@ func residentBytes(t *testing.T) int {
 // It also holds how Pebble recycles memtables, which Pebble does not promise.
 func TestReleasedMemTablesAreNotResident(t *testing.T) {
 	const memTable = 66 * mib // more than a heap of glibc's arenas, so it is mapped by itself
-	e, err := Open(Config{FS: vfs.Default, Dir: t.TempDir(), NewIDs: func() (uint64, uint64) { return 7, 9 }, MemTableBytes: memTable, NoSync: true})
+	e, err := Open(Standalone(Config{FS: vfs.Default, Dir: t.TempDir(), NewIDs: func() (uint64, uint64) { return 7, 9 }, MemTableBytes: memTable, NoSync: true}))
 	if err != nil {
 		t.Fatal(err)
 	}

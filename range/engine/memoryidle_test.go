@@ -10,7 +10,7 @@ import (
 )
 
 func TestIdleEngineShrinksItsCaches(t *testing.T) {
-	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64})
+	e, err := Open(Standalone(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestIdlenessLeavesLargeStoresAndGivenSizesAlone(t *testing.T) {
 }
 
 func TestAYoungLogIsNotFlushedEarly(t *testing.T) {
-	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64})
+	e, err := Open(Standalone(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestAYoungLogIsNotFlushedEarly(t *testing.T) {
 }
 
 func TestMemTablesAreReleasedOnlyAfterAWrite(t *testing.T) {
-	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }})
+	e, err := Open(Standalone(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -9,9 +8,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -23,9 +19,6 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 		fs = noSync{fs}
 	}
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
-	if c.Background == nil {
-		c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), float64(cmp.Or(c.Cores, 2)))
-	}
 	e.pace = newPacer(c.Background)
 	if c.Simulated {
 		e.pace.sleep = func(time.Duration) {}
@@ -50,10 +43,8 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	e.separation.enabled, e.separation.files = &e.raised, blobs
 	e.separation.configure(o)
 	new(indexCuts).configure(o)
-	if c.Stalled != nil {
-		o.EventListener.WriteStallBegin = func(pebble.WriteStallBeginInfo) { c.Stalled(true) }
-		o.EventListener.WriteStallEnd = func() { c.Stalled(false) }
-	}
+	o.EventListener.WriteStallBegin = func(pebble.WriteStallBeginInfo) { c.Stalled(true) }
+	o.EventListener.WriteStallEnd = func() { c.Stalled(false) }
 	o.CacheSize, o.MaxOpenFiles = c.CacheBytes, c.MaxOpenFiles
 	o.MemTableSize, o.MemTableStopWritesThreshold = uint64(c.MemTableBytes), maxMemTables
 	setConcurrency(o, c.machine().LSMCompactions())

@@ -116,8 +116,8 @@ func TestARestIsBounded(t *testing.T) {
 // Who waits for a defragmentation, or says so, does not wait for rests. What nobody waits for has
 // them: so the names that Pebble has for its flushes and merges are as they were.
 func TestNobodyWaitsForRests(t *testing.T) {
-	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 1 },
-		Tune: func(o *pebble.Options) { o.DisableAutomaticCompactions = true }})
+	e, err := Open(Standalone(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 1 },
+		Tune: func(o *pebble.Options) { o.DisableAutomaticCompactions = true }}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,8 +173,8 @@ func TestNobodyWaitsForRests(t *testing.T) {
 
 // While merges rest, the first level does not grow without end: who reads looks into each table there.
 func TestMergesDoNotRestWhenTablesPileUp(t *testing.T) {
-	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 1 },
-		Tune: func(o *pebble.Options) { o.DisableAutomaticCompactions = true }})
+	e, err := Open(Standalone(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 1 },
+		Tune: func(o *pebble.Options) { o.DisableAutomaticCompactions = true }}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,13 +7,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
-	"go.uber.org/zap"
 )
 
 // openAs opens a directory, which gets the id if it has none, and returns the id that it has.
 func openAs(t *testing.T, fs vfs.FS, dir string, id uint64, complete bool) uint64 {
 	t.Helper()
-	e, err := Open(Config{FS: fs, Dir: dir, Logger: zap.NewNop(), NewIDs: func() (uint64, uint64) { return id, id }})
+	e, err := Open(Standalone(Config{FS: fs, Dir: dir, NewIDs: func() (uint64, uint64) { return id, id }}))
 	if err == nil && complete {
 		err = e.Complete()
 	}

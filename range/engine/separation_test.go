@@ -55,10 +55,10 @@ func (s *blobStore) must(err error) {
 }
 
 func (s *blobStore) open(clusterVersion uint32) (err error) {
-	s.Engine, err = Open(Config{
+	s.Engine, err = Open(Standalone(Config{
 		FS: s.fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, ClusterVersion: clusterVersion, MemTableBytes: 1 << 20,
 		Tune: func(o *pebble.Options) { o.DisableAutomaticCompactions = s.manualCompactions },
-	})
+	}))
 	if err == nil {
 		s.Hurry()
 	}

@@ -20,7 +20,7 @@ func (fs sizedFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 func TestTheEnginesWorkFitsTheReserveOfASmallVolume(t *testing.T) {
 	for _, volume := range []uint64{64 * mib, 200 * mib, 256 * mib, 1000 * mib} {
-		e, err := Open(Config{FS: sizedFS{vfs.NewMem(), volume}, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64})
+		e, err := Open(Standalone(Config{FS: sizedFS{vfs.NewMem(), volume}, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64}))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,7 +14,7 @@ import (
 func TestStartWithoutRoomIsRefused(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := Config{FS: fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }}
-	e, err := Open(cfg)
+	e, err := Open(Standalone(cfg))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestStartWithoutRoomIsRefused(t *testing.T) {
 	}
 	for _, free := range []uint64{0, startRoom, startRoom + 100<<10} {
 		fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 30})
-		e, err := Open(cfg)
+		e, err := Open(Standalone(cfg))
 		if !errors.Is(err, syscall.ENOSPC) || errors.Is(err, ErrDamaged) {
 			t.Errorf("%d bytes free: %v, want %v", free, err, syscall.ENOSPC)
 		}
@@ -38,7 +38,7 @@ func TestStartWithoutRoomIsRefused(t *testing.T) {
 		}
 	}
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: 100 << 20, TotalBytes: 1 << 30})
-	if e, err = Open(cfg); err != nil {
+	if e, err = Open(Standalone(cfg)); err != nil {
 		t.Fatal(err)
 	}
 	value, closer, err := e.DB.Get([]byte{0x7f, 1})

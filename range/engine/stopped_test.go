@@ -18,7 +18,7 @@ func TestReplaceLeavesOldOrNew(t *testing.T) {
 	const oldID, newID = 1, 2
 	key := keys.Node("test")
 	create := func(fs vfs.FS, dir string, id uint64) error {
-		e, err := Open(Config{FS: fs, Dir: dir, NewIDs: func() (uint64, uint64) { return id, id }})
+		e, err := Open(Standalone(Config{FS: fs, Dir: dir, NewIDs: func() (uint64, uint64) { return id, id }}))
 		if err != nil {
 			return err
 		}
@@ -26,7 +26,7 @@ func TestReplaceLeavesOldOrNew(t *testing.T) {
 	}
 	// open returns which data a server finds, or 0 if it does not start.
 	open := func(fs vfs.FS, dir string) uint64 {
-		e, err := Open(Config{FS: fs, Dir: dir, NewIDs: func() (uint64, uint64) { return 3, 3 }})
+		e, err := Open(Standalone(Config{FS: fs, Dir: dir, NewIDs: func() (uint64, uint64) { return 3, 3 }}))
 		if err != nil {
 			return 0
 		}

@@ -20,13 +20,13 @@ import (
 )
 
 func openEngine(fs vfs.FS) (*engine.Engine, error) {
-	return engine.Open(engine.Config{
+	return engine.Open(engine.Standalone(engine.Config{
 		FS: fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 },
 		Tune: func(o *pebble.Options) {
 			o.DisableAutomaticCompactions = true
 			o.MemTableSize = 64 << 10 // so that logs end, are recycled, and several are there
 		},
-	})
+	}))
 }
 
 // acked is what an engine has acknowledged.

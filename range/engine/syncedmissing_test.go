@@ -27,7 +27,7 @@ func killedEngine(t *testing.T, rows int, cfg engine.Config) *vfs.MemFS {
 	t.Helper()
 	mem := vfs.NewCrashableMem()
 	cfg.FS, cfg.Dir, cfg.NewIDs = mem, "data", func() (uint64, uint64) { return 7, 9 }
-	e, err := engine.Open(cfg)
+	e, err := engine.Open(engine.Standalone(cfg))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,11 @@ func damageLastRow(t *testing.T, fs vfs.FS, row int) {
 // serves opens an engine and returns how many of its rows are lost.
 func serves(t *testing.T, fs vfs.FS, rows int, log *zap.Logger) (lost int) {
 	t.Helper()
-	e, err := engine.Open(engine.Config{FS: fs, Dir: "data", Logger: log})
+	cfg := engine.Standalone(engine.Config{FS: fs, Dir: "data"})
+	if log != nil {
+		cfg.Logger = log
+	}
+	e, err := engine.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +77,7 @@ func serves(t *testing.T, fs vfs.FS, rows int, log *zap.Logger) (lost int) {
 func wantNotesMissing(t *testing.T, fs *vfs.MemFS) {
 	t.Helper()
 	before := fs.String()
-	_, err := engine.Open(engine.Config{FS: fs, Dir: "data"})
+	_, err := engine.Open(engine.Standalone(engine.Config{FS: fs, Dir: "data"}))
 	if !errors.Is(err, engine.ErrDamaged) || !strings.Contains(err.Error(), notesPath) || !strings.Contains(err.Error(), "empty file") {
 		t.Fatalf("opened without its notes: %v", err)
 	}
@@ -151,7 +155,7 @@ func TestChangedNotesMark(t *testing.T) {
 		t.Fatalf("the identity file is %s", content)
 	}
 	write(t, fs, identityPath, changed)
-	if _, err := engine.Open(engine.Config{FS: fs, Dir: "data"}); !errors.Is(err, engine.ErrDamaged) {
+	if _, err := engine.Open(engine.Standalone(engine.Config{FS: fs, Dir: "data"})); !errors.Is(err, engine.ErrDamaged) {
 		t.Errorf("opened: %v", err)
 	}
 }

@@ -134,10 +134,8 @@ func (t *tender) readCache(now time.Time, m *pebble.Metrics) cacheReading {
 		at: now, misses: m.BlockCache.Misses, diskBytes: m.BlockCache.Misses * maxMissBytes,
 		full: m.BlockCache.Size >= t.blockSpace/4*3,
 	}
-	if t.e.diskReadBytes != nil {
-		if bytes, known := t.e.diskReadBytes(); known {
-			r.diskBytes = bytes
-		}
+	if bytes, known := t.e.diskReadBytes(); known {
+		r.diskBytes = bytes
 	}
 	return r
 }

@@ -82,7 +82,7 @@ func TestTheFloorOfTheCacheHoldsFiltersAndIndexes(t *testing.T) {
 }
 
 func TestAGivenCacheIsNotWithheld(t *testing.T) {
-	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64, CacheBytes: 512 * mib})
+	e, err := Open(Standalone(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64, CacheBytes: 512 * mib}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestAGivenCacheIsNotWithheld(t *testing.T) {
 }
 
 func TestFlushesRestAndCoresBoundCompactions(t *testing.T) {
-	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, Cores: 8})
+	e, err := Open(Standalone(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, Cores: 8}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestFlushesRestAndCoresBoundCompactions(t *testing.T) {
 }
 
 func TestSmallStoreKeepsSmallMemTables(t *testing.T) {
-	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64})
+	e, err := Open(Standalone(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64}))
 	if err != nil {
 		t.Fatal(err)
 	}

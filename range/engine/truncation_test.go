@@ -57,7 +57,7 @@ type interruptedWrite struct {
 func interrupt(t *testing.T, part string, prepare, write func(*pebble.DB) error) interruptedWrite {
 	t.Helper()
 	mem := vfs.NewCrashableMem()
-	e, err := engine.Open(engine.Config{FS: mem, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }})
+	e, err := engine.Open(engine.Standalone(engine.Config{FS: mem, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func (w interruptedWrite) check(t *testing.T) {
 	open := func(n, zeros int) {
 		fs := all(w.before)
 		write(t, fs, w.name, slices.Concat(w.content[:n], make([]byte, zeros)))
-		e, err := engine.Open(engine.Config{FS: fs, Dir: "data", MustExist: true})
+		e, err := engine.Open(engine.Standalone(engine.Config{FS: fs, Dir: "data", MustExist: true}))
 		if err != nil {
 			t.Fatalf("truncated at byte %d of %d, then %d zeros: %v", n, len(w.content), zeros, err)
 		}

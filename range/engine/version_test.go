@@ -11,7 +11,7 @@ func TestDataDirectoryKeepsItsClusterVersion(t *testing.T) {
 	// visit opens the directory, raises it, and returns the format of its identity file.
 	visit := func(dir string, newAt, want, raiseTo uint32) int {
 		t.Helper()
-		e, err := Open(Config{FS: fs, Dir: dir, ClusterVersion: newAt, NewIDs: func() (uint64, uint64) { return 7, 8 }})
+		e, err := Open(Standalone(Config{FS: fs, Dir: dir, ClusterVersion: newAt, NewIDs: func() (uint64, uint64) { return 7, 8 }}))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -79,10 +79,10 @@ func (f *shortFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 
 func openEngine(t *testing.T, fs vfs.FS, id uint64) (*engine.Engine, *mvcc.Store) {
 	t.Helper()
-	e, err := engine.Open(engine.Config{FS: fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 1, id }})
+	e, err := engine.Open(engine.Standalone(engine.Config{FS: fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 1, id }}))
 	must(t, err)
 	t.Cleanup(func() { must(t, e.Close()) })
-	data, err := mvcc.Open(e.DB, mvcc.Options{})
+	data, err := mvcc.Open(e.DB, mvcc.NoHost, mvcc.Options{})
 	must(t, err)
 	return e, data
 }

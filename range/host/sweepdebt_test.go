@@ -13,7 +13,7 @@ import (
 )
 
 func TestSweepIsRecorded(t *testing.T) {
-	e, err := engine.Open(engine.Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 2 }})
+	e, err := engine.Open(engine.Standalone(engine.Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 2 }}))
 	must(t, err)
 	var debt sweepDebt
 	debt.beginPass(e.DB)

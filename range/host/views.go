@@ -171,6 +171,12 @@ func (v *guardedView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return kv, v.check(key, err)
 }
 
+// Head implements mvcc.View.
+func (v *guardedView) Head(key []byte) (mvcc.Head, error) { return mvcc.HeadByGet(v, key) }
+
+// Batch implements mvcc.View.
+func (v *guardedView) Batch() mvcc.BatchReader { return mvcc.OneByOne{View: v} }
+
 // Scan implements mvcc.View. In a scan that descends or jumps, the last row does not tell which range
 // is corrupt, so such a scan reads one range at a time.
 func (v *guardedView) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {

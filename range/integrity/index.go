@@ -47,7 +47,7 @@ func (x *Index) Suspect() {
 
 // OpenStore opens the engine's store. It repairs the index first if that is suspect, or if the
 // store does not open without.
-func (x *Index) OpenStore(opts mvcc.Options) (*mvcc.Store, error) {
+func (x *Index) OpenStore(node mvcc.Host, opts mvcc.Options) (*mvcc.Store, error) {
 	db := x.engine.DB
 	switch _, closer, err := db.Get(suspectIndexKey); {
 	case err == nil:
@@ -63,7 +63,7 @@ func (x *Index) OpenStore(opts mvcc.Options) (*mvcc.Store, error) {
 	case !errors.Is(err, pebble.ErrNotFound):
 		return nil, err
 	}
-	store, err := mvcc.Open(db, opts)
+	store, err := mvcc.Open(db, node, opts)
 	if !host.IsDamage(err) || x.beyondRepair.Load() {
 		return store, err
 	}
@@ -73,7 +73,7 @@ func (x *Index) OpenStore(opts mvcc.Options) (*mvcc.Store, error) {
 	if !x.rebuilt.Load() {
 		return nil, err
 	}
-	return mvcc.Open(db, opts)
+	return mvcc.Open(db, node, opts)
 }
 
 // repair rebuilds the index if it is corrupt. Corruption that prevents this is no error: the node

@@ -13,10 +13,10 @@ import (
 
 func TestSuspicionIsRememberedOnlyIfStored(t *testing.T) {
 	for _, diskFails := range []bool{false, true} {
-		e, err := engine.Open(engine.Config{
-			FS: vfs.NewMem(), Dir: "data", Logger: zap.NewNop(), ClusterVersion: uint32(placementpb.MaxVersion),
+		e, err := engine.Open(engine.Standalone(engine.Config{
+			FS: vfs.NewMem(), Dir: "data", ClusterVersion: uint32(placementpb.MaxVersion),
 			NewIDs: func() (clusterID, nodeID uint64) { return 1, 1 },
-		})
+		}))
 		if err != nil {
 			t.Fatal(err)
 		}

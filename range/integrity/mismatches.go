@@ -28,7 +28,7 @@ type Mismatches struct {
 	}
 }
 
-// Note is mvcc.Options.OnMismatch.
+// Note is mvcc.Host.OnMismatch.
 func (m *Mismatches) Note(x mismatch.Report) {
 	if suppressed, ok := m.limit.AllowCounted(string(x.Kind), m.add(x.Kind)); ok {
 		m.log.Warn("derived state differs from the versions; rebuilding it", zap.String("kind", string(x.Kind)),

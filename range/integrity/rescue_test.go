@@ -13,7 +13,7 @@ import (
 )
 
 func TestRescueIsRememberedUntilTheAlarmIsDisarmed(t *testing.T) {
-	e, err := engine.Open(engine.Config{FS: vfs.NewMem(), Dir: "data", Logger: zap.NewNop(), NewIDs: func() (uint64, uint64) { return 1, 1 }})
+	e, err := engine.Open(engine.Standalone(engine.Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 1 }}))
 	if err != nil {
 		t.Fatal(err)
 	}

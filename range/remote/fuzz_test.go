@@ -40,7 +40,7 @@ func newStrict(t *testing.T) *strict {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
-	store, err := mvcc.Open(db, mvcc.Options{})
+	store, err := mvcc.Open(db, mvcc.NoHost, mvcc.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

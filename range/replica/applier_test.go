@@ -56,7 +56,7 @@ func (a *appliedRange) open(state appliedState) {
 	if a.db, err = pebble.Open("data", opts); err != nil {
 		a.t.Fatal(err)
 	}
-	if a.mvcc, err = mvcc.Open(a.db, mvcc.Options{}); err != nil {
+	if a.mvcc, err = mvcc.Open(a.db, mvcc.NoHost, mvcc.Options{}); err != nil {
 		a.t.Fatal(err)
 	}
 	cfg := IdleEnv(1, a.db, a.mvcc)

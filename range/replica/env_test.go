@@ -91,7 +91,7 @@ func (n *node) open() {
 		n.tb.Fatal(err)
 	}
 	n.db = db
-	if n.mvcc, err = mvcc.Open(db, mvcc.Options{Counts: n.counts}); err != nil {
+	if n.mvcc, err = mvcc.Open(db, mvcc.NoHost, mvcc.Options{Counts: n.counts}); err != nil {
 		n.tb.Fatal(err)
 	}
 	n.readers = replica.NewReaders(db, n.mvcc, func(uint64) {}, func(uint64) {})

@@ -24,6 +24,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // TestRandomOperationsAgainstAPlainModel runs one node with some ranges against the
@@ -840,7 +841,7 @@ func (w *world) check() {
 		dead bool
 	}
 	var changes []change
-	err := w.nodes[0].mvcc.Events(nil, nil, 0, newest, false, func(e mvcc.Event) (bool, error) {
+	err := history.Events(w.nodes[0].mvcc, nil, nil, 0, newest, false, func(e mvcc.Event) (bool, error) {
 		c := change{rev: e.Revision, key: string(e.Kv.Key), dead: e.Delete}
 		c.kv = modelKV{string(e.Kv.Value), e.Kv.CreateRevision, e.Kv.ModRevision, e.Kv.Version}
 		changes = append(changes, c)

@@ -27,7 +27,7 @@ type indexWriter struct {
 }
 
 func newIndexWriter(in *Incoming, db *pebble.DB) *indexWriter {
-	return &indexWriter{in: in, db: db, sorter: extsort.New(extsort.Config{Create: in.createScratch, MemoryBytes: in.SortBytes})}
+	return &indexWriter{in: in, db: db, sorter: extsort.New(extsort.Config{Require: extsort.Unlimited, Go: extsort.Inline, Create: in.createScratch, MemoryBytes: in.SortBytes})}
 }
 
 // Set copies a row. Rows may come in any order.

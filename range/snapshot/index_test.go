@@ -32,7 +32,7 @@ func loaded(t testing.TB, directories int) *node {
 
 func withDefaultCounts(n *node) *node {
 	var err error
-	n.store, err = mvcc.Open(n.db, mvcc.Options{})
+	n.store, err = mvcc.Open(n.db, mvcc.NoHost, mvcc.Options{})
 	must(n.t, err)
 	return n
 }

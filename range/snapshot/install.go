@@ -208,22 +208,21 @@ func (in *Incoming) derive(db *pebble.DB, r *mvcc.Replacement) error {
 	index := newIndexWriter(in, db)
 	fast := *r
 	fast.Outline = &in.outline
-	fast.Index = index
 	if in.patch != nil {
 		fast.Changed = &in.patch.changed
 	}
-	err := finish(db, in.header.Group, &fast)
+	err := finish(db, in.header.Group, func() error { return fast.FinishWith(index) })
 	_ = index.sorter.Close() // Its directory is removed next.
 	in.closeOutlines()
 	if err == nil {
 		return nil
 	}
-	return finish(db, in.header.Group, r)
+	return finish(db, in.header.Group, r.Finish)
 }
 
 // finish derives what belongs to the versions, and removes the mark.
-func finish(db *pebble.DB, group uint64, r *mvcc.Replacement) error {
-	if err := r.Finish(); err != nil {
+func finish(db *pebble.DB, group uint64, derive func() error) error {
+	if err := derive(); err != nil {
 		return err
 	}
 	return db.Delete(keys.Group(group, keys.KindRestored), pebble.NoSync)
@@ -251,7 +250,7 @@ func Recover(db *pebble.DB, store *mvcc.Store, groups []uint64) (recovered []uin
 			return recovered, err
 		}
 		span := saved.Descriptor.Span()
-		if err := finish(db, id, store.Replace(span.Start, span.End, floor)); err != nil {
+		if err := finish(db, id, store.Replace(span.Start, span.End, floor).Finish); err != nil {
 			return recovered, fmt.Errorf("snapshot: range %d: %w", id, err)
 		}
 		recovered = append(recovered, id)

@@ -133,7 +133,7 @@ func TestFloorOfASnapshot(t *testing.T) {
 		if !errors.Is(err, mvcc.ErrCompacted) {
 			t.Errorf("%s: a read at %d: %v", when, floor-1, err)
 		}
-		if err := b.store.Events(nil, []byte("m"), floor-2, floor, false, func(mvcc.Event) (bool, error) { return true, nil }); !errors.Is(err, mvcc.ErrCompacted) {
+		if err := history.Events(b.store, nil, []byte("m"), floor-2, floor, false, func(mvcc.Event) (bool, error) { return true, nil }); !errors.Is(err, mvcc.ErrCompacted) {
 			t.Errorf("%s: events from %d on: %v", when, floor-1, err)
 		}
 		if v, err := b.store.View(floor); err != nil {

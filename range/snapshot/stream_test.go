@@ -195,7 +195,7 @@ func TestStreamNeedsLittleMemory(t *testing.T) {
 		db, err := pebble.Open(vfs.Default.PathJoin(dir, name), n.opts)
 		must(t, err)
 		t.Cleanup(func() { must(t, db.Close()) })
-		store, err := mvcc.Open(db, mvcc.Options{RecentBytes: 1})
+		store, err := mvcc.Open(db, mvcc.NoHost, mvcc.Options{RecentBytes: 1})
 		must(t, err)
 		return &node{t: t, id: 1, opts: n.opts, db: db, store: store, logs: n.logs}
 	}

@@ -63,7 +63,7 @@ func (n *node) open() {
 	db, err := pebble.Open("db", n.opts)
 	must(n.t, err)
 	n.db = db
-	n.store, err = mvcc.Open(db, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}})
+	n.store, err = mvcc.Open(db, mvcc.NoHost, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}})
 	must(n.t, err)
 	n.logs = make(map[uint64]*raftlog.Log)
 }
@@ -250,7 +250,7 @@ func (n *node) observe(span rangepb.Span, from, to int64, leases ...int64) strin
 		fmt.Fprintf(&out, "@%d: %d %v\n", rev, count, resp.Kvs)
 		must(n.t, v.Close())
 	}
-	must(n.t, n.store.Events(span.Start, endOf(span), from, to, true, func(e mvcc.Event) (bool, error) {
+	must(n.t, history.Events(n.store, span.Start, endOf(span), from, to, true, func(e mvcc.Event) (bool, error) {
 		fmt.Fprintf(&out, "event %d.%d %v %v %v\n", e.Revision, e.Sub, e.Delete, e.Kv, e.PrevKv)
 		return true, nil
 	}))

@@ -57,7 +57,7 @@ type timer struct {
 func newFixture(t testing.TB, bucketBytes int64) *fixture {
 	db, err := pebble.Open("", mvcc.EngineOptions(vfs.NewMem()))
 	must(t, err)
-	store, err := mvcc.Open(db, mvcc.Options{})
+	store, err := mvcc.Open(db, mvcc.NoHost, mvcc.Options{})
 	must(t, err)
 	t.Cleanup(func() { must(t, db.Close()) })
 	f := &fixture{

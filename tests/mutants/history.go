@@ -21,7 +21,7 @@ var historyMutants = []mutant{
 	{
 		name: "scan-trusts-folded-counts", rule: "R9", test: &unitTest{"./mvcc", "TestAPinnedListOutlivesTheCompactionOfItsSpan"},
 		change: "A list skips runs by counts that a later compaction of its span has folded.",
-		edits:  []edit{{"mvcc/counts/parts.go", "at.Thresholds == nil || ", "true || "}},
+		edits:  []edit{{"mvcc/counts/parts.go", "!at.Thresholds.Hides(at.Revision, s.start, s.end) &&", ""}},
 	},
 	{
 		name: "pass-starts-at-the-highest", rule: "R9",

@@ -59,7 +59,7 @@ var waitMutants = []mutant{
 	{
 		name: "empty-ranges-scanned-in-turn", rule: "promise 1",
 		change: "A wide delete waits a round trip for each stretch of empty ranges, and loses its latches.",
-		edits:  []edit{{"mvcc/span_count.go", "asRemote(v); s != nil {", "asRemote(v); s != nil && len(spans) < 2 {"}},
+		edits:  []edit{{"mvcc/span_count.go", "v.Batch().ScanSpans(", "OneByOne{v}.ScanSpans("}},
 		test:   &unitTest{"./proxy/remote", "TestRoundTripsOfASparseDelete"},
 	},
 	{

@@ -209,7 +209,7 @@ type watchProbe struct {
 
 func (n *simNode) watchKeys(t *testing.T, start, end string, from int64) *watchProbe {
 	p := &watchProbe{t: t, conn: n.front().Watch.Open()}
-	p.conn.Create(watch.CreateRequest{Start: []byte(start), End: []byte(end), StartRevision: from, Current: n.front().Router.LocalRevision(), Compacted: -1})
+	p.conn.Create(watch.CreateRequest{Start: []byte(start), End: []byte(end), StartRevision: from, Current: n.front().Router.LocalRevision(), Compacted: -1}, watch.AdmitAll)
 	return p
 }
 

@@ -116,7 +116,7 @@ func (n *simNode) config() node.CoreConfig {
 		ScrubInterval:    w.opt.ScrubInterval,
 		Backups:          w.backups.access(n),
 		Random:           rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life), byte(w.opt.Variant)}),
-		Engine: engine.Config{
+		Engine: engine.Standalone(engine.Config{
 			// The memtables count towards the cache: a smaller one would keep no block.
 			FS: n.disk.fs(), Dir: "data", CacheBytes: 32 << 20,
 			NewIDs: n.newIDs(), ClusterVersion: w.opt.StoredVersion,
@@ -128,7 +128,7 @@ func (n *simNode) config() node.CoreConfig {
 				o.DisableTableStats = true
 				o.MemTableSize = 1 << 20
 			},
-		},
+		}),
 		Sequencer: sequencer.Config{
 			MinBoundStep: w.opt.BoundStep, HeavyRate: w.opt.HeavyRate, Config: control.Config{MinRangeMaxBytes: smallRangeBytes},
 			Leases: node.LeaseConfig(10 * tickInterval),

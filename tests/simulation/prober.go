@@ -149,7 +149,7 @@ func (p *prober) request(what string, next func() *history.Op, then func(*histor
 func (p *prober) watchFor(op *history.Op) {
 	revision := op.Answer.(*pb.PutResponse).Header.Revision
 	stream := p.client.server.front().Watch.Open()
-	stream.Create(watch.CreateRequest{Start: op.Put.Key, StartRevision: revision, Current: revision})
+	stream.Create(watch.CreateRequest{Start: op.Put.Key, StartRevision: revision, Current: revision}, watch.AdmitAll)
 	p.await("event", 0, func() bool {
 		out, _ := stream.Next(noWait) // an error leaves the deadline to report it
 		for _, r := range out {
@@ -178,7 +178,7 @@ func (p *prober) quotaCharge(key []byte) (puts []*pb.RequestOp) {
 func (p *prober) watchProgress(key []byte) {
 	w, front := p.o.w, p.client.server.front()
 	stream, again := front.Watch.Open(), w.time.now
-	stream.Create(watch.CreateRequest{Start: key, Current: front.Router.LocalRevision()})
+	stream.Create(watch.CreateRequest{Start: key, Current: front.Router.LocalRevision()}, watch.AdmitAll)
 	p.await("progress", 0, func() bool {
 		if w.time.now >= again {
 			again = w.time.now + tickInterval

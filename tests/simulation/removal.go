@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // This file checks the removal of history (R9, R15).
@@ -48,7 +49,7 @@ func (n *simNode) checkThresholds() error {
 		_, getErr := v.Get(s.Start)
 		_, countErr := v.Count(s.Start, s.End)
 		scanErr := v.Scan(s.Start, s.End, mvcc.ScanOptions{}, func(*mvccpb.KeyValue) (bool, error) { return false, nil })
-		eventsErr := store.Events(s.Start, s.End, s.Revision-2, s.Revision, false, func(mvcc.Event) (bool, error) { return false, nil })
+		eventsErr := history.Events(store, s.Start, s.End, s.Revision-2, s.Revision, false, func(mvcc.Event) (bool, error) { return false, nil })
 		_ = v.Close() // read only
 		if getErr == nil || countErr == nil || scanErr == nil || eventsErr == nil {
 			return fmt.Errorf("node %d answers a read of [%q, %q) below its GC threshold %d (R9): get %v, count %v, scan %v, events %v",

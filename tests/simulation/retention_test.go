@@ -92,7 +92,7 @@ func (e estate) resumes(prefix string, from int64) {
 	stream.Create(watch.CreateRequest{
 		Start: []byte(prefix), End: end, StartRevision: from, Current: next,
 		Compacted: n.core.Floors.Floor(n.core.Auth.View().Tenants(), []byte(prefix), end),
-	})
+	}, watch.AdmitAll)
 	ended, cancel := context.WithCancel(e.t.Context())
 	cancel()
 	e.until(e.t, 10*time.Second, "an event of "+prefix, func() bool {

@@ -77,7 +77,7 @@ func (s *sharedStream) create(revision, compacted int64) {
 	c.watches, s.watchers = append(c.watches, wt), append(s.watchers, wt)
 	s.conn.Create(watch.CreateRequest{
 		Start: start, End: end, StartRevision: from, WatchID: int64(len(s.watchers)), Current: revision, Compacted: compacted,
-	})
+	}, watch.AdmitAll)
 }
 
 // take records the responses, and reports whether all watchers go on.

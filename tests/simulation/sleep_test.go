@@ -90,7 +90,7 @@ func TestWatchWakesWhatItsNodeMissed(t *testing.T) {
 		return rev > 0
 	})
 	watcher := victim.core.Watch.Open()
-	watcher.Create(watch.CreateRequest{Start: []byte("z"), StartRevision: 2, Current: rev})
+	watcher.Create(watch.CreateRequest{Start: []byte("z"), StartRevision: 2, Current: rev}, watch.AdmitAll)
 	ended, end := context.WithCancel(t.Context())
 	end()
 	events := 0

@@ -81,7 +81,7 @@ func TestCutOffNodeEndsWatchesThatRequireALeader(t *testing.T) {
 			stream.RequireLeader()
 		}
 		revision := n.core.Router.LocalRevision()
-		stream.Create(watch.CreateRequest{Start: []byte("k"), StartRevision: revision + 1, Current: revision})
+		stream.Create(watch.CreateRequest{Start: []byte("k"), StartRevision: revision + 1, Current: revision}, watch.AdmitAll)
 		return func() bool {
 			_, err := stream.Next(ended)
 			return errors.Is(err, watch.ErrStalled)

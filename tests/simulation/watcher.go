@@ -131,7 +131,7 @@ func (wt *simWatch) open(rev, compacted int64) {
 		Start: []byte(wt.Start), End: end, StartRevision: wt.next,
 		PrevKV: wt.PrevKV, NoPut: wt.NoPut, NoDelete: wt.NoDelete,
 		Current: rev, Compacted: compacted,
-	})
+	}, watch.AdmitAll)
 }
 
 func (wt *simWatch) progress() {

@@ -24,12 +24,18 @@ type Config struct {
 	Create func() (File, error)
 	// MemoryBytes is the approximate memory budget.
 	MemoryBytes int
-	// Require, unless nil, may reject the write of so many more bytes.
+	// Require may reject the write of so many more bytes.
 	Require func(bytes int64) error
-	// Go, unless nil, runs a function concurrently. One half of the memory is then written while
-	// the other is filled.
+	// Go runs a function. If it does so concurrently, one half of the memory is written while the other
+	// is filled.
 	Go func(func())
 }
+
+// Unlimited is a Config.Require that rejects nothing.
+func Unlimited(int64) error { return nil }
+
+// Inline is a Config.Go that starts no goroutine.
+func Inline(f func()) { f() }
 
 // Sorter sorts records by key in bounded memory. Records with equal keys come in no particular order.
 // It is not safe for concurrent use.
@@ -68,7 +74,7 @@ func (s *Sorter) Add(key, value []byte) error {
 func (s *Sorter) spill() error {
 	err := s.wait()
 	if err == nil {
-		err = s.require(int64(len(s.batch.arena)))
+		err = s.cfg.Require(int64(len(s.batch.arena)))
 	}
 	if err == nil && s.runs == nil {
 		s.runs, err = newRunFile(s.cfg.Create)
@@ -76,21 +82,15 @@ func (s *Sorter) spill() error {
 	if err != nil {
 		return err
 	}
-	if s.cfg.Go == nil {
-		return s.runs.writeBatch(&s.batch)
-	}
 	s.spare, s.batch = s.batch, s.spare
 	done := make(chan error, 1)
 	s.done = done
 	s.cfg.Go(func() { done <- s.runs.writeBatch(&s.spare) })
-	return nil
-}
-
-func (s *Sorter) require(bytes int64) error {
-	if s.cfg.Require == nil {
+	if len(done) == 0 {
 		return nil
 	}
-	return s.cfg.Require(bytes)
+	s.spare, s.batch = s.batch, s.spare // The write is over, so one batch's memory is enough.
+	return s.wait()
 }
 
 // wait returns the first error of the concurrent writes.
@@ -136,7 +136,7 @@ func (s *Sorter) each(visit func(key, value []byte) error) error {
 // mergePass replaces each group of fanIn runs with one run, in a new file.
 func (s *Sorter) mergePass(fanIn int) error {
 	old := s.runs
-	if err := s.require(old.size); err != nil {
+	if err := s.cfg.Require(old.size); err != nil {
 		return err
 	}
 	merged, err := newRunFile(s.cfg.Create)

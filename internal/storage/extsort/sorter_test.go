@@ -37,7 +37,7 @@ func TestOrderIsThatOfAPlainSort(t *testing.T) {
 	for seed := range uint64(120) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var files []*memFile
-		s := New(Config{MemoryBytes: 1 << rng.IntN(24), Create: func() (File, error) {
+		s := New(Config{Require: Unlimited, Go: Inline, MemoryBytes: 1 << rng.IntN(24), Create: func() (File, error) {
 			files = append(files, &memFile{})
 			return files[len(files)-1], nil
 		}})
@@ -86,7 +86,7 @@ func fill(s *Sorter, records int) (err error) {
 func TestCorruptFileIsDetected(t *testing.T) {
 	for _, offset := range []int{0, 3, 4, 7, 14, 100} {
 		var file memFile
-		s := New(Config{MemoryBytes: 4 << 10, Create: file.create})
+		s := New(Config{Require: Unlimited, Go: Inline, MemoryBytes: 4 << 10, Create: file.create})
 		if err := errors.Join(fill(s, 100), s.Each(ignore)); err != nil {
 			t.Fatal(err)
 		}
@@ -98,11 +98,11 @@ func TestCorruptFileIsDetected(t *testing.T) {
 }
 
 func TestFailedWriteIsReported(t *testing.T) {
-	for _, start := range []func(func()){nil, func(f func()) { go f() }} {
+	for i, start := range []func(func()){Inline, func(f func()) { go f() }} {
 		file := memFile{err: errors.New("disk full")}
-		s := New(Config{MemoryBytes: 4 << 10, Create: file.create, Go: start})
+		s := New(Config{Require: Unlimited, MemoryBytes: 4 << 10, Create: file.create, Go: start})
 		if err := fill(s, 2000); !errors.Is(err, file.err) {
-			t.Errorf("concurrent %t: got %v", start != nil, err)
+			t.Errorf("concurrent %t: got %v", i == 1, err)
 		}
 	}
 }

@@ -15,19 +15,15 @@ import (
 // HeadBytes of each value are kept.
 const HeadBytes = 36
 
-const (
-	// blockBytes are written to the file at a time.
-	blockBytes = 256 << 10
-	// maxBytes limits an outline that has no file.
-	maxBytes = 16 << 20
-)
+// blockBytes are written to the file at a time.
+const blockBytes = 256 << 10
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Outline has the key, the size and the first bytes of each row. It gives up if it cannot store them.
-// The zero value is empty and complete.
+// A new one is empty and complete.
 type Outline struct {
-	// Create, unless nil, returns the file for what exceeds one block. The caller must then Close the outline.
+	// Create returns the file for what exceeds one block. The caller must Close the outline.
 	Create func() (extsort.File, error)
 
 	// rows follow the blocks. Each has three uvarints: the bytes that its key shares with the previous
@@ -55,12 +51,10 @@ func (o *Outline) Add(key, value []byte) {
 	b = binary.AppendUvarint(b, uint64(len(key)-shared))
 	b = binary.AppendUvarint(b, uint64(len(value)))
 	o.rows = append(append(b, key[shared:]...), value[:min(len(value), HeadBytes)]...)
-	if o.Create != nil && len(o.rows) >= blockBytes {
+	if len(o.rows) >= blockBytes {
 		if err := o.writeBlock(); err != nil {
 			o.Close() // Its user reads the rows again.
 		}
-	} else if len(o.rows) > maxBytes {
-		o.Close()
 	}
 }
 

@@ -18,14 +18,14 @@ func row(i int) (key, value []byte) {
 }
 
 func TestOutlineIsWholeOrAbandoned(t *testing.T) {
-	const many = maxBytes / 500
+	const many = 32 << 10
 	working := func() (extsort.File, error) { return os.CreateTemp(t.TempDir(), "") }
 	failing := func() (extsort.File, error) { return nil, os.ErrPermission }
 	for i, c := range []struct {
 		rows     int
 		create   func() (extsort.File, error)
 		complete bool
-	}{{10_000, nil, true}, {many, nil, false}, {many, working, true}, {100, failing, true}, {10_000, failing, false}} {
+	}{{many, working, true}, {100, failing, true}, {10_000, failing, false}} {
 		o := Outline{Create: c.create}
 		for i := range c.rows {
 			o.Add(row(i))
@@ -39,7 +39,7 @@ func TestOutlineIsWholeOrAbandoned(t *testing.T) {
 			return nil
 		})
 		if err != nil || o.Complete() != c.complete || c.complete && visited != c.rows || !c.complete && cap(o.rows) > 0 ||
-			c.create != nil && cap(o.rows) > 2*blockBytes {
+			cap(o.rows) > 2*blockBytes {
 			t.Errorf("case %d: complete %t, %d rows in %d bytes, error %v", i, o.Complete(), visited, cap(o.rows), err)
 		}
 		o.Close()

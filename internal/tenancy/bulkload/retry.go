@@ -38,29 +38,30 @@ func (r Retries) Do(clock Clock, try func() (passes bool, _ error)) error {
 	}
 }
 
-// Client is how a command sends the requests of a load.
-type Client struct {
-	// Timeout bounds each try.
-	Timeout time.Duration
-	// Transient recognizes further errors that pass. It is nil unless a request may be applied twice.
-	Transient func(error) bool
+// Call makes one request, in tries that last up to timeout. It waits for a cluster that rejects it as one
+// too many, which has no effect.
+func Call[Req, Resp any](ctx context.Context, timeout time.Duration, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
+	return call(ctx, timeout, limitPatience, func(error) bool { return false }, rpc, req)
 }
 
-// Call makes one request. It waits for a cluster that rejects it as one too many, which has no effect.
-func Call[Req, Resp any](ctx context.Context, c Client, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (resp Resp, _ error) {
-	retries, failures := Retries{Pause: clientPause, Patience: limitPatience}, 0
-	if c.Transient != nil {
-		retries.Patience += transientTries * c.Timeout
-	}
+// Repeat is Call for a request that may be applied twice. It also repeats it after a transient error.
+func Repeat[Req, Resp any](ctx context.Context, timeout time.Duration, transient func(error) bool,
+	rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
+	return call(ctx, timeout, limitPatience+transientTries*timeout, transient, rpc, req)
+}
+
+func call[Req, Resp any](ctx context.Context, timeout, patience time.Duration, transient func(error) bool,
+	rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (resp Resp, _ error) {
+	retries, failures := Retries{Pause: clientPause, Patience: patience}, 0
 	err := retries.Do(clientClock{ctx}, func() (passes bool, err error) {
-		limited, cancel := waits.WithTimeout(ctx, c.Timeout)
+		limited, cancel := waits.WithTimeout(ctx, timeout)
 		defer cancel()
 		resp, err = rpc(limited, req)
 		if rpctypes.Error(err) == rpctypes.ErrTooManyRequests {
 			return true, err
 		}
 		failures++
-		return c.Transient != nil && c.Transient(err) && failures < transientTries, err
+		return transient(err) && failures < transientTries, err
 	})
 	return resp, err
 }

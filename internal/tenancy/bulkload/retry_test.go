@@ -27,10 +27,17 @@ func TestCallRepeatsOnlyWhatIsSafe(t *testing.T) {
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			tries := 0
-			got, err := Call(t.Context(), Client{Timeout: time.Second, Transient: c.transient}, func(context.Context, int, ...grpc.CallOption) (int, error) {
+			rpc := func(context.Context, int, ...grpc.CallOption) (int, error) {
 				tries++
 				return tries, c.err
-			}, 0)
+			}
+			var got int
+			var err error
+			if c.transient == nil {
+				got, err = Call(t.Context(), time.Second, rpc, 0)
+			} else {
+				got, err = Repeat(t.Context(), time.Second, c.transient, rpc, 0)
+			}
 			if got != c.tries || !errors.Is(err, c.err) {
 				t.Errorf("%v after %d tries, want %v after %d", err, got, c.err, c.tries)
 			}

@@ -334,7 +334,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	r.wantPrefix(t, "overlapping ranges", r.plan(drop, stale, halves), last)
 
 	// The stale survivor has compacted what the prefix needs.
-	store := must(mvcc.Open(stale.DB.(*pebble.DB), mvcc.Options{}))(t)
+	store := must(mvcc.Open(stale.DB.(*pebble.DB), mvcc.NoHost, mvcc.Options{}))(t)
 	check(t, store.SetForgotten(r.revisions[last-1]))
 	if err := r.plan(drop, stale).Check(); !risk.Needs(err, risk.KeepNewest) {
 		t.Errorf("a prefix below the compacted revision: %v", err)
@@ -349,7 +349,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	}
 
 	// A span deletion that is applied and has no tombstones yet.
-	store = must(mvcc.Open(lacking.DB.(*pebble.DB), mvcc.Options{}))(t)
+	store = must(mvcc.Open(lacking.DB.(*pebble.DB), mvcc.NoHost, mvcc.Options{}))(t)
 	b := lacking.DB.(*pebble.DB).NewBatch()
 	check(t, store.Apply(b, p.Revision+1, []mvcc.Effect{{Key: []byte("a"), Tombstone: true, Count: p.Keys}}))
 	check(t, b.Commit(pebble.NoSync))

@@ -109,7 +109,7 @@ func (s *Source) later(ctx context.Context) (_ *Source, err error) {
 
 // call makes a read. It repeats one that is not answered, which may then reach another server.
 func call[Req, Resp any](ctx context.Context, s *Source, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	return bulkload.Call(ctx, bulkload.Client{Timeout: s.cfg.Timeout, Transient: bulkload.Unanswered}, rpc, req)
+	return bulkload.Repeat(ctx, s.cfg.Timeout, bulkload.Unanswered, rpc, req)
 }
 
 // Revision returns the present one.

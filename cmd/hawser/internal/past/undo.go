@@ -7,7 +7,6 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/internal/rewrite"
-	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
 )
 
 // writing is the stage in which an undo changes keys.
@@ -82,7 +81,7 @@ func (u *Undo) ValueBefore(ctx context.Context, step *rewrite.Step) ([]byte, err
 func (u *Undo) Write(ctx context.Context) (rewrite.Result, error) {
 	s := u.s
 	w := &rewrite.Writer{
-		KV: pb.NewKVClient(s.cfg.Conn), Client: bulkload.Client{Timeout: s.cfg.Timeout}, Leases: &u.leases, After: s.Revision(), Guarded: true, Whole: true,
+		KV: pb.NewKVClient(s.cfg.Conn), Timeout: s.cfg.Timeout, Leases: &u.leases, After: s.Revision(), Guarded: true, Whole: true,
 		Progress: func(fraction float64) { s.cfg.Progress(writing, fraction) },
 	}
 	spares := rewrite.SparesNone

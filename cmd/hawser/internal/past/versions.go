@@ -119,9 +119,9 @@ func (w *versionWalk) inCluster(ctx context.Context) error {
 // readVersions returns a page. The server has it only once a large delete that covers the key is written
 // out, so a request that times out is repeated while the server answers others.
 func (s *Source) readVersions(ctx context.Context, request *adminpb.KeyVersionsRequest) (*adminpb.KeyVersionsResponse, error) {
-	client := bulkload.Client{Timeout: s.cfg.Timeout, Transient: func(err error) bool { return status.Code(err) == codes.Unavailable }}
+	unavailable := func(err error) bool { return status.Code(err) == codes.Unavailable }
 	for began, warned := time.Now(), false; ; warned = true {
-		page, err := bulkload.Call(ctx, client, adminpb.NewPastClient(s.cfg.Conn).KeyVersions, request)
+		page, err := bulkload.Repeat(ctx, s.cfg.Timeout, unavailable, adminpb.NewPastClient(s.cfg.Conn).KeyVersions, request)
 		if status.Code(err) != codes.DeadlineExceeded || time.Since(began) > deletePatience {
 			return page, err
 		}
