@@ -379,9 +379,11 @@ latest-release: bin/releases/$(RELEASE)/hawser
 ##@ Checks and generated code
 
 .PHONY: lint
-lint: $(TOOLS)/.lint ## go vet and staticcheck
+lint: $(TOOLS)/.lint ## go vet, staticcheck and deadcode
 	go vet ./...
 	$(TOOLS)/staticcheck ./...
+	@dead=$$($(TOOLS)/deadcode -tags hawser_invariants ./cmd/hawser ./tests/support/roots) || exit 1; \
+	if [ -n "$$dead" ]; then echo "Neither the binary nor package embed reaches these. Delete them, or move them to their tests:"; echo "$$dead"; exit 1; fi
 	cd .ci/tools && go vet ./... && $(TOOLS)/staticcheck ./...
 	cd tests/e2e/ui && go vet ./... && $(TOOLS)/staticcheck ./...
 
@@ -470,7 +472,7 @@ $(TOOLS)/.generate: .ci/tools/go.mod .ci/tools/go.sum $(wildcard .ci/tools/proto
 
 $(TOOLS)/.lint: .ci/tools/go.mod .ci/tools/go.sum
 	mkdir -p $(TOOLS)
-	cd .ci/tools && go build -o $(TOOLS)/ honnef.co/go/tools/cmd/staticcheck golang.org/x/tools/cmd/goimports
+	cd .ci/tools && go build -o $(TOOLS)/ honnef.co/go/tools/cmd/staticcheck golang.org/x/tools/cmd/goimports golang.org/x/tools/cmd/deadcode
 	touch $@
 
 # Pinned here and not in .ci/tools, which would inherit their many dependencies.

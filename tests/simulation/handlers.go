@@ -46,7 +46,7 @@ type handlerRuntime struct {
 
 func newHandlerRuntime(tasks *taskRuntime, c *conditions) *handlerRuntime {
 	r := &handlerRuntime{taskRuntime: tasks, conditions: c}
-	r.lasts, r.end = context.WithCancel(waits.With(context.Background(), r))
+	r.lasts, r.end = context.WithCancel(context.WithValue(context.Background(), waits.RuntimeKey{}, r))
 	return r
 }
 

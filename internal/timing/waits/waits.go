@@ -25,16 +25,12 @@ type Runtime interface {
 	Receive(ctx context.Context, from <-chan struct{}, timeout time.Duration) bool
 }
 
-type runtimeKey struct{}
-
-// With returns a context that carries a runtime.
-func With(ctx context.Context, r Runtime) context.Context {
-	return context.WithValue(ctx, runtimeKey{}, r)
-}
+// RuntimeKey is the key under which a context carries a Runtime. Only the simulation sets it.
+type RuntimeKey struct{}
 
 // Of returns the runtime of a context.
 func Of(ctx context.Context) Runtime {
-	if r, ok := ctx.Value(runtimeKey{}).(Runtime); ok {
+	if r, ok := ctx.Value(RuntimeKey{}).(Runtime); ok {
 		return r
 	}
 	return system{}
