@@ -114,6 +114,7 @@ func forge(h *Header, rows [][2]string) (chunks [][]byte) {
 // of the group's.
 func TestForgedStreamIsRefused(t *testing.T) {
 	a, _ := pair(t)
+	must(t, a.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false)) // or its compactions would count as the memory of the stream
 	src, err := NewSource(a.db, 1, a.message(1))
 	must(t, err)
 	defer func() { must(t, src.Close()) }()
@@ -218,6 +219,7 @@ func TestStreamNeedsLittleMemory(t *testing.T) {
 	}
 	must(t, batch.Commit(pebble.Sync))
 	must(t, a.db.Flush())
+	must(t, a.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false)) // or its compactions would count as the memory of the stream
 	src, err := NewSource(a.db, 1, a.message(1))
 	must(t, err)
 	defer func() { must(t, src.Close()) }()
