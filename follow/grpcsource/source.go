@@ -19,7 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -101,7 +101,7 @@ func (m *member) intercept(ctx context.Context, method string, req, resp any, co
 	if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
 		return err
 	}
-	return m.checkHeader(upstream.HeaderOf(resp))
+	return m.checkHeader(kvcodec.HeaderOf(resp))
 }
 
 func (m *member) checkHeader(h *pb.ResponseHeader) error {

@@ -70,11 +70,3 @@ type Changes struct {
 	// Through is the last complete revision. Events above it begin or continue one revision.
 	Through int64
 }
-
-// HeaderOf returns the header of a response of etcd's API, and nil for any other message.
-func HeaderOf(response any) *pb.ResponseHeader {
-	if r, ok := response.(interface{ GetHeader() *pb.ResponseHeader }); ok {
-		return r.GetHeader()
-	}
-	return nil
-}

@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
@@ -132,7 +131,7 @@ func TestScansSkipLaterRunsAfterAStart(t *testing.T) {
 	opts := Options{RunKeys: 64}
 	s := newAscending(t, 1000, opts)
 	s.mustReopen(opts)
-	if part, ok := s.x.NextPart(key(64), nil, Reading{Thresholds: gc.Thresholds{}, Revision: 10}); ok {
+	if part, ok := s.x.NextPart(key(64), nil, Reading{Thresholds: noThresholds{}, Revision: 10}); ok {
 		t.Errorf("an ascending scan reads from %q", part.Start)
 	}
 	s.mustReopen(opts)

@@ -231,3 +231,8 @@ func (x *Index) Remember(part Part, at Reading) {
 	r.lists = append(r.lists, l)
 	l.total.Add(l.size)
 }
+
+// noThresholds are those of a store that has removed no history.
+type noThresholds struct{}
+
+func (noThresholds) Hides(int64, []byte, []byte) bool { return false }

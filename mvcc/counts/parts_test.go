@@ -5,8 +5,6 @@ import (
 	"runtime"
 	"testing"
 	"weak"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 const listedRunKeys = 4
@@ -22,7 +20,7 @@ type listedIndex struct {
 func listedKey(run, i int) []byte { return fmt.Appendf(nil, "k%06d.%d", run, i) }
 
 func newListedIndex(t *testing.T, runs int) *listedIndex {
-	x := &listedIndex{Index: New(Options{RunKeys: listedRunKeys}), t: t, m: newModel(), at: Reading{Thresholds: gc.Thresholds{}, Revision: 1}}
+	x := &listedIndex{Index: New(Options{RunKeys: listedRunKeys}), t: t, m: newModel(), at: Reading{Thresholds: noThresholds{}, Revision: 1}}
 	for run := range runs {
 		for i := range listedRunKeys {
 			x.change(Change{Key: listedKey(run, i), Delta: +1})
@@ -142,7 +140,7 @@ func TestKeyListStaysWithinItsRun(t *testing.T) {
 	if err := x.Apply(nil, 2, []Change{{Key: []byte("a"), Delta: +1}, {Key: []byte("c"), Delta: +1}}); err != nil {
 		t.Fatal(err)
 	}
-	at := Reading{Thresholds: gc.Thresholds{}, Revision: 2}
+	at := Reading{Thresholds: noThresholds{}, Revision: 2}
 	x.Remember(Part{Start: []byte("a"), Keys: [][]byte{[]byte("a"), []byte("c")}}, at)
 	if part, _ := x.NextPart([]byte("a"), nil, at); part.Listed || string(part.End) != "a\x00" {
 		t.Errorf("got %+v", part)

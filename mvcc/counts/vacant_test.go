@@ -2,15 +2,13 @@ package counts
 
 import (
 	"testing"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // loseKeys is the variant of DamageForTesting that counts a run as empty.
 const loseKeys = 2
 
 func (s *stored) skips(start []byte, rev int64) bool {
-	_, reads := s.x.NextPart(start, nil, Reading{Thresholds: gc.Thresholds{}, Revision: rev, Confirmed: true})
+	_, reads := s.x.NextPart(start, nil, Reading{Thresholds: noThresholds{}, Revision: rev, Confirmed: true})
 	return !reads
 }
 

@@ -8,8 +8,6 @@ import (
 	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // Verify compares the run that holds key and its caches with the keys, and rebuilds what differs or what
@@ -38,7 +36,7 @@ func (x *Index) maybeRecall(e edge, scan Scanner) {
 func (x *Index) verify(r *run, rev int64, scan Scanner) (end []byte, differed bool, err error) {
 	x.mu.RLock()
 	_, end, ok := x.mu.dir.locate(r)
-	at := Reading{Thresholds: gc.Thresholds{}, Revision: x.mu.forgotten, Resets: x.resets.Load()}
+	at := Reading{Thresholds: noThresholds{}, Revision: x.mu.forgotten, Resets: x.resets.Load()}
 	x.mu.RUnlock()
 	if !ok {
 		return nil, false, ErrUnsettled

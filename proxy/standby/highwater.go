@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
-	"github.com/hawser-kv/hawser/internal/upstream"
 )
 
 // lossPause is how long nothing is forwarded after an answer has shown a loss. The follower halts meanwhile.
@@ -40,7 +40,7 @@ func (h *highWater) check(ctx context.Context, call func() (any, error)) error {
 	resp, err := call()
 	var revision int64
 	if err == nil {
-		revision = upstream.HeaderOf(resp).GetRevision()
+		revision = kvcodec.HeaderOf(resp).GetRevision()
 	}
 	var lost bool
 	switch _, put := resp.(*pb.PutResponse); {

@@ -130,3 +130,11 @@ func (d *decoder) result(b []byte) *pb.ResponseOp {
 	d.declined = true
 	return nil
 }
+
+// HeaderOf returns the header of a response of etcd's API, and nil for any other message.
+func HeaderOf(response any) *pb.ResponseHeader {
+	if r, ok := response.(interface{ GetHeader() *pb.ResponseHeader }); ok {
+		return r.GetHeader()
+	}
+	return nil
+}
