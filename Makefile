@@ -142,7 +142,7 @@ race-unit: ## the tests beside the code under the race detector, without the lon
 	go test -race -short -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
 
 # Neither these nor their tests start a goroutine, and they take minutes under the race detector.
-SEQUENTIAL := $(addprefix $(MODULE)/,mvcc/spans placement/planner placement/sequencer range/peernet/route range/raftgroup range/snapshot range/stats)
+SEQUENTIAL := $(addprefix $(MODULE)/,mvcc/spans placement/planner placement/sequencer range/raftgroup range/snapshot range/stats)
 # The same holds for mvcc, but for this test.
 CONCURRENT_MVCC_TEST := TestListsOverLongHistoriesEqualTheModel
 
@@ -265,8 +265,8 @@ kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, th
 
 .PHONY: kube-schema
 kube-schema: ## the table of Kubernetes' fields, from the k8s.io/api of tests/ecosystem/kube, checked against its samples
-	go run -C tests/ecosystem/kube ./schema > cmd/hawser/internal/kubeobject/schema.txt
-	HAWSER_KUBE_SAMPLES=$$(go list -C tests/ecosystem/kube -m -f '{{.Dir}}' k8s.io/api)/testdata/HEAD go test ./cmd/hawser/internal/kubeobject
+	go run -C tests/ecosystem/kube ./schema > internal/kubeobject/schema.txt
+	HAWSER_KUBE_SAMPLES=$$(go list -C tests/ecosystem/kube -m -f '{{.Dir}}' k8s.io/api)/testdata/HEAD go test ./internal/kubeobject
 
 .PHONY: kube-migration
 kube-migration: build ## a kube-apiserver's data from etcd to three nodes and back (KUBE_APISERVER names the binary)

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/placement/auth"
 )
 

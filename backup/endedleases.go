@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -22,7 +22,7 @@ const DefaultUnknownLeaseTTL = 600
 // addEndedLeases adds the leases that have keys at the point, but had ended when its last file was
 // written. Their TTLs depend on other files than the point's, so they enter the fingerprint.
 func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, state archive.State) error {
-	ended := leaseowner.Uses{}
+	ended := tenancy.UsesLease{}
 	err := r.versions.Live(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
 		if v.Lease != 0 && state.Leases[v.Lease] == 0 {
 			ended.Add(v.Lease, v.Key)
@@ -48,7 +48,7 @@ func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, state ar
 			r.UnknownLeases = append(r.UnknownLeases, id)
 		}
 		ttl := min(cmp.Or(ttls[id], r.opts.UnknownLeaseTTL, DefaultUnknownLeaseTTL), maxLeaseTTL)
-		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: id, TTL: ttl, Tenant: leaseowner.Presumed(tenants, id, ended[id])})
+		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: id, TTL: ttl, Tenant: tenancy.PresumedLeaseOwner(tenants, id, ended[id])})
 		content = binary.AppendVarint(binary.AppendVarint(content, id), ttl)
 	}
 	r.Fingerprint = sha256.Sum256(content)

@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -25,8 +25,8 @@ type outsideFloors struct {
 
 // floorsOf returns the floors of a point that has these tenants (R17). Each is the highest that a file
 // records up to the point's revision, and at least that below which the full backup lacks history.
-func floorsOf(p *archive.Point, tenants *placementpb.TenantSet, outside outsideFloors) floors.Set {
-	set := floors.Set{Current: placementpb.Floors{0: -1}}
+func floorsOf(p *archive.Point, tenants *placementpb.TenantSet, outside outsideFloors) tenancy.Floors {
+	set := tenancy.Floors{Current: placementpb.Floors{0: -1}}
 	for _, t := range tenants.All() {
 		set.Current[t.Id] = placementpb.Floors(nil).Of(t)
 	}
@@ -61,7 +61,7 @@ func floorsOf(p *archive.Point, tenants *placementpb.TenantSet, outside outsideF
 
 // refine confines the floors of removed tenants to their prefixes. The full backup's own floors are an upper bound
 // of what it lacks, and are all that is known if release 0.8.0 or earlier wrote it.
-func (o outsideFloors) refine(set *floors.Set, p *archive.Point) {
+func (o outsideFloors) refine(set *tenancy.Floors, p *archive.Point) {
 	shared, ok := p.Files[0].Floors[0]
 	if !ok {
 		shared = p.Files[0].Compacted
@@ -137,12 +137,12 @@ func (r *Restore) adoptFloorsOfPoint(p *archive.Point, last archive.State, recor
 }
 
 // adoptFloors replaces the one compacted revision, unless a bump has compacted all keys.
-func (r *Restore) adoptFloors(set floors.Set) {
+func (r *Restore) adoptFloors(set tenancy.Floors) {
 	if r.opts.BumpRevision > 0 {
 		return
 	}
 	tenants := r.Meta.Auth.Tenants()
-	r.floors = gc.Min(set.ByKey(tenants), gc.Uniform(r.Meta.Revision)) // A snapshot's tenants may be newer than its keys.
+	r.floors = mvcc.MinThresholds(set.ByKey(tenants), mvcc.UniformThresholds(r.Meta.Revision)) // A snapshot's tenants may be newer than its keys.
 	r.Meta.Compacted, r.Meta.Floors = set.Current.Lowest(tenants), placementpb.Floors{}
 	for _, f := range set.Current.List() {
 		if f.Revision > r.Meta.Compacted {
@@ -163,7 +163,7 @@ func (r *Restore) storeThresholds(db *pebble.DB) error {
 		return nil
 	}
 	b := db.NewBatch()
-	err := gc.Stage(b, db, r.floors, compacted)
+	err := mvcc.StageThresholds(b, db, r.floors, compacted)
 	if err == nil {
 		err = b.Commit(pebble.Sync)
 	}

@@ -5,26 +5,26 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 func TestFloorsOfAPoint(t *testing.T) {
-	file := func(compacted int64, floors retained.Floors) *archive.File {
+	file := func(compacted int64, floors tenancy.RetainedFloors) *archive.File {
 		return &archive.File{Summary: archive.Summary{Compacted: compacted, Floors: floors}}
 	}
 	a, b := &placementpb.Tenant{Id: 1, Prefix: []byte("a"), Created: 2}, &placementpb.Tenant{Id: 2, Prefix: []byte("b"), Created: 3}
-	full, next := file(10, retained.Floors{0: -1, 1: 10, 2: 3}), file(10, retained.Floors{0: -1, 1: 18, 2: 12})
+	full, next := file(10, tenancy.RetainedFloors{0: -1, 1: 10, 2: 3}), file(10, tenancy.RetainedFloors{0: -1, 1: 18, 2: 12})
 	for name, c := range map[string]struct {
 		revision int64
 		files    []*archive.File
 		tenants  []*placementpb.Tenant
-		want     retained.Floors
+		want     tenancy.RetainedFloors
 	}{
-		"the end":                      {20, []*archive.File{full, next}, []*placementpb.Tenant{a, b}, retained.Floors{0: -1, 1: 18, 2: 12}},
-		"before a compaction":          {15, []*archive.File{full, next}, []*placementpb.Tenant{a, b}, retained.Floors{0: -1, 1: 10, 2: 12}},
-		"a removed tenant":             {20, []*archive.File{full, next}, []*placementpb.Tenant{b}, retained.Floors{0: 10, 2: 12}},
-		"a full backup without floors": {20, []*archive.File{file(14, nil), next}, []*placementpb.Tenant{a, b}, retained.Floors{0: 14, 1: 18, 2: 14}},
+		"the end":                      {20, []*archive.File{full, next}, []*placementpb.Tenant{a, b}, tenancy.RetainedFloors{0: -1, 1: 18, 2: 12}},
+		"before a compaction":          {15, []*archive.File{full, next}, []*placementpb.Tenant{a, b}, tenancy.RetainedFloors{0: -1, 1: 10, 2: 12}},
+		"a removed tenant":             {20, []*archive.File{full, next}, []*placementpb.Tenant{b}, tenancy.RetainedFloors{0: 10, 2: 12}},
+		"a full backup without floors": {20, []*archive.File{file(14, nil), next}, []*placementpb.Tenant{a, b}, tenancy.RetainedFloors{0: 14, 1: 18, 2: 14}},
 	} {
 		if got := floorsOf(&archive.Point{Revision: c.revision, Files: c.files}, placementpb.NewTenantSet(c.tenants), outsideFloors{}).Current; !maps.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
@@ -33,13 +33,13 @@ func TestFloorsOfAPoint(t *testing.T) {
 }
 
 func TestARemovedTenantsFloorStaysWithItsPrefix(t *testing.T) {
-	file := func(floors retained.Floors) *archive.File {
+	file := func(floors tenancy.RetainedFloors) *archive.File {
 		return &archive.File{Summary: archive.Summary{Compacted: 10, Floors: floors}}
 	}
 	removedAt := func(revision int64) []*placementpb.Floor {
 		return []*placementpb.Floor{{Revision: 3}, {Tenant: 1, Prefix: []byte("a"), Revision: revision}}
 	}
-	before, after := file(retained.Floors{0: 2, 1: 10}), file(retained.Floors{0: 10})
+	before, after := file(tenancy.RetainedFloors{0: 2, 1: 10}), file(tenancy.RetainedFloors{0: 10})
 	for name, c := range map[string]struct {
 		full          *archive.File
 		known         outsideFloors
@@ -50,7 +50,7 @@ func TestARemovedTenantsFloorStaysWithItsPrefix(t *testing.T) {
 		"removed after the point":        {before, outsideFloors{last: removedAt(25)}, 10, 3},
 		"a full backup of 0.8.0":         {after, outsideFloors{last: removedAt(10)}, 10, 10},
 	} {
-		p := &archive.Point{Revision: 20, Files: []*archive.File{c.full, file(retained.Floors{0: c.known.last[1].Revision})}}
+		p := &archive.Point{Revision: 20, Files: []*archive.File{c.full, file(tenancy.RetainedFloors{0: c.known.last[1].Revision})}}
 		if got := floorsOf(p, nil, c.known).ByKey(nil); got.At([]byte("a")) != c.prefix || got.At([]byte("b")) != c.other {
 			t.Errorf("%s: got %v, want %d and %d", name, got, c.prefix, c.other)
 		}

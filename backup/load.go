@@ -8,14 +8,12 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/storage/extsort"
-	"github.com/hawser-kv/hawser/internal/storage/outline"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Load cuts the versions into ranges and ingests them into a new engine, with their events, lease
@@ -72,7 +70,7 @@ type loader struct {
 	derived *scratch.Sorter
 	deriver mvcc.Deriver
 	// outline is that of the current range.
-	outline outline.Outline
+	outline mvcc.Outline
 	// warned is the last tenant that noteLostSource has warned of.
 	warned *placementpb.Tenant
 }
@@ -110,10 +108,10 @@ func (l *loader) add(key, row []byte) error {
 
 // noteLostSource warns of a tenant that keeps source revisions, at its first imported version without one (R18).
 func (l *loader) noteLostSource(v *mvcc.Version) {
-	if v.Origin == importmark.Ordinary || v.SourceRevision != 0 {
+	if v.Origin == wire.Ordinary || v.SourceRevision != 0 {
 		return
 	}
-	t := leaseowner.TenantAt(l.Meta.Auth.Tenants(), v.Key)
+	t := tenancy.TenantAt(l.Meta.Auth.Tenants(), v.Key)
 	if t == l.warned || !t.GetSourceRevisions() || t.Import != nil {
 		return
 	}
@@ -125,7 +123,7 @@ func (l *loader) noteLostSource(v *mvcc.Version) {
 	l.Warnings = append(l.Warnings, warning)
 }
 
-func (l *loader) createScratch() (extsort.File, error) { return l.space.Create() }
+func (l *loader) createScratch() (scratch.RunFile, error) { return l.space.Create() }
 
 // floorOf returns the revision at which a key is compacted.
 func (l *loader) floorOf(key []byte) int64 {
@@ -153,8 +151,8 @@ func (l *loader) checkFollows(older *mvcc.Version) error {
 		ok = true
 	case v.Tombstone:
 		ok = wasLive
-	case v.Origin != importmark.Ordinary:
-		ok = v.Origin == importmark.Over(wasLive)
+	case v.Origin != wire.Ordinary:
+		ok = v.Origin == wire.ImportOver(wasLive)
 	case wasLive:
 		ok = v.Number == older.Number+1 && v.CreateRevision == older.CreateRevision
 	default:
@@ -199,6 +197,6 @@ func (l *loader) endRange(end []byte) error {
 	}
 	versions := l.outline
 	defer versions.Close()
-	l.outline = outline.Outline{Create: l.createScratch}
+	l.outline = mvcc.Outline{Create: l.createScratch}
 	return l.tables.target.Store.Loaded(l.rangeStart, end, &versions)
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 )
@@ -53,8 +53,8 @@ func newPointAccess(p *archive.Point, users *auth.State) (pointAccess, error) {
 
 // date settles the grants without a date, in place. One that the previous file has too precedes the point,
 // and one that it lacks counts as made at the end. Those of which it says nothing stay undated.
-func (a pointAccess) date(grants []exposure.Grant) []exposure.Grant {
-	earlier := map[string][]exposure.Grant{}
+func (a pointAccess) date(grants []access.Grant) []access.Grant {
+	earlier := map[string][]access.Grant{}
 	for _, g := range a.before.Grants() {
 		earlier[g.User] = append(earlier[g.User], g)
 	}
@@ -78,7 +78,7 @@ func (a pointAccess) date(grants []exposure.Grant) []exposure.Grant {
 // It warns of all users who may have got their access after the point.
 func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
 	grants := r.Meta.Auth.Grants()
-	if !slices.ContainsFunc(grants, func(g exposure.Grant) bool {
+	if !slices.ContainsFunc(grants, func(g access.Grant) bool {
 		return g.Since > p.Revision || g.Undated && p.Revision < p.File().Revision
 	}) {
 		return nil
@@ -91,7 +91,7 @@ func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
 	if err != nil {
 		return err
 	}
-	readers, later, exposed := exposure.NewReaders(a.date(grants), 0), exposure.Report{}, exposure.Report{}
+	readers, later, exposed := access.NewReaders(a.date(grants), 0), access.ExposureReport{}, access.ExposureReport{}
 	if err := r.eachKey(ctx, p, func(key []byte) {
 		for _, g := range readers.Of(key) {
 			if g.Since > p.Revision || g.Undated {
@@ -115,7 +115,7 @@ func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
 	return exposed.Err(fmt.Sprintf("the backup's users are newer than revision %d", p.Revision), remedy)
 }
 
-func (r *Restore) warnOfLaterAccess(p *archive.Point, users exposure.Report) {
+func (r *Restore) warnOfLaterAccess(p *archive.Point, users access.ExposureReport) {
 	if len(users) > 0 {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("These users can read restored keys, and may have got that access after revision %d: %v", p.Revision, users))
 	}
@@ -124,7 +124,7 @@ func (r *Restore) warnOfLaterAccess(p *archive.Point, users exposure.Report) {
 // CheckReaders fails if one of a running cluster's grants covers a key of a prefix restore that its user
 // could not read in the cluster of the backup. It calls current only if that had authentication on.
 // It adds a warning for users whose access of that time has no date.
-func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current func() ([]exposure.Grant, error)) error {
+func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current func() ([]access.Grant, error)) error {
 	saved, err := usersOf(p)
 	if err != nil || !saved.Enabled() {
 		return err
@@ -137,11 +137,11 @@ func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current fu
 	if err != nil {
 		return err
 	}
-	possible := slices.DeleteFunc(a.date(saved.Grants()), func(g exposure.Grant) bool { return g.Since > a.readableThrough })
-	proven := slices.DeleteFunc(slices.Clone(possible), func(g exposure.Grant) bool { return g.Undated })
-	grants = slices.DeleteFunc(grants, func(g exposure.Grant) bool { return saved.Admin(g.User) == nil })
-	now, perhaps, surely := exposure.NewReaders(grants, 0), exposure.NewReaders(possible, 0), exposure.NewReaders(proven, 0)
-	exposed, undated := exposure.Report{}, exposure.Report{}
+	possible := slices.DeleteFunc(a.date(saved.Grants()), func(g access.Grant) bool { return g.Since > a.readableThrough })
+	proven := slices.DeleteFunc(slices.Clone(possible), func(g access.Grant) bool { return g.Undated })
+	grants = slices.DeleteFunc(grants, func(g access.Grant) bool { return saved.Admin(g.User) == nil })
+	now, perhaps, surely := access.NewReaders(grants, 0), access.NewReaders(possible, 0), access.NewReaders(proven, 0)
+	exposed, undated := access.ExposureReport{}, access.ExposureReport{}
 	if err := r.eachKey(ctx, p, func(key []byte) {
 		for _, g := range now.Of(key) {
 			if !perhaps.Include(g.User, key) {

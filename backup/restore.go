@@ -11,9 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 )
@@ -83,7 +82,7 @@ type Restore struct {
 	space    scratch.Space
 	versions *SortedVersions
 	// floors count where they are above Meta.Compacted.
-	floors gc.Thresholds
+	floors mvcc.Thresholds
 }
 
 // NewRestore verifies and sorts a snapshot. The caller closes the result.
@@ -142,7 +141,7 @@ func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error 
 		return err
 	}
 	if len(state.Floors) > 0 {
-		r.adoptFloors(floors.FromList(state.Floors, r.Meta.Auth.Tenants()))
+		r.adoptFloors(tenancy.FloorsFromList(state.Floors, r.Meta.Auth.Tenants()))
 	}
 	r.Warnings = append(r.Warnings, file.VersionWarnings()...)
 	return r.sortVersions(r.stage(ctx, Reading, file.Size()), file.Versions)

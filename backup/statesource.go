@@ -1,7 +1,7 @@
 package backup
 
 import (
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -9,7 +9,7 @@ import (
 // Closing the source's versions calls release.
 func (s *State) Source(release func() error) *Source {
 	leases := make(map[int64]int64, len(s.Leases))
-	var records leaseowner.Records
+	var records tenancy.RecordsLeaseOwner
 	for _, l := range s.Leases {
 		leases[l.ID] = l.TTL
 		records.Set(l.ID, l.Tenant)

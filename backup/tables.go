@@ -8,9 +8,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/storage/tablefile"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/range/engine"
 )
 
 const (
@@ -66,7 +66,7 @@ func (t *tables) set(key, value []byte) error {
 		if err != nil {
 			return err
 		}
-		t.writer = tablefile.NewWriter(file, tableSyncBytes, t.opts)
+		t.writer = engine.NewTableWriter(file, tableSyncBytes, t.opts)
 	}
 	if err := t.writer.Set(key, value); err != nil {
 		return fmt.Errorf("write a table: %w", err)

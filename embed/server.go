@@ -22,9 +22,8 @@ import (
 	"github.com/hawser-kv/hawser/backup/s3"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/embed/internal/disk"
-	"github.com/hawser-kv/hawser/internal/process/fatal"
-	"github.com/hawser-kv/hawser/internal/process/inprocess"
+	"github.com/hawser-kv/hawser/internal/inprocess"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proxy"
 )
 
@@ -100,18 +99,18 @@ func Start(ctx context.Context, cfg *Config) (*Server, error) {
 
 // enableExit also prints the cause, so that a process without a log does not vanish in silence.
 var enableExit = sync.OnceFunc(func() {
-	fatal.OnExit(func(cause error) { fmt.Fprintln(os.Stderr, "hawser: fatal error:", config.PlainText(cause.Error())) })
-	fatal.Enable()
+	logging.OnFatal(func(cause error) { fmt.Fprintln(os.Stderr, "hawser: fatal error:", config.PlainText(cause.Error())) })
+	logging.EnableFatal()
 })
 
 func (s *Server) reportFatal(hook func(error)) {
 	enableExit()
-	s.cleanups = append(s.cleanups, fatal.OnExit(func(cause error) {
+	s.cleanups = append(s.cleanups, logging.OnFatal(func(cause error) {
 		s.log.Error("storage engine failed", zap.Error(cause))
 		_ = s.log.Sync() // There is nowhere else to report.
 	}))
 	if hook != nil {
-		s.cleanups = append(s.cleanups, fatal.OnExit(hook))
+		s.cleanups = append(s.cleanups, logging.OnFatal(hook))
 	}
 }
 
@@ -126,7 +125,7 @@ func (s *Server) start(ctx context.Context, c config.Config, registerer promethe
 	lifetime, end := context.WithCancel(context.Background())
 	s.cleanups = append(s.cleanups, end)
 	s.node, err = node.Start(ctx, node.Config{
-		Config: c, Embedded: true, Logger: s.log, FS: disk.From(ctx), Heap: sharedHeap{}, OpenBackups: backupOpener(lifetime),
+		Config: c, Embedded: true, Logger: s.log, FS: node.DiskFrom(ctx), Heap: sharedHeap{}, OpenBackups: backupOpener(lifetime),
 	})
 	if err != nil {
 		return err

@@ -29,9 +29,9 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/embed"
 	"github.com/hawser-kv/hawser/embed/embedtest"
-	"github.com/hawser-kv/hawser/embed/internal/disk"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/ports"
 )
@@ -283,7 +283,7 @@ func TestAFatalDiskErrorRunsTheHookAndEndsTheProcess(t *testing.T) {
 			}
 			return nil
 		}))
-		s := must(embed.Start(disk.With(t.Context(), fs), &embed.Config{Dir: dir, Logger: zap.NewNop(), OnFatal: func(cause error) {
+		s := must(embed.Start(node.WithDisk(t.Context(), fs), &embed.Config{Dir: dir, Logger: zap.NewNop(), OnFatal: func(cause error) {
 			fmt.Println("hook:", errors.Is(cause, syscall.EIO))
 		}}))
 		broken.Store(true)

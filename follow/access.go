@@ -10,9 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -80,7 +79,7 @@ func (c *clusterCopy) awaitUsers(t *background.Task, events []*mvccpb.Event) err
 
 // admitUsers dates the users of a snapshot. It rejects them if the copy has later keys, which they may
 // have lost by then, and if they would open the copy to anonymous clients. The caller stores them and then calls usersStored.
-func (c *clusterCopy) admitUsers(t *background.Task, from *load.Auth) error {
+func (c *clusterCopy) admitUsers(t *background.Task, from *SnapshotAuth) error {
 	if from.State == nil {
 		return nil
 	}
@@ -104,7 +103,7 @@ func (c *clusterCopy) admitUsers(t *background.Task, from *load.Auth) error {
 	return err
 }
 
-func (o *userOrder) usersStored(from load.Auth) {
+func (o *userOrder) usersStored(from SnapshotAuth) {
 	o.covered.Store(from.At)
 	o.replacing.Store(false)
 }
@@ -112,7 +111,7 @@ func (o *userOrder) usersStored(from load.Auth) {
 // checkExposure refuses to promote a copy at a revision if a user may read keys there that it never
 // could at the source.
 func (a clusterRules) checkExposure(t *background.Task, record *adminpb.FollowRecord, revision int64) error {
-	exposed, answers := exposure.Report{}, true
+	exposed, answers := access.ExposureReport{}, true
 	for _, g := range a.cfg.Users().Grants() {
 		probe := &pb.RangeRequest{Key: g.Start, RangeEnd: g.RangeEnd(), Limit: 1, KeysOnly: true, Serializable: true}
 		switch {

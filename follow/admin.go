@@ -4,9 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -54,11 +52,11 @@ func (a *Admin) Status(t *background.Task) (*adminpb.FollowStatus, error) {
 func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.FollowStatus, error) {
 	after, err := update(t, a.cfg.Cluster, edit)
 	switch {
-	case errors.Is(err, ingest.ErrNotEmpty):
+	case errors.Is(err, ErrNotEmpty):
 		return nil, errNotEmpty
-	case errors.Is(err, ingest.ErrIncomplete):
+	case errors.Is(err, ErrIncomplete):
 		return nil, errIncomplete
-	case errors.Is(err, ingest.ErrInvalid):
+	case errors.Is(err, ErrInvalidBatch):
 		return nil, invalid("%v", err)
 	case err != nil:
 		return nil, err
@@ -95,7 +93,7 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest, checkRisk
 			return refuse("following has halted: %s", d.record.Halted)
 		case !active(mode):
 			return refuse("this cluster is not following its source; run `hawser follow start`, or promote it with --force")
-		case mode == modeLoading || d.record.Report.Load != nil && load.Stage(d.record.Report.Load.Stage) != stageBacklog:
+		case mode == modeLoading || d.record.Report.Load != nil && LoadStage(d.record.Report.Load.Stage) != stageBacklog:
 			return refuse("this cluster is still loading; see `hawser follow status`")
 		}
 		if !checked {

@@ -3,8 +3,7 @@ package follow
 import (
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -27,7 +26,7 @@ func (b *backoff) worked(began, now time.Time, cost time.Duration) {
 	if began.Sub(b.due) > calmPeriod {
 		b.pause = 0
 	}
-	b.pause = doubling.Next(b.pause, max(firstBackoff, cost), max(maxBackoff, maxRestFactor*cost))
+	b.pause = background.NextPause(b.pause, max(firstBackoff, cost), max(maxBackoff, maxRestFactor*cost))
 	b.due = now.Add(b.pause)
 }
 

@@ -8,10 +8,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // stallTimeout is how long a stream may be silent while the source is ahead. A dead connection is
@@ -67,7 +65,7 @@ func (s *session) goLive(t *background.Task, from int64, compact func(*backgroun
 
 // identify checks that the source is the cluster that was copied.
 func (s *session) identify(t *background.Task) (err error) {
-	s.identity, err = patience.Outlast(s.source.Identify, t)
+	s.identity, err = background.Outlast(s.source.Identify, t)
 	if err == nil || errors.Is(err, ErrDenied) {
 		s.progress.heard(t.Now())
 	}
@@ -103,7 +101,7 @@ func (s *session) sourceRevision(t *background.Task) (int64, error) {
 }
 
 // applyStream passes everything that has arrived to apply as one batch, so batches grow with the rate.
-func (s *session) applyStream(t *background.Task, stream upstream.Stream, from int64, witnessed bool, apply func(batch upstream.Changes, arrived time.Time) error) error {
+func (s *session) applyStream(t *background.Task, stream standby.SourceStream, from int64, witnessed bool, apply func(batch standby.SourceChanges, arrived time.Time) error) error {
 	last, heard := from, t.Now()
 	for !s.ended() {
 		changes, err := stream.Next(t, time.Second)
@@ -138,19 +136,19 @@ func (s *session) applyStream(t *background.Task, stream upstream.Stream, from i
 		if len(events) > 0 {
 			s.received.Store(last)
 		}
-		if err := apply(upstream.Changes{Events: events, Through: max(changes.Through, applied)}, heard); err != nil {
+		if err := apply(standby.SourceChanges{Events: events, Through: max(changes.Through, applied)}, heard); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// commit writes events, as ingest.Writer.Apply does, and wakes the tasks that wait for them.
+// commit writes events, as Writer.Apply does, and wakes the tasks that wait for them.
 func (s *session) commit(t *background.Task, events []*mvccpb.Event, through int64) error {
 	s.leaseChecks.note(events)
 	if err := s.writer.Apply(t, events, through); err != nil {
 		// A full disk lasts, and each session has the source count its keys and scan its history.
-		if !errors.Is(err, ingest.ErrDeposed) {
+		if !errors.Is(err, ErrDeposed) {
 			s.backoffs.apply.worked(t.Now(), t.Now(), 0)
 		}
 		return fmt.Errorf("apply the source's changes: %w", err)

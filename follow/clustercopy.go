@@ -6,29 +6,26 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
-	"github.com/hawser-kv/hawser/internal/timing/turn"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // clusterCopy is the whole cluster as a session's target (R14). It has the source's history, and its users.
 type clusterCopy struct {
 	*session
-	ingests *ingest.Writer
+	ingests *Writer
 	order   userOrder
 	// authTurn keeps two tasks from copying the users at the same time.
-	authTurn turn.Lock
+	authTurn background.Lock
 	// floors are the last that were copied. They belong to the poll of compactions.
 	floors placementpb.Floors
 }
 
-func newClusterCopy(s *session, w *ingest.Writer) target {
+func newClusterCopy(s *session, w *Writer) target {
 	c := &clusterCopy{session: s, ingests: w}
 	s.writer, s.read = w, s.Range
 	c.order.blind.Store(s.record.GetAuthBlind())
@@ -52,15 +49,15 @@ func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 	if err := c.holdForLoad(t); err != nil {
 		return err
 	}
-	return c.loadWith(t, c.progress.setLoad, func(snapshot *load.Snapshot, opts load.Options) error {
+	return c.loadWith(t, c.progress.setLoad, func(snapshot *Snapshot, opts LoadOptions) error {
 		if err := c.beginWriting(t); err != nil {
 			return err
 		}
 		if err := c.admitUsers(t, &snapshot.Auth); err != nil {
 			return err
 		}
-		err := load.Load(t, c.Cluster, c.ingests, snapshot, opts)
-		if _, isLoss := errors.AsType[*load.LossError](err); snapshot.Lineage == load.Restored && errors.Is(err, ingest.ErrDiverged) && !isLoss {
+		err := Load(t, c.Cluster, c.ingests, snapshot, opts)
+		if _, isLoss := errors.AsType[*LossError](err); snapshot.Lineage == Restored && errors.Is(err, ErrDiverged) && !isLoss {
 			err = fmt.Errorf("%w, so the source was restored or replaced", err)
 		}
 		if err != nil {
@@ -74,7 +71,7 @@ func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 
 // replay takes a backlog from a snapshot. Users come before keys, so that the data is never less protected than at the source.
 func (c *clusterCopy) replay(t *background.Task) error {
-	return c.replaySnapshot(t, func() {}, func(snapshot *load.Snapshot) error {
+	return c.replaySnapshot(t, func() {}, func(snapshot *Snapshot) error {
 		if _, err := c.replaceUsers(t, snapshot.Auth); err != nil {
 			return err
 		}
@@ -92,7 +89,7 @@ func (c *clusterCopy) apply(t *background.Task, witnessed bool) error {
 	if c.identity.Host != 0 && forwards {
 		c.spawn(t, c.paceProgress)
 	}
-	return c.applyStream(t, c.stream, from, witnessed, func(batch upstream.Changes, arrived time.Time) error {
+	return c.applyStream(t, c.stream, from, witnessed, func(batch standby.SourceChanges, arrived time.Time) error {
 		if err := c.awaitUsers(t, batch.Events); err != nil {
 			return err
 		}
@@ -131,10 +128,10 @@ func (c *clusterCopy) promote(t *background.Task, a *attempt) error {
 // checkShown finds the keys that release 0.6.0 has copied, here or at the source, without their source revisions (R18).
 func (c *clusterCopy) checkShown(p page) error {
 	for i, kv := range p.ours {
-		if importmark.Shown(kv) == importmark.Shown(p.theirs[i]) {
+		if wire.Shown(kv) == wire.Shown(p.theirs[i]) {
 			continue
 		}
-		if t := leaseowner.TenantAt(c.Users().Tenants(), kv.Key); t.GetSourceRevisions() {
+		if t := tenancy.TenantAt(c.Users().Tenants(), kv.Key); t.GetSourceRevisions() {
 			return fmt.Errorf("tenant %q would see other mod revisions here than at the source, because release 0.6.0 has "+
 				"copied its import without them; follow the source from an empty cluster, and promote that one", t.Name)
 		}
@@ -148,19 +145,19 @@ const startOverAdvice = "follow the source from an empty cluster"
 // isContradicted reports whether a cluster has halted because the source has another version of a key in the copy's own
 // revisions. No load can undo that.
 func isContradicted(record *adminpb.FollowRecord) bool {
-	return strings.Contains(record.Halted, ingest.ErrDiverged.Error()) && strings.HasSuffix(record.Halted, startOverAdvice)
+	return strings.Contains(record.Halted, ErrDiverged.Error()) && strings.HasSuffix(record.Halted, startOverAdvice)
 }
 
 // explainHalt records the ways out. A cluster cannot take back a revision, so it can give up only the changes that a load
 // can undo with later ones.
 func (*clusterCopy) explainHalt(d *draft, cause error) {
 	d.record.Halted, d.record.KeysAtRisk = storable(cause.Error()), 0
-	if errors.Is(cause, load.ErrLostWrites) || errors.Is(cause, ingest.ErrTooLarge) { // They name their own way out.
+	if errors.Is(cause, ErrLostWrites) || errors.Is(cause, ErrTooLarge) { // They name their own way out.
 		return
 	}
 	d.record.Diverged = true
 	giveUp := startOverAdvice
-	if loss, ok := errors.AsType[*load.LossError](cause); ok {
+	if loss, ok := errors.AsType[*LossError](cause); ok {
 		d.record.KeysAtRisk, giveUp = loss.Keys, "repeat `hawser follow start` with --discard"
 	}
 	d.record.Halted += "; " + keepAdvice + "; to give it up, " + giveUp

@@ -4,8 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -45,7 +44,7 @@ func (a clusterRules) admit(t *background.Task, d *draft, c *candidate) (risks [
 	mode, loaded, report := d.state.Mode, false, new(adminpb.FollowReport)
 	users, roles := a.cfg.Users().Len()
 	blank := d.revision == emptyRevision && d.state.IncompleteUntil == 0
-	switch promotion := promotedFrom(c.Identity, a.cfg.ClusterID); {
+	switch promotion := promotedFrom(c.SourceIdentity, a.cfg.ClusterID); {
 	case underWay(d.record.Promotion):
 		return nil, errPromoting
 	case mode == modeFenced && promotion != nil:
@@ -141,8 +140,8 @@ func (a clusterRules) stop(t *background.Task, _ bool) (*adminpb.FollowStatus, e
 // midReload reports whether only the snapshot that the follower task holds can make a formerly complete
 // copy complete again.
 func midReload(state *placementpb.FollowState, record *adminpb.FollowRecord) bool {
-	stage := load.Stage(record.Report.GetLoad().GetStage())
-	return record.EverLoaded && state.IncompleteUntil != 0 && stage != "" && stage != stageWaiting && stage != load.Downloading
+	stage := LoadStage(record.Report.GetLoad().GetStage())
+	return record.EverLoaded && state.IncompleteUntil != 0 && stage != "" && stage != stageWaiting && stage != Downloading
 }
 
 func (clusterRules) status(state *placementpb.FollowState, revision int64, now time.Time) *adminpb.FollowStatus {

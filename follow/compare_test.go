@@ -7,8 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // countedKeys has keys and a count, which may be wrong. Lists omit the keys beyond the count.
@@ -31,7 +30,7 @@ func (c countedKeys) Range(_ *background.Task, r *pb.RangeRequest) (*pb.RangeRes
 func TestOnlyKeysConfirmADifferentCount(t *testing.T) {
 	ours := countedKeys{keys: []string{"a"}, count: 1}
 	s := &session{Config: &Config{Range: ours.Range}}
-	compareAll := newClusterCopy(s, &ingest.Writer{}).(*clusterCopy).compareKeys
+	compareAll := newClusterCopy(s, &Writer{}).(*clusterCopy).compareKeys
 	background.Run(t.Context(), func(task *background.Task) {
 		s.source = countedKeys{keys: []string{"a"}, count: 2}
 		if err := s.checkCount(task, 0, compareAll); err != nil {

@@ -7,13 +7,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // Options are the parts in which a server and the simulation differ.
@@ -23,10 +21,10 @@ type Options struct {
 	// NoTasks starts no follower task, for a test that writes the copy itself or has no source.
 	NoTasks bool
 	// Load has no Progress: the follower sets its own.
-	Load load.Options
+	Load LoadOptions
 	// PageKeys bounds a page of the comparison. 0 means 4,096.
 	PageKeys int64
-	// BatchChanges is ingest.Config.BatchChanges.
+	// BatchChanges is WriterConfig.BatchChanges.
 	BatchChanges int
 	// WatchRevisions is how many revisions etcd sends at a time to a watcher that is behind. 0 means 1,000.
 	WatchRevisions int64
@@ -40,7 +38,7 @@ type Options struct {
 type Config struct {
 	Options
 	ClusterID, NodeID uint64
-	Cluster           *ingest.Cluster
+	Cluster           *IngestCluster
 	// Leads reports whether this node is the sequencer's.
 	Leads func() bool
 	// Revision returns the newest revision that this node knows of.
@@ -64,21 +62,21 @@ type Config struct {
 func (c *Config) date(t *background.Task) time.Time { return c.Date(t.Now()) }
 
 // connect returns an identified source, which the caller closes.
-func (c *Config) connect(t *background.Task, settings *adminpb.FollowSource) (Source, upstream.Identity, error) {
+func (c *Config) connect(t *background.Task, settings *adminpb.FollowSource) (Source, standby.SourceIdentity, error) {
 	source, err := c.Dial(settings)
 	if err != nil {
-		return nil, upstream.Identity{}, invalid("%v", err)
+		return nil, standby.SourceIdentity{}, invalid("%v", err)
 	}
 	id, err := source.Identify(t)
 	if err != nil {
 		source.Close()
-		return nil, upstream.Identity{}, err
+		return nil, standby.SourceIdentity{}, err
 	}
 	return source, id, nil
 }
 
 // checkWritable rejects a source that does not decide its own history.
-func checkWritable(id upstream.Identity) error {
+func checkWritable(id standby.SourceIdentity) error {
 	if phase := id.Status.GetPhase(); phase != adminpb.FollowPhase_FOLLOW_PHASE_NONE && phase != adminpb.FollowPhase_FOLLOW_PHASE_FENCED {
 		if id.Host != 0 { // A tenant is not told of which cluster.
 			return ErrSourceFollows
@@ -89,7 +87,7 @@ func checkWritable(id upstream.Identity) error {
 }
 
 // promotedFrom returns the promotion by which the source took the place of a cluster, or nil.
-func promotedFrom(id upstream.Identity, clusterID uint64) *adminpb.FollowPromotion {
+func promotedFrom(id standby.SourceIdentity, clusterID uint64) *adminpb.FollowPromotion {
 	if p := id.Status.GetPromotion(); p.GetStep() == adminpb.FollowPromotion_STEP_DONE && p.SourceClusterId == clusterID {
 		return p
 	}

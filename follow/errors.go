@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-
-	"github.com/hawser-kv/hawser/follow/ingest"
 )
 
 // An error of Admin that matches one of these has changed nothing.
@@ -44,7 +42,7 @@ func refuse(format string, args ...any) error {
 func halt(format string, args ...any) error { return kindError{errHalt, fmt.Sprintf(format, args...)} }
 
 func halts(err error) bool {
-	return errors.Is(err, errHalt) || errors.Is(err, errDiffers) || errors.Is(err, ingest.ErrDiverged) || isUnfit(err)
+	return errors.Is(err, errHalt) || errors.Is(err, errDiffers) || errors.Is(err, ErrDiverged) || isUnfit(err)
 }
 
 func restored(sourceRevision, revision int64) error {

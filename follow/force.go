@@ -6,8 +6,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -47,7 +47,7 @@ func (a clusterRules) force(t *background.Task, bump int64, allowExposed bool) (
 					return err
 				}
 			}
-			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision, exposure.LastGranted(a.cfg.Users().Grants()))
+			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision, access.LastGranted(a.cfg.Users().Grants()))
 			p.CompleteUnixMs = report.CompleteUnixMs
 		}
 		d.bump = bump + max(p.SourceRevision-d.revision, 0)

@@ -8,8 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -118,8 +117,8 @@ func (s *session) listLeases(t *background.Task) ([]int64, error) {
 }
 
 // addLeases copies the listed leases that need it, and returns the local ones that are not listed.
-func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []int64, again func(id int64) bool) (ended []int64, err error) {
-	known := make(map[int64]ingest.Lease, len(local))
+func (s *session) addLeases(t *background.Task, local []Lease, listed []int64, again func(id int64) bool) (ended []int64, err error) {
+	known := make(map[int64]Lease, len(local))
 	var unknown []int64
 	for _, l := range local {
 		known[l.ID] = l
@@ -128,7 +127,7 @@ func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []i
 		}
 	}
 	for _, id := range listed {
-		if l, ok := known[id]; !ok || l.TTL == ingest.UnknownTTL || again(id) {
+		if l, ok := known[id]; !ok || l.TTL == UnknownTTL || again(id) {
 			unknown = append(unknown, id)
 		}
 	}
@@ -139,7 +138,7 @@ func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []i
 	if err != nil {
 		return nil, fmt.Errorf("read the TTLs of the source's leases: %w", err)
 	}
-	return ended, s.writer.SetLeases(t, slices.DeleteFunc(leases, func(l ingest.Lease) bool { return known[l.ID] == l }))
+	return ended, s.writer.SetLeases(t, slices.DeleteFunc(leases, func(l Lease) bool { return known[l.ID] == l }))
 }
 
 // copyFinalLeases is copyLeases for a source that is fenced and drained, so no order of reads matters.

@@ -7,15 +7,14 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // This file has the steps of a load that a cluster and a tenant share.
 
 // stageWaiting is the pause before a repeated load.
-const stageWaiting load.Stage = "waiting"
+const stageWaiting LoadStage = "waiting"
 
 // prepare checks that the source's stream can continue the copy, and calls loadSnapshot if it cannot. witnessed is
 // that of target.load. compareAll is called if the two differ in their numbers of keys.
@@ -45,7 +44,7 @@ func (s *session) prepare(t *background.Task, compareAll, loadSnapshot func(*bac
 		s.Logger.Warn("the source has compacted past this follower; loading a snapshot again", zap.Int64("compacted", compacted), zap.Int64("revision", applied))
 		s.progress.setError(jobChanges, reason)
 	}
-	s.progress.setLoad(load.Progress{Stage: stageWaiting})
+	s.progress.setLoad(LoadProgress{Stage: stageWaiting})
 	if err := s.rest(t, &s.backoffs.load); err != nil {
 		return false, err
 	}
@@ -63,7 +62,7 @@ func (s *session) holdForLoad(t *background.Task) error {
 }
 
 // download fetches the source's snapshot, and passes its progress to report. cost is how long the source has worked.
-func (s *session) download(t *background.Task, report func(load.Progress)) (_ *load.Snapshot, cost time.Duration, _ error) {
+func (s *session) download(t *background.Task, report func(LoadProgress)) (_ *Snapshot, cost time.Duration, _ error) {
 	opts, began := s.Load, t.Now()
 	opts.Progress = report
 	snapshot, err := s.source.Snapshot(t, opts)
@@ -75,8 +74,8 @@ func (s *session) download(t *background.Task, report func(load.Progress)) (_ *l
 
 // loadWith downloads a snapshot, and has write bring the copy to it. A complete copy serves until write calls
 // beginWriting. report takes the progress of the download.
-func (s *session) loadWith(t *background.Task, report func(load.Progress), write func(*load.Snapshot, load.Options) error) error {
-	s.progress.setLoad(load.Progress{Stage: load.Downloading})
+func (s *session) loadWith(t *background.Task, report func(LoadProgress), write func(*Snapshot, LoadOptions) error) error {
+	s.progress.setLoad(LoadProgress{Stage: Downloading})
 	began := t.Now()
 	snapshot, cost, err := s.download(t, report)
 	defer func() { s.backoffs.load.worked(began, t.Now(), cost) }()
@@ -91,14 +90,14 @@ func (s *session) loadWith(t *background.Task, report func(load.Progress), write
 		return fmt.Errorf("read the snapshot: %w", err)
 	}
 	if p := promotedFrom(s.identity, s.ClusterID); p.GetForced() {
-		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
+		snapshot.Skipped = Skipped{After: p.Revision, Through: p.BumpedTo}
 	}
 	opts := s.Load
 	opts.Progress = s.progress.setLoad
 	if err := write(snapshot, opts); err != nil {
 		return err
 	}
-	s.progress.setLoad(load.Progress{})
+	s.progress.setLoad(LoadProgress{})
 	s.progress.setError(jobChanges, nil)
 	if err := s.update(t, func(d *draft) error {
 		d.state.Mode, d.record.Loaded, d.record.EverLoaded, d.record.Suspect = modeFollowing, true, true, false

@@ -6,9 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -68,13 +66,13 @@ func (s *session) poll(t *background.Task, j job, step func(*background.Task) (t
 		var pause time.Duration
 		for {
 			extra, err := step(t)
-			if halts(err) || errors.Is(err, errRestored) || errors.Is(err, ingest.ErrDeposed) || s.ended() || t.Stopped() {
+			if halts(err) || errors.Is(err, errRestored) || errors.Is(err, ErrDeposed) || s.ended() || t.Stopped() {
 				return err
 			}
 			if failing.Begins(err) {
 				s.Logger.Warn("cannot copy the source's leases, users or compactions; retrying", zap.Error(err))
 			}
-			if pause = doubling.Next(pause, statePoll, maxBackoff); err == nil {
+			if pause = background.NextPause(pause, statePoll, maxBackoff); err == nil {
 				pause = statePoll
 			}
 			if s.progress.setError(j, err); !s.pause(t, pause+extra) {

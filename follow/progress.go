@@ -8,9 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -58,12 +57,12 @@ type progress struct {
 
 // resume continues from the last report of an earlier session.
 func (p *progress) resume(last *adminpb.FollowReport, date, now time.Time) {
-	reported := clusterclock.Local(time.UnixMilli(last.UnixMs), date, now)
+	reported := clock.Local(time.UnixMilli(last.UnixMs), date, now)
 	local := func(unixMs int64) time.Time {
 		if unixMs == 0 {
 			return time.Time{}
 		}
-		return clusterclock.Local(time.UnixMilli(unixMs), time.UnixMilli(last.UnixMs), reported)
+		return clock.Local(time.UnixMilli(unixMs), time.UnixMilli(last.UnixMs), reported)
 	}
 	p.completeAt = local(last.CompleteUnixMs)
 	p.heardAt = local(last.HeardUnixMs)
@@ -114,7 +113,7 @@ func (p *progress) behind(applied int64) bool {
 }
 
 // setLoad takes the zero value for the end of the load.
-func (p *progress) setLoad(l load.Progress) {
+func (p *progress) setLoad(l LoadProgress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.load = nil; l.Stage != "" {

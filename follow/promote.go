@@ -9,8 +9,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -51,7 +50,7 @@ func (s *session) runAttempt(t *background.Task, p *adminpb.FollowPromotion) err
 		s.end(nil)
 		return nil
 	}
-	if s.ended() || t.Stopped() || halts(cause) || errors.Is(cause, ingest.ErrDeposed) {
+	if s.ended() || t.Stopped() || halts(cause) || errors.Is(cause, ErrDeposed) {
 		return cause
 	}
 	// The promotion may have committed after all. It has then deposed this writer, and the update fails.
@@ -195,7 +194,7 @@ func (a *attempt) advance(t *background.Task, edit func(*draft, *adminpb.FollowP
 	return a.update(t, func(d *draft) error {
 		p := d.record.Promotion
 		if !underWay(p) || p.Attempt != a.Attempt {
-			return ingest.ErrDeposed
+			return ErrDeposed
 		}
 		edit(d, p)
 		return nil

@@ -6,8 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -61,7 +60,7 @@ type draft struct {
 var errUnchanged = errors.New("unchanged")
 
 // update commits an edit by compare-and-swap, and repeats it after a conflict.
-func update(t *background.Task, cluster *ingest.Cluster, edit func(*draft) error) (ingest.Status, error) {
+func update(t *background.Task, cluster *IngestCluster, edit func(*draft) error) (IngestStatus, error) {
 	current, err := cluster.Read(t)
 	for err == nil {
 		d := draft{state: new(placementpb.FollowState), record: RecordOf(current.State), revision: current.Revision}
@@ -81,7 +80,7 @@ func update(t *background.Task, cluster *ingest.Cluster, edit func(*draft) error
 		} else {
 			current, err = cluster.Change(t, d.state)
 		}
-		if !errors.Is(err, ingest.ErrConflict) {
+		if !errors.Is(err, ErrConflict) {
 			break
 		}
 		err = nil

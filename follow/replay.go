@@ -7,14 +7,13 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // stageBacklog is the whole of replaySnapshot. Unlike a load, it does not keep a promotion from being requested.
-const stageBacklog load.Stage = "catching up"
+const stageBacklog LoadStage = "catching up"
 
 const (
 	replayBatchBytes = 4 << 20
@@ -25,11 +24,11 @@ const (
 // replaySnapshot applies the revisions of a snapshot that the copy lacks, as the events that a watch
 // would have sent. The copy stays complete, so it goes on serving, and its watchers miss nothing.
 // It calls rest during the download, and begin before the first event, to copy what the polls cannot until the replay is over.
-func (s *session) replaySnapshot(t *background.Task, rest func(), begin func(*load.Snapshot) error) error {
-	s.showReplay(load.Progress{})
-	defer s.progress.setLoad(load.Progress{})
+func (s *session) replaySnapshot(t *background.Task, rest func(), begin func(*Snapshot) error) error {
+	s.showReplay(LoadProgress{})
+	defer s.progress.setLoad(LoadProgress{})
 	began := t.Now()
-	snapshot, cost, err := s.download(t, func(p load.Progress) {
+	snapshot, cost, err := s.download(t, func(p LoadProgress) {
 		s.showReplay(p)
 		rest()
 	})
@@ -39,7 +38,7 @@ func (s *session) replaySnapshot(t *background.Task, rest func(), begin func(*lo
 	defer snapshot.Close() // Only scratch space is at stake.
 	switch applied := s.writer.Revision(); {
 	case snapshot.Revision < applied:
-		return load.ErrOldSnapshot
+		return ErrOldSnapshot
 	case snapshot.Compacted > applied: // The next session loads.
 		return fmt.Errorf("the source is compacted at revision %d and this copy is at %d", snapshot.Compacted, applied)
 	}
@@ -48,13 +47,13 @@ func (s *session) replaySnapshot(t *background.Task, rest func(), begin func(*lo
 }
 
 // showReplay puts the progress of a replay in the status.
-func (s *session) showReplay(p load.Progress) {
+func (s *session) showReplay(p LoadProgress) {
 	p.Stage = stageBacklog
 	s.progress.setLoad(p)
 }
 
 // replayVersions checks the copy's last event against the snapshot, and applies the later ones.
-func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, begin func(*load.Snapshot) error) error {
+func (s *session) replayVersions(t *background.Task, snapshot *Snapshot, begin func(*Snapshot) error) error {
 	var (
 		from    = s.writer.Revision()
 		last    = from
@@ -62,7 +61,7 @@ func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, be
 		batch   []*mvccpb.Event
 		size    int
 		begun   bool
-		read    = load.Progress{Total: snapshot.Bytes}
+		read    = LoadProgress{Total: snapshot.Bytes}
 	)
 	flush := func(through int64) (err error) {
 		if !begun && witness != nil {
@@ -113,6 +112,6 @@ func eventOf(v *mvcc.Version) *mvccpb.Event {
 	}
 	kv.Value, kv.CreateRevision, kv.Version, kv.Lease = bytes.Clone(v.Value), v.CreateRevision, v.Number, v.Lease
 	v.Origin.Mark(kv)
-	importmark.SetSource(kv, v.SourceRevision)
+	wire.SetSource(kv, v.SourceRevision)
 	return &mvccpb.Event{Kv: kv}
 }

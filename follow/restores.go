@@ -7,11 +7,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // This file notices that a source was restored, although it has kept its cluster ID. A load would otherwise take the
@@ -32,7 +31,7 @@ type Marks struct {
 }
 
 // sourceMarks returns none for etcd's gRPC proxy, which mixes the answers of members.
-func sourceMarks(t *background.Task, source Source, id upstream.Identity) (Marks, error) {
+func sourceMarks(t *background.Task, source Source, id standby.SourceIdentity) (Marks, error) {
 	if id.Proxy {
 		return Marks{}, nil
 	}
@@ -90,22 +89,22 @@ func (s *session) checkMarks(t *background.Task) error {
 }
 
 // lineageOf says how far a load may trust that a snapshot continues the copy.
-func (s *session) lineageOf(snapshot *load.Snapshot) (load.Lineage, error) {
+func (s *session) lineageOf(snapshot *Snapshot) (Lineage, error) {
 	// An interrupted load has judged the bumps of its own snapshot.
 	judged := max(s.writer.Revision(), s.first.State.IncompleteUntil)
 	switch {
 	case s.record.Discard:
-		return load.Accepted, nil
+		return Accepted, nil
 	case s.record.Diverged:
-		return load.Restored, nil
+		return Restored, nil
 	case s.identity.Hawser || judged == emptyRevision || snapshot.Compacted <= judged:
-		return load.Unsuspected, nil
+		return Unsuspected, nil
 	}
 	bump, err := snapshot.LastBump()
 	if bump > judged {
-		return load.Restored, err
+		return Restored, err
 	}
-	return load.Unsuspected, err
+	return Unsuspected, err
 }
 
 // resume prepares the record of a start that keeps its source, and returns the risk of a load from a restored one.

@@ -9,14 +9,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/timing/turn"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // session is the work under one writer token and one connection. Its tasks end together, and the
@@ -28,12 +24,12 @@ type session struct {
 	// read reads the copy at a revision of the source.
 	read func(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// first and record are as of the takeover.
-	first  ingest.Status
+	first  IngestStatus
 	record *adminpb.FollowRecord
 	source Source
 	// identity is set before any task but the first starts, and stream before live.
-	identity upstream.Identity
-	stream   upstream.Stream
+	identity standby.SourceIdentity
+	stream   standby.SourceStream
 
 	progress progress
 	backoffs *backoffs
@@ -53,7 +49,7 @@ type session struct {
 	// leaseChecks has the leases whose TTL is read again.
 	leaseChecks leaseChecks
 	// leasesTurn keeps two tasks from copying the leases at the same time.
-	leasesTurn turn.Lock
+	leasesTurn background.Lock
 
 	// wake wakes the task that supervises the session.
 	wake    *background.Signal
@@ -64,7 +60,7 @@ type session struct {
 }
 
 // newSession returns the session of a writer that has just taken over.
-func (f *follower) newSession(t *background.Task, writer *ingest.Writer, first ingest.Status) *session {
+func (f *follower) newSession(t *background.Task, writer *Writer, first IngestStatus) *session {
 	s := &session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: &f.changed, backoffs: &f.backoffs}
 	now := t.Now()
 	s.marks.Store(s.record.Marks)
@@ -113,14 +109,14 @@ func (s *session) supervise(t *background.Task) {
 
 // conclude records the error that ended the session, and reports whether a fence must be released.
 func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) {
-	s.progress.setLoad(load.Progress{})
+	s.progress.setLoad(LoadProgress{})
 	s.progress.setError(jobChanges, cause)
 	// If this fails, the next session meets the same cause.
 	_ = s.update(t, func(d *draft) error {
 		s.target.fillReport(t, d)
 		fenceRemains = d.state.Mode == modePromoting
 		d.failPromotion(cause.Error(), s.date(t))
-		if errors.Is(cause, tenantcopy.ErrReload) {
+		if errors.Is(cause, ErrReload) {
 			d.state.Mode, d.record.Loaded = modeLoading, false
 		}
 		if halts(cause) {
@@ -136,7 +132,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 func (s *session) update(t *background.Task, edit func(*draft) error) error {
 	_, err := update(t, s.Cluster, func(d *draft) error {
 		if d.state.Writer != s.first.State.Writer {
-			return ingest.ErrDeposed
+			return ErrDeposed
 		}
 		return edit(d)
 	})
@@ -209,7 +205,7 @@ func (s *session) requestProgress() {
 
 // take waits for a turn, and reports whether the session goes on. If so, the caller releases the turn.
 // The wait ends with the session, because the task that has the turn does.
-func (s *session) take(t *background.Task, lock *turn.Lock) (release func(), ok bool) {
+func (s *session) take(t *background.Task, lock *background.Lock) (release func(), ok bool) {
 	release, err := lock.Take(t)
 	if err != nil {
 		return nil, false

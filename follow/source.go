@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // ErrDenied means that the source rejected the follower's login or permissions.
@@ -21,7 +19,7 @@ var ErrSourceFollows = errors.New("the source is itself a follower")
 
 // Source is a connection to the cluster that is followed.
 type Source interface {
-	upstream.Reader
+	standby.Reader
 	// Marks returns what shows a restore of the source.
 	Marks(t *background.Task) (Marks, error)
 	// Size measures the database of etcd.
@@ -30,15 +28,15 @@ type Source interface {
 	Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error)
 
 	// Snapshot returns the whole state. The caller closes it.
-	Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error)
+	Snapshot(t *background.Task, opts LoadOptions) (*Snapshot, error)
 	// AuthSnapshot returns the users and roles. It may cost as much as Snapshot.
-	AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error)
+	AuthSnapshot(t *background.Task, opts LoadOptions) (SnapshotAuth, error)
 	// Auth is linearizable.
 	Auth(t *background.Task) (AuthStatus, error)
 	// Leases lists the leases, linearizably.
 	Leases(t *background.Task) ([]int64, error)
 	// TTLs returns the granted TTLs of those leases that still exist.
-	TTLs(t *background.Task, ids []int64) ([]ingest.Lease, error)
+	TTLs(t *background.Task, ids []int64) ([]Lease, error)
 
 	// MayFence returns the reason why Fence would be refused now.
 	MayFence(t *background.Task) error

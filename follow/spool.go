@@ -10,9 +10,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 // spool is a Stream that a task reads ahead during a load. A watch that is not read falls behind, and the source
 // cancels it at its next compaction, so a load that outlasts the source's history would repeat for ever.
 type spool struct {
-	upstream.Stream
+	standby.SourceStream
 	space scratch.Space
 	// caughtUp tells fill that Next has emptied the spool, and filled tells Next that fill has returned.
 	caughtUp, filled atomic.Bool
@@ -47,7 +47,7 @@ type spoolFile interface {
 
 // spooled is one result of the stream's Next. If size is above 0, its events are in the file.
 type spooled struct {
-	upstream.Changes
+	standby.SourceChanges
 	offset, size int64
 }
 
@@ -56,8 +56,8 @@ func (p *spool) fill(t *background.Task, ended func() bool) {
 	defer p.filled.Store(true)
 	var err error
 	for offset := int64(0); err == nil && p.mayGrow(offset) && !p.caughtUp.Load() && !ended() && !t.Stopped(); {
-		var changes upstream.Changes
-		if changes, err = p.Stream.Next(t, spoolPoll); err == nil {
+		var changes standby.SourceChanges
+		if changes, err = p.SourceStream.Next(t, spoolPoll); err == nil {
 			offset, err = p.add(changes, offset)
 		}
 	}
@@ -72,7 +72,7 @@ func (p *spool) mayGrow(size int64) bool {
 }
 
 // add keeps changes. It takes and returns the size of the file.
-func (p *spool) add(changes upstream.Changes, offset int64) (int64, error) {
+func (p *spool) add(changes standby.SourceChanges, offset int64) (int64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	events := &pb.WatchResponse{Events: changes.Events}
@@ -83,7 +83,7 @@ func (p *spool) add(changes upstream.Changes, offset int64) (int64, error) {
 	case len(changes.Events) == 0 && changes.Through == 0:
 		return offset, nil
 	case len(changes.Events) == 0 || p.bytes <= spoolMemory:
-		p.parts = append(p.parts, spooled{Changes: changes})
+		p.parts = append(p.parts, spooled{SourceChanges: changes})
 		return offset, nil
 	}
 	if p.file == nil {
@@ -100,28 +100,28 @@ func (p *spool) add(changes upstream.Changes, offset int64) (int64, error) {
 	if _, err := p.file.Write(encoded); err != nil {
 		return offset, err
 	}
-	p.parts = append(p.parts, spooled{upstream.Changes{Through: changes.Through}, offset, int64(len(encoded))})
+	p.parts = append(p.parts, spooled{standby.SourceChanges{Through: changes.Through}, offset, int64(len(encoded))})
 	return offset + int64(len(encoded)), nil
 }
 
 // Next returns what was read ahead, and then reads the stream itself.
-func (p *spool) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
+func (p *spool) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
 	for {
 		filled := p.filled.Load()
 		if changes, err := p.take(filled); err != nil || len(changes.Events) > 0 || changes.Through > 0 {
 			return changes, err
 		}
 		if filled {
-			return p.Stream.Next(t, timeout)
+			return p.SourceStream.Next(t, timeout)
 		}
 		if p.caughtUp.Store(true); !t.Sleep(spoolPoll) {
-			return upstream.Changes{}, errEnded
+			return standby.SourceChanges{}, errEnded
 		}
 	}
 }
 
 // take returns the oldest parts, up to about spoolMemory bytes. If fill has returned, the last call frees the file.
-func (p *spool) take(filled bool) (all upstream.Changes, _ error) {
+func (p *spool) take(filled bool) (all standby.SourceChanges, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.parts) == 0 && filled {
@@ -134,10 +134,10 @@ func (p *spool) take(filled bool) (all upstream.Changes, _ error) {
 		if part.size > 0 {
 			encoded, events := make([]byte, part.size), new(pb.WatchResponse)
 			if _, err := p.file.ReadAt(encoded, part.offset); err != nil {
-				return upstream.Changes{}, err
+				return standby.SourceChanges{}, err
 			}
 			if err := proto.Unmarshal(encoded, events); err != nil {
-				return upstream.Changes{}, err
+				return standby.SourceChanges{}, err
 			}
 			part.Events = events.Events
 		}
@@ -156,7 +156,7 @@ func (p *spool) free() {
 
 // Close ends the stream, and frees the file.
 func (p *spool) Close() {
-	p.Stream.Close()
+	p.SourceStream.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed, p.parts = true, nil
@@ -173,7 +173,7 @@ func (c *tenantCopy) watchAhead(t *background.Task) (from int64, _ error) {
 	if err != nil {
 		return 0, fmt.Errorf("watch the source: %w", err)
 	}
-	p := &spool{Stream: stream, space: c.Load.Space}
+	p := &spool{SourceStream: stream, space: c.Load.Space}
 	p.space.BesideServer = true
 	c.stream = p
 	c.spawn(t, func(t *background.Task) error {

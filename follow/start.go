@@ -11,12 +11,10 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
@@ -46,13 +44,13 @@ func (a *Admin) CheckStart(t *background.Task, r *adminpb.StartFollowingRequest)
 
 // candidate is a source with which a start is requested.
 type candidate struct {
-	upstream.Identity
+	standby.SourceIdentity
 	source   Source
 	request  *adminpb.StartFollowingRequest
 	settings *adminpb.FollowSource
 	// revision is the source's, and before the target's state at the time of the request.
 	revision int64
-	before   ingest.Status
+	before   IngestStatus
 	marks    Marks
 }
 
@@ -96,7 +94,7 @@ func (a *Admin) examine(t *background.Task, r *adminpb.StartFollowingRequest, sm
 	if err != nil {
 		return nil, refuse("read the source's revision: %v", err)
 	}
-	c := &candidate{Identity: id, source: source, request: r, settings: settings, revision: revision, before: before}
+	c := &candidate{SourceIdentity: id, source: source, request: r, settings: settings, revision: revision, before: before}
 	if c.marks, err = sourceMarks(t, source, id); err != nil {
 		return nil, refuse("%v", err)
 	}
@@ -108,7 +106,7 @@ func (c *candidate) follow(d *draft, risks []risk.Risk, date time.Time) error {
 	d.state.Mode, d.state.Writer, d.state.Forward, d.state.FenceToken = modeLoading, 0, c.request.Forward, 0
 	if d.record.Loaded && d.state.IncompleteUntil == 0 {
 		d.state.Mode = modeFollowing
-	} else if err := (load.Options{SkipVersionCheck: c.settings.SkipVersionCheck}).CheckStorageVersion(c.StorageVersion); err != nil {
+	} else if err := (LoadOptions{SkipVersionCheck: c.settings.SkipVersionCheck}).CheckStorageVersion(c.StorageVersion); err != nil {
 		return refuse("%v", err)
 	}
 	d.record.Source, d.record.Halted = c.settings, ""

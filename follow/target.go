@@ -3,8 +3,7 @@ package follow
 import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // target is what a session copies its source into: the whole cluster (R14), or one of its tenants (R19). Each
@@ -24,11 +23,11 @@ type target interface {
 	explainHalt(d *draft, cause error)
 }
 
-// writer changes a target's keys and leases. Its revisions are the source's. See ingest.Writer.
+// writer changes a target's keys and leases. Its revisions are the source's. See Writer.
 type writer interface {
 	Revision() int64
 	Apply(t *background.Task, events []*mvccpb.Event, through int64) error
-	Leases(t *background.Task) (all []ingest.Lease, asOf int64, err error)
-	SetLeases(t *background.Task, leases []ingest.Lease) error
+	Leases(t *background.Task) (all []Lease, asOf int64, err error)
+	SetLeases(t *background.Task, leases []Lease) error
 	DropLeases(t *background.Task, ids []int64, asOf int64) error
 }

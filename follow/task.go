@@ -6,9 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -38,7 +36,7 @@ func Start(g *background.Group, cfg Config) {
 type follower struct {
 	Config
 	// newTarget also sets the session's writer and read.
-	newTarget func(*session, *ingest.Writer) target
+	newTarget func(*session, *Writer) target
 	changed   background.Signal
 	failing   background.Episode
 	pause     time.Duration
@@ -85,7 +83,7 @@ func (f *follower) runSession(t *background.Task) {
 		f.pause = 0
 		f.failing.Begins(nil)
 	}
-	if err == nil || errors.Is(err, ingest.ErrDeposed) || t.Stopped() {
+	if err == nil || errors.Is(err, ErrDeposed) || t.Stopped() {
 		f.pause = 0
 		return
 	}
@@ -101,7 +99,7 @@ func (f *follower) runSession(t *background.Task) {
 
 // backOff ends early when an operator has changed the settings, which deposes the writer.
 func (f *follower) backOff(t *background.Task) {
-	f.pause = doubling.Next(f.pause, firstRetryPause, maxRetryPause)
+	f.pause = background.NextPause(f.pause, firstRetryPause, maxRetryPause)
 	left := t.Countdown(f.pause)
 	t.Sleep(firstRetryPause)
 	for left() > 0 {

@@ -9,14 +9,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // tenantCopy is a tenant as a session's target (R19). It has the source's live keys, keeps its own users, and gives
@@ -24,19 +21,19 @@ import (
 type tenantCopy struct {
 	*session
 	move *move
-	keys *tenantcopy.Copy
+	keys *TenantCopy
 
 	mu sync.Mutex
 	// last has seen the stream's changes from the revision from on, and all of those up to through.
-	last          cutover.Tracker
+	last          tenancy.CutoverTracker
 	from, through int64
 	// earlier is the source's cutover at the checkpoint with which the session began, or at its load. It may be nil.
 	earlier *placementpb.Cutover
 }
 
-func (g *move) newCopy(s *session, _ *ingest.Writer) target {
+func (g *move) newCopy(s *session, _ *Writer) target {
 	failed := func(err error) { s.end(fmt.Errorf("copy into the tenant: %w", err)) }
-	c := &tenantCopy{session: s, move: g, keys: tenantcopy.New(g.Node, s.Cluster, g.state, s.first.State, failed)}
+	c := &tenantCopy{session: s, move: g, keys: NewTenantCopy(g.CopyNode, s.Cluster, g.state, s.first.State, failed)}
 	s.writer, s.read = c.keys, c.keys.Range
 	if recorded := new(placementpb.Cutover); proto.Unmarshal(s.record.LastChange, recorded) == nil {
 		c.earlier = recorded
@@ -93,18 +90,18 @@ func (c *tenantCopy) loadSnapshot(t *background.Task) error {
 		return err
 	}
 	rest := c.pacer(t)
-	report := func(p load.Progress) {
+	report := func(p LoadProgress) {
 		c.progress.setLoad(p)
 		rest()
 	}
-	return c.loadWith(t, report, func(snapshot *load.Snapshot, opts load.Options) error {
+	return c.loadWith(t, report, func(snapshot *Snapshot, opts LoadOptions) error {
 		switch {
 		case snapshot.Revision < from: // Neither the snapshot nor the stream has the changes between them.
 			return fmt.Errorf("the source has sent a snapshot of revision %d after it had reached %d", snapshot.Revision, from)
 		case len(snapshot.Auth.State.GetTenants()) > 0:
 			return ErrShared
 		}
-		snapshot.Auth = load.Auth{}
+		snapshot.Auth = SnapshotAuth{}
 		if err := c.beginWriting(t); err != nil {
 			return err
 		}
@@ -113,11 +110,11 @@ func (c *tenantCopy) loadSnapshot(t *background.Task) error {
 }
 
 // write loads a snapshot, and finds the source's last change. A Hawser's revision rises without one, so its stream may not have it.
-func (c *tenantCopy) write(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
-	var last cutover.Tracker
+func (c *tenantCopy) write(t *background.Task, snapshot *Snapshot, opts LoadOptions) error {
+	var last tenancy.CutoverTracker
 	noting := *snapshot
 	noting.Versions = func(visit func(*mvcc.Version) error) error {
-		last = cutover.Tracker{}
+		last = tenancy.CutoverTracker{}
 		return snapshot.Versions(func(v *mvcc.Version) error {
 			last.Note(v.Revision, v.Key)
 			return visit(v)
@@ -134,13 +131,13 @@ func (c *tenantCopy) write(t *background.Task, snapshot *load.Snapshot, opts loa
 
 // replay takes a backlog from a snapshot.
 func (c *tenantCopy) replay(t *background.Task) error {
-	c.showReplay(load.Progress{})
+	c.showReplay(LoadProgress{})
 	endTurn, err := c.awaitLoadTurn(t)
 	if err != nil {
 		return err
 	}
 	defer endTurn()
-	return c.replaySnapshot(t, c.pacer(t), func(snapshot *load.Snapshot) error { return c.keys.SetLeases(t, snapshot.Leases) })
+	return c.replaySnapshot(t, c.pacer(t), func(snapshot *Snapshot) error { return c.keys.SetLeases(t, snapshot.Leases) })
 }
 
 // apply also notes the source's last change, for the cutover.
@@ -152,7 +149,7 @@ func (c *tenantCopy) apply(t *background.Task, witnessed bool) error {
 	if err := c.goLive(t, from, c.checkFloors); err != nil {
 		return err
 	}
-	return c.applyStream(t, notedStream{c.stream, c}, from, witnessed, func(batch upstream.Changes, arrived time.Time) error {
+	return c.applyStream(t, notedStream{c.stream, c}, from, witnessed, func(batch standby.SourceChanges, arrived time.Time) error {
 		err := c.commit(t, batch.Events, batch.Through)
 		if err == nil {
 			c.gather(t, arrived)
@@ -219,12 +216,12 @@ func (c *tenantCopy) gather(t *background.Task, since time.Time) {
 
 // notedStream shows a copy's tracker all changes of its stream.
 type notedStream struct {
-	upstream.Stream
+	standby.SourceStream
 	c *tenantCopy
 }
 
-func (s notedStream) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
-	changes, err := s.Stream.Next(t, timeout)
+func (s notedStream) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
+	changes, err := s.SourceStream.Next(t, timeout)
 	if err != nil {
 		return changes, err
 	}

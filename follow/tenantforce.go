@@ -7,13 +7,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // This file has what an operator can do with a tenant whose source is lost (R19).
@@ -67,12 +65,12 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 		return nil, refuse("the tenant has no complete copy, because its first load has not finished")
 	case record.Shared:
 		return nil, refuse("%v", ErrShared)
-	case max(record.Report.SourceRevision, current.State.Copied)+bump > importmark.MaxNumber:
-		return nil, invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(importmark.MaxNumber))
+	case max(record.Report.SourceRevision, current.State.Copied)+bump > wire.MaxImportNumber:
+		return nil, invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(wire.MaxImportNumber))
 	}
 	torn := risk.Check(risk.New(risk.KeepNewest, r.KeepNewest, "a compaction has removed the copy of the source's revision %d, "+
 		"so the tenant may have parts of later revisions; let the move continue if the source can return", current.State.Copied))
-	if kept, err := g.Node.KeepsCheckpoint(t, tenant, current.State); err != nil {
+	if kept, err := g.CopyNode.KeepsCheckpoint(t, tenant, current.State); err != nil {
 		return nil, fmt.Errorf("read the tenant's checkpoint: %w", err)
 	} else if !kept && torn != nil {
 		return nil, torn
@@ -85,7 +83,7 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 	}
 	taken := current.State
 	known := max(RecordOf(taken).Report.SourceRevision, taken.Copied)
-	exact, err := tenantcopy.New(g.Node, g.cfg.Cluster, g.state, taken, func(error) {}).Settle(t, known+bump)
+	exact, err := NewTenantCopy(g.CopyNode, g.cfg.Cluster, g.state, taken, func(error) {}).Settle(t, known+bump)
 	if err != nil {
 		return nil, fmt.Errorf("return the tenant to its checkpoint: %w", err)
 	}
@@ -112,10 +110,10 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 
 // haltIfSourceIsLost ends following and forwarding. As for a cluster, both this node and the follower task must find
 // the source silent, unless it is another cluster or behind the checkpoint.
-func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.FollowState) (ingest.Status, error) {
+func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.FollowState) (IngestStatus, error) {
 	replaced, err := g.probe(t, state)
 	if err == nil || errors.Is(err, ErrDenied) || errors.Is(err, errRestored) {
-		return ingest.Status{}, errTenantSourceAnswers
+		return IngestStatus{}, errTenantSourceAnswers
 	}
 	tooEarly := refuse("the follower task has not reported that the source is silent; try again in a few seconds")
 	for left := t.Countdown(goneTimeout); ; {

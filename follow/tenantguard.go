@@ -7,12 +7,10 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // The guard looks at a source once per guardPoll, and less often while that fails.
@@ -30,7 +28,7 @@ func (f *tenantFollower) guard(t *background.Task, ended func() bool) {
 		if err := f.observe(t, duty); errors.Is(err, ErrShared) || errors.Is(err, errRevisionFell) {
 			f.endForwarding(t, duty, err)
 		}
-		pause = doubling.Next(pause, guardPoll, slowestGuardPoll)
+		pause = background.NextPause(pause, guardPoll, slowestGuardPoll)
 	}
 }
 
@@ -70,7 +68,7 @@ func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
 		return err
 	}
 	defer source.Close()
-	id, err := patience.Outlast(source.Identify, t)
+	id, err := background.Outlast(source.Identify, t)
 	if err != nil {
 		return err
 	}
@@ -93,7 +91,7 @@ func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
 }
 
 // checkTenants looks for tenants unless the source's auth revision is the checked one, and returns that revision.
-func (f *tenantFollower) checkTenants(t *background.Task, source Source, id upstream.Identity, checked uint64) (uint64, error) {
+func (f *tenantFollower) checkTenants(t *background.Task, source Source, id standby.SourceIdentity, checked uint64) (uint64, error) {
 	users, err := source.Auth(t)
 	if err != nil || users.Revision == checked {
 		return checked, err

@@ -8,14 +8,12 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // tenantRules are the commands for a tenant (R19).
@@ -26,7 +24,7 @@ type tenantRules struct {
 
 // move is a tenant that follows a source.
 type move struct {
-	*tenantcopy.Node
+	*CopyNode
 	id    uint64
 	moves *Tenants
 }
@@ -35,7 +33,7 @@ var (
 	errNoMove          = refuse("the tenant follows no source; see `hawser tenant status`")
 	errTenantPromoting = refuse("a promotion is under way; see `hawser tenant status`")
 	// ErrShared halts a move, and refuses its start.
-	ErrShared = tenantcopy.UnfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
+	ErrShared = UnfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
 		"log in there as a user of the one tenant to move")
 )
 
@@ -50,7 +48,7 @@ func (g *move) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.
 
 func (g *move) state() *placementpb.FollowState { return g.moves.State(g.id) }
 
-func isUnfit(err error) bool { return errors.As(err, new(tenantcopy.UnfitError)) }
+func isUnfit(err error) bool { return errors.As(err, new(UnfitError)) }
 
 // start needs no check of the clients' access, because only the tenant's users reach the source.
 func (g tenantRules) start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*adminpb.FollowStatus, error) {
@@ -88,7 +86,7 @@ func (g tenantRules) checkSource(t *background.Task, c *candidate) error {
 	if tenant == nil {
 		return refuse("the tenant has been removed")
 	}
-	if err := checkUnshared(t, &g.cfg, c.source, c.Identity); err != nil {
+	if err := checkUnshared(t, &g.cfg, c.source, c.SourceIdentity); err != nil {
 		return refuse("%v", err)
 	}
 	all, err := c.source.Range(t, &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true})
@@ -102,12 +100,12 @@ func (g tenantRules) checkSource(t *background.Task, c *candidate) error {
 	if err := g.CheckEmpty(t, tenant); err != nil {
 		return err
 	}
-	return g.CheckRoom(tenant, tenantcopy.Size{Revision: all.Header.GetRevision(), Keys: all.Count, Leases: int64(len(leases))})
+	return g.CheckRoom(tenant, CopySize{Revision: all.Header.GetRevision(), Keys: all.Count, Leases: int64(len(leases))})
 }
 
 // checkUnshared returns ErrShared if the follower's login is that of root in a Hawser with tenants. Those in an etcd
 // show only in its snapshot.
-func checkUnshared(t *background.Task, cfg *Config, source Source, id upstream.Identity) error {
+func checkUnshared(t *background.Task, cfg *Config, source Source, id standby.SourceIdentity) error {
 	if !id.Hawser || id.Host != 0 {
 		return nil
 	}
@@ -154,7 +152,7 @@ func (g tenantRules) admit(t *background.Task, d *draft, c *candidate) (risks []
 			return nil, err
 		}
 	}
-	if jump := c.revision - g.Router.LocalRevision(); jump > cutover.MaxJump {
+	if jump := c.revision - g.Router.LocalRevision(); jump > tenancy.MaxCutoverJump {
 		risks = append(risks, risk.New(risk.AllowRevisionJump, c.request.AllowRevisionJump, "this cluster's revision would jump by about %d, so a "+
 			"forced promotion from before the jump would take the revisions of all tenants back, unless its --bump-revision adds that; "+
 			"take a backup after the load and let any standbys catch up, or give the source a cluster of its own", jump))
@@ -262,7 +260,7 @@ func (g tenantRules) status(state *placementpb.FollowState, revision int64, now 
 		s.Revision, s.Promotion.BumpedTo = s.Promotion.Revision, state.BumpedTo
 	}
 	switch {
-	case departure.Fenced(tenant):
+	case tenancy.Fenced(tenant):
 		s.Phase, s.FenceToken = adminpb.FollowPhase_FOLLOW_PHASE_FENCED, tenant.Departure.Token
 	case tenant.GetImport() == nil:
 	case promoted || state.GetVersion() == 0:

@@ -10,9 +10,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
-	"github.com/hawser-kv/hawser/internal/tenancy/movestate"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -26,12 +25,12 @@ const bytesPerMove = 3 << 20
 // work as a cluster's do. It is safe for concurrent use.
 type Tenants struct {
 	cfg  Config
-	node *tenantcopy.Node
+	node *CopyNode
 	// changed wakes the task that starts the followers.
 	changed background.Signal
 
 	mu        sync.Mutex
-	states    movestate.Table
+	states    tenancy.MoveStates
 	followers map[uint64]*tenantFollower
 	// starting has the tenant of each start that is under way on this node.
 	starting []uint64
@@ -44,11 +43,11 @@ type tenantFollower struct {
 }
 
 // TenantNode is what the copies of tenants need from their node.
-type TenantNode = tenantcopy.Node
+type TenantNode = CopyNode
 
 // NewTenants takes the configuration of the cluster's own follower. It starts nothing.
 func NewTenants(cfg Config, node *TenantNode) *Tenants {
-	return &Tenants{cfg: cfg, node: node, states: movestate.Table{}, followers: map[uint64]*tenantFollower{}}
+	return &Tenants{cfg: cfg, node: node, states: tenancy.MoveStates{}, followers: map[uint64]*tenantFollower{}}
 }
 
 // Cut takes the next cut of the node's subscription, after the copy of the auth state has. It returns the tenants
@@ -63,7 +62,7 @@ func (m *Tenants) Cut(cut *placementpb.Cut) (changed []uint64) {
 		changed = slices.Sorted(maps.Keys(m.states))
 	}
 	if cut.First {
-		m.states = movestate.Table{}
+		m.states = tenancy.MoveStates{}
 	}
 	for _, state := range cut.Moves {
 		changed, m.states[state.Tenant] = append(changed, state.Tenant), state

@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc/counts"
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // Apply stages the effects of one revision into a batch of the engine, and
@@ -170,7 +170,7 @@ func stageLease(b *pebble.Batch, e *Effect) error {
 func leaseSpan(lease int64) (lower, upper []byte) {
 	lower = appendLeaseKey(nil, lease, nil)
 	if lease == -1 {
-		return lower, []byte{keys.LeasePrefix + 1}
+		return lower, []byte{durable.LeasePrefix + 1}
 	}
 	return lower, appendLeaseKey(nil, lease+1, nil)
 }

@@ -9,11 +9,9 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
-// compaction removes what no read at or above a key's GC threshold can see. It implements gc.Store.
+// compaction removes what no read at or above a key's GC threshold can see. It implements GCStore.
 //
 // What stays of each key is its newest version at or below the threshold, unless that is a tombstone
 // below it (etcd/C3). A tombstone at the threshold, and the index rows there, serve a watch that
@@ -32,7 +30,7 @@ type compaction struct {
 	counts        *liveCounts
 	indexComplete func() int64
 	// done is what Removed returns. It changes under the mutex.
-	done    atomic.Pointer[gc.Thresholds]
+	done    atomic.Pointer[Thresholds]
 	removed atomic.Uint64 // versions, since the start
 
 	sync.Mutex
@@ -43,9 +41,9 @@ type compaction struct {
 	lookups      int64 // of versions that no row of the index names
 }
 
-func (c *compaction) Thresholds() gc.Thresholds { return c.reader.gaps.byKey() }
+func (c *compaction) Thresholds() Thresholds { return c.reader.gaps.byKey() }
 
-func (c *compaction) Removed() gc.Thresholds { return *c.done.Load() }
+func (c *compaction) Removed() Thresholds { return *c.done.Load() }
 
 // again has the next pass for [start, end) begin at the first row of the index: rows come there by
 // other means than Apply. The current pass goes on without these keys, unless it relies on its range
@@ -53,12 +51,12 @@ func (c *compaction) Removed() gc.Thresholds { return *c.done.Load() }
 func (c *compaction) again(start, end []byte) {
 	c.Lock()
 	defer c.Unlock()
-	others := gc.Within(start, end, 0, gc.Unbounded)
-	done := gc.Min(c.Removed(), others)
+	others := ThresholdsWithin(start, end, 0, UnboundedThreshold)
+	done := MinThresholds(c.Removed(), others)
 	c.done.Store(&done)
 	c.trimmed = 0
 	if p := c.pass; p != nil && p.rowByRow {
-		p.to, p.trim = gc.Min(p.to, others), 0
+		p.to, p.trim = MinThresholds(p.to, others), 0
 		p.window = slices.DeleteFunc(p.window, func(e namedVersion) bool { return others.At(e.key) == 0 })
 		p.spent = slices.DeleteFunc(p.spent, func(r spentRow) bool { return others.At(r.key) == 0 })
 		p.complete = 0
@@ -68,7 +66,7 @@ func (c *compaction) again(start, end []byte) {
 }
 
 // BeginPass returns ErrPending while a deletion at or below the target of its keys is not written out.
-func (c *compaction) BeginPass(to gc.Thresholds) error {
+func (c *compaction) BeginPass(to Thresholds) error {
 	complete := c.indexComplete()
 	c.Lock()
 	defer c.Unlock()
@@ -96,15 +94,15 @@ func (c *compaction) BeginPass(to gc.Thresholds) error {
 	return nil
 }
 
-func (c *compaction) StepPass(maxEvents int) (gc.Pass, error) {
+func (c *compaction) StepPass(maxEvents int) (GCPass, error) {
 	c.Lock()
 	defer c.Unlock()
 	p := c.pass
 	switch {
 	case p == nil:
-		return gc.Pass{Ended: true}, nil
+		return GCPass{Ended: true}, nil
 	case c.reader.reindexing():
-		return p.Pass, nil
+		return p.GCPass, nil
 	}
 	err := c.collect(p, maxEvents)
 	if err == nil && len(p.window) == 0 && len(p.spent) > 0 {
@@ -114,9 +112,9 @@ func (c *compaction) StepPass(maxEvents int) (gc.Pass, error) {
 		err = c.finish(p)
 	}
 	if err != nil {
-		return p.Pass, fmt.Errorf("mvcc: compact up to %d: %w", p.to.Highest(nil, nil), err)
+		return p.GCPass, fmt.Errorf("mvcc: compact up to %d: %w", p.to.Highest(nil, nil), err)
 	}
-	return p.Pass, nil
+	return p.GCPass, nil
 }
 
 // collect does one step through the window, after it has read the next one if nothing of the last is left.
@@ -159,7 +157,7 @@ func (c *compaction) finish(p *pass) error {
 			return err
 		}
 	}
-	done := gc.Max(c.Removed(), p.to)
+	done := MaxThresholds(c.Removed(), p.to)
 	c.done.Store(&done)
 	c.pass, c.trimmed, p.Ended = nil, p.trim, true
 	return nil
@@ -179,7 +177,7 @@ func (s *Store) SetForgotten(rev int64) error {
 	if rev <= s.Forgotten() {
 		return nil
 	}
-	return s.GC.BeginPass(gc.Uniform(rev))
+	return s.GC.BeginPass(UniformThresholds(rev))
 }
 
 // Removed returns how many versions compactions have removed since the start.

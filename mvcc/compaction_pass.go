@@ -7,8 +7,6 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 const (
@@ -26,9 +24,9 @@ const (
 
 // pass is one walk over the revision index, for all spans whose garbage is due.
 type pass struct {
-	gc.Pass
+	GCPass
 	// to is the target of each key, and 0 for those that have reached theirs.
-	to gc.Thresholds
+	to Thresholds
 	// trim is the revision below which no key needs an index row once the pass is complete.
 	trim int64
 	// rowByRow: the steps delete the rows that they collect, as they must if a target is above trim.
@@ -61,10 +59,10 @@ type namedVersion struct {
 
 // newPass returns the pass from one set of thresholds to another. It reads only the revisions that
 // some span needs, so a span that is far behind the others adds nothing in between.
-func newPass(done, to gc.Thresholds) *pass {
-	p := &pass{trim: gc.Max(done, to).Lowest(nil, nil)}
+func newPass(done, to Thresholds) *pass {
+	p := &pass{trim: MaxThresholds(done, to).Lowest(nil, nil)}
 	var needed []revisions
-	p.to = gc.Combine(done, to, func(done, to int64) int64 {
+	p.to = CombineThresholds(done, to, func(done, to int64) int64 {
 		if to <= done {
 			return 0
 		}

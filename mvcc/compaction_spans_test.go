@@ -12,12 +12,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // runPass runs a pass to its end.
-func runPass(t testing.TB, s *Store, to gc.Thresholds, maxEvents int) (pass gc.Pass) {
+func runPass(t testing.TB, s *Store, to Thresholds, maxEvents int) (pass GCPass) {
 	t.Helper()
 	err := s.GC.BeginPass(to)
 	for err == nil && !pass.Ended {
@@ -103,9 +101,9 @@ func TestEachSpanKeepsItsOwnHistory(t *testing.T) {
 	for seed := range uint64(24) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			h := newCompactionTest(t, seed)
-			spans := make([]gc.Span, len(bounds)-1)
+			spans := make([]ThresholdSpan, len(bounds)-1)
 			for i := range spans {
-				spans[i] = gc.Span{Start: []byte(bounds[i]), End: []byte(bounds[i+1])}
+				spans[i] = ThresholdSpan{Start: []byte(bounds[i]), End: []byte(bounds[i+1])}
 			}
 			check := func() {
 				s := spans[h.rng.IntN(len(spans))]
@@ -121,7 +119,7 @@ func TestEachSpanKeepsItsOwnHistory(t *testing.T) {
 						spans[i].Revision += h.rng.Int64N(h.rev - spans[i].Revision + 1)
 					}
 				}
-				to := gc.Of(spans, gc.Of(spans, h.rev).Lowest(nil, nil))
+				to := ThresholdsOf(spans, ThresholdsOf(spans, h.rev).Lowest(nil, nil))
 				if err := h.s.GC.BeginPass(to); err != nil {
 					t.Fatal(err)
 				}
@@ -166,7 +164,7 @@ func TestSnapshotsDoNotStarveTheCompactionOfOtherKeys(t *testing.T) {
 				h.write()
 			}
 			rev := h.rev - 5
-			to := gc.Uniform(rev)
+			to := UniformThresholds(rev)
 			crashes, steps := h.rng.IntN(2) == 0, math.MaxInt
 			if crashes {
 				steps = 3 + h.rng.IntN(4) // within the second pass
@@ -176,7 +174,7 @@ func TestSnapshotsDoNotStarveTheCompactionOfOtherKeys(t *testing.T) {
 					t.Fatalf("seed %d: two passes to %d have removed %v", seed, rev, h.s.GC.Removed())
 				}
 				err := h.s.GC.BeginPass(to)
-				for pass := (gc.Pass{}); err == nil && !pass.Ended && steps > 0; steps-- {
+				for pass := (GCPass{}); err == nil && !pass.Ended && steps > 0; steps-- {
 					pass, err = h.s.GC.StepPass(8)
 					r, b := h.s.Replace(boundary, nil, 0), h.db.NewBatch()
 					err = errors.Join(err, r.Begin(b), b.Commit(pebble.Sync), b.Close(), r.Finish())
@@ -216,7 +214,7 @@ func TestAPassSkipsTheHistoryThatOthersKeep(t *testing.T) {
 	if err := b.Commit(pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
-	floors := func(a, b int64) gc.Thresholds { return gc.Within([]byte("a"), []byte("b"), a, b) }
+	floors := func(a, b int64) Thresholds { return ThresholdsWithin([]byte("a"), []byte("b"), a, b) }
 	runPass(t, s, floors(revisions-100, 10), 1000)
 	if pass := runPass(t, s, floors(revisions, 110), 1000); pass.Collected > 102 || pass.Skipped > 102 {
 		t.Errorf("a pass over 200 revisions has collected %d events and skipped %d", pass.Collected, pass.Skipped)
@@ -245,7 +243,7 @@ func TestAPinnedListOutlivesTheCompactionOfItsSpan(t *testing.T) {
 	defer v.Close()
 	h.delete(key(dead), key(dead+live))
 	h.put("t/last", "v")
-	runPass(t, h.s, gc.Within([]byte("t/"), []byte("t0"), h.rev, 0), 1000)
+	runPass(t, h.s, ThresholdsWithin([]byte("t/"), []byte("t0"), h.rev, 0), 1000)
 	found := 0
 	err = v.Scan([]byte("t/"), []byte("t0"), ScanOptions{}, func(*mvccpb.KeyValue) (bool, error) {
 		found++

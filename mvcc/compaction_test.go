@@ -13,8 +13,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc/counts"
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // compact forgets what is below rev and removes it.
@@ -305,14 +305,14 @@ func (h *compactionTest) checkRows(rev int64) {
 			}
 		}
 	}
-	it, err := h.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.VersionPrefix}, UpperBound: []byte{keys.EventPrefix + 1}})
+	it, err := h.db.NewIter(&pebble.IterOptions{LowerBound: []byte{durable.VersionPrefix}, UpperBound: []byte{durable.EventPrefix + 1}})
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	defer func() { _ = it.Close() }()
 	got := 0
 	for it.First(); it.Valid(); it.Next() {
-		if it.Key()[0] == keys.EventPrefix {
+		if it.Key()[0] == durable.EventPrefix {
 			if at, _, key, err := splitEventKey(it.Key()); err != nil || at < rev {
 				h.t.Fatalf("compacted at %d: event of %q at %d (%v)", rev, key, at, err)
 			}
@@ -416,7 +416,7 @@ func TestTombstoneAtTheCompactedRevisionStays(t *testing.T) { // etcd/C3
 	if n := deletions(3); n != 0 {
 		t.Fatalf("compacted after the deletion: %d deletions", n)
 	}
-	it, err := h.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.VersionPrefix}, UpperBound: []byte{keys.VersionPrefix + 1}})
+	it, err := h.db.NewIter(&pebble.IterOptions{LowerBound: []byte{durable.VersionPrefix}, UpperBound: []byte{durable.VersionPrefix + 1}})
 	if err != nil {
 		t.Fatal(err)
 	}

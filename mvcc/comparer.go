@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // Comparer orders the whole engine bytewise and splits version keys, and only
@@ -38,7 +38,7 @@ var Comparer = &pebble.Comparer{
 // splitKey returns the length of k without its revision suffix.
 func splitKey(k []byte) int {
 	n := len(k)
-	if n > suffixLen && k[0] == keys.VersionPrefix && k[n-1] == suffixLen {
+	if n > suffixLen && k[0] == durable.VersionPrefix && k[n-1] == suffixLen {
 		return n - suffixLen
 	}
 	return n
@@ -95,7 +95,7 @@ func successor(dst, a []byte) []byte {
 
 // closeShort makes a shortened version key one without suffix.
 func closeShort(k []byte, first byte) []byte {
-	if first == keys.VersionPrefix && k[len(k)-1] == suffixLen {
+	if first == durable.VersionPrefix && k[len(k)-1] == suffixLen {
 		return append(k, terminatorByte)
 	}
 	return k
@@ -108,7 +108,7 @@ func closeShort(k []byte, first byte) []byte {
 func immediateSuccessor(dst, a []byte) []byte {
 	dst = append(dst, a...)
 	n := len(a)
-	if n >= 3 && a[0] == keys.VersionPrefix && a[n-2] == escapeByte && a[n-1] == terminatorByte {
+	if n >= 3 && a[0] == durable.VersionPrefix && a[n-2] == escapeByte && a[n-1] == terminatorByte {
 		dst[len(dst)-1]++
 		return dst
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/golang/snappy"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // A compressed value is the same bytes in a Raft entry and in a version row:

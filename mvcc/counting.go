@@ -10,7 +10,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
@@ -35,15 +34,15 @@ type liveCounts struct {
 }
 
 // load reads the count index. It counts a bounded number of keys for corrupt rows, and all keys if there are no rows.
-func (c *liveCounts) load(opts counts.Options, onMismatch func(mismatch.Report)) error {
+func (c *liveCounts) load(opts counts.Options, onMismatch func(Mismatch)) error {
 	x, _, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
 	if pebble.IsCorruptionError(err) {
-		onMismatch(mismatch.Report{Kind: mismatch.Counts, Detail: err.Error()})
+		onMismatch(Mismatch{Kind: MismatchCounts, Detail: err.Error()})
 	} else if err != nil {
 		return err
 	}
 	x.OnMismatch(func(start, end []byte, detail string) {
-		onMismatch(mismatch.Report{Kind: mismatch.Counts, Start: start, End: end, Detail: detail})
+		onMismatch(Mismatch{Kind: MismatchCounts, Start: start, End: end, Detail: detail})
 	})
 	x.SetHost(c)
 	c.index = x

@@ -11,10 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc/counts"
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // skewedRange is a range that applies revisions at its own pace.
@@ -131,7 +129,7 @@ func (s *skewedStore) raise(r *skewedRange, start string) {
 	if r.applied <= s.s.Floor([]byte(start), []byte(end)) {
 		return
 	}
-	s.must(s.s.reader.raiseThresholds(gc.Within([]byte(start), []byte(end), r.applied, 0), 0, pebble.NoSync))
+	s.must(s.s.reader.raiseThresholds(ThresholdsWithin([]byte(start), []byte(end), r.applied, 0), 0, pebble.NoSync))
 	s.removed = max(s.removed, r.applied)
 	s.s.counts.forget([]byte(start), []byte(end), s.s.GC.Thresholds().Lowest)
 	s.commit(func(b *pebble.Batch) error {
@@ -201,7 +199,7 @@ func (s *skewedStore) step(action, key string) {
 	case "close":
 		s.must(s.s.Close())
 	case "lose the index":
-		s.must(s.s.db.DeleteRange([]byte{keys.EventPrefix}, []byte{keys.EventPrefix + 1}, nil))
+		s.must(s.s.db.DeleteRange([]byte{durable.EventPrefix}, []byte{durable.EventPrefix + 1}, nil))
 		s.crash(key)
 		s.must(RebuildIndex(s.s.db, deleter{s.s.db}))
 		s.crash(key)
@@ -210,7 +208,7 @@ func (s *skewedStore) step(action, key string) {
 	case "compact":
 		s.compact()
 	case "damage":
-		_, err := s.s.DamageForTesting(mismatch.Counts, []byte(key), s.rng.IntN(5))
+		_, err := s.s.DamageForTesting(MismatchCounts, []byte(key), s.rng.IntN(5))
 		s.must(err)
 		s.damaged = true
 		s.opts.DamagedForTesting = true // for the store after a crash
@@ -243,8 +241,8 @@ func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
 				used:    map[int64]bool{},
 			}
 			s.opts.Counts.HistoryBytes = []int64{0, 0, 1, 1, 1500}[seed%5]
-			s.host.OnMismatch = func(m mismatch.Report) {
-				if !s.damaged && m.Kind != mismatch.Deletion {
+			s.host.OnMismatch = func(m Mismatch) {
+				if !s.damaged && m.Kind != MismatchDeletion {
 					t.Errorf("a mismatch without damage: %+v", m)
 				}
 			}

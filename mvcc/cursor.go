@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // cursor reads versions through one engine iterator. It is for one goroutine.
@@ -103,7 +103,7 @@ func newKeyValue(key []byte, v *version, modRevision int64) (*mvccpb.KeyValue, e
 	if len(data) > n {
 		kv.Value = data[n:]
 	}
-	importmark.SetSource(kv, v.sourceRevision)
+	wire.SetSource(kv, v.sourceRevision)
 	return kv, nil
 }
 
@@ -295,6 +295,6 @@ func (a *arena) keyValue(r row, opt ScanOptions) (*mvccpb.KeyValue, error) {
 	}
 	a.data = data
 	kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease = r.createRevision, r.modRevision, r.version.version, r.lease
-	importmark.SetSource(kv, r.sourceRevision)
+	wire.SetSource(kv, r.sourceRevision)
 	return kv, nil
 }

@@ -4,15 +4,13 @@ import (
 	"bytes"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 )
 
 // DamageForTesting makes derived state of one kind wrong at a key, in a way that variant selects.
 // It changes no version. It reports false if the key has no such state.
-func (s *Store) DamageForTesting(kind mismatch.Kind, key []byte, variant int) (damaged bool, err error) {
+func (s *Store) DamageForTesting(kind MismatchKind, key []byte, variant int) (damaged bool, err error) {
 	s.damaged.Store(true)
-	if kind == mismatch.Counts {
+	if kind == MismatchCounts {
 		return s.counts.index.DamageForTesting(key, variant), nil
 	}
 	c, err := s.reader.openCursor(nil, nil, true)
@@ -27,17 +25,17 @@ func (s *Store) DamageForTesting(kind mismatch.Kind, key []byte, variant int) (d
 	wrong := v
 	wrong.version++
 	switch {
-	case kind == mismatch.Events && rev > s.reader.gaps.byKey().At(key):
+	case kind == MismatchEvents && rev > s.reader.gaps.byKey().At(key):
 		return true, damageEvent(s.db, key, Place{rev, c.sub}, variant)
-	case kind == mismatch.Leases && v.lease != 0:
+	case kind == MismatchLeases && v.lease != 0:
 		return true, s.db.Delete(appendLeaseKey(nil, v.lease, key), pebble.NoSync)
-	case kind == mismatch.Heads && c.heads:
+	case kind == MismatchHeads && c.heads:
 		row := appendHeadValue(nil, wrong, Place{rev, c.sub})
 		if variant%2 == 1 {
 			row = row[:1]
 		}
 		return true, s.db.Set(appendHeadKey(nil, key), row, pebble.NoSync)
-	case kind == mismatch.Recent:
+	case kind == MismatchRecent:
 		if _, cached, _ := s.recent.newest(key); cached == rev {
 			s.recent.put(key, rev, c.sub, appendVersionValue(nil, &wrong, rev))
 		}

@@ -7,8 +7,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Effect is one change of a write: a new version of a key, or its end. The
@@ -27,7 +27,7 @@ type Effect struct {
 	OldLease       int64 // the lease it was attached to before, 0 if none
 	Tombstone      bool
 	// Origin is set in the puts of an import (R18).
-	Origin importmark.Origin
+	Origin wire.Origin
 	// SourceRevision is the mod revision that such a put had at its source, or 0 if the import does not keep it.
 	SourceRevision int64
 	// Prior is the version that the change supersedes: what a compaction removes.
@@ -126,7 +126,7 @@ func EffectsSize(effs []Effect) int {
 // AppendEffects appends the encoding of effects to dst.
 func AppendEffects(dst []byte, effs []Effect) []byte {
 	format := effectsFormat
-	if slices.ContainsFunc(effs, func(e Effect) bool { return e.Origin != importmark.Ordinary }) {
+	if slices.ContainsFunc(effs, func(e Effect) bool { return e.Origin != wire.Ordinary }) {
 		format = importEffectsFormat
 		if slices.ContainsFunc(effs, func(e Effect) bool { return e.SourceRevision != 0 }) {
 			format = sourceEffectsFormat
@@ -309,13 +309,13 @@ func (d *effectDecoder) effect(e *Effect) {
 	if !e.Tombstone {
 		e.Version = d.nonZero()
 		if d.format >= importEffectsFormat {
-			e.Origin = importmark.Origin(d.byte())
+			e.Origin = wire.Origin(d.byte())
 		}
 		if d.format == sourceEffectsFormat {
 			e.SourceRevision = int64(d.uvarint())
 			d.bad = d.bad || e.SourceRevision < 0 || !e.Origin.AllowsSource(e.SourceRevision, e.CreateRevision, e.Version, math.MaxInt64)
 		}
-		d.bad = d.bad || e.Version < 0 || e.Origin > importmark.Replaced
+		d.bad = d.bad || e.Version < 0 || e.Origin > wire.ImportReplaced
 	}
 	if flags&effectLease != 0 {
 		e.Lease = d.nonZero()

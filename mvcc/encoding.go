@@ -7,8 +7,8 @@ import (
 	"math"
 	"math/bits"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/wire"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -72,7 +72,7 @@ const (
 	originShift = 2
 	// originWithSource takes the origin's place from data format 7 on, if the version has a source revision. A
 	// number then follows the lease: see version.sourceNumber.
-	originWithSource importmark.Origin = 3
+	originWithSource wire.Origin = 3
 )
 
 // eventKind says what an event did to the live keys.
@@ -92,7 +92,7 @@ var (
 // key. It is the prefix that Split finds, and sorts before all versions of the
 // key: good as an iterator bound.
 func appendVersionPrefix(dst, key []byte) []byte {
-	dst = append(dst, keys.VersionPrefix)
+	dst = append(dst, durable.VersionPrefix)
 	for {
 		i := bytes.IndexByte(key, escapeByte)
 		if i < 0 {
@@ -122,7 +122,7 @@ func appendVersionKey(dst, key []byte, rev int64, sub uint32) []byte {
 // the prefix is not checked: appendUserKey does.
 func splitVersionKey(k []byte) (prefix []byte, rev int64, sub uint32, ok bool) {
 	n := len(k) - suffixLen
-	if len(k) < minVersionKeyLen || k[0] != keys.VersionPrefix || k[len(k)-1] != suffixLen ||
+	if len(k) < minVersionKeyLen || k[0] != durable.VersionPrefix || k[len(k)-1] != suffixLen ||
 		k[n-2] != escapeByte || k[n-1] != terminatorByte {
 		return nil, 0, 0, false
 	}
@@ -133,7 +133,7 @@ func splitVersionKey(k []byte) (prefix []byte, rev int64, sub uint32, ok bool) {
 
 // appendUserKey appends the user key named by a version prefix.
 func appendUserKey(dst, prefix []byte) ([]byte, error) {
-	if len(prefix) < 3 || prefix[0] != keys.VersionPrefix {
+	if len(prefix) < 3 || prefix[0] != durable.VersionPrefix {
 		return dst, fmt.Errorf("%w: version prefix %x", errCorruptRow, prefix)
 	}
 	rest := prefix[1:]
@@ -162,12 +162,12 @@ func appendUserKey(dst, prefix []byte) ([]byte, error) {
 // a nil end its end.
 func VersionSpan(start, end []byte) (lower, upper []byte) {
 	if len(start) == 0 {
-		lower = []byte{keys.VersionPrefix}
+		lower = []byte{durable.VersionPrefix}
 	} else {
 		lower = appendVersionPrefix(make([]byte, 0, len(start)+8), start)
 	}
 	if end == nil {
-		upper = []byte{keys.VersionPrefix + 1}
+		upper = []byte{durable.VersionPrefix + 1}
 	} else {
 		upper = appendVersionPrefix(make([]byte, 0, len(end)+8), end)
 	}
@@ -181,7 +181,7 @@ type version struct {
 	lease          int64
 	tombstone      bool
 	compressed     bool
-	origin         importmark.Origin
+	origin         wire.Origin
 	sourceRevision int64
 	value          []byte // as stored; aliases the row
 }
@@ -238,7 +238,7 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 	}
 	head := row[0]
 	v.compressed = head>>4 == compressedFormat
-	v.origin = importmark.Origin(head & 0xf >> originShift)
+	v.origin = wire.Origin(head & 0xf >> originShift)
 	if head>>4 != rowFormat && !v.compressed {
 		return v, fmt.Errorf("%w: version row starts with 0x%02x", errCorruptRow, head)
 	}
@@ -283,7 +283,7 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 
 // appendEventKey appends the key of an event row.
 func appendEventKey(dst []byte, rev int64, sub uint32, key []byte) []byte {
-	dst = append(dst, keys.EventPrefix)
+	dst = append(dst, durable.EventPrefix)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(rev))
 	dst = binary.BigEndian.AppendUint32(dst, sub)
 	return append(dst, key...)
@@ -291,7 +291,7 @@ func appendEventKey(dst []byte, rev int64, sub uint32, key []byte) []byte {
 
 // splitEventKey decodes the key of an event row; key aliases k.
 func splitEventKey(k []byte) (rev int64, sub uint32, key []byte, err error) {
-	if len(k) <= eventKeyHeaderLen || k[0] != keys.EventPrefix {
+	if len(k) <= eventKeyHeaderLen || k[0] != durable.EventPrefix {
 		return 0, 0, nil, fmt.Errorf("%w: event key %x", errCorruptRow, k)
 	}
 	rev = int64(binary.BigEndian.Uint64(k[1:]))
@@ -353,7 +353,7 @@ func decodeEventValue(row []byte, rev int64) (v eventValue, err error) {
 
 // appendLeaseKey appends the key of a row of the lease index.
 func appendLeaseKey(dst []byte, lease int64, key []byte) []byte {
-	dst = append(dst, keys.LeasePrefix)
+	dst = append(dst, durable.LeasePrefix)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(lease))
 	return append(dst, key...)
 }
@@ -361,7 +361,7 @@ func appendLeaseKey(dst []byte, lease int64, key []byte) []byte {
 // EventSpan returns the engine bounds [lower, upper) of the event rows of the
 // revisions first..last, both included.
 func EventSpan(first, last int64) (lower, upper []byte) {
-	lower = binary.BigEndian.AppendUint64([]byte{keys.EventPrefix}, uint64(max(first, 0)))
-	upper = binary.BigEndian.AppendUint64([]byte{keys.EventPrefix}, uint64(last)+1)
+	lower = binary.BigEndian.AppendUint64([]byte{durable.EventPrefix}, uint64(max(first, 0)))
+	upper = binary.BigEndian.AppendUint64([]byte{durable.EventPrefix}, uint64(last)+1)
 	return lower, upper
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
-	enginekeys "github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // awkwardKeys are user keys whose bytes collide with those of the encoding.
@@ -114,7 +113,7 @@ func TestVersionSpanHoldsExactlyTheKeysOfTheSpan(t *testing.T) {
 func TestComparerPassesPebblesChecks(t *testing.T) {
 	cut := *Comparer
 	cut.Split = func(k []byte) int {
-		return Comparer.Split(append([]byte{keys.VersionPrefix}, k...)) - 1
+		return Comparer.Split(append([]byte{durable.VersionPrefix}, k...)) - 1
 	}
 	var prefixes, suffixes [][]byte
 	for _, k := range []string{"a", "a\x00", "a\x00\x00", "\x00\xff", "ab", "\x0d", "\xff\x0d\x0d"} {
@@ -134,9 +133,9 @@ func randomEngineKey(rng *rand.Rand) []byte {
 	case 0:
 		return appendEventKey(nil, rng.Int64N(4), rng.Uint32N(3), randomKey(rng))
 	case 1:
-		return enginekeys.LogEntry(rng.Uint64N(3), rng.Uint64N(300))
+		return durable.LogEntryKey(rng.Uint64N(3), rng.Uint64N(300))
 	case 2:
-		first := []byte{enginekeys.NodePrefix, enginekeys.GroupPrefix, keys.CountPrefix, keys.MVCCMetaPrefix}
+		first := []byte{durable.NodePrefix, durable.GroupPrefix, durable.CountPrefix, durable.MVCCMetaPrefix}
 		return append([]byte{first[rng.IntN(len(first))]}, randomKey(rng)...)
 	case 3:
 		return appendVersionPrefix(nil, randomKey(rng))

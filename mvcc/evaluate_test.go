@@ -10,8 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // history is a store with a history that tests write one revision at a time.
@@ -226,7 +224,7 @@ func TestR3OlderRevisionsAreReadableUntilForgotten(t *testing.T) {
 	h.put("a", "1")
 	h.put("a", "2")
 	h.delete("a", "")
-	h.s.reader.gaps.set(gc.Uniform(3))
+	h.s.reader.gaps.set(UniformThresholds(3))
 	for rev, wanted := range map[int64]string{3: "a=2@2/3#2", 4: "", 0: "", -7: ""} {
 		got := h.list(&pb.RangeRequest{Key: []byte("a"), Revision: rev})
 		want(t, fmt.Sprint(rev), show(got.Kvs...), wanted)

@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Event is one change of a key, as a watcher sees it (etcd/W11). Whoever gets one
@@ -22,7 +22,7 @@ type Event struct {
 	PrevKv *mvccpb.KeyValue
 	Delete bool
 	// Origin is set in the puts of an import (R18). Kv is then marked with it, and with any source revision.
-	Origin   importmark.Origin
+	Origin   wire.Origin
 	Revision int64
 	Sub      uint32
 	// SavedBytes is what compression saves in the version's row. Only EventOf sets it.
@@ -47,7 +47,7 @@ func EventOf(eff Effect, rev int64) Event {
 		ModRevision: rev, Version: eff.Version, Lease: eff.Lease,
 	}
 	ev.Origin.Mark(ev.Kv)
-	importmark.SetSource(ev.Kv, eff.SourceRevision)
+	wire.SetSource(ev.Kv, eff.SourceRevision)
 	ev.SavedBytes = int32(eff.savedBytes())
 	if ev.Kv.CreateRevision == 0 {
 		ev.Kv.CreateRevision = rev

@@ -9,8 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // gaps holds the GC threshold of each key (R9): below it, the key's history has a gap and cannot be
@@ -22,13 +21,13 @@ type gaps struct {
 }
 
 // thresholds are the same revisions by user key, and by the prefix of version keys.
-type thresholds struct{ byKey, byPrefix gc.Thresholds }
+type thresholds struct{ byKey, byPrefix Thresholds }
 
-func (g *gaps) set(t gc.Thresholds) {
+func (g *gaps) set(t Thresholds) {
 	g.current.Store(&thresholds{t, t.Rekey(func(key []byte) []byte { return appendVersionPrefix(nil, key) })})
 }
 
-func (g *gaps) byKey() gc.Thresholds { return g.current.Load().byKey }
+func (g *gaps) byKey() Thresholds { return g.current.Load().byKey }
 
 // Hides reports whether a revision is below the threshold of some key in [start, end).
 func (g *gaps) Hides(rev int64, start, end []byte) bool { return g.byKey().Hides(rev, start, end) }
@@ -52,7 +51,7 @@ func (r *reader) loadThresholds() error {
 	if err != nil {
 		return err
 	}
-	t, err := gc.Load(r.db)
+	t, err := LoadThresholds(r.db)
 	r.forgotten.Store(base)
 	r.gaps.set(t)
 	return thresholdsError(err)
@@ -60,17 +59,17 @@ func (r *reader) loadThresholds() error {
 
 // raiseThresholds raises the thresholds to at least to, and the forgotten revision to at least base,
 // which no key of to is below.
-func (r *reader) raiseThresholds(to gc.Thresholds, base int64, sync *pebble.WriteOptions) (err error) {
+func (r *reader) raiseThresholds(to Thresholds, base int64, sync *pebble.WriteOptions) (err error) {
 	r.gaps.mu.Lock()
 	defer r.gaps.mu.Unlock()
 	old := r.gaps.byKey()
 	if !to.Exceeds(old) && base <= r.forgotten.Load() {
 		return nil
 	}
-	to, base = gc.Max(old, to), max(base, r.forgotten.Load())
+	to, base = MaxThresholds(old, to), max(base, r.forgotten.Load())
 	b := r.db.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
-	if err := gc.Stage(b, r.db, to, base); err != nil {
+	if err := StageThresholds(b, r.db, to, base); err != nil {
 		return thresholdsError(err)
 	}
 	if err := b.Commit(sync); err != nil {
@@ -83,7 +82,7 @@ func (r *reader) raiseThresholds(to gc.Thresholds, base int64, sync *pebble.Writ
 
 func thresholdsError(err error) error {
 	switch {
-	case errors.Is(err, gc.ErrMalformed):
+	case errors.Is(err, ErrMalformedThresholds):
 		return fmt.Errorf("%w: %w", errCorruptRow, err)
 	case err != nil:
 		return fmt.Errorf("mvcc: %w", err)
@@ -96,13 +95,13 @@ func (s *Store) Floor(start, end []byte) int64 { return s.reader.gaps.byKey().Hi
 
 // ForgottenIn is Store.Forgotten in a view of an engine.
 func ForgottenIn(r pebble.Reader) (int64, error) {
-	base, err := gc.LoadBase(r)
+	base, err := LoadBaseThreshold(r)
 	return base, thresholdsError(err)
 }
 
 // FloorIn is Store.Floor in a view of an engine.
 func FloorIn(db pebble.Reader, start, end []byte) (floor int64, err error) {
-	t, err := gc.Load(db)
+	t, err := LoadThresholds(db)
 	return t.Highest(start, end), thresholdsError(err)
 }
 
@@ -118,7 +117,7 @@ func PendingIn(db pebble.Reader, start, end []byte) (pending bool, err error) {
 
 // visitMeta visits the rows of a name in a view of an engine.
 func visitMeta(r pebble.Reader, name string, fn func(rest, row []byte) error) (err error) {
-	lower := keys.MVCCMeta(name)
+	lower := durable.MVCCMeta(name)
 	upper := bytes.Clone(lower)
 	upper[len(upper)-1]++
 	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})

@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // DefaultHashEntries is how many versions a Hasher holds: 48 MiB of sums, which a

@@ -5,16 +5,16 @@ import (
 	"os"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/storage/extsort"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 func TestHashWithASorterNeedsOneWalk(t *testing.T) {
-	working := func() (extsort.File, error) { return os.CreateTemp(t.TempDir(), "") }
-	failing := func() (extsort.File, error) { return nil, os.ErrPermission }
+	working := func() (scratch.RunFile, error) { return os.CreateTemp(t.TempDir(), "") }
+	failing := func() (scratch.RunFile, error) { return nil, os.ErrPermission }
 	for _, c := range []struct {
 		versions, sortedWalk, minWalks, maxWalks int
 		live                                     bool
-		create                                   func() (extsort.File, error)
+		create                                   func() (scratch.RunFile, error)
 	}{
 		{2000, 1, 1, 1, true, working},
 		{20_000, 1, 1, 1, true, working},
@@ -32,7 +32,7 @@ func TestHashWithASorterNeedsOneWalk(t *testing.T) {
 			}
 			entries[i] = e
 		}
-		sorter := extsort.New(extsort.Config{Require: extsort.Unlimited, Go: extsort.Inline, Create: c.create, MemoryBytes: 64 << 10})
+		sorter := scratch.NewMergeSorter(scratch.MergeSortConfig{Require: scratch.Unlimited, Go: scratch.Inline, Create: c.create, MemoryBytes: 64 << 10})
 		h, walks := NewHasher(1000), 0
 		for more := true; more; more = h.EndWalk() {
 			walks++

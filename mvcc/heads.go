@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // A head row repeats everything but the value of a key's last large version, so that it can be read
@@ -27,7 +27,7 @@ var headSuffix = [suffixLen]byte{suffixLen - 1: suffixLen}
 // IsHeadKey reports whether an engine key within VersionSpan belongs to a head row and not to a
 // version. Replicas with the same versions may differ in these rows.
 func IsHeadKey(k []byte) bool {
-	return len(k) >= minVersionKeyLen && k[0] == keys.VersionPrefix && [suffixLen]byte(k[len(k)-suffixLen:]) == headSuffix
+	return len(k) >= minVersionKeyLen && k[0] == durable.VersionPrefix && [suffixLen]byte(k[len(k)-suffixLen:]) == headSuffix
 }
 
 func appendHeadKey(dst, key []byte) []byte {

@@ -10,12 +10,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // lastImportKey holds rowFormat and a revision (8).
-var lastImportKey = keys.MVCCMeta("last-import")
+var lastImportKey = durable.MVCCMeta("last-import")
 
 // lastImport is a revision above which the store has no imported version (R18). Above it, a key's create revision
 // tells since when it exists here. It only rises.
@@ -39,8 +39,8 @@ func (l *lastImport) load(s *Store) error {
 }
 
 // cover is called before a version is counted. It needs no fsync, because the WAL keeps the order.
-func (l *lastImport) cover(origin importmark.Origin, rev int64) error {
-	if origin == importmark.Ordinary || l == nil {
+func (l *lastImport) cover(origin wire.Origin, rev int64) error {
+	if origin == wire.Ordinary || l == nil {
 		return nil
 	}
 	l.raising.Lock()
@@ -59,7 +59,7 @@ func (l *lastImport) cover(origin importmark.Origin, rev int64) error {
 // to the first at or below after. It returns that version's revision. Like the history of any other key, it
 // does not rely on version numbers.
 func (c *cursor) stepToCreation(v version, at Place, after int64) (_ int64, err error) {
-	for at.Revision > after && v.origin != importmark.Added && v.createRevision != at.Revision {
+	for at.Revision > after && v.origin != wire.ImportAdded && v.createRevision != at.Revision {
 		var prefix []byte
 		var older Place
 		if c.it.Next() {
@@ -82,9 +82,9 @@ func (c *cursor) stepToCreation(v version, at Place, after int64) (_ int64, err 
 
 // adopt gives the effect of an import's put the source's numbers, and reports whether the key lacks them. old is
 // the key's head.
-func (e *Effect) adopt(n importmark.Numbers, old Head) (changes bool) {
-	had := importmark.Numbers{CreateRevision: old.createRevision, SourceRevision: old.sourceRevision, Version: old.version}
-	e.Origin, e.CreateRevision, e.Version = importmark.Over(had.Version > 0), n.CreateRevision, n.Version
+func (e *Effect) adopt(n wire.ImportNumbers, old Head) (changes bool) {
+	had := wire.ImportNumbers{CreateRevision: old.createRevision, SourceRevision: old.sourceRevision, Version: old.version}
+	e.Origin, e.CreateRevision, e.Version = wire.ImportOver(had.Version > 0), n.CreateRevision, n.Version
 	e.SourceRevision = n.SourceRevision
 	return had != n
 }
@@ -92,12 +92,12 @@ func (e *Effect) adopt(n importmark.Numbers, old Head) (changes bool) {
 // sourceNumber returns twice the distance from the create revision to the source revision, plus 1 if the origin
 // is Replaced.
 func (v *version) sourceNumber() uint64 {
-	return uint64(v.sourceRevision-v.createRevision)<<1 | uint64(v.origin-importmark.Added)
+	return uint64(v.sourceRevision-v.createRevision)<<1 | uint64(v.origin-wire.ImportAdded)
 }
 
 // takeSourceNumber is the inverse of sourceNumber for a version at rev. It reports whether the number is valid.
 func (v *version) takeSourceNumber(n uint64, rev int64) bool {
-	v.origin = importmark.Added + importmark.Origin(n&1)
+	v.origin = wire.ImportAdded + wire.Origin(n&1)
 	v.sourceRevision = v.createRevision + int64(n>>1)
 	return n>>1 <= uint64(rev-v.createRevision)
 }
@@ -110,7 +110,7 @@ func guarded(v View, q query) View {
 	return v
 }
 
-var errLostSource = fmt.Errorf("%w: %w", ErrCompacted, importmark.ErrLost)
+var errLostSource = fmt.Errorf("%w: %w", ErrCompacted, wire.ErrImportLost)
 
 // guardedView returns errLostSource at a key that has lost the source revision which a range's filter needs (R18).
 type guardedView struct {

@@ -6,8 +6,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // Garbage returns the number of versions that no read at or above their GC
@@ -53,7 +51,7 @@ func (s *Store) Garbage() (n int64, err error) {
 // CompactStep removes the garbage of at most maxEvents events, and reports whether all that the
 // forgotten revision allows to remove is gone.
 func (s *Store) CompactStep(maxEvents int) (done bool, err error) {
-	c, forgotten := &s.compaction, gc.Uniform(s.Forgotten())
+	c, forgotten := &s.compaction, UniformThresholds(s.Forgotten())
 	c.Lock()
 	if c.pass == nil {
 		c.pass = newPass(c.Removed(), forgotten)

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // plainHash keeps all versions that a Hasher is given, in whichever walk. Only the invariants build fills it.

@@ -11,7 +11,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
@@ -27,17 +26,17 @@ func TestInvariantsFindDamage(t *testing.T) {
 		_ = v.Scan(nil, nil, ScanOptions{KeysOnly: true}, func(*mvccpb.KeyValue) (bool, error) { return true, nil })
 	}
 	for _, c := range []struct {
-		kind    mismatch.Kind
+		kind    MismatchKind
 		variant int
 		read    func(*Store, View)
 		want    string
 	}{
-		{mismatch.Counts, 0, func(_ *Store, v View) { _, _ = v.Count(nil, nil) }, "is 6; the versions have 5"},
-		{mismatch.Counts, 2, scan, "returns no key next"},
-		{mismatch.Heads, 0, scan, "version 2"},
-		{mismatch.Recent, 0, func(_ *Store, v View) { _, _ = v.Get(key) }, "get of"},
-		{mismatch.Recent, 0, func(_ *Store, v View) { _, _ = v.Head(key) }, "head of"},
-		{mismatch.Events, 0, func(s *Store, _ View) { _, _, _ = s.Scrubber.Step(nil, nil, 8, noPause) }, "has no event"},
+		{MismatchCounts, 0, func(_ *Store, v View) { _, _ = v.Count(nil, nil) }, "is 6; the versions have 5"},
+		{MismatchCounts, 2, scan, "returns no key next"},
+		{MismatchHeads, 0, scan, "version 2"},
+		{MismatchRecent, 0, func(_ *Store, v View) { _, _ = v.Get(key) }, "get of"},
+		{MismatchRecent, 0, func(_ *Store, v View) { _, _ = v.Head(key) }, "head of"},
+		{MismatchEvents, 0, func(s *Store, _ View) { _, _, _ = s.Scrubber.Step(nil, nil, 8, noPause) }, "has no event"},
 	} {
 		for _, leader := range []bool{false, true} {
 			h := newHistory(t)

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // verifyCompressed checks that the compressed form of an effect, if it has one, is its value.

@@ -6,8 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // Materialised says what a step of writing out large deletions did.
@@ -236,7 +235,7 @@ func (m *materialising) write(maxKeys int) error {
 		return nil
 	}
 	if detail := p.miscount(); detail != "" {
-		m.s.onMismatch(mismatch.Report{Kind: mismatch.Deletion, Start: p.start, End: p.end, Detail: detail, Inherited: p.inherited})
+		m.s.onMismatch(Mismatch{Kind: MismatchDeletion, Start: p.start, End: p.end, Detail: detail, Inherited: p.inherited})
 	}
 	return nil
 }

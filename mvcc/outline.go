@@ -3,23 +3,21 @@ package mvcc
 import (
 	"bytes"
 	"fmt"
-
-	"github.com/hawser-kv/hawser/internal/storage/outline"
 )
 
 // An outline must hold all of a version's row but the value.
-const _ = uint(outline.HeadBytes - recentHeadBytes)
+const _ = uint(OutlineHeadBytes - recentHeadBytes)
 
 // outlineScanner is a keyScanner that takes the history of one span from an outline of its versions.
 type outlineScanner struct {
 	keyScanner
 	start, end []byte
 	// versions may be nil or incomplete. The engine is read then.
-	versions *outline.Outline
+	versions *Outline
 }
 
 // outlined returns a scanner for versions that were just ingested as all of [start, end).
-func (s *Store) outlined(start, end []byte, versions *outline.Outline) outlineScanner {
+func (s *Store) outlined(start, end []byte, versions *Outline) outlineScanner {
 	if len(s.PendingIn(start, end)) > 0 { // only a cursor knows which versions they hide
 		versions = nil
 	}

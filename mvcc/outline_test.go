@@ -9,10 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/storage/extsort"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/storage/outline"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
@@ -30,7 +28,7 @@ func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
 	}
 	r, versions := h.s.Replace(nil, nil, 0), newOutline(t)
 	must(t, r.eachVersion(func(key, row []byte, _ int) error { versions.Add(key, row); return nil }))
-	must(t, h.s.reader.raiseThresholds(gc.Within([]byte("k\x003"), []byte("k\x007"), h.rev/2, 0), 0, pebble.NoSync))
+	must(t, h.s.reader.raiseThresholds(ThresholdsWithin([]byte("k\x003"), []byte("k\x007"), h.rev/2, 0), 0, pebble.NoSync))
 	derive := func(from int64) string {
 		var out strings.Builder
 		d := h.s.NewDeriver()
@@ -54,7 +52,7 @@ func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
 	}
 	// An imported key begins later than its create revision says.
 	b := h.s.db.NewBatch()
-	must(t, h.s.Apply(b, h.rev+1, []Effect{{Key: []byte("z"), CreateRevision: 2, Version: 7, Origin: importmark.Added}}))
+	must(t, h.s.Apply(b, h.rev+1, []Effect{{Key: []byte("z"), CreateRevision: 2, Version: 7, Origin: wire.ImportAdded}}))
 	must(t, b.Commit(nil))
 	plain, imported := derive(0), newOutline(t)
 	must(t, r.eachVersion(func(key, row []byte, _ int) error { imported.Add(key, row); return nil }))
@@ -62,8 +60,8 @@ func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
 	want(t, "history with an import", derive(0), plain)
 }
 
-func newOutline(t *testing.T) *outline.Outline {
-	o := &outline.Outline{Create: func() (extsort.File, error) { return os.CreateTemp(t.TempDir(), "") }}
+func newOutline(t *testing.T) *Outline {
+	o := &Outline{Create: func() (scratch.RunFile, error) { return os.CreateTemp(t.TempDir(), "") }}
 	t.Cleanup(o.Close)
 	return o
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc/counts"
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // A deletion of very many keys is applied as one row, a *pending deletion*: every
@@ -72,7 +72,7 @@ type pendingDeletion struct {
 // rows, which the caller needs. It will be, soon; ask again.
 var ErrPending = errors.New("mvcc: a large deletion is still being written out")
 
-// Rows, under keys.MVCCMetaPrefix:
+// Rows, under durable.MVCCMetaPrefix:
 //
 //	"pending." | revision (8) | sub (4) -> format (1) | next sub | keys left | start length, start | [end]
 const pendingName = "pending."
@@ -96,7 +96,7 @@ func (p *pendingDeletion) begin(key []byte) {
 }
 
 func (p *pendingDeletion) key() []byte {
-	k := binary.BigEndian.AppendUint64(keys.MVCCMeta(pendingName), uint64(p.rev))
+	k := binary.BigEndian.AppendUint64(durable.MVCCMeta(pendingName), uint64(p.rev))
 	return binary.BigEndian.AppendUint32(k, p.sub)
 }
 

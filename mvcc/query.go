@@ -7,14 +7,14 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // query is a range, with the meaning of its mod revisions.
 type query struct {
 	*pb.RangeRequest
-	revisions importmark.Revisions
+	revisions wire.Revisions
 }
 
 // filters returns the selection of the rows that pass the revision filters. It sets omitted if a view leaves one out.
@@ -150,7 +150,7 @@ func (p *rangePlan) verifySelected(v View, piece rangePiece) {
 }
 
 // verifyCompare checks a compare that has held for the selected rows against all rows.
-func verifyCompare(v View, c *pb.Compare, revisions importmark.Revisions) {
+func verifyCompare(v View, c *pb.Compare, revisions wire.Revisions) {
 	if v.Revision() == latestRevision {
 		return
 	}

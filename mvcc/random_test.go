@@ -16,9 +16,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc/counts"
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 type quietLogger struct{ t testing.TB }
@@ -299,7 +298,7 @@ func (u *storeUnderTest) open() {
 		open = openSeparatingStore
 	}
 	host := NoHost
-	host.OnMismatch = func(m mismatch.Report) { u.t.Errorf("%+v", m) }
+	host.OnMismatch = func(m Mismatch) { u.t.Errorf("%+v", m) }
 	u.db, u.s = open(u.t, u.fs, host, Options{Counts: cmp.Or(u.counts, counts.Options{RunKeys: 8}), RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30})
 }
 
@@ -432,7 +431,7 @@ func (u *storeUnderTest) applyAll(writes []overlayWrite) {
 }
 
 // testAppliedKey is the row of the newest revision applied, as a replica has one.
-var testAppliedKey = keys.MVCCMeta("test.applied")
+var testAppliedKey = durable.MVCCMeta("test.applied")
 
 func (u *storeUnderTest) stage(b *pebble.Batch, w overlayWrite) {
 	u.t.Helper()

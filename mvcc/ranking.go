@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -210,7 +210,7 @@ func detach(kv, spare *mvccpb.KeyValue) *mvccpb.KeyValue {
 		Key: overwrite(spare.Key, kv.Key), Value: overwrite(spare.Value, kv.Value),
 		CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version, Lease: kv.Lease,
 	}
-	importmark.SetSource(spare, importmark.SourceOf(kv))
+	wire.SetSource(spare, wire.SourceOf(kv))
 	return spare
 }
 

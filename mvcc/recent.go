@@ -51,7 +51,7 @@ const (
 	// blocks, whose look-up costs little beside the copy.
 	maxRecentBytes = 8 << 10
 	// recentHeadBytes is enough for all of a row but the value. The longest is that of an imported version,
-	// whose version number and source revision take up to 8 bytes each (importmark.MaxNumber).
+	// whose version number and source revision take up to 8 bytes each (wire.MaxImportNumber).
 	recentHeadBytes = 1 + (binary.MaxVarintLen64 - 1) + 8 + binary.MaxVarintLen64 + 8
 	// minLivePercent of a ring must be live for it to grow.
 	minLivePercent = 60

@@ -6,14 +6,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // This file rebuilds the revision index from the versions, in an engine that has no open Store.
 // Reindexer does so in one that has.
 
 // reindexKey is present, with the value reindexFormat, while the index is incomplete.
-var reindexKey = keys.MVCCMeta("reindex")
+var reindexKey = durable.MVCCMeta("reindex")
 
 const reindexFormat byte = 1
 
@@ -41,7 +41,9 @@ func CheckIndexComplete(r pebble.Reader) error {
 // CheckIndex reads the whole revision index, and returns the first error.
 func CheckIndex(r pebble.Reader) error { return checkIndex(r, nil) }
 
-func indexSpan() (lower, upper []byte) { return []byte{keys.EventPrefix}, []byte{keys.EventPrefix + 1} }
+func indexSpan() (lower, upper []byte) {
+	return []byte{durable.EventPrefix}, []byte{durable.EventPrefix + 1}
+}
 
 func checkIndex(r pebble.Reader, pause func() error) error {
 	if err := CheckIndexComplete(r); err != nil {
@@ -106,7 +108,7 @@ func replaceIndex(db *pebble.DB, x Exciser, pause func() error) (err error) {
 func deriveEvents(r pebble.Reader, pause func() error, set func(key, value []byte) error) error {
 	var d Deriver
 	setEvent := func(key, value []byte) error {
-		if key[0] != keys.EventPrefix {
+		if key[0] != durable.EventPrefix {
 			return nil
 		}
 		return set(key, value)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // ErrReindexing refuses to read events while the revision index is being rebuilt.
@@ -96,7 +96,7 @@ func walkSomeRows(r pebble.Reader, bounds *pebble.IterOptions, from []byte, paus
 		if read >= reindexPinBytes {
 			return bytes.Clone(it.Key()), nil
 		}
-		if it.Key()[0] == keys.VersionPrefix && IsHeadKey(it.Key()) {
+		if it.Key()[0] == durable.VersionPrefix && IsHeadKey(it.Key()) {
 			continue
 		}
 		row, err := it.ValueAndErr()

@@ -6,9 +6,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/storage/outline"
 )
 
 // Replacement is what must happen around a replacement of the versions of a span by those
@@ -27,14 +24,14 @@ type Replacement struct {
 	floor int64
 	// Floors, which may be set before Begin, has the keys whose versions are complete only from a
 	// later revision on.
-	Floors *gc.Thresholds
+	Floors *Thresholds
 	// Rest is called between the steps of Finish. At first it does nothing.
 	Rest func()
 	// Outline, if it is complete, has all new versions, and Finish does not read them.
-	Outline *outline.Outline
+	Outline *Outline
 	// Changed, if it is complete, has the head keys of the only user keys whose versions have changed.
 	// Finish leaves the derived rows of the others as they are.
-	Changed *outline.Outline
+	Changed *Outline
 }
 
 // IndexWriter adds rows to the engine in bulk.
@@ -58,11 +55,11 @@ func (s *Store) Replace(start, end []byte, floor int64) *Replacement {
 // become durable with b.
 func (r *Replacement) Begin(b *pebble.Batch) error {
 	s := r.s
-	floors := gc.Uniform(r.floor)
+	floors := UniformThresholds(r.floor)
 	if r.Floors != nil {
-		floors = gc.Max(floors, *r.Floors)
+		floors = MaxThresholds(floors, *r.Floors)
 	}
-	if err := s.reader.raiseThresholds(gc.Min(floors, gc.Within(r.start, r.end, gc.Unbounded, 0)), 0, pebble.NoSync); err != nil {
+	if err := s.reader.raiseThresholds(MinThresholds(floors, ThresholdsWithin(r.start, r.end, UnboundedThreshold, 0)), 0, pebble.NoSync); err != nil {
 		return err
 	}
 	s.compaction.again(r.start, r.end)

@@ -6,8 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/stages"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Request is one of etcd's KV requests; exactly one of the pointers is set. The request
@@ -19,9 +19,9 @@ type Request struct {
 	Txn         *pb.TxnRequest
 	Range       *pb.RangeRequest
 	// Import is nil unless Txn is that of an import (R18). Only root may send one.
-	Import *importmark.Import
+	Import *wire.Import
 	// Revisions says what the mod revisions in the request mean.
-	Revisions importmark.Revisions
+	Revisions wire.Revisions
 	// Permit is under which state of authentication the request was allowed (R9), for
 	// who orders it; this package does not look at it.
 	Permit uint64
@@ -29,7 +29,7 @@ type Request struct {
 	// drops the request unless it has evaluated it. This package does not look at it either.
 	Abandoned *atomic.Bool
 	// Stages, if not nil, records where the request's time goes. This package only carries it.
-	Stages *stages.Record
+	Stages *background.Stopwatch
 	// Stopwatch, if not nil, has run since the request's timeout began. This package only carries it.
 	Stopwatch interface{ Milliseconds() int64 }
 

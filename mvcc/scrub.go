@@ -6,7 +6,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
@@ -137,7 +136,7 @@ func scrubEvents(r *repairs, lower, upper []byte, resolved func(key []byte) int6
 		}
 		// A replica that has left and returned finds its old event rows before it writes their tombstones.
 		if start, end := interval(e.key, nil); e.rev > s.Floor(start, end) && c.pending.from(start, end, 0) > e.rev {
-			r.delete(mismatch.Events, e.key, "an event has no version", appendEventKey(nil, e.rev, e.sub, e.key))
+			r.delete(MismatchEvents, e.key, "an event has no version", appendEventKey(nil, e.rev, e.sub, e.key))
 		}
 	}
 	if err := r.commit(); errors.Is(err, ErrScrubLater) {
@@ -171,7 +170,7 @@ type repairs struct {
 	replacements int64  // of the store, before anything was read
 	indexEpoch   uint64 // likewise
 	batch        *pebble.Batch
-	staged       []mismatch.Report
+	staged       []Mismatch
 	err          error // of staging
 	found        int
 	work         int // bytes since the last pause
@@ -183,17 +182,17 @@ func (sc Scrubber) newRepairs(pause func() error) *repairs {
 
 func (r *repairs) close() { _ = r.batch.Close() } // committed or given up
 
-func (r *repairs) note(kind mismatch.Kind, key []byte, detail string) {
+func (r *repairs) note(kind MismatchKind, key []byte, detail string) {
 	start, end := interval(key, nil)
-	r.staged = append(r.staged, mismatch.Report{Kind: kind, Start: start, End: end, Detail: detail})
+	r.staged = append(r.staged, Mismatch{Kind: kind, Start: start, End: end, Detail: detail})
 }
 
-func (r *repairs) set(kind mismatch.Kind, key []byte, detail string, rowKey, row []byte) {
+func (r *repairs) set(kind MismatchKind, key []byte, detail string, rowKey, row []byte) {
 	r.note(kind, key, detail)
 	r.err = errors.Join(r.err, r.batch.Set(rowKey, row, nil))
 }
 
-func (r *repairs) delete(kind mismatch.Kind, key []byte, detail string, rowKey []byte) {
+func (r *repairs) delete(kind MismatchKind, key []byte, detail string, rowKey []byte) {
 	r.note(kind, key, detail)
 	r.err = errors.Join(r.err, r.batch.Delete(rowKey, nil))
 }

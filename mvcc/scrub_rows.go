@@ -6,9 +6,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 )
 
 // rowScrub compares versions with their event, lease and head rows and with the recent versions.
@@ -22,7 +19,7 @@ type rowScrub struct {
 	finder    rowFinder
 	lastEvent Place
 	// thresholds are the revisions below which compaction may have removed event rows.
-	thresholds gc.Thresholds
+	thresholds Thresholds
 	complete   int64
 	// firstEvent is the key of the oldest event row.
 	firstEvent []byte
@@ -93,7 +90,7 @@ func (r *rowScrub) visit() (err error) {
 	r.work += len(k) + len(row) + scrubRowBytes
 	if IsHeadKey(k) {
 		if _, _, err := decodeHeadValue(row); err != nil {
-			r.delete(mismatch.Heads, r.key, "a head row is malformed", k)
+			r.delete(MismatchHeads, r.key, "a head row is malformed", k)
 		} else {
 			r.head = append(r.head, row...)
 		}
@@ -127,7 +124,7 @@ func (r *rowScrub) checkHead(v version, at Place) {
 		return
 	}
 	if r.scratch = appendHeadValue(r.scratch[:0], v, at); !bytes.Equal(r.scratch, r.head) {
-		r.set(mismatch.Heads, r.key, "a head row differs from its version", appendHeadKey(nil, r.key), r.scratch)
+		r.set(MismatchHeads, r.key, "a head row differs from its version", appendHeadKey(nil, r.key), r.scratch)
 	}
 	r.head = r.head[:0]
 }
@@ -140,7 +137,7 @@ func (r *rowScrub) checkRecent(row []byte, at Place) {
 		return
 	}
 	if r.s.recent.contradicts(r.key, at, row) {
-		r.note(mismatch.Recent, r.key, "a cached version differs from its row")
+		r.note(MismatchRecent, r.key, "a cached version differs from its row")
 	}
 }
 
@@ -171,7 +168,7 @@ func (r *rowScrub) checkLease(v version, at Place) error {
 	r.scratch = appendLeaseKey(r.scratch[:0], v.lease, r.key)
 	_, found, err := r.lookUp(r.scratch, false)
 	if !found && err == nil {
-		r.set(mismatch.Leases, r.key, "a key is missing from the index of its lease", r.scratch, leaseRow)
+		r.set(MismatchLeases, r.key, "a key is missing from the index of its lease", r.scratch, leaseRow)
 	}
 	return err
 }
@@ -205,7 +202,7 @@ func (r *rowScrub) checkEvent(prior Place) error {
 	default:
 		return nil
 	}
-	r.set(mismatch.Events, r.key, detail, r.scratch, appendEventValue(nil, at.Revision, eventValue{kind: r.aboveKind}))
+	r.set(MismatchEvents, r.key, detail, r.scratch, appendEventValue(nil, at.Revision, eventValue{kind: r.aboveKind}))
 	return nil
 }
 

@@ -11,9 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc/counts"
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // scrubSpan scrubs a span, and returns the number of differences.
@@ -47,14 +46,14 @@ type derivedStore struct {
 	*history
 	host       Host
 	opts       Options
-	mismatches []mismatch.Report
+	mismatches []Mismatch
 }
 
 func derivedKey(i int) []byte { return fmt.Appendf(nil, "k%03d", i) }
 
 func newDerivedStore(t *testing.T) *derivedStore {
 	d := &derivedStore{host: NoHost}
-	d.host.OnMismatch = func(m mismatch.Report) { d.mismatches = append(d.mismatches, m) }
+	d.host.OnMismatch = func(m Mismatch) { d.mismatches = append(d.mismatches, m) }
 	d.opts = Options{
 		Counts: counts.Options{RunKeys: 16}, RecentBytes: 4 << 20,
 		// Its tests plant damage, and expect the mismatches.
@@ -76,7 +75,7 @@ func (d *derivedStore) must(errs ...error) {
 	}
 }
 
-func (d *derivedStore) damage(kind mismatch.Kind, key, variant int) {
+func (d *derivedStore) damage(kind MismatchKind, key, variant int) {
 	d.t.Helper()
 	if ok, err := d.s.DamageForTesting(kind, derivedKey(key), variant); !ok || err != nil {
 		d.t.Fatalf("%s of key %d is not damaged: %v", kind, key, err)
@@ -107,9 +106,9 @@ func (d *derivedStore) answers() string {
 	return fmt.Sprint(out.String(), leased)
 }
 
-func (d *derivedStore) wantMismatch(kind mismatch.Kind) {
+func (d *derivedStore) wantMismatch(kind MismatchKind) {
 	d.t.Helper()
-	if len(d.mismatches) == 0 || slices.ContainsFunc(d.mismatches, func(m mismatch.Report) bool { return m.Kind != kind }) {
+	if len(d.mismatches) == 0 || slices.ContainsFunc(d.mismatches, func(m Mismatch) bool { return m.Kind != kind }) {
 		d.t.Fatalf("mismatches %+v, want only those of %s", d.mismatches, kind)
 	}
 }
@@ -125,7 +124,7 @@ func (d *derivedStore) compactAll() (garbage int64) {
 }
 
 func TestScrubRepairsEachKindOfDerivedState(t *testing.T) {
-	for kind, variants := range map[mismatch.Kind]int{mismatch.Counts: 5, mismatch.Events: 4, mismatch.Leases: 1, mismatch.Heads: 2, mismatch.Recent: 1} {
+	for kind, variants := range map[MismatchKind]int{MismatchCounts: 5, MismatchEvents: 4, MismatchLeases: 1, MismatchHeads: 2, MismatchRecent: 1} {
 		for variant := range variants {
 			t.Run(fmt.Sprint(kind, "/", variant), func(t *testing.T) {
 				d := newDerivedStore(t)
@@ -148,7 +147,7 @@ func TestScrubRepairsEachKindOfDerivedState(t *testing.T) {
 
 func TestScrubLeadsCompactionToGarbageThatItMissed(t *testing.T) {
 	d := newDerivedStore(t)
-	d.damage(mismatch.Events, 40, 0)
+	d.damage(MismatchEvents, 40, 0)
 	if n := d.compactAll(); n != 1 {
 		t.Fatalf("the missing event left %d versions, want 1", n)
 	}
@@ -170,7 +169,7 @@ func TestWrongStoredCountsAreRebuilt(t *testing.T) {
 			d := newDerivedStore(t)
 			before := d.answers()
 			last := func(name string) (key []byte) {
-				d.must(walkRows(d.s.db, keys.MVCCMeta(name), keys.MVCCMeta(name+"\xff"), nil, func(k, _ []byte) error {
+				d.must(walkRows(d.s.db, durable.MVCCMeta(name), durable.MVCCMeta(name+"\xff"), nil, func(k, _ []byte) error {
 					key = append(key[:0], k...)
 					return nil
 				}))
@@ -179,7 +178,7 @@ func TestWrongStoredCountsAreRebuilt(t *testing.T) {
 			d.must(d.s.Close(), damage(d.s.db, last("runs.s"), last("runs.c")))
 			d.reopen()
 			scrubAll(t, d.s, d.rev)
-			d.wantMismatch(mismatch.Counts)
+			d.wantMismatch(MismatchCounts)
 			d.mismatches = nil
 			d.reopen()
 			want(t, "answers", d.answers(), before)
@@ -194,12 +193,12 @@ func TestWrongStoredCountsAreRebuilt(t *testing.T) {
 func TestContradictedCountsAreDistrusted(t *testing.T) {
 	for name, contradict := range map[string]func(*derivedStore) (live int64){
 		"delete": func(d *derivedStore) int64 {
-			d.damage(mismatch.Counts, 40, 2)
+			d.damage(MismatchCounts, 40, 2)
 			d.delete("k040", "")
 			return derivedKeys - 1
 		},
 		"split": func(d *derivedStore) int64 {
-			d.damage(mismatch.Counts, 40, 0)
+			d.damage(MismatchCounts, 40, 0)
 			d.must(d.s.counts.commitNotes(func(b *pebble.Batch) error { return d.s.EnsureBoundary(b, derivedKey(40)) }))
 			return derivedKeys
 		},
@@ -211,7 +210,7 @@ func TestContradictedCountsAreDistrusted(t *testing.T) {
 			t.Run(name+"/"+cure, func(t *testing.T) {
 				d := newDerivedStore(t)
 				live := contradict(d)
-				d.wantMismatch(mismatch.Counts)
+				d.wantMismatch(MismatchCounts)
 				if n, spans := liveKeys(t, d.s, nil, nil), d.s.Scrubber.Distrusted(); n != live || len(spans) == 0 {
 					t.Errorf("counted %d of %d keys, with distrusted spans %v", n, live, spans)
 				}
@@ -226,7 +225,7 @@ func TestContradictedCountsAreDistrusted(t *testing.T) {
 
 func TestRebuildKeepsUncommittedChanges(t *testing.T) {
 	d := newDerivedStore(t)
-	d.damage(mismatch.Counts, 40, 2)
+	d.damage(MismatchCounts, 40, 2)
 	d.delete("k040", "")
 	b := d.s.db.NewBatch()
 	d.must(d.s.Apply(b, d.rev+1, []Effect{{Key: derivedKey(41), Tombstone: true}, {Key: derivedKey(42), Sub: 1, Tombstone: true}}))
@@ -261,7 +260,7 @@ func TestScrubInPartsLeavesNoCountsFromAWrongHeadRow(t *testing.T) {
 func TestScrubRepairsAnEventThatCompactionIsAboutToUse(t *testing.T) {
 	d := newDerivedStore(t)
 	d.put("k100", "v")
-	d.damage(mismatch.Events, 100, 1)
+	d.damage(MismatchEvents, 100, 1)
 	d.put("z", "v")
 	d.must(d.s.SetForgotten(d.rev))
 	scrubAll(t, d.s, d.rev)

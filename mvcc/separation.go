@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // LargeRowBytes is the size from which an engine with value separation keeps a row in a blob file.
@@ -16,10 +16,10 @@ const LargeRowBytes = 1 << 10
 // from attributing their values to other rows.
 func SeparationSpans(start []byte) (policy pebble.SpanPolicy, end []byte, err error) {
 	switch {
-	case len(start) == 0 || start[0] < keys.VersionPrefix:
-		return pebble.SpanPolicy{}, []byte{keys.VersionPrefix}, nil
-	case start[0] == keys.VersionPrefix:
-		return pebble.SpanPolicy{}, []byte{keys.VersionPrefix + 1}, nil
+	case len(start) == 0 || start[0] < durable.VersionPrefix:
+		return pebble.SpanPolicy{}, []byte{durable.VersionPrefix}, nil
+	case start[0] == durable.VersionPrefix:
+		return pebble.SpanPolicy{}, []byte{durable.VersionPrefix + 1}, nil
 	}
 	return pebble.SpanPolicy{ValueStoragePolicy: pebble.ValueStorageLowReadLatency}, nil, nil
 }
@@ -28,7 +28,7 @@ func SeparationSpans(start []byte) (policy pebble.SpanPolicy, end []byte, err er
 // of the user key that k belongs to. It returns nil if k belongs to no user key.
 func UnusedNeighbours(k []byte) [][]byte {
 	n := splitKey(k)
-	if n < 3 || k[0] != keys.VersionPrefix || k[n-2] != escapeByte || k[n-1] != terminatorByte {
+	if n < 3 || k[0] != durable.VersionPrefix || k[n-2] != escapeByte || k[n-1] != terminatorByte {
 		return nil
 	}
 	prefix := k[:n:n]

@@ -14,7 +14,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
@@ -101,7 +100,7 @@ func checkLists(v View, rng *rand.Rand, state map[string]*mvccpb.KeyValue, exact
 func (u *storeUnderTest) parts(rev int64) (listed, skipped int) {
 	index := u.s.counts.index
 	for start := []byte{}; start != nil; {
-		part, ok := index.NextPart(start, nil, counts.Reading{Thresholds: gc.Thresholds{}, Revision: rev, Resets: index.Resets()})
+		part, ok := index.NextPart(start, nil, counts.Reading{Thresholds: Thresholds{}, Revision: rev, Resets: index.Resets()})
 		if !ok || !bytes.Equal(part.Start, start) {
 			skipped++
 		}
@@ -323,7 +322,7 @@ func TestListedKeysOfAPendingDeletionAreDead(t *testing.T) {
 	h.scanned(h.view(h.rev))
 	index := h.s.counts.index
 	part := func() counts.Part {
-		p, _ := index.NextPart([]byte("k00040"), nil, counts.Reading{Thresholds: gc.Thresholds{}, Revision: h.rev, Resets: index.Resets()})
+		p, _ := index.NextPart([]byte("k00040"), nil, counts.Reading{Thresholds: Thresholds{}, Revision: h.rev, Resets: index.Resets()})
 		return p
 	}
 	before := part()
@@ -333,7 +332,7 @@ func TestListedKeysOfAPendingDeletionAreDead(t *testing.T) {
 		t.Error("the deletion did not drop the list")
 	}
 	// A list may include dead keys, so the old one is still valid.
-	index.Remember(before, counts.Reading{Thresholds: gc.Thresholds{}, Revision: h.rev, Resets: index.Resets()})
+	index.Remember(before, counts.Reading{Thresholds: Thresholds{}, Revision: h.rev, Resets: index.Resets()})
 	if n := len(part().Keys); n != keys-40 {
 		t.Fatalf("%d keys are listed", n)
 	}

@@ -8,8 +8,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 )
 
 // versionKeys returns the engine keys of all versions as a range snapshot would send them.
@@ -65,7 +63,7 @@ func TestSpanDeletionWithAWrongCountDeletesWhatItFinds(t *testing.T) {
 					t.Fatal("a snapshot and the store disagree on the tombstones")
 				}
 			}
-			if d.wantMismatch(mismatch.Deletion); len(d.mismatches) != 2 || !d.mismatches[0].Inherited {
+			if d.wantMismatch(MismatchDeletion); len(d.mismatches) != 2 || !d.mismatches[0].Inherited {
 				t.Errorf("mismatches %+v, want two inherited ones", d.mismatches)
 			}
 			d.wantDeleted(derivedKeys, 0)
@@ -135,7 +133,7 @@ func TestAPutIntoAnUndercountedSpanLeavesSubsUnique(t *testing.T) {
 func TestWritesReadRunsThatAreCountedAsEmpty(t *testing.T) {
 	d := newDerivedStore(t)
 	d.delete("k000", "k032") // enough dead keys to make a list consult the counts
-	d.damage(mismatch.Counts, 40, 2)
+	d.damage(MismatchCounts, 40, 2)
 	absent := &pb.Compare{Key: derivedKey(0), RangeEnd: derivedKey(48), Target: pb.Compare_VERSION}
 	if d.txn(&pb.TxnRequest{Compare: []*pb.Compare{absent}}).Succeeded {
 		t.Error("a compare missed the keys")

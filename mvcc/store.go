@@ -8,12 +8,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc/counts"
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // storeFormat is the version of everything this package keeps in the engine as
@@ -25,7 +22,7 @@ const (
 	storeFormatFirst byte = 1 // from 2 on, events may name the prior; from 3 on, deletions of spans may be pending
 )
 
-var storeFormatKey = keys.MVCCMeta("format")
+var storeFormatKey = durable.MVCCMeta("format")
 
 // Options of a Store. The zero value means the defaults.
 type Options struct {
@@ -55,14 +52,14 @@ type Host struct {
 	FiltersExceedCache func() bool
 	// OnMismatch is told of derived state that differs from the versions. It is called from any
 	// goroutine, also during Open, and must not call the store.
-	OnMismatch func(mismatch.Report)
+	OnMismatch func(Mismatch)
 }
 
 // NoHost is the Host of a store that no node serves, as during a restore.
 var NoHost = Host{
 	IndexComplete:      func() int64 { return 0 },
 	FiltersExceedCache: func() bool { return false },
-	OnMismatch:         func(mismatch.Report) {},
+	OnMismatch:         func(Mismatch) {},
 }
 
 // DefaultCompactionWindow takes about 3 MiB with the keys of Kubernetes, and 10 ms
@@ -77,7 +74,7 @@ type Store struct {
 	// CompactionHashes are the hashes taken before the last compactions.
 	CompactionHashes CompactionHashes
 	// GC removes the garbage of compactions, span by span.
-	GC gc.Store
+	GC GCStore
 	// Scrubber checks and repairs the derived state.
 	Scrubber Scrubber
 	// Sizes reads the size and the lifetime of each version.
@@ -93,7 +90,7 @@ type Store struct {
 	leases     leaseCache
 	// replacements counts those that began.
 	replacements atomic.Int64
-	onMismatch   func(mismatch.Report)
+	onMismatch   func(Mismatch)
 	// damaged is set by DamageForTesting.
 	damaged atomic.Bool
 	// plainDebt is how many rows the checks of invariants have read beyond their allowance.
@@ -120,7 +117,7 @@ func Open(db *pebble.DB, host Host, opts Options) (*Store, error) {
 	s.compaction.reader, s.compaction.counts, s.GC = &s.reader, &s.counts, &s.compaction
 	s.leases.s = s
 	s.compaction.indexComplete = host.IndexComplete
-	s.compaction.done.Store(&gc.Thresholds{})
+	s.compaction.done.Store(&Thresholds{})
 	s.compaction.windowEvents = cmp.Or(max(opts.CompactionWindow, 0), DefaultCompactionWindow)
 	format, err := s.readFormat()
 	if err != nil {

@@ -10,9 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 func TestStoreOfANewerFormatIsNotOpened(t *testing.T) {
@@ -45,7 +43,7 @@ func TestStoreOfTheFormatBefore(t *testing.T) {
 func TestStoreThatCannotBeOpenedKeepsItsFormat(t *testing.T) {
 	s := newStore(t)
 	b := s.db.NewBatch()
-	for key, row := range map[string][]byte{string(storeFormatKey): {storeFormatBefore}, string(keys.MVCCMeta("forgotten")): {1}} {
+	for key, row := range map[string][]byte{string(storeFormatKey): {storeFormatBefore}, string(durable.MVCCMeta("forgotten")): {1}} {
 		if err := b.Set([]byte(key), row, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -133,9 +131,9 @@ func TestDerivedRowsAreTheOnesApplyWrites(t *testing.T) {
 			t.Fatal(err)
 		}
 		switch it.Key()[0] {
-		case keys.LeasePrefix:
+		case durable.LeasePrefix:
 			applied[string(it.Key())] = string(it.Value())
-		case keys.EventPrefix:
+		case durable.EventPrefix:
 			rev, _, _, err := splitEventKey(it.Key())
 			if err != nil {
 				t.Fatal(err)
@@ -147,7 +145,7 @@ func TestDerivedRowsAreTheOnesApplyWrites(t *testing.T) {
 			event.prior = Place{} // a compaction looks for it
 			applied[string(it.Key())] = string(appendEventValue(nil, rev, event))
 		}
-		if isVersion != (it.Key()[0] == keys.VersionPrefix) {
+		if isVersion != (it.Key()[0] == durable.VersionPrefix) {
 			t.Errorf("row %x is a version: %t", it.Key(), isVersion)
 		}
 	}
@@ -162,7 +160,7 @@ func TestW9EventsBelowTheForgottenRevisionAreRefused(t *testing.T) {
 	for range 5 {
 		h.put("a", "v")
 	}
-	h.s.reader.gaps.set(gc.Uniform(4))
+	h.s.reader.gaps.set(UniformThresholds(4))
 	count := func(after int64) (n int, err error) {
 		err = h.s.Events(nil, nil, after, h.rev, true, func(ev Event) (bool, error) {
 			n++

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // IndexSweep is a position in a pass over the revision index and the lease index. The zero value
@@ -18,10 +18,10 @@ type IndexSweep struct{ next []byte }
 // guarantees that stale keys have no versions and get none during the call.
 func (s *Store) SweepIndexes(at *IndexSweep, maxRows int, stale func(key []byte) bool) (done bool, err error) {
 	if at.next == nil {
-		at.next = []byte{keys.EventPrefix}
+		at.next = []byte{durable.EventPrefix}
 	}
 	prefix, header := at.next[0], eventKeyHeaderLen
-	if prefix == keys.LeasePrefix {
+	if prefix == durable.LeasePrefix {
 		header = leaseKeyHeaderLen
 	}
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: at.next, UpperBound: []byte{prefix + 1}})
@@ -49,8 +49,8 @@ func (s *Store) SweepIndexes(at *IndexSweep, maxRows int, stale func(key []byte)
 	switch {
 	case ok:
 		at.next = bytes.Clone(it.Key())
-	case prefix == keys.EventPrefix:
-		at.next = []byte{keys.LeasePrefix}
+	case prefix == durable.EventPrefix:
+		at.next = []byte{durable.LeasePrefix}
 	default:
 		at.next = nil
 	}

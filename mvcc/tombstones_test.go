@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
@@ -158,7 +157,7 @@ func TestCompactionOfASpanRemovesIndexRowsInStretches(t *testing.T) {
 		}
 		h.each(i, i+100, Effect{Version: 1})
 	}
-	h.must(h.s.EnsureBoundary(nil, []byte("k")), h.s.GC.BeginPass(gc.Within([]byte("k"), []byte("l"), h.rev+1, 0)))
+	h.must(h.s.EnsureBoundary(nil, []byte("k")), h.s.GC.BeginPass(ThresholdsWithin([]byte("k"), []byte("l"), h.rev+1, 0)))
 	for late := true; ; {
 		pass, err := h.s.GC.StepPass(smallStep)
 		h.must(err)

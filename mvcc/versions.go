@@ -8,8 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Version is one stored version of a key, as backups see it. A tombstone has only a key and a place.
@@ -19,7 +18,7 @@ type Version struct {
 	Key, Value                    []byte
 	CreateRevision, Number, Lease int64
 	// Origin is set in the puts of an import (R18). Every copy must keep it.
-	Origin importmark.Origin
+	Origin wire.Origin
 	// SourceRevision is that of Effect. Every copy must keep it too.
 	SourceRevision int64
 }
@@ -96,13 +95,13 @@ type PinnedVersions interface {
 
 // PinVersions is PinAbove for one compacted revision.
 func (s *Store) PinVersions(spans []Access, rev, compacted int64) (PinnedVersions, error) {
-	return s.PinAbove(spans, rev, gc.Uniform(compacted))
+	return s.PinAbove(spans, rev, UniformThresholds(compacted))
 }
 
 // PinAbove pins the versions of spans that Retention keeps, with each key compacted at its floor.
 // Everything up to rev must be applied. It returns ErrPending while a deletion in spans at or below
 // rev is not materialised, and ErrCompacted if a key's GC threshold is above its floor.
-func (s *Store) PinAbove(spans []Access, rev int64, floors gc.Thresholds) (PinnedVersions, error) {
+func (s *Store) PinAbove(spans []Access, rev int64, floors Thresholds) (PinnedVersions, error) {
 	lower, upper := VersionSpan(nil, nil)
 	c, err := s.reader.openCursor(lower, upper, false)
 	if err != nil {

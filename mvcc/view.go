@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // latestRevision is the revision of a view of the newest state.
@@ -124,5 +124,5 @@ func HeadOf(kv *mvccpb.KeyValue) Head {
 	if kv == nil {
 		return Head{}
 	}
-	return Head{createRevision: kv.CreateRevision, modRevision: kv.ModRevision, version: kv.Version, lease: kv.Lease, sourceRevision: importmark.SourceOf(kv)}
+	return Head{createRevision: kv.CreateRevision, modRevision: kv.ModRevision, version: kv.Version, lease: kv.Lease, sourceRevision: wire.SourceOf(kv)}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/placement/meta"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // A member compares its state with its rows before one of verifiedEntries entries, while the state has
@@ -41,7 +41,7 @@ func (s *Service) verifyStored(b *pebble.Batch, index uint64) {
 
 // changesState reports whether a batch has rows of the meta state, which the engine lacks so far.
 func changesState(b *pebble.Batch) bool {
-	prefix := keys.Group(keys.MetaGroupID, keys.KindState)
+	prefix := durable.GroupKey(durable.MetaGroupID, durable.KindState)
 	for rows := b.Reader(); ; {
 		_, key, _, ok, err := rows.Next()
 		if !ok {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -15,7 +15,7 @@ func TestComparisonOfStatesNamesTheFirstDifference(t *testing.T) {
 	}
 	for want, change := range map[string]func(*meta.State){
 		"header":        func(s *meta.State) { s.Bound++ },
-		"dates":         func(s *meta.State) { s.Times = revtime.Marks{{Revision: 2, UnixMs: 1}} },
+		"dates":         func(s *meta.State) { s.Times = clock.Marks{{Revision: 2, UnixMs: 1}} },
 		"moving tenant": func(s *meta.State) { s.Moves[7] = &placementpb.FollowState{} },
 	} {
 		inMemory := meta.New()

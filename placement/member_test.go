@@ -9,13 +9,13 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
@@ -73,7 +73,7 @@ func newMetaGroup(t *testing.T, voters int) *metaGroup {
 	for _, id := range ids {
 		nd := &metaNode{net: n, id: id, db: memDB(t)}
 		b := nd.db.NewBatch()
-		n.must(raftlog.Bootstrap(nd.db, b, keys.MetaGroupID, ids, nil))
+		n.must(raftlog.Bootstrap(nd.db, b, durable.MetaGroupID, ids, nil))
 		n.must(b.Commit(pebble.NoSync))
 		n.must(b.Close())
 		var err error
@@ -83,9 +83,9 @@ func newMetaGroup(t *testing.T, voters int) *metaGroup {
 			Wake: func() {}, // run drives everybody
 		})
 		n.must(err)
-		log, err := raftlog.Load(nd.db, keys.MetaGroupID)
+		log, err := raftlog.Load(nd.db, durable.MetaGroupID)
 		n.must(err)
-		nd.group, err = raftgroup.New(raftgroup.Config{ID: keys.MetaGroupID, ReplicaID: id, Log: log, Machine: nd.svc,
+		nd.group, err = raftgroup.New(raftgroup.Config{ID: durable.MetaGroupID, ReplicaID: id, Log: log, Machine: nd.svc,
 			Logger: zap.NewNop(), Budget: raftlog.Unbounded(), LogLimit: func() uint64 { return 0 }, SlackTicks: func() int { return 0 },
 			KeepEntries: 1, KeepBytes: 1, MaxLogBytes: 1})
 		n.must(err)
@@ -192,13 +192,13 @@ func (nd *metaNode) flush() {
 // sendSnapshot sends the rows of the group in the message: range/snapshot streams them.
 func (nd *metaNode) sendSnapshot(m *raftpb.Message) {
 	t := nd.net
-	md, err := raftlog.ReadMetadata(nd.db, keys.MetaGroupID)
+	md, err := raftlog.ReadMetadata(nd.db, durable.MetaGroupID)
 	t.must(err)
 	m = proto.CloneOf(m)
 	m.Snapshot.Metadata = md
 	b := nd.db.NewBatch()
-	for _, kind := range []byte{keys.KindApplied, keys.KindConfState, keys.KindState} {
-		it, err := nd.db.NewIter(&pebble.IterOptions{LowerBound: keys.Group(keys.MetaGroupID, kind), UpperBound: keys.Group(keys.MetaGroupID, kind+1)})
+	for _, kind := range []byte{durable.KindApplied, durable.KindConfState, durable.KindState} {
+		it, err := nd.db.NewIter(&pebble.IterOptions{LowerBound: durable.GroupKey(durable.MetaGroupID, kind), UpperBound: durable.GroupKey(durable.MetaGroupID, kind+1)})
 		t.must(err)
 		for ok := it.First(); ok; ok = it.Next() {
 			t.must(b.Set(it.Key(), it.Value(), nil))
@@ -214,7 +214,7 @@ func (nd *metaNode) sendSnapshot(m *raftpb.Message) {
 func (nd *metaNode) install(i *raftgroup.Install) {
 	t := nd.net
 	b, rows := nd.db.NewBatch(), nd.db.NewBatch()
-	t.must(b.DeleteRange(keys.Group(keys.MetaGroupID, 0), keys.Group(keys.MetaGroupID+1, 0), nil))
+	t.must(b.DeleteRange(durable.GroupKey(durable.MetaGroupID, 0), durable.GroupKey(durable.MetaGroupID+1, 0), nil))
 	t.must(rows.SetRepr(i.Snapshot.GetData()))
 	t.must(b.Apply(rows, nil))
 	for _, r := range i.Rows {

@@ -16,8 +16,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -41,7 +41,7 @@ type Config struct {
 	// simulation, where computing takes no time, it stands for the task's duration.
 	TaskDelay func() time.Duration
 	// Clock answers the servers that ask for the time. It is called under the service's lock.
-	Clock  *clusterclock.Clock
+	Clock  *clock.Clock
 	Logger *zap.Logger
 }
 

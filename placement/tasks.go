@@ -1,7 +1,7 @@
 package placement
 
 import (
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/control"
 )
 

@@ -10,11 +10,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // gate passes the calls of gRPC handlers through admission.
@@ -45,18 +44,18 @@ func clientOf(ctx context.Context, user string) admission.Client {
 }
 
 // client returns whose share of the server's budgets a call uses. A stream keeps its client when its token expires.
-func (g *Guard) client(ctx context.Context) fairshare.Client {
-	if client, ok := ctx.Value(streamTokenKey{}).(fairshare.Client); ok {
+func (g *Guard) client(ctx context.Context) admission.Holder {
+	if client, ok := ctx.Value(streamTokenKey{}).(admission.Holder); ok {
 		return client
 	}
 	c, _ := g.who(ctx) // the handler reports a bad token
 	return c.client(ctx)
 }
 
-func (c *caller) client(ctx context.Context) fairshare.Client {
+func (c *caller) client(ctx context.Context) admission.Holder {
 	client := clientOf(ctx, c.principal())
 	method, _ := grpc.Method(ctx)
-	return fairshare.Client{
+	return admission.Holder{
 		Principal: client.Principal, Connection: client.Connection, Events: method == pb.Watch_Watch_FullMethodName,
 		Tenant: c.space.ID() != 0, AmongTenants: c.view.Tenants() != nil,
 	}
@@ -82,7 +81,7 @@ func (g gate) origin(ctx context.Context) admission.Origin {
 }
 
 // identify names the client of a call for the router.
-func (g gate) identify(ctx context.Context) fairshare.Client {
+func (g gate) identify(ctx context.Context) admission.Holder {
 	client := g.Guard.client(ctx)
 	client.Host = g.origin(ctx) == admission.InProcess
 	return client
@@ -106,7 +105,7 @@ func (g gate) enter(ctx context.Context, r admission.Request) (*admission.Ticket
 	}
 	began := time.Now()
 	err = t.Wait(ctx)
-	stages.From(ctx).Add(stages.Queue, time.Since(began))
+	background.StopwatchFrom(ctx).Add(background.StageQueue, time.Since(began))
 	switch {
 	case err == nil:
 		return t, nil

@@ -22,14 +22,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // backend is what a server stands on in these tests: ranges and sequencer in
@@ -97,7 +95,7 @@ func (b *backend) newRouter(cfg router.Config) *router.Router {
 	cfg.Go = func(f func()) { go f() }
 	cfg.Fenced = func() bool { return false }
 	cfg.NewHashSorter = func() mvcc.Sorter { return nil }
-	cfg.Floors = func() gc.Thresholds { return gc.Thresholds{} }
+	cfg.Floors = func() mvcc.Thresholds { return mvcc.Thresholds{} }
 	cfg.QueryWindow = func() time.Duration { return 0 }
 	cfg.Slack = func() time.Duration { return 0 }
 	cfg.DepositBytes = math.MaxInt
@@ -113,7 +111,7 @@ type alone struct{ router.Peers }
 func (alone) CommonLeader([]uint64) (node uint64, here bool) { return 1, true }
 func (alone) Reader(uint64) (node uint64)                    { return 0 }
 
-func (alone) DelegateRevoke(_ uint64, _ int64, _ *stages.Record, done func(rangepb.WriteAnswer)) func() {
+func (alone) DelegateRevoke(_ uint64, _ int64, _ *background.Stopwatch, done func(rangepb.WriteAnswer)) func() {
 	done(rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped}})
 	return func() {}
 }

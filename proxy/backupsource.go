@@ -4,10 +4,7 @@ import (
 	"context"
 	"math"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -23,9 +20,9 @@ type BackupSource struct {
 	// Auth returns a state of authentication that has every change acknowledged before the call.
 	Auth func(context.Context) (*placementpb.AuthSnapshot, error)
 	// Floors returns the tenants, and their floors in a copy at a point that the sequencer has just given.
-	Floors func(router.Point) (*placementpb.TenantSet, floors.Set)
+	Floors func(router.Point) (*placementpb.TenantSet, tenancy.Floors)
 	// Holds keeps history for copiers.
-	Holds *hold.Copy
+	Holds *tenancy.HoldCopy
 }
 
 // backups implements admin.Backups.
@@ -36,10 +33,10 @@ type backups struct {
 }
 
 // Pin leaves out each tenant's history below its floor.
-func (b backups) Pin(ctx context.Context) (router.Point, retained.Floors, mvcc.PinnedVersions, error) {
+func (b backups) Pin(ctx context.Context) (router.Point, tenancy.RetainedFloors, mvcc.PinnedVersions, error) {
 	source := b.Backups
-	var used retained.Floors
-	at, pinned, err := source.Keyspace.PinAbove(ctx, source.LocalPin, func(p router.Point) gc.Thresholds {
+	var used tenancy.RetainedFloors
+	at, pinned, err := source.Keyspace.PinAbove(ctx, source.LocalPin, func(p router.Point) mvcc.Thresholds {
 		tenants, exact := source.Floors(p)
 		used = exact.ByID(tenants, p.Compacted)
 		return exact.ByKey(tenants)
@@ -47,7 +44,7 @@ func (b backups) Pin(ctx context.Context) (router.Point, retained.Floors, mvcc.P
 	return at, used, pinned, err
 }
 
-func (b backups) Changes(ctx context.Context, after int64, begin func(router.Point, retained.Floors) error, visit func(*mvcc.Event) error) error {
+func (b backups) Changes(ctx context.Context, after int64, begin func(router.Point, tenancy.RetainedFloors) error, visit func(*mvcc.Event) error) error {
 	keyspace := b.Backups.Keyspace
 	at, pieces, err := keyspace.resolve(ctx, rangepb.Span{})
 	switch {

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // countingCodec is gRPC's protobuf codec with etcd's byte counters. What a large
@@ -66,15 +66,15 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 
 // marshalUnattached encodes a message whose memory is not counted.
 func (c *countingCodec) marshalUnattached(v any) (mem.BufferSlice, error) {
-	if !kvcodec.Knows(v) {
+	if !wire.Knows(v) {
 		return c.CodecV2.Marshal(v)
 	}
 	m := v.(proto.Message)
-	size := kvcodec.Size(m)
+	size := wire.Size(m)
 	if !mem.IsBelowBufferPoolingThreshold(size) {
 		pool := mem.DefaultBufferPool()
 		data := pool.Get(size)
-		kvcodec.Fill(*data, m)
+		wire.Fill(*data, m)
 		return mem.BufferSlice{mem.NewBuffer(data, pool)}, nil
 	}
 	out := new(struct { // one allocation for the response to a write
@@ -83,17 +83,17 @@ func (c *countingCodec) marshalUnattached(v any) (mem.BufferSlice, error) {
 		room [56]byte
 	})
 	out.list[0], out.data = &out.data, slices.Grow(out.room[:0], size)[:size]
-	kvcodec.Fill(out.data, m)
+	wire.Fill(out.data, m)
 	return out.list[:], nil
 }
 
 // Unmarshal counts and decodes a request. The request keeps no reference to data.
 func (c *countingCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	c.received.Add(float64(data.Len()))
-	if kvcodec.Knows(v) {
+	if wire.Knows(v) {
 		buf := data.MaterializeToBuffer(mem.DefaultBufferPool())
 		defer buf.Free()
-		return kvcodec.Unmarshal(buf.ReadOnlyData(), v.(proto.Message))
+		return wire.Unmarshal(buf.ReadOnlyData(), v.(proto.Message))
 	}
 	return c.CodecV2.Unmarshal(data, v)
 }

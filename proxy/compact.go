@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
@@ -68,7 +68,7 @@ func admitCompaction(ctx context.Context, k keyCall) (out keyOutcome) {
 	if tenants := by.view.Tenants(); tenants == nil {
 		err = k.s.Storage.WaitCompacted(ctx, revision)
 	} else {
-		err = k.s.Storage.AwaitFloors(ctx, floors.Only(by.space.Tenant(), tenants, revision))
+		err = k.s.Storage.AwaitFloors(ctx, tenancy.OnlyFloor(by.space.Tenant(), tenants, revision))
 	}
 	return keyOutcome{err: toGRPC(err)}
 }

@@ -9,10 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/process/inprocess"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/inprocess"
+	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
@@ -22,8 +21,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/proxy/tracing"
-	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
 // The versions that clients see: digits and dots only, for they parse them
@@ -93,7 +90,7 @@ type Storage interface {
 	// gone from the engine (etcd/C2, physical).
 	WaitCompacted(ctx context.Context, rev int64) error
 	// AwaitFloors is WaitCompacted for the history below floors that have risen.
-	AwaitFloors(context.Context, gc.Thresholds) error
+	AwaitFloors(context.Context, mvcc.Thresholds) error
 	// CompactionHash returns the hash that was taken before a recent compaction at rev, or nil. compacted is
 	// the compacted revision if the caller knows it, and otherwise 0.
 	CompactionHash(ctx context.Context, rev, compacted int64) (*mvcc.CompactionHash, error)
@@ -169,9 +166,9 @@ type Config struct {
 	Guard     *Guard
 	Passwords *auth.Passwords
 	Standby   *standby.Gate
-	Limiter   *userlimit.Limiter
+	Limiter   *admission.UserLimiter
 	Inspector *inspect.Inspector
-	History   *history.Cluster
+	History   *usage.Cluster
 	Backups   BackupSource
 	Metrics   *Metrics
 	Logger    *zap.Logger
@@ -224,7 +221,7 @@ type Settings struct {
 	SlowRequest time.Duration
 	// Audit and Tracing are off if they are zero.
 	Audit   audit.Config
-	Tracing tracing.Config
+	Tracing TracingConfig
 	// HeaderTimeout bounds the wait for the first bytes of a connection and for
 	// the header of an HTTP request. 0: 10 s.
 	HeaderTimeout time.Duration

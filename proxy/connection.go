@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/proxy/internal/h2split"
+	"github.com/hawser-kv/hawser/proxy/gateway"
 )
 
 const (
@@ -119,7 +119,7 @@ func (n numbered) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	if c.host, _, err = net.SplitHostPort(c.address); err != nil {
 		c.host = c.Network()
 	}
-	if _, isBuffered := conn.(*h2split.Conn); !isBuffered {
+	if _, isBuffered := conn.(*gateway.SplitConn); !isBuffered {
 		conn = buffered{conn, bufio.NewReaderSize(conn, readBufferBytes)}
 	}
 	return addressed{conn, c}, info, nil

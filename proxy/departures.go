@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -78,7 +78,7 @@ func (s departureServer) tenantStatus(ctx context.Context, id uint64) (*adminpb.
 	if t.GetId() != id {
 		return nil, errLeftTenant
 	}
-	st := &adminpb.FollowStatus{Revision: revision, FenceObstacle: departure.Obstacle(t)}
+	st := &adminpb.FollowStatus{Revision: revision, FenceObstacle: tenancy.DepartureObstacle(t)}
 	if errors.Is(c.mayChangeTenant(), errPermissionDenied) {
 		st.FenceObstacle = fmt.Sprintf("the user may only read tenant %q, and so cannot fence it", t.Name)
 	}
@@ -87,7 +87,7 @@ func (s departureServer) tenantStatus(ctx context.Context, id uint64) (*adminpb.
 		st.Phase = adminpb.FollowPhase_FOLLOW_PHASE_FENCED
 	case mode != standby.Primary, t.Import != nil:
 		st.Phase = adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING
-	case departure.Fenced(t):
+	case tenancy.Fenced(t):
 		st.Phase, st.FenceToken = adminpb.FollowPhase_FOLLOW_PHASE_FENCED, t.Departure.Token
 	}
 	return st, nil

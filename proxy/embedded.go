@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/peer"
 
-	"github.com/hawser-kv/hawser/internal/process/inprocess"
+	"github.com/hawser-kv/hawser/internal/inprocess"
 )
 
 // embeddedStreamWorkers replaces streamWorkers in an embedded server, whose direct calls need none.

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -142,7 +142,7 @@ func etcdError(err error) error {
 	}
 	var refused *placementpb.AuthError
 	if errors.As(err, &refused) {
-		if error(refused) == departure.ErrFenced { // errors.Is would match any conflict
+		if error(refused) == tenancy.ErrFenced { // errors.Is would match any conflict
 			return standby.ErrFenced
 		}
 		if etcd := authErrors[refused.Refusal]; etcd != nil {

@@ -5,8 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/remote"
@@ -40,9 +39,9 @@ func (k *Keyspace) PinSpan(ctx context.Context, local remote.LocalPin, start, en
 }
 
 // PinAbove is Pin with a floor for each key, which it reads once it has the revision.
-func (k *Keyspace) PinAbove(ctx context.Context, local remote.LocalPin, byKey func(router.Point) gc.Thresholds) (router.Point, mvcc.PinnedVersions, error) {
+func (k *Keyspace) PinAbove(ctx context.Context, local remote.LocalPin, byKey func(router.Point) mvcc.Thresholds) (router.Point, mvcc.PinnedVersions, error) {
 	return k.pin(ctx, local, []byte{}, nil, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
-		return floors.Split(byKey(*p), pieces)
+		return tenancy.SplitByFloors(byKey(*p), pieces)
 	})
 }
 

@@ -6,8 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -30,7 +30,7 @@ func (f forwarder) authorize(ctx context.Context, source *standby.Source, messag
 	case *pb.DeleteRangeRequest:
 		return f.mayRun(ctx, source, &c, &mvcc.Request{DeleteRange: m})
 	case *pb.TxnRequest:
-		return f.mayRun(ctx, source, &c, &mvcc.Request{Txn: m, Import: importmark.Of(m)})
+		return f.mayRun(ctx, source, &c, &mvcc.Request{Txn: m, Import: wire.MarkOf(m)})
 	case *pb.CompactionRequest:
 		_, err := f.Guard.adminOrTenant(ctx)
 		return cmp.Or(err, c.mayChangeTenant())

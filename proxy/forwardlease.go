@@ -8,8 +8,8 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
 // gatedLeases is the Lease service behind a standby gate. Keep-alives pass the gate one by one, in
@@ -56,7 +56,7 @@ func leaseCall[Req proto.Message, Resp response](ctx context.Context, s gatedLea
 		var none Resp
 		return none, toGRPC(err)
 	}
-	s.sampleCall(ctx, traffic.Cost{Scanned: workOfResponse(resp).rows, Writes: lane == admission.Write})
+	s.sampleCall(ctx, inspect.Cost{Scanned: workOfResponse(resp).rows, Writes: lane == admission.Write})
 	return resp, nil
 }
 

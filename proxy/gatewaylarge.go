@@ -10,8 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/proxy/internal/largejson"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // The gateway's calls pass large responses by reference, with the memory or the file that they hold. So a response
@@ -36,14 +35,14 @@ func (g *jsonGateway) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerIn
 		m := resp.(proto.Message)
 		size := proto.Size(m)
 		share := g.responses.Attached(resp)
-		if share == nil && size < largejson.MinBytes {
+		if share == nil && size < spill.MinJSONBytes {
 			return resp, nil
 		}
 		g.sent.Add(float64(size + spill.Bytes(resp)))
 		if share == nil {
-			return largejson.Pass(ctx, m, nil, func() {}), nil
+			return spill.PassJSON(ctx, m, nil, func() {}), nil
 		}
-		return largejson.Pass(ctx, m, share.File(), share.Release), nil
+		return spill.PassJSON(ctx, m, share.File(), share.Release), nil
 	}
 }
 
@@ -68,18 +67,18 @@ func (s gatewayStream) SendMsg(m any) error {
 	size := proto.Size(m.(proto.Message))
 	if share := s.gateway.responses.Attached(m); share != nil {
 		defer share.Release()
-	} else if size < largejson.MinBytes {
+	} else if size < spill.MinJSONBytes {
 		return s.ServerStream.SendMsg(m)
 	}
 	s.gateway.sent.Add(float64(size))
-	return largejson.Send(s.ServerStream, m.(proto.Message), nil)
+	return spill.SendJSON(s.ServerStream, m.(proto.Message), nil)
 }
 
 func (s gatewayStream) sendPacked(p *packedResponse) error {
 	size := p.size()
 	if p.share != nil {
 		defer p.share.Release()
-	} else if size < largejson.MinBytes {
+	} else if size < spill.MinJSONBytes {
 		return s.ServerStream.SendMsg(p)
 	}
 	frame := new(pb.WatchResponse)
@@ -87,7 +86,7 @@ func (s gatewayStream) sendPacked(p *packedResponse) error {
 		return err
 	}
 	s.gateway.sent.Add(float64(size))
-	return largejson.Send(s.ServerStream, frame, func() io.Reader {
+	return spill.SendJSON(s.ServerStream, frame, func() io.Reader {
 		if p.file != nil {
 			return io.NewSectionReader(p.file, 0, p.fileBytes)
 		}

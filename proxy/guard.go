@@ -17,7 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
-	"github.com/hawser-kv/hawser/proxy/internal/movein"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
@@ -97,7 +96,7 @@ type caller struct {
 	// space is the keys and leases of the user's tenant in that state.
 	space tenant.Space
 	// move is that tenant's, or nil. Only the caller of a watcher has it.
-	move *movein.Move
+	move *standby.Move
 	// shutOut: that tenant's fence rejects this call's reads too (R20).
 	shutOut bool
 	// unshared: the call must fail once there is a tenant (R19).

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
@@ -42,7 +42,7 @@ func (s holdsServer) Hold(ctx context.Context, r *adminpb.HoldRequest) (*adminpb
 		floors[0] = exact.Current[0]
 	}
 	background.Run(ctx, func(t *background.Task) {
-		resp.Held = s.source.Holds.Take(t, hold.Owner(r.Owner), cmp.Or(r.Revision, revision))
+		resp.Held = s.source.Holds.Take(t, tenancy.HoldOwner(r.Owner), cmp.Or(r.Revision, revision))
 	})
 	return resp, nil
 }

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/console"
+	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/gateway"
 )
 
@@ -26,7 +26,7 @@ func (s *Server) newHandler() http.Handler {
 	mux.HandleFunc("/debug/vars", getOnly(s.serveVars))
 	mux.Handle("/debug/", s.cfg.Debug)
 	if !s.cfg.NoConsole {
-		mux.Handle(console.Prefix, console.New(console.Config{Admin: s.admin, Auth: s.auth, Audit: s.observers.audited, Caller: s.consoleCaller}))
+		mux.Handle(admin.ConsolePrefix, admin.NewConsole(admin.ConsoleConfig{Admin: s.admin, Auth: s.auth, Audit: s.observers.audited, Caller: s.consoleCaller}))
 	}
 	if s.gateway != nil {
 		mux.HandleFunc(gateway.Prefix, s.serveGateway)

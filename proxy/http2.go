@@ -7,14 +7,14 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/hawser-kv/hawser/proxy/internal/h2split"
+	"github.com/hawser-kv/hawser/proxy/gateway"
 )
 
 // newHTTP2 returns what serves h on the HTTP/2 connections that gRPC owns.
-func (s *Server) newHTTP2(h http.Handler) h2split.Config {
+func (s *Server) newHTTP2(h http.Handler) gateway.SplitConfig {
 	patience := answerTimeouts * s.cfg.HeaderTimeout
-	return h2split.Config{
-		HTTP:  h2split.NewHTTPServer(s.newHTTPServer(refuseEarlyCalls(h)), s.cfg.MaxConcurrentStreams, patience),
+	return gateway.SplitConfig{
+		HTTP:  gateway.NewHTTPServer(s.newHTTPServer(refuseEarlyCalls(h)), s.cfg.MaxConcurrentStreams, patience),
 		Ready: s.isReady, MaxHeaderBytes: maxHeaderBytes, Patience: patience,
 	}
 }
@@ -22,7 +22,7 @@ func (s *Server) newHTTP2(h http.Handler) h2split.Config {
 // refuseEarlyCalls answers the gRPC calls that h2split gives to HTTP because the server is not ready.
 func refuseEarlyCalls(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !h2split.IsGRPC(r.Header.Get("Content-Type")) {
+		if !gateway.IsGRPC(r.Header.Get("Content-Type")) {
 			h.ServeHTTP(w, r)
 			return
 		}
@@ -35,7 +35,7 @@ func refuseEarlyCalls(h http.Handler) http.Handler {
 // splitListener gives gRPC its side of each HTTP/2 connection.
 type splitListener struct {
 	net.Listener
-	cfg *h2split.Config
+	cfg *gateway.SplitConfig
 }
 
 func (l splitListener) Accept() (net.Conn, error) {
@@ -43,5 +43,5 @@ func (l splitListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return h2split.NewConn(c, l.cfg), nil
+	return gateway.NewSplitConn(c, l.cfg), nil
 }

@@ -10,12 +10,11 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/spill"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
@@ -160,7 +159,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (r
 
 // Txn runs a transaction (etcd/T1 to etcd/T12).
 func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnResponse, err error) {
-	req := &mvcc.Request{Txn: r, Import: importmark.Of(r)}
+	req := &mvcc.Request{Txn: r, Import: wire.MarkOf(r)}
 	duration := s.Metrics.requests.txn
 	if req.IsReadOnly() {
 		duration = s.Metrics.requests.readonlyTxn
@@ -178,7 +177,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnRespo
 // tooLarge reports whether etcd's log entry for a request would exceed the limit.
 func (s *kvServer) tooLarge(req *mvcc.Request, body proto.Message) bool {
 	const maxEntryOverhead = 128
-	if req.IsReadOnly() || kvcodec.Size(body)+maxEntryOverhead <= s.MaxRequestBytes {
+	if req.IsReadOnly() || wire.Size(body)+maxEntryOverhead <= s.MaxRequestBytes {
 		return false
 	}
 	// The id has the size of etcd's, with the low part of the member id on top.

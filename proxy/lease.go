@@ -8,17 +8,15 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
-	"github.com/hawser-kv/hawser/proxy/traffic"
-	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
 // maxLeaseTTL is the largest TTL that can be asked for, in seconds (etcd/L2).
@@ -55,7 +53,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		if err != nil {
 			return nil, toGRPC(err)
 		}
-		if departure.Fenced(c.space.Tenant()) {
+		if tenancy.Fenced(c.space.Tenant()) {
 			return nil, standby.ErrFenced
 		}
 		id, chosen := r.ID, r.ID == 0
@@ -67,9 +65,9 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 			}
 			continue
 		}
-		stored, record := c.space.StoredLease(id), leaseowner.In(r) // root names the tenant in a restore
+		stored, record := c.space.StoredLease(id), tenancy.LeaseIn(r) // root names the tenant in a restore
 		if t := c.space.Tenant(); t != nil {
-			record = leaseowner.ToRecord(t, stored)
+			record = tenancy.LeaseOwnerToRecord(t, stored)
 		}
 		ttl, revision, err := s.Router.GrantLease(ctx, c.User, record, stored, r.TTL)
 		foreign := errors.Is(err, router.ErrForeignLease)
@@ -82,7 +80,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		case foreign:
 			return nil, toGRPC(s.Guard.count(errPermissionDenied))
 		case errors.Is(err, router.ErrTooManyLeases):
-			s.Limiter.CountRejection(userlimit.Leases)
+			s.Limiter.CountRejection(admission.LimitLeases)
 			return nil, toGRPC(err)
 		case err != nil:
 			s.countFailed(err)
@@ -182,7 +180,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	}
 	resp := &pb.LeaseTimeToLiveResponse{Header: &pb.ResponseHeader{}, ID: r.ID, TTL: l.Remaining, GrantedTTL: l.Granted, Keys: l.Keys}
 	s.fillHeader(resp.Header)
-	return leaseowner.With(resp, l.Tenant), nil
+	return tenancy.WithLeaseOwner(resp, l.Tenant), nil
 }
 
 // listFor returns the leases as the caller sees them, without those of other tenants. A caller who is
@@ -192,7 +190,7 @@ func (s *leaseServer) listFor(ctx context.Context, listed *placementpb.LeaseList
 	if err != nil {
 		return nil, err
 	}
-	ids, space := leaseowner.Select(listed, c.sees), c.space
+	ids, space := tenancy.SelectLeases(listed, c.sees), c.space
 	for i, id := range ids {
 		if space.ID() != 0 {
 			ids[i] = space.Lease(id)
@@ -282,7 +280,7 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAl
 		if err != nil {
 			return nil, toResumable(ctx, err)
 		}
-		s.sampleCall(ctx, traffic.Cost{})
+		s.sampleCall(ctx, inspect.Cost{})
 		return resp, nil
 	})
 }

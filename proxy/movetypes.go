@@ -1,17 +1,17 @@
 package proxy
 
-import "github.com/hawser-kv/hawser/proxy/internal/movein"
+import "github.com/hawser-kv/hawser/proxy/standby"
 
 // A server drives the moves into its tenants (R19) through these types.
 type (
 	// Moves has the tenants whose requests this server forwards.
-	Moves = movein.Moves
+	Moves = standby.Moves
 	// Move is the gate and the watchers of one such tenant.
-	Move = movein.Move
+	Move = standby.Move
 	// MoveState is what a cut says about a move.
-	MoveState = movein.State
+	MoveState = standby.MoveState
 	// MoveSwitch is where a tenant's own history takes over from its source's.
-	MoveSwitch = movein.Switch
+	MoveSwitch = standby.MoveSwitch
 	// MoveDialer connects to sources.
-	MoveDialer = movein.Dialer
+	MoveDialer = standby.MoveDialer
 )

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/internal/movein"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -19,7 +18,7 @@ import (
 // login, so the caller is checked here. The tenant is closed meanwhile, so a call that is not forwarded is rejected.
 
 // moveOf returns the move of the caller's tenant, if that forwards or has just been promoted.
-func (g *Guard) moveOf(c *caller) *movein.Move {
+func (g *Guard) moveOf(c *caller) *standby.Move {
 	if t := c.space.Tenant(); t != nil {
 		if m := g.moves.Of(t.Id); m != nil && m.Covers(t) {
 			return m
@@ -82,7 +81,7 @@ func (f forwarder) passMove(ctx context.Context, c *caller, call movingCall) (fo
 
 // admitToMove returns the move whose gate a call must pass, or nil. etcd answers behind its fence, so the sequencer must
 // confirmMove that the promotion had not been committed when the call began: that makes the caller's permit stale.
-func (f forwarder) admitToMove(ctx context.Context, c *caller, call movingCall) (_ *movein.Move, err error) {
+func (f forwarder) admitToMove(ctx context.Context, c *caller, call movingCall) (_ *standby.Move, err error) {
 	for c.closed() && f.Standby.State().Mode == standby.Primary {
 		if !call.serializable {
 			err = f.confirmMove(ctx, c, call)
@@ -158,7 +157,7 @@ func (f forwarder) moveKeys(ctx context.Context, c caller, req *mvcc.Request) (_
 	}
 	// fetch counts a response in the server's budget once it has arrived.
 	fetch := func(ctx context.Context, call func() error) error {
-		if movein.IsList(req) {
+		if standby.IsList(req) {
 			end, err := move.BeginList(ctx)
 			if err != nil {
 				return err
@@ -198,7 +197,7 @@ func (f forwarder) moveKeys(ctx context.Context, c caller, req *mvcc.Request) (_
 }
 
 // readEarlier reads revisions of the source after the switch. As in any read of history, the header has the current revision.
-func (f forwarder) readEarlier(ctx context.Context, move *movein.Move, req *mvcc.Request) (_ *mvcc.Result, err error) {
+func (f forwarder) readEarlier(ctx context.Context, move *standby.Move, req *mvcc.Request) (_ *mvcc.Result, err error) {
 	current := max(f.Router.LocalRevision(), move.Switch().First)
 	if !req.IsSerializable() {
 		if current, err = f.Router.Confirm(ctx, placementpb.Unchecked); err != nil {

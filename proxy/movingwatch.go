@@ -10,19 +10,19 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/gateway"
-	"github.com/hawser-kv/hawser/proxy/internal/movein"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
-	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // relayedWatchers are those of one stream that start in the history of a moving tenant's source (R19). Each has a
-// twin in the watch service, whose events are the copy's until the switch, and are dropped. It implements movein.Local.
+// twin in the watch service, whose events are the copy's until the switch, and are dropped. It implements standby.MoveLocal.
 type relayedWatchers struct {
 	server *watchServer
 	bound  *boundStream
@@ -35,14 +35,14 @@ type relayedWatchers struct {
 	expected map[int]expectedWatcher
 
 	// The rest belongs to the goroutine that sends, and is nil before the first relayed watcher.
-	move   *movein.Move
-	stream *movein.Stream
+	move   *standby.Move
+	stream *standby.MoveStream
 	// twins are those that may still have events of the copy.
 	twins map[int64]bool
 }
 
 type expectedWatcher struct {
-	move    *movein.Move
+	move    *standby.Move
 	request *pb.WatchCreateRequest
 	// revision is the current one, as the client is told.
 	revision int64
@@ -56,7 +56,7 @@ func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCrea
 	w.requested++
 	e := expectedWatcher{move: c.move, request: r, revision: twin.Current}
 	t := c.space.Tenant()
-	switch keys, continues := cutover.Watch(t, r.StartRevision); {
+	switch keys, continues := tenancy.CutoverWatch(t, r.StartRevision); {
 	case twin.Denied != "" || r.StartRevision < 0:
 		return nil
 	case continues:
@@ -75,7 +75,7 @@ func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCrea
 	case c.closed():
 		if *sourceRevision == 0 {
 			if *sourceRevision, err = e.move.SourceRevision(ctx); err != nil {
-				return movein.ErrInterrupted
+				return standby.ErrMoveInterrupted
 			}
 		}
 		if e.revision = *sourceRevision; r.StartRevision <= twin.Current {
@@ -211,7 +211,7 @@ func (w *relayedWatchers) lastChange(ctx context.Context, space tenant.Space, r 
 
 // cancelled forgets a watcher that the watch service has cancelled, and ends the stream where a compaction requires it.
 // It reports whether it has dealt with the response.
-func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *movein.Switch) (taken bool, _ error) {
+func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *standby.MoveSwitch) (taken bool, _ error) {
 	if at == nil && r.Revision != 0 {
 		r.Revision, _ = w.stream.Through(0)
 	}
@@ -220,11 +220,11 @@ func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *
 	switch relayed := w.stream.Remove(r.WatchID); {
 	case r.CompactRevision == 0:
 	case relayed: // The copy is compacted, which says nothing about the source.
-		return true, movein.ErrInterrupted
+		return true, standby.ErrMoveInterrupted
 	case twin && at != nil && gateway.ClientOfCall(ctx).Address != "":
 		// Patroni, a client of the JSON gateway, ignores a cancellation, and lists its keys again only when the stream ends.
 		last := &pb.WatchResponse{Header: &pb.ResponseHeader{}, WatchId: r.WatchID, Canceled: true, CompactRevision: r.CompactRevision}
-		return true, cmp.Or(w.Send(ctx, last, false), movein.ErrInterrupted)
+		return true, cmp.Or(w.Send(ctx, last, false), standby.ErrMoveInterrupted)
 	}
 	return false, nil
 }
@@ -248,7 +248,7 @@ func (w *relayedWatchers) progress(ctx context.Context, r *watch.Response) (drop
 }
 
 // sendOwn sends those events of a twin that have followed the switch.
-func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *movein.Switch) error {
+func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *standby.MoveSwitch) error {
 	r.DropThrough(at.First)
 	if r.NumEvents() == 0 {
 		return nil
@@ -262,7 +262,7 @@ func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *mo
 // Send is boundStream.Send for events that need no translation.
 func (w *relayedWatchers) Send(ctx context.Context, r *pb.WatchResponse, fragment bool) (err error) {
 	s, owner := w.bound, w.bound.owner.Load()
-	if s.rates, err = s.rates.pace(ctx, w.server.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
+	if s.rates, err = s.rates.pace(ctx, w.server.Limiter, owner, (*admission.UserRate).PauseEvents); err != nil {
 		return err
 	}
 	if s.guard.moved(owner) {

@@ -13,10 +13,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -26,8 +24,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/proxy/traffic"
-	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -42,7 +38,7 @@ func (b *backend) config(change ...func(*Config)) *Config {
 	c := &Config{
 		ClusterID: clusterID, MemberID: memberID, Version: "v0-test",
 		Router: b.router, Guard: NewGuard(off{}, names{}, false), Passwords: passwords,
-		Standby: standby.New(standby.Config{}), Limiter: new(userlimit.Limiter), Inspector: inspect.New(inspect.Config{}),
+		Standby: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: inspect.New(inspect.Config{}),
 		Metrics: NewMetrics(), Logger: zap.NewNop(), Ready: ready, Debug: http.NotFoundHandler(),
 		Storage: fakeStorage{backend: b}, Cluster: &fakeCluster{}, ClusterVersion: unknownVersion{}, Meta: b, Alarms: &b.alarms, Policy: noPolicy{},
 		Members: &fakeMembers{known: []*placementpb.Node{
@@ -64,7 +60,7 @@ func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) b
 		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
 	}
 	cfg.Cores, cfg.Congested = runtime.GOMAXPROCS(0), func() bool { return false }
-	cfg.Background = workbudget.New(cfg.Now, new(monitor.Monitor), float64(max(cfg.Cores, 2)))
+	cfg.Background = capacity.NewWorkBudget(cfg.Now, new(capacity.Monitor), float64(max(cfg.Cores, 2)))
 	return admission.New(cfg, hasRoom)
 }
 
@@ -100,7 +96,7 @@ func newWatchServer(cfg watchConfig) *watchServer {
 		},
 		Router: router.New(router.Config{Responses: cmp.Or(cfg.Responses, router.NewResponses(math.MaxInt64/4))}),
 		Guard:  cmp.Or(cfg.Guard, NewGuard(off{}, names{}, false)), Admission: cfg.Admission, Meta: noTerm{}, Metrics: NewMetrics(),
-		Standby: standby.New(standby.Config{}), Limiter: new(userlimit.Limiter), Inspector: &inspect.Inspector{Sampler: traffic.NewSampler(time.Now())},
+		Standby: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: &inspect.Inspector{Sampler: inspect.NewSampler(time.Now())},
 	}}
 }
 
@@ -193,6 +189,6 @@ func newWatchService(f *watch.Frontier, cfg watch.Config) *watch.Service {
 	if cfg.EventsComplete == nil {
 		cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
 	}
-	cfg.Floors, cfg.Opened, cfg.Logger = func() gc.Thresholds { return gc.Thresholds{} }, func() {}, zap.NewNop()
+	cfg.Floors, cfg.Opened, cfg.Logger = func() mvcc.Thresholds { return mvcc.Thresholds{} }, func() {}, zap.NewNop()
 	return watch.NewService(f, cfg)
 }

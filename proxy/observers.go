@@ -6,10 +6,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy/audit"
-	"github.com/hawser-kv/hawser/proxy/tracing"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // observers give each call its stage record, its audit record and its spans. They wrap all other
@@ -17,7 +15,7 @@ import (
 type observers struct {
 	// audit and tracer are nil when they are off.
 	audit  *audit.Log
-	tracer *tracing.Tracer
+	tracer *Tracer
 }
 
 func (o *observers) open(cfg *Config) (err error) {
@@ -28,7 +26,7 @@ func (o *observers) open(cfg *Config) (err error) {
 		cfg.Metrics.registry.MustRegister(o.audit.Collectors()...)
 	}
 	if cfg.Tracing.Address != "" {
-		if o.tracer, err = tracing.New(cfg.Tracing, cfg.MemberID, cfg.Logger); err != nil {
+		if o.tracer, err = NewTracer(cfg.Tracing, cfg.MemberID, cfg.Logger); err != nil {
 			cfg.Logger.Warn("tracing is off because the collector's address is invalid", zap.Error(err))
 		} else {
 			cfg.Metrics.registry.MustRegister(o.tracer.Collector())
@@ -65,8 +63,8 @@ func (o *observers) audited(ctx context.Context, method string, req any, call gr
 
 func (o *observers) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		ctx, record := stages.With(ctx, background.Uptime)
-		if o.tracer != nil && tracing.Sampled(ctx) {
+		ctx, record := background.WithStopwatch(ctx, background.Uptime)
+		if o.tracer != nil && SampledTrace(ctx) {
 			record.KeepIntervals()
 			defer o.tracer.AddStages(ctx, record)
 		}
@@ -79,8 +77,8 @@ func (o *observers) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInte
 func (o *observers) stream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
 	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 		// A stream of many requests has no one sequence of stages.
-		if o.tracer != nil && !info.IsClientStream && tracing.Sampled(ss.Context()) {
-			ctx, record := stages.With(ss.Context(), background.Uptime)
+		if o.tracer != nil && !info.IsClientStream && SampledTrace(ss.Context()) {
+			ctx, record := background.WithStopwatch(ss.Context(), background.Uptime)
 			record.KeepIntervals()
 			defer o.tracer.AddStages(ctx, record)
 			ss = timedStream{ss, ctx}

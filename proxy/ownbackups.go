@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -72,5 +72,5 @@ func (o ownReads) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequ
 	if errors.Is(err, mvcc.ErrLeaseNotFound) {
 		err = nil
 	}
-	return leaseowner.With(&pb.LeaseTimeToLiveResponse{ID: r.ID, GrantedTTL: lease.Granted}, lease.Tenant), toGRPC(err)
+	return tenancy.WithLeaseOwner(&pb.LeaseTimeToLiveResponse{ID: r.ID, GrantedTTL: lease.Granted}, lease.Tenant), toGRPC(err)
 }

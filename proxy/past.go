@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -97,7 +97,7 @@ func (s pastServer) DescribePast(ctx context.Context, r *adminpb.DescribePastReq
 	resp.ClusterId, resp.Revision = s.ClusterID, at.Revision
 	resp.OldestState, resp.OldestChange = s.oldest(ctx, &c, span, at)
 	if tenant != nil {
-		resp.ClusterId, resp.OfTenant = departure.ClusterID(s.ClusterID, tenant), true
+		resp.ClusterId, resp.OfTenant = tenancy.DepartureClusterID(s.ClusterID, tenant), true
 	} else {
 		policy := s.Members.List().GetHeader().GetSettings().BackupPolicy()
 		resp.ScheduledBackups = s.scheduledBackups(policy, at.Compacted, time.UnixMilli(resp.UnixMs))

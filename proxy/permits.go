@@ -1,7 +1,7 @@
 package proxy
 
 import (
-	"github.com/hawser-kv/hawser/internal/access/permit"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
@@ -13,7 +13,7 @@ import (
 // outside the tenants, each new tenant takes some of these.
 func (g *Guard) permit(c *caller, shared bool) uint64 {
 	if !c.unshared {
-		return permit.Personal(c.view.Permit(), c.User, shared && c.space.ID() == 0)
+		return access.PersonalPermit(c.view.Permit(), c.User, shared && c.space.ID() == 0)
 	}
 	return c.view.Permit()
 }

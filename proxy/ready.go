@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/hawser-kv/hawser/proxy/internal/h2split"
+	"github.com/hawser-kv/hawser/proxy/gateway"
 )
 
 // errNotReady is the state of a node that has not joined its cluster since it started.
@@ -59,7 +59,7 @@ func (h heldUntilReady) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthI
 
 func (h heldUntilReady) hold(c net.Conn) error {
 	timeout := h.server.cfg.HeaderTimeout
-	shared, ok := c.(*h2split.Conn)
+	shared, ok := c.(*gateway.SplitConn)
 	if !ok {
 		return h.server.awaitReady(context.Background(), timeout)
 	}

@@ -10,15 +10,15 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/loglimit"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/auth"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/space/prefixquota"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // limit is a reason to refuse a valid request. Many share one of etcd's errors, so only the log can
@@ -53,8 +53,8 @@ var limits = []struct {
 	{errRequestTooLarge, requestLimit},
 	{mvcc.ErrTooManyOps, limit{"the transaction has too many operations", "--max-txn-ops"}},
 	{mvcc.ErrTooLarge, limit{"the changes of the write exceed 1 GiB", noSetting}},
-	{prefixquota.ErrFull, limit{"the quota of a prefix is full", "hawser quota set"}},
-	{prefixquota.ErrBusy, limit{"the measurement of a nearly full prefix takes too long", "hawser quota set"}},
+	{quota.ErrPrefixFull, limit{"the quota of a prefix is full", "hawser quota set"}},
+	{quota.ErrBusy, limit{"the measurement of a nearly full prefix takes too long", "hawser quota set"}},
 	{router.ErrNoSpace, diskLimit},
 	{errUserRate, userRate},
 	{router.ErrTooManyLeases, limit{"the user has too many leases", "hawser limit set --leases"}},
@@ -104,11 +104,11 @@ func (r *refusal) GRPCStatus() *status.Status { return status.Convert(r.error) }
 // refusalLog logs one refusal of each kind in a minute.
 type refusalLog struct {
 	logger *zap.Logger
-	lines  loglimit.Limiter
+	lines  logging.Limiter
 }
 
 func newRefusalLog(logger *zap.Logger) *refusalLog {
-	return &refusalLog{logger: logger, lines: loglimit.Limiter{Interval: time.Minute}}
+	return &refusalLog{logger: logger, lines: logging.Limiter{Interval: time.Minute}}
 }
 
 // failed logs the error of a call if a limit caused it, or if it leaves the outcome unknown. req may be nil.

@@ -9,7 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 const (
@@ -38,14 +38,14 @@ type renewFunc func(lease int64) (*pb.LeaseKeepAliveResponse, error)
 // unless one takes longer than patience. The renewals of one lease never overlap, so a lease is
 // never reported alive after it was reported gone.
 type renewals struct {
-	slots    *fairshare.Slots
+	slots    *admission.Slots
 	patience time.Duration
 	// principal is set in the copy that serves one stream.
 	principal string
 }
 
 func newRenewals() renewals {
-	return renewals{slots: fairshare.NewSlots(overlappingRenewals), patience: renewalPatience}
+	return renewals{slots: admission.NewSlots(overlappingRenewals), patience: renewalPatience}
 }
 
 // of returns the renewals for a stream of a principal.

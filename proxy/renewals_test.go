@@ -11,7 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -49,7 +49,7 @@ func TestRenewalsOverlapAndStayInOrder(t *testing.T) {
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			stream, began := &scriptedKeepAlives{requests: tc.requests}, time.Now()
-			err := renewals{slots: fairshare.NewSlots(tc.slots), patience: time.Hour}.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
+			err := renewals{slots: admission.NewSlots(tc.slots), patience: time.Hour}.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
 				<-time.After(time.Duration(id) * time.Second)
 				if id == 4 {
 					return nil, errRenewal
@@ -67,7 +67,7 @@ func TestRenewalsOverlapAndStayInOrder(t *testing.T) {
 func TestStuckRenewalHoldsUpNoOtherLease(t *testing.T) {
 	for _, slots := range []int{0, 1} {
 		bubble.Test(t, func(t *testing.T) {
-			r, began := renewals{slots: fairshare.NewSlots(slots), patience: renewalPatience}, time.Now()
+			r, began := renewals{slots: admission.NewSlots(slots), patience: renewalPatience}, time.Now()
 			stream, revoked := &scriptedKeepAlives{requests: []int64{1, 9, 2, 9, 1, 9, 2}}, began.Add(time.Minute)
 			err := r.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
 				if id == 9 {
@@ -90,7 +90,7 @@ func TestStuckRenewalHoldsUpNoOtherLease(t *testing.T) {
 
 func TestRenewalsOverlapBesideAFlood(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r := renewals{slots: fairshare.NewSlots(8), patience: time.Hour}
+		r := renewals{slots: admission.NewSlots(8), patience: time.Hour}
 		serve := func(principal string, took time.Duration, leases ...int64) {
 			err := r.of(principal).serve(t.Context(), &scriptedKeepAlives{requests: leases}, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
 				<-time.After(took)

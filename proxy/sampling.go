@@ -12,19 +12,19 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/hawser-kv/hawser/internal/codec/fields"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/gateway"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/traffic"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // sampling offers the operations of one client to the sampler, under their stored keys.
 type sampling struct {
-	sampler *traffic.Sampler
+	sampler *inspect.Sampler
 	ctx     context.Context
 	user    string
 	// prefix is that of the client's tenant, if the keys are the tenant's view of the stored ones.
@@ -73,7 +73,7 @@ func (s sampling) untranslated(c *caller) sampling {
 }
 
 // offer takes an operation on a key, or on the interval from there to end.
-func (s *sampling) offer(kind traffic.Kind, key, end []byte, cost traffic.Cost) {
+func (s *sampling) offer(kind inspect.Kind, key, end []byte, cost inspect.Cost) {
 	cost.IsRange = len(end) > 0
 	if s.inTxn {
 		cost.Batched = s.offered[kind]
@@ -84,11 +84,11 @@ func (s *sampling) offer(kind traffic.Kind, key, end []byte, cost traffic.Cost) 
 	}
 }
 
-func (s *sampling) record(ticket traffic.Ticket, key []byte, isRange bool) {
+func (s *sampling) record(ticket inspect.Ticket, key []byte, isRange bool) {
 	if len(s.prefix) > 0 {
-		key = slices.Concat(s.prefix, key[:min(len(key), traffic.MaxKeyBytes)])
+		key = slices.Concat(s.prefix, key[:min(len(key), inspect.MaxKeyBytes)])
 	}
-	s.sampler.Record(ticket, traffic.Operation{Key: key, IsRange: isRange, Address: clientAddress(s.ctx), User: s.user})
+	s.sampler.Record(ticket, inspect.Operation{Key: key, IsRange: isRange, Address: clientAddress(s.ctx), User: s.user})
 }
 
 // clientAddress returns where a request came from. The lock and election services are "internal".
@@ -150,7 +150,7 @@ func (s sampling) read(r *pb.RangeRequest, resp *pb.RangeResponse, continued boo
 
 // readRows takes a get that has visited up to so many rows.
 func (s *sampling) readRows(r *pb.RangeRequest, resp *pb.RangeResponse, rows int64, continued bool) {
-	cost := traffic.Cost{Bytes: spill.Bytes(resp), Scanned: rows, Continued: continued}
+	cost := inspect.Cost{Bytes: spill.Bytes(resp), Scanned: rows, Continued: continued}
 	for _, kv := range resp.GetKvs() {
 		cost.Bytes += len(kv.Key) + len(kv.Value)
 	}
@@ -158,15 +158,15 @@ func (s *sampling) readRows(r *pb.RangeRequest, resp *pb.RangeResponse, rows int
 		taken := s.scanned.take(rows)
 		cost.Scanned, cost.ScannedBytes = taken.rows, taken.bytes
 	}
-	s.offer(traffic.Read, r.GetKey(), r.GetRangeEnd(), cost)
+	s.offer(inspect.Read, r.GetKey(), r.GetRangeEnd(), cost)
 }
 
 func (s *sampling) put(r *pb.PutRequest) {
-	s.offer(traffic.Write, r.GetKey(), nil, traffic.Cost{Bytes: len(r.GetKey()) + len(r.GetValue())})
+	s.offer(inspect.Write, r.GetKey(), nil, inspect.Cost{Bytes: len(r.GetKey()) + len(r.GetValue())})
 }
 
 func (s *sampling) delete(r *pb.DeleteRangeRequest, resp *pb.DeleteRangeResponse) {
-	s.offer(traffic.Write, r.GetKey(), r.GetRangeEnd(), traffic.Cost{Bytes: len(r.GetKey()), Scanned: resp.GetDeleted()})
+	s.offer(inspect.Write, r.GetKey(), r.GetRangeEnd(), inspect.Cost{Bytes: len(r.GetKey()), Scanned: resp.GetDeleted()})
 }
 
 // txn takes the operations of the branch that ran. Without any, the compares count as reads.
@@ -177,7 +177,7 @@ func (s *sampling) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 	}
 	if len(ops) == 0 {
 		for _, c := range r.GetCompare() {
-			s.offer(traffic.Read, c.GetKey(), c.GetRangeEnd(), traffic.Cost{})
+			s.offer(inspect.Read, c.GetKey(), c.GetRangeEnd(), inspect.Cost{})
 		}
 	}
 	for i, op := range ops {
@@ -206,7 +206,7 @@ func (s *sampling) restOfScan(r *pb.TxnRequest) {
 		return
 	}
 	if key, end := firstInterval(r); len(end) > 0 {
-		s.offer(traffic.Read, key, end, traffic.Cost{Scanned: s.scanned.rows, ScannedBytes: s.scanned.bytes, Continued: true})
+		s.offer(inspect.Read, key, end, inspect.Cost{Scanned: s.scanned.rows, ScannedBytes: s.scanned.bytes, Continued: true})
 	}
 }
 
@@ -221,7 +221,7 @@ func (s *sampling) heldCompares(keyspace *router.Router, r *pb.TxnRequest, resp 
 		ops = r.GetSuccess()
 		for _, c := range r.GetCompare() {
 			if len(c.GetRangeEnd()) > 0 && !holdsOnlyWithoutKeys(c) {
-				s.offer(traffic.Read, c.Key, c.RangeEnd, traffic.Cost{Scanned: s.countKeys(keyspace, c), Continued: true})
+				s.offer(inspect.Read, c.Key, c.RangeEnd, inspect.Cost{Scanned: s.countKeys(keyspace, c), Continued: true})
 			}
 		}
 	}
@@ -274,7 +274,7 @@ func firstInterval(r *pb.TxnRequest) (key, end []byte) {
 func (s sampling) events(r *pb.WatchResponse) {
 	for _, e := range r.Events {
 		key := e.Kv.GetKey()
-		s.offer(traffic.Watch, key, nil, traffic.Cost{Bytes: len(key) + len(e.Kv.GetValue()) + len(e.PrevKv.GetValue())})
+		s.offer(inspect.Watch, key, nil, inspect.Cost{Bytes: len(key) + len(e.Kv.GetValue()) + len(e.PrevKv.GetValue())})
 	}
 }
 
@@ -287,23 +287,23 @@ func (s sampling) packed(events []byte) {
 			return
 		}
 		events = events[tag+n:]
-		if ticket, ok := s.sampler.DrawCost(traffic.Watch, traffic.Cost{Bytes: len(encoded)}); ok {
+		if ticket, ok := s.sampler.DrawCost(inspect.Watch, inspect.Cost{Bytes: len(encoded)}); ok {
 			const eventKv, kvKey = 2, 1
-			s.record(ticket, fields.Find(fields.Find(encoded, eventKv), kvKey), false)
+			s.record(ticket, wire.FindField(wire.FindField(encoded, eventKv), kvKey), false)
 		}
 	}
 }
 
 // sampleCall offers a call of the Lease service. It identifies the caller only if the call is sampled.
-func (s *leaseServer) sampleCall(ctx context.Context, cost traffic.Cost) {
-	if ticket, ok := s.Inspector.Sampler.DrawCost(traffic.Lease, cost); ok {
+func (s *leaseServer) sampleCall(ctx context.Context, cost inspect.Cost) {
+	if ticket, ok := s.Inspector.Sampler.DrawCost(inspect.Lease, cost); ok {
 		caller := sampling{sampler: s.Inspector.Sampler, ctx: ctx, user: s.Guard.auditCaller(ctx).User}
 		caller.record(ticket, nil, false)
 	}
 }
 
 // countCall counts the latency and the outcome of a call, if it is one for keys.
-func countCall(sampler *traffic.Sampler, request any, took time.Duration, err error) {
+func countCall(sampler *inspect.Sampler, request any, took time.Duration, err error) {
 	var reads bool
 	switch r := request.(type) {
 	case *pb.RangeRequest:

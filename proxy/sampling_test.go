@@ -13,14 +13,14 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/proxy/traffic"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 // wantSampled compares the keys that offer samples, each with its reads, writes, events and scanned keys.
 func wantSampled(t *testing.T, offer func(sampling), want ...string) {
 	t.Helper()
 	now := time.Unix(0, 0)
-	s := sampling{sampler: traffic.NewSampler(now), ctx: t.Context()}
+	s := sampling{sampler: inspect.NewSampler(now), ctx: t.Context()}
 	offer(s)
 	var got []string
 	for _, e := range s.sampler.Top(&adminpb.TopRequest{WindowSeconds: 1}, now).Keys {
@@ -72,7 +72,7 @@ func TestScannedRowsCountOnceUnderTheirInterval(t *testing.T) {
 }
 
 func TestARequestThatIsNotSampledAllocatesNothing(t *testing.T) {
-	s := sampling{sampler: traffic.NewSampler(time.Unix(0, 0)), ctx: t.Context()}
+	s := sampling{sampler: inspect.NewSampler(time.Unix(0, 0)), ctx: t.Context()}
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("put")}}}
 	req, res := &mvcc.Request{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{put}}}, &mvcc.Result{Txn: &pb.TxnResponse{Succeeded: true}}
 	scanner := new(admission.Scanner)

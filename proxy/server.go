@@ -24,7 +24,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
-	"github.com/hawser-kv/hawser/proxy/internal/h2split"
+	"github.com/hawser-kv/hawser/proxy/gateway"
 )
 
 // maxHeaderBytes bounds the metadata of a request: tokens are some kilobytes at
@@ -60,7 +60,7 @@ type Server struct {
 	grpc *grpc.Server
 	http *http.Server
 	// http2 shares the HTTP/2 connections of Serve between grpc and the handler of http.
-	http2 h2split.Config
+	http2 gateway.SplitConfig
 	// metricsHTTP serves what ServeMetrics serves.
 	metricsHTTP *http.Server
 	health      *health.Server

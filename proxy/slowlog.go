@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy/audit"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
-	"github.com/hawser-kv/hawser/stages"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // logSlow logs a slow request as etcd does (etcd/X11), keys but no values.
@@ -41,8 +41,8 @@ func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, 
 	case *pb.TxnRequest:
 		fields = append(fields, zap.Int("compares", len(r.Compare)), zap.Int("success", len(r.Success)), zap.Int("failure", len(r.Failure)))
 	}
-	spent := stages.From(ctx).Finish()
-	for _, s := range stages.All {
+	spent := background.StopwatchFrom(ctx).Finish()
+	for _, s := range background.Stages {
 		fields = append(fields, zap.Duration(s.String(), spent.Spent(s)))
 	}
 	if spent.Node != 0 {

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/timing/pacing"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 // SnapshotFile is a complete etcd database. Close frees it.
@@ -28,7 +28,7 @@ type SnapshotFile interface {
 const snapshotChunkBytes = 256 << 10
 
 // serveSnapshot builds a snapshot and sends it, followed by its SHA-256 (etcd/MA5).
-func serveSnapshot(save func(ctx context.Context, pause func()) (SnapshotFile, error), stream pb.Maintenance_SnapshotServer, pace *pacing.Pacer, logger *zap.Logger) error {
+func serveSnapshot(save func(ctx context.Context, pause func()) (SnapshotFile, error), stream pb.Maintenance_SnapshotServer, pace *background.Pacer, logger *zap.Logger) error {
 	start := time.Now()
 	file, err := save(stream.Context(), pace.Rest)
 	if err == nil {
@@ -44,7 +44,7 @@ func serveSnapshot(save func(ctx context.Context, pause func()) (SnapshotFile, e
 	return nil
 }
 
-func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer, pace *pacing.Pacer) error {
+func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer, pace *background.Pacer) error {
 	// Send has encoded a message when it returns, so all blobs share one buffer.
 	sum, buffer := sha256.New(), make([]byte, snapshotChunkBytes)
 	for sent, size := int64(0), file.Size(); sent < size; {

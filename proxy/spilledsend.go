@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // spilledSender sends the responses that are in scratch files on the goroutines of their calls, so that no other

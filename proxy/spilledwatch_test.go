@@ -10,13 +10,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding/gzip"
 
-	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/internal/movein"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/spill"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -44,7 +44,7 @@ func (s twinServer) Watch(stream pb.Watch_WatchServer) error {
 			return err
 		}
 		for _, r := range responses {
-			if err := w.sendOwn(stream.Context(), r, &movein.Switch{First: 2}); err != nil {
+			if err := w.sendOwn(stream.Context(), r, &standby.MoveSwitch{First: 2}); err != nil {
 				return err
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc/peer"
 
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
@@ -18,8 +18,8 @@ func TestSlowReaderKeepsMoreThanItsShareOnlyWhileNobodyWaits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const patience = 8 * time.Second
 		responses, tenant := router.NewResponsesWithReserve(32<<20), "slow"
-		responses.Identify = func(context.Context) fairshare.Client {
-			return fairshare.Client{Principal: tenant, Tenant: true, AmongTenants: true}
+		responses.Identify = func(context.Context) admission.Holder {
+			return admission.Holder{Principal: tenant, Tenant: true, AmongTenants: true}
 		}
 		pipe, _ := net.Pipe()
 		c := &connection{Addr: pipe.RemoteAddr()}

@@ -8,8 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -31,7 +30,7 @@ func (b *tenantBackups) forCaller(ctx context.Context) (_ admin.Backups, cluster
 		return b.backups, 0, toGRPC(err)
 	}
 	// No backup of the cluster, of a neighbour or from before an import may be continued.
-	return tenantBackup{b, c}, departure.ClusterID(b.ClusterID, t), nil
+	return tenantBackup{b, c}, tenancy.DepartureClusterID(b.ClusterID, t), nil
 }
 
 // tenantBackup is the admin.Backups of one caller.
@@ -58,12 +57,12 @@ func (b tenantBackup) checkAt(revision int64) error {
 }
 
 // Pin fails, because a slow client would hold a pin in the engine, which all tenants share.
-func (tenantBackup) Pin(context.Context) (router.Point, retained.Floors, mvcc.PinnedVersions, error) {
+func (tenantBackup) Pin(context.Context) (router.Point, tenancy.RetainedFloors, mvcc.PinnedVersions, error) {
 	return router.Point{}, nil, nil, status.Error(codes.FailedPrecondition, "hawser: a tenant's full backup is made from its snapshot; use a newer `hawser backup create`")
 }
 
 // Changes reads no history that the tenant has compacted.
-func (b tenantBackup) Changes(ctx context.Context, after int64, begin func(router.Point, retained.Floors) error, visit func(*mvcc.Event) error) error {
+func (b tenantBackup) Changes(ctx context.Context, after int64, begin func(router.Point, tenancy.RetainedFloors) error, visit func(*mvcc.Event) error) error {
 	t, keyspace := b.user.space.Tenant(), b.all.Backups.Keyspace
 	end, err := b.all.turns.take(ctx, t.Id)
 	if err != nil {

@@ -11,8 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -31,7 +30,7 @@ var errOtherTenant = status.Error(codes.FailedPrecondition,
 // shutOut reports whether a tenant's fence rejects the reads of a call. Their revisions would be ones that the
 // tenant's new cluster has yet to use.
 func shutOut(ctx context.Context, space tenant.Space) bool {
-	return departure.Fenced(space.Tenant()) && !standby.FromFollower(ctx)
+	return tenancy.Fenced(space.Tenant()) && !standby.FromFollower(ctx)
 }
 
 // checkFence is for an answer that is complete, and carries no permit: a server learns of a fence before it
@@ -46,12 +45,12 @@ func (g *Guard) checkFence(ctx context.Context, c *caller) error {
 // checkLeaseFence keeps root from revoking a lease of a fenced tenant.
 func (c *caller) checkLeaseFence(ctx context.Context, leases *router.Router, id int64) error {
 	tenants := c.view.Tenants()
-	if !slices.ContainsFunc(tenants.All(), departure.Fenced) {
+	if !slices.ContainsFunc(tenants.All(), tenancy.Fenced) {
 		return nil
 	}
 	l, err := leases.GetLease(ctx, placementpb.Unchecked, id, false)
-	if t := tenants.ByID(leaseowner.Of(id, l.Tenant)); err == nil && departure.Fenced(t) {
-		return departure.Conflict(t)
+	if t := tenants.ByID(tenancy.LeaseOwner(id, l.Tenant)); err == nil && tenancy.Fenced(t) {
+		return tenancy.DepartureConflict(t)
 	}
 	return err
 }
@@ -66,12 +65,12 @@ func requireUnshared(ctx context.Context, c caller) (caller, error) {
 	return c, nil
 }
 
-// sameTenant puts the check of departure.Header before an interceptor.
+// sameTenant puts the check of tenancy.DepartureHeader before an interceptor.
 func (g *Guard) sameTenant(clusterID uint64, next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		if named := metadata.ValueFromIncomingContext(ctx, departure.Header); len(named) > 0 {
+		if named := metadata.ValueFromIncomingContext(ctx, tenancy.DepartureHeader); len(named) > 0 {
 			// The handler reports a missing or bad token.
-			if c, _ := g.who(ctx); (c.User != "" || !c.view.Enabled()) && named[0] != strconv.FormatUint(departure.ClusterID(clusterID, c.space.Tenant()), 16) {
+			if c, _ := g.who(ctx); (c.User != "" || !c.view.Enabled()) && named[0] != strconv.FormatUint(tenancy.DepartureClusterID(clusterID, c.space.Tenant()), 16) {
 				return nil, errOtherTenant
 			}
 		}

@@ -7,17 +7,16 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // importsAhead reports whether an import names a revision that the cluster has not reached. A standby that
 // was promoted by force may have a tenant's ceiling without its jump.
-func importsAhead(imported *importmark.Import, cluster interface{ LocalRevision() int64 }) bool {
-	return imported != nil && slices.ContainsFunc(imported.Puts, func(n importmark.Numbers) bool {
+func importsAhead(imported *wire.Import, cluster interface{ LocalRevision() int64 }) bool {
+	return imported != nil && slices.ContainsFunc(imported.Puts, func(n wire.ImportNumbers) bool {
 		return max(n.CreateRevision, n.SourceRevision) > cluster.LocalRevision()
 	})
 }
@@ -28,9 +27,9 @@ func (c *caller) mayImport(req *mvcc.Request) error {
 	if err := c.view.Admin(c.User); err != nil {
 		return err
 	}
-	err := importmark.ErrOver
+	err := wire.ErrImportOver
 	if t := soleTenant(c.view.Tenants(), req.Txn.Success); t.GetImport().GetLoading() {
-		err = cutover.Target(t).Check(req.Txn, req.Import)
+		err = tenancy.CutoverTarget(t).Check(req.Txn, req.Import)
 	}
 	if err != nil {
 		return status.Errorf(codes.FailedPrecondition, "hawser: %v", err)
@@ -45,7 +44,7 @@ func soleTenant(tenants *placementpb.TenantSet, ops []*pb.RequestOp) (sole *plac
 		if put := op.GetRequestPut(); put != nil {
 			key = put.Key
 		}
-		t := leaseowner.TenantAt(tenants, key)
+		t := tenancy.TenantAt(tenants, key)
 		if i > 0 && t != sole {
 			return nil
 		}

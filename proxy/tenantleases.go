@@ -10,7 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -35,7 +35,7 @@ func (c *caller) mayName(id int64) error {
 // mayUse checks the tenant of a lease that exists. For a tenant's user, nobody else's lease does.
 func (c *caller) mayUse(id int64, l router.Lease) error {
 	switch {
-	case c.sees(leaseowner.Of(id, l.Tenant)):
+	case c.sees(tenancy.LeaseOwner(id, l.Tenant)):
 		return nil
 	case c.space.ID() != 0:
 		return mvcc.ErrLeaseNotFound
@@ -76,7 +76,7 @@ func (g *Guard) mayRevoke(ctx context.Context, leases *router.Router, c *caller,
 // keys of a tenant with a secret are exempt, because its wide ids are stored anywhere: mayLease checks those.
 func (c *caller) mayAttach(r *pb.PutRequest) error {
 	tenants := c.view.Tenants()
-	if holder := tenants.OfLease(r.Lease); holder != nil && !holder.Covers(r.Key, nil) && leaseowner.Presumed(tenants, r.Lease, r.Key) == 0 {
+	if holder := tenants.OfLease(r.Lease); holder != nil && !holder.Covers(r.Key, nil) && tenancy.PresumedLeaseOwner(tenants, r.Lease, r.Key) == 0 {
 		return errPermissionDenied
 	}
 	return c.mayName(r.Lease)
@@ -99,7 +99,7 @@ func (g *Guard) addLeaseSecret(ctx context.Context, r *router.Router, c *caller)
 	if err := c.mayChangeTenant(); err != nil {
 		return g.count(err)
 	}
-	_, err := r.ChangeAuth(ctx, c.User, &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: leaseowner.AddSecret(c.space.Tenant())}})
+	_, err := r.ChangeAuth(ctx, c.User, &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: tenancy.AddLeaseSecret(c.space.Tenant())}})
 	return err
 }
 

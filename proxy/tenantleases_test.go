@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -20,7 +20,7 @@ func (writersView) Allows(string, uint64, []byte, []byte, bool) error { return n
 func TestRevokeAsksTheSequencerOnlyIfTheIDHidesTheOwner(t *testing.T) {
 	asks := mvcc.ErrLeaseNotFound // the answer of a sequencer without leases
 	leases := newBackend(t, router.Config{}).router
-	withSecret := &placementpb.Tenant{Id: 1, Name: "a", Prefix: []byte("/a/"), LeaseSecret: make([]byte, leaseid.SecretBytes)}
+	withSecret := &placementpb.Tenant{Id: 1, Name: "a", Prefix: []byte("/a/"), LeaseSecret: make([]byte, wire.LeaseSecretBytes)}
 	inBlock := someTenant.LeaseBase() + 1
 	for _, tc := range []struct {
 		tenant *placementpb.Tenant

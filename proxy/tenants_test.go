@@ -12,7 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
-	"github.com/hawser-kv/hawser/proxy/traffic"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -131,7 +131,7 @@ func TestPackedEventsOfATenantNeedACurrentPermission(t *testing.T) {
 		want      error
 	}{{"u", "/a/k", errLostPermission}, {"u", "/a", nil}, {"u", "/b", nil}, {"/", "/a/k", nil}, {"root", "/a/k", nil}} {
 		state := &states{view: &tenancyView{}}
-		stream := &boundStream{Watch_WatchServer: acceptingStream{}, sampler: traffic.NewSampler(time.Now()), guard: NewGuard(state, nil, false)}
+		stream := &boundStream{Watch_WatchServer: acceptingStream{}, sampler: inspect.NewSampler(time.Now()), guard: NewGuard(state, nil, false)}
 		events, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Key: []byte(c.key)}}}})
 		if err := errors.Join(err, stream.bind(state.caller(c.user))); err != nil {
 			t.Fatal(err)

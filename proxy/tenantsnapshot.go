@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/timing/turn"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // tenantSnapshots saves the snapshots of a tenant's user.
@@ -44,7 +44,7 @@ type tenantTurns struct {
 }
 
 type tenantLine struct {
-	turn turn.Lock
+	turn background.Lock
 	// calls includes those that wait.
 	calls int
 }

@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/proxy/traffic"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -26,7 +26,7 @@ var errLostPermission = status.Error(codes.PermissionDenied, "hawser: the user m
 type boundStream struct {
 	pb.Watch_WatchServer
 	guard   *Guard
-	sampler *traffic.Sampler
+	sampler *inspect.Sampler
 	// unshared is set if the stream has standby.UnsharedHeader.
 	unshared bool
 	// owner is nil until the first watcher. It has no user if authentication was off then.
@@ -200,10 +200,10 @@ func (g *Guard) confineWatcher(ctx context.Context, c *caller, r *watch.CreateRe
 // answerAsCopied makes a follower's confined watcher agree with the tenant's reads and snapshots (R20). After a read
 // has failed, the follower watches from that revision to learn where its copy must be compacted.
 func answerAsCopied(t *placementpb.Tenant, asked int64, r *watch.CreateRequest) {
-	if r.Compacted > t.Created && cutover.Read(t, asked) == t.Created {
+	if r.Compacted > t.Created && tenancy.CutoverRead(t, asked) == t.Created {
 		r.StartRevision = asked
 	}
-	if oldest := cutover.Oldest(t, r.Compacted); r.StartRevision < oldest {
+	if oldest := tenancy.CutoverOldest(t, r.Compacted); r.StartRevision < oldest {
 		r.Compacted = oldest
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/hawser-kv/hawser/proxy/internal/h2split"
-	"github.com/hawser-kv/hawser/proxy/internal/largejson"
+	"github.com/hawser-kv/hawser/proxy/gateway"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // tlsState returns what the TLS handshake of a connection found out; nil: it has none.
 // Listeners give connections with the handshake done.
 func tlsState(c net.Conn) *tls.ConnectionState {
-	c = h2split.Client(c)
+	c = gateway.SplitClient(c)
 	if sniffed, ok := c.(*cmux.MuxConn); ok {
 		c = sniffed.Conn
 	}
@@ -55,7 +55,7 @@ type tlsKey struct{}
 
 // withConn is the ConnContext of the HTTP servers.
 func withConn(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(largejson.WithConn(ctx, c), tlsKey{}, tlsState(c))
+	return context.WithValue(spill.WithConn(ctx, c), tlsKey{}, tlsState(c))
 }
 
 // showTLS fills http.Request.TLS, which net/http does only where no other protocol

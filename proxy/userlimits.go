@@ -11,11 +11,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/userlimit"
+	"github.com/hawser-kv/hawser/proxy/spill"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -23,7 +23,7 @@ var errUserRate = fmt.Errorf("%w: the user's rate limit is reached", router.ErrT
 
 // userRates applies the users' rate limits to calls.
 type userRates struct {
-	limiter *userlimit.Limiter
+	limiter *admission.UserLimiter
 	guard   *Guard
 }
 
@@ -51,26 +51,26 @@ var limitedForTenants = map[string]bool{
 }
 
 // rates are the rate limits of a user and of its tenant, as far as they have any.
-type rates []*userlimit.Rate
+type rates []*admission.UserRate
 
 // limited returns the names under which the limiter knows a caller. The user comes first, so that
 // what its own limit rejects costs the tenant nothing.
 func (c *caller) limited() []string {
 	if t := c.space.Tenant(); t != nil {
-		return []string{c.User, userlimit.OfTenant(t)}
+		return []string{c.User, admission.OfTenant(t)}
 	}
 	return []string{c.User}
 }
 
-func ratesOf(l *userlimit.Limiter, c *caller) rates { return rates(nil).with(l, c) }
+func ratesOf(l *admission.UserLimiter, c *caller) rates { return rates(nil).with(l, c) }
 
 // with appends a caller's rate limits.
-func (rs rates) with(l *userlimit.Limiter, c *caller) rates {
+func (rs rates) with(l *admission.UserLimiter, c *caller) rates {
 	if r := l.Rate(c.User); r != nil {
 		rs = append(rs, r)
 	}
 	if t := c.space.Tenant(); t != nil {
-		if r := l.Rate(userlimit.OfTenant(t)); r != nil {
+		if r := l.Rate(admission.OfTenant(t)); r != nil {
 			rs = append(rs, r)
 		}
 	}
@@ -90,8 +90,8 @@ func (u userRates) of(ctx context.Context, method string) rates {
 }
 
 func (rs rates) size(message any) int {
-	if m, ok := message.(proto.Message); ok && slices.ContainsFunc(rs, (*userlimit.Rate).CountsBytes) {
-		return kvcodec.Size(m) + spill.Bytes(m)
+	if m, ok := message.(proto.Message); ok && slices.ContainsFunc(rs, (*admission.UserRate).CountsBytes) {
+		return wire.Size(m) + spill.Bytes(m)
 	}
 	return 0
 }
@@ -99,14 +99,14 @@ func (rs rates) size(message any) int {
 // admit charges a request, which may be nil, unless a limit is reached.
 func (rs rates) admit(request any) bool {
 	now, size := time.Now(), rs.size(request)
-	return !slices.ContainsFunc(rs, func(r *userlimit.Rate) bool { return !r.Admit(now, size) })
+	return !slices.ContainsFunc(rs, func(r *admission.UserRate) bool { return !r.Admit(now, size) })
 }
 
 // admitProbe reports whether a request is a health check that passes without a charge.
 func (rs rates) admitProbe(request any) bool {
 	get, isRange := request.(*pb.RangeRequest)
 	_, isAlarm := request.(*pb.AlarmRequest) // `etcdctl endpoint health` lists them
-	return (isAlarm || isRange && isHealthProbe(get)) && !slices.ContainsFunc(rs, func(r *userlimit.Rate) bool { return !r.TakeProbe(time.Now()) })
+	return (isAlarm || isRange && isHealthProbe(get)) && !slices.ContainsFunc(rs, func(r *admission.UserRate) bool { return !r.TakeProbe(time.Now()) })
 }
 
 // charge counts a response, and the work that it shows.
@@ -131,7 +131,7 @@ func (rs rates) spendEvents(bytes int) {
 
 // pace waits until a stream of the caller may send again, and returns the caller's rate limits in place of rs.
 // It looks them up after each pause, so a limit that is lifted ends the wait.
-func (rs rates) pace(ctx context.Context, l *userlimit.Limiter, c *caller, pauseOf func(*userlimit.Rate, time.Time) time.Duration) (rates, error) {
+func (rs rates) pace(ctx context.Context, l *admission.UserLimiter, c *caller, pauseOf func(*admission.UserRate, time.Time) time.Duration) (rates, error) {
 	for {
 		if rs = rs[:0]; c == nil || !l.LimitsRates() {
 			return rs, nil
@@ -189,14 +189,14 @@ func (u userRates) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServer
 type chargedStream struct {
 	grpc.ServerStream
 	rate    rates
-	limiter *userlimit.Limiter
+	limiter *admission.UserLimiter
 	// paced, unless nil, is the caller for whose limits each response waits.
 	paced *caller
 }
 
 func (s *chargedStream) SendMsg(m any) (err error) {
 	if s.paced != nil {
-		if s.rate, err = s.rate.pace(s.Context(), s.limiter, s.paced, (*userlimit.Rate).Pause); err != nil {
+		if s.rate, err = s.rate.pace(s.Context(), s.limiter, s.paced, (*admission.UserRate).Pause); err != nil {
 			return err
 		}
 	}
@@ -206,7 +206,7 @@ func (s *chargedStream) SendMsg(m any) (err error) {
 
 // watcherLimit returns the function by which a watcher asks for a place among those of its user and
 // its tenant. A caller without a user has none.
-func watcherLimit(ctx context.Context, l *userlimit.Limiter, c caller, log *refusalLog) watch.Admit {
+func watcherLimit(ctx context.Context, l *admission.UserLimiter, c caller, log *refusalLog) watch.Admit {
 	if c.User == "" {
 		return watch.AdmitAll
 	}

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -280,7 +280,7 @@ func (s *watchServer) deliver(ctx context.Context, r *watch.Response, previous w
 		return err
 	}
 	if r.NumEvents() > 0 {
-		if stream.rates, err = stream.rates.pace(ctx, s.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
+		if stream.rates, err = stream.rates.pace(ctx, s.Limiter, owner, (*admission.UserRate).PauseEvents); err != nil {
 			return err
 		}
 	}

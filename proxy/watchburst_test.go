@@ -11,7 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/proxy/traffic"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
@@ -38,7 +38,7 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 
 			state := &states{view: &tenancyView{tenant: someTenant, member: "a"}}
 			guard, call := NewGuard(state, nil, false), &watchCall{ctx: t.Context(), responses: make(chan *pb.WatchResponse)}
-			stream := &boundStream{Watch_WatchServer: call, guard: guard, sampler: traffic.NewSampler(time.Now())}
+			stream := &boundStream{Watch_WatchServer: call, guard: guard, sampler: inspect.NewSampler(time.Now())}
 			stream.owner.Store(new(state.caller(c.user)))
 			gate := newAdmission(admission.Config{}, nothingHeld)
 			tenant := state.caller("a")

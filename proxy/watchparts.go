@@ -5,7 +5,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/proxy/internal/joining"
+	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // joinLimits returns how much of several revisions one response may have, so that a client with default limits takes it.
@@ -22,9 +22,9 @@ func joinLimits(ctx context.Context) (liveBytes, historyBytes int) {
 func (s *watchServer) sendRelayed(ctx context.Context, r *pb.WatchResponse, fragment bool, send func(*pb.WatchResponse) error) error {
 	limit, _ := joinLimits(ctx)
 	revision := func(i int) int64 { return r.Events[i].Kv.ModRevision }
-	size := func(i int) int { return joining.Bytes(r.Events[i].Kv) + joining.Bytes(r.Events[i].PrevKv) }
+	size := func(i int) int { return watch.JoinBytes(r.Events[i].Kv) + watch.JoinBytes(r.Events[i].PrevKv) }
 	for {
-		n := joining.First(len(r.Events), limit, revision, size)
+		n := watch.FirstJoined(len(r.Events), limit, revision, size)
 		if n == len(r.Events) {
 			return s.sendResponse(ctx, r, fragment, send)
 		}

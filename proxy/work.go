@@ -9,8 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
-	"github.com/hawser-kv/hawser/proxy/userlimit"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 const (
@@ -110,7 +109,7 @@ func (s *kvServer) chargeWork(ctx context.Context, c *caller, req *mvcc.Request,
 	if !s.Limiter.LimitsRates() {
 		return
 	}
-	var room [2]*userlimit.Rate
+	var room [2]*admission.UserRate
 	rs := rates(room[:0]).with(s.Limiter, c)
 	if len(rs) == 0 {
 		return

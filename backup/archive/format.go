@@ -17,9 +17,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -313,13 +313,13 @@ func (d *decoder) version(v *mvcc.Version) bool {
 		v.CreateRevision, v.Lease, v.Value = d.number(), d.number(), d.bytes()
 	}
 	var known bool
-	v.Origin, known = importmark.Decode(uint64(sub) >> 32)
+	v.Origin, known = wire.DecodeMark(uint64(sub) >> 32)
 	return !d.failed && known && validVersion(v)
 }
 
 func validVersion(v *mvcc.Version) bool {
 	return len(v.Key) > 0 && v.Revision > 1 && v.Origin.AllowsSource(v.SourceRevision, v.CreateRevision, v.Number, v.Revision) &&
-		(v.Tombstone && v.Origin == importmark.Ordinary || v.Origin.Allows(v.CreateRevision, v.Number, v.Revision))
+		(v.Tombstone && v.Origin == wire.Ordinary || v.Origin.Allows(v.CreateRevision, v.Number, v.Revision))
 }
 
 func appendNumbers(dst []byte, numbers ...int64) []byte {

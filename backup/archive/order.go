@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // extent is what the summaries of a backup say about its age. The number in an ID is not enough: it

@@ -15,7 +15,7 @@ import (
 
 	"github.com/golang/snappy"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 

@@ -7,11 +7,11 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -41,7 +41,7 @@ func (s Bootstrap) Run() (membership.Founding, error) {
 	if err != nil {
 		return known, s.Explain("members of the cluster", err)
 	}
-	_, err = raftlog.ReadApplied(e.DB, keys.MetaGroupID)
+	_, err = raftlog.ReadApplied(e.DB, durable.MetaGroupID)
 	switch {
 	case err != nil && !errors.Is(err, raftlog.ErrNotFound):
 		return known, s.Explain(MetaPart, err)
@@ -84,7 +84,7 @@ func (s Bootstrap) begin(m Founder) error {
 	b := e.DB.NewBatch()
 	defer func() { _ = b.Close() }() // committed or given up
 	if f.BootstrapsMeta(m.NodeID) {
-		if err := raftlog.Bootstrap(e.DB, b, keys.MetaGroupID, f.MetaReplicas(), nil); err != nil {
+		if err := raftlog.Bootstrap(e.DB, b, durable.MetaGroupID, f.MetaReplicas(), nil); err != nil {
 			if errors.Is(err, raftlog.ErrExists) {
 				err = fmt.Errorf("%w: no applied state: %w", raftlog.ErrCorrupt, err)
 			}

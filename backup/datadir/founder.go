@@ -9,12 +9,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -57,7 +57,7 @@ func (m Founder) stage(e *engine.Engine, b *pebble.Batch, r *backup.Restore) err
 		d.AutomaticStart = true
 	}
 	if f.BootstrapsMeta(m.NodeID) {
-		if err := errors.Join(raftlog.Bootstrap(e.DB, b, keys.MetaGroupID, f.MetaReplicas(), nil), meta.StageRestored(b, first, &r.Meta)); err != nil {
+		if err := errors.Join(raftlog.Bootstrap(e.DB, b, durable.MetaGroupID, f.MetaReplicas(), nil), meta.StageRestored(b, first, &r.Meta)); err != nil {
 			return err
 		}
 	}

@@ -3,9 +3,8 @@ package datadir
 import (
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/recovery"
-	"github.com/hawser-kv/hawser/internal/timing/beat"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -17,7 +16,7 @@ type MarkWriter struct {
 	Marks  *recovery.Marks
 	Engine *engine.Engine
 	Tick   time.Duration
-	Grid   beat.Grid
+	Grid   background.Grid
 	// Wanted is false on a lone node, which needs no marks, and before the first cut.
 	Wanted func() bool
 }

@@ -18,11 +18,11 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/process/fatal"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/space"
 )
 
 const (
@@ -114,7 +114,7 @@ func (j *restoreJob) create(ctx context.Context, what string) (Restored, error) 
 
 // run commits or aborts staging. It also aborts it if the engine ends the process. accept may reject the cluster ID.
 func (j *restoreJob) run(ctx context.Context, staging *engine.Staging, accept func(clusterID uint64) error) (Restored, error) {
-	removeHook := fatal.OnExit(func(error) { _ = staging.Abort() }) // Whatever remains is marked as unfinished.
+	removeHook := logging.OnFatal(func(error) { _ = staging.Abort() }) // Whatever remains is marked as unfinished.
 	restored, err := j.build(ctx, staging.Dir())
 	removeHook()
 	if err == nil {
@@ -167,7 +167,7 @@ func ScratchSpace(fs vfs.FS, dir string, free func() (uint64, error)) scratch.Sp
 		dir = os.TempDir() // Scratch files are real ones.
 	}
 	usage, _ := vfs.Default.GetDiskUsage(dir) // A volume of unknown size counts as large.
-	return scratch.Space{Dir: dir, Reserve: int64(space.ReserveOf(usage.TotalBytes) / reservePerMarginByte), Free: free}
+	return scratch.Space{Dir: dir, Reserve: int64(capacity.SpaceReserveOf(usage.TotalBytes) / reservePerMarginByte), Free: free}
 }
 
 // fill loads the data into a new engine, writes the rows of the founder and completes it.

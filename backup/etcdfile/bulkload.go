@@ -5,7 +5,7 @@ import (
 	"bytes"
 	"hash/fnv"
 
-	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // ErrNoChecksum means that a database lacks the SHA-256 that 'etcdctl snapshot save' appends.
@@ -312,9 +312,9 @@ func decodeVersion(v *mvcc.Version, key, value []byte) (err error) {
 			v.Value = data
 		case 6:
 			v.Lease = int64(number)
-		case importmark.Field:
-			v.Origin, _ = importmark.Decode(number)
-		case importmark.SourceField:
+		case wire.MarkField:
+			v.Origin, _ = wire.DecodeMark(number)
+		case wire.SourceField:
 			v.SourceRevision = int64(number)
 		}
 	})

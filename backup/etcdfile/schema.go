@@ -16,9 +16,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -66,7 +66,7 @@ type State struct {
 	Revision int64
 	// Compacted is -1 if nothing was ever compacted.
 	Compacted int64
-	// Floors are empty, unless some keys have history below Compacted. They are those of floors.Set.List (R17).
+	// Floors are empty, unless some keys have history below Compacted. They are those of tenancy.Floors.List (R17).
 	Floors []*placementpb.Floor
 	Leases []Lease
 	Auth   Auth
@@ -147,10 +147,10 @@ func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte, err error) {
 		value = appendBytesField(value, 5, v.Value)
 		value = appendNumberField(value, 6, v.Lease)
 	}
-	if v.Origin != importmark.Ordinary {
+	if v.Origin != wire.Ordinary {
 		var mark mvccpb.KeyValue
 		v.Origin.Mark(&mark)
-		importmark.SetSource(&mark, v.SourceRevision)
+		wire.SetSource(&mark, v.SourceRevision)
 		value, err = proto.MarshalOptions{}.MarshalAppend(value, &mark)
 	}
 	e.value = value

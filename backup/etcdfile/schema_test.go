@@ -8,14 +8,14 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 func TestRowsAreEncodedAsProtobufDoes(t *testing.T) {
 	var encoder RowEncoder
 	for _, v := range []mvcc.Version{
-		{CreateRevision: 2, Number: 300, Value: make([]byte, 200), Lease: -7, Origin: importmark.Replaced},
+		{CreateRevision: 2, Number: 300, Value: make([]byte, 200), Lease: -7, Origin: wire.ImportReplaced},
 		{CreateRevision: 1 << 40, Number: 1},
 		{Tombstone: true},
 	} {

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -52,7 +52,7 @@ func (s *importedState) place(v *mvcc.Version) {
 // lastChange follows the last place. It returns the revision at which the snapshot is compacted, and the deletions
 // that a watcher from there gets.
 func (s *importedState) lastChange(floor int64) (compacted int64, deletions []mvcc.Version) {
-	compacted = cutover.Oldest(s.tenant, floor)
+	compacted = tenancy.CutoverOldest(s.tenant, floor)
 	if compacted == floor || s.later {
 		return floor, nil
 	}

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/backup"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -84,13 +84,13 @@ type Leases struct {
 }
 
 // all returns the granted TTL of every lease, and the tenants that they record.
-func (l Leases) all(ctx context.Context) (map[int64]int64, leaseowner.Records, error) {
+func (l Leases) all(ctx context.Context) (map[int64]int64, tenancy.RecordsLeaseOwner, error) {
 	listed, err := l.Listed(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	ttls, err := l.ttls(ctx, listed.Leases)
-	return ttls, leaseowner.FromColumn(listed.Leases, listed.Tenants), err
+	return ttls, tenancy.LeaseOwnersFromColumn(listed.Leases, listed.Tenants), err
 }
 
 // of returns the granted TTLs of a tenant's leases.
@@ -99,7 +99,7 @@ func (l Leases) of(ctx context.Context, tenant uint64) (map[int64]int64, error) 
 	if err != nil {
 		return nil, err
 	}
-	return l.ttls(ctx, leaseowner.Select(listed, func(owner uint64) bool { return owner == tenant }))
+	return l.ttls(ctx, tenancy.SelectLeases(listed, func(owner uint64) bool { return owner == tenant }))
 }
 
 // ttls returns the granted TTLs of those leases that still exist.

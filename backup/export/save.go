@@ -15,12 +15,12 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/timing/turn"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/integrity"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // saveAttempts bounds how often a save starts over because a node that sent data failed.
@@ -53,7 +53,7 @@ type Config struct {
 type Saver struct {
 	cfg Config
 	// busy is held while a snapshot is being built.
-	busy turn.Lock
+	busy background.Lock
 }
 
 // NewSaver returns the saver of a node.
@@ -90,7 +90,7 @@ func (s *Saver) save(ctx context.Context, pause func(), open func(context.Contex
 		switch {
 		case err == nil:
 			return file, nil
-		case errors.Is(err, scratch.ErrNoSpace), shortage.Is(err):
+		case errors.Is(err, scratch.ErrNoSpace), capacity.IsShortage(err):
 			return nil, status.Errorf(codes.ResourceExhausted, "hawser: cannot build the snapshot: %v", err)
 		case !errors.Is(err, s.cfg.SourceLost) || attempt == saveAttempts:
 			return nil, integrity.ClientError(err)

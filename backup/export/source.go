@@ -15,11 +15,11 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/recovery"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // errNoQuorum ends the wait for the cluster's current state.
@@ -81,7 +81,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 		if source.Auth, err = s.cfg.Auth.current(ctx); err != nil {
 			return nil, errors.Join(err, source.Versions.Close())
 		}
-		later := exposure.Report{}
+		later := access.ExposureReport{}
 		for _, g := range source.Auth.Grants() {
 			if g.Since > source.Revision {
 				later[g.User] = g
@@ -147,7 +147,7 @@ func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
 		return nil, refuse(risks...)
 	case risks != nil:
 		return nil, NeedsRecovery(fmt.Sprintf("%s (%s)", notEnough, describeForRecover(risks)))
-	case err == nil, ctx.Err() != nil, shortage.Is(err):
+	case err == nil, ctx.Err() != nil, capacity.IsShortage(err):
 		return source, err
 	}
 	return nil, NeedsRecovery(fmt.Sprintf("%s (%v)", notEnough, err))

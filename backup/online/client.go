@@ -19,9 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
-	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -57,13 +56,13 @@ func (c Cluster) hold(ctx context.Context, revision int64) {
 // do, which is no reason to fail the backup.
 func (c Cluster) marks(ctx context.Context, first, last int64) []byte {
 	past, _ := call(ownCopy(ctx), c, adminpb.NewPastClient(c.Conn).DescribePast, &adminpb.DescribePastRequest{Key: []byte{0}, FirstDated: first})
-	marks, _ := revtime.Decode(past.GetMarks())
+	marks, _ := clock.DecodeMarks(past.GetMarks())
 	return marks.Between(first, last).Encode()
 }
 
 // call makes one request, which is applied at most once.
 func call[Req, Resp any](ctx context.Context, c Cluster, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	return bulkload.Call(ctx, c.Timeout, rpc, req)
+	return tenancy.RetriedCall(ctx, c.Timeout, rpc, req)
 }
 
 // ownCopy has a follower or a fenced cluster answer reads from the data that is being backed up.
@@ -109,7 +108,7 @@ func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.Ba
 
 // leases returns the TTL of every lease, and the tenants that they record. It takes both from an earlier state,
 // unless a lease was attached since.
-func (c Cluster) leases(ctx context.Context, earlier archive.State, attached map[int64]bool) (_ map[int64]int64, records leaseowner.Records, _ error) {
+func (c Cluster) leases(ctx context.Context, earlier archive.State, attached map[int64]bool) (_ map[int64]int64, records tenancy.RecordsLeaseOwner, _ error) {
 	ctx, client := ownCopy(ctx), pb.NewLeaseClient(c.Conn)
 	list, err := call(ctx, c, client.LeaseLeases, &pb.LeaseLeasesRequest{})
 	if err != nil {
@@ -132,7 +131,7 @@ func (c Cluster) leases(ctx context.Context, earlier archive.State, attached map
 				if err != nil {
 					fail(err)
 				}
-				ttls[i], tenants[i] = lease.GetGrantedTTL(), leaseowner.In(lease) // The TTL is 0 if the lease has ended.
+				ttls[i], tenants[i] = lease.GetGrantedTTL(), tenancy.LeaseIn(lease) // The TTL is 0 if the lease has ended.
 			}
 		})
 	}

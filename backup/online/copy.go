@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // draft is a file that is not committed yet.
@@ -21,7 +21,7 @@ type draft struct {
 func (d *draft) add(v *adminpb.BackupVersion) error {
 	return d.Add(&mvcc.Version{
 		Place: mvcc.Place{Revision: v.GetRevision(), Sub: v.GetSubRevision()}, Tombstone: v.GetTombstone(), Key: v.GetKey(), Value: v.GetValue(),
-		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(), Origin: importmark.Origin(min(v.GetOrigin(), uint32(importmark.Replaced))),
+		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(), Origin: wire.Origin(min(v.GetOrigin(), uint32(wire.ImportReplaced))),
 		SourceRevision: v.GetSourceRevision(),
 	})
 }

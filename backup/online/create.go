@@ -13,7 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -124,7 +124,7 @@ func holderOf(path string) string {
 	if absolute, err := filepath.Abs(path); err == nil && !strings.Contains(path, "://") {
 		path = absolute
 	}
-	return hold.Owner("backup to " + path)
+	return tenancy.HoldOwner("backup to " + path)
 }
 
 // isTransient reports whether another connection may help. It renews the token too, and Dial

@@ -9,17 +9,17 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // grants is auth.State.Grants, without dates, for a running Hawser or etcd.
-func (c Cluster) grants(ctx context.Context) (all []exposure.Grant, err error) {
+func (c Cluster) grants(ctx context.Context) (all []access.Grant, err error) {
 	defer func() {
 		if status.Code(err) == codes.PermissionDenied {
-			err = risk.Check(risk.New(risk.AllowExposedKeys, false, "only root can list who reads the prefix, so %s; run the command as root", exposure.Danger))
+			err = risk.Check(risk.New(risk.AllowExposedKeys, false, "only root can list who reads the prefix, so %s; run the command as root", access.Danger))
 		}
 	}()
 	client := pb.NewAuthClient(c.Conn)
@@ -35,7 +35,7 @@ func (c Cluster) grants(ctx context.Context) (all []exposure.Grant, err error) {
 	for _, t := range tenants.GetTenants() {
 		for _, user := range t.Users {
 			inTenant[user] = true
-			all = append(all, exposure.Grant{User: user, Tenant: t.Name, Start: t.Prefix, End: rangepb.PrefixSpan(t.Prefix).End})
+			all = append(all, access.Grant{User: user, Tenant: t.Name, Start: t.Prefix, End: rangepb.PrefixSpan(t.Prefix).End})
 		}
 	}
 	users, err := call(ctx, c, client.UserList, &pb.AuthUserListRequest{})
@@ -63,9 +63,9 @@ func (c Cluster) grants(ctx context.Context) (all []exposure.Grant, err error) {
 	return all, nil
 }
 
-func readGrants(user string, permissions []*authpb.Permission) (all []exposure.Grant) {
+func readGrants(user string, permissions []*authpb.Permission) (all []access.Grant) {
 	for _, p := range permissions {
-		g := exposure.Grant{User: user, Start: p.Key, End: p.RangeEnd}
+		g := access.Grant{User: user, Start: p.Key, End: p.RangeEnd}
 		switch string(p.RangeEnd) {
 		case "":
 			g.End = append(slices.Clip(p.Key), 0)

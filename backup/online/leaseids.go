@@ -8,10 +8,10 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // leaseIDs chooses the ids under which a prefix restore stores leases. A stored id depends on its tenant (R15),
@@ -22,7 +22,7 @@ type leaseIDs struct {
 	// moved means that the keys have a new place, whose owner gets all their leases.
 	moved bool
 	// records are those of the backup's leases.
-	records leaseowner.Records
+	records tenancy.RecordsLeaseOwner
 	// original has the backup's id for each one that was chosen.
 	original map[int64]int64
 }
@@ -64,20 +64,20 @@ func (l *leaseIDs) of(ctx context.Context, key []byte, saved, ttl int64) (lease,
 	if saved == 0 {
 		return lease{}, nil
 	}
-	former, owner := l.saved.ByID(leaseowner.Of(saved, l.records[saved])), leaseowner.TenantAt(l.current, key)
+	former, owner := l.saved.ByID(tenancy.LeaseOwner(saved, l.records[saved])), tenancy.TenantAt(l.current, key)
 	chosen := lease{id: saved, ttl: ttl}
 	if former != nil && (owner != nil || l.moved) {
-		chosen.id = leaseowner.Mapping(former).Seen(saved)
+		chosen.id = tenancy.LeaseMappingOf(former).Seen(saved)
 	}
 	switch seen, holder := chosen.id, l.current.OfLease(chosen.id); {
 	case owner != nil && (former != nil || l.moved):
-		if leaseid.Wide(seen) && len(owner.LeaseSecret) == 0 {
+		if wire.WideLeases(seen) && len(owner.LeaseSecret) == 0 {
 			if err := l.fetchSecret(ctx, owner); err != nil {
 				return lease{}, err
 			}
 		}
-		chosen.id = leaseowner.Mapping(owner).Stored(seen)
-		chosen.record = leaseowner.ToRecord(owner, chosen.id)
+		chosen.id = tenancy.LeaseMappingOf(owner).Stored(seen)
+		chosen.record = tenancy.LeaseOwnerToRecord(owner, chosen.id)
 	case holder != nil && holder != owner:
 		chosen.id -= (&placementpb.Tenant{}).LeaseBase() // below all blocks
 	}

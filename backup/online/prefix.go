@@ -16,13 +16,11 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/kube"
-	"github.com/hawser-kv/hawser/internal/rewrite"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -76,7 +74,7 @@ type Operator interface {
 	Warn(text string)
 	// Review sees the plan before anything is written, with the refusal of its risks or nil. Its result replaces
 	// the refusal, so nil means that the operator has accepted this very plan.
-	Review(ctx context.Context, plan *rewrite.Plan, refusal error) error
+	Review(ctx context.Context, plan *Rewrite, refusal error) error
 }
 
 // PrefixCounts count what RestorePrefix has done.
@@ -97,7 +95,7 @@ type PrefixResult struct {
 }
 
 // RestorePrefix writes the keys of a prefix at a point into a running cluster, in many transactions and in the
-// order of a rewrite.Writer. It writes nothing unless all files of the point are intact. Without consent, no live
+// order of a Rewriter. It writes nothing unless all files of the point are intact. Without consent, no live
 // key is changed or deleted, and the keys get no new readers.
 func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions, operator Operator) (PrefixResult, error) {
 	m, err := newMove(ctx, c, opts)
@@ -109,7 +107,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	}
 	r := &prefixRestore{PrefixOptions: opts, Operator: operator, cluster: c, kv: pb.NewKVClient(c.Conn), move: m}
 	r.leases = restoredLeases{cluster: c, all: map[int64]lease{}, present: map[int64]bool{}}
-	plan := rewrite.NewPlan(func() rewrite.Sorter { return scratch.NewSorter(opts.Space, scratch.DefaultSortBytes) }, opts.NamesAll)
+	plan := NewRewrite(func() RewriteSorter { return scratch.NewSorter(opts.Space, scratch.DefaultSortBytes) }, opts.NamesAll)
 	defer plan.Close()
 	if err := r.plan(ctx, p, plan); err != nil {
 		return PrefixResult{}, err
@@ -120,17 +118,17 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	}
 	// Only Yes covers a key that is written after the plan was made.
 	guarded := !r.overwrites() || !opts.Yes
-	w := rewrite.Writer{
+	w := Rewriter{
 		KV: r.kv, Timeout: c.Timeout, Leases: &r.leases, After: r.compared, Guarded: guarded, ForceLarge: true,
 		Progress: func(fraction float64) { r.Progress(backup.Loading, fraction) },
 	}
-	done, err := w.Write(ctx, plan, rewrite.SparesNone)
+	done, err := w.Write(ctx, plan, SparesNone)
 	if err == nil {
 		r.Progress(backup.Loading, 1)
 	}
 	counts := PrefixCounts{
-		Written: done.Tally[rewrite.Create].Count + done.Tally[rewrite.Change].Count, Deleted: done.Tally[rewrite.Delete].Count,
-		Kept: plan.Tally[rewrite.Keep].Count + done.Tally[rewrite.Conflict].Count, LeasesGranted: r.leases.count,
+		Written: done.Tally[ActionCreate].Count + done.Tally[ActionChange].Count, Deleted: done.Tally[ActionDelete].Count,
+		Kept: plan.Tally[ActionKeep].Count + done.Tally[Conflict].Count, LeasesGranted: r.leases.count,
 		Begun: done.Begun,
 	}
 	return PrefixResult{counts, m.to, done.First, done.Last, r.leases.grantedUnknown}, err
@@ -151,13 +149,13 @@ type prefixRestore struct {
 }
 
 // losses returns the risk of a plan that changes or deletes live keys.
-func (r *prefixRestore) losses(t *rewrite.Tally) []risk.Risk {
-	changed, deleted := t[rewrite.Change].Count, t[rewrite.Delete].Count
+func (r *prefixRestore) losses(t *Tally) []risk.Risk {
+	changed, deleted := t[ActionChange].Count, t[ActionDelete].Count
 	if changed+deleted == 0 {
 		return nil
 	}
 	remedy := "--dry-run lists them, and --existing keep spares them"
-	if changed+t[rewrite.Create].Count == 0 {
+	if changed+t[ActionCreate].Count == 0 {
 		remedy = "the backup has no key with this prefix, so check the prefix and the time"
 	}
 	return []risk.Risk{risk.New(risk.Yes, r.Yes, "live keys with prefix %.200q are lost (changed: %d, deleted: %d); %s", r.move.to, changed, deleted, remedy)}
@@ -166,7 +164,7 @@ func (r *prefixRestore) losses(t *rewrite.Tally) []risk.Risk {
 func (r *prefixRestore) overwrites() bool { return r.Existing == Overwrite || r.Existing == Replace }
 
 // plan verifies the point, and compares its keys with the cluster's.
-func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *rewrite.Plan) error {
+func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *Rewrite) error {
 	first, end := []byte(cmp.Or(string(r.move.to), "\x00")), []byte(clientv3.GetPrefixRangeEnd(string(r.move.to)))
 	list := func(from []byte, limit int64) (*pb.RangeResponse, error) {
 		// A value that is overwritten or deleted may be a Kubernetes object.
@@ -174,9 +172,9 @@ func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *rewrit
 		r.compared = max(r.compared, page.GetHeader().GetRevision())
 		return page, err
 	}
-	var existing *bulkload.Listing
+	var existing *tenancy.Listing
 	if r.Existing != Fail {
-		existing = bulkload.NewListing(first, list)
+		existing = tenancy.NewListing(first, list)
 	} else if found, err := list(first, 1); err != nil {
 		return err
 	} else if found.Count > 0 || len(found.Kvs) > 0 {
@@ -208,12 +206,12 @@ func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *rewrit
 }
 
 // compare adds a step for each key of the backup and, with Replace, for each other key that exists.
-func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, existing *bulkload.Listing, ids *leaseIDs, plan *rewrite.Plan) error {
+func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, existing *tenancy.Listing, ids *leaseIDs, plan *Rewrite) error {
 	other := func(kv *mvccpb.KeyValue) error {
 		if r.Existing != Replace {
 			return nil
 		}
-		return plan.Add(rewrite.Step{Action: rewrite.Delete, Key: kv.Key, Seen: kv.ModRevision}, kv.Value)
+		return plan.Add(Step{Action: ActionDelete, Key: kv.Key, Seen: kv.ModRevision}, kv.Value)
 	}
 	ending := map[string]endingObject{}
 	err := sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
@@ -232,11 +230,11 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 		if err != nil {
 			return err
 		}
-		step := rewrite.Step{Action: rewrite.Keep, Key: key, Value: v.Value, Lease: l.id, Seen: present.GetModRevision()}
+		step := Step{Action: ActionKeep, Key: key, Value: v.Value, Lease: l.id, Seen: present.GetModRevision()}
 		if present == nil {
-			step.Action = rewrite.Create
+			step.Action = ActionCreate
 		} else if r.overwrites() {
-			step.Action = rewrite.Change
+			step.Action = ActionChange
 		}
 		if step.Action.Writes() && kube.IsBeingDeleted(v.Value) {
 			step.Key, step.Value = bytes.Clone(step.Key), bytes.Clone(step.Value)
@@ -256,13 +254,13 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 
 // endingObject is the step of a Kubernetes object that was being deleted at the point, and the value that it replaces.
 type endingObject struct {
-	rewrite.Step
+	Step
 	present []byte
 }
 
 // addEnding adds objects, by their keys in the backup, as they were before their deletion began. Kubernetes would
 // otherwise finish it. An object of which the backup has no such version is restored as it is.
-func (r *prefixRestore) addEnding(ctx context.Context, sorted *backup.Restore, ending map[string]endingObject, plan *rewrite.Plan) error {
+func (r *prefixRestore) addEnding(ctx context.Context, sorted *backup.Restore, ending map[string]endingObject, plan *Rewrite) error {
 	wanted := func(v *mvcc.Version) bool { return ending[string(v.Key)].Key != nil && !kube.IsBeingDeleted(v.Value) }
 	err := sorted.NewestPuts(ctx, wanted, func(v *mvcc.Version) error {
 		o := ending[string(v.Key)]
@@ -289,7 +287,7 @@ func (c Cluster) CheckReaders(ctx context.Context, p *archive.Point, sorted *bac
 // checkReaders is CheckReaders for keys that move.
 func (c Cluster) checkReaders(ctx context.Context, p *archive.Point, sorted *backup.Restore, m move, warn func(text string)) error {
 	earlier := len(sorted.Warnings)
-	err := sorted.CheckReaders(ctx, p, func() ([]exposure.Grant, error) {
+	err := sorted.CheckReaders(ctx, p, func() ([]access.Grant, error) {
 		grants, err := c.grants(ctx)
 		return m.savedGrants(grants), err
 	})
@@ -302,7 +300,7 @@ func (c Cluster) checkReaders(ctx context.Context, p *archive.Point, sorted *bac
 	return nil
 }
 
-// restoredLeases implements rewrite.Leases. It grants a lease unless the cluster has one with that ID.
+// restoredLeases implements RewriteLeases. It grants a lease unless the cluster has one with that ID.
 type restoredLeases struct {
 	cluster Cluster
 	// all are those of the plan. The present ones are known to have existed during the restore.
@@ -318,7 +316,7 @@ func (r *restoredLeases) Usable(ctx context.Context, id int64) (bool, error) {
 		return true, nil
 	}
 	l := r.all[id]
-	_, err := call(ctx, r.cluster, pb.NewLeaseClient(r.cluster.Conn).LeaseGrant, leaseowner.With(&pb.LeaseGrantRequest{ID: id, TTL: l.ttl}, l.record))
+	_, err := call(ctx, r.cluster, pb.NewLeaseClient(r.cluster.Conn).LeaseGrant, tenancy.WithLeaseOwner(&pb.LeaseGrantRequest{ID: id, TTL: l.ttl}, l.record))
 	if err == nil {
 		if r.count++; l.isUnknown {
 			r.grantedUnknown = append(r.grantedUnknown, id)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // maxPrunePause is the longest time between two prunings of a follower.
@@ -20,7 +20,7 @@ type pruner struct {
 
 	// started is when the last pruning began.
 	started time.Time
-	expiry  clusterclock.Expiry
+	expiry  clock.Expiry
 	// running is nil while there is no pruning.
 	running chan pruned
 }

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -87,7 +87,7 @@ func (c Cluster) HasHistory(ctx context.Context, b *archive.Backup) (bool, error
 
 // hasHistory compares the witnesses of a lineage or, if they are compacted, the dates of its revisions with
 // the cluster's marks. Without dates on both sides, the cluster ID must do.
-func (c Cluster) hasHistory(ctx context.Context, l archive.Lineage, marks revtime.Marks, own []string) (bool, error) {
+func (c Cluster) hasHistory(ctx context.Context, l archive.Lineage, marks clock.Marks, own []string) (bool, error) {
 	if slices.Contains(own, l.Last.Name()) {
 		return true, nil
 	}
@@ -117,7 +117,7 @@ func (c Cluster) CheckDates(ctx context.Context, head *archive.Head) error {
 }
 
 // contradicts reports whether a full backup and a cluster both have marks, and share none.
-func contradicts(saved []byte, marks revtime.Marks) bool {
+func contradicts(saved []byte, marks clock.Marks) bool {
 	return len(saved) > 0 && len(marks) > 0 && !sharesMark(saved, marks)
 }
 
@@ -127,13 +127,13 @@ func inBackupOf(file *archive.Summary, names []string) bool {
 
 // sharesMark reports whether a full backup and a cluster had one revision in the same millisecond. A cluster
 // keeps its oldest mark, and every full backup has that.
-func sharesMark(encoded []byte, marks revtime.Marks) bool {
-	saved, _ := revtime.Decode(encoded) // Invalid marks prove nothing.
-	return slices.ContainsFunc(saved, func(m revtime.Mark) bool { return slices.Contains(marks.Between(m.Revision, m.Revision), m) })
+func sharesMark(encoded []byte, marks clock.Marks) bool {
+	saved, _ := clock.DecodeMarks(encoded) // Invalid marks prove nothing.
+	return slices.ContainsFunc(saved, func(m clock.Mark) bool { return slices.Contains(marks.Between(m.Revision, m.Revision), m) })
 }
 
 // allMarks returns the dates of the cluster's revisions. A tenant gets none, because its oldest do not stay.
-func (c Cluster) allMarks(ctx context.Context) (revtime.Marks, error) {
+func (c Cluster) allMarks(ctx context.Context) (clock.Marks, error) {
 	if c.OfTenant {
 		return nil, nil
 	}
@@ -143,5 +143,5 @@ func (c Cluster) allMarks(ctx context.Context) (revtime.Marks, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	return revtime.Decode(past.Marks)
+	return clock.DecodeMarks(past.Marks)
 }

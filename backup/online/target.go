@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -52,7 +52,7 @@ func (m move) checkSparesTenants(ctx context.Context, c Cluster) error {
 func (m move) key(saved []byte) []byte { return slices.Concat(m.to, saved[len(m.from):]) }
 
 // savedGrants returns the spans of the backup that the cluster's grants will cover.
-func (m move) savedGrants(grants []exposure.Grant) (saved []exposure.Grant) {
+func (m move) savedGrants(grants []access.Grant) (saved []access.Grant) {
 	back := move{m.to, m.from}
 	for _, g := range grants {
 		switch {

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -18,7 +18,7 @@ import (
 // while they had that access (R16). It takes the keys in order.
 type accessAudit struct {
 	evidence *evidence
-	readers  *exposure.Readers
+	readers  *access.Readers
 	// usersThrough is the revision up to which the recovered users are proven to have missed no change.
 	usersThrough int64
 	// overtaken: a survivor has seen later users.
@@ -28,21 +28,21 @@ type accessAudit struct {
 	// complete is the revision up to which the current piece has all changes.
 	complete int64
 	// exposed is the result. ifDropped joins it if the current piece turns out to drop changes.
-	exposed, ifDropped exposure.Report
+	exposed, ifDropped access.ExposureReport
 	// unmarked is true if the current piece and the users are from one directory of an earlier release or version 1,
 	// and neither is known to lag. Such data can prove nothing, so its users are only assumed to be safe.
 	unmarked bool
-	assumed  exposure.Report
+	assumed  access.ExposureReport
 }
 
 func newAccessAudit(p *Plan) *accessAudit {
 	g := p.evidence.meta
 	users, follow := g.state.Auth(), g.state.Follow()
-	a := &accessAudit{evidence: p.evidence, assumed: exposure.Report{}, kept: p.Revision, proven: p.Proven, copied: math.MaxInt64, exposed: exposure.Report{}}
+	a := &accessAudit{evidence: p.evidence, assumed: access.ExposureReport{}, kept: p.Revision, proven: p.Proven, copied: math.MaxInt64, exposed: access.ExposureReport{}}
 	grants := users.Grants()
 	from, through, overtaken := p.evidence.usersPeriod()
 	if overtaken && !users.Enabled() {
-		grants = []exposure.Grant{{}}
+		grants = []access.Grant{{}}
 	}
 	if follow.ReadOnly() && follow.Mode != placementpb.FollowMode_FOLLOW_MODE_FENCED {
 		// A follower's users can be ahead of all its keys.
@@ -51,7 +51,7 @@ func newAccessAudit(p *Plan) *accessAudit {
 			through = min(through, record.AuthAt)
 		}
 	}
-	a.readers, a.usersThrough, a.overtaken = exposure.NewReaders(grants, from), through, overtaken
+	a.readers, a.usersThrough, a.overtaken = access.NewReaders(grants, from), through, overtaken
 	return a
 }
 
@@ -67,7 +67,7 @@ func (e *evidence) usersPeriod() (from, through int64, overtaken bool) {
 	}
 	if g.state.Follow().ReadOnly() {
 		through = max(through, g.state.Bound)
-	} else if last := exposure.LastGranted(users.Grants()); last <= g.state.Bound { // A restore by a release up to 0.5.0 can leave higher dates.
+	} else if last := access.LastGranted(users.Grants()); last <= g.state.Bound { // A restore by a release up to 0.5.0 can leave higher dates.
 		through = max(through, last)
 	}
 	for _, s := range e.survivors {
@@ -90,7 +90,7 @@ func (e *evidence) usersPeriod() (from, through int64, overtaken bool) {
 
 // beginPiece precedes the keys of a piece.
 func (a *accessAudit) beginPiece(p *piece) {
-	a.complete, a.ifDropped = min(p.reach(a.proven, false), a.copied), exposure.Report{}
+	a.complete, a.ifDropped = min(p.reach(a.proven, false), a.copied), access.ExposureReport{}
 	e, g := a.evidence, a.evidence.meta
 	a.unmarked = p.source != nil && p.source.on == g.on && (g.on.authMark == authMark{} || g.on.cut == 0) && !g.former && !a.overtaken &&
 		e.unknownTxn == math.MaxInt64 && p.reach(a.proven, true) >= p.behind

@@ -8,9 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // authMarkFormat is the version of the auth mark's row, which has its fields in order, big endian.
@@ -18,7 +17,7 @@ const authMarkFormat = 1
 
 var (
 	authMarkRows = durable.Rows{Format: authMarkFormat, BigEndian: true}
-	authMarkKey  = keys.Node("auth-mark")
+	authMarkKey  = durable.NodeKey("auth-mark")
 )
 
 // authMark says that an auth state was the committed one between two revisions of the keyspace. That

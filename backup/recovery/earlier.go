@@ -9,8 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 const (
@@ -23,7 +22,7 @@ const (
 var (
 	earlierRows = durable.Rows{Format: earlierFormat, BigEndian: true}
 	// earlierPrefix precedes the range's ID in the key of a row.
-	earlierPrefix, earlierEnd = keys.Node("marks/"), keys.Node("marks0")
+	earlierPrefix, earlierEnd = durable.NodeKey("marks/"), durable.NodeKey("marks0")
 )
 
 func earlierKey(rangeID uint64) []byte {

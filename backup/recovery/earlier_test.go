@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -273,7 +273,7 @@ func TestCompactionAtASkippedRevisionRemovesNoState(t *testing.T) {
 		}
 		db := s.DB.(*pebble.DB)
 		b := db.NewBatch()
-		check(t, errors.Join(gc.Stage(b, db, gc.Within(healthy.Start, nil, 9, 0), 0), b.Commit(pebble.NoSync)))
+		check(t, errors.Join(mvcc.StageThresholds(b, db, mvcc.ThresholdsWithin(healthy.Start, nil, 9, 0), 0), b.Commit(pebble.NoSync)))
 		e, err := gather([]*survivor{s}, t.Errorf)
 		check(t, err)
 		p := &Plan{evidence: e}

@@ -10,12 +10,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -37,7 +37,7 @@ func survivorWith(t *testing.T, nodeID uint64, cluster *placementpb.Bootstrap, s
 	check(t, err)
 	t.Cleanup(func() { check(t, db.Close()) })
 	b := db.NewBatch()
-	check(t, raftlog.Bootstrap(db, b, keys.MetaGroupID, []uint64{1, 2, 3, 4, 5}, nil))
+	check(t, raftlog.Bootstrap(db, b, durable.MetaGroupID, []uint64{1, 2, 3, 4, 5}, nil))
 	check(t, meta.StageRestored(b, cluster, state))
 	check(t, b.Commit(pebble.NoSync))
 	s := &survivor{Survivor: Survivor{NodeID: nodeID, DB: db}}

@@ -10,10 +10,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // marksFormat is the version of the marks row: the cut's revision, then the fields of each mark, all
@@ -22,7 +21,7 @@ const marksFormat = 1
 
 var (
 	marksRows = durable.Rows{Format: marksFormat, BigEndian: true}
-	marksKey  = keys.Node("marks")
+	marksKey  = durable.NodeKey("marks")
 )
 
 // mark is what the sequencer last said about a range at one epoch.

@@ -7,11 +7,10 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -53,7 +52,7 @@ func newestMeta(survivors []*survivor, warn func(string, ...any)) (*metaGroup, e
 		var log *raftlog.Log
 		var state *meta.State
 		if err == nil {
-			log, err = raftlog.Load(s.DB, keys.MetaGroupID)
+			log, err = raftlog.Load(s.DB, durable.MetaGroupID)
 		}
 		if err == nil {
 			state, err = meta.Load(s.DB)

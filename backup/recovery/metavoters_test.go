@@ -7,14 +7,14 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
 func appendMetaChange(t *testing.T, s *survivor, change *raftpb.ConfChangeV2) {
-	log, err := raftlog.Load(s.DB, keys.MetaGroupID)
+	log, err := raftlog.Load(s.DB, durable.MetaGroupID)
 	check(t, err)
 	data, err := proto.Marshal(change)
 	check(t, err)

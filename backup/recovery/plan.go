@@ -13,14 +13,14 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // UnknownLeaseTTL is given to a lease that only its keys name, in seconds.
@@ -71,7 +71,7 @@ type Plan struct {
 	// lastKept is the revision of the newest change in the recovered state.
 	lastKept int64
 	// exposed users need consent, and assumed ones get a warning.
-	exposed, assumed exposure.Report
+	exposed, assumed access.ExposureReport
 	// leases are by ID.
 	leases map[int64]etcdfile.Lease
 }
@@ -140,7 +140,7 @@ func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) 
 			p.Warnings = warnings
 			return p, nil
 		}
-		if !isReadError(err) || shortage.Is(err) {
+		if !isReadError(err) || capacity.IsShortage(err) {
 			return nil, err
 		}
 		s := failed.source.on
@@ -186,7 +186,7 @@ func (p *Plan) chooseRevision() (err error) {
 func (p *Plan) measure(ctx context.Context) (*piece, error) {
 	p.leases = make(map[int64]etcdfile.Lease)
 	p.evidence.meta.state.EachLease(func(id int64, l *meta.Lease) { p.leases[id] = etcdfile.Lease{ID: id, TTL: l.TTL, Tenant: l.Tenant} })
-	unknown := leaseowner.Uses{}
+	unknown := tenancy.UsesLease{}
 	audit := newAccessAudit(p)
 	for _, piece := range p.evidence.pieces {
 		audit.beginPiece(piece)
@@ -209,7 +209,7 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 	}
 	// In any order: they go into a map.
 	for id, prefix := range unknown {
-		p.leases[id] = etcdfile.Lease{ID: id, TTL: UnknownLeaseTTL, Tenant: leaseowner.Presumed(p.evidence.meta.state.Auth().Tenants(), id, prefix)}
+		p.leases[id] = etcdfile.Lease{ID: id, TTL: UnknownLeaseTTL, Tenant: tenancy.PresumedLeaseOwner(p.evidence.meta.state.Auth().Tenants(), id, prefix)}
 	}
 	p.UnknownLeases = len(unknown)
 	p.Leases, p.exposed, p.assumed = len(p.leases), audit.exposed, audit.assumed

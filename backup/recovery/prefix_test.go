@@ -7,11 +7,11 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -22,7 +22,7 @@ func putOf(key string) []byte {
 
 // appendToMetaLog adds unapplied entries.
 func appendToMetaLog(t *testing.T, s *survivor, commands ...*placementpb.MetaCommand) {
-	log, err := raftlog.Load(s.DB, keys.MetaGroupID)
+	log, err := raftlog.Load(s.DB, durable.MetaGroupID)
 	check(t, err)
 	index, term := lastPosition(log)
 	b := s.DB.(*pebble.DB).NewBatch()

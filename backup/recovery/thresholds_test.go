@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 )
 
@@ -20,7 +20,7 @@ func TestHistoryRemovedBesideAStoppedRangeNeedsConsent(t *testing.T) {
 		s.replicas[1].stages[0].resolved = lastChange
 		db := s.DB.(*pebble.DB)
 		b := db.NewBatch()
-		check(t, errors.Join(gc.Stage(b, db, gc.Within(healthy.Start, nil, 8, 0), 0), b.Commit(pebble.NoSync)))
+		check(t, errors.Join(mvcc.StageThresholds(b, db, mvcc.ThresholdsWithin(healthy.Start, nil, 8, 0), 0), b.Commit(pebble.NoSync)))
 		s.Dir, s.cut = "n1", 9 // Without a stored cut, inactive ranges count as complete.
 		e, err := gather([]*survivor{s}, t.Errorf)
 		check(t, err)

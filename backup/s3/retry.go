@@ -14,7 +14,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -30,7 +30,7 @@ const (
 // file, and is one of those of package archive if one fits.
 func (s *store) retry(operation, name string, request func(context.Context) error) error {
 	var giveUp time.Time
-	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, doubling.Next(pause, firstPause, maxPause) {
+	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, background.NextPause(pause, firstPause, maxPause) {
 		err := request(s.ctx)
 		if err == nil {
 			return nil

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"gopkg.in/natefinch/lumberjack.v2"
 
-	"github.com/hawser-kv/hawser/logfile"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 const journalOutput = "systemd/journal"
@@ -29,10 +29,10 @@ func checkLogOutputs(outputs []string) error {
 func journalAsStderr(text string) string { return strings.ReplaceAll(text, journalOutput, "stderr") }
 
 func isLogFile(output string) bool {
-	return !logfile.IsStream(logPath(output))
+	return !logging.IsStream(logPath(output))
 }
 
-// logPath returns the logfile.Config.Path of an output.
+// logPath returns the logging.FileConfig.Path of an output.
 func logPath(output string) string {
 	if output == "default" {
 		return "stderr"
@@ -75,11 +75,11 @@ func (c *Config) openLogOutputs(rotationFailed func(path string, err error)) (si
 }
 
 func (c *Config) openLogOutput(path string, rotationFailed func(path string, err error)) (_ io.WriteCloser, err error) {
-	cfg := logfile.Config{Path: path, Mode: 0o666, RotationFailed: func(err error) { rotationFailed(path, err) }}
+	cfg := logging.FileConfig{Path: path, Mode: 0o666, RotationFailed: func(err error) { rotationFailed(path, err) }}
 	if c.EnableLogRotation {
 		if cfg.Rotation, err = c.rotatingFile(path); err != nil {
 			return nil, err
 		}
 	}
-	return logfile.Open(cfg)
+	return logging.OpenFile(cfg)
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/durations"
+	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // A group is a heading of --help. An option whose meaning depends on another comes after it.
@@ -228,7 +228,7 @@ func (c *Config) parseRetention(text string) error {
 		return nil
 	}
 	maxHours := int64(maxRetention / time.Hour)
-	window, err := durations.Parse(text)
+	window, err := clock.ParseDuration(text)
 	if isNumber {
 		window, err = time.Duration(min(max(n, -1), maxHours+1))*time.Hour, nil
 	}

@@ -7,14 +7,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hawser-kv/hawser/logfile"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // ResolvePaths makes the paths of all files and directories absolute, so that a later change of
 // the working directory does not affect the server.
 func (c *Config) ResolvePaths() error {
 	for _, o := range c.options() {
-		if o.path == nil || o.path == &c.Audit.Path && logfile.IsStream(*o.path) {
+		if o.path == nil || o.path == &c.Audit.Path && logging.IsStream(*o.path) {
 			continue
 		}
 		if err := makeAbsolute(o.path); err != nil {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/hawser-kv/hawser/internal/timing/durations"
+	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // A foreignOption is an option that etcd has or had, and Hawser does not. etcd's default is
@@ -161,7 +161,7 @@ func (k kind) normal(value string) (string, error) {
 		}
 		return strconv.FormatInt(n, 10), nil
 	case duration:
-		d, err := durations.Parse(value)
+		d, err := clock.ParseDuration(value)
 		if err != nil {
 			return "", errors.New("must be a duration with a unit, such as 500ms or 10s")
 		}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/durations"
+	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // An option is one flag of one Config: how its text becomes a field, and back. set checks
@@ -73,7 +73,7 @@ func clamped(o option) option {
 		v, ok := parseInteger(text)
 		format := func(v int64) string { return strconv.FormatInt(v, 10) }
 		if o.kind == duration {
-			d, err := durations.Parse(text)
+			d, err := clock.ParseDuration(text)
 			v, ok, format = int64(d), err == nil, func(v int64) string { return time.Duration(v).String() }
 		}
 		switch {
@@ -210,7 +210,7 @@ func millisecondsOption(name, usage string, field *time.Duration, lowest, highes
 
 func durationOption(name, usage string, field *time.Duration, lowest, highest time.Duration) option {
 	o := fieldOption(name, usage, duration, field, time.Duration.String, func(text string) (time.Duration, error) {
-		v, err := durations.Parse(text)
+		v, err := clock.ParseDuration(text)
 		if err != nil || v < lowest || v > highest {
 			return 0, fmt.Errorf("must be a duration with a unit, such as 500ms or 10s, from %s to %s", lowest, highest)
 		}
@@ -232,7 +232,7 @@ func switchableDurationOption(name, usage string, field *time.Duration, lowest, 
 		return get()
 	}
 	o.set = func(text string) error {
-		if v, err := durations.Parse(text); err == nil && v == 0 {
+		if v, err := clock.ParseDuration(text); err == nil && v == 0 {
 			*field = Disabled
 			return nil
 		}

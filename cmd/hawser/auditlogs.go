@@ -10,8 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/authors"
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
+	"github.com/hawser-kv/hawser/backup/past"
 )
 
 type authorJSON struct {
@@ -32,7 +31,7 @@ func (a *authorJSON) name() string {
 // auditLogs is the flag --audit-log and what its files say.
 type auditLogs struct {
 	paths   []string
-	authors authors.Index
+	authors AuthorIndex
 }
 
 func (l *auditLogs) addFlag(cmd *cobra.Command) {
@@ -59,7 +58,7 @@ func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *authorJSON {
 		return nil
 	}
 	date := source.DateOf(c.Revision)
-	change := authors.Change{Key: slices.Concat(cluster.GetCallerPrefix(), c.Key), Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By}
+	change := AuthoredChange{Key: slices.Concat(cluster.GetCallerPrefix(), c.Key), Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By}
 	a, found := l.authors.Of(change, cluster)
 	if !found {
 		return nil
@@ -69,7 +68,7 @@ func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *authorJSON {
 
 // logReader reads files and directories of audit logs, each once.
 type logReader struct {
-	index       *authors.Index
+	index       *AuthorIndex
 	after, upTo int64
 	stderr      io.Writer
 	seen        []os.FileInfo

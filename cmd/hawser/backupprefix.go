@@ -11,9 +11,8 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/rewrite"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 // prefixRestore is `backup restore --prefix` once its point is found. It implements online.Operator.
@@ -97,11 +96,11 @@ func (r *prefixRestore) Warn(text string) { r.bar.warn(text) }
 
 // Review shows the plan of a prefix restore for a dry run, and before it asks about the risks of
 // a refusal. It returns nil if the plan is to be written.
-func (r *prefixRestore) Review(ctx context.Context, plan *rewrite.Plan, refusal error) error {
+func (r *prefixRestore) Review(ctx context.Context, plan *online.Rewrite, refusal error) error {
 	r.bar.end(true)
 	t := &plan.Tally
-	r.report.Plan, r.replaces = tallyOf(t), t[rewrite.Change].Count+t[rewrite.Delete].Count > 0
-	if t[rewrite.Create].Count+t[rewrite.Change].Count+t[rewrite.Keep].Count == 0 {
+	r.report.Plan, r.replaces = tallyOf(t), t[online.ActionChange].Count+t[online.ActionDelete].Count > 0
+	if t[online.ActionCreate].Count+t[online.ActionChange].Count+t[online.ActionKeep].Count == 0 {
 		warn(r.stderr, fmt.Sprintf("The backup has no key with prefix %q at revision %d. If the keys were deleted before that, "+
 			"choose an earlier --time or --revision, or use `hawser undo`.", r.prefix, r.report.BackupRevision))
 	}

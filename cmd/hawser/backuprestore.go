@@ -18,8 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/timing/durations"
-	"github.com/hawser-kv/hawser/internal/timing/timestamps"
+	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // backupRestore is `backup restore`.
@@ -145,12 +144,12 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 
 // parseTime reads --time. The members of a new cluster might not agree on an age or on a local time.
 func (r *backupRestore) parseTime(ofPrefix bool) (time.Time, error) {
-	if age, err := durations.Parse(r.time); err == nil && age > 0 && ofPrefix {
+	if age, err := clock.ParseDuration(r.time); err == nil && age > 0 && ofPrefix {
 		return time.Now().Add(-age), nil
 	}
-	at, err := timestamps.Parse(r.time, time.Now())
+	at, err := clock.ParseTimestamp(r.time, time.Now())
 	switch {
-	case errors.Is(err, timestamps.ErrSyntax) || err == nil && at.IsZero():
+	case errors.Is(err, clock.ErrTimestampSyntax) || err == nil && at.IsZero():
 		return time.Time{}, errors.New("--time must be a time such as 2026-01-31T08:30:00Z, or with --prefix an age such as 10m")
 	case err != nil:
 		return time.Time{}, fmt.Errorf("--time: %w", err)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/hawser-kv/hawser/internal/timing/durations"
+	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // durationVar defines a duration flag. Unlike pflag's own, it also takes days.
@@ -17,7 +17,7 @@ func durationVar(flags *pflag.FlagSet, p *time.Duration, name string, value time
 type durationValue time.Duration
 
 func (d *durationValue) Set(text string) error {
-	parsed, err := durations.Parse(text)
+	parsed, err := clock.ParseDuration(text)
 	*d = durationValue(parsed)
 	return err
 }

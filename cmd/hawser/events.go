@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 // clusterEvents is `cluster events`.
@@ -27,8 +27,8 @@ func clusterEventsCommand(e env) *cobra.Command {
 		Use:   "events [KIND...]",
 		Short: "Show the last elections, lost members, splits, moves, alarms and changed settings",
 		Long: `Show the last events of the cluster, the newest first. The command needs no quorum. The kinds are:
-` + strings.Join(eventlog.Kinds, ", ") + ".",
-		ValidArgs: eventlog.Kinds,
+` + strings.Join(inspect.EventKinds, ", ") + ".",
+		ValidArgs: inspect.EventKinds,
 		RunE:      fetchAndPrint(c),
 	}
 	cmd.Flags().Uint32Var(&c.request.Limit, "limit", 50, "number of events")
@@ -36,12 +36,12 @@ func clusterEventsCommand(e env) *cobra.Command {
 }
 
 func (c *clusterEvents) parse(_ *pflag.FlagSet, kinds []string) error {
-	if c.request.Limit == 0 || c.request.Limit > eventlog.MaxListed {
-		return failf(exitUsage, "--limit must be between 1 and %d", eventlog.MaxListed)
+	if c.request.Limit == 0 || c.request.Limit > inspect.MaxListedEvents {
+		return failf(exitUsage, "--limit must be between 1 and %d", inspect.MaxListedEvents)
 	}
 	for _, kind := range kinds {
-		if !slices.Contains(eventlog.Kinds, kind) {
-			return failf(exitUsage, "unknown kind of event %q; use %s", kind, strings.Join(eventlog.Kinds, ", "))
+		if !slices.Contains(inspect.EventKinds, kind) {
+			return failf(exitUsage, "unknown kind of event %q; use %s", kind, strings.Join(inspect.EventKinds, ", "))
 		}
 	}
 	c.request.Kinds = kinds

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 )
 
 // pings notice a server that stops without closing its connections, which a stream would wait for.
@@ -69,7 +69,7 @@ func (f *failover) pick(ctx context.Context) *grpc.ClientConn {
 
 // observe takes the result of a call, and returns it.
 func (f *failover) observe(conn *grpc.ClientConn, err error) error {
-	if bulkload.Unanswered(err) {
+	if tenancy.Unanswered(err) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.failed = f.failed || conn == f.server.conn

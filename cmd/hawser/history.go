@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/valuetext"
+	"github.com/hawser-kv/hawser/backup/past"
+	"github.com/hawser-kv/hawser/internal/kubeobject"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -111,7 +111,7 @@ func (h *keyHistory) valueDiff(older, c *past.Change) *string {
 	default:
 		before = older.Value
 	}
-	return new(valuetext.Diff(before, c.Value, h.showSecrets))
+	return new(kubeobject.DiffValues(before, c.Value, h.showSecrets))
 }
 
 // writeRaw writes the bytes that the key had at --until, and nothing else, to stdout.

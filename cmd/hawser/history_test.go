@@ -12,9 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/backup/past"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -138,7 +138,7 @@ func TestTimesSurviveARestartAndGoIntoBackups(t *testing.T) {
 	catalog, err := testcluster.ListBackups(dir)
 	r.check(catalog, err)
 	for i, revision := range []int64{good, bad} {
-		marks, err := revtime.Decode(catalog.Backups[0].Files[i].Marks)
+		marks, err := clock.DecodeMarks(catalog.Backups[0].Files[i].Marks)
 		if after, by := marks.DateOf(revision); err != nil || after == 0 || by == 0 {
 			t.Errorf("file %d does not date revision %d: %v, %v", i, revision, marks, err)
 		}

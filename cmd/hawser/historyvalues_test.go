@@ -12,7 +12,7 @@ import (
 
 // putStored puts a value that kube-apiserver wrote.
 func (r *undoRig) putStored(key, name string) (value string, revision int64) {
-	data, err := os.ReadFile("internal/kubeobject/testdata/" + name + ".value")
+	data, err := os.ReadFile("../../internal/kubeobject/testdata/" + name + ".value")
 	r.check(nil, err)
 	return string(data), r.put(key, string(data))
 }

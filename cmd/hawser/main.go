@@ -19,7 +19,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/process/fatal"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
@@ -93,8 +93,8 @@ func main() {
 		abandonAfter: 500 * time.Millisecond,
 		start:        startNode,
 	}
-	fatal.OnExit(a.printError)
-	fatal.Enable()
+	logging.OnFatal(a.printError)
+	logging.EnableFatal()
 	os.Exit(a.run(os.Args[1:]))
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
+	"github.com/hawser-kv/hawser/backup/past"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 

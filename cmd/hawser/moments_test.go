@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/backup/past"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -19,12 +19,12 @@ import (
 // datedRig has a server that reports the marks which a test sets.
 type datedRig struct {
 	*undoRig
-	marks atomic.Pointer[revtime.Marks]
+	marks atomic.Pointer[clock.Marks]
 }
 
 func newDatedRig(t *testing.T) *datedRig {
 	r := new(datedRig)
-	r.marks.Store(new(revtime.Marks))
+	r.marks.Store(new(clock.Marks))
 	r.undoRig = newUndoRig(t, testcluster.Options{TuneServer: func(c *proxy.Config) {
 		c.Cluster = markedCluster{c.Cluster, r}
 	}})
@@ -45,7 +45,7 @@ var noon = time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
 
 // mark says that a revision was the newest some time after noon.
 func (r *datedRig) mark(afterNoon time.Duration, revision int64) {
-	r.marks.Store(new(append(slices.Clone(*r.marks.Load()), revtime.Mark{UnixMs: noon.Add(afterNoon).UnixMilli(), Revision: revision})))
+	r.marks.Store(new(append(slices.Clone(*r.marks.Load()), clock.Mark{UnixMs: noon.Add(afterNoon).UnixMilli(), Revision: revision})))
 }
 
 // newBusyRig has revisions 3 to 5 in the second after 12:00:10, and revision 6 in that after 12:00:20.
@@ -121,7 +121,7 @@ func TestBareNumberIsNotSilentlyARevision(t *testing.T) {
 	r.expect(exitUsage, "1h59m59s ago. Nothing was changed; write 2m for minutes, or r2", "undo", "/a/good", "--to", 2, "--yes")
 	r.expect(0, "--to: taken as revision 3 ", "undo", "/a/good", "--to", 3, "--dry-run")
 	r.expect(0, "--until: taken as revision 2 ", "history", "/a/good", "--until", 2)
-	r.marks.Store(&revtime.Marks{{UnixMs: noon.UnixMilli(), Revision: 6}})
+	r.marks.Store(&clock.Marks{{UnixMs: noon.UnixMilli(), Revision: 6}})
 	r.expect(exitUsage, "time is unknown", "undo", "/a/good", "--to", 2, "--yes")
 	for _, flags := range [][]any{{"--to", "r2"}, {"--revision", 2}} {
 		if out := r.expect(0, "", append([]any{"undo", "/a/good", "--dry-run"}, flags...)...); strings.Contains(out, "taken as") {

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/internal/rewrite"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/past"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -79,7 +79,7 @@ func (r *undoRig) meteredPlan(prefix string, opts past.UndoOptions) (steps []str
 	plan, err := source.PlanUndo(r.t.Context(), opts)
 	r.check(plan, err)
 	defer plan.Close()
-	r.check(nil, plan.Each(func(s rewrite.Step) error {
+	r.check(nil, plan.Each(func(s online.Step) error {
 		steps = append(steps, fmt.Sprintf("%s %q=%.20q seen at %d", actionNames[s.Action].field, s.Key, s.Value, s.Seen))
 		return nil
 	}))

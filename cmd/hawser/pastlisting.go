@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/valuetext"
+	"github.com/hawser-kv/hawser/backup/past"
+	"github.com/hawser-kv/hawser/internal/kubeobject"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -81,7 +81,7 @@ func (l *changeListing) add(c past.Change, diff *string) error {
 	l.count++
 	if l.out.isJSON() {
 		j.Time, j.EarliestTime = dateJSON(date)
-		if !l.showSecrets && valuetext.IsSecret(j.Value) {
+		if !l.showSecrets && kubeobject.IsSecret(j.Value) {
 			j.Value, j.ValueHidden = nil, true
 		}
 		return l.addJSON(j)
@@ -101,7 +101,7 @@ func (l *changeListing) add(c past.Change, diff *string) error {
 	if l.showsKeys {
 		row = append(row, adminpb.KeyText(c.Key))
 	}
-	detail := indented(valuetext.Text(j.Value, l.showSecrets))
+	detail := indented(kubeobject.ValueText(j.Value, l.showSecrets))
 	if diff != nil {
 		detail += indented(*diff)
 	}

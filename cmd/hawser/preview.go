@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawser-kv/hawser/internal/rewrite"
+	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -21,18 +21,18 @@ import (
 var errDryRun = errors.New("dry run")
 
 // actionNames has each action's field in JSON, and its label in text.
-var actionNames = [len(rewrite.Tally{})]struct{ field, label string }{
-	rewrite.Create:        {"create", "create"},
-	rewrite.Change:        {"change", "change"},
-	rewrite.Delete:        {"delete", "delete"},
-	rewrite.Keep:          {"keep", "keep (exists)"},
-	rewrite.LeaseEnded:    {"lease_ended", "leave out (lease has ended)"},
-	rewrite.WrittenLater:  {"written_later", "leave out (written later)"},
-	rewrite.Expired:       {"expired", "leave out (has expired)"},
-	rewrite.UnknownAuthor: {"unknown_author", "leave out (no audit log proves who changed it)"},
-	rewrite.NotKept:       {"not_kept", "leave out (no version from before its deletion is kept)"},
-	rewrite.Conflict:      {"conflict", "left out (written after the preview)"},
-	rewrite.TooLarge:      {"too_large", "left out (too large for a guarded write)"},
+var actionNames = [len(online.Tally{})]struct{ field, label string }{
+	online.ActionCreate:  {"create", "create"},
+	online.ActionChange:  {"change", "change"},
+	online.ActionDelete:  {"delete", "delete"},
+	online.ActionKeep:    {"keep", "keep (exists)"},
+	online.LeaseEnded:    {"lease_ended", "leave out (lease has ended)"},
+	online.WrittenLater:  {"written_later", "leave out (written later)"},
+	online.Expired:       {"expired", "leave out (has expired)"},
+	online.UnknownAuthor: {"unknown_author", "leave out (no audit log proves who changed it)"},
+	online.NotKept:       {"not_kept", "leave out (no version from before its deletion is kept)"},
+	online.Conflict:      {"conflict", "left out (written after the preview)"},
+	online.TooLarge:      {"too_large", "left out (too large for a guarded write)"},
 }
 
 // tallyJSON has every action, by its field.
@@ -44,7 +44,7 @@ type talliedJSON struct {
 	Keys [][]byte `json:"keys"`
 }
 
-func tallyOf(t *rewrite.Tally) tallyJSON {
+func tallyOf(t *online.Tally) tallyJSON {
 	j := tallyJSON{}
 	for action, of := range t {
 		j[actionNames[action].field] = talliedJSON{of.Count, append([][]byte{}, of.First...)}
@@ -63,26 +63,26 @@ func (p *preview) addFlags(cmd *cobra.Command) {
 }
 
 // show prints a plan. details has the lines below some of its keys.
-func (p *preview) show(w io.Writer, plan *rewrite.Plan, details map[string]string) error {
+func (p *preview) show(w io.Writer, plan *online.Rewrite, details map[string]string) error {
 	out, t, alone := bufio.NewWriter(w), &plan.Tally, int64(0)
-	listKeys(out, t, rewrite.Create, details)
-	for _, of := range t[rewrite.Keep:] {
+	listKeys(out, t, online.ActionCreate, details)
+	for _, of := range t[online.ActionKeep:] {
 		alone += of.Count
 	}
-	fmt.Fprintf(out, "To create: %d, to change: %d, to delete: %d, left alone: %d\n", t[rewrite.Create].Count, t[rewrite.Change].Count, t[rewrite.Delete].Count, alone)
+	fmt.Fprintf(out, "To create: %d, to change: %d, to delete: %d, left alone: %d\n", t[online.ActionCreate].Count, t[online.ActionChange].Count, t[online.ActionDelete].Count, alone)
 	return out.Flush()
 }
 
 // check refuses to write the plan of an undo unless the flags accept it.
-func (p *preview) check(plan *rewrite.Plan) error {
+func (p *preview) check(plan *online.Rewrite) error {
 	t := &plan.Tally
 	writes := risk.New(risk.Yes, p.yes || t.Writes() == 0, "live keys are written (created: %d, changed: %d, deleted: %d)",
-		t[rewrite.Create].Count, t[rewrite.Change].Count, t[rewrite.Delete].Count)
+		t[online.ActionCreate].Count, t[online.ActionChange].Count, t[online.ActionDelete].Count)
 	return risk.Check(append(plan.EncryptionRisks(p.allowEncrypted), writes)...)
 }
 
 // listKeys prints the keys that a tally names, of each action from one on. The line after the list reports a failure.
-func listKeys(w io.Writer, t *rewrite.Tally, from rewrite.Action, details map[string]string) {
+func listKeys(w io.Writer, t *online.Tally, from online.Action, details map[string]string) {
 	for action := from; int(action) < len(t); action++ {
 		for _, key := range t[action].First {
 			fmt.Fprintf(w, "  %s  %s\n%s", actionNames[action].label, adminpb.KeyText(key), details[string(key)])

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -48,7 +48,7 @@ func awaitReplicas(ctx context.Context, progress io.Writer, status func() (*admi
 	var left uint64
 	changed := time.Now()
 	answered := changed
-	for pause := firstPoll; ; pause = doubling.Next(pause, firstPoll, meterLineEvery) {
+	for pause := firstPoll; ; pause = background.NextPause(pause, firstPoll, meterLineEvery) {
 		st, err := status()
 		switch {
 		case err != nil:

@@ -7,7 +7,7 @@ import (
 	"runtime/metrics"
 )
 
-// processMemory is the memory of this process, as reclaim.Ceiling needs it.
+// processMemory is the memory of this process, as compactor.MemoryCeiling needs it.
 type processMemory struct{}
 
 func (processMemory) Native() int64 {

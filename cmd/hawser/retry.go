@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // The pause between two polls starts short, for small jobs, and doubles up to a limit.
@@ -93,7 +93,7 @@ func (c *connection) change(ctx context.Context, send sendFunc, advice string) e
 // server has answered for retryFor.
 func (c *connection) poll(ctx context.Context, retryFor time.Duration, meter *jobMeter, send sendFunc, done func() bool) (unanswered bool, _ error) {
 	answered := time.Now()
-	for pause := firstPoll; !done(); pause = doubling.Next(pause, firstPoll, slowestPoll) {
+	for pause := firstPoll; !done(); pause = background.NextPause(pause, firstPoll, slowestPoll) {
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

@@ -14,7 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/cmd/version"
-	"github.com/hawser-kv/hawser/internal/process/fatal"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // drainTimeout bounds how long a stop waits for requests under way; below the
@@ -62,7 +62,7 @@ func serve(ctx context.Context, a *app, source configSource, start startFunc) er
 		return failf(exitFailed, "%w", err)
 	}
 	defer syncLog()
-	defer fatal.OnExit(func(cause error) { lg.Error("storage engine failed", zap.Error(cause)) })()
+	defer logging.OnFatal(func(cause error) { lg.Error("storage engine failed", zap.Error(cause)) })()
 	for _, w := range warnings {
 		lg.Warn("configuration: " + w)
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/timing/durations"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -257,7 +257,7 @@ func parseDelay(text string) (*uint64, error) {
 	if text == "off" {
 		return new(uint64(0)), nil
 	}
-	d, err := durations.Parse(text)
+	d, err := clock.ParseDuration(text)
 	if err != nil || d < time.Millisecond {
 		return nil, errors.New("must be off, or a duration above zero such as 90s, 30m or 24h")
 	}

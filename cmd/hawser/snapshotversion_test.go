@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 func TestASnapshotOfALaterEtcdNeedsTheFlagThatItsRefusalNames(t *testing.T) {

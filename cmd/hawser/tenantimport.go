@@ -13,9 +13,9 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/backup/tenantimport"
+	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 const jumpWarning = `Warning: The cluster's revision jumps by up to %d. Take a backup now, and let any standbys catch up.
@@ -27,7 +27,7 @@ type tenantImport struct {
 	tenantList
 	path    string
 	abandon bool
-	target  tenantimport.Target
+	target  online.ImportTarget
 	opts    backup.RestoreOptions
 }
 
@@ -100,7 +100,7 @@ func (i *tenantImport) load(ctx context.Context, srv *admin) error {
 	if ctx.Err() != nil {
 		explain = func(error) error { return errInterrupted }
 	}
-	switch unsettled := new(tenantimport.UnsettledError); {
+	switch unsettled := new(online.UnsettledError); {
 	case errors.As(err, &unsettled):
 		return fmt.Errorf("%w; if `hawser tenant list` shows the tenant as being imported, run the command again, or with --abandon", explain(unsettled.Cause))
 	case err != nil:
@@ -111,7 +111,7 @@ func (i *tenantImport) load(ctx context.Context, srv *admin) error {
 	return nil
 }
 
-func (i *tenantImport) read(ctx context.Context) (*tenantimport.Source, error) {
+func (i *tenantImport) read(ctx context.Context) (*online.ImportSource, error) {
 	info, err := os.Stat(i.path)
 	if err != nil {
 		return nil, err
@@ -127,5 +127,5 @@ func (i *tenantImport) read(ctx context.Context) (*tenantimport.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return tenantimport.Read(ctx, reader, scratch.Temporary(filepath.Dir(i.path), "."), i.opts)
+	return online.ReadImport(ctx, reader, scratch.Temporary(filepath.Dir(i.path), "."), i.opts)
 }

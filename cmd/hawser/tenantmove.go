@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/backup/tenantimport"
+	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -86,7 +86,7 @@ func (c *abandon) run(ctx context.Context, _ []string) error {
 		return err
 	}
 	srv := c.conn.srv
-	target := tenantimport.Target{Tenant: c.tenant, Conn: srv.conn, Timeout: srv.timeout}
+	target := online.ImportTarget{Tenant: c.tenant, Conn: srv.conn, Timeout: srv.timeout}
 	switch {
 	case c.status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_STOPPED:
 		return c.finish("The move was abandoned before.", nil)

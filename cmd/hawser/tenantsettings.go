@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/durations"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -35,7 +35,7 @@ var tenantSettings = []setting{
 }
 
 func parseRetention(text string) (*int64, error) {
-	d, err := durations.Parse(text)
+	d, err := clock.ParseDuration(text)
 	if err != nil || d < time.Second || d%time.Second != 0 {
 		return nil, errors.New("must be a duration of whole seconds and at least 1s, such as 90s or 24h")
 	}

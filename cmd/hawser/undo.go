@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/internal/rewrite"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/past"
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
@@ -127,7 +127,7 @@ func (u *keyUndo) resumeCommand() string {
 }
 
 // explainPartial says what a failed undo may have written, and how to go on or back.
-func (u *keyUndo) explainPartial(ctx context.Context, done *rewrite.Result, err error) error {
+func (u *keyUndo) explainPartial(ctx context.Context, done *online.RewriteResult, err error) error {
 	if !done.Begun || done.Revisions == 0 && rpctypes.Error(err) == rpctypes.ErrPermissionDenied {
 		return u.beforeWriting(ctx, err)
 	}

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/valuetext"
-	"github.com/hawser-kv/hawser/internal/rewrite"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/past"
+	"github.com/hawser-kv/hawser/internal/kubeobject"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -42,18 +42,18 @@ type undoJSON struct {
 }
 
 // failureReasons has, for each action that makes an undo incomplete, why keys were left out and what may help.
-var failureReasons = map[rewrite.Action]string{
-	rewrite.LeaseEnded:    "their leases have ended: %d",
-	rewrite.UnknownAuthor: "no audit log proves who changed them: %d; give every server's current log",
-	rewrite.NotKept:       "no version from before their deletion is kept: %d",
-	rewrite.Conflict:      "they were written after the preview: %d",
-	rewrite.TooLarge:      "of their size: %d; raise the servers' --max-request-bytes, and run the command again",
+var failureReasons = map[online.Action]string{
+	online.LeaseEnded:    "their leases have ended: %d",
+	online.UnknownAuthor: "no audit log proves who changed them: %d; give every server's current log",
+	online.NotKept:       "no version from before their deletion is kept: %d",
+	online.Conflict:      "they were written after the preview: %d",
+	online.TooLarge:      "of their size: %d; raise the servers' --max-request-bytes, and run the command again",
 }
 
 // shortfalls says why an undo with some tallies is incomplete. It is empty for a complete one.
-func (r *undoJSON) shortfalls(planned, done *rewrite.Tally) (reasons []string) {
+func (r *undoJSON) shortfalls(planned, done *online.Tally) (reasons []string) {
 	for i := range planned {
-		if action, count := rewrite.Action(i), planned[i].Count+done[i].Count; action.IsFailure() && count > 0 {
+		if action, count := online.Action(i), planned[i].Count+done[i].Count; action.IsFailure() && count > 0 {
 			reasons = append(reasons, "keys that were left out because "+fmt.Sprintf(failureReasons[action], count))
 		}
 	}
@@ -71,7 +71,7 @@ func (u *keyUndo) newReport(ctx context.Context, plan *past.Undo) (report *undoJ
 	}
 	outside, orphans, err := plan.Outside(ctx)
 	report.Notes, report.Orphans = append(report.Notes, outside...), orphans
-	report.Complete = len(report.shortfalls(&plan.Tally, new(rewrite.Tally))) == 0
+	report.Complete = len(report.shortfalls(&plan.Tally, new(online.Tally))) == 0
 	return report, err
 }
 
@@ -88,7 +88,7 @@ func (u *keyUndo) notes(plan *past.Undo) (notes []string, _ error) {
 	note(plan.Passing > 0, "Some objects (%d), such as %s, were created after revision %d and deleted before the namespace. To bring them back too, add --deleted-only.",
 		plan.Passing, adminpb.KeyText(plan.FirstPassing), u.opts.To)
 	note(plan.CreatedLater > 0, "%d of the deleted keys were created after revision %d. They come back too.", plan.CreatedLater, u.opts.To)
-	note(plan.Tally[rewrite.WrittenLater].Count > 0 && !u.by.given() && !u.opts.Resumes,
+	note(plan.Tally[online.WrittenLater].Count > 0 && !u.by.given() && !u.opts.Resumes,
 		"To take back the later writes too, give only --to %s.", revisionText(u.opts.To))
 	note(hint != "" && plan.Tally.IsEmpty(), "There is nothing to undo. %s", hint)
 	for _, r := range plan.EncryptionRisks(false) {
@@ -99,7 +99,7 @@ func (u *keyUndo) notes(plan *past.Undo) (notes []string, _ error) {
 			continue
 		}
 		missed := 0
-		err := plan.Each(func(s rewrite.Step) error {
+		err := plan.Each(func(s online.Step) error {
 			if s.Action.Writes() && bytes.HasPrefix(s.Key, one.key) {
 				missed++
 			}
@@ -115,7 +115,7 @@ func (u *keyUndo) notes(plan *past.Undo) (notes []string, _ error) {
 
 // review shows the plan, and returns nil if it is to be written.
 func (u *keyUndo) review(ctx context.Context, plan *past.Undo, report *undoJSON) error {
-	refusal := u.preview.check(plan.Plan)
+	refusal := u.preview.check(plan.Rewrite)
 	out := u.stdout
 	if u.out.isJSON() && refusal != nil && !u.preview.dryRun {
 		out = u.stderr
@@ -132,7 +132,7 @@ func (u *keyUndo) review(ctx context.Context, plan *past.Undo, report *undoJSON)
 	if isRead := refusal != nil || u.preview.dryRun || u.diff; isRead && out != io.Discard {
 		diffs, err = u.diffs(ctx, plan)
 	}
-	if err = cmp.Or(err, u.preview.show(out, plan.Plan, diffs)); err != nil {
+	if err = cmp.Or(err, u.preview.show(out, plan.Rewrite, diffs)); err != nil {
 		return err
 	}
 	for _, note := range slices.Concat(report.Notes, report.Orphans) {
@@ -147,14 +147,14 @@ func (u *keyUndo) review(ctx context.Context, plan *past.Undo, report *undoJSON)
 // diffs returns how the values of the listed keys change. Without --diff, it has only the start of that, and only for
 // the first changes of Kubernetes' objects and of JSON.
 func (u *keyUndo) diffs(ctx context.Context, plan *past.Undo) (map[string]string, error) {
-	var wanted [rewrite.Delete + 1]int
-	if wanted[rewrite.Change] = min(len(plan.Tally[rewrite.Change].First), briefDiffs); u.diff {
+	var wanted [online.ActionDelete + 1]int
+	if wanted[online.ActionChange] = min(len(plan.Tally[online.ActionChange].First), briefDiffs); u.diff {
 		for action := range wanted {
 			wanted[action] = len(plan.Tally[action].First)
 		}
 	}
 	diffs := map[string]string{}
-	err := plan.Each(func(s rewrite.Step) error {
+	err := plan.Each(func(s online.Step) error {
 		if wanted == [len(wanted)]int{} {
 			return io.EOF
 		} else if !s.Action.Writes() || wanted[s.Action] == 0 {
@@ -164,7 +164,7 @@ func (u *keyUndo) diffs(ctx context.Context, plan *past.Undo) (map[string]string
 			return nil
 		}
 		before, err := plan.ValueBefore(ctx, &s)
-		lines := slices.Collect(strings.Lines(valuetext.Diff(before, s.Value, u.showSecrets)))
+		lines := slices.Collect(strings.Lines(kubeobject.DiffValues(before, s.Value, u.showSecrets)))
 		if more := len(lines) - briefDiffLines; more > 0 && !u.diff {
 			lines = append(lines[:briefDiffLines], fmt.Sprintf("(%d more lines; --diff shows them)", more))
 		}
@@ -183,7 +183,7 @@ func isJSONDocument(value []byte) bool {
 }
 
 // finish reports what was written. It fails if the undo is incomplete.
-func (u *keyUndo) finish(report *undoJSON, planned *rewrite.Tally, done *rewrite.Result) error {
+func (u *keyUndo) finish(report *undoJSON, planned *online.Tally, done *online.RewriteResult) error {
 	shortfalls := report.shortfalls(planned, &done.Tally)
 	report.Result, report.Complete = tallyOf(&done.Tally), len(shortfalls) == 0
 	report.Revisions, report.FirstRevision, report.LastRevision = done.Revisions, done.First, done.Last
@@ -197,9 +197,9 @@ func (u *keyUndo) finish(report *undoJSON, planned *rewrite.Tally, done *rewrite
 	return nil
 }
 
-func (u *keyUndo) printResult(report *undoJSON, done *rewrite.Result) {
+func (u *keyUndo) printResult(report *undoJSON, done *online.RewriteResult) {
 	if !u.out.isJSON() {
-		listKeys(u.stdout, &done.Tally, rewrite.Keep, nil)
+		listKeys(u.stdout, &done.Tally, online.ActionKeep, nil)
 	}
 	if done.StandIns > 0 {
 		u.out.line("Kubernetes made %d objects anew during the undo. The originals have replaced them.", done.StandIns)
@@ -216,7 +216,7 @@ func (u *keyUndo) printResult(report *undoJSON, done *rewrite.Result) {
 	u.out.line("To undo this: %s", report.UndoCommand)
 }
 
-func writtenCounts(done *rewrite.Result) string {
+func writtenCounts(done *online.RewriteResult) string {
 	t := &done.Tally
-	return fmt.Sprintf("created: %d, changed: %d, deleted: %d", t[rewrite.Create].Count, t[rewrite.Change].Count, t[rewrite.Delete].Count)
+	return fmt.Sprintf("created: %d, changed: %d, deleted: %d", t[online.ActionCreate].Count, t[online.ActionChange].Count, t[online.ActionDelete].Count)
 }

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
+	"github.com/hawser-kv/hawser/backup/past"
 )
 
 // selectChanges sets the revisions and the judge of u.opts. It refuses a time that leaves open which changes are meant.

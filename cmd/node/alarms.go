@@ -7,16 +7,16 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/space/alarm"
-	"github.com/hawser-kv/hawser/space/quota"
 )
 
 // alarms implements proxy.Alarms: it gives gRPC handlers blocking calls to the alarms and the quota.
 type alarms struct {
-	*alarm.Set
-	quota *quota.Quota
+	*client.Alarms
+	quota *quota.Node
 }
 
 // OverQuota implements proxy.Alarms.
@@ -41,7 +41,7 @@ func (a *alarms) Written(bytes int64) { a.quota.Release(bytes) }
 // Change implements proxy.Alarms.
 func (a *alarms) Change(ctx context.Context, action pb.AlarmRequest_AlarmAction, member *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error) {
 	background.Run(ctx, func(t *background.Task) { raised, changed, err = a.Request(t, background.Forever, action, member) })
-	if errors.Is(err, alarm.ErrRefused) {
+	if errors.Is(err, client.ErrAlarmRefused) {
 		return nil, false, fmt.Errorf("%w (%w)", router.ErrTooManyRequests, err)
 	}
 	return raised, changed, askError(ctx, err)

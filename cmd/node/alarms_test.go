@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // TestDamageRaisesAnAlarm: CORRUPT of a node is an alarm of the cluster, which is
@@ -16,7 +16,7 @@ import (
 // node itself shows it all the same (etcd/MA1).
 func TestDamageRaisesAnAlarm(t *testing.T) {
 	disk, damaged := filled(t, "m")
-	damageGroup(t, disk, damaged, keys.KindHardState)
+	damageGroup(t, disk, damaged, durable.KindHardState)
 	n, err := Start(t.Context(), testConfig(disk))
 	if err != nil {
 		t.Fatal(err)

@@ -10,18 +10,18 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/placement/retry"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// ask is retry.WhileNotServing for a gRPC handler. Errors are those of the router.
-func ask[T retry.Answer](ctx context.Context, send func(done func(T, error)) (withdraw func())) (answer T, err error) {
-	background.Run(ctx, func(t *background.Task) { answer, err = retry.WhileNotServing(t, background.Forever, send) })
+// ask is client.WhileNotServing for a gRPC handler. Errors are those of the router.
+func ask[T client.RetryAnswer](ctx context.Context, send func(done func(T, error)) (withdraw func())) (answer T, err error) {
+	background.Run(ctx, func(t *background.Task) { answer, err = client.WhileNotServing(t, background.Forever, send) })
 	return answer, askError(ctx, err)
 }
 
-// askError converts an error of retry.WhileNotServing, run until ctx ends, to one of the router.
+// askError converts an error of client.WhileNotServing, run until ctx ends, to one of the router.
 func askError(ctx context.Context, err error) error {
 	switch {
 	case err == nil:

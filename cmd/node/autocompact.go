@@ -3,9 +3,9 @@ package node
 import (
 	"errors"
 
-	"github.com/hawser-kv/hawser/background"
-	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
-	"github.com/hawser-kv/hawser/placement/autocompact"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/usage"
+	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -15,7 +15,7 @@ func startAutoCompaction(g *background.Group, c *Core) {
 	if c.cfg.AutoCompactionRevisions <= 0 {
 		return
 	}
-	autocompact.Scheduler{
+	tasks.CompactionScheduler{
 		Keep: c.cfg.AutoCompactionRevisions, Revision: c.Router.LocalRevision, Logger: c.cfg.Logger,
 		Compact: c.autoCompact, Skipped: func() int64 { return highestCeiling(c.tenants()) },
 	}.Start(g)
@@ -33,7 +33,7 @@ func highestCeiling(tenants *placementpb.TenantSet) (highest int64) {
 // of the keys outside them (R15).
 func (f *Frontend) autoCompact(t *background.Task, revision int64) error {
 	if f.tenants().Len() > 0 {
-		changes, err := f.Policy.Meters.LastChanges(t, []metering.Cutoff{{Revision: revision, Enough: revision}})
+		changes, err := f.Policy.Meters.LastChanges(t, []usage.Cutoff{{Revision: revision, Enough: revision}})
 		if err != nil || changes[0].Revision == 0 {
 			return err
 		}

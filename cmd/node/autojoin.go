@@ -10,11 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/placement/join"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -25,12 +23,12 @@ import (
 // This file wires --join and --accept-joins.
 
 // joinNode describes this node to package join.
-func (n *process) joinNode(id uint64) join.Node {
+func (n *process) joinNode(id uint64) membership.JoinNode {
 	c := &n.cfg
-	return join.Node{
+	return membership.JoinNode{
 		Self:  &placementpb.FoundingMember{NodeId: id, Name: validText(c.Name), PeerUrls: config.SortedURLStrings(c.InitialAdvertisePeerURLs)},
 		Seeds: config.SortedURLStrings(c.Join), Token: c.InitialClusterToken,
-		Network: joinNetwork{&peernet.Caller{Config: n.peerNetwork()}}, NewID: newID, ElectionTimeout: c.ElectionTimeout, MaxDoublings: patience.MaxDoublings,
+		Network: joinNetwork{&peernet.Caller{Config: n.peerNetwork()}}, NewID: newID, ElectionTimeout: c.ElectionTimeout, MaxDoublings: background.MaxDoublings,
 	}
 }
 
@@ -40,8 +38,8 @@ func newID() uint64 {
 }
 
 // Door returns this member's side of --join.
-func (c *Core) Door(self join.Node, accept bool) *join.Door {
-	return &join.Door{Node: self, Accept: accept, Logger: c.log, Cluster: join.Cluster{
+func (c *Core) Door(self membership.JoinNode, accept bool) *membership.Door {
+	return &membership.Door{JoinNode: self, Accept: accept, Logger: c.log, Cluster: membership.JoinCluster{
 		ID: c.ClusterID, Founding: c.founding.Founding, Members: c.Members.View, Version: c.Version.Version,
 		Begun: func() bool {
 			term := c.Meta.Term() // 0 until the replica is loaded
@@ -59,7 +57,7 @@ func (c *Core) Door(self join.Node, accept bool) *join.Door {
 
 // awaitTicket finds a place in a cluster for a node with --join. It returns nil for any other node,
 // and for one that has data, perhaps because it has just restored a backup.
-func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
+func (n *Node) awaitTicket(ctx context.Context) (*membership.JoinTicket, error) {
 	c := &n.cfg
 	if len(c.Join) == 0 || engine.HasData(c.FS, c.DataDir) {
 		return nil, nil
@@ -67,7 +65,7 @@ func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
 	if err := engine.DiscardIncomplete(c.FS, c.DataDir); err != nil {
 		return nil, err
 	}
-	var candidate atomic.Pointer[join.Candidate]
+	var candidate atomic.Pointer[membership.Candidate]
 	l, err := openLobby(*c, func() string {
 		if c := candidate.Load(); c != nil {
 			return c.Reason()
@@ -86,8 +84,8 @@ func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
 		return nil, err
 	}
 	defer func() { _ = promises.Close() }() // the lock holds no data
-	cfg := join.CandidateConfig{
-		Node: l.joinNode(newID()), JoinOnly: c.InitialClusterState == config.ClusterExisting, WasMember: engine.HasRetired(c.FS, c.DataDir),
+	cfg := membership.CandidateConfig{
+		JoinNode: l.joinNode(newID()), JoinOnly: c.InitialClusterState == config.ClusterExisting, WasMember: engine.HasRetired(c.FS, c.DataDir),
 		Replicas: cmp.Or(c.Replicas, placementpb.AutoReplicas), MaxVersion: placementpb.MaxVersion, Now: time.Now, Logger: n.log,
 	}
 	if err := keepPromiseIn(promises, &cfg); err != nil {
@@ -99,9 +97,9 @@ func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
 			return seed, ofRestoreFrom(err)
 		}
 	}
-	candidate.Store(join.NewCandidate(cfg))
+	candidate.Store(membership.NewCandidate(cfg))
 	defer l.serveCandidate(candidate.Load())()
-	var ticket join.Ticket
+	var ticket membership.JoinTicket
 	if err := runTask(ctx, func(t *background.Task) (err error) {
 		ticket, err = candidate.Load().Run(t)
 		return err
@@ -126,16 +124,16 @@ func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
 }
 
 // keepPromiseIn gives a candidate the promise in a file, and has it store new ones there.
-func keepPromiseIn(file *engine.PromiseFile, cfg *join.CandidateConfig) error {
+func keepPromiseIn(file *engine.PromiseFile, cfg *membership.CandidateConfig) error {
 	row, err := file.Read()
 	if err == nil && row != nil {
-		cfg.Promise, err = join.DecodePromise(row)
+		cfg.Promise, err = membership.DecodePromise(row)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w; delete the file to start as a node that has lost its disk", file.Name(), err)
 	}
 	cfg.StorePromise = func(p *placementpb.JoinPromise) error {
-		row, err := join.EncodePromise(p)
+		row, err := membership.EncodePromise(p)
 		if err != nil {
 			return err
 		}
@@ -158,7 +156,7 @@ func (n *Node) claimData(nodeID uint64, members *placementpb.NodeList) error {
 }
 
 // UseTicket configures a node with --join. ticket is nil if the node has data.
-func (c *CoreConfig) UseTicket(ticket *join.Ticket) {
+func (c *CoreConfig) UseTicket(ticket *membership.JoinTicket) {
 	c.Engine.MustExist, c.Founding = ticket == nil, nil
 	if ticket != nil {
 		c.Engine.NewIDs = func() (uint64, uint64) { return ticket.ClusterID, ticket.NodeID }

@@ -9,10 +9,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/backup/schedule"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -38,8 +38,8 @@ func (c *Config) checkBackupFlags() error {
 }
 
 // backupAccessOf may be used once the node has its server.
-func backupAccessOf(n *process) schedule.Access {
-	return schedule.Access{
+func backupAccessOf(n *process) export.ScheduleAccess {
+	return export.ScheduleAccess{
 		Allowed: n.cfg.Backups.AllowedURLs,
 		Connect: func(_ *background.Task, use func(online.Cluster, archive.Opener) error) error {
 			return n.server.WithOwnBackups(func(conn grpc.ClientConnInterface) error {
@@ -54,7 +54,7 @@ func (s *session) backupPolicy() placementpb.BackupPolicy {
 }
 
 func startBackups(c *Core, g *background.Group) {
-	schedule.Start(g, schedule.Config{
+	export.StartSchedule(g, export.ScheduleConfig{
 		NodeID: c.NodeID, Access: c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
 		Holds: c.Holds, HighestFloor: c.highestFloor, SpaceIsShort: c.reclaimer.Urgent, Date: c.clock.Date,
 		Leads: func() bool { return c.leads() && c.Version.Known() },

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proxy/auth"
 )
 
@@ -23,7 +23,7 @@ func tokenClocksOf(n *process) auth.Clocks {
 	}
 }
 
-func clockSkewGauge(clock *clusterclock.Clock) prometheus.Collector {
+func clockSkewGauge(clock *clock.Clock) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "hawser_clock_skew_seconds",
 		Help: "How far this server's wall clock is ahead of the cluster's date. Negative if it is behind.",

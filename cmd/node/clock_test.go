@@ -7,13 +7,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 func TestClockSkewGaugeIsSecondsAheadOfTheDate(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	clock := clusterclock.New(clusterclock.Config{
+	clock := clock.New(clock.Config{
 		NodeID: 1, Logger: zap.NewNop(),
 		Now: func() time.Time { return now },
 

@@ -3,8 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -26,15 +25,15 @@ func (s compacting) Forgotten() int64 { return s.c.MVCC.Forgotten() }
 
 func (s compacting) Backlog() int64 { return s.c.MVCC.Backlog() }
 
-func (s compacting) Thresholds() gc.Thresholds { return s.c.MVCC.GC.Thresholds() }
+func (s compacting) Thresholds() mvcc.Thresholds { return s.c.MVCC.GC.Thresholds() }
 
-func (s compacting) Removed() gc.Thresholds { return s.c.MVCC.GC.Removed() }
+func (s compacting) Removed() mvcc.Thresholds { return s.c.MVCC.GC.Removed() }
 
-func (s compacting) BeginPass(to gc.Thresholds) error {
+func (s compacting) BeginPass(to mvcc.Thresholds) error {
 	return s.c.engine.Fault.Write(func() error { return s.c.MVCC.GC.BeginPass(to) })
 }
 
-func (s compacting) StepPass(maxEvents int) (pass gc.Pass, err error) {
+func (s compacting) StepPass(maxEvents int) (pass mvcc.GCPass, err error) {
 	err = s.c.engine.Fault.Write(func() error {
 		pass, err = s.c.MVCC.GC.StepPass(maxEvents)
 		return err

@@ -7,17 +7,15 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/contact"
-	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/stall"
 )
 
 // watchdog wires the detection of stalled watches.
-func (c *Frontend) watchdog() stall.Watchdog {
-	return stall.Watchdog{
-		Tick: c.cfg.Tick, ElectionTicks: c.cfg.ElectionTicks, StallTicks: contact.StallTimeouts * c.cfg.ElectionTicks,
+func (c *Frontend) watchdog() proxy.StallWatchdog {
+	return proxy.StallWatchdog{
+		Tick: c.cfg.Tick, ElectionTicks: c.cfg.ElectionTicks, StallTicks: client.StallTimeouts * c.cfg.ElectionTicks,
 		Alone:   c.Members.Alone,
 		Contact: c.Meta.contact, Stalled: c.Frontier.Stalled, End: c.Watch.EndStalled, Logger: c.log,
 		Probe: c.probe,
@@ -71,7 +69,7 @@ func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan
 			return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, c.local.err())
 		}
 		select {
-		case <-time.After(retry.Pause):
+		case <-time.After(client.RetryPause):
 		case <-ctx.Done():
 			return 0, 0, ctx.Err()
 		}

@@ -7,12 +7,12 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // Core is everything of a node below its listeners. Its parts are the stages of OpenCore, in their order.
@@ -101,7 +101,7 @@ func (c *Core) resume() error {
 		}
 		// Requests to this range are answered with the error. Other ranges go on.
 		_, err := replica.Load(c.DB, id)
-		if shortage.Is(err) {
+		if capacity.IsShortage(err) {
 			return c.explain("list of the replicas", err)
 		}
 		c.log.Error("failed to load replica", zap.Uint64("range", id), zap.Error(err))
@@ -120,7 +120,7 @@ func (c *Core) resume() error {
 // Begin loads the meta group and subscribes to the sequencer. What those two say starts everything else.
 // The caller drives the store.
 func (c *Core) Begin() {
-	c.Store.Load(keys.MetaGroupID)
+	c.Store.Load(durable.MetaGroupID)
 	c.Client.Start()
 }
 

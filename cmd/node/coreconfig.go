@@ -10,15 +10,15 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/backup/schedule"
+	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/placement/control"
-	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -30,8 +30,6 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
-	"github.com/hawser-kv/hawser/space"
-	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
 // FrontendConfig has the settings that members and standalone proxies share. Of the components'
@@ -50,7 +48,7 @@ type FrontendConfig struct {
 	Router        router.Config
 	Requests      admission.Config
 	// Ceiling keeps the process under its memory limit.
-	Ceiling reclaim.Ceiling
+	Ceiling compactor.MemoryCeiling
 	// Follow lets the cluster follow another. Its scratch space defaults to that of snapshots.
 	Follow     follow.Options
 	Forwarding Forwarding
@@ -87,9 +85,9 @@ type CoreConfig struct {
 	// CorruptCheckTime separates two checks of all replicas, and ScrubInterval two scrubs of a key. 0: none.
 	CorruptCheckTime, ScrubInterval time.Duration
 	// Backups lets the node write scheduled backups.
-	Backups schedule.Access
+	Backups export.ScheduleAccess
 	// Heap lets the node return memory when it is idle. May be nil.
-	Heap reclaim.Heap
+	Heap compactor.Heap
 	// allowExposedKeys is the operator's consent for snapshots (R16), and embedded is Config.Embedded.
 	allowExposedKeys, embedded bool
 }
@@ -146,8 +144,8 @@ func requestTimeout(electionTimeout time.Duration) time.Duration {
 	return 5*time.Second + 2*electionTimeout
 }
 
-func (n *process) ceiling() reclaim.Ceiling {
-	return reclaim.Ceiling{Process: n.cfg.Memory, Limit: n.memory.Total, Heap: n.memory.Heap}
+func (n *process) ceiling() compactor.MemoryCeiling {
+	return compactor.MemoryCeiling{Process: n.cfg.Memory, Limit: n.memory.Total, Heap: n.memory.Heap}
 }
 
 // frontendConfig returns the settings that a standalone proxy needs, too.
@@ -210,13 +208,13 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			Shards: c.Shards, MetaShard: true, Grid: n.grid,
 			Reserve: func() uint64 {
 				if n.core == nil {
-					return space.Reserve
+					return capacity.SpaceReserve
 				}
 				return n.core.engine.ReserveBytes()
 			},
 			FreeBytes: func() (uint64, error) {
 				if n.core == nil {
-					return space.Reserve * 2, nil // opening: looked at once the core is open
+					return capacity.SpaceReserve * 2, nil // opening: looked at once the core is open
 				}
 				n.core.engine.Poll()
 				return freeForData(n.core)
@@ -243,8 +241,8 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 }
 
 // LeaseConfig returns the settings of the lease clock.
-func LeaseConfig(electionTimeout time.Duration) lease.Config {
-	return lease.Config{
+func LeaseConfig(electionTimeout time.Duration) sequencer.LeaseConfig {
+	return sequencer.LeaseConfig{
 		TickMillis: leaseTick.Milliseconds(), ExtensionMillis: electionTimeout.Milliseconds(),
 		// One and a half election timeouts, in whole seconds (etcd/L2).
 		MinTTL: int64((3*electionTimeout/2 + time.Second - 1) / time.Second),

@@ -20,11 +20,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
@@ -88,7 +87,7 @@ func allRows(t *testing.T, db *pebble.DB) string {
 func damageGroup(t *testing.T, disk vfs.FS, group uint64, kind byte) {
 	t.Helper()
 	withEngine(t, disk, func(db *pebble.DB) error {
-		it, err := db.NewIter(&pebble.IterOptions{LowerBound: keys.Group(group, kind), UpperBound: keys.Group(group, kind+1)})
+		it, err := db.NewIter(&pebble.IterOptions{LowerBound: durable.GroupKey(group, kind), UpperBound: durable.GroupKey(group, kind+1)})
 		if err != nil {
 			return err
 		}
@@ -167,11 +166,11 @@ func startIsRefused(t *testing.T, disk vfs.FS) error {
 // it was.
 func TestStartOnDamagedMetaGroupFails(t *testing.T) {
 	for _, kind := range []byte{
-		keys.KindHardState, keys.KindLog, keys.KindApplied, keys.KindTruncated, keys.KindConfState, keys.KindState,
+		durable.KindHardState, durable.KindLog, durable.KindApplied, durable.KindTruncated, durable.KindConfState, durable.KindState,
 	} {
 		t.Run(string(kind), func(t *testing.T) {
 			disk, _ := filled(t)
-			damageGroup(t, disk, keys.MetaGroupID, kind)
+			damageGroup(t, disk, durable.MetaGroupID, kind)
 			err := startIsRefused(t, disk)
 			for _, want := range []string{testDir + ": ", "meta group", "restore it from a copy"} {
 				if !strings.Contains(err.Error(), want) {
@@ -223,11 +222,11 @@ func TestStartWithoutAFileOfTheEngineFails(t *testing.T) {
 // TestStartOnMetaGroupWithoutItsRowsFails: rows that are gone are damage as much
 // as rows that cannot be read, and nothing is begun anew over what is left.
 func TestStartOnMetaGroupWithoutItsRowsFails(t *testing.T) {
-	for _, kind := range []byte{keys.KindHardState, keys.KindApplied, keys.KindTruncated, keys.KindConfState} {
+	for _, kind := range []byte{durable.KindHardState, durable.KindApplied, durable.KindTruncated, durable.KindConfState} {
 		t.Run(string(kind), func(t *testing.T) {
 			disk, _ := filled(t)
 			withEngine(t, disk, func(db *pebble.DB) error {
-				return db.Delete(keys.Group(keys.MetaGroupID, kind), pebble.Sync)
+				return db.Delete(durable.GroupKey(durable.MetaGroupID, kind), pebble.Sync)
 			})
 			startIsRefused(t, disk)
 		})
@@ -238,8 +237,8 @@ func TestStartOnMetaGroupWithoutItsRowsFails(t *testing.T) {
 // before anything is served, and say as much when they are damaged.
 func TestStartOnDamagedRowOfTheNodeFails(t *testing.T) {
 	for name, key := range map[string][]byte{
-		"session": keys.Node("session"), "identity": keys.Node("identity"),
-		"forgotten": mvcckeys.MVCCMeta("forgotten"),
+		"session": durable.NodeKey("session"), "identity": durable.NodeKey("identity"),
+		"forgotten": durable.MVCCMeta("forgotten"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk, _ := filled(t)
@@ -254,7 +253,7 @@ func TestStartOnDamagedRowOfTheNodeFails(t *testing.T) {
 // time of the request is over, and other ranges go on.
 func TestDamagedRangeAnswersThatItIs(t *testing.T) {
 	for _, kind := range []byte{
-		keys.KindHardState, keys.KindLog, keys.KindApplied, keys.KindTruncated, keys.KindConfState, keys.KindDescriptor,
+		durable.KindHardState, durable.KindLog, durable.KindApplied, durable.KindTruncated, durable.KindConfState, durable.KindDescriptor,
 	} {
 		t.Run(string(kind), func(t *testing.T) {
 			disk, damaged := filled(t, "m")

@@ -6,7 +6,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"github.com/hawser-kv/hawser/internal/capacity/machine"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 func TestDescriptorsAreShared(t *testing.T) {
@@ -21,7 +21,7 @@ func TestDescriptorsAreShared(t *testing.T) {
 		{65536, 16384, 49076},
 		{1 << 63, 65536, 1 << 30},
 	} {
-		openFiles := machine.Machine{Descriptors: tc.limit}.OpenFiles()
+		openFiles := capacity.Machine{Descriptors: tc.limit}.OpenFiles()
 		connections, err := connectionLimit(tc.limit, openFiles)
 		if err != nil || openFiles != tc.openFiles || connections != tc.connections {
 			t.Errorf("%d: %d, %d, %v, want %d, %d", tc.limit, openFiles, connections, err, tc.openFiles, tc.connections)

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/cmd/version"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -99,6 +99,6 @@ func profileCPU(ctx context.Context, w io.Writer, length time.Duration) error {
 		return errors.New("another CPU profile is running; try again later")
 	}
 	defer pprof.StopCPUProfile()
-	waits.Sleep(ctx, length)
+	background.Sleep(ctx, length)
 	return ctx.Err()
 }

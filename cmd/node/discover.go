@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/placement/discovery"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -50,10 +50,10 @@ func checkCallersRelease(current placementpb.Version, r *placementpb.DiscoverReq
 // question asks the other end of a connection for its description.
 type question = func(context.Context, grpc.ClientConnInterface) (*placementpb.MemberDescription, error)
 
-// newerClusterError is the discovery.ErrOtherRelease of a member whose cluster version is above this release's.
+// newerClusterError is the membership.ErrOtherRelease of a member whose cluster version is above this release's.
 type newerClusterError struct{}
 
-func (newerClusterError) Unwrap() error { return discovery.ErrOtherRelease }
+func (newerClusterError) Unwrap() error { return membership.ErrOtherRelease }
 
 func (newerClusterError) Error() string {
 	return fmt.Sprintf("its cluster version is above %d, the highest that this release supports: upgrade this node", placementpb.MaxVersion)
@@ -70,7 +70,7 @@ func discover(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.
 	if _, err := nodes.Discover(ctx, &placementpb.DiscoverRequest{MaxVersion: math.MaxUint32}); err == nil {
 		return nil, newerClusterError{}
 	}
-	return nil, fmt.Errorf("%w: %s", discovery.ErrOtherRelease, status.Convert(err).Message())
+	return nil, fmt.Errorf("%w: %s", membership.ErrOtherRelease, status.Convert(err).Message())
 }
 
 // validDescription passes on the result of a question, unless its member list cannot be one.
@@ -82,7 +82,7 @@ func validDescription(d *placementpb.MemberDescription, err error) (*placementpb
 }
 
 // asker returns an Ask that puts a question to other nodes.
-func (n *process) asker(q question, retries int) discovery.Ask {
+func (n *process) asker(q question, retries int) membership.Ask {
 	caller := &peernet.Caller{Config: n.peerNetwork(), Retries: retries}
 	return func(t *background.Task, urls []string) (*placementpb.MemberDescription, error) {
 		return callAt(t.Context(), caller, urls, 1, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
@@ -124,7 +124,7 @@ func search(ctx context.Context, targets [][]string, run func(*background.Task) 
 }
 
 // askOnce returns the answer of each target, or none if ctx ends.
-func (n *process) askOnce(ctx context.Context, targets [][]string) (answers []discovery.Answer) {
+func (n *process) askOnce(ctx context.Context, targets [][]string) (answers []membership.Answer) {
 	_ = search(ctx, targets, func(t *background.Task) error { // only ctx can end it
 		answers = n.asker(discover, askRetries).Once(t, targets)
 		return nil
@@ -151,9 +151,9 @@ func (n *process) majorityRuns(ctx context.Context, self engine.Identity, member
 	if err := n.loadPeerTLS(); err != nil {
 		return false, err
 	}
-	err = search(ctx, discovery.URLsOf(members.Nodes), func(t *background.Task) error {
+	err = search(ctx, membership.URLsOf(members.Nodes), func(t *background.Task) error {
 		defer t.Group().After(forceTimeouts*c.ElectionTimeout, t.Group().Stop)()
-		runs = discovery.MajorityRuns(t, n.asker(discover, 0), c.HeartbeatInterval, self.ClusterID, self.NodeID, members)
+		runs = membership.MajorityRuns(t, n.asker(discover, 0), c.HeartbeatInterval, self.ClusterID, self.NodeID, members)
 		return nil
 	})
 	return runs, err

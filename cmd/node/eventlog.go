@@ -3,14 +3,14 @@ package node
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 // openEventLog needs the meta group and the keyspace.
-func openEventLog(c *Core) *eventlog.Log {
+func openEventLog(c *Core) *inspect.EventLog {
 	f := c.Frontend
-	return eventlog.Open(eventlog.Config{
+	return inspect.OpenEventLog(inspect.EventLogConfig{
 		NodeID: f.NodeID, ElectionTimeout: f.cfg.electionTimeout(), Replicas: uint32(c.founding.ReplicaTarget(c.cfg.Replicas)),
 		Now: f.cfg.Now, Date: f.clock.Date, DB: c.DB, Guard: c.engine.Fault.Write, Members: f.Members.List,
 		Sequencer: func() (node, term uint64) {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/export"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -44,8 +44,8 @@ func newSaver(c *Core) *export.Saver {
 // pinSnapshot pins each key's history above its floor. etcd knows one compacted revision, which must be the highest (R17).
 func pinSnapshot(ctx context.Context, c *Core, local export.PinFunc) (*backup.Source, error) {
 	var tenants *placementpb.TenantSet
-	var used floors.Set
-	at, pinned, err := c.Keyspace.PinAbove(ctx, local, func(p router.Point) gc.Thresholds {
+	var used tenancy.Floors
+	at, pinned, err := c.Keyspace.PinAbove(ctx, local, func(p router.Point) mvcc.Thresholds {
 		tenants, used = c.floorsAt(p)
 		return used.ByKey(tenants)
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
@@ -217,7 +217,7 @@ func TestCompactorMeetsTheFault(t *testing.T) {
 	n, disk := startOnFaultyDisk(t)
 	disk.broken.Store(true)
 	data := compacting{n.core}
-	if err := data.BeginPass(gc.Uniform(2)); !errors.Is(err, errorfs.ErrInjected) {
+	if err := data.BeginPass(mvcc.UniformThresholds(2)); !errors.Is(err, errorfs.ErrInjected) {
 		t.Errorf("first write: %v, want %v", err, errorfs.ErrInjected)
 	}
 	disk.broken.Store(false)

@@ -3,19 +3,19 @@ package node
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // floorsOf returns the floors that move GC thresholds (R15).
-func floorsOf(f *Frontend) func() gc.Thresholds {
-	return func() gc.Thresholds {
+func floorsOf(f *Frontend) func() mvcc.Thresholds {
+	return func() mvcc.Thresholds {
 		return f.Floors.ByKey(f.tenants)
 	}
 }
 
 // removable returns how far the floors allow each key's history to be removed. The holds are read
 // last, because a cut brings them first (R17). On a standby, a tenant's creation may be ahead of the revision.
-func (s compacting) removable() gc.Thresholds {
+func (s compacting) removable() mvcc.Thresholds {
 	floors := floorsOf(s.c.Frontend)()
 	limit, _ := s.c.Frontier.Revision()
 	if s.c.cfg.Simulation != nil {
@@ -24,13 +24,13 @@ func (s compacting) removable() gc.Thresholds {
 	if limit = min(limit, s.c.Holds.Lowest()); floors.Highest(nil, nil) <= limit {
 		return floors
 	}
-	return gc.Min(floors, gc.Uniform(limit))
+	return mvcc.MinThresholds(floors, mvcc.UniformThresholds(limit))
 }
 
 // awaitFloors waits until this node has removed the history below floors that have just risen, as far
 // as it may.
-func (s compacting) awaitFloors(ctx context.Context, floors gc.Thresholds) error {
+func (s compacting) awaitFloors(ctx context.Context, floors mvcc.Thresholds) error {
 	s.c.floorWaits.Add(1)
 	defer s.c.floorWaits.Add(-1)
-	return s.c.Integrity.Compactions.WaitFor(ctx, gc.Min(floors, s.removable()))
+	return s.c.Integrity.Compactions.WaitFor(ctx, mvcc.MinThresholds(floors, s.removable()))
 }

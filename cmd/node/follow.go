@@ -10,9 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -40,7 +39,7 @@ func (f *Frontend) followConfig() follow.Config {
 		},
 		Users: func() *auth.State { return f.Auth.View().State },
 		Range: func(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-			res, err := background.Await(t, ingest.Timeout, func(done func(*mvcc.Result, error)) func() {
+			res, err := background.Await(t, follow.IngestTimeout, func(done func(*mvcc.Result, error)) func() {
 				return f.Router.Start(&mvcc.Request{Range: r, Permit: placementpb.Unchecked}, t.Group().Exec, done)
 			})
 			if err != nil {
@@ -53,7 +52,7 @@ func (f *Frontend) followConfig() follow.Config {
 
 func (f *Frontend) changedBetween(t *background.Task, after, through int64) (bool, error) {
 	found := errors.New("found an event")
-	err := background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() {
+	err := background.AwaitErr(t, follow.IngestTimeout, func(done func(error)) func() {
 		return f.Router.StartOpenKeyspace(t.Group().Exec, func(at router.Point, pieces []rangepb.Piece) error {
 			if max(at.Compacted, f.highestFloor()) > after {
 				return found // Only a writable cluster compacts there, and the events are gone.

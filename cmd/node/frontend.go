@@ -3,20 +3,19 @@ package node
 import (
 	"fmt"
 
-	"github.com/hawser-kv/hawser/availability"
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/backup/schedule"
+	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/availability"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
-	"github.com/hawser-kv/hawser/proxy/check"
+	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
-	"github.com/hawser-kv/hawser/space/quota"
 )
 
 // Frontend is the parts that serve clients. It owns no data. A member's Core embeds it, and a
@@ -29,7 +28,7 @@ type Frontend struct {
 	// Standby decides what a follower or a fenced cluster does with requests.
 	Standby standbyGate
 	// Follow is its copy of the follow state, and the way to change it.
-	Follow *ingest.Cluster
+	Follow *follow.IngestCluster
 	// FollowAdmin starts, promotes, stops and fences.
 	FollowAdmin *follow.Admin
 	// Moves is the same two for the tenants that follow a source.
@@ -49,7 +48,7 @@ type Frontend struct {
 
 // localData is what a member's own data adds to its frontend. A standalone proxy has only the first three.
 type localData struct {
-	quota    *quota.Quota
+	quota    *quota.Node
 	lowSpace func() bool
 	// moved is told whether a tenant follows a source, whenever its move changes.
 	moved func(id uint64, name string, open bool)
@@ -57,9 +56,9 @@ type localData struct {
 	failed  <-chan struct{}
 	err     func() error
 	load    func(*placementpb.LoadRequest) *placementpb.NodeLoad
-	hasher  check.Local
+	hasher  admin.CheckLocal
 	pin     func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
-	backups *schedule.Access
+	backups *export.ScheduleAccess
 }
 
 // openFrontend makes all but Outages. kc has the router's limits, and says how local replicas are reached.
@@ -81,7 +80,7 @@ func openFrontend(s *session, local localData, kc proxy.KeyspaceConfig) *Fronten
 	k := proxy.NewKeyspace(kc)
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
 	f.cfg.pacer.Count(f.Router.Pending)
-	f.Follow = ingest.New(ingest.Config{Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges, LowSpace: local.lowSpace})
+	f.Follow = follow.NewWriter(follow.WriterConfig{Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges, LowSpace: local.lowSpace})
 	f.FollowAdmin = follow.NewAdmin(f.followConfig())
 	f.Moves = newMoves(f)
 	return f

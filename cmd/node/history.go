@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/remote"
@@ -16,7 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/integrity"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // rowsWithoutYield take a walk of the revision index some tens of microseconds,
@@ -143,7 +143,7 @@ func (h *history) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 // ofHistory makes damage of the history, or a shortage, what ends the watchers that
 // it concerns.
 func ofHistory(err error) error {
-	if shortage.Is(err) {
+	if capacity.IsShortage(err) {
 		return fmt.Errorf("%w: %w", watch.ErrShortage, err)
 	}
 	if err == nil || !engine.IsDamage(err) || integrity.IsElsewhere(err) {

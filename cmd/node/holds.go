@@ -3,17 +3,16 @@ package node
 import (
 	"errors"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-func newHolds(s *session) *hold.Copy {
-	return hold.NewCopy(hold.Config{
+func newHolds(s *session) *tenancy.HoldCopy {
+	return tenancy.NewHoldCopy(tenancy.HoldConfig{
 		Logger: s.log, HighestFloor: s.highestFloor,
 		Possible: func() bool { return s.tenants().Len() > 0 && s.backupPolicy().Hold > 0 },
 		Send: func(r *placementpb.HoldRequest) {
@@ -25,7 +24,7 @@ func newHolds(s *session) *hold.Copy {
 func (s *session) highestFloor() int64 { return s.Floors.Floor(s.tenants(), nil, nil) }
 
 // floorsAt implements proxy.BackupSource.Floors.
-func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, floors.Set) {
+func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, tenancy.Floors) {
 	tenants := f.tenants()
 	return tenants, f.Floors.At(tenants, at.Compacted, at.Revision)
 }
@@ -33,7 +32,7 @@ func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, floors.Set
 // raiseCopiedFloors implements follow.Config.RaiseFloors.
 func (f *Frontend) raiseCopiedFloors(t *background.Task, writer uint64, floors []*placementpb.Floor) error {
 	request := &placementpb.CompactRequest{Permit: placementpb.Unchecked, Writer: writer, Retention: &placementpb.RaiseFloors{Floors: floors}}
-	err := background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() { return f.Router.StartCompact(request, done) })
+	err := background.AwaitErr(t, follow.IngestTimeout, func(done func(error)) func() { return f.Router.StartCompact(request, done) })
 	if errors.Is(err, mvcc.ErrCompacted) { // nothing has risen
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/placement/etcddiscovery"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -45,9 +45,9 @@ func (n *process) discoverCluster(ctx context.Context) (config.Cluster, error) {
 	defer l.close()
 	c, d := n.cfg.Config, n.cfg.Discovery
 	if d.SRV != "" {
-		c.InitialCluster, err = etcddiscovery.SRV{
+		c.InitialCluster, err = membership.SRV{
 			Domain: d.SRV, Suffix: d.SRVName, Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs, PrivateCA: c.PeerTLS.TrustedCAFile != "" || c.PeerAutoTLS,
-			Resolver: cmp.Or[etcddiscovery.Resolver](n.cfg.SRVResolver, net.DefaultResolver), Pause: c.ElectionTimeout, Attempts: srvTimeouts, Logger: n.log,
+			Resolver: cmp.Or[membership.SRVResolver](n.cfg.SRVResolver, net.DefaultResolver), Pause: c.ElectionTimeout, Attempts: srvTimeouts, Logger: n.log,
 		}.Members(ctx)
 	} else {
 		c.InitialClusterToken = d.Token // as in etcd, for the same ids
@@ -75,7 +75,7 @@ func (n *process) register(ctx context.Context, c config.Config) (string, error)
 		user, password, _ = strings.Cut(user, ":")
 	}
 	id, entry := c.DiscoveryEntry()
-	return etcddiscovery.Service{
+	return membership.DiscoveryService{
 		Client: clientv3.ConfigSpec{
 			Endpoints: d.Endpoints, RequestTimeout: d.RequestTimeout, DialTimeout: d.DialTimeout, KeepAliveTime: d.KeepAliveTime, KeepAliveTimeout: d.KeepAliveTimeout,
 			Secure: &clientv3.SecureConfig{Cert: d.Cert, Key: d.Key, Cacert: d.CACert, InsecureTransport: !d.SecureTransport, InsecureSkipVerify: d.SkipTLSVerify},

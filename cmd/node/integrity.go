@@ -4,12 +4,12 @@ import (
 	"context"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/placement/retry"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/check"
+	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/integrity"
 )
@@ -64,28 +64,28 @@ func wireEraser(c *Core) {
 }
 
 // checkClientOf returns the way to the replicas of all nodes.
-func checkClientOf(f *Frontend) *check.Client {
-	return &check.Client{
+func checkClientOf(f *Frontend) *admin.CheckClient {
+	return &admin.CheckClient{
 		ClusterID: f.ClusterID, NodeID: f.NodeID, Local: f.local.hasher, Others: f.Keyspace.Ranges, Alarms: f.Alarms,
 		Floors: floorsOf(f),
 		Range:  func(key []byte) *rangepb.RangeDescriptor { return f.Router.Directory().Lookup(key) },
 		Ask: func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error) {
-			return retry.WhileNotServing(t, timeout, func(done func(*placementpb.QueryAnswer, error)) func() {
+			return client.WhileNotServing(t, timeout, func(done func(*placementpb.QueryAnswer, error)) func() {
 				return f.Client.Query(placementpb.Unchecked, ranges, done)
 			})
 		},
 	}
 }
 
-func periodicCheckOf(c *Core) check.Periodic {
-	return check.Periodic{
+func periodicCheckOf(c *Core) admin.PeriodicCheck {
+	return admin.PeriodicCheck{
 		Checker: checkClientOf(c.Frontend).Checker(c.log), Rest: c.cfg.CorruptCheckTime,
 		Leads: func() bool { return c.leads() && c.Version.Known() },
 	}
 }
 
 // Checker implements proxy.Cluster.
-func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.Frontend).Checker(p.log) }
+func (p placementAdmin) Checker() *admin.Checker { return checkClientOf(p.Frontend).Checker(p.log) }
 
 // HashReplica implements placementpb.NodesServer.
 func (s nodesServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {

@@ -10,10 +10,9 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/migrate"
-	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -31,14 +30,14 @@ func (n *Node) configureJoin(ctx context.Context, cluster config.Cluster, cc *Co
 		return nil
 	}
 	own := config.SortedURLStrings(n.cfg.InitialAdvertisePeerURLs)
-	joiner := discovery.Joiner{
+	joiner := membership.Joiner{
 		Name: n.cfg.Name, URLs: own, Others: peerURLsBeside(cluster, n.cfg.Name), Heartbeat: n.cfg.HeartbeatInterval, ElectionTimeout: n.cfg.ElectionTimeout,
 		Among: func(l *placementpb.NodeList) *placementpb.Node { return memberAt(ctx, l, own) },
 	}
 	var found *placementpb.MemberDescription
 	var self *placementpb.Node
 	err := search(ctx, joiner.Others, func(t *background.Task) (err error) {
-		found, self, err = discovery.FindSeat(t, n.asker(discover, askRetries), joiner)
+		found, self, err = membership.FindSeat(t, n.asker(discover, askRetries), joiner)
 		return err
 	})
 	if err != nil {

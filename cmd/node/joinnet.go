@@ -10,9 +10,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/migrate"
-	"github.com/hawser-kv/hawser/placement/join"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -23,7 +22,7 @@ import (
 // joinProbes is how many times as long as a probe a request to join may take.
 const joinProbes = 5
 
-// joinNetwork implements join.Network.
+// joinNetwork implements membership.JoinNetwork.
 type joinNetwork struct{ caller *peernet.Caller }
 
 func (j joinNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
@@ -58,7 +57,7 @@ func callJoins[Response any](j joinNetwork, urls []string, dials int,
 		case status.Code(err) == codes.Unimplemented && servesClients(ctx, conn):
 			err = errors.New("it is a client URL; --join takes peer URLs, usually with port 2380")
 		case status.Code(err) == codes.Unimplemented:
-			err = join.ErrOldRelease
+			err = membership.ErrOldRelease
 		case status.Code(err) == codes.DeadlineExceeded:
 			err = context.DeadlineExceeded
 		case err != nil:
@@ -76,7 +75,7 @@ func callJoins[Response any](j joinNetwork, urls []string, dials int,
 // doorServer serves a member's door.
 type doorServer struct {
 	placementpb.UnimplementedJoinsServer
-	door *join.Door
+	door *membership.Door
 }
 
 func (s doorServer) Probe(_ context.Context, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
@@ -94,7 +93,7 @@ func (s doorServer) Join(ctx context.Context, r *placementpb.JoinRequest) (resp 
 // candidateServer serves a node without data.
 type candidateServer struct {
 	placementpb.UnimplementedJoinsServer
-	candidate *join.Candidate
+	candidate *membership.Candidate
 }
 
 func (s candidateServer) Probe(_ context.Context, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
@@ -106,7 +105,7 @@ func (candidateServer) Join(context.Context, *placementpb.JoinRequest) (*placeme
 }
 
 // serveCandidate serves the open peer port until stop is called.
-func (l *lobby) serveCandidate(c *join.Candidate) (stop func()) {
+func (l *lobby) serveCandidate(c *membership.Candidate) (stop func()) {
 	cfg := l.peerNetwork()
 	cfg.ProbedBy, cfg.Misdirected = c.DialledBy, func(net.Addr, peernet.WrongNodeError) {}
 	network := peernet.New(cfg)

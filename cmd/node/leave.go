@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // leave transfers what this node leads. Clients feel an election for each group, and no error. It

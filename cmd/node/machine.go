@@ -7,13 +7,13 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity/machine"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
 // machineOf returns what a server may use. GOMAXPROCS follows the cgroup's CPU quota.
-func machineOf(c *Config) machine.Machine {
-	m := machine.Machine{
+func machineOf(c *Config) capacity.Machine {
+	m := capacity.Machine{
 		Cores:       min(runtime.GOMAXPROCS(0), runtime.NumCPU()),
 		MemoryBytes: cmp.Or(c.MemoryLimitBytes, engine.MemoryLimit(os.DirFS("/"))),
 		Descriptors: descriptorLimit(),
@@ -24,7 +24,7 @@ func machineOf(c *Config) machine.Machine {
 	return m
 }
 
-func logDefaults(log *zap.Logger, m machine.Machine) {
+func logDefaults(log *zap.Logger, m capacity.Machine) {
 	fields := []zap.Field{zap.Int("cores", m.Cores)}
 	for _, l := range m.Limits() {
 		fields = append(fields, zap.Int64(l.Name, l.Value))

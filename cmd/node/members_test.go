@@ -12,9 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // restarted starts a node on a disk, with other flags if change is not nil.
@@ -70,13 +70,13 @@ func TestDirectoryWithoutNodesGetsOne(t *testing.T) {
 	before := n.core.Incarnation()
 	closeTest(t, n)
 	withEngine(t, disk, func(db *pebble.DB) error {
-		row := binary.BigEndian.AppendUint64(append(keys.Group(keys.MetaGroupID, keys.KindState), 'm'), n.core.NodeID)
+		row := binary.BigEndian.AppendUint64(append(durable.GroupKey(durable.MetaGroupID, durable.KindState), 'm'), n.core.NodeID)
 		if _, closer, err := db.Get(row); err != nil {
 			return err
 		} else if err := closer.Close(); err != nil {
 			return err
 		}
-		return errors.Join(db.Delete(row, pebble.NoSync), db.Delete(keys.Node("incarnation"), pebble.Sync))
+		return errors.Join(db.Delete(row, pebble.NoSync), db.Delete(durable.NodeKey("incarnation"), pebble.Sync))
 	})
 	n = restarted(t, disk, nil)
 	defer closeTest(t, n)
@@ -95,7 +95,7 @@ func TestOtherDirectoryOfANodeIsRefused(t *testing.T) {
 	n := restarted(t, disk, nil)
 	closeTest(t, n)
 	withEngine(t, disk, func(db *pebble.DB) error {
-		return db.Delete(keys.Node("incarnation"), pebble.Sync) // the next start draws another
+		return db.Delete(durable.NodeKey("incarnation"), pebble.Sync) // the next start draws another
 	})
 	_, err := Start(t.Context(), testConfig(disk))
 	var refused membership.BootstrappedError
@@ -110,14 +110,14 @@ func TestDamagedIncarnationIsDamage(t *testing.T) {
 	disk := vfs.NewMem()
 	closeTest(t, restarted(t, disk, nil))
 	withEngine(t, disk, func(db *pebble.DB) error {
-		row, closer, err := db.Get(keys.Node("incarnation"))
+		row, closer, err := db.Get(durable.NodeKey("incarnation"))
 		if err != nil {
 			return err
 		}
 		defer closer.Close()
 		row = bytes.Clone(row)
 		row[5] ^= 1
-		return db.Set(keys.Node("incarnation"), row, pebble.Sync)
+		return db.Set(durable.NodeKey("incarnation"), row, pebble.Sync)
 	})
 	if _, err := Start(t.Context(), testConfig(disk)); !errors.Is(err, engine.ErrDamaged) {
 		t.Fatalf("the start ended with %v", err)

@@ -6,8 +6,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/space/budget"
 )
 
 // requestsInBudget is how many requests of the largest size fit at least.
@@ -22,11 +22,11 @@ func (n *process) divideMemory(hasEngine bool) {
 		logDefaults(n.log, n.machine)
 		cache = engine.CacheBytes(engine.Config{CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MemoryLimit: limit})
 	}
-	b := budget.Divide(limit, cache)
+	b := capacity.DivideMemory(limit, cache)
 	if engine.CacheIsOnHeap {
 		b.Heap += cache
 	}
-	if cache > limit/2 || c.MaxResponseBytes > b.Responses && b.Responses < config.DefaultMaxResponseBytes || limit < budget.MinLimit {
+	if cache > limit/2 || c.MaxResponseBytes > b.Responses && b.Responses < config.DefaultMaxResponseBytes || limit < capacity.MinMemoryLimit {
 		n.log.Warn("memory limit is too low for the configured sizes; the process may exceed it",
 			zap.Int64("memory-limit-bytes", limit), zap.Int64("engine-cache-bytes", cache), zap.Int64("max-response-bytes", c.MaxResponseBytes))
 	}

@@ -4,17 +4,17 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement"
-	"github.com/hawser-kv/hawser/placement/contact"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
-	"github.com/hawser-kv/hawser/range/metagroup"
+	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
@@ -32,7 +32,7 @@ func (c *Core) openPlacement() (*placement.Service, error) {
 	}
 	service, err := placement.Open(c.DB, placement.Config{
 		Sequencer: sc, TaskDelay: c.cfg.PlanningDelay, Clock: self.clock, Logger: c.log,
-		Wake:        func() { c.Store.Load(keys.MetaGroupID) },
+		Wake:        func() { c.Store.Load(durable.MetaGroupID) },
 		ExpectEntry: func(bytes int) { c.Store.ExpectEntry(bytes) },
 		NodeID:      self.nodeID, Follows: func() uint64 { return c.Client.Follows() },
 	})
@@ -53,7 +53,7 @@ func (c *Core) loadMetaGroup() (*raftgroup.Group, error) {
 	if c.founding.BootstrapsMeta(c.self.nodeID) {
 		load = raftlog.Load
 	}
-	log, err := load(c.DB, keys.MetaGroupID)
+	log, err := load(c.DB, durable.MetaGroupID)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ type metaMember struct {
 	// Admission says whether it may take part yet.
 	Admission *membership.Admission
 	// metaReplica is what the store drives.
-	metaReplica *metagroup.Replica
+	metaReplica *host.MetaReplica
 }
 
 func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
@@ -78,7 +78,7 @@ func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
 			HasQuorum: func() bool { return hearsSequencer(c.Frontend) }, StoredVersion: c.engine.ClusterVersion(),
 			Unmigrated: func() bool { return unmigrated && !c.Version.Known() },
 		}),
-		metaReplica: metagroup.New(metagroup.Config{
+		metaReplica: host.NewMetaReplica(host.MetaConfig{
 			Group: g, Service: placement.NewMember(c.Placement, g), Restored: c.Placement.Restored, Logger: c.log,
 			Changed: func() { c.Meta.Set(g) }, LeaderCommitted: c.Meta.SawCommitted,
 			ReplicaOf:   func(node uint64) uint64 { return c.Members.List().MetaReplica(node) },
@@ -90,7 +90,7 @@ func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
 
 func (c *Core) metaConfig(log *raftlog.Log) raftgroup.Config {
 	return raftgroup.Config{
-		ID: keys.MetaGroupID, ReplicaID: c.founding.MetaReplica(c.self.nodeID), Log: log, Machine: c.Placement, Logger: c.log,
+		ID: durable.MetaGroupID, ReplicaID: c.founding.MetaReplica(c.self.nodeID), Log: log, Machine: c.Placement, Logger: c.log,
 		ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed,
 		KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, Budget: raftlog.Unbounded(), LogLimit: func() uint64 { return 0 },
 		SlackTicks: func() int { return c.Store.SlackTicks() }, // the store opens later
@@ -104,7 +104,7 @@ type metaStatus struct {
 	// transfer is placement.Service.Transfer. A standalone proxy never leads, so it has none.
 	transfer func(replica uint64, done func(error))
 	// contact tells whether the sequencer answers.
-	contact *contact.Tracker
+	contact *client.Contact
 }
 
 // MoveLeader hands the group over to another node, with the sequencer, and returns when that

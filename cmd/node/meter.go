@@ -6,18 +6,17 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/survey"
-	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // newMeters returns a server's way to the meters of all members.
-func newMeters(f *Frontend) *metering.Cluster {
-	return &metering.Cluster{
-		Cluster: survey.Cluster{
+func newMeters(f *Frontend) *usage.Cluster {
+	return &usage.Cluster{
+		Survey: usage.Survey{
 			ClusterID: f.ClusterID, NodeID: f.NodeID,
 			Ranges: func(span rangepb.Span) (ranges []*rangepb.RangeDescriptor) {
 				if directory := f.Router.Directory(); directory != nil {
@@ -51,8 +50,8 @@ func newMeters(f *Frontend) *metering.Cluster {
 func (s *session) tenants() *placementpb.TenantSet { return s.Auth.View().Tenants() }
 
 // newMeter returns the meter of a node's replicas.
-func newMeter(c *Core) *metering.Meter {
-	return &metering.Meter{
+func newMeter(c *Core) *usage.Meter {
+	return &usage.Meter{
 		ClusterID: c.ClusterID, Buckets: c.Statistics.Monitor, View: c.MVCC.View, Scan: c.MVCC.Sizes.Scan,
 		Replacements: func() int64 { return c.Ranges.Readers.Replacements() },
 		// After a split, the span may take two replicas.

@@ -9,10 +9,9 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/migrate"
-	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -43,15 +42,15 @@ func (n *Node) refuseOlderPeers(ctx context.Context) error {
 	}
 	n.log.Info("checking the other members' releases before migrating the data", zap.Int("members", len(members.Nodes)))
 	others := slices.DeleteFunc(slices.Clone(members.Nodes), func(m *placementpb.Node) bool { return m.NodeId == stopped.Identity.NodeID })
-	silent := func(a discovery.Answer) bool { return a.Err != nil && !errors.Is(a.Err, discovery.ErrOtherRelease) }
-	incompatible := func(a discovery.Answer) bool {
-		return errors.Is(a.Err, discovery.ErrOtherRelease) || a.GetClusterId() == stopped.Identity.ClusterID && migrate.Needed(a.ClusterVersion)
+	silent := func(a membership.Answer) bool { return a.Err != nil && !errors.Is(a.Err, membership.ErrOtherRelease) }
+	incompatible := func(a membership.Answer) bool {
+		return errors.Is(a.Err, membership.ErrOtherRelease) || a.GetClusterId() == stopped.Identity.ClusterID && migrate.Needed(a.ClusterVersion)
 	}
-	targets := discovery.URLsOf(others)
+	targets := membership.URLsOf(others)
 	return search(ctx, targets, func(t *background.Task) error {
 		answers := n.asker(discover, askRetries).Search(t, targets, c.ElectionTimeout,
-			func(a discovery.Answer) bool { return silent(a) && a.Asks < migrationAsks },
-			func(answers []discovery.Answer) bool { return slices.ContainsFunc(answers, incompatible) })
+			func(a membership.Answer) bool { return silent(a) && a.Asks < migrationAsks },
+			func(answers []membership.Answer) bool { return slices.ContainsFunc(answers, incompatible) })
 		name := func(i int) string {
 			return fmt.Sprintf("%s (%q)", placementpb.NodeID(others[i].NodeId), others[i].Name)
 		}
@@ -78,7 +77,7 @@ const migrationAsks = 4
 // that in Discover, except those of version 1, which lack the call, and those of version 2, which count as 1.
 func storedVersionAt(ctx context.Context, conn grpc.ClientConnInterface) (uint32, error) {
 	found, err := discover(ctx, conn)
-	if errors.Is(err, newerClusterError{}) || err != nil && !errors.Is(err, discovery.ErrOtherRelease) {
+	if errors.Is(err, newerClusterError{}) || err != nil && !errors.Is(err, membership.ErrOtherRelease) {
 		return 0, err
 	}
 	return max(found.GetClusterVersion(), 1), nil

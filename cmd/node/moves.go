@@ -10,10 +10,10 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
-	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // newMoves needs the keyspace.
@@ -60,7 +60,7 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 	next := proxy.MoveState{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
 	if state.ReadOnly() && state.Forward && t.GetImport() != nil && !record.Diverged && !record.Shared {
 		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
-		next.Dial = func() (upstream.Reader, error) { return f.cfg.Forwarding.Dialer.Source(record.Source) }
+		next.Dial = func() (standby.Reader, error) { return f.cfg.Forwarding.Dialer.Source(record.Source) }
 		next.SourceID, next.Copied = record.SourceClusterId, state.Copied
 	} else {
 		link.to(nil, false)
@@ -73,7 +73,7 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 }
 
 // dialMoveSource opens the connection that serves a move's watchers.
-func dialMoveSource(settings *adminpb.FollowSource) (upstream.Reader, error) {
+func dialMoveSource(settings *adminpb.FollowSource) (standby.Reader, error) {
 	settings = proto.CloneOf(settings)
 	settings.PreviousValues = true
 	return grpcsource.Open(settings)

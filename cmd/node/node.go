@@ -9,12 +9,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy/inspect"
-	"github.com/hawser-kv/hawser/space/reclaim"
+	"github.com/hawser-kv/hawser/range/compactor"
 )
 
 // Config says how a node runs. The zero value of FS is the disk.
@@ -24,11 +24,11 @@ type Config struct {
 	// FS is where the data is.
 	FS vfs.FS
 	// Heap is CoreConfig.Heap.
-	Heap reclaim.Heap
+	Heap compactor.Heap
 	// OpenBackups opens the locations of backups.
 	OpenBackups archive.Opener
 	// Memory lets a node that has its process to itself enforce the memory limit. May be nil.
-	Memory reclaim.Process
+	Memory compactor.Process
 	// Embedded is set for a node in another program's process. It never runs the garbage collector,
 	// and an empty list of URLs to listen on means no listener instead of the default one.
 	// If its first start fails before it can have voted or joined, it removes its new data.

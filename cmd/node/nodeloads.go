@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/hawser-kv/hawser/placement/leaders"
+	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -49,10 +49,10 @@ func (s nodesServer) Load(_ context.Context, r *placementpb.LoadRequest) (*place
 // NodeLoads asks all nodes how busy they are, and whether their certificates work. It returns what
 // those say that answer before ctx ends, by their ids.
 func (c *Frontend) NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
-	answered := make(chan leaders.Loads, 1)
+	answered := make(chan tasks.Loads, 1)
 	survey := surveyOf(c)
 	survey.CheckCertificates = true
-	cancel := survey.Start(awaitFor, func(loads leaders.Loads) { answered <- loads })
+	cancel := survey.Start(awaitFor, func(loads tasks.Loads) { answered <- loads })
 	defer context.AfterFunc(ctx, cancel)()
 	return <-answered
 }

@@ -4,13 +4,12 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/audit"
-	"github.com/hawser-kv/hawser/proxy/tracing"
 )
 
 // configureObservers gives a server the audit log and the tracing that the flags ask for.
 func configureObservers(sc *proxy.Config, c *config.Config) error {
 	if t := c.Tracing; t.Enabled {
-		sc.Tracing = tracing.Config{Address: t.Address, ServiceName: t.ServiceName, InstanceID: t.InstanceID, SamplesPerMillion: t.SamplesPerMillion}
+		sc.Tracing = proxy.TracingConfig{Address: t.Address, ServiceName: t.ServiceName, InstanceID: t.InstanceID, SamplesPerMillion: t.SamplesPerMillion}
 	}
 	if c.Audit.Path == "" {
 		return nil

@@ -12,15 +12,14 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/client"
-	placementremote "github.com/hawser-kv/hawser/placement/remote"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/keys"
-	"github.com/hawser-kv/hawser/range/peernet/route"
+	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
@@ -32,7 +31,7 @@ type peering struct {
 	n         *Node
 	core      *Core
 	transport *transport.Transport
-	link      *placementremote.Link
+	link      *client.GRPCLink
 	server    *grpc.Server
 	others    *linkedNodes
 	successor *successorCheck
@@ -78,12 +77,12 @@ func (n *Node) connect(c *Core) (Peers, error) {
 		MaxQueuedBytes: int(n.memory.PeerQueue),
 		Network:        n.peerNetwork(),
 		ControlMethods: controlMethods,
-		ControlGroup:   func(group uint64) bool { return group == keys.MetaGroupID },
+		ControlGroup:   func(group uint64) bool { return group == durable.MetaGroupID },
 		Congested:      n.monitor.LinkFull,
 		Greet:          p.greet,
 		Logger:         n.log,
 	})
-	p.link = placementremote.NewLink(placementremote.LinkConfig{
+	p.link = client.NewGRPCLink(client.LinkConfig{
 		ClusterID: self.clusterID, NodeID: self.nodeID, Local: c.Placement, Conn: p.Conn, Pacer: n.pacer, Logger: n.log,
 	})
 	return p, nil
@@ -105,7 +104,7 @@ func (p *peering) SendDelay(node uint64) time.Duration {
 
 func (p *peering) Reachable() (members []uint64) {
 	for id, r := range p.transport.Routes() {
-		if r.Kind != route.Unreachable {
+		if r.Kind != peernet.Unreachable {
 			members = append(members, id)
 		}
 	}
@@ -224,7 +223,7 @@ func (p *peering) begin(ctx context.Context) error {
 	placementpb.RegisterHistoryMeterServer(p.server, c.Policy.Meters.Meter)
 	placementpb.RegisterJoinsServer(p.server, doorServer{door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins)})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c, demandsCertificates: demandsClientCertificates(&p.n.cfg.Config)})
-	placementremote.NewServer(placementremote.ServerConfig{
+	client.NewServer(client.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Pacer: c.cfg.pacer, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 		Proxy:  c.Members.AdmitProxy,

@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/peernet/route"
+	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // collect exports the members that a node knows, and the state and the traffic of its Raft connections.
@@ -31,6 +31,6 @@ func (p *peering) collect(s samples) {
 	}
 	for node, r := range p.transport.Routes() {
 		s.flag("hawser_peer_relayed", "Whether traffic to a peer goes through a third node because the direct link is down. 1 if it does, 0 otherwise.",
-			r.Kind == route.Relayed, "peer", placementpb.NodeID(node).String())
+			r.Kind == peernet.Relayed, "peer", placementpb.NodeID(node).String())
 	}
 }

@@ -5,9 +5,9 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/store"
 )
 
@@ -46,7 +46,7 @@ type Peers interface {
 
 // Locate says where the replicas of a group are.
 func (c *Core) Locate(group uint64) (replicas, nodes []uint64) {
-	if group == keys.MetaGroupID {
+	if group == durable.MetaGroupID {
 		list := c.Members.List()
 		for _, m := range list.Nodes {
 			replicas, nodes = append(replicas, list.MetaReplica(m.NodeId)), append(nodes, m.NodeId)

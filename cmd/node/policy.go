@@ -6,23 +6,23 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/hawser-kv/hawser/background"
-	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/userlimit"
-	"github.com/hawser-kv/hawser/space/prefixquota"
 )
 
 // policy is a server's copy of the quotas and limits, and the parts that enforce them. It
 // implements proxy.Policy.
 type policy struct {
 	// Gate enforces the quotas of prefixes, and HistoryGate those of the tenants' history.
-	Gate, HistoryGate *prefixquota.Gate
-	Limiter           userlimit.Limiter
-	Meters            *metering.Cluster
+	Gate, HistoryGate *quota.PrefixGate
+	Limiter           admission.UserLimiter
+	Meters            *usage.Cluster
 
 	front   *Frontend
 	current atomic.Pointer[placementpb.Policy]
@@ -34,8 +34,8 @@ type policy struct {
 
 func newPolicy(f *Frontend) *policy {
 	p := &policy{front: f, Meters: newMeters(f)}
-	p.HistoryGate = prefixquota.NewHistoryGate(p.Meters)
-	p.Gate = prefixquota.NewGate(p.Meters, func(req *mvcc.Request, done func(*mvcc.Result, error)) func() {
+	p.HistoryGate = quota.NewHistoryGate(p.Meters)
+	p.Gate = quota.NewPrefixGate(p.Meters, func(req *mvcc.Request, done func(*mvcc.Result, error)) func() {
 		return f.Router.Start(req, p.group.Load().Exec, done)
 	})
 	return p
@@ -61,7 +61,7 @@ func (p *policy) Cut(cut *placementpb.Cut) {
 	}
 	if tenants := p.front.tenants(); cut.First || cut.Policy != nil || tenants != p.tenants {
 		p.tenants = tenants
-		p.Limiter.Set(userlimit.WithTenants(p.Current(), tenants))
+		p.Limiter.Set(admission.WithTenants(p.Current(), tenants))
 	}
 	p.Gate.Cut(cut)
 	p.HistoryGate.Cut(cut)
@@ -93,7 +93,7 @@ func (p *policy) Admit(ctx context.Context, req *mvcc.Request, reserve func() (r
 }
 
 // pass is Admit for one gate.
-func (p *policy) pass(ctx context.Context, gate *prefixquota.Gate, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error) {
+func (p *policy) pass(ctx context.Context, gate *quota.PrefixGate, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error) {
 	ticket := gate.Enter(req)
 	if ticket == nil {
 		return nil, nil
@@ -107,7 +107,7 @@ func (p *policy) pass(ctx context.Context, gate *prefixquota.Gate, req *mvcc.Req
 	return ticket.Done, nil
 }
 
-func (p *policy) await(ctx context.Context, ticket *prefixquota.Ticket, reserve func() (func(), error)) error {
+func (p *policy) await(ctx context.Context, ticket *quota.Ticket, reserve func() (func(), error)) error {
 	release, err := reserve()
 	if err != nil {
 		return err
@@ -117,9 +117,9 @@ func (p *policy) await(ctx context.Context, ticket *prefixquota.Ticket, reserve 
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, prefixquota.ErrFull):
+	case errors.Is(err, quota.ErrPrefixFull):
 		return fmt.Errorf("%w (%w)", router.ErrNoSpace, err)
-	case errors.Is(err, prefixquota.ErrBusy):
+	case errors.Is(err, quota.ErrBusy):
 		return fmt.Errorf("%w (%w)", router.ErrTooManyRequests, err)
 	case ctx.Err() != nil:
 		return ctx.Err()

@@ -3,13 +3,13 @@ package node
 import (
 	"strconv"
 
-	"github.com/hawser-kv/hawser/proxy/userlimit"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // collect exports the use of quotas, and rejections. It names no users or prefixes, because
 // metrics need no login.
 func (p *policy) collect(out samples) {
-	for kind := range userlimit.Kinds {
+	for kind := range admission.LimitKinds {
 		out.counter("hawser_user_limit_rejected_total", "Requests that this server rejected for a user's limit.", float64(p.Limiter.Rejected(kind)), "limit", kind.String())
 	}
 	reports := p.front.leads() // Only the sequencer's node exports the use.

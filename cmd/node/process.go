@@ -15,15 +15,12 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
-	"github.com/hawser-kv/hawser/internal/process/inprocess"
-	"github.com/hawser-kv/hawser/internal/timing/beat"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/inprocess"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
-	"github.com/hawser-kv/hawser/range/cgroup"
-	"github.com/hawser-kv/hawser/space/budget"
 )
 
 // process is what a node and a standalone proxy both run around their frontend: listeners, etcd's
@@ -36,7 +33,7 @@ type process struct {
 	startDir string
 	*Resources
 	// memory is set before anything is opened.
-	memory budget.Budget
+	memory capacity.MemoryBudget
 
 	server *proxy.Server
 	// endpoint is that of an embedded server, and otherwise nil.
@@ -56,7 +53,7 @@ type process struct {
 	tasks   *background.Group
 	running sync.WaitGroup
 	// grid is that of tasks, for the tickers that run outside it.
-	grid beat.Grid
+	grid background.Grid
 	// serving ends when the server begins to drain, and with it the calls about following.
 	serving    context.Context
 	endServing context.CancelFunc
@@ -85,9 +82,9 @@ func newProcess(cfg Config) (_ *process, err error) {
 		stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
 	n.serving, n.endServing = context.WithCancel(context.Background())
-	n.machine, n.cpuQuota, n.cpuTime, n.hasMemory = machineOf(&cfg), cgroup.Cores(os.DirFS("/")), cpuTimePerCore, n.hasMemoryForFiles
-	n.budget = workbudget.New(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
-	n.grid = beat.NewGrid(n.tasks.Now()) // The group has begun its own just now.
+	n.machine, n.cpuQuota, n.cpuTime, n.hasMemory = machineOf(&cfg), capacity.CgroupCores(os.DirFS("/")), cpuTimePerCore, n.hasMemoryForFiles
+	n.budget = capacity.NewWorkBudget(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
+	n.grid = background.NewGrid(n.tasks.Now()) // The group has begun its own just now.
 	if cfg.Embedded {
 		n.endpoint = inprocess.NewEndpoint()
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const profilesPath = "/debug/pprof/"
@@ -80,6 +80,6 @@ func traceExecution(ctx context.Context, w io.Writer, length time.Duration) erro
 		return errors.New("another trace is running; try again later")
 	}
 	defer trace.Stop()
-	waits.Sleep(ctx, length)
+	background.Sleep(ctx, length)
 	return ctx.Err()
 }

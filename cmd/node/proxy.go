@@ -13,8 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/discovery"
-	placementremote "github.com/hawser-kv/hawser/placement/remote"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/transport"
 )
@@ -22,11 +21,11 @@ import (
 // Proxy is a running standalone proxy: a node's listeners and services over a frontend alone.
 type Proxy struct {
 	*process
-	cluster *discovery.Cluster
+	cluster *membership.FoundCluster
 	conns   *transport.Direct
-	link    *placementremote.Link
+	link    *client.GRPCLink
 	// introductions lengthens the timeouts after which a connection is replaced. The pointer keeps the type comparable.
-	introductions *sync.Map // of *patience.Patience, by member
+	introductions *sync.Map // of *background.Patience, by member
 	// certificateDir is the temporary directory of generated certificates, or empty.
 	certificateDir string
 }
@@ -102,7 +101,7 @@ func (p *Proxy) openFrontend(found *placementpb.MemberDescription) error {
 	if p.cfg.Tune != nil {
 		p.cfg.Tune(&cc)
 	}
-	p.link = placementremote.NewLink(placementremote.LinkConfig{
+	p.link = client.NewGRPCLink(client.LinkConfig{
 		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: p.pacer, Logger: p.log,
 	})
 	p.use(OpenProxyFrontend(cc.FrontendConfig, found.ClusterId, id, found.Members, proxyNetwork{p.conns, p.link}))
@@ -112,7 +111,7 @@ func (p *Proxy) openFrontend(found *placementpb.MemberDescription) error {
 // proxyNetwork is the Network of a standalone proxy, which has no peer port and does not measure its link.
 type proxyNetwork struct {
 	*transport.Direct
-	link *placementremote.Link
+	link *client.GRPCLink
 }
 
 func (n proxyNetwork) Sequencer() client.Link           { return n.link }

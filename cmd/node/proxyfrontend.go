@@ -3,14 +3,14 @@ package node
 import (
 	"fmt"
 
-	"github.com/hawser-kv/hawser/availability"
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/availability"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/discovery"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/remote"
-	"github.com/hawser-kv/hawser/space/quota"
 )
 
 // OpenProxyFrontend wires the parts of a standalone proxy. nodeID must be new at each start, and no
@@ -28,7 +28,7 @@ func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *pl
 		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(_, _ uint64) {}, SplitOrdered: func(*placementpb.SplitOrder) {},
 		LeasesExpired: func([]int64) {}, Heartbeat: func(uint64, *placementpb.Heartbeat) {},
 	})
-	noData := localData{load: func(*placementpb.LoadRequest) *placementpb.NodeLoad { return nil }, quota: quota.New(quota.Config{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
+	noData := localData{load: func(*placementpb.LoadRequest) *placementpb.NodeLoad { return nil }, quota: quota.NewNode(quota.NodeConfig{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
 	f = openFrontend(s, noData, proxy.KeyspaceConfig{Router: cfg.Router, History: &remote.History{}, Local: proxy.NoData{}})
 	f.Outages = availability.NewMonitor(monitorConfig(f))
 	return f
@@ -36,7 +36,7 @@ func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *pl
 
 // StartProxyTasks starts all background work of a standalone proxy. The server and the simulation
 // both call it. fail is told of a fault that must end the proxy.
-func StartProxyTasks(g *background.Group, f *Frontend, cluster *discovery.Cluster, fail func(error)) {
+func StartProxyTasks(g *background.Group, f *Frontend, cluster *membership.FoundCluster, fail func(error)) {
 	g.Every(f.cfg.Tick, func(*background.Task) { f.Keyspace.Tick(f.cfg.ElectionTicks) })
 	f.cfg.startMonitor(g, func() (uint64, bool) { return 0, false }, func() []uint64 { return nil })
 	f.Watch.StartTasks(g)

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -30,7 +30,7 @@ type proxyGate struct {
 	// patience is how long a call waits for this member to learn whether authentication is on.
 	patience time.Duration
 	log      *zap.Logger
-	warnings loglimit.Limiter
+	warnings logging.Limiter
 }
 
 // proxyGateOptions returns the interceptors of the peer port's gate, or none if it would admit every proxy.
@@ -42,7 +42,7 @@ func (p *peering) proxyGateOptions() []grpc.ServerOption {
 		auth:          p.core.Auth,
 		patience:      answerTimeout(cfg.ElectionTimeout),
 		log:           p.n.log,
-		warnings:      loglimit.Limiter{Interval: time.Minute},
+		warnings:      logging.Limiter{Interval: time.Minute},
 	}
 	if g.withLogins == nil {
 		return nil

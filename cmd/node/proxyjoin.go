@@ -9,10 +9,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/placement/discovery"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/transport"
 )
@@ -20,7 +19,7 @@ import (
 // findCluster asks the seeds for the cluster to serve, and prepares the connections to its members.
 func (p *Proxy) findCluster(ctx context.Context, seeds []string) error {
 	err := search(ctx, [][]string{seeds}, func(t *background.Task) (err error) {
-		p.cluster, err = discovery.Find(t, discovery.Config{
+		p.cluster, err = membership.Find(t, membership.DiscoveryConfig{
 			Seeds: seeds, Ask: p.asker(descriptionOf, 0), Heartbeat: p.cfg.HeartbeatInterval, ElectionTimeout: p.cfg.ElectionTimeout, Logger: p.log,
 			AskMember: func(t *background.Task, node uint64) (*placementpb.MemberDescription, error) {
 				conn, err := p.conns.Conn(node)
@@ -116,8 +115,8 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 // even during its start.
 func (c ownClusterConn) introduce(ctx context.Context) error {
 	const timeout = 10 * time.Second
-	ofMember, _ := c.proxy.introductions.LoadOrStore(c.node, new(patience.Patience))
-	ctx, cancel := ofMember.(*patience.Patience).LimitGreeting(ctx, timeout)
+	ofMember, _ := c.proxy.introductions.LoadOrStore(c.node, new(background.Patience))
+	ctx, cancel := ofMember.(*background.Patience).LimitGreeting(ctx, timeout)
 	defer cancel()
 	front := c.proxy.front
 	_, err := placementpb.NewNodesClient(c.ClientConnInterface).Introduce(ctx,

@@ -13,9 +13,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/placement/discovery"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -52,18 +51,18 @@ func (s proxyStorage) Size() (total, inUse int64) {
 	return d.DbSize, d.DbSizeInUse
 }
 
-func (proxyStorage) LiveKeys() int64                                  { return 0 }
-func (proxyStorage) LowSpace() bool                                   { return false }
-func (proxyStorage) Damaged() (ranges []uint64, outside bool)         { return nil, false }
-func (proxyStorage) WaitCompacted(context.Context, int64) error       { return nil }
-func (proxyStorage) AwaitFloors(context.Context, gc.Thresholds) error { return nil }
-func (proxyStorage) Info(uint64, *adminpb.RangeInfo)                  {}
-func (proxyStorage) Raft(context.Context, uint64) *adminpb.RaftInfo   { return nil }
-func (proxyStorage) Loaded() []uint64                                 { return nil }
-func (proxyStorage) BusiestRanges() []uint64                          { return nil }
-func (proxyStorage) LocalLeases() *placementpb.LeaseListed            { return nil }
-func (proxyStorage) Await(context.Context, int64) error               { return nil }
-func (s proxyStorage) Stats() proxy.Stats                             { return s.p.front.watchStats() }
+func (proxyStorage) LiveKeys() int64                                    { return 0 }
+func (proxyStorage) LowSpace() bool                                     { return false }
+func (proxyStorage) Damaged() (ranges []uint64, outside bool)           { return nil, false }
+func (proxyStorage) WaitCompacted(context.Context, int64) error         { return nil }
+func (proxyStorage) AwaitFloors(context.Context, mvcc.Thresholds) error { return nil }
+func (proxyStorage) Info(uint64, *adminpb.RangeInfo)                    {}
+func (proxyStorage) Raft(context.Context, uint64) *adminpb.RaftInfo     { return nil }
+func (proxyStorage) Loaded() []uint64                                   { return nil }
+func (proxyStorage) BusiestRanges() []uint64                            { return nil }
+func (proxyStorage) LocalLeases() *placementpb.LeaseListed              { return nil }
+func (proxyStorage) Await(context.Context, int64) error                 { return nil }
+func (s proxyStorage) Stats() proxy.Stats                               { return s.p.front.watchStats() }
 
 // ProbeRead always succeeds, because a restart would not bring the cluster back.
 func (proxyStorage) ProbeRead() error { return nil }
@@ -118,7 +117,7 @@ func (s proxyStorage) SaveTenantSnapshot(ctx context.Context, tenant uint64, _ f
 		}
 	}
 	if status.Code(err) == codes.Unavailable && c.Meta.contact.WhenLost().Err() != nil {
-		err = export.NeedsRecovery(fmt.Sprintf("no member gives this proxy a snapshot: %s (%s)", status.Convert(err).Message(), discovery.ForcedAdvice))
+		err = export.NeedsRecovery(fmt.Sprintf("no member gives this proxy a snapshot: %s (%s)", status.Convert(err).Message(), membership.ForcedAdvice))
 	}
 	return nil, err
 }

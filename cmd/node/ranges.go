@@ -3,20 +3,16 @@ package node
 import (
 	"cmp"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/deposit"
-	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
-	"github.com/hawser-kv/hawser/placement/catchup"
+	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
-	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
-	"github.com/hawser-kv/hawser/space"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // localRanges are the replicas on this node.
@@ -25,12 +21,12 @@ type localRanges struct {
 	Ranges *host.Host
 	Store  *store.Store
 	// Remote serves them to other nodes; who has connections registers it.
-	Remote *rangeremote.Server
+	Remote *host.Server
 	// Deposits takes the effects of transactions to them. Remote registers it.
-	Deposits *depositrpc.Server
+	Deposits *deposit.Server
 	// Statistics measures them for the planner, and catchUp tells whether they are behind.
 	Statistics *statistics
-	catchUp    *catchup.Tracker
+	catchUp    *tasks.CatchUp
 	history    *history
 }
 
@@ -38,7 +34,7 @@ type localRanges struct {
 func (c *Core) openRanges() (*localRanges, error) {
 	r := &localRanges{
 		Ranges: host.New(c.hostConfig()), Statistics: newStatistics(c),
-		catchUp: catchup.New(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c}),
+		catchUp: tasks.NewCatchUp(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c}),
 	}
 	c.metaReplica.UseCarrier(r.Ranges.Snapshots)
 	if err := r.Ranges.Snapshots.Recover(c.replicaIDs); err != nil {
@@ -49,7 +45,7 @@ func (c *Core) openRanges() (*localRanges, error) {
 	}
 	sc := c.cfg.Store
 	sc.Fault, sc.Pacer, sc.Transport = c.engine.Fault, c.cfg.pacer, c.peers
-	var clock stages.Clock
+	var clock background.StageClock
 	if c.cfg.Simulation == nil {
 		sc.Timings, clock = c.measures.timings(&c.cfg.monitor), background.Uptime
 	}
@@ -58,8 +54,8 @@ func (c *Core) openRanges() (*localRanges, error) {
 	}
 	r.Store, r.history = r.Ranges.Store, newHistory(c)
 	c.cfg.slack.follow(r.Store, c.cfg.Tick)
-	r.Deposits = &depositrpc.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, d *deposit.Request) { r.Store.Post(rangeID, d) }}
-	r.Remote = rangeremote.NewServer(rangeremote.Config{
+	r.Deposits = &deposit.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, d *deposit.Request) { r.Store.Post(rangeID, d) }}
+	r.Remote = host.NewServer(host.ServerConfig{
 		ClusterID: c.ClusterID, Ranges: r.Ranges, Transfer: r.Ranges.Leaders.Transfer, Deposits: r.Deposits, Clock: clock, Pacer: c.cfg.pacer,
 	})
 	return r, nil
@@ -74,7 +70,7 @@ func (c *Core) hostConfig() host.Config {
 		},
 		HalfKey: func(span rangepb.Span) ([]byte, error) { return c.Statistics.HalfKey(span) },
 		ReadKey: func(id uint64, key []byte, bytes int) {
-			c.Statistics.Sampler.Observe(id, key, load.OfReads(1, float64(bytes)))
+			c.Statistics.Sampler.Observe(id, key, capacity.OfReads(1, float64(bytes)))
 		},
 		Snapshots: host.SnapshotConfig{
 			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
@@ -101,7 +97,7 @@ func (c *Core) replicaConfig() replica.Config {
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 		Silent:         func(node uint64) bool { return c.Keyspace.Ranges.Silent(node) },
 		SpaceElsewhere: func(id uint64) bool { return c.Leaders.HasTaker(id) },
-		LogLimit:       func(id uint64) uint64 { return space.LogLimit(c.Statistics.Bytes(id)) },
+		LogLimit:       func(id uint64) uint64 { return capacity.LogLimit(c.Statistics.Bytes(id)) },
 		LogBudget: &raftlog.Budget{
 			TailBytes: cmp.Or(uint64(c.cfg.LogCacheBytes), 64<<20),
 			RowLimit: func(used uint64) uint64 {

@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
@@ -74,7 +74,7 @@ func TestFailedIndexRebuildIsRepeatedAtTheNextStart(t *testing.T) {
 			return err
 		}
 		version, err = replaceFirstRow(db, lower, upper, []byte{0xff})
-		return errors.Join(err, db.Set(keys.Node("suspect-index"), nil, pebble.Sync))
+		return errors.Join(err, db.Set(durable.NodeKey("suspect-index"), nil, pebble.Sync))
 	})
 	for i := range 2 {
 		if rebuilt, corrupt := start(); rebuilt || !corrupt {

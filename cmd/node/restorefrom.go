@@ -9,7 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/textfile"
-	"github.com/hawser-kv/hawser/placement/discovery"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -93,7 +93,7 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 	}
 	agrees := func(clusterID uint64) error {
 		others := runningFounders(ctx, n, cluster)
-		if len(others) == 0 || slices.ContainsFunc(others, func(o discovery.Answer) bool { return o.ClusterId == clusterID }) {
+		if len(others) == 0 || slices.ContainsFunc(others, func(o membership.Answer) bool { return o.ClusterId == clusterID }) {
 			return nil
 		}
 		return fmt.Errorf("this node would found cluster %x, and the running founders belong to cluster %x. If they have just started from another backup, "+
@@ -106,6 +106,6 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 }
 
 // runningFounders returns the answers of the other founders that are up.
-func runningFounders(ctx context.Context, n *process, cluster config.Cluster) []discovery.Answer {
-	return slices.DeleteFunc(n.askOnce(ctx, peerURLsBeside(cluster, n.cfg.Name)), func(a discovery.Answer) bool { return a.MemberDescription == nil })
+func runningFounders(ctx context.Context, n *process, cluster config.Cluster) []membership.Answer {
+	return slices.DeleteFunc(n.askOnce(ctx, peerURLsBeside(cluster, n.cfg.Name)), func(a membership.Answer) bool { return a.MemberDescription == nil })
 }

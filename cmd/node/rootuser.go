@@ -8,8 +8,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/loglimit"
-	"github.com/hawser-kv/hawser/placement/retry"
+	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -24,7 +24,7 @@ func (n *process) requireLogins(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("--initial-root-password: %w", err)
 	}
-	warnings := loglimit.Limiter{Interval: time.Minute}
+	warnings := logging.Limiter{Interval: time.Minute}
 	for view := f.Auth.View(); !view.Enabled(); view = f.Auth.View() {
 		if f.Follow.State().ReadOnly() {
 			return errors.New("--initial-root-password cannot enable authentication on a follower or a fenced cluster; " +
@@ -35,7 +35,7 @@ func (n *process) requireLogins(ctx context.Context) error {
 		}
 		select {
 		case <-f.Auth.Changed(view):
-		case <-time.After(retry.Pause):
+		case <-time.After(client.RetryPause):
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -6,11 +6,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/datadir"
-	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/space"
 )
 
 // scratchPlace is where a server keeps its scratch files. They use only space that the data does not need:
@@ -75,7 +75,7 @@ func (p *scratchPlace) leaving(reserves float64) scratch.Space {
 		if err == nil && engine.ReportsNoSize(usage) {
 			err = vfs.ErrUnsupported
 		}
-		kept := uint64(reserves * float64(space.ReserveOf(usage.TotalBytes)))
+		kept := uint64(reserves * float64(capacity.SpaceReserveOf(usage.TotalBytes)))
 		return usage.AvailBytes - min(kept, usage.AvailBytes), err
 	}}
 }

@@ -1,9 +1,9 @@
 package node
 
 import (
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
-	"github.com/hawser-kv/hawser/proxy/check"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admin"
 )
 
 // startScrub starts the checks of this node's replicas, part by part.
@@ -14,7 +14,7 @@ func startScrub(g *background.Group, c *Core) {
 		if err != nil {
 			return nil, err
 		}
-		return checker.Scrub(t, check.Part{Span: span, NodeID: c.NodeID})
+		return checker.Scrub(t, admin.CheckPart{Span: span, NodeID: c.NodeID})
 	})
 }
 
@@ -28,7 +28,7 @@ func startScrubGovernor(g *background.Group, c *Core) {
 // collectScrub exports the progress of the scrub, and what it and the reads have found.
 func (c *Core) collectScrub(s samples) {
 	m := c.Integrity
-	for _, kind := range mismatch.Kinds() {
+	for _, kind := range mvcc.MismatchKinds() {
 		s.counter("hawser_derived_mismatches_total", "Times that derived state differed from the versions.", float64(m.Mismatches.Count(kind)), "kind", string(kind))
 	}
 	s.counter("hawser_scrub_bytes_total", "Bytes of keys and values that the scrub has checked on this node.", float64(m.Scrub.Bytes.Load()))

@@ -6,13 +6,13 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/version"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/inspect"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // ownServices are the parts of proxy.Config in which a member and a standalone proxy differ.
@@ -31,9 +31,9 @@ type memberStorage struct {
 	proxy.Readiness
 }
 
-func (s memberStorage) ProbeRead() error { return s.engine.ProbeRead(keys.Node("founding")) }
+func (s memberStorage) ProbeRead() error { return s.engine.ProbeRead(durable.NodeKey("founding")) }
 
-func (s memberStorage) AwaitFloors(ctx context.Context, floors gc.Thresholds) error {
+func (s memberStorage) AwaitFloors(ctx context.Context, floors mvcc.Thresholds) error {
 	return compacting{s.Core}.awaitFloors(ctx, floors)
 }
 

@@ -8,25 +8,23 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/backup/schedule"
-	"github.com/hawser-kv/hawser/internal/process/starts"
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/placement/membership"
-	"github.com/hawser-kv/hawser/placement/retention"
+	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
-	"github.com/hawser-kv/hawser/space/alarm"
 )
 
 // identity is who a server is, before it has heard from the sequencer.
 type identity struct {
 	clusterID, nodeID uint64
 	members           *membership.View
-	clock             *clusterclock.Clock
+	clock             *clock.Clock
 	// directory and record are what a member has stored of its cluster. A standalone proxy has no directory, and an empty record.
 	directory membership.Directory
 	record    *membership.Record
@@ -34,7 +32,7 @@ type identity struct {
 
 func newIdentity(cfg *FrontendConfig, clusterID, nodeID uint64, incarnation []byte, initial *placementpb.NodeList) identity {
 	members := membership.NewView(nodeID, incarnation, initial)
-	clock := clusterclock.New(clusterclock.Config{NodeID: nodeID, Now: cfg.Now, Logger: cfg.Logger, Members: members.Known})
+	clock := clock.New(clock.Config{NodeID: nodeID, Now: cfg.Now, Logger: cfg.Logger, Members: members.Known})
 	return identity{clusterID: clusterID, nodeID: nodeID, members: members, clock: clock, record: new(membership.Record)}
 }
 
@@ -48,16 +46,16 @@ type session struct {
 	Meta    metaStatus
 	Members *members
 	// Floors are the compacted revisions of the tenants.
-	Floors retention.Copy
+	Floors tasks.Floors
 	// Holds keep history for backups and standbys.
-	Holds          *hold.Copy
-	BackupProgress schedule.Progress
-	alarmSet       *alarm.Set
+	Holds          *tenancy.HoldCopy
+	BackupProgress export.ScheduleProgress
+	alarmSet       *client.Alarms
 
 	cfg     *FrontendConfig
 	log     *zap.Logger
 	network Network
-	clock   *clusterclock.Clock
+	clock   *clock.Clock
 }
 
 // openSession fills in the ids, link, versions and clock of cc. transfer is that of metaStatus.
@@ -66,7 +64,7 @@ func openSession(cfg *FrontendConfig, self identity, network Network, transfer f
 	version := membership.NewVersion(membership.VersionConfig{
 		Directory: self.directory, Logger: s.log, Send: func(m *placementpb.ToSequencer) { s.Client.Send(m) },
 	})
-	tracker := new(contact.Tracker)
+	tracker := new(client.Contact)
 	status := membership.NewMetaStatus(membership.MetaStatusConfig{
 		Members: self.members, Record: self.record, Followed: network.Followed, ContactLost: func() bool { return tracker.WhenLost().Err() != nil },
 	})
@@ -76,7 +74,7 @@ func openSession(cfg *FrontendConfig, self identity, network Network, transfer f
 	s.Version = clusterVersion{version, s.Client}
 	s.Meta = metaStatus{status, s.NodeID, transfer, tracker}
 	s.Members = &members{self.members, s.Client, cfg.MemberPolicy, network}
-	s.Holds, s.alarmSet = newHolds(s), alarm.NewSet(s.NodeID, s.Client)
+	s.Holds, s.alarmSet = newHolds(s), client.NewAlarms(s.NodeID, s.Client)
 	return s
 }
 
@@ -119,7 +117,7 @@ func (c *Core) openMemberSession() (*session, error) {
 func (s *session) leads() bool { return s.Meta.Leader() == s.NodeID }
 
 // sessionKey holds the last session number that the node may have used.
-var sessionKey = keys.Node("session")
+var sessionKey = durable.NodeKey("session")
 
 // nextSession takes the node's next block of session numbers: a session is
 // never used twice, over restarts too (R3).
@@ -141,7 +139,7 @@ func (c *Core) nextSession() (uint64, error) {
 	case !errors.Is(err, pebble.ErrNotFound):
 		return 0, err
 	}
-	next := last + starts.Sessions
+	next := last + capacity.SessionsPerStart
 	if err := c.DB.Set(sessionKey, binary.BigEndian.AppendUint64(nil, next), pebble.Sync); err != nil {
 		return 0, err
 	}

@@ -14,9 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
@@ -57,7 +56,7 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var failures error
-			for range 1 + patience.MaxDoublings {
+			for range 1 + background.MaxDoublings {
 				err := ask(t.Context())
 				if err != nil && strings.Contains(err.Error(), answer) {
 					return

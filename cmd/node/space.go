@@ -3,22 +3,22 @@ package node
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proxy/quota"
+	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/space/quota"
-	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
 // diskSpace limits and frees the node's disk space.
 type diskSpace struct {
 	// Quota bounds the bytes in use, and reclaimer frees the space of garbage.
-	Quota     *quota.Quota
-	reclaimer *reclaim.Disk
+	Quota     *quota.Node
+	reclaimer *compactor.DiskReclaimer
 }
 
 func (c *Core) newDiskSpace() *diskSpace {
 	s := new(diskSpace)
-	s.Quota = quota.New(quota.Config{
+	s.Quota = quota.NewNode(quota.NodeConfig{
 		Bytes: c.cfg.QuotaBytes, InUse: func() int64 { return quotaSize(c).InUse },
 		Flush: func(ctx context.Context) error {
 			defer c.Statistics.Settle(ctx)
@@ -29,7 +29,7 @@ func (c *Core) newDiskSpace() *diskSpace {
 		Hurry:          c.engine.Hurry,
 		Alarms:         c.alarmSet, Logger: c.log,
 	})
-	s.reclaimer = reclaim.NewDisk(reclaim.Config{
+	s.reclaimer = compactor.NewDiskReclaimer(compactor.ReclaimConfig{
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes, ReserveBytes: c.engine.ReserveBytes(),
 		LogBytes: c.Ranges.LogBytes,
 		Removed:  func() int64 { return c.collections.Load() },

@@ -9,9 +9,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
-	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/migrate"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -44,7 +43,7 @@ func openStorage(cfg *CoreConfig, e *engine.Engine) (_ *storage, err error) {
 	}
 	s := &storage{engine: e, DB: e.DB, Integrity: integrity.NewMonitor(e, cfg.Logger)}
 	node := mvcc.Host{IndexComplete: s.Integrity.Compactions.Complete, FiltersExceedCache: e.FiltersExceedCache}
-	node.OnMismatch = func(m mismatch.Report) {
+	node.OnMismatch = func(m mvcc.Mismatch) {
 		if s.Integrity.Mismatches.Note(m); cfg.Simulation != nil {
 			cfg.Simulation.Mismatch(m)
 		}

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -79,7 +78,7 @@ func (s *successorCheck) run(ctx context.Context, n *process, c *Core) {
 // cluster must list their URLs: a stale DNS name leads to one that does not.
 func largestOtherCluster(ctx context.Context, n *process, clusterID uint64, peers []*placementpb.Node) (largest []uint64) {
 	groups := make(map[uint64][]uint64)
-	for i, a := range n.askOnce(ctx, discovery.URLsOf(peers)) {
+	for i, a := range n.askOnce(ctx, membership.URLsOf(peers)) {
 		sharesURL := func(m *placementpb.Node) bool {
 			return slices.ContainsFunc(m.PeerUrls, func(url string) bool { return slices.Contains(peers[i].PeerUrls, url) })
 		}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/space/reclaim"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/range/compactor"
 )
 
 // awaitFor is how long a read may wait inside a range. The router's request timeout, at most
@@ -51,11 +51,11 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	c.reclaimer.Start(g)
 	c.scratch.Start(g, c.log)
 	if !c.cfg.embedded {
-		reclaim.StartMemory(g, c.Router.Responses().Held)
+		compactor.StartMemoryReclaim(g, c.Router.Responses().Held)
 	}
 	c.cfg.Ceiling.Start(g)
 	if c.cfg.Heap != nil {
-		reclaim.Idle{
+		compactor.Idle{
 			Heap: c.cfg.Heap, Engine: c.engine, ReleaseVersions: c.MVCC.ReleaseMemory, LowDisk: c.LowSpace, Interval: c.cfg.IdleInterval,
 		}.Start(g)
 	}

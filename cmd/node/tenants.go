@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/export"
-	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/placement/retention"
+	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/tenant"
@@ -39,19 +39,19 @@ func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) 
 // auto-compaction.
 func startRetention(g *background.Group, c *Core) {
 	history := c.Policy.Meters
-	retention.Task{
+	tasks.Retention{
 		Floors: &c.Floors, Tenants: c.tenants, Revision: c.Frontier.Revision, LastChanges: history.LastChanges,
 		Window: c.cfg.AutoCompactionWindow, Compact: c.autoCompact, Logger: c.log,
 		Leads: c.leads,
 		Raise: func(t *background.Task, floors []*placementpb.Floor) error {
 			return unlessReadOnly(history.Compact(t, placementpb.Unchecked, floors))
 		},
-		Dates: func(t *background.Task) (revtime.Marks, error) {
+		Dates: func(t *background.Task) (clock.Marks, error) {
 			res, err := background.Await(t, c.cfg.Router.RequestTimeout, func(done func(*placementpb.TimesResult, error)) func() { return c.Client.Times(0, done) })
 			if err != nil {
 				return nil, err
 			}
-			return revtime.Decode(res.Marks) // A refusal has none, so the task asks again.
+			return clock.DecodeMarks(res.Marks) // A refusal has none, so the task asks again.
 		},
 	}.Start(g)
 }

@@ -5,12 +5,12 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
-	"github.com/hawser-kv/hawser/placement/etcddiscovery"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proxy"
-	"github.com/hawser-kv/hawser/range/materialiser"
+	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/stats"
 )
 
@@ -23,7 +23,7 @@ type TestHooks struct {
 	Tune       func(*CoreConfig)
 	TuneServer func(*proxy.Config)
 	// SRVResolver replaces DNS for --discovery-srv.
-	SRVResolver etcddiscovery.Resolver
+	SRVResolver membership.SRVResolver
 }
 
 // TestOptions bring rare events within the reach of a short test. Zero is the component's default.
@@ -35,7 +35,7 @@ type TestOptions struct {
 	Boundaries [][]byte
 	// KeepEntries, MaxLogBytes and Seed are those of raftgroup.Config, for all groups.
 	KeepEntries, MaxLogBytes, Seed uint64
-	// PlanningDelay is placement.Config.TaskDelay, and IdleInterval is reclaim.Idle.Interval.
+	// PlanningDelay is placement.Config.TaskDelay, and IdleInterval is compactor.Idle.Interval.
 	PlanningDelay func() time.Duration
 	IdleInterval  time.Duration
 	// MinOverloadWrites and BucketBytes are those of stats.Config.
@@ -43,7 +43,7 @@ type TestOptions struct {
 	// ScrubPartBytes is how much the scrub compares at one revision.
 	ScrubPartBytes int
 	// Materialiser and Leaders say how fast large deletions are written out, and leaders are spread.
-	Materialiser materialiser.Config
+	Materialiser compactor.MaterialiserConfig
 	Leaders      planner.Config
 }
 
@@ -57,7 +57,7 @@ type Simulation interface {
 	// KeepHistory returns a revision that acts as a hold which never ends.
 	KeepHistory() int64
 	// Mismatch is told of derived state that differs from the versions.
-	Mismatch(mismatch.Report)
+	Mismatch(mvcc.Mismatch)
 	// TuneKeyspace changes how the frontend reaches other nodes.
 	TuneKeyspace(*proxy.KeyspaceConfig)
 }

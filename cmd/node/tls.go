@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/loglimit"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // clientTLS returns what protects the addresses for clients, nil if none is to be. A file
@@ -127,11 +127,11 @@ func checkRevoked(file string) error {
 type refusals struct {
 	log     *zap.Logger
 	message string
-	limit   loglimit.Limiter // by host and reason
+	limit   logging.Limiter // by host and reason
 }
 
 func newRefusals(port string, log *zap.Logger) *refusals {
-	return &refusals{log: log, message: "rejected connection on " + port + " endpoint", limit: loglimit.Limiter{Interval: time.Hour}}
+	return &refusals{log: log, message: "rejected connection on " + port + " endpoint", limit: logging.Limiter{Interval: time.Hour}}
 }
 
 // tell is transport.TLSInfo's HandshakeFailure.

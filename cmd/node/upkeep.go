@@ -4,46 +4,43 @@ import (
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/backup/export"
-	"github.com/hawser-kv/hawser/backup/schedule"
-	"github.com/hawser-kv/hawser/internal/eventlog"
-	"github.com/hawser-kv/hawser/placement/expiry"
-	"github.com/hawser-kv/hawser/placement/leaders"
+	"github.com/hawser-kv/hawser/placement/tasks"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/compactor"
-	"github.com/hawser-kv/hawser/range/materialiser"
 )
 
 // upkeep is a member's work beside the requests of clients.
 type upkeep struct {
 	// Compactor removes old versions. backupHold passes compactions to it.
 	Compactor  *compactor.Compactor
-	backupHold *schedule.Hold
+	backupHold *export.Hold
 	// collections counts its passes that found events.
 	collections atomic.Int64
 	// floorWaits counts the physical compactions of tenants that are waiting.
 	floorWaits atomic.Int64
 	// Materialiser writes out large deletions.
-	Materialiser *materialiser.Materialiser
+	Materialiser *compactor.Materialiser
 	// Leaders moves the leaders of ranges, and pulse detects a disk stall.
-	Leaders *leaders.Balancer
-	pulse   *leaders.Pulse
+	Leaders *tasks.Balancer
+	pulse   *tasks.Pulse
 	// expirer revokes leases that have expired.
-	expirer *expiry.Revoker
-	events  *eventlog.Log
+	expirer *tasks.Revoker
+	events  *inspect.EventLog
 	saver   *export.Saver
 }
 
 func (c *Core) newUpkeep() *upkeep {
 	u := &upkeep{
 		Compactor: newCompactor(c), Materialiser: newMaterialiser(c), Leaders: newBalancer(c), pulse: newPulse(c), events: openEventLog(c), saver: newSaver(c),
-		expirer: expiry.New(expiry.Config{
+		expirer: tasks.NewRevoker(tasks.RevokerConfig{
 			Logger: c.log, ManyKeys: router.ErrManyKeys, Busy: router.ErrTooManyRequests,
 			Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
 				return c.Router.StartExpired(leases, exec, done)
 			},
 		}),
 	}
-	u.backupHold = schedule.NewHold(schedule.HoldConfig{
+	u.backupHold = export.NewHold(export.HoldConfig{
 		Progress: &c.BackupProgress, Policy: c.backupPolicy, Release: u.Compactor.Request, Tick: c.cfg.Tick, Logger: c.log,
 		Pressed: func() bool { return c.Compactor.Awaited() || c.reclaimer.Urgent() },
 	})
@@ -60,7 +57,7 @@ func newCompactor(c *Core) *compactor.Compactor {
 	return compactor.New(cc)
 }
 
-func newMaterialiser(c *Core) *materialiser.Materialiser {
+func newMaterialiser(c *Core) *compactor.Materialiser {
 	mc := c.cfg.Materialiser
 	mc.Store, mc.Logger = compacting{c}, c.log
 	mc.Finished = func() {
@@ -73,5 +70,5 @@ func newMaterialiser(c *Core) *materialiser.Materialiser {
 		return c.Compactor.Awaited() || c.floorWaits.Load() > 0 || c.Ranges.HashAwaited() >= c.MVCC.PendingFrom() || c.Watch.AwaitsHistory()
 	}
 	mc.Deferrable = compacting{c}.deferrable
-	return materialiser.New(mc)
+	return compactor.NewMaterialiser(mc)
 }

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/range/stats"
 )
 
@@ -27,7 +27,7 @@ func (c *Core) collectLoad(s samples) {
 	s.gauge("hawser_node_batch_cycle_seconds", "How long this node's workers and senders may wait for fuller batches. It is 0 unless the node is short of CPU.",
 		c.cfg.pacer.CycleLength().Seconds())
 	u := c.Statistics.Gauge.Utilization()
-	for resource, percent := range map[load.Resource]uint32{load.CPU: u.Cpu, load.Worker: u.Worker, load.Disk: u.Disk, load.Link: u.Link} {
+	for resource, percent := range map[capacity.Resource]uint32{capacity.CPU: u.Cpu, capacity.Worker: u.Worker, capacity.Disk: u.Disk, capacity.Link: u.Link} {
 		s.gauge("hawser_node_utilization_ratio", "How busy a resource of this node was in the last ten seconds: cpu, worker, disk or link. From 0.85 it is saturated.",
 			float64(percent)/100, "resource", string(resource))
 	}

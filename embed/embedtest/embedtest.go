@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
 
+	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/embed"
-	"github.com/hawser-kv/hawser/embed/internal/disk"
 )
 
 const startTimeout = time.Minute
@@ -79,7 +79,7 @@ func start(tb testing.TB, configs []*embed.Config, configure []func(*embed.Confi
 	var starting sync.WaitGroup
 	for i, c := range configs {
 		starting.Go(func() {
-			s, err := embed.Start(disk.With(ctx, memory{vfs.NewMem()}), c)
+			s, err := embed.Start(node.WithDisk(ctx, memory{vfs.NewMem()}), c)
 			if err != nil {
 				fail(fmt.Errorf("%s: %w", c.Name, err))
 				return

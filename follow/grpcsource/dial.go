@@ -29,8 +29,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -165,7 +165,7 @@ func fromCluster(id uint64) grpc.UnaryClientInterceptor {
 		if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
 			return err
 		}
-		if h := kvcodec.HeaderOf(resp); h != nil && h.ClusterId != id {
+		if h := wire.HeaderOf(resp); h != nil && h.ClusterId != id {
 			return status.Errorf(codes.FailedPrecondition, "hawser: an endpoint of the source has led to cluster %x instead of %x", h.ClusterId, id)
 		}
 		return nil

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 func TestBadSettingsAreRejectedWithoutQuotingThem(t *testing.T) {
@@ -83,14 +83,14 @@ func encode(t *testing.T, responses ...*pb.WatchResponse) (messages [][]byte) {
 }
 
 // receive returns the batches of a stream, and the error that ends it.
-func receive(t *testing.T, hawser bool, messages [][]byte) (batches []upstream.Changes, err error) {
+func receive(t *testing.T, hawser bool, messages [][]byte) (batches []standby.SourceChanges, err error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	w := &stream{member: new(member), takesProgress: hawser, watch: &replay{messages: messages}, queue: newQueue()}
 	go func() { w.queue.fail(w.receive(ctx)) }()
 	background.Run(ctx, func(task *background.Task) {
 		for err == nil {
-			var changes upstream.Changes
+			var changes standby.SourceChanges
 			if changes, err = w.Next(task, time.Minute); err == nil {
 				batches = append(batches, changes)
 			}

@@ -15,26 +15,25 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // Identify asks all endpoints at once, and keeps the first that answers for the expected cluster. A
-// gRPC proxy is the last choice. After patience.ErrConnecting it may be called again.
-func (s *source) Identify(t *background.Task) (upstream.Identity, error) {
+// gRPC proxy is the last choice. After background.ErrConnecting it may be called again.
+func (s *source) Identify(t *background.Task) (standby.SourceIdentity, error) {
 	type answer struct {
 		member *member
-		id     upstream.Identity
+		id     standby.SourceIdentity
 		err    error
 	}
 	var connecting atomic.Bool
 	answers := make(chan answer, len(s.members))
 	for _, m := range s.members {
 		go func() {
-			id, err := call(t, m, identifyTimeout, func(ctx context.Context) (upstream.Identity, error) {
+			id, err := call(t, m, identifyTimeout, func(ctx context.Context) (standby.SourceIdentity, error) {
 				needsHandshake := s.secure && m.conn.GetState() != connectivity.Ready
 				id, err := m.identify(ctx)
 				if needsHandshake && ctx.Err() != nil {
@@ -45,7 +44,7 @@ func (s *source) Identify(t *background.Task) (upstream.Identity, error) {
 			answers <- answer{m, id, err}
 		}()
 	}
-	keep := func(a answer) (upstream.Identity, error) {
+	keep := func(a answer) (standby.SourceIdentity, error) {
 		s.member, s.hawser = a.member, a.id.Hawser
 		for _, m := range s.members {
 			if m != a.member {
@@ -81,13 +80,13 @@ func (s *source) Identify(t *background.Task) (upstream.Identity, error) {
 		return keep(strangers[0])
 	}
 	if denied != nil {
-		return upstream.Identity{}, denied
+		return standby.SourceIdentity{}, denied
 	}
 	err := fmt.Errorf("cannot reach the source: %s", strings.Join(failures, "; "))
 	if connecting.Load() {
-		err = fmt.Errorf("%w (%w)", err, patience.ErrConnecting)
+		err = fmt.Errorf("%w (%w)", err, background.ErrConnecting)
 	}
-	return upstream.Identity{}, err
+	return standby.SourceIdentity{}, err
 }
 
 func wrongCluster(id, expected uint64) error {
@@ -95,7 +94,7 @@ func wrongCluster(id, expected uint64) error {
 }
 
 // identify succeeds only for root or a tenant's user, and only on a member that has a quorum.
-func (m *member) identify(ctx context.Context) (id upstream.Identity, err error) {
+func (m *member) identify(ctx context.Context) (id standby.SourceIdentity, err error) {
 	if id, err = m.identifyServer(ctx); err != nil || !m.presented.Load() {
 		return id, err
 	}
@@ -104,7 +103,7 @@ func (m *member) identify(ctx context.Context) (id upstream.Identity, err error)
 	return id, err
 }
 
-func (m *member) identifyServer(ctx context.Context) (id upstream.Identity, err error) {
+func (m *member) identifyServer(ctx context.Context) (id standby.SourceIdentity, err error) {
 	info, err := adminpb.NewAdminClient(m.conn).ServerInfo(ctx, &adminpb.ServerInfoRequest{})
 	if status.Code(err) == codes.Unimplemented {
 		return m.identifyEtcd(ctx)
@@ -115,7 +114,7 @@ func (m *member) identifyServer(ctx context.Context) (id upstream.Identity, err 
 		return m.identifyTenant(ctx, info.ClusterId)
 	}
 	m.clusterID.Store(info.ClusterId)
-	id = upstream.Identity{ClusterID: info.ClusterId, Version: info.Version, Hawser: true}
+	id = standby.SourceIdentity{ClusterID: info.ClusterId, Version: info.Version, Hawser: true}
 	id.Status, err = adminpb.NewFollowClient(m.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
 	if id.Status.GetStale() {
 		err = errors.New("the member has no quorum")
@@ -123,7 +122,7 @@ func (m *member) identifyServer(ctx context.Context) (id upstream.Identity, err 
 	return id, err
 }
 
-func (m *member) identifyEtcd(ctx context.Context) (id upstream.Identity, err error) {
+func (m *member) identifyEtcd(ctx context.Context) (id standby.SourceIdentity, err error) {
 	roles, err := pb.NewAuthClient(m.conn).RoleList(ctx, &pb.AuthRoleListRequest{})
 	if err != nil {
 		return id, err
@@ -136,7 +135,7 @@ func (m *member) identifyEtcd(ctx context.Context) (id upstream.Identity, err er
 	if _, err := fmt.Sscanf(st.Version, "%d.%d", &major, &minor); err != nil || major != 3 || minor < 4 {
 		return id, fmt.Errorf("it runs etcd %.20q, and the source must be etcd 3.4 or later", st.Version)
 	}
-	id = upstream.Identity{ClusterID: st.Header.GetClusterId(), Version: st.Version, StorageVersion: st.StorageVersion}
+	id = standby.SourceIdentity{ClusterID: st.Header.GetClusterId(), Version: st.Version, StorageVersion: st.StorageVersion}
 	id.HasTenantRoles = slices.ContainsFunc(roles.Roles, func(role string) bool { return strings.HasPrefix(role, "tenant:") })
 	if minor == 4 {
 		if id.HidesAuthChanges, err = m.authEnabled(ctx); err != nil {

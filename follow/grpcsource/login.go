@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/timing/turn"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -21,7 +21,7 @@ type login struct {
 	// token is nil before the first login, and empty if the source has authentication off.
 	token atomic.Pointer[string]
 	// turn lets one call log in while the others wait.
-	turn turn.Lock
+	turn background.Lock
 }
 
 // fresh returns a token other than the rejected one, which may be nil.

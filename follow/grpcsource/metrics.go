@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
-	"github.com/hawser-kv/hawser/follow/preflight"
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -28,7 +28,7 @@ const maxRescrapes = 16
 
 // sampleMetrics reads the metrics at one endpoint of the source. Unless watch is 0, it fills in those of clients, for
 // which it repeats the sample until that time has passed or a client has called.
-func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint int, watch time.Duration) (*preflight.Metrics, error) {
+func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint int, watch time.Duration) (*follow.SourceMetrics, error) {
 	addresses, secure, err := parseEndpoints(settings)
 	if err != nil {
 		return nil, err
@@ -47,14 +47,14 @@ func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", &page, err)
 	}
-	m := &preflight.Metrics{QuotaBytes: max(first.sum("etcd_server_quota_backend_bytes", nil), 0), Compactions: first.started("Compact")}
+	m := &follow.SourceMetrics{QuotaBytes: max(first.sum("etcd_server_quota_backend_bytes", nil), 0), Compactions: first.started("Compact")}
 	if watch == 0 {
 		return m, nil
 	}
 	second := first
 	for end := time.Now().Add(watch); m.Calls == 0 && time.Now().Before(end); {
 		select {
-		case <-time.After(preflight.SampleInterval):
+		case <-time.After(follow.SampleInterval):
 		case <-ctx.Done():
 		}
 		first = second

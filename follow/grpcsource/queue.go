@@ -7,8 +7,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
@@ -25,7 +25,7 @@ type queue struct {
 	limit   int
 
 	mu      sync.Mutex
-	changes upstream.Changes
+	changes standby.SourceChanges
 	bytes   int
 	err     error
 }
@@ -35,7 +35,7 @@ func newQueue() *queue { return &queue{emptied: make(chan struct{}, 1), limit: q
 // add returns once the queue has room for more.
 func (q *queue) add(ctx context.Context, events []*mvccpb.Event, through int64) error {
 	q.mu.Lock()
-	q.changes = upstream.Changes{Events: append(q.changes.Events, events...), Through: max(q.changes.Through, through)}
+	q.changes = standby.SourceChanges{Events: append(q.changes.Events, events...), Through: max(q.changes.Through, through)}
 	for _, e := range events {
 		q.bytes += len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetValue()) + eventOverhead
 	}
@@ -61,11 +61,11 @@ func (q *queue) fail(err error) {
 	q.arrived.Notify()
 }
 
-func (q *queue) take(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
+func (q *queue) take(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
 	for left := t.Countdown(timeout); ; {
 		q.mu.Lock()
 		changes, full, err := q.changes, q.bytes >= q.limit, q.err
-		q.changes, q.bytes = upstream.Changes{}, 0
+		q.changes, q.bytes = standby.SourceChanges{}, 0
 		q.mu.Unlock()
 		if full {
 			q.emptied <- struct{}{}

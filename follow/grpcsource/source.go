@@ -16,12 +16,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -101,7 +100,7 @@ func (m *member) intercept(ctx context.Context, method string, req, resp any, co
 	if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
 		return err
 	}
-	return m.checkHeader(kvcodec.HeaderOf(resp))
+	return m.checkHeader(wire.HeaderOf(resp))
 }
 
 func (m *member) checkHeader(h *pb.ResponseHeader) error {
@@ -234,7 +233,7 @@ func (s *source) Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.Hold
 }
 
 // Snapshot may take any time, as long as its parts keep arriving.
-func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error) {
+func (s *source) Snapshot(t *background.Task, opts follow.LoadOptions) (*follow.Snapshot, error) {
 	// The member then has everything that was committed before this call.
 	if _, err := s.Revision(t); err != nil {
 		return nil, err
@@ -246,7 +245,7 @@ func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot
 		return nil, s.explain(err)
 	}
 	opts.SkipVersionCheck = s.skipVersionCheck
-	snapshot, err := load.Receive(ctx, unlessIdle(stream.Recv, cancel, snapshotStartTimeout, bulkTimeout), opts)
+	snapshot, err := follow.Receive(ctx, unlessIdle(stream.Recv, cancel, snapshotStartTimeout, bulkTimeout), opts)
 	if err != nil {
 		return nil, s.explain(err)
 	}
@@ -255,7 +254,7 @@ func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot
 		return nil, errors.Join(err, snapshot.Close())
 	}
 	if s.isTenant() {
-		snapshot.Auth = load.Auth{Revision: tenantAuth.Revision, At: snapshot.Revision}
+		snapshot.Auth = follow.SnapshotAuth{Revision: tenantAuth.Revision, At: snapshot.Revision}
 	}
 	return snapshot, nil
 }

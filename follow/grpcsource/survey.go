@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/preflight"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
@@ -30,14 +30,14 @@ const (
 
 // Survey asks all endpoints for the facts of a check against a cluster. It only reads, and takes at most
 // two timeouts more than watch, the time for which it looks for other clients. It fails if no endpoint can be used.
-func Survey(t *background.Task, settings *adminpb.FollowSource, cluster preflight.Cluster, watch time.Duration) (*preflight.Source, error) {
+func Survey(t *background.Task, settings *adminpb.FollowSource, cluster follow.PreflightCluster, watch time.Duration) (*follow.PreflightSource, error) {
 	s, err := open(settings)
 	if err != nil {
 		return nil, err
 	}
 	defer s.Close()
-	facts := &preflight.Source{Endpoints: make([]preflight.Endpoint, len(s.members)), Watched: watch}
-	ids := make([]upstream.Identity, len(s.members))
+	facts := &follow.PreflightSource{Endpoints: make([]follow.PreflightEndpoint, len(s.members)), Watched: watch}
+	ids := make([]standby.SourceIdentity, len(s.members))
 	var asking sync.WaitGroup
 	for i, m := range s.members {
 		asking.Go(func() { ids[i], facts.Endpoints[i] = m.describe(t) })
@@ -48,14 +48,14 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster prefligh
 	for i, m := range s.members {
 		e := &facts.Endpoints[i]
 		if e.Err == nil && s.expected != 0 && ids[i].ClusterID != s.expected {
-			*e = preflight.Endpoint{Address: e.Address, Err: m.explain(wrongCluster(ids[i].ClusterID, s.expected))}
+			*e = follow.PreflightEndpoint{Address: e.Address, Err: m.explain(wrongCluster(ids[i].ClusterID, s.expected))}
 		}
 		if e.Err != nil {
 			failures = append(failures, e.Err)
 			continue
 		}
 		if s.member == nil || facts.Proxy && !e.Proxy {
-			s.member, s.expected, facts.Identity = m, ids[i].ClusterID, ids[i]
+			s.member, s.expected, facts.SourceIdentity = m, ids[i].ClusterID, ids[i]
 		}
 		if !e.Proxy && !m.isTenant() { // The metrics of a tenant's cluster count its neighbours too.
 			asking.Go(func() { e.Metrics, e.MetricsErr = sampleMetrics(t.Context(), settings, i, watch) })
@@ -69,7 +69,7 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster prefligh
 	return facts, nil
 }
 
-func (m *member) describe(t *background.Task) (id upstream.Identity, e preflight.Endpoint) {
+func (m *member) describe(t *background.Task) (id standby.SourceIdentity, e follow.PreflightEndpoint) {
 	e.Address = m.endpoint
 	e.MemberID, e.Err = call(t, m, identifyTimeout, func(ctx context.Context) (_ uint64, err error) {
 		if id, err = m.identify(ctx); err != nil {
@@ -85,8 +85,8 @@ func (m *member) describe(t *background.Task) (id upstream.Identity, e preflight
 // survey asks one member the questions that concern the whole source.
 type survey struct {
 	*member
-	cluster preflight.Cluster
-	facts   *preflight.Source
+	cluster follow.PreflightCluster
+	facts   *follow.PreflightSource
 }
 
 func (s *survey) run(t *background.Task) {
@@ -156,7 +156,7 @@ func (s *survey) askPolicies(ctx context.Context) error {
 	settings, settingsErr := adminpb.NewAdminClient(s.conn).GetSettings(ctx, &adminpb.GetSettingsRequest{})
 	quotas, quotasErr := adminpb.NewQuotasClient(s.conn).ListQuotas(ctx, &adminpb.ListQuotasRequest{})
 	limits, limitsErr := adminpb.NewQuotasClient(s.conn).ListLimits(ctx, &adminpb.ListLimitsRequest{})
-	s.facts.Policies = preflight.Policies{ScheduledBackups: settings.GetSettings().GetBackupUrl() != "", Quotas: quotas.GetQuotas(), Limits: limits.GetLimits()}
+	s.facts.PreflightPolicies = follow.PreflightPolicies{ScheduledBackups: settings.GetSettings().GetBackupUrl() != "", Quotas: quotas.GetQuotas(), Limits: limits.GetLimits()}
 	return cmp.Or(settingsErr, quotasErr, limitsErr)
 }
 

@@ -11,12 +11,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // This file has what differs if the follower's user belongs to a tenant, which is then the source (R20).
@@ -28,13 +27,13 @@ var tenantAuth = follow.AuthStatus{Revision: 1}
 const firstLimitPause, maxLimitPause = 10 * time.Millisecond, 500 * time.Millisecond
 
 // identifyTenant describes the tenant that has a cluster ID, and binds the member's later calls to it.
-func (m *member) identifyTenant(ctx context.Context, clusterID uint64) (id upstream.Identity, err error) {
+func (m *member) identifyTenant(ctx context.Context, clusterID uint64) (id standby.SourceIdentity, err error) {
 	m.tenant.Store(clusterID)
 	header, err := m.current(ctx)
 	if err != nil {
 		return id, err
 	}
-	id = upstream.Identity{ClusterID: clusterID, Host: header.GetClusterId(), Hawser: true}
+	id = standby.SourceIdentity{ClusterID: clusterID, Host: header.GetClusterId(), Hawser: true}
 	id.Status, err = adminpb.NewFollowClient(m.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
 	return id, err
 }
@@ -45,7 +44,7 @@ func (m *member) isTenant() bool { return m.tenant.Load() != 0 }
 func ofTenant(clusterID uint64) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if method != pb.Auth_Authenticate_FullMethodName {
-			ctx = metadata.AppendToOutgoingContext(ctx, departure.Header, strconv.FormatUint(clusterID, 16))
+			ctx = metadata.AppendToOutgoingContext(ctx, tenancy.DepartureHeader, strconv.FormatUint(clusterID, 16))
 		}
 		return invoke(ctx, method, req, resp, conn, opts...)
 	}
@@ -57,7 +56,7 @@ func (m *member) withinTenant(ctx context.Context, method string, req, resp any,
 	if !m.isTenant() {
 		return invoke(ctx, method, req, resp, conn, opts...)
 	}
-	for pause := firstLimitPause; ; pause = doubling.Next(pause, firstLimitPause, maxLimitPause) {
+	for pause := firstLimitPause; ; pause = background.NextPause(pause, firstLimitPause, maxLimitPause) {
 		err := ofTenant(m.tenant.Load())(ctx, method, req, resp, conn, invoke, opts...)
 		if !hasText(err, rpctypes.ErrTooManyRequests) {
 			return err

@@ -11,8 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -68,17 +67,17 @@ func cancellation(resp *pb.WatchResponse) error {
 	return fmt.Errorf("it has cancelled the watch: %s", resp.CancelReason)
 }
 
-func (s *source) Watch(t *background.Task, from int64) (upstream.Stream, error) {
+func (s *source) Watch(t *background.Task, from int64) (standby.SourceStream, error) {
 	return s.watch(t, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: from}, s.hawser)
 }
 
 // WatchKeys is Watch for the keys of an interval, as etcd names it. The stream takes the answers to RequestProgress
 // from etcd too, so the caller must know that its version sends them in order.
-func (s *source) WatchKeys(t *background.Task, key, rangeEnd []byte, from int64) (upstream.Stream, error) {
+func (s *source) WatchKeys(t *background.Task, key, rangeEnd []byte, from int64) (standby.SourceStream, error) {
 	return s.watch(t, &pb.WatchCreateRequest{Key: key, RangeEnd: rangeEnd, StartRevision: from}, true)
 }
 
-func (s *source) watch(t *background.Task, request *pb.WatchCreateRequest, takesProgress bool) (upstream.Stream, error) {
+func (s *source) watch(t *background.Task, request *pb.WatchCreateRequest, takesProgress bool) (standby.SourceStream, error) {
 	if _, err := s.Revision(t); err != nil { // for a fresh token
 		return nil, err
 	}
@@ -105,7 +104,7 @@ func (s *source) watch(t *background.Task, request *pb.WatchCreateRequest, takes
 	return w, nil
 }
 
-// stream implements upstream.Stream.
+// stream implements standby.SourceStream.
 type stream struct {
 	*member
 	takesProgress bool
@@ -117,7 +116,7 @@ type stream struct {
 
 func (w *stream) Close() { w.cancel() }
 
-func (w *stream) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
+func (w *stream) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
 	return w.queue.take(t, timeout)
 }
 

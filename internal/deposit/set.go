@@ -9,8 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // Set has the deposits of one range. The zero value is empty.
@@ -77,7 +76,9 @@ const rowFormat = 1
 
 var rows = durable.Rows{Format: rowFormat, BigEndian: true}
 
-func rowKey(rangeID uint64, o Owner) []byte { return o.append(keys.Group(rangeID, keys.KindState)) }
+func rowKey(rangeID uint64, o Owner) []byte {
+	return o.append(durable.GroupKey(rangeID, durable.KindState))
+}
 
 // WriteRow stores a deposit.
 func WriteRow(b *pebble.Batch, rangeID uint64, d Deposit) error {
@@ -92,7 +93,7 @@ func DeleteRow(b *pebble.Batch, rangeID uint64, o Owner) error {
 
 // Load reads the stored deposits of a range. The error of a damaged row wraps ErrMalformed.
 func Load(r pebble.Reader, rangeID uint64) (s Set, err error) {
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: keys.Group(rangeID, keys.KindState), UpperBound: keys.Group(rangeID, keys.KindState+1)})
+	it, err := r.NewIter(&pebble.IterOptions{LowerBound: durable.GroupKey(rangeID, durable.KindState), UpperBound: durable.GroupKey(rangeID, durable.KindState+1)})
 	if err != nil {
 		return Set{}, err
 	}

@@ -1,6 +1,6 @@
 package kube
 
-import "github.com/hawser-kv/hawser/internal/codec/fields"
+import "github.com/hawser-kv/hawser/proto/wire"
 
 // The numbers of the fields in k8s.io/apimachinery's generated.proto files.
 const (
@@ -29,34 +29,34 @@ const (
 )
 
 // envelopeBody returns the message in a runtime.Unknown, or nil.
-func envelopeBody(envelope []byte) []byte { return fields.Find(envelope, unknownRaw) }
+func envelopeBody(envelope []byte) []byte { return wire.FindField(envelope, unknownRaw) }
 
 func recognizeProtobuf(value, body []byte) (Object, bool) {
-	typeMeta := fields.Find(value[len(protobufPrefix):], unknownTypeMeta)
+	typeMeta := wire.FindField(value[len(protobufPrefix):], unknownTypeMeta)
 	o := Object{APIVersion: text(typeMeta, typeAPIVersion), Kind: text(typeMeta, typeKind)}
 	if o.APIVersion == "" || o.Kind == "" || body == nil {
 		return Object{}, false
 	}
-	for meta := fields.Find(body, objectMetadata); len(meta) > 0; {
-		switch tag, _, content := fields.Next(&meta); tag {
-		case metaName<<3 | fields.Bytes:
+	for meta := wire.FindField(body, objectMetadata); len(meta) > 0; {
+		switch tag, _, content := wire.NextField(&meta); tag {
+		case metaName<<3 | wire.BytesField:
 			o.Name = string(content)
-		case metaNamespace<<3 | fields.Bytes:
+		case metaNamespace<<3 | wire.BytesField:
 			o.Namespace = string(content)
-		case metaUID<<3 | fields.Bytes:
+		case metaUID<<3 | wire.BytesField:
 			o.UID = string(content)
-		case metaDeletionTimestamp<<3 | fields.Bytes:
+		case metaDeletionTimestamp<<3 | wire.BytesField:
 			o.Deleting = true
-		case metaOwnerReferences<<3 | fields.Bytes:
+		case metaOwnerReferences<<3 | wire.BytesField:
 			o.Owners = append(o.Owners, Owner{
 				APIVersion: text(content, ownerAPIVersion), Kind: text(content, ownerKind),
 				Name: text(content, ownerName), UID: text(content, ownerUID),
 			})
-		case metaManagedFields<<3 | fields.Bytes:
+		case metaManagedFields<<3 | wire.BytesField:
 			o.Managers = append(o.Managers, text(content, entryManager))
 		}
 	}
 	return o, true
 }
 
-func text(message []byte, field uint64) string { return string(fields.Find(message, field)) }
+func text(message []byte, field uint64) string { return string(wire.FindField(message, field)) }

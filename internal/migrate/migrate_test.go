@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 )
@@ -19,7 +19,7 @@ func TestEveryVersionEndsAtTheLowestThatRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	countRow := keys.MVCCMeta("runs.c1")
+	countRow := durable.MVCCMeta("runs.c1")
 	for from := uint32(1); from <= uint32(placementpb.MinVersion); from++ {
 		fs := vfs.NewCrashableMem()
 		cfg := engine.Config{FS: fs, Dir: "data", ClusterVersion: from, NewIDs: func() (uint64, uint64) { return 1, 2 }}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // A run's history is stored in two parts. The count row, which every change rewrites anyway, ends with
@@ -40,7 +40,7 @@ func (x *Index) storesHistory() bool { return x.host != nil }
 func (r *run) historyNeverStored() bool { return !r.hasHistoryRow && r.hist.oldest() != 0 }
 
 func chunkKey(id uint64, number int64) []byte {
-	key := binary.BigEndian.AppendUint64(keys.MVCCMeta(chunkPrefix), id)
+	key := binary.BigEndian.AppendUint64(durable.MVCCMeta(chunkPrefix), id)
 	return binary.BigEndian.AppendUint64(key, uint64(number))
 }
 

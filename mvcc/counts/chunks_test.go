@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // historyHost stores history, and has no LSM tombstones.
@@ -65,7 +65,7 @@ func newAscending(t *testing.T, n int, opts Options) *stored {
 
 // strayChunks returns how many chunks the engine has beyond those of the runs.
 func (s *stored) strayChunks() (n int64) {
-	s.must(visit(s.e.db, keys.MVCCMeta(chunkPrefix), func(_, _ []byte) error { n++; return nil }))
+	s.must(visit(s.e.db, durable.MVCCMeta(chunkPrefix), func(_, _ []byte) error { n++; return nil }))
 	s.x.mu.dir.each(span{}, func(_ *page, r *run, _ []byte) { n -= r.chunks.next - r.chunks.first })
 	return n
 }
@@ -113,7 +113,7 @@ func TestOldCountsComeFromStoredHistory(t *testing.T) {
 func TestHistoryIsStoredOnlyFromItsVersionOn(t *testing.T) {
 	s := newStored(t)
 	s.create(2, "a", "b", "c", "d", "e", "f")
-	s.must(visit(s.e.db, keys.MVCCMeta(countPrefix), func(_, row []byte) error {
+	s.must(visit(s.e.db, durable.MVCCMeta(countPrefix), func(_, row []byte) error {
 		if !decodeRow(row, new(int64), new(int64), new(int64)) {
 			t.Errorf("release 0.6.0 cannot read the row %x", row)
 		}
@@ -196,20 +196,20 @@ func TestBadChunksAreReplaced(t *testing.T) {
 
 // corruptBlock replaces the rows of a prefix by one SSTable with tiny blocks, and corrupts one of them.
 func (s *stored) corruptBlock(name string) {
-	prefix := keys.MVCCMeta(name)
+	prefix := durable.MVCCMeta(name)
 	opts := &pebble.Options{FS: vfs.NewMem(), Logger: quiet{}, DisableAutomaticCompactions: true, DisableTableStats: true}
 	opts.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}
 	opts.Levels[0].BlockSize = 64
 	opts.Levels[0].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
 	db, err := pebble.Open("db", opts)
 	s.must(err)
-	s.must(visit(s.e.db, prefix, func(rest, row []byte) error { return db.Set(append(keys.MVCCMeta(name), rest...), row, nil) }))
+	s.must(visit(s.e.db, prefix, func(rest, row []byte) error { return db.Set(append(durable.MVCCMeta(name), rest...), row, nil) }))
 	s.must(db.Flush())
-	s.must(visit(s.e.db, keys.MVCCMeta(""), func(rest, row []byte) error {
+	s.must(visit(s.e.db, durable.MVCCMeta(""), func(rest, row []byte) error {
 		if bytes.HasPrefix(rest, []byte(name)) {
 			return nil
 		}
-		return db.Set(keys.MVCCMeta(string(rest)), row, nil)
+		return db.Set(durable.MVCCMeta(string(rest)), row, nil)
 	}))
 	levels, err := db.SSTables(pebble.WithProperties())
 	s.must(err)

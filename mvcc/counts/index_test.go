@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 func TestCountIsExactAtEveryReadableRevision(t *testing.T) {
@@ -268,7 +268,7 @@ func (h *historyTest) fill() {
 }
 
 func eventRow(e event, i int) []byte {
-	k := binary.BigEndian.AppendUint64([]byte{keys.EventPrefix}, uint64(e.rev))
+	k := binary.BigEndian.AppendUint64([]byte{durable.EventPrefix}, uint64(e.rev))
 	k = binary.BigEndian.AppendUint32(k, uint32(i))
 	return append(k, e.key...)
 }
@@ -435,7 +435,7 @@ func (h *historyTest) replace() {
 	// The ingest, in one step.
 	h.m.removed(start, end)
 	h.applied = slices.DeleteFunc(h.applied, func(e event) bool { return h.rangeOf(e.key) == r })
-	it, err := h.e.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.EventPrefix}, UpperBound: []byte{keys.EventPrefix + 1}})
+	it, err := h.e.db.NewIter(&pebble.IterOptions{LowerBound: []byte{durable.EventPrefix}, UpperBound: []byte{durable.EventPrefix + 1}})
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -483,7 +483,7 @@ func (h *historyTest) crash() {
 	clear(h.m.keys)
 	clear(h.m.hidden)
 	survived := map[event]int{}
-	it, err := h.e.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.EventPrefix}, UpperBound: []byte{keys.EventPrefix + 1}})
+	it, err := h.e.db.NewIter(&pebble.IterOptions{LowerBound: []byte{durable.EventPrefix}, UpperBound: []byte{durable.EventPrefix + 1}})
 	if err != nil {
 		h.t.Fatal(err)
 	}

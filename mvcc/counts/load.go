@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // Load reads the index from an engine whose forgotten revision is given. The caller then calls Recover.
@@ -95,13 +95,13 @@ type loader struct {
 // load returns an error of corruption only if it cannot tell which runs are affected.
 func (l *loader) load(engine pebble.Reader) error {
 	l.byID = map[uint64]*run{}
-	if err := salvage(engine, keys.MVCCMeta(startPrefix), l.addStart, l.skipStart); err != nil {
+	if err := salvage(engine, durable.MVCCMeta(startPrefix), l.addStart, l.skipStart); err != nil {
 		return err
 	}
 	if len(l.runs) == 0 || len(l.runs[0].start) != 0 {
 		return fmt.Errorf("%w: the first run is missing", ErrCorrupt)
 	}
-	if err := salvage(engine, keys.MVCCMeta(countPrefix), l.addCount, l.skip); err != nil {
+	if err := salvage(engine, durable.MVCCMeta(countPrefix), l.addCount, l.skip); err != nil {
 		return err
 	}
 	if len(l.lostIDs) > 0 && len(l.widened) == 0 {
@@ -168,7 +168,7 @@ func (l *loader) addCount(name, row []byte) {
 }
 
 func loadInvalid(engine pebble.Reader) (invalid []span, err error) {
-	err = visit(engine, keys.MVCCMeta(invalidPrefix), func(rest, row []byte) error {
+	err = visit(engine, durable.MVCCMeta(invalidPrefix), func(rest, row []byte) error {
 		s, ok := decodeSpan(rest)
 		if !ok || !decodeRow(row) {
 			return fmt.Errorf("%w: invalid span %x", ErrCorrupt, rest)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // recall is the state of a run whose older history is needed and not in memory.
@@ -92,7 +92,7 @@ func (cr *chunkReader) read(c *recall, rev int64) (from int64, ok bool) {
 
 func (cr *chunkReader) open() bool {
 	if cr.it == nil && cr.x.engine != nil {
-		prefix := keys.MVCCMeta(chunkPrefix)
+		prefix := durable.MVCCMeta(chunkPrefix)
 		cr.it, _ = cr.x.engine.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)}) // nil after an error
 	}
 	return cr.it != nil

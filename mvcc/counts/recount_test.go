@@ -4,14 +4,14 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 func TestALargeRecountIsLeftToVerify(t *testing.T) {
 	const n, runKeys = 1500, 4
 	opts := Options{RunKeys: runKeys}
 	for name, row := range map[string][]byte{
-		"invalid span":          keys.MVCCMeta(invalidPrefix),
+		"invalid span":          durable.MVCCMeta(invalidPrefix),
 		"count without a start": appendCountKey(nil, 1<<40),
 	} {
 		t.Run(name, func(t *testing.T) {

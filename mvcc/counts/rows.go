@@ -9,10 +9,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
-// The rows of this package, under keys.MVCCMetaPrefix. Numbers without a size are uvarints.
+// The rows of this package, under durable.MVCCMetaPrefix. Numbers without a size are uvarints.
 //
 //	"runs.s" | start                                       -> format, boundary (0 or 1), run ID
 //	"runs.c" | run ID                                      -> format, asOf, count, weight [, from, sealed, first, next, entries]
@@ -38,13 +38,13 @@ var ErrCorrupt = fmt.Errorf("counts: corrupt rows: %w", pebble.ErrCorruption)
 
 var invalidRow = []byte{rowFormat}
 
-func startKey(start []byte) []byte { return append(keys.MVCCMeta(startPrefix), start...) }
+func startKey(start []byte) []byte { return append(durable.MVCCMeta(startPrefix), start...) }
 
 func appendCountKey(dst []byte, id uint64) []byte {
-	return binary.AppendUvarint(append(append(dst, keys.MVCCMetaPrefix), countPrefix...), id)
+	return binary.AppendUvarint(append(append(dst, durable.MVCCMetaPrefix), countPrefix...), id)
 }
 
-func invalidKey(s span) []byte { return appendSpan(keys.MVCCMeta(invalidPrefix), s) }
+func invalidKey(s span) []byte { return appendSpan(durable.MVCCMeta(invalidPrefix), s) }
 
 func appendSpan(dst []byte, s span) []byte {
 	dst = append(binary.AppendUvarint(dst, uint64(len(s.start))), s.start...)

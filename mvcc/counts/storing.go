@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // The stored counts are those of the stored keys at every moment, because the batch that creates or
@@ -126,7 +126,7 @@ func (x *Index) stageTiedLocked(b *pebble.Batch, at location) (err error) {
 func (x *Index) stageAllLocked(b *pebble.Batch) (err error) {
 	d, all := &x.mu.dir, x.mu.foreignRows
 	if all {
-		for _, prefix := range [][]byte{{keys.CountPrefix}, keys.MVCCMeta(checkpointPrefix), keys.MVCCMeta(rowsPrefix)} {
+		for _, prefix := range [][]byte{{durable.CountPrefix}, durable.MVCCMeta(checkpointPrefix), durable.MVCCMeta(rowsPrefix)} {
 			err = errors.Join(err, b.DeleteRange(prefix, prefixEnd(prefix), nil))
 		}
 		for _, s := range x.mu.invalid.open {
@@ -152,7 +152,7 @@ func (x *Index) stageAllLocked(b *pebble.Batch) (err error) {
 // intact runs written again. They keep their IDs and chunks. All other chunks go.
 func (x *Index) stageOverCorruptionLocked(b *pebble.Batch) (err error) {
 	x.mu.corruptRows = false
-	for _, prefix := range [][]byte{keys.MVCCMeta(startPrefix), keys.MVCCMeta(countPrefix)} {
+	for _, prefix := range [][]byte{durable.MVCCMeta(startPrefix), durable.MVCCMeta(countPrefix)} {
 		err = errors.Join(err, b.DeleteRange(prefix, prefixEnd(prefix), nil))
 	}
 	for _, id := range x.mu.lostIDs {

@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // stored is an index on an engine, beside its keys.
@@ -239,7 +239,7 @@ func TestDiscardHasAllKeysCountedOnce(t *testing.T) {
 	s := newStored(t)
 	s.create(2, "a", "b", "c", "d", "e")
 	s.keys.add("f", 9, 1)
-	s.must(s.e.db.Set(keys.MVCCMeta(checkpointPrefix+"floor"), []byte("\x01\x0a"), nil))
+	s.must(s.e.db.Set(durable.MVCCMeta(checkpointPrefix+"floor"), []byte("\x01\x0a"), nil))
 	s.must(Discard(s.e.db))
 	if first, second := s.restart(), s.restart(); first != 1 || second != 0 {
 		t.Errorf("the starts read keys %d and %d times, want 1 and 0", first, second)
@@ -289,7 +289,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add([]byte("i\x01z\x01a"), invalidRow)
 	f.Fuzz(func(t *testing.T, key, row []byte) {
 		s := newStored(t)
-		s.must(s.e.db.Set(append(keys.MVCCMeta(rowsPrefix), key...), row, nil))
+		s.must(s.e.db.Set(append(durable.MVCCMeta(rowsPrefix), key...), row, nil))
 		x, _, err := Load(s.e.db, 0, Options{})
 		if !errors.Is(err, ErrCorrupt) {
 			s.must(err)

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -18,7 +18,7 @@ func stepDeparture(old *placementpb.Tenant, c *placementpb.TenantChange) (*place
 	case placementpb.TenantChange_ACTION_SET_DEPARTURE:
 		d.Allowed = asked.GetAllowed()
 	case placementpb.TenantChange_ACTION_FENCE:
-		switch obstacle := departure.Obstacle(old); {
+		switch obstacle := tenancy.DepartureObstacle(old); {
 		case own:
 		case obstacle != "":
 			return nil, conflict("%s", obstacle)
@@ -48,8 +48,8 @@ func stepDeparture(old *placementpb.Tenant, c *placementpb.TenantChange) (*place
 
 // checkFences rejects a user's write to an interval that has keys of a fenced tenant.
 func (v *View) checkFences(p *subject, key, rangeEnd []byte, write bool) error {
-	if write && departure.Fenced(p.tenant) {
-		return departure.ErrFenced
+	if write && tenancy.Fenced(p.tenant) {
+		return tenancy.ErrFenced
 	}
 	if !write || p.tenant != nil || v.tenants == nil {
 		return nil
@@ -62,8 +62,8 @@ func (v *View) checkFences(p *subject, key, rangeEnd []byte, write bool) error {
 		if len(rangeEnd) == 0 && !t.Covers(key, nil) {
 			break
 		}
-		if departure.Fenced(t) {
-			return departure.Conflict(t)
+		if tenancy.Fenced(t) {
+			return tenancy.DepartureConflict(t)
 		}
 	}
 	return nil

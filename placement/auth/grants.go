@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -14,23 +14,23 @@ import (
 // time of a change. It is 0 in rows that etcd or an earlier release has written.
 
 // Grants returns the grants of the users who lack the role root, or none if authentication is off.
-func (s *State) Grants() (all []exposure.Grant) {
+func (s *State) Grants() (all []access.Grant) {
 	s.Users(func(u *User) { all = append(all, s.grantsOf(u)...) })
 	return all
 }
 
 // grantsOf accepts a nil user.
-func (s *State) grantsOf(u *User) (all []exposure.Grant) {
+func (s *State) grantsOf(u *User) (all []access.Grant) {
 	if u == nil || !s.enabled || s.IsRoot(u) {
 		return nil
 	}
 	if t := s.tenants.ByID(u.Tenant); t != nil {
-		return []exposure.Grant{{User: u.Name, Tenant: t.Name, Start: t.Prefix, End: t.End(), Since: max(u.since, t.Created), Undated: u.since == 0}}
+		return []access.Grant{{User: u.Name, Tenant: t.Name, Start: t.Prefix, End: t.End(), Since: max(u.since, t.Created), Undated: u.since == 0}}
 	}
 	for _, r := range s.heldRoles(u) {
 		for _, p := range r.permissions {
 			if keys := spanOf(p.Interval.Key, p.Interval.RangeEnd); allowsReads(p) {
-				all = append(all, exposure.Grant{User: u.Name, Start: keys.Start, End: keys.End, Since: max(u.since, p.Since), Undated: u.since == 0 || p.Since == 0})
+				all = append(all, access.Grant{User: u.Name, Start: keys.Start, End: keys.End, Since: max(u.since, p.Since), Undated: u.since == 0 || p.Since == 0})
 			}
 		}
 	}
@@ -42,7 +42,7 @@ func allowsReads(p *placementpb.AuthPermission) bool {
 }
 
 // Coverage returns a function that reports whether the grants together cover an interval, as etcd names it.
-func Coverage(grants []exposure.Grant) func(key, rangeEnd []byte) bool {
+func Coverage(grants []access.Grant) func(key, rangeEnd []byte) bool {
 	all := make([]rangepb.Span, len(grants))
 	for i, g := range grants {
 		all[i] = rangepb.Span{Start: g.Start, End: g.End}
@@ -50,8 +50,8 @@ func Coverage(grants []exposure.Grant) func(key, rangeEnd []byte) bool {
 	return spans(rangepb.Union(all)).cover
 }
 
-func anyUndated(grants []exposure.Grant) bool {
-	return slices.ContainsFunc(grants, func(g exposure.Grant) bool { return g.Undated })
+func anyUndated(grants []access.Grant) bool {
+	return slices.ContainsFunc(grants, func(g access.Grant) bool { return g.Undated })
 }
 
 // DatedAfter supplies the missing dates of a state that was current at a revision. A user who may read
@@ -62,12 +62,12 @@ func (s *State) DatedAfter(earlier *State, revision int64) *State {
 		switch had := Coverage(before); {
 		case !anyUndated(now):
 			return u.since
-		case slices.ContainsFunc(now, func(g exposure.Grant) bool { return !had(g.Start, g.RangeEnd()) }):
+		case slices.ContainsFunc(now, func(g access.Grant) bool { return !had(g.Start, g.RangeEnd()) }):
 			return max(u.since, revision)
 		case anyUndated(before):
 			return u.since
 		}
-		return max(u.since, exposure.LastGranted(before))
+		return max(u.since, access.LastGranted(before))
 	}, func(since int64) int64 { return max(since, 1) }) // The dates of a permission's users stand for its own.
 }
 

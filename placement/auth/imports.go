@@ -1,9 +1,9 @@
 package auth
 
 import (
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // errImporting is what a tenant's users get while it is closed (R18).
@@ -30,8 +30,8 @@ func stepImport(t *placementpb.Tenant, c *placementpb.TenantChange) error {
 			t.LeaseSecret = c.Tenant.LeaseSecret
 		}
 	case placementpb.TenantChange_ACTION_LOAD_IMPORT:
-		if c.SourceRevision < 0 || c.SourceRevision > importmark.MaxNumber {
-			return invalid("an import cannot raise the cluster's revision above %d", int64(importmark.MaxNumber))
+		if c.SourceRevision < 0 || c.SourceRevision > wire.MaxImportNumber {
+			return invalid("an import cannot raise the cluster's revision above %d", int64(wire.MaxImportNumber))
 		}
 		t.Import.Loading, t.ImportCeiling = true, max(t.ImportCeiling, c.SourceRevision)
 		t.SourceRevisions, t.Cutover = c.Tenant.SourceRevisions, nil
@@ -41,7 +41,7 @@ func stepImport(t *placementpb.Tenant, c *placementpb.TenantChange) error {
 		}
 		if t.Import.Loading && t.SourceRevisions {
 			t.Cutover = c.Tenant.Cutover
-			if !cutover.Valid(t) {
+			if !tenancy.ValidCutover(t) {
 				return invalid("the import's cutover is too large, or has other revisions than its source")
 			}
 		}

@@ -3,7 +3,7 @@ package auth
 import (
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -107,7 +107,7 @@ func (v *View) subject(name string) *subject {
 	if p == nil || !p.of(v.State, u) {
 		p = &subject{permissions: v.permissionsOf(u)}
 	}
-	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions, grantedAt: exposure.LastGranted(v.grantsOf(u)), changed: u.changed, readOnly: u.ReadOnly}
+	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions, grantedAt: access.LastGranted(v.grantsOf(u)), changed: u.changed, readOnly: u.ReadOnly}
 	v.now.Lock()
 	v.now.byName[name] = p
 	v.now.Unlock()

@@ -4,12 +4,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/process/starts"
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/space"
 )
 
 // This file judges members that answer by the progress that they make.
@@ -102,7 +101,7 @@ func (v *view) timeouts(n planner.Millis) planner.Millis {
 // blame makes the planner avoid the member, for twice as long with each new episode.
 func (f *fitness) blame(now planner.Millis, reason, cause string) {
 	if now >= f.until {
-		f.avoidance = doubling.Next(f.avoidance, firstAvoidance, maxAvoidance)
+		f.avoidance = background.NextPause(f.avoidance, firstAvoidance, maxAvoidance)
 	}
 	f.reason, f.cause, f.until = reason, cause, now+f.avoidance
 }
@@ -113,7 +112,7 @@ func (f *fitness) forgive() { f.avoidance, f.until, f.unconnected = 0, 0, streak
 // observeStarts finds the members that have restarted, even if they were back too soon to count as down.
 func (v *view) observeStarts(sessions []Session) {
 	for _, n := range sessions {
-		st, start := v.stores[n.NodeID], starts.Of(n.Number)
+		st, start := v.stores[n.NodeID], capacity.StartOf(n.Number)
 		if n.Proxy || start == st.start {
 			continue
 		}
@@ -162,7 +161,7 @@ func (d *Directory) snapshotStuck(sender uint64, stuck *placementpb.StuckSnapsho
 	if !v.member(r.GetNodeId()).Heard || f.stuck == ref && v.now < f.settled {
 		return
 	}
-	if space.IsSnapshotTooLarge(stuck.Cause) {
+	if capacity.IsSnapshotTooLarge(stuck.Cause) {
 		d.snapshotRefused(ref.rangeID, r)
 	}
 	// The report may be from before a restart. If the move were given up, no snapshot would clear the member.

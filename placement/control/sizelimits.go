@@ -3,7 +3,7 @@ package control
 import (
 	"math"
 
-	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -38,7 +38,7 @@ type sizeLimits struct {
 	// setting is range-max-bytes, and replicas the target of each range.
 	setting  int64
 	replicas int
-	// fits has space.Usage.RangeBytes of each member that stays, and tightest the least of them.
+	// fits has capacity.SpaceUsage.RangeBytes of each member that stays, and tightest the least of them.
 	fits     map[uint64]int64
 	tightest int64
 	down     map[uint64]bool
@@ -63,7 +63,7 @@ func newSizeLimits(s *snapshot, setting int64, replicas int) sizeLimits {
 
 // of returns the size above which a range splits. f are its current figures.
 func (l sizeLimits) of(x *rangeState, f rangeFigures) int64 {
-	limit := rangesize.Limit(l.s.records().Committed, l.setting, f.bytes, f.missed)
+	limit := capacity.RangeSizeLimit(l.s.records().Committed, l.setting, f.bytes, f.missed)
 	if len(l.fits) < 2 { // nobody sends a snapshot
 		return limit
 	}
@@ -77,8 +77,8 @@ func (l sizeLimits) of(x *rangeState, f rangeFigures) int64 {
 	if len(x.Desc.Replicas) < l.replicas { // any member may be the next to get it
 		fits = l.tightest
 	}
-	if !absent || rangesize.NeedsSnapshotSoon(f.bytes, f.missed) {
-		limit = min(limit, rangesize.Fitting(fits, l.heldBytes))
+	if !absent || capacity.NeedsSnapshotSoon(f.bytes, f.missed) {
+		limit = min(limit, capacity.FittingRangeSize(fits, l.heldBytes))
 	}
 	return limit
 }

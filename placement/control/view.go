@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -71,7 +71,7 @@ func (v *view) setRebalance(r rebalance) {
 
 func (v *view) settings() *placementpb.Settings {
 	members := v.records().Committed
-	return rangesize.Settings(members, v.replicaTarget(members))
+	return capacity.RangeSizeSettings(members, v.replicaTarget(members))
 }
 
 func milliseconds(n uint64) planner.Millis {

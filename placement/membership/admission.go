@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -126,7 +126,7 @@ func (a *Admission) update(change func()) {
 }
 
 // Admitted reports whether the node takes part in the cluster.
-func (a *Admission) Admitted() bool { return waits.Closed(a.admitted) }
+func (a *Admission) Admitted() bool { return background.Closed(a.admitted) }
 
 // WhenAdmitted is closed once the node is admitted.
 func (a *Admission) WhenAdmitted() <-chan struct{} { return a.admitted }
@@ -138,7 +138,7 @@ func (a *Admission) WhenReady() <-chan struct{} { return a.ready }
 func (a *Admission) Awaited() []uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if waits.Closed(a.ready) {
+	if background.Closed(a.ready) {
 		return nil
 	}
 	return slices.Clone(a.unconvinced)

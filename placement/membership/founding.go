@@ -10,11 +10,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // foundingFormat is the version of the row with the Founding.
@@ -24,7 +23,7 @@ const foundingFormat = 1
 var foundingRows = durable.Rows{Format: foundingFormat, BigEndian: true}
 
 // foundingKey is where it is.
-var foundingKey = keys.Node("founding")
+var foundingKey = durable.NodeKey("founding")
 
 // Founding is who the nodes of the cluster were when it was made or, on a node that
 // joined later, at that time. The current members are in View.

@@ -8,9 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/meta"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // incarnationFormat is the version of the row with the name of the data directory.
@@ -20,7 +19,7 @@ const incarnationFormat = 1
 var incarnationRows = durable.Rows{Format: incarnationFormat, BigEndian: true}
 
 // incarnationKey is where it is.
-var incarnationKey = keys.Node("incarnation")
+var incarnationKey = durable.NodeKey("incarnation")
 
 // OpenIncarnation returns the name of the data directory, or gives it one, durably, before
 // anybody hears of the node. The name is random and never changes, so a node that has lost its

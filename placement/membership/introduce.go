@@ -5,9 +5,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
-	"github.com/hawser-kv/hawser/placement/retry"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -45,7 +44,7 @@ func (a *Admission) keepIntroducing(t *background.Task, node uint64, carry Carri
 			err = a.Take(node, resp)
 		}
 		switch {
-		case err == nil, waits.Closed(a.ready), a.cfg.Members.Excluded() != nil:
+		case err == nil, background.Closed(a.ready), a.cfg.Members.Excluded() != nil:
 			return
 		case errors.As(err, new(otherDirectoryError)):
 			if wiped.Begins(err) {
@@ -54,7 +53,7 @@ func (a *Admission) keepIntroducing(t *background.Task, node uint64, carry Carri
 		case !first && failing.Begins(err):
 			log.Warn("peer has not accepted this member; retrying", zap.Error(err))
 		}
-		if !t.Sleep(retry.Pause) {
+		if !t.Sleep(client.RetryPause) {
 			return
 		}
 	}

@@ -4,9 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -29,7 +28,7 @@ func AwaitSequencer(t *background.Task, s Sequencer) (revision int64, err error)
 		case err != nil && !errors.Is(err, client.ErrOverloaded):
 			return 0, fmt.Errorf("waiting for the sequencer: %w", err)
 		}
-		t.Sleep(retry.Pause) // after a stop, Await fails
+		t.Sleep(client.RetryPause) // after a stop, Await fails
 	}
 }
 
@@ -38,7 +37,7 @@ func AwaitSequencer(t *background.Task, s Sequencer) (revision int64, err error)
 // that require a leader are accepted. A node that was added later also waits for its
 // meta replica or its Record, whose indexes Status reports.
 func Join(t *background.Task, s Sequencer, self *placementpb.Node, founding Founding, status *MetaStatus) error {
-	res, err := retry.WhileNotServing(t, background.Forever, func(done func(*placementpb.NodeResult, error)) func() {
+	res, err := client.WhileNotServing(t, background.Forever, func(done func(*placementpb.NodeResult, error)) func() {
 		return s.Register(self, done)
 	})
 	if err == nil {

@@ -3,7 +3,7 @@ package meta
 import (
 	"slices"
 
-	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -33,7 +33,7 @@ func (s *State) applyFollow(e *entry, c *placementpb.FollowCommand) error {
 		}
 		s.replaceAuth(e, users)
 		for _, left := range c.FormerFloors {
-			s.dropFloor(e, tenantfloors.Removal(left))
+			s.dropFloor(e, tenancy.Removal(left))
 		}
 	}
 	if c.State != nil {

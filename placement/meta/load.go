@@ -9,11 +9,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // Load reads the state from the engine; a new engine gives the state before
@@ -42,7 +41,7 @@ func Load(r pebble.Reader) (*State, error) {
 	return l.State, nil
 }
 
-var rowPrefix = keys.Group(keys.MetaGroupID, keys.KindState)
+var rowPrefix = durable.GroupKey(durable.MetaGroupID, durable.KindState)
 
 // loader builds a state from its rows.
 type loader struct {

@@ -6,9 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // recordFormat is the version of the row with the ClusterRecord, which is what a member outside the
@@ -17,7 +16,7 @@ const recordFormat = 1
 
 var (
 	recordRows = durable.Rows{Format: recordFormat, BigEndian: true}
-	recordKey  = keys.Node("cluster")
+	recordKey  = durable.NodeKey("cluster")
 )
 
 // ReadRecord returns the node's cluster record, or nil if it has none.

@@ -9,13 +9,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // The kinds of rows of the meta state, with their messages and the ids in their keys. A key is
-// keys.Group(MetaGroupID, KindState), the kind, and the ids as 8 bytes each, big endian. A value is the message,
+// durable.GroupKey(MetaGroupID, KindState), the kind, and the ids as 8 bytes each, big endian. A value is the message,
 // sealed (sealedRows). Rows are loaded in this order, which is that of their keys.
 const (
 	formerFloorRow byte = 'F' // Floor of a removed tenant: revision, tenant
@@ -64,7 +63,7 @@ var (
 )
 
 func rowKey(kind byte, ids ...uint64) []byte {
-	k := keys.AppendGroup(make([]byte, 0, 27), keys.MetaGroupID, keys.KindState)
+	k := durable.AppendGroupKey(make([]byte, 0, 27), durable.MetaGroupID, durable.KindState)
 	k = append(k, kind)
 	for _, id := range ids {
 		k = binary.BigEndian.AppendUint64(k, id)

@@ -14,9 +14,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
-	"github.com/hawser-kv/hawser/internal/tenancy/movestate"
-	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -31,13 +30,13 @@ type State struct {
 	// Holds are the holds on history, or nil. They are immutable.
 	Holds *placementpb.Holds
 	// FormerFloors are the floors of removed tenants (R15).
-	FormerFloors tenantfloors.Former
+	FormerFloors tenancy.FormerFloors
 	// Timeline has the ages of revisions that releases up to 0.8.0 stored, or is nil. It is immutable.
 	Timeline *placementpb.Timeline
 	// Times has the dates of revisions. Apply changes it in place.
-	Times revtime.Marks
+	Times clock.Marks
 	// Moves are the follow states of tenants (R19).
-	Moves movestate.Table
+	Moves tenancy.MoveStates
 
 	directory directory
 	leases    leases
@@ -58,7 +57,7 @@ type State struct {
 func New() *State {
 	s := &State{
 		Header: Header{Compacted: NeverCompacted, NextRangeID: 1},
-		Moves:  movestate.Table{}, auth: auth.New(), floors: placementpb.Floors{}, policy: &placementpb.Policy{},
+		Moves:  tenancy.MoveStates{}, auth: auth.New(), floors: placementpb.Floors{}, policy: &placementpb.Policy{},
 	}
 	s.directory = directory{header: &s.Header, ranges: map[uint64]*Range{}, former: map[uint64]*Range{}, leases: &s.leases}
 	s.leases = leases{directory: &s.directory, all: map[int64]*Lease{}, pairs: map[uint64]int{}}

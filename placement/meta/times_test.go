@@ -6,12 +6,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-func addTimes(marks ...revtime.Mark) *placementpb.MetaCommand {
-	return &placementpb.MetaCommand{Command: &placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: revtime.Marks(marks).Encode()}}}
+func addTimes(marks ...clock.Mark) *placementpb.MetaCommand {
+	return &placementpb.MetaCommand{Command: &placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: clock.Marks(marks).Encode()}}}
 }
 
 func TestTimesAreThinnedInTheirRowsToo(t *testing.T) {
@@ -19,9 +19,9 @@ func TestTimesAreThinnedInTheirRowsToo(t *testing.T) {
 	m.must(bootstrap(), setVersion(7, secret))
 	const marks = 1000
 	for i := range int64(marks) {
-		m.must(addTimes(revtime.Mark{UnixMs: 1 + i*10_000, Revision: 1 + i}))
+		m.must(addTimes(clock.Mark{UnixMs: 1 + i*10_000, Revision: 1 + i}))
 	}
-	m.must(addTimes(revtime.Mark{UnixMs: 1 + (marks-3)*10_000, Revision: marks + 1})) // The clock is set back.
+	m.must(addTimes(clock.Mark{UnixMs: 1 + (marks-3)*10_000, Revision: marks + 1})) // The clock is set back.
 	loaded, err := Load(m.db)
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestTimesAreThinnedInTheirRowsToo(t *testing.T) {
 	if n := len(loaded.Times); !slices.Equal(loaded.Times, m.state.Times) || n < 360 || n > 600 {
 		t.Errorf("loaded %d marks of %d", n, len(m.state.Times))
 	}
-	if err := m.apply(addTimes(revtime.Mark{UnixMs: 5, Revision: 2}, revtime.Mark{UnixMs: 4, Revision: 3})); !errors.Is(err, ErrInvalidCommand) {
+	if err := m.apply(addTimes(clock.Mark{UnixMs: 5, Revision: 2}, clock.Mark{UnixMs: 4, Revision: 3})); !errors.Is(err, ErrInvalidCommand) {
 		t.Errorf("marks out of order: %v", err)
 	}
 }

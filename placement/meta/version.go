@@ -3,7 +3,7 @@ package meta
 import (
 	"fmt"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -37,7 +37,7 @@ func (c *Config) EnsureDefaults() {
 	c.Pause = cmp.Or(c.Pause, 250*time.Millisecond)
 	c.Calm = cmp.Or(c.Calm, 30*time.Second)
 	c.GatherRanges = cmp.Or(c.GatherRanges, 1)
-	c.BusyPercent = cmp.Or(c.BusyPercent, load.Busy)
+	c.BusyPercent = cmp.Or(c.BusyPercent, capacity.Busy)
 }
 
 const (

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/access/permit"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -23,11 +23,11 @@ type authentication struct {
 	// replaced numbers the newest committed replacement of the whole state (R14).
 	replaced uint64
 	// history has the committed changes of this term, for personal permits.
-	history permit.History
+	history access.PermitHistory
 }
 
 func newAuthentication(s *auth.State) authentication {
-	return authentication{proposed: s, committed: s, history: permit.Since(s.Revision())}
+	return authentication{proposed: s, committed: s, history: access.PermitSince(s.Revision())}
 }
 
 // permits says whether a request may pass that was checked under the permit.
@@ -44,7 +44,7 @@ func (a *authentication) permitsAll(g *placementpb.GrantRequest) bool {
 func (a *authentication) record(change *placementpb.AuthChange, next *auth.State, rows auth.Rows) {
 	old, revision := a.committed, next.Revision()
 	if old.Enabled() != next.Enabled() {
-		a.history = permit.Since(revision)
+		a.history = access.PermitSince(revision)
 	}
 	if old.Tenants().Len() != next.Tenants().Len() {
 		a.history.TenantsChanged(revision)
@@ -95,7 +95,7 @@ func (a *authentication) replace(all *placementpb.AuthSnapshot, number uint64) {
 	if err != nil {
 		panic(fmt.Sprintf("sequencer: an auth state was applied and is rejected: %v", err))
 	}
-	a.committed, a.replaced, a.history = next, number, permit.Since(next.Revision())
+	a.committed, a.replaced, a.history = next, number, access.PermitSince(next.Revision())
 }
 
 // fill puts the whole state into a first cut, and into another what changed after the number.

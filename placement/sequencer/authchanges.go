@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -53,7 +53,7 @@ func (a *authChanges) asked(n *node, r *placementpb.AuthRequest) {
 // judge returns the change to propose for a request, and the state after it.
 func (a *authChanges) judge(r *placementpb.AuthRequest) (*placementpb.AuthChange, *auth.State, error) {
 	users, c := a.users.proposed, r.Change.GetTenant()
-	ownStep := (addsLeaseSecret(c) || departure.IsOwnStep(c)) && grantsFor(users, r.User, users.Tenants().ByID(c.Tenant.GetId()))
+	ownStep := (addsLeaseSecret(c) || tenancy.IsOwnDepartureStep(c)) && grantsFor(users, r.User, users.Tenants().ByID(c.Tenant.GetId()))
 	if err := users.Admin(r.User); err != nil && !ownStep {
 		return nil, nil, err
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/hawser-kv/hawser/placement/control"
-	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -51,7 +50,7 @@ type Config struct {
 	// UnixMillis returns the cluster's date, by which revisions are dated. nil: they are not.
 	UnixMillis func() int64
 	// Leases are the limits of client leases.
-	Leases lease.Config
+	Leases LeaseConfig
 }
 
 // EnsureDefaults fills zero fields.

@@ -1,7 +1,7 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

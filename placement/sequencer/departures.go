@@ -1,9 +1,8 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -11,10 +10,10 @@ import (
 
 // fenceSwitched returns the tenant whose fence a valid change sets or lifts, or nil.
 func fenceSwitched(c *placementpb.TenantChange, old, next *auth.State) *placementpb.Tenant {
-	if !departure.IsStep(c) {
+	if !tenancy.IsDepartureStep(c) {
 		return nil
 	}
-	if t := next.Tenants().ByName(c.Tenant.Name); departure.Fenced(t) != departure.Fenced(old.Tenants().ByID(t.Id)) {
+	if t := next.Tenants().ByName(c.Tenant.Name); tenancy.Fenced(t) != tenancy.Fenced(old.Tenants().ByID(t.Id)) {
 		return t
 	}
 	return nil
@@ -31,7 +30,7 @@ func (a *authentication) recordFence(t *placementpb.Tenant, next *auth.State) {
 
 // fenced reports whether a tenant's fence is proposed, and its end is not.
 func (o *leaseOwners) fenced(tenant uint64) bool {
-	return departure.Fenced(o.users.proposed.Tenants().ByID(tenant))
+	return tenancy.Fenced(o.users.proposed.Tenants().ByID(tenant))
 }
 
 // spared reports whether a lease must not expire, because nobody can renew it.
@@ -43,10 +42,10 @@ func (g *leasing) restartTenant(tenant uint64) {
 	for _, id := range g.ofTenant(tenant) {
 		if l := g.table.Get(id); l.Expired() {
 			g.table.Adopt(id, l.TTL())
-			g.note(lease.Note{ID: id})
+			g.note(LeaseNote{ID: id})
 			g.reopen(id)
 		} else if g.table.Renew(l) {
-			g.note(lease.Note{ID: id})
+			g.note(LeaseNote{ID: id})
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -218,7 +218,7 @@ func (f *following) applied(by asker, cmd *placementpb.FollowCommand) {
 	if cmd.Auth != nil {
 		f.users.replace(cmd.Auth, f.changes.newest)
 		for _, left := range cmd.FormerFloors {
-			f.floors.authCommitted(tenantfloors.Removal(left), f.changes.newest)
+			f.floors.authCommitted(tenancy.Removal(left), f.changes.newest)
 		}
 		f.policy.dropLimits(meta.PolicyForUsers(f.policy.committed, f.users.committed))
 	}

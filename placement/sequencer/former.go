@@ -1,13 +1,12 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // spanOf returns the keys that a lease pair stands for.
-func (g *leasing) spanOf(p lease.Pair) rangepb.Span {
+func (g *leasing) spanOf(p LeasePair) rangepb.Span {
 	if x := g.directory.get(p.RangeID); x != nil {
 		return meta.SpanAt(x.desc, x.ends, p.Epoch)
 	}
@@ -17,7 +16,7 @@ func (g *leasing) spanOf(p lease.Pair) rangepb.Span {
 
 // record gives a lease a pair for all keys of the range, and reports whether it had none. A pair from before a
 // merge may stand for only some of them.
-func (x *ledger) record(l *lease.Lease) (added bool) {
+func (x *ledger) record(l *Lease) (added bool) {
 	for _, p := range l.Pairs() {
 		if p.RangeID == x.id && (p.Epoch == x.desc.Epoch || meta.SpanAt(x.desc, x.ends, p.Epoch).Covers(x.desc.Span())) {
 			return false

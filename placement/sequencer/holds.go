@@ -1,7 +1,7 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -13,7 +13,7 @@ type holds struct {
 	floors  *floors
 	members *membership
 
-	table hold.Table
+	table tenancy.HoldTable
 }
 
 // boundMillis returns the time for which a hold outlives its owner's progress, or 0 if there can be none.

@@ -1,9 +1,6 @@
 package sequencer
 
-import (
-	"github.com/hawser-kv/hawser/placement/lease"
-	"github.com/hawser-kv/hawser/proto/placementpb"
-)
+import "github.com/hawser-kv/hawser/proto/placementpb"
 
 // This file has the sequencer's part in a tenant's import (R18).
 
@@ -43,7 +40,7 @@ func (g *leasing) endImport(c *placementpb.TenantChange) {
 	tenant := g.owners.users.proposed.Tenants().ByName(c.Tenant.Name)
 	for _, id := range g.ofTenant(tenant.Id) {
 		if l := g.table.Get(id); !l.Expired() && g.table.Renew(l) {
-			g.note(lease.Note{ID: id})
+			g.note(LeaseNote{ID: id})
 		}
 	}
 }

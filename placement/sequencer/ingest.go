@@ -6,10 +6,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -53,7 +51,7 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	cmd.State = f.loadState(in, floored)
 	if users != nil {
 		cmd.Auth = users.Snapshot()
-		cmd.FormerFloors = tenantfloors.Vanished(f.users.proposed.Tenants(), users.Tenants(), f.revision)
+		cmd.FormerFloors = tenancy.Vanished(f.users.proposed.Tenants(), users.Tenants(), f.revision)
 		for _, left := range cmd.FormerFloors {
 			delete(f.floors.proposed, left.Tenant)
 		}
@@ -100,7 +98,7 @@ func (f *following) loadState(in *placementpb.Ingest, floored bool) *placementpb
 // whether it could take them all (R17).
 func (f *following) takeFloors(list []*placementpb.Floor, cmd *placementpb.FollowCommand) (all bool) {
 	users := f.users.proposed
-	set, known := tenantfloors.FromList(list, users.Tenants()), f.floors.former.ByKey()
+	set, known := tenancy.FloorsFromList(list, users.Tenants()), f.floors.former.ByKey()
 	var left []*placementpb.Floor
 	for _, floor := range set.Former {
 		if users.Tenants().ByID(floor.Tenant) != nil { // Its row would replace that tenant's floor.
@@ -139,7 +137,7 @@ func (f *following) activate(participants []*placementpb.Participant) (committed
 
 // judgeIngest returns the reason to reject the current writer's ingest, or 0.
 func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReason {
-	badLease := func(l *placementpb.MetaLease) bool { return l.Lease == 0 || l.Ttl <= 0 || l.Ttl > lease.MaxTTL }
+	badLease := func(l *placementpb.MetaLease) bool { return l.Lease == 0 || l.Ttl <= 0 || l.Ttl > MaxLeaseTTL }
 	switch {
 	case in.Through != 0 && in.After != f.revision, in.Through > math.MaxInt64/2, slices.ContainsFunc(in.Leases, badLease),
 		len(in.Floors) > 0 && in.Auth != nil, in.IncompleteUntil != 0 && f.committed.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING:
@@ -205,9 +203,9 @@ func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCo
 			adopt(l.Lease, l.Ttl, l.Tenant)
 		}
 	}
-	var presumed leaseowner.Records
+	var presumed tenancy.RecordsLeaseOwner
 	for _, u := range in.LeaseUses {
-		presumed.Set(u.Lease, leaseowner.Presumed(f.users.proposed.Tenants(), u.Lease, u.Prefix))
+		presumed.Set(u.Lease, tenancy.PresumedLeaseOwner(f.users.proposed.Tenants(), u.Lease, u.Prefix))
 	}
 	for _, p := range in.Participants {
 		for _, id := range p.Leases {

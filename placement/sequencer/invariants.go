@@ -6,7 +6,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // separatePart is what a transaction would write to one range if it had an entry of its own.

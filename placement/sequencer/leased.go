@@ -3,7 +3,6 @@ package sequencer
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -36,7 +35,7 @@ func (g *leasing) judge(x *ledger, q *placementpb.GrantRequest) (refused []*plac
 }
 
 // usable says why nothing can be attached to a lease, 0 if it can.
-func (g *leasing) usable(id int64) (*lease.Lease, placementpb.RefusalReason) {
+func (g *leasing) usable(id int64) (*Lease, placementpb.RefusalReason) {
 	l := g.table.Get(id)
 	if l == nil {
 		return nil, placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND

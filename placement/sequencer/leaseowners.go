@@ -1,7 +1,7 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -12,7 +12,7 @@ type leaseOwners struct {
 	policy  *policy
 	users   *authentication
 	owner   map[int64]uint64
-	records leaseowner.Records
+	records tenancy.RecordsLeaseOwner
 	// count and ofTenant count the leases that have a user, by user and by tenant.
 	count, ofTenant map[uint64]int64
 }
@@ -27,7 +27,7 @@ func (o *leaseOwners) judge(q *placementpb.LeaseGrant) placementpb.RefusalReason
 	switch t := users.Tenants().ByID(q.Tenant); {
 	case q.Tenant == 0 && !users.MayGrant(q.User, q.Lease), q.Tenant != 0 && (len(t.GetLeaseSecret()) == 0 || !grantsFor(users, q.User, t)):
 		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
-	case o.fenced(leaseowner.Of(q.Lease, q.Tenant)): // its server finds the fence (R20)
+	case o.fenced(tenancy.LeaseOwner(q.Lease, q.Tenant)): // its server finds the fence (R20)
 		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
 	}
 	return 0
@@ -55,7 +55,9 @@ func (o *leaseOwners) admit(name string) (id uint64, ok bool) {
 	return user.ID, limit == 0 || o.count[user.ID] < limit
 }
 
-func (o *leaseOwners) tenantOf(lease int64) uint64 { return leaseowner.Of(lease, o.records[lease]) }
+func (o *leaseOwners) tenantOf(lease int64) uint64 {
+	return tenancy.LeaseOwner(lease, o.records[lease])
+}
 
 // add takes a lease with its user and the tenant that it records. Either may be 0.
 func (o *leaseOwners) add(lease int64, user, recorded uint64) {

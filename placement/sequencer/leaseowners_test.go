@@ -3,11 +3,11 @@ package sequencer
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/access/permit"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/access"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
@@ -21,13 +21,13 @@ func TestLeaseSecretMakesItsUsersPermitsStale(t *testing.T) {
 	}
 	tenant := &placementpb.Tenant{Id: 1, Name: "t", Prefix: []byte("t"), Created: 1, RetentionSeconds: 1}
 	change(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_CREATE, Users: []string{"u"}, Tenant: tenant})
-	before, add := a.committed.Permit(), leaseowner.AddSecret(tenant)
-	add.Tenant.LeaseSecret = make([]byte, leaseid.SecretBytes)
+	before, add := a.committed.Permit(), tenancy.AddLeaseSecret(tenant)
+	add.Tenant.LeaseSecret = make([]byte, wire.LeaseSecretBytes)
 	change(add)
-	if user, root := a.permits(permit.Personal(before, "u", false)), a.permits(permit.Personal(before, "root", false)); user || !root {
+	if user, root := a.permits(access.PersonalPermit(before, "u", false)), a.permits(access.PersonalPermit(before, "root", false)); user || !root {
 		t.Errorf("the permit of the tenant's user holds: %v, and root's: %v", user, root)
 	}
-	if a.permits(permit.Personal(before, "outsider", true)) {
+	if a.permits(access.PersonalPermit(before, "outsider", true)) {
 		t.Error("the permit of another user's request that names a lease holds")
 	}
 }

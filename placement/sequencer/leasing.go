@@ -3,8 +3,7 @@ package sequencer
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
-	"github.com/hawser-kv/hawser/placement/lease"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -22,7 +21,7 @@ type leasing struct {
 	*core
 	alarms *alarms
 	owners leaseOwners
-	table  *lease.Table
+	table  *LeaseTable
 
 	// closed are the leases that are being revoked, by id.
 	closed map[int64]closing
@@ -50,16 +49,16 @@ type renewal struct {
 // load takes the leases of the meta state: all of them live as long again as when they
 // were renewed last, and the time beside it that it took to get a new S.
 func (g *leasing) load(st *meta.State) {
-	g.table = lease.NewTable(g.cfg.Leases, g.owners.spared)
+	g.table = NewLeaseTable(g.cfg.Leases, g.owners.spared)
 	g.closed, g.renewals, g.gone, g.former = map[int64]closing{}, map[int64][]renewal{}, map[int64]uint64{}, map[uint64]*meta.Range{}
 	for _, r := range st.FormerRanges() {
 		g.former[r.Desc.RangeId] = r
 	}
 	g.table.Reserve(st.Leases())
 	st.EachLease(func(id int64, l *meta.Lease) {
-		pairs := make([]lease.Pair, len(l.Pairs))
+		pairs := make([]LeasePair, len(l.Pairs))
 		for i, p := range l.Pairs {
-			pairs[i] = lease.Pair(p)
+			pairs[i] = LeasePair(p)
 		}
 		g.table.Restore(id, l.TTL, l.Remaining, pairs)
 		g.owners.add(id, l.Owner, l.Tenant)
@@ -84,7 +83,7 @@ func (g *leasing) ofTenant(tenant uint64) []int64 {
 }
 
 // grantBarrier returns the barrier of an answer that shows that a lease exists (I6).
-func (g *leasing) grantBarrier(l *lease.Lease) uint64 {
+func (g *leasing) grantBarrier(l *Lease) uint64 {
 	if l.Pending {
 		return g.proposals.newest
 	}
@@ -93,7 +92,7 @@ func (g *leasing) grantBarrier(l *lease.Lease) uint64 {
 
 // grant grants a lease (etcd/L1).
 func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
-	if q.Lease == 0 || q.Ttl > lease.MaxTTL {
+	if q.Lease == 0 || q.Ttl > MaxLeaseTTL {
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_INVALID, 0)
 		return
 	}
@@ -179,7 +178,7 @@ func (g *leasing) renew(by renewal, id int64) {
 	g.counts.Renewed++
 	barrier := g.grantBarrier(l)
 	if g.table.Renew(l) {
-		barrier = g.note(lease.Note{ID: id})
+		barrier = g.note(LeaseNote{ID: id})
 	}
 	g.speech.answerQuickly(by.node, &placementpb.FromSequencer_Lease{Lease: &placementpb.LeaseAnswer{Id: by.id, Granted: l.TTL()}}, barrier)
 }
@@ -198,12 +197,12 @@ func (g *leasing) query(n *node, q *placementpb.LeaseQuery) {
 // list names all leases (etcd/L7).
 func (g *leasing) list(n *node, q *placementpb.LeaseList) {
 	ids := g.table.IDs()
-	answer := &placementpb.LeaseListed{Id: q.Id, Leases: ids, Tenants: g.owners.records.Column(ids), Users: leaseowner.Records(g.owners.owner).Column(ids)}
+	answer := &placementpb.LeaseListed{Id: q.Id, Leases: ids, Tenants: g.owners.records.Column(ids), Users: tenancy.RecordsLeaseOwner(g.owners.owner).Column(ids)}
 	g.speech.answerQuickly(n, &placementpb.FromSequencer_Leases{Leases: answer}, g.proposals.newest)
 }
 
 // spans are those outside of which no key is attached to leases with the pairs.
-func (g *leasing) spans(pairs []lease.Pair) (spans []*placementpb.LeaseSpan) {
+func (g *leasing) spans(pairs []LeasePair) (spans []*placementpb.LeaseSpan) {
 	all := make([]rangepb.Span, len(pairs))
 	for i, p := range pairs {
 		all[i] = g.spanOf(p)
@@ -236,7 +235,7 @@ func (g *leasing) close(n *node, q *placementpb.LeaseClose) {
 		return
 	}
 	answer := &placementpb.LeaseAnswer{Id: q.Id}
-	var pairs []lease.Pair
+	var pairs []LeasePair
 	for _, leaseID := range q.Leases {
 		l := g.table.Get(leaseID)
 		c, closed := g.closed[leaseID]
@@ -305,7 +304,7 @@ func (g *leasing) tick(assigned int64) {
 
 // expire asks live nodes to revoke leases that have expired. A batch goes first to the leader of
 // one of its ranges, and each retry to another node.
-func (g *leasing) expire(batches []*lease.Batch) {
+func (g *leasing) expire(batches []*RevokeBatch) {
 	if len(batches) == 0 {
 		return
 	}
@@ -340,7 +339,7 @@ func (g *leasing) expire(batches []*lease.Batch) {
 
 // note proposes a note of what is left of a lease and returns the number of the
 // proposal; notes of one Ready share an entry.
-func (g *leasing) note(n lease.Note) uint64 {
+func (g *leasing) note(n LeaseNote) uint64 {
 	c := g.proposals.openCommand().GetCheckpointLeases()
 	if c == nil {
 		c = &placementpb.CheckpointLeases{}

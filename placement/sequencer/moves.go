@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/movestate"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -21,7 +21,7 @@ type moves struct {
 	following   *following
 	leasing     *leasing
 
-	proposed, committed movestate.Table
+	proposed, committed tenancy.MoveStates
 }
 
 // all returns the committed states, for a first cut.

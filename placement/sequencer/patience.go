@@ -3,8 +3,6 @@ package sequencer
 import (
 	"maps"
 	"slices"
-
-	"github.com/hawser-kv/hawser/placement/lease"
 )
 
 // closeMillis is how long a lease stays closed for the first attempt to revoke it, however well its
@@ -17,8 +15,8 @@ type closing struct {
 	since int64
 }
 
-func (id ownerID) attempt() lease.Attempt {
-	return lease.Attempt{Node: id.node, Session: id.session, Number: id.number}
+func (id ownerID) attempt() RevokeAttempt {
+	return RevokeAttempt{Node: id.node, Session: id.session, Number: id.number}
 }
 
 // reopenOverdue opens the leases whose revoke has run out of time, or whose revoking member is down

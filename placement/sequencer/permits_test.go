@@ -3,7 +3,7 @@ package sequencer
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/access/permit"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/authtext"
@@ -37,8 +37,8 @@ func TestWhichChangesMakeAPersonalPermitStale(t *testing.T) {
 		plain := a.committed.Permit()
 		a.commit(tc.change, 0)
 		a.commit(text("enable"), 0)
-		batch := &placementpb.GrantRequest{Permit: a.committed.Permit(), OtherPermits: []uint64{permit.Personal(plain, "u", false)}}
-		if a.permits(plain) || a.permitsAll(batch) != tc.holds || a.permits(permit.Personal(plain, "u", true)) != tc.withTenants {
+		batch := &placementpb.GrantRequest{Permit: a.committed.Permit(), OtherPermits: []uint64{access.PersonalPermit(plain, "u", false)}}
+		if a.permits(plain) || a.permitsAll(batch) != tc.holds || a.permits(access.PersonalPermit(plain, "u", true)) != tc.withTenants {
 			t.Errorf("after %v: want the plain permit stale, the personal one to hold: %t, and with the tenants: %t", tc.change, tc.holds, tc.withTenants)
 		}
 	}

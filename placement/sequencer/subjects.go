@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -55,7 +55,7 @@ func (s *Sequencer) load(st *meta.State) {
 		policy:         policy{core: c, replicated: stored(st.Policy()), users: users},
 		compaction:     compaction{core: c, proposed: st.Compacted, committed: st.Compacted, floors: &s.floors, holds: &s.holds, users: users, owners: &s.leasing.owners},
 		floors:         newFloors(st.Floors(), st.FormerFloors),
-		holds:          holds{core: c, replicated: stored(st.Holds), table: hold.NewTable(st.Holds), users: users, floors: &s.floors, members: &s.membership},
+		holds:          holds{core: c, replicated: stored(st.Holds), table: tenancy.NewHoldTable(st.Holds), users: users, floors: &s.floors, members: &s.membership},
 		times:          revisionTimes{core: c, proposed: slices.Clone(st.Times), timeline: st.Timeline},
 		alarms:         alarms{core: c, replicated: stored(st.Alarms()), noSpace: st.Alarms().NoSpace()},
 		backup:         backupProgress{core: c, replicated: stored(st.Backup())},

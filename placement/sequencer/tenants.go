@@ -5,9 +5,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // This file has the rules for tenants (R15).
@@ -21,7 +21,7 @@ func (a *authChanges) completeTenantChange(c *placementpb.TenantChange) *placeme
 		c.Tenant.LeaseSecret = nil
 	}
 	if addsLeaseSecret(c) || isImportStep(c) {
-		c.Tenant.LeaseSecret, c.Tenant.Created = a.cfg.NewSecret()[:leaseid.SecretBytes], a.bound.revision() // each step takes what it needs
+		c.Tenant.LeaseSecret, c.Tenant.Created = a.cfg.NewSecret()[:wire.LeaseSecretBytes], a.bound.revision() // each step takes what it needs
 	}
 	if t := a.users.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL {
 		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: a.bound.revision()}
@@ -60,11 +60,11 @@ func addsLeaseSecret(c *placementpb.TenantChange) bool {
 type floors struct {
 	proposed, committed placementpb.Floors
 	// former are the committed floors of removed tenants.
-	former tenantfloors.Former
+	former tenancy.FormerFloors
 	recent unsent[*placementpb.Floor]
 }
 
-func newFloors(stored placementpb.Floors, former tenantfloors.Former) floors {
+func newFloors(stored placementpb.Floors, former tenancy.FormerFloors) floors {
 	return floors{proposed: maps.Clone(stored), committed: maps.Clone(stored), former: former}
 }
 

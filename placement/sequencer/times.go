@@ -4,27 +4,27 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // revisionTimes dates revisions. It looks at R once a tick, so a grant does no work for it.
 type revisionTimes struct {
 	*core
-	sampler revtime.Sampler
+	sampler clock.Sampler
 	// proposed are the stored marks and those on their way.
-	proposed revtime.Marks
+	proposed clock.Marks
 	// timeline has the ages that an earlier release has stored, or is nil.
 	timeline *placementpb.Timeline
 }
 
 // observe samples R. The result is zero without a clock.
-func (t *revisionTimes) observe() revtime.Mark {
+func (t *revisionTimes) observe() clock.Mark {
 	if t.cfg.UnixMillis == nil {
-		return revtime.Mark{}
+		return clock.Mark{}
 	}
 	// Rounded up, because the revision may be from within this millisecond.
-	now := revtime.Mark{UnixMs: t.cfg.UnixMillis() + 1, Revision: t.bound.revision()}
+	now := clock.Mark{UnixMs: t.cfg.UnixMillis() + 1, Revision: t.bound.revision()}
 	t.sampler.Observe(now)
 	return now
 }
@@ -43,7 +43,7 @@ func (t *revisionTimes) flush() {
 		return
 	}
 	for _, m := range marks {
-		t.proposed.Add(m, func(revtime.Mark) {})
+		t.proposed.Add(m, func(clock.Mark) {})
 	}
 	t.proposals.propose(&placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: marks.Encode()}})
 }
@@ -54,7 +54,7 @@ func (t *revisionTimes) asked(n *node, r *placementpb.TimesRequest) {
 	marks := slices.Clone(t.proposed.Between(r.FirstRevision, math.MaxInt64))
 	for _, m := range append(t.sampler.Pending(), now) {
 		if m.Revision >= max(r.FirstRevision, 1) {
-			marks.Add(m, func(revtime.Mark) {})
+			marks.Add(m, func(clock.Mark) {})
 		}
 	}
 	t.speech.answer(n, &placementpb.FromSequencer_Times{Times: &placementpb.TimesResult{Id: r.Id, Marks: marks.Encode()}}, 0)

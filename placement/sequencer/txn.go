@@ -3,7 +3,7 @@ package sequencer
 import (
 	"cmp"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -10,7 +10,7 @@
 package electionpb
 
 import (
-	pbregistry "github.com/hawser-kv/hawser/internal/codec/pbregistry"
+	wire "github.com/hawser-kv/hawser/proto/wire"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -751,9 +751,9 @@ func file_proto_electionpb_election_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
-		TypeRegistry: pbregistry.Types,
+		TypeRegistry: wire.MirrorTypes,
 		File: protoimpl.DescBuilder{
-			FileRegistry:  pbregistry.Files,
+			FileRegistry:  wire.MirrorFiles,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_electionpb_election_proto_rawDesc), len(file_proto_electionpb_election_proto_rawDesc)),
 			NumEnums:      0,

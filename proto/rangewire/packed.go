@@ -16,8 +16,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // ErrMalformed is returned for bytes that no node writes.
@@ -76,7 +76,7 @@ func appendVersion(dst []byte, kv *mvccpb.KeyValue, keysOnly bool) []byte {
 
 // appendCreation appends the create revision, after any source revision.
 func appendCreation(dst []byte, kv *mvccpb.KeyValue) []byte {
-	if source := importmark.SourceOf(kv); source != 0 {
+	if source := wire.SourceOf(kv); source != 0 {
 		dst = binary.AppendUvarint(append(dst, 0), uint64(source))
 	}
 	return binary.AppendUvarint(dst, uint64(kv.CreateRevision))
@@ -86,7 +86,7 @@ func appendCreation(dst []byte, kv *mvccpb.KeyValue) []byte {
 func (d *decoder) creation(kv *mvccpb.KeyValue) {
 	if len(d.rest) > 0 && d.rest[0] == 0 {
 		d.rest = d.rest[1:]
-		importmark.SetSource(kv, d.positive())
+		wire.SetSource(kv, d.positive())
 	}
 	kv.CreateRevision = d.positive()
 }
@@ -184,9 +184,9 @@ func (d *decoder) event() (e mvcc.Event) {
 	e.Delete, e.Span = flags&eventDelete != 0, flags&eventSpan != 0
 	e.Revision, e.Sub = d.positive(), d.uint32()
 	kv := &mvccpb.KeyValue{Key: d.bytes(), ModRevision: e.Revision}
-	e.Kv, e.Origin = kv, importmark.Origin(flags>>eventOriginShift)
+	e.Kv, e.Origin = kv, wire.Origin(flags>>eventOriginShift)
 	e.Origin.Mark(kv)
-	d.bad = d.bad || e.Origin > importmark.Replaced || e.Delete && e.Origin != importmark.Ordinary
+	d.bad = d.bad || e.Origin > wire.ImportReplaced || e.Delete && e.Origin != wire.Ordinary
 	if flags&eventSpanEnd != 0 {
 		e.SpanEnd = d.bytes()
 		d.bad = d.bad || string(e.SpanEnd) <= string(kv.Key)

@@ -6,11 +6,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // MaxMessageBytes is what a connection that carries rangepb.Ranges must let through: most
@@ -36,19 +35,19 @@ func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 	}
 	switch {
 	case r.Put != nil:
-		b, err := kvcodec.Marshal(r.Put)
+		b, err := wire.Marshal(r.Put)
 		m.Request = &rangepb.WriteRequest_Put{Put: b}
 		return err
 	case r.DeleteRange != nil:
-		b, err := kvcodec.Marshal(r.DeleteRange)
+		b, err := wire.Marshal(r.DeleteRange)
 		m.Request = &rangepb.WriteRequest_DeleteRange{DeleteRange: b}
 		return err
 	case r.Txn != nil:
-		b, err := kvcodec.Marshal(r.Import.Mark(r.Revisions.MarkTxn(r.Txn)))
+		b, err := wire.Marshal(r.Import.Mark(r.Revisions.MarkTxn(r.Txn)))
 		m.Request = &rangepb.WriteRequest_Txn{Txn: b}
 		return err
 	case r.Range != nil && m.Delegated:
-		b, err := kvcodec.Marshal(r.Revisions.MarkRange(r.Range))
+		b, err := wire.Marshal(r.Revisions.MarkRange(r.Range))
 		m.Request = &rangepb.WriteRequest_Range{Range: b}
 		return err
 	}
@@ -71,14 +70,14 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	switch b := m.GetRequest().(type) {
 	case *rangepb.WriteRequest_Put:
 		r.Put = &pb.PutRequest{}
-		err = kvcodec.UnmarshalOwned(b.Put, r.Put)
+		err = wire.UnmarshalOwned(b.Put, r.Put)
 	case *rangepb.WriteRequest_DeleteRange:
 		r.DeleteRange = &pb.DeleteRangeRequest{}
-		err = kvcodec.UnmarshalOwned(b.DeleteRange, r.DeleteRange)
+		err = wire.UnmarshalOwned(b.DeleteRange, r.DeleteRange)
 	case *rangepb.WriteRequest_Txn:
 		r.Txn = &pb.TxnRequest{}
-		err = kvcodec.UnmarshalOwned(b.Txn, r.Txn)
-		r.Import = importmark.Of(r.Txn)
+		err = wire.UnmarshalOwned(b.Txn, r.Txn)
+		r.Import = wire.MarkOf(r.Txn)
 		r.Revisions.ReadTxn(r.Txn)
 	default:
 		return nil, fmt.Errorf("%w: write without content", ErrMalformed)
@@ -99,7 +98,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 // GetOf returns the delegated read in m. It passes mvcc.CheckRequest.
 func GetOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	r := &mvcc.Request{Permit: m.GetPermit(), Range: &pb.RangeRequest{}}
-	err := kvcodec.Unmarshal(m.GetRange(), r.Range)
+	err := wire.Unmarshal(m.GetRange(), r.Range)
 	r.Revisions.ReadRange(r.Range)
 	if err == nil {
 		err = mvcc.CheckRequest(r, mvcc.Limits{})
@@ -131,7 +130,7 @@ func AppendAnswer(m *rangepb.WriteResponse, res *mvcc.Result, a rangepb.WriteAns
 		res.Finish(a.Revision)
 	}
 	var err error
-	m.Result, err = kvcodec.Marshal(res.Response())
+	m.Result, err = wire.Marshal(res.Response())
 	return err
 }
 
@@ -159,7 +158,7 @@ func AnswerOf(m *rangepb.WriteResponse, r *mvcc.Request) (*mvcc.Result, rangepb.
 	default:
 		res.Txn = &pb.TxnResponse{}
 	}
-	err := kvcodec.Unmarshal(m.GetResult(), res.Response())
+	err := wire.Unmarshal(m.GetResult(), res.Response())
 	if header := res.Response().GetHeader(); err == nil && header.GetRevision() != rev {
 		err = fmt.Errorf("header of revision %d, answer of %d", header.GetRevision(), rev)
 	}

@@ -13,11 +13,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -42,9 +42,9 @@ var errUsersNewer = errors.New("the users are newer than the backup's revision")
 // Backups is what the Backup stream reads.
 type Backups interface {
 	// Pin pins all versions that are not compacted, at the current revision, and returns the floors that it has used.
-	Pin(ctx context.Context) (router.Point, retained.Floors, mvcc.PinnedVersions, error)
+	Pin(ctx context.Context) (router.Point, tenancy.RetainedFloors, mvcc.PinnedVersions, error)
 	// Changes calls begin with the current revision and its floors, then visits the events from after to there.
-	Changes(ctx context.Context, after int64, begin func(router.Point, retained.Floors) error, visit func(*mvcc.Event) error) error
+	Changes(ctx context.Context, after int64, begin func(router.Point, tenancy.RetainedFloors) error, visit func(*mvcc.Event) error) error
 	// Auth returns a state of authentication that has every change acknowledged before the call.
 	Auth(ctx context.Context) (*placementpb.AuthSnapshot, error)
 	// Pacer returns the function that one backup calls between its messages, to give way to clients.
@@ -150,7 +150,7 @@ func grantsAfter(auth *placementpb.AuthSnapshot, revision int64) bool {
 
 // sendHeader returns errUsersNewer only while restarts remain. After that, the restore judges the dates.
 // The stream has all history from complete on, whatever the floors.
-func (b *backupStream) sendHeader(at router.Point, floors retained.Floors, complete int64) error {
+func (b *backupStream) sendHeader(at router.Point, floors tenancy.RetainedFloors, complete int64) error {
 	header := &adminpb.BackupHeader{
 		ClusterId: b.clusterID, Revision: at.Revision, UnixNanos: b.now().UnixNano(),
 		Floors: floors, Compacted: min(floors.Highest(at.Compacted), complete),
@@ -187,12 +187,12 @@ func (b *backupStream) sendAll() error {
 }
 
 func (b *backupStream) sendChanges(after int64) error {
-	begin := func(at router.Point, floors retained.Floors) error { return b.sendHeader(at, floors, after) }
+	begin := func(at router.Point, floors tenancy.RetainedFloors) error { return b.sendHeader(at, floors, after) }
 	return b.Changes(b.ctx, after, begin, func(e *mvcc.Event) error {
 		return b.add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
 			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease, Origin: e.Origin,
-			SourceRevision: importmark.SourceOf(e.Kv),
+			SourceRevision: wire.SourceOf(e.Kv),
 		})
 	})
 }

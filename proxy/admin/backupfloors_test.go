@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -24,11 +24,11 @@ func (emptyPin) Close() error                           { return nil }
 type droppingBackups struct {
 	Backups
 	adminpb.Admin_BackupServer
-	floors retained.Floors
+	floors tenancy.RetainedFloors
 	header *adminpb.BackupHeader
 }
 
-func (b *droppingBackups) Pin(context.Context) (router.Point, retained.Floors, mvcc.PinnedVersions, error) {
+func (b *droppingBackups) Pin(context.Context) (router.Point, tenancy.RetainedFloors, mvcc.PinnedVersions, error) {
 	return router.Point{Revision: 20, Compacted: -1}, b.floors, emptyPin{}, nil
 }
 
@@ -42,7 +42,7 @@ func (b *droppingBackups) Send(m *adminpb.BackupResponse) error {
 }
 
 func TestFullBackupRecordsTheFloorsOfItsPin(t *testing.T) {
-	b := &droppingBackups{floors: retained.Floors{0: -1, 1: 10}}
+	b := &droppingBackups{floors: tenancy.RetainedFloors{0: -1, 1: 10}}
 	out := &backupStream{Backups: b, stream: b, ctx: t.Context(), now: time.Now}
 	if err := out.sendAfter(0); err != nil || b.header.GetCompacted() != 10 || !maps.Equal(b.header.GetFloors(), b.floors) {
 		t.Errorf("the header is %v, want the floors %v: %v", b.header, b.floors, err)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -22,7 +22,7 @@ type advancingBackups struct {
 	sent              []int64
 }
 
-func (b *advancingBackups) Changes(_ context.Context, _ int64, begin func(router.Point, retained.Floors) error, _ func(*mvcc.Event) error) error {
+func (b *advancingBackups) Changes(_ context.Context, _ int64, begin func(router.Point, tenancy.RetainedFloors) error, _ func(*mvcc.Event) error) error {
 	b.revision++
 	return begin(router.Point{Revision: b.revision}, nil)
 }

@@ -7,12 +7,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -28,7 +27,7 @@ type Config struct {
 	Draining <-chan struct{}
 
 	Inspector *inspect.Inspector
-	History   *history.Cluster
+	History   *usage.Cluster
 
 	Access         Access
 	Router         Router
@@ -103,7 +102,7 @@ type Cluster interface {
 	// TransferLeader returns when the node leads the range.
 	TransferLeader(ctx context.Context, rangeID, node uint64) error
 	// Checker returns what compares replicas.
-	Checker() *check.Checker
+	Checker() *Checker
 	// Diagnose serves a request that is already authorized and validated.
 	Diagnose(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
 	// BackupState returns the progress of scheduled backups, or nil. The result is immutable.

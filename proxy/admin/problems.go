@@ -8,11 +8,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/availability"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/availability"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/space"
 )
 
 const (
@@ -132,7 +132,7 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	switch {
 	case n.UnfitReason == placementpb.UnfitDiskStalled:
 		add("node-unfit", "hawser job list", "is unfit: its disk completes no sync. It counts as down, also for repair-after. Repair the disk, or replace the member.")
-	case n.UnfitReason != "" && space.IsSnapshotTooLarge(store.GetUnfit()):
+	case n.UnfitReason != "" && capacity.IsSnapshotTooLarge(store.GetUnfit()):
 		found = append(found, v.snapshotProblem(n.NodeId))
 	case n.UnfitReason != "":
 		add("node-unfit", "hawser job list", "is unfit: %s. New replicas avoid it. Check its disk, and the certificates and links of its peer port.", store.GetUnfit())
@@ -156,13 +156,13 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	default:
 		add("node-down", remove, "does not answer. Start it, or remove it if it is lost.")
 	}
-	disk := space.Usage{Free: n.GetDiskFree(), FreeKnown: v.loads[n.NodeId].GetDiskFreeKnown(), Reserve: v.loads[n.NodeId].GetDiskReserve()}
+	disk := capacity.SpaceUsage{Free: n.GetDiskFree(), FreeKnown: v.loads[n.NodeId].GetDiskFreeKnown(), Reserve: v.loads[n.NodeId].GetDiskReserve()}
 	if disk.RejectsPuts() {
 		add("disk-low", "hawser node list", "has less than %d MiB of free disk space and rejects the puts of its clients. Free space; see docs/troubleshooting.md.", disk.ReserveBytes()>>20)
 	} else if store.GetFull() {
 		add("disk-full", "hawser rebalance --dry-run", "has too little space to receive replicas. Enlarge its disk or quota, or add a node.")
 	}
-	if skew := time.Duration(n.GetClockSkewMs()) * time.Millisecond; skew.Abs() > clusterclock.MaxSkew {
+	if skew := time.Duration(n.GetClockSkewMs()) * time.Millisecond; skew.Abs() > clock.MaxSkew {
 		direction := "ahead of"
 		if skew < 0 {
 			direction = "behind"

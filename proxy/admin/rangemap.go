@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/console"
 )
 
 const (
@@ -108,12 +107,12 @@ func rangeLeaders(loads map[uint64]*placementpb.NodeLoad) map[uint64]uint64 {
 }
 
 // Overview answers ClusterStatus, RangeMap and ListJobs from one survey.
-func (s *statusService) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (*console.Overview, error) {
+func (s *statusService) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (*ConsoleOverview, error) {
 	v, columns, err := s.surveyForMap(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	o := &console.Overview{Status: v.status(), Ranges: v.rangeMap(columns)}
+	o := &ConsoleOverview{Status: v.status(), Ranges: v.rangeMap(columns)}
 	o.Status.ClusterId = s.ClusterID
 	if o.Status.Jobs != nil {
 		o.Jobs = jobList(v.memberJobs, v.planner)

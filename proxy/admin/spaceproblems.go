@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -71,7 +71,7 @@ func holdProblems(holds []*placementpb.Hold) (found []*adminpb.Problem) {
 }
 
 // ownerProblems names the largest tenants. nil stands for the keys outside all.
-func ownerProblems(tenants []*placementpb.Tenant, sizes []history.Size) (found []*adminpb.Problem) {
+func ownerProblems(tenants []*placementpb.Tenant, sizes []usage.Size) (found []*adminpb.Problem) {
 	owned := func(i int) int64 { return sizes[i].Live + sizes[i].History }
 	var order []int
 	var total int64

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -24,8 +24,8 @@ func historyQuota(q *adminpb.HistoryQuota) *placementpb.HistoryQuota {
 }
 
 // measureHistory estimates the sizes of tenants within half of the caller's time.
-func measureHistory(ctx context.Context, h *history.Cluster, tenants []*placementpb.Tenant) []history.Size {
-	sizes := make([]history.Size, len(tenants))
+func measureHistory(ctx context.Context, h *usage.Cluster, tenants []*placementpb.Tenant) []usage.Size {
+	sizes := make([]usage.Size, len(tenants))
 	for i := range sizes {
 		sizes[i].Incomplete = true // unless the task runs
 	}
@@ -36,7 +36,7 @@ func measureHistory(ctx context.Context, h *history.Cluster, tenants []*placemen
 }
 
 // addSizes gives the tenants their sizes.
-func addSizes(ctx context.Context, h *history.Cluster, described []*adminpb.Tenant) {
+func addSizes(ctx context.Context, h *usage.Cluster, described []*adminpb.Tenant) {
 	var tenants []*placementpb.Tenant
 	var present []*adminpb.Tenant
 	for _, d := range described {
@@ -92,14 +92,14 @@ func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTe
 // an idle tenant's watch still resumes.
 // incomplete names the tenants whose last change may be later.
 func (s *tenantService) newestFloors(t *background.Task, tenants []*placementpb.Tenant, newest int64) (floors []*placementpb.Floor, incomplete []string, err error) {
-	cutoffs := make([]history.Cutoff, len(tenants))
+	cutoffs := make([]usage.Cutoff, len(tenants))
 	for i, tenant := range tenants {
-		cutoffs[i] = history.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}
+		cutoffs[i] = usage.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}
 	}
-	var changes []history.Change
+	var changes []usage.Change
 	for again := true; again; {
 		changes, err = s.History.LastChanges(t, cutoffs)
-		again = errors.Is(err, history.ErrNoAnswer) && t.Sleep(retryPause)
+		again = errors.Is(err, usage.ErrNoAnswer) && t.Sleep(retryPause)
 	}
 	if t.Stopped() {
 		return nil, nil, t.Context().Err()

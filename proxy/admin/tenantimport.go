@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -18,7 +18,7 @@ import (
 // checkJump refuses to raise the cluster's revision by more than a later bump would cover.
 func checkJump(r *adminpb.StepImportRequest, revision int64) error {
 	jump := r.SourceRevision - revision
-	if jump <= cutover.MaxJump {
+	if jump <= tenancy.MaxCutoverJump {
 		return nil
 	}
 	return risk.Check(risk.New(risk.AllowRevisionJump, r.AllowRevisionJump, "the cluster's revision would jump by %d, so the forced promotion of a standby "+

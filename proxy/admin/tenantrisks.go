@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -84,7 +84,7 @@ func (s *tenantService) checkCreation(ctx context.Context, r *adminpb.CreateTena
 			"the prefix %q has %s, which the tenant's users could read and delete; choose an unused prefix, or delete the keys", r.Prefix, risk.Amount(keys, "key")))
 	}
 	isOutside := func(tenant uint64) bool { return tenants.ByID(tenant) == nil }
-	if keys > 0 && !r.AllowLostLeases && len(leaseowner.Select(leases, isOutside)) > 0 {
+	if keys > 0 && !r.AllowLostLeases && len(tenancy.SelectLeases(leases, isOutside)) > 0 {
 		risks = append(risks, s.leasedKeysRisk(ctx, t, "would expire, because the tenant's users cannot renew a lease from before the tenant; "+
 			"to keep keys and leases, import a snapshot into an empty tenant")...)
 	}
@@ -226,11 +226,11 @@ func heldLeasesRisk(users []User, leases *placementpb.LeaseListed, tenants *plac
 	for _, u := range users {
 		byID[u.ID] = u
 	}
-	records, holders := leaseowner.FromColumn(leases.Leases, leases.Tenants), map[string]bool{}
+	records, holders := tenancy.LeaseOwnersFromColumn(leases.Leases, leases.Tenants), map[string]bool{}
 	var held int64
 	for i, user := range leases.Users {
 		id := leases.Leases[i]
-		if u, ok := byID[user]; ok && u.Tenant == tenants.ByID(leaseowner.Of(id, records[id])).GetId() {
+		if u, ok := byID[user]; ok && u.Tenant == tenants.ByID(tenancy.LeaseOwner(id, records[id])).GetId() {
 			holders[u.Name] = true
 			held++
 		}
@@ -259,7 +259,7 @@ func rolesRisk(outsiders []User, tenants *placementpb.TenantSet, accepted bool) 
 
 // leasesOf returns the listed leases of a tenant.
 func leasesOf(t *placementpb.Tenant, leases *placementpb.LeaseListed) []int64 {
-	return leaseowner.Select(leases, func(tenant uint64) bool { return tenant == t.Id })
+	return tenancy.SelectLeases(leases, func(tenant uint64) bool { return tenant == t.Id })
 }
 
 func setOf(lists ...[]string) map[string]bool {

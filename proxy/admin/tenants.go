@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -101,7 +101,7 @@ func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantReque
 
 // leaseSecret gives a tenant a secret, unless it has one, and returns it.
 func (s *tenantService) leaseSecret(ctx context.Context, name string) (*adminpb.SetTenantResponse, error) {
-	if err := s.changeTenant(ctx, leaseowner.AddSecret(&placementpb.Tenant{Name: name})); err != nil {
+	if err := s.changeTenant(ctx, tenancy.AddLeaseSecret(&placementpb.Tenant{Name: name})); err != nil {
 		return nil, err
 	}
 	tenants, _ := s.Tenants.Current()

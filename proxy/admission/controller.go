@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 // ErrOverloaded rejects a request before any of it has run.
@@ -42,7 +42,7 @@ type Config struct {
 	// Congested reports whether the node's link has had a queue lately.
 	Congested func() bool
 	// Background is the node's budget for background work.
-	Background *workbudget.Budget
+	Background *capacity.WorkBudget
 }
 
 const (

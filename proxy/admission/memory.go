@@ -1,7 +1,5 @@
 package admission
 
-import "github.com/hawser-kv/hawser/proxy/internal/fairshare"
-
 // localFactor is the memory of Local requests, as a multiple of Config.MaxBytes.
 const localFactor = 8
 
@@ -27,13 +25,13 @@ const bodyPart = 2
 // fixed cap in their place would reject a principal's quiet connections along with its busy ones.
 type memory struct {
 	limit      int64
-	principals fairshare.Ledger[string]
+	principals Ledger[string]
 	lanes      [laneCount]account
 }
 
 type account struct {
-	principals  fairshare.Ledger[string]
-	connections fairshare.Ledger[Client]
+	principals  Ledger[string]
+	connections Ledger[Client]
 }
 
 // admits reports whether there is room for a request.

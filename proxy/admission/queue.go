@@ -2,8 +2,6 @@ package admission
 
 import (
 	"container/list"
-
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
 // queue orders waiting tickets by self-clocked fair queueing, on two levels: between senders,
@@ -34,7 +32,7 @@ func (t *Ticket) flowKey() flowKey {
 }
 
 // branch is the root, a sender or a flow. Only those with waiting tickets exist. The value of a flow has its tickets.
-type branch = fairshare.Flow[flowKey, list.List]
+type branch = Flow[flowKey, list.List]
 
 // head returns the ticket that the branch would serve next.
 func head(b *branch) *Ticket {

@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/stages"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -82,9 +82,9 @@ func (s *Scanner) nextTurn() error {
 		return err
 	}
 	if !t.Immediate() {
-		timing := stages.From(s.ctx)
-		timing.Enter(stages.Queue)
-		defer timing.Enter(stages.Read)
+		timing := background.StopwatchFrom(s.ctx)
+		timing.Enter(background.StageQueue)
+		defer timing.Enter(background.StageRead)
 	}
 	if err := t.Wait(s.ctx); err != nil {
 		return err

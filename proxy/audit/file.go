@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 	"gopkg.in/natefinch/lumberjack.v2"
 
-	"github.com/hawser-kv/hawser/logfile"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // Destination returns a Config.Open that appends to the file or stream that a rotating writer names.
@@ -17,7 +17,7 @@ func Destination(rotating *lumberjack.Logger, logger *zap.Logger) func() (io.Wri
 	return func() (io.WriteCloser, error) {
 		// The last process may have left half a line. Later, this one completes its own.
 		torn := first && endsInsideLine(path)
-		f, err := logfile.Open(logfile.Config{
+		f, err := logging.OpenFile(logging.FileConfig{
 			Path: path, Mode: 0o600, Rotation: rotating, Retries: true,
 			RotationFailed: func(err error) {
 				logger.Warn("cannot rotate the audit log; it keeps growing", zap.String("file", path), zap.Error(err))

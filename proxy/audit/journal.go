@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/loglimit"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 const (
@@ -33,7 +33,7 @@ type journal struct {
 	open     func() (io.WriteCloser, error)
 	node     string
 	logger   *zap.Logger
-	warnings loglimit.Limiter
+	warnings logging.Limiter
 
 	// file is nil while it is closed. Only the writer uses it.
 	file io.WriteCloser
@@ -62,7 +62,7 @@ type gap struct {
 // openJournal starts a log. It fails if the file cannot be opened, unless its disk is full or stalled.
 func openJournal(open func() (io.WriteCloser, error), node string, logger *zap.Logger) (*journal, error) {
 	l := &journal{
-		open: open, node: node, logger: logger, warnings: loglimit.Limiter{Interval: time.Minute},
+		open: open, node: node, logger: logger, warnings: logging.Limiter{Interval: time.Minute},
 		wake: make(chan struct{}, 1), abandoned: make(chan struct{}), done: make(chan struct{}),
 	}
 	l.add(&record{Event: eventStart})

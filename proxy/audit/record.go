@@ -9,9 +9,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/proto/electionpb"
 	"github.com/hawser-kv/hawser/proto/lockpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -177,7 +177,7 @@ func revisionOf(resp any) int64 {
 	case *pb.RangeStreamResponse:
 		return p.GetRangeResponse().GetHeader().GetRevision()
 	}
-	return kvcodec.HeaderOf(resp).GetRevision()
+	return wire.HeaderOf(resp).GetRevision()
 }
 
 func (r *record) put(q *pb.PutRequest) {

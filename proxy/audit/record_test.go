@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/hawser-kv/hawser/internal/codec/pbregistry"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // lineOf returns what a log records of one call, or "".
@@ -135,7 +135,7 @@ func TestNoCallRecordsASecretOrALongLine(t *testing.T) {
 				filled := func(d protoreflect.MessageDescriptor, repeat int) proto.Message {
 					kind, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
 					if err != nil {
-						kind, err = pbregistry.Types.FindMessageByName(d.FullName())
+						kind, err = wire.MirrorTypes.FindMessageByName(d.FullName())
 					}
 					if err != nil {
 						t.Fatal(err)
@@ -158,7 +158,7 @@ func TestNoCallRecordsASecretOrALongLine(t *testing.T) {
 		return true
 	}
 	protoregistry.GlobalFiles.RangeFiles(check)
-	pbregistry.Files.RangeFiles(check)
+	wire.MirrorFiles.RangeFiles(check)
 	if methods < 70 {
 		t.Errorf("only %d methods were found", methods)
 	}

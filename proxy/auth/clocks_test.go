@@ -34,7 +34,7 @@ func jwtAt(options map[string]string, now func() time.Time, log *zap.Logger) (*j
 
 func TestSettingTheClockNeitherEndsNorProlongsASimpleToken(t *testing.T) {
 	for _, step := range []time.Duration{-time.Hour, time.Hour} {
-		c := &clock{wallclock.At(newClock().now, 0)}
+		c := &fakeClock{wallclock.At(newClock().now, 0)}
 		s := simpleAt(c.time)
 		token, err := s.Assign("u", 7)
 		if err != nil {

@@ -17,9 +17,9 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/internal/textfile"
-	"github.com/hawser-kv/hawser/internal/timing/durations"
 )
 
 // maxPEMBytes is far above any key.
@@ -82,7 +82,7 @@ func newJWT(options map[string]string, now func() time.Time, log *zap.Logger) (*
 	t.known.tokens = map[string]jwtClaims{}
 	if text := options[optTTL]; text != "" {
 		var err error
-		if t.ttl, err = durations.Parse(text); err != nil {
+		if t.ttl, err = clock.ParseDuration(text); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInvalidOptions, err)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // simple are tokens that this process keeps. A token ends when it was not used for the
@@ -98,7 +98,7 @@ const (
 
 // claim is what a token says beside its signature. Its text is RANDOM_ORIGIN_ELAPSED.DATE.REVISION.USER.
 type claim struct {
-	issued   clusterclock.Stamp
+	issued   clock.Stamp
 	revision uint64
 	user     string
 }
@@ -116,7 +116,7 @@ func parseClaim(text string) (c claim, ok bool) {
 	issued, err1 := strconv.ParseInt(parts[1], 10, 64)
 	revision, err2 := strconv.ParseUint(parts[2], 10, 64)
 	user, err3 := base64.RawURLEncoding.DecodeString(parts[3])
-	stamp := clusterclock.Stamp{Date: time.Unix(issued, 0)}
+	stamp := clock.Stamp{Date: time.Unix(issued, 0)}
 	_, steady, _ := strings.Cut(parts[0], "_")
 	_, err4 := fmt.Sscanf(steady, "%d_%d", &stamp.Origin, &stamp.Elapsed)
 	return claim{stamp, revision, string(user)}, errors.Join(err1, err2, err3, err4) == nil
@@ -150,9 +150,9 @@ func (s *simple) key(user string, secret *secret) []byte {
 }
 
 // stamp converts a reading of the server's own clock to the cluster's times.
-func (s *simple) stamp(now time.Time) clusterclock.Stamp {
+func (s *simple) stamp(now time.Time) clock.Stamp {
 	origin, elapsed := s.clocks.Steady(now)
-	return clusterclock.Stamp{Date: s.clocks.Date(now), Origin: origin, Elapsed: elapsed}
+	return clock.Stamp{Date: s.clocks.Date(now), Origin: origin, Elapsed: elapsed}
 }
 
 // Assign makes a token: a signature, a dot, and a claim.

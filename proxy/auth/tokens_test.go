@@ -24,12 +24,12 @@ import (
 	"go.uber.org/zap"
 )
 
-// clock is a time that a test moves.
-type clock struct{ now time.Time }
+// fakeClock is a time that a test moves.
+type fakeClock struct{ now time.Time }
 
-func (c *clock) time() time.Time { return c.now }
+func (c *fakeClock) time() time.Time { return c.now }
 
-func newClock() *clock { return &clock{time.Unix(1_700_000_000, 0)} }
+func newClock() *fakeClock { return &fakeClock{time.Unix(1_700_000_000, 0)} }
 
 func TestSimpleTokensLiveWhileTheyAreUsed(t *testing.T) {
 	c := newClock()

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/proxy/internal/largejson"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // jsonFactor is how much larger than its message the JSON of a request may be: base64
@@ -27,7 +27,7 @@ const freeBodyBytes = 8 << 10
 
 // exchange is a request and its answer, of which neither may take a client for ever.
 type exchange struct {
-	slot    *largejson.Slot
+	slot    *spill.JSONSlot
 	request requestBody
 	answer  answerWriter
 }
@@ -40,7 +40,7 @@ var bothWays = []string{Prefix + "watch", Prefix + "lease/keepalive"}
 
 // newExchange gives a request its limits. cancel ends its call.
 func newExchange(cfg Config, w http.ResponseWriter, r *http.Request, cancel func()) *exchange {
-	x := &exchange{slot: largejson.Open(r.Context()), answer: newAnswerWriter(w, r, cfg.Patience)}
+	x := &exchange{slot: spill.OpenSlot(r.Context()), answer: newAnswerWriter(w, r, cfg.Patience)}
 	control := x.answer.control
 	x.request.ReadCloser, x.request.mu.control, x.request.cancel = r.Body, control, cancel
 	x.request.limit = jsonFactor * int64(cfg.MaxMessageBytes)

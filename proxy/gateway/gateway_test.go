@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/hawser-kv/hawser/proxy/internal/largejson"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // services answer any read with a value of some size, and tell when a watch begins and ends.
@@ -88,7 +88,7 @@ func start(t *testing.T, patience time.Duration, valueBytes int) (address string
 		}
 		g.ServeHTTP(w, r)
 	}))
-	web.Config.ConnContext = largejson.WithConn
+	web.Config.ConnContext = spill.WithConn
 	web.Start()
 	t.Cleanup(web.Close)
 	return web.Listener.Addr().String(), s, served

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/hawser-kv/hawser/proxy/internal/largejson"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // pieceBytes is what a client must take of an answer in the time that it has.
@@ -25,7 +25,7 @@ type answerWriter struct {
 	chunked bool
 	conn    net.Conn
 	// large, unless nil, takes the place of the empty message that is written next.
-	large *largejson.Answer
+	large *spill.JSONAnswer
 	// cutOff says that a large message was not written to its end.
 	cutOff bool
 }
@@ -34,7 +34,7 @@ func newAnswerWriter(w http.ResponseWriter, r *http.Request, patience time.Durat
 	_, isSocket := w.(*socketAnswer)
 	return answerWriter{
 		ResponseWriter: w, control: http.NewResponseController(w), patience: patience,
-		chunked: r.ProtoMajor == 1 && r.ProtoMinor > 0 && !isSocket, conn: largejson.ConnOf(r.Context()),
+		chunked: r.ProtoMajor == 1 && r.ProtoMinor > 0 && !isSocket, conn: spill.ConnOf(r.Context()),
 	}
 }
 

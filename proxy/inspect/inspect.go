@@ -14,17 +14,15 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/eventlog"
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
 // Config is what an Inspector is made of.
 type Config struct {
 	// Meters measure the replicas, and are the way to the other members.
-	Meters *history.Cluster
+	Meters *usage.Cluster
 	// Standalone says that this server is a proxy, and Name names it.
 	Standalone bool
 	Name       string
@@ -43,7 +41,7 @@ const (
 // Inspector is one server's part in inspecting the cluster. It is safe for concurrent use.
 type Inspector struct {
 	// Sampler takes the traffic of this server's clients.
-	Sampler *traffic.Sampler
+	Sampler *Sampler
 
 	cfg     Config
 	proxies proxies
@@ -51,7 +49,7 @@ type Inspector struct {
 
 // New returns an Inspector. Its samples are bounded in time only while Run runs.
 func New(cfg Config) *Inspector {
-	return &Inspector{cfg: cfg, Sampler: traffic.NewSampler(time.Now())}
+	return &Inspector{cfg: cfg, Sampler: NewSampler(time.Now())}
 }
 
 // Run does the background work until stop is closed.
@@ -104,42 +102,42 @@ func (x *Inspector) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.To
 		return nil, status.Errorf(codes.InvalidArgument, "hawser: unknown order %d", r.Order)
 	}
 	if err := check(
-		bound{"the length of the prefix", len(r.Prefix), traffic.MaxKeyBytes}, bound{"the depth", int(r.Depth), maxDepth},
-		bound{"the limit", int(r.Limit), traffic.MaxTopEntries}, bound{"the window in seconds", int(r.WindowSeconds), traffic.MaxWindowSeconds},
+		bound{"the length of the prefix", len(r.Prefix), MaxKeyBytes}, bound{"the depth", int(r.Depth), maxDepth},
+		bound{"the limit", int(r.Limit), MaxTopEntries}, bound{"the window in seconds", int(r.WindowSeconds), MaxWindowSeconds},
 	); err != nil {
 		return nil, err
 	}
 	r = proto.CloneOf(r)
 	r.Depth, r.Limit, r.WindowSeconds = cmp.Or(r.Depth, 2), cmp.Or(r.Limit, 10), cmp.Or(r.WindowSeconds, 10)
-	return traffic.MergeTop(r, x.gather(ctx, &adminpb.SampleRequest{Top: r})), nil
+	return MergeTop(r, x.gather(ctx, &adminpb.SampleRequest{Top: r})), nil
 }
 
 // HeatMap returns the cluster's traffic by key span and time.
 func (x *Inspector) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
 	if err := check(
-		bound{"the length of the prefix", len(r.Prefix), traffic.MaxHeatKeyBytes}, bound{"the number of rows", int(r.MaxRows), 256},
-		bound{"the window in seconds", int(r.WindowSeconds), traffic.MaxHistorySeconds},
+		bound{"the length of the prefix", len(r.Prefix), MaxHeatKeyBytes}, bound{"the number of rows", int(r.MaxRows), 256},
+		bound{"the window in seconds", int(r.WindowSeconds), MaxHistorySeconds},
 	); err != nil {
 		return nil, err
 	}
 	r = proto.CloneOf(r)
 	r.MaxRows, r.WindowSeconds = cmp.Or(r.MaxRows, 48), cmp.Or(r.WindowSeconds, 600)
-	return traffic.MergeHeat(r, x.gather(ctx, &adminpb.SampleRequest{HeatMap: r, UnixMs: time.Now().UnixMilli()}), time.Now()), nil
+	return MergeHeat(r, x.gather(ctx, &adminpb.SampleRequest{HeatMap: r, UnixMs: time.Now().UnixMilli()}), time.Now()), nil
 }
 
 // Events returns the last events of the cluster, from the logs of all members.
 func (x *Inspector) Events(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
-	if err := check(bound{"the limit", int(r.Limit), eventlog.MaxListed}); err != nil {
+	if err := check(bound{"the limit", int(r.Limit), MaxListedEvents}); err != nil {
 		return nil, err
 	}
 	for _, kind := range r.Kinds {
-		if !slices.Contains(eventlog.Kinds, kind) {
-			return nil, status.Errorf(codes.InvalidArgument, "hawser: unknown kind of event %.40q; use %s", kind, strings.Join(eventlog.Kinds, ", "))
+		if !slices.Contains(EventKinds, kind) {
+			return nil, status.Errorf(codes.InvalidArgument, "hawser: unknown kind of event %.40q; use %s", kind, strings.Join(EventKinds, ", "))
 		}
 	}
 	r = &adminpb.ListEventsRequest{Limit: cmp.Or(r.Limit, 50), Kinds: slices.Compact(slices.Sorted(slices.Values(r.Kinds)))}
 	members := slices.DeleteFunc(x.gather(ctx, &adminpb.SampleRequest{Events: r}), func(s *adminpb.ServerSample) bool { return s.Server.Proxy })
-	return eventlog.Merge(members, int(r.Limit)), nil
+	return MergeEvents(members, int(r.Limit)), nil
 }
 
 // gather returns one sample for each server, members first.

@@ -12,11 +12,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/survey"
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
 // Servers 1 and 2 are members, 3 is a dead member, and 4 and 5 are standalone proxies.
@@ -45,10 +43,10 @@ func TestTopCountsEachServerOnce(t *testing.T) {
 		return cancel
 	}
 	for _, id := range []uint64{1, 2, 4, 5} {
-		meters := &history.Cluster{Cluster: survey.Cluster{ClusterID: 7, NodeID: id, Call: start}}
+		meters := &usage.Cluster{Survey: usage.Survey{ClusterID: 7, NodeID: id, Call: start}}
 		servers[id] = New(Config{Meters: meters, Standalone: id >= 4, Members: func() []*placementpb.Node { return members }})
-		ticket, _ := servers[id].Sampler.DrawCost(traffic.Write, traffic.Cost{})
-		servers[id].Sampler.Record(ticket, traffic.Operation{Key: fmt.Append(nil, id)})
+		ticket, _ := servers[id].Sampler.DrawCost(Write, Cost{})
+		servers[id].Sampler.Record(ticket, Operation{Key: fmt.Append(nil, id)})
 	}
 	stops := map[uint64]func(){}
 	for _, id := range []uint64{4, 5} { // 5 tries the dead member first

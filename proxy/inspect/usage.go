@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/survey"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -77,7 +77,7 @@ type measurement struct {
 	x        *Inspector
 	revision int64
 	// parts are in key order, without those of the missing ranges.
-	parts, missing []*survey.Part
+	parts, missing []*usage.Part
 	// asked has the members that were asked, with the error of those that failed.
 	asked map[uint64]error
 	// refused says that a replica has refused its part.
@@ -180,47 +180,47 @@ func finish(e *adminpb.UsageEntry, depth uint32) {
 
 // measure returns answers that cover each part once. Parts that no voter can read become missing.
 func (s *measurement) measure(t *background.Task, entries []*adminpb.MeasureEntry) (answers []*adminpb.MeasureResponse) {
-	rounds := survey.Rounds[*adminpb.MeasureResponse]{
+	rounds := usage.Rounds[*adminpb.MeasureResponse]{
 		Asked: s.asked,
-		Ask: func(t *background.Task, node uint64, share []*survey.Part) (*adminpb.MeasureResponse, error) {
+		Ask: func(t *background.Task, node uint64, share []*usage.Part) (*adminpb.MeasureResponse, error) {
 			return s.ask(t, node, share, entries)
 		},
 		// An answer is the sum over a member's parts, so it counts once, and only if it has them all.
-		Take: func(resp *adminpb.MeasureResponse, i int, p *survey.Part) survey.Verdict {
+		Take: func(resp *adminpb.MeasureResponse, i int, p *usage.Part) usage.Verdict {
 			switch {
 			case slices.Contains(resp.Refused, p.Range.RangeId):
 				s.refused = true
-				return survey.Next // the member has waited already
+				return usage.Next // the member has waited already
 			case len(resp.Refused) > 0:
-				return survey.Again
+				return usage.Again
 			case i == 0:
 				answers = append(answers, resp)
 			}
-			return survey.Done
+			return usage.Done
 		},
 	}
 	unanswered, _ := rounds.Run(t, s.parts) // Usage checks whether the task has stopped.
-	lost := map[*survey.Part]bool{}
+	lost := map[*usage.Part]bool{}
 	for _, p := range unanswered {
 		lost[p], s.missing = true, append(s.missing, p)
 	}
-	s.parts = slices.DeleteFunc(s.parts, func(p *survey.Part) bool { return lost[p] })
+	s.parts = slices.DeleteFunc(s.parts, func(p *usage.Part) bool { return lost[p] })
 	return answers
 }
 
 // ask has one member measure the entries in its share of the parts.
-func (s *measurement) ask(t *background.Task, node uint64, share []*survey.Part, entries []*adminpb.MeasureEntry) (*adminpb.MeasureResponse, error) {
+func (s *measurement) ask(t *background.Task, node uint64, share []*usage.Part, entries []*adminpb.MeasureEntry) (*adminpb.MeasureResponse, error) {
 	r := &adminpb.MeasureRequest{ClusterId: s.x.cfg.Meters.ClusterID, Revision: s.revision, Entries: entries}
 	for _, p := range share {
 		r.Pieces = append(r.Pieces, &adminpb.MeasurePiece{RangeId: p.Range.RangeId, Epoch: p.Range.Epoch, Start: p.Span.Start, End: p.Span.End, Resolve: p.Resolve})
 	}
-	resp, err := survey.Ask(t, &s.x.cfg.Meters.Cluster, node, adminpb.Inspection_Measure_FullMethodName, s.x.measureHere, r, &adminpb.MeasureResponse{}, measureTimeout)
+	resp, err := usage.Ask(t, &s.x.cfg.Meters.Survey, node, adminpb.Inspection_Measure_FullMethodName, s.x.measureHere, r, &adminpb.MeasureResponse{}, measureTimeout)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(resp.Refused) == 0 && len(resp.Entries) == len(entries) && len(resp.Large) == len(entries):
 		return resp, nil
-	case len(resp.Refused) > 0 && slices.ContainsFunc(share, func(p *survey.Part) bool { return p.Range.RangeId == resp.Refused[0] }):
+	case len(resp.Refused) > 0 && slices.ContainsFunc(share, func(p *usage.Part) bool { return p.Range.RangeId == resp.Refused[0] }):
 		return resp, nil
 	}
 	return nil, fmt.Errorf("malformed answer from node %x", node)

@@ -50,7 +50,7 @@ func TestWriteFollowsTheLeader(t *testing.T) {
 	}
 	hint := &rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1, Leader: 40}
 	l := newLayout([]string{""}, []uint64{2, 3, 4})
-	r := newRanges(t, l.config(wire{2: at(2, says(hint)), 3: at(3, says(hint)), 4: at(4, applied)}))
+	r := newRanges(t, l.config(fakeWire{2: at(2, says(hint)), 3: at(3, says(hint)), 4: at(4, applied)}))
 	for range 2 {
 		res, a := writeOf(r)
 		if a.Err != nil || a.Revision != 9 || !res.Changes() {
@@ -65,7 +65,7 @@ func TestWriteFollowsTheLeader(t *testing.T) {
 		t.Errorf("asked: %v", asked)
 	}
 	// The leader is gone and nobody leads: all are asked once, and nothing was applied.
-	r = newRanges(t, l.config(wire{2: at(2, says(&rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1}))}))
+	r = newRanges(t, l.config(fakeWire{2: at(2, says(&rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1}))}))
 	r.learnLeader(1, 4)
 	if _, a := writeOf(r); !notLeader(a.Err) || asked[2] != 1 {
 		t.Errorf("%v; asked: %v", a.Err, asked)
@@ -80,7 +80,7 @@ func TestWriteNeedsAMajorityThatIsWhole(t *testing.T) {
 		want              rangepb.ErrorKind
 	}{{2, 1, rangepb.Corrupt}, {3, 1, rangepb.NotLeader}, {3, 2, rangepb.Corrupt}, {4, 1, rangepb.NotLeader}, {4, 2, rangepb.Corrupt}} {
 		var ids []uint64
-		nodes := wire{}
+		nodes := fakeWire{}
 		for i := range tt.replicas {
 			id, kind := uint64(i+2), rangepb.NotLeader
 			if i < tt.damaged {
@@ -108,7 +108,7 @@ func TestSilentLeaderIsPassedOver(t *testing.T) {
 	here := &node{t: t}
 	here.leader.Store(20)
 	l := newLayout([]string{""}, []uint64{1, 2, 3})
-	cfg := l.config(wire{2: silent, 3: leads})
+	cfg := l.config(fakeWire{2: silent, 3: leads})
 	cfg.Local, cfg.ReplacedAfter = here, time.Millisecond
 	r := newRanges(t, cfg)
 	r.learnLeader(1, 2)
@@ -177,7 +177,7 @@ func TestLatchGivenBackBeforeItWasGiven(t *testing.T) {
 	asked := make(chan struct{})
 	n := &node{t: t, unlatched: make(chan uint64, 4), latch: func(func(rangepb.LatchAnswer)) { close(asked) }}
 	l := newLayout([]string{""}, []uint64{2})
-	r := newRanges(t, l.config(wire{2: n}))
+	r := newRanges(t, l.config(fakeWire{2: n}))
 	owner := &placementpb.TxnID{NodeId: 1, Session: 2, Number: 3}
 	done := make(chan rangepb.LatchAnswer, 1)
 	spans := []mvcc.Access{{Start: []byte("a"), End: []byte("b"), Write: true}}
@@ -208,7 +208,7 @@ func TestLatchGivenBackBeforeItWasGiven(t *testing.T) {
 func TestWakeIsToldToOne(t *testing.T) {
 	woken := make(chan uint64, 3)
 	l := newLayout([]string{""}, []uint64{2, 3, 4})
-	nodes := wire{3: {t: t, id: 3, woken: woken}, 4: {t: t, id: 4, woken: woken}}
+	nodes := fakeWire{3: {t: t, id: 3, woken: woken}, 4: {t: t, id: 4, woken: woken}}
 	r := newWithDefaults(l.config(nodes))
 	r.Wake(1) // node 2 is not there
 	if id := <-woken; id != 3 {
@@ -229,7 +229,7 @@ func TestWakeIsToldToOne(t *testing.T) {
 func TestDamagedReplicaIsNotToldToWake(t *testing.T) {
 	woken := make(chan uint64, 3)
 	l := newLayout([]string{""}, []uint64{2, 1, 3})
-	cfg := l.config(wire{3: {t: t, id: 3, woken: woken}})
+	cfg := l.config(fakeWire{3: {t: t, id: 3, woken: woken}})
 	cfg.Local = &node{t: t, id: 1, woken: woken} // its turn is the first
 	r := newRanges(t, cfg)
 	r.Wake(1)
@@ -252,7 +252,7 @@ func (silentConn) Invoke(ctx context.Context, _ string, _, _ any, _ ...grpc.Call
 func TestNextOneIsWokenWhenTheFirstIsSilent(t *testing.T) {
 	woken := make(chan uint64, 3)
 	l := newLayout([]string{""}, []uint64{2, 3, 4})
-	there := wire{4: {t: t, id: 4, woken: woken}}
+	there := fakeWire{4: {t: t, id: 4, woken: woken}}
 	cfg := l.config(there)
 	cfg.Conn = func(id uint64) (grpc.ClientConnInterface, error) {
 		if id == 3 { // its turn is the first
@@ -272,7 +272,7 @@ func TestCloseTellsWhoWaits(t *testing.T) {
 	asked := make(chan struct{})
 	n := &node{t: t, write: func(func(*mvcc.Result, rangepb.WriteAnswer)) { close(asked) }}
 	l := newLayout([]string{""}, []uint64{2})
-	r := newWithDefaults(l.config(wire{2: n}))
+	r := newWithDefaults(l.config(fakeWire{2: n}))
 	done := make(chan rangepb.WriteAnswer, 1)
 	r.Write(1, 1, onePut, func(_ *mvcc.Result, a rangepb.WriteAnswer) { done <- a })
 	<-asked

@@ -117,7 +117,7 @@ func TestReplicasSendOnlySelectedRows(t *testing.T) {
 		return res.Txn
 	}
 	l := newLayout([]string{"", "02000", "03000"}, []uint64{2}, []uint64{1})
-	cfg := l.config(wire{2: {t: t, store: store}})
+	cfg := l.config(fakeWire{2: {t: t, store: store}})
 	cfg.Local = &node{t: t, store: store}
 	cfg.ChunkBytes = 64 << 10
 	rows := tapReads(&cfg)

@@ -5,12 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // This file sends whole requests to other nodes, for router.Peers.
@@ -76,7 +75,7 @@ func (r *Ranges) Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mv
 var errNoDelegate = errors.New("remote: no other node is known to have the sequencer")
 
 // DelegateRevoke has the sequencer's node revoke a lease.
-func (r *Ranges) DelegateRevoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) (withdraw func()) {
+func (r *Ranges) DelegateRevoke(permit uint64, lease int64, timing *background.Stopwatch, done func(rangepb.WriteAnswer)) (withdraw func()) {
 	node := r.cfg.Home()
 	if node == 0 || node == r.cfg.NodeID {
 		done(rangepb.WriteAnswer{Err: failed(rangepb.Dropped, 0, errNoDelegate)})
@@ -103,7 +102,7 @@ const depositTimeout = time.Minute
 
 // Deposit sends effects to the leader of a range. It asks one node only, since no other leader has the
 // owner's latch. It fills in the cluster's id, and does not block.
-func (r *Ranges) Deposit(m *depositpb.DepositRequest, done func(error)) (cancel func()) {
+func (r *Ranges) Deposit(m *rangepb.DepositRequest, done func(error)) (cancel func()) {
 	switch node := r.leader(m.RangeId); {
 	case node == r.cfg.NodeID && r.cfg.Local != nil:
 		r.cfg.Deposit(m, done)
@@ -111,8 +110,8 @@ func (r *Ranges) Deposit(m *depositpb.DepositRequest, done func(error)) (cancel 
 		done(errNoLeader)
 	default:
 		m.ClusterId = r.cfg.ClusterID
-		answer := &depositpb.DepositResponse{}
-		return r.Call(node, depositpb.Deposits_Deposit_FullMethodName, m, answer, depositTimeout, func(err error) {
+		answer := &rangepb.DepositResponse{}
+		return r.Call(node, rangepb.Deposits_Deposit_FullMethodName, m, answer, depositTimeout, func(err error) {
 			switch {
 			case err != nil:
 			case answer.LinkFull:

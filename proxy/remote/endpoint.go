@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // endpoint is one node's replicas, as routing sees them: localEndpoint for this node, and contact
@@ -43,7 +43,7 @@ func nothing() {}
 type localEndpoint struct{ cfg *Config }
 
 func (l localEndpoint) write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) func() {
-	req.Stages.Enter(stages.Queue) // another node may have refused it
+	req.Stages.Enter(background.StageQueue) // another node may have refused it
 	l.cfg.Local.Write(rangeID, epoch, req, done)
 	return nothing
 }
@@ -85,7 +85,7 @@ func (c *contact) write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvc
 }
 
 // send sends a message on the node's stream of writes.
-func (c *contact) send(m *rangepb.WriteRequest, timing *stages.Record, done func(*rangepb.WriteResponse, error)) (withdraw func()) {
+func (c *contact) send(m *rangepb.WriteRequest, timing *background.Stopwatch, done func(*rangepb.WriteResponse, error)) (withdraw func()) {
 	peer, err := c.peer()
 	if err != nil {
 		done(nil, err)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -105,5 +105,5 @@ const (
 )
 
 func feedBackoff(attempt int) time.Duration {
-	return doubling.Times(attempt, minFeedBackoff, maxFeedBackoff)
+	return background.Doubled(attempt, minFeedBackoff, maxFeedBackoff)
 }

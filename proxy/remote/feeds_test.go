@@ -28,7 +28,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
-	rangeremote "github.com/hawser-kv/hawser/range/remote"
+	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -38,7 +38,7 @@ import (
 type feedNode struct {
 	node
 	db     *pebble.DB
-	server *rangeremote.Server
+	server *host.Server
 	grpc   *grpc.Server
 	pipe   *bufconn.Listener
 
@@ -69,7 +69,7 @@ func newFeedNode(t *testing.T) *feedNode {
 		t.Fatal(err)
 	}
 	n := &feedNode{node: node{t: t, store: store}, db: db, ranges: map[uint64]*replicaState{}, pipe: bufconn.Listen(1 << 16)}
-	n.server = rangeremote.NewServer(rangeremote.Config{ClusterID: cluster, Ranges: n})
+	n.server = host.NewServer(host.ServerConfig{ClusterID: cluster, Ranges: n})
 	n.grpc = grpc.NewServer()
 	n.server.Register(n.grpc)
 	served := make(chan struct{})

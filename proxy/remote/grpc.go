@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity/batching"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -22,7 +22,7 @@ type grpcPeer struct {
 	spawn   func(func()) bool
 	ctx     context.Context
 	close   context.CancelFunc
-	pacer   *batching.Pacer
+	pacer   *capacity.Pacer
 	writes  *callStream[rangepb.WriteRequest, rangepb.WriteResponse]
 	latches *callStream[rangepb.NumberedLatch, rangepb.LatchResponse]
 }

@@ -41,7 +41,7 @@ func TestHistoryOfSeveralNodes(t *testing.T) {
 		rnd := rand.New(rand.NewSource(seed))
 		store, last := newStore(t, rnd)
 		l := newLayout([]string{"", "c", "c1", "h", "m", "p", "x"}, []uint64{2}, []uint64{1, 3}, []uint64{3, 2})
-		cfg := l.config(wire{2: {t: t, store: store}, 3: {t: t, store: store}})
+		cfg := l.config(fakeWire{2: {t: t, store: store}, 3: {t: t, store: store}})
 		cfg.ChunkBytes = uint32(1 + rnd.Intn(60))
 		here := &node{t: t, store: store}
 		cfg.Local = here
@@ -97,7 +97,7 @@ func TestHistoryWaitsForAnotherReplica(t *testing.T) {
 	bad, good := &node{t: t, store: store}, &node{t: t, store: store}
 	bad.refuse = func(p rangepb.Piece) error { return &rangepb.Error{Kind: rangepb.Unresolved, RangeID: p.RangeID} }
 	l := newLayout([]string{""}, []uint64{2, 3})
-	h := &History{Feeds: newFeeds(newRanges(t, l.config(wire{2: bad, 3: good})), taken(last))}
+	h := &History{Feeds: newFeeds(newRanges(t, l.config(fakeWire{2: bad, 3: good})), taken(last))}
 	events := 0
 	read := func() error {
 		return h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { events++; return nil })
@@ -118,7 +118,7 @@ func TestHistoryWaitsForAnotherReplica(t *testing.T) {
 func TestLostHistoryIsReadOfOthers(t *testing.T) {
 	store, last := newStore(t, rand.New(rand.NewSource(1)))
 	l := newLayout([]string{"", "m"}, []uint64{1, 2})
-	cfg := l.config(wire{2: {t: t, store: store}})
+	cfg := l.config(fakeWire{2: {t: t, store: store}})
 	cfg.Local = &node{t: t, store: store}
 	h := &History{Feeds: newFeeds(newRanges(t, cfg), taken(last))} // A read of Here would panic.
 	h.Lose()
@@ -136,7 +136,7 @@ func TestHistoryOfADamagedReplica(t *testing.T) {
 		replicas []uint64
 		want     error
 	}{{[]uint64{2}, watch.ErrDamaged}, {[]uint64{2, 3}, watch.ErrLater}} {
-		h := &History{Feeds: newFeeds(newRanges(t, newLayout([]string{""}, tt.replicas).config(wire{2: bad})), taken(last))}
+		h := &History{Feeds: newFeeds(newRanges(t, newLayout([]string{""}, tt.replicas).config(fakeWire{2: bad})), taken(last))}
 		err := h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil })
 		if !errors.Is(err, tt.want) {
 			t.Errorf("replicas on %v: %v, want %v", tt.replicas, err, tt.want)
@@ -158,7 +158,7 @@ func TestHistoryOfAnIdleRange(t *testing.T) {
 		return nil
 	}
 	l := newLayout([]string{""}, []uint64{2})
-	h := &History{Feeds: newFeeds(newRanges(t, l.config(wire{2: n})), taken(resolved))}
+	h := &History{Feeds: newFeeds(newRanges(t, l.config(fakeWire{2: n})), taken(resolved))}
 	if err := h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +169,7 @@ func TestHistoryWaitsForADeletionThatIsPendingHere(t *testing.T) {
 	pending, last := storeWithPendingDeletion(t)
 	written, _ := storeWithPendingDeletion(t)
 	writeOut(t, written)
-	cfg := newLayout([]string{"", "m"}, []uint64{1}, []uint64{2}).config(wire{2: {t: t, store: written}})
+	cfg := newLayout([]string{"", "m"}, []uint64{1}, []uint64{2}).config(fakeWire{2: {t: t, store: written}})
 	here := &node{t: t, store: pending}
 	cfg.Local = here
 	h := &History{Feeds: newFeeds(newRanges(t, cfg), taken(last)), Here: hereHistory{here: here}, LaterPause: -1}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // A check must send no message, so these cannot read again. Each answer is checked where it is made, by

@@ -13,7 +13,7 @@ import (
 
 // latchingRanges returns a server without replicas whose only range is led by n.
 func latchingRanges(t *testing.T, n *node) *Ranges {
-	cfg := newLayout([]string{""}, []uint64{2}).config(wire{2: n})
+	cfg := newLayout([]string{""}, []uint64{2}).config(fakeWire{2: n})
 	return newRanges(t, cfg)
 }
 

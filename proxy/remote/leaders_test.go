@@ -25,7 +25,7 @@ func TestLeaderIsAskedToHandItsRangeOver(t *testing.T) {
 	hint := &rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1, Leader: 40}
 	here := at(1, hint)
 	l := newLayout([]string{""}, []uint64{1, 2, 3, 4})
-	cfg := l.config(wire{2: at(2, hint), 4: at(4, nil)}) // node 3 is not there
+	cfg := l.config(fakeWire{2: at(2, hint), 4: at(4, nil)}) // node 3 is not there
 	cfg.Local, cfg.Transfer = here, here.transfer
 	r := newRanges(t, cfg)
 	r.learnLeader(1, 1)
@@ -37,12 +37,12 @@ func TestLeaderIsAskedToHandItsRangeOver(t *testing.T) {
 	}
 
 	kept := &rangepb.Error{Kind: rangepb.Dropped, RangeID: 1}
-	cfg = l.config(wire{2: at(2, hint), 4: at(4, kept)})
+	cfg = l.config(fakeWire{2: at(2, hint), 4: at(4, kept)})
 	var re *rangepb.Error
 	if err := newRanges(t, cfg).Transfer(t.Context(), 1, 2); !errors.As(err, &re) || re.Kind != rangepb.Dropped {
 		t.Errorf("a range that is kept: %v", err)
 	}
-	cfg = l.config(wire{2: at(2, &rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1})})
+	cfg = l.config(fakeWire{2: at(2, &rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1})})
 	cfg.ReadTimeout = time.Nanosecond
 	if err := newRanges(t, cfg).Transfer(t.Context(), 1, 2); !notLeader(err) {
 		t.Errorf("a range that nobody leads: %v", err)
@@ -73,7 +73,7 @@ func TestRangeThatSleepsIsWokenToBeHandedOver(t *testing.T) {
 		}
 		done(nil)
 	}
-	cfg := newLayout([]string{""}, []uint64{2}).config(wire{2: n})
+	cfg := newLayout([]string{""}, []uint64{2}).config(fakeWire{2: n})
 	cfg.ReadTimeout = time.Minute
 	if err := newRanges(t, cfg).Transfer(t.Context(), 1, 2); err != nil {
 		t.Error(err)

@@ -33,7 +33,7 @@ func (p pausedConn) Invoke(ctx context.Context, method string, in, out any, _ ..
 
 // withPausedNode returns the ranges of a proxy without data. Node 2 is paused; reads and writes of
 // range 1 go there first. Time is that of synctest.
-func withPausedNode(t *testing.T, nodes wire) (r *Ranges, resume func()) {
+func withPausedNode(t *testing.T, nodes fakeWire) (r *Ranges, resume func()) {
 	resumed := make(chan struct{})
 	cfg := newLayout([]string{""}, []uint64{2, 3}).config(nodes)
 	cfg.SilentAfter = time.Second
@@ -68,7 +68,7 @@ func awaitOf(r *Ranges) error {
 // is asked again, and may take its time.
 func TestWritesPassOverASilentNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r, resume := withPausedNode(t, wire{2: {t: t, write: appliedAfter(time.Minute, 2)}, 3: {t: t, write: appliedAfter(0, 3)}})
+		r, resume := withPausedNode(t, fakeWire{2: {t: t, write: appliedAfter(time.Minute, 2)}, 3: {t: t, write: appliedAfter(0, 3)}})
 		began := time.Now()
 		var re *rangepb.Error
 		if _, a := writeOf(r); !errors.As(a.Err, &re) || re.Kind != rangepb.Unknown {
@@ -91,7 +91,7 @@ func TestWritesPassOverASilentNode(t *testing.T) {
 // The first read waits until the node is found silent, and no other does.
 func TestReadsPassOverASilentNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r, _ := withPausedNode(t, wire{2: {t: t}, 3: {t: t}})
+		r, _ := withPausedNode(t, fakeWire{2: {t: t}, 3: {t: t}})
 		r.cfg.LostAfter = time.Minute
 		began := time.Now()
 		for range 10 {
@@ -107,7 +107,7 @@ func TestReadsPassOverASilentNode(t *testing.T) {
 // resolves nothing.
 func TestReadPassesOverAReplicaThatIsBehind(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r, resume := withPausedNode(t, wire{2: {t: t, behind: true}, 3: {t: t}})
+		r, resume := withPausedNode(t, fakeWire{2: {t: t, behind: true}, 3: {t: t}})
 		resume()
 		began := time.Now()
 		if err := awaitOf(r); err != nil || time.Since(began) > 2*time.Second {

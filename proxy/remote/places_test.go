@@ -162,7 +162,7 @@ func TestReplicaWithoutDataIsPassedOver(t *testing.T) {
 		full := &node{t: t, id: 2, woken: woken, write: appliedAfter(0, 9),
 			latch: func(done func(rangepb.LatchAnswer)) { done(rangepb.LatchAnswer{Term: 4}) }}
 		fresh := func() *Ranges {
-			r := newRanges(t, newLayout([]string{""}, []uint64{2, 3}).config(wire{2: full, 3: empty}))
+			r := newRanges(t, newLayout([]string{""}, []uint64{2, 3}).config(fakeWire{2: full, 3: empty}))
 			r.learnResolved(1, 3, 0, 0)
 			return r
 		}
@@ -189,7 +189,7 @@ func TestReplicaWithoutDataIsPassedOver(t *testing.T) {
 
 func TestWritesFollowANewReplicaSet(t *testing.T) {
 	l := newLayout([]string{""}, []uint64{2})
-	r := newRanges(t, l.config(wire{2: {t: t, write: appliedAfter(0, 2)}, 3: {t: t, write: appliedAfter(0, 3)}}))
+	r := newRanges(t, l.config(fakeWire{2: {t: t, write: appliedAfter(0, 2)}, 3: {t: t, write: appliedAfter(0, 3)}}))
 	r.learnLeader(1, 2)
 	r.Cut(l.setReplicas(3, 21))
 	if _, a := writeOf(r); a.Revision != 3 {
@@ -200,7 +200,7 @@ func TestWritesFollowANewReplicaSet(t *testing.T) {
 func TestRemovedMemberIsForgotten(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var dialled atomic.Int64
-		nodes := wire{2: {t: t, write: func(func(*mvcc.Result, rangepb.WriteAnswer)) {}}}
+		nodes := fakeWire{2: {t: t, write: func(func(*mvcc.Result, rangepb.WriteAnswer)) {}}}
 		cfg := newLayout([]string{""}, []uint64{2}).config(nodes)
 		cfg.SilentAfter = time.Second
 		cfg.Conn = func(id uint64) (grpc.ClientConnInterface, error) {

@@ -20,9 +20,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/capacity/batching"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -57,7 +56,7 @@ type Config struct {
 	// The next three are called only with Local. Transfer has the replica of this node, if it leads a
 	// range, hand it over to another node. Deposit gives it a deposit.
 	Transfer func(rangeID, node uint64, done func(error))
-	Deposit  func(m *depositpb.DepositRequest, done func(error))
+	Deposit  func(m *rangepb.DepositRequest, done func(error))
 	// RetryReads fails the reads that wait for the local replica of a range, so that they are routed again.
 	// It follows, without a lock, when a range stops being here: reads may wait for a replica that a
 	// split was to create, and nothing else would end that wait.
@@ -72,7 +71,7 @@ type Config struct {
 	// is none now. Not needed with Dial.
 	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
 	// Pacer gives the senders on those connections their turns.
-	Pacer *batching.Pacer
+	Pacer *capacity.Pacer
 	// Dial returns a new way to a node. It does not block. nil: gRPC over Conn.
 	Dial func(nodeID uint64) Peer
 	// After calls f once, d from now, unless stopped before.

@@ -39,7 +39,7 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 				for at, leader := range tt.follows {
 					time.AfterFunc(at, func() { here.leader.Store(leader) })
 				}
-				cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(wire{2: {t: t, write: appliedAfter(tt.answerAt, 9)}})
+				cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(fakeWire{2: {t: t, write: appliedAfter(tt.answerAt, 9)}})
 				cfg.Local = here
 				began := time.Now()
 				cfg.Congested = func() bool { return time.Since(began) < tt.congested }
@@ -62,7 +62,7 @@ func TestLatchAtAReplacedLeaderIsDropped(t *testing.T) {
 		here := &node{t: t}
 		here.leader.Store(20)
 		old := &node{t: t, unlatched: make(chan uint64, 4), latch: func(func(rangepb.LatchAnswer)) { here.leader.Store(30) }}
-		cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(wire{2: old})
+		cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(fakeWire{2: old})
 		cfg.Local = here
 		cfg.Congested = func() bool { return true }
 		owner, spans := &placementpb.TxnID{NodeId: 1, Session: 2, Number: 3}, []mvcc.Access{{Start: []byte("a"), End: []byte("b")}}

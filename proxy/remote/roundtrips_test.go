@@ -32,7 +32,7 @@ func TestRoundTripsOfASparseDelete(t *testing.T) {
 			pieces = append(pieces, rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End, Resolve: last})
 			cuts = append(cuts, d.Start)
 		}
-		r := newRanges(t, l.config(wire{2: {t: t, store: store}}))
+		r := newRanges(t, l.config(fakeWire{2: {t: t, store: store}}))
 		new(slowLink).install(r)
 		v, err := r.View(last, pieces)
 		must(t, err)
@@ -148,7 +148,7 @@ func TestRoundTripsOfReads(t *testing.T) {
 				return n, err
 			}, ranges, 1},
 		} {
-			r := newRanges(t, l.config(wire{2: {t: t, store: store}}))
+			r := newRanges(t, l.config(fakeWire{2: {t: t, store: store}}))
 			new(slowLink).install(r)
 			v, err := r.View(last, pieces)
 			must(t, err)

@@ -11,11 +11,11 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // View opens a view at rev over the pieces. Pieces of ranges of this node alone are read
@@ -201,7 +201,7 @@ func copyOf(kv *mvccpb.KeyValue) *mvccpb.KeyValue {
 		Key: kv.Key, Value: kv.Value, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision,
 		Version: kv.Version, Lease: kv.Lease,
 	}
-	importmark.SetSource(own, importmark.SourceOf(kv))
+	wire.SetSource(own, wire.SourceOf(kv))
 	return own
 }
 

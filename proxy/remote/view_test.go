@@ -22,7 +22,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	rangeremote "github.com/hawser-kv/hawser/range/remote"
+	"github.com/hawser-kv/hawser/range/host"
 )
 
 const cluster = 7
@@ -193,19 +193,19 @@ func (n *node) FeedChunk(uint64, int64, mvcc.EventsLimit) (c rangepb.FeedChunk, 
 
 func (n *node) PendingOf(uint64) ([]mvcc.PendingSpan, error) { return nil, nil }
 
-// wire is the connections to nodes in this process.
-type wire map[uint64]*node
+// fakeWire is the connections to nodes in this process.
+type fakeWire map[uint64]*node
 
-func (w wire) conn(id uint64) (grpc.ClientConnInterface, error) {
+func (w fakeWire) conn(id uint64) (grpc.ClientConnInterface, error) {
 	n := w[id]
 	if n == nil {
 		return nil, errors.New("no such node")
 	}
-	return loopback{rangeremote.NewServer(rangeremote.Config{ClusterID: cluster, Ranges: n, Transfer: n.transfer})}, nil
+	return loopback{host.NewServer(host.ServerConfig{ClusterID: cluster, Ranges: n, Transfer: n.transfer})}, nil
 }
 
 // loopback encodes what crosses, and calls the server on the caller's goroutine.
-type loopback struct{ server *rangeremote.Server }
+type loopback struct{ server *host.Server }
 
 func (l loopback) Invoke(ctx context.Context, method string, args, reply any, _ ...grpc.CallOption) error {
 	for _, m := range rangepb.Ranges_ServiceDesc.Methods {
@@ -361,7 +361,7 @@ func (l *layout) pieces(span rangepb.Span) (out []rangepb.Piece) {
 	return out
 }
 
-func (l *layout) config(w wire) Config {
+func (l *layout) config(w fakeWire) Config {
 	return Config{ClusterID: cluster, NodeID: 1, Descriptor: l.descriptor, Lookup: l.lookup, Conn: w.conn}
 }
 
@@ -382,7 +382,7 @@ func TestPiecesAreReadAsOneView(t *testing.T) {
 	for seed := range int64(12) {
 		rnd := rand.New(rand.NewSource(seed))
 		store, last := newStore(t, rnd)
-		nodes := wire{2: {t: t, store: store}, 3: {t: t, store: store}}
+		nodes := fakeWire{2: {t: t, store: store}, 3: {t: t, store: store}}
 		l := newLayout([]string{"", "c", "c1", "h", "m", "p", "x"}, []uint64{2}, []uint64{1, 3}, []uint64{3, 2})
 		cfg := l.config(nodes)
 		cfg.ChunkBytes = uint32(1 + rnd.Intn(200))
@@ -505,7 +505,7 @@ func TestHashOfPieces(t *testing.T) {
 	rnd := rand.New(rand.NewSource(1))
 	store, last := newStore(t, rnd)
 	l := newLayout([]string{"", "c", "h", "m"}, []uint64{2}, []uint64{1}, []uint64{3, 2})
-	cfg := l.config(wire{2: {t: t, store: store}, 3: {t: t, store: store}})
+	cfg := l.config(fakeWire{2: {t: t, store: store}, 3: {t: t, store: store}})
 	cfg.Local = &node{t: t, store: store}
 	r := newRanges(t, cfg)
 	for _, limit := range []int{0, 2, 10} {
@@ -537,7 +537,7 @@ func TestReadsPassOverReplicas(t *testing.T) {
 	store, last := newStore(t, rnd)
 	bad, good := &node{t: t, store: store}, &node{t: t, store: store}
 	l := newLayout([]string{""}, []uint64{2, 3, 4})
-	nodes := wire{3: bad, 4: good}
+	nodes := fakeWire{3: bad, 4: good}
 	r := newRanges(t, l.config(nodes))
 	bad.refuse = func(p rangepb.Piece) error { return &rangepb.Error{Kind: rangepb.Corrupt, RangeID: p.RangeID} }
 	read := func() error {
@@ -600,7 +600,7 @@ func TestSerializableReadPassesOverAReplicaBehindTheFeed(t *testing.T) {
 			return nil
 		}}
 	}
-	r := newRanges(t, newLayout([]string{""}, []uint64{2, 3}).config(wire{2: resolved(last - 1), 3: resolved(last)}))
+	r := newRanges(t, newLayout([]string{""}, []uint64{2, 3}).config(fakeWire{2: resolved(last - 1), 3: resolved(last)}))
 	newFeeds(r, takenUpTo{revision: last})
 	v, err := r.View(last+5, []rangepb.Piece{{RangeID: 1, Epoch: 1}}) // other ranges were written to since
 	if err != nil {

@@ -15,7 +15,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -32,7 +31,7 @@ func must(t *testing.T, err error) {
 // watchOver returns the watch service of a node without replicas. It reads the history of two
 // ranges, which meet at "m" and are complete up to last, from n.
 func watchOver(t *testing.T, n *node, last int64) (*watch.Service, *Feeds) {
-	cfg := newLayout([]string{"", "m"}, []uint64{2, 3}).config(wire{2: n, 3: n})
+	cfg := newLayout([]string{"", "m"}, []uint64{2, 3}).config(fakeWire{2: n, 3: n})
 	h := &History{LaterPause: -1}
 	s := newWatchService(watch.NewFrontier(), watch.Config{
 		History:        h,
@@ -239,6 +238,6 @@ func newWatchService(f *watch.Frontier, cfg watch.Config) *watch.Service {
 	if cfg.EventsComplete == nil {
 		cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
 	}
-	cfg.Floors, cfg.Opened, cfg.Logger = func() gc.Thresholds { return gc.Thresholds{} }, func() {}, zap.NewNop()
+	cfg.Floors, cfg.Opened, cfg.Logger = func() mvcc.Thresholds { return mvcc.Thresholds{} }, func() {}, zap.NewNop()
 	return watch.NewService(f, cfg)
 }

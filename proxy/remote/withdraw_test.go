@@ -45,7 +45,7 @@ func TestUnsentWriteAndLatchAreWithdrawn(t *testing.T) {
 		connected := make(chan struct{})
 		cfg := newLayout([]string{""}, []uint64{2, 3}).config(nil)
 		cfg.Conn = func(id uint64) (grpc.ClientConnInterface, error) {
-			conn, err := wire{2: n, 3: n}.conn(id)
+			conn, err := fakeWire{2: n, 3: n}.conn(id)
 			return connectingConn{conn, connected}, err
 		}
 		r := newRanges(t, cfg)
@@ -75,7 +75,7 @@ func TestWithdrawnWriteGoesToNoOtherNode(t *testing.T) {
 				arrived := make(chan func(*mvcc.Result, rangepb.WriteAnswer), 1)
 				slow := &node{t: t, write: func(done func(*mvcc.Result, rangepb.WriteAnswer)) { arrived <- done }}
 				next := &node{t: t, write: func(func(*mvcc.Result, rangepb.WriteAnswer)) { t.Error("the write was forwarded") }}
-				cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(wire{2: slow, 3: next})
+				cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(fakeWire{2: slow, 3: next})
 				cfg.Local = slow
 				r := newRanges(t, cfg)
 				r.learnLeader(1, first)

@@ -24,7 +24,7 @@ func TestWritesShareAStream(t *testing.T) {
 		}()
 	}}
 	l := newLayout([]string{""}, []uint64{2})
-	r := newRanges(t, l.config(wire{2: n}))
+	r := newRanges(t, l.config(fakeWire{2: n}))
 	var all sync.WaitGroup
 	for c := range clients {
 		all.Go(func() {
@@ -49,7 +49,7 @@ func TestWritesShareAStream(t *testing.T) {
 func TestMalformedWriteIsRefusedAlone(t *testing.T) {
 	n := &node{t: t, write: func(done func(*mvcc.Result, rangepb.WriteAnswer)) { done(nil, rangepb.WriteAnswer{NoEffect: true}) }}
 	l := newLayout([]string{""}, []uint64{2})
-	r := newRanges(t, l.config(wire{2: n}))
+	r := newRanges(t, l.config(fakeWire{2: n}))
 	peer := r.dialGRPC(2)
 	write := func(m *rangepb.WriteRequest) (out *rangepb.WriteResponse, err error) {
 		answered := make(chan struct{})

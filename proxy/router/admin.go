@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // ask makes a request to the sequencer (S), and repeats it while S refuses it for a reason that passes. An
@@ -40,11 +40,11 @@ func ask[T refusable](r *Router, t *task, idempotent bool, try func(attempt int)
 // askSequencer is ask for a single call whose caller waits. One that changes something waits for the
 // meta log, and is not idempotent.
 func askSequencer[T refusable](ctx context.Context, r *Router, isWrite bool, call func(done func(T, error)) (withdraw func())) (T, error) {
-	timing := stages.From(ctx)
+	timing := background.StopwatchFrom(ctx)
 	if isWrite {
-		timing.Enter(stages.Replication)
+		timing.Enter(background.StageReplication)
 	} else {
-		timing.Enter(stages.Grant)
+		timing.Enter(background.StageGrant)
 	}
 	defer timing.Leave()
 	return block(ctx, r, isWrite, func(t *task) (T, error) {

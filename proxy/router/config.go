@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -25,7 +24,7 @@ type Config struct {
 	// NewHashSorter lets HashKV scan a large keyspace only once. Without a disk it returns nil.
 	NewHashSorter func() mvcc.Sorter
 	// Floors returns revisions that no GC threshold is above, apart from the compacted revision.
-	Floors func() gc.Thresholds
+	Floors func() mvcc.Thresholds
 	// QueryWindow returns how long a read of one range waits for others that can share its query. It must
 	// not block.
 	QueryWindow func() time.Duration

@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/txn"
 )
 
 // A turn (turns.go) holds back the splits of one router, for a second. A write over several ranges also
@@ -18,7 +17,7 @@ func isReshaped(err error) bool {
 }
 
 // deferReshaping begins or renews the write's deferral over its participants, if it needs one.
-func (o *write) deferReshaping(parts []txn.Participant) {
+func (o *write) deferReshaping(parts []Participant) {
 	c := &o.contention
 	if !c.reshaped {
 		return

@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -83,7 +82,7 @@ func (r *Router) deposit(t *task, commit *placementpb.TxnCommit, indexes []int, 
 	for _, i := range indexes {
 		p := commit.Participants[i]
 		call := r.outages.begin(p.RangeId, 0, func() { answers.put(depositAnswer{giveUp: &counts.DepositFallbacks.Unavailable}) })
-		request := &depositpb.DepositRequest{
+		request := &rangepb.DepositRequest{
 			RangeId: p.RangeId, Term: p.Term, Session: p.Session, Effects: p.Effects,
 			OwnerNode: owner.Node, OwnerSession: owner.Session, OwnerNumber: owner.Number,
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -31,7 +30,7 @@ func TestADepositThatDoesNotSucceed(t *testing.T) {
 			w.sendCut()
 			cfg := &w.router.cfg
 			cfg.DepositBytes, cfg.RequestTimeout = 1, time.Second
-			cfg.Peers = depositsTo{deposit: func(_ *depositpb.DepositRequest, done func(error)) func() {
+			cfg.Peers = depositsTo{deposit: func(_ *rangepb.DepositRequest, done func(error)) func() {
 				if c.answer == nil {
 					return func() { done(errors.New("cancelled")) }
 				}
@@ -75,7 +74,7 @@ func TestFallbacksOfUnansweredDepositsAreCounted(t *testing.T) {
 		"2 sent, 0 rejected, map[]":              func(_ *world, leave func()) { leave() },
 	} {
 		w := depositWorld(t)
-		w.router.cfg.Peers = depositsTo{deposit: func(m *depositpb.DepositRequest, done func(error)) func() {
+		w.router.cfg.Peers = depositsTo{deposit: func(m *rangepb.DepositRequest, done func(error)) func() {
 			if m.RangeId == 1 {
 				done(nil)
 				return func() {}
@@ -118,7 +117,7 @@ func TestALargeTransactionIsRejectedBeforeItsWaitForALatchTimesOut(t *testing.T)
 		w.sendCut()
 		cfg := &w.router.cfg
 		cfg.DepositBytes, cfg.RequestTimeout = 1, 7*time.Second
-		cfg.Peers = depositsTo{deposit: func(*depositpb.DepositRequest, func(error)) func() { panic("a deposit without its latch") }}
+		cfg.Peers = depositsTo{deposit: func(*rangepb.DepositRequest, func(error)) func() { panic("a deposit without its latch") }}
 		first, second := w.ranges[w.dir[0].RangeId], w.ranges[w.dir[1].RangeId]
 		second.latches[1<<40] = []mvcc.Access{{Start: []byte("z"), Write: true}}
 		var passed time.Duration // since the write began, at the first reading
@@ -145,7 +144,7 @@ func depositWorld(t *testing.T) *world {
 	w.sendCut()
 	cfg := &w.router.cfg
 	cfg.DepositBytes, cfg.RequestTimeout = 1, 7*time.Second
-	cfg.Peers = depositsTo{deposit: func(_ *depositpb.DepositRequest, done func(error)) func() {
+	cfg.Peers = depositsTo{deposit: func(_ *rangepb.DepositRequest, done func(error)) func() {
 		w.post("deposit", func() { done(errors.New("the latch has ended")) })
 		return func() {}
 	}}

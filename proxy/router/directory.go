@@ -8,11 +8,10 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/txn"
 )
 
 // Directory is an immutable picture of the ranges: they tile the keyspace. A
@@ -243,7 +242,7 @@ func (d *Directory) Pieces(spans []mvcc.Access) []rangepb.Piece {
 }
 
 // piecesOf returns the hull of what is touched in each range.
-func piecesOf(parts []txn.Participant) []rangepb.Piece {
+func piecesOf(parts []Participant) []rangepb.Piece {
 	out := make([]rangepb.Piece, len(parts))
 	for i, p := range parts {
 		out[i] = pieceOf(p.Range, p.Spans)
@@ -269,9 +268,9 @@ func pieceOf(r *rangepb.RangeDescriptor, spans []mvcc.Access) rangepb.Piece {
 func keysOf(a mvcc.Access) rangepb.Span { return rangepb.Span{Start: a.Start, End: a.End} }
 
 // cut divides spans over the ranges, in key order.
-func (d *Directory) cut(spans []mvcc.Access) []txn.Participant {
+func (d *Directory) cut(spans []mvcc.Access) []Participant {
 	if r, ok := d.within(spans); ok { // nearly always
-		return []txn.Participant{{Range: r, Spans: spans}}
+		return []Participant{{Range: r, Spans: spans}}
 	}
 	return d.divide(spans)
 }
@@ -292,9 +291,9 @@ func (d *Directory) within(spans []mvcc.Access) (r *rangepb.RangeDescriptor, ok 
 	return r, true
 }
 
-func (d *Directory) divide(spans []mvcc.Access) []txn.Participant {
+func (d *Directory) divide(spans []mvcc.Access) []Participant {
 	at := make(map[*rangepb.RangeDescriptor]int)
-	var parts []txn.Participant
+	var parts []Participant
 	for _, a := range spans {
 		s := keysOf(a)
 		if s.IsEmpty() {
@@ -309,13 +308,13 @@ func (d *Directory) divide(spans []mvcc.Access) []txn.Participant {
 			if !ok {
 				i = len(parts)
 				at[r] = i
-				parts = append(parts, txn.Participant{Range: r})
+				parts = append(parts, Participant{Range: r})
 			}
 			parts[i].Spans = append(parts[i].Spans, mvcc.Access{Start: c.Start, End: c.End, Write: a.Write})
 			return true
 		})
 	}
-	slices.SortFunc(parts, func(a, b txn.Participant) int { return bytes.Compare(a.Range.Start, b.Range.Start) })
+	slices.SortFunc(parts, func(a, b Participant) int { return bytes.Compare(a.Range.Start, b.Range.Start) })
 	return parts
 }
 

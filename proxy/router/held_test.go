@@ -10,7 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // Ranges that stall hold what they were sent after the clients have left. Admission bounds that.
@@ -157,7 +157,7 @@ func TestReadsOfAnUnavailableRangeLeaveRoomForSmallWrites(t *testing.T) {
 	fill := func(id serviceID) (waiting int) {
 		state := &serviceState{id: id, out: true, probing: true}
 		for full := false; !full; waiting++ {
-			w.router.outages.wait(&outage{state: state, bytes: 1000}, fairshare.Client{Principal: "host"}, func(error) { full = true })
+			w.router.outages.wait(&outage{state: state, bytes: 1000}, admission.Holder{Principal: "host"}, func(error) { full = true })
 		}
 		return waiting - 1
 	}

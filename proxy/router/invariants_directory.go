@@ -1,7 +1,7 @@
 package router
 
 import (
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 

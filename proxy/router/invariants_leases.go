@@ -6,7 +6,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // These checks do not repeat a lookup, because that could send a message or fill the cache of leases.

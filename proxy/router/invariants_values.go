@@ -11,7 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // verifiedOperations is how many compares, and how many operations of each branch, are tried.

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // serializableWait is how long a serializable read waits for S when the
@@ -52,7 +52,7 @@ func (r *Router) readSerializable(t *task, plan *readPlan) error {
 		if !lacksRoom(err) {
 			return err
 		}
-		plan.timing.Enter(stages.Queue)
+		plan.timing.Enter(background.StageQueue)
 		if err := r.waitForRoom(t, plan.share, err); err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func (r *Router) readBriefly(t *task, plan readPlan) error {
 // readHere serves the read; errAskAgain when this node cannot. With confirm it reads an older state if
 // remote replicas are behind the frontier. Without it, a newer one if they are ahead.
 func (r *Router) readHere(plan *readPlan, confirm bool) error {
-	plan.timing.Enter(stages.Read)
+	plan.timing.Enter(background.StageRead)
 	p, ok := r.localPoint(plan.spans)
 	dir := r.dir.Load()
 	if !ok || dir == nil {

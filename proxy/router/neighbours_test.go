@@ -6,13 +6,10 @@ import (
 	"math"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // newRouter completes a configuration with neighbours that do nothing. Its clock stands still, and it makes no deposits.
@@ -27,7 +24,7 @@ func newRouter(cfg Config) *Router {
 	cfg.Go = func(f func()) { go f() }
 	cfg.Fenced = func() bool { return false }
 	cfg.NewHashSorter = func() mvcc.Sorter { return nil }
-	cfg.Floors = func() gc.Thresholds { return gc.Thresholds{} }
+	cfg.Floors = func() mvcc.Thresholds { return mvcc.Thresholds{} }
 	cfg.QueryWindow = func() time.Duration { return 0 }
 	cfg.Slack = func() time.Duration { return 0 }
 	cfg.DepositBytes = math.MaxInt
@@ -40,7 +37,7 @@ type alone struct{ Peers }
 func (alone) CommonLeader([]uint64) (node uint64, here bool) { return 1, true }
 func (alone) Reader(uint64) (node uint64)                    { return 0 }
 
-func (alone) DelegateRevoke(_ uint64, _ int64, _ *stages.Record, done func(rangepb.WriteAnswer)) func() {
+func (alone) DelegateRevoke(_ uint64, _ int64, _ *background.Stopwatch, done func(rangepb.WriteAnswer)) func() {
 	done(rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped}})
 	return func() {}
 }
@@ -48,10 +45,10 @@ func (alone) DelegateRevoke(_ uint64, _ int64, _ *stages.Record, done func(range
 // depositsTo is alone, and takes deposits.
 type depositsTo struct {
 	alone
-	deposit func(*depositpb.DepositRequest, func(error)) (cancel func())
+	deposit func(*rangepb.DepositRequest, func(error)) (cancel func())
 }
 
-func (p depositsTo) Deposit(m *depositpb.DepositRequest, done func(error)) func() {
+func (p depositsTo) Deposit(m *rangepb.DepositRequest, done func(error)) func() {
 	return p.deposit(m, done)
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // An election timeout has outageTicks ticks. Ticks are counted, not time, so that a pause of this
@@ -39,7 +39,7 @@ type outages struct {
 	ticking bool
 	// waitingBytes is the memory of the requests that wait for outages to end, and waitingOf the same by principal.
 	waitingBytes int64
-	waitingOf    fairshare.Ledger[string]
+	waitingOf    admission.Ledger[string]
 }
 
 // serviceID names the writes and latches of a range, or its reads. They fail separately: a range

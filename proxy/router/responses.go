@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // MinResponseBytes is the least limit of Responses: a few responses to requests of the usual size.
@@ -23,7 +23,7 @@ const MinResponseBytes = 16 << 20
 type Responses struct {
 	// Identify returns the client of a call. At first all responses are the server's own.
 	// Set it, like the next two, before the first call.
-	Identify func(context.Context) fairshare.Client
+	Identify func(context.Context) admission.Holder
 	// CreateFile returns a scratch file that counts for a principal. Without it, no response spills to disk.
 	CreateFile func(principal string) (ScratchFile, error)
 	// Sending is told of each large response that goes to the network, with its call's context.
@@ -45,8 +45,8 @@ type Responses struct {
 		held int64
 		// pooled is the part of held that comes from the limit, and reserved that from the reserve,
 		// by account. The rest is headroom. reservedBy is reserved by connection.
-		pooled, reserved fairshare.Ledger[account]
-		reservedBy       fairshare.Ledger[fairshare.Client]
+		pooled, reserved admission.Ledger[account]
+		reservedBy       admission.Ledger[admission.Holder]
 		// released counts the bytes that were ever given back.
 		released int64
 		queue    roomQueue
@@ -57,7 +57,7 @@ type Responses struct {
 func NewResponses(limit int64) *Responses {
 	return &Responses{
 		limit:    max(limit, MinResponseBytes),
-		Identify: func(context.Context) fairshare.Client { return fairshare.Client{} },
+		Identify: func(context.Context) admission.Holder { return admission.Holder{} },
 		Sending:  func(context.Context, *Share) {},
 	}
 }
@@ -89,7 +89,7 @@ type reservation struct {
 	of *Responses
 	// call tells who the client is. Only a large response asks, and then forgets the call.
 	call   context.Context
-	client fairshare.Client
+	client admission.Holder
 	// oversize: it is a tenant's, and can be served only with more than a tenant's part of the limit.
 	oversize bool
 	// room is what the response may use without asking.

@@ -5,7 +5,7 @@ import (
 	"container/list"
 	"slices"
 
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // roomQueue orders the responses that wait for memory or for the disk. Accounts share the memory by the bytes that they are
@@ -13,7 +13,7 @@ import (
 // they first waited, so that the oldest is finished before the next one grows.
 type roomQueue struct {
 	// root has a flow for each account that waits for memory, and for each principal that waits for the disk.
-	root     fairshare.Flow[account, roomFlow]
+	root     admission.Flow[account, roomFlow]
 	arrivals uint64
 }
 
@@ -29,7 +29,7 @@ type roomWait struct {
 	turn            func()
 	modest, forDisk bool
 	// flow is nil unless it is in the queue.
-	flow               *fairshare.Flow[account, roomFlow]
+	flow               *admission.Flow[account, roomFlow]
 	place, amongModest *list.Element
 }
 

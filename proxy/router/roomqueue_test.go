@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // listers builds responses as the router does, and keeps them until the test sends them.
@@ -22,7 +22,7 @@ func (l *listers) shareOf(name string) *Share {
 	principal, events := strings.CutSuffix(name, "'s events")
 	tenant := strings.HasPrefix(principal, "tenant")
 	l.hasTenants = l.hasTenants || tenant
-	s.client = fairshare.Client{Principal: principal, Tenant: tenant, AmongTenants: l.hasTenants, Events: events}
+	s.client = admission.Holder{Principal: principal, Tenant: tenant, AmongTenants: l.hasTenants, Events: events}
 	return s
 }
 

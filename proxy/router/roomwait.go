@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // A response that waits for scratch space gets its turn when a file is released. Nothing announces free disk

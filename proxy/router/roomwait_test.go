@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // onlyFile is a pool of one file.

@@ -3,7 +3,7 @@ package router
 import (
 	"sync"
 
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // spanOwners knows whose the latest deletions of spans through this router were. They are written out
@@ -11,7 +11,7 @@ import (
 type spanOwners struct {
 	mu     sync.Mutex
 	latest []string
-	count  fairshare.Ledger[string]
+	count  admission.Ledger[string]
 }
 
 // add records n deletions of a principal, and remembers the last keep.

@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 func TestPendingSpansOfOneClientLeaveRoomForAnother(t *testing.T) {
@@ -20,7 +20,7 @@ func TestPendingSpansOfOneClientLeaveRoomForAnother(t *testing.T) {
 			w.must(put(k, "1"))
 		}
 		o, share := &op{}, cfg.Responses.newShare()
-		share.client = fairshare.Client{Principal: principal}
+		share.client = admission.Holder{Principal: principal}
 		req := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}}
 		request := func(t *task) (*mvcc.Result, error) { return w.router.do(t, req, share, false) }
 		start(w.router, func(f func()) { f() }, request, func(_ *mvcc.Result, err error) { o.done, o.err = true, err })

@@ -5,10 +5,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // A split voids the latches of its range, so it waits for those that are held:
@@ -29,8 +29,8 @@ func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, ri
 	if ctx.Err() == nil {
 		r.cfg.Ranges.PrepareSplit(key)
 	}
-	timing := stages.From(ctx)
-	timing.Enter(stages.Replication)
+	timing := background.StopwatchFrom(ctx)
+	timing.Enter(background.StageReplication)
 	defer timing.Leave()
 	res, err := block(ctx, r, true, func(t *task) (*placementpb.SplitResult, error) {
 		return r.split(t, key, func(key []byte, done func(*placementpb.SplitResult, error)) func() {

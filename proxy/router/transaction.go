@@ -6,11 +6,10 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/txn"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // transaction is one attempt of a write that this node coordinates (R7). It keeps these rules:
@@ -29,7 +28,7 @@ type transaction struct {
 	revoke *revoke
 
 	// parts are the ranges in key order. pieces and latches have an element for each.
-	parts   []txn.Participant
+	parts   []Participant
 	pieces  []rangepb.Piece
 	latches []latchState
 	answers inbox[latchAnswer]
@@ -55,7 +54,7 @@ func (o *write) newTransaction(owner *placementpb.TxnID) *transaction {
 
 // run latches, evaluates and commits. It returns the revision of the commit.
 func (x *transaction) run(evaluate evaluation) (revision int64, err error) {
-	x.req.Stages.Enter(stages.Queue)
+	x.req.Stages.Enter(background.StageQueue)
 	if err := x.calledOff(); err != nil {
 		return 0, err
 	}
@@ -96,7 +95,7 @@ func (x *transaction) prepare(evaluate evaluation) (_ *placementpb.TxnCommit, sp
 	if err != nil {
 		return nil, 0, err
 	}
-	x.req.Stages.Enter(stages.Read)
+	x.req.Stages.Enter(background.StageRead)
 	steps, err := x.effects(evaluate)
 	if err == nil {
 		spans, err = x.takeSpans(steps)
@@ -109,7 +108,7 @@ func (x *transaction) prepare(evaluate evaluation) (_ *placementpb.TxnCommit, sp
 		// is no answer, and the read that follows finds the right one.
 		return nil, 0, errNoEffect
 	}
-	commit := txn.Commit(x.owner, x.parts, steps)
+	commit := CommitOf(x.owner, x.parts, steps)
 	commit.Permit = x.req.Permit
 	if x.revoke != nil {
 		commit.Revokes, commit.Frees = x.revoke.leases, true
@@ -150,7 +149,7 @@ func (x *transaction) effects(evaluate evaluation) (steps [][]mvcc.Effect, err e
 // deletions of spans under way, until that has answered, even if the caller leaves.
 func (x *transaction) commit(c *placementpb.TxnCommit, spans int64) (revision int64, err error) {
 	x.hold()
-	x.req.Stages.Enter(stages.Replication)
+	x.req.Stages.Enter(background.StageReplication)
 	settle := func(refused bool) {
 		x.letGo()
 		x.r.giveSpans(spans)

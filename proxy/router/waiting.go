@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
-	"github.com/hawser-kv/hawser/stages"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 const (
@@ -60,7 +60,7 @@ type waitingRequest struct {
 // wait calls done with nil when an outage is over, or at once with ErrTooManyRequests if too many
 // requests wait for it. A principal's own requests count again, so it leaves room for others of the range.
 // Small writes have a reserve beside reads and large writes. Requests of an embedded server's host always wait.
-func (t *outages) wait(e *outage, client fairshare.Client, done func(error)) (cancel func()) {
+func (t *outages) wait(e *outage, client admission.Holder, done func(error)) (cancel func()) {
 	s := e.state
 	principal := client.Principal
 	w := &waitingRequest{state: s, principal: principal, bytes: waitingOverhead + e.bytes, done: done}
@@ -120,7 +120,7 @@ func resume(all []*waitingRequest) {
 // suspend waits for the end of an outage, without the memory of the request's response.
 func (r *Router) suspend(t *task, e *outage, share *Share) error {
 	share.empty()
-	return awaitErr(t, func(done func(error)) func() { return r.outages.wait(e, fairshare.Client{}, done) })
+	return awaitErr(t, func(done func(error)) func() { return r.outages.wait(e, admission.Holder{}, done) })
 }
 
 type gatedKey struct{}
@@ -166,8 +166,8 @@ func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, beg
 	if left <= 0 {
 		return ErrTimeout
 	}
-	timing := stages.From(ctx)
-	timing.Enter(stages.Queue)
+	timing := background.StopwatchFrom(ctx)
+	timing.Enter(background.StageQueue)
 	defer timing.Leave()
 	bounded, cancel := context.WithTimeout(ctx, left)
 	defer cancel()

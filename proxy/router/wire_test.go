@@ -8,13 +8,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy/remote"
-	rangeremote "github.com/hawser-kv/hawser/range/remote"
+	"github.com/hawser-kv/hawser/range/host"
 )
 
 // elsewhere are the ranges of a world that are all on another node: what is asked and
@@ -31,7 +31,7 @@ func (nothingTaken) Taken(rangepb.Span) int64 { return 0 }
 
 // putElsewhere makes the ranges of a world those of another node.
 func (w *world) putElsewhere() {
-	server := rangeremote.NewServer(rangeremote.Config{ClusterID: 7, Ranges: served{fakeRanges{w}}})
+	server := host.NewServer(host.ServerConfig{ClusterID: 7, Ranges: served{fakeRanges{w}}})
 	r := remote.New(remote.Config{
 		ClusterID: 7, NodeID: 1,
 		Descriptor: func(id uint64) *rangepb.RangeDescriptor {
@@ -131,7 +131,7 @@ func (s served) FeedChunk(uint64, int64, mvcc.EventsLimit) (c rangepb.FeedChunk,
 func (s served) PendingOf(uint64) ([]mvcc.PendingSpan, error) { return nil, errors.New("not here") }
 
 // loopback is a connection to a server in the same process, on the caller's goroutine.
-type loopback struct{ server *rangeremote.Server }
+type loopback struct{ server *host.Server }
 
 func (l loopback) Invoke(ctx context.Context, method string, args, reply any, _ ...grpc.CallOption) error {
 	for _, m := range rangepb.Ranges_ServiceDesc.Methods {

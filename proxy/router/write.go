@@ -9,9 +9,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // write is one request that may change something. It makes attempts until one has a result:
@@ -88,7 +88,7 @@ func (o *write) run() (*mvcc.Result, error) {
 func (o *write) repeat(attempt func() (*mvcc.Result, error)) (res *mvcc.Result, err error) {
 	defer o.end()
 	for n := 1; ; n++ {
-		o.req.Stages.Enter(stages.Queue)
+		o.req.Stages.Enter(background.StageQueue)
 		if err = o.route(); err == nil {
 			res, err = attempt()
 		}
@@ -130,7 +130,7 @@ func (o *write) pause(cause error, attempt int) error {
 		}
 		return o.r.suspend(o.t, e, o.share)
 	}
-	o.req.Stages.Enter(stages.Queue)
+	o.req.Stages.Enter(background.StageQueue)
 	o.r.learnFrom(cause)
 	if o.origin.delegated {
 		// The sender retries. A request that lingered here would share this node's fate.

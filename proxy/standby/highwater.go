@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // lossPause is how long nothing is forwarded after an answer has shown a loss. The follower halts meanwhile.
@@ -33,14 +33,14 @@ type highWater struct {
 
 // check makes a call, which returns its response.
 func (h *highWater) check(ctx context.Context, call func() (any, error)) error {
-	if at := h.lostAt.Load(); at != nil && waits.Of(ctx).Now().Sub(*at) < lossPause {
+	if at := h.lostAt.Load(); at != nil && background.RuntimeOf(ctx).Now().Sub(*at) < lossPause {
 		return errSourceLost
 	}
 	known := max(h.seen.Load(), h.copied())
 	resp, err := call()
 	var revision int64
 	if err == nil {
-		revision = kvcodec.HeaderOf(resp).GetRevision()
+		revision = wire.HeaderOf(resp).GetRevision()
 	}
 	var lost bool
 	switch _, put := resp.(*pb.PutResponse); {
@@ -52,7 +52,7 @@ func (h *highWater) check(ctx context.Context, call func() (any, error)) error {
 		lost = err == nil && current < known
 	}
 	if lost {
-		now := waits.Of(ctx).Now()
+		now := background.RuntimeOf(ctx).Now()
 		h.lostAt.Store(&now)
 		return errSourceLost
 	}

@@ -16,9 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -95,14 +93,14 @@ func fromServer(s *status.Status) bool {
 // call during an election. A client that requires a leader is told at once.
 func (p pool) untilServed(ctx context.Context, round func(members []int) error) error {
 	impatient := slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader)
-	for pause := firstMemberPause; ; pause = doubling.Next(pause, firstMemberPause, maxMemberPause) {
+	for pause := firstMemberPause; ; pause = background.NextPause(pause, firstMemberPause, maxMemberPause) {
 		err := errConnecting
 		if members := p.candidates(); len(members) > 0 {
 			if err = round(members); !leaderless(err) || impatient {
 				return err
 			}
 		}
-		if !waits.Sleep(ctx, pause) {
+		if !background.Sleep(ctx, pause) {
 			return err
 		}
 	}
@@ -115,7 +113,7 @@ var errConnecting = status.Error(codes.Unavailable, "no member has accepted a co
 func (p pool) once(ctx context.Context, call func(grpc.ClientConnInterface) error) error {
 	return p.untilServed(ctx, func(members []int) (err error) {
 		for _, m := range members {
-			stop := waits.Of(ctx).After(slowAfter, func() { p.ranking.demote(m) })
+			stop := background.RuntimeOf(ctx).After(slowAfter, func() { p.ranking.demote(m) })
 			err = call(p.conns[m])
 			stop()
 			if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded {
@@ -141,7 +139,7 @@ func hedged[T any](ctx context.Context, p pool, call func(context.Context, grpc.
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		answers := make(chan answer, len(members))
-		runtime, arrived := waits.Of(ctx), make(chan struct{}, len(members))
+		runtime, arrived := background.RuntimeOf(ctx), make(chan struct{}, len(members))
 		for asked, answered := 0, 0; answered < len(members); {
 			patience := background.Forever
 			if asked < len(members) {

@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -134,7 +134,7 @@ func (g *Gate) confirmWrite(ctx context.Context, p *period) error {
 
 // since returns the time since its first call with this variable.
 func since(ctx context.Context, first *time.Time) time.Duration {
-	now := waits.Of(ctx).Now()
+	now := background.RuntimeOf(ctx).Now()
 	if first.IsZero() {
 		*first = now
 	}
@@ -142,7 +142,7 @@ func since(ctx context.Context, first *time.Time) time.Duration {
 }
 
 func (g *Gate) confirm(ctx context.Context) {
-	ctx, cancel := waits.WithTimeout(ctx, confirmLimit)
+	ctx, cancel := background.WithTimeout(ctx, confirmLimit)
 	defer cancel()
 	_ = g.cfg.Cluster.Confirm(ctx) // without a quorum, the known state decides
 }
@@ -169,14 +169,14 @@ func (p *period) forward(ctx context.Context, k kind, attempt Attempt) error {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()
-		defer waits.Of(ctx).AfterEnd(p.lasts.Context, cancel)()
+		defer background.RuntimeOf(ctx).AfterEnd(p.lasts.Context, cancel)()
 	}
 	return attempt(ctx, p.Source)
 }
 
 // wait waits for the end of the period, or for limit.
 func (p *period) wait(ctx context.Context, limit time.Duration) error {
-	if waits.Of(ctx).Receive(ctx, p.lasts.Done(), limit) {
+	if background.RuntimeOf(ctx).Receive(ctx, p.lasts.Done(), limit) {
 		return nil
 	}
 	return ctx.Err()

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // futureWait is how long a serializable read waits for the revision that it names.
@@ -43,7 +43,7 @@ func (g *Gate) Expect(ctx context.Context, revision int64) {
 func (g *Gate) Written(ctx context.Context, revision int64) {
 	limit := g.cfg.Timeout
 	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, deadline.Sub(waits.Of(ctx).Now())/2)
+		limit = min(limit, deadline.Sub(background.RuntimeOf(ctx).Now())/2)
 	}
 	if g.await(ctx, revision, limit) == nil {
 		g.cfg.Cluster.Saw(revision)
@@ -72,7 +72,7 @@ func (g *Gate) await(ctx context.Context, revision int64, limit time.Duration) e
 		if g.cfg.Cluster.LocalRevision() >= revision {
 			break
 		}
-		if left := limit - since(ctx, &began); left <= 0 || !waits.Of(ctx).Receive(ctx, *advanced, left) {
+		if left := limit - since(ctx, &began); left <= 0 || !background.RuntimeOf(ctx).Receive(ctx, *advanced, left) {
 			return cmp.Or(ctx.Err(), ErrBehind)
 		}
 	}

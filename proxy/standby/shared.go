@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // shared lets concurrent callers share a query. Each gets the result of one that began after its
@@ -25,14 +25,14 @@ type result[T any] struct {
 }
 
 func (s *shared[T]) get(ctx context.Context) (value T, err error) {
-	r := s.join(waits.Of(ctx))
-	if !waits.For(ctx, r.done) {
+	r := s.join(background.RuntimeOf(ctx))
+	if !background.WaitFor(ctx, r.done) {
 		return value, ctx.Err()
 	}
 	return r.value, r.err
 }
 
-func (s *shared[T]) join(runtime waits.Runtime) *result[T] {
+func (s *shared[T]) join(runtime background.RequestRuntime) *result[T] {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // GatewayHeader makes etcd and Hawser ignore the name in the connection's certificate.
@@ -205,12 +205,12 @@ func rejectsLogin(err error) bool {
 }
 
 func (s Session) within(ctx context.Context, call func(context.Context) error) error {
-	limited, cancel := waits.WithTimeout(metadata.NewOutgoingContext(ctx, s.metadata), s.timeout)
+	limited, cancel := background.WithTimeout(metadata.NewOutgoingContext(ctx, s.metadata), s.timeout)
 	defer cancel()
 	err := call(limited)
 	// The call has had no effect, and the member may not have applied the login yet.
 	for pause := firstTokenPause; errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) && pause <= lastTokenPause; pause *= 4 {
-		if !waits.Sleep(limited, pause) {
+		if !background.Sleep(limited, pause) {
 			return err
 		}
 		err = call(limited)
@@ -236,7 +236,7 @@ func (s *Source) Login(ctx context.Context, local, user, password string) (strin
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		ctx, cancel = waits.WithTimeout(ctx, deadline.Sub(waits.Of(ctx).Now())/2)
+		ctx, cancel = background.WithTimeout(ctx, deadline.Sub(background.RuntimeOf(ctx).Now())/2)
 		defer cancel()
 	}
 	var resp pb.AuthenticateResponse

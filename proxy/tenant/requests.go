@@ -4,11 +4,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Requests are copied, because the audit log and a standby use the originals. Values are shared. Each
@@ -34,15 +33,15 @@ func (s Space) Request(r *mvcc.Request) *mvcc.Request {
 	return &stored
 }
 
-func (s Space) revisions() importmark.Revisions {
-	return importmark.Revisions{Shown: s.t.SourceRevisions, Ceiling: s.t.ImportCeiling, Ended: s.t.Created}
+func (s Space) revisions() wire.Revisions {
+	return wire.Revisions{Shown: s.t.SourceRevisions, Ceiling: s.t.ImportCeiling, Ended: s.t.Created}
 }
 
 // rangeRequest also translates the revisions of an import's source (R18).
 func (s Space) rangeRequest(r *pb.RangeRequest) *pb.RangeRequest {
 	key, end := s.storedInterval(r.GetKey(), r.GetRangeEnd())
 	stored := &pb.RangeRequest{
-		Key: key, RangeEnd: end, Limit: r.GetLimit(), Revision: cutover.Read(s.t, r.GetRevision()), SortOrder: r.GetSortOrder(), SortTarget: r.GetSortTarget(),
+		Key: key, RangeEnd: end, Limit: r.GetLimit(), Revision: tenancy.CutoverRead(s.t, r.GetRevision()), SortOrder: r.GetSortOrder(), SortTarget: r.GetSortTarget(),
 		Serializable: r.GetSerializable(), KeysOnly: r.GetKeysOnly(), CountOnly: r.GetCountOnly(),
 		MinModRevision: r.GetMinModRevision(), MaxModRevision: r.GetMaxModRevision(),
 		MinCreateRevision: r.GetMinCreateRevision(), MaxCreateRevision: r.GetMaxCreateRevision(),
@@ -76,7 +75,7 @@ func (s Space) txn(r *pb.TxnRequest) *pb.TxnRequest {
 func (s Space) compare(c *pb.Compare) *pb.Compare {
 	key, end := s.storedInterval(c.GetKey(), c.GetRangeEnd())
 	stored := &pb.Compare{Key: key, RangeEnd: end, Result: c.GetResult(), Target: c.GetTarget(), TargetUnion: c.GetTargetUnion()}
-	ids, ordered := leaseowner.Mapping(s.t), c.GetResult() == pb.Compare_GREATER || c.GetResult() == pb.Compare_LESS
+	ids, ordered := tenancy.LeaseMappingOf(s.t), c.GetResult() == pb.Compare_GREATER || c.GetResult() == pb.Compare_LESS
 	switch id := c.GetLease(); {
 	case id == 0: // the mapping keeps the sign
 	case ordered && len(ids.Secret) > 0:
@@ -122,7 +121,7 @@ func (s Space) WatchInterval(key, rangeEnd []byte) (_, _ []byte) {
 // current. The tenant can read the state at its creation, but the events that led to it are not its own.
 // A watcher that continues from the source of an import starts after those too.
 func (s Space) WatchStart(asked, current int64) int64 {
-	if _, continues := cutover.Watch(s.t, asked); continues {
+	if _, continues := tenancy.CutoverWatch(s.t, asked); continues {
 		return s.t.Created + 1
 	}
 	if created := s.t.GetCreated(); created > 1 && (asked == created || asked == 0 && current < created) {

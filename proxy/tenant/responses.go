@@ -5,9 +5,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // Responses are translated in place, because the memory budget knows them by address. Their key-values
@@ -103,8 +103,8 @@ func (s Space) Version(v *mvcc.Version) (visible bool) {
 	v.Key, v.Lease = append(v.Key[:0], key...), s.Lease(v.Lease)
 	if v.SourceRevision != 0 && s.t.GetSourceRevisions() {
 		v.Revision = v.SourceRevision
-		if importmark.Ordinary.Allows(v.CreateRevision, v.Number, v.Revision) {
-			v.Origin = importmark.Ordinary
+		if wire.Ordinary.Allows(v.CreateRevision, v.Number, v.Revision) {
+			v.Origin = wire.Ordinary
 		}
 	}
 	v.SourceRevision = 0
@@ -159,7 +159,7 @@ func (s Space) fill(kv, stored *mvccpb.KeyValue) error {
 // revisions sees them: in any other, they are left from a predecessor's import (R18).
 func (s Space) modRevision(stored *mvccpb.KeyValue) int64 {
 	if s.t.GetSourceRevisions() {
-		return importmark.Shown(stored)
+		return wire.Shown(stored)
 	}
 	return stored.ModRevision
 }

@@ -8,9 +8,9 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 var (
@@ -79,10 +79,10 @@ func (s Space) StoredLease(id int64) int64 {
 	switch {
 	case s.t == nil:
 		return id
-	case leaseid.Wide(id) && len(s.t.LeaseSecret) == 0:
+	case wire.WideLeases(id) && len(s.t.LeaseSecret) == 0:
 		return s.t.LeaseBase()
 	}
-	return leaseowner.Mapping(s.t).Stored(id)
+	return tenancy.LeaseMappingOf(s.t).Stored(id)
 }
 
 // Lease returns a stored lease id as the tenant sees it. A key can have a foreign lease, from root or from before
@@ -91,5 +91,5 @@ func (s Space) Lease(stored int64) int64 {
 	if s.t == nil {
 		return stored
 	}
-	return leaseowner.Mapping(s.t).Seen(stored)
+	return tenancy.LeaseMappingOf(s.t).Seen(stored)
 }

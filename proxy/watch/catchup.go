@@ -6,7 +6,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -33,7 +32,7 @@ type Task struct {
 	After, UpTo int64
 	riders      []*watcher
 	limits      Limits
-	floors      gc.Thresholds
+	floors      mvcc.Thresholds
 	// retry: the history of its riders has failed more than once.
 	retry bool
 }

@@ -4,8 +4,7 @@ import (
 	"math"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -76,7 +75,7 @@ type Hub struct {
 	// eventsComplete is Config.EventsComplete.
 	eventsComplete func(start, end []byte, after int64) int64
 	// floors is Config.Floors.
-	floors func() gc.Thresholds
+	floors func() mvcc.Thresholds
 	// demandChanged is Config.DemandChanged.
 	demandChanged func(rangeIDs []uint64)
 	previous      PreviousDemand
@@ -144,7 +143,7 @@ func NewHub(f *Frontier, limits Limits) *Hub {
 		frontier: f, limits: limits, view: newView(), match: newMatcher[*group](), streams: make(map[int64]*Stream),
 		principals:     make(map[string]*principal),
 		eventsComplete: func(_, _ []byte, _ int64) int64 { return math.MaxInt64 },
-		floors:         func() gc.Thresholds { return gc.Thresholds{} },
+		floors:         func() mvcc.Thresholds { return mvcc.Thresholds{} },
 	}
 }
 

@@ -1,7 +1,7 @@
 package watch
 
 import (
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 

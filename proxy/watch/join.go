@@ -2,8 +2,6 @@ package watch
 
 import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
-
-	"github.com/hawser-kv/hawser/proxy/internal/joining"
 )
 
 // Cut returns the first response to send for r, and the rest, which is nil if r is sent as it is. Several revisions
@@ -22,7 +20,7 @@ func (r *Response) Cut(liveBytes, historyBytes int, previous PreviousReader) (fi
 		}
 		return r.events[i].revision
 	}
-	n := joining.First(items, limit, revision, func(i int) int {
+	n := FirstJoined(items, limit, revision, func(i int) int {
 		if i == len(r.events) {
 			return r.packed.wireBytes()
 		}
@@ -30,7 +28,7 @@ func (r *Response) Cut(liveBytes, historyBytes int, previous PreviousReader) (fi
 		if err == nil && r.wantsPrevious(r.events[i]) {
 			before, err = r.events[i].previousKV(previous)
 		}
-		return joining.Bytes(r.events[i].kv) + joining.Bytes(before)
+		return JoinBytes(r.events[i].kv) + JoinBytes(before)
 	})
 	if err != nil || n == items {
 		return r, nil, err
@@ -44,7 +42,7 @@ func (r *Response) Cut(liveBytes, historyBytes int, previous PreviousReader) (fi
 }
 
 func (p *packed) wireBytes() int {
-	bytes := p.n * joining.Overhead
+	bytes := p.n * JoinOverhead
 	for _, r := range p.runs {
 		bytes += len(r.bytes())
 	}

@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -18,7 +17,7 @@ type Scan struct {
 	Needs func(mvcc.PendingSpan) bool
 
 	// Floors has the keys that may lack events above After. The read must not include more of them than Spans do.
-	Floors gc.Thresholds
+	Floors mvcc.Thresholds
 	// Revisions is how many revisions with events the read usually takes, or 0.
 	Revisions int
 	// Previous reports whether the next page should carry previous versions.

@@ -8,8 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -44,7 +43,7 @@ type Config struct {
 	// were applied; see HistoryGrew.
 	EventsComplete func(start, end []byte, after int64) int64
 	// Floors returns revisions that no GC threshold is above, apart from the compacted revision.
-	Floors func() gc.Thresholds
+	Floors func() mvcc.Thresholds
 	// DemandChanged is told for which ranges Frontier.Follows has changed, other than by a cut. It
 	// must not block or call the service. Required with Frontier.OnDemand.
 	DemandChanged func(rangeIDs []uint64)

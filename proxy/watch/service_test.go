@@ -8,7 +8,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -111,6 +110,6 @@ func newService(f *Frontier, cfg Config) *Service {
 	if cfg.EventsComplete == nil {
 		cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
 	}
-	cfg.Floors, cfg.Opened, cfg.Logger = func() gc.Thresholds { return gc.Thresholds{} }, func() {}, zap.NewNop()
+	cfg.Floors, cfg.Opened, cfg.Logger = func() mvcc.Thresholds { return mvcc.Thresholds{} }, func() {}, zap.NewNop()
 	return NewService(f, cfg)
 }

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // Texts of the reasons with which a watcher is refused, as clients match them.

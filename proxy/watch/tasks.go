@@ -3,7 +3,7 @@ package watch
 import (
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // maxRest bounds the pause between two reads of history.

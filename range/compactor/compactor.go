@@ -12,9 +12,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // ErrStopped ends the waiting for a compaction when the node stops.
@@ -22,7 +22,7 @@ var ErrStopped = errors.New("compactor: stopped")
 
 // Store is the engine's data, as the compactor needs it.
 type Store interface {
-	gc.Store
+	mvcc.GCStore
 	// Forgotten is the revision below which no key can be read.
 	Forgotten() int64
 	// Backlog estimates what is left for further steps, in events.
@@ -40,9 +40,9 @@ type Config struct {
 	// CompleteByKey returns for each key the revision up to which its range is complete here: nothing
 	// at or below it is still to be applied. Only what lies below it may be removed, for the revision
 	// index would not name what comes later.
-	CompleteByKey func() gc.Thresholds
+	CompleteByKey func() mvcc.Thresholds
 	// Floors returns how far keys may be removed beyond the revision of Request. It may fall again.
-	Floors func() gc.Thresholds
+	Floors func() mvcc.Thresholds
 	// Hold reports that CompleteByKey cannot be relied on. Nothing is forgotten or removed meanwhile.
 	Hold func() bool
 	// BatchLimit is the number of revisions one step removes. Default 1000.
@@ -94,7 +94,7 @@ type Compactor struct {
 	// stepping is held during a step.
 	stepping sync.Mutex
 	// target is that of the last pass. stepping guards it.
-	target gc.Thresholds
+	target mvcc.Thresholds
 	mu     struct {
 		sync.Mutex
 		// requested is the compacted revision, and finished the highest up to which the garbage of
@@ -160,7 +160,7 @@ func (c *Compactor) Removed() int64 {
 }
 
 // Step does a bounded amount of work. It reports whether there is more to do
-// right away. After a shortage (shortage.Is) the same is to be done again; after any
+// right away. After a shortage (capacity.IsShortage) the same is to be done again; after any
 // other error there is nothing more: the engine failed.
 func (c *Compactor) Step() (more bool, err error) {
 	c.mu.Lock()
@@ -216,7 +216,7 @@ func (c *Compactor) prepare(revision int64) (more bool) {
 }
 
 // ended records a pass, and tells those who waited for it.
-func (c *Compactor) ended(pass gc.Pass) {
+func (c *Compactor) ended(pass mvcc.GCPass) {
 	revision := c.cfg.Store.Removed().Lowest(nil, nil)
 	c.mu.Lock()
 	rose := revision > c.mu.finished
@@ -242,12 +242,12 @@ func (c *Compactor) AwaitStep() {
 func (c *Compactor) IsRemoving(start, end []byte) bool {
 	c.stepping.Lock()
 	defer c.stepping.Unlock()
-	return c.passing.Load() && gc.Min(c.target, gc.Within(start, end, gc.Unbounded, 0)).Exceeds(c.cfg.Store.Removed())
+	return c.passing.Load() && mvcc.MinThresholds(c.target, mvcc.ThresholdsWithin(start, end, mvcc.UnboundedThreshold, 0)).Exceeds(c.cfg.Store.Removed())
 }
 
 // fail ends all waits, unless the error is a shortage.
 func (c *Compactor) fail(err error) error {
-	if !shortage.Is(err) {
+	if !capacity.IsShortage(err) {
 		c.tell(nil, err)
 	}
 	return err

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -69,9 +69,9 @@ func TestWhoWaitsForRemovalIsToldWhenItIsDone(t *testing.T) {
 	c := newUniform(s, func() int64 { return 100 }, Config{})
 	c.Request(10)
 	var told []string
-	c.Await(gc.Uniform(5), func(err error) { told = append(told, "5") })
-	c.Await(gc.Uniform(10), func(err error) { told = append(told, "10") })
-	c.Await(gc.Uniform(20), func(err error) { told = append(told, "20") })
+	c.Await(mvcc.UniformThresholds(5), func(err error) { told = append(told, "5") })
+	c.Await(mvcc.UniformThresholds(10), func(err error) { told = append(told, "10") })
+	c.Await(mvcc.UniformThresholds(20), func(err error) { told = append(told, "20") })
 	if len(told) != 0 {
 		t.Fatalf("told %v before anything was removed", told)
 	}
@@ -88,7 +88,7 @@ func TestWhoWaitsForRemovalIsToldWhenItIsDone(t *testing.T) {
 	if len(told) != 3 {
 		t.Fatalf("told %v", told)
 	}
-	c.Await(gc.Uniform(30), func(err error) { told = append(told, "30") })
+	c.Await(mvcc.UniformThresholds(30), func(err error) { told = append(told, "30") })
 	if len(told) != 4 {
 		t.Fatal("not told at once of what is done")
 	}
@@ -100,7 +100,7 @@ func TestFaultEndsTheWaiting(t *testing.T) {
 	c := newUniform(s, func() int64 { return 100 }, Config{Pause: -1})
 	got := make(chan error, 2)
 	c.Request(10)
-	c.Await(gc.Uniform(10), func(err error) { got <- err })
+	c.Await(mvcc.UniformThresholds(10), func(err error) { got <- err })
 	c.Start(func(err error) { got <- err })
 	defer c.Stop()
 	for range 2 {
@@ -119,7 +119,7 @@ func TestStopEndsTheWaiting(t *testing.T) {
 	c := newUniform(&fakeStore{}, func() int64 { return 0 }, Config{})
 	var got error
 	c.Request(10)
-	c.Await(gc.Uniform(10), func(err error) { got = err })
+	c.Await(mvcc.UniformThresholds(10), func(err error) { got = err })
 	c.Start(func(error) {})
 	c.Stop()
 	if !errors.Is(got, ErrStopped) {
@@ -152,7 +152,7 @@ func TestWritersHaveTwoThirdsOfTheTime(t *testing.T) {
 			comp := newUniform(s, func() int64 { return 100 }, Config{Pause: 10 * time.Millisecond, Spread: -1})
 			ended := make(chan error, 1)
 			comp.Request(10)
-			comp.Await(gc.Uniform(10), func(err error) { ended <- err })
+			comp.Await(mvcc.UniformThresholds(10), func(err error) { ended <- err })
 			comp.Start(func(err error) { ended <- err })
 			if err := <-ended; err != nil {
 				t.Error(err)
@@ -179,7 +179,7 @@ func TestAWaiterGetsSpareCPUUnlessThePauseIsSet(t *testing.T) {
 		comp := newUniform(&slowStore{}, func() int64 { return 100 }, Config{Pause: c.pause, SpareCPU: func() bool { return c.spare }})
 		comp.Request(10)
 		if c.waiter {
-			comp.Await(gc.Uniform(10), func(error) {})
+			comp.Await(mvcc.UniformThresholds(10), func(error) {})
 		}
 		if got := comp.pause(time.Millisecond, time.Minute); (got > 0) != c.pauses {
 			t.Errorf("%+v: a pause of %v", c, got)
@@ -234,7 +234,7 @@ func TestMuchToDoIsSpread(t *testing.T) {
 				began := time.Now()
 				comp.Request(revision)
 				if c.awaited {
-					comp.Await(gc.Uniform(revision), func(err error) {
+					comp.Await(mvcc.UniformThresholds(revision), func(err error) {
 						if err != nil {
 							t.Error(err)
 						}

@@ -6,8 +6,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // tested is a compactor that runs on a goroutine of its own.
@@ -24,7 +24,7 @@ func newTested(cfg Config) *tested {
 		}
 	}
 	if cfg.Floors == nil {
-		cfg.Floors = func() gc.Thresholds { return gc.Thresholds{} }
+		cfg.Floors = func() mvcc.Thresholds { return mvcc.Thresholds{} }
 	}
 	if cfg.Yield == nil {
 		cfg.Yield = func(time.Duration) time.Duration { return 0 }
@@ -36,7 +36,7 @@ func newTested(cfg Config) *tested {
 // newUniform is newTested for a store that is complete up to one revision.
 func newUniform(s simpleStore, complete func() int64, cfg Config) *tested {
 	cfg.Store = &uniformStore{simpleStore: s}
-	cfg.CompleteByKey = func() gc.Thresholds { return gc.Uniform(max(complete(), s.Forgotten())) }
+	cfg.CompleteByKey = func() mvcc.Thresholds { return mvcc.UniformThresholds(max(complete(), s.Forgotten())) }
 	return newTested(cfg)
 }
 
@@ -71,12 +71,12 @@ type uniformStore struct {
 	target, removed int64
 }
 
-func (s *uniformStore) Thresholds() gc.Thresholds { return gc.Uniform(s.Forgotten()) }
+func (s *uniformStore) Thresholds() mvcc.Thresholds { return mvcc.UniformThresholds(s.Forgotten()) }
 
-func (s *uniformStore) Removed() gc.Thresholds {
+func (s *uniformStore) Removed() mvcc.Thresholds {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return gc.Uniform(s.removed)
+	return mvcc.UniformThresholds(s.removed)
 }
 
 func (s *uniformStore) again() {
@@ -85,7 +85,7 @@ func (s *uniformStore) again() {
 	s.target, s.removed = 0, 0
 }
 
-func (s *uniformStore) BeginPass(to gc.Thresholds) error {
+func (s *uniformStore) BeginPass(to mvcc.Thresholds) error {
 	revision := to.Lowest(nil, nil)
 	if revision > s.Forgotten() {
 		if err := s.SetForgotten(revision); err != nil {
@@ -98,12 +98,12 @@ func (s *uniformStore) BeginPass(to gc.Thresholds) error {
 	return nil
 }
 
-func (s *uniformStore) StepPass(maxEvents int) (gc.Pass, error) {
+func (s *uniformStore) StepPass(maxEvents int) (mvcc.GCPass, error) {
 	done, err := s.CompactStep(maxEvents)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if done && err == nil {
 		s.removed = s.target
 	}
-	return gc.Pass{Ended: done}, err
+	return mvcc.GCPass{Ended: done}, err
 }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 func stepToRest(t *testing.T, c *tested) {
@@ -34,7 +34,7 @@ func TestGracePeriodsDoNotStarveCompactions(t *testing.T) {
 func TestWhatEndsAGracePeriod(t *testing.T) {
 	for name, end := range map[string]func(*tested){
 		"time":                  (*tested).Tick,
-		"a physical compaction": func(c *tested) { c.Await(gc.Uniform(10), func(error) {}) },
+		"a physical compaction": func(c *tested) { c.Await(mvcc.UniformThresholds(10), func(error) {}) },
 		"lack of room":          func(c *tested) { c.cfg.Hurry = func() bool { return true } },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // TestScenarios drives a compactor step by step (testdata).
@@ -110,7 +110,7 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 		p.c.Kick()
 	case "wait":
 		name, revision := d.CmdArgs[0].Key, number(1)
-		p.c.Await(gc.Uniform(revision), func(err error) {
+		p.c.Await(mvcc.UniformThresholds(revision), func(err error) {
 			if err == nil {
 				p.note("%s is told: removed", name)
 			} else {

@@ -3,7 +3,7 @@ package compactor
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 const (
@@ -21,11 +21,11 @@ type schedule struct {
 	now int64
 	// wanted is what compactions allow to remove. aging is what it was at the time since, and aged what
 	// it was at least a delay ago.
-	wanted, aging, aged gc.Thresholds
+	wanted, aging, aged mvcc.Thresholds
 	since               int64
 	// ready may be removed from readyAt on. Later grace periods and requests change neither, so they
 	// cannot starve it. graceEnd is when the newest grace period ends.
-	ready             gc.Thresholds
+	ready             mvcc.Thresholds
 	readyAt, graceEnd int64
 	// stalled: all that is aged and not removed is in incomplete ranges.
 	stalled bool
@@ -46,18 +46,18 @@ func (s *schedule) age(delay int64) {
 		if s.now-s.since < delay || !s.aging.Exceeds(s.aged) {
 			return
 		}
-		s.aged, s.stalled = gc.Max(s.aged, s.aging), false
+		s.aged, s.stalled = mvcc.MaxThresholds(s.aged, s.aging), false
 	}
 }
 
 func (s *schedule) began() {
 	if s.taken {
-		s.ready, s.beganAt = gc.Thresholds{}, s.now
+		s.ready, s.beganAt = mvcc.Thresholds{}, s.now
 	}
 }
 
 // ended has the next passes gather more spans, if this one read mostly other spans' events.
-func (s *schedule) ended(pass gc.Pass, gatherTicks int) {
+func (s *schedule) ended(pass mvcc.GCPass, gatherTicks int) {
 	if pass.Skipped <= max(pass.Collected, minGatherSkipped) {
 		return
 	}
@@ -104,18 +104,18 @@ func (c *Compactor) delay() int64 {
 }
 
 // refresh reads and returns what compactions allow to remove now.
-func (c *Compactor) refresh() (wanted gc.Thresholds) {
+func (c *Compactor) refresh() (wanted mvcc.Thresholds) {
 	floors, delay := c.cfg.Floors(), c.delay()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wanted = gc.Max(floors, gc.Uniform(c.mu.requested))
+	wanted = mvcc.MaxThresholds(floors, mvcc.UniformThresholds(c.mu.requested))
 	c.mu.schedule.wanted = wanted
 	c.mu.schedule.age(delay)
 	return wanted
 }
 
 // due returns the targets of a pass that may begin now. A key gets the revision of a compaction or 0.
-func (c *Compactor) due() gc.Thresholds {
+func (c *Compactor) due() mvcc.Thresholds {
 	removed, hurried := c.cfg.Store.Removed(), c.cfg.Hurry()
 	c.mu.Lock()
 	s := &c.mu.schedule
@@ -124,20 +124,20 @@ func (c *Compactor) due() gc.Thresholds {
 	scheduled := (hurried || s.now >= s.gatherEnd) && s.aged.Exceeds(removed)
 	c.mu.Unlock()
 	if !scheduled && len(waiters) == 0 {
-		return gc.Thresholds{}
+		return mvcc.Thresholds{}
 	}
 	wanted, complete := c.refresh(), c.cfg.CompleteByKey()
 	// A key that its range has not reached stays where it is. A target in between would cost a
 	// second pass, and the compaction's hash.
-	reached := func(targets gc.Thresholds) gc.Thresholds {
-		return gc.Combine(gc.Min(targets, wanted), complete, func(target, complete int64) int64 {
+	reached := func(targets mvcc.Thresholds) mvcc.Thresholds {
+		return mvcc.CombineThresholds(mvcc.MinThresholds(targets, wanted), complete, func(target, complete int64) int64 {
 			if target > complete {
 				return 0
 			}
 			return target
 		})
 	}
-	var due []gc.Thresholds
+	var due []mvcc.Thresholds
 	for _, w := range waiters {
 		if w.flush {
 			due = append(due, reached(w.want))
@@ -158,5 +158,5 @@ func (c *Compactor) due() gc.Thresholds {
 		}
 		c.mu.Unlock()
 	}
-	return gc.Max(due...)
+	return mvcc.MaxThresholds(due...)
 }

@@ -3,53 +3,55 @@ package compactor
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // spanStore ends each pass in one step.
 type spanStore struct {
 	unprepared
-	thresholds, removed gc.Thresholds
+	thresholds, removed mvcc.Thresholds
 	skipped             int64
 	passes              int
 }
 
-func (s *spanStore) Thresholds() gc.Thresholds { return s.thresholds }
+func (s *spanStore) Thresholds() mvcc.Thresholds { return s.thresholds }
 
 func (s *spanStore) Forgotten() int64 { return s.thresholds.Lowest(nil, nil) }
 
 func (*spanStore) Backlog() int64 { return 0 }
 
-func (s *spanStore) Removed() gc.Thresholds { return s.removed }
+func (s *spanStore) Removed() mvcc.Thresholds { return s.removed }
 
-func (s *spanStore) BeginPass(to gc.Thresholds) error {
-	s.thresholds = gc.Max(s.thresholds, to)
+func (s *spanStore) BeginPass(to mvcc.Thresholds) error {
+	s.thresholds = mvcc.MaxThresholds(s.thresholds, to)
 	return nil
 }
 
-func (s *spanStore) StepPass(int) (gc.Pass, error) {
+func (s *spanStore) StepPass(int) (mvcc.GCPass, error) {
 	s.removed = s.thresholds
 	s.passes++
-	return gc.Pass{Ended: true, Collected: 1, Skipped: s.skipped}, nil
+	return mvcc.GCPass{Ended: true, Collected: 1, Skipped: s.skipped}, nil
 }
 
 // twoSpans gives one revision to the keys of tenant a, and one to all others.
-func twoSpans(a, others int64) gc.Thresholds { return gc.Within([]byte("a"), []byte("b"), a, others) }
+func twoSpans(a, others int64) mvcc.Thresholds {
+	return mvcc.ThresholdsWithin([]byte("a"), []byte("b"), a, others)
+}
 
 type spansTest struct {
 	*tested
 	t                *testing.T
 	store            *spanStore
-	floors, complete gc.Thresholds
+	floors, complete mvcc.Thresholds
 }
 
 const testDelay, testGather = 2 * slowTicks, 10 * slowTicks
 
 func newSpansTest(t *testing.T) *spansTest {
-	s := &spansTest{t: t, store: &spanStore{}, complete: gc.Uniform(1000)}
+	s := &spansTest{t: t, store: &spanStore{}, complete: mvcc.UniformThresholds(1000)}
 	s.tested = newTested(Config{
 		Store: s.store, DelayTicks: testDelay, GatherTicks: testGather,
-		Floors: func() gc.Thresholds { return s.floors }, CompleteByKey: func() gc.Thresholds { return s.complete },
+		Floors: func() mvcc.Thresholds { return s.floors }, CompleteByKey: func() mvcc.Thresholds { return s.complete },
 	})
 	return s
 }
@@ -88,11 +90,11 @@ func TestAnIncompleteRangeHoldsOnlyItsOwnGarbage(t *testing.T) {
 	}
 	flushed, all := false, false
 	s.Flush(func(error) { flushed = true })
-	s.Await(gc.Uniform(20), func(error) { all = true })
+	s.Await(mvcc.UniformThresholds(20), func(error) { all = true })
 	if s.expect(1, 0, 20); !flushed || all {
 		t.Fatalf("flushed %t, told of all keys %t", flushed, all)
 	}
-	s.complete = gc.Uniform(1000)
+	s.complete = mvcc.UniformThresholds(1000)
 	if s.expect(1, 20, 20); !all {
 		t.Error("the wait for all keys goes on")
 	}

@@ -6,8 +6,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 const (
@@ -91,7 +91,7 @@ func (c *Compactor) Run(t *background.Task) error {
 			}
 			return c.pause(took, since.Add(c.cfg.Spread).Sub(t.Now()))
 		},
-		Transient: shortage.Is,
+		Transient: capacity.IsShortage,
 		Retrying:  func(err error) { c.cfg.Logger.Warn("compaction paused by resource exhaustion", zap.Error(err)) },
 	}.Run(t)
 }

@@ -3,12 +3,12 @@ package compactor
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // waiter waits until the garbage of each key is removed up to a revision. Its keys skip all delays.
 type waiter struct {
-	want gc.Thresholds
+	want mvcc.Thresholds
 	// flush: it waits for no incomplete range, and ends when nothing more can be removed.
 	flush bool
 	done  func(error)
@@ -16,7 +16,7 @@ type waiter struct {
 
 // Await calls done once all garbage below the revision that want gives each key is removed: at once if it is.
 // An error is the fault that ended the compactor. done may still be called after cancel.
-func (c *Compactor) Await(want gc.Thresholds, done func(error)) (cancel func()) {
+func (c *Compactor) Await(want mvcc.Thresholds, done func(error)) (cancel func()) {
 	c.refresh()
 	return c.add(&waiter{want: want, done: done})
 }

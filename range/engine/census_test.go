@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/hawser-kv/hawser/internal/capacity/machine"
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -99,7 +99,7 @@ func TestSSTablesStayOpenWithinTheDescriptorLimit(t *testing.T) {
 			return nil
 		}))
 		s := &blobStore{t: t, Engine: openSmall(t, fs, func(o *pebble.Options) {
-			o.MaxOpenFiles = machine.Machine{Descriptors: descriptors}.OpenFiles()
+			o.MaxOpenFiles = capacity.Machine{Descriptors: descriptors}.OpenFiles()
 			o.DisableAutomaticCompactions = true
 		})}
 		t.Cleanup(s.close)

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 const (
@@ -111,7 +111,7 @@ func (s *spareFS) isPatient() bool {
 // left.
 func (s *spareFS) making(keep int, try func() error) error {
 	err := try()
-	for shortage.OfDescriptors(err) && s.useSpare(keep) {
+	for capacity.LacksDescriptors(err) && s.useSpare(keep) {
 		err = try()
 	}
 	return s.told(err)
@@ -133,7 +133,7 @@ func (s *spareFS) useSpare(keep int) bool {
 
 // told notes what became of an operation, and returns it.
 func (s *spareFS) told(err error) error {
-	short := shortage.Is(err)
+	short := capacity.IsShortage(err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -174,7 +174,7 @@ func (s *spareFS) isShort() bool {
 // failed slows the retries of a flush or LSM compaction that met resource exhaustion or a halted
 // engine. Pebble calls it with its locks held.
 func (s *spareFS) failed(err error) {
-	if shortage.Is(err) || errors.As(err, new(*FatalError)) {
+	if capacity.IsShortage(err) || errors.As(err, new(*FatalError)) {
 		s.interrupted.Store(true)
 	}
 }
@@ -182,7 +182,7 @@ func (s *spareFS) failed(err error) {
 func (s *spareFS) Create(name string, c vfs.DiskWriteCategory) (f vfs.File, err error) {
 	create := func() (err error) { f, err = s.FS.Create(name, c); return err }
 	if isLog(name) {
-		for err = s.making(spareForTables, create); shortage.OfDescriptors(err) && s.isPatient(); {
+		for err = s.making(spareForTables, create); capacity.LacksDescriptors(err) && s.isPatient(); {
 			s.sleep(logRetryPause)
 			err = s.making(spareForTables, create)
 		}
@@ -191,7 +191,7 @@ func (s *spareFS) Create(name string, c vfs.DiskWriteCategory) (f vfs.File, err 
 	if isTable(name) && s.interrupted.Swap(false) {
 		s.sleep(retryPause)
 	}
-	if err = s.making(0, create); shortage.Is(err) {
+	if err = s.making(0, create); capacity.IsShortage(err) {
 		s.sleep(makingRetryPause)
 	}
 	return f, err
@@ -215,7 +215,7 @@ func (s *spareFS) OpenDir(name string) (f vfs.File, err error) {
 
 func (s *spareFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := s.FS.Open(name, opts...)
-	if shortage.Is(err) && isTable(name) && s.interrupted.Swap(false) {
+	if capacity.IsShortage(err) && isTable(name) && s.interrupted.Swap(false) {
 		// It may be a table that is to be merged, and the engine tries that again at once.
 		// Readers may wait for it, too, and the shortage may have ended meanwhile.
 		s.sleep(makingRetryPause)

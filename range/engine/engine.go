@@ -16,9 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 const (
@@ -68,7 +67,7 @@ type Config struct {
 	// Cores is how many the process may use, which bounds the concurrent LSM compactions. 0 means two.
 	Cores int
 	// Background says how long flushes, LSM compactions and scans rest.
-	Background *workbudget.Budget
+	Background *capacity.WorkBudget
 	// NoSync never waits for the disk (--unsafe-no-fsync): a power failure loses
 	// what was acknowledged, and may damage the rest.
 	NoSync bool
@@ -94,7 +93,7 @@ func KeepData() bool { return false }
 func Standalone(c Config) Config {
 	c.Logger, c.Stalled, c.Discard = zap.NewNop(), func(bool) {}, KeepData
 	c.DiskReadBytes = func() (int64, bool) { return 0, false }
-	c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), float64(cmp.Or(c.Cores, 2)))
+	c.Background = capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), float64(cmp.Or(c.Cores, 2)))
 	return c
 }
 

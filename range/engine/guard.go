@@ -8,17 +8,17 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/loglimit"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // newLogger returns a logger for Pebble that logs a repeated error once a minute.
 func newLogger(l *zap.Logger) logger {
-	return logger{l.Named("engine").Sugar(), &loglimit.Limiter{Interval: time.Minute}, time.Now, new(halter)}
+	return logger{l.Named("engine").Sugar(), &logging.Limiter{Interval: time.Minute}, time.Now, new(halter)}
 }
 
 type logger struct {
 	zap    *zap.SugaredLogger
-	limit  *loglimit.Limiter
+	limit  *logging.Limiter
 	now    func() time.Time
 	halter *halter
 }

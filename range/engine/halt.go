@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/hawser-kv/hawser/internal/process/fatal"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // halter is the one path of an engine's fatal errors. Pebble's memory no longer matches its files
@@ -30,7 +30,7 @@ func (h *halter) halt(message string, cause error) *FatalError {
 		if h.abort != nil {
 			h.abort(first)
 		}
-		fatal.Exit(first)
+		logging.Fatal(first)
 		if h.survived != nil {
 			h.survived(first)
 		}

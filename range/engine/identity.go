@@ -12,8 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // dataFormat is the version of the layout of a data directory at cluster
@@ -172,7 +171,7 @@ func (d *dataDir) engineID() Identity {
 }
 
 func (d *dataDir) checkEngineRow(db *pebble.DB) error {
-	key := keys.Node("identity")
+	key := durable.NodeKey("identity")
 	v, closer, err := db.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		b, err := json.Marshal(d.engineID())

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // minIndexTableBytes is the size from which the end of the revision index gets an SSTable of its own.
@@ -40,7 +40,7 @@ func (c *indexCuts) configure(o *pebble.Options) {
 	o.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
 		policy, end, err := spans(start)
 		if c.cuts(start) {
-			end = []byte{keys.EventPrefix + 1}
+			end = []byte{durable.EventPrefix + 1}
 		}
 		return policy, end, err
 	}
@@ -52,7 +52,7 @@ func (c *indexCuts) begin(info pebble.CompactionInfo) {
 	for _, level := range info.Input {
 		for _, table := range level.Tables {
 			first := table.Smallest.UserKey
-			if !bytes.HasPrefix(first, []byte{keys.EventPrefix}) {
+			if !bytes.HasPrefix(first, []byte{durable.EventPrefix}) {
 				continue
 			}
 			size += table.Size

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 func TestLSMCompactionsLeaveTheOlderRevisionIndexAlone(t *testing.T) {
@@ -14,7 +14,7 @@ func TestLSMCompactionsLeaveTheOlderRevisionIndexAlone(t *testing.T) {
 	s.close()
 	s.manualCompactions = true
 	s.must(s.open(2))
-	count := []byte{keys.CountPrefix, 1}
+	count := []byte{durable.CountPrefix, 1}
 	var events uint64
 	// write appends to the index, changes a count, compacts the tables with counts, and returns the bytes rewritten.
 	write := func(size int) uint64 {
@@ -23,13 +23,13 @@ func TestLSMCompactionsLeaveTheOlderRevisionIndexAlone(t *testing.T) {
 			events++
 			_, _ = s.random.Read(row)
 			b := s.DB.NewBatch()
-			s.must(b.Set(binary.BigEndian.AppendUint64([]byte{keys.EventPrefix}, events), row, nil))
+			s.must(b.Set(binary.BigEndian.AppendUint64([]byte{durable.EventPrefix}, events), row, nil))
 			s.must(b.Set(count, row[:8], nil))
 			s.must(b.Commit(pebble.NoSync))
 		}
 		s.must(s.DB.Flush())
 		before := s.DB.Metrics().Total().TableBytesCompacted
-		s.must(s.DB.Compact(t.Context(), count, []byte{keys.CountPrefix + 1}, false))
+		s.must(s.DB.Compact(t.Context(), count, []byte{durable.CountPrefix + 1}, false))
 		return s.DB.Metrics().Total().TableBytesCompacted - before
 	}
 	write(minIndexTableBytes * 5 / 4)
@@ -42,7 +42,7 @@ func TestLSMCompactionsLeaveTheOlderRevisionIndexAlone(t *testing.T) {
 	if now := s.DB.Metrics().Levels[6].TablesCount; now != tables {
 		t.Errorf("small compactions turned %d tables into %d", tables, now)
 	}
-	it, err := s.DB.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.EventPrefix}})
+	it, err := s.DB.NewIter(&pebble.IterOptions{LowerBound: []byte{durable.EventPrefix}})
 	s.must(err)
 	var rows uint64
 	for it.First(); it.Valid(); it.Next() {

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -136,19 +136,19 @@ func (s *logScan) batch(repr []byte) {
 		if !ok || err != nil {
 			break
 		}
-		if kind != pebble.InternalKeyKindSet || len(key) < 10 || key[0] != keys.GroupPrefix {
+		if kind != pebble.InternalKeyKindSet || len(key) < 10 || key[0] != durable.GroupPrefix {
 			continue // what is deleted is old
 		}
 		group := binary.BigEndian.Uint64(key[1:])
 		switch key[9] {
-		case keys.KindLog:
+		case durable.KindLog:
 			if len(key) == 18 {
 				index := binary.BigEndian.Uint64(key[10:])
 				if low, ok := found[group]; !ok || index < low {
 					found[group] = index
 				}
 			}
-		case keys.KindApplied:
+		case durable.KindApplied:
 			if a, err := raftlog.DecodeApplied(key, value); err == nil {
 				applied[group] = a.Index
 			}

@@ -3,7 +3,7 @@ package engine
 import (
 	"runtime"
 
-	"github.com/hawser-kv/hawser/internal/capacity/machine"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 const (
@@ -37,8 +37,8 @@ type memory struct {
 	shardBytes int64
 }
 
-func (c Config) machine() machine.Machine {
-	return machine.Machine{Cores: c.Cores, MemoryBytes: c.MemoryLimit}
+func (c Config) machine() capacity.Machine {
+	return capacity.Machine{Cores: c.Cores, MemoryBytes: c.MemoryLimit}
 }
 
 // memoryFor fills in the sizes that a configuration leaves open.

@@ -5,13 +5,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/hawser-kv/hawser/range/cgroup"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 // MemoryLimit returns the least of the machine's memory and the limits of the process's cgroup and
 // its ancestors, or math.MaxInt64 if none is known. root is the root of the file system.
 func MemoryLimit(root fs.FS) int64 {
-	limit := cgroup.Memory(root)
+	limit := capacity.CgroupMemory(root)
 	info, _ := fs.ReadFile(root, "proc/meminfo") // a missing file sets no limit
 	for line := range strings.Lines(string(info)) {
 		if f := strings.Fields(line); len(f) >= 2 && f[0] == "MemTotal:" {

@@ -9,9 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
-	"github.com/hawser-kv/hawser/internal/storage/tablefile"
-	"github.com/hawser-kv/hawser/internal/timing/pacing"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 const (
@@ -51,7 +50,7 @@ type pacer struct {
 	now    func() time.Time
 	sleep  func(time.Duration)
 	wal    walPriority
-	budget *workbudget.Budget
+	budget *capacity.WorkBudget
 	// untimed leaves the WAL without priority, for a disk whose time is not real.
 	untimed bool
 	mu      struct {
@@ -61,7 +60,7 @@ type pacer struct {
 	}
 }
 
-func newPacer(budget *workbudget.Budget) *pacer {
+func newPacer(budget *capacity.WorkBudget) *pacer {
 	return &pacer{now: time.Now, sleep: time.Sleep, budget: budget}
 }
 
@@ -135,7 +134,7 @@ func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 	if err != nil || c != flushCategory && c != mergeCategory && c != rewriteCategory {
 		return p.timeIfWAL(f, name, err)
 	}
-	return &pacedFile{File: tablefile.Buffer(f), pace: p.pacer, category: c, work: pacing.New(paceWork, p.now, func(worked time.Duration) {
+	return &pacedFile{File: BufferTable(f), pace: p.pacer, category: c, work: background.NewPacer(paceWork, p.now, func(worked time.Duration) {
 		if p.mayRest(c) {
 			p.sleep(p.budget.ChargeEngine(worked))
 		}
@@ -159,7 +158,7 @@ func (p pacedFS) timeIfWAL(f vfs.File, name string, err error) (vfs.File, error)
 // written, and then waits: so whoever writes rests for both.
 type pacedFile struct {
 	vfs.File
-	work     *pacing.Pacer
+	work     *background.Pacer
 	pace     *pacer
 	category vfs.DiskWriteCategory
 }
@@ -175,11 +174,11 @@ func (f *pacedFile) Write(b []byte) (int, error) {
 }
 
 // Breaks paces a long scan or write while CPU is short. It is not safe for concurrent use.
-type Breaks struct{ work *pacing.Pacer }
+type Breaks struct{ work *background.Pacer }
 
 // Breaks returns the pacing for one piece of work, which begins now.
 func (e *Engine) Breaks() *Breaks {
-	return &Breaks{pacing.New(paceWork, e.pace.now, e.pace.restIfShort)}
+	return &Breaks{background.NewPacer(paceWork, e.pace.now, e.pace.restIfShort)}
 }
 
 // Begin says that work goes on after a wait.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // tablePart is an SSTable and the share of it that lies in a span. From cluster version 2 on,
@@ -40,7 +40,7 @@ func (e *Engine) measure(lower, upper []byte) (s spanSize, err error) {
 }
 
 // groupsStart and groupsEnd enclose the rows of all Raft groups, which are mostly their logs.
-var groupsStart, groupsEnd = []byte{keys.GroupPrefix}, keys.Group(math.MaxUint64, math.MaxUint8)
+var groupsStart, groupsEnd = []byte{durable.GroupPrefix}, durable.GroupKey(math.MaxUint64, math.MaxUint8)
 
 // raftLogBytes estimates what the Raft groups take on disk beyond what already counts as garbage.
 // Pebble's estimate misses much of a truncated log: its deletions may be in the memtable, and it

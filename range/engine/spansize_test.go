@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 func TestTruncatedRaftLogIsNotInUse(t *testing.T) {
@@ -30,11 +30,11 @@ func TestTruncatedRaftLogIsNotInUse(t *testing.T) {
 		random, entry := rand.NewChaCha8([32]byte{}), make([]byte, entryBytes)
 		for i := range uint64(entries) {
 			_, _ = random.Read(entry) // never fails
-			s.must(s.DB.Set(keys.LogEntry(i%2, i), entry, pebble.NoSync))
+			s.must(s.DB.Set(durable.LogEntryKey(i%2, i), entry, pebble.NoSync))
 		}
 		s.must(s.Flush(t.Context()))
 		for i := range uint64(entries) {
-			s.must(s.DB.Delete(keys.LogEntry(i%2, i), pebble.NoSync))
+			s.must(s.DB.Delete(durable.LogEntryKey(i%2, i), pebble.NoSync))
 		}
 		unchanged("while its deletions are in the memtable")
 

@@ -9,14 +9,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // TestReplaceLeavesOldOrNew fails every write of a Replace from some point on, for each point, with
 // and without a power failure afterwards.
 func TestReplaceLeavesOldOrNew(t *testing.T) {
 	const oldID, newID = 1, 2
-	key := keys.Node("test")
+	key := durable.NodeKey("test")
 	create := func(fs vfs.FS, dir string, id uint64) error {
 		e, err := Open(Standalone(Config{FS: fs, Dir: dir, NewIDs: func() (uint64, uint64) { return id, id }}))
 		if err != nil {

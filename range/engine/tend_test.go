@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/machine"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 const mib = 1 << 20
@@ -46,7 +46,7 @@ func TestMemoryFollowsTheLimitAndTheStore(t *testing.T) {
 			t.Errorf("limit %d: %+v", limit, m)
 		}
 	}
-	m := memory{cache: machine.SmallCacheBytes, memTable: machine.SmallCacheBytes / cachePerMemTableByte, autoCache: true, autoMemTable: true}
+	m := memory{cache: capacity.SmallCacheBytes, memTable: capacity.SmallCacheBytes / cachePerMemTableByte, autoCache: true, autoMemTable: true}
 	if at := m.flushAt(10 * mib); at == 0 || at > DefaultMemTableBytes {
 		t.Errorf("a small store is flushed at %d", at)
 	}

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/snapshot"
 )
 
@@ -123,7 +123,7 @@ func (s *Snapshots) Review() {
 	for _, to := range s.recipients() {
 		desc := s.h.Readers.Known(to.group)
 		replica := desc.Replica(to.replica)
-		isRange := to.group != keys.MetaGroupID && desc != nil
+		isRange := to.group != durable.MetaGroupID && desc != nil
 		left := isRange && replica == nil && to.replica < desc.UnusedReplicaID()
 		handOver, cancels := s.review(to, replica.GetLearner(), left)
 		for _, cancel := range cancels {

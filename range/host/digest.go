@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -28,7 +27,7 @@ var ErrDiverged = fmt.Errorf("%w: its data differs from that of the other replic
 // DigestAbove hashes the versions of a piece that a store holds at rev once each key is compacted at
 // its floor. So replicas agree however far each has compacted. The versions are pinned first: no
 // later compaction, split or removal changes the result. It calls pause between steps.
-func (h *Host) DigestAbove(ctx context.Context, p rangepb.Piece, rev int64, floors gc.Thresholds, pause func()) (*placementpb.HashReplicaResponse, error) {
+func (h *Host) DigestAbove(ctx context.Context, p rangepb.Piece, rev int64, floors mvcc.Thresholds, pause func()) (*placementpb.HashReplicaResponse, error) {
 	pieces := []rangepb.Piece{p}
 	pinned, err := h.pinAbove(rev, floors, pieces)
 	if err != nil {

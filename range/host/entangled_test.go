@@ -10,9 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -154,7 +154,7 @@ func TestBlockedDeletionGoesWithItsReplicas(t *testing.T) {
 
 func TestReplicaWithAnUnreadableDescriptorIsErased(t *testing.T) {
 	r, ranges := fourRanges(t)
-	must(t, r.engine.DB.Set(keys.Group(3, keys.KindDescriptor), []byte("\x01 rotten descriptor"), pebble.Sync))
+	must(t, r.engine.DB.Set(durable.GroupKey(3, durable.KindDescriptor), []byte("\x01 rotten descriptor"), pebble.Sync))
 	c := connect(r.crash())
 	c.deposed = true
 	c.cut(ranges[0], ranges[1], listing(ranges[2], 0, 2), ranges[3])

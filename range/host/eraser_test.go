@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -179,7 +179,7 @@ func TestIndexRowsOfAnErasedReplicaGo(t *testing.T) {
 	must(t, r.await(r.remove(right, 2)))
 	c := connect(r.crash()) // before any sweep
 	c.cut(left, listing(right, 0, 5))
-	for _, prefix := range []byte{mvcckeys.VersionPrefix, mvcckeys.EventPrefix, mvcckeys.LeasePrefix} {
+	for _, prefix := range []byte{durable.VersionPrefix, durable.EventPrefix, durable.LeasePrefix} {
 		if n := c.countRows(prefix); n != 1500 {
 			t.Errorf("%d rows of kind %d, want 1500", n, prefix)
 		}
@@ -213,7 +213,7 @@ func TestIndexRowsBeyondANarrowerSnapshotGo(t *testing.T) {
 		}
 		c := connect(r)
 		c.cut(left, right)
-		if events, leases := c.countRows(mvcckeys.EventPrefix), c.countRows(mvcckeys.LeasePrefix); events != 1 || leases != 0 {
+		if events, leases := c.countRows(durable.EventPrefix), c.countRows(durable.LeasePrefix); events != 1 || leases != 0 {
 			t.Errorf("crash %t: %d events and %d lease rows, want only the snapshot's event", crashes, events, leases)
 		}
 	}

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/range/shortage"
 	"github.com/hawser-kv/hawser/range/store"
 )
 
@@ -60,11 +60,11 @@ func ErrorOf(rangeID uint64, err error) error {
 	case errors.As(err, &out):
 	case errors.Is(err, replica.ErrLeaseNotFound):
 		return mvcc.ErrLeaseNotFound
-	case errors.Is(err, replica.ErrUnknownFate) && (shortage.Is(err) || errors.Is(err, replica.ErrFailed)):
+	case errors.Is(err, replica.ErrUnknownFate) && (capacity.IsShortage(err) || errors.Is(err, replica.ErrFailed)):
 		out.Kind = rangepb.Unknown
-	case shortage.OfSpace(err):
+	case capacity.LacksSpace(err):
 		out.Kind = rangepb.NoSpace
-	case shortage.Is(err):
+	case capacity.IsShortage(err):
 		out.Kind = rangepb.Shortage
 	case errors.Is(err, replica.ErrFailed), errors.Is(err, store.ErrNotServed):
 		out.Kind = rangepb.Corrupt

@@ -13,11 +13,11 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/range/shortage"
 	"github.com/hawser-kv/hawser/range/snapshot"
 )
 
@@ -64,7 +64,7 @@ func withCorruptLog(t *testing.T) *vfs.MemFS {
 		return data
 	}
 	for index := uint64(corruptEntry - 500); index < corruptEntry+500; index++ {
-		must(t, r.engine.DB.Set(keys.LogEntry(2, index), entry(index), pebble.NoSync))
+		must(t, r.engine.DB.Set(durable.LogEntryKey(2, index), entry(index), pebble.NoSync))
 	}
 	b := r.engine.DB.NewBatch()
 	must(t, errors.Join(replica.StageCorruptMark(b, 2, replica.AnyReplica), b.Commit(pebble.Sync), r.cfg.MVCC.Close(), r.engine.DB.Flush()))
@@ -89,7 +89,7 @@ func withCorruptLog(t *testing.T) *vfs.MemFS {
 
 // hasCorruptEntry reports whether a table still includes the block that withCorruptLog has changed.
 func (r *receiver) hasCorruptEntry() bool {
-	return engine.IsDamage(r.engine.CheckExcise(keys.LogEntry(2, corruptEntry), keys.LogEntry(2, corruptEntry+1)))
+	return engine.IsDamage(r.engine.CheckExcise(durable.LogEntryKey(2, corruptEntry), durable.LogEntryKey(2, corruptEntry+1)))
 }
 
 // crashingFS keeps what a crash would leave whenever a table is opened.
@@ -138,7 +138,7 @@ func TestInterruptedRemovalStillDropsACorruptLog(t *testing.T) {
 		r := openReceiver(t, withCorruptLog(t))
 		r.disk.short.Store(true)
 		err := r.await(r.remove(d, 2))
-		if r.disk.short.Store(false); !shortage.Is(err) {
+		if r.disk.short.Store(false); !capacity.IsShortage(err) {
 			t.Errorf("without file descriptors: %v", err)
 		}
 		finish(t, r)

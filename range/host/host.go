@@ -13,10 +13,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/internal/flow"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -85,7 +84,7 @@ type Host struct {
 	splits      splitLog
 	roster      *roster
 	prefetch    prefetchQueue
-	flow        flow.Controller
+	flow        replica.FlowController
 	merges      *merges
 	overtaking  *overtaking
 	// leaving: Leaders.Leave was called.
@@ -156,7 +155,7 @@ func (h *Host) Open(cfg store.Config) (err error) {
 // StartFlowControl has the leaders hold writes back while linkFull reports true, until the group stops. delay
 // returns for how long the oldest Raft message to a node has waited. Neither may block.
 func (h *Host) StartFlowControl(g *background.Group, linkFull func() bool, delay func(node uint64) time.Duration, electionTimeout time.Duration) {
-	h.flow.Start(g, flow.Config{NodeID: h.cfg.NodeID, LinkFull: linkFull, Delay: delay, MaxDelay: electionTimeout, Wake: h.Store.Load})
+	h.flow.Start(g, replica.FlowConfig{NodeID: h.cfg.NodeID, LinkFull: linkFull, Delay: delay, MaxDelay: electionTimeout, Wake: h.Store.Load})
 }
 
 // HashAwaited returns the newest revision up to which a hash or a snapshot has waited for pending

@@ -6,16 +6,15 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
 )
 
 // load is the store's loader.
 func (h *Host) load(id uint64) (store.Member, error) {
-	if id == keys.MetaGroupID {
+	if id == durable.MetaGroupID {
 		return h.cfg.Meta, nil
 	}
 	if h.Snapshots.replaces(id) {
@@ -86,7 +85,7 @@ func notLoaded(readers *replica.Readers, id uint64, err error) error {
 // its predecessor's transfer, whose span would block merges, removals and other snapshots. Campaigns of
 // removed replicas are dropped.
 func (h *Host) Receive(group, to uint64, ev any) {
-	if group != keys.MetaGroupID {
+	if group != durable.MetaGroupID {
 		m, ok := ev.(*raftpb.Message)
 		if ok && h.isRemovedCandidate(group, m) {
 			return
@@ -135,7 +134,7 @@ func (h *Host) SessionBegan() {
 // Unreachable tells a group that entries for one of its replicas were lost on their way
 // there (transport.Config). A range that is not in memory sends none.
 func (h *Host) Unreachable(group, replicaID uint64) {
-	if group == keys.MetaGroupID || h.roster.has(group) {
+	if group == durable.MetaGroupID || h.roster.has(group) {
 		h.Store.Post(group, replica.Unreachable{ReplicaID: replicaID})
 	}
 }

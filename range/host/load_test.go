@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -58,9 +58,9 @@ func TestARangeThatIsNotHereIsNotServed(t *testing.T) {
 // hear of it at once: only then do they go to other nodes.
 func TestReplicaThatCannotBeLoadedIsDamaged(t *testing.T) {
 	for name, row := range map[string][]byte{
-		"vote":      keys.Group(2, keys.KindHardState),
-		"log entry": keys.LogEntry(2, 2),
-		"tombstone": keys.Tombstone(2),
+		"vote":      durable.GroupKey(2, durable.KindHardState),
+		"log entry": durable.LogEntryKey(2, 2),
+		"tombstone": durable.TombstoneKey(2),
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newReceiver(t, descriptor(1, "", ""))

@@ -6,8 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 func TestMergedAwayReplicaWaitsForItsHeir(t *testing.T) {
@@ -41,14 +40,14 @@ func TestUnreadableReplicaOfAMergedAwayRangeIsDropped(t *testing.T) {
 	r := newReceiver(t, left, right)
 	must(t, r.EnsureBoundaries([]uint64{1, 2}))
 	r.fill("n", 10, 2)
-	must(t, r.engine.DB.Set(keys.Group(2, keys.KindDescriptor), []byte("\x01 rotten descriptor"), pebble.Sync))
+	must(t, r.engine.DB.Set(durable.GroupKey(2, durable.KindDescriptor), []byte("\x01 rotten descriptor"), pebble.Sync))
 	c := connect(r.crash())
 	c.deposed = true
 	c.cut(atEpoch(descriptor(1, "", ""), 2))
 	c.wantReplicas(1, 2)
 	c.deposed = false
 	c.pass(3 * eraseRetryTicks)
-	if n := c.countRows(mvcckeys.EventPrefix); n != 0 || !c.Eraser.Idle() {
+	if n := c.countRows(durable.EventPrefix); n != 0 || !c.Eraser.Idle() {
 		t.Errorf("%d index rows are left", n)
 	}
 	for _, r := range []*receiver{c.receiver, c.crash()} {

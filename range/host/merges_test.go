@@ -9,10 +9,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/snapshot"
 )
@@ -52,7 +52,7 @@ func (r *receiver) wantMergedAway(d *rangepb.RangeDescriptor) {
 	if _, owns := r.Readers.Spans()[d.RangeId]; owns || !errors.Is(awaited, replica.ErrRemoved) {
 		r.t.Errorf("it has its span: %v; a read gets %v", owns, awaited)
 	}
-	r.wantNoRows(keys.Group(d.RangeId, 0), keys.Group(d.RangeId+1, 0))
+	r.wantNoRows(durable.GroupKey(d.RangeId, 0), durable.GroupKey(d.RangeId+1, 0))
 }
 
 // takeAll returns the first error of a snapshot's chunks.

@@ -3,8 +3,8 @@ package host
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -30,7 +30,7 @@ func (h *Host) setGone(nodeID uint64, gone bool) {
 		return
 	}
 	ev := replica.NodeGone{NodeID: nodeID, Back: !gone}
-	h.Store.Post(keys.MetaGroupID, ev)
+	h.Store.Post(durable.MetaGroupID, ev)
 	// What is loaded from here on hears of it from tellGone.
 	for _, id := range h.Loaded() {
 		h.Store.Post(id, ev)

@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/snapshot"
 )
@@ -73,7 +73,7 @@ func (s *Snapshots) Demand(rangeID uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.mu.sending[rangeID] {
-		if o.IsUrgent() && !waits.Closed(o.demanded) {
+		if o.IsUrgent() && !background.Closed(o.demanded) {
 			close(o.demanded)
 		}
 	}
@@ -87,7 +87,7 @@ func (o *OutgoingSnapshot) Demanded() <-chan struct{} { return o.demanded }
 func (o *OutgoingSnapshot) Urgent() <-chan struct{} { return o.urgent }
 
 // IsUrgent reports whether Urgent is closed.
-func (o *OutgoingSnapshot) IsUrgent() bool { return waits.Closed(o.urgent) }
+func (o *OutgoingSnapshot) IsUrgent() bool { return background.Closed(o.urgent) }
 
 // IsMove reports whether the snapshot adds a replica to a range that has so many working voters already.
 func (o *OutgoingSnapshot) IsMove(wantedVoters int) bool {
@@ -150,7 +150,7 @@ func (o *OutgoingSnapshot) Done(err error) {
 		o.endScan()
 	}
 	log := s.h.log.With(zap.Uint64("group", o.Group), zap.Uint64("to-replica", o.Replica))
-	if o.Group != keys.MetaGroupID && !o.stale.Load() && IsDamage(err) {
+	if o.Group != durable.MetaGroupID && !o.stale.Load() && IsDamage(err) {
 		s.h.damaged(o.Group, err) // so that a good replica leads, and sends the next one
 	}
 	if err == nil {
@@ -161,7 +161,7 @@ func (o *OutgoingSnapshot) Done(err error) {
 		log.Debug("snapshot not sent", zap.Error(err))
 	}
 	// A range that is not in memory has forgotten what it asked for.
-	if o.Group == keys.MetaGroupID || s.h.roster.has(o.Group) {
+	if o.Group == durable.MetaGroupID || s.h.roster.has(o.Group) {
 		s.h.Store.Post(o.Group, raftgroup.Sent{ReplicaID: o.Replica, OK: err == nil})
 	}
 }

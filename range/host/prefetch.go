@@ -6,10 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 const (
@@ -103,9 +102,9 @@ func (h *Host) prefetchQueued(t *background.Task) {
 			t.Wait(&wake, background.Forever)
 			continue
 		}
-		j.write.Req.Stages.Enter(stages.Read)
+		j.write.Req.Stages.Enter(background.StageRead)
 		h.readAhead(j)
-		j.write.Req.Stages.Enter(stages.Queue)
+		j.write.Req.Stages.Enter(background.StageQueue)
 		h.Store.Post(j.rangeID, j.write)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/snapshot"
 	"github.com/hawser-kv/hawser/range/store"
@@ -35,7 +35,7 @@ var errBadRemoval = errors.New("host: bad removal")
 // would go, too. The Eraser calls it.
 func (s *Snapshots) RemoveReplica(rangeID, replicaID uint64, start []byte, epoch uint64, done func(error)) {
 	h := s.h
-	if rangeID == keys.MetaGroupID || replicaID == 0 || replicaID == math.MaxUint64 {
+	if rangeID == durable.MetaGroupID || replicaID == 0 || replicaID == math.MaxUint64 {
 		done(fmt.Errorf("%w: replica %d of group %d", errBadRemoval, replicaID, rangeID))
 		return
 	}
@@ -165,7 +165,7 @@ func (r *removal) mayExciseGroup() (bool, error) {
 	if !r.h.Damaged.Has(id) {
 		return false, nil
 	}
-	err := r.h.Snapshots.cfg.Engine.CheckExcise(keys.Group(id, 0), keys.Group(id+1, 0))
+	err := r.h.Snapshots.cfg.Engine.CheckExcise(durable.GroupKey(id, 0), durable.GroupKey(id+1, 0))
 	if IsDamage(err) { // the block is shared with another group
 		return false, nil
 	}
@@ -250,7 +250,7 @@ func (h *Host) dropMergedRows(id uint64) (err error) {
 	b := h.cfg.DB.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
 	row := replica.MergedAway(&rangepb.RangeDescriptor{RangeId: id}).Row()
-	if err := errors.Join(b.DeleteRange(keys.Group(id, 0), keys.Group(id+1, 0), nil), b.Set(row.Key, row.Value, nil)); err != nil {
+	if err := errors.Join(b.DeleteRange(durable.GroupKey(id, 0), durable.GroupKey(id+1, 0), nil), b.Set(row.Key, row.Value, nil)); err != nil {
 		return err
 	}
 	if err := h.Snapshots.cfg.Engine.Fault.Write(func() error { return b.Commit(pebble.Sync) }); err != nil {

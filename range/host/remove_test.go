@@ -7,9 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/snapshot"
 	"github.com/hawser-kv/hawser/range/store"
@@ -64,7 +64,7 @@ func (r *receiver) wantGone(d *rangepb.RangeDescriptor) {
 	if owns || r.Readers.Have([]rangepb.Span{d.Span()}) || r.Check([]rangepb.Piece{{RangeID: d.RangeId, Start: d.Start}}) == nil {
 		r.t.Error("it has its span, or is read")
 	}
-	r.wantNoRows(keys.Group(d.RangeId, 0), keys.Group(d.RangeId+1, 0))
+	r.wantNoRows(durable.GroupKey(d.RangeId, 0), durable.GroupKey(d.RangeId+1, 0))
 	r.wantNoRows(mvcc.VersionSpan(d.Start, nil))
 }
 
@@ -179,7 +179,7 @@ func TestRefusedRemovalLeavesTheReplica(t *testing.T) {
 	refused(r.remove(d, 2), snapshot.ErrOverlap)
 	refused(r.remove(d, 1), errBadRemoval)
 	refused(r.remove(descriptor(1, "a", ""), 2), errBadRemoval)
-	refused(r.remove(descriptor(keys.MetaGroupID, "", ""), 2), errBadRemoval)
+	refused(r.remove(descriptor(durable.MetaGroupID, "", ""), 2), errBadRemoval)
 
 	b := r.engine.DB.NewBatch()
 	must(t, r.cfg.MVCC.Apply(b, 6, []mvcc.Effect{{Key: []byte("n"), End: []byte("o"), Count: 1, Tombstone: true}}))

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/snapshot"
-	"github.com/hawser-kv/hawser/space"
 )
 
 // This file decides whether a snapshot fits on the disk, before it is written. One that would bring the node
@@ -50,7 +50,7 @@ type shortfall struct {
 // need is the bytes that a snapshot would write as a whole copy, and as a patch.
 type need struct{ whole, patch int64 }
 
-// admit claims the space of a snapshot, and chooses how it is written. Errors: space.ErrSnapshotTooLarge,
+// admit claims the space of a snapshot, and chooses how it is written. Errors: capacity.ErrSnapshotTooLarge,
 // errRoomClaimed, those of snapshot.Incoming.Patch.
 func (i *IncomingSnapshot) admit(h *snapshot.Header) error {
 	s := i.s
@@ -76,7 +76,7 @@ func (i *IncomingSnapshot) admit(h *snapshot.Header) error {
 
 	switch {
 	case c.expected > available+borrowed:
-		return space.SnapshotTooLarge(c.expected, available+borrowed)
+		return capacity.SnapshotTooLarge(c.expected, available+borrowed)
 	case !fits:
 		return errRoomClaimed
 	case patches:
@@ -125,7 +125,7 @@ func (i *IncomingSnapshot) beginPatch(h *snapshot.Header) (err error) {
 	return err
 }
 
-// checkRoom notes what a snapshot has written, and returns space.ErrSnapshotTooLarge once it must stop.
+// checkRoom notes what a snapshot has written, and returns capacity.ErrSnapshotTooLarge once it must stop.
 func (i *IncomingSnapshot) checkRoom(h *snapshot.Header, written int64) error {
 	r := &i.s.room
 	r.Lock()
@@ -143,7 +143,7 @@ func (i *IncomingSnapshot) checkRoom(h *snapshot.Header, written int64) error {
 		r.shortfalls[h.Group] = s
 		r.Unlock()
 	}
-	return fmt.Errorf("%w: the disk is nearly full", space.ErrSnapshotTooLarge)
+	return fmt.Errorf("%w: the disk is nearly full", capacity.ErrSnapshotTooLarge)
 }
 
 // releaseRoom ends what admit has begun. It may be called again.

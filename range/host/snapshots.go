@@ -8,13 +8,13 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/range/shortage"
 	"github.com/hawser-kv/hawser/range/snapshot"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -99,7 +99,7 @@ func (s *Snapshots) Recover(ids []uint64) error {
 		if h.Readers.Known(id) == nil {
 			h.Eraser.unreadableAtStart = append(h.Eraser.unreadableAtStart, id)
 		}
-		if err := h.checkCorruptMark(id); shortage.Is(err) {
+		if err := h.checkCorruptMark(id); capacity.IsShortage(err) {
 			return err
 		} else if err != nil {
 			h.log.Error("replica is not served", zap.Uint64("range", id), zap.Error(err))
@@ -134,14 +134,14 @@ func (s *Snapshots) take(data []byte) *IncomingSnapshot {
 
 // Install implements raftgroup.Carrier.
 func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
-	if group != keys.MetaGroupID {
+	if group != durable.MetaGroupID {
 		s.hold(group) // before take, so that tryHold sees one of the two
 	}
 	i := s.take(in.Snapshot.GetData())
 	if i == nil {
 		panic(fmt.Sprintf("host: group %d: snapshot %q is not here", group, in.Snapshot.GetData()))
 	}
-	if group == keys.MetaGroupID {
+	if group == durable.MetaGroupID {
 		s.installMeta(i, in)
 		return
 	}
@@ -222,12 +222,12 @@ func (s *Snapshots) abandonSending(group uint64) {
 func (s *Snapshots) installMeta(i *IncomingSnapshot, in *raftgroup.Install) {
 	s.cfg.Background(func() {
 		err := s.put(i, in)
-		if shortage.Is(err) {
-			s.h.Store.Post(keys.MetaGroupID, replica.Postponed{Err: err, Again: func() { s.installMeta(i, in) }})
+		if capacity.IsShortage(err) {
+			s.h.Store.Post(durable.MetaGroupID, replica.Postponed{Err: err, Again: func() { s.installMeta(i, in) }})
 			return
 		}
 		i.end(err)
-		s.h.Store.Post(keys.MetaGroupID, replica.Replaced{Err: err})
+		s.h.Store.Post(durable.MetaGroupID, replica.Replaced{Err: err})
 	})
 }
 
@@ -249,7 +249,7 @@ func (s *Snapshots) complete(group uint64, why error) error {
 	if err == nil {
 		saved, err = h.Readers.Replaced(group)
 	}
-	if !shortage.Is(err) {
+	if !capacity.IsShortage(err) {
 		// Only now, so that its keys have an owner at every moment.
 		if short := s.completeAbsorbed(group); short != nil {
 			err = short
@@ -296,7 +296,7 @@ func (s *Snapshots) completeAbsorbed(group uint64) error {
 		return nil
 	}
 	switch _, err := s.h.Readers.Replaced(right); {
-	case shortage.Is(err):
+	case capacity.IsShortage(err):
 		return err
 	case errors.Is(err, replica.ErrNoReplica):
 		s.h.merges.Merged(group, right)

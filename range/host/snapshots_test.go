@@ -15,17 +15,17 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/snapshot"
 	"github.com/hawser-kv/hawser/range/store"
-	"github.com/hawser-kv/hawser/space"
 )
 
 func must(t *testing.T, err error) {
@@ -126,7 +126,7 @@ func openReceiver(t *testing.T, fs vfs.FS, ranges ...*rangepb.RangeDescriptor) *
 	r.Eraser.Connect(EraserConfig{Directory: func() Directory { return nil }, Erased: func(uint64, bool) {}})
 	must(t, r.Snapshots.Recover(ids))
 	must(t, r.Open(store.Config{ManualSync: true, Fault: e.Fault, Transport: &r.said,
-		FreeBytes: func() (uint64, error) { return r.free << 20, nil }, Reserve: func() uint64 { return space.Reserve }}))
+		FreeBytes: func() (uint64, error) { return r.free << 20, nil }, Reserve: func() uint64 { return capacity.SpaceReserve }}))
 	t.Cleanup(r.Store.Stop)
 	return r
 }
@@ -462,7 +462,7 @@ func TestHistoryOfMissingKeysIsNotRead(t *testing.T) {
 // A node without the meta group is not ended by a message for it.
 func TestMessageForAMetaGroupThatIsNotHere(t *testing.T) {
 	r := newReceiver(t, descriptor(1, "", ""))
-	r.Receive(keys.MetaGroupID, 2, &raftpb.Message{})
+	r.Receive(durable.MetaGroupID, 2, &raftpb.Message{})
 	r.run()
 	r.Receive(1, 2, raftgroup.Sent{ReplicaID: 3})
 	r.run()

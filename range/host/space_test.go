@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/space"
 )
 
 // The disk has space when a snapshot begins, and fills while it arrives.
@@ -18,9 +18,9 @@ func TestSnapshotStopsBeforeItFillsTheDisk(t *testing.T) {
 		freeMiB uint64
 		want    error
 	}{
-		{learner, "x", 320, nil}, {learner, "x", 319, space.ErrSnapshotTooLarge},
-		{voter, "x", 128, nil}, {voter, "x", 127, space.ErrSnapshotTooLarge},
-		{held, "a", 128, nil}, {held, "a", 127, space.ErrSnapshotTooLarge},
+		{learner, "x", 320, nil}, {learner, "x", 319, capacity.ErrSnapshotTooLarge},
+		{voter, "x", 128, nil}, {voter, "x", 127, capacity.ErrSnapshotTooLarge},
+		{held, "a", 128, nil}, {held, "a", 127, capacity.ErrSnapshotTooLarge},
 	} {
 		r := newReceiver(t, held)
 		chunks := stream(t, c.d, c.key)
@@ -53,7 +53,7 @@ func (r *receiver) setFree(mib uint64) {
 func TestSnapshotsClaimTheirSpaceBeforeTheyAreWritten(t *testing.T) {
 	r := newReceiver(t)
 	r.setFree(1128)
-	if _, err := r.announce(descriptor(1, "", "f"), 1200); !errors.Is(err, space.ErrSnapshotTooLarge) {
+	if _, err := r.announce(descriptor(1, "", "f"), 1200); !errors.Is(err, capacity.ErrSnapshotTooLarge) {
 		t.Errorf("1,200 MiB: %v", err)
 	}
 	first, err := r.announce(descriptor(2, "f", "m"), 800)
@@ -77,14 +77,14 @@ func TestSnapshotThatRanOutOfSpaceIsNotWrittenAgain(t *testing.T) {
 			t.Fatalf("patches is %t, want %t: %v", in.patches, wantPatch, err)
 		}
 		r.setFree(127)
-		if err := in.checkRoom(in.in.Header(), 273<<20); !errors.Is(err, space.ErrSnapshotTooLarge) {
+		if err := in.checkRoom(in.in.Header(), 273<<20); !errors.Is(err, capacity.ErrSnapshotTooLarge) {
 			t.Fatal(err)
 		}
 		in.Abort()
 	}
 	r.setFree(400)
 	in, err := r.announce(d, 0)
-	if !errors.Is(err, space.ErrSnapshotTooLarge) {
+	if !errors.Is(err, capacity.ErrSnapshotTooLarge) {
 		t.Errorf("the third attempt: %v", err)
 	}
 	in.Abort()

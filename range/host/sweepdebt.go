@@ -7,10 +7,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/snapshot"
 )
 
@@ -25,7 +24,7 @@ const (
 )
 
 // sweptKey holds the debt as a uvarint.
-var sweptKey = keys.Node("swept")
+var sweptKey = durable.NodeKey("swept")
 
 // sweepDebt is the bytes of dropped versions whose index rows may remain. A sweep reads the whole indexes,
 // so it waits until the debt pays for that. Its work then follows what was dropped, not the store.
@@ -94,7 +93,7 @@ func (d *sweepDebt) beginDrop(e *engine.Engine, span rangepb.Span) (end func()) 
 // beginPass reports whether the debt pays for a pass.
 func (d *sweepDebt) beginPass(db *pebble.DB) bool {
 	var indexBytes uint64
-	for _, prefix := range []byte{mvcckeys.EventPrefix, mvcckeys.LeasePrefix} {
+	for _, prefix := range []byte{durable.EventPrefix, durable.LeasePrefix} {
 		size, _ := db.EstimateDiskUsage([]byte{prefix}, []byte{prefix + 1}) // an error favours the pass, which reports it
 		indexBytes += size
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -51,13 +51,13 @@ func TestALargeIndexIsSweptOnceEnoughWasDropped(t *testing.T) {
 	must(t, r.engine.DB.Flush())
 	for _, when := range []string{"a small erasure", "the next start"} {
 		connect(r).cut(large, listing(first, 0, 5), second)
-		if n := r.countRows(mvcckeys.EventPrefix); n != kept+2*dropped || !r.Eraser.Idle() {
+		if n := r.countRows(durable.EventPrefix); n != kept+2*dropped || !r.Eraser.Idle() {
 			t.Fatalf("%s sweeps the index: %d rows are left", when, n)
 		}
 		r = r.crash()
 	}
 	connect(r).cut(large, listing(first, 0, 5), listing(second, 0, 5))
-	if n := r.countRows(mvcckeys.EventPrefix); n != kept {
+	if n := r.countRows(durable.EventPrefix); n != kept {
 		t.Errorf("%d rows are left after both erasures, want %d", n, kept)
 	}
 }
@@ -74,14 +74,14 @@ func TestADeferredSweepRunsOnceTheIndexHasShrunk(t *testing.T) {
 	lower, upper := mvcc.EventSpan(0, 2)
 	must(t, r.engine.DB.DeleteRange(lower, upper, pebble.NoSync))
 	must(t, r.engine.DB.Compact(t.Context(), lower, upper, false))
-	if n := r.countRows(mvcckeys.EventPrefix); n != 10 {
+	if n := r.countRows(durable.EventPrefix); n != 10 {
 		t.Fatalf("%d stale rows are left before the sweep, want 10", n)
 	}
 	for range sweepRecheckTicks {
 		r.Eraser.Tick()
 	}
 	connect(r).cut(large, listing(small, 0, 5))
-	if n := r.countRows(mvcckeys.EventPrefix); n != 0 {
+	if n := r.countRows(durable.EventPrefix); n != 0 {
 		t.Errorf("%d stale rows are left", n)
 	}
 }

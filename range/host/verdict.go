@@ -7,9 +7,9 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // verdict says what becomes of the local replica of a range. The zero value keeps it.
@@ -122,7 +122,7 @@ func (e *Eraser) judgeUnreadableLocked(id uint64, listed *rangepb.RangeDescripto
 		case errors.Is(err, replica.ErrNoReplica):
 			e.h.forgetReplica(id)
 			e.cfg.Erased(id, true)
-		case shortage.Is(err):
+		case capacity.IsShortage(err):
 			return verdict{undecided: true}
 		// The directory may be older than a range that began after the process.
 		case IsDamage(err) && slices.Contains(e.unreadableAtStart, id):

@@ -3,7 +3,6 @@ package host
 import (
 	"errors"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -11,17 +10,17 @@ import (
 // PinVersions pins the versions of pieces in the local engine; see mvcc.Store.PinVersions. The
 // pieces are in key order, and may have floors of their own.
 func (h *Host) PinVersions(rev, compacted int64, pieces []rangepb.Piece) (pinned mvcc.PinnedVersions, err error) {
-	var floored []gc.Span
+	var floored []mvcc.ThresholdSpan
 	for _, p := range pieces {
 		if p.Floor > max(compacted, 0) {
-			floored = append(floored, gc.Span{Start: p.Start, End: p.End, Revision: p.Floor})
+			floored = append(floored, mvcc.ThresholdSpan{Start: p.Start, End: p.End, Revision: p.Floor})
 		}
 	}
-	return h.pinAbove(rev, gc.Of(floored, compacted), pieces)
+	return h.pinAbove(rev, mvcc.ThresholdsOf(floored, compacted), pieces)
 }
 
 // pinAbove is PinVersions with a floor for each key.
-func (h *Host) pinAbove(rev int64, floors gc.Thresholds, pieces []rangepb.Piece) (pinned mvcc.PinnedVersions, err error) {
+func (h *Host) pinAbove(rev int64, floors mvcc.Thresholds, pieces []rangepb.Piece) (pinned mvcc.PinnedVersions, err error) {
 	var failed error
 	err = h.Readers.Steady(pieces, func() error {
 		pinned, failed = h.cfg.MVCC.PinAbove(accessesOf(pieces), rev, floors)

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -38,24 +37,24 @@ func (c *Compactions) Complete() int64 { return c.completeByKey().Lowest(nil, ni
 
 // CompleteByKey returns the revision of each key up to which this node will write no more versions
 // or events, unless a snapshot comes. It is 0 for keys that are being patched.
-func (c *Compactions) CompleteByKey() gc.Thresholds {
-	bounds := []gc.Thresholds{c.completeByKey()}
+func (c *Compactions) CompleteByKey() mvcc.Thresholds {
+	bounds := []mvcc.Thresholds{c.completeByKey()}
 	c.patched.Lock()
 	for span := range c.patched.spans { // in any order
-		bounds = append(bounds, gc.Within(span.Start, span.End, 0, gc.Unbounded))
+		bounds = append(bounds, mvcc.ThresholdsWithin(span.Start, span.End, 0, mvcc.UnboundedThreshold))
 	}
 	c.patched.Unlock()
-	return gc.Min(bounds...)
+	return mvcc.MinThresholds(bounds...)
 }
 
 // completeByKey goes by the local replicas, not by the frontier, which other nodes' feeds move too.
 // A key without a replica is unbounded.
-func (c *Compactions) completeByKey() gc.Thresholds {
+func (c *Compactions) completeByKey() mvcc.Thresholds {
 	dir, readers := c.cfg.Directory(), c.cfg.Ranges.Readers
 	if dir == nil {
-		return gc.Thresholds{}
+		return mvcc.Thresholds{}
 	}
-	var bounds []gc.Thresholds
+	var bounds []mvcc.Thresholds
 	spans := readers.Spans()
 	for id, span := range spans { // in any order
 		// The span is read again, because a split or merge changes what the revision is about.
@@ -65,19 +64,19 @@ func (c *Compactions) completeByKey() gc.Thresholds {
 		} else {
 			complete = 0
 		}
-		bounds = append(bounds, gc.Within(span.Start, span.End, complete, gc.Unbounded))
+		bounds = append(bounds, mvcc.ThresholdsWithin(span.Start, span.End, complete, mvcc.UnboundedThreshold))
 	}
 	damaged, _ := c.cfg.Ranges.Damaged.List()
 	for _, id := range damaged {
 		if _, loaded := spans[id]; !loaded && dir.ByID(id) != nil {
-			bounds = append(bounds, gc.Within(dir.ByID(id).Start, dir.ByID(id).End, 0, gc.Unbounded))
+			bounds = append(bounds, mvcc.ThresholdsWithin(dir.ByID(id).Start, dir.ByID(id).End, 0, mvcc.UnboundedThreshold))
 		}
 	}
 	// Last, since a deletion is pending before its revision is resolved.
 	for _, p := range c.cfg.Store.PendingIn(nil, nil) {
-		bounds = append(bounds, gc.Within(p.Start, p.End, p.Revision-1, gc.Unbounded))
+		bounds = append(bounds, mvcc.ThresholdsWithin(p.Start, p.End, p.Revision-1, mvcc.UnboundedThreshold))
 	}
-	return gc.Min(bounds...)
+	return mvcc.MinThresholds(bounds...)
 }
 
 // Hold reports whether the compactor must wait, because a snapshot is bringing a replica that
@@ -114,7 +113,7 @@ func (c *Compactions) Patching(span rangepb.Span) (done func()) {
 
 // blocked returns the error of a corrupt range that keeps a removal from finishing, because it has
 // not applied what came before, or has a large deletion that is not written out.
-func (c *Compactions) blocked(damaged []uint64, want gc.Thresholds) error {
+func (c *Compactions) blocked(damaged []uint64, want mvcc.Thresholds) error {
 	for _, b := range c.cfg.Store.BlockedSpans() {
 		if b.Revision > want.Highest(b.Start, b.End) {
 			continue
@@ -134,7 +133,7 @@ func (c *Compactions) blocked(damaged []uint64, want gc.Thresholds) error {
 		if d == nil {
 			continue
 		}
-		if own := gc.Min(want, gc.Within(d.Start, d.End, gc.Unbounded, 0)); own.Exceeds(complete) && own.Exceeds(removed) {
+		if own := mvcc.MinThresholds(want, mvcc.ThresholdsWithin(d.Start, d.End, mvcc.UnboundedThreshold, 0)); own.Exceeds(complete) && own.Exceeds(removed) {
 			return &rangepb.Error{Kind: rangepb.Corrupt, RangeID: id, Err: ErrBlocked}
 		}
 	}
@@ -143,12 +142,12 @@ func (c *Compactions) blocked(damaged []uint64, want gc.Thresholds) error {
 
 // Wait is WaitFor with one revision for all keys.
 func (c *Compactions) Wait(ctx context.Context, rev int64) error {
-	return c.WaitFor(ctx, gc.Uniform(rev))
+	return c.WaitFor(ctx, mvcc.UniformThresholds(rev))
 }
 
 // WaitFor waits, on behalf of a request, until the garbage of each key is removed here up to its
 // revision. It fails at once if a corrupt range prevents that.
-func (c *Compactions) WaitFor(ctx context.Context, want gc.Thresholds) error {
+func (c *Compactions) WaitFor(ctx context.Context, want mvcc.Thresholds) error {
 	done := make(chan error, 1)
 	defer c.cfg.Compactor.Await(want, func(err error) { done <- ClientError(err) })()
 	for {

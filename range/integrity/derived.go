@@ -6,7 +6,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -23,7 +23,7 @@ const (
 	maxCheckTime = 30 * time.Minute
 )
 
-// pace spreads a scan over time: an *engine.Breaks or a *scrub.Pace.
+// pace spreads a scan over time: an *engine.Breaks or a *ScrubPace.
 type pace interface {
 	Begin()
 	Rest()

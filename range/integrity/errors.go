@@ -3,10 +3,10 @@ package integrity
 import (
 	"errors"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // IsElsewhere reports whether err is about data that is corrupt here and that other nodes have.
@@ -17,7 +17,7 @@ func IsElsewhere(err error) bool {
 
 // ClientError turns corruption and resource exhaustion into the errors that clients know.
 func ClientError(err error) error {
-	if shortage.Is(err) {
+	if capacity.IsShortage(err) {
 		return host.ErrorOf(0, err)
 	}
 	if err == nil || !engine.IsDamage(err) || IsElsewhere(err) {

@@ -7,9 +7,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/timing/turn"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -19,14 +18,14 @@ import (
 const resolveTimeouts = 5
 
 // Hasher is a node's part in a comparison of replicas. Its errors are gRPC statuses, with the codes
-// that proxy/check expects.
+// that proxy/admin expects.
 type Hasher struct {
 	cfg    *Config
 	engine *engine.Engine
 	scrub  *Scrub
 	// scans allows one scan at full speed at a time, however many checks run. Those of the scrub
 	// share a budget instead.
-	scans turn.Lock
+	scans background.Lock
 }
 
 // Hash hashes a local replica at a revision and checks its derived state, or records a verdict.
@@ -62,7 +61,7 @@ func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*p
 
 // scan takes the hash first, since a compaction may soon pass its revision.
 func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p rangepb.Piece, pace pace) (*placementpb.HashReplicaResponse, error) {
-	floors, err := gc.Decode(r.Floors)
+	floors, err := mvcc.DecodeThresholds(r.Floors)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -70,7 +69,7 @@ func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p r
 	if pace.Begin(); err != nil {
 		return nil, err
 	}
-	resp, err := h.cfg.Ranges.DigestAbove(t.Context(), p, r.Revision, gc.Max(floors, gc.Uniform(r.Compacted)), pace.Rest)
+	resp, err := h.cfg.Ranges.DigestAbove(t.Context(), p, r.Revision, mvcc.MaxThresholds(floors, mvcc.UniformThresholds(r.Compacted)), pace.Rest)
 	if err != nil {
 		return nil, h.status(r.RangeId, err)
 	}

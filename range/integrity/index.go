@@ -7,15 +7,15 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // suspectIndexKey is an empty row that asks the next start to check the revision index.
-var suspectIndexKey = keys.Node("suspect-index")
+var suspectIndexKey = durable.NodeKey("suspect-index")
 
 // Index repairs a corrupt revision index. A start does what the running node has left undone.
 type Index struct {

@@ -6,8 +6,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
-	"github.com/hawser-kv/hawser/loglimit"
+	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -17,34 +17,34 @@ const mismatchLogInterval = 10 * time.Second
 // Mismatches counts and logs where derived state differed from the versions.
 type Mismatches struct {
 	log    *zap.Logger
-	limit  loglimit.Limiter
+	limit  logging.Limiter
 	rescue *rescue
 
 	mu struct {
 		sync.Mutex
-		counts map[mismatch.Kind]uint64
+		counts map[mvcc.MismatchKind]uint64
 		// now is nil until the node's tasks start.
 		now func() time.Time
 	}
 }
 
 // Note is mvcc.Host.OnMismatch.
-func (m *Mismatches) Note(x mismatch.Report) {
+func (m *Mismatches) Note(x mvcc.Mismatch) {
 	if suppressed, ok := m.limit.AllowCounted(string(x.Kind), m.add(x.Kind)); ok {
 		m.log.Warn("derived state differs from the versions; rebuilding it", zap.String("kind", string(x.Kind)),
 			zap.String("start", adminpb.KeyText(x.Start)), zap.String("end", adminpb.KeyText(x.End)),
 			zap.String("detail", x.Detail), zap.Int("suppressed", suppressed))
 	}
-	if x.Kind == mismatch.Deletion && x.Inherited {
+	if x.Kind == mvcc.MismatchDeletion && x.Inherited {
 		m.rescue.note()
 	}
 }
 
-func (m *Mismatches) add(kind mismatch.Kind) (now time.Time) {
+func (m *Mismatches) add(kind mvcc.MismatchKind) (now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.counts == nil {
-		m.mu.counts = map[mismatch.Kind]uint64{}
+		m.mu.counts = map[mvcc.MismatchKind]uint64{}
 	}
 	if m.mu.counts[kind]++; m.mu.now != nil {
 		now = m.mu.now()
@@ -59,7 +59,7 @@ func (m *Mismatches) setClock(now func() time.Time) {
 }
 
 // Count returns the mismatches of a kind since the start.
-func (m *Mismatches) Count(kind mismatch.Kind) uint64 {
+func (m *Mismatches) Count(kind mvcc.MismatchKind) uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.counts[kind]

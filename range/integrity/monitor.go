@@ -1,6 +1,6 @@
 // Package integrity looks after the correctness of one node's data. It collects findings of
 // corruption, has other nodes serve the affected ranges, keeps the node's CORRUPT alarm, rebuilds
-// the revision index, hashes replicas and checks their derived state for proxy/check, and keeps
+// the revision index, hashes replicas and checks their derived state for proxy/admin, and keeps
 // compaction from passing a replica that is corrupt or new.
 //
 // It never repairs a replica: the planner replaces it, and range/host erases it.
@@ -12,14 +12,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/internal/scrub"
 )
 
 // Directory lists the ranges of the cluster.
@@ -40,7 +38,7 @@ type Routes interface {
 
 // Compactor removes the garbage of compactions.
 type Compactor interface {
-	Await(want gc.Thresholds, done func(error)) (cancel func())
+	Await(want mvcc.Thresholds, done func(error)) (cancel func())
 	AwaitStep()
 	IsRemoving(start, end []byte) bool
 }
@@ -111,7 +109,7 @@ func (m *Monitor) Connect(cfg Config) {
 	}
 	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
 	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
-	m.Scrub.Journal = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write)
+	m.Scrub.Journal = OpenScrubJournal(m.engine.DB, m.engine.Fault.Write)
 	m.Scrub.Budget.Quota, m.Scrub.Budget.Yield = cfg.CPUQuota, cfg.Yield
 	m.Compactions.cfg = m.cfg
 }

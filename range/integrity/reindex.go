@@ -6,8 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/host"
 )
@@ -63,7 +62,7 @@ func (m *Monitor) rebuildIndex(t *background.Task) error {
 		}
 	}
 	m.log.Warn("rebuilding the corrupt revision index; this reads all data twice")
-	m.Mismatches.add(mismatch.Events)
+	m.Mismatches.add(mvcc.MismatchEvents)
 	m.cfg.UseIndex(false)
 	if err := store.Rebuild(m.engine); err != nil {
 		return err

@@ -6,12 +6,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // rescuedKey is an empty row that is present from a rescue until the alarm is disarmed.
-var rescuedKey = keys.Node("rescued")
+var rescuedKey = durable.NodeKey("rescued")
 
 // rescue counts repairs that leave no other trace, such as a wide delete over which an earlier
 // release had raised the alarm. It remembers them across restarts until the alarm is disarmed.

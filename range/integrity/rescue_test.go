@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 )
@@ -26,10 +26,10 @@ func TestRescueIsRememberedUntilTheAlarmIsDisarmed(t *testing.T) {
 			t.Errorf("a restart %s finds %d rescues", when, got)
 		}
 	}
-	m.Mismatches.Note(mismatch.Report{Kind: mismatch.Deletion})
+	m.Mismatches.Note(mvcc.Mismatch{Kind: mvcc.MismatchDeletion})
 	expect("after a mismatch of this release", 0)
 	for range 2 {
-		m.Mismatches.Note(mismatch.Report{Kind: mismatch.Deletion, Inherited: true})
+		m.Mismatches.Note(mvcc.Mismatch{Kind: mvcc.MismatchDeletion, Inherited: true})
 	}
 	m.rescue.disarmed(1)
 	expect("before the alarm is disarmed for all", 1)
@@ -38,7 +38,7 @@ func TestRescueIsRememberedUntilTheAlarmIsDisarmed(t *testing.T) {
 	m.cfg = &Config{Ranges: &host.Host{Damaged: &host.DamagedRanges{}}}
 	m.Erased()
 	expect("after the last corrupt replica was erased", 1)
-	if n, lines := m.Mismatches.Count(mismatch.Deletion), logs.FilterMessageSnippet("derived state differs").Len(); n != 3 || lines != 1 {
+	if n, lines := m.Mismatches.Count(mvcc.MismatchDeletion), logs.FilterMessageSnippet("derived state differs").Len(); n != 3 || lines != 1 {
 		t.Errorf("%d mismatches in %d lines", n, lines)
 	}
 }

@@ -10,10 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/internal/scrub"
 )
 
 const (
@@ -29,8 +28,8 @@ var errRangeChanged = errors.New("the range was split, merged or moved")
 // Scrub is the work of the scrub on this node's data.
 type Scrub struct {
 	// Journal is the record of the checks, and Budget paces them.
-	Journal *scrub.Journal
-	Budget  scrub.Budget
+	Journal *ScrubJournal
+	Budget  ScrubBudget
 	// Bytes is the size of the keys and values that were checked since the start.
 	Bytes atomic.Uint64
 	// Summary is the newest one for the status, or nil.
@@ -43,12 +42,12 @@ type Scrub struct {
 // Start starts the tasks that check each key once per interval. check checks the part of a range that begins at a key,
 // and returns its end.
 func (s *Scrub) Start(g *background.Group, nodeID uint64, interval time.Duration, check func(t *background.Task, rangeID uint64, from []byte) ([]byte, error)) {
-	scrub.Schedule{NodeID: nodeID, Interval: interval, Journal: s.Journal, Replicas: s.Replicas, Shared: s.Shared, Check: check}.Start(g)
+	ScrubSchedule{NodeID: nodeID, Interval: interval, Journal: s.Journal, Replicas: s.Replicas, Shared: s.Shared, Check: check}.Start(g)
 }
 
 // StartGovernor starts the task that paces the checks to cover storedBytes per interval, with at most maxShare of one core.
 func (s *Scrub) StartGovernor(g *background.Group, interval time.Duration, maxShare float64, storedBytes func() int64, log *zap.Logger) {
-	governor := &scrub.Governor{
+	governor := &ScrubGovernor{
 		Budget: &s.Budget, Interval: interval, MaxShare: maxShare, Logger: log,
 		CheckedBytes: s.Bytes.Load, StoredBytes: storedBytes,
 		OldestPassUnixMilli: func() int64 { return s.Summary.Load().GetOldestUnixMs() },

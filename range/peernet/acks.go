@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/beat"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // A notice stands in the position field of a segment without payload.
@@ -20,7 +20,7 @@ const (
 // concurrent use.
 type delayedAck struct {
 	send func()
-	grid beat.Grid
+	grid background.Grid
 	// delay is that of the other end's notice, or 0 before it. The two ends may have different
 	// election timeouts.
 	delay atomic.Int64

@@ -19,8 +19,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
-	"github.com/hawser-kv/hawser/range/peernet/route"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
@@ -167,7 +166,7 @@ func (c *cluster) heal() {
 	clear(c.cuts)
 }
 
-func (c *cluster) awaitRoute(from, to uint64, want route.Route) {
+func (c *cluster) awaitRoute(from, to uint64, want Route) {
 	c.t.Helper()
 	until(c.t, fmt.Sprintf("route %+v from %d to %d", want, from, to), func() bool { return c.nodes[from].Routes()[to] == want })
 }
@@ -257,7 +256,7 @@ func mustEcho(t *testing.T, conn net.Conn) {
 // complete gives a configuration what the test does not care about.
 func complete(c Config) Config {
 	c.ElectionTimeout, c.Logger = cmp.Or(c.ElectionTimeout, time.Second), cmp.Or(c.Logger, zap.NewNop())
-	c.Slack, c.Meter = func() time.Duration { return 0 }, new(monitor.Monitor)
+	c.Slack, c.Meter = func() time.Duration { return 0 }, new(capacity.Monitor)
 	c.Misdirected, c.ProbedBy = func(net.Addr, WrongNodeError) {}, func(uint64, uint64) {}
 	if c.ClientTLS == nil {
 		c.ClientTLS = func() (*tls.Config, error) { return &tls.Config{}, nil }

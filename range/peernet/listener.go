@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
-	"github.com/hawser-kv/hawser/loglimit"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 const (
@@ -61,7 +61,7 @@ func (l *listener) Close() error {
 
 func (l *listener) acceptAll() {
 	defer l.cancel()
-	warnings := loglimit.Limiter{Interval: acceptLogInterval}
+	warnings := logging.Limiter{Interval: acceptLogInterval}
 	for pause := minAcceptPause; ; {
 		conn, err := l.Listener.Accept()
 		if err == nil {
@@ -80,7 +80,7 @@ func (l *listener) acceptAll() {
 		case <-time.After(pause):
 		case <-l.ctx.Done():
 		}
-		pause = doubling.Next(pause, minAcceptPause, maxAcceptPause)
+		pause = background.NextPause(pause, minAcceptPause, maxAcceptPause)
 	}
 }
 

@@ -21,10 +21,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/timing/beat"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/loglimit"
-	"github.com/hawser-kv/hawser/range/peernet/route"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // Config configures a Network. Only Listen needs ServerTLS, Misdirected and ProbedBy.
@@ -34,7 +32,7 @@ type Config struct {
 	// ElectionTimeout scales all timeouts.
 	ElectionTimeout time.Duration
 	// Grid aligns the ticks with the node's other periodic work.
-	Grid beat.Grid
+	Grid background.Grid
 	// Slack returns what is left of the time allowed for a large write, whose copies can pause a
 	// whole process. Meanwhile silence changes no route. It must not block.
 	Slack func() time.Duration
@@ -65,7 +63,7 @@ type Network struct {
 	cfg                  Config
 	tick                 time.Duration
 	clientTLS, serverTLS func() (*tls.Config, error)
-	warnings             loglimit.Limiter
+	warnings             logging.Limiter
 	turns                turns
 	// peerCount is that of the last tick.
 	peerCount atomic.Int64
@@ -76,7 +74,7 @@ type Network struct {
 
 	mu       sync.Mutex
 	peers    map[uint64]*peer
-	table    route.Table
+	table    RouteTable
 	sessions map[sessionID]*inbound
 	dialled  map[sessionID]*session
 }
@@ -90,7 +88,7 @@ type peer struct {
 	// due asks for the next probe; seen ends the pause before the next attempt to connect.
 	due, seen chan struct{}
 	activity  activity
-	patience  *patience.Patience
+	patience  *background.Patience
 
 	endpoints   []endpoint
 	preferred   int // index of the endpoint to try first
@@ -116,7 +114,7 @@ func (p *peer) reroute(via uint64) {
 
 // newDialler returns a Network that can only open sockets, and so needs no Stop.
 func newDialler(cfg Config) *Network {
-	return &Network{cfg: cfg, tick: min(cfg.ElectionTimeout/route.TicksPerElection, maxTick), clientTLS: sync.OnceValues(cfg.ClientTLS)}
+	return &Network{cfg: cfg, tick: min(cfg.ElectionTimeout/TicksPerElection, maxTick), clientTLS: sync.OnceValues(cfg.ClientTLS)}
 }
 
 // New returns a Network without peers. The caller must call Stop.
@@ -171,12 +169,12 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 		p := n.peers[id]
 		switch {
 		case p == nil:
-			p = &peer{id: id, patience: new(patience.Patience), due: make(chan struct{}, 1), seen: make(chan struct{}, 1)}
+			p = &peer{id: id, patience: new(background.Patience), due: make(chan struct{}, 1), seen: make(chan struct{}, 1)}
 			p.ctx, p.cancel = context.WithCancel(n.ctx)
 			n.peers[id] = p
 		case slices.Equal(p.endpoints, endpoints):
 			continue
-		case n.table.Route(id).Kind == route.Direct:
+		case n.table.Route(id).Kind == Direct:
 			// When the probes' connection breaks, keepProbing reconnects and moves the streams.
 			p.endpoints, p.preferred = endpoints, 0
 			continue
@@ -193,10 +191,10 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 }
 
 // Routes returns the route to each peer.
-func (n *Network) Routes() map[uint64]route.Route {
+func (n *Network) Routes() map[uint64]Route {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	routes := make(map[uint64]route.Route, len(n.peers))
+	routes := make(map[uint64]Route, len(n.peers))
 	for id := range n.peers {
 		routes[id] = n.table.Route(id)
 	}
@@ -204,7 +202,7 @@ func (n *Network) Routes() map[uint64]route.Route {
 }
 
 // MaxDialTimeout is how long a caller should allow for a dial, which ends by itself.
-func (n *Network) MaxDialTimeout() time.Duration { return n.DialTimeout() << patience.MaxDoublings }
+func (n *Network) MaxDialTimeout() time.Duration { return n.DialTimeout() << background.MaxDoublings }
 
 // DialTimeout is the timeout of a dial until a TLS handshake with its peer has timed out.
 func (n *Network) DialTimeout() time.Duration { return max(2*time.Second, 2*n.cfg.ElectionTimeout) }

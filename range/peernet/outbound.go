@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-
-	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // Dial opens a stream to a peer, which follows the route to that peer. A stream to an older release
@@ -82,7 +80,7 @@ func (n *Network) connect(ctx context.Context, p *peer, path *path) (net.Conn, e
 	if path.via != 0 {
 		return n.dialRelayed(ctx, p, path.via)
 	}
-	p.activity.add(route.Activity.Sent) // the dial may hang
+	p.activity.add(RouteActivity.Sent) // the dial may hang
 	conn, _, err := n.dialAny(ctx, n.endpointsOf(p), p.patience)
 	if err != nil {
 		return nil, err

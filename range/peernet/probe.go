@@ -15,9 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
-	"github.com/hawser-kv/hawser/range/peernet/route"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // Probes have a connection of their own, so that no bulk data delays them. A probe is an 8-bit
@@ -45,7 +43,7 @@ func (n *Network) keepRoutes() {
 			n.mu.Unlock()
 			continue
 		}
-		var changes []route.Change
+		var changes []RouteChange
 		if excused > n.cfg.Slack() { // bounded, also if large writes never end
 			for id, p := range n.peers {
 				n.table.Observe(id, p.activity.take())
@@ -59,30 +57,30 @@ func (n *Network) keepRoutes() {
 			}
 		}
 		for _, id := range n.table.Probes() {
-			waits.Wake(n.peers[id].due)
+			background.Wake(n.peers[id].due)
 		}
 		n.mu.Unlock()
 		for _, c := range changes {
 			n.announce(c, relayed[c.Peer])
 			switch c.To.Kind {
-			case route.Relayed:
+			case Relayed:
 				relayed[c.Peer] = true
-			case route.Direct:
+			case Direct:
 				delete(relayed, c.Peer)
 			}
 		}
 	}
 }
 
-func (n *Network) announce(c route.Change, wasRelayed bool) {
+func (n *Network) announce(c RouteChange, wasRelayed bool) {
 	peer := zap.String("peer", fmt.Sprintf("%x", c.Peer))
 	switch {
-	case c.To.Kind == route.Relayed:
+	case c.To.Kind == Relayed:
 		n.cfg.Logger.Warn("a peer does not answer directly, so its traffic is relayed; check the network between the two nodes",
 			peer, zap.String("relay", fmt.Sprintf("%x", c.To.Via)))
-	case wasRelayed && c.To.Kind == route.Direct:
+	case wasRelayed && c.To.Kind == Direct:
 		n.cfg.Logger.Info("a peer answers directly again, so its traffic is no longer relayed", peer)
-	case c.From.Kind == route.Relayed:
+	case c.From.Kind == Relayed:
 		n.cfg.Logger.Warn("a peer is no longer reachable through a relay; check that it runs", peer)
 	}
 }
@@ -112,7 +110,7 @@ func (n *Network) keepProbing(ctx context.Context, p *peer) {
 
 // longer returns the next pause between failing attempts.
 func (n *Network) longer(pause time.Duration) time.Duration {
-	return doubling.Next(pause, n.tick, route.TicksPerElection*n.tick)
+	return background.NextPause(pause, n.tick, TicksPerElection*n.tick)
 }
 
 func (n *Network) dialProbes(ctx context.Context, p *peer) (net.Conn, error) {
@@ -150,7 +148,7 @@ func (n *Network) probe(ctx context.Context, p *peer, conn net.Conn) {
 		for ctx.Err() == nil {
 			if !waiting.Swap(true) {
 				tick := n.tick<<p.patience.Doublings() + n.lag()
-				_ = conn.SetReadDeadline(time.Now().Add(route.TicksPerElection*tick + n.cfg.Slack())) // fails only if reading does
+				_ = conn.SetReadDeadline(time.Now().Add(TicksPerElection*tick + n.cfg.Slack())) // fails only if reading does
 			}
 			n.mu.Lock()
 			sought := n.table.Sought()
@@ -205,7 +203,7 @@ func (n *Network) answerProbes(from *peer, conn net.Conn) error {
 	if err := reply(conn, accepted); err != nil {
 		return err
 	}
-	waits.Wake(from.seen)
+	background.Wake(from.seen)
 	var answer []byte
 	for reader := bufio.NewReader(conn); ; {
 		sought, err := readIDs[uint8](reader)
@@ -215,7 +213,7 @@ func (n *Network) answerProbes(from *peer, conn net.Conn) error {
 		n.mu.Lock()
 		ids, probeNow := n.table.Asked(sought)
 		for _, id := range probeNow {
-			waits.Wake(n.peers[id].due)
+			background.Wake(n.peers[id].due)
 		}
 		n.mu.Unlock()
 		answer = appendIDs(binary.BigEndian.AppendUint16(answer[:0], uint16(len(ids))), ids)

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net"
 	"testing"
-
-	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // addProxy returns the network of a standalone proxy, which is node 0 in cuts.
@@ -26,17 +24,17 @@ func TestProxyStreamSurvivesACutAndReturnsToTheDirectLink(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, secure, nil).join()
 			proxy := c.addProxy()
-			routeIs := func(kind route.Kind) {
+			routeIs := func(kind RouteKind) {
 				until(t, fmt.Sprint("a route of kind ", kind), func() bool { return proxy.Routes()[2].Kind == kind })
 			}
-			routeIs(route.Direct)
+			routeIs(Direct)
 			progress := pump(t, dial(t, proxy, 2))
 			progress()
 			c.cut(0, 2)
-			routeIs(route.Relayed)
+			routeIs(Relayed)
 			progress()
 			c.heal()
-			routeIs(route.Direct)
+			routeIs(Direct)
 			progress()
 		})
 	}

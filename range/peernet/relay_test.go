@@ -14,13 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/range/peernet/route"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 var (
-	direct   = route.Route{Kind: route.Direct}
-	viaThree = route.Route{Kind: route.Relayed, Via: 3}
+	direct   = Route{Kind: Direct}
+	viaThree = Route{Kind: Relayed, Via: 3}
 )
 
 // pump sends random chunks over an echoing stream and compares what returns, until the test ends.
@@ -131,11 +130,11 @@ func TestOnlyMembersAreRelayed(t *testing.T) {
 		{"from another cluster", foreign, 2, refusedStranger},
 		{"to a stranger", c.nodes[1].Network, 9, refusedTarget},
 	} {
-		if _, err := tc.from.dialRelayed(t.Context(), &peer{id: tc.to, endpoints: endpoints, patience: new(patience.Patience)}, 3); !errors.Is(err, tc.want) {
+		if _, err := tc.from.dialRelayed(t.Context(), &peer{id: tc.to, endpoints: endpoints, patience: new(background.Patience)}, 3); !errors.Is(err, tc.want) {
 			t.Errorf("%s: %v, want %v", tc.name, err, tc.want)
 		}
 	}
-	conn, err := c.nodes[1].dialRelayed(t.Context(), &peer{id: 2, endpoints: endpoints, patience: new(patience.Patience)}, 3)
+	conn, err := c.nodes[1].dialRelayed(t.Context(), &peer{id: 2, endpoints: endpoints, patience: new(background.Patience)}, 3)
 	if err == nil {
 		err = c.nodes[1].greet(t.Context(), conn, hello{Purpose: purposeRelay, To: 3})
 	}

@@ -4,7 +4,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -60,14 +60,14 @@ func (w *watchdog) tick(s *session) {
 	}
 	if c.silentTicks.Add(1)%(stallTicks<<w.doublings) == 0 {
 		w.suspect, w.backlog = c, s.end.Load()
-		waits.Wake(w.alarm)
+		background.Wake(w.alarm)
 	}
 }
 
 // recall takes the other end's word that c has stalled.
 func (w *watchdog) recall(c *carrier) {
 	c.recalled.Store(true)
-	waits.Wake(w.alarm)
+	background.Wake(w.alarm)
 }
 
 // stalled reports whether the cause of an alarm still holds for c.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/patience"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/silence"
 )
@@ -219,7 +219,7 @@ func TestOneResetDoesNotMeanAnOlderRelease(t *testing.T) {
 	}()
 	n := newNetwork(t, Config{})
 	endpoints, _ := parseEndpoints([]string{"http://" + l.Addr().String()})
-	conn, err := n.open(t.Context(), &peer{id: 2, ctx: n.ctx, endpoints: endpoints, patience: new(patience.Patience)}, &path{ctx: n.ctx}) // No probe takes the reset.
+	conn, err := n.open(t.Context(), &peer{id: 2, ctx: n.ctx, endpoints: endpoints, patience: new(background.Patience)}, &path{ctx: n.ctx}) // No probe takes the reset.
 	if _, ok := conn.(*session); !ok {
 		t.Fatalf("got a %T, %v", conn, err)
 	}

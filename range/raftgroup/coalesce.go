@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // maxJoinedBytes bounds the entries of a joined append, so that no small entry and no commit index

@@ -14,7 +14,7 @@ type Machine interface {
 	// Apply stages the effects of one committed entry into b. It is called in
 	// log order, once an index. data is empty for the entry with which a leader
 	// begins its term. It belongs to the log: the machine may keep it and may not
-	// change it. An error that is a shortage (range/shortage) says that nothing was staged
+	// change it. An error that is a shortage (internal/capacity) says that nothing was staged
 	// or changed for the entry: it is no fault, and Apply is called for it again.
 	Apply(b *pebble.Batch, index, term uint64, data []byte) error
 	// ApplyConfChange is Apply for an entry that has changed the configuration, which

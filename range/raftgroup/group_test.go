@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -365,7 +365,7 @@ func TestDamageWhileRunningStopsTheGroup(t *testing.T) {
 	leader := n.nodes[1]
 	leader.g.cut.keepBytes = 0 // the follower needs what is no longer in memory
 	leader.writeWithout(3, 10)
-	must(t, leader.db.Set(keys.LogEntry(netGroup, 7), []byte("nonsense"), pebble.NoSync))
+	must(t, leader.db.Set(durable.LogEntryKey(netGroup, 7), []byte("nonsense"), pebble.NoSync))
 	must(t, leader.g.Tick())
 	var err error
 	keep := func(e error) {

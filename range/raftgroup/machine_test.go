@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -59,7 +59,7 @@ func (j *journal) Apply(b *pebble.Batch, index, term uint64, data []byte) error 
 	j.entries = append(j.entries, fmt.Sprintf("%d/%d %s", index, term, data))
 	j.count++
 	j.hash = nextHash(j.hash, index, term, data)
-	key := binary.BigEndian.AppendUint64(keys.Group(j.id, keys.KindState), index)
+	key := binary.BigEndian.AppendUint64(durable.GroupKey(j.id, durable.KindState), index)
 	return b.Set(key, data, nil)
 }
 
@@ -96,7 +96,7 @@ func (j *journal) load(db pebble.Reader) error {
 func (j *journal) rows(t testing.TB, db *pebble.DB) string {
 	t.Helper()
 	it, err := db.NewIter(&pebble.IterOptions{
-		LowerBound: keys.Group(j.id, keys.KindState), UpperBound: keys.Group(j.id, keys.KindState+1)})
+		LowerBound: durable.GroupKey(j.id, durable.KindState), UpperBound: durable.GroupKey(j.id, durable.KindState+1)})
 	must(t, err)
 	var out strings.Builder
 	for it.First(); it.Valid(); it.Next() {

@@ -15,9 +15,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftlog"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 const netGroup = 5
@@ -250,9 +250,9 @@ func (nd *node) sendSnapshot(m *raftpb.Message) {
 		t.Fatalf("replica %d: the engine has applied %v, raft names %v", nd.id, md, m.GetSnapshot().GetMetadata())
 	}
 	var rows []raftlog.Row
-	for _, kind := range []byte{keys.KindApplied, keys.KindConfState, keys.KindState} {
+	for _, kind := range []byte{durable.KindApplied, durable.KindConfState, durable.KindState} {
 		it, err := nd.db.NewIter(&pebble.IterOptions{
-			LowerBound: keys.Group(nd.net.id, kind), UpperBound: keys.Group(nd.net.id, kind+1)})
+			LowerBound: durable.GroupKey(nd.net.id, kind), UpperBound: durable.GroupKey(nd.net.id, kind+1)})
 		must(t, err)
 		for it.First(); it.Valid(); it.Next() {
 			rows = append(rows, raftlog.Row{Key: slices.Clone(it.Key()), Value: slices.Clone(it.Value())})
@@ -279,7 +279,7 @@ func (nd *node) installNow() bool {
 	}
 	nd.syncLog()
 	b := nd.db.NewBatch()
-	must(t, b.DeleteRange(keys.Group(nd.net.id, 0), keys.Group(nd.net.id+1, 0), nil))
+	must(t, b.DeleteRange(durable.GroupKey(nd.net.id, 0), durable.GroupKey(nd.net.id+1, 0), nil))
 	for _, r := range append(slices.Clone(rows), nd.install.Rows...) {
 		must(t, b.Set(r.Key, r.Value, nil))
 	}
@@ -289,7 +289,7 @@ func (nd *node) installNow() bool {
 	nd.net.snapshots++
 	if nd.shortAfterSnapshot {
 		nd.reader.short = true
-		if err := nd.g.Installed(nd.j.Restored); !shortage.Is(err) {
+		if err := nd.g.Installed(nd.j.Restored); !capacity.IsShortage(err) {
 			t.Fatal(err)
 		}
 		nd.reader.short = false

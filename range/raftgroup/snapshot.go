@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/range/raftlog"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // Snapshots. The group says when one is wanted and when one is to be installed; the
@@ -75,7 +75,7 @@ func (r *restoring) hand(group uint64) *Install {
 }
 
 // Installed says that the snapshot of the last Work.Install is in the engine, durably.
-// restored has the machine read its state again, as of the entry at (index, term). Call Ready after it. After a shortage (range/shortage) nothing has changed, and it is to be
+// restored has the machine read its state again, as of the entry at (index, term). Call Ready after it. After a shortage (internal/capacity) nothing has changed, and it is to be
 // called again. Another error is damage of this group, which has stopped.
 func (g *Group) Installed(restored func(index, term uint64) error) (err error) {
 	if g.failed != nil {
@@ -93,7 +93,7 @@ func (g *Group) Installed(restored func(index, term uint64) error) (err error) {
 	}
 	if err != nil {
 		err = fmt.Errorf("install snapshot: %w", err)
-		if shortage.Is(err) {
+		if capacity.IsShortage(err) {
 			return err
 		}
 		return g.fail(err)

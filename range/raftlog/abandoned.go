@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // Abandoned says that this replica led a term, and stepped down while its entries after an index were not
@@ -21,7 +21,7 @@ func (a Abandoned) Covers(e *raftpb.Entry) bool {
 
 // abandonedKey is not among the group's rows, which a snapshot carries to other nodes.
 func abandonedKey(id uint64) []byte {
-	return binary.BigEndian.AppendUint64(keys.Node("abandoned/"), id)
+	return binary.BigEndian.AppendUint64(durable.NodeKey("abandoned/"), id)
 }
 
 // StageAbandoned replaces the group's record. It needs no sync, since a recovery asks for consent without it.

@@ -5,9 +5,9 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 const (
@@ -44,7 +44,7 @@ func (l *Log) verifyEntries(entries []*raftpb.Entry, lo, hi uint64) {
 			continue
 		}
 		row := make([]byte, entryRowSize(e))
-		putEntry(row, keys.LogEntry(l.id, index), e)
+		putEntry(row, durable.LogEntryKey(l.id, index), e)
 		if crc32.ChecksumIEEE(row) != want {
 			invariants.Failf("log: entry %d in memory differs from its row, in %s", index, l)
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // Load reads a group's log and Raft state. It checks the rows, except most applied
@@ -25,7 +25,7 @@ func Load(db pebble.Reader, id uint64) (*Log, error) {
 }
 
 func (l *Log) load() error {
-	csKey := keys.Group(l.id, keys.KindConfState)
+	csKey := durable.GroupKey(l.id, durable.KindConfState)
 	csRow, found, err := GetRow(l.db, csKey)
 	if err != nil {
 		return err
@@ -73,8 +73,8 @@ func (l *Log) Blank() bool { return l.trunc.index == 0 }
 
 // loadNothing tells a group that is not here from one that lost a row.
 func (l *Log) loadNothing() error {
-	for _, kind := range []byte{keys.KindTruncated, keys.KindApplied} {
-		_, found, err := GetRow(l.db, keys.Group(l.id, kind))
+	for _, kind := range []byte{durable.KindTruncated, durable.KindApplied} {
+		_, found, err := GetRow(l.db, durable.GroupKey(l.id, kind))
 		if err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func (l *Log) loadNothing() error {
 		}
 		// A split, on another goroutine, may have begun the group since the conf state was
 		// looked for. It writes all rows at once.
-		_, begun, err := GetRow(l.db, keys.Group(l.id, keys.KindConfState))
+		_, begun, err := GetRow(l.db, durable.GroupKey(l.id, durable.KindConfState))
 		if err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (l *Log) loadNothing() error {
 
 // mustRow returns a row that every group has.
 func mustRow(r pebble.Reader, id uint64, kind byte) (key, row []byte, err error) {
-	key = keys.Group(id, kind)
+	key = durable.GroupKey(id, kind)
 	row, found, err := GetRow(r, key)
 	if err == nil && !found {
 		err = fmt.Errorf("no row of kind %c: %w", kind, ErrCorrupt)
@@ -105,14 +105,14 @@ func mustRow(r pebble.Reader, id uint64, kind byte) (key, row []byte, err error)
 }
 
 func (l *Log) loadState() error {
-	key, row, err := mustRow(l.db, l.id, keys.KindTruncated)
+	key, row, err := mustRow(l.db, l.id, durable.KindTruncated)
 	if err != nil {
 		return err
 	}
 	if l.trunc, err = decodePosition(key, row); err != nil {
 		return err
 	}
-	if key, row, err = mustRow(l.db, l.id, keys.KindApplied); err != nil {
+	if key, row, err = mustRow(l.db, l.id, durable.KindApplied); err != nil {
 		return err
 	}
 	a, err := DecodeApplied(key, row)
@@ -135,7 +135,7 @@ func (l *Log) loadState() error {
 
 // loadHardState reads the term and vote, if they have a row.
 func (l *Log) loadHardState() error {
-	key := keys.Group(l.id, keys.KindHardState)
+	key := durable.GroupKey(l.id, durable.KindHardState)
 	row, found, err := GetRow(l.db, key)
 	if err == nil && found {
 		l.hs, err = decodeHardState(key, row)
@@ -212,11 +212,11 @@ func (l *Log) check() error {
 // are valid during the call.
 func (l *Log) scan(lo, hi uint64, fn func(index uint64, key, row []byte) error) (err error) {
 	opts := &pebble.IterOptions{
-		LowerBound: keys.LogEntry(l.id, lo),
-		UpperBound: keys.Group(l.id, keys.KindLog+1),
+		LowerBound: durable.LogEntryKey(l.id, lo),
+		UpperBound: durable.GroupKey(l.id, durable.KindLog+1),
 	}
 	if hi > 0 {
-		opts.UpperBound = keys.LogEntry(l.id, hi)
+		opts.UpperBound = durable.LogEntryKey(l.id, hi)
 	}
 	it, err := l.db.NewIter(opts)
 	if err != nil {
@@ -227,7 +227,7 @@ func (l *Log) scan(lo, hi uint64, fn func(index uint64, key, row []byte) error) 
 			err = cerr
 		}
 	}()
-	const prefix = 1 + 8 + 1 // keys.Group
+	const prefix = 1 + 8 + 1 // durable.GroupKey
 	for valid := it.First(); valid; valid = it.Next() {
 		key := it.Key()
 		if len(key) != prefix+8 {

@@ -13,9 +13,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/range/keys"
-	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // InitialIndex and InitialTerm are the place in its log at which a group
@@ -104,8 +104,8 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 	if len(voters) == 0 || slices.Contains(voters, raft.None) || slices.Contains(learners, raft.None) {
 		return fmt.Errorf("raftlog: group %d: voters %v", id, voters)
 	}
-	for _, kind := range []byte{keys.KindApplied, keys.KindConfState, keys.KindTruncated} {
-		switch _, found, err := GetRow(r, keys.Group(id, kind)); {
+	for _, kind := range []byte{durable.KindApplied, durable.KindConfState, durable.KindTruncated} {
+		switch _, found, err := GetRow(r, durable.GroupKey(id, kind)); {
 		case err != nil:
 			return err
 		case found:
@@ -113,12 +113,12 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 		}
 	}
 	start := position{InitialIndex, InitialTerm}
-	csKey := keys.Group(id, keys.KindConfState)
+	csKey := durable.GroupKey(id, durable.KindConfState)
 	csRow, err := appendConfState(nil, csKey, &raftpb.ConfState{Voters: voters, Learners: learners})
 	if err != nil {
 		return err
 	}
-	truncKey, appliedKey := keys.Group(id, keys.KindTruncated), keys.Group(id, keys.KindApplied)
+	truncKey, appliedKey := durable.GroupKey(id, durable.KindTruncated), durable.GroupKey(id, durable.KindApplied)
 	applied := append(beginRow(nil, start.index, start.term), machine...)
 	return errors.Join(
 		b.Set(csKey, csRow, nil),
@@ -130,7 +130,7 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 // ReadApplied returns the applied state of a group without loading it, or
 // ErrNotFound. Safe for concurrent use.
 func ReadApplied(r pebble.Reader, id uint64) (Applied, error) {
-	key := keys.Group(id, keys.KindApplied)
+	key := durable.GroupKey(id, durable.KindApplied)
 	row, found, err := GetRow(r, key)
 	if err != nil {
 		return Applied{}, err
@@ -248,7 +248,7 @@ func (l *Log) entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		return slices.Clone(l.tail[lo-first : end-first]), nil
 	}
 	out, err := l.readEntries(make([]*raftpb.Entry, 0, end-lo), lo, min(end, first), maxSize)
-	if shortage.Is(err) {
+	if capacity.IsShortage(err) {
 		l.short = true
 		return nil, raft.ErrCompacted
 	}

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 const testGroup = 7
@@ -125,7 +125,7 @@ func TestUnknownGroupIsNotFound(t *testing.T) {
 // side's replica.
 func TestBootstrapKeepsWhatIsThereR11(t *testing.T) {
 	db := openDB(t)
-	key := keys.Group(testGroup, keys.KindHardState)
+	key := durable.GroupKey(testGroup, durable.KindHardState)
 	vote := HardState{Term: 9, Vote: 3}
 	must(t, db.Set(key, appendHardState(nil, key, vote), pebble.NoSync))
 	if _, err := Load(db, testGroup); !errors.Is(err, ErrNotFound) {
@@ -152,7 +152,7 @@ func TestBeginningBesideAVoteKeepsItR11(t *testing.T) {
 	b := db.NewBatch()
 	defer b.Close()
 	must(t, Bootstrap(db, b, testGroup, []uint64{1, 2, 3}, nil))
-	key := keys.Group(testGroup, keys.KindHardState)
+	key := durable.GroupKey(testGroup, durable.KindHardState)
 	must(t, db.Set(key, appendHardState(nil, key, HardState{Term: 9, Vote: 3}), pebble.NoSync))
 	must(t, b.Commit(pebble.NoSync))
 	l, err := Load(db, testGroup)
@@ -169,7 +169,7 @@ func TestMissingHardStateIsDamageOnceATermHasBegun(t *testing.T) {
 	if hs := l.HardState(); hs.Term != InitialTerm || hs.Vote != 0 {
 		t.Errorf("hard state %+v at the beginning", hs)
 	}
-	key := keys.LogEntry(testGroup, InitialIndex+1)
+	key := durable.LogEntryKey(testGroup, InitialIndex+1)
 	e := &raftpb.Entry{Index: proto.Uint64(InitialIndex + 1), Term: proto.Uint64(InitialTerm + 1)}
 	row := make([]byte, entryRowSize(e))
 	putEntry(row, key, e)
@@ -346,7 +346,7 @@ func TestDamageFoundWhileReadingSticks(t *testing.T) {
 	l := newGroup(t, db, testGroup, 1, 2)
 	stage(t, db, func(b *pebble.Batch) error { return l.Append(b, []*raftpb.Entry{entry(2, 1, "a"), entry(3, 1, "b")}) })
 	stage(t, db, func(b *pebble.Batch) error { return apply(l, b, 3, 1, appendMachine("")) })
-	must(t, db.Delete(keys.LogEntry(testGroup, 2), pebble.NoSync))
+	must(t, db.Delete(durable.LogEntryKey(testGroup, 2), pebble.NoSync))
 	if _, err := l.Entries(2, 4, math.MaxUint64); !errors.Is(err, ErrCorrupt) || !errors.Is(l.Corrupt(), ErrCorrupt) {
 		t.Errorf("entries %v, sticky %v", err, l.Corrupt())
 	}

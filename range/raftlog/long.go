@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 const (
@@ -61,7 +61,7 @@ func (l *Log) findTerms(lo, hi position) error {
 }
 
 func (l *Log) readPosition(index uint64) (_ position, rowBytes uint32, _ error) {
-	key := keys.LogEntry(l.id, index)
+	key := durable.LogEntryKey(l.id, index)
 	row, found, err := GetRow(l.db, key)
 	if err != nil {
 		return position{}, 0, err

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // Load skips most of a long log, which still has every term and entry.
@@ -59,7 +59,7 @@ func TestLongLogLoadsWithoutBeingRead(t *testing.T) {
 	for want[skipped-32].GetTerm() != want[skipped+32].GetTerm() {
 		skipped++
 	}
-	must(t, db.Set(keys.LogEntry(testGroup, skipped), []byte("garbage"), nil))
+	must(t, db.Set(durable.LogEntryKey(testGroup, skipped), []byte("garbage"), nil))
 	l, err = Load(db, testGroup)
 	must(t, err)
 	if _, err := l.Entries(skipped, skipped+1, maxMessage); err == nil || l.Corrupt() == nil {
@@ -71,7 +71,7 @@ func TestLongLogLoadsWithoutBeingRead(t *testing.T) {
 		defer func() { rows = b.Count() }()
 		return l.Truncate(b, applied)
 	})
-	if _, found, _ := GetRow(db, keys.LogEntry(testGroup, applied)); found || rows > 2 {
+	if _, found, _ := GetRow(db, durable.LogEntryKey(testGroup, applied)); found || rows > 2 {
 		t.Errorf("truncation wrote %d rows; last entry found: %t", rows, found)
 	}
 	if l, err = Load(db, testGroup); err != nil || len(l.sizes) != last-applied {

@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // A snapshot of a group carries the rows of its applied state, its configuration and
@@ -21,7 +21,7 @@ func ReadMetadata(r pebble.Reader, id uint64) (*raftpb.SnapshotMetadata, error) 
 	if err != nil {
 		return nil, err
 	}
-	key, row, err := mustRow(r, id, keys.KindConfState)
+	key, row, err := mustRow(r, id, durable.KindConfState)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ type Row struct{ Key, Value []byte }
 // the replica has afterwards: older entries must go in the same step.
 func RestoredRows(id, index, term uint64, hs HardState) []Row {
 	hs.Commit = index // entries after the snapshot are not here yet
-	hsKey, truncKey := keys.Group(id, keys.KindHardState), keys.Group(id, keys.KindTruncated)
+	hsKey, truncKey := durable.GroupKey(id, durable.KindHardState), durable.GroupKey(id, durable.KindTruncated)
 	return []Row{
 		{hsKey, appendHardState(nil, hsKey, hs)},
 		{truncKey, appendPosition(nil, truncKey, position{index, term})},

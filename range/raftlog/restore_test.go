@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // A replica that knows nothing of its group has a log that raft takes; it keeps its
@@ -41,15 +41,15 @@ func TestBlankReplicaKeepsItsVotesOnly(t *testing.T) {
 	if l, err = LoadBlank(db, testGroup); err != nil || l.Blank() {
 		t.Errorf("%s, %v", l, err)
 	}
-	for _, kind := range []byte{keys.KindApplied, keys.KindTruncated} {
+	for _, kind := range []byte{durable.KindApplied, durable.KindTruncated} {
 		db := openDB(t)
-		must(t, db.Set(keys.Group(testGroup, kind), []byte("row"), nil))
+		must(t, db.Set(durable.GroupKey(testGroup, kind), []byte("row"), nil))
 		if _, err := LoadBlank(db, testGroup); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("a row of kind %c alone: %v", kind, err)
 		}
 	}
 	db = openDB(t)
-	must(t, db.Set(keys.LogEntry(testGroup, 3), []byte("row"), nil))
+	must(t, db.Set(durable.LogEntryKey(testGroup, 3), []byte("row"), nil))
 	if _, err := LoadBlank(db, testGroup); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("an entry alone: %v", err)
 	}
@@ -82,10 +82,10 @@ func TestRestoredLog(t *testing.T) {
 		t.Errorf("rows of before are taken for a snapshot: %v", err)
 	}
 	stage(t, db, func(b *pebble.Batch) error {
-		must(t, b.DeleteRange(keys.Group(testGroup, 0), keys.Group(testGroup+1, 0), nil))
-		for _, kind := range []byte{keys.KindApplied, keys.KindConfState} {
-			row, _, err := GetRow(from, keys.Group(testGroup, kind))
-			must(t, errors.Join(err, b.Set(keys.Group(testGroup, kind), row, nil)))
+		must(t, b.DeleteRange(durable.GroupKey(testGroup, 0), durable.GroupKey(testGroup+1, 0), nil))
+		for _, kind := range []byte{durable.KindApplied, durable.KindConfState} {
+			row, _, err := GetRow(from, durable.GroupKey(testGroup, kind))
+			must(t, errors.Join(err, b.Set(durable.GroupKey(testGroup, kind), row, nil)))
 		}
 		for _, r := range RestoredRows(testGroup, 3, 4, hs) {
 			must(t, b.Set(r.Key, r.Value, nil))
@@ -158,7 +158,7 @@ func TestLoadBeginsBehindWhatWasCut(t *testing.T) {
 		return errors.Join(l.Append(b, []*raftpb.Entry{entry(2, 1, "a"), entry(3, 1, "b"), entry(4, 1, "c")}),
 			apply(l, b, 4, 1, appendMachine("m")), l.Truncate(b, 3))
 	})
-	must(t, db.Set(keys.LogEntry(testGroup, 2), []byte("of long ago"), nil))
+	must(t, db.Set(durable.LogEntryKey(testGroup, 2), []byte("of long ago"), nil))
 	again, err := Load(db, testGroup)
 	if err != nil || again.String() != l.String() {
 		t.Errorf("%s: %v, want %s", again, err, l)

@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/internal/codec/fields"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // ErrCorrupt says that a group's rows in the engine are damaged or contradict
@@ -54,7 +54,7 @@ func beginRow(dst []byte, numbers ...uint64) []byte {
 // openNumbers checks a row, and decodes the numbers that begin it. It returns the rest, which aliases row.
 func openNumbers(key, row []byte, numbers ...*uint64) ([]byte, error) {
 	payload, err := openRow(key, row)
-	r := fields.Reader{Rest: payload}
+	r := wire.Reader{Rest: payload}
 	for _, n := range numbers {
 		*n = r.Uvarint()
 	}

@@ -9,8 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // sampleGroup is a group in which every kind of row exists.
@@ -29,7 +28,7 @@ func sampleGroup(t testing.TB, db *pebble.DB) {
 // rowsOf returns the rows of a group by key.
 func rowsOf(t testing.TB, db *pebble.DB, id uint64) map[string][]byte {
 	t.Helper()
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: keys.Group(id, 0), UpperBound: keys.Group(id, 0xff)})
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: durable.GroupKey(id, 0), UpperBound: durable.GroupKey(id, 0xff)})
 	must(t, err)
 	rows := make(map[string][]byte)
 	for it.First(); it.Valid(); it.Next() {
@@ -59,7 +58,7 @@ func TestDamagedRowsAreDetected(t *testing.T) {
 		}
 		must(t, db.Set([]byte(key), rows[key], pebble.NoSync))
 	}
-	lastEntry := string(keys.LogEntry(testGroup, 4))
+	lastEntry := string(durable.LogEntryKey(testGroup, 4))
 	for key, row := range rows {
 		for i := range row {
 			bad := append([]byte(nil), row...)
@@ -80,12 +79,12 @@ func TestRowUnderAnotherKeyIsDetected(t *testing.T) {
 	db := openDB(t)
 	sampleGroup(t, db)
 	rows := rowsOf(t, db, testGroup)
-	must(t, db.Set(keys.LogEntry(testGroup, 4), rows[string(keys.LogEntry(testGroup, 3))], pebble.NoSync))
+	must(t, db.Set(durable.LogEntryKey(testGroup, 4), rows[string(durable.LogEntryKey(testGroup, 3))], pebble.NoSync))
 	if _, err := Load(db, testGroup); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("entry under another index: %v", err)
 	}
 	for key, row := range rows {
-		must(t, db.Set(append(keys.Group(8, key[9]), key[10:]...), row, pebble.NoSync))
+		must(t, db.Set(append(durable.GroupKey(8, key[9]), key[10:]...), row, pebble.NoSync))
 	}
 	if _, err := Load(db, 8); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("rows under another group: %v", err)
@@ -108,14 +107,14 @@ func TestNewerFormatIsAClearError(t *testing.T) {
 // Rows that contradict each other are as bad as damaged ones.
 func TestRowsThatContradictEachOtherAreDetected(t *testing.T) {
 	set := func(kind byte, row func(key []byte) []byte) func(b *pebble.Batch) error {
-		key := keys.Group(testGroup, kind)
+		key := durable.GroupKey(testGroup, kind)
 		return func(b *pebble.Batch) error { return b.Set(key, row(key), nil) }
 	}
 	applied := func(index, term uint64) func(b *pebble.Batch) error {
-		return set(keys.KindApplied, func(key []byte) []byte { return rows.Seal(beginRow(nil, index, term), 0, key) })
+		return set(durable.KindApplied, func(key []byte) []byte { return rows.Seal(beginRow(nil, index, term), 0, key) })
 	}
 	hard := func(hs HardState) func(b *pebble.Batch) error {
-		return set(keys.KindHardState, func(key []byte) []byte { return appendHardState(nil, key, hs) })
+		return set(durable.KindHardState, func(key []byte) []byte { return appendHardState(nil, key, hs) })
 	}
 	for name, fn := range map[string]func(b *pebble.Batch) error{
 		"applied beyond the end":      applied(5, 5),
@@ -123,7 +122,7 @@ func TestRowsThatContradictEachOtherAreDetected(t *testing.T) {
 		"applied in another term":     applied(3, 4),
 		"committed beyond the end":    hard(HardState{Term: 5, Commit: 5}),
 		"term below the log's":        hard(HardState{Term: 4, Commit: 2}),
-		"no voters": set(keys.KindConfState, func(key []byte) []byte {
+		"no voters": set(durable.KindConfState, func(key []byte) []byte {
 			row, _ := appendConfState(nil, key, &raftpb.ConfState{})
 			return row
 		}),

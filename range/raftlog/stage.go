@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // Append stages entries, which follow each other, into b. They may replace the
@@ -100,7 +100,7 @@ func (l *Log) deleteEntry(b *pebble.Batch, index uint64) error {
 // deleteEntries stages the removal of the entries [lo, hi).
 func (l *Log) deleteEntries(b *pebble.Batch, lo, hi uint64) error {
 	if hi-lo > maxPointDeletes {
-		return b.DeleteRange(keys.LogEntry(l.id, lo), keys.LogEntry(l.id, hi), nil)
+		return b.DeleteRange(durable.LogEntryKey(l.id, lo), durable.LogEntryKey(l.id, hi), nil)
 	}
 	for i := lo; i < hi; i++ {
 		if err := l.deleteEntry(b, i); err != nil {
@@ -152,7 +152,7 @@ func (l *Log) StageHardState(b *pebble.Batch) error {
 	row := l.hs
 	row.Commit = min(row.Commit, l.last)
 	l.wrote(row.Commit)
-	l.keyBuf = keys.AppendGroup(l.keyBuf[:0], l.id, keys.KindHardState)
+	l.keyBuf = durable.AppendGroupKey(l.keyBuf[:0], l.id, durable.KindHardState)
 	l.rowBuf = appendHardState(l.rowBuf[:0], l.keyBuf, row)
 	return b.Set(l.keyBuf, l.rowBuf, nil)
 }
@@ -171,7 +171,7 @@ func (l *Log) WrittenCommit() uint64 { return l.written }
 // SetConfState stages the configuration as applied.
 func (l *Log) SetConfState(b *pebble.Batch, cs *raftpb.ConfState) error {
 	l.cs = cs
-	key := keys.Group(l.id, keys.KindConfState)
+	key := durable.GroupKey(l.id, durable.KindConfState)
 	row, err := appendConfState(nil, key, cs)
 	if err != nil {
 		return err
@@ -186,7 +186,7 @@ func (l *Log) SetApplied(b *pebble.Batch, index, term uint64, machine func(dst [
 		panic(fmt.Sprintf("raftlog: applied %d of %s", index, l))
 	}
 	l.applied = position{index, term}
-	l.keyBuf = keys.AppendGroup(l.keyBuf[:0], l.id, keys.KindApplied)
+	l.keyBuf = durable.AppendGroupKey(l.keyBuf[:0], l.id, durable.KindApplied)
 	l.rowBuf = machine(beginRow(l.rowBuf[:0], index, term))
 	l.rowBuf = rows.Seal(l.rowBuf, 0, l.keyBuf)
 	return b.Set(l.keyBuf, l.rowBuf, nil)
@@ -267,7 +267,7 @@ func (l *Log) Truncate(b *pebble.Batch, index uint64) error {
 	l.terms = append(l.terms[:0], l.terms[first:]...)
 	l.terms[0] = l.trunc
 	l.account()
-	l.keyBuf = keys.AppendGroup(l.keyBuf[:0], l.id, keys.KindTruncated)
+	l.keyBuf = durable.AppendGroupKey(l.keyBuf[:0], l.id, durable.KindTruncated)
 	l.rowBuf = appendPosition(l.rowBuf[:0], l.keyBuf, l.trunc)
 	return b.Set(l.keyBuf, l.rowBuf, nil)
 }
@@ -295,5 +295,5 @@ func (l *Log) BytesTo(index uint64) (bytes uint64) {
 }
 
 func appendLogKey(dst []byte, id, index uint64) []byte {
-	return binary.BigEndian.AppendUint64(keys.AppendGroup(dst, id, keys.KindLog), index)
+	return binary.BigEndian.AppendUint64(durable.AppendGroupKey(dst, id, durable.KindLog), index)
 }

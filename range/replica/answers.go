@@ -3,8 +3,8 @@ package replica
 import (
 	"fmt"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // answers is what the leader has to say, and to whom, once an outcome is visible:
@@ -107,7 +107,7 @@ func (l *leader) say(a *answers) {
 	for _, q := range a.deposits {
 		q.answerDeposit(nil)
 	}
-	var now stages.Stamp
+	var now background.StageStamp
 	for i := range a.writes {
 		w := &a.writes[i]
 		w.request.timing().LeaveAt(&now)

@@ -8,12 +8,11 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/internal/clip"
 	"github.com/hawser-kv/hawser/range/raftgroup"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // applier applies the committed entries of a range's log. It is the state machine
@@ -114,7 +113,7 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 		if i == 0 && errors.Is(err, raftgroup.ErrBlocked) {
 			return err
 		}
-		if i > 0 && shortage.Is(err) {
+		if i > 0 && capacity.IsShortage(err) {
 			// Only logs of before have such an entry: what reads is proposed alone (reads).
 			return fmt.Errorf("entry %d: a shortage after %d of its commands: %v", index, i, err)
 		}
@@ -122,7 +121,7 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 			return fmt.Errorf("%w: entry %d: a merge after %d other commands", ErrCorrupt, index, i)
 		}
 		if err != nil {
-			return shortage.OrDamage(ErrCorrupt, fmt.Errorf("entry %d: %w", index, err))
+			return capacity.ShortageOrDamage(ErrCorrupt, fmt.Errorf("entry %d: %w", index, err))
 		}
 		if why != "" {
 			a.logRefusal(why)
@@ -174,7 +173,7 @@ func (a *applier) committed(o *outcome) error {
 	}
 	for i := range o.began {
 		// A shortage only leaves the counts at the boundary distrusted.
-		if err := a.ensureBoundaries(o.began[i].Descriptor); err != nil && !shortage.Is(err) {
+		if err := a.ensureBoundaries(o.began[i].Descriptor); err != nil && !capacity.IsShortage(err) {
 			return err
 		}
 	}
@@ -202,7 +201,7 @@ func (a *applier) applyCommand(b *pebble.Batch, c *decodedCommand) (refused stri
 	}
 	span := a.staged.desc.Span()
 	if a.staged.clipped {
-		if c.decoded, err = clip.Effects(a.mvcc.Latest(), c.decoded, span.End); err != nil {
+		if c.decoded, err = ClipEffects(a.mvcc.Latest(), c.decoded, span.End); err != nil {
 			return "", err
 		}
 	}

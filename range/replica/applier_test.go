@@ -19,11 +19,11 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // appliedRange is a range of which only entries are applied: no group, no leader,
@@ -142,7 +142,7 @@ func (a *appliedRange) rows() string {
 	}
 	for ok := it.First(); ok; ok = it.Next() {
 		// A node stores the history of its key counts in parts that follow its own batches.
-		if bytes.HasPrefix(it.Key(), mvcckeys.MVCCMeta("runs.c")) || bytes.HasPrefix(it.Key(), mvcckeys.MVCCMeta("runs.h")) {
+		if bytes.HasPrefix(it.Key(), durable.MVCCMeta("runs.c")) || bytes.HasPrefix(it.Key(), durable.MVCCMeta("runs.h")) {
 			continue
 		}
 		fmt.Fprintf(&b, "%x=%x\n", it.Key(), it.Value())
@@ -444,10 +444,10 @@ func TestShortageWhileAnEntryIsApplied(t *testing.T) {
 		return a.Apply(b, 6, 1, last[0].data)
 	}
 	err := try(&os.PathError{Op: "read", Err: syscall.ENOMEM})
-	if !shortage.Is(err) || damaged(err) || errors.Is(err, ErrCorrupt) {
+	if !capacity.IsShortage(err) || damaged(err) || errors.Is(err, ErrCorrupt) {
 		t.Errorf("a shortage: %v, damage %v", err, damaged(err))
 	}
-	if err := try(&os.PathError{Op: "read", Err: syscall.EIO}); !damaged(err) || shortage.Is(err) {
+	if err := try(&os.PathError{Op: "read", Err: syscall.EIO}); !damaged(err) || capacity.IsShortage(err) {
 		t.Errorf("a disk that cannot read: %v", err)
 	}
 	a.apply(last, 0, 1, true)

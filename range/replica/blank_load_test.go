@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -38,7 +38,7 @@ func TestBlankGivesWayToAReplicaThatHasJustBegun(t *testing.T) {
 		t.Error("it stays")
 	}
 
-	if err := n.db.Delete(keys.Group(1, keys.KindDescriptor), nil); err != nil {
+	if err := n.db.Delete(durable.GroupKey(1, durable.KindDescriptor), nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := replica.NewBlank(cfg, 1, 1); !errors.Is(err, replica.ErrCorrupt) {

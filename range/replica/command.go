@@ -7,11 +7,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/internal/codec/fields"
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // commandKind says what a command of a Raft entry does. Values are durable.
@@ -154,7 +154,7 @@ func appendCommand(dst []byte, c command) []byte {
 // entryReader decodes an entry step by step without allocating per command.
 type entryReader struct {
 	entryHeader
-	in   fields.Reader
+	in   wire.Reader
 	done bool // a split was read: nothing may follow
 }
 

@@ -25,7 +25,7 @@ type Config struct {
 	// SpaceElsewhere reports whether another voter of a range can lead it while this node is low on
 	// space. Puts are then accepted.
 	SpaceElsewhere func(rangeID uint64) bool
-	// Pressure says how far the engine is behind, from 0 to shortage.MaxPressure.
+	// Pressure says how far the engine is behind, from 0 to capacity.MaxPressure.
 	Pressure func() int
 	// Home returns the sequencer's node, or 0. Its replica is the first to campaign.
 	Home func() uint64

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc/spans"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -42,24 +42,24 @@ type conflicts struct {
 	plain plainConflicts
 }
 
-// access is one span that a request touches: [start, end), end empty meaning the
+// keyAccess is one span that a request touches: [start, end), end empty meaning the
 // end of the keyspace.
-type access struct {
+type keyAccess struct {
 	start, end []byte
 	write      bool
 }
 
 // pointAccess is the access of one key.
-func pointAccess(key []byte, write bool) access {
+func pointAccess(key []byte, write bool) keyAccess {
 	end := make([]byte, len(key)+1)
 	copy(end, key)
-	return access{start: key, end: end, write: write}
+	return keyAccess{start: key, end: end, write: write}
 }
 
 // ticket is the place of one request in the table.
 type ticket struct {
 	owner    *request
-	accesses []access
+	accesses []keyAccess
 	// place grows with each request that enters.
 	place uint64
 	// blocker is who the request waits for, in whose list of waiters it is then.
@@ -70,7 +70,7 @@ type ticket struct {
 	// sorted: it is in conflicts.sorted, and not in the trees.
 	sorted bool
 	// inline keeps the accesses of the usual request without an allocation.
-	inline [1]access
+	inline [1]keyAccess
 }
 
 // enter adds a request behind all that are there. It reports whether it is
@@ -138,7 +138,7 @@ func (c *conflicts) leave(t *ticket) {
 // there is none.
 func (c *conflicts) blockerOf(t *ticket) (blocker *ticket) {
 	var latest uint64
-	look := func(in *spans.Tree[*ticket], a *access) {
+	look := func(in *spans.Tree[*ticket], a *keyAccess) {
 		found, place, ok, nodes := in.Latest(a.start, a.end, latest, t.place)
 		c.nodes += nodes
 		if ok {
@@ -164,7 +164,7 @@ func (c *conflicts) blockerOf(t *ticket) (blocker *ticket) {
 const minSortedSpans, maxSortedRequests = 32, 16
 
 // ascendingWrites reports whether each span is written, and ends before the next begins.
-func ascendingWrites(spans []access) bool {
+func ascendingWrites(spans []keyAccess) bool {
 	for i := range spans {
 		if !spans[i].write || spans[i].before(&spans[i]) || i > 0 && !spans[i-1].before(&spans[i]) {
 			return false
@@ -173,7 +173,9 @@ func ascendingWrites(spans []access) bool {
 	return true
 }
 
-func (a *access) before(b *access) bool { return len(a.end) > 0 && bytes.Compare(a.end, b.start) <= 0 }
+func (a *keyAccess) before(b *keyAccess) bool {
+	return len(a.end) > 0 && bytes.Compare(a.end, b.start) <= 0
+}
 
 // conflictsWith reports whether t, which is sorted, conflicts with another request.
 func (t *ticket) conflictsWith(other *ticket) bool {
@@ -190,7 +192,7 @@ func (t *ticket) conflictsWith(other *ticket) bool {
 	return false
 }
 
-func (c *conflicts) treeOf(a *access) *spans.Tree[*ticket] {
+func (c *conflicts) treeOf(a *keyAccess) *spans.Tree[*ticket] {
 	if a.write {
 		return &c.writes
 	}
@@ -225,4 +227,4 @@ func (t *ticket) stopWaiting() {
 	t.blocker, t.prevWaiter, t.nextWaiter = nil, nil, nil
 }
 
-func (a *access) span() rangepb.Span { return rangepb.Span{Start: a.start, End: a.end} }
+func (a *keyAccess) span() rangepb.Span { return rangepb.Span{Start: a.start, End: a.end} }

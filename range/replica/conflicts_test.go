@@ -27,7 +27,7 @@ func conflicting(a, b *ticket) bool {
 	return false
 }
 
-func overlap(x, y *access) bool {
+func overlap(x, y *keyAccess) bool {
 	return (len(y.end) == 0 || bytes.Compare(x.start, y.end) < 0) && (len(x.end) == 0 || bytes.Compare(y.start, x.end) < 0)
 }
 
@@ -113,7 +113,7 @@ func TestRequestsAreFreeExactlyWhenNoEarlierConflictIsLeft(t *testing.T) {
 }
 
 // ascendingPuts may interleave with others, or share only their first or last key.
-func ascendingPuts(rng *rand.Rand) (puts []access) {
+func ascendingPuts(rng *rand.Rand) (puts []keyAccess) {
 	prefix, first := byte('a'+rng.Intn(6)), rng.Intn(2)+2*(minSortedSpans-1)*rng.Intn(3)
 	for i := range minSortedSpans {
 		puts = append(puts, pointAccess([]byte{prefix, byte(first + 2*i)}, true))
@@ -121,7 +121,7 @@ func ascendingPuts(rng *rand.Rand) (puts []access) {
 	return puts
 }
 
-func randomAccess(rng *rand.Rand) access {
+func randomAccess(rng *rand.Rand) keyAccess {
 	key := []byte{byte('a' + rng.Intn(6))}
 	a := pointAccess(key, rng.Intn(2) == 0)
 	switch rng.Intn(4) {
@@ -155,60 +155,60 @@ func TestConflictTableLooksAtFewNodes(t *testing.T) {
 		t.Skip("make test-long runs it")
 	}
 	key := func(format string, args ...any) []byte { return fmt.Appendf(nil, format, args...) }
-	read := func(start, end []byte) access { return access{start: start, end: end} }
+	read := func(start, end []byte) keyAccess { return keyAccess{start: start, end: end} }
 	for _, tc := range []struct {
 		name string
 		// spansOf are the spans of the i-th of n requests.
-		spansOf func(i, n int) []access
+		spansOf func(i, n int) []keyAccess
 		spans   int // of a request
 	}{
-		{"a put and 100 small reads each, in no conflict", func(i, _ int) (all []access) {
+		{"a put and 100 small reads each, in no conflict", func(i, _ int) (all []keyAccess) {
 			all = append(all, pointAccess(key("put/%06d", i), true))
 			for j := range 100 {
 				all = append(all, read(key("r/%06d/%03d", i, j), key("r/%06d/%03d~", i, j)))
 			}
 			return all
 		}, 101},
-		{"the same, reading the same spans", func(i, _ int) (all []access) {
+		{"the same, reading the same spans", func(i, _ int) (all []keyAccess) {
 			all = append(all, pointAccess(key("put/%06d", i), true))
 			for j := range 100 {
 				all = append(all, read(key("r/%03d", j), key("r/%03d~", j)))
 			}
 			return all
 		}, 101},
-		{"a hot key", func(int, int) []access { return []access{pointAccess(key("hot"), true)} }, 1},
-		{"a compare and a put on a hot key", func(int, int) []access {
-			return []access{pointAccess(key("hot"), false), pointAccess(key("hot"), true)}
+		{"a hot key", func(int, int) []keyAccess { return []keyAccess{pointAccess(key("hot"), true)} }, 1},
+		{"a compare and a put on a hot key", func(int, int) []keyAccess {
+			return []keyAccess{pointAccess(key("hot"), false), pointAccess(key("hot"), true)}
 		}, 2},
-		{"puts of different keys", func(i, _ int) []access { return []access{pointAccess(key("k%06d", i*7919%100003), true)} }, 1},
-		{"deletes of one prefix", func(int, int) []access { return []access{{start: key("p/"), end: key("p0"), write: true}} }, 1},
-		{"puts below a prefix that others read", func(i, _ int) []access {
+		{"puts of different keys", func(i, _ int) []keyAccess { return []keyAccess{pointAccess(key("k%06d", i*7919%100003), true)} }, 1},
+		{"deletes of one prefix", func(int, int) []keyAccess { return []keyAccess{{start: key("p/"), end: key("p0"), write: true}} }, 1},
+		{"puts below a prefix that others read", func(i, _ int) []keyAccess {
 			if i%2 == 0 {
-				return []access{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
+				return []keyAccess{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
 			}
-			return []access{pointAccess(key("p/%06d", i*7919%100003), true)}
+			return []keyAccess{pointAccess(key("p/%06d", i*7919%100003), true)}
 		}, 2},
-		{"reads of a prefix, then puts below it", func(i, n int) []access {
+		{"reads of a prefix, then puts below it", func(i, n int) []keyAccess {
 			if i < n/2 {
-				return []access{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
+				return []keyAccess{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
 			}
-			return []access{pointAccess(key("p/%06d", i*7919%100003), true)}
+			return []keyAccess{pointAccess(key("p/%06d", i*7919%100003), true)}
 		}, 2},
-		{"puts below a prefix, then reads of it", func(i, n int) []access {
+		{"puts below a prefix, then reads of it", func(i, n int) []keyAccess {
 			if i < n/2 {
-				return []access{pointAccess(key("p/%06d", i*7919%100003), true)}
+				return []keyAccess{pointAccess(key("p/%06d", i*7919%100003), true)}
 			}
-			return []access{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
+			return []keyAccess{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
 		}, 2},
-		{"nested reads around a key that is then put", func(i, n int) []access {
+		{"nested reads around a key that is then put", func(i, n int) []keyAccess {
 			if i < n-1 {
-				return []access{read(key("a%06d", i), key("z%06d", n-i)), pointAccess(key("zz/%06d", i), true)}
+				return []keyAccess{read(key("a%06d", i), key("z%06d", n-i)), pointAccess(key("zz/%06d", i), true)}
 			}
-			return []access{pointAccess(key("m"), true)}
+			return []keyAccess{pointAccess(key("m"), true)}
 		}, 2},
-		{"a latch over many keys, then puts of them", func(i, n int) (all []access) {
+		{"a latch over many keys, then puts of them", func(i, n int) (all []keyAccess) {
 			if i > 0 {
-				return []access{pointAccess(key("k%06d", i), true)}
+				return []keyAccess{pointAccess(key("k%06d", i), true)}
 			}
 			for j := range n {
 				all = append(all, pointAccess(key("k%06d", j), j%2 == 0))
@@ -256,7 +256,7 @@ func TestGivingUpFreesAtOnce(t *testing.T) {
 	c := conflicts{unblocked: func(x *ticket) { free = append(free, x) }}
 	var all []*ticket
 	for i := range 1000 {
-		x := &ticket{accesses: []access{pointAccess([]byte("hot"), true)}}
+		x := &ticket{accesses: []keyAccess{pointAccess([]byte("hot"), true)}}
 		if got := c.enter(x); got != (i == 0) {
 			t.Fatalf("request %d is free: %v", i, got)
 		}

@@ -6,9 +6,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -23,13 +22,13 @@ const AnyReplica = 0
 
 // StageCorruptMark stages the mark of a replica. It is deleted with the replica's other rows.
 func StageCorruptMark(b *pebble.Batch, rangeID, replicaID uint64) error {
-	key := keys.Group(rangeID, keys.KindCorrupt)
+	key := durable.GroupKey(rangeID, durable.KindCorrupt)
 	return b.Set(key, corruptMarks.Seal(binary.BigEndian.AppendUint64(corruptMarks.Begin(nil), replicaID), 0, key), nil)
 }
 
 // CheckCorruptMark returns ErrCorrupt if the node's replica in d is marked.
 func CheckCorruptMark(r pebble.Reader, d *rangepb.RangeDescriptor, nodeID uint64) error {
-	key := keys.Group(d.RangeId, keys.KindCorrupt)
+	key := durable.GroupKey(d.RangeId, durable.KindCorrupt)
 	row, found, err := raftlog.GetRow(r, key)
 	if err != nil || !found {
 		return err

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/shortage"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // evaluate evaluates free writes on the log plus the queue and asks the sequencer for
@@ -67,7 +67,7 @@ func (l *leader) requestGrant(q *request, weight int64, effects int) {
 // evaluateWrite gives a write its effects, or else answers it and returns false.
 func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 	if q.write.Req.Put == nil { // a put reads too little to be worth a reading of the clock
-		q.timing().Enter(stages.Read)
+		q.timing().Enter(background.StageRead)
 	}
 	allowed := mvcc.Budget{Rows: int64(l.limits.MaxEvaluationRows), Bytes: int64(l.limits.MaxEvaluationBytes), Deletes: int64(l.limits.MaxDeletedKeys), Counts: maxCounts}
 	l.budget = allowed
@@ -76,7 +76,7 @@ func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 	switch {
 	case errors.Is(err, mvcc.ErrTooWide):
 		l.requests.refuse(q, ErrTooWide)
-	case shortage.Is(err):
+	case capacity.IsShortage(err):
 		l.requests.refuse(q, err)
 	case err != nil && !mvccRefusal(err):
 		l.requests.refuse(q, ErrFailed)

@@ -6,10 +6,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/access/permit"
+	"github.com/hawser-kv/hawser/internal/access"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // grantQueue holds the writes of a leadership that wait for a revision, in the
@@ -64,18 +64,18 @@ func (g *grantQueue) ask(send func(*placementpb.GrantRequest)) {
 		return
 	}
 	all := g.queue.all()
-	var now stages.Stamp
+	var now background.StageStamp
 	for batch := all[len(all)-g.unasked:]; len(batch) > 0; {
 		n, first := 1, batch[0].write.Req.Permit
 		var others []uint64
-		for ; n < len(batch) && permit.Plain(batch[n].write.Req.Permit) == permit.Plain(first); n++ {
+		for ; n < len(batch) && access.PlainPermit(batch[n].write.Req.Permit) == access.PlainPermit(first); n++ {
 			if p := batch[n].write.Req.Permit; p != first && p != batch[n-1].write.Req.Permit {
 				others = append(others, p)
 			}
 		}
 		r := &placementpb.GrantRequest{Seq: batch[0].seq, Count: uint32(n), Permit: first, OtherPermits: others}
 		for i, q := range batch[:n] {
-			q.timing().EnterAt(stages.Grant, &now)
+			q.timing().EnterAt(background.StageGrant, &now)
 			before := len(r.Leases)
 			r.Leases = appendLeases(r.Leases, q)
 			for range r.Leases[before:] {
@@ -120,7 +120,7 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 		return
 	}
 	next, refusals := g.First, g.Refusals
-	var now stages.Stamp
+	var now background.StageStamp
 	for i := range g.Count {
 		seq := g.Seq + uint64(i)
 		q, ok := l.grants.take(seq)
@@ -159,7 +159,7 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 			continue
 		}
 		q.stage = stageGranted
-		q.timing().EnterAt(stages.Replication, &now)
+		q.timing().EnterAt(background.StageReplication, &now)
 		l.proposals.stage(command{kind: commandWrite, revision: rev}, proposed{request: q})
 		l.requests.conflicts.leave(&q.ticket)
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/range/internal/flow"
 )
 
 // The leader's hold is where a write waits under overload. It waits before its evaluation, because reads
@@ -23,7 +22,7 @@ const reserveDivisor = 8
 type hold struct {
 	throttle throttle
 	// lanes have the writes, and the latches with deposits, that wait for the link. Some may wait no longer.
-	lanes [flow.Lanes]fifo[*request]
+	lanes [Lanes]fifo[*request]
 }
 
 // queueTakes reports whether the queue has room for a request. Urgent writes and the system's latches have
@@ -62,7 +61,7 @@ func (q *request) awaitsLink() bool { return q.held && q.stage != stageGone }
 
 // askLink makes a write or a deposit wait for releaseHeld, unless the link can carry it now.
 func (l *leader) askLink(q *request) {
-	lane := &l.hold.lanes[flow.LaneOf(q.linkBytes())]
+	lane := &l.hold.lanes[LaneOf(q.linkBytes())]
 	if lane.len() > 0 || !l.env.LinkAllows(l.proposals.desc, q.linkBytes(), false) {
 		q.held = true
 		lane.push(q)
@@ -101,7 +100,7 @@ func (q *request) withdrawDeposit() (r *deposit.Request) {
 func (l *leader) rejectLate() {
 	limit, why := l.limits.HoldTicks, errHeld
 	switch {
-	case l.hold.lanes[flow.Small].len()+l.hold.lanes[flow.Large].len() > 0:
+	case l.hold.lanes[SmallLane].len()+l.hold.lanes[LargeLane].len() > 0:
 		limit, why = min(limit/2, 2*l.limits.AbdicateTicks), errLinkFull
 	case !l.holdsAll(), l.env.Worker.SlackTicks() > 0: // A large write extends all timeouts.
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // One check of a blocker looks at no more requests than this, and at no more pairs of spans.
@@ -52,8 +52,8 @@ func (p plainConflicts) verifyBlocker(t *ticket) {
 	}
 }
 
-func anyPairConflicts(some, others []access) bool {
-	endsAfter := func(a, b *access) bool { return len(a.end) == 0 || bytes.Compare(b.start, a.end) < 0 }
+func anyPairConflicts(some, others []keyAccess) bool {
+	endsAfter := func(a, b *keyAccess) bool { return len(a.end) == 0 || bytes.Compare(b.start, a.end) < 0 }
 	for i := range some {
 		for j := range others {
 			if a, b := &some[i], &others[j]; (a.write || b.write) && endsAfter(a, b) && endsAfter(b, a) {

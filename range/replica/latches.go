@@ -48,7 +48,7 @@ func (l *leader) settle(q *request) {
 	if len(q.accesses) == 0 {
 		q.afterSeq = l.proposals.nextSeq - 1 // A deposit raises no revision.
 	}
-	if len(q.accesses) == 0 || slices.ContainsFunc(q.accesses, func(a access) bool { return l.proposals.overlay.Touches(a.start, a.end) }) {
+	if len(q.accesses) == 0 || slices.ContainsFunc(q.accesses, func(a keyAccess) bool { return l.proposals.overlay.Touches(a.start, a.end) }) {
 		q.after = l.proposals.revision
 	}
 	l.settling = append(l.settling, q)

@@ -9,9 +9,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/internal/clip"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 )
 
@@ -70,7 +69,7 @@ func (a *applier) applyMerge(b *pebble.Batch, m *placementpb.Merge) error {
 		applied.merge = proto.CloneOf(m)
 		applied.merge.Right.End = end
 	}
-	merged, clipped := clip.Descriptor(m.Merged, end)
+	merged, clipped := ClipDescriptor(m.Merged, end)
 	if err := stageDescriptor(b, merged, clipped); err != nil {
 		return err
 	}
@@ -105,7 +104,7 @@ func (a *applier) absorb(b *pebble.Batch, m *placementpb.Merge) (end []byte, err
 	}
 	tombstone := MergedAway(m.Right).Row()
 	return right.Descriptor.End, errors.Join(
-		b.DeleteRange(keys.Group(id, 0), keys.Group(id+1, 0), nil),
+		b.DeleteRange(durable.GroupKey(id, 0), durable.GroupKey(id+1, 0), nil),
 		b.Set(tombstone.Key, tombstone.Value, nil),
 	)
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // Readers is the reading side of the replicas of a node (R5): it knows of each
@@ -90,7 +90,7 @@ type readState struct {
 // Await calls done once the replica has resolved rev under the named epoch or a
 // later one: at once on the caller's goroutine if it has, else later on the
 // worker, where done must not block. Errors: ErrFailed, ErrAwaitExpired,
-// ErrTooManyRequests, a shortage (shortage.Is). A range that this node does not know yet is waited for: a
+// ErrTooManyRequests, a shortage (capacity.IsShortage). A range that this node does not know yet is waited for: a
 // split may be about to begin it.
 func (r *Readers) Await(rangeID, epoch uint64, rev int64, done func(error)) {
 	s, err := r.state(rangeID)
@@ -269,7 +269,7 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 		}
 		return r.newReadState(rangeID), nil
 	case err != nil:
-		if shortage.Is(err) {
+		if capacity.IsShortage(err) {
 			return nil, err
 		}
 		r.begin(rangeID, nil).fail()

@@ -7,10 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/internal/clip"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // The row of a descriptor as data directories have it.
@@ -28,7 +26,7 @@ func TestRecordedDescriptor(t *testing.T) {
 	if err := b.Commit(pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
-	key := keys.Group(7, keys.KindDescriptor)
+	key := durable.GroupKey(7, durable.KindDescriptor)
 	row, closer, err := db.Get(key)
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +36,7 @@ func TestRecordedDescriptor(t *testing.T) {
 	if got := hex.EncodeToString(row); got != want {
 		t.Errorf("this release writes %s, want %s", got, want)
 	}
-	newer := durable.Rows{Format: clip.Rows.Format + 1, BigEndian: true}
+	newer := durable.Rows{Format: ClipRows.Format + 1, BigEndian: true}
 	if _, err := DecodeDescriptor(key, newer.Seal(newer.Begin(nil), 0, key)); !durable.IsNewer(err) {
 		t.Errorf("a descriptor of a newer release: %v", err)
 	}

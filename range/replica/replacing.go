@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // Steady makes the checks of View and then calls read, for whose view of the engine they
@@ -35,7 +35,7 @@ func (r *Readers) Steady(pieces []rangepb.Piece, read, again func() error) error
 // Replacing says that the data of a range will be replaced by a snapshot, or removed. Until
 // Replaced nobody reads it here: who asks waits, or goes elsewhere.
 func (r *Readers) Replacing(rangeID uint64) error {
-	if _, err := r.state(rangeID); shortage.Is(err) {
+	if _, err := r.state(rangeID); capacity.IsShortage(err) {
 		return err
 	}
 	// One that has no replica yet is registered, too: it will have one before all that
@@ -73,7 +73,7 @@ func (r *Readers) Replaced(rangeID uint64) (Saved, error) {
 		r.refuseIfMerged(s)
 		r.drop(s)
 		return saved, err
-	case shortage.Is(err):
+	case capacity.IsShortage(err):
 		return saved, err
 	case err != nil:
 		r.begin(rangeID, nil).fail()
@@ -156,7 +156,7 @@ func (h spansHere) cover(span rangepb.Span) bool {
 // Know makes a replica that is here known. One that is damaged stays unknown: nobody will
 // apply anything to it.
 func (r *Readers) Know(rangeID uint64) error {
-	if _, err := r.state(rangeID); shortage.Is(err) {
+	if _, err := r.state(rangeID); capacity.IsShortage(err) {
 		return err
 	}
 	return nil

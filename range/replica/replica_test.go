@@ -11,9 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -57,15 +57,15 @@ func TestDamageOfARowStopsThisReplicaAndNoOther(t *testing.T) {
 		name string
 		kind byte
 	}{
-		{"descriptor", keys.KindDescriptor},
-		{"applied state", keys.KindApplied},
-		{"hard state", keys.KindHardState},
-		{"conf state", keys.KindConfState},
+		{"descriptor", durable.KindDescriptor},
+		{"applied state", durable.KindApplied},
+		{"hard state", durable.KindHardState},
+		{"conf state", durable.KindConfState},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n := newInstantNode(t, descriptor(1, "", "m", 1, 1), descriptor(2, "m", "", 1, 1))
 			mustWrite(t, n.do(1, put("a", "1")))
-			key := keys.Group(1, tc.kind)
+			key := durable.GroupKey(1, tc.kind)
 			row, closer, err := n.db.Get(key)
 			if err != nil {
 				t.Fatal(err)

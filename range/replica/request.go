@@ -97,9 +97,9 @@ func newLatchRequest(l *Latch) *request {
 const requestOverhead = 256
 
 func (q *request) setAccesses(spans []mvcc.Access) {
-	q.accesses = make([]access, len(spans))
+	q.accesses = make([]keyAccess, len(spans))
 	for i, s := range spans {
-		q.accesses[i] = access{start: s.Start, end: s.End, write: s.Write}
+		q.accesses[i] = keyAccess{start: s.Start, end: s.End, write: s.Write}
 	}
 }
 

@@ -9,13 +9,11 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/internal/clip"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
-	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 var (
@@ -53,7 +51,7 @@ func Stage(r pebble.Reader, b *pebble.Batch, nodeID uint64, desc *rangepb.RangeD
 // List returns the ids of the ranges that have a replica on the engine, in
 // ascending order.
 func List(r pebble.Reader) (ids []uint64, err error) {
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: keys.Group(keys.MetaGroupID+1, 0), UpperBound: []byte{keys.GroupPrefix + 1}})
+	it, err := r.NewIter(&pebble.IterOptions{LowerBound: durable.GroupKey(durable.MetaGroupID+1, 0), UpperBound: []byte{durable.GroupPrefix + 1}})
 	if err != nil {
 		return nil, err
 	}
@@ -64,17 +62,17 @@ func List(r pebble.Reader) (ids []uint64, err error) {
 			return nil, fmt.Errorf("%w: group row %x", ErrCorrupt, it.Key())
 		}
 		id := binary.BigEndian.Uint64(it.Key()[1:])
-		if ok = it.SeekGE(keys.Group(id, keys.KindDescriptor)); ok && string(it.Key()) == string(keys.Group(id, keys.KindDescriptor)) {
+		if ok = it.SeekGE(durable.GroupKey(id, durable.KindDescriptor)); ok && string(it.Key()) == string(durable.GroupKey(id, durable.KindDescriptor)) {
 			ids = append(ids, id)
 		}
-		ok = it.SeekGE(keys.Group(id+1, 0))
+		ok = it.SeekGE(durable.GroupKey(id+1, 0))
 	}
 	return ids, it.Error()
 }
 
 // Load returns the state of a replica without starting it, or ErrNoReplica.
 func Load(r pebble.Reader, rangeID uint64) (Saved, error) {
-	key := keys.Group(rangeID, keys.KindDescriptor)
+	key := durable.GroupKey(rangeID, durable.KindDescriptor)
 	row, found, err := raftlog.GetRow(r, key)
 	if err != nil {
 		return Saved{}, fmt.Errorf("replica: range %d: read descriptor: %w", rangeID, err)
@@ -91,16 +89,16 @@ func Load(r pebble.Reader, rangeID uint64) (Saved, error) {
 	}
 	applied, err := raftlog.ReadApplied(r, rangeID)
 	if err != nil {
-		return Saved{}, shortage.OrDamage(ErrCorrupt, fmt.Errorf("range %d: %w", rangeID, err))
+		return Saved{}, capacity.ShortageOrDamage(ErrCorrupt, fmt.Errorf("range %d: %w", rangeID, err))
 	}
 	resolved, err := decodeRangeState(applied.Machine)
 	if err != nil {
 		return Saved{}, fmt.Errorf("range %d: %w", rangeID, err)
 	}
-	return Saved{Descriptor: desc, Resolved: resolved, Clipped: clip.IsRow(row)}, nil
+	return Saved{Descriptor: desc, Resolved: resolved, Clipped: IsClipRow(row)}, nil
 }
 
-// descriptorFormat is the version of the row of a descriptor. clip.Rows has the next one.
+// descriptorFormat is the version of the row of a descriptor. ClipRows has the next one.
 const descriptorFormat = 1
 
 // descriptorRows says how it is sealed. The payload is the RangeDescriptor.
@@ -108,9 +106,9 @@ var descriptorRows = durable.Rows{Format: descriptorFormat, BigEndian: true}
 
 // DescriptorRow returns the row of the descriptor of a replica, which may be clipped.
 func DescriptorRow(desc *rangepb.RangeDescriptor, clipped bool) (raftlog.Row, error) {
-	key, rows := keys.Group(desc.RangeId, keys.KindDescriptor), descriptorRows
+	key, rows := durable.GroupKey(desc.RangeId, durable.KindDescriptor), descriptorRows
 	if clipped {
-		rows = clip.Rows
+		rows = ClipRows
 	}
 	row, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(rows.Begin(nil), desc)
 	if err != nil {
@@ -130,8 +128,8 @@ func stageDescriptor(b *pebble.Batch, desc *rangepb.RangeDescriptor, clipped boo
 // DecodeDescriptor decodes the row of a replica's descriptor.
 func DecodeDescriptor(key, row []byte) (*rangepb.RangeDescriptor, error) {
 	rows := descriptorRows
-	if clip.IsRow(row) {
-		rows = clip.Rows
+	if IsClipRow(row) {
+		rows = ClipRows
 	}
 	payload, err := openRow(rows, "descriptor row", key, row)
 	if err != nil {

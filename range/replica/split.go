@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/internal/clip"
 )
 
 // applySplit makes the range end at the key of the split and begins the right range on
@@ -21,12 +20,12 @@ func (a *applier) applySplit(b *pebble.Batch, c *command) error {
 		return err
 	}
 	if held.Contains(s.Key) {
-		right, clipped := clip.Descriptor(s.Right, held.End)
+		right, clipped := ClipDescriptor(s.Right, held.End)
 		if err := a.beginRight(b, Saved{Descriptor: right, Resolved: c.revision, Clipped: clipped}); err != nil {
 			return err
 		}
 	}
-	left, clipped := clip.Descriptor(s.Left, held.End)
+	left, clipped := ClipDescriptor(s.Left, held.End)
 	if err := stageDescriptor(b, left, clipped); err != nil {
 		return err
 	}

@@ -9,9 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -51,7 +50,7 @@ func (t Tombstone) Allows(replicaID uint64) bool { return replicaID >= t.MinRepl
 
 // Row returns the tombstone as the engine keeps it.
 func (t Tombstone) Row() raftlog.Row {
-	key := keys.Tombstone(t.RangeID)
+	key := durable.TombstoneKey(t.RangeID)
 	row := binary.BigEndian.AppendUint64(tombstoneRows.Begin(nil), t.MinReplicaID)
 	row = binary.BigEndian.AppendUint64(row, t.Epoch)
 	return raftlog.Row{Key: key, Value: tombstoneRows.Seal(append(row, t.Start...), 0, key)}
@@ -60,7 +59,7 @@ func (t Tombstone) Row() raftlog.Row {
 // ReadTombstone returns the tombstone of a range; if it has none, one that allows every
 // replica. Errors: ErrCorrupt, *durable.NewerFormatError, those of the engine.
 func ReadTombstone(r pebble.Reader, rangeID uint64) (Tombstone, error) {
-	key := keys.Tombstone(rangeID)
+	key := durable.TombstoneKey(rangeID)
 	row, found, err := raftlog.GetRow(r, key)
 	if err != nil || !found {
 		return Tombstone{RangeID: rangeID}, err
@@ -70,7 +69,7 @@ func ReadTombstone(r pebble.Reader, rangeID uint64) (Tombstone, error) {
 
 // Tombstones returns all tombstones of the node. Errors are those of ReadTombstone.
 func Tombstones(r pebble.Reader) (all []Tombstone, err error) {
-	lower, upper := keys.Tombstones()
+	lower, upper := durable.TombstoneKeys()
 	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return nil, err

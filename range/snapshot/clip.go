@@ -7,7 +7,6 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/internal/clip"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -16,7 +15,7 @@ import (
 // excises their versions and replaces the descriptor; the log and the vote stay.
 func (in *Incoming) removeFrom(db *pebble.DB, store *mvcc.Store, end []byte) error {
 	d := in.Clips
-	kept, clipped := clip.Descriptor(d, end)
+	kept, clipped := replica.ClipDescriptor(d, end)
 	if !clipped || kept.Span().IsEmpty() {
 		panic(fmt.Sprintf("snapshot: clip of %v at %q", d, end))
 	}
@@ -36,7 +35,7 @@ func (in *Incoming) removeFrom(db *pebble.DB, store *mvcc.Store, end []byte) err
 // clipStream narrows the stream to what ClipAt allows, and returns the descriptor row to install.
 func (in *Incoming) clipStream(d *rangepb.RangeDescriptor, row []byte) ([]byte, error) {
 	end, err := in.ClipAt(d)
-	kept, clipped := clip.Descriptor(d, end)
+	kept, clipped := replica.ClipDescriptor(d, end)
 	if err != nil || !clipped {
 		return row, err
 	}

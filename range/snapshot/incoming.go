@@ -10,11 +10,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/codec/fields"
-	"github.com/hawser-kv/hawser/internal/storage/outline"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -70,7 +69,7 @@ type Incoming struct {
 	versions     tableSet
 	scratchFiles int
 	// outline is that of the versions in the tables.
-	outline outline.Outline
+	outline mvcc.Outline
 	// patch is nil unless the tables have only the differences from the local replica.
 	patch *patch
 }
@@ -130,7 +129,7 @@ func (in *Incoming) begin(body []byte) error {
 	if err != nil {
 		return err
 	}
-	if h.HasData == (h.Group == keys.MetaGroupID) {
+	if h.HasData == (h.Group == durable.MetaGroupID) {
 		return fmt.Errorf("%w: versions of group %d", ErrStream, h.Group)
 	}
 	in.lower, in.upper = VersionsOf(h.Span)
@@ -139,7 +138,7 @@ func (in *Incoming) begin(body []byte) error {
 }
 
 func (in *Incoming) takeRows(body []byte) error {
-	f := &fields.Reader{Rest: body}
+	f := &wire.Reader{Rest: body}
 	for len(f.Rest) > 0 {
 		before := len(f.Rest)
 		key, value := f.Bytes(), f.Bytes()
@@ -155,7 +154,7 @@ func (in *Incoming) takeRows(body []byte) error {
 			if bytes.Compare(key, in.keptUpper) < 0 {
 				err = in.addVersion(key, value)
 			}
-		case len(key) >= 10 && bytes.Equal(key[:9], keys.Group(in.header.Group, 0)[:9]):
+		case len(key) >= 10 && bytes.Equal(key[:9], durable.GroupKey(in.header.Group, 0)[:9]):
 			err = in.addGroupRow(key, value)
 		default:
 			err = fmt.Errorf("%w: row %x is not of it", ErrStream, key)
@@ -170,7 +169,7 @@ func (in *Incoming) takeRows(body []byte) error {
 func (in *Incoming) addGroupRow(key, value []byte) error {
 	index, term := in.header.Index()
 	switch kind := key[9]; kind {
-	case keys.KindApplied:
+	case durable.KindApplied:
 		a, err := raftlog.DecodeApplied(key, value)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrStream, err)
@@ -178,7 +177,7 @@ func (in *Incoming) addGroupRow(key, value []byte) error {
 		if a.Index != index || a.Term != term {
 			return fmt.Errorf("%w: applied is (%d,%d), announced was (%d,%d)", ErrStream, a.Index, a.Term, index, term)
 		}
-	case keys.KindDescriptor:
+	case durable.KindDescriptor:
 		desc, err := replica.DecodeDescriptor(key, value)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrStream, err)
@@ -190,7 +189,7 @@ func (in *Incoming) addGroupRow(key, value []byte) error {
 		if value, err = in.clipStream(desc, value); err != nil {
 			return err
 		}
-	case keys.KindConfState, keys.KindState:
+	case durable.KindConfState, durable.KindState:
 	default:
 		return fmt.Errorf("%w: row of kind %q", ErrStream, kind)
 	}
@@ -214,14 +213,14 @@ func (in *Incoming) addVersion(key, value []byte) error {
 }
 
 func (in *Incoming) end(body []byte) error {
-	f := &fields.Reader{Rest: body}
+	f := &wire.Reader{Rest: body}
 	if rows, size := f.Uvarint(), f.Uvarint(); !f.Done() || rows != in.rows || size != in.bytes {
 		return fmt.Errorf("%w: %d rows of %d bytes came, sent were %d of %d", ErrStream, in.rows, in.bytes, rows, size)
 	}
 	has := func(kind byte) bool {
-		return slices.ContainsFunc(in.groupRows, func(r raftlog.Row) bool { return bytes.Equal(r.Key, keys.Group(in.header.Group, kind)) })
+		return slices.ContainsFunc(in.groupRows, func(r raftlog.Row) bool { return bytes.Equal(r.Key, durable.GroupKey(in.header.Group, kind)) })
 	}
-	if !has(keys.KindApplied) || !has(keys.KindConfState) || in.descriptor != in.header.HasData {
+	if !has(durable.KindApplied) || !has(durable.KindConfState) || in.descriptor != in.header.HasData {
 		return fmt.Errorf("%w: rows of the group are missing", ErrStream)
 	}
 	if in.patch != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/storage/extsort"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 const (
@@ -22,12 +22,12 @@ const (
 type indexWriter struct {
 	in     *Incoming
 	db     *pebble.DB
-	sorter *extsort.Sorter
+	sorter *scratch.MergeSorter
 	bytes  int
 }
 
 func newIndexWriter(in *Incoming, db *pebble.DB) *indexWriter {
-	return &indexWriter{in: in, db: db, sorter: extsort.New(extsort.Config{Require: extsort.Unlimited, Go: extsort.Inline, Create: in.createScratch, MemoryBytes: in.SortBytes})}
+	return &indexWriter{in: in, db: db, sorter: scratch.NewMergeSorter(scratch.MergeSortConfig{Require: scratch.Unlimited, Go: scratch.Inline, Create: in.createScratch, MemoryBytes: in.SortBytes})}
 }
 
 // Set copies a row. Rows may come in any order.
@@ -106,7 +106,7 @@ type scratchFile struct {
 
 func (f scratchFile) Close() error { return errors.Join(f.File.Close(), f.fs.Remove(f.path)) }
 
-func (in *Incoming) createScratch() (extsort.File, error) {
+func (in *Incoming) createScratch() (scratch.RunFile, error) {
 	in.scratchFiles++
 	path := in.fs.PathJoin(in.dir, fmt.Sprintf("%06d.scratch", in.scratchFiles))
 	file, err := in.fs.Create(path, "snapshot")

@@ -12,10 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
-	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -27,7 +26,7 @@ const markFormat = 1
 var marks = durable.Rows{Format: markFormat}
 
 func markRow(group uint64, floor int64) raftlog.Row {
-	key := keys.Group(group, keys.KindRestored)
+	key := durable.GroupKey(group, durable.KindRestored)
 	return raftlog.Row{Key: key, Value: marks.Seal(binary.AppendUvarint(marks.Begin(nil), uint64(floor)), 0, key)}
 }
 
@@ -190,7 +189,7 @@ func (in *Incoming) writeGroupTable(groups []uint64, rows []raftlog.Row) (path s
 	w := sstable.NewWriter(objstorageprovider.NewFileWritable(file), in.opts)
 	for _, id := range slices.Sorted(slices.Values(groups)) {
 		if err == nil {
-			err = w.DeleteRange(keys.Group(id, 0), keys.Group(id+1, 0))
+			err = w.DeleteRange(durable.GroupKey(id, 0), durable.GroupKey(id+1, 0))
 		}
 	}
 	for _, r := range rows {
@@ -225,7 +224,7 @@ func finish(db *pebble.DB, group uint64, derive func() error) error {
 	if err := derive(); err != nil {
 		return err
 	}
-	return db.Delete(keys.Group(group, keys.KindRestored), pebble.NoSync)
+	return db.Delete(durable.GroupKey(group, durable.KindRestored), pebble.NoSync)
 }
 
 // Recover completes, at the start and before anything is applied, what a crash has
@@ -233,7 +232,7 @@ func finish(db *pebble.DB, group uint64, derive func() error) error {
 // those with a replica here. It returns those that it completed.
 func Recover(db *pebble.DB, store *mvcc.Store, groups []uint64) (recovered []uint64, err error) {
 	for _, id := range groups {
-		key := keys.Group(id, keys.KindRestored)
+		key := durable.GroupKey(id, durable.KindRestored)
 		row, found, err := raftlog.GetRow(db, key)
 		if err != nil {
 			return recovered, fmt.Errorf("snapshot: range %d: %w", id, err)

@@ -11,9 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/support/history"
@@ -79,7 +79,7 @@ func TestCrashDuringInstall(t *testing.T) {
 					if len(recovered) != 0 {
 						t.Errorf("recovered %v", recovered)
 					}
-					if b.rows(keys.Group(1, keys.KindRestored), keys.Group(1, keys.KindRestored+1)) != "" {
+					if b.rows(durable.GroupKey(1, durable.KindRestored), durable.GroupKey(1, durable.KindRestored+1)) != "" {
 						t.Error("marked as restored")
 					}
 				}
@@ -227,21 +227,21 @@ func TestSnapshotOfTheMetaGroup(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
 	for _, n := range []*node{a, b} {
 		batch := n.db.NewBatch()
-		must(t, raftlog.Bootstrap(n.db, batch, keys.MetaGroupID, []uint64{1, 2}, nil))
-		must(t, batch.Set(append(keys.Group(keys.MetaGroupID, keys.KindState), fmt.Sprint("row of ", n.id)...), []byte("v"), nil))
+		must(t, raftlog.Bootstrap(n.db, batch, durable.MetaGroupID, []uint64{1, 2}, nil))
+		must(t, batch.Set(append(durable.GroupKey(durable.MetaGroupID, durable.KindState), fmt.Sprint("row of ", n.id)...), []byte("v"), nil))
 		must(t, n.db.Apply(batch, pebble.Sync))
 		must(t, batch.Close())
 	}
-	a.apply(keys.MetaGroupID, 5, nil)
-	b.install(a, keys.MetaGroupID)
+	a.apply(durable.MetaGroupID, 5, nil)
+	b.install(a, durable.MetaGroupID)
 	state := func(n *node) string {
-		return n.rows(keys.Group(keys.MetaGroupID, keys.KindState), keys.Group(keys.MetaGroupID, keys.KindState+1))
+		return n.rows(durable.GroupKey(durable.MetaGroupID, durable.KindState), durable.GroupKey(durable.MetaGroupID, durable.KindState+1))
 	}
 	if state(a) != state(b) {
 		t.Errorf("%s and %s", state(a), state(b))
 	}
 	b.crash()
-	if l := b.log(keys.MetaGroupID); state(a) != state(b) || l.Bytes() != 0 {
+	if l := b.log(durable.MetaGroupID); state(a) != state(b) || l.Bytes() != 0 {
 		t.Errorf("%s and %s, %s", state(a), state(b), l)
 	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/storage/outline"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -25,7 +24,7 @@ type patch struct {
 	applied uint64
 	tables  *tableSet
 	// changed has the head key of each user key whose versions differ.
-	changed outline.Outline
+	changed mvcc.Outline
 
 	// base is at the first local row that is not joined yet. It is open only during a chunk, because an
 	// iterator keeps obsolete files on the disk.

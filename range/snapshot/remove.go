@@ -5,9 +5,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -44,7 +44,7 @@ func (in *Incoming) exciseBoth(db *pebble.DB, groupTable string, versions pebble
 			return err
 		}
 	}
-	rows := pebble.KeyRange{Start: keys.Group(in.header.Group, 0), End: keys.Group(in.header.Group+1, 0)}
+	rows := pebble.KeyRange{Start: durable.GroupKey(in.header.Group, 0), End: durable.GroupKey(in.header.Group+1, 0)}
 	return in.excise(db, rows, groupTable)
 }
 

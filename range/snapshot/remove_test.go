@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -16,7 +16,7 @@ import (
 func TestCrashDuringRemoval(t *testing.T) {
 	left, right := rangepb.Span{End: []byte("m")}, rangepb.Span{Start: []byte("m")}
 	state := func(n *node, group uint64, span rangepb.Span) string {
-		return n.rows(keys.Group(group, 0), keys.Group(group+1, 0)) + n.versions(span) + n.observe(span, 2, 40, 1, 2)
+		return n.rows(durable.GroupKey(group, 0), durable.GroupKey(group+1, 0)) + n.versions(span) + n.observe(span, 2, 40, 1, 2)
 	}
 	for _, at := range []string{"synced", "ingested", "finished"} {
 		for _, percent := range []int{0, 50, 100} {

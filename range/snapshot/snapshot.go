@@ -24,10 +24,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/internal/codec/fields"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // ErrPending says that a deletion of a span that touches the range is not written out
@@ -65,7 +65,7 @@ type Header struct {
 	// Floor is the revision from which on the versions are complete.
 	Floor int64
 	// Floors, if set, replaces Floor with a revision for each key.
-	Floors *gc.Thresholds
+	Floors *mvcc.Thresholds
 	// Epoch is the range's. The receiver takes it from the descriptor, which comes before the
 	// versions; it is 0 until then.
 	Epoch uint64
@@ -160,9 +160,9 @@ func decodeHeader(body []byte) (*Header, error) {
 	if len(body) < 1 || body[0] < streamVersion {
 		return nil, fmt.Errorf("%w: no header", ErrStream)
 	}
-	f, h := &fields.Reader{Rest: body[1:]}, &Header{}
+	f, h := &wire.Reader{Rest: body[1:]}, &Header{}
 	if body[0] == floorsStreamVersion {
-		floors, err := gc.Decode(f.Bytes())
+		floors, err := mvcc.DecodeThresholds(f.Bytes())
 		h.Floors, f.Bad = &floors, f.Bad || err != nil
 	}
 	h.Group, h.Floor = f.Uvarint(), int64(f.Uvarint())

@@ -12,10 +12,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -27,7 +26,7 @@ type Source struct {
 	ChunkBytes int
 
 	header *Header
-	floors gc.Thresholds // 0 outside the span
+	floors mvcc.Thresholds // 0 outside the span
 	view   *pebble.Snapshot
 	parts  []part // still to be read
 	it     *pebble.Iterator
@@ -61,10 +60,10 @@ func NewSource(db *pebble.DB, group uint64, m *raftpb.Message) (_ *Source, err e
 	if named := m.GetSnapshot().GetMetadata(); md.GetIndex() < named.GetIndex() {
 		return nil, fmt.Errorf("snapshot of group %d: applied is %d, wanted is %d", group, md.GetIndex(), named.GetIndex())
 	}
-	for _, kind := range []byte{keys.KindApplied, keys.KindConfState, keys.KindDescriptor, keys.KindState} {
-		s.parts = append(s.parts, part{keys.Group(group, kind), keys.Group(group, kind+1)})
+	for _, kind := range []byte{durable.KindApplied, durable.KindConfState, durable.KindDescriptor, durable.KindState} {
+		s.parts = append(s.parts, part{durable.GroupKey(group, kind), durable.GroupKey(group, kind+1)})
 	}
-	if group != keys.MetaGroupID {
+	if group != durable.MetaGroupID {
 		if err := s.addVersions(group); err != nil {
 			return nil, err
 		}
@@ -90,10 +89,10 @@ func (s *Source) addVersions(group uint64) error {
 	if err != nil {
 		return err
 	}
-	if s.floors, err = gc.Load(s.view); err != nil {
+	if s.floors, err = mvcc.LoadThresholds(s.view); err != nil {
 		return err
 	}
-	s.floors = gc.Min(s.floors, gc.Within(span.Start, span.End, gc.Unbounded, 0))
+	s.floors = mvcc.MinThresholds(s.floors, mvcc.ThresholdsWithin(span.Start, span.End, mvcc.UnboundedThreshold, 0))
 	lower, upper := VersionsOf(span)
 	s.parts = append(s.parts, part{lower, upper})
 	s.header.Span, s.header.HasData, s.header.Floor = span, true, floor

@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/storage/tablefile"
+	"github.com/hawser-kv/hawser/range/engine"
 )
 
 const (
@@ -50,7 +50,7 @@ func (t *tableSet) write(size int, put func(*sstable.Writer) error) error {
 			return fmt.Errorf("snapshot: %w", err)
 		}
 		t.paths = append(t.paths, path)
-		t.writer = tablefile.NewWriter(file, bytesPerSync, t.opts)
+		t.writer = engine.NewTableWriter(file, bytesPerSync, t.opts)
 	}
 	if err := put(t.writer); err != nil {
 		return fmt.Errorf("snapshot: write table: %w", err)

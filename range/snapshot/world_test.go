@@ -12,10 +12,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/support/history"
@@ -275,8 +275,8 @@ func same(t testing.TB, a, b *node, group uint64, from, to int64, leases ...int6
 	if x, y := a.observe(span, from, to, leases...), b.observe(span, from, to, leases...); x != y {
 		t.Errorf("one node has\n%sthe other\n%s", x, y)
 	}
-	for _, kind := range []byte{keys.KindApplied, keys.KindConfState, keys.KindDescriptor, keys.KindRestored} {
-		if x, y := a.rows(keys.Group(group, kind), keys.Group(group, kind+1)), b.rows(keys.Group(group, kind), keys.Group(group, kind+1)); x != y {
+	for _, kind := range []byte{durable.KindApplied, durable.KindConfState, durable.KindDescriptor, durable.KindRestored} {
+		if x, y := a.rows(durable.GroupKey(group, kind), durable.GroupKey(group, kind+1)), b.rows(durable.GroupKey(group, kind), durable.GroupKey(group, kind+1)); x != y {
 			t.Errorf("row %c of the group: %s and %s", kind, x, y)
 		}
 	}

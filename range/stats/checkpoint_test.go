@@ -9,8 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 const (
@@ -69,8 +69,8 @@ func TestAStartScansOnlyWhatItsCheckpointLacks(t *testing.T) {
 			f.commit(f.putEffect("00007", 500<<10))
 			f.pass(roundTime)
 		}, 200},
-		"corrupt bucket":   {func(f *fixture) { must(f.t, f.db.Set(keys.Node("sizes/"), []byte("corrupt"), pebble.NoSync)) }, 200},
-		"corrupt revision": {func(f *fixture) { must(f.t, f.db.Set(keys.Node("sizes"), []byte("corrupt"), pebble.NoSync)) }, all * 102 / 100},
+		"corrupt bucket":   {func(f *fixture) { must(f.t, f.db.Set(durable.NodeKey("sizes/"), []byte("corrupt"), pebble.NoSync)) }, 200},
+		"corrupt revision": {func(f *fixture) { must(f.t, f.db.Set(durable.NodeKey("sizes"), []byte("corrupt"), pebble.NoSync)) }, all * 102 / 100},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := filled(t, filledBucketBytes)

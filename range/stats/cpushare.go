@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/range/cgroup"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 // cpuQuotaInterval is how often the cgroup's quota is read, since a container can be resized.
@@ -39,7 +39,7 @@ func (s *CPUShare) PerCore(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now.Sub(s.mu.readAt) >= cpuQuotaInterval {
-		s.mu.quota, s.mu.readAt = cgroup.Cores(s.root), now
+		s.mu.quota, s.mu.readAt = capacity.CgroupCores(s.root), now
 	}
 	used, cores := s.used(), min(s.mu.quota, float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())))
 	s.mu.perCore += time.Duration(float64(used-s.mu.counted) / cores)

@@ -3,15 +3,15 @@ package stats
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // maxSavedRatio is the most raw bytes per saved byte: a value is compressed only if that saves a fifth.
 const maxSavedRatio = 5
 
-// In implements history.Buckets. It vouches for no bucket that a snapshot has just outdated.
-func (m *Monitor) In(span rangepb.Span) (found []history.Bucket) {
+// In implements usage.Buckets. It vouches for no bucket that a snapshot has just outdated.
+func (m *Monitor) In(span rangepb.Span) (found []usage.Bucket) {
 	s := m.sizes
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -21,10 +21,10 @@ func (m *Monitor) In(span rangepb.Span) (found []history.Bucket) {
 		if i+1 < len(all) {
 			extent.End = all[i+1].start
 		}
-		one := history.Bucket{Span: span.Clip(extent)}
+		one := usage.Bucket{Span: span.Clip(extent)}
 		if b.state == measured && span.Covers(extent) && !slices.ContainsFunc(s.mu.replaced, extent.Overlaps) {
 			if b.memo == nil {
-				b.memo = new(history.Memo)
+				b.memo = new(usage.Memo)
 			}
 			one.Memo, one.Latest, one.Written = b.memo, b.latest, b.written
 			one.Bytes, one.Versions, one.Garbage, one.Largest = b.bytes, b.versions, b.garbage, b.largest

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -46,8 +46,8 @@ func (f *fixture) measureHistory(method placementpb.MeasureHistoryRequest_Method
 }
 
 // meter returns one over the fixture.
-func (f *fixture) meter() *history.Meter {
-	return &history.Meter{
+func (f *fixture) meter() *usage.Meter {
+	return &usage.Meter{
 		Buckets: f.m, View: f.View, Replacements: func() int64 { return 0 },
 		Resolved: func(uint64, uint64, rangepb.Span) (int64, bool) { return f.rev, true },
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -21,7 +21,7 @@ func (f *fixture) withQuotas(prefixes ...string) {
 
 // measureLive asks a meter about the keys from start to "a0". during runs before and after each scan
 // has opened its view.
-func (f *fixture) measureLive(start string, exact bool, during func()) (_ history.Amount, scans int) {
+func (f *fixture) measureLive(start string, exact bool, during func()) (_ usage.Amount, scans int) {
 	meter := f.meter()
 	meter.View = func(revision int64) (*mvcc.StateView, error) {
 		scans++
@@ -33,7 +33,7 @@ func (f *fixture) measureLive(start string, exact bool, during func()) (_ histor
 	if must(f.t, err); resp.Spans[0].Refused {
 		f.t.Fatal("the meter refuses")
 	}
-	return history.Amount{Bytes: resp.Spans[0].Bytes, Keys: resp.Spans[0].Keys}, scans
+	return usage.Amount{Bytes: resp.Spans[0].Bytes, Keys: resp.Spans[0].Keys}, scans
 }
 
 func nothing() {}
@@ -99,10 +99,10 @@ func TestMeterFollowsWrites(t *testing.T) {
 			})
 			write()
 			tell()
-			var want history.Amount
+			var want usage.Amount
 			for key := range f.versions {
 				if start <= key && key < "a0" {
-					want = want.Plus(history.Amount{Bytes: int64(len(key) + sizes[key]), Keys: 1})
+					want = want.Plus(usage.Amount{Bytes: int64(len(key) + sizes[key]), Keys: 1})
 				}
 			}
 			if got, _ := f.measureLive(start, false, nothing); got.Max(want) != got {
@@ -122,7 +122,7 @@ func TestMeterReadsOnlyWhatWasOverwritten(t *testing.T) {
 	f := newFixture(t, 64<<10)
 	f.withQuotas("a/")
 	f.pass(time.Second)
-	want := history.Amount{Bytes: 1000 * 1006, Keys: 1000}
+	want := usage.Amount{Bytes: 1000 * 1006, Keys: 1000}
 	for i := range 1000 {
 		f.put(fmt.Sprintf("a/%04d", i), 1000)
 		f.put(fmt.Sprintf("b/%04d", i), 1000)
@@ -136,13 +136,13 @@ func TestMeterReadsOnlyWhatWasOverwritten(t *testing.T) {
 		t.Errorf("%d scans for a bound, want one of the bucket whose size is a guess", scans)
 	}
 	f.put("a/new", 0)
-	want = want.Plus(history.Amount{Bytes: 5, Keys: 1})
+	want = want.Plus(usage.Amount{Bytes: 5, Keys: 1})
 	f.measureLive("a/", true, nothing)
 	for _, step := range []struct {
 		key   string
-		adds  history.Amount
+		adds  usage.Amount
 		scans int
-	}{{"a/nex", history.Amount{Bytes: 15, Keys: 1}, 0}, {"b/0000", history.Amount{}, 0}, {"a/0500", history.Amount{Bytes: -990}, 1}} {
+	}{{"a/nex", usage.Amount{Bytes: 15, Keys: 1}, 0}, {"b/0000", usage.Amount{}, 0}, {"a/0500", usage.Amount{Bytes: -990}, 1}} {
 		f.put(step.key, 10)
 		want = want.Plus(step.adds)
 		if got, scans := f.measureLive("a/", true, nothing); got != want || scans != step.scans {
@@ -158,7 +158,7 @@ func TestPutsDoNotWaitForTheScanOfALargePrefix(t *testing.T) {
 	for i := range keys {
 		f.put(fmt.Sprintf("a/%04d", i), size)
 	}
-	want := history.Amount{Bytes: keys * (6 + size), Keys: keys}
+	want := usage.Amount{Bytes: keys * (6 + size), Keys: keys}
 	if got, scans := f.measureLive("a/", true, nothing); got != want || scans != 3 {
 		t.Errorf("without buckets: measured %v in %d slices, want %v in 3", got, scans, want)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -88,8 +88,8 @@ type Monitor struct {
 		Observe(rangeID uint64, key []byte, work float64)
 	}
 
-	gauge   load.Gauge
-	sampler load.Sampler
+	gauge   capacity.Gauge
+	sampler capacity.Sampler
 
 	cfg   Config
 	sizes *sizes

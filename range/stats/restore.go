@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/range/stats/internal/sizerows"
 )
 
 const (
@@ -19,7 +18,7 @@ const (
 
 // load reads the stored buckets, before any event is applied. It returns nil if there are none to be had.
 func (c *checkpoint) load() *replay {
-	revision, rows, err := sizerows.Read(c.DB)
+	revision, rows, err := ReadCheckpoint(c.DB)
 	if err != nil || revision <= 0 {
 		return nil
 	}
@@ -32,7 +31,7 @@ func (c *checkpoint) load() *replay {
 }
 
 // restore makes the buckets from their rows. An interrupted round may have left gaps and overlaps.
-func (s *sizes) restore(rows []sizerows.Bucket) {
+func (s *sizes) restore(rows []BucketRow) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.saving = true

@@ -6,8 +6,7 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -45,8 +44,8 @@ type contents struct {
 	// latest is at least the revision of the last change.
 	latest int64
 	// memo is nil until the meter asks for the bucket. It relies on written, so buckets must not share it.
-	memo    *history.Memo
-	written history.Written
+	memo    *usage.Memo
+	written usage.Written
 	// guessed is how far bytes and saved may be off, because a replay has estimated them.
 	guessed int64
 	// firstApplied is the revision of the first applied event that it has counted, or 0.
@@ -119,7 +118,7 @@ type sizes struct {
 	// target is the cost at which a scan begins a new bucket.
 	target int64
 	// gc may be nil.
-	gc gc.Store
+	gc mvcc.GCStore
 	// wasteful are the buckets with much garbage. They are reviewed when compaction changes.
 	wasteful   []*bucket
 	compaction uint64
@@ -152,7 +151,7 @@ type scanLog struct {
 	spanDeleted int64
 }
 
-func newSizes(data Data, collector gc.Store, target int64) *sizes {
+func newSizes(data Data, collector mvcc.GCStore, target int64) *sizes {
 	s := &sizes{data: data, gc: collector, target: target}
 	all := &segment{totals: totals{unmeasured: 1}}
 	s.mu.segments = []*segment{all}

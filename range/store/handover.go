@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // handOver gives a slot, with its member, inbox and callbacks, to another worker unless that has stopped.
@@ -37,7 +37,7 @@ func (s *shard) handOver(sl *slot, to *shard) (moved bool) {
 	to.mu.slots[sl.id] = sl
 	to.queueLocked(sl)
 	s.store.assignment.set(sl.id, to)
-	waits.Wake(to.wake)
+	background.Wake(to.wake)
 	return true
 }
 

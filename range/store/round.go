@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -34,7 +34,7 @@ func (s *Store) Tick() {
 		// they would all come at once and start elections for nothing.
 		sh.mu.ticks = min(sh.mu.ticks+1, maxLateTicks)
 		sh.mu.Unlock()
-		waits.Wake(sh.wake)
+		background.Wake(sh.wake)
 		if late && now <= max(s.repeatUntil.Load(), sh.workingUntil.Load()) && s.Err() == nil {
 			sh.heartbeats.repeat(s.cfg.Transport, 0)
 		}
@@ -146,7 +146,7 @@ func (s *shard) commit(r *Round) error {
 	default:
 		s.due = append(s.due, durable...)
 		if len(durable) > 0 {
-			waits.Wake(s.wake)
+			background.Wake(s.wake)
 		}
 	}
 	if r.Batch != nil {
@@ -249,7 +249,7 @@ func (s *shard) syncDone(err error) {
 		s.mu.syncErr = fmt.Errorf("sync: %w", err)
 	}
 	s.mu.Unlock()
-	waits.Wake(s.wake)
+	background.Wake(s.wake)
 }
 
 // finishSyncs runs the callbacks of batches that have become durable.

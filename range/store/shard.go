@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
-	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 // shard is a worker's part of the store. Two sets of fields: those under mu are
@@ -134,7 +134,7 @@ func (s *shard) post(id uint64, ev any) error {
 	}
 	s.queueLocked(sl)
 	s.mu.Unlock()
-	waits.Wake(s.wake)
+	background.Wake(s.wake)
 	return nil
 }
 
@@ -254,7 +254,7 @@ func (s *shard) load(sl *slot) error {
 	m, err := s.store.cfg.Loader(sl.id)
 	if err != nil {
 		err = fmt.Errorf("load group %d: %w", sl.id, err)
-		if shortage.Is(err) {
+		if capacity.IsShortage(err) {
 			return err // another attempt may find it good
 		}
 		if errors.Is(err, ErrNotServed) {

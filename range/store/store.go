@@ -16,14 +16,14 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity/batching"
-	"github.com/hawser-kv/hawser/internal/timing/beat"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // metaGroup is the slot that always goes first.
-const metaGroup = keys.MetaGroupID
+const metaGroup = durable.MetaGroupID
 
 var (
 	// ErrStopped answers what is sent to a store that has stopped.
@@ -63,7 +63,7 @@ type Config struct {
 	// TickInterval is the time between two ticks. Default 100 ms.
 	TickInterval time.Duration
 	// Grid aligns the ticks with the node's other periodic work.
-	Grid beat.Grid
+	Grid background.Grid
 	// MaxSyncs bounds the syncs of a shard in flight beyond which members are
 	// asked not to append (Round.CanPropose). 2 keep the disk busy. Default 2.
 	MaxSyncs int
@@ -77,7 +77,7 @@ type Config struct {
 	// member has its turn. Default 1024.
 	MaxItems int
 	// Pacer gives the workers their turns under Start.
-	Pacer *batching.Pacer
+	Pacer *capacity.Pacer
 
 	// FreeBytes says how much room the engine's disk has; see LowSpace.
 	FreeBytes func() (uint64, error)

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -333,7 +333,7 @@ func TestDamagedGroupIsRefusedAndOthersGoOn(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer db.Close()
 	begin(t, db, 1, 2)
-	must(t, db.Set(keys.Group(1, keys.KindHardState), []byte("nonsense"), pebble.NoSync))
+	must(t, db.Set(durable.GroupKey(1, durable.KindHardState), []byte("nonsense"), pebble.NoSync))
 	r := newRig(t, db, nil)
 	defer r.store.Stop()
 	a, b := r.put(1, "a"), r.put(2, "b")
@@ -345,7 +345,7 @@ func TestDamagedGroupIsRefusedAndOthersGoOn(t *testing.T) {
 		t.Errorf("other: %d answers, %v", b.calls, b.err)
 	}
 	// Refused without another look, which might find something else.
-	must(t, db.Delete(keys.Group(1, keys.KindHardState), pebble.NoSync))
+	must(t, db.Delete(durable.GroupKey(1, durable.KindHardState), pebble.NoSync))
 	c := r.put(1, "c")
 	r.run()
 	if c.calls != 1 || !errors.Is(c.err, raftlog.ErrCorrupt) {
@@ -476,7 +476,7 @@ func TestAgainFlushesAfterTheCommit(t *testing.T) {
 	defer r.store.Stop()
 	r.store.Load(1)
 	r.run()
-	key := keys.Group(1, keys.KindDescriptor)
+	key := durable.GroupKey(1, durable.KindDescriptor)
 	var seen string
 	r.store.Post(1, func(round *Round) {
 		must(t, round.Batch.Set(key, []byte("row"), nil))

@@ -15,11 +15,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
-	"github.com/hawser-kv/hawser/space"
 )
 
 func must(t testing.TB, err error) {
@@ -150,7 +150,7 @@ func (l *ledger) Apply(b *pebble.Batch, index, term uint64, data []byte) error {
 }
 
 func ledgerRow(id, n uint64) []byte {
-	return binary.BigEndian.AppendUint64(keys.Group(id, keys.KindState), n)
+	return binary.BigEndian.AppendUint64(durable.GroupKey(id, durable.KindState), n)
 }
 
 func hashNext(h uint64, text string) uint64 {
@@ -242,7 +242,7 @@ func cause(err error) error {
 func readLedger(t testing.TB, db *pebble.DB, id uint64) []string {
 	t.Helper()
 	it, err := db.NewIter(&pebble.IterOptions{
-		LowerBound: keys.Group(id, keys.KindState), UpperBound: keys.Group(id, keys.KindState+1)})
+		LowerBound: durable.GroupKey(id, durable.KindState), UpperBound: durable.GroupKey(id, durable.KindState+1)})
 	must(t, err)
 	var out []string
 	var hash uint64
@@ -346,7 +346,7 @@ func open(c Config) (*Store, error) {
 		c.FreeBytes = func() (uint64, error) { return math.MaxUint64, nil }
 	}
 	if c.Reserve == nil {
-		c.Reserve = func() uint64 { return space.Reserve }
+		c.Reserve = func() uint64 { return capacity.SpaceReserve }
 	}
 	if ignore := func(time.Duration) {}; c.Timings.Write == nil {
 		c.Timings = Timings{ignore, ignore, ignore}

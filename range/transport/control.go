@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // Control traffic has a connection of its own, so that it does not wait in the socket behind values.
@@ -71,7 +71,7 @@ func (c *controlLane) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.waiting) > 0 {
-		waits.Wake(c.wake)
+		background.Wake(c.wake)
 	}
 }
 

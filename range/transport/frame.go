@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/internal/codec/fields"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // A frame is what one node sends to another at once:
@@ -159,7 +159,7 @@ type inboundEntry struct {
 
 // decoder reads the messages of a frame. A frame is from another node: no length in it
 // is believed beyond the bytes that are there.
-type decoder struct{ fields.Reader }
+type decoder struct{ wire.Reader }
 
 // bytes returns a copy, so that a message keeps no frame in memory.
 func (d *decoder) bytes() []byte { return appendYielding(nil, d.Bytes()) }

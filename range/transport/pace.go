@@ -5,13 +5,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
+	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
 // pace spreads the bytes of snapshots over time. Safe for concurrent use.
 type pace struct {
 	perSecond int64
-	budget    *workbudget.Budget
+	budget    *capacity.WorkBudget
 
 	mu   sync.Mutex
 	free time.Time // when what was let through so far has had its time

@@ -13,9 +13,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // peer is the way to one node: a queue, and a goroutine that sends what is in it as
@@ -37,7 +35,7 @@ type peer struct {
 	// hurried is when that last ended a pause. It belongs to run.
 	hurried time.Time
 	// greetings lengthens the timeout of handshake.
-	greetings patience.Patience
+	greetings background.Patience
 	log       *zap.Logger
 
 	ctx    context.Context
@@ -110,7 +108,7 @@ func (p *peer) queue(group uint64, m *raftpb.Message) {
 	case p.mu.bulk.takes(o):
 		o.queuedAt = background.Uptime()
 		full = !p.mu.bulk.push(o)
-		waits.Wake(p.wakeBulk)
+		background.Wake(p.wakeBulk)
 	case p.mu.repeats.has(o):
 	case p.mu.bytes+o.size > limit && p.mu.bytes > 0: // one message always fits an empty queue
 		full = true
@@ -160,7 +158,7 @@ func (p *peer) flush() {
 	p.mu.unsent = false
 	p.mu.Unlock()
 	if unsent {
-		waits.Wake(p.wake)
+		background.Wake(p.wake)
 	}
 }
 

@@ -11,8 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/hawser-kv/hawser/internal/timing/doubling"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // This file keeps a peer's stream open: it greets the node, notices a break, and retries with a back-off.
@@ -43,7 +42,7 @@ func (p *peer) run() {
 		p.backOff(pause)
 		// What came meanwhile would be old when the node is there again.
 		p.dropQueued()
-		pause = doubling.Next(pause, p.t.cfg.pauses.min, p.t.cfg.pauses.max)
+		pause = background.NextPause(pause, p.t.cfg.pauses.min, p.t.cfg.pauses.max)
 	}
 }
 
@@ -69,7 +68,7 @@ func (p *peer) backOff(pause time.Duration) {
 // heardFrom takes the news that the node has opened a stream to this one.
 func (p *peer) heardFrom() {
 	if !p.up.Load() {
-		waits.Wake(p.called)
+		background.Wake(p.called)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/codec/fields"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -202,7 +202,7 @@ func (t *Transport) takeFrame(b []byte, node *uint64) error {
 	}
 	*node = e.from
 	t.received(e.from, len(b))
-	for d := (&decoder{fields.Reader{Rest: msgs}}); ; {
+	for d := (&decoder{wire.Reader{Rest: msgs}}); ; {
 		group, m, ok, err := d.next()
 		if err != nil || !ok {
 			return err

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // Snapshots go over a second connection to a node, so that no heartbeat waits behind one,
@@ -143,7 +143,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, u Urgency, ne
 func (t *Transport) awaitTurn(ctx context.Context, p *peer, u Urgency, n, sent int, rest time.Duration) error {
 	if u.now() {
 		t.precedence.flowing()
-		if !waits.Closed(u.Demanded) {
+		if !background.Closed(u.Demanded) {
 			return p.demand.giveWay(ctx, u.Demanded)
 		}
 		// Until then the receiver may still reject it, because it needs another snapshot first.

@@ -18,8 +18,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
-	"github.com/hawser-kv/hawser/loglimit"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
@@ -52,7 +52,7 @@ type Config struct {
 	// DefaultSnapshotRate.
 	SnapshotRate int64
 	// Background makes the snapshots of moves yield.
-	Background *workbudget.Budget
+	Background *capacity.WorkBudget
 	// Network configures how peers are dialled. The Transport sets its IDs and Logger.
 	Network peernet.Config
 	// Greet intercepts the streams that this node opens.
@@ -90,7 +90,7 @@ type Transport struct {
 	Addresses *Addresses
 
 	network  *peernet.Network
-	warnings loglimit.Limiter
+	warnings logging.Limiter
 
 	pace      pace          // of snapshots that this node sends
 	sending   chan struct{} // has one element for each
@@ -114,7 +114,7 @@ func New(cfg Config) *Transport {
 	cfg.targetFrameBytes, cfg.pauses = cmp.Or(cfg.targetFrameBytes, defaultTargetFrame), cmp.Or(cfg.pauses, backOffFor(cfg.Network.ElectionTimeout))
 	t := &Transport{
 		cfg: cfg, log: cfg.Logger, Addresses: NewAddresses(cfg.Locate),
-		warnings: loglimit.Limiter{Interval: time.Minute, MaxLines: 256},
+		warnings: logging.Limiter{Interval: time.Minute, MaxLines: 256},
 		sending:  make(chan struct{}, maxSnapshotSends), receiving: make(chan struct{}, maxSnapshotReceives),
 		receivingUrgent: make(chan struct{}, 2*maxSnapshotReceives),
 	}

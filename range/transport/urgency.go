@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // Urgency says when a snapshot is one that a quorum waits for. Such a snapshot has slots of its
@@ -24,7 +24,7 @@ type Urgency struct {
 	Paused *atomic.Bool
 }
 
-func (u Urgency) now() bool { return waits.Closed(u.Begun) }
+func (u Urgency) now() bool { return background.Closed(u.Begun) }
 
 const (
 	// urgentPause is how long after an urgent chunk other snapshots wait.

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -35,7 +35,7 @@ func press(t *testing.T, n *testcluster.Node, pressure int) {
 		if core.WritePressure() >= pressure {
 			return true
 		}
-		must(t)(nil, core.DB.Delete(keys.Node("unused"), pebble.NoSync))
+		must(t)(nil, core.DB.Delete(durable.NodeKey("unused"), pebble.NoSync))
 		must(t)(nil, core.DB.Flush())
 		return false
 	})

@@ -18,10 +18,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/electionpb"
 	"github.com/hawser-kv/hawser/proto/lockpb"
-	"github.com/hawser-kv/hawser/space/budget"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -133,7 +133,7 @@ func TestFullPrefixRejectsOnlyItsOwnPuts(t *testing.T) {
 func TestPutsThatWaitForAMeasurementShareTheMemoryBudget(t *testing.T) {
 	t.Parallel()
 	const requests = 32
-	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.MemoryLimitBytes = budget.MinLimit }})
+	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.MemoryLimitBytes = capacity.MinMemoryLimit }})
 	defer cluster.Nodes[0].Kill()
 	c, o := cluster.Nodes[0].Client(), outcome{t: t}
 	for _, prefix := range []string{"/0/", "/1/"} {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -39,12 +39,12 @@ func miscount(t *testing.T, n *testcluster.Node) (right func() bool) {
 	}
 	want := count()
 	testcluster.Wait(t, func() string { return "a count to damage" }, func() bool {
-		done, err := n.Inside().Core().MVCC.DamageForTesting(mismatch.Counts, []byte("k3/1400"), 0)
+		done, err := n.Inside().Core().MVCC.DamageForTesting(mvcc.MismatchCounts, []byte("k3/1400"), 0)
 		must(t)(nil, err)
 		return done
 	})
 	return func() bool {
-		return n.Inside().Core().Integrity.Mismatches.Count(mismatch.Counts) > 0 && count() == want
+		return n.Inside().Core().Integrity.Mismatches.Count(mvcc.MismatchCounts) > 0 && count() == want
 	}
 }
 
@@ -95,7 +95,7 @@ func TestScrubRebuildsAWrongCountAndReplacesAWrongReplica(t *testing.T) {
 func wantNoMismatch(t *testing.T, nodes ...*testcluster.Node) {
 	t.Helper()
 	for _, n := range nodes {
-		for _, kind := range mismatch.Kinds() {
+		for _, kind := range mvcc.MismatchKinds() {
 			if found := n.Inside().Core().Integrity.Mismatches.Count(kind); found > 0 {
 				t.Errorf("healthy node %x has %d mismatches of %s", idOf(n), found, kind)
 			}
@@ -136,7 +136,7 @@ func TestRescueDisarmsTheAlarm(t *testing.T) {
 	n := testcluster.Start(t, testcluster.Options{})
 	must(t)(pb.NewMaintenanceClient(n.Client().ActiveConnection()).Alarm(t.Context(),
 		&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: idOf(n), Alarm: pb.AlarmType_CORRUPT}))
-	n.Inside().Core().Integrity.Mismatches.Note(mismatch.Report{Kind: mismatch.Deletion, Inherited: true})
+	n.Inside().Core().Integrity.Mismatches.Note(mvcc.Mismatch{Kind: mvcc.MismatchDeletion, Inherited: true})
 	n.Close()
 	n.Restart()
 	c := n.Client()

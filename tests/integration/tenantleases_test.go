@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
@@ -123,7 +123,7 @@ func TestWideLeaseIsOnlyItsOwners(t *testing.T) {
 	rejected(u, leaseIDsOf(t, n.root)[0], rpctypes.ErrPermissionDenied)
 	rejected(b, timestampID, rpctypes.ErrLeaseNotFound)
 	tenants := n.Inside().Core().Auth.View().Tenants()
-	o.of(pb.NewLeaseClient(u.ActiveConnection()).LeaseGrant(ctx, leaseowner.With(&pb.LeaseGrantRequest{ID: 9, TTL: 9}, tenants.ByName("a").Id))).is(rpctypes.ErrPermissionDenied)
+	o.of(pb.NewLeaseClient(u.ActiveConnection()).LeaseGrant(ctx, tenancy.WithLeaseOwner(&pb.LeaseGrantRequest{ID: 9, TTL: 9}, tenants.ByName("a").Id))).is(rpctypes.ErrPermissionDenied)
 
 	must(t)(grantWithID(ctx, n.root, 7))
 	revisionOfPut(t, n.root, "/a/roots", clientv3.WithLease(7))
@@ -132,7 +132,7 @@ func TestWideLeaseIsOnlyItsOwners(t *testing.T) {
 	rejected(a, clientv3.LeaseID(got.Kvs[0].Lease), rpctypes.ErrLeaseNotFound)
 
 	// One wide id in millions is stored in a neighbour's block.
-	stray := clientv3.LeaseID(leaseowner.Mapping(tenants.ByName("a")).Seen(tenants.ByName("b").LeaseBase() + 5))
+	stray := clientv3.LeaseID(tenancy.LeaseMappingOf(tenants.ByName("a")).Seen(tenants.ByName("b").LeaseBase() + 5))
 	must(t)(grantWithID(ctx, a, stray))
 	revisionOfPut(t, a, "stray", clientv3.WithLease(stray))
 	if ids := leaseIDsOf(t, b); len(ids) > 0 {

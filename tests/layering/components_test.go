@@ -10,16 +10,15 @@ import (
 	"testing"
 )
 
-// components are the packages whose background work runs only through package background, so
+// components are the files whose background work runs only through package background, so
 // that the simulation runs it as a server does.
 var components = []string{
-	"availability", "backup/datadir", "backup/schedule", "follow/load", "follow", "follow/ingest", "proxy/check", "range/integrity",
-	"placement", "placement/discovery", "placement/join", "placement/membership", "range/metagroup",
-	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
-	"internal/tenancy/history", "follow/internal/tenantcopy", "placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
-	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "range/internal/scrub",
-	"internal/tenancy/bulkload", "proxy/internal/movein", "proxy/standby", "internal/timing/turn", "internal/survey",
-	"internal/capacity/monitor",
+	"backup/datadir/*", "backup/export/schedule*", "follow/*",
+	"internal/availability/*", "internal/capacity/monitor*", "internal/tenancy/*", "internal/usage/*",
+	"placement/*", "placement/client/alarm*", "placement/client/contact*", "placement/client/retry*", "placement/tasks/*",
+	"placement/membership/[^e]*", // all but etcd's discovery, which runs before the node
+	"proxy/admin/check.go", "proxy/admin/check_*", "proxy/admission/*", "proxy/quota/*", "proxy/stall.go", "proxy/standby/*", "proxy/watch/*",
+	"range/compactor/*", "range/host/meta*", "range/integrity/*", "range/stats/*",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.
@@ -46,20 +45,20 @@ func seamBypasses(file *ast.File) (found []ast.Node) {
 }
 
 func TestComponentsUseTheSeamForTimeAndGoroutines(t *testing.T) {
-	seen := map[string]bool{}
-	for _, f := range goFiles(t) {
-		pkg := path.Dir(f.name)
-		if f.isTest || !slices.Contains(components, pkg) {
-			continue
+	files := goFiles(t)
+	for _, pattern := range components {
+		seen := false
+		for _, f := range files {
+			if matched, _ := path.Match(pattern, f.name); f.isTest || !matched {
+				continue
+			}
+			seen = true
+			for _, n := range seamBypasses(f.syntax) {
+				t.Errorf("%s: a component has no goroutine, timer or clock of its own: use package background", f.position(n))
+			}
 		}
-		seen[pkg] = true
-		for _, n := range seamBypasses(f.syntax) {
-			t.Errorf("%s: a component has no goroutine, timer or clock of its own: use package background", f.position(n))
-		}
-	}
-	for _, pkg := range components {
-		if !seen[pkg] {
-			t.Errorf("%s does not exist: correct the list of components", pkg)
+		if !seen {
+			t.Errorf("%s matches no file: correct the list of components", pattern)
 		}
 	}
 }

@@ -20,14 +20,14 @@ import (
 	"testing"
 )
 
-// cores are the packages that are deterministic state machines, driven from
+// cores are the files that are deterministic state machines, driven from
 // outside: what they do follows from what they are given. Whole-cluster
 // simulation rests on it.
 var cores = []string{
-	"mvcc", "mvcc/counts",
-	"range/raftlog", "range/raftgroup", "range/replica", "range/peernet/route",
-	"placement/control", "placement/meta", "placement/sequencer",
-	"proxy/txn",
+	"mvcc/*", "mvcc/counts/*",
+	"range/raftlog/*", "range/raftgroup/*", "range/replica/*", "range/peernet/route*",
+	"placement/control/*", "placement/meta/*", "placement/sequencer/*",
+	"proxy/router/txn*",
 }
 
 // anyOrder is what a comment beside a loop over a map must say.
@@ -84,14 +84,14 @@ func checkCores(t *testing.T, visit func(*typedPackage)) {
 	t.Helper()
 	args := make([]string, len(cores))
 	for i, c := range cores {
-		args[i] = module + "/" + c
+		args[i] = module + "/" + path.Dir(c)
 	}
 	exports := exportData(t, args...)
 	for _, core := range cores {
 		set := token.NewFileSet()
 		var files []*ast.File
 		for _, name := range moduleFiles(t) {
-			if path.Dir(name) != core || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+			if path.Dir(name) != path.Dir(core) || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 				continue
 			}
 			if built, err := buildsHere(name); err != nil {
@@ -105,10 +105,15 @@ func checkCores(t *testing.T, visit func(*typedPackage)) {
 			}
 			files = append(files, f)
 		}
-		if len(files) == 0 {
-			t.Fatalf("no files in %s: mend the list of cores", core)
+		pkg := checkTypes(t, module+"/"+path.Dir(core), set, files, exports)
+		pkg.files = slices.DeleteFunc(pkg.files, func(f *ast.File) bool {
+			matched, _ := path.Match(path.Base(core), filepath.Base(set.File(f.Pos()).Name()))
+			return !matched
+		})
+		if len(pkg.files) == 0 {
+			t.Fatalf("%s matches no file: mend the list of cores", core)
 		}
-		visit(checkTypes(t, module+"/"+core, set, files, exports))
+		visit(pkg)
 	}
 }
 

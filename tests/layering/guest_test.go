@@ -17,10 +17,10 @@ func TestLibrariesLeaveTheProcessAlone(t *testing.T) {
 		"encoding": "RegisterCodec RegisterCodecV2",
 	}
 	allowed := map[string]string{
-		"internal/process/fatal/fatal.go": "Exit",
-		"range/transport/service.go":      "RegisterCodecV2", // under a name of its own
+		"internal/logging/fatal.go":  "Exit",
+		"range/transport/service.go": "RegisterCodecV2", // under a name of its own
 		// An embedded node runs neither of these.
-		"space/reclaim/ceiling.go": "FreeOSMemory", "space/reclaim/memory.go": "FreeOSMemory",
+		"range/compactor/reclaim_ceiling.go": "FreeOSMemory", "range/compactor/reclaim_memory.go": "FreeOSMemory",
 	}
 	for _, f := range goFiles(t) {
 		if f.isTest || f.syntax.Name.Name == "main" || strings.HasPrefix(f.name, "tests/") {

@@ -40,8 +40,8 @@ func missingPaths(text string, exists func(name string) bool) (missing []string)
 }
 
 func TestArchitectureNamesExistingPaths(t *testing.T) {
-	root, texts := moduleRoot(t), packageTables(t)
-	for _, page := range []string{"ARCHITECTURE.md", "cmd/DESIGN.md", sharedPage} {
+	root, texts := moduleRoot(t), map[string]string{}
+	for _, page := range []string{"ARCHITECTURE.md", "cmd/DESIGN.md", "internal/DESIGN.md"} {
 		text, err := os.ReadFile(filepath.Join(root, page))
 		if err != nil {
 			t.Fatal(err)

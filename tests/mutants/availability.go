@@ -32,8 +32,8 @@ var availabilityMutants = []mutant{
 		name: "join-ignores-promises", rule: "promise 1",
 		change: "The first seed of --join bootstraps a cluster whatever the others have promised to another process.",
 		edits: []edit{
-			{"placement/join/founding.go", "c.proposal(t, founders, latest.Proposal)", "c.proposal(t, founders, nil); _ = latest"},
-			{"placement/join/founding.go", "if compareBallots(p.Promised, ballot) != 0 {", "if false {"},
+			{"placement/membership/seeds_founding.go", "c.proposal(t, founders, latest.Proposal)", "c.proposal(t, founders, nil); _ = latest"},
+			{"placement/membership/seeds_founding.go", "if compareBallots(p.Promised, ballot) != 0 {", "if false {"},
 		},
 	},
 	{
@@ -47,12 +47,12 @@ var availabilityMutants = []mutant{
 	{
 		name: "lost-range-makes-unready", rule: "promise 1",
 		change: "A node does not count as caught up while a range that it holds has no quorum.",
-		edits:  []edit{{"placement/catchup/excuse.go", "u.mu.excused = ranges", ""}},
+		edits:  []edit{{"placement/tasks/catchup_excuse.go", "u.mu.excused = ranges", ""}},
 	},
 	{
 		name: "expiry-by-first-range", rule: "promise 3",
 		change: "Expired leases are revoked together if their first keys were in the same range.",
-		edits:  []edit{{"placement/lease/expiring.go", "for _, pair := range pairs {", "for _, pair := range l.pairs[:min(len(l.pairs), 1)] {"}},
+		edits:  []edit{{"placement/sequencer/lease_expiring.go", "for _, pair := range pairs {", "for _, pair := range l.pairs[:min(len(l.pairs), 1)] {"}},
 	},
 	{
 		name: "progress-target-moves", rule: "promise 1",
@@ -87,7 +87,7 @@ var availabilityMutants = []mutant{
 	{
 		name: "quota-waits-for-lost-range", rule: "promise 1",
 		change: "A prefix with a quota takes no puts while one of its ranges cannot be measured.",
-		edits:  []edit{{"internal/tenancy/history/livesurvey.go", "if c.Reshaped(p) {", "if true {"}},
+		edits:  []edit{{"internal/usage/livesurvey.go", "if c.Reshaped(p) {", "if true {"}},
 	},
 	{
 		name: "snapshot-never-urgent", rule: "promise 2",

@@ -15,18 +15,18 @@ var copyMutants = []mutant{
 	{
 		name: "floors-ignore-holds", rule: "R17", test: &unitTest{"./tests/simulation", "TestHoldKeepsHistoryUntilItsBound"},
 		change: "A node removes history up to the floors, whatever is held.",
-		edits:  []edit{{"internal/tenancy/hold/copy.go", "return Lowest(c.state.Load())", "return Lowest(nil)"}},
+		edits:  []edit{{"internal/tenancy/hold_copy.go", "return LowestHold(c.state.Load())", "return LowestHold(nil)"}},
 	},
 	{
 		name: "holds-never-end", rule: "R17", test: &unitTest{"./tests/simulation", "TestHoldKeepsHistoryUntilItsBound"},
 		change: "A hold outlives its owner for ever.",
-		edits:  []edit{{"internal/tenancy/hold/table.go", "if e.idle >= boundMillis {", "if false {"}},
+		edits:  []edit{{"internal/tenancy/hold_table.go", "if e.idle >= boundMillis {", "if false {"}},
 	},
 	{
 		name: "stuck-owner-holds-again", rule: "R17",
 		change: "An owner whose hold has ended gets the same history back.",
-		edits:  []edit{{"internal/tenancy/hold/table.go", "max(revision, t.surrendered)", "revision"}},
-		test:   &unitTest{"./internal/tenancy/hold", "TestIdleOwnerKeepsItsHoldAndAStuckOneCannot"},
+		edits:  []edit{{"internal/tenancy/hold_table.go", "max(revision, t.surrendered)", "revision"}},
+		test:   &unitTest{"./internal/tenancy", "TestIdleOwnerKeepsItsHoldAndAStuckOneCannot"},
 	},
 	{
 		name: "backup-forgets-floors", rule: "R17",

@@ -11,7 +11,7 @@ var historyMutants = []mutant{
 	{
 		name: "lost-range-holds-all-garbage", rule: "R9", test: &unitTest{"./tests/simulation", "TestLaggingReplicaKeepsOnlyItsOwnHistory"},
 		change: "All keys of a node wait for its least complete replica.",
-		edits:  []edit{{"range/integrity/compactions.go", "Unlock()\n\treturn gc.Min(bounds...)", "Unlock()\n\treturn gc.Uniform(gc.Min(bounds...).Lowest(nil, nil))"}},
+		edits:  []edit{{"range/integrity/compactions.go", "Unlock()\n\treturn mvcc.MinThresholds(bounds...)", "Unlock()\n\treturn mvcc.UniformThresholds(mvcc.MinThresholds(bounds...).Lowest(nil, nil))"}},
 	},
 	{
 		name: "scan-ignores-threshold", rule: "R9",
@@ -36,12 +36,12 @@ var historyMutants = []mutant{
 	{
 		name: "floors-remove-nothing", rule: "R15",
 		change: "A tenant's compaction only hides its history.",
-		edits:  []edit{{"cmd/node/floors.go", "return f.Floors.ByKey(f.tenants)", "return gc.Min(gc.Thresholds{}, f.Floors.ByKey(f.tenants))"}},
+		edits:  []edit{{"cmd/node/floors.go", "return f.Floors.ByKey(f.tenants)", "return mvcc.MinThresholds(mvcc.Thresholds{}, f.Floors.ByKey(f.tenants))"}},
 	},
 	{
 		name: "outside-floor-removes-tenants", rule: "R15",
 		change: "The floor of the keys outside also removes the tenants' history.",
-		edits:  []edit{{"internal/tenancy/floors/floors.go", "max(floors.Of(t), 0)}", "max(floors.Of(t), floors.Of(nil), 0)}"}},
+		edits:  []edit{{"internal/tenancy/floors.go", "max(floors.Of(t), 0)}", "max(floors.Of(t), floors.Of(nil), 0)}"}},
 	},
 	{
 		name: "first-cut-lacks-former-floors", rule: "R15",

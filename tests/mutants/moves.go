@@ -30,7 +30,7 @@ var moveMutants = []mutant{
 	{
 		name: "old-compare-holds", rule: "R18",
 		change: "A compare with a revision of the source holds because of the new mod revision.",
-		edits:  []edit{{"internal/tenancy/importmark/revisions.go", "(!r.Shown || sourceRevision == 0)", "(r.Shown && sourceRevision == 0)"}},
+		edits:  []edit{{"proto/wire/import_revisions.go", "(!r.Shown || sourceRevision == 0)", "(r.Shown && sourceRevision == 0)"}},
 	},
 	{
 		name: "old-filter-hides-keys", rule: "R18",
@@ -46,7 +46,7 @@ var moveMutants = []mutant{
 	{
 		name: "lost-revision-compares", rule: "R18",
 		change: "A key that has lost its source revision compares as changed.",
-		edits:  []edit{{"internal/tenancy/importmark/revisions.go", "(!r.Shown || sourceRevision == 0)", "!r.Shown"}},
+		edits:  []edit{{"proto/wire/import_revisions.go", "(!r.Shown || sourceRevision == 0)", "!r.Shown"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestOldRevisionsNeverCompareWronglyInACopyThatHasLostThem"},
 	},
 	{
@@ -58,7 +58,7 @@ var moveMutants = []mutant{
 	{
 		name: "load-rejects-imports", rule: "R18",
 		change: "A standby's load takes a key that was imported and then changed for a contradiction.",
-		edits:  []edit{{"follow/load/compare.go", "(t.Import != nil || t.Created > c.applied)", "false"}},
+		edits:  []edit{{"follow/load_compare.go", "(t.Import != nil || t.Created > c.applied)", "false"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestStandbyThatIsCompactedPastAnImportLoadsAgain"},
 	},
 	{
@@ -97,7 +97,7 @@ var moveMutants = []mutant{
 	{
 		name: "copy-outlives-failure", rule: "R19",
 		change: "A move's writer skips a batch whose write has failed.",
-		edits:  []edit{{"follow/internal/tenantcopy/copy.go", "return fmt.Errorf(\"write the tenant's keys: %w\", err)", "return nil"}},
+		edits:  []edit{{"follow/tenantcopy_copy.go", "return fmt.Errorf(\"write the tenant's keys: %w\", err)", "return nil"}},
 	},
 	{
 		name: "import-drops-mod-revisions", rule: "R18",
@@ -107,19 +107,19 @@ var moveMutants = []mutant{
 	{
 		name: "load-replaces-only-copy", rule: "R19",
 		change: "A load takes a snapshot that contradicts the tenant's keys.",
-		edits:  []edit{{"follow/internal/tenantcopy/load.go", "check.copy = c.listing(t, 0)", "check.copy = nil"}},
+		edits:  []edit{{"follow/tenantcopy_load.go", "check.copy = c.listing(t, 0)", "check.copy = nil"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestMoveInKeepsTheOnlyCopyOfAnEmptiedSource"},
 	},
 	{
 		name: "move-passes-ceiling", rule: "R19",
 		change: "A move applies revisions above its ceiling.",
-		edits:  []edit{{"follow/internal/tenantcopy/ceiling.go", "case revision <= closed.ImportCeiling:", "case true:"}},
+		edits:  []edit{{"follow/tenantcopy_ceiling.go", "case revision <= closed.ImportCeiling:", "case true:"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestMoveInHaltsAtItsCeiling"},
 	},
 	{
 		name: "early-checkpoint", rule: "R19",
 		change: "A writer sets a checkpoint although the tenant may have later changes.",
-		edits:  []edit{{"follow/internal/tenantcopy/copy.go", "; revision >= c.ahead {", "; true {"}},
+		edits:  []edit{{"follow/tenantcopy_copy.go", "; revision >= c.ahead {", "; true {"}},
 	},
 	{
 		name: "forward-unconfirmed", rule: "R19",
@@ -130,24 +130,24 @@ var moveMutants = []mutant{
 	{
 		name: "switch-drops-events", rule: "R19",
 		change: "A watcher continues after a promotion without the source's last events.",
-		edits:  []edit{{"proxy/internal/movein/stream.go", "s.drain(ctx, at.Final)", "s.drain(ctx, 0)"}, {"proxy/internal/movein/stream.go", "s.needs(w) <= at.Final", "false"}},
+		edits:  []edit{{"proxy/standby/move_stream.go", "s.drain(ctx, at.Final)", "s.drain(ctx, 0)"}, {"proxy/standby/move_stream.go", "s.needs(w) <= at.Final", "false"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestMoveInFailsNoRequest"},
 	},
 	{
 		name: "cache-survives-switch", rule: "R19",
 		change: "A watcher of a range with keys continues after a promotion that gives them new mod revisions.",
-		edits:  []edit{{"proxy/internal/movein/stream.go", "if len(w.RangeEnd) == 0 || slices", "if true || slices"}},
-		test:   &unitTest{"./proxy/internal/movein", "TestRangesBeyondTheProbesAreCancelled"},
+		edits:  []edit{{"proxy/standby/move_stream.go", "if len(w.RangeEnd) == 0 || slices", "if true || slices"}},
+		test:   &unitTest{"./proxy/standby", "TestRangesBeyondTheProbesAreCancelled"},
 	},
 	{
 		name: "fence-without-consent", rule: "R20",
 		change: "A tenant's user fences it without root's consent.",
-		edits:  []edit{{"internal/tenancy/departure/departure.go", "case !t.Departure.GetAllowed():", "case false:"}},
+		edits:  []edit{{"internal/tenancy/departure.go", "case !t.Departure.GetAllowed():", "case false:"}},
 	},
 	{
 		name: "tenant-consents-itself", rule: "R20",
 		change: "A tenant's user gives root's consent.",
-		edits:  []edit{{"placement/sequencer/authchanges.go", "departure.IsOwnStep(c)", "departure.IsOwnStep(c) || departure.IsStep(c)"}},
+		edits:  []edit{{"placement/sequencer/authchanges.go", "tenancy.IsOwnDepartureStep(c)", "tenancy.IsOwnDepartureStep(c) || tenancy.IsDepartureStep(c)"}},
 	},
 	{
 		name: "release-ignores-token", rule: "R20",
@@ -182,12 +182,12 @@ var moveMutants = []mutant{
 	{
 		name: "fenced-tenant-gets-lease", rule: "R20",
 		change: "A fenced tenant is granted leases.",
-		edits:  []edit{{"placement/sequencer/leaseowners.go", "case o.fenced(leaseowner.Of(q.Lease, q.Tenant)):", "case false:"}},
+		edits:  []edit{{"placement/sequencer/leaseowners.go", "case o.fenced(tenancy.LeaseOwner(q.Lease, q.Tenant)):", "case false:"}},
 	},
 	{
 		name: "fenced-tenant-reads", rule: "R20",
 		change: "A fenced tenant's clients see the revisions after its fence.",
-		edits:  []edit{{"proxy/tenantfence.go", "return departure.Fenced(space.Tenant()) &&", "return false &&"}},
+		edits:  []edit{{"proxy/tenantfence.go", "return tenancy.Fenced(space.Tenant()) &&", "return false &&"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestTenantFenceNeedsConsentAndStopsOnlyThatTenant"},
 	},
 	{

@@ -5,7 +5,7 @@ var retentionMutants = []mutant{
 	{
 		name: "retention-passes-last-change", rule: "R15",
 		change: "Retention compacts an idle tenant at the cluster's revision.",
-		edits:  []edit{{"placement/retention/task.go", "Revision: c.Revision})", "Revision: due[i].Revision})"}},
+		edits:  []edit{{"placement/tasks/retention_task.go", "Revision: c.Revision})", "Revision: due[i].Revision})"}},
 	},
 	{
 		name: "auto-compaction-passes-last-change", rule: "R15",
@@ -28,25 +28,25 @@ var retentionMutants = []mutant{
 	{
 		name: "ages-are-not-inherited", rule: "R15",
 		change: "A new sequencer's node knows only the times that it has seen itself.",
-		edits:  []edit{{"placement/retention/task.go", "= marks, t.Now()", "= marks[:0], t.Now()"}},
+		edits:  []edit{{"placement/tasks/retention_task.go", "= marks, t.Now()", "= marks[:0], t.Now()"}},
 		test:   &unitTest{"./tests/simulation", "TestRetentionSurvivesRestarts"},
 	},
 	{
 		name: "retention-trusts-any-date", rule: "R15",
 		change: "A node whose clock is years ahead compacts history at once when it takes the sequencer.",
-		edits:  []edit{{"placement/retention/ages.go", "gap, longest = min(gap, longest), max(gap, longest)", "believed += gap + longest"}},
-		test:   &unitTest{"./placement/retention", "TestOneJumpOfTheDateMakesNoRevisionOlder"},
+		edits:  []edit{{"placement/tasks/retention_ages.go", "gap, longest = min(gap, longest), max(gap, longest)", "believed += gap + longest"}},
+		test:   &unitTest{"./placement/tasks", "TestOneJumpOfTheDateMakesNoRevisionOlder"},
 	},
 	{
 		name: "compacted-history-counts", rule: "R15",
 		change: "A tenant is refused for history that it has compacted, while a lost range keeps it.",
-		edits:  []edit{{"internal/tenancy/history/survey.go", "max(floors.Of(s.Tenant), answer.GetCompacted(), 0)", "max(min(floors.Of(s.Tenant), 0), 0)"}},
+		edits:  []edit{{"internal/usage/survey.go", "max(floors.Of(s.Tenant), answer.GetCompacted(), 0)", "max(min(floors.Of(s.Tenant), 0), 0)"}},
 		test:   &unitTest{"./tests/simulation", "TestHistoryQuotaHitsOnlyItsTenant"},
 	},
 	{
 		name: "history-quota-compacts-a-neighbour", rule: "R15",
 		change: "A tenant above its history quota has the next tenant compacted.",
-		edits:  []edit{{"internal/tenancy/history/quotas.go", "Tenant: tenant.Id, Revision", "Tenant: tenant.Id + 1, Revision"}},
+		edits:  []edit{{"internal/usage/quotas.go", "Tenant: tenant.Id, Revision", "Tenant: tenant.Id + 1, Revision"}},
 		test:   &unitTest{"./tests/simulation", "TestHistoryQuotaHitsOnlyItsTenant"},
 	},
 }

@@ -210,20 +210,20 @@ var shortcutMutants = []mutant{
 	{
 		name: "lease-list-misses-grants", rule: shortcutRule,
 		change: "A list of leases lacks those that were granted since the last list.",
-		edits:  []edit{{"placement/lease/listing.go", "if first || !lease.listed {", "if first {"}},
-		test:   &unitTest{"./placement/lease", "TestKeptOrderOfLeasesEqualsASort"},
+		edits:  []edit{{"placement/sequencer/lease_listing.go", "if first || !lease.listed {", "if first {"}},
+		test:   &unitTest{"./placement/sequencer", "TestKeptOrderOfLeasesEqualsASort"},
 	},
 	{
 		name: "replay-trusts-its-source", rule: shortcutRule,
 		change: "A replayed list sends rows that differ from those that were measured.",
-		edits:  []edit{{"proxy/internal/spill/replay.go", " || crc32.ChecksumIEEE(encoded.Bytes()) != page.checksum", ""}},
-		test:   &unitTest{"./proxy/internal/spill", "TestAReplayEqualsAFileOrFails"},
+		edits:  []edit{{"proxy/spill/replay.go", " || crc32.ChecksumIEEE(encoded.Bytes()) != page.checksum", ""}},
+		test:   &unitTest{"./proxy/spill", "TestAReplayEqualsAFileOrFails"},
 	},
 	{
 		name: "large-list-loses-leases", rule: shortcutRule,
 		change: "The encoder of large lists leaves out the leases.",
-		edits:  []edit{{"proxy/internal/spill/encode.go", "e.number(leaseField, kv.Lease)", ""}},
-		test:   &unitTest{"./proxy/internal/spill", "TestListsAreEncodedAsProtobufDoes"},
+		edits:  []edit{{"proxy/spill/encode.go", "e.number(leaseField, kv.Lease)", ""}},
+		test:   &unitTest{"./proxy/spill", "TestListsAreEncodedAsProtobufDoes"},
 	},
 	{
 		name: "hash-stops-at-window", rule: shortcutRule,
@@ -246,8 +246,8 @@ var shortcutMutants = []mutant{
 	{
 		name: "cycle-holds-a-lone-request", rule: shortcutRule,
 		change: "A server that is short of CPU delays requests although there are too few to share a batch.",
-		edits:  []edit{{"internal/capacity/batching/batching.go", "l.pacer.pending() >= minPending", "l.pacer.pending() >= 0"}},
-		test:   &unitTest{"./internal/capacity/batching", "TestTurnsWaitOnlyForManyRequestsOnASaturatedServer"},
+		edits:  []edit{{"internal/capacity/batching.go", "l.pacer.pending() >= minPending", "l.pacer.pending() >= 0"}},
+		test:   &unitTest{"./internal/capacity", "TestTurnsWaitOnlyForManyRequestsOnASaturatedServer"},
 	},
 	{
 		name: "read-joins-a-made-query", rule: "R1",
@@ -260,12 +260,12 @@ var shortcutMutants = []mutant{
 	{
 		name: "heads-forget-a-key", rule: "R7",
 		change: "The heads of a latch say that a key with several versions does not exist.",
-		edits:  []edit{{"range/remote/latches.go", "if kv != nil {", "if kv != nil && kv.Version == 1 {"}},
+		edits:  []edit{{"range/host/remote_latches.go", "if kv != nil {", "if kv != nil && kv.Version == 1 {"}},
 	},
 	{
 		name: "broken-stream-releases-given-latch", rule: "R7",
 		change: "The end of a stream releases latches that a commit may name.",
-		edits:  []edit{{"range/remote/latches.go", "\tdelete(l.unsent, number)\n", ""}},
+		edits:  []edit{{"range/host/remote_latches.go", "\tdelete(l.unsent, number)\n", ""}},
 		test:   &unitTest{"./proxy/remote", "TestABrokenStreamReleasesOnlyTheLatchesThatItHasNotAnswered"},
 	},
 	{

@@ -53,7 +53,7 @@ var tenantMutants = []mutant{
 	{
 		name: "personal-permit-outlives-its-user", rule: "R9",
 		change: "A personal permit holds after a change of its user.",
-		edits:  []edit{{"internal/access/permit/permit.go", "max(h.since, h.changed[subject])", "h.since"}},
+		edits:  []edit{{"internal/access/permit.go", "max(h.since, h.changed[subject])", "h.since"}},
 	},
 	{
 		name: "personal-permit-outlives-its-role", rule: "R9",

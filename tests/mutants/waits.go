@@ -11,7 +11,7 @@ var waitMutants = []mutant{
 	{
 		name: "quota-estimates-late", rule: "promise 1",
 		change: "A prefix with a quota takes no puts for seconds after one of its ranges has become unavailable.",
-		edits:  []edit{{"internal/survey/rounds.go", "p.refusals == patience {", "p.refusals == 4*patience {"}},
+		edits:  []edit{{"internal/usage/survey_rounds.go", "p.refusals == patience {", "p.refusals == 4*patience {"}},
 		test:   &unitTest{"./tests/simulation", "TestPrefixQuotaOutlivesALostRange"},
 	},
 	{
@@ -71,7 +71,7 @@ var waitMutants = []mutant{
 	{
 		name: "clipped-delete-stays-whole", rule: "R11",
 		change: "A clipped replica does not cut a span deletion at its end.",
-		edits:  []edit{{"range/internal/clip/clip.go", "e.End, e.Count = end, 0", "e.Count = 0"}},
+		edits:  []edit{{"range/replica/clip.go", "e.End, e.Count = end, 0", "e.Count = 0"}},
 		test:   &unitTest{"./tests/simulation", "TestRightHalfServesWithoutTheLeft"},
 	},
 	{
@@ -95,7 +95,7 @@ var waitMutants = []mutant{
 	{
 		name: "any-user-restarts-requests", rule: "promise 1",
 		change: "A change of one user makes the permits of all others stale.",
-		edits:  []edit{{"internal/access/permit/permit.go", "len(h.changed) >= maxChanged", "true"}},
+		edits:  []edit{{"internal/access/permit.go", "len(h.changed) >= maxChanged", "true"}},
 		test:   &unitTest{"./placement/sequencer", "TestWhichChangesMakeAPersonalPermitStale"},
 	},
 	{

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // A transfer rejects proposals until it ends. One to a dead voter would keep the range from serving
@@ -20,7 +20,7 @@ func TestLeaderAbdicatesOnlyToAVoterThatAnswers(t *testing.T) {
 	w.put(t, w.nodes[0], "a")
 	deliver := w.net.deliver
 	w.net.deliver = func(from, to int, msg any) {
-		deliver(from, to, &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool { return m.group == keys.MetaGroupID })})
+		deliver(from, to, &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool { return m.group == durable.MetaGroupID })})
 	}
 	must(t, w.nodes[2].crashFor(time.Hour, deathNoticed))
 	w.pass(t, 6*electionTimeout)

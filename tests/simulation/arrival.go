@@ -12,12 +12,11 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	translation "github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -77,7 +76,7 @@ func (a *arrival) changed(n *simNode) {
 		w.failed(errors.New("two writers: the tenant is open, and its source has no fence (R19)"))
 	}
 	for _, l := range s.ttls(s.leaseIDs()) { // over keeps the world's clients from using it
-		id := leaseowner.Mapping(t).Stored(l.ID)
+		id := tenancy.LeaseMappingOf(t).Stored(l.ID)
 		w.run.Leases[id], w.leases.known = true, append(w.leases.known, &simLease{id: id, until: a.closedAt + lasting(l.TTL), ofGuest: true})
 	}
 }
@@ -85,7 +84,7 @@ func (a *arrival) changed(n *simNode) {
 // expectLeases tells the landlord whose the source's leases are, with those still to come.
 func (a *arrival) expectLeases(t *placementpb.Tenant) {
 	for id := int64(firstSourceLease + 1); id <= a.source.lastLease+32; id++ {
-		a.w.landlord.wide.Set(leaseowner.Mapping(t).Stored(id), t.Id)
+		a.w.landlord.wide.Set(tenancy.LeaseMappingOf(t).Stored(id), t.Id)
 	}
 }
 
@@ -140,7 +139,7 @@ func (a *arrival) load(s session, attempt uint64) error {
 		}
 	}
 	t := s.tenant()
-	ids := leaseowner.Mapping(t)
+	ids := tenancy.LeaseMappingOf(t)
 	for _, l := range a.source.ttls(a.source.leaseIDs()) {
 		if _, err := askSequencer(s, func(done func(*placementpb.LeaseAnswer, error)) func() {
 			return s.front.Client.GrantLease("root", t.Id, ids.Stored(l.ID), l.TTL, done)
@@ -148,16 +147,16 @@ func (a *arrival) load(s session, attempt uint64) error {
 			return err
 		}
 	}
-	var changes []importmark.Change
+	var changes []wire.ImportChange
 	for _, kv := range a.source.at(a.source.revision) {
-		changes = append(changes, importmark.ChangeOf(kv))
+		changes = append(changes, wire.ImportChangeOf(kv))
 	}
 	for batch := range slices.Chunk(changes, 6) {
-		target := cutover.Target(t)
+		target := tenancy.CutoverTarget(t)
 		target.Attempt = attempt
 		txn, imported := target.Txn(batch)
 		if err := s.AsRoot(s.t.Context(), func(permit uint64) error {
-			err := cutover.Target(s.tenant()).Check(txn, imported)
+			err := tenancy.CutoverTarget(s.tenant()).Check(txn, imported)
 			if err == nil {
 				_, err = s.run(&mvcc.Request{Txn: txn, Import: imported, Permit: permit})
 			}
@@ -173,7 +172,7 @@ func (a *arrival) load(s session, attempt uint64) error {
 func (a *arrival) checkLeases(s session) error {
 	for _, l := range a.source.ttls(a.source.leaseIDs()) {
 		got, err := askSequencer(s, func(done func(*placementpb.LeaseAnswer, error)) func() {
-			return s.front.Client.QueryLease(leaseowner.Mapping(a.opened).Stored(l.ID), done)
+			return s.front.Client.QueryLease(tenancy.LeaseMappingOf(a.opened).Stored(l.ID), done)
 		})
 		gone := got.GetReason() == placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND
 		if gone && a.w.time.now < a.closedAt+lasting(l.TTL) || err == nil && got.Granted != l.TTL {
@@ -246,9 +245,9 @@ func (a *arrival) check() error {
 	for _, want := range a.source.at(a.final) {
 		key := guestPrefix + string(want.Key)
 		if !a.renumbers {
-			importmark.SetSource(want, want.ModRevision)
+			wire.SetSource(want, want.ModRevision)
 		}
-		want.Key, want.Lease, want.ModRevision = []byte(key), leaseowner.Mapping(a.opened).Stored(want.Lease), live[key].GetModRevision()
+		want.Key, want.Lease, want.ModRevision = []byte(key), tenancy.LeaseMappingOf(a.opened).Stored(want.Lease), live[key].GetModRevision()
 		if !proto.Equal(live[key], want) {
 			return fmt.Errorf("an acknowledged write is lost: the source had {%v}, and the tenant opened with {%v} (R18)", want, live[key])
 		}

@@ -9,10 +9,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
@@ -287,7 +287,7 @@ func claimUnconfirmed(s *peers, epoch uint64, check func(*meta.State) error) {
 		return
 	}
 	s.audit.claim(func(state *meta.State) error {
-		voters, _, err := s.n.configuration(keys.MetaGroupID)
+		voters, _, err := s.n.configuration(durable.MetaGroupID)
 		if err != nil || len(voters) < 3 {
 			s.audit.smallEpoch = epoch
 			return err
@@ -396,10 +396,10 @@ func (a *auditor) raftSent(p *peers, m groupMessage) {
 	if a != nil {
 		a.w.failedIf(a.durability.raftSent(p.n, m))
 	}
-	if m.group == keys.MetaGroupID && m.GetType() == raftpb.MsgHeartbeat {
+	if m.group == durable.MetaGroupID && m.GetType() == raftpb.MsgHeartbeat {
 		p.audit.heartbeat = a.now()
 	}
-	if m.group == keys.MetaGroupID && m.GetType() == raftpb.MsgVoteResp && !m.GetReject() {
+	if m.group == durable.MetaGroupID && m.GetType() == raftpb.MsgVoteResp && !m.GetReject() {
 		p.audit.quorum.voted = max(p.audit.quorum.voted, m.GetTerm())
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/access/permit"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -217,7 +217,7 @@ func (c *simClient) send(op *history.Op, req *mvcc.Request) {
 		}
 		n.tokens[c.as.user] = c.as.password
 	}
-	c.as.permit = permit.Personal(v.Permit(), c.as.user, false)
+	c.as.permit = access.PersonalPermit(v.Permit(), c.as.user, false)
 	passed := *req
 	passed.Permit = c.as.permit
 	leave := c.enter(n, &passed, func(res *mvcc.Result, err error) {

@@ -15,15 +15,14 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
-	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -121,7 +120,7 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 	loading := c.core.Standby.Complete()
 	var at router.Point
 	var pieces []rangepb.Piece
-	var floors retained.Floors
+	var floors tenancy.RetainedFloors
 	err := background.AwaitErr(c.t, backupCallTimeout, func(done func(error)) func() {
 		return c.core.Router.StartOpenKeyspace(c.t.Group().Exec, func(p router.Point, all []rangepb.Piece) error {
 			if at, pieces, out.Versions = p, all, nil; after > 0 {
@@ -129,7 +128,7 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 			}
 			tenants, exact := c.core.BackupSource().Floors(p)
 			floors = exact.ByID(tenants, p.Compacted)
-			return c.readAll(p, tenantfloors.Split(exact.ByKey(tenants), all), add)
+			return c.readAll(p, tenancy.SplitByFloors(exact.ByKey(tenants), all), add)
 		}, done)
 	})
 	if err == nil && after > 0 {
@@ -161,7 +160,7 @@ func (c *backupConn) readChanges(at *router.Point, pieces []rangepb.Piece, after
 		add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
 			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease, Origin: e.Origin,
-			SourceRevision: importmark.SourceOf(e.Kv),
+			SourceRevision: wire.SourceOf(e.Kv),
 		})
 		return nil
 	})

@@ -13,15 +13,15 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/backup/schedule"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/support/memstore"
 )
 
@@ -104,11 +104,11 @@ func (b *backups) compact() {
 }
 
 // access returns nil in a world without backups.
-func (b *backups) access(n *simNode) schedule.Access {
+func (b *backups) access(n *simNode) export.ScheduleAccess {
 	if b == nil {
-		return schedule.Access{} // No location is set.
+		return export.ScheduleAccess{} // No location is set.
 	}
-	return schedule.Access{
+	return export.ScheduleAccess{
 		Random: rand.NewChaCha8([32]byte{byte(n.index), byte(n.life)}),
 		Connect: func(t *background.Task, use func(online.Cluster, archive.Opener) error) error {
 			// The timeout is on the real clock, so it must not pass.
@@ -216,7 +216,7 @@ func (b *backups) restoreNewest(n *simNode) error {
 		r.kvs[string(v.Key)] = proto.CloneOf(&mvccpb.KeyValue{
 			Key: v.Key, Value: v.Value, CreateRevision: v.CreateRevision, ModRevision: v.Revision, Version: v.Number, Lease: v.Lease,
 		})
-		importmark.SetSource(r.kvs[string(v.Key)], v.SourceRevision)
+		wire.SetSource(r.kvs[string(v.Key)], v.SourceRevision)
 		return nil
 	})
 }

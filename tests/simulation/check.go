@@ -12,12 +12,11 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/snapshot"
@@ -94,9 +93,9 @@ func (c *checker) node(n *simNode) error {
 		return err
 	}
 	spans := map[uint64]rangepb.Span{}
-	for _, id := range append([]uint64{keys.MetaGroupID}, ids...) {
+	for _, id := range append([]uint64{durable.MetaGroupID}, ids...) {
 		a, err := raftlog.ReadApplied(db, id)
-		if id == keys.MetaGroupID && (n.joined != nil || n.index >= placementpb.MaxMetaVoters) && errors.Is(err, raftlog.ErrNotFound) {
+		if id == durable.MetaGroupID && (n.joined != nil || n.index >= placementpb.MaxMetaVoters) && errors.Is(err, raftlog.ErrNotFound) {
 			continue // it is outside the group, or waits for its first snapshot
 		}
 		if err != nil {
@@ -114,7 +113,7 @@ func (c *checker) node(n *simNode) error {
 		} else if was.term != a.Term || !bytes.Equal(was.machine, a.Machine) {
 			return fmt.Errorf("group %d at index %d: term %d, state %x; node %d had term %d, state %x", id, a.Index, a.Term, a.Machine, was.node, was.term, was.machine)
 		}
-		if id == keys.MetaGroupID {
+		if id == durable.MetaGroupID {
 			continue
 		}
 		saved, err := replica.Load(db, id)
@@ -267,7 +266,7 @@ func (c *checker) replicasEqual(w *world) error {
 		if err := errors.Join(c.node(n), c.whole(n)); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)
 		}
-		for _, prefix := range []byte{mvcckeys.VersionPrefix, mvcckeys.EventPrefix} {
+		for _, prefix := range []byte{durable.VersionPrefix, durable.EventPrefix} {
 			if err := sameRows(nodes[0].core.DB, n.core.DB, []byte{prefix}, []byte{prefix + 1}); err != nil {
 				return fmt.Errorf("nodes %d and %d: %w", nodes[0].index, n.index, err)
 			}
@@ -279,7 +278,7 @@ func (c *checker) replicasEqual(w *world) error {
 // sameValue compares two values. An event names the version before it, if that was known:
 // one that was made of the versions of a snapshot does not know what was forgotten.
 func sameValue(prefix byte, a, b []byte) bool {
-	if prefix != mvcckeys.EventPrefix || len(a) == 0 || len(b) == 0 || a[0]>>4 == b[0]>>4 {
+	if prefix != durable.EventPrefix || len(a) == 0 || len(b) == 0 || a[0]>>4 == b[0]>>4 {
 		return bytes.Equal(a, b)
 	}
 	return a[0]&15 == b[0]&15

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/stats"
 )
 
@@ -36,7 +36,7 @@ func (c *cpu) charge(worker int, b *pebble.Batch) error {
 		return nil
 	}
 	return eachSet(b, func(key, _ []byte) {
-		if key[0] == mvcckeys.EventPrefix {
+		if key[0] == durable.EventPrefix {
 			c.charged[worker] += versionCost
 		}
 	})

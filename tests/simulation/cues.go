@@ -10,9 +10,8 @@ import (
 	"go.uber.org/zap/zapcore"
 	"google.golang.org/protobuf/proto"
 
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // cue is a kind of thing that a server does. Cues are derived from what the product logs, sends and
@@ -94,7 +93,7 @@ func (a *aimer) raftSent(n *simNode, m groupMessage) {
 		return
 	}
 	c := cue{source: rangeRaft, name: raftpb.MessageType_name[int32(m.GetType())]}
-	if m.group == keys.MetaGroupID {
+	if m.group == durable.MetaGroupID {
 		c.source = metaRaft
 	}
 	if m.GetReject() {
@@ -111,11 +110,11 @@ func (a *aimer) writing(n *simNode, op pebble.InternalKeyKind, key []byte) {
 	c := cue{source: writtenRow, variant: int32(op)}
 	group, kind, ofGroup := splitGroupKey(key)
 	switch {
-	case key[0] == keys.NodePrefix || key[0] == mvcckeys.MVCCMetaPrefix:
+	case key[0] == durable.NodePrefix || key[0] == durable.MVCCMetaPrefix:
 		c.name = leadingWord(key[1:])
-	case !ofGroup || kind == keys.KindLog && op == pebble.InternalKeyKindSet || kind == keys.KindApplied:
+	case !ofGroup || kind == durable.KindLog && op == pebble.InternalKeyKindSet || kind == durable.KindApplied:
 		return
-	case group == keys.MetaGroupID:
+	case group == durable.MetaGroupID:
 		c.name = "meta " + leadingWord(key[groupKindAt:min(len(key), groupKindAt+2)])
 	default:
 		c.name = "range " + string(rune(kind))

@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/support/history"
@@ -55,14 +54,14 @@ func (d *damager) taints(n *simNode) bool { return d != nil && d.victim == n }
 
 // explains reports whether damage has caused a mismatch. Every replica reports a miscounted delete,
 // whenever it writes that out.
-func (d *damager) explains(n *simNode, m mismatch.Report) bool {
+func (d *damager) explains(n *simNode, m mvcc.Mismatch) bool {
 	switch {
 	case d == nil:
 		return false
-	case m.Kind == mismatch.Deletion:
+	case m.Kind == mvcc.MismatchDeletion:
 		d.w.stats.Sightings[miscountedDelete]++
 		return d.w.stats.Sightings[damagedCounts] > 0
-	case m.Kind == mismatch.Counts:
+	case m.Kind == mvcc.MismatchCounts:
 		return d.victim == n
 	}
 	return d.scrubbing == n
@@ -100,7 +99,7 @@ func (d *damager) damageCounts(n *simNode, key []byte) error {
 	if d.victim == nil {
 		d.variant = w.rng.IntN(100)
 	}
-	if done, err := n.core.MVCC.DamageForTesting(mismatch.Counts, key, d.variant); !done {
+	if done, err := n.core.MVCC.DamageForTesting(mvcc.MismatchCounts, key, d.variant); !done {
 		return err
 	}
 	if d.victim == nil {
@@ -183,19 +182,19 @@ func (d *damager) damageRows(n *simNode, r *rangepb.RangeDescriptor, key []byte)
 	}
 	w.stats.Sightings[rowDamages[i].sighting]++
 	d.scrubbing = n
-	found, err := n.scrubAt(r, key, kind == mismatch.Events)
+	found, err := n.scrubAt(r, key, kind == mvcc.MismatchEvents)
 	if d.scrubbing = nil; found == 0 || err != nil {
 		return errors.Join(fmt.Errorf("the scrub of node %d misses damage %d of the %s at %q", n.index, variant, kind, key), err)
 	}
-	_, err = n.scrubAt(r, key, kind == mismatch.Events)
+	_, err = n.scrubAt(r, key, kind == mvcc.MismatchEvents)
 	return errors.Join(err, n.core.DB.LogData(nil, pebble.Sync))
 }
 
 var rowDamages = []struct {
-	kind     mismatch.Kind
+	kind     mvcc.MismatchKind
 	sighting sighting
 }{
-	{mismatch.Events, damagedEvent}, {mismatch.Leases, damagedLeaseRow}, {mismatch.Heads, damagedHeadRow}, {mismatch.Recent, damagedRecent},
+	{mvcc.MismatchEvents, damagedEvent}, {mvcc.MismatchLeases, damagedLeaseRow}, {mvcc.MismatchHeads, damagedHeadRow}, {mvcc.MismatchRecent, damagedRecent},
 }
 
 // scrubAt scrubs the run of a key, and with shared also looks for stray events of its replica.

@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -38,7 +38,7 @@ type deposal struct {
 
 // depose begins a deposal of the sequencer, or of the leader of one of the node's ranges.
 func (w *world) depose(n *simNode) {
-	d := &deposal{w: w, group: keys.MetaGroupID, old: w.sequencer(), ends: w.time.now + deposalWarmUp + deposalLasts}
+	d := &deposal{w: w, group: durable.MetaGroupID, old: w.sequencer(), ends: w.time.now + deposalWarmUp + deposalLasts}
 	if d.old == nil || w.deposal != nil || len(w.remaining()) < 3 || w.following.copying() || n.core.Router.Directory() == nil {
 		return
 	}
@@ -61,17 +61,17 @@ func (d *deposal) separate() {
 		return
 	}
 	w.stats.Partitions++
-	w.sightings.count(deposedUnderHeavyLoad, d.group == keys.MetaGroupID && !d.old.down && d.old.core.Placement.Stats().HeavyLoad)
+	w.sightings.count(deposedUnderHeavyLoad, d.group == durable.MetaGroupID && !d.old.down && d.old.core.Placement.Stats().HeavyLoad)
 	d.apart = []*simNode{d.old}
 	if ally := d.old.otherNode(); len(w.remaining()) >= 5 && w.rng.IntN(2) == 0 {
 		d.apart = append(d.apart, ally)
 	}
 	for _, n := range w.nodes {
-		if n.up() && !slices.Contains(d.apart, n) && (d.group == keys.MetaGroupID || slices.Contains(n.core.Ranges.Loaded(), d.group)) {
+		if n.up() && !slices.Contains(d.apart, n) && (d.group == durable.MetaGroupID || slices.Contains(n.core.Ranges.Loaded(), d.group)) {
 			n.core.Store.Post(d.group, replica.NodeGone{NodeID: d.old.id()})
 		}
 	}
-	if d.group != keys.MetaGroupID {
+	if d.group != durable.MetaGroupID {
 		if w.rng.IntN(2) == 0 {
 			w.time.after(w.upTo(electionTimeout/2), w.moveSequencer)
 		}
@@ -100,7 +100,7 @@ func (d *deposal) retract() {
 		case n.down || n == d.old:
 		case n.peers.detach[d.old.index] == nil: // The two may never have been connected.
 			n.core.Ranges.NodeGone(d.old.id())
-		case d.group == keys.MetaGroupID || slices.Contains(n.core.Ranges.Loaded(), d.group):
+		case d.group == durable.MetaGroupID || slices.Contains(n.core.Ranges.Loaded(), d.group):
 			n.core.Store.Post(d.group, replica.NodeGone{NodeID: d.old.id(), Back: true})
 		}
 	}
@@ -133,7 +133,7 @@ func (d *deposal) request() {
 		return
 	}
 	key := c.key()
-	if w.rng.IntN(3) == 0 || d.group != keys.MetaGroupID {
+	if w.rng.IntN(3) == 0 || d.group != durable.MetaGroupID {
 		key = d.hot
 	}
 	switch c.server = server; w.rng.IntN(5) {

@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -27,7 +27,7 @@ type depositID struct {
 // writing takes a row that a node is about to commit, which may be a deposit.
 func (a *depositAudit) writing(n *simNode, key []byte) error {
 	group, kind, ok := splitGroupKey(key)
-	if !ok || kind != keys.KindState || group == keys.MetaGroupID {
+	if !ok || kind != durable.KindState || group == durable.MetaGroupID {
 		return nil
 	}
 	number := func(i int) uint64 { return binary.BigEndian.Uint64(key[groupKindAt+1+8*i:]) }
@@ -117,7 +117,7 @@ func (w *world) depositsLeft() (left int, err error) {
 
 // appendDeposits appends the owners of a replica's deposits to its applied state, for a comparison.
 func appendDeposits(state []byte, db pebble.Reader, group uint64) ([]byte, error) {
-	if group == keys.MetaGroupID {
+	if group == durable.MetaGroupID {
 		return state, nil
 	}
 	set, err := deposit.Load(db, group)

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // Case names a run. The seed draws the features, and the sizes and rates that go with them.

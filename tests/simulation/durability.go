@@ -6,8 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -49,7 +48,7 @@ type groupProgress struct {
 const groupKindAt = 1 + 8
 
 func splitGroupKey(key []byte) (group uint64, kind byte, ok bool) {
-	if len(key) <= groupKindAt || key[0] != keys.GroupPrefix {
+	if len(key) <= groupKindAt || key[0] != durable.GroupPrefix {
 		return 0, 0, false
 	}
 	return binary.BigEndian.Uint64(key[1:]), key[groupKindAt], true
@@ -91,18 +90,18 @@ func (a *durabilityAudit) writing(n *simNode, key, value []byte) error {
 	l := a.log(n, group)
 	progress := a.groups[group]
 	switch kind {
-	case keys.KindLog:
+	case durable.KindLog:
 		index := binary.BigEndian.Uint64(key[groupKindAt+1:])
 		if l.unsyncedFrom == 0 || index < l.unsyncedFrom {
 			l.unsyncedFrom = index
 		}
 		l.unsyncedTo = max(l.unsyncedTo, index)
 		progress.appended = max(progress.appended, index)
-	case keys.KindHardState:
+	case durable.KindHardState:
 		return l.takeHardState(key, value)
-	case keys.KindConfState:
+	case durable.KindConfState:
 		progress.voters = 0
-	case keys.KindApplied:
+	case durable.KindApplied:
 		applied, err := raftlog.DecodeApplied(key, value)
 		if err != nil {
 			return err

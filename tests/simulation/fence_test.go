@@ -8,8 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -38,7 +38,7 @@ func (w *world) deposeUnaware(t *testing.T, old *simNode, stay ...*simNode) (hea
 	deliver := w.net.deliver
 	w.net.deliver = func(from, to int, msg any) {
 		if apart(from, to) {
-			msg = &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool { return m.group == keys.MetaGroupID })}
+			msg = &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool { return m.group == durable.MetaGroupID })}
 		}
 		deliver(from, to, msg)
 	}
@@ -52,7 +52,7 @@ func (w *world) deposeUnaware(t *testing.T, old *simNode, stay ...*simNode) (hea
 		}
 		for _, gone := range minority {
 			if !slices.Contains(minority, n) {
-				n.core.Store.Post(keys.MetaGroupID, replica.NodeGone{NodeID: gone.id()})
+				n.core.Store.Post(durable.MetaGroupID, replica.NodeGone{NodeID: gone.id()})
 			}
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -126,7 +125,7 @@ func (w *world) followOptions(n *simNode) follow.Options {
 			}
 			return &sourceConn{source: w.following.source.serving(), n: n}, nil
 		},
-		Load:     load.Options{BatchBytes: batchBytes},
+		Load:     follow.LoadOptions{BatchBytes: batchBytes},
 		PageKeys: 8, WatchRevisions: 4,
 		// With the first, deletes of a few keys become span deletions.
 		BatchChanges: []int{12, 64, 0}[w.opt.Seed/3%3],

@@ -15,10 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -34,7 +32,7 @@ func (n *simNode) forwarding() node.Forwarding {
 	n.tasks.handlers = newHandlerRuntime(n.tasks, &n.w.conditions)
 	lasts := n.tasks.handlers.lasts
 	return node.Forwarding{Context: lasts, Stopping: lasts.Done(), Dialer: proxy.MoveDialer{
-		Source: func(*adminpb.FollowSource) (upstream.Reader, error) { return relayConn{dial()}, nil },
+		Source: func(*adminpb.FollowSource) (standby.Reader, error) { return relayConn{dial()}, nil },
 		Members: func(*adminpb.FollowSource) ([]standby.Member, func(), error) {
 			return []standby.Member{{Follower: forwardConn{dial()}}, {Follower: forwardConn{dial()}}}, func() {}, nil
 		},
@@ -46,7 +44,7 @@ type forwardConn struct{ *sourceConn }
 
 func (c forwardConn) Invoke(ctx context.Context, _ string, in, out any, _ ...grpc.CallOption) (err error) {
 	var answer proto.Message
-	waits.Of(ctx).Run(ctx, func(t *background.Task) {
+	background.RuntimeOf(ctx).Run(ctx, func(t *background.Task) {
 		answer, err = callSource(c.sourceConn, t, lossOdds/4, func() (proto.Message, error) { return c.serve(in) })
 	})
 	if err == nil {
@@ -98,10 +96,10 @@ func (*renewalStream) CloseSend() error { return nil }
 
 func (s *renewalStream) RecvMsg(m any) error { return s.invoke(s.request, m) }
 
-// relayConn implements upstream.Reader, without previous values.
+// relayConn implements standby.Reader, without previous values.
 type relayConn struct{ *sourceConn }
 
-func (c relayConn) Watch(t *background.Task, from int64) (upstream.Stream, error) {
+func (c relayConn) Watch(t *background.Task, from int64) (standby.SourceStream, error) {
 	stream, err := c.sourceConn.Watch(t, from)
 	if err == nil {
 		stream.(*sourceStream).relayed = true
@@ -110,7 +108,7 @@ func (c relayConn) Watch(t *background.Task, from int64) (upstream.Stream, error
 }
 
 // WatchKeys serves only relays.
-func (c *sourceConn) WatchKeys(t *background.Task, key, end []byte, from int64) (upstream.Stream, error) {
+func (c *sourceConn) WatchKeys(t *background.Task, key, end []byte, from int64) (standby.SourceStream, error) {
 	c.w.sightings.count(backfilledWatch, true)
 	stream, err := relayConn{c}.Watch(t, from)
 	return intervalStream{stream, key, end}, err
@@ -118,12 +116,12 @@ func (c *sourceConn) WatchKeys(t *background.Task, key, end []byte, from int64) 
 
 // intervalStream has the events of some keys.
 type intervalStream struct {
-	upstream.Stream
+	standby.SourceStream
 	key, end []byte
 }
 
-func (s intervalStream) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
-	changes, err := s.Stream.Next(t, timeout)
+func (s intervalStream) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
+	changes, err := s.SourceStream.Next(t, timeout)
 	changes.Events = slices.DeleteFunc(changes.Events, func(e *mvccpb.Event) bool { return !inInterval(e.Kv.Key, s.key, s.end) })
 	return changes, err
 }

@@ -5,8 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // conditions are what handlers wait for. A channel cannot wake a coroutine, so the world looks before each step.
@@ -35,7 +34,7 @@ func (all *conditions) check() {
 	all.pending = slices.DeleteFunc(all.pending, func(c *condition) bool { return c.over })
 }
 
-// handlerRuntime implements waits.Runtime on the coroutines of one process.
+// handlerRuntime implements background.RequestRuntime on the coroutines of one process.
 type handlerRuntime struct {
 	*taskRuntime
 	conditions *conditions
@@ -46,7 +45,7 @@ type handlerRuntime struct {
 
 func newHandlerRuntime(tasks *taskRuntime, c *conditions) *handlerRuntime {
 	r := &handlerRuntime{taskRuntime: tasks, conditions: c}
-	r.lasts, r.end = context.WithCancel(context.WithValue(context.Background(), waits.RuntimeKey{}, r))
+	r.lasts, r.end = context.WithCancel(context.WithValue(context.Background(), background.RuntimeKey{}, r))
 	return r
 }
 

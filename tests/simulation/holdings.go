@@ -11,10 +11,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -168,7 +167,7 @@ func (w *world) checkHoldings(last int64) error {
 // checkRows looks for rows of ranges that the node does not hold. An uninitialized replica may
 // have left its term and vote.
 func (n *simNode) checkRows(held []*rangepb.RangeDescriptor) (err error) {
-	it, err := n.core.DB.NewIter(&pebble.IterOptions{LowerBound: keys.Group(keys.MetaGroupID+1, 0)})
+	it, err := n.core.DB.NewIter(&pebble.IterOptions{LowerBound: durable.GroupKey(durable.MetaGroupID+1, 0)})
 	if err != nil {
 		return err
 	}
@@ -176,11 +175,11 @@ func (n *simNode) checkRows(held []*rangepb.RangeDescriptor) (err error) {
 	for it.First(); it.Valid(); it.Next() {
 		row, key := it.Key(), []byte(nil)
 		switch row[0] {
-		case keys.GroupPrefix:
-			if row[9] == keys.KindHardState || slices.ContainsFunc(held, func(d *rangepb.RangeDescriptor) bool { return bytes.HasPrefix(row, keys.Group(d.RangeId, 0)[:9]) }) {
+		case durable.GroupPrefix:
+			if row[9] == durable.KindHardState || slices.ContainsFunc(held, func(d *rangepb.RangeDescriptor) bool { return bytes.HasPrefix(row, durable.GroupKey(d.RangeId, 0)[:9]) }) {
 				continue
 			}
-		case mvcckeys.VersionPrefix:
+		case durable.VersionPrefix:
 			if mvcc.IsHeadKey(row) {
 				if slices.ContainsFunc(held, func(d *rangepb.RangeDescriptor) bool {
 					lower, upper := mvcc.VersionSpan(d.Start, d.Span().End)
@@ -195,9 +194,9 @@ func (n *simNode) checkRows(held []*rangepb.RangeDescriptor) (err error) {
 				return err
 			}
 			key = v.Key
-		case mvcckeys.EventPrefix:
+		case durable.EventPrefix:
 			key = row[eventKeyStart:]
-		case mvcckeys.LeasePrefix:
+		case durable.LeasePrefix:
 			key = row[leaseKeyStart:]
 		default:
 			continue
@@ -209,7 +208,7 @@ func (n *simNode) checkRows(held []*rangepb.RangeDescriptor) (err error) {
 	return it.Error()
 }
 
-// Where the user's key begins in the rows of the revision index and the lease index (range/keys).
+// Where the user's key begins in the rows of the revision index and the lease index (internal/durable).
 const (
 	eventKeyStart = 1 + 8 + 4
 	leaseKeyStart = 1 + 8

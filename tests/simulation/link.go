@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // link is a node's Transport: the Raft messages of a round to one node leave in one
@@ -115,7 +115,7 @@ func (n *simNode) receive(from int, msg any) {
 		if n.down {
 			return
 		}
-		if n.handicap == deafToRanges && m.group != keys.MetaGroupID {
+		if n.handicap == deafToRanges && m.group != durable.MetaGroupID {
 			continue
 		}
 		if !n.accepts(from, m.group, m.GetFrom()) || n.w.merger.withholds(n, m.group) || n.w.stalls(m.group) || n.w.deposal.withholds(m.group, n.w.nodes[from], n) ||

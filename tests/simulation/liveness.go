@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
@@ -84,7 +84,7 @@ func (l *liveness) check() {
 func (l *liveness) metaElects() bool {
 	w := l.o.w
 	return w.time.now < l.o.began+outageSettled && slices.ContainsFunc(w.nodes, func(n *simNode) bool {
-		return !n.down && !l.o.isLost(n) && n.core.Meta.Term() > w.sightings.leaders[keys.MetaGroupID].term
+		return !n.down && !l.o.isLost(n) && n.core.Meta.Term() > w.sightings.leaders[durable.MetaGroupID].term
 	})
 }
 
@@ -92,7 +92,7 @@ func (l *liveness) metaElects() bool {
 func (l *liveness) metaAwaitsSnapshot() bool {
 	return slices.ContainsFunc(l.o.w.nodes, func(from *simNode) bool {
 		return !l.o.isLost(from) && slices.ContainsFunc(from.transfers, func(t *transfer) bool {
-			return t.out.Group == keys.MetaGroupID && t.alive() && t.chunks > 0 && t.out.IsUrgent()
+			return t.out.Group == durable.MetaGroupID && t.alive() && t.chunks > 0 && t.out.IsUrgent()
 		})
 	})
 }

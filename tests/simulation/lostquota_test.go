@@ -7,10 +7,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/space/prefixquota"
+	"github.com/hawser-kv/hawser/proxy/quota"
 )
 
 // TestPrefixQuotaOutlivesALostRange: the healthy part of a prefix takes puts up to the quota without
@@ -42,7 +42,7 @@ func TestPrefixQuotaOutlivesALostRange(t *testing.T) {
 				t.Errorf("put %d took %v", accepted+1, y.time.now-began)
 			}
 		}
-		if !errors.Is(err, prefixquota.ErrFull) || accepted != e.quota.Keys-inLostRange {
+		if !errors.Is(err, quota.ErrPrefixFull) || accepted != e.quota.Keys-inLostRange {
 			t.Errorf("%d puts were accepted, then: %v", accepted, err)
 		}
 	})

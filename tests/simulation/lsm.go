@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -77,7 +77,7 @@ func (w *world) fallBehind() error {
 		if depth >= calmSublevels+pressure {
 			break
 		}
-		if err := n.core.DB.Delete(keys.Node("unused"), pebble.NoSync); err != nil {
+		if err := n.core.DB.Delete(durable.NodeKey("unused"), pebble.NoSync); err != nil {
 			return err
 		}
 		if err := n.core.DB.Flush(); err != nil {

@@ -9,10 +9,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	rangekeys "github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -42,7 +41,7 @@ func newMistakes() mistakes {
 func (n *simNode) corruptSent(group uint64, m *raftpb.Message) {
 	switch n.w.opt.Plant {
 	case ConfirmedByOldRound:
-		if group == rangekeys.MetaGroupID && m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) > 0 {
+		if group == durable.MetaGroupID && m.GetType() == raftpb.MsgHeartbeat && len(m.GetContext()) > 0 {
 			n.mistakes.round = m.GetContext()
 		}
 	case LeaderNotForgotten:
@@ -58,7 +57,7 @@ func (n *simNode) corruptReceived(group uint64, m *raftpb.Message) bool {
 	switch n.w.opt.Plant {
 	case ConfirmedByOldRound:
 		// The answer to an earlier round counts for one that began since.
-		if group == rangekeys.MetaGroupID && m.GetType() == raftpb.MsgHeartbeatResp && len(m.GetContext()) > 0 {
+		if group == durable.MetaGroupID && m.GetType() == raftpb.MsgHeartbeatResp && len(m.GetContext()) > 0 {
 			for shard := range n.core.Store.Workers() {
 				if _, err := n.runRound(shard); err != nil {
 					n.w.failedIf(n.faulted(err))
@@ -81,7 +80,7 @@ func (n *simNode) corruptReceived(group uint64, m *raftpb.Message) bool {
 		case raftpb.MsgApp, raftpb.MsgHeartbeat:
 			n.mistakes.follows[group] = m.GetFrom()
 		case raftpb.MsgPreVote, raftpb.MsgVote:
-			if group != rangekeys.MetaGroupID && !slices.Contains(n.core.Ranges.Loaded(), group) {
+			if group != durable.MetaGroupID && !slices.Contains(n.core.Ranges.Loaded(), group) {
 				delete(n.mistakes.follows, group) // who slept knows of none
 			}
 			return n.mistakes.follows[group] == 0 || len(m.GetContext()) > 0
@@ -214,7 +213,7 @@ func (n *simNode) installing(f func()) error {
 		return nil
 	}
 	b := n.core.DB.NewBatch()
-	it, err := n.core.DB.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.VersionPrefix}, UpperBound: []byte{keys.VersionPrefix + 1}})
+	it, err := n.core.DB.NewIter(&pebble.IterOptions{LowerBound: []byte{durable.VersionPrefix}, UpperBound: []byte{durable.VersionPrefix + 1}})
 	if err != nil {
 		return err
 	}

@@ -10,12 +10,12 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proxy"
 )
 
-// movedStream is the Watch stream of a moved client, which resumes as clientv3 does. It implements movein.Local.
+// movedStream is the Watch stream of a moved client, which resumes as clientv3 does. It implements standby.MoveLocal.
 type movedStream struct {
 	*arrival
 	// watchers are by id, and nil once they are cancelled. StartRevision is where each would resume.
@@ -63,7 +63,7 @@ func (s *movedStream) run(ctx context.Context, move *proxy.Move) {
 		if through, exact := stream.Through(current); exact {
 			s.checkComplete(through)
 		}
-		waits.For(ctx, again.Done())
+		background.WaitFor(ctx, again.Done())
 	}
 }
 
@@ -96,7 +96,7 @@ func (s *movedStream) checkSwitch(at *proxy.MoveSwitch) {
 			continue
 		}
 		s.w.sightings.count(continuedWatcher, true)
-		if _, continues := cutover.Watch(s.opened, w.StartRevision); !continues {
+		if _, continues := tenancy.CutoverWatch(s.opened, w.StartRevision); !continues {
 			s.w.failed(fmt.Errorf("the relayed watcher {%v} could not resume after the cutover {%v} (R19)", w, at.Cutover))
 		}
 	}

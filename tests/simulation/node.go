@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/placement/join"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/transport"
 )
@@ -50,7 +50,7 @@ type simNode struct {
 	gone   bool
 	// In a world of pods, nodeID is its id, ticket made its data, and pod is nil while it has none.
 	nodeID uint64
-	ticket *join.Ticket
+	ticket *membership.JoinTicket
 	pod    *pod
 	// addresses say where replicas are, in a cluster.
 	addresses *transport.Addresses
@@ -313,7 +313,7 @@ func (n *simNode) faulted(err error) error {
 	return n.crash()
 }
 
-// lastPrefix is the highest first byte of the engine's keys (range/keys).
+// lastPrefix is the highest first byte of the engine's keys (internal/durable).
 const lastPrefix = 7
 
 // compactEngine flushes and compacts the engine's rows of some first bytes, and the

@@ -8,9 +8,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/sequencer"
@@ -21,11 +22,9 @@ import (
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/materialiser"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/stats"
 	"github.com/hawser-kv/hawser/range/store"
-	"github.com/hawser-kv/hawser/space"
 )
 
 // newIDs gives the nodes of a cluster their ids, and one that is alone any.
@@ -78,7 +77,7 @@ type standIn struct{ reports }
 
 func (s standIn) ProbeDisk(t *background.Task) { s.n.probeDisk(t) }
 func (s standIn) KeepHistory() int64           { return s.n.w.keptForTheTruth() }
-func (s standIn) Mismatch(m mismatch.Report)   { s.mismatch(m) }
+func (s standIn) Mismatch(m mvcc.Mismatch)     { s.mismatch(m) }
 
 func (s standIn) Usage() stats.Usage {
 	if s.n.w.sizer == nil {
@@ -109,7 +108,7 @@ func (n *simNode) config() node.CoreConfig {
 			TestOptions: node.TestOptions{
 				Simulation: standIn{reports{n, life}}, Seed: w.opt.Seed, Boundaries: w.opt.Boundaries, ScrubPartBytes: w.opt.ScrubPartBytes,
 				KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes, PlanningDelay: w.planningDelay, Leaders: w.leaderPlan(),
-				Materialiser: materialiser.Config{StepKeys: 1, Pause: 50 * time.Millisecond},
+				Materialiser: compactor.MaterialiserConfig{StepKeys: 1, Pause: 50 * time.Millisecond},
 			},
 		},
 		CorruptCheckTime: w.diverger.rest(),
@@ -136,7 +135,7 @@ func (n *simNode) config() node.CoreConfig {
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true,
 			BusyBytes: 1, // Ranges move between workers under any load.
-			Reserve:   func() uint64 { return space.Reserve },
+			Reserve:   func() uint64 { return capacity.SpaceReserve },
 			FreeBytes: func() (uint64, error) {
 				if n.full {
 					return 0, nil

@@ -8,9 +8,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
@@ -180,7 +180,7 @@ func (o *outage) silenceSenders() error {
 	return w.stepUntil("a snapshot", time.Minute, func() bool {
 		for _, n := range o.lost {
 			for _, t := range n.transfers {
-				if t.to == o.absent && t.alive() && t.in != nil && t.out.Group != keys.MetaGroupID {
+				if t.to == o.absent && t.alive() && t.in != nil && t.out.Group != durable.MetaGroupID {
 					w.stats.Sightings[silentSender]++
 					t.fallSilent()
 					o.halfReceived = append(o.halfReceived, t)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // checkMetaGroup checks a cluster at rest. The meta group has all its voters and, from cluster
@@ -16,7 +16,7 @@ func (w *world) checkMetaGroup() error {
 	if s == nil {
 		return errors.New("there is no sequencer")
 	}
-	voters, learners, err := s.configuration(keys.MetaGroupID)
+	voters, learners, err := s.configuration(durable.MetaGroupID)
 	if err != nil || len(voters) != min(len(members), placementpb.MaxMetaVoters) || len(learners) > 0 {
 		return fmt.Errorf("%d members have the meta voters %v and the learners %v: %v", len(members), voters, learners, err)
 	}

@@ -12,10 +12,10 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // sixNodes returns a world at rest, whose last node is outside the meta group. The first has the sequencer.
@@ -56,7 +56,7 @@ func (w *world) drain(t *testing.T, n *simNode) {
 // A vote goes to a member that never had a replica, and then back to one whose replica was removed.
 func TestMetaReplicasFollowTheVotes(t *testing.T) {
 	w := sixNodes(t)
-	if _, _, err := w.nodes[5].configuration(keys.MetaGroupID); err == nil {
+	if _, _, err := w.nodes[5].configuration(durable.MetaGroupID); err == nil {
 		t.Error("a member that never had a vote has a meta replica")
 	}
 	w.drain(t, w.nodes[4])

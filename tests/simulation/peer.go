@@ -11,16 +11,15 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy/remote"
-	rangeremote "github.com/hawser-kv/hawser/range/remote"
+	"github.com/hawser-kv/hawser/range/host"
 )
 
 // peer implements remote.Peer. It carries the proxy's messages over the stream between two nodes
-// to the other one's range/remote server, and decides nothing.
+// to the other one's range/host server, and decides nothing.
 type peer struct {
 	from *peers
 	to   *simNode
@@ -203,7 +202,7 @@ func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, 
 	}
 	out := &rangepb.WriteResponse{}
 	return p.call(m, func(err error) { done(out, err) }, func(x *exchange) {
-		x.refuse(p.to.core.Remote.StartWrite(0, proto.CloneOf(m), func(r rangeremote.WriteResult) {
+		x.refuse(p.to.core.Remote.StartWrite(0, proto.CloneOf(m), func(r host.RemoteWriteResult) {
 			if a := r.Encode(); a.Malformed != "" {
 				x.answer(nil, nil, status.Error(codes.InvalidArgument, a.Malformed))
 			} else {
@@ -246,8 +245,8 @@ func (p *peer) Call(method string, in, out proto.Message, done func(error)) (can
 			x.refuse(core.Remote.StartAwait(m, func(r *rangepb.AwaitResponse) { x.answer(out, r, nil) }))
 		case *rangepb.TransferLeaderRequest:
 			x.refuse(core.Remote.StartTransfer(m, func(r *rangepb.TransferLeaderResponse) { x.answer(out, r, nil) }))
-		case *depositpb.DepositRequest:
-			x.refuse(core.Deposits.Start(proto.CloneOf(m), func(r *depositpb.DepositResponse) {
+		case *rangepb.DepositRequest:
+			x.refuse(core.Deposits.Start(proto.CloneOf(m), func(r *rangepb.DepositResponse) {
 				p.to.w.sightings.count(failedDeposit, r.Failure != "")
 				x.answer(out, r, nil)
 			}))
@@ -321,7 +320,7 @@ func (n *simNode) handle(method string, in proto.Message) (proto.Message, error)
 // Feeds implements remote.Peer.
 func (p *peer) Feeds(h remote.FeedHandler) (kick func()) {
 	var x *exchange
-	var session rangeremote.FeedSession
+	var session host.FeedSession
 	kick = p.from.soon(func() {
 		if x == nil {
 			x = p.start(h.Ended, func(x *exchange) {
@@ -349,7 +348,7 @@ func (p *peer) Feeds(h remote.FeedHandler) (kick func()) {
 }
 
 // flush sends what the feeds of a session have.
-func (x *exchange) flush(session rangeremote.FeedSession, h remote.FeedHandler) {
+func (x *exchange) flush(session host.FeedSession, h remote.FeedHandler) {
 	if !x.serving() {
 		return
 	}

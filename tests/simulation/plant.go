@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // Plant is a bug that is put into a run to show that the checkers find it: one
@@ -196,7 +196,7 @@ func dropEffects(b *pebble.Batch) error {
 		if !ok {
 			break
 		}
-		if kind != pebble.InternalKeyKindLogData && (key[0] == keys.VersionPrefix || key[0] == keys.EventPrefix) {
+		if kind != pebble.InternalKeyKindLogData && (key[0] == durable.VersionPrefix || key[0] == durable.EventPrefix) {
 			dropped = true
 			continue
 		}

@@ -4,9 +4,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -27,7 +27,7 @@ func (n *simNode) eraseListed() {
 			db := n.core.DB
 			n.core.Ranges.Snapshots.RemoveReplica(id, r.ReplicaId, d.Start, d.Epoch, func(err error) {
 				if err == nil && plant == ReplicaIDReused {
-					n.w.failedIf(db.Delete(keys.Tombstone(id), pebble.Sync))
+					n.w.failedIf(db.Delete(durable.TombstoneKey(id), pebble.Sync))
 					// The checker looks at a start. Raft itself may notice the loss before the next one.
 					n.after(0, func() { n.w.failedIf(n.crash()) })
 				}

@@ -8,9 +8,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/placement/join"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -31,7 +31,7 @@ type pods struct {
 	// leaving is the member whose removal was asked for last. It may not know yet.
 	leaving *simNode
 	// phantoms answer for silent pods, under the planted bug.
-	phantoms map[string]*join.Candidate
+	phantoms map[string]*membership.Candidate
 	// twin, if not nil, is a second process with the first pod's URL, which the third pod reaches. It ends
 	// when it has a ticket, or the faults do.
 	twin *pod
@@ -45,7 +45,7 @@ type pod struct {
 	url string
 	// node has the disk, and is nil while that is empty. candidate is the process then, if one runs.
 	node      *simNode
-	candidate *join.Candidate
+	candidate *membership.Candidate
 	tasks     *taskRuntime
 	// promise is all that the disk has before the node's data.
 	promise *placementpb.JoinPromise
@@ -58,7 +58,7 @@ type pod struct {
 }
 
 func newPods(w *world) *pods {
-	s := &pods{w: w, losses: 3, phantoms: map[string]*join.Candidate{}}
+	s := &pods{w: w, losses: 3, phantoms: map[string]*membership.Candidate{}}
 	var starts []time.Duration
 	for i := range w.opt.Pods {
 		p := &pod{set: s, url: fmt.Sprintf("http://pod-%d.sim:2380", i)}
@@ -87,8 +87,8 @@ func (s *pods) member(id uint64) *simNode {
 	return n
 }
 
-func (s *pods) joinNode(url string, id uint64, network join.Network) join.Node {
-	n := join.Node{
+func (s *pods) joinNode(url string, id uint64, network membership.JoinNetwork) membership.JoinNode {
+	n := membership.JoinNode{
 		Self: &placementpb.FoundingMember{NodeId: id, PeerUrls: []string{url}}, Token: "token",
 		Network: network, NewID: s.newID, ElectionTimeout: electionTicks * tickInterval,
 	}
@@ -104,8 +104,8 @@ func (s *pods) newID() uint64 { return s.w.rng.Uint64()>>1 | 1 }
 func (p *pod) start() {
 	s, w, life := p.set, p.set.w, p.life
 	p.tasks = newTaskRuntime(clock{&w.time, 1000}, func(d time.Duration, f func()) func() { return p.afterIn(life, d, f) })
-	p.candidate = join.NewCandidate(join.CandidateConfig{
-		Node: s.joinNode(p.url, s.newID(), podNetwork{p}), Replicas: w.opt.Replicas,
+	p.candidate = membership.NewCandidate(membership.CandidateConfig{
+		JoinNode: s.joinNode(p.url, s.newID(), podNetwork{p}), Replicas: w.opt.Replicas,
 		Promise: p.promise, StorePromise: func(promise *placementpb.JoinPromise) error { p.promise = promise; return nil },
 		MaxVersion: placementpb.MaxVersion, Now: p.tasks.Now, Logger: zap.NewNop(),
 	})
@@ -135,7 +135,7 @@ func (p *pod) stopCandidate() {
 }
 
 // create starts the member that a ticket describes.
-func (p *pod) create(ticket join.Ticket) error {
+func (p *pod) create(ticket membership.JoinTicket) error {
 	s := p.set
 	if s.clusterID != 0 && s.clusterID != ticket.ClusterID {
 		return fmt.Errorf("a second cluster: %s creates %x beside %x", p.url, ticket.ClusterID, s.clusterID)
@@ -357,7 +357,7 @@ func (s *pods) close() {
 	}
 }
 
-// podNetwork implements join.Network for a pod.
+// podNetwork implements membership.JoinNetwork for a pod.
 type podNetwork struct{ from *pod }
 
 // exchange delivers a request to the pod that the URL resolves to, and its answer back. Either may be
@@ -387,7 +387,7 @@ func (n podNetwork) exchange(url string, silent func(), serve func(to *pod, repl
 	travel(func() { serve(to, travel) })
 }
 
-func (p *pod) door() *join.Door {
+func (p *pod) door() *membership.Door {
 	if p.node == nil || !p.node.up() {
 		return nil
 	}
@@ -430,10 +430,10 @@ func (n podNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*p
 }
 
 // phantom returns a node that is willing to found a cluster.
-func (s *pods) phantom(url string) *join.Candidate {
+func (s *pods) phantom(url string) *membership.Candidate {
 	if s.phantoms[url] == nil {
 		now := startTime
-		s.phantoms[url] = join.NewCandidate(join.CandidateConfig{Node: s.joinNode(url, s.newID(), nil), Now: func() time.Time { return now },
+		s.phantoms[url] = membership.NewCandidate(membership.CandidateConfig{JoinNode: s.joinNode(url, s.newID(), nil), Now: func() time.Time { return now },
 			StorePromise: func(*placementpb.JoinPromise) error { return nil }})
 		now = now.Add(time.Hour)
 	}

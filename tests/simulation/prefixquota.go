@@ -4,11 +4,11 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/space/prefixquota"
 )
 
 // setPrefixQuota limits the number of the clients' keys. It tries until the random phase ends.
@@ -39,7 +39,7 @@ func (c *simClient) enter(n *simNode, req *mvcc.Request, done func(*mvcc.Result,
 		}
 		switch {
 		case left || t.Stopped():
-		case errors.Is(err, prefixquota.ErrFull):
+		case errors.Is(err, quota.ErrPrefixFull):
 			c.w.stats.Sightings[fullPrefix]++
 			done(nil, errors.Join(router.ErrNoSpace, err))
 		case err != nil:

@@ -10,13 +10,13 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
-	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/space/prefixquota"
+	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -29,17 +29,17 @@ const (
 // tenant is a prefix, and what its clients have seen.
 type tenant struct {
 	prefix string
-	quota  metering.Amount
+	quota  usage.Amount
 	// fills says that its writers want more than the quota.
 	fills              bool
 	accepted, rejected int
-	peak               metering.Amount
+	peak               usage.Amount
 }
 
 func (e *tenant) key(i int) []byte { return fmt.Appendf(nil, "%s%04d", e.prefix, i) }
 
-// tenancy is a calm world in which every server writes to every tenant.
-type tenancy struct {
+// fakeTenancy is a calm world in which every server writes to every tenant.
+type fakeTenancy struct {
 	*calm
 	tenants []*tenant
 	servers []*simNode
@@ -49,7 +49,7 @@ type tenancy struct {
 }
 
 // do runs a request as a server's KV handler does.
-func (y *tenancy) do(t *background.Task, n *simNode, req *mvcc.Request) (res *mvcc.Result, err error) {
+func (y *fakeTenancy) do(t *background.Task, n *simNode, req *mvcc.Request) (res *mvcc.Result, err error) {
 	front, ambiguous := n.front(), false
 	if ticket := front.Policy.Gate.Enter(req); ticket != nil {
 		defer func() { ticket.Done(ambiguous) }()
@@ -66,7 +66,7 @@ func (y *tenancy) do(t *background.Task, n *simNode, req *mvcc.Request) (res *mv
 }
 
 // write puts two keys, which are often in different ranges, or one, or deletes one.
-func (y *tenancy) write(t *background.Task, n *simNode, e *tenant) {
+func (y *fakeTenancy) write(t *background.Task, n *simNode, e *tenant) {
 	put := func() *pb.PutRequest {
 		return &pb.PutRequest{Key: e.key(y.rng.IntN(tenantKeys)), Value: make([]byte, y.rng.IntN(tenantMaxValue))}
 	}
@@ -82,7 +82,7 @@ func (y *tenancy) write(t *background.Task, n *simNode, e *tenant) {
 	switch _, err := y.do(t, n, req); {
 	case err == nil && req.DeleteRange == nil:
 		e.accepted++
-	case errors.Is(err, prefixquota.ErrFull):
+	case errors.Is(err, quota.ErrPrefixFull):
 		if e.rejected++; !e.fills || req.DeleteRange != nil {
 			y.failed(fmt.Errorf("%v was rejected", req))
 		}
@@ -90,7 +90,7 @@ func (y *tenancy) write(t *background.Task, n *simNode, e *tenant) {
 }
 
 // audit reads a tenant and checks the bound on the overshoot.
-func (y *tenancy) audit(t *background.Task, n *simNode, e *tenant) (held metering.Amount, ok bool) {
+func (y *fakeTenancy) audit(t *background.Task, n *simNode, e *tenant) (held usage.Amount, ok bool) {
 	res, err := y.do(t, n, &mvcc.Request{Range: &pb.RangeRequest{Key: []byte(e.prefix), RangeEnd: adminpb.EntryEnd([]byte(e.prefix), false)}})
 	if err != nil {
 		return held, false
@@ -98,9 +98,9 @@ func (y *tenancy) audit(t *background.Task, n *simNode, e *tenant) (held meterin
 	for _, kv := range res.Range.Kvs {
 		held.Bytes, held.Keys = held.Bytes+int64(len(kv.Key)+len(kv.Value)), held.Keys+1
 	}
-	e.peak = metering.Amount{Bytes: max(e.peak.Bytes, held.Bytes), Keys: max(e.peak.Keys, held.Keys)}
-	exceeds := func(n, quota int64) bool {
-		return quota > 0 && n > quota+int64(len(y.servers))*(quota/prefixquota.Share)
+	e.peak = usage.Amount{Bytes: max(e.peak.Bytes, held.Bytes), Keys: max(e.peak.Keys, held.Keys)}
+	exceeds := func(n, charge int64) bool {
+		return charge > 0 && n > charge+int64(len(y.servers))*(charge/quota.Share)
 	}
 	if exceeds(held.Bytes, e.quota.Bytes) || exceeds(held.Keys, e.quota.Keys) {
 		y.failed(fmt.Errorf("%s holds %+v, too far above its quota of %+v", e.prefix, held, e.quota))
@@ -109,7 +109,7 @@ func (y *tenancy) audit(t *background.Task, n *simNode, e *tenant) (held meterin
 }
 
 // startClients gives clients to the servers that have started since the last call.
-func (y *tenancy) startClients() {
+func (y *fakeTenancy) startClients() {
 	for _, n := range y.servers {
 		if n.down || y.writing[n] == n.life || n.front().Router.Directory() == nil {
 			continue
@@ -131,28 +131,28 @@ func (y *tenancy) startClients() {
 }
 
 // await runs a task on a node that is up.
-func (y *tenancy) await(t *testing.T, n *simNode, what string, f func(*background.Task)) {
+func (y *fakeTenancy) await(t *testing.T, n *simNode, what string, f func(*background.Task)) {
 	t.Helper()
 	done := false
 	n.tasks.group.Go(func(t *background.Task) { f(t); done = true })
 	must(t, y.until(what, 20*time.Second, func() bool { return done }))
 }
 
-func newTenancy(t *testing.T, seed uint64) *tenancy {
+func newTenancy(t *testing.T, seed uint64) *fakeTenancy {
 	c, err := newCalmOf(Options{Seed: seed, Nodes: 4, Replicas: 3, Moves: 1, Proxies: 1})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.close()) })
 	c.mover.left = 0
 	must(t, c.until("the start", 20*time.Second, func() bool { return c.mover.doing == "" && c.proxies[0].proxy.ready }))
-	y := &tenancy{calm: c, servers: slices.Concat(c.nodes, c.proxies), writing: map[*simNode]int{}, tenants: []*tenant{
-		{prefix: "bytes/", quota: metering.Amount{Bytes: 8 << 10}, fills: true},
+	y := &fakeTenancy{calm: c, servers: slices.Concat(c.nodes, c.proxies), writing: map[*simNode]int{}, tenants: []*tenant{
+		{prefix: "bytes/", quota: usage.Amount{Bytes: 8 << 10}, fills: true},
 		{prefix: "free/"},
-		{prefix: "keys/", quota: metering.Amount{Keys: 64}, fills: true},
-		{prefix: "roomy/", quota: metering.Amount{Bytes: 256 << 10, Keys: 2 * tenantKeys}},
+		{prefix: "keys/", quota: usage.Amount{Keys: 64}, fills: true},
+		{prefix: "roomy/", quota: usage.Amount{Bytes: 256 << 10, Keys: 2 * tenantKeys}},
 	}}
 	quotas := 0
 	for _, e := range y.tenants {
-		if e.quota != (metering.Amount{}) {
+		if e.quota != (usage.Amount{}) {
 			quotas++
 			quota := &placementpb.PrefixQuota{Prefix: []byte(e.prefix), Bytes: proto.Int64(e.quota.Bytes), Keys: proto.Int64(e.quota.Keys)}
 			c.mover.run(&placementpb.PlacementRequest{
@@ -167,7 +167,7 @@ func newTenancy(t *testing.T, seed uint64) *tenancy {
 }
 
 // disturb begins a split, a move or a failover, in turn.
-func (y *tenancy) disturb(t *testing.T, round int) {
+func (y *fakeTenancy) disturb(t *testing.T, round int) {
 	switch round % 3 {
 	case 0:
 		for _, e := range y.tenants {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/watch"
-	"github.com/hawser-kv/hawser/space/prefixquota"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
@@ -135,7 +135,7 @@ func (p *prober) request(what string, next func() *history.Op, then func(*histor
 		case p.o.live.slowLeader && op.Outcome == history.Refused && strings.Contains(op.Err, "too little time is left"):
 			op, again = nil, w.time.now+tickInterval
 			return false
-		case strings.Contains(op.Err, prefixquota.ErrFull.Error()): // an answer, too
+		case strings.Contains(op.Err, quota.ErrPrefixFull.Error()): // an answer, too
 		case op.Outcome != history.OK:
 			w.failed(fmt.Errorf("server %d fails a probe: %v", c.server.index, op))
 		case then != nil:
@@ -168,7 +168,7 @@ func (p *prober) quotaCharge(key []byte) (puts []*pb.RequestOp) {
 	if p.o.w.opt.Memory > 0 {
 		return nil
 	}
-	for i := range p.o.w.opt.PrefixKeys / prefixquota.Share / 3 {
+	for i := range p.o.w.opt.PrefixKeys / quota.Share / 3 {
 		puts = append(puts, putRequest(fmt.Appendf(slices.Clip(key), "\x01%d", i), fmt.Append(nil, "unused ", p.o.w.tick()), 0))
 	}
 	return puts

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/placement/discovery"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -28,7 +28,7 @@ const (
 // simProxy is one life of a standalone proxy.
 type simProxy struct {
 	id      uint64
-	cluster *discovery.Cluster
+	cluster *membership.FoundCluster
 	// front is nil until the cluster is found. The node is down until then.
 	front *node.Frontend
 	// ready: it serves clients.
@@ -99,7 +99,7 @@ func (n *simNode) startProxy() {
 	n.tasks.group.Go(func(t *background.Task) {
 		cfg := n.config()
 		n.w.tuneWritePath(&cfg)
-		cluster, err := discovery.Find(t, discovery.Config{
+		cluster, err := membership.Find(t, membership.DiscoveryConfig{
 			Seeds: []string{anyMember, anyMember}, Heartbeat: tickInterval, ElectionTimeout: electionTicks * tickInterval, Logger: cfg.Logger,
 			Ask: func(t *background.Task, urls []string) (*placementpb.MemberDescription, error) {
 				return n.describe(t, n.w.resolve(urls))
@@ -118,7 +118,7 @@ func (n *simNode) startProxy() {
 	})
 }
 
-func (n *simNode) serveAsProxy(t *background.Task, cfg node.CoreConfig, cluster *discovery.Cluster) error {
+func (n *simNode) serveAsProxy(t *background.Task, cfg node.CoreConfig, cluster *membership.FoundCluster) error {
 	w, p, found := n.w, n.proxy, cluster.Description()
 	var err error
 	p.front = node.OpenProxyFrontend(cfg.FrontendConfig, found.ClusterId, p.id, found.Members, memberNetwork{n: n})

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/placement/contact"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -50,7 +50,7 @@ func (n *simNode) lagsAnother() bool {
 
 // readyWithoutReplica is how many ticks a node may take to notice that it lacks a replica: one round
 // of its tracker may just have begun, and the next must time out.
-const readyWithoutReplica = (2*contact.StallTimeouts + 1) * electionTicks
+const readyWithoutReplica = (2*client.StallTimeouts + 1) * electionTicks
 
 // checkReadiness fails if a node stays ready although it lacks a range in which it votes. A rolling
 // restart would then stop another voter. A range without a quorum does not count. It runs at each tick without faults.

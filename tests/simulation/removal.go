@@ -7,7 +7,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -27,12 +26,12 @@ func (w *world) removalDelayTicks() int {
 // below it, but a retention does not ask.
 func (w *world) keptForTheTruth() int64 {
 	if len(w.clients) == 0 || len(w.clients[0].watches) == 0 || w.truthRead {
-		return gc.Unbounded
+		return mvcc.UnboundedThreshold
 	}
 	if truth := w.clients[0].watches[0]; !truth.over {
 		return truth.next
 	}
-	return gc.Unbounded
+	return mvcc.UnboundedThreshold
 }
 
 // checkThresholds checks that the node answers no read just below the GC threshold of a span.
@@ -106,9 +105,9 @@ func (w *world) checkRemoval(sequencer *simNode) error {
 }
 
 // highestThresholds returns the GC threshold of each key on the node that has the highest.
-func (w *world) highestThresholds() (highest gc.Thresholds) {
+func (w *world) highestThresholds() (highest mvcc.Thresholds) {
 	for _, n := range w.remaining() {
-		highest = gc.Max(highest, n.core.MVCC.GC.Thresholds())
+		highest = mvcc.MaxThresholds(highest, n.core.MVCC.GC.Thresholds())
 	}
 	return highest
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // withSpare is a cluster of four nodes. The first has the sequencer and leads the only range, the
@@ -48,7 +48,7 @@ func TestReadLeavesAReplicaThatIsRemovedBeforeItExists(t *testing.T) {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
 			t.Parallel()
 			s := newWithSpare(t)
-			s.dropRaft(func(group uint64, _, to int) bool { return group != keys.MetaGroupID && to == s.loser.index })
+			s.dropRaft(func(group uint64, _, to int) bool { return group != durable.MetaGroupID && to == s.loser.index })
 			s.split(t, "m")
 			s.pass(t, tickInterval)
 			read := s.loser.request(getOf("z"))

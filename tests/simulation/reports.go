@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/zap/zapcore"
 
-	"github.com/hawser-kv/hawser/internal/storage/mismatch"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // reports is the log of a life of a node, of which the errors count: a node reports one when
@@ -54,12 +54,12 @@ func (reports) Sync() error { return nil }
 
 // mismatch fails the run unless the world has planted the difference: a repair must not hide a fault.
 // It sees every mismatch, whereas the log limits its warnings.
-func (r reports) mismatch(m mismatch.Report) {
+func (r reports) mismatch(m mvcc.Mismatch) {
 	n, w := r.n, r.n.w
 	if n.life != r.life || n.crashed || w.opt.Plant != NoPlant { // a planted bug tests another checker
 		return
 	}
-	diverged := w.diverger != nil && w.diverger.victim == n && m.Kind == mismatch.Recent
+	diverged := w.diverger != nil && w.diverger.victim == n && m.Kind == mvcc.MismatchRecent
 	if !diverged && !w.damager.explains(n, m) {
 		w.failed(fmt.Errorf("derived state differs on node %d: %s of [%q, %q): %s", n.index, m.Kind, m.Start, m.End, m.Detail))
 	}

@@ -10,11 +10,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/watch"
-	"github.com/hawser-kv/hawser/space/prefixquota"
 	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
@@ -251,7 +251,7 @@ func TestHistoryQuotaHitsOnlyItsTenant(t *testing.T) {
 	fill := func(key string) (last int64) {
 		for i := 0; ; i++ {
 			revision, err := e.admit(e.nodes[i%servers], key)
-			if errors.Is(err, prefixquota.ErrFull) && i >= versions-1 {
+			if errors.Is(err, quota.ErrPrefixFull) && i >= versions-1 {
 				return last
 			}
 			if last = revision; err != nil || i > versions+servers {
@@ -281,7 +281,7 @@ func TestHistoryQuotaHitsOnlyItsTenant(t *testing.T) {
 	e.dropRaft(func(group uint64, _, _ int) bool { return group == 2 })
 	e.leads(2).request(&mvcc.Request{Put: &pb.PutRequest{Key: []byte("refused/z")}, Permit: placementpb.Unchecked})
 	e.pass(t, 3*electionTimeout)
-	if _, err := e.admit(e.nodes[3], "refused/a"); !errors.Is(err, prefixquota.ErrFull) {
+	if _, err := e.admit(e.nodes[3], "refused/a"); !errors.Is(err, quota.ErrPrefixFull) {
 		t.Errorf("a put before the compaction: %v", err)
 	}
 	e.compact("refused", last)

@@ -8,8 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // sighting is a rare state that a rule of the protocol or of the availability promise exists for.
@@ -188,7 +188,7 @@ func (s *sightings) said(p *peers, m *placementpb.ToSequencer) {
 
 // sent takes what a sequencer says, when it says it.
 func (s *sightings) sent(m *placementpb.FromSequencer) {
-	deposed := m.Epoch < s.leaders[keys.MetaGroupID].term
+	deposed := m.Epoch < s.leaders[durable.MetaGroupID].term
 	s.count(deposedGrant, deposed && m.GetGrant() != nil && !m.GetGrant().Refused)
 	s.count(deposedAnswer, deposed && m.GetQuery() != nil && !m.GetQuery().Refused)
 	s.count(heavyLoad, m.Quorum != nil && len(m.Quorum.Nodes) == 0)
@@ -231,7 +231,7 @@ func (s *sightings) requested(c *simClient) {
 			return other != c && other.op != nil &&
 				slices.ContainsFunc(other.op.Txn.GetCompare(), func(o *pb.Compare) bool { return bytes.Equal(o.Key, compare.Key) })
 		}))
-		if d := s.w.deposal; d != nil && d.group != keys.MetaGroupID {
+		if d := s.w.deposal; d != nil && d.group != durable.MetaGroupID {
 			s.count(deposedCompare, c.node == d.old && bytes.Equal(compare.Key, d.hot) && s.succeeded(d.group, d.old))
 		}
 	}

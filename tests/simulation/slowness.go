@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // This file has the faults that slow one part of a member while the others run on. A pause stops all
@@ -98,7 +98,7 @@ type heldMessages struct {
 
 // takes reports whether a message is held. h may be nil.
 func (h *heldMessages) takes(m groupMessage) bool {
-	if h == nil || m.group == keys.MetaGroupID || h.rangeID != 0 && h.rangeID != m.group {
+	if h == nil || m.group == durable.MetaGroupID || h.rangeID != 0 && h.rangeID != m.group {
 		return false
 	}
 	h.messages = append(h.messages, m)

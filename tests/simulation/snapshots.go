@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/snapshot"
 )
 
@@ -106,7 +106,7 @@ func (t *transfer) nextAfterPause() {
 		pause = max(0, min(pause, electionTimeout/2, limit-t.paced))
 		t.paced += pause
 	}
-	if pause > 0 && t.out.Group != keys.MetaGroupID {
+	if pause > 0 && t.out.Group != durable.MetaGroupID {
 		w.time.after(pause, t.next)
 		return
 	}

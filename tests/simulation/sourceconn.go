@@ -10,13 +10,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
@@ -95,9 +93,9 @@ func askSource[T any](c *sourceConn, t *background.Task, answer func() T) (T, er
 	return callSource(c, t, lossOdds, func() (T, error) { return answer(), nil })
 }
 
-func (c *sourceConn) Identify(t *background.Task) (upstream.Identity, error) {
-	return askSource(c, t, func() upstream.Identity {
-		id := upstream.Identity{ClusterID: sourceClusterID, Version: "3.7.3", Hawser: c.hawser}
+func (c *sourceConn) Identify(t *background.Task) (standby.SourceIdentity, error) {
+	return askSource(c, t, func() standby.SourceIdentity {
+		id := standby.SourceIdentity{ClusterID: sourceClusterID, Version: "3.7.3", Hawser: c.hawser}
 		if c.tenant {
 			id.Host = sourceClusterID + 2
 		}
@@ -176,8 +174,8 @@ func (c *sourceConn) Compacted(t *background.Task, known int64) (int64, error) {
 	return askSource(c, t, func() int64 { return max(known, c.compacted) })
 }
 
-func (c *sourceConn) Snapshot(t *background.Task, _ load.Options) (*load.Snapshot, error) {
-	return askSource(c, t, func() *load.Snapshot {
+func (c *sourceConn) Snapshot(t *background.Task, _ follow.LoadOptions) (*follow.Snapshot, error) {
+	return askSource(c, t, func() *follow.Snapshot {
 		c.observer.snapshotTaken()
 		if c.stale != nil && c.w.opt.Faults && c.w.rng.IntN(4) == 0 {
 			own := *c.stale
@@ -197,8 +195,8 @@ func (c *sourceConn) Size(t *background.Task) (follow.Size, error) {
 	})
 }
 
-func (c *sourceConn) AuthSnapshot(t *background.Task, _ load.Options) (load.Auth, error) {
-	return askSource(c, t, func() load.Auth {
+func (c *sourceConn) AuthSnapshot(t *background.Task, _ follow.LoadOptions) (follow.SnapshotAuth, error) {
+	return askSource(c, t, func() follow.SnapshotAuth {
 		users := c.users()
 		if c.hawser && !c.tenant {
 			users.State = c.dated.Snapshot()
@@ -215,9 +213,9 @@ func (c *sourceConn) Auth(t *background.Task) (follow.AuthStatus, error) {
 
 func (c *sourceConn) Leases(t *background.Task) ([]int64, error) { return askSource(c, t, c.leaseIDs) }
 
-func (c *sourceConn) TTLs(t *background.Task, ids []int64) ([]ingest.Lease, error) {
+func (c *sourceConn) TTLs(t *background.Task, ids []int64) ([]follow.Lease, error) {
 	ids = slices.Clone(ids)
-	return askSource(c, t, func() []ingest.Lease { return c.ttls(ids) })
+	return askSource(c, t, func() []follow.Lease { return c.ttls(ids) })
 }
 
 func (c *sourceConn) Fence(t *background.Task, token uint64) error {
@@ -255,7 +253,7 @@ func (c *sourceConn) Fences(t *background.Task) ([]uint64, error) {
 	return askSource(c, t, func() []uint64 { return slices.Clone(c.fences) })
 }
 
-func (c *sourceConn) Watch(t *background.Task, from int64) (upstream.Stream, error) {
+func (c *sourceConn) Watch(t *background.Task, from int64) (standby.SourceStream, error) {
 	if _, err := askSource(c, t, func() bool { return true }); err != nil {
 		return nil, err
 	}
@@ -268,7 +266,7 @@ func (c *sourceConn) Watch(t *background.Task, from int64) (upstream.Stream, err
 	return stream, nil
 }
 
-// sourceStream implements upstream.Stream. It sends in order, and may cut a revision into parts.
+// sourceStream implements standby.SourceStream. It sends in order, and may cut a revision into parts.
 type sourceStream struct {
 	source *source
 	// next is the index in the history of the first version to send, and through the last revision
@@ -280,7 +278,7 @@ type sourceStream struct {
 	// relayed is set if the stream is for watchers, and not for the copy.
 	relayed bool
 
-	arrived upstream.Changes
+	arrived standby.SourceChanges
 	err     error
 	wake    background.Signal
 	forget  func()
@@ -347,18 +345,18 @@ func (st *sourceStream) end(err error) {
 	}
 }
 
-func (st *sourceStream) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
+func (st *sourceStream) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
 	empty := func() bool { return len(st.arrived.Events) == 0 && st.arrived.Through == 0 }
 	for left := t.Countdown(timeout); empty() && st.err == nil && left() > 0; {
 		if !t.Wait(&st.wake, left()) {
-			return upstream.Changes{}, errSourceClosed
+			return standby.SourceChanges{}, errSourceClosed
 		}
 	}
 	if empty() {
-		return upstream.Changes{}, st.err
+		return standby.SourceChanges{}, st.err
 	}
 	changes := st.arrived
-	st.arrived = upstream.Changes{}
+	st.arrived = standby.SourceChanges{}
 	return changes, nil
 }
 

@@ -9,8 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // storedInterval says that a range, as it was at an epoch, has no change above after, up to and including upTo.
@@ -29,8 +28,8 @@ type storedCuts struct {
 
 func readStoredCuts(db pebble.Reader) (cuts storedCuts, _ error) {
 	const numbersPerMark, numbersPerEarlierMark = 5, 4
-	marksKey := keys.Node("marks")
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: marksKey, UpperBound: keys.Node("marks0")})
+	marksKey := durable.NodeKey("marks")
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: marksKey, UpperBound: durable.NodeKey("marks0")})
 	if err != nil {
 		return storedCuts{}, err
 	}

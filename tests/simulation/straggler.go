@@ -6,8 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
@@ -52,7 +52,7 @@ func (s *straggler) withholds(group uint64, to *simNode) bool {
 	switch {
 	case s == nil:
 		return false
-	case group == keys.MetaGroupID:
+	case group == durable.MetaGroupID:
 		return s.withMeta && to == s.node
 	}
 	return group == s.desc.RangeId && (to == s.node || s.desc.ReplicaOn(s.node.id()) == nil)

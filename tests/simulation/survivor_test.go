@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // This file has failovers after which a quorum needs a survivor that is far behind.
@@ -111,7 +111,7 @@ func TestSnapshotOutlastsTheLackOfASequencer(t *testing.T) {
 	l := newLagging(t, 5)
 	deliver := l.net.deliver
 	l.net.deliver = func(from, to int, msg any) {
-		deliver(from, to, &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool { return m.group == keys.MetaGroupID })})
+		deliver(from, to, &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool { return m.group == durable.MetaGroupID })})
 	}
 	through := l.failOver(t)
 	through.core.Ranges.Nudge(2)

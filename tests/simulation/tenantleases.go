@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -13,7 +13,7 @@ import (
 func (l *landlord) useWideLease(n *simNode, t *placementpb.Tenant) {
 	w := l.w
 	if len(t.LeaseSecret) == 0 || w.rng.IntN(8) == 0 {
-		l.change(n, leaseowner.AddSecret(t))
+		l.change(n, tenancy.AddLeaseSecret(t))
 		return
 	}
 	if known := l.secrets[t.Id]; known != nil && !bytes.Equal(known, t.LeaseSecret) {
@@ -21,7 +21,7 @@ func (l *landlord) useWideLease(n *simNode, t *placementpb.Tenant) {
 	}
 	l.secrets[t.Id] = t.LeaseSecret
 	user := []string{"root", "root", "stranger"}[w.rng.IntN(3)]
-	stored := leaseowner.Mapping(t).Stored(-1 - w.rng.Int64N(4)) // all tenants use the same few
+	stored := tenancy.LeaseMappingOf(t).Stored(-1 - w.rng.Int64N(4)) // all tenants use the same few
 	l.wide.Set(stored, t.Id)
 	granted, listed := n.asks(), n.asks()
 	n.front().Client.GrantLease(user, t.Id, stored, leaseTTL, func(a *placementpb.LeaseAnswer, err error) {
@@ -31,7 +31,7 @@ func (l *landlord) useWideLease(n *simNode, t *placementpb.Tenant) {
 	})
 	n.front().Client.ListLeases(func(all *placementpb.LeaseListed, _ error) {
 		listed()
-		records := leaseowner.FromColumn(all.GetLeases(), all.GetTenants())
+		records := tenancy.LeaseOwnersFromColumn(all.GetLeases(), all.GetTenants())
 		for _, id := range all.GetLeases() {
 			if records[id] != l.wide[id] {
 				w.failed(fmt.Errorf("lease %x records tenant %d, and was granted for %d (R15)", id, records[id], l.wide[id]))

@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	translation "github.com/hawser-kv/hawser/proxy/tenant"
@@ -34,7 +34,7 @@ type landlord struct {
 	// reads numbers the readers, which are clients of one request each.
 	reads int
 	// wide has the tenant for which each stored id outside a block was asked, and secrets each tenant's lease secret.
-	wide    leaseowner.Records
+	wide    tenancy.RecordsLeaseOwner
 	secrets map[uint64][]byte
 }
 

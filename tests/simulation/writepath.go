@@ -6,8 +6,8 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
 // writeEvent is something that happens on the write path.
@@ -102,7 +102,7 @@ func (w *world) tuneWritePath(c *node.CoreConfig) {
 	c.MVCC.RecentBytes, c.MVCC.FixedHash = w.recentBytes(), true
 	if w.opt.Idle {
 		c.Heap, c.IdleInterval = idleHeap{w}, idleLook
-		c.Ceiling = reclaim.Ceiling{Process: idleHeap{w}, Limit: 512 << 20, Heap: 256 << 20}
+		c.Ceiling = compactor.MemoryCeiling{Process: idleHeap{w}, Limit: 512 << 20, Heap: 256 << 20}
 	}
 	scale := w.opt.Memory
 	if scale == 0 {
@@ -110,7 +110,7 @@ func (w *world) tuneWritePath(c *node.CoreConfig) {
 	}
 	c.Router.MaxHeldBytes, c.LogCacheBytes = int64(scale)*6<<10, int64(scale)*4<<10
 	if w.opt.TenantMoves && w.opt.LargeValues {
-		// As on a server, the limit must fit the largest request. Here that is a batch of follow/internal/tenantcopy: 64 KiB and one value.
+		// As on a server, the limit must fit the largest request. Here that is a batch of follow: 64 KiB and one value.
 		c.Router.MaxHeldBytes = max(c.Router.MaxHeldBytes, 72<<10)
 	}
 	l := &c.Limits

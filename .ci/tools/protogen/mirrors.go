@@ -10,7 +10,7 @@ import (
 var mirrors = []string{"proto/lockpb/lock.pb.go", "proto/electionpb/election.pb.go"}
 
 // unregisterMirrors moves the mirrors from the global protobuf registries to those of package
-// internal/codec/pbregistry. protoc-gen-go has no option for that.
+// proto/wire. protoc-gen-go has no option for that.
 func unregisterMirrors(generated map[string]string) error {
 	for _, name := range mirrors {
 		code, ok := generated[name]
@@ -18,9 +18,9 @@ func unregisterMirrors(generated map[string]string) error {
 			continue
 		}
 		for after, line := range map[string]string{
-			"import (\n":               `pbregistry "github.com/hawser-kv/hawser/internal/codec/pbregistry"`,
-			"protoimpl.TypeBuilder{\n": "TypeRegistry: pbregistry.Types,",
-			"protoimpl.DescBuilder{\n": "FileRegistry: pbregistry.Files,",
+			"import (\n":               `wire "github.com/hawser-kv/hawser/proto/wire"`,
+			"protoimpl.TypeBuilder{\n": "TypeRegistry: wire.MirrorTypes,",
+			"protoimpl.DescBuilder{\n": "FileRegistry: wire.MirrorFiles,",
 		} {
 			if strings.Count(code, after) != 1 {
 				return fmt.Errorf("%s: expected %q once", name, after)

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
@@ -95,7 +95,7 @@ func (s *store) load(ctx context.Context) (string, error) {
 type loadCodec struct{}
 
 func (loadCodec) Name() string                  { return "proto" }
-func (loadCodec) Marshal(v any) ([]byte, error) { return kvcodec.Marshal(v.(proto.Message)) }
+func (loadCodec) Marshal(v any) ([]byte, error) { return wire.Marshal(v.(proto.Message)) }
 
 // Unmarshal decodes only the first field of a transaction's response, which is its header.
 func (loadCodec) Unmarshal(b []byte, v any) error {
@@ -106,7 +106,7 @@ func (loadCodec) Unmarshal(b []byte, v any) error {
 		}
 		b = b[:size]
 	}
-	return kvcodec.Unmarshal(b, v.(proto.Message))
+	return wire.Unmarshal(b, v.(proto.Message))
 }
 
 func (s *store) loadKeys(ctx context.Context, from, keys int) error {

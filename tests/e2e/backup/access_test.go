@@ -14,10 +14,10 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -179,7 +179,7 @@ func TestSnapshotWithoutAQuorumNeedsConsent(t *testing.T) {
 			h.put("/p/last")
 			cluster.Nodes[1].Kill()
 			// As if the quorum had gone just before the member stored its mark. It may still do that once.
-			db, mark := last.Inside().Core().DB, keys.Node("auth-mark")
+			db, mark := last.Inside().Core().DB, durable.NodeKey("auth-mark")
 			var err error
 			testcluster.Wait(t, func() string { return "a snapshot without the mark" }, func() bool {
 				must(0, db.Delete(mark, pebble.Sync))(t)

@@ -21,22 +21,21 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/recovery"
-	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
@@ -50,7 +49,7 @@ const sourceEndpoint, sourceSecret = "http://127.0.0.1:1", "the password for the
 type follower struct {
 	t *testing.T
 	*testcluster.Node
-	writer *ingest.Writer
+	writer *follow.Writer
 }
 
 // withoutTask keeps the nodes from following by themselves.
@@ -68,15 +67,15 @@ func startFollower(t *testing.T, opt testcluster.Options) *follower {
 	return &follower{t: t, Node: testcluster.Start(t, withoutTask(opt))}
 }
 
-func (f *follower) do(step func(*background.Task, *ingest.Cluster) error) (err error) {
+func (f *follower) do(step func(*background.Task, *follow.IngestCluster) error) (err error) {
 	background.Run(f.t.Context(), func(task *background.Task) { err = step(task, f.Inside().Core().Follow) })
 	return err
 }
 
 // change calls step with a copy of the current state in another mode.
-func (f *follower) change(mode placementpb.FollowMode, step func(*background.Task, *ingest.Cluster, *placementpb.FollowState) error) {
+func (f *follower) change(mode placementpb.FollowMode, step func(*background.Task, *follow.IngestCluster, *placementpb.FollowState) error) {
 	f.t.Helper()
-	check(f.t, f.do(func(task *background.Task, c *ingest.Cluster) error {
+	check(f.t, f.do(func(task *background.Task, c *follow.IngestCluster) error {
 		now, err := c.Read(task)
 		if err != nil {
 			return err
@@ -91,7 +90,7 @@ func (f *follower) change(mode placementpb.FollowMode, step func(*background.Tas
 
 func (f *follower) enter(mode placementpb.FollowMode) {
 	f.t.Helper()
-	f.change(mode, func(task *background.Task, c *ingest.Cluster, next *placementpb.FollowState) (err error) {
+	f.change(mode, func(task *background.Task, c *follow.IngestCluster, next *placementpb.FollowState) (err error) {
 		if next.Ingests() {
 			f.writer, _, err = c.TakeOver(task, next)
 		} else {
@@ -103,7 +102,7 @@ func (f *follower) enter(mode placementpb.FollowMode) {
 
 func (f *follower) promote(bump int64) {
 	f.t.Helper()
-	f.change(placementpb.FollowMode_FOLLOW_MODE_NONE, func(task *background.Task, c *ingest.Cluster, next *placementpb.FollowState) error {
+	f.change(placementpb.FollowMode_FOLLOW_MODE_NONE, func(task *background.Task, c *follow.IngestCluster, next *placementpb.FollowState) error {
 		_, err := c.Promote(task, next, bump)
 		return err
 	})
@@ -112,7 +111,7 @@ func (f *follower) promote(bump int64) {
 var errInterrupted = errors.New("interrupted")
 
 // interrupting ends a load after its first batch.
-type interrupting struct{ *ingest.Writer }
+type interrupting struct{ *follow.Writer }
 
 func (w interrupting) ApplyVersions(t *background.Task, versions []mvcc.Version, through int64) error {
 	return errors.Join(w.Writer.ApplyVersions(t, versions, through), errInterrupted)
@@ -121,16 +120,18 @@ func (w interrupting) ApplyVersions(t *background.Task, versions []mvcc.Version,
 // load loads the current snapshot of a source, or only its beginning.
 func (f *follower) load(source *clientv3.Client, whole bool) {
 	f.t.Helper()
-	opts := load.Options{Space: scratch.Space{Dir: f.t.TempDir()}, SortBytes: 2 << 10, BatchBytes: 16 << 10, Progress: func(load.Progress) {}}
+	opts := follow.LoadOptions{Space: scratch.Space{Dir: f.t.TempDir()}, SortBytes: 2 << 10, BatchBytes: 16 << 10, Progress: func(follow.LoadProgress) {}}
 	stream := must(pb.NewMaintenanceClient(source.ActiveConnection()).Snapshot(f.t.Context(), &pb.SnapshotRequest{}))(f.t)
-	snapshot := must(load.Receive(f.t.Context(), stream.Recv, opts))(f.t)
+	snapshot := must(follow.Receive(f.t.Context(), stream.Recv, opts))(f.t)
 	defer snapshot.Close()
 	f.enter(placementpb.FollowMode_FOLLOW_MODE_LOADING)
-	w, want := load.Writer(f.writer), error(nil)
+	w, want := follow.LoadWriter(f.writer), error(nil)
 	if !whole {
 		w, want, opts.BatchBytes = interrupting{f.writer}, errInterrupted, 2<<10
 	}
-	if err := f.do(func(task *background.Task, c *ingest.Cluster) error { return load.Load(task, c, w, snapshot, opts) }); !errors.Is(err, want) {
+	if err := f.do(func(task *background.Task, c *follow.IngestCluster) error {
+		return follow.Load(task, c, w, snapshot, opts)
+	}); !errors.Is(err, want) {
 		f.t.Fatalf("the load returned %v, want %v", err, want)
 	}
 	if whole {
@@ -216,9 +217,9 @@ func TestBackupsOfAFollower(t *testing.T) {
 	// The lease's TTL comes after its keys.
 	writeHistory(t, source, 3, 20)
 	f.load(source, true)
-	for _, ttl := range []int64{ingest.UnknownTTL, leaseTTL} {
-		check(t, f.do(func(task *background.Task, _ *ingest.Cluster) error {
-			return f.writer.SetLeases(task, []ingest.Lease{{ID: int64(usedLease), TTL: ttl}})
+	for _, ttl := range []int64{follow.UnknownTTL, leaseTTL} {
+		check(t, f.do(func(task *background.Task, _ *follow.IngestCluster) error {
+			return f.writer.SetLeases(task, []follow.Lease{{ID: int64(usedLease), TTL: ttl}})
 		}))
 		create(t, dir, f.Node, "")
 	}
@@ -334,7 +335,7 @@ func TestRecoveryOfAFollowerWithALaggingRange(t *testing.T) {
 		t.Cleanup(func() { check(t, r.engines[phase].Close()) })
 		copyRows(t, r.engines[phase], core.DB, nil, nil, nil)
 	}
-	lagging := r.assemble(map[uint64]progress{keys.MetaGroupID: {2, 2, false}, 1: {2, 2, true}, 2: {0, 0, true}}, noMarks)
+	lagging := r.assemble(map[uint64]progress{durable.MetaGroupID: {2, 2, false}, 1: {2, 2, true}, 2: {0, 0, true}}, noMarks)
 	r.wantPrefix(t, "a lagging range", r.plan(risk.Consent{AllowSecondPrimary: true}, lagging), 2)
 }
 

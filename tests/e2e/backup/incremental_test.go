@@ -139,8 +139,8 @@ func wantTotals(t *testing.T, h *hawser) {
 	}
 }
 
-// follow runs a backup until stop is called. wait returns once it has reached a revision.
-func follow(t *testing.T, dir string, via ...online.Cluster) (wait func(int64), stop func() []online.Reason) {
+// testFollow runs a backup until stop is called. wait returns once it has reached a revision.
+func testFollow(t *testing.T, dir string, via ...online.Cluster) (wait func(int64), stop func() []online.Reason) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var r recorder
 	var running sync.WaitGroup
@@ -173,7 +173,7 @@ func TestFollowDuringTransfersSplitsCompactionsAndAFailover(t *testing.T) {
 		}
 	})
 	dir := t.TempDir()
-	wait, stop := follow(t, dir, connect(t, victim), connect(t, others[3]), connect(t, others[2]))
+	wait, stop := testFollow(t, dir, connect(t, victim), connect(t, others[3]), connect(t, others[2]))
 	advance := func() int64 {
 		want := transfers.Load() + 5
 		testcluster.Wait(t, func() string { return "transfers" }, func() bool { return transfers.Load() >= want })

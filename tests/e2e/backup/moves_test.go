@@ -84,7 +84,7 @@ func TestSnapshotsAndBackupsWhileRangesMoveAndMerge(t *testing.T) {
 	})
 	followed, clients := t.TempDir(), []*clientv3.Client{c, cluster.Nodes[1].Client(), cluster.Nodes[2].Client()}
 	proxy := testcluster.StartProxy(t, testcluster.Options{}, cluster.PeerURL(0))
-	wait, stop := follow(t, followed, connectTo(t, proxy.ClientAddr()))
+	wait, stop := testFollow(t, followed, connectTo(t, proxy.ClientAddr()))
 	var snapshots []string
 	dirs := []string{followed}
 	testcluster.Wait(t, func() string { return "ranges to move and merge" }, func() bool {

@@ -17,10 +17,10 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -147,7 +147,7 @@ func (r *recording) assemble(groups map[uint64]progress, marksPhase int) recover
 	t, db := r.t, memoryEngine(r.t)
 	t.Cleanup(func() { check(t, db.Close()) })
 	if marksPhase != noMarks {
-		copyRows(t, db, r.engines[marksPhase], keys.Node("marks"), keys.Node("marks0"), nil)
+		copyRows(t, db, r.engines[marksPhase], durable.NodeKey("marks"), durable.NodeKey("marks0"), nil)
 	}
 	for id, p := range groups {
 		if parent, ok := groups[splitParent]; id == splitChild && (p.applied < splitPhase || ok && parent.applied < splitPhase) {
@@ -157,16 +157,16 @@ func (r *recording) assemble(groups map[uint64]progress, marksPhase int) recover
 			continue
 		}
 		applied := r.engines[p.applied]
-		copyRows(t, db, applied, keys.Group(id, 0), keys.Group(id+1, 0), nil)
-		for _, kind := range []byte{keys.KindLog, keys.KindHardState} {
-			copyRows(t, db, r.engines[p.logged], keys.Group(id, kind), keys.Group(id, kind+1), nil)
+		copyRows(t, db, applied, durable.GroupKey(id, 0), durable.GroupKey(id+1, 0), nil)
+		for _, kind := range []byte{durable.KindLog, durable.KindHardState} {
+			copyRows(t, db, r.engines[p.logged], durable.GroupKey(id, kind), durable.GroupKey(id, kind+1), nil)
 		}
 		if p.truncated {
 			a := must(raftlog.ReadApplied(db, id))(t)
 			row := raftlog.RestoredRows(id, a.Index, a.Term, raftlog.HardState{})[1]
 			check(t, db.Set(row.Key, row.Value, pebble.NoSync))
 		}
-		if id == keys.MetaGroupID {
+		if id == durable.MetaGroupID {
 			continue
 		}
 		span := must(replica.Load(applied, id))(t).Descriptor.Span()
@@ -273,7 +273,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 
 	// Without marks, a meta log that lacks the last transactions costs only the writes since its end.
 	groups := at(2, 3, true)
-	groups[keys.MetaGroupID] = progress{2, 2, false}
+	groups[durable.MetaGroupID] = progress{2, 2, false}
 	r.wantPrefix(t, "a meta log that lags", r.plan(drop, r.assemble(groups, noMarks)), 2)
 
 	// A replica that the hash check has outvoted is no source.
@@ -292,7 +292,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	}
 
 	groups = at(1, 1, true)
-	groups[keys.MetaGroupID] = progress{1, 2, true}
+	groups[durable.MetaGroupID] = progress{1, 2, true}
 	r.wantPrefix(t, "decided transactions", r.plan(drop, r.assemble(groups, 1)), 2)
 
 	// A deposed sequencer proposed those transactions, and range 1 has passed them.

@@ -17,10 +17,10 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/backup/tenantimport"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/support/child"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
@@ -58,7 +58,7 @@ func TestTenantImportsASnapshotOfEtcd(t *testing.T) {
 		w.hawser("root", 5, "does not exist", "tenant", "import", "d", "--snapshot", path)
 		w.hawser("c", 1, "permission denied", "tenant", "import", "c", "--snapshot", path)
 		w.hawser("root", 1, "--snapshot", "tenant", "import", "c", "--snapshot", binary)
-		w.hawser("root", 7, "takes at most", "tenant", "import", "c", "--snapshot", path, "--bump-revision", fmt.Sprint(importmark.MaxNumber))
+		w.hawser("root", 7, "takes at most", "tenant", "import", "c", "--snapshot", path, "--bump-revision", fmt.Sprint(wire.MaxImportNumber))
 		w.hawser("root", 7, "no open import", "tenant", "import", "a", "--abandon")
 		w.hawser("root", 0, "", "quota", "set", "/c/", "--bytes=1MiB")
 		w.hawser("root", 7, "may have 1048576", "tenant", "import", "c", "--snapshot", path)
@@ -93,7 +93,7 @@ func TestTenantImportsASnapshotOfEtcd(t *testing.T) {
 type importing struct {
 	*withTenants
 	c      *clientv3.Client
-	source *tenantimport.Source
+	source *online.ImportSource
 	want   []string
 }
 
@@ -107,14 +107,14 @@ func startImporting(t *testing.T) importing {
 	putWithID(t, w.b, "third", 3)
 	file := must(os.ReadFile(save(t, w.b)))(t)
 	reader := must(etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file))))(t)
-	source := must(tenantimport.Read(t.Context(), reader, scratch.Temporary(t.TempDir()), backup.RestoreOptions{}))(t)
+	source := must(online.ReadImport(t.Context(), reader, scratch.Temporary(t.TempDir()), backup.RestoreOptions{}))(t)
 	t.Cleanup(func() { check(t, source.Close()) })
 	return importing{w, w.add("c"), source, contentsOf(t, w.b)}
 }
 
 // run imports, and calls midway after the first batch.
 func (i importing) run(ctx context.Context, midway func()) error {
-	_, err := tenantimport.Target{Tenant: "c", Conn: repeating{i.root.ActiveConnection()}, Timeout: hangLimit}.Import(ctx, i.source, func(keys int64) {
+	_, err := online.ImportTarget{Tenant: "c", Conn: repeating{i.root.ActiveConnection()}, Timeout: hangLimit}.Import(ctx, i.source, func(keys int64) {
 		if keys == 1 {
 			midway()
 		}
@@ -222,7 +222,7 @@ func TestMirrorCopiesATenantImport(t *testing.T) {
 func TestTenantImportKnowsWhoEndedIt(t *testing.T) {
 	t.Parallel()
 	ctx, i := t.Context(), startImporting(t)
-	other := tenantimport.Target{Tenant: "c", Conn: repeating{i.root.ActiveConnection()}, Timeout: hangLimit}
+	other := online.ImportTarget{Tenant: "c", Conn: repeating{i.root.ActiveConnection()}, Timeout: hangLimit}
 	for _, takeOver := range []func(){
 		func() { check(t, other.Abandon(ctx)) },
 		func() {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/backup/tenantimport"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
@@ -88,9 +88,9 @@ func TestOldRevisionsNeverCompareWronglyAfterAnImportThatRenumbers(t *testing.T)
 	}
 	last := mod["later"]
 	file := must(os.ReadFile(save(t, w.b)))(t)
-	source := must(tenantimport.Read(ctx, must(etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file))))(t), scratch.Temporary(t.TempDir()), backup.RestoreOptions{}))(t)
+	source := must(online.ReadImport(ctx, must(etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file))))(t), scratch.Temporary(t.TempDir()), backup.RestoreOptions{}))(t)
 	defer source.Close()
-	must(tenantimport.Target{Tenant: "c", Conn: earlierCommand{w.root.ActiveConnection()}, Timeout: hangLimit}.Import(ctx, source, func(int64) {}))(t)
+	must(online.ImportTarget{Tenant: "c", Conn: earlierCommand{w.root.ActiveConnection()}, Timeout: hangLimit}.Import(ctx, source, func(int64) {}))(t)
 	mod["later"] = must(c.Put(ctx, "later", ""))(t).Header.Revision
 
 	for key, m := range mod {

@@ -18,7 +18,7 @@ import (
 )
 
 // BenchmarkWork compares the work that `top` estimates with the CPU time of three members, for each kind of
-// request. The prices in proxy/traffic are right as far as cpu-µs/work is the same for all of them.
+// request. The prices in proxy/inspect are right as far as cpu-µs/work is the same for all of them.
 func BenchmarkWork(b *testing.B) {
 	binary := os.Getenv("HAWSER_BINARY")
 	if binary == "" {

@@ -14,11 +14,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/history"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -128,7 +127,7 @@ func TestCorruptRaftLogIsReplaced(t *testing.T) {
 	replicaID := func() uint64 {
 		return c.Nodes[0].Inside().Core().Router.Directory().ByID(1).ReplicaOn(bad.Inside().Core().NodeID).GetReplicaId()
 	}
-	flipBlock(t, bad.Dir(), keys.Group(1, keys.KindLog))
+	flipBlock(t, bad.Dir(), durable.GroupKey(1, durable.KindLog))
 	bad.Restart()
 	_, err := bad.Client().Put(within(t), "z", "after")
 	must(t, err)
@@ -140,7 +139,7 @@ func TestCorruptRaftLogIsReplaced(t *testing.T) {
 func TestCorruptRevisionIndexIsRebuilt(t *testing.T) {
 	t.Parallel()
 	_, bad := stoppedMember(t)
-	flipBlock(t, bad.Dir(), []byte{mvcckeys.EventPrefix})
+	flipBlock(t, bad.Dir(), []byte{durable.EventPrefix})
 	bad.Restart()
 	watchAll(t, bad.Client(), smallKeys)
 	await(t, "the rebuild", bad.Inside().Core().Integrity.Index.Rebuilt)
@@ -150,7 +149,7 @@ func TestCorruptRevisionIndexIsRebuilt(t *testing.T) {
 func TestCompactionResumesAfterTheIndexIsRebuilt(t *testing.T) {
 	t.Parallel()
 	_, bad := stoppedMember(t)
-	flipBlock(t, bad.Dir(), []byte{mvcckeys.EventPrefix})
+	flipBlock(t, bad.Dir(), []byte{durable.EventPrefix})
 	bad.Restart()
 	cl, core := bad.Client(), bad.Inside().Core()
 	put, err := cl.Put(within(t), "z", "last")
@@ -168,7 +167,7 @@ func TestCompactionResumesAfterTheIndexIsRebuilt(t *testing.T) {
 func TestCorruptMetaLogStopsTheNode(t *testing.T) {
 	t.Parallel()
 	c, bad := stoppedMember(t)
-	flipBlock(t, bad.Dir(), keys.Group(keys.MetaGroupID, keys.KindLog))
+	flipBlock(t, bad.Dir(), durable.GroupKey(durable.MetaGroupID, durable.KindLog))
 	err := bad.TryRestart()
 	if !errors.Is(err, engine.ErrDamaged) {
 		t.Fatalf("start: %v", err)

@@ -19,8 +19,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -398,7 +398,7 @@ func TestDamagedDataDirectory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		key := keys.Group(keys.MetaGroupID, keys.KindHardState)
+		key := durable.GroupKey(durable.MetaGroupID, durable.KindHardState)
 		if err := errors.Join(db.Set(key, []byte("nonsense"), pebble.Sync), db.Close()); err != nil {
 			t.Fatal(err)
 		}

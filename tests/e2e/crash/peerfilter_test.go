@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
@@ -159,10 +159,10 @@ func (f *peerFilter) filterFrame(c *metaCut, frame []byte) []byte {
 				skipBytes()
 			}
 		}
-		if group == keys.MetaGroupID && kind == raftpb.MsgApp && !concernsNode {
+		if group == durable.MetaGroupID && kind == raftpb.MsgApp && !concernsNode {
 			f.succeeded.Store(true)
 		}
-		if drop := group == keys.MetaGroupID && concernsNode || group == c.keptRange && kind == raftpb.MsgPreVote; !drop {
+		if drop := group == durable.MetaGroupID && concernsNode || group == c.keptRange && kind == raftpb.MsgPreVote; !drop {
 			kept = append(kept, message[:len(message)-len(rest)]...)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/hawser-kv/hawser/backup/tenantimport"
+	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -161,7 +161,7 @@ func loadPastAnImport(p *tenantPair, remove bool) {
 	p.link.setDown(true)
 	p.must(adminpb.NewAdminClient(conn).SetSettings(p.ctx, &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{BackupHoldMs: new(uint64(200))}}))
 	p.await("the end of the hold", func() bool { return p.source.Core().Holds.Lowest() == math.MaxInt64 })
-	importTenant(p.serving, p.a, tenantimport.Target{Tenant: "b", Conn: conn, Timeout: time.Minute})
+	importTenant(p.serving, p.a, online.ImportTarget{Tenant: "b", Conn: conn, Timeout: time.Minute})
 	for _, name := range []string{"a", "b"} { // so that no tenant keeps the history
 		if remove {
 			p.must(adminpb.NewTenantsClient(conn).RemoveTenant(p.ctx, &adminpb.RemoveTenantRequest{Name: name}))

@@ -10,10 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -53,7 +51,7 @@ type hooks struct {
 	// paused keeps the watch from reading on, and held says that this has taken effect.
 	paused, held atomic.Bool
 	// exchange, unless nil, returns what the follower gets in place of a snapshot.
-	exchange func(*load.Snapshot) (*load.Snapshot, error)
+	exchange func(*follow.Snapshot) (*follow.Snapshot, error)
 	// storageVersion, unless empty, is the one that the source seems to have.
 	storageVersion string
 }
@@ -110,36 +108,36 @@ type hookedSource struct {
 	fencers sync.Map
 }
 
-func (s *hookedSource) Identify(t *background.Task) (upstream.Identity, error) {
+func (s *hookedSource) Identify(t *background.Task) (standby.SourceIdentity, error) {
 	if err := s.hooks.run(t, beforeIdentify); err != nil {
-		return upstream.Identity{}, err
+		return standby.SourceIdentity{}, err
 	}
 	id, err := s.Source.Identify(t)
 	id.StorageVersion = cmp.Or(s.hooks.storageVersion, id.StorageVersion)
 	return id, err
 }
 
-func (s *hookedSource) Watch(t *background.Task, from int64) (upstream.Stream, error) {
+func (s *hookedSource) Watch(t *background.Task, from int64) (standby.SourceStream, error) {
 	stream, err := s.Source.Watch(t, from)
 	s.hooks.watchedFrom.Store(from)
 	return hookedStream{stream, s.hooks, from}, err
 }
 
 type hookedStream struct {
-	upstream.Stream
+	standby.SourceStream
 	hooks *hooks
 	from  int64
 }
 
-func (s hookedStream) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
+func (s hookedStream) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
 	if s.hooks.paused.Load() {
 		s.hooks.held.Store(true)
 		t.Sleep(min(timeout, 10*time.Millisecond))
-		return upstream.Changes{}, nil
+		return standby.SourceChanges{}, nil
 	}
-	changes, err := s.Stream.Next(t, timeout)
+	changes, err := s.SourceStream.Next(t, timeout)
 	if s.hooks.stalledAt.Load() == s.from {
-		return upstream.Changes{}, err
+		return standby.SourceChanges{}, err
 	}
 	return changes, err
 }
@@ -151,7 +149,7 @@ func (s *hookedSource) Revision(t *background.Task) (int64, error) {
 	return s.Source.Revision(t)
 }
 
-func (s *hookedSource) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error) {
+func (s *hookedSource) Snapshot(t *background.Task, opts follow.LoadOptions) (*follow.Snapshot, error) {
 	if err := s.hooks.run(t, beforeSnapshot); err != nil {
 		return nil, err
 	}
@@ -165,9 +163,9 @@ func (s *hookedSource) Snapshot(t *background.Task, opts load.Options) (*load.Sn
 	return snapshot, err
 }
 
-func (s *hookedSource) AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error) {
+func (s *hookedSource) AuthSnapshot(t *background.Task, opts follow.LoadOptions) (follow.SnapshotAuth, error) {
 	if err := s.hooks.run(t, beforeAuthSnapshot); err != nil {
-		return load.Auth{}, err
+		return follow.SnapshotAuth{}, err
 	}
 	return s.Source.AuthSnapshot(t, opts)
 }

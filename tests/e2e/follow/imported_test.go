@@ -7,7 +7,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/hawser-kv/hawser/backup/tenantimport"
+	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -18,7 +18,7 @@ func TestImportedTenantMovesOutAgain(t *testing.T) {
 	for _, key := range []string{"once", "twice", "twice", "later"} {
 		r.must(bob.Put(r.ctx, key, "v"))
 	}
-	importTenant(serving{t, r.ctx}, bob, tenantimport.Target{Tenant: "alice", Conn: d.ActiveConnection(), Timeout: time.Minute})
+	importTenant(serving{t, r.ctx}, bob, online.ImportTarget{Tenant: "alice", Conn: d.ActiveConnection(), Timeout: time.Minute})
 	r.must(d.alice.Put(r.ctx, "later", "w"))
 	list := func(c *clientv3.Client) string {
 		all, err := c.Get(r.ctx, "", clientv3.WithPrefix())
@@ -44,7 +44,7 @@ func TestMoveInHaltsAtItsCeiling(t *testing.T) {
 	r.must(put, err)
 	a.awaitRevision(put.Header.Revision)
 	r.must(adminpb.NewTenantsClient(d.ActiveConnection()).CreateTenant(r.ctx, &adminpb.CreateTenantRequest{Name: "carol", Prefix: []byte("carol/")}))
-	importTenant(serving{t, r.ctx}, d.alice, tenantimport.Target{Tenant: "carol", Conn: d.ActiveConnection(), Timeout: time.Minute})
+	importTenant(serving{t, r.ctx}, d.alice, online.ImportTarget{Tenant: "carol", Conn: d.ActiveConnection(), Timeout: time.Minute})
 	r.must(d.alice.Put(r.ctx, "k", "w"))
 	a.awaitError(phaseHalted, "has set aside")
 }

@@ -20,8 +20,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/backup/tenantimport"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
@@ -256,7 +256,7 @@ func TestMoveInCanBeAbandonedAndRepeated(t *testing.T) {
 	a.awaitRevision(r.write(a.user, 2, 10))
 	_, err = adminpb.NewTenantsClient(a.root.ActiveConnection()).RemoveTenant(r.ctx, &adminpb.RemoveTenantRequest{Name: "a"})
 	r.wantError(err, codes.FailedPrecondition, "follows a source")
-	r.wantError(tenantimport.Target{Tenant: "a", Conn: a.root.ActiveConnection(), Timeout: time.Minute}.Abandon(r.ctx), codes.FailedPrecondition, "follows a source")
+	r.wantError(online.ImportTarget{Tenant: "a", Conn: a.root.ActiveConnection(), Timeout: time.Minute}.Abandon(r.ctx), codes.FailedPrecondition, "follows a source")
 
 	watcher := r.watching(a.user, "idle")
 	r.must(a.admin.StopMove(r.ctx, tenantA))

@@ -18,12 +18,12 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/processes"
@@ -120,9 +120,9 @@ func TestMoveInSkipsNoChangeBetweenAnOldSnapshotAndItsWatch(t *testing.T) {
 	r, h := longMove(t), new(hooks)
 	source := r.hawser(1, nil)
 	r.must(source.Put(r.ctx, "deleted", "before the old snapshot"))
-	var old *load.Snapshot
+	var old *follow.Snapshot
 	var downloads atomic.Int64
-	h.exchange = func(current *load.Snapshot) (*load.Snapshot, error) {
+	h.exchange = func(current *follow.Snapshot) (*follow.Snapshot, error) {
 		switch downloads.Add(1) {
 		case 1:
 			old = current

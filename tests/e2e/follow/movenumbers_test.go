@@ -21,9 +21,8 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/ports"
@@ -113,12 +112,12 @@ func (a *arrival) importFrom(from *clientv3.Client, tenant string) error {
 	a.must(file, err)
 	reader, err := etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file)))
 	a.must(reader, err)
-	source, err := tenantimport.Read(a.ctx, reader, scratch.Temporary(a.TempDir()), backup.RestoreOptions{})
+	source, err := online.ReadImport(a.ctx, reader, scratch.Temporary(a.TempDir()), backup.RestoreOptions{})
 	if err != nil {
 		return err
 	}
 	defer source.Close()
-	_, err = tenantimport.Target{Tenant: tenant, Conn: a.root.ActiveConnection(), Timeout: time.Minute}.Import(a.ctx, source, func(int64) {})
+	_, err = online.ImportTarget{Tenant: tenant, Conn: a.root.ActiveConnection(), Timeout: time.Minute}.Import(a.ctx, source, func(int64) {})
 	return err
 }
 

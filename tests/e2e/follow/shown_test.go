@@ -22,13 +22,13 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/backup/tenantimport"
+	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -188,10 +188,10 @@ func (l *lodger) succeed(prefix string) {
 // fill imports a snapshot into the empty tenant.
 func (l *lodger) fill(snapshot *etcdfile.Reader, conn grpc.ClientConnInterface) {
 	l.Helper()
-	source, err := tenantimport.Read(l.ctx, snapshot, scratch.Temporary(l.TempDir()), backup.RestoreOptions{})
+	source, err := online.ReadImport(l.ctx, snapshot, scratch.Temporary(l.TempDir()), backup.RestoreOptions{})
 	l.must(source, err)
 	defer source.Close()
-	l.must(tenantimport.Target{Tenant: l.name, Conn: conn, Timeout: time.Minute}.Import(l.ctx, source, func(int64) {}))
+	l.must(online.ImportTarget{Tenant: l.name, Conn: conn, Timeout: time.Minute}.Import(l.ctx, source, func(int64) {}))
 	l.user = l.as("a", l.root.Endpoints()[0])
 }
 
@@ -217,7 +217,7 @@ func (c losing) Invoke(ctx context.Context, method string, req, resp any, opts .
 	if !ok {
 		return c.ClientConn.Invoke(ctx, method, req, resp, opts...)
 	}
-	imported := importmark.Of(txn)
+	imported := wire.MarkOf(txn)
 	imported.SourceRevisions = false
 	for i := range imported.Puts {
 		imported.Puts[i].SourceRevision = 0

@@ -13,9 +13,9 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/backup/tenantimport"
+	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -82,7 +82,7 @@ func TestStandbyKeepsTenants(t *testing.T) {
 	// An import skips revisions, and a key's versions.
 	create("c")
 	s.must(a.Put(s.ctx, "first", "x", clientv3.WithIgnoreLease()))
-	importTenant(s, as("a", source), tenantimport.Target{Tenant: "c", Conn: root.ActiveConnection(), Timeout: time.Minute})
+	importTenant(s, as("a", source), online.ImportTarget{Tenant: "c", Conn: root.ActiveConnection(), Timeout: time.Minute})
 
 	s.promote(standbyRoot, false)
 	if got, err := as("c", standby).Get(s.ctx, "first"); err != nil || got.Count != 1 || got.Kvs[0].Version != 3 {
@@ -103,7 +103,7 @@ func TestStandbyKeepsTenants(t *testing.T) {
 	s.must(b.Revoke(s.ctx, loaded))
 }
 
-func importTenant(s serving, from *clientv3.Client, to tenantimport.Target) {
+func importTenant(s serving, from *clientv3.Client, to online.ImportTarget) {
 	to.AllowRevisionJump = true
 	stream, err := from.Snapshot(s.ctx)
 	s.must(stream, err)
@@ -111,7 +111,7 @@ func importTenant(s serving, from *clientv3.Client, to tenantimport.Target) {
 	s.must(file, err)
 	reader, err := etcdfile.ReadOptions{}.NewReader(bytes.NewReader(file), int64(len(file)))
 	s.must(reader, err)
-	source, err := tenantimport.Read(s.ctx, reader, scratch.Temporary(s.TempDir()), backup.RestoreOptions{BumpRevision: 1e12})
+	source, err := online.ReadImport(s.ctx, reader, scratch.Temporary(s.TempDir()), backup.RestoreOptions{BumpRevision: 1e12})
 	s.must(source, err)
 	defer source.Close()
 	s.must(to.Import(s.ctx, source, func(int64) {}))

@@ -1,6 +1,6 @@
 package history
 
-import "github.com/hawser-kv/hawser/internal/storage/gc"
+import "github.com/hawser-kv/hawser/mvcc"
 
 // Versions is mvcc.Store.Sizes.
 type Versions interface {
@@ -9,7 +9,7 @@ type Versions interface {
 
 // Garbage returns the number of a store's versions that no read at or above their GC threshold can see: none once a
 // pass has reached all thresholds.
-func Garbage(store gc.Store, versions Versions) (n int64, err error) {
+func Garbage(store mvcc.GCStore, versions Versions) (n int64, err error) {
 	for s := range store.Thresholds().Spans(nil, nil) {
 		if err := versions.Scan(s.Start, s.End, func(revision, superseded, _ int64, tombstone bool) {
 			if superseded != 0 && superseded <= s.Revision || tombstone && revision < s.Revision {
@@ -24,9 +24,9 @@ func Garbage(store gc.Store, versions Versions) (n int64, err error) {
 
 // Compact raises the GC threshold of all keys to at least a revision, and removes the garbage, in steps of so many
 // events. It stops early once stuck reports that steps make no progress.
-func Compact(store gc.Store, revision int64, stepEvents int, stuck func() bool) error {
-	err := store.BeginPass(gc.Uniform(max(revision, store.Thresholds().Lowest(nil, nil))))
-	for pass := (gc.Pass{}); err == nil && !pass.Ended && !stuck(); {
+func Compact(store mvcc.GCStore, revision int64, stepEvents int, stuck func() bool) error {
+	err := store.BeginPass(mvcc.UniformThresholds(max(revision, store.Thresholds().Lowest(nil, nil))))
+	for pass := (mvcc.GCPass{}); err == nil && !pass.Ended && !stuck(); {
 		pass, err = store.StepPass(stepEvents)
 	}
 	return err

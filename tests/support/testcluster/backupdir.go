@@ -6,7 +6,6 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/internal/rewrite"
 )
 
 // ListBackups returns the catalog of a directory.
@@ -38,4 +37,6 @@ type absentOperator struct{}
 func (absentOperator) Progress(backup.Stage, float64) {}
 func (absentOperator) Warn(string)                    {}
 
-func (absentOperator) Review(_ context.Context, _ *rewrite.Plan, refusal error) error { return refusal }
+func (absentOperator) Review(_ context.Context, _ *online.Rewrite, refusal error) error {
+	return refusal
+}

@@ -13,12 +13,11 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/mvcc"
 	placementclient "github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -108,7 +107,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 		NewSession: func(_, _ uint64) {}, Heartbeat: func(uint64, *placementpb.Heartbeat) {},
 		StoredVersion: func() uint32 { return uint32(placementpb.MaxVersion) },
 		Refused:       func(reason placementpb.RefusalReason) { p.tb.Errorf("the proxy gets no session: %v", reason) },
-		Clock:         clusterclock.New(clusterclock.Config{NodeID: datalessID, Now: time.Now, Members: p.core.Members.Known, Logger: sc.Logger}),
+		Clock:         clock.New(clock.Config{NodeID: datalessID, Now: time.Now, Members: p.core.Members.Known, Logger: sc.Logger}),
 		Cut: func(c *placementpb.Cut) {
 			if err := p.Cut(c); err != nil {
 				p.tb.Error(err)
@@ -121,10 +120,10 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 			Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
 			Home: func() uint64 { return 0 }, Congested: func() bool { return false }, Slack: func() time.Duration { return 0 },
 		},
-		Watch: watch.Config{Floors: func() gc.Thresholds { return gc.Thresholds{} }},
+		Watch: watch.Config{Floors: func() mvcc.Thresholds { return mvcc.Thresholds{} }},
 		Admission: admission.Config{
 			Now: background.Uptime, After: background.System{}.After, Congested: func() bool { return false },
-			Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),
+			Background: capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), 2),
 		},
 		History: new(remote.History), Local: proxy.NoData{}, Logger: sc.Logger, Follow: func() *placementpb.FollowState { return nil },
 		// Its cuts are always prompt and whole.
@@ -132,7 +131,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 		Router: router.Config{
 			Sequencer: p.client, RequestTimeout: farOff, SpanKeys: opt.SpanKeys,
 			Now: time.Now, After: background.System{}.After, Go: func(f func()) { go f() },
-			Fenced: func() bool { return false }, Floors: func() gc.Thresholds { return gc.Thresholds{} },
+			Fenced: func() bool { return false }, Floors: func() mvcc.Thresholds { return mvcc.Thresholds{} },
 			QueryWindow: func() time.Duration { return 0 }, Slack: func() time.Duration { return 0 },
 		},
 	})

@@ -1,4 +1,4 @@
-// Command schema prints the table with which cmd/hawser/internal/kubeobject decodes Kubernetes' protobuf.
+// Command schema prints the table with which internal/kubeobject decodes Kubernetes' protobuf.
 // That package describes the format.
 package main
 

@@ -1,0 +1,296 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// The code in schedule*.go has a cluster take its own backups (docs/reference/scheduled-backups.md).
+//
+// The sequencer's node writes them ([StartSchedule]), so the meta group's election also chooses the
+// writer. A former writer may go on for a moment, and the location's lock keeps the two apart. The
+// results are replicated, and reach every node with its cuts ([ScheduleProgress]). Each node keeps the
+// history that the next increment needs ([Hold]).
+
+const (
+	// poll is how often a node checks whether it is the writer, and repeats a report.
+	poll = time.Second
+	// minPause limits the backups that compactions bring forward, and is the first pause after a
+	// failure. Later pauses double, up to the interval.
+	minPause = placementpb.MinBackupPause
+	// maxPrunePause is the longest time between two looks for expired backups.
+	maxPrunePause = time.Hour
+	// maxDateJump is how far the date may jump before a backup is taken at once, so that its age is right again.
+	maxDateJump = time.Minute
+	// holder owns the hold of the scheduled backups.
+	holder = "scheduled backup"
+)
+
+// ScheduleProgress is a node's copy of the replicated state. The zero value is ready for concurrent use.
+type ScheduleProgress struct {
+	state     atomic.Pointer[placementpb.BackupState]
+	compacted atomic.Int64
+	// changed wakes the scheduler.
+	changed background.Signal
+}
+
+// Cut takes a cut, after the node's view of the members has.
+func (p *ScheduleProgress) Cut(cut *placementpb.Cut) {
+	if cut.Backup != nil {
+		p.state.Store(cut.Backup)
+	}
+	if p.compacted.Swap(cut.Compacted) != cut.Compacted || cut.Backup != nil || cut.Nodes != nil || len(cut.AuthChanges) > 0 {
+		p.changed.Notify()
+	}
+}
+
+// State returns the state, or nil. The result is immutable.
+func (p *ScheduleProgress) State() *placementpb.BackupState { return p.state.Load() }
+
+// ScheduleConfig is what the scheduler needs.
+type ScheduleConfig struct {
+	NodeID   uint64
+	Access   ScheduleAccess
+	Progress *ScheduleProgress
+	Policy   func() placementpb.BackupPolicy
+	// Leads reports whether this node is the sequencer's.
+	Leads func() bool
+	// Date converts a time of this server to the date on which the cluster agrees.
+	Date func(time.Time) time.Time
+	// Report sends a report to the sequencer. It may be lost.
+	Report func(*placementpb.BackupReport)
+	// Holds keeps the history of the next increment from the floors of tenants (R17).
+	Holds        *tenancy.HoldCopy
+	HighestFloor func() int64
+	SpaceIsShort func() bool
+	Logger       *zap.Logger
+}
+
+// scheduler decides when this node writes and prunes backups. Its task never waits for a store, so
+// it can end an attempt that has lost its purpose.
+type scheduler struct {
+	cfg ScheduleConfig
+	// term is nil unless this node is the writer.
+	term *term
+	// attempt is nil unless one is running.
+	attempt *attempt
+}
+
+// term is a period in which this node writes to one location for the same recipients.
+type term struct {
+	writer *writer
+	// report is the newest. The scheduler repeats it until the state shows it.
+	report *placementpb.BackupReport
+	// began is the start of the last backup, and revision and file are the end of the last good one.
+	began    time.Time
+	revision int64
+	file     string
+	// beganDate is what the date was at began.
+	beganDate time.Time
+	// promised is the interval that the last file records, or 0. A waiting cluster relies on it.
+	promised time.Duration
+	// After a failure, pause is not 0 and the next backup begins at retry.
+	pause time.Duration
+	retry time.Time
+	// prunable is true after a good backup, and pruned is the start of the last pruning. pruneErr
+	// stays in all reports until one succeeds.
+	prunable bool
+	pruned   time.Time
+	pruneErr string
+	expiry   clock.Expiry
+}
+
+// attempt is a backup or a pruning, in a task of its own.
+type attempt struct {
+	term   *term
+	cancel context.CancelFunc
+	// finish is set when the task has ended. The scheduler's task calls it.
+	finish atomic.Pointer[func(now time.Time)]
+}
+
+// StartSchedule starts the scheduler's task.
+func StartSchedule(g *background.Group, cfg ScheduleConfig) {
+	s := &scheduler{cfg: cfg}
+	g.Go(func(t *background.Task) {
+		for t.Wait(&cfg.Progress.changed, s.step(t)) {
+		}
+	})
+}
+
+// step does what is due, and returns the longest time until the next step.
+func (s *scheduler) step(t *background.Task) time.Duration {
+	policy, now := s.cfg.Policy(), t.Now()
+	s.follow(policy, now)
+	if a := s.attempt; a != nil {
+		if finish := a.finish.Load(); finish != nil {
+			if s.attempt = nil; a.term == s.term {
+				(*finish)(now)
+			}
+		} else if a.term != s.term {
+			a.cancel()
+		}
+	}
+	m := s.term
+	s.tendHold(policy)
+	switch {
+	case policy.URL == "":
+		return background.Forever
+	case m == nil:
+		return poll
+	}
+	if state := s.cfg.Progress.State(); !proto.Equal(state.After(m.report, s.cfg.NodeID), state) {
+		s.cfg.Report(m.report)
+	}
+	switch wait := s.due(policy, now).Sub(now); {
+	case s.attempt != nil:
+	case m.prunable && policy.Retention > 0 && now.Sub(m.pruned) >= min(policy.Retention/4, maxPrunePause):
+		s.prune(t, policy)
+	case wait <= 0:
+		s.backUp(t, policy)
+	default:
+		return min(wait+time.Millisecond, poll) // A timer that fires early must not make the task spin.
+	}
+	return poll
+}
+
+// tendHold renews the hold, which a cluster that has just got its first tenant lacks, or ends it.
+func (s *scheduler) tendHold(policy placementpb.BackupPolicy) {
+	switch holds := s.cfg.Holds; {
+	case policy.URL == "" && s.cfg.Leads():
+		holds.Release(holder)
+	case s.term != nil && s.term.revision > 0:
+		holds.Keep(holder, s.term.revision)
+	}
+}
+
+// due returns when the next backup begins. A jump of the date brings it forward. A floor beyond the last
+// one does so only as far as its hold needs, because some tenant may compact in every second.
+func (s *scheduler) due(policy placementpb.BackupPolicy, now time.Time) time.Time {
+	m := s.term
+	expected := m.beganDate.Add(now.Sub(m.began))
+	if m.pause == 0 && s.cfg.Date(now).Sub(expected).Abs() > maxDateJump {
+		return m.began.Add(min(policy.Interval, minPause))
+	}
+	due := m.due(policy, s.cfg.Progress.compacted.Load())
+	if m.pause > 0 || s.cfg.HighestFloor() <= m.revision {
+		return due
+	}
+	wait := policy.PauseAfterCompaction(false)
+	if s.cfg.SpaceIsShort() {
+		wait = minPause
+	}
+	if early := m.began.Add(wait); early.Before(due) {
+		return early
+	}
+	return due
+}
+
+// follow begins and ends terms.
+func (s *scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
+	old := s.term
+	switch {
+	case policy.URL == "" || !s.cfg.Leads():
+		s.term = nil
+		return
+	case old != nil && old.writer.url == policy.URL && old.writer.recipients == policy.Recipients:
+		return
+	}
+	state := s.cfg.Progress.State().Of(policy.URL)
+	date := s.cfg.Date(now)
+	s.term = &term{
+		writer:   &writer{url: policy.URL, recipients: policy.Recipients, access: s.cfg.Access, log: s.cfg.Logger},
+		report:   &placementpb.BackupReport{Url: policy.URL, UnixMs: date.UnixMilli()},
+		revision: state.GetRevision(), file: state.GetFile(), promised: time.Duration(state.GetIntervalMs()) * time.Millisecond,
+	}
+	// A new writer keeps its predecessor's rhythm, unless the date was set back.
+	if last := time.UnixMilli(state.GetSuccessUnixMs()); old == nil && state.GetError() == "" && !last.After(date) {
+		s.term.began, s.term.beganDate = clock.Local(last, date, now), last
+	}
+}
+
+// due returns when the next backup begins. A compaction beyond the last one brings it forward.
+func (m *term) due(policy placementpb.BackupPolicy, compacted int64) time.Time {
+	switch {
+	case m.pause > policy.Interval: // The interval was lowered.
+		return m.retry.Add(policy.Interval - m.pause)
+	case m.pause > 0:
+		return m.retry
+	case compacted > m.revision:
+		return m.began.Add(policy.PauseAfterCompaction(true))
+	}
+	return m.began.Add(min(policy.Interval, cmp.Or(m.promised, policy.Interval)))
+}
+
+// start runs an attempt. run returns what to do with its result.
+func (s *scheduler) start(t *background.Task, run func(context.Context, *background.Task) (finish func(now time.Time))) {
+	ctx, cancel := context.WithCancel(t.Context())
+	a := &attempt{term: s.term, cancel: cancel}
+	s.attempt = a
+	t.Group().Go(func(t *background.Task) {
+		defer cancel()
+		if finish := run(ctx, t); !t.Stopped() {
+			a.finish.Store(&finish)
+			s.cfg.Progress.changed.Notify()
+		}
+	})
+}
+
+func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) {
+	m, began, own := s.term, t.Now(), s.term.file
+	m.began, m.prunable = began, false
+	date := s.cfg.Date(began)
+	m.beganDate = date
+	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
+		file, err := m.writer.backUp(ctx, t, policy, own, date)
+		return func(now time.Time) {
+			previous := m.report.Error
+			m.report = &placementpb.BackupReport{Url: policy.URL, UnixMs: date.UnixMilli()}
+			if policy.Retention == 0 {
+				m.pruneErr = ""
+			}
+			if err == nil {
+				m.revision, m.file, m.promised, m.pause, m.prunable = file.Revision, file.Name(), policy.Interval, 0, true
+				m.report.Revision, m.report.File, m.report.IntervalMs, m.report.Error = m.revision, m.file, m.promised.Milliseconds(), m.pruneErr
+				return
+			}
+			m.report.Error = errorText(err)
+			m.pause = background.NextPause(m.pause, minPause, policy.Interval)
+			if m.retry = now.Add(m.pause); m.report.Error != previous {
+				s.cfg.Logger.Warn("scheduled backup failed; retrying", zap.String("url", policy.URL), zap.Error(err))
+			}
+		}
+	})
+}
+
+func (s *scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
+	m, began := s.term, t.Now()
+	m.pruned, m.prunable = began, false
+	date := s.cfg.Date(began)
+	before := m.expiry.Cutoff(date, began, policy.Retention)
+	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
+		err := m.writer.prune(ctx, t, before, date)
+		return func(time.Time) {
+			if m.pruneErr = ""; err != nil {
+				m.pruneErr = "cannot remove expired backups: " + errorText(err)
+				s.cfg.Logger.Warn("failed to remove expired backups", zap.String("url", policy.URL), zap.Error(err))
+			}
+			if err != nil && !errors.Is(err, archive.ErrDamaged) {
+				m.pruned = time.Time{} // Try again after the next backup.
+			}
+			m.report = proto.CloneOf(m.report) // The old one may still be on its way.
+			m.report.Error = m.pruneErr
+		}
+	})
+}

@@ -1,0 +1,7 @@
+package follow
+
+// Held counts what the writer keeps in memory of an incomplete revision.
+func (w *Writer) Held() int { return len(w.open.effects) + len(w.open.waiting) + len(w.open.heads) }
+
+// LimitWeight lowers what a revision may weigh. Call it before there is a writer.
+func (c *IngestCluster) LimitWeight(bytes int64) { c.maxWeight = bytes }

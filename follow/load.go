@@ -1,0 +1,159 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+var (
+	// ErrOldSnapshot means that the follower is ahead of the snapshot. The member that sent it may
+	// lag, or the source was restored.
+	ErrOldSnapshot = errors.New("the source's snapshot is older than this cluster's copy")
+	// ErrLostWrites means that the follower has writes which the forced promotion of its source
+	// lost. An error that wraps it also wraps ErrDiverged.
+	ErrLostWrites = errors.New("this cluster has writes that the forced promotion lost: " +
+		"keep it to salvage them, and follow from an empty cluster")
+)
+
+// LossError means that a load would replace keys which a restored source may never have had. It matches ErrDiverged.
+type LossError struct {
+	Keys  int64
+	First []byte
+}
+
+func (e *LossError) Error() string {
+	return fmt.Sprintf("the source was restored, and a load would delete or overwrite %s of this copy, beginning with %.200q", risk.Amount(e.Keys, "key"), e.First)
+}
+
+func (*LossError) Unwrap() error { return ErrDiverged }
+
+// LoadCluster is the part of IngestCluster that a load uses.
+type LoadCluster interface {
+	Read(t *background.Task) (IngestStatus, error)
+	View(t *background.Task, spans []mvcc.Access, eval func(revision int64, v mvcc.View) error) error
+}
+
+// LoadWriter is the part of Writer that a load uses.
+type LoadWriter interface {
+	Revision() int64
+	MarkIncomplete(t *background.Task, until int64) error
+	MarkFloored(t *background.Task, until int64) error
+	SetFloors(t *background.Task, floors []*placementpb.Floor, lowest int64) error
+	ApplyVersions(t *background.Task, versions []mvcc.Version, through int64) error
+	Compact(t *background.Task, revision int64) error
+	SetAuth(t *background.Task, state *placementpb.AuthSnapshot) error
+	Leases(t *background.Task) (all []Lease, asOf int64, err error)
+	SetLeases(t *background.Task, leases []Lease) error
+	DropLeases(t *background.Task, ids []int64, asOf int64) error
+}
+
+// Load brings a follower to the state of a snapshot, from any earlier state of the same source or
+// from an interrupted Load. It compares all of the follower's keys with the snapshot before it
+// changes anything. Errors: ErrOldSnapshot, ErrDiverged, ErrLostWrites, *LossError,
+// scratch.ErrNoSpace, and those of cluster and w.
+func Load(t *background.Task, cluster LoadCluster, w LoadWriter, s *Snapshot, opts LoadOptions) error {
+	status, err := cluster.Read(t)
+	if err != nil {
+		return err
+	}
+	applied, until := w.Revision(), status.State.GetIncompleteUntil()
+	interrupted := applied < until
+	switch {
+	case s.Revision < applied:
+		return fmt.Errorf("%w: its revision is %d, and this cluster has %d", ErrOldSnapshot, s.Revision, applied)
+	case interrupted && s.Compacted < until:
+		return fmt.Errorf("%w: it is compacted at %d, and the snapshot of the interrupted load at %d", ErrOldSnapshot, s.Compacted, until)
+	}
+	p := &plan{sorter: opts.newSorter()}
+	defer p.sorter.Close() // Only scratch space is at stake.
+	c := &comparison{snapshot: s, plan: p, applied: applied, interrupted: interrupted, compacted: mvcc.UniformThresholds(s.Compacted)}
+	c.tenants = placementpb.NewTenantSet(s.Auth.State.GetTenants())
+	// An unfinished load that was not floored may have left placeholders in any key.
+	floored := len(s.Floors) > 0 && (until == 0 || until == status.State.GetFlooredTo() && until <= s.Compacted)
+	set, mark := tenancy.FloorsFromList(s.Floors, c.tenants), w.MarkIncomplete
+	if floored {
+		c.compacted, mark = mvcc.MinThresholds(c.compacted, set.ByKey(c.tenants)), w.MarkFloored
+	}
+	if err := c.run(t, cluster, opts); err != nil {
+		return opts.explain(err)
+	}
+	if restored := s.Lineage == Restored || s.Lineage == Unsuspected && c.outcounted; restored && c.replaced.Keys > 0 {
+		return &c.replaced
+	}
+
+	// Users come first, so that the data is never less protected than at the source.
+	if s.Auth.State != nil {
+		if err := w.SetAuth(t, s.Auth.State); err != nil {
+			return err
+		}
+	}
+	if applied < s.Compacted {
+		if err := mark(t, s.Compacted); err != nil {
+			return err
+		}
+	}
+	if len(s.Leases) > 0 {
+		if err := w.SetLeases(t, s.Leases); err != nil {
+			return err
+		}
+	}
+	if err := replay(t, w, s, p, opts.batchBytes(), opts.begin(t.Context(), Applying, c.newerBytes)); err != nil {
+		return opts.explain(err)
+	}
+	if err := dropEndedLeases(t, w, s.Leases); err != nil {
+		return err
+	}
+	if floored {
+		if done, err := setFloors(t, cluster, w, set, c.tenants); done || err != nil {
+			return err
+		}
+	}
+	compacted := s.Compacted
+	if until != 0 {
+		compacted = max(compacted, until)
+	}
+	if compacted < 0 {
+		return nil
+	}
+	return w.Compact(t, compacted)
+}
+
+// setFloors compacts each key at its floor, and reports whether the sequencer has ended the load with that.
+func setFloors(t *background.Task, cluster LoadCluster, w LoadWriter, set tenancy.Floors, tenants *placementpb.TenantSet) (done bool, _ error) {
+	if err := w.SetFloors(t, set.List(tenants), max(set.Current.Lowest(tenants), 0)); err != nil {
+		return false, err
+	}
+	status, err := cluster.Read(t)
+	return status.State.GetIncompleteUntil() == 0, err
+}
+
+// dropEndedLeases removes the leases that the snapshot lacks: older ones of the follower, and
+// those that only its history names.
+func dropEndedLeases(t *background.Task, w LoadWriter, current []Lease) error {
+	all, asOf, err := w.Leases(t)
+	if err != nil {
+		return err
+	}
+	keep := make([]int64, len(current))
+	for i, l := range current {
+		keep[i] = l.ID
+	}
+	slices.Sort(keep)
+	var ended []int64
+	for _, l := range all {
+		if _, ok := slices.BinarySearch(keep, l.ID); !ok {
+			ended = append(ended, l.ID)
+		}
+	}
+	if len(ended) == 0 {
+		return nil
+	}
+	return w.DropLeases(t, ended, asOf)
+}

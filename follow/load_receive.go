@@ -1,0 +1,125 @@
+package follow
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/scratch"
+)
+
+// spaceCheckBytes is how much is written between two checks of the free space.
+const spaceCheckBytes = 4 << 20
+
+// Receive stores the stream of Maintenance.Snapshot in a scratch file and verifies it. recv is the
+// stream's Recv. The caller closes the result. Errors: those of recv, scratch.ErrNoSpace,
+// etcdfile.ErrDamaged, etcdfile.ErrNotEtcd, etcdfile.ErrNewerVersion.
+func Receive(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), opts LoadOptions) (*Snapshot, error) {
+	file, err := opts.space().Open()
+	if err != nil {
+		return nil, opts.explain(err)
+	}
+	var s *Snapshot
+	size, err := download(ctx, recv, file, opts)
+	if err == nil {
+		s, err = open(ctx, file, size, opts)
+	}
+	if err != nil {
+		_ = file.Close() // Only scratch space is at stake.
+		return nil, opts.explain(err)
+	}
+	return s, nil
+}
+
+// CheckStorageVersion returns the error that Receive would for a snapshot of this version.
+func (o LoadOptions) CheckStorageVersion(version string) error {
+	if err := etcdfile.CheckStorageVersion(version); !o.SkipVersionCheck || !errors.Is(err, etcdfile.ErrNewerVersion) {
+		return err
+	}
+	return nil
+}
+
+// CannotReceive reports whether an error of Receive will recur until an operator acts.
+func CannotReceive(err error) bool {
+	return errors.Is(err, scratch.ErrNoSpace) || errors.Is(err, etcdfile.ErrNewerVersion)
+}
+
+// explain turns the system's error for a full disk into scratch.ErrNoSpace.
+func (o LoadOptions) explain(err error) error {
+	if capacity.LacksSpace(err) {
+		return fmt.Errorf("%w in %s for the source's snapshot: %w", scratch.ErrNoSpace, o.Space.Dir, err)
+	}
+	return err
+}
+
+func download(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), file *scratch.File, opts LoadOptions) (size int64, err error) {
+	m := opts.begin(ctx, Downloading, 0)
+	var nextCheck int64
+	for {
+		part, err := recv()
+		if errors.Is(err, io.EOF) {
+			m.finish()
+			return size, nil
+		} else if err != nil {
+			return 0, err
+		}
+		left := int64(len(part.Blob)) + int64(min(part.RemainingBytes, math.MaxInt64/4))
+		if m.Total = size + left; size >= nextCheck {
+			if err := opts.Space.Require(left); err != nil {
+				return 0, fmt.Errorf("store the source's snapshot: %w", err)
+			}
+			nextCheck = size + spaceCheckBytes
+		}
+		if _, err := file.Write(part.Blob); err != nil {
+			return 0, err
+		}
+		size += int64(len(part.Blob))
+		if err := m.step(len(part.Blob)); err != nil {
+			return 0, err
+		}
+	}
+}
+
+func open(ctx context.Context, file *scratch.File, size int64, opts LoadOptions) (_ *Snapshot, err error) {
+	defer func() {
+		// The advice in ErrNoChecksum is for a file that the operator gave.
+		switch {
+		case errors.Is(err, etcdfile.ErrNoChecksum):
+			err = fmt.Errorf("the source's snapshot ended before its checksum: %w", etcdfile.ErrDamaged)
+		case err != nil:
+			err = fmt.Errorf("the source's snapshot: %w", err)
+		}
+	}()
+	r, err := etcdfile.ReadOptions{SkipVersionCheck: opts.SkipVersionCheck}.NewReader(file, size)
+	if err != nil {
+		return nil, err
+	}
+	m := opts.begin(ctx, Verifying, size)
+	if err := r.VerifyChecksum(m.step); err != nil {
+		return nil, err
+	}
+	m.finish()
+	state, err := r.State()
+	if err != nil {
+		return nil, err
+	}
+	users, warnings, err := backup.ImportAuth(&state.Auth)
+	if err != nil {
+		return nil, err
+	}
+	s := &Snapshot{
+		Revision: state.Revision, Compacted: state.Compacted, Floors: state.Floors, Versions: r.Versions, LastBump: r.LastBump, Bytes: size, file: file,
+		Auth: SnapshotAuth{State: users.Snapshot(), Revision: state.Auth.Revision, At: state.Revision, Warnings: warnings},
+	}
+	for _, l := range state.Leases {
+		s.Leases = append(s.Leases, Lease{ID: l.ID, TTL: max(l.TTL, 1), Tenant: l.Tenant})
+	}
+	return s, nil
+}

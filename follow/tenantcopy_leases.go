@@ -1,0 +1,166 @@
+package follow
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
+)
+
+// leasesInFlight are granted or revoked at a time.
+const leasesInFlight = 64
+
+// lease is one that the tenant has.
+type lease struct {
+	ttl int64
+	// named is at least the revision of the last put that has named it in this attempt.
+	named int64
+}
+
+// readLeases learns the tenant's leases. Only the copy changes them afterwards.
+func (c *TenantCopy) readLeases(t *background.Task, closed *placementpb.Tenant) error {
+	listed, err := c.node.listLeases(t, c.tenant)
+	c.leases = map[int64]lease{}
+	for i, stored := range listed.GetLeaseIds() {
+		c.leases[tenancy.LeaseMappingOf(closed).Seen(stored)] = lease{ttl: listed.LeaseTtls[i]}
+	}
+	return err
+}
+
+// Leases is Writer.Leases.
+func (c *TenantCopy) Leases(t *background.Task) (all []Lease, asOf int64, err error) {
+	err = c.inTurn(t, func() error {
+		for _, id := range slices.Sorted(maps.Keys(c.leases)) {
+			all = append(all, Lease{ID: id, TTL: c.leases[id].ttl})
+		}
+		asOf = c.Revision()
+		return nil
+	})
+	return all, asOf, err
+}
+
+// SetLeases adds leases. A lease cannot change its TTL and keep its keys, so that is ErrReload.
+func (c *TenantCopy) SetLeases(t *background.Task, leases []Lease) error {
+	return c.change(t, func() error { return c.grant(t, leases) })
+}
+
+// DropLeases is Writer.DropLeases.
+func (c *TenantCopy) DropLeases(t *background.Task, ids []int64, asOf int64) error {
+	return c.change(t, func() error {
+		return c.revoke(t, slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return c.leases[id].named > asOf }))
+	})
+}
+
+// nameLeases grants the leases that changes need. One that has ended at the source is needed until its keys' deletions arrive.
+func (c *TenantCopy) nameLeases(t *background.Task, changes []wire.ImportChange, revision int64) error {
+	missing := map[int64]int64{}
+	for _, change := range changes {
+		if _, ok := c.leases[change.Lease]; !ok && change.Lease != 0 {
+			missing[change.Lease] = c.node.MinTTL
+		}
+	}
+	if len(missing) > 0 {
+		ids := slices.Sorted(maps.Keys(missing))
+		live, err := c.source.TTLs(t, ids)
+		if err != nil {
+			return fmt.Errorf("read the TTLs of the source's leases: %w", err)
+		}
+		for _, l := range live {
+			missing[l.ID] = l.TTL
+		}
+		leases := make([]Lease, len(ids))
+		for i, id := range ids {
+			leases[i] = Lease{ID: id, TTL: missing[id]}
+		}
+		if err := c.grant(t, leases); err != nil {
+			return err
+		}
+	}
+	for _, change := range changes {
+		if l, ok := c.leases[change.Lease]; ok {
+			c.leases[change.Lease] = lease{l.ttl, revision}
+		}
+	}
+	return nil
+}
+
+// otherTTLs returns the tenant's leases whose IDs the source has granted again, with another TTL.
+func (c *TenantCopy) otherTTLs(current []Lease) (ids []int64) {
+	for _, l := range current {
+		if have, ok := c.leases[l.ID]; ok && max(have.ttl, c.node.MinTTL) != max(l.TTL, c.node.MinTTL) {
+			ids = append(ids, l.ID)
+		}
+	}
+	return ids
+}
+
+func (c *TenantCopy) grant(t *background.Task, leases []Lease) error {
+	var missing []Lease
+	var doubtful []int64
+	differs := func(l Lease) bool { return max(c.leases[l.ID].ttl, c.node.MinTTL) != max(l.TTL, c.node.MinTTL) }
+	for _, l := range leases {
+		switch _, ok := c.leases[l.ID]; {
+		case !ok:
+			missing, c.leases[l.ID] = append(missing, l), lease{ttl: l.TTL}
+		case differs(l):
+			doubtful = append(doubtful, l.ID)
+		}
+	}
+	if len(doubtful) > 0 { // The caller's reading may be older than the copy's, of a lease that has ended.
+		current, err := c.source.TTLs(t, doubtful)
+		if err != nil {
+			return fmt.Errorf("read the TTLs of the source's leases: %w", err)
+		}
+		if at := slices.IndexFunc(current, differs); at >= 0 {
+			return fmt.Errorf("%w: the source has granted lease %x again, with another TTL", ErrReload, current[at].ID)
+		}
+	}
+	return inParallel(t, missing, func(t *background.Task, l Lease) error {
+		return c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
+			stored := tenancy.LeaseMappingOf(closed).Stored(l.ID)
+			_, err := ask(t, func(done func(*placementpb.LeaseAnswer, error)) func() {
+				return c.node.Sequencer.GrantLease(root, tenancy.LeaseOwnerToRecord(closed, stored), stored, l.TTL, done)
+			})
+			return err
+		})
+	})
+}
+
+func (c *TenantCopy) revoke(t *background.Task, ids []int64) error {
+	for _, id := range ids {
+		delete(c.leases, id)
+	}
+	return inParallel(t, ids, func(t *background.Task, id int64) error {
+		err := c.permitted(t, func(closed *placementpb.Tenant, permit uint64) error {
+			return background.AwaitErr(t, IngestTimeout, func(done func(error)) func() {
+				return c.node.Router.StartRevoke(permit, tenancy.LeaseMappingOf(closed).Stored(id), t.Group().Exec, done)
+			})
+		})
+		if errors.Is(err, mvcc.ErrLeaseNotFound) {
+			return nil
+		}
+		return err
+	})
+}
+
+// inParallel calls f for each lease, until a call fails.
+func inParallel[T any](t *background.Task, leases []T, f func(*background.Task, T) error) error {
+	for part := range slices.Chunk(leases, leasesInFlight) {
+		errs := make([]error, len(part))
+		if !t.Parallel(len(part), func(t *background.Task, i int) { errs[i] = f(t, part[i]) }) {
+			return context.Canceled
+		}
+		if err := cmp.Or(errs...); err != nil {
+			return fmt.Errorf("change the tenant's leases: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,171 @@
+package follow
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+const (
+	// sortBytes is the memory of a load's sort.
+	sortBytes = 8 << 20
+	// reportBytes are loaded between two reports of the progress.
+	reportBytes = 256 << 10
+	// slice is how long bulk work runs before it looks for clients that wait.
+	slice = time.Millisecond
+)
+
+// Pacer returns the pacer for a task that downloads, loads or compares a whole source beside other tenants.
+func (n *CopyNode) Pacer(t *background.Task) *background.Pacer {
+	return background.NewPacer(slice, t.Now, func(worked time.Duration) {
+		if rest := n.Admission.Yield(worked); rest > 0 {
+			t.Sleep(rest)
+		}
+	})
+}
+
+// Load brings the tenant to the live keys and the leases of a snapshot, and writes only the differences. It changes
+// nothing, not even the cluster's revision, if they do not fit or contradict the copy.
+// unattended is set unless the operator has asked for the load.
+func (c *TenantCopy) Load(t *background.Task, s *Snapshot, opts LoadOptions, unattended bool) error {
+	if s.Revision < c.Revision() {
+		return ErrOldSnapshot
+	}
+	opts.Space.BesideServer = true
+	keys := backup.NewSortedVersions(opts.Space, min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))
+	defer keys.Close() // Only scratch space is at stake.
+	opts.Progress(LoadProgress{Stage: Reading})
+	step := c.pacedStep(t)
+	if err := s.Versions(func(v *mvcc.Version) error { return cmp.Or(step(0), keys.Add(v)) }); err != nil {
+		return err
+	}
+	return c.change(t, func() error {
+		size, err := c.survey(t, s, keys)
+		if err != nil {
+			return err
+		}
+		if err := c.prepare(t, size, unattended); err != nil {
+			return err
+		}
+		if err := c.revoke(t, c.otherTTLs(s.Leases)); err != nil {
+			return err
+		}
+		if err := c.grant(t, s.Leases); err != nil {
+			return err
+		}
+		if err := c.fill(t, keys, size, opts.Progress); err != nil {
+			return err
+		}
+		c.ahead = s.Revision
+		c.reach(s.Revision)
+		return nil
+	})
+}
+
+// pacedStep returns the step of a loop over a snapshot, which rests for other tenants and notices the task's end.
+func (c *TenantCopy) pacedStep(t *background.Task) func(bytes int) error {
+	pacer := c.node.Pacer(t)
+	return func(int) error {
+		pacer.Rest()
+		return t.Context().Err()
+	}
+}
+
+// survey measures a snapshot, and checks that it continues the copy's history.
+func (c *TenantCopy) survey(t *background.Task, s *Snapshot, keys *backup.SortedVersions) (CopySize, error) {
+	size := CopySize{Revision: s.Revision, Leases: int64(len(s.Leases))}
+	check := continuity{compacted: s.Compacted}
+	if check.copied, _ = c.Checkpoint(); check.copied > 0 {
+		check.copy = c.listing(t, 0)
+	}
+	if s.Lineage == Restored && check.copied > 0 && s.Compacted > check.copied {
+		return size, fmt.Errorf("%w: the source was restored or replaced, and is compacted past the tenant's revision %d", ErrDiverged, check.copied)
+	}
+	if err := keys.Newest(c.pacedStep(t), func(*mvcc.Version) bool { return true }, func(v *mvcc.Version) error {
+		if !v.Tombstone {
+			size.Keys++
+			size.Bytes += int64(len(v.Key) + len(v.Value))
+		}
+		return check.next(backup.ChangeOf(v))
+	}); err != nil {
+		return size, err
+	}
+	return size, check.finish()
+}
+
+// prepare leaves a tenant that is loading, in a cluster whose revision is above the source's.
+func (c *TenantCopy) prepare(t *background.Task, size CopySize, unattended bool) error {
+	renumber := false
+	if err := c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
+		if err := cmp.Or(c.node.CheckRoom(closed, size), c.node.CheckEmpty(t, closed)); err != nil {
+			return err
+		}
+		if unattended && c.jumps(closed, size.Revision) {
+			return jumped(size.Revision, closed.ImportCeiling)
+		}
+		keeps := c.keepsRevisions(closed)
+		if copied, _ := c.Checkpoint(); !keeps && copied > 0 && size.Revision <= closed.ImportCeiling {
+			return nil
+		}
+		renumber = !keeps
+		return c.raiseCeiling(t, closed, size.Revision, keeps)
+	}); err != nil || !renumber {
+		return err
+	}
+	// New mod revisions must all be above the new ceiling, so no key can stay.
+	c.mu.Lock()
+	c.checkpoints = []checkpoint{{}}
+	c.mu.Unlock()
+	return c.replacer(t, size.Revision).Finish()
+}
+
+// fill writes the differences from a snapshot.
+func (c *TenantCopy) fill(t *background.Task, keys *backup.SortedVersions, size CopySize, report func(LoadProgress)) error {
+	loader := c.replacer(t, size.Revision)
+	progress, reported := LoadProgress{Stage: Applying, Total: size.Bytes}, int64(-reportBytes)
+	if err := keys.Live(size.Revision, c.pacedStep(t), func(v *mvcc.Version) error {
+		if progress.Done += int64(len(v.Key) + len(v.Value)); progress.Done-reported >= reportBytes {
+			reported = progress.Done
+			report(progress)
+		}
+		return loader.Add(backup.ChangeOf(v))
+	}); err != nil {
+		return err
+	}
+	return loader.Finish()
+}
+
+// replacer returns a loader that makes the tenant's keys those that it is given. None is above a revision.
+func (c *TenantCopy) replacer(t *background.Task, revision int64) *tenancy.BulkLoader {
+	return &tenancy.BulkLoader{MaxKeys: txnKeys, Existing: c.listing(t, 0), Differences: true, Commit: func(batch []wire.ImportChange) error {
+		if err := c.nameLeases(t, batch, revision); err != nil {
+			return err
+		}
+		return c.commit(t, batch)
+	}}
+}
+
+// listing returns the tenant's keys at a revision of the cluster, or with 0 the current ones.
+func (c *TenantCopy) listing(t *background.Task, local int64) *tenancy.Listing {
+	return tenancy.NewListing([]byte{0}, func(from []byte, limit int64) (*pb.RangeResponse, error) {
+		page, err := c.read(t, &pb.RangeRequest{Key: from, RangeEnd: []byte{0}, Limit: limit}, local)
+		if _, large := errors.AsType[*router.ResponseTooLargeError](err); large {
+			return nil, fmt.Errorf("%w: %w", tenancy.ErrPageTooLarge, err)
+		}
+		if err == nil { // A load may write nothing, and its checkpoint must still follow all earlier writes.
+			c.written = max(c.written, page.Header.GetRevision())
+		}
+		return page, err
+	})
+}

@@ -1,0 +1,203 @@
+package follow
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/quota"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// The code in tenantcopy*.go keeps the keys and leases of a closed tenant equal to those of a source (R19). It takes the place
+// of package ingest for a follower that is a tenant, and writes as an import does (R18).
+
+const (
+	// root is a user that every cluster with tenants has.
+	root = "root"
+	// A load waits while another has run for less than loadPatience. So a source that hangs delays nobody for long.
+	loadPatience = time.Minute
+)
+
+var retries = tenancy.Retries{Pause: 10 * time.Millisecond, Patience: IngestTimeout}
+
+// ErrReload means that the copy can continue only from a new snapshot.
+var ErrReload = errors.New("the tenant must be loaded again")
+
+// UnfitError says why a tenant cannot take its source until an operator acts.
+type UnfitError string
+
+func (e UnfitError) Error() string { return string(e) }
+
+func unfit(format string, args ...any) error { return UnfitError(fmt.Sprintf(format, args...)) }
+
+// CopySequencer is the node's session with the sequencer.
+type CopySequencer interface {
+	WriterSequencer
+	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
+	GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
+}
+
+// CopyNode is what all the copies on one node share. It is safe for concurrent use.
+type CopyNode struct {
+	Sequencer CopySequencer
+	Router    *router.Router
+	Admission *admission.Controller
+	Quotas    *quota.PrefixGate
+	// Users and Policy return the node's copies of the cluster's state.
+	Users  func() *auth.View
+	Policy func() *placementpb.Policy
+	// LowSpace reports whether the node's disk is too full for puts.
+	LowSpace func() bool
+	// MinTTL is that to which the sequencer raises a shorter one.
+	MinTTL int64
+
+	mu sync.Mutex
+	// loads has the start of each load under way.
+	loads []*time.Time
+}
+
+// State returns the access to a tenant's follow state.
+func (n *CopyNode) State(tenant uint64) *IngestCluster {
+	return NewWriter(WriterConfig{Sequencer: ofTenant{n.Sequencer, tenant}, Router: n.Router, LowSpace: n.LowSpace})
+}
+
+// ofTenant directs the requests about following to a tenant's state.
+type ofTenant struct {
+	CopySequencer
+	id uint64
+}
+
+func (o ofTenant) Follow(r *placementpb.FollowRequest, done func(*placementpb.FollowResult, error)) (withdraw func()) {
+	return o.CopySequencer.Follow(&placementpb.FollowRequest{Tenant: o.id, Change: r.Change}, done)
+}
+
+// BeginLoad takes the turn for a download and its load, if one is free.
+func (n *CopyNode) BeginLoad(now time.Time) (end func(), ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.loads) > 0 && now.Sub(*n.loads[len(n.loads)-1]).Abs() < loadPatience {
+		return nil, false
+	}
+	n.loads = append(n.loads, &now)
+	return func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.loads = slices.DeleteFunc(n.loads, func(began *time.Time) bool { return began == &now })
+	}, true
+}
+
+// CopySize describes a source. Bytes counts its live keys and their values.
+type CopySize struct{ Revision, Keys, Bytes, Leases int64 }
+
+// CheckRoom returns an UnfitError if a source is too large for a tenant, or its revision for the cluster.
+func (n *CopyNode) CheckRoom(tenant *placementpb.Tenant, s CopySize) error {
+	if limit := int64(wire.MaxImportNumber - fixedHeadroom); s.Revision > limit {
+		return unfit("the source is at revision %d, and a tenant takes at most %d, so that no source uses up the cluster's revisions", s.Revision, limit)
+	}
+	check := func(what string, needed, allowed int64, bound, command string) error {
+		if allowed == 0 || needed <= allowed {
+			return nil
+		}
+		return unfit("the source needs %d %s, and the %s of tenant %q is %d; raise that with `hawser %s set`", needed, what, bound, tenant.Name, allowed, command)
+	}
+	err := check("leases", s.Leases, tenant.Limit.GetLeases(), "limit", "tenant")
+	for _, q := range n.Policy().GetQuotas() {
+		if bytes.HasPrefix(tenant.Prefix, q.Prefix) {
+			stored := s.Bytes + s.Keys*int64(len(tenant.Prefix))
+			err = cmp.Or(err, check("keys", s.Keys, q.GetKeys(), "quota", "quota"), check("bytes", stored, q.GetBytes(), "quota", "quota"))
+		}
+	}
+	return err
+}
+
+// CheckEmpty returns an UnfitError if a tenant has keys or leases that no import has written.
+func (n *CopyNode) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) error {
+	if tenant.Import.GetLoading() {
+		return nil
+	}
+	found, err := n.run(t, &mvcc.Request{Range: &pb.RangeRequest{Key: tenant.Prefix, RangeEnd: endOf(tenant), KeysOnly: true, Limit: 1}, Permit: placementpb.Unchecked})
+	if err != nil {
+		return err
+	}
+	listed, err := n.listLeases(t, tenant.Id)
+	if keys := max(found.Range.Count, int64(len(found.Range.Kvs))); err == nil && (keys > 0 || len(listed.LeaseIds) > 0) {
+		return unfit("tenant %q is not empty (keys: %d, leases: %d); move into a new tenant", tenant.Name, keys, len(listed.LeaseIds))
+	}
+	return err
+}
+
+// endOf returns the end of a tenant's keys, as etcd names it.
+func endOf(tenant *placementpb.Tenant) []byte {
+	if end := tenant.End(); end != nil {
+		return end
+	}
+	return []byte{0}
+}
+
+func (n *CopyNode) run(t *background.Task, req *mvcc.Request) (*mvcc.Result, error) {
+	return background.Await(t, IngestTimeout, func(done func(*mvcc.Result, error)) func() { return n.Router.Start(req, t.Group().Exec, done) })
+}
+
+// runAdmitted runs a request within the tenant's quota, and its share of the node.
+func (n *CopyNode) runAdmitted(t *background.Task, tenant *placementpb.Tenant, req *mvcc.Request) (_ *mvcc.Result, err error) {
+	sent := false
+	if charge := n.Quotas.Enter(req); charge != nil {
+		defer func() { charge.Done(sent && err != nil && !errors.Is(err, router.ErrStalePermit)) }()
+		if !charge.Admitted() {
+			if err := charge.Wait(t, IngestTimeout); errors.Is(err, quota.ErrPrefixFull) {
+				return nil, fmt.Errorf("the source has outgrown the quota of tenant %q; raise that with `hawser quota set`", tenant.Name)
+			} else if err != nil {
+				return nil, err
+			}
+		}
+	}
+	classified := *req
+	classified.Classify(admission.Client{Principal: "tenant " + tenant.Name})
+	ticket, err := n.Admission.Submit(admission.ForKeys(&classified))
+	if err != nil {
+		return nil, err
+	}
+	defer ticket.Done(false) // The latency of a batch says nothing about that of clients' requests.
+	if err := background.AwaitErr(t, IngestTimeout, func(done func(error)) func() { ticket.WhenDecided(done); return nil }); err != nil {
+		return nil, err
+	}
+	sent = true
+	return n.run(t, req)
+}
+
+func (n *CopyNode) listLeases(t *background.Task, tenant uint64) (*placementpb.FollowResult, error) {
+	return ask(t, func(done func(*placementpb.FollowResult, error)) func() {
+		return n.Sequencer.Follow(&placementpb.FollowRequest{Tenant: tenant, ListLeases: true}, done)
+	})
+}
+
+// ask repeats a request until the sequencer judges it. A rejection with a reason is an error.
+func ask[T interface {
+	GetReason() placementpb.RefusalReason
+}](t *background.Task, send func(done func(T, error)) (withdraw func())) (T, error) {
+	var res T
+	err := retries.Do(t, func() (passes bool, err error) {
+		res, err = background.Await(t, IngestTimeout, send)
+		reason := res.GetReason()
+		if err != nil || reason == 0 {
+			return false, err
+		}
+		passes = reason == placementpb.RefusalReason_REFUSAL_REASON_BUSY || reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
+		return passes, fmt.Errorf("the sequencer has rejected a request: %s", reason)
+	})
+	return res, err
+}

@@ -1,0 +1,59 @@
+package capacity
+
+import (
+	"math"
+	"testing"
+)
+
+const spaceMib = 1 << 20
+
+func TestLimits(t *testing.T) {
+	for name, c := range map[string]struct {
+		SpaceUsage
+		room, excess, capacity int64 // in MiB
+	}{
+		"a small disk":  {SpaceUsage{Free: 350 * spaceMib}, -162, 34, 30},
+		"a large disk":  {SpaceUsage{Used: 90_000 * spaceMib, Free: 10_000 * spaceMib}, 0, -5000, 9680},
+		"a quota":       {SpaceUsage{Used: 850 * spaceMib, Free: 10_000 * spaceMib, Quota: 1000 * spaceMib}, -50, -50, 150},
+		"no free byte":  {SpaceUsage{Used: 100 * spaceMib, FreeKnown: true}, -512, 384, -320},
+		"unknown space": {SpaceUsage{Used: 100 * spaceMib, Quota: 1000 * spaceMib}, -512, 384, 900},
+	} {
+		if room, excess, capacity := c.Room()/spaceMib, c.Excess()/spaceMib, c.Capacity()/spaceMib; room != c.room || excess != c.excess || capacity != c.capacity {
+			t.Errorf("%s: room %d, excess %d, capacity %d MiB", name, room, excess, capacity)
+		}
+	}
+}
+
+// Whatever the sizes, a node that receives all it may neither gives replicas away nor rejects puts.
+func TestLimitsAreOrdered(t *testing.T) {
+	sizes := []uint64{0, 1, 200 * spaceMib, 300 * spaceMib, 350 * spaceMib, 600 * spaceMib, 1 << 33, 1 << 42, math.MaxInt64, math.MaxUint64}
+	for _, used := range sizes {
+		for _, free := range sizes[1:] {
+			for _, quota := range sizes {
+				u := SpaceUsage{Used: used, Free: free, Quota: quota}
+				if u.Room() > -u.Excess() || -u.Excess() > u.Capacity() {
+					t.Errorf("%+v: room %d, excess %d, capacity %d", u, u.Room(), u.Excess(), u.Capacity())
+				}
+				if n := u.Capacity(); n >= 0 && (SpaceUsage{Free: free - uint64(n)}).RejectsPuts() {
+					t.Errorf("%+v rejects puts after receiving %d bytes", u, n)
+				}
+			}
+		}
+	}
+}
+
+func TestLimitsFollowASmallVolume(t *testing.T) {
+	for volume, want := range map[uint64]uint64{0: SpaceReserve, 200 << 20: 50 << 20, 256 << 20: 64 << 20, 1 << 30: SpaceReserve, 1 << 40: SpaceReserve} {
+		if got := SpaceReserveOf(volume); got != want {
+			t.Errorf("a volume of %d bytes has a reserve of %d, want %d", volume, got, want)
+		}
+	}
+	empty := SpaceUsage{Used: 2 << 20, Free: 180 << 20, FreeKnown: true, Reserve: SpaceReserveOf(200 << 20)}
+	if empty.RejectsPuts() || empty.Room() <= 0 || empty.Excess() > 0 || empty.Capacity() < empty.Room() {
+		t.Errorf("an empty volume: rejects puts %t, room %d, excess %d, capacity %d", empty.RejectsPuts(), empty.Room(), empty.Excess(), empty.Capacity())
+	}
+	empty.Reserve = 0
+	if !empty.RejectsPuts() {
+		t.Error("a node that reports no reserve must count with the largest")
+	}
+}

@@ -1,0 +1,108 @@
+package scratch
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// memFile is a RunFile that can be made to fail.
+type memFile struct {
+	data   []byte
+	err    error
+	closed bool
+}
+
+func (f *memFile) Write(p []byte) (int, error) {
+	f.data = append(f.data, p...)
+	return len(p), f.err
+}
+
+func (f *memFile) ReadAt(p []byte, at int64) (int, error) {
+	return bytes.NewReader(f.data).ReadAt(p, at)
+}
+
+func (f *memFile) Close() error {
+	f.closed = true
+	return nil
+}
+
+func (f *memFile) create() (RunFile, error) { return f, nil }
+
+func ignore(_, _ []byte) error { return nil }
+
+func TestOrderIsThatOfAPlainSort(t *testing.T) {
+	for seed := range uint64(120) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		var files []*memFile
+		s := NewMergeSorter(MergeSortConfig{Require: Unlimited, Go: Inline, MemoryBytes: 1 << rng.IntN(24), Create: func() (RunFile, error) {
+			files = append(files, &memFile{})
+			return files[len(files)-1], nil
+		}})
+		// Long shared parts, zeros and keys that are prefixes of others all defeat abbreviations.
+		parts := []string{"\x00", "\xff", "a", string(make([]byte, rng.IntN(50))), "/registry/pods/"}[rng.IntN(3):]
+		var want, got []string
+		for range rng.IntN(2000) {
+			key := make([]byte, seed%3*20)
+			for range rng.IntN(12) {
+				key = append(key, parts[rng.IntN(len(parts))]...)
+			}
+			if rng.IntN(500) == 0 {
+				key = append(key, make([]byte, 2*minReadBytes)...)
+			}
+			want = append(want, string(key))
+			if err := s.Add(key, key); err != nil {
+				t.Fatal(err)
+			}
+		}
+		slices.Sort(want)
+		err := errors.Join(s.Each(ignore), s.Each(func(key, value []byte) error {
+			if bytes.Equal(key, value) {
+				got = append(got, string(key))
+			}
+			return nil
+		}))
+		if err != nil || !slices.Equal(got, want) {
+			t.Fatalf("seed %d: %d of %d records, sorted %t, error %v", seed, len(got), len(want), slices.IsSorted(got), err)
+		}
+		if s.runs != nil && len(s.runs.runs) > minFanIn {
+			t.Errorf("seed %d: %d runs were merged at once", seed, len(s.runs.runs))
+		}
+		if err := s.Close(); err != nil || slices.ContainsFunc(files, func(f *memFile) bool { return !f.closed }) {
+			t.Errorf("seed %d: a file is left, error %v", seed, err)
+		}
+	}
+}
+
+func extsortFill(s *MergeSorter, records int) (err error) {
+	for i := 0; i < records && err == nil; i++ {
+		err = s.Add([]byte{byte(i), 1, 2, 3}, make([]byte, 300))
+	}
+	return err
+}
+
+func TestCorruptFileIsDetected(t *testing.T) {
+	for _, offset := range []int{0, 3, 4, 7, 14, 100} {
+		var file memFile
+		s := NewMergeSorter(MergeSortConfig{Require: Unlimited, Go: Inline, MemoryBytes: 4 << 10, Create: file.create})
+		if err := errors.Join(extsortFill(s, 100), s.Each(ignore)); err != nil {
+			t.Fatal(err)
+		}
+		file.data[offset] ^= 0x7f
+		if err := s.Each(ignore); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("offset %d: got %v", offset, err)
+		}
+	}
+}
+
+func TestFailedWriteIsReported(t *testing.T) {
+	for i, start := range []func(func()){Inline, func(f func()) { go f() }} {
+		file := memFile{err: errors.New("disk full")}
+		s := NewMergeSorter(MergeSortConfig{Require: Unlimited, MemoryBytes: 4 << 10, Create: file.create, Go: start})
+		if err := extsortFill(s, 2000); !errors.Is(err, file.err) {
+			t.Errorf("concurrent %t: got %v", i == 1, err)
+		}
+	}
+}

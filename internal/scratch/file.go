@@ -1,0 +1,115 @@
+package scratch
+
+import (
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+)
+
+// errRevoked is the error of a file whose space was taken away.
+var errRevoked = fmt.Errorf("%w: a scratch file was discarded to leave its space to the data", ErrNoSpace)
+
+// File is a scratch file that is written back as it grows, and that gives way to data: its content may be
+// discarded at any time, and all calls then fail with ErrNoSpace. Writes must not overlap each other.
+type File struct {
+	file      *os.File
+	registry  *Registry
+	writeback *Writeback
+	size      atomic.Int64
+	// revoked is set before the content is discarded, so a call that finds it unset afterwards was valid.
+	revoked  atomic.Bool
+	onRevoke atomic.Pointer[func()]
+	// pinned is held while the content must stay.
+	pinned sync.Mutex
+}
+
+// Open returns an empty File that has no name.
+func (s Space) Open() (*File, error) {
+	file, err := s.Create()
+	if err != nil {
+		return nil, err
+	}
+	f := &File{file: file, registry: s.Registry, writeback: s.Writeback(file)}
+	f.registry.add(f)
+	return f, nil
+}
+
+// OnRevoke sets a function that is called when the file has had to give way.
+func (f *File) OnRevoke(revoked func()) { f.onRevoke.Store(&revoked) }
+
+// verdict returns the result of a call that ended with err.
+func (f *File) verdict(err error) error {
+	if f.revoked.Load() {
+		return errRevoked
+	}
+	return err
+}
+
+// Write appends to the file. It blocks while the disk is behind.
+func (f *File) Write(p []byte) (int, error) { return f.WriteAt(p, f.size.Load()) }
+
+// WriteAt implements io.WriterAt.
+func (f *File) WriteAt(p []byte, offset int64) (int, error) {
+	if f.revoked.Load() {
+		return 0, errRevoked
+	}
+	n, err := f.file.WriteAt(p, offset)
+	if err == nil {
+		err = f.grown(offset + int64(n))
+	}
+	return n, f.verdict(err)
+}
+
+func (f *File) grown(end int64) error {
+	size := max(f.size.Load(), end)
+	f.size.Store(size)
+	return f.writeback.Grown(size)
+}
+
+// ReadAt implements io.ReaderAt.
+func (f *File) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := f.file.ReadAt(p, offset)
+	if f.revoked.Load() {
+		return 0, errRevoked
+	}
+	return n, err
+}
+
+// Pin calls use with the system's file, which keeps its content meanwhile and so may be mapped into
+// memory. use must not wait for anything but the disk, and reports the file's size whenever that grows.
+func (f *File) Pin(use func(file *os.File, grown func(size int64) error) error) error {
+	f.pinned.Lock()
+	defer f.pinned.Unlock()
+	if f.revoked.Load() {
+		return errRevoked
+	}
+	return use(f.file, f.grown)
+}
+
+// revoke discards the content, unless the file is pinned. It reports whether it has.
+func (f *File) revoke() bool {
+	if !f.pinned.TryLock() {
+		return false
+	}
+	f.revoked.Store(true)
+	f.pinned.Unlock()
+	f.Discard()
+	if revoked := f.onRevoke.Load(); revoked != nil {
+		(*revoked)()
+	}
+	return true
+}
+
+// Discard frees the file's space and leaves it open. It is for a file that a user of Pin will close.
+func (f *File) Discard() {
+	Release(f.file)
+	_ = f.file.Truncate(0) // Closing the file frees what is left.
+	f.registry.remove(f)
+}
+
+// Close frees the file's space.
+func (f *File) Close() error {
+	f.Discard()
+	return f.file.Close()
+}

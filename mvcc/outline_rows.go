@@ -1,0 +1,140 @@
+package mvcc
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"math/bits"
+	"slices"
+
+	"github.com/hawser-kv/hawser/internal/scratch"
+)
+
+// This file keeps the keys and headers of rows while the rows go to SSTables, so that
+// indexes and counts can be derived without reading the values again.
+
+// OutlineHeadBytes of each value are kept.
+const OutlineHeadBytes = 36
+
+// blockBytes are written to the file at a time.
+const blockBytes = 256 << 10
+
+var outlineChecksums = crc32.MakeTable(crc32.Castagnoli)
+
+// Outline has the key, the size and the first bytes of each row. It gives up if it cannot store them.
+// A new one is empty and complete.
+type Outline struct {
+	// Create returns the file for what exceeds one block. The caller must Close the outline.
+	Create func() (scratch.RunFile, error)
+
+	// rows follow the blocks. Each has three uvarints: the bytes that its key shares with the previous
+	// one, the other bytes of its key, and the size of its value. Those other bytes and its head follow.
+	rows      []byte
+	lastKey   []byte
+	file      scratch.RunFile
+	blocks    []block
+	abandoned bool
+}
+
+type block struct {
+	size     int
+	checksum uint32
+}
+
+// Add notes the next row.
+func (o *Outline) Add(key, value []byte) {
+	if o.abandoned {
+		return
+	}
+	shared := sharedBytes(o.lastKey, key)
+	o.lastKey = append(o.lastKey[:shared], key[shared:]...)
+	b := binary.AppendUvarint(o.rows, uint64(shared))
+	b = binary.AppendUvarint(b, uint64(len(key)-shared))
+	b = binary.AppendUvarint(b, uint64(len(value)))
+	o.rows = append(append(b, key[shared:]...), value[:min(len(value), OutlineHeadBytes)]...)
+	if len(o.rows) >= blockBytes {
+		if err := o.writeBlock(); err != nil {
+			o.Close() // Its user reads the rows again.
+		}
+	}
+}
+
+// sharedBytes returns the length of a common prefix. It may miss the last seven bytes.
+func sharedBytes(a, b []byte) (n int) {
+	for ; n+8 <= min(len(a), len(b)); n += 8 {
+		if diff := binary.LittleEndian.Uint64(a[n:]) ^ binary.LittleEndian.Uint64(b[n:]); diff != 0 {
+			return n + bits.TrailingZeros64(diff)/8
+		}
+	}
+	return n
+}
+
+func (o *Outline) writeBlock() error {
+	if o.file == nil {
+		file, err := o.Create()
+		if err != nil {
+			return err
+		}
+		o.file = file
+	}
+	o.blocks = append(o.blocks, block{len(o.rows), crc32.Checksum(o.rows, outlineChecksums)})
+	_, err := o.file.Write(o.rows)
+	o.rows = o.rows[:0]
+	return err
+}
+
+// Close frees the outline, which is incomplete from then on. It may be called again.
+func (o *Outline) Close() {
+	if o.file != nil {
+		_ = o.file.Close() // Its content is discarded.
+	}
+	*o = Outline{abandoned: true}
+}
+
+// FileBytes returns the size of its file.
+func (o *Outline) FileBytes() int64 { return int64(len(o.blocks)) * blockBytes }
+
+// Complete reports whether o is not nil and has every row that was added.
+func (o *Outline) Complete() bool { return o != nil && !o.abandoned }
+
+// Each visits the rows of a complete outline in the order in which they were added. The arguments
+// of visit are valid during the call, and must not be changed.
+func (o *Outline) Each(visit func(key, head []byte, valueBytes int) error) error {
+	var key, rows []byte
+	var offset int64
+	for _, b := range o.blocks {
+		rows = slices.Grow(rows[:0], b.size)[:b.size]
+		if n, err := o.file.ReadAt(rows, offset); n < b.size {
+			return fmt.Errorf("read a scratch file: %w", err)
+		}
+		if crc32.Checksum(rows, outlineChecksums) != b.checksum {
+			return scratch.ErrCorrupt
+		}
+		if err := eachRow(rows, &key, visit); err != nil {
+			return err
+		}
+		offset += int64(b.size)
+	}
+	return eachRow(o.rows, &key, visit)
+}
+
+// eachRow decodes the rows that follow a key, and leaves the last one's there.
+func eachRow(rows []byte, key *[]byte, visit func(key, head []byte, valueBytes int) error) error {
+	number := func() int {
+		v, n := binary.Uvarint(rows)
+		rows = rows[n:]
+		return int(v)
+	}
+	for len(rows) > 0 {
+		shared := number()
+		unshared := number()
+		size := number()
+		end := unshared + min(size, OutlineHeadBytes)
+		*key = append((*key)[:shared], rows[:unshared]...)
+		if err := visit(*key, rows[unshared:end], size); err != nil {
+			return err
+		}
+		rows = rows[end:]
+	}
+	return nil
+}

@@ -1,0 +1,217 @@
+package client
+
+import (
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// defaultMaxQueued bounds the bytes that wait for one node.
+	defaultMaxQueued = 64 << 20
+	// messageOverhead is what a message takes beside its bytes.
+	messageOverhead = 48
+	// keptRoom is for how many messages a queue keeps room when it is empty.
+	keptRoom = 4096
+	// batchBytes is what one message of a stream holds, but for its last part.
+	batchBytes = 1 << 20
+	// payloadDiscount is how many bytes of a payload count as one against the limit. With the
+	// default limit, the largest transaction (1 GiB) fills half of the queue.
+	payloadDiscount = 32
+)
+
+// queue has what is to be sent on one stream, encoded. What comes together while the
+// stream is busy leaves as one message.
+//
+// A stream has no gaps: the first message that finds no room is the end of the queue, and
+// of the stream. Whoever was on it begins anew.
+type queue struct {
+	limit int
+	wake  chan struct{} // of one element
+
+	mu struct {
+		sync.Mutex
+		waiting []queued
+		// bytes is the weight of what waits, and of what was taken and is not sent.
+		bytes int
+		over  bool
+		// takes counts how often waiting was taken away.
+		takes uint64
+	}
+	// probing has the highest probe that was queued, and its position. Its lock comes before mu.
+	probing struct {
+		sync.Mutex
+		highest uint64
+		at      position
+	}
+}
+
+// queued is an encoded message and what it counts against the limit.
+type queued struct {
+	data     []byte
+	weight   int
+	recalled bool
+}
+
+// weigh returns what a message of the given size counts against the limit. The limit detects a
+// receiver that does not keep up. A payload says little about that, because one request can be
+// many times the limit, and ending the stream would only make the next session repeat it.
+func weigh(m proto.Message, size int) int {
+	payload := size > batchBytes
+	switch m := m.(type) {
+	case *placementpb.ToSequencer:
+		payload = payload || m.GetTxnCommit() != nil || m.GetFollow() != nil
+	case *placementpb.FromSequencer:
+		payload = payload || m.GetDecided() != nil || len(m.GetRegistered().GetDecided()) > 0
+	}
+	if payload {
+		size /= payloadDiscount
+	}
+	return size + messageOverhead
+}
+
+func newQueue(limit int) *queue { return &queue{limit: limit, wake: make(chan struct{}, 1)} }
+
+// position is where a message waits in a queue.
+type position struct {
+	takes uint64
+	index int
+}
+
+// add encodes a message, which the caller may change afterwards, and returns its position. ok is false if the
+// queue takes no more, now and later. One message passes the limit, however large it is.
+func (q *queue) add(m proto.Message) (at position, ok bool) {
+	b, err := proto.Marshal(m)
+	q.mu.Lock()
+	if err != nil || q.mu.bytes >= q.limit {
+		// An error is only text that is no UTF-8, which the receiver would refuse.
+		q.mu.over = true
+	}
+	if q.mu.over {
+		q.mu.Unlock()
+		return at, false
+	}
+	at = position{q.mu.takes, len(q.mu.waiting)}
+	e := queued{data: b, weight: weigh(m, len(b))}
+	q.mu.waiting = append(q.mu.waiting, e)
+	q.mu.bytes += e.weight
+	first := len(q.mu.waiting) == 1
+	q.mu.Unlock()
+	if first {
+		select {
+		case q.wake <- struct{}{}:
+		default:
+		}
+	}
+	return at, true
+}
+
+// addProbe queues a probe. A later probe answers for all earlier ones, so only the highest of those
+// that wait is kept, however slow the receiver is.
+func (q *queue) addProbe(m *placementpb.ToSequencer) {
+	p := &q.probing
+	p.Lock()
+	defer p.Unlock()
+	if m.Probe <= p.highest {
+		return
+	}
+	if p.highest == 0 || !q.replace(p.at, m) {
+		at, ok := q.add(m)
+		if !ok {
+			return
+		}
+		p.at = at
+	}
+	p.highest = m.Probe
+}
+
+// replace puts a probe in the place of the previous one, if that still waits.
+func (q *queue) replace(at position, m proto.Message) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if at.takes != q.mu.takes || at.index >= len(q.mu.waiting) {
+		return false
+	}
+	data, err := proto.Marshal(m)
+	if err == nil {
+		q.mu.waiting[at.index].data = data
+	}
+	return err == nil
+}
+
+// recall removes a message that still waits, and reports whether it did. The empty entry
+// counts against the limit until the sender passes it.
+func (q *queue) recall(at position) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if at.takes != q.mu.takes || at.index >= len(q.mu.waiting) {
+		return false
+	}
+	e := &q.mu.waiting[at.index]
+	q.mu.bytes -= e.weight - messageOverhead
+	*e = queued{weight: messageOverhead, recalled: true}
+	return true
+}
+
+// end drops what waits, and what comes.
+func (q *queue) end() {
+	q.mu.Lock()
+	q.mu.over, q.mu.waiting = true, nil
+	q.mu.Unlock()
+}
+
+// take returns all that waits. What comes next is put into room.
+func (q *queue) take(room []queued) []queued {
+	if cap(room) > keptRoom {
+		room = nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	taken := q.mu.waiting
+	q.mu.waiting = room[:0]
+	q.mu.takes++
+	return taken
+}
+
+// sent makes room for as many bytes.
+func (q *queue) sent(bytes int) {
+	q.mu.Lock()
+	q.mu.bytes -= bytes
+	q.mu.Unlock()
+}
+
+// send gives what waits to a stream in each turn of the loop, until a message cannot be sent or done
+// is closed.
+func (q *queue) send(done <-chan struct{}, loop *capacity.PacedLoop, send func([][]byte) error) error {
+	var taken []queued
+	var batch [][]byte
+	for {
+		select {
+		case <-done:
+			return nil
+		case <-q.wake:
+		}
+		loop.AwaitTurn()
+		taken = q.take(taken)
+		for rest := taken; len(rest) > 0; {
+			n, size, weight := 0, 0, 0
+			for batch = batch[:0]; n < len(rest) && size < batchBytes; n++ {
+				if !rest[n].recalled {
+					batch = append(batch, rest[n].data)
+				}
+				size += len(rest[n].data) + messageOverhead
+				weight += rest[n].weight
+			}
+			if err := send(batch); err != nil {
+				return err
+			}
+			clear(batch)
+			clear(rest[:n])
+			rest = rest[n:]
+			q.sent(weight)
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package membership
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// MajorityRuns reports whether a stopped member and the peers that answer before t stops are a majority of
+// its cluster's voters. So it waits for peers that are starting at the same time.
+func MajorityRuns(t *background.Task, ask Ask, pause time.Duration, clusterID, nodeID uint64, members *placementpb.NodeList) (runs bool) {
+	others := slices.DeleteFunc(slices.Clone(members.Nodes), func(m *placementpb.Node) bool { return m.NodeId == nodeID })
+	absent := func(a Answer) bool { return a.GetClusterId() != clusterID && !errors.Is(a.Err, ErrOtherRelease) }
+	ask.Search(t, URLsOf(others), pause, absent, func(answers []Answer) bool {
+		running := []uint64{nodeID}
+		for i, a := range answers {
+			if absent(a) {
+				continue
+			}
+			if running = append(running, others[i].NodeId); a.GetMembers().Generation() > members.Generation() {
+				members = a.Members
+			}
+		}
+		runs = isMajority(members, running)
+		return runs
+	})
+	return runs
+}
+
+// isMajority reports whether the nodes are a majority of the voting members. One node alone never
+// is: its learners would keep it from being the cluster of one that the flag asks for.
+func isMajority(members *placementpb.NodeList, nodes []uint64) bool {
+	voters, present := 0, 0
+	for _, m := range members.Nodes {
+		if !m.Role.IsLearner() {
+			if voters++; slices.Contains(nodes, m.NodeId) {
+				present++
+			}
+		}
+	}
+	return len(nodes) > 1 && 2*present > voters
+}

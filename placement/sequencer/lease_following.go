@@ -1,0 +1,46 @@
+package sequencer
+
+// Adopt adds a lease of another cluster, or changes its TTL. The TTL is taken as it is, and starts
+// now, also if the lease has expired.
+func (t *LeaseTable) Adopt(id, ttl int64) {
+	l := &Lease{id: id, ttl: ttl, index: -1}
+	if old := t.all[id]; old != nil {
+		l.pairs = old.pairs
+		t.Remove(old)
+	}
+	t.insert(l, seconds(ttl))
+}
+
+// Reset gives every lease its whole TTL, and forgets what was noted. That includes those that have
+// expired and are not revoked yet. It is for a clock that stands still from now on.
+func (t *LeaseTable) Reset() {
+	t.reset()
+	t.setTimers()
+}
+
+// Restart is Reset for a clock that runs again. As with a new sequencer, leases that would expire
+// together are spread.
+func (t *LeaseTable) Restart() {
+	t.reset()
+	t.Restored()
+}
+
+// reset works in place, because writes pause for it at a promotion.
+func (t *LeaseTable) reset() {
+	t.timers.heap, t.expiring, t.notes = t.timers.heap[:0], newExpiring(), nil
+	clear(t.slow)
+	// In any order: the heap is ordered afterwards.
+	for _, l := range t.all {
+		l.state, l.noted, l.index = alive, false, int32(len(t.timers.heap))
+		l.deadline = t.now + seconds(l.ttl) + t.cfg.ExtensionMillis + t.late()
+		t.timers.heap = append(t.timers.heap, l)
+	}
+}
+
+// EachID visits the ids of all leases, in any order.
+func (t *LeaseTable) EachID(visit func(id int64)) {
+	// In any order, as it says.
+	for id := range t.all {
+		visit(id)
+	}
+}

@@ -1,0 +1,76 @@
+package tasks
+
+import (
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// The code in leaders*.go moves the leadership of ranges between nodes. The sequencer's node carries out
+// the planner's moves, a node that is unfit to lead gives its leaders away, and a node that stops
+// transfers everything first. The package never moves a replica, and Raft does not depend on it:
+// a transfer that fails is only tried again.
+
+// LocalLeaders is the ranges that this node leads.
+type LocalLeaders interface {
+	// Transfer moves the leadership of one range to another node.
+	Transfer(rangeID, to uint64, done func(error))
+	// Leave transfers all of them, and reports how many found no transferee.
+	Leave(t *background.Task) (kept int)
+	// Leaving reports whether Leave has been called.
+	Leaving() bool
+}
+
+// BalancerConfig is what a Balancer needs of its node.
+type BalancerConfig struct {
+	NodeID          uint64
+	Plan            planner.Config
+	ElectionTimeout time.Duration
+	Survey          LeaderSurvey
+	Local           LocalLeaders
+	// Transfer moves the leadership of a range from any node.
+	Transfer func(rangeID, to uint64, done func(error)) (cancel func())
+	// Voters returns the voters of a range, or none if it is unknown.
+	Voters func(rangeID uint64) []*rangepb.Replica
+	// Copying reports whether a range is being copied for a move.
+	Copying func(rangeID uint64) bool
+	// Sequencer returns the id of the sequencer's node.
+	Sequencer func() uint64
+	// FastOn returns the argument of planner.Leaders.GatherOnlyFast.
+	FastOn func() []uint64
+	// TransferSequencer moves the sequencer to any other node, if it is here.
+	TransferSequencer func(done func(error))
+	// Unfit reports whether the node should not lead, because it would reject requests that
+	// others can serve or keep them waiting.
+	Unfit  func() bool
+	Logger *zap.Logger
+}
+
+// Balancer moves leaders on behalf of one node. It is safe for concurrent use.
+type Balancer struct {
+	cfg BalancerConfig
+	// takers holds the last survey while this node is unfit to lead. It is nil until the nodes
+	// have been asked, which takes about a second.
+	takers atomic.Pointer[Loads]
+	moves  atomic.Int64
+}
+
+// NewBalancer returns a Balancer that does nothing before Start.
+func NewBalancer(cfg BalancerConfig) *Balancer {
+	cfg.Plan.EnsureDefaults()
+	return &Balancer{cfg: cfg}
+}
+
+// Start starts the tasks that follow the plan and that give leaders away.
+func (b *Balancer) Start(g *background.Group) {
+	g.Go(b.followPlan)
+	g.Go(b.shed)
+}
+
+// Moves returns how many moves of the plan have succeeded.
+func (b *Balancer) Moves() int64 { return b.moves.Load() }

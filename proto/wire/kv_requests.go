@@ -1,0 +1,149 @@
+package wire
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+func (d *decoder) put(b []byte, m *pb.PutRequest) {
+	for len(b) > 0 && !d.declined {
+		switch tag, number, content := NextField(&b); tag {
+		case 1<<3 | BytesField:
+			m.Key = d.key(content)
+		case 2<<3 | BytesField:
+			m.Value = d.value(content)
+		case 3<<3 | VarintField:
+			m.Lease = int64(number)
+		case 4<<3 | VarintField:
+			m.PrevKv = number != 0
+		case 5<<3 | VarintField:
+			m.IgnoreValue = number != 0
+		case 6<<3 | VarintField:
+			m.IgnoreLease = number != 0
+		default:
+			d.declined = true
+		}
+	}
+}
+
+func (d *decoder) get(b []byte, m *pb.RangeRequest) {
+	for len(b) > 0 && !d.declined {
+		switch tag, number, content := NextField(&b); tag {
+		case 1<<3 | BytesField:
+			m.Key = d.key(content)
+		case 2<<3 | BytesField:
+			m.RangeEnd = clone(content)
+		case 3<<3 | VarintField:
+			m.Limit = int64(number)
+		case 4<<3 | VarintField:
+			m.Revision = int64(number)
+		case 5<<3 | VarintField:
+			m.SortOrder = pb.RangeRequest_SortOrder(number)
+		case 6<<3 | VarintField:
+			m.SortTarget = pb.RangeRequest_SortTarget(number)
+		case 7<<3 | VarintField:
+			m.Serializable = number != 0
+		case 8<<3 | VarintField:
+			m.KeysOnly = number != 0
+		case 9<<3 | VarintField:
+			m.CountOnly = number != 0
+		default:
+			d.declined = true
+		}
+	}
+}
+
+func (d *decoder) delete(b []byte, m *pb.DeleteRangeRequest) {
+	for len(b) > 0 && !d.declined {
+		switch tag, number, content := NextField(&b); tag {
+		case 1<<3 | BytesField:
+			m.Key = d.key(content)
+		case 2<<3 | BytesField:
+			m.RangeEnd = clone(content)
+		case 3<<3 | VarintField:
+			m.PrevKv = number != 0
+		default:
+			d.declined = true
+		}
+	}
+}
+
+func (d *decoder) txn(b []byte, m *pb.TxnRequest) {
+	first := new(struct {
+		compare          [1]*pb.Compare
+		success, failure [1]*pb.RequestOp
+	})
+	for len(b) > 0 && !d.declined {
+		switch tag, _, content := NextField(&b); tag {
+		case 1<<3 | BytesField:
+			m.Compare = appendTo(m.Compare, &first.compare, d.compare(content))
+		case 2<<3 | BytesField:
+			m.Success = appendTo(m.Success, &first.success, d.operation(content))
+		case 3<<3 | BytesField:
+			m.Failure = appendTo(m.Failure, &first.failure, d.operation(content))
+		default:
+			d.declined = true
+		}
+	}
+}
+
+func (d *decoder) compare(b []byte) *pb.Compare {
+	m := new(struct {
+		pb.Compare
+		version pb.Compare_Version
+		create  pb.Compare_CreateRevision
+		mod     pb.Compare_ModRevision
+	})
+	for len(b) > 0 && !d.declined {
+		switch tag, number, content := NextField(&b); tag {
+		case 1<<3 | VarintField:
+			m.Result = pb.Compare_CompareResult(number)
+		case 2<<3 | VarintField:
+			m.Target = pb.Compare_CompareTarget(number)
+		case 3<<3 | BytesField:
+			m.Key = d.key(content)
+		case 4<<3 | VarintField:
+			m.version.Version, m.TargetUnion = int64(number), &m.version
+		case 5<<3 | VarintField:
+			m.create.CreateRevision, m.TargetUnion = int64(number), &m.create
+		case 6<<3 | VarintField:
+			m.mod.ModRevision, m.TargetUnion = int64(number), &m.mod
+		default:
+			d.declined = true
+		}
+	}
+	return &m.Compare
+}
+
+func (d *decoder) operation(b []byte) *pb.RequestOp {
+	switch tag, content := d.oneof(b); tag {
+	case 1<<3 | BytesField:
+		o := new(struct {
+			op      pb.RequestOp
+			wrapper pb.RequestOp_RequestRange
+			body    pb.RangeRequest
+		})
+		o.op.Request, o.wrapper.RequestRange = &o.wrapper, &o.body
+		d.get(content, &o.body)
+		return &o.op
+	case 2<<3 | BytesField:
+		o := new(struct {
+			op      pb.RequestOp
+			wrapper pb.RequestOp_RequestPut
+			body    pb.PutRequest
+		})
+		o.op.Request, o.wrapper.RequestPut = &o.wrapper, &o.body
+		d.put(content, &o.body)
+		return &o.op
+	case 3<<3 | BytesField:
+		o := new(struct {
+			op      pb.RequestOp
+			wrapper pb.RequestOp_RequestDeleteRange
+			body    pb.DeleteRangeRequest
+		})
+		o.op.Request, o.wrapper.RequestDeleteRange = &o.wrapper, &o.body
+		d.delete(content, &o.body)
+		return &o.op
+	}
+	d.declined = true
+	return nil
+}

@@ -1,0 +1,150 @@
+package wire
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// samples has each message of the package. All but the last two must be decoded directly.
+var samples = []proto.Message{
+	parse(&pb.TxnRequest{}, `compare {key: "k" target: MOD mod_revision: 300}
+		success {request_put {key: "k" value: "v" lease: -7 prev_kv: true}} failure {request_range {key: "k"}}`),
+	parse(&pb.TxnRequest{}, `compare {key: "a" result: LESS version: 0} compare {create_revision: 1} success {request_delete_range {key: "a"}} success {request_range {}}`),
+	parse(&pb.PutRequest{}, `key: "k" value: "a value that is most of the request"`),
+	parse(&pb.RangeRequest{}, `key: "a" range_end: "b" limit: 500 revision: 9`),
+	parse(&pb.DeleteRangeRequest{}, `key: "a" prev_kv: true`),
+	parse(&pb.PutResponse{}, `header {revision: 5} prev_kv {key: "k" version: 2}`),
+	parse(&pb.RangeResponse{}, `header {raft_term: 2} kvs {key: "a" value: "v" mod_revision: 3} kvs {} more: true count: 3`),
+	parse(&pb.TxnResponse{}, `header {revision: 5} succeeded: true responses {response_put {header {}}} responses {response_range {count: 1}}`),
+	parse(&pb.DeleteRangeResponse{}, `deleted: 1 prev_kvs {key: "k"}`),
+	parse(&pb.TxnRequest{}, `compare {range_end: "b" value: ""} success {} success {request_txn {success {request_put {key: "b"}}}}`),
+}
+
+func parse(m proto.Message, text string) proto.Message {
+	if err := prototext.Unmarshal([]byte(text), m); err != nil {
+		panic(err)
+	}
+	return m
+}
+
+// encode returns protobuf's encoding, after checking that it is also this package's.
+func encode(tb testing.TB, m proto.Message) []byte {
+	got, err := Marshal(m)
+	want, wantErr := proto.Marshal(m)
+	if err != nil || wantErr != nil || !bytes.Equal(got, want) {
+		tb.Fatalf("%T %v: got %x, %v; want %x, %v", m, m, got, err, want, wantErr)
+	}
+	return got
+}
+
+// compareWithProtobuf decodes b as the type of a sample, and encodes the result.
+func compareWithProtobuf(t *testing.T, sample uint8, b []byte) {
+	like := samples[int(sample)%len(samples)]
+	got, owned, want := proto.Clone(like), like.ProtoReflect().New().Interface(), like.ProtoReflect().New().Interface()
+	input := bytes.Clone(b)
+	err, ownedErr, wantErr := Unmarshal(input, got), UnmarshalOwned(b[:len(b):len(b)], owned), proto.Unmarshal(b, want)
+	clear(input) // gRPC reuses its buffer
+	if err != nil && ownedErr != nil && wantErr != nil {
+		return
+	}
+	if err != nil || ownedErr != nil || wantErr != nil || !proto.Equal(got, want) || !proto.Equal(owned, want) {
+		t.Fatalf("%T %x: got %v, %v and %v, %v; want %v, %v", got, b, got, err, owned, ownedErr, want, wantErr)
+	}
+	encode(t, got)
+}
+
+func TestAlteredMessagesAreCodedAsProtobufDoes(t *testing.T) {
+	for n, m := range samples {
+		b := encode(t, m)
+		for i := range b {
+			compareWithProtobuf(t, uint8(n), b[:i])
+			for range 256 {
+				b[i]++
+				compareWithProtobuf(t, uint8(n), b)
+			}
+		}
+	}
+}
+
+// randomize sets fields by their descriptors, so it includes those of a newer etcd API.
+func randomize(r *rand.Rand, m protoreflect.Message, depth int) {
+	for i := range m.Descriptor().Fields().Len() {
+		switch f, n := m.Descriptor().Fields().Get(i), r.Uint64()>>r.IntN(65); {
+		case r.IntN(2) == 0 || depth == 0:
+		case f.IsList():
+			for range r.IntN(3) {
+				randomize(r, m.Mutable(f).List().AppendMutable().Message(), depth-1)
+			}
+		case f.Message() != nil:
+			randomize(r, m.Mutable(f).Message(), depth-1)
+		default:
+			m.Set(f, protoreflect.ValueOf(map[protoreflect.Kind]any{
+				protoreflect.BoolKind: true, protoreflect.EnumKind: protoreflect.EnumNumber(n), protoreflect.Int64Kind: int64(n),
+				protoreflect.Uint64Kind: n, protoreflect.BytesKind: bytes.Repeat([]byte{byte(n)}, int(n%200)),
+			}[f.Kind()]))
+		}
+	}
+}
+
+func TestEveryFieldIsCodedAsProtobufDoes(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	for n, like := range samples {
+		var previous []byte
+		for range 500 {
+			m := like.ProtoReflect().New()
+			randomize(r, m, 6)
+			b := encode(t, m.Interface())
+			compareWithProtobuf(t, uint8(n), b)
+			compareWithProtobuf(t, uint8(n), append(previous, b...)) // the two merge
+			previous = b
+		}
+	}
+	encode(t, (*pb.TxnRequest)(nil))
+	encode(t, &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{nil}})
+	encode(t, &pb.TxnRequest{Success: []*pb.RequestOp{nil, {Request: &pb.RequestOp_RequestPut{}}}})
+	encode(t, &pb.LeaseGrantRequest{TTL: 1})
+}
+
+func FuzzCodec(f *testing.F) {
+	for n, m := range samples {
+		f.Add(uint8(n), encode(f, m))
+	}
+	f.Fuzz(compareWithProtobuf)
+}
+
+func TestCommonMessagesAreDecodedDirectly(t *testing.T) {
+	for _, m := range samples[:len(samples)-2] {
+		var d decoder
+		if d.message(encode(t, m), m.ProtoReflect().New().Interface()); d.declined {
+			t.Errorf("%v is left to protobuf", m)
+		}
+	}
+}
+
+func TestSharedMemoryCannotGrowInPlace(t *testing.T) {
+	var txn pb.TxnRequest
+	if err := Unmarshal(encode(t, samples[0]), &txn); err != nil {
+		t.Fatal(err)
+	}
+	if key := txn.Compare[0].Key; &key[0] != &txn.Failure[0].GetRequestRange().Key[0] || cap(key) != len(key) {
+		t.Error("the key of a guarded update is not shared, or can grow in place")
+	}
+	for size, want := range map[int]bool{4: false, 100: true} {
+		put := &pb.PutRequest{Key: []byte("key"), Value: bytes.Repeat([]byte{1}, size), Lease: 1}
+		b := encode(t, put)
+		if err := UnmarshalOwned(b, put); err != nil {
+			t.Fatal(err)
+		}
+		clear(b)
+		if shared := put.Value[0] == 0; shared != want || shared && cap(put.Value) != size || string(put.Key) != "key" {
+			t.Errorf("value of %d bytes: shared %v, capacity %d, key %q", size, shared, cap(put.Value), put.Key)
+		}
+	}
+}

@@ -1,0 +1,32 @@
+package wire
+
+import (
+	"encoding/binary"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// Stored ids have another order than those that a tenant sees. So a compare by order takes the mapping to the
+// node that evaluates it, in a field that etcd does not define.
+const mappingField protowire.Number = 7003
+
+// Annotate makes a compare apply to the ids that the tenant sees. The mapping must have a secret.
+func (m LeaseMapping) Annotate(c *pb.Compare) {
+	encoded := append(binary.BigEndian.AppendUint64(nil, uint64(m.Base)), m.Secret...)
+	c.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, mappingField, protowire.BytesType), encoded))
+}
+
+// ComparedLease returns the id that a compare takes for a key's stored one.
+func ComparedLease(c *pb.Compare, stored int64) int64 {
+	unknown := c.ProtoReflect().GetUnknown()
+	number, kind, n := protowire.ConsumeTag(unknown)
+	if n < 0 || number != mappingField || kind != protowire.BytesType {
+		return stored
+	}
+	encoded, _ := protowire.ConsumeBytes(unknown[n:])
+	if len(encoded) != 8+LeaseSecretBytes {
+		return stored
+	}
+	return LeaseMapping{Base: int64(binary.BigEndian.Uint64(encoded)), Secret: encoded[8:]}.Seen(stored)
+}

@@ -1,0 +1,144 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+const (
+	// callTimeout bounds the calls of a check that read no data.
+	callTimeout = 10 * time.Second
+	// hashTimeout allows for a paced scan of a range that was never split. A node that stops
+	// answering pings fails the call earlier.
+	hashTimeout = time.Hour
+	// sharedTimeout allows for a pass over the whole revision index of a large node as well.
+	sharedTimeout = 24 * time.Hour
+	// compactionHashTimeout bounds the wait for other members' hashes of a compaction.
+	compactionHashTimeout = 5 * time.Second
+	// checkRetryPause is the Checker.RetryPause of a server.
+	checkRetryPause = 50 * time.Millisecond
+)
+
+// CheckCaller sends requests to other nodes.
+type CheckCaller interface {
+	Call(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
+}
+
+// CheckAlarms changes the cluster's alarms. It retries until the timeout while no sequencer serves.
+type CheckAlarms interface {
+	Request(t *background.Task, timeout time.Duration, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error)
+}
+
+// CheckLocal serves the calls of CheckedNodes for the replicas of this node.
+type CheckLocal interface {
+	Hash(*background.Task, *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
+	MarkCorrupt(*placementpb.MarkCorruptRequest) error
+}
+
+// CheckClient is the CheckedNodes of a running node or proxy.
+type CheckClient struct {
+	ClusterID, NodeID uint64
+	Others            CheckCaller
+	Alarms            CheckAlarms
+	// Local is nil on a standalone proxy.
+	Local CheckLocal
+	// Floors implements the method of CheckedNodes.
+	Floors func() mvcc.Thresholds
+	// Range returns the range that has a key.
+	Range func(key []byte) *rangepb.RangeDescriptor
+	// Ask queries the sequencer for some ranges. It retries until the timeout while none serves.
+	Ask func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error)
+}
+
+// Checker returns a checker that works through c.
+func (c *CheckClient) Checker(log *zap.Logger) *Checker {
+	return &Checker{Nodes: c, RetryPause: checkRetryPause, Logger: log}
+}
+
+func (c *CheckClient) floors() mvcc.Thresholds { return c.Floors() }
+
+// Lookup implements CheckedNodes.
+func (c *CheckClient) Lookup(key []byte) *rangepb.RangeDescriptor { return c.Range(key) }
+
+// Query implements CheckedNodes.
+func (c *CheckClient) Query(t *background.Task, d *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error) {
+	return c.Ask(t, callTimeout, []*placementpb.RangeEpoch{{RangeId: d.RangeId, Epoch: d.Epoch}})
+}
+
+// Hash implements CheckedNodes.
+func (c *CheckClient) Hash(t *background.Task, node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+	if r.ClusterId = c.ClusterID; node == c.NodeID {
+		return c.Local.Hash(t, r)
+	}
+	resp, timeout := &placementpb.HashReplicaResponse{}, hashTimeout
+	if r.Verdict != placementpb.HashReplicaRequest_VERDICT_UNSPECIFIED {
+		timeout = callTimeout
+	} else if r.Shared {
+		timeout = sharedTimeout
+	}
+	return resp, c.call(t, node, placementpb.Nodes_HashReplica_FullMethodName, r, resp, timeout)
+}
+
+// MarkCorrupt implements CheckedNodes.
+func (c *CheckClient) MarkCorrupt(t *background.Task, node uint64, r *placementpb.MarkCorruptRequest) error {
+	if r.ClusterId = c.ClusterID; node == c.NodeID {
+		return c.Local.MarkCorrupt(r)
+	}
+	return c.call(t, node, placementpb.Nodes_MarkCorrupt_FullMethodName, r, &placementpb.MarkCorruptResponse{}, callTimeout)
+}
+
+func (c *CheckClient) call(t *background.Task, node uint64, method string, in, out proto.Message, timeout time.Duration) error {
+	return background.AwaitErr(t, background.Forever, func(done func(error)) func() {
+		return c.Others.Call(node, method, in, out, timeout, done)
+	})
+}
+
+// RaiseAlarm implements CheckedNodes. It names member 0, as etcd does when it cannot tell which member is
+// corrupt.
+func (c *CheckClient) RaiseAlarm(t *background.Task) error {
+	_, _, err := c.Alarms.Request(t, callTimeout, pb.AlarmRequest_ACTIVATE, &pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT})
+	return err
+}
+
+// CompactionHash returns, on behalf of a request, the first hash that another member took before
+// the compaction at rev, or nil.
+func (c *CheckClient) CompactionHash(ctx context.Context, members []*placementpb.Node, rev, compacted int64) *mvcc.CompactionHash {
+	answers := make(chan *mvcc.CompactionHash, len(members))
+	request := &placementpb.CompactionHashRequest{ClusterId: c.ClusterID, Revision: rev, Compacted: compacted}
+	asked := 0
+	for _, m := range members {
+		if m.NodeId == c.NodeID {
+			continue
+		}
+		asked++
+		resp := &placementpb.CompactionHashResponse{}
+		cancel := c.Others.Call(m.NodeId, placementpb.Nodes_CompactionHash_FullMethodName, request, resp, compactionHashTimeout, func(err error) {
+			if err != nil { // It is down or has no hash.
+				answers <- nil
+				return
+			}
+			answers <- &mvcc.CompactionHash{Hash: resp.Hash, Revision: rev, Previous: resp.Previous}
+		})
+		defer cancel()
+	}
+	for range asked {
+		select {
+		case h := <-answers:
+			if h != nil {
+				return h
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return nil
+}

@@ -1,0 +1,148 @@
+package admission
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// This file enforces the limits of users and tenants on one server: requests and bytes per second, and
+// watchers. The sequencer enforces the limit on leases. The package reads no clock.
+
+// LimitKind names a limit.
+type LimitKind int
+
+// The kinds of limits.
+const (
+	LimitRequests LimitKind = iota
+	LimitBytes
+	LimitWatchers
+	LimitLeases
+	// LimitKinds is their number.
+	LimitKinds
+)
+
+func (k LimitKind) String() string { return [...]string{"requests", "bytes", "watchers", "leases"}[k] }
+
+// UserLimiter has the state of all users. It is safe for concurrent use, and its zero value limits nobody.
+type UserLimiter struct {
+	// rates has the users with a rate limit. It is immutable, and nil without any.
+	rates    atomic.Pointer[map[string]*UserRate]
+	policy   atomic.Pointer[placementpb.Policy]
+	rejected [LimitKinds]atomic.Uint64
+
+	mu sync.Mutex
+	// watchers counts those of all users, so that a new limit includes the existing ones.
+	watchers map[string]int64
+}
+
+// Set takes a policy, which may be nil. Calls must not overlap.
+func (l *UserLimiter) Set(p *placementpb.Policy) {
+	l.policy.Store(p)
+	rates := map[string]*UserRate{}
+	for _, limit := range p.GetLimits() {
+		requests, bytes := limit.GetRequestsPerSecond(), limit.GetBytesPerSecond()
+		if old := l.Rate(limit.User); old.has(requests, bytes) {
+			rates[limit.User] = old
+		} else if requests > 0 || bytes > 0 {
+			rates[limit.User] = &UserRate{NewBuckets(requests, bytes), l}
+		}
+	}
+	if len(rates) == 0 {
+		l.rates.Store(nil)
+		return
+	}
+	l.rates.Store(&rates)
+}
+
+// OfTenant returns the name under which the limiter knows all users of a tenant together. No user has
+// it, because it is not UTF-8.
+func OfTenant(t *placementpb.Tenant) string { return "\xff" + t.Name }
+
+// WithTenants returns a policy for Set that also has the limits of tenants. p may be nil.
+func WithTenants(p *placementpb.Policy, tenants *placementpb.TenantSet) *placementpb.Policy {
+	all := &placementpb.Policy{Limits: slices.Clone(p.GetLimits())}
+	for _, t := range tenants.All() {
+		if l := t.Limit; l != nil {
+			all.Limits = append(all.Limits, &placementpb.UserLimit{User: OfTenant(t), RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers})
+		}
+	}
+	slices.SortFunc(all.Limits, func(a, b *placementpb.UserLimit) int { return strings.Compare(a.User, b.User) })
+	return all
+}
+
+// LimitsRates reports whether any user has a rate limit.
+func (l *UserLimiter) LimitsRates() bool { return l.rates.Load() != nil }
+
+// Rate returns a user's rate limit, or nil.
+func (l *UserLimiter) Rate(user string) *UserRate {
+	if rates := l.rates.Load(); rates != nil {
+		return (*rates)[user]
+	}
+	return nil
+}
+
+// CountRejection counts a request that a limit has rejected.
+func (l *UserLimiter) CountRejection(k LimitKind) { l.rejected[k].Add(1) }
+
+// Rejected returns how many requests a kind of limit has rejected.
+func (l *UserLimiter) Rejected(k LimitKind) uint64 { return l.rejected[k].Load() }
+
+// AddWatcher counts a watcher of a user, unless that would exceed the limit.
+func (l *UserLimiter) AddWatcher(user string) (remove func(), ok bool) {
+	limit := l.policy.Load().LimitOf(user).GetWatchers()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if limit > 0 && l.watchers[user] >= limit {
+		l.CountRejection(LimitWatchers)
+		return nil, false
+	}
+	if l.watchers == nil {
+		l.watchers = map[string]int64{}
+	}
+	l.watchers[user]++
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.watchers[user]--; l.watchers[user] == 0 {
+			delete(l.watchers, user)
+		}
+	}, true
+}
+
+// UserRate is the token buckets of one user. Each holds one second's worth.
+type UserRate struct {
+	*Buckets
+	limiter *UserLimiter
+}
+
+// has reports whether a rate, which may be nil, has these limits.
+func (r *UserRate) has(requests, bytes int64) bool {
+	if r == nil {
+		return false
+	}
+	ownRequests, ownBytes := r.PerSecond()
+	return ownRequests == requests && ownBytes == bytes
+}
+
+// Admit charges a request of so many bytes, unless the user is over a limit. Its size does not
+// decide, so a request above the limit passes too, and later ones wait until it is paid off.
+func (r *UserRate) Admit(now time.Time, bytes int) bool {
+	overRequests, overBytes := r.Take(now, int64(bytes))
+	if overRequests {
+		r.limiter.CountRejection(LimitRequests)
+	} else if overBytes {
+		r.limiter.CountRejection(LimitBytes)
+	}
+	return !overRequests && !overBytes
+}
+
+// CountsBytes reports whether sizes matter.
+func (r *UserRate) CountsBytes() bool {
+	_, bytes := r.PerSecond()
+	return bytes > 0
+}

@@ -1,0 +1,81 @@
+package inspect
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// rowFormat is that of the row with the events of one kind.
+const rowFormat = 1
+
+// saveInterval is the least time between two writes, so a wave of events costs few fsyncs.
+const saveInterval = time.Second
+
+var sealed = durable.Rows{Format: rowFormat, BigEndian: true}
+
+func rowKey(kind string) []byte { return durable.NodeKey("events/" + kind) }
+
+// load reads the stored events. It skips a row that it cannot read, because the other members have those events too.
+func load(r pebble.Reader) map[string][]*adminpb.ClusterEvent {
+	events := map[string][]*adminpb.ClusterEvent{}
+	for _, kind := range EventKinds {
+		key := rowKey(kind)
+		row, closer, err := r.Get(key)
+		if err != nil {
+			continue
+		}
+		var stored adminpb.ListEventsResponse
+		payload, err := sealed.Open("event log", key, row)
+		if err == nil {
+			err = proto.Unmarshal(payload, &stored)
+		}
+		if errors.Join(err, closer.Close()) == nil {
+			events[kind] = stored.Events
+		}
+	}
+	return events
+}
+
+// Save stores the kinds that have changed, and holds no lock while it waits for the disk. A task calls it, and
+// so does the member before a clean stop, once that task has ended.
+func (l *EventLog) Save() {
+	changed := l.takeDirty()
+	if len(changed) == 0 {
+		return
+	}
+	// A failure is a fault of the engine, which the node reports.
+	_ = l.cfg.Guard(func() error {
+		b := l.cfg.DB.NewBatch()
+		for _, events := range changed {
+			key := rowKey(events[0].Kind)
+			row, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(sealed.Begin(nil), &adminpb.ListEventsResponse{Events: events})
+			if err == nil {
+				err = b.Set(key, sealed.Seal(row, 0, key), nil)
+			}
+			if err != nil {
+				return errors.Join(err, b.Close())
+			}
+		}
+		return errors.Join(b.Commit(pebble.Sync), b.Close())
+	})
+}
+
+// takeDirty returns the events of each kind that has changed since the last call.
+func (l *EventLog) takeDirty() (changed [][]*adminpb.ClusterEvent) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, kind := range EventKinds {
+		if l.mu.dirty[kind] {
+			changed = append(changed, slices.Clone(l.mu.events[kind]))
+		}
+	}
+	clear(l.mu.dirty)
+	return changed
+}

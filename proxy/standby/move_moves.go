@@ -1,0 +1,193 @@
+package standby
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// The code in move*.go is a server's part in the moves into tenants that forward (R19). It has each tenant's gate, and
+// serves its watchers from the source until the tenant's own history takes over.
+
+// grace is how long after a promotion the fenced source still serves its own revisions. A client may have
+// been told one just before, and go on to watch from it or to read its next page.
+const grace = time.Minute
+
+// Moves has a server's moves, by tenant id. It is safe for concurrent use.
+type Moves struct {
+	// Timeout is the request timeout.
+	Timeout time.Duration
+	// Stopping is closed when the server stops.
+	Stopping <-chan struct{}
+	// Context has the runtime of the moves' own work.
+	Context context.Context
+
+	byTenant sync.Map
+	count    atomic.Int32
+}
+
+// MoveDialer opens a server's connections to a source.
+type MoveDialer struct {
+	// Members returns those for forwarded calls, and Source that for watchers, with previous values.
+	Members func(*adminpb.FollowSource) (_ []Member, closeAll func(), _ error)
+	Source  func(*adminpb.FollowSource) (Reader, error)
+}
+
+// Any reports whether some tenant has a move.
+func (all *Moves) Any() bool { return all.count.Load() > 0 }
+
+// Of returns a tenant's move, until the grace after its promotion is over, or nil.
+func (all *Moves) Of(tenant uint64) *Move {
+	if !all.Any() {
+		return nil
+	}
+	found, _ := all.byTenant.Load(tenant)
+	m, _ := found.(*Move)
+	return m
+}
+
+// MoveState is that of a tenant's move. The zero value is none.
+type MoveState struct {
+	// ID differs between the moves of one tenant. SourceID is the cluster that Dial must lead to.
+	ID, SourceID uint64
+	// Source is nil unless requests are forwarded. Dial opens the same source.
+	Source *Source
+	Dial   func() (Reader, error)
+	// Copied is a revision that the source has had.
+	Copied int64
+	// Held is set while a promotion holds requests.
+	Held bool
+	// Switch is nil until the promotion.
+	Switch *MoveSwitch
+}
+
+// MoveSwitch is where a promotion has joined the two histories.
+type MoveSwitch struct {
+	// Final is the source's last revision, and First the tenant's first.
+	Final, First int64
+	// Cutover is nil if the tenant has given its keys new mod revisions.
+	Cutover *placementpb.Cutover
+}
+
+// Set takes the states in order, before the server learns of any revision that was written under them.
+func (all *Moves) Set(tenant uint64, s MoveState) {
+	m := all.Of(tenant)
+	switch {
+	case m == nil:
+	case m.id != s.ID || s.Source == nil && s.Switch == nil:
+		all.byTenant.Delete(tenant)
+		m.Gate.Set(State{})
+		m.history.close()
+		m = nil
+	case s.Switch != nil && m.Switch() == nil:
+		m.switched.Store(s.Switch)
+		m.Gate.Set(State{})
+		m.history.wake()
+		background.RuntimeOf(all.Context).After(grace, m.history.close)
+	}
+	if s.Source == nil {
+		return
+	}
+	if m == nil {
+		m = all.begin(tenant, s)
+		defer all.byTenant.Store(tenant, m)
+	}
+	if m.Gate.State().Source != s.Source {
+		m.history.use(s.Dial)
+	}
+	m.history.reach(s.Copied)
+	next := State{Mode: Following, Source: s.Source}
+	if s.Held {
+		next.Mode = Promoting
+	}
+	m.Gate.Set(next)
+}
+
+func (all *Moves) begin(tenant uint64, s MoveState) *Move {
+	m := &Move{
+		id: s.ID, Gate: New(Config{Cluster: confirmed{}, Timeout: all.Timeout}), history: newHistory(all.Context, s.SourceID, all.Timeout),
+		lists: newTurns(maxLists),
+	}
+	all.count.Add(1)
+	background.RuntimeOf(all.Context).Go(func() {
+		defer all.count.Add(-1)
+		if background.WaitFor(m.history.lasts, all.Stopping) {
+			m.history.close()
+		}
+		all.byTenant.CompareAndDelete(tenant, m)
+	})
+	return m
+}
+
+// confirmed is the cluster of a tenant's gate. The server confirms its state before a request enters the gate, and
+// never waits for the copy.
+type confirmed struct{ Cluster }
+
+func (confirmed) Confirm(context.Context) error { return nil }
+
+// maxLists bounds the lists of one tenant that are on their way from the source, and so in no budget yet.
+const maxLists = 8
+
+// Move is one move on one server.
+type Move struct {
+	// Gate is Primary once the move has ended. Unless it was promoted, the tenant is closed then.
+	Gate *Gate
+
+	history  *MoveHistory
+	lists    MoveTurns
+	id       uint64
+	switched atomic.Pointer[MoveSwitch]
+}
+
+// SourceRevision returns the source's current revision.
+func (m *Move) SourceRevision(ctx context.Context) (int64, error) { return m.history.Revision(ctx) }
+
+// ReadEarlier answers a request that the switch follows. The headers have the revision current.
+func (m *Move) ReadEarlier(ctx context.Context, req *mvcc.Request, current int64, maxBytes int) (*mvcc.Result, error) {
+	return m.history.ReadEarlier(ctx, req, current, maxBytes)
+}
+
+// BeginList waits until another list may be fetched from the source.
+func (m *Move) BeginList(ctx context.Context) (end func(), _ error) { return m.lists.Take(ctx) }
+
+// Switch returns nil until the promotion, and for no move.
+func (m *Move) Switch() *MoveSwitch {
+	if m == nil {
+		return nil
+	}
+	return m.switched.Load()
+}
+
+// Covers reports whether a tenant is still what the clients of this move have known.
+func (m *Move) Covers(t *placementpb.Tenant) bool {
+	if s := m.Switch(); s != nil {
+		// The caller's copy of the tenant may be from just before the switch.
+		return t.Created < s.First || t.Created == s.First && t.Import == nil
+	}
+	return m.history.lasts.Err() == nil
+}
+
+// MoveTurns limits concurrent work. It holds the turns that are free.
+type MoveTurns chan struct{}
+
+func newTurns(n int) MoveTurns {
+	t := make(MoveTurns, n)
+	for range n {
+		t <- struct{}{}
+	}
+	return t
+}
+
+// Take waits for a turn.
+func (t MoveTurns) Take(ctx context.Context) (end func(), _ error) {
+	if !background.WaitFor(ctx, t) {
+		return nil, ctx.Err()
+	}
+	return func() { t <- struct{}{} }, nil
+}

@@ -1,0 +1,173 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawser-kv/hawser/internal/background"
+)
+
+var errLost = errors.New("the source has lost revisions")
+
+// link is a follower's connection to the source, which a fence does not stop. It is made when it is needed.
+type link struct {
+	lasts    context.Context
+	sourceID uint64
+	// connecting lets one caller connect while the others wait.
+	connecting MoveTurns
+	timeout    time.Duration
+	// reached is a revision that the source has had.
+	reached atomic.Int64
+
+	mu      sync.Mutex
+	dial    func() (Reader, error)
+	current *connection
+	// pending has been dialled, and has not identified itself yet.
+	pending Reader
+}
+
+type connection struct {
+	Reader
+	hawser bool
+	// ordered is set if its progress notifications never overtake events.
+	ordered bool
+}
+
+// ordersProgress reports whether a source sends a progress notification only after all earlier events. Kubernetes
+// relies on the same versions of etcd for that.
+func ordersProgress(id SourceIdentity) bool {
+	var minor, patch int
+	if _, err := fmt.Sscanf(id.Version, "3.%d.%d", &minor, &patch); id.Hawser || err != nil || id.Proxy {
+		return id.Hawser
+	}
+	return minor > 5 || minor == 5 && patch >= 13 || minor == 4 && patch >= 31
+}
+
+// use replaces the way to the source, and ends the calls under way. nil forgets the credentials.
+func (l *link) use(dial func() (Reader, error)) {
+	l.mu.Lock()
+	old := l.current
+	l.dial = dial
+	l.closePendingLocked()
+	l.mu.Unlock()
+	l.drop(old)
+}
+
+// drop closes a connection, so that the next call chooses a member again.
+func (l *link) drop(c *connection) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c != nil && l.current == c {
+		l.current = nil
+		background.RuntimeOf(l.lasts).Go(c.Close)
+	}
+}
+
+func (l *link) closePendingLocked() {
+	if l.pending != nil {
+		background.RuntimeOf(l.lasts).Go(l.pending.Close)
+		l.pending = nil
+	}
+}
+
+// candidate returns the current connection, or else the source that is to become it. Dialling does not block.
+func (l *link) candidate() (*connection, Reader, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.lasts.Err(); l.current != nil || err != nil {
+		return l.current, nil, err
+	}
+	if l.pending == nil {
+		source, err := l.dial()
+		if err != nil {
+			return nil, nil, err
+		}
+		l.pending = source
+	}
+	return nil, l.pending, nil
+}
+
+// connect returns the current connection, or makes one. A TLS handshake that outlasts the call goes on for the next.
+func (l *link) connect(ctx context.Context, t *background.Task) (*connection, error) {
+	end, err := l.connecting.Take(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	c, source, err := l.candidate()
+	if source == nil {
+		return c, err
+	}
+	id, err := source.Identify(t)
+	if errors.Is(err, background.ErrConnecting) {
+		return nil, err
+	}
+	if err == nil && id.ClusterID != l.sourceID {
+		err = errors.New("the source has been replaced")
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err == nil && l.pending == nil {
+		err = errors.New("the source's settings have changed")
+	}
+	if err = cmp.Or(err, l.lasts.Err()); err != nil {
+		l.closePendingLocked()
+		return nil, err
+	}
+	l.pending = nil
+	l.current = &connection{source, id.Hawser, ordersProgress(id)}
+	return l.current, nil
+}
+
+// call runs f as a task, which is what a follower's source expects.
+func (l *link) call(ctx context.Context, f func(*background.Task, *connection) error) error {
+	err := context.Canceled // unless the task runs
+	background.RuntimeOf(ctx).Run(ctx, func(t *background.Task) {
+		var c *connection
+		if c, err = l.connect(ctx, t); err == nil {
+			err = f(t, c)
+		}
+	})
+	return err
+}
+
+// filters reports whether the source is known to allow a backfill of some keys only.
+func (l *link) filters() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.current != nil && l.current.ordered
+}
+
+// reach notes that the source has had a revision.
+func (l *link) reach(revision int64) {
+	for known := l.reached.Load(); known < revision && !l.reached.CompareAndSwap(known, revision); {
+		known = l.reached.Load()
+	}
+}
+
+// revision returns the source's current one, unless that is below one that it has had.
+func (l *link) revision(t *background.Task, c *connection) (int64, error) {
+	known := l.reached.Load()
+	revision, err := c.Revision(t)
+	if err == nil && revision < known {
+		return 0, errLost
+	}
+	l.reach(revision)
+	return revision, err
+}
+
+// Revision returns the source's current one.
+func (l *link) Revision(ctx context.Context) (revision int64, err error) {
+	err = l.call(ctx, func(t *background.Task, c *connection) (err error) {
+		if revision, err = l.revision(t, c); err != nil && ctx.Err() == nil {
+			l.drop(c)
+		}
+		return err
+	})
+	return revision, err
+}

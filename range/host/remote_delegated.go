@@ -1,0 +1,71 @@
+package host
+
+import (
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/rangewire"
+)
+
+// Delegated runs whole requests for other nodes: router.Delegated. No method blocks.
+type Delegated interface {
+	Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
+	AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
+	Revoke(permit uint64, lease int64, timing *background.Stopwatch, done func(rangepb.WriteAnswer))
+}
+
+// AcceptDelegation makes the server take delegated requests. It must be called before the server
+// serves.
+func (s *Server) AcceptDelegation(d Delegated) { s.delegated = d }
+
+// checkWrite is check for a write. A revoke has no range.
+func (s *Server) checkWrite(m *rangepb.WriteRequest) error {
+	if _, revoke := m.GetRequest().(*rangepb.WriteRequest_RevokeLease); revoke && m.GetClusterId() == s.cfg.ClusterID {
+		return nil
+	}
+	return s.check(m.GetClusterId(), m.GetRangeId())
+}
+
+// submit gives a write to its range's leader, or a delegated request to the router. It either
+// returns why the message is malformed, or calls done once.
+func (s *Server) submit(m *rangepb.WriteRequest, timing *background.Stopwatch, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
+	timing.Enter(background.StageQueue)
+	if m.GetDelegated() {
+		return s.submitDelegated(m, timing, done)
+	}
+	req, err := rangewire.WriteOf(m)
+	if err != nil {
+		return err
+	}
+	req.Stages = timing
+	answered := done
+	if m.GetAnswerNoEffect() {
+		answered = func(res *mvcc.Result, a rangepb.WriteAnswer) {
+			if a.NoEffect && a.Err == nil {
+				s.delegated.AnswerNoEffect(req, done)
+				return
+			}
+			done(res, a)
+		}
+	}
+	s.cfg.Ranges.Write(m.GetRangeId(), m.GetEpoch(), req, answered)
+	return nil
+}
+
+func (s *Server) submitDelegated(m *rangepb.WriteRequest, timing *background.Stopwatch, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
+	decode := rangewire.WriteOf
+	switch b := m.GetRequest().(type) {
+	case *rangepb.WriteRequest_RevokeLease:
+		s.delegated.Revoke(m.GetPermit(), b.RevokeLease, timing, func(a rangepb.WriteAnswer) { done(nil, a) })
+		return nil
+	case *rangepb.WriteRequest_Range:
+		decode = rangewire.GetOf
+	}
+	req, err := decode(m)
+	if err != nil {
+		return err
+	}
+	req.Stages = timing
+	s.delegated.Run(req, done)
+	return nil
+}

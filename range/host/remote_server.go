@@ -1,0 +1,259 @@
+package host
+
+import (
+	"context"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/rangewire"
+)
+
+// The code in remote*.go serves a node's ranges to other nodes (rangepb.Ranges over gRPC). It
+// turns messages into the calls that a proxy on the same node makes of range/host, and
+// the answers back.
+//
+// A peer is not trusted to be right: whatever it names is checked before a range hears of
+// it, what one request may hold or read is bounded, and who does not take its answers
+// waits alone. What a range refuses stands in the response; a status says that the
+// request was not understood, or that contact was lost.
+
+// ServedRanges are the ranges of this node: range/host. The rules are those of the methods of
+// the same name there. Safe for concurrent use.
+type ServedRanges interface {
+	Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
+	Latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer))
+	Unlatch(rangeID uint64, owner *placementpb.TxnID)
+	Await(rangeID, epoch uint64, rev int64, done func(error))
+	View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error)
+	HashEntries(rev, compacted int64, piece rangepb.Piece, window mvcc.HashWindow, limit int, pause func() error) ([]mvcc.HashEntry, []byte, error)
+	HalfKey(rangepb.Piece) ([]byte, error)
+	LeaseKeys(lease int64, piece rangepb.Piece, limit int) (keys [][]byte, next []byte, err error)
+	PrepareSplit(key []byte)
+	Nudge(rangeID uint64)
+	Wake(rangeID uint64)
+	Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error)
+	FeedChunk(rangeID uint64, after int64, limit mvcc.EventsLimit) (chunk rangepb.FeedChunk, events []mvcc.Event, skipped bool, err error)
+	PendingOf(rangeID uint64) ([]mvcc.PendingSpan, error)
+	PinVersions(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
+	// Check makes the checks of View alone.
+	Check(pieces []rangepb.Piece) error
+	// Resolved returns what the replica of a range has resolved, if there is one.
+	Resolved(rangeID uint64) (rev int64, ok bool)
+}
+
+// Bounds of what the requests of other nodes take here.
+const (
+	// maxChunkBytes bounds the rows of a response, or its events, except that one row and
+	// one revision are never cut.
+	maxChunkBytes = 1 << 20
+	// maxReading bounds the reads under way: each holds up to a chunk.
+	maxReading = 256
+	// maxHashEntries are in one response, except that one key is never cut.
+	maxHashEntries = 64 << 10
+	// maxLeaseKeys are in one response.
+	maxLeaseKeys = 4096
+)
+
+// ServerConfig says what a Server works with.
+type ServerConfig struct {
+	// ClusterID of this node; who names another is refused.
+	ClusterID uint64
+	Ranges    ServedRanges
+	// Transfer has this node's replica hand a range over: host.Leaders.Transfer.
+	Transfer func(rangeID, node uint64, done func(error))
+	// Deposits is served beside the ranges.
+	Deposits rangepb.DepositsServer
+	// Clock times the stages of writes for their senders.
+	Clock background.StageClock
+	// Pacer gives the senders of answers and feeds their turns.
+	Pacer *capacity.Pacer
+}
+
+// Server serves the ranges of a node to others.
+type Server struct {
+	rangepb.UnimplementedRangesServer
+	rangepb.UnimplementedLatchingServer
+	cfg ServerConfig
+	// reading has room for the reads under way.
+	reading chan struct{}
+	feeds   feeds
+	// delegated is that of AcceptDelegation.
+	delegated Delegated
+
+	writeActivity atomic.Uint64
+	// pending counts the requests of streams of writes that have no answer yet.
+	pending atomic.Int64
+}
+
+// NewServer returns a server; Register makes gRPC serve it.
+func NewServer(cfg ServerConfig) *Server {
+	return &Server{cfg: cfg, reading: make(chan struct{}, maxReading)}
+}
+
+// Register registers the services of ranges and deposits.
+func (s *Server) Register(r grpc.ServiceRegistrar) {
+	rangepb.RegisterRangesServer(r, s)
+	rangepb.RegisterLatchingServer(r, s)
+	rangepb.RegisterDepositsServer(r, s.cfg.Deposits)
+}
+
+// check refuses a request of another cluster, or without a range.
+func (s *Server) check(clusterID, rangeID uint64) error {
+	if clusterID != s.cfg.ClusterID {
+		return status.Errorf(codes.FailedPrecondition, "request of cluster %x, this node is of %x", clusterID, s.cfg.ClusterID)
+	}
+	if rangeID == 0 {
+		return status.Error(codes.InvalidArgument, "request names no range")
+	}
+	return nil
+}
+
+func malformed(err error) error { return status.Error(codes.InvalidArgument, err.Error()) }
+
+func ownerOf(o *rangepb.Owner) (*placementpb.TxnID, error) {
+	if o.GetNodeId() == 0 || o.GetNumber() == 0 {
+		return nil, status.Error(codes.InvalidArgument, "latch without an owner")
+	}
+	return rangewire.TxnIDOf(o), nil
+}
+
+// Unlatch gives a latch back.
+func (s *Server) Unlatch(_ context.Context, m *rangepb.UnlatchRequest) (*rangepb.UnlatchResponse, error) {
+	if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
+		return nil, err
+	}
+	owner, err := ownerOf(m.GetOwner())
+	if err != nil {
+		return nil, err
+	}
+	s.cfg.Ranges.Unlatch(m.GetRangeId(), owner)
+	return &rangepb.UnlatchResponse{}, nil
+}
+
+// HalfKey halves a piece.
+func (s *Server) HalfKey(ctx context.Context, m *rangepb.HalfKeyRequest) (*rangepb.HalfKeyResponse, error) {
+	piece, err := s.piece(m.GetClusterId(), m.GetPiece())
+	if err != nil {
+		return nil, err
+	}
+	if err := s.beginReading(ctx); err != nil {
+		return nil, err
+	}
+	defer s.endReading()
+	key, err := s.cfg.Ranges.HalfKey(piece)
+	if err != nil {
+		return &rangepb.HalfKeyResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
+	}
+	return &rangepb.HalfKeyResponse{Key: key}, nil
+}
+
+// LeaseKeys returns keys that are attached to a lease.
+func (s *Server) LeaseKeys(ctx context.Context, m *rangepb.LeaseKeysRequest) (*rangepb.LeaseKeysResponse, error) {
+	piece, err := s.piece(m.GetClusterId(), m.GetPiece())
+	if err != nil {
+		return nil, err
+	}
+	if err := s.beginReading(ctx); err != nil {
+		return nil, err
+	}
+	defer s.endReading()
+	limit := maxLeaseKeys
+	if n := m.GetLimit(); n > 0 && n < maxLeaseKeys {
+		limit = int(n)
+	}
+	keys, next, err := s.cfg.Ranges.LeaseKeys(m.GetLease(), piece, limit)
+	if err != nil {
+		return &rangepb.LeaseKeysResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
+	}
+	size := 0
+	for i, key := range keys {
+		if size += len(key); size > maxChunkBytes && i > 0 {
+			keys, next = keys[:i], key
+			break
+		}
+	}
+	return &rangepb.LeaseKeysResponse{Keys: keys, Next: next}, nil
+}
+
+// Ping answers at once.
+func (s *Server) Ping(context.Context, *rangepb.PingRequest) (*rangepb.PingResponse, error) {
+	return &rangepb.PingResponse{}, nil
+}
+
+// Prod has a range look after itself.
+func (s *Server) Prod(_ context.Context, m *rangepb.ProdRequest) (*rangepb.ProdResponse, error) {
+	if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
+		return nil, err
+	}
+	if m.GetNudge() {
+		s.cfg.Ranges.Nudge(m.GetRangeId())
+	}
+	if m.GetWake() {
+		s.cfg.Ranges.Wake(m.GetRangeId())
+		if _, ok := s.cfg.Ranges.Resolved(m.GetRangeId()); !ok {
+			return nil, status.Errorf(codes.NotFound, "range %d has no data on this node: wake another replica", m.GetRangeId())
+		}
+	}
+	if key := m.GetPrepareSplit(); len(key) > 0 {
+		s.cfg.Ranges.PrepareSplit(key)
+	}
+	return &rangepb.ProdResponse{}, nil
+}
+
+// Hash returns versions for a hash.
+func (s *Server) Hash(ctx context.Context, m *rangepb.HashRequest) (*rangepb.HashResponse, error) {
+	piece, err := s.piece(m.GetClusterId(), m.GetPiece())
+	if err != nil {
+		return nil, err
+	}
+	if m.GetRevision() <= 0 {
+		return nil, status.Errorf(codes.InvalidArgument, "hash at revision %d", m.GetRevision())
+	}
+	if err := s.beginReading(ctx); err != nil {
+		return nil, err
+	}
+	defer s.endReading()
+	entries, next, err := s.cfg.Ranges.HashEntries(m.GetRevision(), m.GetCompacted(), piece, rangewire.WindowOf(m), maxHashEntries, ctx.Err)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return nil, status.FromContextError(ctx.Err()).Err()
+	case err != nil:
+		return &rangepb.HashResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
+	}
+	out := &rangepb.HashResponse{Next: next}
+	for _, e := range entries {
+		out.Entries = rangewire.AppendHashEntry(out.Entries, e)
+	}
+	return out, nil
+}
+
+func (s *Server) piece(clusterID uint64, ref *rangepb.PieceRef) (rangepb.Piece, error) {
+	if err := s.check(clusterID, ref.GetRangeId()); err != nil {
+		return rangepb.Piece{}, err
+	}
+	piece, err := rangewire.PieceOf(ref)
+	if err != nil {
+		return rangepb.Piece{}, malformed(err)
+	}
+	return piece, nil
+}
+
+// beginReading waits for room among the reads.
+func (s *Server) beginReading(ctx context.Context) error {
+	select {
+	case s.reading <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return status.FromContextError(ctx.Err()).Err()
+	}
+}
+
+func (s *Server) endReading() { <-s.reading }

@@ -1,0 +1,103 @@
+package integrity
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hawser-kv/hawser/internal/background"
+)
+
+const (
+	// slice is how long a scan works before it rests, at its next opportunity.
+	slice = 500 * time.Microsecond
+	// minShare of a core leaves the rest of 2% to wake-ups and garbage collection.
+	minShare = 1.0 / 62
+	// A slice that takes more than longSlice has mostly waited for the disk or for a core, which costs
+	// waitDiscount times less than work does.
+	longSlice, waitDiscount = 4 * slice, 8
+	// maxCost keeps a disk stall or a suspended process from stopping the scrub for long.
+	maxCost = 250 * time.Millisecond
+	// messageCost stands for the calls around a scan, which other threads handle.
+	messageCost = 300 * time.Microsecond
+)
+
+// ScrubBudget holds all of a node's background scans together to a share of one core. It is safe for
+// concurrent use.
+type ScrubBudget struct {
+	// Quota is the CPU quota in cores. Below one, all shares are of that instead of a core. 0 means none.
+	Quota float64
+	// Yield charges work to the budget of the node, and returns the least rest after it. A Pace requires it.
+	Yield func(worked time.Duration) time.Duration
+
+	mu struct {
+		sync.Mutex
+		// paidAt is when the work so far is paid for.
+		paidAt time.Time
+		spent  time.Duration
+		// share of a core counts if it is above the least.
+		share float64
+	}
+}
+
+// Spent returns the cost of all work so far.
+func (b *ScrubBudget) Spent() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.spent
+}
+
+// ofCore turns a share of what the process may use of one core into a share of the core.
+func (b *ScrubBudget) ofCore(share float64) float64 {
+	if b.Quota > 0 {
+		return share * min(b.Quota, 1)
+	}
+	return share
+}
+
+func (b *ScrubBudget) setShare(share float64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.share = share
+}
+
+// charge books work that began at some time, and returns when its scan may go on.
+func (b *ScrubBudget) charge(began time.Time, cost time.Duration) time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.mu.paidAt.Before(began) {
+		b.mu.paidAt = began
+	}
+	b.mu.spent += cost
+	b.mu.paidAt = b.mu.paidAt.Add(time.Duration(float64(cost) / max(b.mu.share, b.ofCore(minShare))))
+	return b.mu.paidAt
+}
+
+// ScrubPace is one task's use of a ScrubBudget.
+type ScrubPace struct {
+	budget *ScrubBudget
+	task   *background.Task
+	work   *background.Pacer
+}
+
+// Pace returns the pace of a scan that begins now.
+func (b *ScrubBudget) Pace(t *background.Task) *ScrubPace {
+	p := &ScrubPace{budget: b, task: t}
+	p.work = background.NewPacer(slice, t.Now, func(worked time.Duration) { p.pay(worked, 0) })
+	return p
+}
+
+// Begin says that work goes on after a wait.
+func (p *ScrubPace) Begin() { p.work.Begin() }
+
+// Rest is called between two steps. It rests if a slice has ended.
+func (p *ScrubPace) Rest() { p.work.Rest() }
+
+// End pays for the last slice of a scan.
+func (p *ScrubPace) End() { p.pay(p.work.Worked(), messageCost) }
+
+// pay charges the budget for a slice that has just ended, and sleeps until it allows the next.
+func (p *ScrubPace) pay(worked, extra time.Duration) {
+	now, cost := p.task.Now(), min(worked, longSlice+worked/waitDiscount)
+	rest := p.budget.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now)
+	p.task.Sleep(max(rest, p.budget.Yield(cost)))
+}

@@ -1,0 +1,126 @@
+package integrity
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// times are when something was last checked and when it last passed, in Unix nanoseconds by this
+// node's clock. Zero is never.
+type times struct{ checked, passed int64 }
+
+func (x times) after(now time.Time, passed bool) times {
+	if x.checked = now.UnixNano(); passed {
+		x.passed = x.checked
+	}
+	return x
+}
+
+// part is the keys from start up to the next part.
+type part struct {
+	start []byte
+	times
+}
+
+// ScrubJournal remembers when the keys of this node were checked. It goes by keys, so splits and merges
+// do not concern it. It is safe for concurrent use.
+type ScrubJournal struct {
+	rows rows
+	mu   struct {
+		sync.Mutex
+		// parts are in key order, and the first has the empty key.
+		parts  []part
+		shared times
+	}
+}
+
+// indexLocked returns the part that has a key.
+func (j *ScrubJournal) indexLocked(key []byte) int {
+	i, found := slices.BinarySearchFunc(j.mu.parts, key, func(p part, key []byte) int { return bytes.Compare(p.start, key) })
+	if !found {
+		i--
+	}
+	return i
+}
+
+// overlapLocked returns the bounds of the parts that have keys of a span, which is not empty.
+func (j *ScrubJournal) overlapLocked(s rangepb.Span) (first, end int) {
+	first = j.indexLocked(s.Start)
+	for end = first + 1; end < len(j.mu.parts) && s.Contains(j.mu.parts[end].start); {
+		end++
+	}
+	return first, end
+}
+
+func (j *ScrubJournal) parts(s rangepb.Span) []part {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	first, end := j.overlapLocked(s)
+	parts := slices.Clone(j.mu.parts[first:end])
+	parts[0].start = s.Start
+	return parts
+}
+
+func (j *ScrubJournal) timesAt(key []byte) times {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.mu.parts[j.indexLocked(key)].times
+}
+
+func oldestPass(parts []part) int64 {
+	oldest := parts[0].passed
+	for _, p := range parts {
+		oldest = min(oldest, p.passed)
+	}
+	return oldest
+}
+
+// PassedUnixMilli returns the time since which every key of a span has passed, or 0 if some never has.
+func (j *ScrubJournal) PassedUnixMilli(s rangepb.Span) int64 {
+	return oldestPass(j.parts(s)) / int64(time.Millisecond)
+}
+
+// Record notes the check of a span.
+func (j *ScrubJournal) Record(s rangepb.Span, now time.Time, passed bool) {
+	j.rows.write(now, func() []row {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		all := j.mu.parts
+		first, end := j.overlapLocked(s)
+		added := []part{{bytes.Clone(s.Start), times{passed: oldestPass(all[first:end])}.after(now, passed)}}
+		if len(s.End) > 0 && (end == len(all) || !bytes.Equal(all[end].start, s.End)) {
+			added = append(added, part{bytes.Clone(s.End), all[end-1].times})
+		}
+		if !bytes.Equal(all[first].start, s.Start) {
+			first++
+		}
+		var changes []row
+		for _, p := range all[first:end] {
+			changes = append(changes, row{key: partKey(p.start)})
+		}
+		for _, p := range added {
+			changes = append(changes, rowOf(partKey(p.start), p.times))
+		}
+		j.mu.parts = slices.Replace(all, first, end, added...)
+		return changes
+	})
+}
+
+func (j *ScrubJournal) sharedTimes() times {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.mu.shared
+}
+
+func (j *ScrubJournal) recordShared(now time.Time, passed bool) {
+	j.rows.write(now, func() []row {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.mu.shared = j.mu.shared.after(now, passed)
+		return []row{rowOf(sharedKey, j.mu.shared)}
+	})
+}
