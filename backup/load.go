@@ -152,7 +152,7 @@ func (l *loader) checkFollows(older *mvcc.Version) error {
 	case v.Tombstone:
 		ok = wasLive
 	case v.Origin != wire.Ordinary:
-		ok = v.Origin == wire.ImportOver(wasLive)
+		ok = v.Origin == wire.ImportOrigin(wasLive)
 	case wasLive:
 		ok = v.Number == older.Number+1 && v.CreateRevision == older.CreateRevision
 	default:

@@ -75,7 +75,7 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 				e.CreateRevision = v.CreateRevision
 			}
 			if v.Origin != wire.Ordinary {
-				e.Origin, e.SourceRevision = wire.ImportOver(old.number != 0), v.SourceRevision
+				e.Origin, e.SourceRevision = wire.ImportOrigin(old.number != 0), v.SourceRevision
 			}
 			now = head{v.CreateRevision, v.Number, v.Lease}
 		}
@@ -112,7 +112,7 @@ func (b *batch) follows(v *mvcc.Version, old head) bool {
 	case !v.Origin.AllowsSource(v.SourceRevision, v.CreateRevision, v.Number, v.Revision):
 		return false
 	case v.Origin != wire.Ordinary:
-		return b.sparse || v.Origin == wire.ImportOver(old.number != 0)
+		return b.sparse || v.Origin == wire.ImportOrigin(old.number != 0)
 	case v.Number == 1:
 		return old.number == 0 && v.CreateRevision == v.Revision
 	}

@@ -166,7 +166,7 @@ func (n *CopyNode) runAdmitted(t *background.Task, tenant *placementpb.Tenant, r
 		}
 	}
 	classified := *req
-	classified.Classify(admission.Client{Principal: "tenant " + tenant.Name})
+	classified.Classify(mvcc.Client{Principal: "tenant " + tenant.Name})
 	ticket, err := n.Admission.Submit(admission.ForKeys(&classified))
 	if err != nil {
 		return nil, err

@@ -84,7 +84,7 @@ func (c *cursor) stepToCreation(v version, at Place, after int64) (_ int64, err 
 // the key's head.
 func (e *Effect) adopt(n wire.ImportNumbers, old Head) (changes bool) {
 	had := wire.ImportNumbers{CreateRevision: old.createRevision, SourceRevision: old.sourceRevision, Version: old.version}
-	e.Origin, e.CreateRevision, e.Version = wire.ImportOver(had.Version > 0), n.CreateRevision, n.Version
+	e.Origin, e.CreateRevision, e.Version = wire.ImportOrigin(had.Version > 0), n.CreateRevision, n.Version
 	e.SourceRevision = n.SourceRevision
 	return had != n
 }

@@ -27,8 +27,8 @@ type gate struct {
 const maxProbes = 256
 
 // clientOf names a caller by user, by certificate or by host.
-func clientOf(ctx context.Context, user string) admission.Client {
-	client, conn := admission.Client{Principal: user}, connectionOf(ctx)
+func clientOf(ctx context.Context, user string) mvcc.Client {
+	client, conn := mvcc.Client{Principal: user}, connectionOf(ctx)
 	if client.Principal == "" {
 		client.Principal, _ = commonName(ctx)
 	}

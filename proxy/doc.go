@@ -1,6 +1,6 @@
-// Package proxy is the edge of a node: etcd's gRPC services, one file each, the
-// admin service, and the HTTP endpoints on the same port. It knows etcd's API
-// and its errors; it owns no data and decides nothing about it. What a request
-// touches and how it is answered over many ranges is proxy/router's business,
-// watching is proxy/watch's.
+// Package proxy is the edge of a node: etcd's gRPC services, one file each, the table of their errors (errors.go), and
+// the HTTP endpoints on the same port. It also exports traces (tracing*.go), and ends the watch streams that a node
+// cannot advance (stall.go). See DESIGN.md.
+//
+// It must never own data. Package router answers a request over many ranges, and package watch merges their events.
 package proxy

@@ -30,7 +30,7 @@ func (f forwarder) authorize(ctx context.Context, source *standby.Source, messag
 	case *pb.DeleteRangeRequest:
 		return f.mayRun(ctx, source, &c, &mvcc.Request{DeleteRange: m})
 	case *pb.TxnRequest:
-		return f.mayRun(ctx, source, &c, &mvcc.Request{Txn: m, Import: wire.MarkOf(m)})
+		return f.mayRun(ctx, source, &c, &mvcc.Request{Txn: m, Import: wire.ImportOf(m)})
 	case *pb.CompactionRequest:
 		_, err := f.Guard.adminOrTenant(ctx)
 		return cmp.Or(err, c.mayChangeTenant())

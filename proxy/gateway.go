@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -50,7 +51,7 @@ func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOpt
 func (s *Server) reserveBody(r *http.Request, before, more int64) (release func(), _ error) {
 	sender := gateway.ClientOf(r)
 	host, _, _ := net.SplitHostPort(sender.Address) // A Unix socket has none.
-	client := admission.Client{Principal: cmp.Or(sender.CommonName, host, sender.Address)}
+	client := mvcc.Client{Principal: cmp.Or(sender.CommonName, host, sender.Address)}
 	release, err := s.cfg.Admission.Reserve(admission.ForBody(client, before, more))
 	if err = toGRPC(err); err != nil {
 		s.refusals.failed(r.Context(), r.URL.Path, nil, err)

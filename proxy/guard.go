@@ -30,7 +30,7 @@ type Auth interface {
 	Changed(AuthView) <-chan struct{}
 	Floors
 	// Moves returns the gates of the tenants that are moving in (R19).
-	Moves() *Moves
+	Moves() *standby.Moves
 }
 
 // AuthView is one state of authentication; it does not change, and two are the same
@@ -72,7 +72,7 @@ type AuthView interface {
 type Guard struct {
 	auth   Auth
 	tokens auth.Tokens
-	moves  *Moves
+	moves  *standby.Moves
 	// certNames: who has no token and a certificate is the user of its common name
 	// (etcd/A5).
 	certNames bool

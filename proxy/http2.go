@@ -19,7 +19,7 @@ func (s *Server) newHTTP2(h http.Handler) gateway.SplitConfig {
 	}
 }
 
-// refuseEarlyCalls answers the gRPC calls that h2split gives to HTTP because the server is not ready.
+// refuseEarlyCalls answers the gRPC calls that a gateway.SplitConn gives to HTTP because the server is not ready.
 func refuseEarlyCalls(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !gateway.IsGRPC(r.Header.Get("Content-Type")) {

@@ -159,7 +159,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (r
 
 // Txn runs a transaction (etcd/T1 to etcd/T12).
 func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnResponse, err error) {
-	req := &mvcc.Request{Txn: r, Import: wire.MarkOf(r)}
+	req := &mvcc.Request{Txn: r, Import: wire.ImportOf(r)}
 	duration := s.Metrics.requests.txn
 	if req.IsReadOnly() {
 		duration = s.Metrics.requests.readonlyTxn

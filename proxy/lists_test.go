@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -207,7 +208,7 @@ func wantListShedUnderOverload(t *testing.T, space scratch.Space, rejection code
 
 	var flood []*admission.Ticket
 	for {
-		ticket, err := gate.Submit(admission.ForLease(admission.Client{Principal: "flood"}, admission.Write))
+		ticket, err := gate.Submit(admission.ForLease(mvcc.Client{Principal: "flood"}, admission.Write))
 		if err != nil {
 			break
 		}

@@ -161,7 +161,7 @@ type off struct{}
 
 func (off) View() AuthView                   { return off{} }
 func (off) Changed(AuthView) <-chan struct{} { return nil }
-func (off) Moves() *Moves                    { return new(Moves) }
+func (off) Moves() *standby.Moves            { return new(standby.Moves) }
 func (off) FloorRemains() bool               { return false }
 func (off) FlooredTo() int64                 { return 0 }
 

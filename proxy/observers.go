@@ -15,7 +15,7 @@ import (
 type observers struct {
 	// audit and tracer are nil when they are off.
 	audit  *audit.Log
-	tracer *Tracer
+	tracer *tracer
 }
 
 func (o *observers) open(cfg *Config) (err error) {
@@ -26,7 +26,7 @@ func (o *observers) open(cfg *Config) (err error) {
 		cfg.Metrics.registry.MustRegister(o.audit.Collectors()...)
 	}
 	if cfg.Tracing.Address != "" {
-		if o.tracer, err = NewTracer(cfg.Tracing, cfg.MemberID, cfg.Logger); err != nil {
+		if o.tracer, err = newTracer(cfg.Tracing, cfg.MemberID, cfg.Logger); err != nil {
 			cfg.Logger.Warn("tracing is off because the collector's address is invalid", zap.Error(err))
 		} else {
 			cfg.Metrics.registry.MustRegister(o.tracer.Collector())
@@ -64,7 +64,7 @@ func (o *observers) audited(ctx context.Context, method string, req any, call gr
 func (o *observers) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		ctx, record := background.WithStopwatch(ctx, background.Uptime)
-		if o.tracer != nil && SampledTrace(ctx) {
+		if o.tracer != nil && isTraced(ctx) {
 			record.KeepIntervals()
 			defer o.tracer.AddStages(ctx, record)
 		}
@@ -77,7 +77,7 @@ func (o *observers) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInte
 func (o *observers) stream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
 	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 		// A stream of many requests has no one sequence of stages.
-		if o.tracer != nil && !info.IsClientStream && SampledTrace(ss.Context()) {
+		if o.tracer != nil && !info.IsClientStream && isTraced(ss.Context()) {
 			ctx, record := background.WithStopwatch(ss.Context(), background.Uptime)
 			record.KeepIntervals()
 			defer o.tracer.AddStages(ctx, record)

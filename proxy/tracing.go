@@ -47,16 +47,16 @@ const (
 // flushTimeout is how long Close waits for the collector.
 const flushTimeout = time.Second
 
-// Tracer traces the calls of one node.
-type Tracer struct {
+// tracer traces the calls of one node.
+type tracer struct {
 	node     uint64
 	provider *sdk.TracerProvider
 	stages   trace.Tracer
 	exporter *exporter
 }
 
-// NewTracer returns a tracer. It connects to the collector when it has spans to send.
-func NewTracer(cfg TracingConfig, node uint64, logger *zap.Logger) (*Tracer, error) {
+// newTracer returns a tracer. It connects to the collector when it has spans to send.
+func newTracer(cfg TracingConfig, node uint64, logger *zap.Logger) (*tracer, error) {
 	otlp, err := otlptracegrpc.New(context.Background(), otlptracegrpc.WithInsecure(), otlptracegrpc.WithEndpoint(cfg.Address),
 		otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: false}))
 	if err != nil {
@@ -66,7 +66,7 @@ func NewTracer(cfg TracingConfig, node uint64, logger *zap.Logger) (*Tracer, err
 	if cfg.InstanceID != "" {
 		service = append(service, attribute.String("service.instance.id", cfg.InstanceID))
 	}
-	t := &Tracer{node: node, exporter: newExporter(otlp, logger)}
+	t := &tracer{node: node, exporter: newExporter(otlp, logger)}
 	t.provider = sdk.NewTracerProvider(
 		sdk.WithBatcher(t.exporter),
 		sdk.WithResource(resource.NewSchemaless(service...)),
@@ -77,7 +77,7 @@ func NewTracer(cfg TracingConfig, node uint64, logger *zap.Logger) (*Tracer, err
 }
 
 // ServerOption makes a gRPC server begin a span for each call, in the client's W3C trace context.
-func (t *Tracer) ServerOption() grpc.ServerOption {
+func (t *tracer) ServerOption() grpc.ServerOption {
 	return grpc.StatsHandler(otelgrpc.NewServerHandler(
 		otelgrpc.WithTracerProvider(t.provider), otelgrpc.WithMeterProvider(noop.NewMeterProvider()),
 		otelgrpc.WithPropagators(propagation.TraceContext{}), otelgrpc.WithSpanAttributes(nodeAttribute(nodeKey, t.node)),
@@ -85,14 +85,14 @@ func (t *Tracer) ServerOption() grpc.ServerOption {
 }
 
 // Collector returns the tracer's metric.
-func (t *Tracer) Collector() prometheus.Collector { return t.exporter.failed }
+func (t *tracer) Collector() prometheus.Collector { return t.exporter.failed }
 
-// SampledTrace reports whether the call of a context is traced.
-func SampledTrace(ctx context.Context) bool { return trace.SpanFromContext(ctx).IsRecording() }
+// isTraced reports whether the call of a context is traced.
+func isTraced(ctx context.Context) bool { return trace.SpanFromContext(ctx).IsRecording() }
 
 // AddStages adds a span for each stage to the span of a call that has ended. The record's clock
 // must be background.Uptime.
-func (t *Tracer) AddStages(ctx context.Context, record *background.Stopwatch) {
+func (t *tracer) AddStages(ctx context.Context, record *background.Stopwatch) {
 	summary := record.Finish()
 	origin := time.Now().Add(-background.Uptime())
 	forward := ctx // the stages of another node follow their Forward, and are its children
@@ -117,7 +117,7 @@ func nodeAttribute(key attribute.Key, node uint64) attribute.KeyValue {
 }
 
 // Close sends the remaining spans, or gives up on them after a second. It may be called again.
-func (t *Tracer) Close() {
+func (t *tracer) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	_ = t.provider.Shutdown(ctx) // the exporter reports what is lost

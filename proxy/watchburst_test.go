@@ -43,7 +43,7 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 			gate := newAdmission(admission.Config{}, nothingHeld)
 			tenant := state.caller("a")
 			for _, principal := range []string{"another tenant", tenant.principal()} { // The second is another stream's, which never ends.
-				if _, err := gate.Submit(admission.ForBurst(admission.Client{Principal: principal})); err != nil {
+				if _, err := gate.Submit(admission.ForBurst(mvcc.Client{Principal: principal})); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -313,7 +313,7 @@ func (d *decoder) version(v *mvcc.Version) bool {
 		v.CreateRevision, v.Lease, v.Value = d.number(), d.number(), d.bytes()
 	}
 	var known bool
-	v.Origin, known = wire.DecodeMark(uint64(sub) >> 32)
+	v.Origin, known = wire.DecodeOrigin(uint64(sub) >> 32)
 	return !d.failed && known && validVersion(v)
 }
 

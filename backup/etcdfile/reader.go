@@ -313,7 +313,7 @@ func decodeVersion(v *mvcc.Version, key, value []byte) (err error) {
 		case 6:
 			v.Lease = int64(number)
 		case wire.MarkField:
-			v.Origin, _ = wire.DecodeMark(number)
+			v.Origin, _ = wire.DecodeOrigin(number)
 		case wire.SourceField:
 			v.SourceRevision = int64(number)
 		}

@@ -7,17 +7,18 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	proxyauth "github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // authCopy is the node's state of authentication as the proxy asks it, with the floors of the tenants.
 type authCopy struct {
 	c *auth.Copy
 	proxy.Floors
-	moves *proxy.Moves
+	moves *standby.Moves
 }
 
 // Moves returns the gates of the tenants that are moving in.
-func (a authCopy) Moves() *proxy.Moves { return a.moves }
+func (a authCopy) Moves() *standby.Moves { return a.moves }
 
 // View returns the newest state.
 func (a authCopy) View() proxy.AuthView { return authView{a.c.View()} }

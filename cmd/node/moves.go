@@ -12,7 +12,6 @@ import (
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -27,15 +26,15 @@ func newMoves(f *Frontend) *follow.Tenants {
 
 // Forwarding is how a server reaches the sources that its cluster or its tenants follow.
 type Forwarding struct {
-	// Context and Stopping are those of proxy.Moves.
+	// Context and Stopping are those of standby.Moves.
 	Context  context.Context
 	Stopping <-chan struct{}
-	Dialer   proxy.MoveDialer
+	Dialer   standby.MoveDialer
 }
 
 // moveGates keeps a server's gates in the states of the tenants' moves (R19). Only cuts use it, one at a time.
 type moveGates struct {
-	proxy.Moves
+	standby.Moves
 	front *Frontend
 	links map[uint64]*sourceLink
 }
@@ -57,7 +56,7 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 		cfg: f.cfg, ownLogin: true, copied: func() int64 { return f.Moves.State(tenant).GetCopied() },
 		authOutdated: func(context.Context, uint64) {}, // A tenant copies no users.
 	})
-	next := proxy.MoveState{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
+	next := standby.MoveState{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
 	if state.ReadOnly() && state.Forward && t.GetImport() != nil && !record.Diverged && !record.Shared {
 		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
 		next.Dial = func() (standby.Reader, error) { return f.cfg.Forwarding.Dialer.Source(record.Source) }
@@ -67,7 +66,7 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 		delete(g.links, tenant)
 	}
 	if p := record.Promotion; p.GetStep() == adminpb.FollowPromotion_STEP_DONE && !p.Forced {
-		next.Switch = &proxy.MoveSwitch{Final: p.Revision, First: state.BumpedTo, Cutover: t.GetCutover()}
+		next.Switch = &standby.MoveSwitch{Final: p.Revision, First: state.BumpedTo, Cutover: t.GetCutover()}
 	}
 	g.Set(tenant, next)
 }

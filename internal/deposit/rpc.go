@@ -38,7 +38,7 @@ func (s *Server) Start(m *rangepb.DepositRequest, done func(*rangepb.DepositResp
 	return nil
 }
 
-// Submit gives a deposit to its range without checking the sender. done is deposit.Request.Done.
+// Submit gives a deposit to its range without checking the sender. done is Request.Done.
 func (s *Server) Submit(m *rangepb.DepositRequest, done func(error)) {
 	s.Post(m.RangeId, &Request{
 		Owner: Owner{Node: m.OwnerNode, Session: m.OwnerSession, Number: m.OwnerNumber},

@@ -1,8 +1,9 @@
-// Package usage measures what lies under prefixes: live data for their quotas, the history and the last change
-// of each tenant (R15), and usage for operators. See DESIGN.md.
+// Package usage measures what lies under prefixes: live data for their quotas, the history and the last change of each
+// tenant (R15), and usage for operators. See DESIGN.md.
 //
-// A [Meter] reads the replicas of one member, and a [Cluster] asks the meters.
-// Nothing here is stored, and every revision that it reports comes from a version row.
+// A [Meter] reads the replicas of one member, and a [Cluster] asks the meters. A [Survey] decides which voter of each
+// range is asked, and when (survey_*.go). The package must never store anything, or charge a tenant for what it has
+// compacted. Every revision that it reports comes from a version row.
 package usage
 
 import (

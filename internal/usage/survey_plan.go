@@ -7,7 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// The code in survey*.go asks one voter of each range about spans of keys: for prefix quotas, the history of tenants and
+// The code in survey_*.go asks one voter of each range about spans of keys: for prefix quotas, the history of tenants and
 // usage. It decides who is asked and when. The caller has the messages, and decides what a missing answer means.
 
 // Part is a subject's span in one range.

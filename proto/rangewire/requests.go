@@ -77,7 +77,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	case *rangepb.WriteRequest_Txn:
 		r.Txn = &pb.TxnRequest{}
 		err = wire.UnmarshalOwned(b.Txn, r.Txn)
-		r.Import = wire.MarkOf(r.Txn)
+		r.Import = wire.ImportOf(r.Txn)
 		r.Revisions.ReadTxn(r.Txn)
 	default:
 		return nil, fmt.Errorf("%w: write without content", ErrMalformed)

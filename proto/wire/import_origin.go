@@ -15,16 +15,16 @@ const (
 	ImportReplaced
 )
 
-// ImportOver returns the origin of an imported version, from whether its key exists.
-func ImportOver(live bool) Origin {
+// ImportOrigin returns the origin of an imported version, from whether its key exists.
+func ImportOrigin(live bool) Origin {
 	if live {
 		return ImportReplaced
 	}
 	return ImportAdded
 }
 
-// DecodeMark returns the origin with a stored value, and whether there is one.
-func DecodeMark(n uint64) (Origin, bool) {
+// DecodeOrigin returns the origin with a stored value, and whether there is one.
+func DecodeOrigin(n uint64) (Origin, bool) {
 	if n > uint64(ImportReplaced) {
 		return Ordinary, false
 	}
@@ -53,6 +53,6 @@ func (o Origin) Mark(kv *mvccpb.KeyValue) {
 
 // OriginOf is the inverse of Mark.
 func OriginOf(kv *mvccpb.KeyValue) Origin {
-	o, _ := DecodeMark(number(kv, MarkField))
+	o, _ := DecodeOrigin(number(kv, MarkField))
 	return o
 }

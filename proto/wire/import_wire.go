@@ -44,8 +44,8 @@ func (i *Import) Mark(txn *pb.TxnRequest) *pb.TxnRequest {
 	return marked
 }
 
-// MarkOf is the inverse of Import.Mark. It returns nil for any other transaction.
-func MarkOf(txn *pb.TxnRequest) *Import {
+// ImportOf is the inverse of Import.Mark. It returns nil for any other transaction.
+func ImportOf(txn *pb.TxnRequest) *Import {
 	mark, _ := protowire.ConsumeBytes(markOf(txn, MarkField, protowire.BytesType))
 	if len(mark)%16 != 8 {
 		return nil

@@ -14,7 +14,7 @@ import (
 // reflection. protobuf reflects on each oneof whenever it sizes, encodes or decodes a transaction, and
 // allocates every wrapper and every copy of a key. Other messages are left to protobuf.
 
-// Knows reports whether v is a request or response of this package.
+// Knows reports whether v is a request or response that kv*.go encodes.
 func Knows(v any) bool {
 	switch v.(type) {
 	case *pb.PutRequest, *pb.RangeRequest, *pb.DeleteRangeRequest, *pb.TxnRequest,
@@ -47,7 +47,7 @@ func Marshal(m proto.Message) ([]byte, error) {
 	return b, nil
 }
 
-// Fill encodes a message that the package knows into b, whose length is the message's Size.
+// Fill encodes a message that Knows accepts into b, whose length is the message's Size.
 func Fill(b []byte, m proto.Message) {
 	e := encoder{FieldWriter{Buffer: b}}
 	e.message(m)

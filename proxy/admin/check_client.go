@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// callTimeout bounds the calls of a check that read no data.
-	callTimeout = 10 * time.Second
+	// peerCallTimeout bounds the calls of a check that read no data.
+	peerCallTimeout = 10 * time.Second
 	// hashTimeout allows for a paced scan of a range that was never split. A node that stops
 	// answering pings fails the call earlier.
 	hashTimeout = time.Hour
@@ -24,8 +24,8 @@ const (
 	sharedTimeout = 24 * time.Hour
 	// compactionHashTimeout bounds the wait for other members' hashes of a compaction.
 	compactionHashTimeout = 5 * time.Second
-	// checkRetryPause is the Checker.RetryPause of a server.
-	checkRetryPause = 50 * time.Millisecond
+	// rangeRetryPause is the Checker.RetryPause of a server.
+	rangeRetryPause = 50 * time.Millisecond
 )
 
 // CheckCaller sends requests to other nodes.
@@ -61,7 +61,7 @@ type CheckClient struct {
 
 // Checker returns a checker that works through c.
 func (c *CheckClient) Checker(log *zap.Logger) *Checker {
-	return &Checker{Nodes: c, RetryPause: checkRetryPause, Logger: log}
+	return &Checker{Nodes: c, RetryPause: rangeRetryPause, Logger: log}
 }
 
 func (c *CheckClient) floors() mvcc.Thresholds { return c.Floors() }
@@ -71,7 +71,7 @@ func (c *CheckClient) Lookup(key []byte) *rangepb.RangeDescriptor { return c.Ran
 
 // Query implements CheckedNodes.
 func (c *CheckClient) Query(t *background.Task, d *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error) {
-	return c.Ask(t, callTimeout, []*placementpb.RangeEpoch{{RangeId: d.RangeId, Epoch: d.Epoch}})
+	return c.Ask(t, peerCallTimeout, []*placementpb.RangeEpoch{{RangeId: d.RangeId, Epoch: d.Epoch}})
 }
 
 // Hash implements CheckedNodes.
@@ -81,7 +81,7 @@ func (c *CheckClient) Hash(t *background.Task, node uint64, r *placementpb.HashR
 	}
 	resp, timeout := &placementpb.HashReplicaResponse{}, hashTimeout
 	if r.Verdict != placementpb.HashReplicaRequest_VERDICT_UNSPECIFIED {
-		timeout = callTimeout
+		timeout = peerCallTimeout
 	} else if r.Shared {
 		timeout = sharedTimeout
 	}
@@ -93,7 +93,7 @@ func (c *CheckClient) MarkCorrupt(t *background.Task, node uint64, r *placementp
 	if r.ClusterId = c.ClusterID; node == c.NodeID {
 		return c.Local.MarkCorrupt(r)
 	}
-	return c.call(t, node, placementpb.Nodes_MarkCorrupt_FullMethodName, r, &placementpb.MarkCorruptResponse{}, callTimeout)
+	return c.call(t, node, placementpb.Nodes_MarkCorrupt_FullMethodName, r, &placementpb.MarkCorruptResponse{}, peerCallTimeout)
 }
 
 func (c *CheckClient) call(t *background.Task, node uint64, method string, in, out proto.Message, timeout time.Duration) error {
@@ -105,7 +105,7 @@ func (c *CheckClient) call(t *background.Task, node uint64, method string, in, o
 // RaiseAlarm implements CheckedNodes. It names member 0, as etcd does when it cannot tell which member is
 // corrupt.
 func (c *CheckClient) RaiseAlarm(t *background.Task) error {
-	_, _, err := c.Alarms.Request(t, callTimeout, pb.AlarmRequest_ACTIVATE, &pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT})
+	_, _, err := c.Alarms.Request(t, peerCallTimeout, pb.AlarmRequest_ACTIVATE, &pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT})
 	return err
 }
 

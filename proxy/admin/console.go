@@ -42,7 +42,7 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 const pageHeader = "Hawser-Console"
 
 const (
-	maxRequestBytes = 16 << 10
+	maxConsoleRequestBytes = 16 << 10
 	// consoleCallTimeout bounds a call. Those that ask every node give up on one after half of it.
 	consoleCallTimeout = 4 * time.Second
 	// loginTimeout allows for a password hash on a busy server.
@@ -58,18 +58,9 @@ var contentTypes = map[string]string{
 	".svg": "image/svg+xml", "": "text/plain; charset=utf-8",
 }
 
-// Admin is the part of the admin service that the page shows.
-type Admin interface {
-	Overview(context.Context, *adminpb.RangeMapRequest) (*ConsoleOverview, error)
-	Top(context.Context, *adminpb.TopRequest) (*adminpb.TopResponse, error)
-	HeatMap(context.Context, *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error)
-	Usage(context.Context, *adminpb.UsageRequest) (*adminpb.UsageResponse, error)
-	ListEvents(context.Context, *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error)
-}
-
 // ConsoleConfig is what the console calls.
 type ConsoleConfig struct {
-	Admin Admin
+	Admin *Service
 	Auth  pb.AuthServer
 	// Audit makes a call and records it, because the console's calls bypass gRPC.
 	Audit func(ctx context.Context, method string, req any, call grpc.UnaryHandler) (any, error)
@@ -158,10 +149,10 @@ func handle[R any, Req interface {
 }, Resp any](mux *http.ServeMux, cfg ConsoleConfig, method string, timeout time.Duration, call func(context.Context, Req) (Resp, error), encode func(Resp) ([]byte, error)) {
 	answer := func(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 		req := Req(new(R))
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxConsoleRequestBytes))
 		if err != nil || protojson.Unmarshal(body, req) != nil {
 			// The parser's message could quote a password.
-			return nil, status.Errorf(codes.InvalidArgument, "send a %s as JSON of at most %d bytes", proto.MessageName(req), maxRequestBytes)
+			return nil, status.Errorf(codes.InvalidArgument, "send a %s as JSON of at most %d bytes", proto.MessageName(req), maxConsoleRequestBytes)
 		}
 		ctx, err := cfg.Caller(r)
 		if err != nil {

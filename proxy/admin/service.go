@@ -1,6 +1,9 @@
-// Package admin is the operators' gRPC service, which the hawser command and the web console call.
-// With authentication on, every call is for root alone. The service keeps no state: it asks the
-// sequencer, the router and the other nodes. Each job has its own type, and Service combines them.
+// Package admin is the operators' gRPC service, the comparison of replicas (check*.go) and the web console
+// (console.go). The service keeps no state: it asks the sequencer, the router and the other nodes. Each job has its own
+// type, and Service combines them.
+//
+// With authentication on, it must never serve a caller who is not root, except about that caller's own tenant. A check
+// never stops a replica without a majority against it. The console offers no call that writes or returns a value.
 package admin
 
 import (

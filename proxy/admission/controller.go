@@ -1,8 +1,10 @@
-// Package admission decides when a node starts its clients' requests. It keeps only as much work in
-// flight as the cluster serves without delay, and holds the rest in queues that are fair between
-// clients. See DESIGN.md.
+// Package admission decides when a node starts its clients' requests. It keeps only as much work in flight as the
+// cluster serves without delay, and holds the rest in queues that are fair between clients. It also has the clients'
+// shares of a server's budgets (fairshare*.go), and the limits of users and tenants (userlimit.go, ratelimit.go). See
+// DESIGN.md.
 //
-// The Controller is a state machine with no goroutine or clock of its own.
+// It must never hold back a keep-alive, a health check or Raft. The Controller is a state machine with no goroutine or
+// clock of its own.
 package admission
 
 import (

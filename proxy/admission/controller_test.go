@@ -105,11 +105,11 @@ func (m *model) loop(c *Controller, r Request, n int, l *load) {
 }
 
 func put(principal string, connection uint64, size int) Request {
-	return forKeys(Client{Principal: principal, Connection: connection}, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k"), Value: make([]byte, size)}})
+	return forKeys(mvcc.Client{Principal: principal, Connection: connection}, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k"), Value: make([]byte, size)}})
 }
 
 func listOf(principal string) Request {
-	return forKeys(Client{Principal: principal}, &mvcc.Request{Range: &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}})
+	return forKeys(mvcc.Client{Principal: principal}, &mvcc.Request{Range: &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}})
 }
 
 func submit(t *testing.T, c *Controller, r Request) *Ticket {
@@ -404,12 +404,12 @@ func BenchmarkUncontended(b *testing.B) {
 	c := New(cfg, func(int64, bool) bool { return true })
 	req := &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}}
 	for b.Loop() {
-		t, _ := c.Submit(forKeys(Client{Principal: "127.0.0.1", Connection: 1}, req))
+		t, _ := c.Submit(forKeys(mvcc.Client{Principal: "127.0.0.1", Connection: 1}, req))
 		t.Done(true)
 	}
 }
 
-func forKeys(client Client, req *mvcc.Request) Request {
+func forKeys(client mvcc.Client, req *mvcc.Request) Request {
 	req.Classify(client)
 	return ForKeys(req)
 }

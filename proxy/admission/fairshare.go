@@ -4,7 +4,7 @@ import "sync"
 
 // The code in fairshare*.go divides what a server's clients have in common, so that none of them can hold all
 // of it. The thresholds are dynamic: the more a client holds, the more must stay free after its next
-// request. So several greedy clients still leave a part. The package never waits and reads no clock.
+// request. So several greedy clients still leave a part. Nothing here waits or reads a clock.
 
 // Holder is a caller, as admission identifies it. The zero value is the server itself, whose share
 // has no bound.

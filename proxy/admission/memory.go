@@ -1,5 +1,7 @@
 package admission
 
+import "github.com/hawser-kv/hawser/mvcc"
+
 // localFactor is the memory of Local requests, as a multiple of Config.MaxBytes.
 const localFactor = 8
 
@@ -31,7 +33,7 @@ type memory struct {
 
 type account struct {
 	principals  Ledger[string]
-	connections Ledger[Client]
+	connections Ledger[mvcc.Client]
 }
 
 // admits reports whether there is room for a request.

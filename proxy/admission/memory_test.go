@@ -1,6 +1,10 @@
 package admission
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
 
 func TestPrincipalThatFillsEveryLaneLeavesMemory(t *testing.T) { wantMemoryBeside(t, 20, "flood") }
 
@@ -13,7 +17,7 @@ func wantMemoryBeside(t *testing.T, requests int, floods ...string) {
 	for i := range len(floods) * len(lanes) {
 		l, flood := lanes[i%len(lanes)], floods[i/len(lanes)]
 		for connection := uint64(1); ; connection++ {
-			r := ForLease(Client{Principal: flood, Connection: connection}, l)
+			r := ForLease(mvcc.Client{Principal: flood, Connection: connection}, l)
 			if !m.admits(&r) {
 				break
 			}
@@ -22,7 +26,7 @@ func wantMemoryBeside(t *testing.T, requests int, floods ...string) {
 	}
 	for _, l := range lanes {
 		for i := range requests {
-			r := ForLease(Client{Principal: "quiet"}, l)
+			r := ForLease(mvcc.Client{Principal: "quiet"}, l)
 			if !m.admits(&r) {
 				t.Fatalf("request %d of a quiet principal is rejected in lane %v, with %d bytes held", i, l, m.principals.Total())
 			}

@@ -6,7 +6,7 @@ import (
 )
 
 // This file has the token buckets of one user or tenant. The work of a call is known only when it
-// has run, so the buckets can go into debt. The package reads no clock.
+// has run, so the buckets can go into debt. They read no clock.
 
 // ProbesPerSecond health checks pass whatever the limits.
 const ProbesPerSecond = 100

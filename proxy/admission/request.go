@@ -7,9 +7,6 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// Client says whose request it is.
-type Client = mvcc.Client
-
 // Origin says where a request to an embedded server comes from. The program that embeds the server,
 // its host, expects bursts to wait as they do in etcd.
 type Origin uint8
@@ -58,7 +55,7 @@ const (
 
 // Request describes work that asks for admission.
 type Request struct {
-	Client Client
+	Client mvcc.Client
 	// Patience is how long the caller will wait for its answer. 0: it has set no limit.
 	Patience time.Duration
 	// Spared marks a request whose rejection could leave a key that blocks a lock's waiters. It
@@ -151,18 +148,18 @@ func kindOf(req *mvcc.Request) kind {
 }
 
 // ForLease describes a call that reads or writes a lease. A keep-alive needs no admission.
-func ForLease(client Client, lane Lane) Request {
+func ForLease(client mvcc.Client, lane Lane) Request {
 	return Request{Client: client, lane: lane, cost: requestCost, bytes: requestBytes, class: classOf(leaseKind, requestCost)}
 }
 
 // ForBurst describes a tenant's burst of watch events. It is never rejected, because watches have their own memory.
-func ForBurst(client Client) Request {
+func ForBurst(client mvcc.Client) Request {
 	return Request{Client: client, Tenant: true, Heavy: true, lane: Read, cost: requestCost, patient: true}
 }
 
 // ForBody describes, for Reserve, a part of a request that has arrived and is not decoded yet. It follows
 // parts of so many earlier bytes.
-func ForBody(client Client, earlier, bytes int64) Request {
+func ForBody(client mvcc.Client, earlier, bytes int64) Request {
 	r := Request{Client: client, lane: Write, cost: bytes, bytes: bytes, body: earlier + bytes}
 	if bytes >= bulkCost {
 		r.lane = BulkWrite

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 const (
@@ -19,7 +20,7 @@ const (
 )
 
 // hugeScans is the client that stands for all of them. No user has an empty name.
-var hugeScans Client
+var hugeScans mvcc.Client
 
 // Scanner moves a read to the Scan lane once it turns out to be large, where it takes turns with
 // other scans. It implements mvcc.Pacer, and belongs to the goroutine that evaluates the read.

@@ -20,7 +20,7 @@ func fill(c *Controller, r Request) {
 }
 
 // lockCalls are the calls of etcd's recipes whose rejection leaves a key that blocks a lock's waiters.
-func lockCalls(client Client) map[string]Request {
+func lockCalls(client mvcc.Client) map[string]Request {
 	unlock := &pb.DeleteRangeRequest{Key: []byte("lock/1")}
 	resign := &pb.TxnRequest{
 		Compare: []*pb.Compare{{Key: unlock.Key, Target: pb.Compare_CREATE}},
@@ -38,7 +38,7 @@ func lockCalls(client Client) map[string]Request {
 }
 
 func TestOverloadSparesTheCallsOfALock(t *testing.T) {
-	client := Client{Principal: "host"}
+	client := mvcc.Client{Principal: "host"}
 	for name, call := range lockCalls(client) {
 		t.Run(name, func(t *testing.T) {
 			m := &model{}
@@ -69,7 +69,7 @@ func TestOverloadSparesTheCallsOfALock(t *testing.T) {
 func TestAMillionUnlocksAreBounded(t *testing.T) {
 	const limit = 32 << 20
 	c := (&model{}).node(Config{MaxBytes: limit})
-	flood := lockCalls(Client{Principal: "flood"})["unlock"]
+	flood := lockCalls(mvcc.Client{Principal: "flood"})["unlock"]
 	var open []*Ticket
 	for range 1_000_000 {
 		ticket, err := c.Submit(flood)
@@ -80,7 +80,7 @@ func TestAMillionUnlocksAreBounded(t *testing.T) {
 	if _, held := c.Stats(); held > limit*3/2 {
 		t.Errorf("%d bytes are held", held)
 	}
-	submit(t, c, lockCalls(Client{Principal: "quiet"})["unlock"]).Done(false)
+	submit(t, c, lockCalls(mvcc.Client{Principal: "quiet"})["unlock"]).Done(false)
 	for _, ticket := range open {
 		ticket.Done(false)
 	}
@@ -137,7 +137,7 @@ func TestWritesOfTheHostWaitOutAStall(t *testing.T) {
 
 func TestWaitersOfALockEnterFewAtATime(t *testing.T) {
 	holder := &pb.RangeRequest{Key: []byte("lock/"), RangeEnd: []byte("lock0"), Limit: 1, SortTarget: pb.RangeRequest_CREATE}
-	join := forKeys(Client{Principal: "host"}, &mvcc.Request{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{
+	join := forKeys(mvcc.Client{Principal: "host"}, &mvcc.Request{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{
 		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("lock/1")}}},
 		{Request: &pb.RequestOp_RequestRange{RequestRange: holder}},
 	}}})
@@ -157,8 +157,8 @@ func TestHeldWritesRejectOnlyOtherWrites(t *testing.T) {
 		t.Errorf("a put: %v", err)
 	}
 	submit(t, c, listOf("a"))
-	submit(t, c, ForLease(Client{Principal: "a"}, Write))
-	unlock := lockCalls(Client{Principal: "a"})["unlock"]
+	submit(t, c, ForLease(mvcc.Client{Principal: "a"}, Write))
+	unlock := lockCalls(mvcc.Client{Principal: "a"})["unlock"]
 	submit(t, c, unlock)
 	m.held += heldLimit / 4
 	if _, err := c.Submit(unlock); !errors.Is(err, ErrWritesHeld) {

@@ -11,7 +11,7 @@ import (
 )
 
 // This file enforces the limits of users and tenants on one server: requests and bytes per second, and
-// watchers. The sequencer enforces the limit on leases. The package reads no clock.
+// watchers. The sequencer enforces the limit on leases. Nothing here reads a clock.
 
 // LimitKind names a limit.
 type LimitKind int

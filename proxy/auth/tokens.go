@@ -1,5 +1,5 @@
-// Package auth is how clients prove who they are: passwords, and the tokens that they
-// get for them (etcd/A3, etcd/A4). What a user may do is placement/auth's to know.
+// Package auth is how clients prove who they are: passwords, and the tokens that they get for them (etcd/A3, etcd/A4).
+// It must never know permissions, which placement/auth has.
 package auth
 
 import (

@@ -24,7 +24,7 @@ const (
 // readBufferBytes is the size of gRPC's read buffer, which ours replaces.
 const readBufferBytes = 32 << 10
 
-var errMalformed = errors.New("h2split: malformed or oversized frame")
+var errMalformed = errors.New("gateway: malformed or oversized frame")
 
 // frame is the bytes of a frame. Those of HEADERS include their CONTINUATION frames.
 type frame []byte

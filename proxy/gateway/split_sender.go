@@ -23,7 +23,7 @@ const (
 // with unread input is reset, which can destroy the end of the last response.
 const closeDelay = time.Second
 
-var errNoWindow = errors.New("h2split: the client grants no window")
+var errNoWindow = errors.New("gateway: the client grants no window")
 
 // sender writes the frames of both servers to the client, and knows when both have finished.
 type sender struct {

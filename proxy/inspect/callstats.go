@@ -21,8 +21,8 @@ const (
 	buckets            = 23 * bucketsPerDoubling
 )
 
-// CallCounter counts calls. Its zero value is ready, and it is safe for concurrent use.
-type CallCounter struct{ reads, writes counts }
+// callCounter counts calls. Its zero value is ready, and it is safe for concurrent use.
+type callCounter struct{ reads, writes counts }
 
 type counts struct {
 	latencies [buckets]atomic.Uint32
@@ -30,7 +30,7 @@ type counts struct {
 }
 
 // Count takes a call that has ended. A successful one costs one atomic addition.
-func (c *CallCounter) Count(read bool, took time.Duration, code codes.Code) {
+func (c *callCounter) Count(read bool, took time.Duration, code codes.Code) {
 	of := &c.writes
 	if read {
 		of = &c.reads
@@ -45,15 +45,15 @@ func (c *CallCounter) Count(read bool, took time.Duration, code codes.Code) {
 	}
 }
 
-// Peek returns the counts since the last Take, for AddCallStats. They are numbers of calls, not rates.
-func (c *CallCounter) Peek() *adminpb.Calls { return c.read((*atomic.Uint32).Load) }
+// Peek returns the counts since the last Take, for addCallStats. They are numbers of calls, not rates.
+func (c *callCounter) Peek() *adminpb.Calls { return c.read((*atomic.Uint32).Load) }
 
 // Take is Peek, and starts again from zero.
-func (c *CallCounter) Take() *adminpb.Calls {
+func (c *callCounter) Take() *adminpb.Calls {
 	return c.read(func(n *atomic.Uint32) uint32 { return n.Swap(0) })
 }
 
-func (c *CallCounter) read(value func(*atomic.Uint32) uint32) *adminpb.Calls {
+func (c *callCounter) read(value func(*atomic.Uint32) uint32) *adminpb.Calls {
 	return &adminpb.Calls{Reads: c.reads.read(value), Writes: c.writes.read(value)}
 }
 
@@ -89,8 +89,8 @@ func addErrors(s *adminpb.CallStats, code string, n float32) {
 	s.Errors[code] += n
 }
 
-// AddCallStats adds the histograms and errors of from, times scale, to those of sum. from may be nil.
-func AddCallStats(sum, from *adminpb.Calls, scale float32) {
+// addCallStats adds the histograms and errors of from, times scale, to those of sum. from may be nil.
+func addCallStats(sum, from *adminpb.Calls, scale float32) {
 	sum.Reads = add(sum.Reads, from.GetReads(), scale)
 	sum.Writes = add(sum.Writes, from.GetWrites(), scale)
 }
@@ -112,8 +112,8 @@ func add(sum, from *adminpb.CallStats, scale float32) *adminpb.CallStats {
 	return sum
 }
 
-// CallSummary returns calls with their rates and percentiles in place of their histograms.
-func CallSummary(calls *adminpb.Calls) *adminpb.Calls {
+// callSummary returns calls with their rates and percentiles in place of their histograms.
+func callSummary(calls *adminpb.Calls) *adminpb.Calls {
 	return &adminpb.Calls{Reads: summary(calls.GetReads()), Writes: summary(calls.GetWrites())}
 }
 

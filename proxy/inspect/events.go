@@ -116,7 +116,7 @@ func (l *EventLog) Start(g *background.Group) {
 	})
 }
 
-// List returns the member's part of an answer, for MergeEvents.
+// List returns the member's part of an answer, for mergeEvents.
 func (l *EventLog) List(r *adminpb.ListEventsRequest) *adminpb.ListEventsResponse {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,9 +14,9 @@ import (
 // sameEventWithin is how far apart two members may notice one event, if neither is late.
 const sameEventWithin = 15 * time.Second
 
-// MergeEvents joins the logs of the members into one of at most limit events, in which each event stands
+// mergeEvents joins the logs of the members into one of at most limit events, in which each event stands
 // once, at the time when it was first noticed.
-func MergeEvents(members []*adminpb.ServerSample, limit int) *adminpb.ListEventsResponse {
+func mergeEvents(members []*adminpb.ServerSample, limit int) *adminpb.ListEventsResponse {
 	resp := &adminpb.ListEventsResponse{}
 	var sightings, down []*adminpb.ClusterEvent
 	for _, m := range members {

@@ -99,7 +99,7 @@ func (w *world) merged(kinds ...string) *adminpb.ListEventsResponse {
 			samples = append(samples, &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: m.cfg.NodeID}, Events: events})
 		}
 	}
-	return MergeEvents(samples, MaxListedEvents)
+	return mergeEvents(samples, MaxListedEvents)
 }
 
 // want compares events, the oldest first, each as its second, a ? if it is late, its observers and its message.

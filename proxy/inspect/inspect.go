@@ -1,5 +1,6 @@
-// Package inspect answers what fills the keyspace, who uses it and what has happened, from the parts that
-// all servers contribute. It needs no quorum, and it names the servers that do not answer. See DESIGN.md.
+// Package inspect answers what fills the keyspace (usage.go), who uses it (traffic*.go, callstats.go) and what has
+// happened (events*.go), from the parts that all servers contribute. It names the servers that do not answer. It must
+// never keep a value or need a quorum. See DESIGN.md.
 package inspect
 
 import (
@@ -109,7 +110,7 @@ func (x *Inspector) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.To
 	}
 	r = proto.CloneOf(r)
 	r.Depth, r.Limit, r.WindowSeconds = cmp.Or(r.Depth, 2), cmp.Or(r.Limit, 10), cmp.Or(r.WindowSeconds, 10)
-	return MergeTop(r, x.gather(ctx, &adminpb.SampleRequest{Top: r})), nil
+	return mergeTop(r, x.gather(ctx, &adminpb.SampleRequest{Top: r})), nil
 }
 
 // HeatMap returns the cluster's traffic by key span and time.
@@ -122,7 +123,7 @@ func (x *Inspector) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*ad
 	}
 	r = proto.CloneOf(r)
 	r.MaxRows, r.WindowSeconds = cmp.Or(r.MaxRows, 48), cmp.Or(r.WindowSeconds, 600)
-	return MergeHeat(r, x.gather(ctx, &adminpb.SampleRequest{HeatMap: r, UnixMs: time.Now().UnixMilli()}), time.Now()), nil
+	return mergeHeat(r, x.gather(ctx, &adminpb.SampleRequest{HeatMap: r, UnixMs: time.Now().UnixMilli()}), time.Now()), nil
 }
 
 // Events returns the last events of the cluster, from the logs of all members.
@@ -137,7 +138,7 @@ func (x *Inspector) Events(ctx context.Context, r *adminpb.ListEventsRequest) (*
 	}
 	r = &adminpb.ListEventsRequest{Limit: cmp.Or(r.Limit, 50), Kinds: slices.Compact(slices.Sorted(slices.Values(r.Kinds)))}
 	members := slices.DeleteFunc(x.gather(ctx, &adminpb.SampleRequest{Events: r}), func(s *adminpb.ServerSample) bool { return s.Server.Proxy })
-	return MergeEvents(members, int(r.Limit)), nil
+	return mergeEvents(members, int(r.Limit)), nil
 }
 
 // gather returns one sample for each server, members first.

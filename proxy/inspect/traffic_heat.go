@@ -120,7 +120,7 @@ func (s *Sampler) HeatFor(r *adminpb.HeatMapRequest, now, theirs time.Time) []*a
 	return history
 }
 
-// Heat returns this server's history for MergeHeat, by its wall clock as that was when the sampler began.
+// Heat returns this server's history for mergeHeat, by its wall clock as that was when the sampler began.
 func (s *Sampler) Heat(r *adminpb.HeatMapRequest, now time.Time) (history []*adminpb.HeatPeriod) {
 	now = s.steady(now)
 	ticks, periods := s.snapshot()
@@ -147,8 +147,8 @@ func firstPeriod(r *adminpb.HeatMapRequest, now time.Time) int64 {
 	return periodOf(now) - (int64(r.WindowSeconds)-1)/periodSeconds*periodSeconds
 }
 
-// MergeHeat adds up the histories of all servers.
-func MergeHeat(r *adminpb.HeatMapRequest, servers []*adminpb.ServerSample, now time.Time) *adminpb.HeatMapResponse {
+// mergeHeat adds up the histories of all servers.
+func mergeHeat(r *adminpb.HeatMapRequest, servers []*adminpb.ServerSample, now time.Time) *adminpb.HeatMapResponse {
 	resp := &adminpb.HeatMapResponse{ColumnSeconds: periodSeconds}
 	keys := map[string]bool{}
 	var history []*adminpb.HeatPeriod
@@ -180,7 +180,7 @@ func MergeHeat(r *adminpb.HeatMapRequest, servers []*adminpb.ServerSample, now t
 			continue // that server's clock differs
 		}
 		to := resp.Columns[column]
-		AddCallStats(to.Calls, from.Calls, 1)
+		addCallStats(to.Calls, from.Calls, 1)
 		for i, key := range p.Keys {
 			row := max(sort.Search(rows, func(j int) bool { return bytes.Compare(resp.RowStarts[j], key) > 0 })-1, 0)
 			to.Reads[row] += from.Reads[i]
@@ -190,7 +190,7 @@ func MergeHeat(r *adminpb.HeatMapRequest, servers []*adminpb.ServerSample, now t
 		}
 	}
 	for _, c := range resp.Columns {
-		c.Calls = CallSummary(c.Calls)
+		c.Calls = callSummary(c.Calls)
 	}
 	return resp
 }

@@ -95,7 +95,7 @@ type tick struct {
 // random number per operation. A Sampler is safe for concurrent use.
 type Sampler struct {
 	// Calls counts the calls of the current tick.
-	Calls CallCounter
+	Calls callCounter
 
 	began time.Time
 	// thresholds repeats those of the current tick, as float32 bits.
@@ -212,7 +212,7 @@ func secondsOf(ticks []*tick, now time.Time) float64 {
 func callRates(ticks []*tick, now time.Time) *adminpb.Calls {
 	rates, scale := &adminpb.Calls{}, float32(1/secondsOf(ticks, now))
 	for _, t := range ticks {
-		AddCallStats(rates, t.calls, scale)
+		addCallStats(rates, t.calls, scale)
 	}
 	return rates
 }

@@ -105,7 +105,7 @@ func (t tally) busiest(order adminpb.TopRequest_Order, limit int, all bool) (ent
 	return entries
 }
 
-// Top summarizes this server's recent samples for MergeTop.
+// Top summarizes this server's recent samples for mergeTop.
 func (s *Sampler) Top(r *adminpb.TopRequest, now time.Time) *adminpb.TopResponse {
 	ticks, _ := s.snapshot()
 	ticks = ticks[max(len(ticks)-1-int(min(r.WindowSeconds, MaxWindowSeconds)), 0):]
@@ -149,8 +149,8 @@ func prefixAt(prefix, key []byte, depth uint32) string {
 	return string(prefix)
 }
 
-// MergeTop adds up the summaries of all servers.
-func MergeTop(r *adminpb.TopRequest, servers []*adminpb.ServerSample) *adminpb.TopResponse {
+// mergeTop adds up the summaries of all servers.
+func mergeTop(r *adminpb.TopRequest, servers []*adminpb.ServerSample) *adminpb.TopResponse {
 	var total rates
 	prefixes, keys, clients := tally{}, tally{}, tally{}
 	resp := &adminpb.TopResponse{}
@@ -158,9 +158,9 @@ func MergeTop(r *adminpb.TopRequest, servers []*adminpb.ServerSample) *adminpb.T
 	for _, s := range servers {
 		server := s.Server
 		if own := s.Top.GetCalls(); own != nil && server != nil {
-			AddCallStats(calls, own, 1)
+			addCallStats(calls, own, 1)
 			server = proto.CloneOf(server)
-			server.Calls = CallSummary(own)
+			server.Calls = callSummary(own)
 		}
 		resp.Servers = append(resp.Servers, server)
 		total.add(ratesOf(s.Top.GetTotal()))
@@ -168,7 +168,7 @@ func MergeTop(r *adminpb.TopRequest, servers []*adminpb.ServerSample) *adminpb.T
 		keys.addEntries(s.Top.GetKeys())
 		clients.addEntries(s.Top.GetClients())
 	}
-	resp.Calls = CallSummary(calls)
+	resp.Calls = callSummary(calls)
 	limit := int(r.Limit)
 	resp.Total, resp.Prefixes = total.traffic(), prefixes.busiest(r.Order, limit, false)
 	resp.Keys, resp.Clients = keys.busiest(r.Order, limit, false), clients.busiest(r.Order, limit, false)

@@ -1,3 +1,9 @@
+// Package quota admits puts on the server where they enter. It admits by an estimate, and measures before it rejects
+// one.
+//
+// A [Node] enforces --quota-backend-bytes (node*.go). It raises NOSPACE, and never disarms it. A [PrefixGate] enforces
+// the quotas of prefixes, or of the tenants' history, against their last measurement by package usage (prefix*.go). See
+// DESIGN.md.
 package quota
 
 import (
@@ -10,9 +16,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 )
-
-// The code in node*.go enforces --quota-backend-bytes on one node. It admits puts by an estimate,
-// measures before it rejects one, and then raises NOSPACE. It never disarms the alarm.
 
 // Alarms is the node's view of the NOSPACE alarm.
 type Alarms interface {

@@ -13,11 +13,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// The code in prefix*.go enforces the quotas of prefixes. See DESIGN.md.
-//
-// A [PrefixGate] admits puts on the server where they enter, against the last measurement of their
-// prefix. Package history measures.
-
 var (
 	// ErrPrefixFull rejects a request whose puts do not fit into a quota.
 	ErrPrefixFull = errors.New("the quota of a prefix is used up")

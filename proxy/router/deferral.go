@@ -17,7 +17,7 @@ func isReshaped(err error) bool {
 }
 
 // deferReshaping begins or renews the write's deferral over its participants, if it needs one.
-func (o *write) deferReshaping(parts []Participant) {
+func (o *write) deferReshaping(parts []participant) {
 	c := &o.contention
 	if !c.reshaped {
 		return

@@ -242,7 +242,7 @@ func (d *Directory) Pieces(spans []mvcc.Access) []rangepb.Piece {
 }
 
 // piecesOf returns the hull of what is touched in each range.
-func piecesOf(parts []Participant) []rangepb.Piece {
+func piecesOf(parts []participant) []rangepb.Piece {
 	out := make([]rangepb.Piece, len(parts))
 	for i, p := range parts {
 		out[i] = pieceOf(p.Range, p.Spans)
@@ -268,9 +268,9 @@ func pieceOf(r *rangepb.RangeDescriptor, spans []mvcc.Access) rangepb.Piece {
 func keysOf(a mvcc.Access) rangepb.Span { return rangepb.Span{Start: a.Start, End: a.End} }
 
 // cut divides spans over the ranges, in key order.
-func (d *Directory) cut(spans []mvcc.Access) []Participant {
+func (d *Directory) cut(spans []mvcc.Access) []participant {
 	if r, ok := d.within(spans); ok { // nearly always
-		return []Participant{{Range: r, Spans: spans}}
+		return []participant{{Range: r, Spans: spans}}
 	}
 	return d.divide(spans)
 }
@@ -291,9 +291,9 @@ func (d *Directory) within(spans []mvcc.Access) (r *rangepb.RangeDescriptor, ok 
 	return r, true
 }
 
-func (d *Directory) divide(spans []mvcc.Access) []Participant {
+func (d *Directory) divide(spans []mvcc.Access) []participant {
 	at := make(map[*rangepb.RangeDescriptor]int)
-	var parts []Participant
+	var parts []participant
 	for _, a := range spans {
 		s := keysOf(a)
 		if s.IsEmpty() {
@@ -308,13 +308,13 @@ func (d *Directory) divide(spans []mvcc.Access) []Participant {
 			if !ok {
 				i = len(parts)
 				at[r] = i
-				parts = append(parts, Participant{Range: r})
+				parts = append(parts, participant{Range: r})
 			}
 			parts[i].Spans = append(parts[i].Spans, mvcc.Access{Start: c.Start, End: c.End, Write: a.Write})
 			return true
 		})
 	}
-	slices.SortFunc(parts, func(a, b Participant) int { return bytes.Compare(a.Range.Start, b.Range.Start) })
+	slices.SortFunc(parts, func(a, b participant) int { return bytes.Compare(a.Range.Start, b.Range.Start) })
 	return parts
 }
 

@@ -6,9 +6,10 @@
 // A request is a sequential function that waits only through its task (task.go). For a gRPC handler
 // that runs on the handler's goroutine. For all others it is a coroutine that the answers resume, and it
 // takes time only through Config.After, so the simulation runs it from one thread. What may take long
-// (evaluating a read, finishing a response) never runs on the ranges' workers.
+// (evaluating a read, finishing a response) never runs on the ranges' workers. No request holds a lock while it waits.
 //
 // Begin with write.go, transaction.go, revoke.go and read.go. neighbours.go says what they ask of others.
+// responses.go bounds the memory of large responses.
 //
 // What is tried again is only what proves that nothing was applied. Anything
 // else reaches the client as Unavailable, as in etcd.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
@@ -18,7 +19,7 @@ func newPacer(t *testing.T, overloaded bool) *admission.Scanner {
 		MaxBytes: 1 << 20, Now: func() time.Duration { return time.Second }, After: func(time.Duration, func()) func() { return func() {} },
 		Congested: func() bool { return false }, Background: capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), 2),
 	}, func(int64, bool) bool { return true })
-	request := admission.ForLease(admission.Client{Principal: "flood"}, admission.Write)
+	request := admission.ForLease(mvcc.Client{Principal: "flood"}, admission.Write)
 	ticket, err := c.Submit(request)
 	if err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ type transaction struct {
 	revoke *revoke
 
 	// parts are the ranges in key order. pieces and latches have an element for each.
-	parts   []Participant
+	parts   []participant
 	pieces  []rangepb.Piece
 	latches []latchState
 	answers inbox[latchAnswer]
@@ -108,7 +108,7 @@ func (x *transaction) prepare(evaluate evaluation) (_ *placementpb.TxnCommit, sp
 		// is no answer, and the read that follows finds the right one.
 		return nil, 0, errNoEffect
 	}
-	commit := CommitOf(x.owner, x.parts, steps)
+	commit := commitOf(x.owner, x.parts, steps)
 	commit.Permit = x.req.Permit
 	if x.revoke != nil {
 		commit.Revokes, commit.Frees = x.revoke.leases, true

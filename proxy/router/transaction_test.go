@@ -177,7 +177,7 @@ func (s *script) Latch(id, epoch uint64, _ *placementpb.TxnID, _ []mvcc.Access, 
 }
 
 func (s *script) Unlatch(id uint64, _ *placementpb.TxnID) {
-	i := slices.IndexFunc(s.x.parts, func(p Participant) bool { return p.Range.RangeId == id })
+	i := slices.IndexFunc(s.x.parts, func(p participant) bool { return p.Range.RangeId == id })
 	s.called(s.state, "unlatch r%d@%d", id, s.x.parts[i].Range.Epoch)
 }
 
@@ -226,15 +226,15 @@ func (s *script) ended(revision int64, err error) {
 	}
 }
 
-func parseParts(t *testing.T, d *datadriven.TestData) []Participant {
-	var parts []Participant
+func parseParts(t *testing.T, d *datadriven.TestData) []participant {
+	var parts []participant
 	for line := range strings.Lines(d.Input) {
 		words := strings.Fields(line)
 		id, epoch, ok := strings.Cut(words[0], "@")
 		if !ok {
 			epoch = "1"
 		}
-		p := Participant{Range: &rangepb.RangeDescriptor{}}
+		p := participant{Range: &rangepb.RangeDescriptor{}}
 		if _, err := fmt.Sscanf(id+" "+epoch, "r%d %d", &p.Range.RangeId, &p.Range.Epoch); err != nil {
 			d.Fatalf(t, "%s: %v", line, err)
 		}

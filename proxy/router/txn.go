@@ -14,8 +14,8 @@ import (
 // participants, and the commit that divides its effects over them. The router coordinates
 // the transaction.
 
-// Participant is a range that the transaction reads or writes.
-type Participant struct {
+// participant is a range that the transaction reads or writes.
+type participant struct {
 	Range *rangepb.RangeDescriptor
 	// Spans are what the transaction touches in it.
 	Spans []mvcc.Access
@@ -25,14 +25,14 @@ type Participant struct {
 	Term, Session uint64
 }
 
-// CommitOf divides effects over the participants, which are in key order and do not overlap. Each step
+// commitOf divides effects over the participants, which are in key order and do not overlap. Each step
 // has effects, and gets the next revision after the step before.
-func CommitOf(owner *placementpb.TxnID, parts []Participant, steps [][]mvcc.Effect) *placementpb.TxnCommit {
+func commitOf(owner *placementpb.TxnID, parts []participant, steps [][]mvcc.Effect) *placementpb.TxnCommit {
 	msg := &placementpb.TxnCommit{Owner: owner, Frees: true}
 	for i := range parts {
 		p := &parts[i]
 		if i > 0 && parts[i-1].Range.Span().Overlaps(rangepb.Span{Start: p.Range.Start}) {
-			panic(fmt.Sprintf("txn: %v does not come after %v", p.Range, parts[i-1].Range))
+			panic(fmt.Sprintf("router: %v does not come after %v", p.Range, parts[i-1].Range))
 		}
 		msg.Participants = append(msg.Participants, &placementpb.Participant{RangeId: p.Range.RangeId, Epoch: p.Range.Epoch, Term: p.Term, Session: p.Session})
 	}
@@ -72,14 +72,14 @@ func leasesOf(effects []mvcc.Effect) (leases []int64) {
 
 // partOf returns the participant that holds key. An effect outside all of them
 // means that the evaluation wrote what was not latched.
-func partOf(parts []Participant, key []byte) int {
+func partOf(parts []participant, key []byte) int {
 	// The last that does not start after the key.
-	i, found := slices.BinarySearchFunc(parts, key, func(p Participant, key []byte) int { return bytes.Compare(p.Range.Start, key) })
+	i, found := slices.BinarySearchFunc(parts, key, func(p participant, key []byte) int { return bytes.Compare(p.Range.Start, key) })
 	if !found {
 		i--
 	}
 	if i >= 0 && parts[i].Range.Span().Contains(key) {
 		return i
 	}
-	panic(fmt.Sprintf("txn: effect on key %q outside the participants %v", key, parts))
+	panic(fmt.Sprintf("router: effect on key %q outside the participants %v", key, parts))
 }

@@ -1,6 +1,8 @@
-// Package spill encodes large responses. It keeps the rows of one that does not fit in memory in an unnamed file,
-// and sends them from there. Without a disk, it reads them twice instead.
-// It never delivers part of a response as if it were complete.
+// Package spill encodes large responses. It keeps the rows of one that does not fit in memory in an unnamed file, and
+// sends them from there. Without a disk, it reads them twice instead (replay.go). It also takes large responses to the
+// JSON gateway without a copy (json*.go).
+//
+// It must never deliver part of a response as if it were complete.
 package spill
 
 import (

@@ -1,5 +1,9 @@
-// Package standby decides what happens to a client's request while its cluster follows another
-// cluster, the source, or is fenced: the request is served, forwarded, held or rejected.
+// Package standby decides what happens to a client's request while its cluster follows another cluster, the source, or
+// is fenced: the request is served, forwarded, held or rejected. It does the same for the tenants that move in, and
+// serves their watchers until the switch (move*.go). See DESIGN.md.
+//
+// It must never repeat a write that may have been applied, lend the follower's login to an unchecked request, trust the
+// progress notifications of an old etcd, or let a watcher continue that has missed an event.
 package standby
 
 import (

@@ -36,7 +36,7 @@ type backfill struct {
 }
 
 // startBackfill begins to read for watchers, until ctx ends.
-func (h *MoveHistory) startBackfill(ctx context.Context, watchers []*watcher) *backfill {
+func (h *moveHistory) startBackfill(ctx context.Context, watchers []*watcher) *backfill {
 	first := watchers[0]
 	b := &backfill{watchers: watchers, start: first.start, end: first.end, found: run{from: first.from}, done: make(chan struct{})}
 	for _, w := range watchers {
@@ -81,7 +81,7 @@ func (b *backfill) until(other context.Context) context.Context {
 }
 
 // read fills found until it is large, or has reached the recent events. After a timeout it keeps what it has.
-func (b *backfill) read(ctx context.Context, h *MoveHistory) error {
+func (b *backfill) read(ctx context.Context, h *moveHistory) error {
 	end, err := h.backfills.Take(ctx)
 	if err != nil {
 		return err

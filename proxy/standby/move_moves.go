@@ -139,8 +139,8 @@ type Move struct {
 	// Gate is Primary once the move has ended. Unless it was promoted, the tenant is closed then.
 	Gate *Gate
 
-	history  *MoveHistory
-	lists    MoveTurns
+	history  *moveHistory
+	lists    moveTurns
 	id       uint64
 	switched atomic.Pointer[MoveSwitch]
 }
@@ -173,11 +173,11 @@ func (m *Move) Covers(t *placementpb.Tenant) bool {
 	return m.history.lasts.Err() == nil
 }
 
-// MoveTurns limits concurrent work. It holds the turns that are free.
-type MoveTurns chan struct{}
+// moveTurns limits concurrent work. It holds the turns that are free.
+type moveTurns chan struct{}
 
-func newTurns(n int) MoveTurns {
-	t := make(MoveTurns, n)
+func newTurns(n int) moveTurns {
+	t := make(moveTurns, n)
 	for range n {
 		t <- struct{}{}
 	}
@@ -185,7 +185,7 @@ func newTurns(n int) MoveTurns {
 }
 
 // Take waits for a turn.
-func (t MoveTurns) Take(ctx context.Context) (end func(), _ error) {
+func (t moveTurns) Take(ctx context.Context) (end func(), _ error) {
 	if !background.WaitFor(ctx, t) {
 		return nil, ctx.Err()
 	}

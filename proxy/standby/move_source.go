@@ -19,7 +19,7 @@ type link struct {
 	lasts    context.Context
 	sourceID uint64
 	// connecting lets one caller connect while the others wait.
-	connecting MoveTurns
+	connecting moveTurns
 	timeout    time.Duration
 	// reached is a revision that the source has had.
 	reached atomic.Int64

@@ -1,6 +1,6 @@
-// Package tenant translates between what a tenant's user sees and what the cluster stores (R15): keys
-// gain and lose the tenant's prefix, and lease ids pass through its mapping.
-// It decides no permission: the guard checks each translated request again.
+// Package tenant translates between what a tenant's user sees and what the cluster stores (R15): keys gain and lose the
+// tenant's prefix, and lease ids pass through its mapping. It must never change a key-value that others share, or
+// decide a permission: the guard checks each translated request again.
 package tenant
 
 import (

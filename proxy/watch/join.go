@@ -42,7 +42,7 @@ func (r *Response) Cut(liveBytes, historyBytes int, previous PreviousReader) (fi
 }
 
 func (p *packed) wireBytes() int {
-	bytes := p.n * JoinOverhead
+	bytes := p.n * joinOverhead
 	for _, r := range p.runs {
 		bytes += len(r.bytes())
 	}

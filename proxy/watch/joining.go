@@ -4,16 +4,16 @@ import "go.etcd.io/etcd/api/v3/mvccpb"
 
 // This file decides how many revisions one watch response may join.
 
-// JoinOverhead is the most that a version adds to a response beside its key and value, as protobuf
+// joinOverhead is the most that a version adds to a response beside its key and value, as protobuf
 // and, after the third that base64 adds to everything, as JSON.
-const JoinOverhead = 128
+const joinOverhead = 128
 
 // JoinBytes returns what a version, which may be nil, counts for.
 func JoinBytes(kv *mvccpb.KeyValue) int {
 	if kv == nil {
 		return 0
 	}
-	return len(kv.Key) + len(kv.Value) + JoinOverhead
+	return len(kv.Key) + len(kv.Value) + joinOverhead
 }
 
 // FirstJoined returns how many of n events make the first response: whole revisions below limit bytes, and at least one.

@@ -19,7 +19,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -31,7 +30,7 @@ func (n *simNode) forwarding() node.Forwarding {
 	dial := func() *sourceConn { return &sourceConn{source: n.w.guest.arrival.source, n: n} }
 	n.tasks.handlers = newHandlerRuntime(n.tasks, &n.w.conditions)
 	lasts := n.tasks.handlers.lasts
-	return node.Forwarding{Context: lasts, Stopping: lasts.Done(), Dialer: proxy.MoveDialer{
+	return node.Forwarding{Context: lasts, Stopping: lasts.Done(), Dialer: standby.MoveDialer{
 		Source: func(*adminpb.FollowSource) (standby.Reader, error) { return relayConn{dial()}, nil },
 		Members: func(*adminpb.FollowSource) ([]standby.Member, func(), error) {
 			return []standby.Member{{Follower: forwardConn{dial()}}, {Follower: forwardConn{dial()}}}, func() {}, nil

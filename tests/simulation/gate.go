@@ -29,7 +29,7 @@ func (n *simNode) admissionConfig() admission.Config {
 
 // admit serves a client's request once the node's admission lets it start.
 func (c *simClient) admit(n *simNode, req *mvcc.Request, done func(*mvcc.Result, error)) (cancel func()) {
-	client := admission.Client{Principal: strconv.Itoa(c.id % 3), Connection: uint64(c.id)}
+	client := mvcc.Client{Principal: strconv.Itoa(c.id % 3), Connection: uint64(c.id)}
 	req.Classify(client)
 	ticket, err := n.front().Keyspace.Admission.Submit(admission.ForKeys(req))
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -33,7 +32,7 @@ type movedPut struct {
 func (a *arrival) forwards() bool { return a.w.opt.Seed%5 != 0 }
 
 func (a *arrival) startMovedClients() {
-	for _, act := range []func(context.Context, *proxy.Move){
+	for _, act := range []func(context.Context, *standby.Move){
 		a.forwardPut, a.forwardPut, a.forwardRead, a.forwardRenewal, newMovedStream(a, 2).run, newMovedStream(a, 10).run,
 	} {
 		a.repeatMoved(act)
@@ -41,7 +40,7 @@ func (a *arrival) startMovedClients() {
 }
 
 // repeatMoved runs act on one server after another, until the tenant opens.
-func (a *arrival) repeatMoved(act func(context.Context, *proxy.Move)) {
+func (a *arrival) repeatMoved(act func(context.Context, *standby.Move)) {
 	a.w.time.after(a.w.upTo(300*time.Millisecond), func() {
 		if a.opened != nil {
 			return
@@ -75,7 +74,7 @@ func atSource(local *bool, call func(context.Context, standby.Session) error) st
 
 // answered reports whether a call has the source's answer. Without faults, none may fail, unless its
 // server has stopped, as a removed member does.
-func (a *arrival) answered(ctx context.Context, move *proxy.Move, local bool, err error) bool {
+func (a *arrival) answered(ctx context.Context, move *standby.Move, local bool, err error) bool {
 	a.w.note("forwarded call: local %t, %v", local, err)
 	if err != nil && a.faultless && ctx.Err() == nil {
 		a.w.failed(fmt.Errorf("a moved client's call has failed without a fault (R19): %w", err))
@@ -85,7 +84,7 @@ func (a *arrival) answered(ctx context.Context, move *proxy.Move, local bool, er
 	return !local && err == nil
 }
 
-func (a *arrival) forwardPut(ctx context.Context, move *proxy.Move) {
+func (a *arrival) forwardPut(ctx context.Context, move *standby.Move) {
 	put := &movedPut{value: fmt.Sprint("moved-", len(a.moved.puts))}
 	a.moved.puts = append(a.moved.puts, put)
 	req, resp := &pb.PutRequest{Key: keyAt(a.w.rng.IntN(keyCount)), Value: []byte(put.value)}, new(pb.PutResponse)
@@ -97,7 +96,7 @@ func (a *arrival) forwardPut(ctx context.Context, move *proxy.Move) {
 	}
 }
 
-func (a *arrival) forwardRead(ctx context.Context, move *proxy.Move) {
+func (a *arrival) forwardRead(ctx context.Context, move *standby.Move) {
 	before, local, resp := a.source.revision, false, new(pb.RangeResponse)
 	err := move.Gate.Read(ctx, nil, atSource(&local, func(ctx context.Context, s standby.Session) error {
 		resp.Reset()
@@ -112,7 +111,7 @@ func (a *arrival) forwardRead(ctx context.Context, move *proxy.Move) {
 	}
 }
 
-func (a *arrival) forwardRenewal(ctx context.Context, move *proxy.Move) {
+func (a *arrival) forwardRenewal(ctx context.Context, move *standby.Move) {
 	id, local := a.source.someLease(), false
 	var resp *pb.LeaseKeepAliveResponse
 	err := move.Gate.Renew(ctx, atSource(&local, func(ctx context.Context, s standby.Session) (err error) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
-	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // movedStream is the Watch stream of a moved client, which resumes as clientv3 does. It implements standby.MoveLocal.
@@ -20,7 +20,7 @@ type movedStream struct {
 	*arrival
 	// watchers are by id, and nil once they are cancelled. StartRevision is where each would resume.
 	watchers []*pb.WatchCreateRequest
-	relayed  *proxy.Move
+	relayed  *standby.Move
 }
 
 func newMovedStream(a *arrival, watchers int) *movedStream {
@@ -37,7 +37,7 @@ func (s *movedStream) newWatcher() *pb.WatchCreateRequest {
 }
 
 // run uses one server until the switch, an interruption, or the client's reconnection.
-func (s *movedStream) run(ctx context.Context, move *proxy.Move) {
+func (s *movedStream) run(ctx context.Context, move *standby.Move) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.relayed = move
@@ -85,7 +85,7 @@ func (s *movedStream) checkComplete(through int64) {
 	}
 }
 
-func (s *movedStream) checkSwitch(at *proxy.MoveSwitch) {
+func (s *movedStream) checkSwitch(at *standby.MoveSwitch) {
 	s.checkComplete(s.source.revision)
 	if s.observe(); s.opened == nil { // Only a proxy or a node that has crashed since knows the open tenant.
 		return

@@ -217,7 +217,7 @@ func (c losing) Invoke(ctx context.Context, method string, req, resp any, opts .
 	if !ok {
 		return c.ClientConn.Invoke(ctx, method, req, resp, opts...)
 	}
-	imported := wire.MarkOf(txn)
+	imported := wire.ImportOf(txn)
 	imported.SourceRevisions = false
 	for i := range imported.Puts {
 		imported.Puts[i].SourceRevision = 0

@@ -46,7 +46,7 @@ func NewTruth(events []Event) (*Truth, error) {
 		case e.Delete && prev == nil:
 			return nil, fmt.Errorf("%s: the key was not there", e)
 		case e.Origin != wire.Ordinary:
-			if e.Origin != wire.ImportOver(prev != nil) {
+			if e.Origin != wire.ImportOrigin(prev != nil) {
 				return nil, fmt.Errorf("%s: the origin %d does not follow {%v}", e, e.Origin, prev)
 			}
 		case !e.Delete && prev == nil && (e.Kv.CreateRevision != r || e.Kv.Version != 1):
