@@ -10,8 +10,8 @@ import (
 const (
 	// Observations are thinned to one part in sparseness of their age, so that a year takes about a thousand.
 	sparseness = 50
-	// A gap between two dates is believed up to one part in gapShare of a retention. The thinning of the
-	// sequencer's marks leaves no longer one.
+	// A gap between two dates is believed if it is at most one part in gapShare of a retention. The thinning
+	// of the sequencer's marks leaves no longer one.
 	gapShare = 20
 )
 
@@ -56,15 +56,18 @@ func (a *ages) observed(now, age time.Duration) int64 {
 }
 
 // byDates adds up the gaps between the marks, from the present backwards. A gap may be a jump of the date
-// and no time at all. So the longest does not count, and one jump makes no revision older. What the others have
-// beyond their share counts only for as long as the node has been running, which can at most double an age.
+// and no time at all. So the longest does not count, and one jump makes no revision older. The other long
+// gaps together count only for as long as the node has been running, so any number of them at most doubles an age.
 func (a *ages) byDates(ageMs, runningMs int64) int64 {
 	var longest, believed, doubted int64
 	for i := len(a.dated) - 1; i >= 0; i-- {
 		if i+1 < len(a.dated) {
 			gap := a.dated[i+1].UnixMs - a.dated[i].UnixMs
-			gap, longest = min(gap, longest), max(gap, longest)
-			believed, doubted = believed+min(gap, ageMs/gapShare), doubted+max(gap-ageMs/gapShare, 0)
+			if gap, longest = min(gap, longest), max(gap, longest); gap <= ageMs/gapShare {
+				believed += gap
+			} else {
+				doubted += gap
+			}
 		}
 		if runningMs+believed+min(doubted, runningMs) >= ageMs {
 			return a.dated[i].Revision

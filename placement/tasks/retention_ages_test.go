@@ -53,17 +53,21 @@ func TestOneJumpOfTheDateMakesNoRevisionOlder(t *testing.T) {
 }
 
 func TestJumpsAtEveryFailoverAtMostDoubleAnAge(t *testing.T) {
-	jumps := map[int64]time.Duration{}
-	for revision := range int64(10) {
-		jumps[revision+2] = 3650 * day
-	}
-	a, running := ages{dated: hourly(11, jumps)}, time.Duration(0)
-	for a.older(running, month) == 0 {
-		running += time.Hour
-	}
-	// All jumps but one are also believed up to their share.
-	if want := (month - 9*month/gapShare) / 2; running != want {
-		t.Errorf("history is a month old after %v, want %v", running, want)
+	for _, c := range []struct {
+		count int64
+		jump  time.Duration
+	}{{2, 3650 * day}, {10, 3650 * day}, {100, 3650 * day}, {100, month / gapShare}} {
+		jumps := map[int64]time.Duration{}
+		for revision := range c.count {
+			jumps[revision+2] = c.jump
+		}
+		a, running := ages{dated: hourly(c.count+1, jumps)}, time.Duration(0)
+		for a.older(running, month) == 0 {
+			running += time.Hour
+		}
+		if running != month/2 {
+			t.Errorf("after %d jumps of %v, history is a month old after %v, want %v", c.count, c.jump, running, month/2)
+		}
 	}
 }
 
@@ -72,8 +76,8 @@ func TestAnIdleClusterAgesAcrossRestarts(t *testing.T) {
 	for week := range int64(8) { // Each sequencer stores a mark when it starts.
 		a.dated = append(a.dated, clock.Mark{UnixMs: 1 + week*(7*day).Milliseconds(), Revision: 7})
 	}
-	if early, late := a.older(0, month), a.older(11*day, month); early != 0 || late != 7 {
-		t.Errorf("the revision of a month ago is %d at the start and %d later, want none and 7", early, late)
+	if early, late := a.older(month/2-time.Second, month), a.older(month/2, month); early != 0 || late != 7 {
+		t.Errorf("the revision of a month ago is %d before half a month of running and %d then, want none and 7", early, late)
 	}
 }
 
