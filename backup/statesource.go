@@ -9,7 +9,7 @@ import (
 // Closing the source's versions calls release.
 func (s *State) Source(release func() error) *Source {
 	leases := make(map[int64]int64, len(s.Leases))
-	var records tenancy.RecordsLeaseOwner
+	var records tenancy.LeaseRecords
 	for _, l := range s.Leases {
 		leases[l.ID] = l.TTL
 		records.Set(l.ID, l.Tenant)

@@ -10,7 +10,7 @@ import (
 
 // ListLeases returns the leases by id, with the tenants that they record, as far as this node has applied the meta log.
 func (s *Service) ListLeases() *placementpb.LeaseListed {
-	var records tenancy.RecordsLeaseOwner
+	var records tenancy.LeaseRecords
 	s.mu.Lock()
 	ids := make([]int64, 0, s.mu.state.Leases())
 	s.mu.state.EachLease(func(id int64, l *meta.Lease) {

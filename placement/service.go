@@ -1,7 +1,7 @@
 // Package placement hosts the placement service on a node: the meta group's
 // state (placement/meta) and the sequencer S (placement/sequencer) behind one
 // lock, the queues of what S says to nodes, and the part of the meta group's
-// member that does not depend on how groups are driven.
+// member that does not depend on how groups are driven. It must never decide anything itself.
 package placement
 
 import (

@@ -84,7 +84,7 @@ type Leases struct {
 }
 
 // all returns the granted TTL of every lease, and the tenants that they record.
-func (l Leases) all(ctx context.Context) (map[int64]int64, tenancy.RecordsLeaseOwner, error) {
+func (l Leases) all(ctx context.Context) (map[int64]int64, tenancy.LeaseRecords, error) {
 	listed, err := l.Listed(ctx)
 	if err != nil {
 		return nil, nil, err

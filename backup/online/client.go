@@ -108,7 +108,7 @@ func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.Ba
 
 // leases returns the TTL of every lease, and the tenants that they record. It takes both from an earlier state,
 // unless a lease was attached since.
-func (c Cluster) leases(ctx context.Context, earlier archive.State, attached map[int64]bool) (_ map[int64]int64, records tenancy.RecordsLeaseOwner, _ error) {
+func (c Cluster) leases(ctx context.Context, earlier archive.State, attached map[int64]bool) (_ map[int64]int64, records tenancy.LeaseRecords, _ error) {
 	ctx, client := ownCopy(ctx), pb.NewLeaseClient(c.Conn)
 	list, err := call(ctx, c, client.LeaseLeases, &pb.LeaseLeasesRequest{})
 	if err != nil {

@@ -22,7 +22,7 @@ type leaseIDs struct {
 	// moved means that the keys have a new place, whose owner gets all their leases.
 	moved bool
 	// records are those of the backup's leases.
-	records tenancy.RecordsLeaseOwner
+	records tenancy.LeaseRecords
 	// original has the backup's id for each one that was chosen.
 	original map[int64]int64
 }

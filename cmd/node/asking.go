@@ -16,7 +16,7 @@ import (
 )
 
 // ask is client.WhileNotServing for a gRPC handler. Errors are those of the router.
-func ask[T client.RetryAnswer](ctx context.Context, send func(done func(T, error)) (withdraw func())) (answer T, err error) {
+func ask[T client.Refusable](ctx context.Context, send func(done func(T, error)) (withdraw func())) (answer T, err error) {
 	background.Run(ctx, func(t *background.Task) { answer, err = client.WhileNotServing(t, background.Forever, send) })
 	return answer, askError(ctx, err)
 }

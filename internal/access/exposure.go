@@ -9,9 +9,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
-// The code in exposure*.go finds the users who might read keys that they never could, because the keys and the
-// users of a copy are from different moments (R16). It changes nobody's access.
-
 // Danger is the clause with which every message names this risk.
 const Danger = "users might read keys that they never had access to"
 

@@ -7,7 +7,11 @@
 //     voting members have moved.
 //
 // A server learns both as in Cristian's algorithm, from readings that are added to the messages of its
-// session. Neither has a part in the order of revisions or in leases.
+// session. They must never follow a minority's clocks, cost a message of their own, or have a part in the
+// order of revisions or in leases.
+//
+// The files revtime*.go relate revisions to dates, for operators and retention. They decide nothing in the
+// protocol. durations.go and timestamps.go parse what users write, and never read a clock or guess a zone.
 package clock
 
 import (

@@ -8,8 +8,6 @@ import (
 	"sort"
 )
 
-// The code in revtime*.go relates revisions to dates. It serves operators and retention, and decides nothing in the protocol.
-
 // Mark says that Revision was the newest one at some instant of the millisecond before a date.
 type Mark struct{ UnixMs, Revision int64 }
 
@@ -17,10 +15,10 @@ type Mark struct{ UnixMs, Revision int64 }
 type Marks []Mark
 
 const (
-	second     = 1000
-	minute     = 60 * second
-	hour       = 60 * minute
-	revtimeDay = 24 * hour
+	secondMs = 1000
+	minuteMs = 60 * secondMs
+	hourMs   = 60 * minuteMs
+	dayMs    = 24 * hourMs
 	// maxMarks is reached after about ten years of writes at the earliest.
 	maxMarks = 1 << 14
 )
@@ -28,14 +26,14 @@ const (
 // cellMs returns the resolution for marks of an age. A cell keeps its first and its last mark.
 func cellMs(ageMs int64) int64 {
 	switch {
-	case ageMs <= hour:
+	case ageMs <= hourMs:
 		return 1
-	case ageMs <= revtimeDay:
-		return minute
-	case ageMs <= 30*revtimeDay:
-		return hour
+	case ageMs <= dayMs:
+		return minuteMs
+	case ageMs <= 30*dayMs:
+		return hourMs
 	}
-	return revtimeDay
+	return dayMs
 }
 
 // Add appends a mark and thins the older ones, in place. It also removes the marks that contradict the new
@@ -122,7 +120,7 @@ func (all Marks) Encode() (encoded []byte) {
 	return encoded
 }
 
-var errInvalid = errors.New("the times of revisions are truncated or out of order")
+var errInvalidMarks = errors.New("the times of revisions are truncated or out of order")
 
 // DecodeMarks is the inverse of Encode. Dates and revisions must be above zero.
 func DecodeMarks(encoded []byte) (all Marks, _ error) {
@@ -130,12 +128,12 @@ func DecodeMarks(encoded []byte) (all Marks, _ error) {
 	for len(encoded) > 0 {
 		elapsed, n := binary.Varint(encoded)
 		if n <= 0 {
-			return nil, errInvalid
+			return nil, errInvalidMarks
 		}
 		revisions, k := binary.Varint(encoded[n:])
 		m := Mark{last.UnixMs + elapsed, last.Revision + revisions}
 		if k <= 0 || m.UnixMs <= last.UnixMs || m.Revision < max(last.Revision, 1) {
-			return nil, errInvalid
+			return nil, errInvalidMarks
 		}
 		all, last, encoded = append(all, m), m, encoded[n+k:]
 	}

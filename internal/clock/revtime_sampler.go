@@ -33,7 +33,7 @@ func (s *Sampler) Observe(m Mark) {
 
 // Due reports whether the revision has changed, and no marks were taken in the last second.
 func (s *Sampler) Due(nowUnixMs int64) bool {
-	return s.changed != Mark{} && (nowUnixMs-s.takenMs >= second || nowUnixMs < s.takenMs)
+	return s.changed != Mark{} && (nowUnixMs-s.takenMs >= secondMs || nowUnixMs < s.takenMs)
 }
 
 // Pending returns the marks that Take would.

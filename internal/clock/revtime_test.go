@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-const revtimeEpoch = 1_800_000_000_000
+const firstMarkMs = 1_800_000_000_000
 
 // A cluster writes in bursts, and is observed every 100 ms.
 func TestMarksBoundTheTruthToASecond(t *testing.T) {
@@ -16,8 +16,8 @@ func TestMarksBoundTheTruthToASecond(t *testing.T) {
 		var marks, truth Marks
 		var sampler Sampler
 		rows, revision, busy := map[Mark]bool{}, int64(1), true
-		now := int64(revtimeEpoch)
-		for ; now < revtimeEpoch+90*minute; now += 100 {
+		now := int64(firstMarkMs)
+		for ; now < firstMarkMs+90*minuteMs; now += 100 {
 			if random.IntN(50) == 0 {
 				busy = !busy
 			}
@@ -42,9 +42,9 @@ func TestMarksBoundTheTruthToASecond(t *testing.T) {
 			if i == 0 || truth[i-1].Revision == m.Revision {
 				continue
 			}
-			limit := int64(second + 100)
-			if now-m.UnixMs > hour-2*second {
-				limit = minute + second
+			limit := int64(secondMs + 100)
+			if now-m.UnixMs > hourMs-2*secondMs {
+				limit = minuteMs + secondMs
 			}
 			if after, by := marks.DateOf(m.Revision); after >= m.UnixMs || by < m.UnixMs || by-after > limit {
 				t.Fatalf("seed %d: %v is dated from %d to %d", seed, m, after, by)
@@ -55,17 +55,17 @@ func TestMarksBoundTheTruthToASecond(t *testing.T) {
 
 func TestIdleSamplerStoresNothing(t *testing.T) {
 	var sampler Sampler
-	sampler.Observe(Mark{revtimeEpoch, 7})
-	if got := sampler.Take(revtimeEpoch); !slices.Equal(got, Marks{{revtimeEpoch, 7}}) {
+	sampler.Observe(Mark{firstMarkMs, 7})
+	if got := sampler.Take(firstMarkMs); !slices.Equal(got, Marks{{firstMarkMs, 7}}) {
 		t.Fatalf("the first observation gives %v", got)
 	}
-	for now := int64(revtimeEpoch); now < revtimeEpoch+hour; now += 100 {
+	for now := int64(firstMarkMs); now < firstMarkMs+hourMs; now += 100 {
 		if sampler.Observe(Mark{now, 7}); sampler.Due(now) {
 			t.Fatalf("due at %d", now)
 		}
 	}
-	sampler.Observe(Mark{revtimeEpoch + hour, 8})
-	if got, want := sampler.Take(revtimeEpoch+hour), (Marks{{revtimeEpoch + hour - 100, 7}, {revtimeEpoch + hour, 8}}); !slices.Equal(got, want) {
+	sampler.Observe(Mark{firstMarkMs + hourMs, 8})
+	if got, want := sampler.Take(firstMarkMs+hourMs), (Marks{{firstMarkMs + hourMs - 100, 7}, {firstMarkMs + hourMs, 8}}); !slices.Equal(got, want) {
 		t.Errorf("the first write after an hour gives %v, want %v", got, want)
 	}
 }
@@ -73,7 +73,7 @@ func TestIdleSamplerStoresNothing(t *testing.T) {
 func TestSpaceIsBounded(t *testing.T) {
 	var marks Marks
 	for i := range int64(maxMarks + 10) {
-		if m := (Mark{revtimeEpoch + i*revtimeDay, i + 1}); i < maxMarks {
+		if m := (Mark{firstMarkMs + i*dayMs, i + 1}); i < maxMarks {
 			marks = append(marks, m)
 		} else {
 			marks.Add(m, func(Mark) {})
@@ -84,7 +84,7 @@ func TestSpaceIsBounded(t *testing.T) {
 	}
 	marks = nil
 	for i := range int64(40 * 24 * 6) {
-		marks.Add(Mark{revtimeEpoch + i*10*minute, i + 1}, func(Mark) {})
+		marks.Add(Mark{firstMarkMs + i*10*minuteMs, i + 1}, func(Mark) {})
 	}
 	if most := 24*6 + 2*29*24 + 2*11 + 4; len(marks) > most || marks[0].Revision != 1 {
 		t.Errorf("forty days take %d marks, want at most %d; the first is %v", len(marks), most, marks[0])
@@ -111,8 +111,8 @@ func TestNewMarkOverridesWhatContradictsIt(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(Marks{{revtimeEpoch, 1}, {revtimeEpoch + 5, 1}, {revtimeEpoch + 9, 70}}.Encode())
-	f.Add(Marks{{revtimeEpoch, 2}, {revtimeEpoch + 5, 1}}.Encode())
+	f.Add(Marks{{firstMarkMs, 1}, {firstMarkMs + 5, 1}, {firstMarkMs + 9, 70}}.Encode())
+	f.Add(Marks{{firstMarkMs, 2}, {firstMarkMs + 5, 1}}.Encode())
 	f.Add([]byte{0x80})
 	f.Fuzz(func(t *testing.T, encoded []byte) {
 		marks, err := DecodeMarks(encoded)

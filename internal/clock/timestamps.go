@@ -16,8 +16,6 @@ var ErrTimestampSyntax = errors.New("not a time")
 // TimestampLayout is RFC 3339 with only as much of a fraction as there is.
 const TimestampLayout = time.RFC3339Nano
 
-const timestampsDay = 24 * time.Hour
-
 // layouts have ZONE where any of zones may stand. Go accepts a fraction after the seconds of each.
 var layouts = []struct {
 	text      string
@@ -27,7 +25,7 @@ var layouts = []struct {
 	{"2006-01-02 15:04:05ZONE", time.Second}, // date --rfc-3339, and the log of etcd 3.4
 	{"2006-01-02T15:04ZONE", time.Minute},
 	{"2006-01-02 15:04ZONE", time.Minute},
-	{time.DateOnly, timestampsDay},
+	{time.DateOnly, day},
 	{time.TimeOnly, time.Second},
 	{"15:04", time.Minute},
 	{"Mon Jan _2 15:04:05ZONE 2006", time.Second}, // date, in the C locale and in the English ones
@@ -103,7 +101,7 @@ func (t *Timestamp) placeInZone(now time.Time, lacksDate bool) error {
 		_, offset := now.Zone()
 		first := append(shownAt(reading, now.Location()), reading.Add(-time.Duration(offset)*time.Second))[0]
 		if t.Yesterday = first.After(now); t.Yesterday {
-			reading = reading.Add(-timestampsDay)
+			reading = reading.Add(-day)
 		}
 	}
 	switch times := shownAt(reading, now.Location()); len(times) {
@@ -119,7 +117,7 @@ func (t *Timestamp) placeInZone(now time.Time, lacksDate bool) error {
 
 // shownAt returns the times at which the clock of a zone has a reading, in order.
 func shownAt(reading time.Time, zone *time.Location) (times []time.Time) {
-	for _, near := range []time.Duration{-timestampsDay, timestampsDay} {
+	for _, near := range []time.Duration{-day, day} {
 		_, offset := reading.Add(near).In(zone).Zone()
 		at := reading.Add(-time.Duration(offset) * time.Second).In(zone)
 		if _, actual := at.Zone(); actual == offset {

@@ -36,7 +36,7 @@ func TestTimestampsParse(t *testing.T) {
 		{"2026-01-31 08:30 UTC", "01-31 08:30:00", time.Minute, false},
 		{"2026-01-31 08:30:05.123456", "01-31 07:30:05.123456", time.Millisecond, true},
 		{"2025-07-31T08:30", "07-31 06:30:00", time.Minute, true},
-		{"2026-01-31", "01-30 23:00:00", timestampsDay, true},
+		{"2026-01-31", "01-30 23:00:00", day, true},
 		{"0:05", "01-31 23:05:00", time.Minute, true},
 		{"00:10:00", "01-31 23:10:00", time.Second, true},
 		{"23:55:30", "01-31 22:55:30", time.Second, true},

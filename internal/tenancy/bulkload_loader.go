@@ -8,9 +8,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
-// The code in bulkload*.go writes many keys into a running cluster: for an import and a live move. Package rewrite uses parts of it.
-// It forms the transactions, finds the differences from the keys that exist, and repeats rejected requests.
-
 // txnBytes bounds a transaction with more than one key.
 const txnBytes = 256 << 10
 

@@ -41,16 +41,16 @@ func (r Retries) Do(clock BulkClock, try func() (passes bool, _ error)) error {
 // RetriedCall makes one request, in tries that last up to timeout. It waits for a cluster that rejects it as one
 // too many, which has no effect.
 func RetriedCall[Req, Resp any](ctx context.Context, timeout time.Duration, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	return call(ctx, timeout, limitPatience, func(error) bool { return false }, rpc, req)
+	return callWithRetries(ctx, timeout, limitPatience, func(error) bool { return false }, rpc, req)
 }
 
 // Repeat is RetriedCall for a request that may be applied twice. It also repeats it after a transient error.
 func Repeat[Req, Resp any](ctx context.Context, timeout time.Duration, transient func(error) bool,
 	rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	return call(ctx, timeout, limitPatience+transientTries*timeout, transient, rpc, req)
+	return callWithRetries(ctx, timeout, limitPatience+transientTries*timeout, transient, rpc, req)
 }
 
-func call[Req, Resp any](ctx context.Context, timeout, patience time.Duration, transient func(error) bool,
+func callWithRetries[Req, Resp any](ctx context.Context, timeout, patience time.Duration, transient func(error) bool,
 	rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (resp Resp, _ error) {
 	retries, failures := Retries{Pause: clientPause, Patience: patience}, 0
 	err := retries.Do(clientClock{ctx}, func() (passes bool, err error) {

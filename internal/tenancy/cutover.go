@@ -16,8 +16,8 @@ import (
 // the default bump of a forced promotion.
 const MaxCutoverJump = 100_000_000
 
-// maxBytes bounds the keys of a cutover, which every server holds for as long as the tenant exists.
-const maxBytes = 4 << 10
+// maxCutoverBytes bounds the keys of a cutover, which every server holds for as long as the tenant exists.
+const maxCutoverBytes = 4 << 10
 
 // keyOverhead is the most that the encoding adds to a key.
 const keyOverhead = 3
@@ -25,11 +25,11 @@ const keyOverhead = 3
 // ValidCutover reports whether a tenant has no cutover, or one that a CutoverTracker can have made for its import.
 func ValidCutover(t *placementpb.Tenant) bool {
 	c := t.Cutover
-	return c == nil || 0 < c.First && c.First <= c.Last && c.Last <= t.ImportCeiling && proto.Size(&placementpb.Cutover{Keys: c.Keys}) <= maxBytes
+	return c == nil || 0 < c.First && c.First <= c.Last && c.Last <= t.ImportCeiling && proto.Size(&placementpb.Cutover{Keys: c.Keys}) <= maxCutoverBytes
 }
 
-// of returns a tenant's cutover. That of an earlier import does not apply while another is open.
-func of(t *placementpb.Tenant) *placementpb.Cutover {
+// cutoverOf returns a tenant's cutover. That of an earlier import does not apply while another is open.
+func cutoverOf(t *placementpb.Tenant) *placementpb.Cutover {
 	if t.GetImport() != nil {
 		return nil
 	}
@@ -39,7 +39,7 @@ func of(t *placementpb.Tenant) *placementpb.Cutover {
 // CutoverOldest returns the revision at which a copy of a tenant with a floor is compacted. While the floor is the created
 // revision, that is the first one from which a watcher of the source continues. t may be nil.
 func CutoverOldest(t *placementpb.Tenant, floor int64) int64 {
-	switch c := of(t); {
+	switch c := cutoverOf(t); {
 	case c == nil || floor != t.Created:
 		return floor
 	case c.HasKeys:
@@ -51,7 +51,7 @@ func CutoverOldest(t *placementpb.Tenant, floor int64) int64 {
 
 // CutoverRead returns the cluster's revision for one at which a tenant reads. t may be nil.
 func CutoverRead(t *placementpb.Tenant, revision int64) int64 {
-	if c := of(t); c != nil && c.First <= revision && revision <= max(c.Last, CutoverOldest(t, t.Created)) {
+	if c := cutoverOf(t); c != nil && c.First <= revision && revision <= max(c.Last, CutoverOldest(t, t.Created)) {
 		return t.Created
 	}
 	return revision
@@ -60,7 +60,7 @@ func CutoverRead(t *placementpb.Tenant, revision int64) int64 {
 // CutoverWatch reports whether a watcher from a revision of the source continues with the tenant's own events. If so, it
 // must first get an event for each of keys, in the state with which the tenant opened. t may be nil.
 func CutoverWatch(t *placementpb.Tenant, start int64) (keys [][]byte, continues bool) {
-	c := of(t)
+	c := cutoverOf(t)
 	switch {
 	case c == nil || start < c.First || start > c.Last+1:
 		return nil, false
@@ -82,7 +82,7 @@ func (t *CutoverTracker) Note(revision int64, key []byte) {
 	if revision != t.revision {
 		*t = CutoverTracker{revision: revision, keys: t.keys[:0]}
 	}
-	if t.bytes += len(key) + keyOverhead; t.bytes <= maxBytes {
+	if t.bytes += len(key) + keyOverhead; t.bytes <= maxCutoverBytes {
 		t.keys = append(t.keys, bytes.Clone(key))
 	}
 }
@@ -92,7 +92,7 @@ func (t *CutoverTracker) Note(revision int64, key []byte) {
 func (t *CutoverTracker) Cutover(from, last int64, complete bool) *placementpb.Cutover {
 	c := &placementpb.Cutover{First: min(max(t.revision, from), last), Last: last}
 	if c.HasKeys = c.First > from || complete; c.HasKeys && t.revision == c.First {
-		if c.HasKeys = t.bytes <= maxBytes; c.HasKeys {
+		if c.HasKeys = t.bytes <= maxCutoverBytes; c.HasKeys {
 			c.Keys = append(c.Keys, t.keys...)
 		}
 	}

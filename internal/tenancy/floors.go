@@ -8,8 +8,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// The code in floors*.go maps the floors of tenants, which are their compacted revisions, to keys (R15).
-
 // maxFormer bounds the floors of removed tenants. When one is dropped, the nodes have long removed
 // its history, and the newer ones keep the highest floor right.
 const maxFormer = 1024
@@ -43,11 +41,11 @@ func (f FormerFloors) Forgotten() int64 {
 // HasRoom reports whether so many more floors displace none.
 func (f FormerFloors) HasRoom(more int) bool { return len(f)+more <= maxFormer }
 
-// FloorsByKey returns the floor of each key, or 0.
+// ByKey returns the floor of each key, or 0.
 func (f FormerFloors) ByKey() mvcc.Thresholds {
 	all := make([]mvcc.Thresholds, len(f))
 	for i, floor := range f {
-		all[i] = newFloors(&placementpb.Tenant{Prefix: floor.Prefix}, floor.Revision)
+		all[i] = floorWithin(&placementpb.Tenant{Prefix: floor.Prefix}, floor.Revision)
 	}
 	return mvcc.MaxThresholds(all...)
 }
@@ -65,7 +63,7 @@ func FloorsByKey(floors placementpb.Floors, tenants *placementpb.TenantSet) mvcc
 // for all others.
 func OnlyFloor(t *placementpb.Tenant, tenants *placementpb.TenantSet, revision int64) mvcc.Thresholds {
 	if t != nil {
-		return newFloors(t, revision)
+		return floorWithin(t, revision)
 	}
 	spans := make([]mvcc.ThresholdSpan, 0, tenants.Len())
 	for _, t := range tenants.All() {
@@ -74,6 +72,6 @@ func OnlyFloor(t *placementpb.Tenant, tenants *placementpb.TenantSet, revision i
 	return mvcc.ThresholdsOf(spans, revision)
 }
 
-func newFloors(t *placementpb.Tenant, revision int64) mvcc.Thresholds {
+func floorWithin(t *placementpb.Tenant, revision int64) mvcc.Thresholds {
 	return mvcc.ThresholdsWithin(t.Prefix, t.End(), revision, 0)
 }

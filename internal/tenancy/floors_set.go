@@ -16,8 +16,8 @@ type Floors struct {
 	Former  FormerFloors
 }
 
-// FloorAt returns the floors of a copy of a cluster that has these revisions and floors.
-func FloorAt(current placementpb.Floors, former FormerFloors, tenants *placementpb.TenantSet, compacted, revision int64) Floors {
+// FloorsAt returns the floors of a copy of a cluster that has these revisions and floors.
+func FloorsAt(current placementpb.Floors, former FormerFloors, tenants *placementpb.TenantSet, compacted, revision int64) Floors {
 	bounded := func(floor int64) int64 { return max(compacted, min(floor, revision)) }
 	s := Floors{Current: placementpb.Floors{0: bounded(max(current.Of(nil), former.Forgotten()))}}
 	for _, t := range tenants.All() {
@@ -77,7 +77,7 @@ func (s *Floors) Leave(floor *placementpb.Floor) {
 	}
 }
 
-// FloorsByKey returns the floor of each key, or 0.
+// ByKey returns the floor of each key, or 0.
 func (s Floors) ByKey(tenants *placementpb.TenantSet) mvcc.Thresholds {
 	return mvcc.MaxThresholds(FloorsByKey(s.Current, tenants), s.Former.ByKey())
 }

@@ -23,7 +23,7 @@ func TestPiecesGetTheFloorOfEachKey(t *testing.T) {
 		}
 		tenants, compacted, revision := placementpb.NewTenantSet(all), rng.Int64N(4)-1, 3+rng.Int64N(6)
 		former := FormerFloors{{Tenant: 9, Prefix: []byte("a"), Revision: 1 + rng.Int64N(3)}}[:rng.IntN(2)]
-		exact := FloorAt(current, former, tenants, compacted, revision)
+		exact := FloorsAt(current, former, tenants, compacted, revision)
 		byID, boundary := exact.ByID(tenants, compacted), []byte(testKeys[1+rng.IntN(len(testKeys)-1)])
 		parts := SplitByFloors(FloorsFromList(exact.List(tenants), tenants).ByKey(tenants), []rangepb.Piece{{RangeID: 1, End: boundary}, {RangeID: 2, Start: boundary}})
 		for _, name := range testKeys {
@@ -51,7 +51,7 @@ func TestPiecesGetTheFloorOfEachKey(t *testing.T) {
 }
 
 func TestClusterWithoutTenantsHasNoFloors(t *testing.T) {
-	if got := FloorAt(placementpb.Floors{0: 5}, nil, nil, 5, 9).ByID(nil, 5); got != nil {
+	if got := FloorsAt(placementpb.Floors{0: 5}, nil, nil, 5, 9).ByID(nil, 5); got != nil {
 		t.Errorf("got the floors %v", got)
 	}
 }

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// patience is how long copiers get to pass a floor while space is short. Up to twice that passes
+	// holdPatience is how long copiers get to pass a floor while space is short. Up to twice that passes
 	// before they are overtaken.
-	patience = 2 * time.Second
+	holdPatience = 2 * time.Second
 	// Take looks for its hold every takePoll, and repeats its request up to takeAttempts times.
 	takePoll, takeRepeat, takeAttempts = 5 * time.Millisecond, 500 * time.Millisecond, 6
 )
@@ -99,7 +99,7 @@ func (c *HoldCopy) Release(owner string) {
 
 // Tick lets time pass on a member. While its space is short, holds give way to the floors of a moment ago.
 func (c *HoldCopy) Tick(passed time.Duration, spaceIsShort func() bool) {
-	if c.waited += passed; c.waited < patience || len(c.List()) == 0 {
+	if c.waited += passed; c.waited < holdPatience || len(c.List()) == 0 {
 		return
 	}
 	if c.Lowest() < c.overdue && spaceIsShort() {

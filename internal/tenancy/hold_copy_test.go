@@ -29,7 +29,7 @@ func TestShortageOvertakesOnlyFloorsThatCopiersHadTimeToPass(t *testing.T) {
 	floor, short := int64(20), false
 	c := NewHoldCopy(HoldConfig{Logger: zap.NewNop(), HighestFloor: func() int64 { return floor }, Send: func(r *placementpb.HoldRequest) { sent = append(sent, r) }})
 	c.Cut(&placementpb.Cut{Holds: holdAt(7)})
-	pass := func() { c.Tick(patience, func() bool { return short }) }
+	pass := func() { c.Tick(holdPatience, func() bool { return short }) }
 	pass()
 	if pass(); len(sent) > 0 {
 		t.Fatalf("with enough space, the node sent %v", sent)

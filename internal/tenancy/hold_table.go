@@ -9,7 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// The code in hold*.go keeps history for those who copy it, while tenants compact (R17).
+// The code in hold_*.go keeps history for those who copy it, while tenants compact (R17).
 //
 // The sequencer decides on holds with a [HoldTable] and replicates them. Each server has a [HoldCopy], through
 // which its copiers take theirs. A hold only delays the removal of history. It never changes what a
@@ -55,14 +55,14 @@ func LowestHold(h *placementpb.Holds) int64 {
 type HoldTable struct {
 	// proposed is the last state that was returned. entries has the same owners, with their later progress.
 	proposed *placementpb.Holds
-	entries  []entry
+	entries  []holdEntry
 	// surrendered only rises.
 	surrendered int64
 	// unreviewed is the time since the last review. All times are in milliseconds.
 	unreviewed int64
 }
 
-type entry struct {
+type holdEntry struct {
 	owner    string
 	revision int64
 	idle     int64
@@ -74,7 +74,7 @@ type entry struct {
 func NewHoldTable(stored *placementpb.Holds) HoldTable {
 	t := HoldTable{proposed: stored, surrendered: stored.GetSurrendered()}
 	for _, h := range stored.GetHolds() {
-		t.entries = append(t.entries, entry{owner: h.Owner, revision: h.Revision, idle: h.IdleMs})
+		t.entries = append(t.entries, holdEntry{owner: h.Owner, revision: h.Revision, idle: h.IdleMs})
 	}
 	return t
 }
@@ -84,7 +84,7 @@ func (t *HoldTable) Lowest() int64 { return LowestHold(t.proposed) }
 
 // Request takes a request while the newest revision is newest. A renewal waits for the next review.
 func (t *HoldTable) Request(r *placementpb.HoldRequest, newest, boundMillis int64) *placementpb.Holds {
-	i, found := slices.BinarySearchFunc(t.entries, r.Owner, func(e entry, owner string) int { return strings.Compare(e.owner, owner) })
+	i, found := slices.BinarySearchFunc(t.entries, r.Owner, func(e holdEntry, owner string) int { return strings.Compare(e.owner, owner) })
 	revision := min(r.Revision, newest)
 	switch keep := r.Action == placementpb.HoldRequest_ACTION_KEEP; {
 	case keep && found:
@@ -93,7 +93,7 @@ func (t *HoldTable) Request(r *placementpb.HoldRequest, newest, boundMillis int6
 		return nil
 	case keep && boundMillis > 0 && revision > 0 && len(t.entries) < MaxHolds && r.Owner != "" && r.Owner == HoldOwner(r.Owner):
 		// An owner whose hold has lapsed must not get the same history back.
-		t.entries = slices.Insert(t.entries, i, entry{owner: r.Owner, revision: max(revision, t.surrendered), advanced: true})
+		t.entries = slices.Insert(t.entries, i, holdEntry{owner: r.Owner, revision: max(revision, t.surrendered), advanced: true})
 	case r.Action == placementpb.HoldRequest_ACTION_RELEASE && found:
 		t.entries = slices.Delete(t.entries, i, i+1)
 	case r.Action == placementpb.HoldRequest_ACTION_GIVE_WAY && t.Lowest() < revision:
@@ -127,7 +127,7 @@ func (t *HoldTable) Tick(passedMillis, boundMillis int64, highestFloor func() in
 		}
 		stored := t.proposed.Holds[i]
 		changed = changed || stored.Revision < min(e.revision, floor) || max(e.idle-stored.IdleMs, stored.IdleMs-e.idle) > boundMillis/idleSteps
-		kept = append(kept, entry{owner: e.owner, revision: e.revision, idle: e.idle})
+		kept = append(kept, holdEntry{owner: e.owner, revision: e.revision, idle: e.idle})
 	}
 	if t.entries, t.unreviewed = kept, 0; !changed {
 		return nil

@@ -33,23 +33,23 @@ func AddLeaseSecret(t *placementpb.Tenant) *placementpb.TenantChange {
 	return &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_ADD_LEASE_SECRET, Tenant: &placementpb.Tenant{Id: t.Id, Name: t.Name}}
 }
 
-// RecordsLeaseOwner has the tenants that leases record, by stored id. It holds no 0.
-type RecordsLeaseOwner map[int64]uint64
+// LeaseRecords has the tenants that leases record, by stored id. It holds no 0.
+type LeaseRecords map[int64]uint64
 
 // Set records a tenant or, with 0, none.
-func (r *RecordsLeaseOwner) Set(lease int64, tenant uint64) {
+func (r *LeaseRecords) Set(lease int64, tenant uint64) {
 	switch {
 	case tenant == 0:
 		delete(*r, lease)
 	case *r == nil:
-		*r = RecordsLeaseOwner{lease: tenant}
+		*r = LeaseRecords{lease: tenant}
 	default:
 		(*r)[lease] = tenant
 	}
 }
 
 // Column returns the record of each lease, or nil if there are none.
-func (r RecordsLeaseOwner) Column(leases []int64) []uint64 {
+func (r LeaseRecords) Column(leases []int64) []uint64 {
 	if len(r) == 0 {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (r RecordsLeaseOwner) Column(leases []int64) []uint64 {
 }
 
 // LeaseOwnersFromColumn is the inverse of Column.
-func LeaseOwnersFromColumn(leases []int64, column []uint64) (r RecordsLeaseOwner) {
+func LeaseOwnersFromColumn(leases []int64, column []uint64) (r LeaseRecords) {
 	for i := range min(len(leases), len(column)) {
 		r.Set(leases[i], column[i])
 	}

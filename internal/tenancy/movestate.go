@@ -2,9 +2,7 @@ package tenancy
 
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
-// This file keeps the follow states of tenants (R19), for the meta group, the sequencer and each server.
-
-// MoveStates has the states by tenant id. They are immutable.
+// MoveStates has the follow states of tenants (R19), by id. They are immutable.
 type MoveStates map[uint64]*placementpb.FollowState
 
 // Apply takes a valid change. It returns the tenant whose state that replaces or drops, or 0, and the new state.

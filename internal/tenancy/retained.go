@@ -8,8 +8,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// This file says how much history a copy of the keyspace has of each tenant (R17).
-
 // RetainedFloors has a floor for every tenant by id and, at 0, one for all other keys. Each includes the
 // cluster's compacted revision, and is -1 if nothing is compacted. nil means that only the compacted
 // revision counts.

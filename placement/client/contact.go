@@ -5,8 +5,6 @@ import (
 	"sync"
 )
 
-// This file tracks whether the sequencer answers a node.
-
 // StallTimeouts is the number of election timeouts without progress after which a node counts as
 // cut off, behind or stalled. etcd waits as long for a leader (etcd/X1).
 const StallTimeouts = 3

@@ -545,15 +545,15 @@ func (n *clusterNode) query(h *history) {
 	}
 }
 
-// remoteNoClock never asks for the time.
-type remoteNoClock struct{}
+// silentClock never asks for the time.
+type silentClock struct{}
 
-func (remoteNoClock) Ask(bool) *placementpb.ClockReading { return nil }
-func (remoteNoClock) Learn(*placementpb.ClockReading)    {}
+func (silentClock) Ask(bool) *placementpb.ClockReading { return nil }
+func (silentClock) Learn(*placementpb.ClockReading)    {}
 
 // newRemoteClient returns the client of an up-to-date node that ignores the time and heartbeats.
 func newRemoteClient(cfg Config) *Client {
-	cfg.Clock, cfg.Heartbeat = remoteNoClock{}, func(uint64, *placementpb.Heartbeat) {}
+	cfg.Clock, cfg.Heartbeat = silentClock{}, func(uint64, *placementpb.Heartbeat) {}
 	cfg.StoredVersion = func() uint32 { return uint32(placementpb.MaxVersion) }
 	return New(cfg)
 }

@@ -89,7 +89,7 @@ func FuzzConverse(f *testing.F) {
 			return &placementpb.ConverseRequest{Messages: [][]byte{encoded(t, m)}}
 		}
 		s := &spokenStream{ctx: t.Context(), n: n, said: []*placementpb.ConverseRequest{
-			{Version: version, ClusterId: testCluster, NodeId: 2, To: 1},
+			{Version: conversationVersion, ClusterId: testCluster, NodeId: 2, To: 1},
 			own(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{RevokesLeases: true, MaxVersion: uint32(placementpb.MaxVersion)}}}),
 			own(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Register{Register: &placementpb.Register{RangeId: 1, Epoch: 1, Term: 1}}}),
 		}}

@@ -41,14 +41,14 @@ type LinkConfig struct {
 	Logger *zap.Logger
 }
 
-// LinkClient is a node's end of the conversation: *client.Client.
+// LinkClient is what a GRPCLink needs of a Client.
 type LinkClient interface {
 	Deliver(*placementpb.FromSequencer)
 	// Start begins a new session.
 	Start()
 }
 
-// GRPCLink is the way to the sequencer, on whichever node it is. It implements client.Link;
+// GRPCLink is the way to the sequencer, on whichever node it is. It implements Link;
 // its methods are safe for concurrent use and do not block.
 //
 // What it is given is lost if there is no stream to the sequencer, and when a stream
@@ -147,7 +147,7 @@ func (l *GRPCLink) Stop() {
 	l.running.Wait()
 }
 
-// Send implements client.Link.
+// Send implements Link.
 func (l *GRPCLink) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	l.mu.RLock()
 	followed := l.mu.followed
@@ -165,7 +165,7 @@ func (l *GRPCLink) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	return nil
 }
 
-// Probe implements client.Link.
+// Probe implements Link.
 func (l *GRPCLink) Probe(nodeID uint64, m *placementpb.ToSequencer) {
 	l.mu.RLock()
 	to := l.mu.streams[nodeID]
@@ -175,7 +175,7 @@ func (l *GRPCLink) Probe(nodeID uint64, m *placementpb.ToSequencer) {
 	}
 }
 
-// Query implements client.Link: it is answered at once if the sequencer is on this node.
+// Query implements Link: it is answered at once if the sequencer is on this node.
 func (l *GRPCLink) Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool) {
 	l.mu.RLock()
 	here := l.mu.followed == l.cfg.NodeID
@@ -252,12 +252,12 @@ func (l *GRPCLink) converse(ctx context.Context, node uint64) (open bool, err er
 		return false, err
 	}
 	// An error of Send says only that the stream is over, Recv says why.
-	_ = g.Send(&placementpb.ConverseRequest{Version: version, ClusterId: l.cfg.ClusterID, NodeId: l.cfg.NodeID, To: node, Proxy: l.cfg.Proxy})
+	_ = g.Send(&placementpb.ConverseRequest{Version: conversationVersion, ClusterId: l.cfg.ClusterID, NodeId: l.cfg.NodeID, To: node, Proxy: l.cfg.Proxy})
 	hello, err := g.Recv()
 	if err != nil {
 		return false, err
 	}
-	if hello.Version != version || hello.ClusterId != l.cfg.ClusterID || hello.NodeId != node {
+	if hello.Version != conversationVersion || hello.ClusterId != l.cfg.ClusterID || hello.NodeId != node {
 		return false, fmt.Errorf("node %x of cluster %x answers, in version %d of the conversation", hello.NodeId, hello.ClusterId, hello.Version)
 	}
 	s := &outgoing{newQueue(l.cfg.MaxQueuedBytes), cancel}

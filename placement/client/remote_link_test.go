@@ -29,7 +29,7 @@ func (s *deafServer) Converse(g grpc.BidiStreamingServer[placementpb.ConverseReq
 	if err != nil {
 		return err
 	}
-	if err := g.Send(&placementpb.ConverseResponse{Version: version, ClusterId: testCluster, NodeId: 2}); err != nil {
+	if err := g.Send(&placementpb.ConverseResponse{Version: conversationVersion, ClusterId: testCluster, NodeId: 2}); err != nil {
 		return err
 	}
 	if err := g.Send(&placementpb.ConverseResponse{Messages: [][]byte{b}}); err != nil {

@@ -20,15 +20,15 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// version of the conversation that this release speaks.
-const version = 1
+// conversationVersion is the one that this release speaks.
+const conversationVersion = 1
 
 // RemoteService is the placement service of a node: *placement.Service.
 type RemoteService interface {
 	Receive(*placementpb.ToSequencer)
 	// ReceiveAll takes the messages that have arrived together, and does not keep the slice.
 	ReceiveAll([]*placementpb.ToSequencer)
-	// Query is that of client.Link.
+	// Query is that of Link.
 	Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool)
 	// Attach makes deliver the way to a node.
 	Attach(nodeID uint64, deliver func(*placementpb.FromSequencer)) (detach func())
@@ -117,7 +117,7 @@ func (s *Server) Converse(g grpc.BidiStreamingServer[placementpb.ConverseRequest
 		return errReplaced
 	}
 	defer c.close()
-	err = g.Send(&placementpb.ConverseResponse{Version: version, ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID})
+	err = g.Send(&placementpb.ConverseResponse{Version: conversationVersion, ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID})
 	if err != nil {
 		return err
 	}
@@ -140,8 +140,8 @@ func (s *Server) Converse(g grpc.BidiStreamingServer[placementpb.ConverseRequest
 
 func (s *Server) check(m *placementpb.ConverseRequest) error {
 	switch {
-	case m.Version != version:
-		return status.Errorf(codes.FailedPrecondition, "conversation of version %d, this release speaks %d", m.Version, version)
+	case m.Version != conversationVersion:
+		return status.Errorf(codes.FailedPrecondition, "conversation of version %d, this release speaks %d", m.Version, conversationVersion)
 	case m.ClusterId != s.cfg.ClusterID:
 		return status.Errorf(codes.FailedPrecondition, "conversation of cluster %x, this node is of %x", m.ClusterId, s.cfg.ClusterID)
 	case m.To != s.cfg.NodeID:

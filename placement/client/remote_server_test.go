@@ -24,7 +24,7 @@ func converse(t testing.TB, conn *grpc.ClientConn) rawStream {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := g.Send(&placementpb.ConverseRequest{Version: version, ClusterId: testCluster, NodeId: 1, To: 2}); err != nil {
+	if err := g.Send(&placementpb.ConverseRequest{Version: conversationVersion, ClusterId: testCluster, NodeId: 1, To: 2}); err != nil {
 		t.Fatal(err)
 	}
 	return g

@@ -213,7 +213,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	n := startMetaNode(t, 2)
 	client := placementpb.NewSequencerClient(n.dial(t))
 	good := func() *placementpb.ConverseRequest {
-		return &placementpb.ConverseRequest{Version: version, ClusterId: testCluster, NodeId: 1, To: 2}
+		return &placementpb.ConverseRequest{Version: conversationVersion, ClusterId: testCluster, NodeId: 1, To: 2}
 	}
 	for name, spoil := range map[string]func(*placementpb.ConverseRequest){
 		"cluster": func(m *placementpb.ConverseRequest) { m.ClusterId++ },
@@ -247,7 +247,7 @@ func TestStrangersAreRefused(t *testing.T) {
 		if err := errors.Join(g.Send(good()), g.Send(&placementpb.ConverseRequest{Messages: [][]byte{b}})); err != nil {
 			t.Fatal(err)
 		}
-		if m, err := g.Recv(); err != nil || m.NodeId != 2 || m.ClusterId != testCluster || m.Version != version {
+		if m, err := g.Recv(); err != nil || m.NodeId != 2 || m.ClusterId != testCluster || m.Version != conversationVersion {
 			t.Fatalf("%s: the node says %v, %v", name, m, err)
 		}
 		if _, err := g.Recv(); err == nil {

@@ -14,15 +14,15 @@ import (
 // RetryPause separates two attempts.
 const RetryPause = 20 * time.Millisecond
 
-// RetryAnswer is an answer of the sequencer that may be a refusal.
-type RetryAnswer interface {
+// Refusable is an answer of the sequencer that may be a refusal.
+type Refusable interface {
 	GetRefused() bool
 	GetReason() placementpb.RefusalReason
 }
 
 // WhileNotServing sends an idempotent request until a serving sequencer answers it. The answer
 // may be a refusal for another reason. Errors are those of send and of background.Await.
-func WhileNotServing[T RetryAnswer](t *background.Task, timeout time.Duration, send func(done func(T, error)) (withdraw func())) (T, error) {
+func WhileNotServing[T Refusable](t *background.Task, timeout time.Duration, send func(done func(T, error)) (withdraw func())) (T, error) {
 	var none T
 	for left := t.Countdown(timeout); left() > 0; {
 		answer, err := background.Await(t, left(), send)

@@ -24,7 +24,7 @@ type Joiner struct {
 // FindSeat asks the others until one lists the joiner, and returns that description and the joiner's
 // entry in it. One that lags may not list it yet.
 func FindSeat(t *background.Task, ask Ask, j Joiner) (found *placementpb.MemberDescription, self *placementpb.Node, err error) {
-	deadline := t.Now().Add(timeouts * j.ElectionTimeout)
+	deadline := t.Now().Add(searchTimeouts * j.ElectionTimeout)
 	answers := ask.Search(t, j.Others, j.Heartbeat, func(Answer) bool { return t.Now().Before(deadline) }, func(answers []Answer) bool {
 		for _, a := range answers {
 			if a.MemberDescription != nil && self == nil {

@@ -39,7 +39,7 @@ type FoundCluster struct {
 
 // Find asks the seeds until one describes a cluster that accepts proxies, or all refuse this one for a risk.
 func Find(t *background.Task, cfg DiscoveryConfig) (*FoundCluster, error) {
-	deadline := t.Now().Add(timeouts * cfg.ElectionTimeout)
+	deadline := t.Now().Add(searchTimeouts * cfg.ElectionTimeout)
 	answers := cfg.Ask.Search(t, cfg.seeds(), cfg.Heartbeat, func(Answer) bool { return t.Now().Before(deadline) }, func(answers []Answer) bool {
 		best, err := choose(answers)
 		return !slices.ContainsFunc(answers, func(a Answer) bool { return a.Asks == 0 }) && (err != nil || acceptsProxies(best))

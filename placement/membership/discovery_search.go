@@ -11,12 +11,12 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// The code in discovery*.go asks nodes that are known only by their peer URLs which cluster they belong to.
+// The code in discovery_*.go asks nodes that are known only by their peer URLs which cluster they belong to.
 // [Ask.Search] is the loop. With it a new member finds its seat ([FindSeat]), a stopped one learns whether
 // its cluster runs ([MajorityRuns]), and a standalone proxy finds and keeps its cluster ([Find]).
 
-// timeouts is for how many election timeouts a new node or proxy looks for its cluster.
-const timeouts = 5
+// searchTimeouts is for how many election timeouts a new node or proxy looks for its cluster.
+const searchTimeouts = 5
 
 // ErrOtherRelease is the error of an Ask for a node that runs, and whose release cannot describe it to this one.
 var ErrOtherRelease = errors.New("it runs another release, or this is a client URL")

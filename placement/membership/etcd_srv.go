@@ -17,7 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 )
 
-// The code in etcd*.go finds the members of a new cluster as etcd does: in DNS ([SRV]), or at a
+// The code in etcd_*.go finds the members of a new cluster as etcd does: in DNS ([SRV]), or at a
 // discovery service ([DiscoveryService]). Both return a value for --initial-cluster, never a partial one.
 
 // SRVResolver is the part of net.Resolver that SRV uses.

@@ -69,8 +69,8 @@ func agreed(clusterID uint64, urls ...string) *placementpb.Founding {
 	return f
 }
 
-// seedsRun returns a candidate's ticket, or its error, or what it still waits for after a minute.
-func seedsRun(c *Candidate) (ticket JoinTicket, outcome string) {
+// runCandidate returns a candidate's ticket, or its error, or what it still waits for after a minute.
+func runCandidate(c *Candidate) (ticket JoinTicket, outcome string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	background.Run(ctx, func(t *background.Task) {
@@ -95,11 +95,11 @@ func TestFoundersShareOneAgreementAndSeed(t *testing.T) {
 		want := agreed(77, seeds...)
 		want.Agreement.Seed = []byte{1}
 		for i, c := range all {
-			if ticket, outcome := seedsRun(c); ticket.NodeID != uint64(i+1) || ticket.ClusterID != 77 || !proto.Equal(ticket.Founding, want) {
+			if ticket, outcome := runCandidate(c); ticket.NodeID != uint64(i+1) || ticket.ClusterID != 77 || !proto.Equal(ticket.Founding, want) {
 				t.Errorf("founder %d: %v %s", i, ticket, outcome)
 			}
 		}
-		if _, outcome := seedsRun(h.candidate(2, 3)); !strings.Contains(outcome, "from a backup") {
+		if _, outcome := runCandidate(h.candidate(2, 3)); !strings.Contains(outcome, "from a backup") {
 			t.Errorf("a founder that cannot restore: %q", outcome)
 		}
 	})
@@ -142,7 +142,7 @@ func TestWhatPreventsFounding(t *testing.T) {
 				first := h.candidate(0, 1)
 				h.candidate(1, 2)
 				c.change(h, h.candidate(2, 3))
-				if ticket, outcome := seedsRun(first); !strings.Contains(outcome, c.want) {
+				if ticket, outcome := runCandidate(first); !strings.Contains(outcome, c.want) {
 					t.Errorf("got %v %q, want %q", ticket, outcome, c.want)
 				}
 			})
@@ -161,7 +161,7 @@ func TestOnlyTheNodeThatAgreedTakesAFoundersSeat(t *testing.T) {
 			c.witnesses.validFor = time.Hour
 			c.DialledBy(9, 1)
 			c.DialledBy(9, 2)
-			if ticket, outcome := seedsRun(c); (ticket.NodeID == 3) != seats || strings.Contains(outcome, "asked to join") == seats {
+			if ticket, outcome := runCandidate(c); (ticket.NodeID == 3) != seats || strings.Contains(outcome, "asked to join") == seats {
 				t.Errorf("node %d: %v %q", id, ticket, outcome)
 			}
 		})
@@ -182,7 +182,7 @@ func TestConfirmationVoidsAnAgreementInFlight(t *testing.T) {
 			}
 			return answer
 		})
-		if ticket, outcome := seedsRun(c); ticket.ClusterID != 10 {
+		if ticket, outcome := runCandidate(c); ticket.ClusterID != 10 {
 			t.Errorf("got %v %q", ticket, outcome)
 		}
 	})

@@ -308,7 +308,7 @@ func TestSameFoundersChooseTheBackupAgain(t *testing.T) {
 				h.serve(seeds[i], all[i].Answer)
 			}
 			for i, c := range all {
-				ticket, outcome := seedsRun(c)
+				ticket, outcome := runCandidate(c)
 				if outcome != "" || ticket.NodeID != uint64(i+1) || ticket.ClusterID != 70+attempt || ticket.Founding.Agreement.Seed[0] != byte(attempt) {
 					t.Fatalf("attempt %d, founder %d: %v %s", attempt, i, ticket, outcome)
 				}
@@ -323,7 +323,7 @@ func TestNothingIsPromisedThatCannotBeStored(t *testing.T) {
 		first := h.candidate(0, 1)
 		h.candidate(1, 2)
 		h.candidate(2, 3).cfg.StorePromise = func(*placementpb.JoinPromise) error { return errors.New("disk full") }
-		if ticket, outcome := seedsRun(first); !strings.Contains(outcome, "disk full") {
+		if ticket, outcome := runCandidate(first); !strings.Contains(outcome, "disk full") {
 			t.Errorf("got %v %q", ticket, outcome)
 		}
 	})

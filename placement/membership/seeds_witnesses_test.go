@@ -8,9 +8,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// seedsClusterOf returns cluster 9 with a member for each letter: a started voter (v), one that has never
+// joinStatusOf returns cluster 9 with a member for each letter: a started voter (v), one that has never
 // started (u), or a learner (l). Their ids and URLs count from 1.
-func seedsClusterOf(members string, generation uint64) *placementpb.JoinStatus {
+func joinStatusOf(members string, generation uint64) *placementpb.JoinStatus {
 	list := &placementpb.NodeList{Header: &placementpb.MembershipHeader{Generation: generation}}
 	for i, kind := range members {
 		m := &placementpb.Node{NodeId: uint64(i + 1), PeerUrls: []string{fmt.Sprint(i + 1)}}
@@ -38,7 +38,7 @@ func TestWitnessesThatAReplacementNeeds(t *testing.T) {
 		w := newWitnesses(time.Second)
 		var now time.Time
 		for dials := range c.needed + 1 {
-			if err := w.check(seedsClusterOf(c.members, c.generation), []string{"1"}, now); (err == nil) != (dials == c.needed) {
+			if err := w.check(joinStatusOf(c.members, c.generation), []string{"1"}, now); (err == nil) != (dials == c.needed) {
 				t.Errorf("%s after %d dials: %v", c.members, dials, err)
 			}
 			w.add(witness{9, dials + 2}, now)
@@ -49,7 +49,7 @@ func TestWitnessesThatAReplacementNeeds(t *testing.T) {
 func TestOnlyRecentWitnessesOfTheClusterCount(t *testing.T) {
 	w := newWitnesses(time.Second)
 	var now time.Time
-	enough := func() bool { return w.check(seedsClusterOf("vvv", 1), []string{"1"}, now) == nil }
+	enough := func() bool { return w.check(joinStatusOf("vvv", 1), []string{"1"}, now) == nil }
 	for id := range uint64(2 * maxWitnesses) {
 		w.add(witness{8, id}, now)
 	}

@@ -1,7 +1,12 @@
-// Package membership is a node's side of cluster membership: who the members are ([View]), who
-// founded the cluster ([Founding]), whether the node may take part ([Admission] and [Join]), the
-// cluster version ([Version]), and who leads the meta group ([MetaStatus]). The sequencer decides
-// every change. This package follows those decisions, and ends a node that they exclude.
+// Package membership is a node's side of cluster membership: who the members are ([View]), who founded the cluster
+// ([Founding]), whether the node may take part ([Admission] and [Join]), the cluster version ([Version]), and who
+// leads the meta group ([MetaStatus]). The sequencer decides every change. This package must never decide one: it
+// follows those decisions, and ends a node that they exclude.
+//
+// Three groups of files find a cluster. discovery_*.go asks nodes that are known only by their URLs, and never
+// joins another cluster by itself. seeds*.go implements --join (DESIGN.md), and never takes silence for the absence
+// of a cluster. etcd_*.go takes the initial members from DNS or etcd's discovery service, and never returns a
+// partial list.
 package membership
 
 import (

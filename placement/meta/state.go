@@ -1,12 +1,10 @@
-// Package meta is the replicated state of the meta group and its commands
-// (revisions.md section 3): the directory, the bound, which ranges are active,
-// the marks of those that are not, the compacted revision, the decided
-// entries that a participant has not reported, authentication, alarms, and the
-// nodes.
+// Package meta is the replicated state of the meta group and its commands (revisions.md section 3): the
+// directory, the bound, which ranges are active, the decided entries that a participant has not reported, leases,
+// compactions, authentication, alarms, the members and the follow state.
 //
 // The state is a plain value in memory; Apply is a function of (state, index,
-// term, command) and Stage writes only the rows that changed. The package
-// knows no Raft, no clock and no network.
+// term, command) and Stage writes only the rows that changed. The package must never
+// know who leads, and has no Raft, clock or network.
 package meta
 
 import (

@@ -1,6 +1,5 @@
-// Package planner decides what the nodes of a cluster should change so that each has its
-// share. It asks nobody, moves nothing and reads no clock: its driver shows it how the nodes
-// are, and does what it says.
+// Package planner decides where replicas and leaders belong, and when ranges split and merge. It must never
+// contact a node, move anything or read a clock: its driver shows it how the nodes are, and does what it says.
 package planner
 
 import (

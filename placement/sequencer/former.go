@@ -6,7 +6,7 @@ import (
 )
 
 // spanOf returns the keys that a lease pair stands for.
-func (g *leasing) spanOf(p LeasePair) rangepb.Span {
+func (g *leasing) spanOf(p meta.LeasePair) rangepb.Span {
 	if x := g.directory.get(p.RangeID); x != nil {
 		return meta.SpanAt(x.desc, x.ends, p.Epoch)
 	}

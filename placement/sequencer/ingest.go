@@ -203,7 +203,7 @@ func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCo
 			adopt(l.Lease, l.Ttl, l.Tenant)
 		}
 	}
-	var presumed tenancy.RecordsLeaseOwner
+	var presumed tenancy.LeaseRecords
 	for _, u := range in.LeaseUses {
 		presumed.Set(u.Lease, tenancy.PresumedLeaseOwner(f.users.proposed.Tenants(), u.Lease, u.Prefix))
 	}

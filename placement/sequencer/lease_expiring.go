@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+
+	"github.com/hawser-kv/hawser/placement/meta"
 )
 
 // expiring schedules the revokes of expired leases. Leases that are used in the same ranges share
@@ -41,7 +43,7 @@ type expiring struct {
 type place struct {
 	key string
 	// first is the pair with the lowest range id, zero if there is none.
-	first LeasePair
+	first meta.LeasePair
 	// waiting may still list leases that are gone.
 	waiting []*Lease
 	// running and overdue count its batches in flight.
@@ -55,7 +57,7 @@ type place struct {
 type RevokeBatch struct {
 	Leases []*Lease
 	// Place is one of the pairs that they share, zero if they have none.
-	Place LeasePair
+	Place meta.LeasePair
 	// Again: it was asked for before.
 	Again bool
 	// Turn is the caller's: it picks the node that is asked next.
@@ -96,7 +98,7 @@ func (x *expiring) add(l *Lease) {
 	x.number++
 	pairs := l.pairs
 	if len(pairs) > 1 {
-		pairs = slices.SortedFunc(slices.Values(pairs), func(a, b LeasePair) int {
+		pairs = slices.SortedFunc(slices.Values(pairs), func(a, b meta.LeasePair) int {
 			return cmp.Or(cmp.Compare(a.RangeID, b.RangeID), cmp.Compare(a.Epoch, b.Epoch))
 		})
 	}

@@ -6,12 +6,9 @@ const (
 	maxPatienceMillis   = 240_000
 )
 
-// RevokeAttempt identifies one attempt to revoke a lease.
-type RevokeAttempt struct{ Node, Session, Number uint64 }
-
 // slowRevoke is the newest attempt to revoke a lease that was found too slow.
 type slowRevoke struct {
-	attempt RevokeAttempt
+	attempt ownerID
 	// patience is its extra time, which ends at until; both in milliseconds.
 	patience, until int64
 }
@@ -22,7 +19,7 @@ func (t *LeaseTable) Now() int64 { return t.now }
 // Spare reports whether an attempt to revoke a lease may continue although it is due to be
 // aborted for being slow. The first such attempt may not. Each later one gets more extra time
 // than the one before, so that a revoke of any size succeeds in the end.
-func (t *LeaseTable) Spare(l *Lease, a RevokeAttempt) bool {
+func (t *LeaseTable) Spare(l *Lease, a ownerID) bool {
 	slow, known := t.slow[l.id]
 	if known && slow.attempt != a {
 		slow.patience = min(max(4*slow.patience, firstPatienceMillis), maxPatienceMillis)

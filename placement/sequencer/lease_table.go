@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"container/heap"
 	"slices"
+
+	"github.com/hawser-kv/hawser/placement/meta"
 )
 
-// The code in lease*.go is what the sequencer (S) knows of client leases (revisions.md R8): how
+// The code in lease_*.go is what the sequencer (S) knows of client leases (revisions.md R8): how
 // long each lives, which have expired, in which ranges each is used. It is a pure data
 // structure: time is ticks, and nothing is decided for others.
 //
@@ -98,9 +100,9 @@ type Lease struct {
 	// on the LeaseTable's clock. A renewal moves the deadline alone.
 	deadline, timer int64
 	ttl             int64 // seconds
-	pairs           []LeasePair
+	pairs           []meta.LeasePair
 	index           int32 // in the heap of timers, -1 if it is not there
-	state           state
+	state           leaseState
 	// noted: the meta state has what was left of it.
 	noted bool
 	// listed: it has been in a listing.
@@ -109,14 +111,10 @@ type Lease struct {
 	Pending bool
 }
 
-// LeasePair says that keys of the span that the range had at the epoch may be attached to a
-// lease.
-type LeasePair struct{ RangeID, Epoch uint64 }
-
-type state uint8
+type leaseState uint8
 
 const (
-	alive state = iota
+	alive leaseState = iota
 	// expired: S has decided that it is over. It can only be revoked.
 	expired
 	// gone: it is not in the table any more.
@@ -139,10 +137,12 @@ func (l *Lease) TTL() int64 { return l.ttl }
 func (l *Lease) Expired() bool { return l.state == expired }
 
 // Pairs are the ranges in which the lease is used.
-func (l *Lease) Pairs() []LeasePair { return l.pairs }
+func (l *Lease) Pairs() []meta.LeasePair { return l.pairs }
 
 // Record adds a pair. After a merge, a range may have several.
-func (l *Lease) Record(rangeID, epoch uint64) { l.pairs = append(l.pairs, LeasePair{rangeID, epoch}) }
+func (l *Lease) Record(rangeID, epoch uint64) {
+	l.pairs = append(l.pairs, meta.LeasePair{RangeID: rangeID, Epoch: epoch})
+}
 
 // Len is the number of leases.
 func (t *LeaseTable) Len() int { return len(t.all) }
@@ -163,7 +163,7 @@ func (t *LeaseTable) Reserve(leases int) { t.all = make(map[int64]*Lease, leases
 // Restore adds a lease that an S before has granted: remaining, if not 0, is what was
 // left of it when that was noted. Restored must follow, when all are added, in any
 // order.
-func (t *LeaseTable) Restore(id, ttl, remaining int64, pairs []LeasePair) {
+func (t *LeaseTable) Restore(id, ttl, remaining int64, pairs []meta.LeasePair) {
 	l := &Lease{id: id, ttl: ttl, pairs: pairs, noted: remaining != 0, index: int32(len(t.timers.heap))}
 	l.deadline = t.now + seconds(cmp.Or(remaining, ttl)) + t.cfg.ExtensionMillis + t.late()
 	t.all[id] = l
@@ -270,8 +270,8 @@ func (t *LeaseTable) Remove(l *Lease) {
 // LeaseNote is what is left of a lease, in seconds, 0 for all of it.
 type LeaseNote struct{ ID, Remaining int64 }
 
-// DueLease is what a tick has brought.
-type DueLease struct {
+// leasesDue is what a tick has brought.
+type leasesDue struct {
 	// Expired leases are to be revoked. They stay in the table until they are removed.
 	Expired []*RevokeBatch
 	// Notes are to be written.
@@ -279,7 +279,7 @@ type DueLease struct {
 }
 
 // Tick passes one tick, in which others had so many writes, and returns what is due.
-func (t *LeaseTable) Tick(writes int64) (due DueLease) {
+func (t *LeaseTable) Tick(writes int64) (due leasesDue) {
 	if t.now += t.cfg.TickMillis; t.now > t.listing.until {
 		t.listing.order = nil
 	}

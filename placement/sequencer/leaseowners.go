@@ -12,7 +12,7 @@ type leaseOwners struct {
 	policy  *policy
 	users   *authentication
 	owner   map[int64]uint64
-	records tenancy.RecordsLeaseOwner
+	records tenancy.LeaseRecords
 	// count and ofTenant count the leases that have a user, by user and by tenant.
 	count, ofTenant map[uint64]int64
 }

@@ -56,11 +56,7 @@ func (g *leasing) load(st *meta.State) {
 	}
 	g.table.Reserve(st.Leases())
 	st.EachLease(func(id int64, l *meta.Lease) {
-		pairs := make([]LeasePair, len(l.Pairs))
-		for i, p := range l.Pairs {
-			pairs[i] = LeasePair(p)
-		}
-		g.table.Restore(id, l.TTL, l.Remaining, pairs)
+		g.table.Restore(id, l.TTL, l.Remaining, slices.Clone(l.Pairs))
 		g.owners.add(id, l.Owner, l.Tenant)
 	})
 	g.table.Restored()
@@ -197,12 +193,12 @@ func (g *leasing) query(n *node, q *placementpb.LeaseQuery) {
 // list names all leases (etcd/L7).
 func (g *leasing) list(n *node, q *placementpb.LeaseList) {
 	ids := g.table.IDs()
-	answer := &placementpb.LeaseListed{Id: q.Id, Leases: ids, Tenants: g.owners.records.Column(ids), Users: tenancy.RecordsLeaseOwner(g.owners.owner).Column(ids)}
+	answer := &placementpb.LeaseListed{Id: q.Id, Leases: ids, Tenants: g.owners.records.Column(ids), Users: tenancy.LeaseRecords(g.owners.owner).Column(ids)}
 	g.speech.answerQuickly(n, &placementpb.FromSequencer_Leases{Leases: answer}, g.proposals.newest)
 }
 
 // spans are those outside of which no key is attached to leases with the pairs.
-func (g *leasing) spans(pairs []LeasePair) (spans []*placementpb.LeaseSpan) {
+func (g *leasing) spans(pairs []meta.LeasePair) (spans []*placementpb.LeaseSpan) {
 	all := make([]rangepb.Span, len(pairs))
 	for i, p := range pairs {
 		all[i] = g.spanOf(p)
@@ -235,7 +231,7 @@ func (g *leasing) close(n *node, q *placementpb.LeaseClose) {
 		return
 	}
 	answer := &placementpb.LeaseAnswer{Id: q.Id}
-	var pairs []LeasePair
+	var pairs []meta.LeasePair
 	for _, leaseID := range q.Leases {
 		l := g.table.Get(leaseID)
 		c, closed := g.closed[leaseID]

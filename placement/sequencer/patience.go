@@ -15,17 +15,13 @@ type closing struct {
 	since int64
 }
 
-func (id ownerID) attempt() RevokeAttempt {
-	return RevokeAttempt{Node: id.node, Session: id.session, Number: id.number}
-}
-
 // reopenOverdue opens the leases whose revoke has run out of time, or whose revoking member is down
 // or proxy silent. A late commit is rejected, and its node tries again.
 func (g *leasing) reopenOverdue() {
 	for _, id := range slices.Sorted(maps.Keys(g.closed)) {
 		c := g.closed[id]
 		age := g.table.Now() - c.since
-		if g.abandoned(c) || age >= renewalMillis && g.control.Down(c.by.node) || age >= closeMillis && !g.table.Spare(g.table.Get(id), c.by.attempt()) {
+		if g.abandoned(c) || age >= renewalMillis && g.control.Down(c.by.node) || age >= closeMillis && !g.table.Spare(g.table.Get(id), c.by) {
 			g.revokeFailed(id)
 		}
 	}
@@ -40,5 +36,5 @@ func (g *leasing) spares(id ownerID) bool {
 		return false
 	}
 	l := g.table.Get(closed[0])
-	return l != nil && g.table.Spare(l, id.attempt())
+	return l != nil && g.table.Spare(l, id)
 }

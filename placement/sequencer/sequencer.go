@@ -1,10 +1,10 @@
-// Package sequencer is the sequencer (S) of the revision protocol
-// (revisions.md): it hands out revisions, keeps for every range the last one
-// assigned to it (the ledger), answers queries with R and the m of ranges, and
-// decides registrations, transactions over ranges, splits, deactivations,
-// compactions, alarms, nodes and changes of authentication through entries of the meta group's log.
+// Package sequencer is the sequencer (S) of the revision protocol (revisions.md). It hands out revisions,
+// keeps the last one assigned to each range (the ledger), answers queries and sends cuts. Its subjects, which
+// subjects.go lists, decide everything else through entries of the meta group's log: registrations, splits,
+// merges, leases, compactions, alarms, members and authentication. The files lease_*.go are the table of lease
+// deadlines, which knows no keys.
 //
-// It is a pure state machine: no goroutine, clock, lock, randomness or I/O. A
+// It is a pure state machine, and must never have a goroutine, clock, lock, randomness or I/O. A
 // driver gives it messages of nodes, applied entries, confirmed rounds and
 // ticks, and takes what Ready returns. The same calls give the same output.
 package sequencer

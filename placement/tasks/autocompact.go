@@ -10,13 +10,10 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// This file compacts the keyspace so that a number of revisions remain (etcd/C5).
-// The periodic mode compacts by age, and is in package retention.
+// compactionInterval separates two compactions, as in etcd.
+const compactionInterval = 5 * time.Minute
 
-// interval separates two compactions, as in etcd.
-const interval = 5 * time.Minute
-
-// CompactionScheduler keeps the newest Keep revisions.
+// CompactionScheduler keeps the newest Keep revisions. The periodic mode is Retention.Window.
 type CompactionScheduler struct {
 	Keep int64
 	// Revision returns the newest revision that the node knows.
@@ -32,7 +29,7 @@ type CompactionScheduler struct {
 // Start runs the scheduler until the group stops. A compaction that fails is simply due again.
 func (s CompactionScheduler) Start(g *background.Group) {
 	var last int64
-	g.Every(interval, func(t *background.Task) {
+	g.Every(compactionInterval, func(t *background.Task) {
 		revision := s.Revision() - s.Keep
 		if revision <= last || revision < s.Skipped() {
 			return

@@ -9,8 +9,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// The code in catchup*.go decides whether a node has caught up with its cluster.
-
 // CatchUp decides whether this node's replicas are recent enough for their votes to count. The
 // frontier cannot tell, because the feeds of other nodes advance it too.
 //

@@ -11,8 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 )
 
-// This file revokes the leases that the sequencer reports as expired.
-
 // RevokerConfig is what a Revoker needs.
 type RevokerConfig struct {
 	// Revoke starts to revoke expired leases in one transaction. It gives exec the parts that may

@@ -11,11 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// The code in leaders*.go moves the leadership of ranges between nodes. The sequencer's node carries out
-// the planner's moves, a node that is unfit to lead gives its leaders away, and a node that stops
-// transfers everything first. The package never moves a replica, and Raft does not depend on it:
-// a transfer that fails is only tried again.
-
 // LocalLeaders is the ranges that this node leads.
 type LocalLeaders interface {
 	// Transfer moves the leadership of one range to another node.

@@ -11,9 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// The code in retention*.go has a server's copy of the floors, which are the compacted revisions of tenants,
-// and the task that raises them as history ages (R15).
-
 // Floors is the floors of the newest cut. The zero value has none. It is safe for concurrent use.
 type Floors struct {
 	// changed wakes the task when tenants may have appeared.
@@ -104,7 +101,7 @@ func (c *Floors) ByKey(current func() *placementpb.TenantSet) mvcc.Thresholds {
 func (c *Floors) At(tenants *placementpb.TenantSet, compacted, revision int64) tenancy.Floors {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return tenancy.FloorAt(c.mu.floors, c.mu.left, tenants, compacted, revision)
+	return tenancy.FloorsAt(c.mu.floors, c.mu.left, tenants, compacted, revision)
 }
 
 // FlooredTo returns the revision up to which only the floors hide the placeholders of a load, or 0.

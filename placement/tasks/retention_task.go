@@ -51,7 +51,7 @@ type Retention struct {
 // Start runs the task until the group stops.
 func (r Retention) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
-		s := &state{Retention: r, began: t.Now()}
+		s := &retentionState{Retention: r, began: t.Now()}
 		var failing background.Episode
 		for !t.Stopped() {
 			tenants, pause := r.Tenants(), background.Forever
@@ -68,8 +68,8 @@ func (r Retention) Start(g *background.Group) {
 	})
 }
 
-// state is what the task remembers. Its times count from began, on the monotonic clock.
-type state struct {
+// retentionState is what the task remembers. Its times count from began, on the monotonic clock.
+type retentionState struct {
 	Retention
 	began time.Time
 	ages  ages
@@ -86,7 +86,7 @@ type attempt struct {
 }
 
 // step notes the revision, compacts what is due, and returns the time until the next step.
-func (s *state) step(t *background.Task, tenants *placementpb.TenantSet) (pause time.Duration, _ error) {
+func (s *retentionState) step(t *background.Task, tenants *placementpb.TenantSet) (pause time.Duration, _ error) {
 	shortest := cmp.Or(s.Window, background.Forever)
 	for _, tenant := range tenants.All() {
 		shortest = min(shortest, retentionOf(tenant))
@@ -122,7 +122,7 @@ func retentionOf(t *placementpb.Tenant) time.Duration {
 }
 
 // fetchDates learns the ages of the revisions from before the task. If that fails, the next step asks again.
-func (s *state) fetchDates(t *background.Task) {
+func (s *retentionState) fetchDates(t *background.Task) {
 	if s.ages.dated != nil {
 		return
 	}
@@ -133,7 +133,7 @@ func (s *state) fetchDates(t *background.Task) {
 
 // isDue reports whether a step of a tenant's retention has begun since the last attempt. Tenants with
 // one retention are due together.
-func (s *state) isDue(t *placementpb.Tenant, now time.Duration) bool {
+func (s *retentionState) isDue(t *placementpb.Tenant, now time.Duration) bool {
 	last, ok := s.examined[t.Id]
 	interval := retentionOf(t) / steps
 	if last.incomplete {
@@ -144,7 +144,7 @@ func (s *state) isDue(t *placementpb.Tenant, now time.Duration) bool {
 
 // raise compacts at the last change before each cut-off. follow says
 // that the cluster's compacted revision is below all floors.
-func (s *state) raise(t *background.Task, now time.Duration, due []usage.Cutoff, follow bool) error {
+func (s *retentionState) raise(t *background.Task, now time.Duration, due []usage.Cutoff, follow bool) error {
 	changes, err := s.LastChanges(t, due)
 	if err != nil {
 		return err
@@ -170,7 +170,7 @@ func (s *state) raise(t *background.Task, now time.Duration, due []usage.Cutoff,
 }
 
 // compactByWindow compacts once in a period, at the revision of one Window ago. It is no error if another node was first.
-func (s *state) compactByWindow(t *background.Task, now time.Duration, compacted int64) error {
+func (s *retentionState) compactByWindow(t *background.Task, now time.Duration, compacted int64) error {
 	if s.Window == 0 || now < s.windowDue {
 		return nil
 	}

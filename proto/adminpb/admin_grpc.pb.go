@@ -5,7 +5,7 @@
 // source: proto/adminpb/admin.proto
 
 // Package adminpb is the operators' service of a Hawser server, on the client
-// port beside etcd's services.
+// port beside etcd's services. It must never know a component of the server.
 
 package adminpb
 

@@ -4,8 +4,8 @@
 // - protoc             (unknown)
 // source: proto/electionpb/election.proto
 
-// Package v3electionpb is etcd's Election service as it is on the wire; see
-// proto/lockpb.
+// Package electionpb is etcd's Election service as it is on the wire; see
+// proto/lockpb. It must never hold Hawser's own messages.
 
 package electionpb
 

@@ -4,9 +4,9 @@
 // - protoc             (unknown)
 // source: proto/lockpb/lock.proto
 
-// Package v3lockpb is etcd's Lock service as it is on the wire. etcd has it in its
+// Package lockpb is etcd's Lock service as it is on the wire. etcd has it in its
 // server's module, which a client does not need and neither do we; the messages that it
-// takes from etcd's API are repeated here.
+// takes from etcd's API are repeated here. It must never hold Hawser's own messages.
 
 package lockpb
 

@@ -6,7 +6,8 @@
 
 // Package placementpb holds the conversation between the nodes and the
 // sequencer S, and the commands and state of the meta group. The rules are
-// those of the revision protocol (R0 to R11).
+// those of the revision protocol (revisions.md). It must never do I/O
+// or know a component.
 
 package placementpb
 

@@ -34,7 +34,7 @@ type landlord struct {
 	// reads numbers the readers, which are clients of one request each.
 	reads int
 	// wide has the tenant for which each stored id outside a block was asked, and secrets each tenant's lease secret.
-	wide    tenancy.RecordsLeaseOwner
+	wide    tenancy.LeaseRecords
 	secrets map[uint64][]byte
 }
 
