@@ -1,13 +1,14 @@
 package archive
 
 import (
+	"fmt"
 	"slices"
 	"time"
 )
 
 // Find is Catalog.Find for the location's backups. It reads both ends of each backup, and the files
 // in between only where the result depends on them, so its work does not grow with the retained
-// increments. Errors: ErrNotCovered, ErrDamaged.
+// increments. Errors: ErrNotCovered, ErrDamaged, and ErrEmpty if Selector.Without leaves no backup.
 func (l Location) Find(s Selector) (*Point, error) {
 	chains, _, err := l.scan()
 	if err != nil {
@@ -19,6 +20,9 @@ func (l Location) Find(s Selector) (*Point, error) {
 	}
 	c := &Catalog{now: time.Now()}
 	for _, i := range rank(extents).order {
+		if last := extents[i].last; s.Without != 0 && last != nil && last.ClusterID == s.Without {
+			continue
+		}
 		b := chains[i].outline(extents[i])
 		if len(b.Files) == 0 || !s.Time.IsZero() && !b.endsShowDates(s.Time, c.now.Add(dateSlack)) {
 			if err := b.complete(); err != nil {
@@ -26,6 +30,9 @@ func (l Location) Find(s Selector) (*Point, error) {
 			}
 		}
 		c.Backups = append(c.Backups, b)
+	}
+	if len(c.Backups) == 0 {
+		return nil, fmt.Errorf("%w in %s but those of cluster %x", ErrEmpty, l.Store, s.Without)
 	}
 	for {
 		p, err := c.Find(s)

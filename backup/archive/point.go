@@ -82,6 +82,8 @@ type Selector struct {
 	Time     time.Time
 	// Keys, unless nil, are the only ones that will be read, so Revision may be one at which others are compacted.
 	Keys Keys
+	// Without, unless 0, is the ID of a cluster whose backups Location.Find leaves out.
+	Without uint64
 }
 
 // Keys are some keys of a backup.

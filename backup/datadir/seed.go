@@ -31,7 +31,10 @@ type Seed struct {
 	KeepsHistory bool
 	// IgnoreNewest names the newest file, if the operator accepts that Backup or Revision discards it.
 	IgnoreNewest string
-	Logger       *zap.Logger
+	// Running, unless 0, is the ID of the cluster that other founders have already started. Its backups are newer than
+	// the founders' choice, and do not count. The caller must found no other cluster.
+	Running uint64
+	Logger  *zap.Logger
 }
 
 // choice names a point for all founders, even if its backup grows. The revision is not enough: later
@@ -48,7 +51,7 @@ func (s Seed) Choose(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	point, err := location.Find(archive.Selector{Backup: archive.IDOf(s.Backup), Revision: s.Revision})
+	point, err := location.Find(archive.Selector{Backup: archive.IDOf(s.Backup), Revision: s.Revision, Without: s.Running})
 	switch {
 	case errors.Is(err, archive.ErrEmpty):
 		return nil, s.checkEmptyStart(location.Store, err)

@@ -79,25 +79,31 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 		}
 	}
 	_, nodeID := idsOf(cluster, c.Name)()
+	seed := seedOf(n)
 	for _, other := range runningFounders(ctx, n, cluster) {
 		if other.Members.Removed(nodeID) {
 			return fmt.Errorf("this member was removed from cluster %x, which is running: add it as a new member (docs/reference/membership.md)", other.ClusterId)
 		} else if other.Members.Get(nodeID).Started() {
 			return fmt.Errorf("this member has lost its data, and a member of its cluster %x is running: %s", other.ClusterId, survivorAdvice)
 		}
+		seed.Running = other.ClusterId
 	}
-	seed := seedOf(n)
 	chosen, err := seed.Choose(ctx)
 	if err != nil {
 		return err
 	}
 	agrees := func(clusterID uint64) error {
-		others := runningFounders(ctx, n, cluster)
-		if len(others) == 0 || slices.ContainsFunc(others, func(o membership.Answer) bool { return o.ClusterId == clusterID }) {
+		running := seed.Running // It counts even if its founders have stopped since.
+		for _, other := range runningFounders(ctx, n, cluster) {
+			if running = other.ClusterId; running == clusterID {
+				break
+			}
+		}
+		if running == 0 || running == clusterID {
 			return nil
 		}
 		return fmt.Errorf("this node would found cluster %x, and the running founders belong to cluster %x. If they have just started from another backup, "+
-			"give this node their flags and their revision as --restore-revision. If they have served clients, %s", clusterID, others[0].ClusterId, survivorAdvice)
+			"give this node their flags and their revision as --restore-revision. If they have served clients, %s", clusterID, running, survivorAdvice)
 	}
 	if chosen == nil {
 		return agrees(cluster.ID)

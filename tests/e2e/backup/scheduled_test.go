@@ -283,6 +283,8 @@ func TestRestoreFromRefusesWhatWouldLoseOrMixData(t *testing.T) {
 	check(t, startAll(early...))
 	awaitCovered(t, source, writeHistory(t, c, 2, 10))
 	source.Kill()
+	// Once the source is quiet, the new cluster adds its own backup, which must not keep the late founder out.
+	awaitCovered(t, early[0], must(early[0].Client().Get(t.Context(), "key"))(t).Header.Revision)
 	if err := late.TryRestart(); err == nil || !strings.Contains(err.Error(), "another backup") {
 		t.Fatalf("a founder with a newer backup: %v", err)
 	}
