@@ -95,7 +95,7 @@ func (s *session) replayBacklog(t *background.Task, witnessed bool, replay func(
 		}
 		s.Logger.Info("catching up from a snapshot, because a watch would hold up the source's writes",
 			zap.Int64("revisions", b.revisions), zap.Int64("estimated-bytes", b.bytes))
-		if err := replay(t); CannotReceive(err) {
+		if err := replay(t); cannotReceive(err) {
 			s.Logger.Warn("cannot catch up from a snapshot; the watch may hold up the source's writes", zap.Error(err))
 			return witnessed, nil
 		} else if err != nil {

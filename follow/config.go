@@ -24,7 +24,7 @@ type Options struct {
 	Load LoadOptions
 	// PageKeys bounds a page of the comparison. 0 means 4,096.
 	PageKeys int64
-	// BatchChanges is WriterConfig.BatchChanges.
+	// BatchChanges is ClusterConfig.BatchChanges.
 	BatchChanges int
 	// WatchRevisions is how many revisions etcd sends at a time to a watcher that is behind. 0 means 1,000.
 	WatchRevisions int64
@@ -38,7 +38,7 @@ type Options struct {
 type Config struct {
 	Options
 	ClusterID, NodeID uint64
-	Cluster           *IngestCluster
+	Cluster           *Cluster
 	// Leads reports whether this node is the sequencer's.
 	Leads func() bool
 	// Revision returns the newest revision that this node knows of.

@@ -17,12 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// The code in ingest*.go writes another cluster's revisions into this one, and changes the replicated state
-// that says whether clients may write (revisions.md R14). It knows nothing of the source.
-//
-// Its calls run in tasks. They repeat a request for up to IngestTimeout, also through failovers. After
-// context.DeadlineExceeded or context.Canceled the request may still take effect.
-
 // IngestTimeout bounds the wait for one request to the sequencer, and for one read.
 const IngestTimeout = 15 * time.Second
 
@@ -32,7 +26,7 @@ const (
 	maxPause = 50 * time.Millisecond
 )
 
-// Errors of this package. Each proves that the request had no effect, except as Change says.
+// Errors of Cluster and Writer. Each proves that the request had no effect, except as Change says.
 var (
 	ErrConflict     = errors.New("the follow state has changed meanwhile")
 	ErrNotEmpty     = errors.New("the cluster is not empty: it has been written to, or has leases")
@@ -45,15 +39,15 @@ var (
 // errStale means that the ranges have changed since an ingest was divided among them.
 var errStale = errors.New("the ranges have changed")
 
-// WriterSequencer is the node's session with the sequencer: *client.Client.
-type WriterSequencer interface {
+// Sequencer is the node's session with the sequencer: *client.Client.
+type Sequencer interface {
 	Follow(*placementpb.FollowRequest, func(*placementpb.FollowResult, error)) (withdraw func())
 	NewOwner() *placementpb.TxnID
 }
 
-// WriterConfig is what a IngestCluster needs of its node. All fields but the last are required.
-type WriterConfig struct {
-	Sequencer WriterSequencer
+// ClusterConfig is what a Cluster needs of its node. All fields but the last are required.
+type ClusterConfig struct {
+	Sequencer Sequencer
 	Router    *router.Router
 	// LowSpace reports whether the node's disk is too full for puts.
 	LowSpace func() bool
@@ -61,9 +55,11 @@ type WriterConfig struct {
 	BatchChanges int
 }
 
-// IngestCluster is a node's access to the follow state. It is safe for concurrent use.
-type IngestCluster struct {
-	cfg   WriterConfig
+// Cluster is a node's access to the follow state, which says whether clients may write (R14). It knows nothing of the
+// source, and is safe for concurrent use. Its calls repeat a request for up to IngestTimeout, also through failovers.
+// After context.DeadlineExceeded or context.Canceled the request may still take effect.
+type Cluster struct {
+	cfg   ClusterConfig
 	state atomic.Pointer[placementpb.FollowState]
 	// maxWeight is mvcc.MaxEffectsBytes, except in tests.
 	maxWeight int64
@@ -72,20 +68,20 @@ type IngestCluster struct {
 	signals []*background.Signal
 }
 
-// IngestStatus is the cluster's state at one moment. State is nil if it never followed and was never fenced.
-type IngestStatus struct {
+// ClusterStatus is the cluster's state at one moment. State is nil if it never followed and was never fenced.
+type ClusterStatus struct {
 	State               *placementpb.FollowState
 	Revision, Compacted int64
 }
 
-// NewWriter returns a IngestCluster whose state is nil until a cut brings one.
-func NewWriter(cfg WriterConfig) *IngestCluster {
+// NewCluster returns a Cluster whose state is nil until a cut brings one.
+func NewCluster(cfg ClusterConfig) *Cluster {
 	cfg.BatchChanges = cmp.Or(cfg.BatchChanges, batchChanges)
-	return &IngestCluster{cfg: cfg, maxWeight: mvcc.MaxEffectsBytes}
+	return &Cluster{cfg: cfg, maxWeight: mvcc.MaxEffectsBytes}
 }
 
 // Cut takes the next cut of the node's subscription.
-func (c *IngestCluster) Cut(cut *placementpb.Cut) {
+func (c *Cluster) Cut(cut *placementpb.Cut) {
 	if cut.Follow == nil || cut.Follow.Version < c.State().GetVersion() {
 		return
 	}
@@ -98,17 +94,17 @@ func (c *IngestCluster) Cut(cut *placementpb.Cut) {
 }
 
 // State returns this node's copy of the state, which may be nil. It is immutable.
-func (c *IngestCluster) State() *placementpb.FollowState { return c.state.Load() }
+func (c *Cluster) State() *placementpb.FollowState { return c.state.Load() }
 
 // Notify has the signal notified after each change of the copy.
-func (c *IngestCluster) Notify(s *background.Signal) {
+func (c *Cluster) Notify(s *background.Signal) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.signals = append(c.signals, s)
 }
 
 // Read returns the current status. It is linearizable.
-func (c *IngestCluster) Read(t *background.Task) (IngestStatus, error) {
+func (c *Cluster) Read(t *background.Task) (ClusterStatus, error) {
 	res, err := c.ask(t, &placementpb.FollowRequest{})
 	return statusOf(res), err
 }
@@ -116,12 +112,12 @@ func (c *IngestCluster) Read(t *background.Task) (IngestStatus, error) {
 // Change replaces the state, if that still has next.Version. After entering a read-only mode, the
 // status has the final revision. With ErrConflict it has the current state; if an answer was lost, that
 // state may be a later change of this one.
-func (c *IngestCluster) Change(t *background.Task, next *placementpb.FollowState) (IngestStatus, error) {
+func (c *Cluster) Change(t *background.Task, next *placementpb.FollowState) (ClusterStatus, error) {
 	return c.change(t, &placementpb.FollowChange{State: proto.CloneOf(next)})
 }
 
 // Promote is Change to the mode NONE. A bump above 0 is added to the revision, which is then compacted.
-func (c *IngestCluster) Promote(t *background.Task, next *placementpb.FollowState, bump int64) (IngestStatus, error) {
+func (c *Cluster) Promote(t *background.Task, next *placementpb.FollowState, bump int64) (ClusterStatus, error) {
 	if next = proto.CloneOf(next); next != nil {
 		next.Mode = placementpb.FollowMode_FOLLOW_MODE_NONE
 	}
@@ -129,7 +125,7 @@ func (c *IngestCluster) Promote(t *background.Task, next *placementpb.FollowStat
 }
 
 // TakeOver is Change that also deposes the former writer, and returns the new one.
-func (c *IngestCluster) TakeOver(t *background.Task, state *placementpb.FollowState) (*Writer, IngestStatus, error) {
+func (c *Cluster) TakeOver(t *background.Task, state *placementpb.FollowState) (*Writer, ClusterStatus, error) {
 	status, err := c.change(t, &placementpb.FollowChange{State: proto.CloneOf(state), TakeOver: true})
 	if err != nil {
 		return nil, status, err
@@ -139,9 +135,9 @@ func (c *IngestCluster) TakeOver(t *background.Task, state *placementpb.FollowSt
 	return w, status, nil
 }
 
-func (c *IngestCluster) change(t *background.Task, change *placementpb.FollowChange) (IngestStatus, error) {
+func (c *Cluster) change(t *background.Task, change *placementpb.FollowChange) (ClusterStatus, error) {
 	if change.State == nil {
-		return IngestStatus{}, ErrInvalidBatch
+		return ClusterStatus{}, ErrInvalidBatch
 	}
 	id := c.cfg.Sequencer.NewOwner()
 	change.State.ChangeId = fmt.Appendf(nil, "%x.%x.%x", id.NodeId, id.Session, id.Number)
@@ -151,7 +147,7 @@ func (c *IngestCluster) change(t *background.Task, change *placementpb.FollowCha
 
 // View reads spans, which ascend, at the current revision. eval may run again, and must not wait. After
 // an error it may still be running.
-func (c *IngestCluster) View(t *background.Task, spans []mvcc.Access, eval func(revision int64, v mvcc.View) error) error {
+func (c *Cluster) View(t *background.Task, spans []mvcc.Access, eval func(revision int64, v mvcc.View) error) error {
 	_, err := read(t, c.cfg.Router, spans, func(p router.Point, v mvcc.View) (struct{}, error) { return struct{}{}, eval(p.Revision, v) })
 	return err
 }
@@ -167,12 +163,12 @@ func read[T any](t *background.Task, r *router.Router, spans []mvcc.Access, eval
 	})
 }
 
-func statusOf(res *placementpb.FollowResult) IngestStatus {
-	return IngestStatus{State: res.GetState(), Revision: res.GetRevision(), Compacted: res.GetCompacted()}
+func statusOf(res *placementpb.FollowResult) ClusterStatus {
+	return ClusterStatus{State: res.GetState(), Revision: res.GetRevision(), Compacted: res.GetCompacted()}
 }
 
 // ask returns the sequencer's answer, also with the error that a rejection stands for.
-func (c *IngestCluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placementpb.FollowResult, error) {
+func (c *Cluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placementpb.FollowResult, error) {
 	res, err := repeat(t, func(done func(*placementpb.FollowResult, error)) func() { return c.cfg.Sequencer.Follow(r, done) })
 	if err != nil || !res.Refused {
 		return res, err
@@ -197,10 +193,13 @@ func (c *IngestCluster) ask(t *background.Task, r *placementpb.FollowRequest) (*
 	return res, ErrInvalidBatch
 }
 
-// repeat sends a request until the sequencer judges it.
-func repeat[T interface {
+// answer is the sequencer's to any request.
+type answer interface {
 	GetReason() placementpb.RefusalReason
-}](t *background.Task, send func(done func(T, error)) (withdraw func())) (none T, _ error) {
+}
+
+// repeat sends a request until the sequencer judges it.
+func repeat[T answer](t *background.Task, send func(done func(T, error)) (withdraw func())) (none T, _ error) {
 	for retry := newRetry(t); ; {
 		res, err := background.Await(t, retry.left(), send)
 		if reason := res.GetReason(); err != nil ||

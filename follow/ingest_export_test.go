@@ -4,4 +4,4 @@ package follow
 func (w *Writer) Held() int { return len(w.open.effects) + len(w.open.waiting) + len(w.open.heads) }
 
 // LimitWeight lowers what a revision may weigh. Call it before there is a writer.
-func (c *IngestCluster) LimitWeight(bytes int64) { c.maxWeight = bytes }
+func (c *Cluster) LimitWeight(bytes int64) { c.maxWeight = bytes }

@@ -27,7 +27,7 @@ const (
 // Writer is the one writer of a follower, until another takes over. Apply and ApplyVersions are for one
 // task; once either has failed, both keep failing. The other methods are safe for concurrent use.
 type Writer struct {
-	cluster  *IngestCluster
+	cluster  *Cluster
 	token    uint64
 	revision atomic.Int64
 

@@ -264,7 +264,7 @@ func TestOneRequestForManyRevisionsAndRanges(t *testing.T) {
 		_, h := f.source(100)
 		n := core(f.single(testcluster.Options{Splits: []string{"k10", "k20", "k30"}}))
 		var requests int
-		c := follow.NewWriter(follow.WriterConfig{Sequencer: countingSession{n.Client, &requests}, Router: n.Router, LowSpace: n.LowSpace})
+		c := follow.NewCluster(follow.ClusterConfig{Sequencer: countingSession{n.Client, &requests}, Router: n.Router, LowSpace: n.LowSpace})
 		w, _, err := c.TakeOver(f.task, &placementpb.FollowState{Mode: following})
 		f.must(err)
 		requests = 0

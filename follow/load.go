@@ -34,9 +34,9 @@ func (e *LossError) Error() string {
 
 func (*LossError) Unwrap() error { return ErrDiverged }
 
-// LoadCluster is the part of IngestCluster that a load uses.
+// LoadCluster is the part of Cluster that a load uses.
 type LoadCluster interface {
-	Read(t *background.Task) (IngestStatus, error)
+	Read(t *background.Task) (ClusterStatus, error)
 	View(t *background.Task, spans []mvcc.Access, eval func(revision int64, v mvcc.View) error) error
 }
 

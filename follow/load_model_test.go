@@ -142,7 +142,7 @@ func (s *source) current() *Snapshot { return s.snapshot(s.compacted, true) }
 
 var errInterrupted = errors.New("interrupted")
 
-// loadFollower implements LoadCluster and LoadWriter on a real store, with the checks of package ingest.
+// loadFollower implements LoadCluster and LoadWriter on a real store, with the checks of Writer.
 type loadFollower struct {
 	t     *testing.T
 	db    *pebble.DB
@@ -217,8 +217,8 @@ func (f *loadFollower) commit(change func()) error {
 
 func (f *loadFollower) Revision() int64 { return f.revision }
 
-func (f *loadFollower) Read(*background.Task) (IngestStatus, error) {
-	return IngestStatus{State: &placementpb.FollowState{IncompleteUntil: f.until, FlooredTo: f.flooredTo}, Revision: f.revision, Compacted: f.compacted}, nil
+func (f *loadFollower) Read(*background.Task) (ClusterStatus, error) {
+	return ClusterStatus{State: &placementpb.FollowState{IncompleteUntil: f.until, FlooredTo: f.flooredTo}, Revision: f.revision, Compacted: f.compacted}, nil
 }
 
 func (f *loadFollower) View(_ *background.Task, _ []mvcc.Access, eval func(int64, mvcc.View) error) error {

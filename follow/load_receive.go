@@ -46,8 +46,8 @@ func (o LoadOptions) CheckStorageVersion(version string) error {
 	return nil
 }
 
-// CannotReceive reports whether an error of Receive will recur until an operator acts.
-func CannotReceive(err error) bool {
+// cannotReceive reports whether an error of Receive will recur until an operator acts.
+func cannotReceive(err error) bool {
 	return errors.Is(err, scratch.ErrNoSpace) || errors.Is(err, etcdfile.ErrNewerVersion)
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
-// versionWeight approximates the memory of a version besides its key and value.
+// versionWeight approximates the size of a version or an event besides its key and value.
 const versionWeight = 256
 
 // replay applies the snapshot's versions above the follower's revision, as the plan edits them.

@@ -8,15 +8,12 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// The code in load*.go brings a follower to the revision of its source's snapshot, with the same history,
-// leases and users. See LOAD.md.
-
 // Snapshot is the state of a source at one revision.
 type Snapshot struct {
 	Revision int64
 	// Compacted is -1 if the source was never compacted.
 	Compacted int64
-	// Floors are as in etcdfile.State. They need SnapshotAuth.State.
+	// Floors are as in etcdfile.State. They need Auth.State.
 	Floors []*placementpb.Floor
 	Leases []Lease
 	Auth   SnapshotAuth

@@ -7,10 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// The code in preflight*.go compares a source with the cluster that follows it, and says what will break when
-// the clients move. It only judges facts; grpcsource gathers those of the source.
-
-// Facts are the input of a check.
+// Facts are the input of a check, which says what will break when the clients move. grpcsource gathers those of the source.
 type Facts struct {
 	Cluster PreflightCluster
 	// Source is nil if it could not be surveyed.

@@ -2,7 +2,6 @@ package follow
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -14,12 +13,6 @@ import (
 
 // stageBacklog is the whole of replaySnapshot. Unlike a load, it does not keep a promotion from being requested.
 const stageBacklog LoadStage = "catching up"
-
-const (
-	replayBatchBytes = 4 << 20
-	// eventBytes approximates the memory of an event besides its key and value.
-	eventBytes = 256
-)
 
 // replaySnapshot applies the revisions of a snapshot that the copy lacks, as the events that a watch
 // would have sent. The copy stays complete, so it goes on serving, and its watchers miss nothing.
@@ -89,12 +82,12 @@ func (s *session) replayVersions(t *background.Task, snapshot *Snapshot, begin f
 		case v.Revision == from && snapshot.Compacted < from:
 			witness = eventOf(v)
 		case v.Revision > from:
-			if size >= cmp.Or(s.Load.BatchBytes, replayBatchBytes) {
+			if size >= s.Load.batchBytes() {
 				if err := flush(v.Revision - 1); err != nil {
 					return err
 				}
 			}
-			batch, size = append(batch, eventOf(v)), size+len(v.Key)+len(v.Value)+eventBytes
+			batch, size = append(batch, eventOf(v)), size+len(v.Key)+len(v.Value)+versionWeight
 		}
 		return nil
 	})

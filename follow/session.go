@@ -24,7 +24,7 @@ type session struct {
 	// read reads the copy at a revision of the source.
 	read func(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// first and record are as of the takeover.
-	first  IngestStatus
+	first  ClusterStatus
 	record *adminpb.FollowRecord
 	source Source
 	// identity is set before any task but the first starts, and stream before live.
@@ -60,7 +60,7 @@ type session struct {
 }
 
 // newSession returns the session of a writer that has just taken over.
-func (f *follower) newSession(t *background.Task, writer *Writer, first IngestStatus) *session {
+func (f *follower) newSession(t *background.Task, writer *Writer, first ClusterStatus) *session {
 	s := &session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: &f.changed, backoffs: &f.backoffs}
 	now := t.Now()
 	s.marks.Store(s.record.Marks)
@@ -116,7 +116,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 		s.target.fillReport(t, d)
 		fenceRemains = d.state.Mode == modePromoting
 		d.failPromotion(cause.Error(), s.date(t))
-		if errors.Is(cause, ErrReload) {
+		if errors.Is(cause, errReload) {
 			d.state.Mode, d.record.Loaded = modeLoading, false
 		}
 		if halts(cause) {

@@ -1,5 +1,11 @@
-// Package follow keeps this cluster a copy of another one, its source, and promotes it. See
-// DESIGN.md.
+// Package follow keeps this cluster, or one of its tenants, a copy of another cluster, its source, and promotes it
+// (DESIGN.md). It runs the follower task and the operator's commands. The files ingest*.go hold the follow state and
+// write a source's revisions (R14), load*.go bring a copy to a snapshot (LOAD.md), tenant*.go do both for a closed
+// tenant (R19), and preflight*.go judge facts about both clusters without calling anything.
+//
+// It never applies part of a revision to a cluster, writes to a tenant after a failed write, or changes a copy that
+// contradicts its snapshot. It releases no fence before the failure of its attempt is committed, shows no credential,
+// and does not hold the data in memory.
 package follow
 
 import (

@@ -2,7 +2,6 @@ package follow
 
 import (
 	"fmt"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,15 +33,10 @@ type spool struct {
 	mu     sync.Mutex
 	parts  []spooled
 	bytes  int64
-	file   spoolFile
+	file   *scratch.File
 	closed bool
 	// err ended fill, and follows the parts.
 	err error
-}
-
-type spoolFile interface {
-	io.WriteCloser
-	io.ReaderAt
 }
 
 // spooled is one result of the stream's Next. If size is above 0, its events are in the file.
@@ -76,7 +70,7 @@ func (p *spool) add(changes standby.SourceChanges, offset int64) (int64, error) 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	events := &pb.WatchResponse{Events: changes.Events}
-	p.bytes += int64(proto.Size(events) + len(changes.Events)*eventBytes)
+	p.bytes += int64(proto.Size(events) + len(changes.Events)*versionWeight)
 	switch {
 	case p.closed:
 		return offset, errEnded

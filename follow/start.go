@@ -50,7 +50,7 @@ type candidate struct {
 	settings *adminpb.FollowSource
 	// revision is the source's, and before the target's state at the time of the request.
 	revision int64
-	before   IngestStatus
+	before   ClusterStatus
 	marks    Marks
 }
 

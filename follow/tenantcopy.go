@@ -21,7 +21,7 @@ import (
 type tenantCopy struct {
 	*session
 	move *move
-	keys *TenantCopy
+	keys *tenantWriter
 
 	mu sync.Mutex
 	// last has seen the stream's changes from the revision from on, and all of those up to through.
@@ -33,7 +33,7 @@ type tenantCopy struct {
 
 func (g *move) newCopy(s *session, _ *Writer) target {
 	failed := func(err error) { s.end(fmt.Errorf("copy into the tenant: %w", err)) }
-	c := &tenantCopy{session: s, move: g, keys: NewTenantCopy(g.CopyNode, s.Cluster, g.state, s.first.State, failed)}
+	c := &tenantCopy{session: s, move: g, keys: g.newWriter(s.Cluster, s.first.State, failed)}
 	s.writer, s.read = c.keys, c.keys.Range
 	if recorded := new(placementpb.Cutover); proto.Unmarshal(s.record.LastChange, recorded) == nil {
 		c.earlier = recorded

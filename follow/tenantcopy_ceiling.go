@@ -23,7 +23,7 @@ func jumped(revision, ceiling int64) error {
 }
 
 // cover raises the ceiling if a revision of the source's stream is above it.
-func (c *TenantCopy) cover(t *background.Task, revision int64) error {
+func (c *tenantWriter) cover(t *background.Task, revision int64) error {
 	return c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
 		switch {
 		case revision <= closed.ImportCeiling:
@@ -36,21 +36,21 @@ func (c *TenantCopy) cover(t *background.Task, revision int64) error {
 }
 
 // jumps reports whether a revision of the source would make the cluster's jump by more than tenancy.MaxCutoverJump.
-func (c *TenantCopy) jumps(closed *placementpb.Tenant, revision int64) bool {
-	return revision-max(closed.ImportCeiling, c.node.Router.LocalRevision()) > tenancy.MaxCutoverJump
+func (c *tenantWriter) jumps(closed *placementpb.Tenant, revision int64) bool {
+	return revision-max(closed.ImportCeiling, c.move.Router.LocalRevision()) > tenancy.MaxCutoverJump
 }
 
 // keepsRevisions reports whether a load keeps the source's mod revisions. A copy that is complete stays as it is.
-func (c *TenantCopy) keepsRevisions(closed *placementpb.Tenant) bool {
+func (c *tenantWriter) keepsRevisions(closed *placementpb.Tenant) bool {
 	copied, _ := c.Checkpoint()
 	return copied <= 0 || closed.SourceRevisions
 }
 
 // raiseCeiling marks the import as loading, with a ceiling above a revision of the source.
-func (c *TenantCopy) raiseCeiling(t *background.Task, closed *placementpb.Tenant, revision int64, keepsRevisions bool) error {
+func (c *tenantWriter) raiseCeiling(t *background.Task, closed *placementpb.Tenant, revision int64, keepsRevisions bool) error {
 	ceiling := revision + fixedHeadroom
 	if keepsRevisions { // The revisions that the cluster has passed anyway save later steps.
-		ceiling = max(revision+headroom, c.node.Router.LocalRevision()-2)
+		ceiling = max(revision+headroom, c.move.Router.LocalRevision()-2)
 	}
 	return c.step(t, closed, &placementpb.TenantChange{
 		Action: placementpb.TenantChange_ACTION_LOAD_IMPORT, SourceRevision: min(ceiling, wire.MaxImportNumber),

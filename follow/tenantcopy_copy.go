@@ -26,12 +26,12 @@ const (
 	txnKeys = 512
 	// keptCheckpoints covers the batches that may be applied while a reader waits for its turn.
 	keptCheckpoints = 64
-	// The copy is compacted once it has written trimBytes. A change counts changeBytes more than its size.
-	trimBytes, changeBytes = 1 << 20, 256
+	// The copy is compacted once it has written trimBytes.
+	trimBytes = 1 << 20
 )
 
-// CopySource is what a copy asks of its source.
-type CopySource interface {
+// leaseSource is what a tenantWriter asks of its source, which may be lost.
+type leaseSource interface {
 	Revision(t *background.Task) (int64, error)
 	TTLs(t *background.Task, ids []int64) ([]Lease, error)
 }
@@ -39,14 +39,12 @@ type CopySource interface {
 // checkpoint says that the tenant's keys at the cluster's revision local are the source's at revision source.
 type checkpoint struct{ source, local int64 }
 
-// TenantCopy is one attempt at a tenant's import. Its keys, lease ids and revisions are the source's. It is safe for
+// tenantWriter is one attempt at a tenant's import. Its keys, lease ids and revisions are the source's. It is safe for
 // concurrent use. A write that has failed may still be applied, so the copy then takes no more.
-type TenantCopy struct {
-	node  *CopyNode
-	state *IngestCluster
-	// known returns the node's copy of the tenant's state.
-	known           func() *placementpb.FollowState
-	tenant, attempt uint64
+type tenantWriter struct {
+	move    *move
+	state   *Cluster
+	attempt uint64
 	// onFailure is told of the first failed write.
 	onFailure func(error)
 	applied   atomic.Int64
@@ -58,7 +56,7 @@ type TenantCopy struct {
 
 	// turn guards the fields below.
 	turn   background.Lock
-	source CopySource
+	source leaseSource
 	failed error
 	leases map[int64]lease
 	// written is the cluster's revision after the last write.
@@ -68,19 +66,19 @@ type TenantCopy struct {
 	ahead int64
 }
 
-// NewTenantCopy returns the copy of the writer that has just taken over a tenant's state. Open must precede any read or write.
-func NewTenantCopy(n *CopyNode, state *IngestCluster, known func() *placementpb.FollowState, taken *placementpb.FollowState, onFailure func(error)) *TenantCopy {
-	c := &TenantCopy{node: n, state: state, known: known, tenant: taken.Tenant, attempt: taken.Writer, onFailure: onFailure, written: taken.CopiedAt}
+// newWriter returns the writer that has just taken over the tenant's state. Open must precede any read or write.
+func (g *move) newWriter(state *Cluster, taken *placementpb.FollowState, onFailure func(error)) *tenantWriter {
+	c := &tenantWriter{move: g, state: state, attempt: taken.Writer, onFailure: onFailure, written: taken.CopiedAt}
 	c.checkpoints = []checkpoint{{taken.Copied, taken.CopiedAt}}
 	c.applied.Store(max(taken.Copied, 1))
 	return c
 }
 
 // Revision returns the last revision that was applied.
-func (c *TenantCopy) Revision() int64 { return c.applied.Load() }
+func (c *tenantWriter) Revision() int64 { return c.applied.Load() }
 
 // Checkpoint returns the point from which a later attempt can resume: FollowState.Copied and CopiedAt.
-func (c *TenantCopy) Checkpoint() (source, local int64) {
+func (c *tenantWriter) Checkpoint() (source, local int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.checkpoints[len(c.checkpoints)-1]
@@ -88,10 +86,10 @@ func (c *TenantCopy) Checkpoint() (source, local int64) {
 }
 
 // Open takes over the import, so that no write of an earlier attempt can follow.
-func (c *TenantCopy) Open(t *background.Task, source CopySource) error {
+func (c *tenantWriter) Open(t *background.Task, source leaseSource) error {
 	return c.change(t, func() error {
 		// In this order, the step cannot name an import that has followed the move.
-		closed := c.node.Users().Tenants().ByID(c.tenant)
+		closed := c.move.tenant()
 		current, err := c.state.Read(t)
 		switch {
 		case err != nil:
@@ -113,10 +111,10 @@ func (c *TenantCopy) Open(t *background.Task, source CopySource) error {
 }
 
 // step takes a step of the import that a tenant has open.
-func (c *TenantCopy) step(t *background.Task, closed *placementpb.Tenant, step *placementpb.TenantChange) error {
+func (c *tenantWriter) step(t *background.Task, closed *placementpb.Tenant, step *placementpb.TenantChange) error {
 	step.Tenant = &placementpb.Tenant{Id: closed.Id, Name: closed.Name, Import: closed.Import, SourceRevisions: step.Tenant.GetSourceRevisions()}
 	res, err := ask(t, func(done func(*placementpb.AuthResult, error)) func() {
-		return c.node.Sequencer.ChangeAuth(root, &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: step}}, done)
+		return c.move.Sequencer.ChangeAuth(root, &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: step}}, done)
 	})
 	if err == nil && res.Refused {
 		return &placementpb.AuthError{Refusal: res.Refusal, Message: res.Message}
@@ -125,7 +123,7 @@ func (c *TenantCopy) step(t *background.Task, closed *placementpb.Tenant, step *
 }
 
 // inTurn runs f while no other task uses the copy.
-func (c *TenantCopy) inTurn(t *background.Task, f func() error) error {
+func (c *tenantWriter) inTurn(t *background.Task, f func() error) error {
 	release, err := c.turn.Take(t)
 	if err != nil {
 		return err
@@ -138,7 +136,7 @@ func (c *TenantCopy) inTurn(t *background.Task, f func() error) error {
 }
 
 // change is inTurn for writes.
-func (c *TenantCopy) change(t *background.Task, f func() error) error {
+func (c *tenantWriter) change(t *background.Task, f func() error) error {
 	return c.inTurn(t, func() error {
 		if c.failed = f(); c.failed != nil {
 			c.onFailure(c.failed)
@@ -149,11 +147,11 @@ func (c *TenantCopy) change(t *background.Task, f func() error) error {
 
 // permitted calls f with the tenant and a permit that ends with this attempt. It repeats f after the errors that
 // pass, all of which prove that nothing was applied.
-func (c *TenantCopy) permitted(t *background.Task, f func(closed *placementpb.Tenant, permit uint64) error) error {
+func (c *tenantWriter) permitted(t *background.Task, f func(closed *placementpb.Tenant, permit uint64) error) error {
 	return retries.Do(t, func() (passes bool, _ error) {
-		users := c.node.Users()
-		closed := users.Tenants().ByID(c.tenant)
-		if closed.GetImport().GetAttempt() != c.attempt || c.known().GetWriter() != c.attempt {
+		users := c.move.Users()
+		closed := users.Tenants().ByID(c.move.id)
+		if closed.GetImport().GetAttempt() != c.attempt || c.move.state().GetWriter() != c.attempt {
 			return false, ErrDeposed
 		}
 		err := f(closed, users.Permit())
@@ -162,7 +160,7 @@ func (c *TenantCopy) permitted(t *background.Task, f func(closed *placementpb.Te
 }
 
 // Apply is Writer.Apply. It writes only the last change of a key, and keeps no revision whole.
-func (c *TenantCopy) Apply(t *background.Task, events []*mvccpb.Event, through int64) error {
+func (c *tenantWriter) Apply(t *background.Task, events []*mvccpb.Event, through int64) error {
 	return c.change(t, func() error {
 		var complete, partial []wire.ImportChange
 		last := through
@@ -188,7 +186,7 @@ func (c *TenantCopy) Apply(t *background.Task, events []*mvccpb.Event, through i
 }
 
 // reach notes that all changes up to a revision are written.
-func (c *TenantCopy) reach(revision int64) {
+func (c *tenantWriter) reach(revision int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.applied.Store(revision); revision >= c.ahead {
@@ -197,7 +195,7 @@ func (c *TenantCopy) reach(revision int64) {
 }
 
 // write commits changes, none of which is above a revision.
-func (c *TenantCopy) write(t *background.Task, changes []wire.ImportChange, revision int64) error {
+func (c *tenantWriter) write(t *background.Task, changes []wire.ImportChange, revision int64) error {
 	if err := c.nameLeases(t, changes, revision); err != nil {
 		return err
 	}
@@ -218,8 +216,8 @@ func (c *TenantCopy) write(t *background.Task, changes []wire.ImportChange, revi
 }
 
 // commit writes one transaction, whose leases exist.
-func (c *TenantCopy) commit(t *background.Task, changes []wire.ImportChange) error {
-	if c.node.LowSpace() {
+func (c *tenantWriter) commit(t *background.Task, changes []wire.ImportChange) error {
+	if c.move.LowSpace() {
 		return router.ErrNoSpace
 	}
 	if err := c.permitted(t, func(closed *placementpb.Tenant, permit uint64) error {
@@ -228,7 +226,7 @@ func (c *TenantCopy) commit(t *background.Task, changes []wire.ImportChange) err
 		if err := target.Check(txn, imported); err != nil {
 			return err
 		}
-		res, err := c.node.runAdmitted(t, closed, &mvcc.Request{Txn: txn, Import: imported, Permit: permit})
+		res, err := c.move.runAdmitted(t, closed, &mvcc.Request{Txn: txn, Import: imported, Permit: permit})
 		if err == nil {
 			c.written = max(c.written, res.Response().GetHeader().GetRevision())
 		}
@@ -237,21 +235,21 @@ func (c *TenantCopy) commit(t *background.Task, changes []wire.ImportChange) err
 		return fmt.Errorf("write the tenant's keys: %w", err)
 	}
 	for _, change := range changes {
-		c.untrimmed.Add(int64(len(change.Key) + len(change.Value) + changeBytes))
+		c.untrimmed.Add(int64(len(change.Key) + len(change.Value) + versionWeight))
 	}
 	return nil
 }
 
 // Trim compacts the tenant at the checkpoint in its committed state, once that frees enough. No client can read
 // the copy's history, and no later attempt needs what precedes that checkpoint.
-func (c *TenantCopy) Trim(t *background.Task) error {
-	state, written := c.known(), c.untrimmed.Load()
+func (c *tenantWriter) Trim(t *background.Task) error {
+	state, written := c.move.state(), c.untrimmed.Load()
 	if written < trimBytes || state.GetWriter() != c.attempt || state.CopiedAt == 0 {
 		return nil
 	}
 	_, newest := c.Checkpoint()
 	err := background.AwaitErr(t, IngestTimeout, func(done func(error)) func() {
-		return c.node.Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Tenant: c.tenant, Revision: state.CopiedAt}, done)
+		return c.move.Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Tenant: c.move.id, Revision: state.CopiedAt}, done)
 	})
 	if err != nil && !errors.Is(err, mvcc.ErrCompacted) {
 		return err
@@ -263,14 +261,14 @@ func (c *TenantCopy) Trim(t *background.Task) error {
 }
 
 // Range reads the copy as of a recent result of Revision. Unless the tenant keeps the source's mod revisions, the keys have none.
-func (c *TenantCopy) Range(t *background.Task, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
+func (c *tenantWriter) Range(t *background.Task, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
 	err = c.inTurn(t, func() error {
 		local, err := c.localRevision(r.Revision)
 		if err != nil {
 			return err
 		}
 		if resp, err = c.read(t, r, local); errors.Is(err, mvcc.ErrCompacted) {
-			return fmt.Errorf("%w: its history is compacted past its checkpoint", ErrReload)
+			return fmt.Errorf("%w: its history is compacted past its checkpoint", errReload)
 		}
 		return err
 	})
@@ -278,11 +276,11 @@ func (c *TenantCopy) Range(t *background.Task, r *pb.RangeRequest) (resp *pb.Ran
 }
 
 // read is Range at a revision of the cluster, for a caller that has the turn.
-func (c *TenantCopy) read(t *background.Task, r *pb.RangeRequest, local int64) (resp *pb.RangeResponse, err error) {
+func (c *tenantWriter) read(t *background.Task, r *pb.RangeRequest, local int64) (resp *pb.RangeResponse, err error) {
 	err = c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
 		req := tenant.Of(closed).Request(&mvcc.Request{Range: r, Permit: placementpb.Unchecked})
 		req.Range.Revision = local
-		res, err := c.node.runAdmitted(t, closed, req)
+		res, err := c.move.runAdmitted(t, closed, req)
 		if err != nil {
 			return err
 		}
@@ -302,7 +300,7 @@ func (c *TenantCopy) read(t *background.Task, r *pb.RangeRequest, local int64) (
 }
 
 // localRevision returns where the cluster has the source's keys of a revision. 0 is the current revision.
-func (c *TenantCopy) localRevision(source int64) (int64, error) {
+func (c *tenantWriter) localRevision(source int64) (int64, error) {
 	if source == c.Revision() && source >= c.ahead {
 		return 0, nil
 	}

@@ -26,8 +26,8 @@ type lease struct {
 }
 
 // readLeases learns the tenant's leases. Only the copy changes them afterwards.
-func (c *TenantCopy) readLeases(t *background.Task, closed *placementpb.Tenant) error {
-	listed, err := c.node.listLeases(t, c.tenant)
+func (c *tenantWriter) readLeases(t *background.Task, closed *placementpb.Tenant) error {
+	listed, err := c.move.listLeases(t, c.move.id)
 	c.leases = map[int64]lease{}
 	for i, stored := range listed.GetLeaseIds() {
 		c.leases[tenancy.LeaseMappingOf(closed).Seen(stored)] = lease{ttl: listed.LeaseTtls[i]}
@@ -36,7 +36,7 @@ func (c *TenantCopy) readLeases(t *background.Task, closed *placementpb.Tenant) 
 }
 
 // Leases is Writer.Leases.
-func (c *TenantCopy) Leases(t *background.Task) (all []Lease, asOf int64, err error) {
+func (c *tenantWriter) Leases(t *background.Task) (all []Lease, asOf int64, err error) {
 	err = c.inTurn(t, func() error {
 		for _, id := range slices.Sorted(maps.Keys(c.leases)) {
 			all = append(all, Lease{ID: id, TTL: c.leases[id].ttl})
@@ -47,24 +47,24 @@ func (c *TenantCopy) Leases(t *background.Task) (all []Lease, asOf int64, err er
 	return all, asOf, err
 }
 
-// SetLeases adds leases. A lease cannot change its TTL and keep its keys, so that is ErrReload.
-func (c *TenantCopy) SetLeases(t *background.Task, leases []Lease) error {
+// SetLeases adds leases. A lease cannot change its TTL and keep its keys, so that is errReload.
+func (c *tenantWriter) SetLeases(t *background.Task, leases []Lease) error {
 	return c.change(t, func() error { return c.grant(t, leases) })
 }
 
 // DropLeases is Writer.DropLeases.
-func (c *TenantCopy) DropLeases(t *background.Task, ids []int64, asOf int64) error {
+func (c *tenantWriter) DropLeases(t *background.Task, ids []int64, asOf int64) error {
 	return c.change(t, func() error {
 		return c.revoke(t, slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return c.leases[id].named > asOf }))
 	})
 }
 
 // nameLeases grants the leases that changes need. One that has ended at the source is needed until its keys' deletions arrive.
-func (c *TenantCopy) nameLeases(t *background.Task, changes []wire.ImportChange, revision int64) error {
+func (c *tenantWriter) nameLeases(t *background.Task, changes []wire.ImportChange, revision int64) error {
 	missing := map[int64]int64{}
 	for _, change := range changes {
 		if _, ok := c.leases[change.Lease]; !ok && change.Lease != 0 {
-			missing[change.Lease] = c.node.MinTTL
+			missing[change.Lease] = c.move.MinTTL
 		}
 	}
 	if len(missing) > 0 {
@@ -92,25 +92,30 @@ func (c *TenantCopy) nameLeases(t *background.Task, changes []wire.ImportChange,
 	return nil
 }
 
+// hasOtherTTL reports whether the tenant has a lease's ID with another TTL.
+func (c *tenantWriter) hasOtherTTL(l Lease) bool {
+	have, ok := c.leases[l.ID]
+	return ok && max(have.ttl, c.move.MinTTL) != max(l.TTL, c.move.MinTTL)
+}
+
 // otherTTLs returns the tenant's leases whose IDs the source has granted again, with another TTL.
-func (c *TenantCopy) otherTTLs(current []Lease) (ids []int64) {
+func (c *tenantWriter) otherTTLs(current []Lease) (ids []int64) {
 	for _, l := range current {
-		if have, ok := c.leases[l.ID]; ok && max(have.ttl, c.node.MinTTL) != max(l.TTL, c.node.MinTTL) {
+		if c.hasOtherTTL(l) {
 			ids = append(ids, l.ID)
 		}
 	}
 	return ids
 }
 
-func (c *TenantCopy) grant(t *background.Task, leases []Lease) error {
+func (c *tenantWriter) grant(t *background.Task, leases []Lease) error {
 	var missing []Lease
 	var doubtful []int64
-	differs := func(l Lease) bool { return max(c.leases[l.ID].ttl, c.node.MinTTL) != max(l.TTL, c.node.MinTTL) }
 	for _, l := range leases {
 		switch _, ok := c.leases[l.ID]; {
 		case !ok:
 			missing, c.leases[l.ID] = append(missing, l), lease{ttl: l.TTL}
-		case differs(l):
+		case c.hasOtherTTL(l):
 			doubtful = append(doubtful, l.ID)
 		}
 	}
@@ -119,29 +124,29 @@ func (c *TenantCopy) grant(t *background.Task, leases []Lease) error {
 		if err != nil {
 			return fmt.Errorf("read the TTLs of the source's leases: %w", err)
 		}
-		if at := slices.IndexFunc(current, differs); at >= 0 {
-			return fmt.Errorf("%w: the source has granted lease %x again, with another TTL", ErrReload, current[at].ID)
+		if at := slices.IndexFunc(current, c.hasOtherTTL); at >= 0 {
+			return fmt.Errorf("%w: the source has granted lease %x again, with another TTL", errReload, current[at].ID)
 		}
 	}
 	return inParallel(t, missing, func(t *background.Task, l Lease) error {
 		return c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
 			stored := tenancy.LeaseMappingOf(closed).Stored(l.ID)
 			_, err := ask(t, func(done func(*placementpb.LeaseAnswer, error)) func() {
-				return c.node.Sequencer.GrantLease(root, tenancy.LeaseOwnerToRecord(closed, stored), stored, l.TTL, done)
+				return c.move.Sequencer.GrantLease(root, tenancy.LeaseOwnerToRecord(closed, stored), stored, l.TTL, done)
 			})
 			return err
 		})
 	})
 }
 
-func (c *TenantCopy) revoke(t *background.Task, ids []int64) error {
+func (c *tenantWriter) revoke(t *background.Task, ids []int64) error {
 	for _, id := range ids {
 		delete(c.leases, id)
 	}
 	return inParallel(t, ids, func(t *background.Task, id int64) error {
 		err := c.permitted(t, func(closed *placementpb.Tenant, permit uint64) error {
 			return background.AwaitErr(t, IngestTimeout, func(done func(error)) func() {
-				return c.node.Router.StartRevoke(permit, tenancy.LeaseMappingOf(closed).Stored(id), t.Group().Exec, done)
+				return c.move.Router.StartRevoke(permit, tenancy.LeaseMappingOf(closed).Stored(id), t.Group().Exec, done)
 			})
 		})
 		if errors.Is(err, mvcc.ErrLeaseNotFound) {

@@ -38,12 +38,11 @@ func (n *CopyNode) Pacer(t *background.Task) *background.Pacer {
 // Load brings the tenant to the live keys and the leases of a snapshot, and writes only the differences. It changes
 // nothing, not even the cluster's revision, if they do not fit or contradict the copy.
 // unattended is set unless the operator has asked for the load.
-func (c *TenantCopy) Load(t *background.Task, s *Snapshot, opts LoadOptions, unattended bool) error {
+func (c *tenantWriter) Load(t *background.Task, s *Snapshot, opts LoadOptions, unattended bool) error {
 	if s.Revision < c.Revision() {
 		return ErrOldSnapshot
 	}
-	opts.Space.BesideServer = true
-	keys := backup.NewSortedVersions(opts.Space, min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))
+	keys := backup.NewSortedVersions(opts.space(), min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))
 	defer keys.Close() // Only scratch space is at stake.
 	opts.Progress(LoadProgress{Stage: Reading})
 	step := c.pacedStep(t)
@@ -74,8 +73,8 @@ func (c *TenantCopy) Load(t *background.Task, s *Snapshot, opts LoadOptions, una
 }
 
 // pacedStep returns the step of a loop over a snapshot, which rests for other tenants and notices the task's end.
-func (c *TenantCopy) pacedStep(t *background.Task) func(bytes int) error {
-	pacer := c.node.Pacer(t)
+func (c *tenantWriter) pacedStep(t *background.Task) func(bytes int) error {
+	pacer := c.move.Pacer(t)
 	return func(int) error {
 		pacer.Rest()
 		return t.Context().Err()
@@ -83,8 +82,8 @@ func (c *TenantCopy) pacedStep(t *background.Task) func(bytes int) error {
 }
 
 // survey measures a snapshot, and checks that it continues the copy's history.
-func (c *TenantCopy) survey(t *background.Task, s *Snapshot, keys *backup.SortedVersions) (CopySize, error) {
-	size := CopySize{Revision: s.Revision, Leases: int64(len(s.Leases))}
+func (c *tenantWriter) survey(t *background.Task, s *Snapshot, keys *backup.SortedVersions) (sourceSize, error) {
+	size := sourceSize{Revision: s.Revision, Leases: int64(len(s.Leases))}
 	check := continuity{compacted: s.Compacted}
 	if check.copied, _ = c.Checkpoint(); check.copied > 0 {
 		check.copy = c.listing(t, 0)
@@ -105,10 +104,10 @@ func (c *TenantCopy) survey(t *background.Task, s *Snapshot, keys *backup.Sorted
 }
 
 // prepare leaves a tenant that is loading, in a cluster whose revision is above the source's.
-func (c *TenantCopy) prepare(t *background.Task, size CopySize, unattended bool) error {
+func (c *tenantWriter) prepare(t *background.Task, size sourceSize, unattended bool) error {
 	renumber := false
 	if err := c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
-		if err := cmp.Or(c.node.CheckRoom(closed, size), c.node.CheckEmpty(t, closed)); err != nil {
+		if err := cmp.Or(c.move.CheckRoom(closed, size), c.move.CheckEmpty(t, closed)); err != nil {
 			return err
 		}
 		if unattended && c.jumps(closed, size.Revision) {
@@ -131,7 +130,7 @@ func (c *TenantCopy) prepare(t *background.Task, size CopySize, unattended bool)
 }
 
 // fill writes the differences from a snapshot.
-func (c *TenantCopy) fill(t *background.Task, keys *backup.SortedVersions, size CopySize, report func(LoadProgress)) error {
+func (c *tenantWriter) fill(t *background.Task, keys *backup.SortedVersions, size sourceSize, report func(LoadProgress)) error {
 	loader := c.replacer(t, size.Revision)
 	progress, reported := LoadProgress{Stage: Applying, Total: size.Bytes}, int64(-reportBytes)
 	if err := keys.Live(size.Revision, c.pacedStep(t), func(v *mvcc.Version) error {
@@ -147,7 +146,7 @@ func (c *TenantCopy) fill(t *background.Task, keys *backup.SortedVersions, size 
 }
 
 // replacer returns a loader that makes the tenant's keys those that it is given. None is above a revision.
-func (c *TenantCopy) replacer(t *background.Task, revision int64) *tenancy.BulkLoader {
+func (c *tenantWriter) replacer(t *background.Task, revision int64) *tenancy.BulkLoader {
 	return &tenancy.BulkLoader{MaxKeys: txnKeys, Existing: c.listing(t, 0), Differences: true, Commit: func(batch []wire.ImportChange) error {
 		if err := c.nameLeases(t, batch, revision); err != nil {
 			return err
@@ -157,7 +156,7 @@ func (c *TenantCopy) replacer(t *background.Task, revision int64) *tenancy.BulkL
 }
 
 // listing returns the tenant's keys at a revision of the cluster, or with 0 the current ones.
-func (c *TenantCopy) listing(t *background.Task, local int64) *tenancy.Listing {
+func (c *tenantWriter) listing(t *background.Task, local int64) *tenancy.Listing {
 	return tenancy.NewListing([]byte{0}, func(from []byte, limit int64) (*pb.RangeResponse, error) {
 		page, err := c.read(t, &pb.RangeRequest{Key: from, RangeEnd: []byte{0}, Limit: limit}, local)
 		if _, large := errors.AsType[*router.ResponseTooLargeError](err); large {

@@ -22,9 +22,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// The code in tenantcopy*.go keeps the keys and leases of a closed tenant equal to those of a source (R19). It takes the place
-// of package ingest for a follower that is a tenant, and writes as an import does (R18).
-
 const (
 	// root is a user that every cluster with tenants has.
 	root = "root"
@@ -34,19 +31,19 @@ const (
 
 var retries = tenancy.Retries{Pause: 10 * time.Millisecond, Patience: IngestTimeout}
 
-// ErrReload means that the copy can continue only from a new snapshot.
-var ErrReload = errors.New("the tenant must be loaded again")
+// errReload means that the copy can continue only from a new snapshot.
+var errReload = errors.New("the tenant must be loaded again")
 
-// UnfitError says why a tenant cannot take its source until an operator acts.
-type UnfitError string
+// unfitError says why a tenant cannot take its source until an operator acts.
+type unfitError string
 
-func (e UnfitError) Error() string { return string(e) }
+func (e unfitError) Error() string { return string(e) }
 
-func unfit(format string, args ...any) error { return UnfitError(fmt.Sprintf(format, args...)) }
+func unfit(format string, args ...any) error { return unfitError(fmt.Sprintf(format, args...)) }
 
-// CopySequencer is the node's session with the sequencer.
+// CopySequencer adds the requests that only the copy of a tenant makes.
 type CopySequencer interface {
-	WriterSequencer
+	Sequencer
 	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
 	GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 }
@@ -71,18 +68,18 @@ type CopyNode struct {
 }
 
 // State returns the access to a tenant's follow state.
-func (n *CopyNode) State(tenant uint64) *IngestCluster {
-	return NewWriter(WriterConfig{Sequencer: ofTenant{n.Sequencer, tenant}, Router: n.Router, LowSpace: n.LowSpace})
+func (n *CopyNode) State(tenant uint64) *Cluster {
+	return NewCluster(ClusterConfig{Sequencer: ofTenant{n.Sequencer, tenant}, Router: n.Router, LowSpace: n.LowSpace})
 }
 
 // ofTenant directs the requests about following to a tenant's state.
 type ofTenant struct {
-	CopySequencer
+	Sequencer
 	id uint64
 }
 
 func (o ofTenant) Follow(r *placementpb.FollowRequest, done func(*placementpb.FollowResult, error)) (withdraw func()) {
-	return o.CopySequencer.Follow(&placementpb.FollowRequest{Tenant: o.id, Change: r.Change}, done)
+	return o.Sequencer.Follow(&placementpb.FollowRequest{Tenant: o.id, Change: r.Change}, done)
 }
 
 // BeginLoad takes the turn for a download and its load, if one is free.
@@ -100,11 +97,11 @@ func (n *CopyNode) BeginLoad(now time.Time) (end func(), ok bool) {
 	}, true
 }
 
-// CopySize describes a source. Bytes counts its live keys and their values.
-type CopySize struct{ Revision, Keys, Bytes, Leases int64 }
+// sourceSize describes a source. Bytes counts its live keys and their values.
+type sourceSize struct{ Revision, Keys, Bytes, Leases int64 }
 
-// CheckRoom returns an UnfitError if a source is too large for a tenant, or its revision for the cluster.
-func (n *CopyNode) CheckRoom(tenant *placementpb.Tenant, s CopySize) error {
+// CheckRoom returns an unfitError if a source is too large for a tenant, or its revision for the cluster.
+func (n *CopyNode) CheckRoom(tenant *placementpb.Tenant, s sourceSize) error {
 	if limit := int64(wire.MaxImportNumber - fixedHeadroom); s.Revision > limit {
 		return unfit("the source is at revision %d, and a tenant takes at most %d, so that no source uses up the cluster's revisions", s.Revision, limit)
 	}
@@ -124,7 +121,7 @@ func (n *CopyNode) CheckRoom(tenant *placementpb.Tenant, s CopySize) error {
 	return err
 }
 
-// CheckEmpty returns an UnfitError if a tenant has keys or leases that no import has written.
+// CheckEmpty returns an unfitError if a tenant has keys or leases that no import has written.
 func (n *CopyNode) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) error {
 	if tenant.Import.GetLoading() {
 		return nil
@@ -185,19 +182,11 @@ func (n *CopyNode) listLeases(t *background.Task, tenant uint64) (*placementpb.F
 	})
 }
 
-// ask repeats a request until the sequencer judges it. A rejection with a reason is an error.
-func ask[T interface {
-	GetReason() placementpb.RefusalReason
-}](t *background.Task, send func(done func(T, error)) (withdraw func())) (T, error) {
-	var res T
-	err := retries.Do(t, func() (passes bool, err error) {
-		res, err = background.Await(t, IngestTimeout, send)
-		reason := res.GetReason()
-		if err != nil || reason == 0 {
-			return false, err
-		}
-		passes = reason == placementpb.RefusalReason_REFUSAL_REASON_BUSY || reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
-		return passes, fmt.Errorf("the sequencer has rejected a request: %s", reason)
-	})
+// ask is repeat for a request whose rejection with a reason is an error.
+func ask[T answer](t *background.Task, send func(done func(T, error)) (withdraw func())) (T, error) {
+	res, err := repeat(t, send)
+	if reason := res.GetReason(); err == nil && reason != 0 {
+		err = fmt.Errorf("the sequencer has rejected a request: %s", reason)
+	}
 	return res, err
 }

@@ -33,7 +33,7 @@ func (n *CopyNode) KeepsCheckpoint(t *background.Task, closed *placementpb.Tenan
 // Settle takes the place of Open before a forced promotion. It returns the tenant to its checkpoint, because later
 // changes may be parts of revisions, and raises the cluster's revision above a ceiling. If a compaction has removed
 // the checkpoint, the keys stay as they are and exact is false.
-func (c *TenantCopy) Settle(t *background.Task, ceiling int64) (exact bool, _ error) {
+func (c *tenantWriter) Settle(t *background.Task, ceiling int64) (exact bool, _ error) {
 	if err := c.Open(t, lostSource{}); err != nil {
 		return false, err
 	}

@@ -70,7 +70,7 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 	}
 	torn := risk.Check(risk.New(risk.KeepNewest, r.KeepNewest, "a compaction has removed the copy of the source's revision %d, "+
 		"so the tenant may have parts of later revisions; let the move continue if the source can return", current.State.Copied))
-	if kept, err := g.CopyNode.KeepsCheckpoint(t, tenant, current.State); err != nil {
+	if kept, err := g.KeepsCheckpoint(t, tenant, current.State); err != nil {
 		return nil, fmt.Errorf("read the tenant's checkpoint: %w", err)
 	} else if !kept && torn != nil {
 		return nil, torn
@@ -83,7 +83,7 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 	}
 	taken := current.State
 	known := max(RecordOf(taken).Report.SourceRevision, taken.Copied)
-	exact, err := NewTenantCopy(g.CopyNode, g.cfg.Cluster, g.state, taken, func(error) {}).Settle(t, known+bump)
+	exact, err := g.newWriter(g.cfg.Cluster, taken, func(error) {}).Settle(t, known+bump)
 	if err != nil {
 		return nil, fmt.Errorf("return the tenant to its checkpoint: %w", err)
 	}
@@ -110,10 +110,10 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 
 // haltIfSourceIsLost ends following and forwarding. As for a cluster, both this node and the follower task must find
 // the source silent, unless it is another cluster or behind the checkpoint.
-func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.FollowState) (IngestStatus, error) {
+func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.FollowState) (ClusterStatus, error) {
 	replaced, err := g.probe(t, state)
 	if err == nil || errors.Is(err, ErrDenied) || errors.Is(err, errRestored) {
-		return IngestStatus{}, errTenantSourceAnswers
+		return ClusterStatus{}, errTenantSourceAnswers
 	}
 	tooEarly := refuse("the follower task has not reported that the source is silent; try again in a few seconds")
 	for left := t.Countdown(goneTimeout); ; {

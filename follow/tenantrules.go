@@ -33,7 +33,7 @@ var (
 	errNoMove          = refuse("the tenant follows no source; see `hawser tenant status`")
 	errTenantPromoting = refuse("a promotion is under way; see `hawser tenant status`")
 	// ErrShared halts a move, and refuses its start.
-	ErrShared = UnfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
+	ErrShared = unfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
 		"log in there as a user of the one tenant to move")
 )
 
@@ -48,7 +48,7 @@ func (g *move) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.
 
 func (g *move) state() *placementpb.FollowState { return g.moves.State(g.id) }
 
-func isUnfit(err error) bool { return errors.As(err, new(UnfitError)) }
+func isUnfit(err error) bool { return errors.As(err, new(unfitError)) }
 
 // start needs no check of the clients' access, because only the tenant's users reach the source.
 func (g tenantRules) start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*adminpb.FollowStatus, error) {
@@ -100,7 +100,7 @@ func (g tenantRules) checkSource(t *background.Task, c *candidate) error {
 	if err := g.CheckEmpty(t, tenant); err != nil {
 		return err
 	}
-	return g.CheckRoom(tenant, CopySize{Revision: all.Header.GetRevision(), Keys: all.Count, Leases: int64(len(leases))})
+	return g.CheckRoom(tenant, sourceSize{Revision: all.Header.GetRevision(), Keys: all.Count, Leases: int64(len(leases))})
 }
 
 // checkUnshared returns ErrShared if the follower's login is that of root in a Hawser with tenants. Those in an etcd

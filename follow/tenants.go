@@ -42,11 +42,8 @@ type tenantFollower struct {
 	running atomic.Bool
 }
 
-// TenantNode is what the copies of tenants need from their node.
-type TenantNode = CopyNode
-
 // NewTenants takes the configuration of the cluster's own follower. It starts nothing.
-func NewTenants(cfg Config, node *TenantNode) *Tenants {
+func NewTenants(cfg Config, node *CopyNode) *Tenants {
 	return &Tenants{cfg: cfg, node: node, states: tenancy.MoveStates{}, followers: map[uint64]*tenantFollower{}}
 }
 

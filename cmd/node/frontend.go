@@ -28,7 +28,7 @@ type Frontend struct {
 	// Standby decides what a follower or a fenced cluster does with requests.
 	Standby standbyGate
 	// Follow is its copy of the follow state, and the way to change it.
-	Follow *follow.IngestCluster
+	Follow *follow.Cluster
 	// FollowAdmin starts, promotes, stops and fences.
 	FollowAdmin *follow.Admin
 	// Moves is the same two for the tenants that follow a source.
@@ -80,7 +80,7 @@ func openFrontend(s *session, local localData, kc proxy.KeyspaceConfig) *Fronten
 	k := proxy.NewKeyspace(kc)
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
 	f.cfg.pacer.Count(f.Router.Pending)
-	f.Follow = follow.NewWriter(follow.WriterConfig{Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges, LowSpace: local.lowSpace})
+	f.Follow = follow.NewCluster(follow.ClusterConfig{Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges, LowSpace: local.lowSpace})
 	f.FollowAdmin = follow.NewAdmin(f.followConfig())
 	f.Moves = newMoves(f)
 	return f

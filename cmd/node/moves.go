@@ -17,7 +17,7 @@ import (
 
 // newMoves needs the keyspace.
 func newMoves(f *Frontend) *follow.Tenants {
-	return follow.NewTenants(f.followConfig(), &follow.TenantNode{
+	return follow.NewTenants(f.followConfig(), &follow.CopyNode{
 		Sequencer: f.Client, Router: f.Router, Admission: f.Keyspace.Admission, Quotas: f.Policy.Gate,
 		Users: f.Auth.View, Policy: f.Policy.Current,
 		LowSpace: f.local.lowSpace, MinTTL: LeaseConfig(f.cfg.electionTimeout()).MinTTL,

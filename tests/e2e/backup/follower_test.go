@@ -67,15 +67,15 @@ func startFollower(t *testing.T, opt testcluster.Options) *follower {
 	return &follower{t: t, Node: testcluster.Start(t, withoutTask(opt))}
 }
 
-func (f *follower) do(step func(*background.Task, *follow.IngestCluster) error) (err error) {
+func (f *follower) do(step func(*background.Task, *follow.Cluster) error) (err error) {
 	background.Run(f.t.Context(), func(task *background.Task) { err = step(task, f.Inside().Core().Follow) })
 	return err
 }
 
 // change calls step with a copy of the current state in another mode.
-func (f *follower) change(mode placementpb.FollowMode, step func(*background.Task, *follow.IngestCluster, *placementpb.FollowState) error) {
+func (f *follower) change(mode placementpb.FollowMode, step func(*background.Task, *follow.Cluster, *placementpb.FollowState) error) {
 	f.t.Helper()
-	check(f.t, f.do(func(task *background.Task, c *follow.IngestCluster) error {
+	check(f.t, f.do(func(task *background.Task, c *follow.Cluster) error {
 		now, err := c.Read(task)
 		if err != nil {
 			return err
@@ -90,7 +90,7 @@ func (f *follower) change(mode placementpb.FollowMode, step func(*background.Tas
 
 func (f *follower) enter(mode placementpb.FollowMode) {
 	f.t.Helper()
-	f.change(mode, func(task *background.Task, c *follow.IngestCluster, next *placementpb.FollowState) (err error) {
+	f.change(mode, func(task *background.Task, c *follow.Cluster, next *placementpb.FollowState) (err error) {
 		if next.Ingests() {
 			f.writer, _, err = c.TakeOver(task, next)
 		} else {
@@ -102,7 +102,7 @@ func (f *follower) enter(mode placementpb.FollowMode) {
 
 func (f *follower) promote(bump int64) {
 	f.t.Helper()
-	f.change(placementpb.FollowMode_FOLLOW_MODE_NONE, func(task *background.Task, c *follow.IngestCluster, next *placementpb.FollowState) error {
+	f.change(placementpb.FollowMode_FOLLOW_MODE_NONE, func(task *background.Task, c *follow.Cluster, next *placementpb.FollowState) error {
 		_, err := c.Promote(task, next, bump)
 		return err
 	})
@@ -129,7 +129,7 @@ func (f *follower) load(source *clientv3.Client, whole bool) {
 	if !whole {
 		w, want, opts.BatchBytes = interrupting{f.writer}, errInterrupted, 2<<10
 	}
-	if err := f.do(func(task *background.Task, c *follow.IngestCluster) error {
+	if err := f.do(func(task *background.Task, c *follow.Cluster) error {
 		return follow.Load(task, c, w, snapshot, opts)
 	}); !errors.Is(err, want) {
 		f.t.Fatalf("the load returned %v, want %v", err, want)
@@ -218,7 +218,7 @@ func TestBackupsOfAFollower(t *testing.T) {
 	writeHistory(t, source, 3, 20)
 	f.load(source, true)
 	for _, ttl := range []int64{follow.UnknownTTL, leaseTTL} {
-		check(t, f.do(func(task *background.Task, _ *follow.IngestCluster) error {
+		check(t, f.do(func(task *background.Task, _ *follow.Cluster) error {
 			return f.writer.SetLeases(task, []follow.Lease{{ID: int64(usedLease), TTL: ttl}})
 		}))
 		create(t, dir, f.Node, "")
