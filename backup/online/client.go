@@ -1,5 +1,8 @@
-// Package online is the client side of backups: it copies a running cluster into a backup
-// location, and writes a prefix of a backup into a running cluster.
+// Package online is the client side of backups. It copies a running cluster into a backup location, and restores a
+// prefix. The files rewrite*.go put keys into an earlier state by ordinary writes, for that restore and for an undo.
+// The files import*.go make a snapshot the keys and leases of a tenant, whole or not at all (R18).
+//
+// It never holds the data in memory, and an import deletes nothing that no import has written.
 package online
 
 import (

@@ -19,8 +19,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// The code in import*.go is the client that makes a snapshot the keys and leases of a tenant, whole or not at all (R18).
-
 // ImportTarget is a tenant, and root's connection to its cluster.
 type ImportTarget struct {
 	Tenant string
@@ -38,8 +36,8 @@ type UnsettledError struct{ Cause error }
 func (e *UnsettledError) Error() string { return e.Cause.Error() }
 func (e *UnsettledError) Unwrap() error { return e.Cause }
 
-// Result describes an import.
-type Result struct {
+// ImportResult describes an import.
+type ImportResult struct {
 	// Revision is the tenant's first.
 	Revision int64
 	// Jump is by how much the cluster's revision may have risen to pass the source's, also after an error.
@@ -48,7 +46,7 @@ type Result struct {
 
 // Import fills an empty tenant, or one whose import is open. After any error but an *UnsettledError, the tenant has
 // nothing of this import. progress is told how many keys have been written.
-func (t ImportTarget) Import(ctx context.Context, s *ImportSource, progress func(keys int64)) (r Result, _ error) {
+func (t ImportTarget) Import(ctx context.Context, s *ImportSource, progress func(keys int64)) (r ImportResult, _ error) {
 	listed, err := importCall(ctx, t, adminpb.NewTenantsClient(t.Conn).ListTenants, &adminpb.ListTenantsRequest{Name: t.Tenant})
 	if err != nil {
 		return r, err
@@ -67,7 +65,7 @@ func (t ImportTarget) Import(ctx context.Context, s *ImportSource, progress func
 		return r, err
 	}
 	if err == nil {
-		w := &writer{attempt: a, tenant: tenant, progress: progress}
+		w := &importWriter{attempt: a, tenant: tenant, progress: progress}
 		r.Revision, err = w.fill(ctx, s)
 		r.Jump = w.jump
 	}
@@ -171,7 +169,7 @@ func (a attempt) steps(ctx context.Context, all ...*adminpb.StepImportRequest) (
 }
 
 // fill takes a closed tenant through the remaining steps, and returns its first revision.
-func (w *writer) fill(ctx context.Context, s *ImportSource) (revision int64, err error) {
+func (w *importWriter) fill(ctx context.Context, s *ImportSource) (revision int64, err error) {
 	before, err := importCall(ctx, w.ImportTarget, pb.NewKVClient(w.Conn).Range, &pb.RangeRequest{Key: w.tenant.Prefix, CountOnly: true})
 	if err != nil {
 		return 0, err

@@ -24,11 +24,11 @@ const (
 	grantsInFlight = 64
 )
 
-// writer writes a source into a tenant that is loading, as root.
-type writer struct {
+// importWriter writes a source into a tenant that is loading, as root.
+type importWriter struct {
 	attempt
 	tenant *placementpb.Tenant
-	// progress is told the keys that are written, and jump is as in Result.
+	// progress is told the keys that are written, and jump is as in ImportResult.
 	progress      func(keys int64)
 	written, jump int64
 	// witness is a key that this attempt had written by the revision witnessed, or nil.
@@ -36,7 +36,7 @@ type writer struct {
 	witnessed int64
 }
 
-func (w *writer) write(ctx context.Context, s *ImportSource) error {
+func (w *importWriter) write(ctx context.Context, s *ImportSource) error {
 	for leases := range slices.Chunk(s.Leases, grantsInFlight) {
 		errs := make([]error, len(leases))
 		var grants sync.WaitGroup
@@ -56,7 +56,7 @@ func (w *writer) write(ctx context.Context, s *ImportSource) error {
 	return loader.Finish()
 }
 
-func (w *writer) grant(ctx context.Context, l etcdfile.Lease) error {
+func (w *importWriter) grant(ctx context.Context, l etcdfile.Lease) error {
 	stored := tenancy.LeaseMappingOf(w.tenant).Stored(l.ID)
 	_, err := importCall(ctx, w.ImportTarget, pb.NewLeaseClient(w.Conn).LeaseGrant, tenancy.WithLeaseOwner(&pb.LeaseGrantRequest{ID: stored, TTL: l.TTL}, tenancy.LeaseOwnerToRecord(w.tenant, stored)))
 	if rpctypes.Error(err) == rpctypes.ErrLeaseExist { // a repeat
@@ -66,7 +66,7 @@ func (w *writer) grant(ctx context.Context, l etcdfile.Lease) error {
 }
 
 // commit writes keys in one transaction. An attempt writes each key once, so even a late repeat changes nothing.
-func (w *writer) commit(ctx context.Context, batch []wire.ImportChange) error {
+func (w *importWriter) commit(ctx context.Context, batch []wire.ImportChange) error {
 	txn, imported := tenancy.CutoverTarget(w.tenant).Txn(batch)
 	resp, err := importCall(ctx, w.ImportTarget, pb.NewKVClient(w.Conn).Txn, imported.Mark(txn))
 	if len(batch) == 1 && tenancy.ExceedsLimits(err) {
@@ -82,7 +82,7 @@ func (w *writer) commit(ctx context.Context, batch []wire.ImportChange) error {
 
 // survived reports whether the tenant has opened at a revision with what this attempt wrote. One key or lease
 // tells, because any other attempt removes them all first.
-func (w *writer) survived(ctx context.Context, s *ImportSource, revision int64) bool {
+func (w *importWriter) survived(ctx context.Context, s *ImportSource, revision int64) bool {
 	switch {
 	case w.witness != nil:
 		found, err := importCall(ctx, w.ImportTarget, pb.NewKVClient(w.Conn).Range, &pb.RangeRequest{Key: w.witness, Revision: revision, KeysOnly: true})

@@ -107,7 +107,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	}
 	r := &prefixRestore{PrefixOptions: opts, Operator: operator, cluster: c, kv: pb.NewKVClient(c.Conn), move: m}
 	r.leases = restoredLeases{cluster: c, all: map[int64]lease{}, present: map[int64]bool{}}
-	plan := NewRewrite(func() RewriteSorter { return scratch.NewSorter(opts.Space, scratch.DefaultSortBytes) }, opts.NamesAll)
+	plan := NewRewrite(opts.Space, opts.NamesAll)
 	defer plan.Close()
 	if err := r.plan(ctx, p, plan); err != nil {
 		return PrefixResult{}, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/kube"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 const (
@@ -26,7 +27,7 @@ const (
 // waves has the steps of Kubernetes' objects in the order of their places.
 type waves struct {
 	objects  *graph
-	sorter   RewriteSorter
+	sorter   *scratch.Sorter
 	settles  map[uint32]bool
 	key, row []byte
 }

@@ -6,10 +6,8 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
-
-// The code in rewrite*.go puts keys of a running cluster into an earlier state by ordinary writes, for an undo and
-// for the restore of a prefix. A Plan is the preview, and a Rewriter carries it out.
 
 // Action is what happens to a key.
 type Action uint8
@@ -96,22 +94,15 @@ func (t *Tally) Writes() int64 {
 	return t[ActionCreate].Count + t[ActionChange].Count + t[ActionDelete].Count
 }
 
-// RewriteSorter holds records in bounded memory, as scratch.Sorter does.
-type RewriteSorter interface {
-	Add(key, value []byte) error
-	Each(visit func(key, value []byte) error) error
-	Close() error
-}
-
-// Rewrite is a list of steps, at most one for each key. It keeps them in a sorter, and in memory only
-// how Kubernetes' objects depend on each other.
+// Rewrite is the plan that a Rewriter carries out: a list of steps, at most one for each key. It keeps them in a
+// sorter, and in memory only how Kubernetes' objects depend on each other.
 type Rewrite struct {
 	Tally Tally
 
-	newSorter func() RewriteSorter
-	steps     RewriteSorter
-	namesAll  bool
-	objects   graph
+	space    scratch.Space
+	steps    *scratch.Sorter
+	namesAll bool
+	objects  graph
 	// plain is the transaction that would write all other keys.
 	plain wholeTxn
 	row   []byte
@@ -119,8 +110,8 @@ type Rewrite struct {
 
 // NewRewrite returns an empty plan, which the caller closes. With namesAll, its tally and that of its result
 // hold every key.
-func NewRewrite(newSorter func() RewriteSorter, namesAll bool) *Rewrite {
-	return &Rewrite{newSorter: newSorter, steps: newSorter(), namesAll: namesAll}
+func NewRewrite(space scratch.Space, namesAll bool) *Rewrite {
+	return &Rewrite{space: space, steps: scratch.NewSorter(space, scratch.DefaultSortBytes), namesAll: namesAll}
 }
 
 // Close frees the sorter.

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 )
 
@@ -89,7 +90,7 @@ func SparesNone([]byte) (bool, error) { return false, nil }
 func (w *Rewriter) Write(ctx context.Context, p *Rewrite, spares Spares) (RewriteResult, error) {
 	w.plan, w.done, w.orphans = p, 0, newOrphans()
 	p.objects.markOwners()
-	objects := &waves{objects: &p.objects, sorter: p.newSorter(), settles: map[uint32]bool{}}
+	objects := &waves{objects: &p.objects, sorter: scratch.NewSorter(p.space, scratch.DefaultSortBytes), settles: map[uint32]bool{}}
 	defer objects.sorter.Close()
 	err := w.writeKeys(ctx, objects, spares)
 	if err == nil {

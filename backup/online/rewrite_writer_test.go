@@ -141,9 +141,7 @@ func (s *store) apply(txn *pb.TxnRequest) *pb.TxnResponse {
 // rewrite gives keys some values, of which nil deletes.
 func (s *store) rewrite(t *testing.T, values map[string][]byte) online.RewriteResult {
 	t.Helper()
-	plan := online.NewRewrite(func() online.RewriteSorter {
-		return scratch.NewSorter(scratch.Space{BesideServer: true}, scratch.DefaultSortBytes)
-	}, false)
+	plan := online.NewRewrite(scratch.Space{BesideServer: true}, false)
 	defer plan.Close()
 	for key, value := range values {
 		step := online.Step{Action: online.ActionChange, Key: []byte(key), Value: value, Seen: s.keys[key].GetModRevision()}

@@ -58,8 +58,7 @@ func (s *Source) PlanUndo(ctx context.Context, opts UndoOptions) (*Undo, error) 
 
 // plan is PlanUndo. With a repair, it takes only the keys that this covers.
 func (s *Source) plan(ctx context.Context, opts UndoOptions, only *repair) (*Undo, error) {
-	newSorter := func() online.RewriteSorter { return s.newSorter() }
-	u := &Undo{Rewrite: online.NewRewrite(newSorter, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}, outside: outside{}, repair: repair{after: s.Revision()}}
+	u := &Undo{Rewrite: online.NewRewrite(s.cfg.Space, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}, outside: outside{}, repair: repair{after: s.Revision()}}
 	m := &merge{Undo: u, only: only, undeleted: undeleted{s: s, checkReaders: !opts.AllowExposedKeys}}
 	if err := m.run(ctx); err != nil {
 		_ = u.Close() // Only scratch space is at stake.
