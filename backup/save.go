@@ -1,4 +1,5 @@
-// Package backup converts between a Hawser keyspace and etcd's snapshot format. See DESIGN.md.
+// Package backup converts between a Hawser keyspace and snapshots or backups (DESIGN.md). It never knows the network,
+// or holds the data in memory.
 package backup
 
 import (

@@ -1,5 +1,6 @@
-// Package archive reads and writes backups in directories and other stores.
-// docs/internals/formats.md specifies the files.
+// Package archive reads, writes, encrypts and prunes backups in directories and other stores.
+// docs/internals/formats.md specifies the files. It never trusts a file, changes one that has its name, or starts a
+// goroutine.
 package archive
 
 import (
@@ -91,7 +92,7 @@ type Summary struct {
 	// DatesInOrder marks an increment up to which no file of its backup is dated before its parent. Releases
 	// up to 0.7.0 do not set it, so without it the dates must be read.
 	DatesInOrder bool `json:"dates_in_order,omitempty"`
-	// Marks are the dates of the file's revisions, as package revtime encodes them. A full backup has all that
+	// Marks are the dates of the file's revisions, as clock.Marks encodes them. A full backup has all that
 	// the cluster knew. They are empty below cluster version 7.
 	Marks []byte `json:"marks,omitempty"`
 	// OfTenant marks a full backup that a tenant's user took, whose keys lack the tenant's prefix.

@@ -2,7 +2,7 @@
 // directory, or the directories that survive the loss of a cluster. It also stores the marks that
 // such a recovery needs, and writes the first rows of an empty directory ([Bootstrap]).
 //
-// It never replaces data in place: the new directory is built aside and then renamed.
+// It never opens a node, or replaces data in place: the new directory is built aside and then renamed.
 package datadir
 
 import (

@@ -1,5 +1,5 @@
-// Package etcdfile reads and writes etcd's files: the bbolt database that is also its snapshot
-// format, and the WAL of a data directory.
+// Package etcdfile reads and writes etcd's files: the bbolt database that is also its snapshot format, and the WAL of
+// a data directory. It never trusts a file, or changes one that it reads.
 package etcdfile
 
 import (

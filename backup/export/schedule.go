@@ -17,8 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// The code in schedule*.go has a cluster take its own backups (docs/reference/scheduled-backups.md).
-//
+// A cluster takes its own backups (docs/reference/scheduled-backups.md).
 // The sequencer's node writes them ([StartSchedule]), so the meta group's election also chooses the
 // writer. A former writer may go on for a moment, and the location's lock keeps the two apart. The
 // results are replicated, and reach every node with its cuts ([ScheduleProgress]). Each node keeps the

@@ -1,5 +1,6 @@
-// Package past reads the earlier revisions of some keys, from the cluster and, where that has compacted them,
-// from its backups. It holds no more than a page of them in memory.
+// Package past reads the earlier revisions of some keys, from the cluster and, where that has compacted them, from its
+// backups. It lists their history and changes, and plans an undo. It never holds all keys in memory, or uses another
+// cluster's backup.
 package past
 
 import (

@@ -1,5 +1,6 @@
-// Package s3 keeps backups in Amazon S3 or a compatible object store. Its configuration comes from
-// the environment of the process and from AWS's shared files.
+// Package s3 keeps backups in Amazon S3 or a compatible object store: credentials, retries, uploads and the lock. Its
+// configuration comes from the environment of the process and from AWS's shared files. It never replaces a file, and
+// cmd/node must not import it.
 package s3
 
 import (

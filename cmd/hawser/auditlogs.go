@@ -31,7 +31,7 @@ func (a *authorJSON) name() string {
 // auditLogs is the flag --audit-log and what its files say.
 type auditLogs struct {
 	paths   []string
-	authors AuthorIndex
+	authors authorIndex
 }
 
 func (l *auditLogs) addFlag(cmd *cobra.Command) {
@@ -58,7 +58,7 @@ func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *authorJSON {
 		return nil
 	}
 	date := source.DateOf(c.Revision)
-	change := AuthoredChange{Key: slices.Concat(cluster.GetCallerPrefix(), c.Key), Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By}
+	change := authoredChange{Key: slices.Concat(cluster.GetCallerPrefix(), c.Key), Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By}
 	a, found := l.authors.Of(change, cluster)
 	if !found {
 		return nil
@@ -68,7 +68,7 @@ func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *authorJSON {
 
 // logReader reads files and directories of audit logs, each once.
 type logReader struct {
-	index       *AuthorIndex
+	index       *authorIndex
 	after, upTo int64
 	stderr      io.Writer
 	seen        []os.FileInfo

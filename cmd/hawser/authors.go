@@ -9,7 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// The code in authors*.go finds in audit logs who made a change. It names an author only if a record proves it: the call
+// The files authors*.go find in audit logs who made a change. They name an author only if a record proves it: the call
 // made that revision of this history, and it may have done that to that key.
 
 // Author is who made a call.
@@ -34,14 +34,14 @@ type auditedCall struct {
 	writes
 }
 
-// AuthorIndex has the calls that changed keys. The zero value is empty. It is not safe for concurrent use.
-type AuthorIndex struct {
+// authorIndex has the calls that changed keys. The zero value is empty. It is not safe for concurrent use.
+type authorIndex struct {
 	calls  []auditedCall
 	sorted bool
 }
 
-// AuthoredChange is what an author is sought for.
-type AuthoredChange struct {
+// authoredChange is what an author is sought for.
+type authoredChange struct {
 	// Key is as it is stored, with any tenant's prefix.
 	Key      []byte
 	Revision int64
@@ -51,7 +51,7 @@ type AuthoredChange struct {
 }
 
 // Of returns the author of a change in a cluster, whose provenance may be unknown.
-func (x *AuthorIndex) Of(change AuthoredChange, cluster *adminpb.Provenance) (author Author, found bool) {
+func (x *authorIndex) Of(change authoredChange, cluster *adminpb.Provenance) (author Author, found bool) {
 	if !x.sorted {
 		slices.SortFunc(x.calls, func(a, b auditedCall) int { return cmp.Compare(a.revision, b.revision) })
 		x.sorted = true
@@ -94,7 +94,7 @@ const (
 )
 
 // proof judges a call that has the revision of a change.
-func (c *auditedCall) proof(change AuthoredChange, cluster *adminpb.Provenance) proof {
+func (c *auditedCall) proof(change authoredChange, cluster *adminpb.Provenance) proof {
 	o := c.origin.Value()
 	prefix := o.prefix
 	if o.Tenant != "" && prefix == "" {

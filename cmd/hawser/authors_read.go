@@ -66,8 +66,8 @@ func (id *hexID) UnmarshalText(text []byte) error {
 	return err
 }
 
-// AuthorSummary describes a log.
-type AuthorSummary struct {
+// authorSummary describes a log.
+type authorSummary struct {
 	// Records counts the lines that are records, and Dropped the records that the log says it lacks.
 	Records, Dropped int64
 	// Unreadable counts the other lines that are not empty. Cause describes the first.
@@ -76,7 +76,7 @@ type AuthorSummary struct {
 }
 
 // Read adds the calls of one log, which may be compressed with gzip, with after < revision <= upTo.
-func (x *AuthorIndex) Read(log io.Reader, after, upTo int64) (s AuthorSummary, err error) {
+func (x *authorIndex) Read(log io.Reader, after, upTo int64) (s authorSummary, err error) {
 	stored := bufio.NewReader(log)
 	log = stored
 	if magic, _ := stored.Peek(2); bytes.Equal(magic, []byte{0x1f, 0x8b}) {
@@ -113,7 +113,7 @@ func (x *AuthorIndex) Read(log io.Reader, after, upTo int64) (s AuthorSummary, e
 }
 
 // add keeps a record if its call has made its revision. Any other call has only seen it.
-func (x *AuthorIndex) add(r *record) {
+func (x *authorIndex) add(r *record) {
 	w, listed := writesOf(r)
 	// Release 0.8.0 does not say whether a call has changed keys, and only the KV service's records show it.
 	if r.Result != "ok" || r.Moving || !r.Changed && !(listed && strings.HasPrefix(r.Call, kvService)) {

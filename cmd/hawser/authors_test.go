@@ -43,10 +43,10 @@ func del(key, end string, deleted int) string {
 }
 
 func TestOnlyAProvenRecordNamesTheAuthor(t *testing.T) {
-	putOf := func(key string) AuthoredChange {
-		return AuthoredChange{Key: []byte(key), Revision: 7, After: authorsNoon.Add(-time.Second), By: authorsNoon}
+	putOf := func(key string) authoredChange {
+		return authoredChange{Key: []byte(key), Revision: 7, After: authorsNoon.Add(-time.Second), By: authorsNoon}
 	}
-	deleteOf := func(key string) AuthoredChange {
+	deleteOf := func(key string) authoredChange {
 		c := putOf(key)
 		c.Delete = true
 		return c
@@ -57,7 +57,7 @@ func TestOnlyAProvenRecordNamesTheAuthor(t *testing.T) {
 	const omitted, revoke, team = `"keys_omitted":9`, `"call":"etcdserverpb.Lease/LeaseRevoke"`, `"tenant":"team"`
 	const source = `"changed":true,"cluster":"50","incarnation":"2b"`
 	for name, tc := range map[string]struct {
-		change    AuthoredChange
+		change    authoredChange
 		log, want string
 	}{
 		"a put":                         {putOf("k"), line("ann", 0, ours, put("k")), "ann"},
@@ -104,7 +104,7 @@ func TestOnlyAProvenRecordNamesTheAuthor(t *testing.T) {
 		"a disk that was rolled back":   {putOf("k"), line("ann", -time.Hour, ours, put("k")), ""},
 		"a certificate":                 {putOf("k"), line("", 0, put("k"), `"certificate":"CORP\\\\ann"`), `CORP\ann`},
 	} {
-		var x AuthorIndex
+		var x authorIndex
 		if s, err := x.Read(strings.NewReader(tc.log), 1, 7); err != nil || s.Unreadable > 0 {
 			t.Fatalf("%s: %+v, %v", name, s, err)
 		}
@@ -128,14 +128,14 @@ func TestLogsAreReadAsPeopleSaveThem(t *testing.T) {
 		strings.Repeat("x", 1<<20) + "\n" + clean:          1,
 		clean + strings.ReplaceAll(clean, "zoë", "zo\xeb"): 2,
 	} {
-		var x AuthorIndex
+		var x authorIndex
 		s, err := x.Read(strings.NewReader(log), 1, 7)
-		if a, _ := x.Of(AuthoredChange{Key: []byte("k"), Revision: 7}, cluster); err != nil || a.User != "zoë" || s.Records != 1 || (s.Cause != nil) != (firstUnreadable > 0) ||
+		if a, _ := x.Of(authoredChange{Key: []byte("k"), Revision: 7}, cluster); err != nil || a.User != "zoë" || s.Records != 1 || (s.Cause != nil) != (firstUnreadable > 0) ||
 			s.Cause != nil && !strings.HasPrefix(s.Cause.Error(), fmt.Sprintf("line %d:", firstUnreadable)) {
 			t.Errorf("%.300q: %+v, %+v, %v", log, a, s, err)
 		}
 	}
-	if _, err := new(AuthorIndex).Read(io.LimitReader(&packed, 60), 1, 7); err == nil {
+	if _, err := new(authorIndex).Read(io.LimitReader(&packed, 60), 1, 7); err == nil {
 		t.Error("a cut gzip file was read without an error")
 	}
 }
@@ -151,7 +151,7 @@ func TestAMillionRecordsTakeLittleMemory(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	var x AuthorIndex
+	var x authorIndex
 	before := heap()
 	for file := range files {
 		var log bytes.Buffer
@@ -168,7 +168,7 @@ func TestAMillionRecordsTakeLittleMemory(t *testing.T) {
 		t.Error("want at most 100 MiB")
 	}
 	for revision := int64(1); revision <= files*each; revision++ {
-		if a, _ := x.Of(AuthoredChange{Key: fmt.Append(nil, "/registry/pods/shop/", revision), Revision: revision}, cluster); a.User != fmt.Sprint("user", revision%100) {
+		if a, _ := x.Of(authoredChange{Key: fmt.Append(nil, "/registry/pods/shop/", revision), Revision: revision}, cluster); a.User != fmt.Sprint("user", revision%100) {
 			t.Fatalf("revision %d is by %+v", revision, a)
 		}
 	}

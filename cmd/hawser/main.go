@@ -1,5 +1,7 @@
-// Command hawser is the server and the operators' tool in one binary: started
-// with flags it serves, started with a sub-command it talks to a server.
+// Command hawser is the server and the operators' tool in one binary: started with flags it serves, started with a
+// sub-command it talks to a server. The files authors*.go find in audit logs who made a revision.
+//
+// It decides nothing about data, and never names an author whom no record proves.
 package main
 
 import (

@@ -22,7 +22,7 @@ import (
 
 // This file wires --join and --accept-joins.
 
-// joinNode describes this node to package join.
+// joinNode describes this node to those that found or join a cluster with it.
 func (n *process) joinNode(id uint64) membership.JoinNode {
 	c := &n.cfg
 	return membership.JoinNode{

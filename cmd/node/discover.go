@@ -23,7 +23,7 @@ import (
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
-// This file carries the questions of package discovery over gRPC.
+// This file carries the questions of the search for a cluster over gRPC.
 
 // askRetries is how often a member repeats a question at once, with twice the timeout, after a slow TLS handshake.
 const askRetries = 2

@@ -17,7 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
-// This file carries the requests of package join over gRPC.
+// This file carries the requests of --join over gRPC.
 
 // joinProbes is how many times as long as a probe a request to join may take.
 const joinProbes = 5

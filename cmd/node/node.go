@@ -1,6 +1,9 @@
-// Package node wires one node of Hawser: its data directory, engine, ranges,
-// placement service and proxy, its listeners and its background work. It
-// decides nothing about data.
+// Package node wires a member or a standalone proxy: its data directory, ranges, placement service and frontend, its
+// listeners, peer connections and metrics, and its start and stop (../DESIGN.md). It holds the logic that joins
+// several components.
+//
+// It decides nothing about data, and takes on no logic that one component could own. An embedded node changes nothing
+// that its process shares.
 package node
 
 import (

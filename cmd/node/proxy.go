@@ -57,9 +57,7 @@ func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
 	if err := p.findCluster(ctx, config.URLStrings(seeds)); err != nil {
 		return err
 	}
-	if err := p.openFrontend(p.cluster.Description()); err != nil {
-		return err
-	}
+	p.openFrontend(p.cluster.Description())
 	f := p.front
 	p.log.Info("joining the cluster as a proxy",
 		zap.Stringer("cluster-id", placementpb.NodeID(f.ClusterID)), zap.Stringer("proxy-id", placementpb.NodeID(f.NodeID)))
@@ -95,7 +93,7 @@ func (p *Proxy) listenForClients() (err error) {
 }
 
 // openFrontend opens the parts that serve clients, under a new id, for the cluster that was found.
-func (p *Proxy) openFrontend(found *placementpb.MemberDescription) error {
+func (p *Proxy) openFrontend(found *placementpb.MemberDescription) {
 	_, id := newIDs()
 	cc := CoreConfig{FrontendConfig: p.frontendConfig()}
 	if p.cfg.Tune != nil {
@@ -105,7 +103,6 @@ func (p *Proxy) openFrontend(found *placementpb.MemberDescription) error {
 		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: p.pacer, Logger: p.log,
 	})
 	p.use(OpenProxyFrontend(cc.FrontendConfig, found.ClusterId, id, found.Members, proxyNetwork{p.conns, p.link}))
-	return nil
 }
 
 // proxyNetwork is the Network of a standalone proxy, which has no peer port and does not measure its link.

@@ -1,4 +1,6 @@
-// Package grpcsource reaches the source of a follower over gRPC: etcd 3.4 to 3.7, or Hawser.
+// Package grpcsource reaches the source of a follower over gRPC: etcd 3.4 to 3.7, or Hawser. It has the TLS settings,
+// the login, the streams, the fence, and the survey for a check. It never puts a credential in an error, or retries a
+// write that may have been applied.
 package grpcsource
 
 import (

@@ -1,5 +1,5 @@
 // Package kube recognizes the values that Kubernetes' API server stores. It reads only their envelope and their
-// metadata, so that the server does not need Kubernetes' modules.
+// metadata. It never imports Kubernetes' modules, or slows down other values.
 package kube
 
 import (

@@ -17,8 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 )
 
-// The code in check*.go finds what restored objects of Kubernetes depend on and an undo does not bring back.
-
 // maxNotes bounds the notes of one check. A further note counts the rest.
 const maxNotes = 20
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -68,15 +67,6 @@ func wantNotes(t *testing.T, restored objects, now store, patterns ...string) {
 
 func having(o objects) store { return store{objects: o} }
 
-// checkStored returns a value that kube-apiserver wrote.
-func checkStored(t *testing.T, name string) []byte {
-	value, err := os.ReadFile("testdata/" + name + ".value")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return value
-}
-
 func object(kind, fields string) []byte {
 	return fmt.Appendf(nil, `{"apiVersion":"v1","kind":%q,"metadata":{"uid":"other"},%s}`, kind, fields)
 }
@@ -88,13 +78,13 @@ var (
 
 func TestVolumesOfClaims(t *testing.T) {
 	const path = volumesFolder + "pv1"
-	restored := objects{claimsFolder + "shop/data": checkStored(t, "claim"), claimsFolder + "shop/pending": object("PersistentVolumeClaim", `"spec":{}`)}
-	claim, _ := kube.Recognize(checkStored(t, "claim"))
+	restored := objects{claimsFolder + "shop/data": readSample(t, "claim"), claimsFolder + "shop/pending": object("PersistentVolumeClaim", `"spec":{}`)}
+	claim, _ := kube.Recognize(readSample(t, "claim"))
 	released := func(uid, policy string) store {
 		return having(objects{path: object("PersistentVolume", fmt.Sprintf(
 			`"spec":{"claimRef":{"namespace":"a","name":"b","uid":%q},"persistentVolumeReclaimPolicy":%q},"status":{"phase":"Released"}`, uid, policy))})
 	}
-	wantNotes(t, restored, having(objects{path: checkStored(t, "volume"), volumesFolder + "pv2": encrypted}))
+	wantNotes(t, restored, having(objects{path: readSample(t, "volume"), volumesFolder + "pv2": encrypted}))
 	wantNotes(t, restored, having(objects{path: object("PersistentVolume", `"status":{"phase":"Available"}`)}))
 	wantNotes(t, restored, released(claim.UID, "Retain"))
 	wantNotes(t, restored, released(claim.UID, "Delete"), `"Delete", so its data may be gone`)
@@ -103,21 +93,21 @@ func TestVolumesOfClaims(t *testing.T) {
 	wantNotes(t, restored, having(objects{path: deleting}), "is being deleted")
 	wantNotes(t, restored, having(objects{path: encrypted}), "volumes of claims: some objects are encrypted")
 
-	restored[path] = checkStored(t, "volume")
+	restored[path] = readSample(t, "volume")
 	wantNotes(t, restored, released("new", "Retain"))
 	wantNotes(t, restored, having(nil), "is restored too, but its storage")
 }
 
 func TestAllocationsOfServices(t *testing.T) {
 	const path = servicesFolder + "shop/web"
-	restored := objects{path: checkStored(t, "service"), servicesFolder + "shop/headless": object("Service", `"spec":{"clusterIP":"None"}`)}
+	restored := objects{path: readSample(t, "service"), servicesFolder + "shop/headless": object("Service", `"spec":{"clusterIP":"None"}`)}
 	now := objects{servicesFolder + "a/headless": object("Service", `"spec":{"clusterIP":"None","ports":[{"port":80}]}`)}
 	for i := range 300 { // several pages
 		now[fmt.Sprint(servicesFolder, "a/", i)] = object("Service", fmt.Sprintf(`"spec":{"clusterIP":"fd00::%d"}`, i))
 	}
 	const balancer = `load balancer of the Service "shop/web" may have released its address "192.0.2.7"`
 	wantNotes(t, restored, having(now), "three minutes", balancer)
-	now[path] = checkStored(t, "service")
+	now[path] = readSample(t, "service")
 	wantNotes(t, restored, having(now))
 
 	delete(now, path)
@@ -130,7 +120,7 @@ func TestAllocationsOfServices(t *testing.T) {
 func TestDefinitionsOfCustomResources(t *testing.T) {
 	const path = definitionsFolder + "widgets.example.com"
 	definition := object("CustomResourceDefinition", `"spec":{}`)
-	restored := objects{"example.com/widgets/shop/a": checkStored(t, "custom-cbor"), "example.com/widgets/shop/b": encrypted, "secrets/shop/a.b": encrypted}
+	restored := objects{"example.com/widgets/shop/a": readSample(t, "custom-cbor"), "example.com/widgets/shop/b": encrypted, "secrets/shop/a.b": encrypted}
 	wantNotes(t, restored, having(objects{path: definition}))
 	wantNotes(t, restored, having(nil), `"widgets.example.com" is gone.*\(2\)`)
 	wantNotes(t, restored, having(objects{path: deleting}), "is being deleted")
@@ -183,10 +173,10 @@ func TestNotesAreBounded(t *testing.T) {
 
 func TestWhatCannotBeCheckedIsSaid(t *testing.T) {
 	denied := store{failure: rpctypes.ErrGRPCPermissionDenied}
-	wantNotes(t, objects{"secrets/shop/a": encrypted, "deployments/shop/web": checkStored(t, "deployment"), claimsFolder + "plain": []byte("text")}, denied)
+	wantNotes(t, objects{"secrets/shop/a": encrypted, "deployments/shop/web": readSample(t, "deployment"), claimsFolder + "plain": []byte("text")}, denied)
 	wantNotes(t, objects{claimsFolder + "shop/a": encrypted, claimsFolder + "shop/b": encrypted, servicesFolder + "shop/a": encrypted}, denied,
 		"volumes of claims: some objects are encrypted", "Services: some objects are encrypted")
-	restored := objects{claimsFolder + "shop/data": checkStored(t, "claim")}
+	restored := objects{claimsFolder + "shop/data": readSample(t, "claim")}
 	wantNotes(t, restored, denied, "^Could not check the volumes of claims: permission denied.$")
 	if _, err := notes(t, restored, store{failure: context.Canceled}); !errors.Is(err, context.Canceled) {
 		t.Errorf("a failed read returns %v", err)

@@ -1,4 +1,10 @@
-// Package kubeobject decodes the objects that Kubernetes stores into the fields that its API shows.
+// Package kubeobject decodes the objects that Kubernetes stores into the fields that its API shows, with a table that
+// `make kube-schema` generates. The files text*.go show values and their differences to people: objects as YAML, JSON
+// indented, and others as they are. The files check*.go find what restored objects depend on and an undo does not
+// bring back.
+//
+// It never imports Kubernetes' modules, drops a field that it does not know, or writes a key. It shows no Secret's
+// data unasked and no change as none, and does not hold all Services in memory.
 package kubeobject
 
 import (

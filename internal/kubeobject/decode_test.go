@@ -33,7 +33,7 @@ func glob(t testing.TB, pattern string) []string {
 	return paths
 }
 
-func testDecode(t *testing.T, value []byte) (map[string]any, error) {
+func decodeObject(t *testing.T, value []byte) (map[string]any, error) {
 	t.Helper()
 	o, ok := kube.Recognize(value)
 	if !ok {
@@ -50,7 +50,7 @@ func wantAsInAPI(t *testing.T, path string, adjust func(want map[string]any)) {
 		t.Fatal(err)
 	}
 	adjust(want)
-	if got, err := testDecode(t, read(t, path)); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := decodeObject(t, read(t, path)); err != nil || !reflect.DeepEqual(got, want) {
 		gotText, _ := json.Marshal(got)
 		wantText, _ := json.Marshal(want)
 		t.Errorf("%s: %v\n got %s\nwant %s", path, err, gotText, wantText)
@@ -100,7 +100,7 @@ func stored(kind string, body ...[]byte) []byte {
 func TestUnknownKindsAndFieldsAreShownByNumber(t *testing.T) {
 	metadata := bytesField(1, bytesField(1, []byte("a")))
 	for _, kind := range []string{"ConfigMap", "Novelty"} {
-		object, err := testDecode(t, stored(kind, metadata, bytesField(90, []byte("text")), bytesField(90, []byte{0xff}), bytesField(91), []byte{15 << 3, 7}))
+		object, err := decodeObject(t, stored(kind, metadata, bytesField(90, []byte("text")), bytesField(90, []byte{0xff}), bytesField(91), []byte{15 << 3, 7}))
 		got, _ := json.Marshal(object)
 		want := `{"(field 15)":[7],"(field 90)":["text","/w=="],"apiVersion":"v1","kind":"` + kind + `","metadata":{"name":"a"}}`
 		if err != nil || string(got) != want {
@@ -111,7 +111,7 @@ func TestUnknownKindsAndFieldsAreShownByNumber(t *testing.T) {
 
 func TestMalformedBodiesAreErrors(t *testing.T) {
 	for _, body := range [][]byte{{0xff}, {2<<3 | 2, 5, 1}, {1 << 3, 1}, bytesField(4, []byte("not a boolean")), bytesField(2, []byte{0xff})} {
-		if object, err := testDecode(t, stored("ConfigMap", body)); err == nil {
+		if object, err := decodeObject(t, stored("ConfigMap", body)); err == nil {
 			t.Errorf("%q is decoded as %v", body, object)
 		}
 	}

@@ -12,8 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/kube"
 )
 
-// The code in text*.go shows stored values to people: Kubernetes' objects as YAML, JSON indented, and others as they are.
-// Its results can have any bytes, so the caller escapes them for a terminal.
+// The texts of this file can have any bytes, so the caller escapes them for a terminal.
 
 // ValueText returns a value as readable text. It leaves out an object's managedFields, and the data of a Secret unless
 // showSecrets is set.

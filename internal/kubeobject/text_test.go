@@ -11,8 +11,8 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/kubevalue"
 )
 
-// textStored returns a value that kube-apiserver wrote.
-func textStored(t testing.TB, name string) []byte {
+// readSample returns a value that kube-apiserver wrote.
+func readSample(t testing.TB, name string) []byte {
 	value, err := os.ReadFile("testdata/" + name + ".value")
 	if err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func changedLines(hunks string) (changed string) {
 }
 
 func TestScalingIsAShortDiff(t *testing.T) {
-	hunks := DiffValues(textStored(t, "deployment"), textStored(t, "deployment-scaled"), false)
+	hunks := DiffValues(readSample(t, "deployment"), readSample(t, "deployment-scaled"), false)
 	const want = "-  generation: 1\n+  generation: 2\n-  replicas: 3\n+  replicas: 5\n"
 	if changedLines(hunks) != want || strings.Count(hunks, "\n") > 20 {
 		t.Errorf("the diff is:\n%s", hunks)
@@ -43,7 +43,7 @@ func TestObjectsAreYAML(t *testing.T) {
 		"deployment":  "      containers:\n      - image: nginx:1.27\n",
 		"custom-cbor": "spec:\n  big: 9007199254740993\n  list:\n  - 1\n  - null\n  - {}\n  \"on\": \"yes\"\n  ratio: 0.25\n  text: |-\n    größe\n    zwei\n",
 	} {
-		if text := ValueText(textStored(t, name), false); !strings.Contains(text, want) || strings.Contains(text, "managedFields") {
+		if text := ValueText(readSample(t, name), false); !strings.Contains(text, want) || strings.Contains(text, "managedFields") {
 			t.Errorf("%s is:\n%s", name, text)
 		}
 	}
@@ -106,7 +106,7 @@ func TestSecretsAreHiddenUnlessAskedFor(t *testing.T) {
 		before, after []byte
 		annotation    string
 	}{
-		{textStored(t, "secret"), textStored(t, "secret-rotated"), "kubectl.kubernetes.io/last-applied-configuration"},
+		{readSample(t, "secret"), readSample(t, "secret-rotated"), "kubectl.kubernetes.io/last-applied-configuration"},
 		{inJSON("first-example"), inJSON("other-example"), "example.com/original"},
 	} {
 		hunks := DiffValues(c.before, c.after, false)
@@ -129,8 +129,8 @@ func TestSecretsAreHiddenUnlessAskedFor(t *testing.T) {
 }
 
 func FuzzDiff(f *testing.F) {
-	f.Add(textStored(f, "secret"), textStored(f, "secret-rotated"))
-	f.Add(textStored(f, "custom-cbor"), textStored(f, "service"))
+	f.Add(readSample(f, "secret"), readSample(f, "secret-rotated"))
+	f.Add(readSample(f, "custom-cbor"), readSample(f, "service"))
 	f.Add([]byte(`{"a":[1]}`), kubevalue.JSON(kube.Object{APIVersion: "v1", Kind: "Secret", UID: "u"}, "x"))
 	f.Fuzz(func(t *testing.T, before, after []byte) {
 		if text := DiffValues(before, after, false); (text == "") != bytes.Equal(before, after) {
