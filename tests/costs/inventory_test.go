@@ -109,7 +109,7 @@ func (s items) addCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	use := regexp.MustCompile(`\bUse: +"?([a-z-]+)`)
+	use := regexp.MustCompile(`\b(?:Use: +|group\()"([a-z-]+)`)
 	for _, file := range files {
 		source, err := os.ReadFile(file)
 		if err != nil {

@@ -15,8 +15,6 @@ var thresholds = []threshold{
 	{"mvcc", `flushBlockSizeBytes +=`, "1 << 10"},
 	{"mvcc", `fullSortRows +=`, "100"},
 	{"mvcc", `maxWindowKeys +=`, "64"},
-	{"mvcc", `halfLimits\{rows:`, "256"},
-	{"mvcc", `probe:`, "32"},
 	{"mvcc", `minRevokedSpan +=`, "32"},
 	{"mvcc", `MaxCompactionHashBytes +=`, "1 << 10"},
 	{"internal/scratch", `DefaultSortBytes +=`, "256 << 10"},
