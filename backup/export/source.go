@@ -88,6 +88,9 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 			}
 		}
 		if len(later) == 0 || attempt == pinAttempts && s.consent(ctx).AllowExposedKeys {
+			if len(later) > 0 {
+				s.cfg.Logger.Warn("saving a snapshot whose users are newer than its keys", zap.Stringer("users", later))
+			}
 			if source.Leases, source.LeaseTenants, err = s.cfg.Leases.all(ctx); err != nil {
 				return nil, errors.Join(err, source.Versions.Close())
 			}
