@@ -6,6 +6,10 @@
 // (View), events between revisions (Store.PickEventsOf), exact counts, hashes. What
 // it answers is what etcd 3.7 answers for the same history.
 //
-// It knows no Raft, no network and no clock: the same calls in the same order
-// give the same result on every replica. DESIGN.md has the ideas.
+// gc_*.go has the GC threshold of each key, mismatch_kinds.go the reports of derived state that differs
+// from the versions, and outline_rows.go the keys and headers of rows that are being ingested.
+//
+// It knows no ranges, no Raft, no network and no clock, and never decides when a threshold
+// rises. The same calls in the same order give the same result on every replica.
+// DESIGN.md has the ideas.
 package mvcc

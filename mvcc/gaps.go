@@ -95,7 +95,7 @@ func (s *Store) Floor(start, end []byte) int64 { return s.reader.gaps.byKey().Hi
 
 // ForgottenIn is Store.Forgotten in a view of an engine.
 func ForgottenIn(r pebble.Reader) (int64, error) {
-	base, err := LoadBaseThreshold(r)
+	base, err := loadBaseThreshold(r)
 	return base, thresholdsError(err)
 }
 

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"math"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // ErrMalformedThresholds means that bytes are not what Encode or StageThresholds wrote.
@@ -14,7 +17,7 @@ var ErrMalformedThresholds = errors.New("malformed GC thresholds")
 // revision, which must not be negative. Numbers are unsigned varints.
 func (t Thresholds) Encode() (out []byte) {
 	for s := range t.Spans(nil, nil) {
-		out = binary.AppendUvarint(appendKey(out, s.Start), uint64(s.Revision))
+		out = binary.AppendUvarint(protowire.AppendBytes(out, s.Start), uint64(s.Revision))
 	}
 	return out
 }
@@ -24,31 +27,16 @@ func DecodeThresholds(data []byte) (Thresholds, error) {
 	if len(data) == 0 {
 		return Thresholds{}, nil
 	}
-	var b builder
+	var b thresholdsBuilder
 	var previous []byte
-	for data = bytes.Clone(data); len(data) > 0; {
-		start, rest, ok := cutKey(data)
-		revision, n := binary.Uvarint(rest)
+	for r := (wire.Reader{Rest: bytes.Clone(data)}); len(r.Rest) > 0; {
+		start, revision := r.Bytes(), int64(r.Uvarint())
 		inOrder := len(b) == 0 && len(start) == 0 || len(b) > 0 && bytes.Compare(previous, start) < 0
-		if !ok || !inOrder || n <= 0 || revision > math.MaxInt64 {
+		if r.Bad || !inOrder || revision < 0 {
 			return Thresholds{}, ErrMalformedThresholds
 		}
-		b.add(start, int64(revision))
-		previous, data = start, rest[n:]
+		b.add(start, revision)
+		previous = start
 	}
 	return b.thresholds(), nil
-}
-
-func appendKey(dst, key []byte) []byte {
-	return append(binary.AppendUvarint(dst, uint64(len(key))), key...)
-}
-
-// cutKey is the inverse of appendKey.
-func cutKey(data []byte) (key, rest []byte, ok bool) {
-	length, n := binary.Uvarint(data)
-	if n <= 0 || length > uint64(len(data)-n) {
-		return nil, nil, false
-	}
-	end := n + int(length)
-	return data[n:end:end], data[end:], true
 }

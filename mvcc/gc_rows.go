@@ -5,11 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // An engine stores a base that holds for all keys, and a row for each span above it. Spans that an
@@ -23,8 +24,8 @@ const (
 	gapFormat byte = 1
 )
 
-// LoadBaseThreshold returns the revision below which no key of an engine can be read.
-func LoadBaseThreshold(r pebble.Reader) (base int64, err error) {
+// loadBaseThreshold returns the revision below which no key of an engine can be read.
+func loadBaseThreshold(r pebble.Reader) (base int64, err error) {
 	row, closer, err := r.Get(durable.MVCCMeta(baseName))
 	if errors.Is(err, pebble.ErrNotFound) {
 		return 0, nil
@@ -41,13 +42,13 @@ func LoadBaseThreshold(r pebble.Reader) (base int64, err error) {
 
 // LoadThresholds returns the GC thresholds of an engine.
 func LoadThresholds(r pebble.Reader) (Thresholds, error) {
-	base, err := LoadBaseThreshold(r)
+	base, err := loadBaseThreshold(r)
 	if err != nil {
 		return Thresholds{}, err
 	}
 	all := []Thresholds{UniformThresholds(base)}
-	err = visitSpanRows(r, func(key, row []byte) error {
-		s, err := decodeSpanRow(key, row)
+	err = visitMeta(r, spanName, func(rest, row []byte) error {
+		s, err := decodeSpanRow(rest, row)
 		all = append(all, ThresholdsWithin(s.Start, s.End, s.Revision, 0))
 		return err
 	})
@@ -62,7 +63,8 @@ func StageThresholds(b pebble.Writer, stored pebble.Reader, t Thresholds, base i
 			kept[string(spanRowKey(s))] = binary.AppendUvarint([]byte{gapFormat}, uint64(s.Revision))
 		}
 	}
-	err := visitSpanRows(stored, func(key, row []byte) error {
+	err := visitMeta(stored, spanName, func(rest, row []byte) error {
+		key := append(durable.MVCCMeta(spanName), rest...)
 		wanted, ok := kept[string(key)]
 		if !ok {
 			return b.Delete(key, nil)
@@ -86,41 +88,20 @@ func StageThresholds(b pebble.Writer, stored pebble.Reader, t Thresholds, base i
 }
 
 func spanRowKey(s ThresholdSpan) []byte {
-	key := appendKey(durable.MVCCMeta(spanName), s.Start)
+	key := protowire.AppendBytes(durable.MVCCMeta(spanName), s.Start)
 	if len(s.End) == 0 {
 		return append(key, 0)
 	}
 	return append(append(key, 1), s.End...)
 }
 
-// decodeSpanRow returns a span whose keys alias key.
-func decodeSpanRow(key, row []byte) (ThresholdSpan, error) {
-	start, end, ok := cutKey(key[len(durable.MVCCMeta(spanName)):])
-	if ok && len(end) > 0 && end[0] <= 1 && (end[0] == 0) == (len(end) == 1) && len(row) > 0 && row[0] == gapFormat {
-		if revision, n := binary.Uvarint(row[1:]); n > 0 && n == len(row)-1 && revision <= math.MaxInt64 {
-			return ThresholdSpan{start, end[1:], int64(revision)}, nil
-		}
+// decodeSpanRow takes a row's key after spanName, and returns a span whose keys alias it.
+func decodeSpanRow(rest, row []byte) (ThresholdSpan, error) {
+	key, value := wire.Reader{Rest: rest}, wire.Reader{Rest: row}
+	start, bounded := key.Bytes(), key.Byte()
+	format, revision := value.Byte(), int64(value.Uvarint())
+	if key.Bad || bounded > 1 || (bounded == 0) != key.Done() || format != gapFormat || !value.Done() || revision < 0 {
+		return ThresholdSpan{}, fmt.Errorf("%w: row %x: %x", ErrMalformedThresholds, rest, row)
 	}
-	return ThresholdSpan{}, fmt.Errorf("%w: row %x: %x", ErrMalformedThresholds, key, row)
-}
-
-func visitSpanRows(r pebble.Reader, visit func(key, row []byte) error) (err error) {
-	lower := durable.MVCCMeta(spanName)
-	upper := bytes.Clone(lower)
-	upper[len(upper)-1]++
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return fmt.Errorf("read the GC thresholds: %w", err)
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return fmt.Errorf("read the GC thresholds: %w", err)
-		}
-		if err := visit(it.Key(), row); err != nil {
-			return err
-		}
-	}
-	return it.Error()
+	return ThresholdSpan{start, key.Rest, revision}, nil
 }

@@ -98,7 +98,7 @@ func TestStoredThresholdsAreLoaded(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := LoadThresholds(db)
-		gotBase, baseErr := LoadBaseThreshold(db)
+		gotBase, baseErr := loadBaseThreshold(db)
 		if err != nil || baseErr != nil || got.String() != want.String() || gotBase != base {
 			t.Fatalf("seed %d: loaded %v above %d (%v, %v), want %v above %d", seed, got, gotBase, err, baseErr, want, base)
 		}
@@ -109,7 +109,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(ThresholdsWithin([]byte("a"), []byte("b"), 7, 3).Encode())
 	f.Add([]byte{1, 'a', 3})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		_, _ = decodeSpanRow(append(spanRowKey(ThresholdSpan{})[:1+len(spanName)], data...), data)
+		_, _ = decodeSpanRow(data, data)
 		got, err := DecodeThresholds(data)
 		if err != nil {
 			return

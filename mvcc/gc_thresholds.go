@@ -52,7 +52,7 @@ func ThresholdsWithin(start, end []byte, inside, outside int64) Thresholds {
 // ThresholdsOf gives the keys of spans their revisions, and all others another. The spans are in key order,
 // apart and not empty, and their keys are not modified afterwards.
 func ThresholdsOf(spans []ThresholdSpan, outside int64) Thresholds {
-	b := builder{{nil, outside}}
+	b := thresholdsBuilder{{nil, outside}}
 	for _, s := range spans {
 		if b.add(s.Start, s.Revision); len(s.End) > 0 {
 			b.add(s.End, outside)
@@ -61,10 +61,10 @@ func ThresholdsOf(spans []ThresholdSpan, outside int64) Thresholds {
 	return b.thresholds()
 }
 
-// builder takes steps in key order. A step replaces an earlier one with the same start.
-type builder []step
+// thresholdsBuilder takes steps in key order. A step replaces an earlier one with the same start.
+type thresholdsBuilder []step
 
-func (b *builder) add(start []byte, revision int64) {
+func (b *thresholdsBuilder) add(start []byte, revision int64) {
 	if n := len(*b); n > 0 && bytes.Equal((*b)[n-1].start, start) {
 		*b = (*b)[:n-1]
 	}
@@ -73,7 +73,7 @@ func (b *builder) add(start []byte, revision int64) {
 	}
 }
 
-func (b builder) thresholds() Thresholds {
+func (b thresholdsBuilder) thresholds() Thresholds {
 	t := UniformThresholds(b[0].revision)
 	if len(b) > 1 {
 		t.steps = b
@@ -170,7 +170,7 @@ func (t Thresholds) Rekey(encode func(key []byte) []byte) Thresholds {
 	if t.steps == nil {
 		return t
 	}
-	b := append(make(builder, 0, len(t.steps)), t.steps[0])
+	b := append(make(thresholdsBuilder, 0, len(t.steps)), t.steps[0])
 	for _, s := range t.steps[1:] {
 		b.add(encode(s.start), s.revision)
 	}
@@ -182,7 +182,7 @@ func CombineThresholds(a, b Thresholds, f func(a, b int64) int64) Thresholds {
 	if a.steps == nil && b.steps == nil {
 		return UniformThresholds(f(a.lowest, b.lowest))
 	}
-	out := make(builder, 0, len(a.steps)+len(b.steps))
+	out := make(thresholdsBuilder, 0, len(a.steps)+len(b.steps))
 	x, y, revX, revY := a.steps, b.steps, a.lowest, b.lowest
 	for len(x)+len(y) > 0 {
 		var start []byte
@@ -198,23 +198,23 @@ func CombineThresholds(a, b Thresholds, f func(a, b int64) int64) Thresholds {
 
 // MaxThresholds gives each key its highest revision among all, or 0 if there are none.
 func MaxThresholds(all ...Thresholds) Thresholds {
-	return fold(all, 0, func(a, b int64) int64 { return max(a, b) })
+	return foldThresholds(all, 0, func(a, b int64) int64 { return max(a, b) })
 }
 
 // MinThresholds gives each key its lowest revision among all, or UnboundedThreshold if there are none.
 func MinThresholds(all ...Thresholds) Thresholds {
-	return fold(all, UnboundedThreshold, func(a, b int64) int64 { return min(a, b) })
+	return foldThresholds(all, UnboundedThreshold, func(a, b int64) int64 { return min(a, b) })
 }
 
-// fold combines by halves, so that n spans take n log n steps.
-func fold(all []Thresholds, none int64, f func(a, b int64) int64) Thresholds {
+// foldThresholds combines by halves, so that n spans take n log n steps.
+func foldThresholds(all []Thresholds, none int64, f func(a, b int64) int64) Thresholds {
 	switch len(all) {
 	case 0:
 		return UniformThresholds(none)
 	case 1:
 		return all[0]
 	}
-	return CombineThresholds(fold(all[:len(all)/2], none, f), fold(all[len(all)/2:], none, f), f)
+	return CombineThresholds(foldThresholds(all[:len(all)/2], none, f), foldThresholds(all[len(all)/2:], none, f), f)
 }
 
 func (t Thresholds) String() string {

@@ -6,7 +6,7 @@ import (
 )
 
 // An outline must hold all of a version's row but the value.
-const _ = uint(OutlineHeadBytes - recentHeadBytes)
+const _ = uint(outlineHeadBytes - recentHeadBytes)
 
 // outlineScanner is a keyScanner that takes the history of one span from an outline of its versions.
 type outlineScanner struct {

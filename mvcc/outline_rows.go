@@ -13,13 +13,11 @@ import (
 // This file keeps the keys and headers of rows while the rows go to SSTables, so that
 // indexes and counts can be derived without reading the values again.
 
-// OutlineHeadBytes of each value are kept.
-const OutlineHeadBytes = 36
+// outlineHeadBytes of each value are kept.
+const outlineHeadBytes = 36
 
 // blockBytes are written to the file at a time.
 const blockBytes = 256 << 10
-
-var outlineChecksums = crc32.MakeTable(crc32.Castagnoli)
 
 // Outline has the key, the size and the first bytes of each row. It gives up if it cannot store them.
 // A new one is empty and complete.
@@ -51,7 +49,7 @@ func (o *Outline) Add(key, value []byte) {
 	b := binary.AppendUvarint(o.rows, uint64(shared))
 	b = binary.AppendUvarint(b, uint64(len(key)-shared))
 	b = binary.AppendUvarint(b, uint64(len(value)))
-	o.rows = append(append(b, key[shared:]...), value[:min(len(value), OutlineHeadBytes)]...)
+	o.rows = append(append(b, key[shared:]...), value[:min(len(value), outlineHeadBytes)]...)
 	if len(o.rows) >= blockBytes {
 		if err := o.writeBlock(); err != nil {
 			o.Close() // Its user reads the rows again.
@@ -77,7 +75,7 @@ func (o *Outline) writeBlock() error {
 		}
 		o.file = file
 	}
-	o.blocks = append(o.blocks, block{len(o.rows), crc32.Checksum(o.rows, outlineChecksums)})
+	o.blocks = append(o.blocks, block{len(o.rows), crc32.Checksum(o.rows, castagnoli)})
 	_, err := o.file.Write(o.rows)
 	o.rows = o.rows[:0]
 	return err
@@ -107,7 +105,7 @@ func (o *Outline) Each(visit func(key, head []byte, valueBytes int) error) error
 		if n, err := o.file.ReadAt(rows, offset); n < b.size {
 			return fmt.Errorf("read a scratch file: %w", err)
 		}
-		if crc32.Checksum(rows, outlineChecksums) != b.checksum {
+		if crc32.Checksum(rows, castagnoli) != b.checksum {
 			return scratch.ErrCorrupt
 		}
 		if err := eachRow(rows, &key, visit); err != nil {
@@ -129,7 +127,7 @@ func eachRow(rows []byte, key *[]byte, visit func(key, head []byte, valueBytes i
 		shared := number()
 		unshared := number()
 		size := number()
-		end := unshared + min(size, OutlineHeadBytes)
+		end := unshared + min(size, outlineHeadBytes)
 		*key = append((*key)[:shared], rows[:unshared]...)
 		if err := visit(*key, rows[unshared:end], size); err != nil {
 			return err

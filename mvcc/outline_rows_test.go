@@ -12,7 +12,7 @@ import (
 
 var padding = make([]byte, 2000)
 
-func outline_rowsRow(i int) (key, value []byte) {
+func outlinedRow(i int) (key, value []byte) {
 	key = fmt.Appendf(nil, "/registry/%d/%s%d", i/3, padding, i)
 	return key, key[:i%100]
 }
@@ -28,12 +28,12 @@ func TestOutlineIsWholeOrAbandoned(t *testing.T) {
 	}{{many, working, true}, {100, failing, true}, {10_000, failing, false}} {
 		o := Outline{Create: c.create}
 		for i := range c.rows {
-			o.Add(outline_rowsRow(i))
+			o.Add(outlinedRow(i))
 		}
 		visited := 0
 		err := o.Each(func(k, head []byte, size int) error {
-			key, value := outline_rowsRow(visited)
-			if bytes.Equal(k, key) && size == len(value) && bytes.Equal(head, value[:min(size, OutlineHeadBytes)]) {
+			key, value := outlinedRow(visited)
+			if bytes.Equal(k, key) && size == len(value) && bytes.Equal(head, value[:min(size, outlineHeadBytes)]) {
 				visited++
 			}
 			return nil
@@ -51,7 +51,7 @@ func TestCorruptFileIsDetected(t *testing.T) {
 	o := Outline{Create: func() (scratch.RunFile, error) { return file, err }}
 	defer o.Close()
 	for i := range 10_000 {
-		o.Add(outline_rowsRow(i))
+		o.Add(outlinedRow(i))
 	}
 	if _, err := file.WriteAt([]byte{0xff}, 0); err != nil {
 		t.Fatal(err)

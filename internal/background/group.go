@@ -8,6 +8,12 @@
 //     [Task.Wait] and [Await]. It may block on the local disk.
 //   - It holds no lock while it waits.
 //   - It returns when a wait reports that its group has stopped.
+//
+// waits*.go is the same seam for code that has a request's context and no task, and turn.go has the lock that
+// either may hold while it waits. beat.go aligns periodic work, pacing.go slices long work, doubling.go and
+// patience*.go compute back-offs, and stages*.go records where a request's time goes.
+//
+// The package must never know what a task does or waits for.
 package background
 
 import (

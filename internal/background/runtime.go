@@ -71,9 +71,4 @@ func (g *goroutine) Park(timeout time.Duration) (timedOut bool) {
 	}
 }
 
-func (g *goroutine) Unpark() {
-	select {
-	case g.unparked <- struct{}{}:
-	default:
-	}
-}
+func (g *goroutine) Unpark() { Wake(g.unparked) }

@@ -8,12 +8,12 @@ import (
 
 // The code in stages*.go records where the time of a request goes, for the slow-request log and traces.
 //
-// A Record is a stopwatch that travels with its request. The request is in at most one stage at a
-// time, so a request that times out shows the stage in which it was stuck. Whoever creates a record
+// A Stopwatch travels with its request. The request is in at most one stage at a
+// time, so a request that times out shows the stage in which it was stuck. Whoever creates one
 // supplies its clock; the state machines that advance it have none. Nothing may base a decision
-// about a request on its record.
+// about a request on its stopwatch.
 //
-// All methods of a Stopwatch are safe for concurrent use, and do nothing on a nil record.
+// All methods of a Stopwatch are safe for concurrent use, and do nothing on nil.
 
 // Stage is a part of a request's life. The numbers are sent between nodes and keep their meaning.
 type Stage uint8

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The code in waits*.go is the seam of package background for code that runs in a request's handler, and so has a context
-// and no task. The context carries the runtime, which is the system's unless the simulation has set its own.
+// Code in a request's handler has a context and no task. The context carries the runtime, which is the
+// system's unless the simulation has set its own.
 
 // RequestRuntime provides time and threads of control.
 type RequestRuntime interface {
@@ -18,7 +18,7 @@ type RequestRuntime interface {
 	AfterEnd(ctx context.Context, f func()) (stop func())
 	WithTimeout(context.Context, time.Duration) (context.Context, context.CancelFunc)
 	Go(f func())
-	// Run is background.Run for a task that starts no others.
+	// Run is Run for a task that starts no others.
 	Run(context.Context, func(*Task))
 	// Receive reports whether it has received from a channel, which may be nil, before the timeout or the context's end.
 	Receive(ctx context.Context, from <-chan struct{}, timeout time.Duration) bool

@@ -4,7 +4,7 @@ import "math"
 
 // This file derives default limits from the cores, memory and file descriptors of a server.
 // It measures nothing, and its callers let a flag win over a default. The limits on Go's heap are
-// what internal/capacity makes of the memory that the engine's cache leaves.
+// what DivideMemory makes of the memory that the engine's cache leaves.
 
 const (
 	mib = 1 << 20

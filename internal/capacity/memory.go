@@ -2,10 +2,8 @@ package capacity
 
 // This file divides a process's memory limit between its caches, queues and Go's heap.
 
-const memoryMib = 1 << 20
-
 // MinMemoryLimit is the lowest limit that can be divided. A lower one counts as this.
-const MinMemoryLimit = 256 * memoryMib
+const MinMemoryLimit = 256 * mib
 
 // MemoryBudget has the limits of a process's parts, in bytes.
 type MemoryBudget struct {
@@ -32,9 +30,9 @@ type MemoryBudget struct {
 
 const (
 	// programBytes is the resident part of the executable, and the stacks of system threads.
-	programBytes = 48 * memoryMib
+	programBytes = 48 * mib
 	// minResponses is a few responses to requests of the largest usual size.
-	minResponses = 16 * memoryMib
+	minResponses = 16 * mib
 	maxResponses = 2 << 30
 )
 
@@ -45,14 +43,14 @@ func DivideMemory(limit, engine int64) MemoryBudget {
 	part := func(divisor, most int64) int64 { return min(limit/divisor, most) }
 	b := MemoryBudget{
 		Total:       limit,
-		Versions:    part(16, 64*memoryMib),
-		Requests:    part(16, 512*memoryMib),
-		WatchBuffer: part(64, 64*memoryMib),
-		WatchQueues: part(32, 256*memoryMib),
-		WatchStream: part(256, 8*memoryMib),
-		RaftLog:     part(32, 64*memoryMib),
-		PeerQueue:   part(32, 64*memoryMib),
-		RangeQueue:  part(16, 64*memoryMib),
+		Versions:    part(16, 64*mib),
+		Requests:    part(16, 512*mib),
+		WatchBuffer: part(64, 64*mib),
+		WatchQueues: part(32, 256*mib),
+		WatchStream: part(256, 8*mib),
+		RaftLog:     part(32, 64*mib),
+		PeerQueue:   part(32, 64*mib),
+		RangeQueue:  part(16, 64*mib),
 	}
 	b.Counts = limit / 16
 	// Memtables that wait for a flush and the allocator's fragments come on top of the engine's cache.

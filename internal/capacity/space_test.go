@@ -5,20 +5,18 @@ import (
 	"testing"
 )
 
-const spaceMib = 1 << 20
-
 func TestLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		SpaceUsage
 		room, excess, capacity int64 // in MiB
 	}{
-		"a small disk":  {SpaceUsage{Free: 350 * spaceMib}, -162, 34, 30},
-		"a large disk":  {SpaceUsage{Used: 90_000 * spaceMib, Free: 10_000 * spaceMib}, 0, -5000, 9680},
-		"a quota":       {SpaceUsage{Used: 850 * spaceMib, Free: 10_000 * spaceMib, Quota: 1000 * spaceMib}, -50, -50, 150},
-		"no free byte":  {SpaceUsage{Used: 100 * spaceMib, FreeKnown: true}, -512, 384, -320},
-		"unknown space": {SpaceUsage{Used: 100 * spaceMib, Quota: 1000 * spaceMib}, -512, 384, 900},
+		"a small disk":  {SpaceUsage{Free: 350 * mib}, -162, 34, 30},
+		"a large disk":  {SpaceUsage{Used: 90_000 * mib, Free: 10_000 * mib}, 0, -5000, 9680},
+		"a quota":       {SpaceUsage{Used: 850 * mib, Free: 10_000 * mib, Quota: 1000 * mib}, -50, -50, 150},
+		"no free byte":  {SpaceUsage{Used: 100 * mib, FreeKnown: true}, -512, 384, -320},
+		"unknown space": {SpaceUsage{Used: 100 * mib, Quota: 1000 * mib}, -512, 384, 900},
 	} {
-		if room, excess, capacity := c.Room()/spaceMib, c.Excess()/spaceMib, c.Capacity()/spaceMib; room != c.room || excess != c.excess || capacity != c.capacity {
+		if room, excess, capacity := c.Room()/mib, c.Excess()/mib, c.Capacity()/mib; room != c.room || excess != c.excess || capacity != c.capacity {
 			t.Errorf("%s: room %d, excess %d, capacity %d MiB", name, room, excess, capacity)
 		}
 	}
@@ -26,7 +24,7 @@ func TestLimits(t *testing.T) {
 
 // Whatever the sizes, a node that receives all it may neither gives replicas away nor rejects puts.
 func TestLimitsAreOrdered(t *testing.T) {
-	sizes := []uint64{0, 1, 200 * spaceMib, 300 * spaceMib, 350 * spaceMib, 600 * spaceMib, 1 << 33, 1 << 42, math.MaxInt64, math.MaxUint64}
+	sizes := []uint64{0, 1, 200 * mib, 300 * mib, 350 * mib, 600 * mib, 1 << 33, 1 << 42, math.MaxInt64, math.MaxUint64}
 	for _, used := range sizes {
 		for _, free := range sizes[1:] {
 			for _, quota := range sizes {

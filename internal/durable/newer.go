@@ -1,5 +1,5 @@
-// Package durable holds what all durable formats of this module share: the sealed
-// row, and the error for bytes that a newer release wrote. docs/internals/formats.md lists the
+// Package durable holds what all durable formats share: the layout of the engine's keys, the sealed row, and
+// the error for bytes that a newer release wrote. It never interprets a row. docs/internals/formats.md lists the
 // formats and their versions.
 package durable
 

@@ -1,5 +1,6 @@
 // Package inprocess connects gRPC clients to a server in their own process: by connections in
-// memory, and for the unary methods of one service by direct calls.
+// memory, and for the unary methods of one service by direct calls. It must never skip an interceptor,
+// or share a buffer with the caller.
 package inprocess
 
 import (

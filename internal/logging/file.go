@@ -12,9 +12,6 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 )
 
-// The code in file*.go appends to the destination of a log, however it is mounted, redirected or rotated.
-// It never truncates a file, and never stops writing because a rotation has failed.
-
 // FileConfig describes a destination.
 type FileConfig struct {
 	// Path is a file, device or FIFO, or a stream (IsStream).

@@ -2,7 +2,7 @@
 // placementpb.MinVersion. The sequencer then raises the cluster's own version before it serves.
 //
 // Readers of old formats are not here. They stay beside the current ones, because a log can replay
-// an old entry at any time.
+// an old entry at any time. The package knows no network.
 package migrate
 
 import (

@@ -2,7 +2,8 @@
 // before it changes anything, and passes them to Check. Each risk has one flag that accepts it.
 //
 // The refusal comes from where the operation runs, so a client of the admin API is as safe as the
-// command line. A request accepts a risk in the boolean field that is named like the flag.
+// command line. A request accepts a risk in the boolean field that is named like the flag. The
+// package knows no operation, and never asks a user.
 package risk
 
 import (

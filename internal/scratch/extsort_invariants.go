@@ -16,7 +16,7 @@ func (t *tally) add(key, value []byte) {
 }
 
 // verifyEach is Each, and checks that the keys ascend and that the records are those that were added.
-func (s *MergeSorter) verifyEach(visit func(key, value []byte) error) error {
+func (s *Sorter) verifyEach(visit func(key, value []byte) error) error {
 	var visited tally
 	var last []byte
 	err := s.each(func(key, value []byte) error {

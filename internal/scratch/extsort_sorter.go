@@ -7,8 +7,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
-// The code in extsort*.go is an external merge sort of key-value records. The caller supplies its files.
-
 // RunFile is an empty temporary file. Closing it frees its space.
 type RunFile interface {
 	io.Writer
@@ -19,8 +17,8 @@ type RunFile interface {
 // ErrCorrupt means that a record fails its checksum.
 var ErrCorrupt = errors.New("a scratch file changed after it was written: check the disk")
 
-// MergeSortConfig describes the resources of a MergeSorter.
-type MergeSortConfig struct {
+// SortConfig describes the resources of a Sorter.
+type SortConfig struct {
 	// Create is called only if the records do not fit in memory.
 	Create func() (RunFile, error)
 	// MemoryBytes is the approximate memory budget.
@@ -32,16 +30,16 @@ type MergeSortConfig struct {
 	Go func(func())
 }
 
-// Unlimited is a MergeSortConfig.Require that rejects nothing.
+// Unlimited is a SortConfig.Require that rejects nothing.
 func Unlimited(int64) error { return nil }
 
-// Inline is a MergeSortConfig.Go that starts no goroutine.
+// Inline is a SortConfig.Go that starts no goroutine.
 func Inline(f func()) { f() }
 
-// MergeSorter sorts records by key in bounded memory. Records with equal keys come in no particular order.
+// Sorter sorts records by key in bounded memory. Records with equal keys come in no particular order.
 // It is not safe for concurrent use.
-type MergeSorter struct {
-	cfg   MergeSortConfig
+type Sorter struct {
+	cfg   SortConfig
 	batch batch
 	// runs is nil until the first batch is full.
 	runs *runFile
@@ -49,15 +47,38 @@ type MergeSorter struct {
 	spare batch
 	done  chan error
 	err   error
+	// records and recordBytes count all that were added.
+	records, recordBytes int64
 	// added is kept only in the invariants build.
 	added tally
 }
 
-// NewMergeSorter returns an empty sorter.
-func NewMergeSorter(cfg MergeSortConfig) *MergeSorter { return &MergeSorter{cfg: cfg} }
+// DefaultSortBytes is the usual memory budget of a Sorter.
+const DefaultSortBytes = 24 << 20
+
+// NewSorter returns an empty sorter with files in a Space, which uses about budget bytes of memory. It uses a
+// second goroutine, except beside a server.
+func NewSorter(space Space, budget int) *Sorter {
+	cfg := SortConfig{MemoryBytes: budget, Require: space.Require, Create: space.createRunFile, Go: Inline}
+	if !space.BesideServer {
+		cfg.Go = func(write func()) { go write() }
+	}
+	return NewSorterWith(cfg)
+}
+
+func (s Space) createRunFile() (RunFile, error) {
+	file, err := s.Open()
+	if err != nil {
+		return nil, err // not a nil *File in an interface
+	}
+	return file, nil
+}
+
+// NewSorterWith returns an empty sorter whose caller supplies the files.
+func NewSorterWith(cfg SortConfig) *Sorter { return &Sorter{cfg: cfg} }
 
 // Add copies a record into the sorter.
-func (s *MergeSorter) Add(key, value []byte) error {
+func (s *Sorter) Add(key, value []byte) error {
 	limit := s.cfg.MemoryBytes / 2
 	if len(s.batch.entries) > 0 && s.batch.memory()+len(key)+len(value) > limit {
 		if err := s.spill(); err != nil {
@@ -65,14 +86,18 @@ func (s *MergeSorter) Add(key, value []byte) error {
 		}
 	}
 	s.batch.add(key, value, limit)
+	s.records, s.recordBytes = s.records+1, s.recordBytes+int64(len(key)+len(value))
 	if invariants.Enabled {
 		s.added.add(key, value)
 	}
 	return nil
 }
 
+// MeanBytes returns the mean size of a key and its value.
+func (s *Sorter) MeanBytes() int64 { return s.recordBytes / max(s.records, 1) }
+
 // spill writes the batch as one run, or starts to.
-func (s *MergeSorter) spill() error {
+func (s *Sorter) spill() error {
 	err := s.wait()
 	if err == nil {
 		err = s.cfg.Require(int64(len(s.batch.arena)))
@@ -95,7 +120,7 @@ func (s *MergeSorter) spill() error {
 }
 
 // wait returns the first error of the concurrent writes.
-func (s *MergeSorter) wait() error {
+func (s *Sorter) wait() error {
 	if s.done != nil {
 		s.err = <-s.done
 		s.done = nil
@@ -105,14 +130,14 @@ func (s *MergeSorter) wait() error {
 
 // Each visits all records in key order. The arguments of visit are valid during the call. It may be
 // called again, but nothing may be added afterwards.
-func (s *MergeSorter) Each(visit func(key, value []byte) error) error {
+func (s *Sorter) Each(visit func(key, value []byte) error) error {
 	if invariants.Enabled {
 		return s.verifyEach(visit)
 	}
 	return s.each(visit)
 }
 
-func (s *MergeSorter) each(visit func(key, value []byte) error) error {
+func (s *Sorter) each(visit func(key, value []byte) error) error {
 	if s.runs == nil {
 		return s.batch.each(func(r record) error { return visit(r.key(), r.value()) })
 	}
@@ -135,7 +160,7 @@ func (s *MergeSorter) each(visit func(key, value []byte) error) error {
 }
 
 // mergePass replaces each group of fanIn runs with one run, in a new file.
-func (s *MergeSorter) mergePass(fanIn int) error {
+func (s *Sorter) mergePass(fanIn int) error {
 	old := s.runs
 	if err := s.cfg.Require(old.size); err != nil {
 		return err
@@ -160,10 +185,10 @@ func (s *MergeSorter) mergePass(fanIn int) error {
 }
 
 // Close frees the sorter's memory and disk space. It may be called again.
-func (s *MergeSorter) Close() error {
+func (s *Sorter) Close() error {
 	_ = s.wait() // The runs are discarded.
 	runs := s.runs
-	*s = MergeSorter{}
+	*s = Sorter{}
 	if runs == nil {
 		return nil
 	}

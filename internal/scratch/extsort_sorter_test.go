@@ -37,7 +37,7 @@ func TestOrderIsThatOfAPlainSort(t *testing.T) {
 	for seed := range uint64(120) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var files []*memFile
-		s := NewMergeSorter(MergeSortConfig{Require: Unlimited, Go: Inline, MemoryBytes: 1 << rng.IntN(24), Create: func() (RunFile, error) {
+		s := NewSorterWith(SortConfig{Require: Unlimited, Go: Inline, MemoryBytes: 1 << rng.IntN(24), Create: func() (RunFile, error) {
 			files = append(files, &memFile{})
 			return files[len(files)-1], nil
 		}})
@@ -76,7 +76,7 @@ func TestOrderIsThatOfAPlainSort(t *testing.T) {
 	}
 }
 
-func extsortFill(s *MergeSorter, records int) (err error) {
+func addRecords(s *Sorter, records int) (err error) {
 	for i := 0; i < records && err == nil; i++ {
 		err = s.Add([]byte{byte(i), 1, 2, 3}, make([]byte, 300))
 	}
@@ -86,8 +86,8 @@ func extsortFill(s *MergeSorter, records int) (err error) {
 func TestCorruptFileIsDetected(t *testing.T) {
 	for _, offset := range []int{0, 3, 4, 7, 14, 100} {
 		var file memFile
-		s := NewMergeSorter(MergeSortConfig{Require: Unlimited, Go: Inline, MemoryBytes: 4 << 10, Create: file.create})
-		if err := errors.Join(extsortFill(s, 100), s.Each(ignore)); err != nil {
+		s := NewSorterWith(SortConfig{Require: Unlimited, Go: Inline, MemoryBytes: 4 << 10, Create: file.create})
+		if err := errors.Join(addRecords(s, 100), s.Each(ignore)); err != nil {
 			t.Fatal(err)
 		}
 		file.data[offset] ^= 0x7f
@@ -100,8 +100,8 @@ func TestCorruptFileIsDetected(t *testing.T) {
 func TestFailedWriteIsReported(t *testing.T) {
 	for i, start := range []func(func()){Inline, func(f func()) { go f() }} {
 		file := memFile{err: errors.New("disk full")}
-		s := NewMergeSorter(MergeSortConfig{Require: Unlimited, MemoryBytes: 4 << 10, Create: file.create, Go: start})
-		if err := extsortFill(s, 2000); !errors.Is(err, file.err) {
+		s := NewSorterWith(SortConfig{Require: Unlimited, MemoryBytes: 4 << 10, Create: file.create, Go: start})
+		if err := addRecords(s, 2000); !errors.Is(err, file.err) {
 			t.Errorf("concurrent %t: got %v", i == 1, err)
 		}
 	}

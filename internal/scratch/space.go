@@ -1,5 +1,7 @@
-// Package scratch provides temporary files that cannot outlive the process, and an external sort
-// over them. Beside a server, the files give way to its data.
+// Package scratch provides temporary files that cannot outlive the process, and an external merge sort
+// over them (extsort_*.go). Beside a server, the files give way to its data.
+//
+// It must never trust what it reads back for a sort, or truncate a file that has a name.
 package scratch
 
 import (

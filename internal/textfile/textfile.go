@@ -1,5 +1,5 @@
 // Package textfile reads the text files that users give. Windows tools begin them with a byte order
-// mark, and some write UTF-16.
+// mark, and some write UTF-16. It never guesses an encoding, or replaces an invalid byte.
 package textfile
 
 import (

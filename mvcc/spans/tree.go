@@ -1,6 +1,6 @@
 // Package spans has a balanced search tree (Balanced) for any items, and one (Tree) that
 // finds spans of keys among many: those that hold a key, and the latest of those that
-// overlap a span.
+// overlap a span. It knows nothing of its users.
 package spans
 
 import (

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: proto/rangepb/deposit.proto
 
-// Package depositpb carries the effects of a transaction from its coordinator to a range.
+// These messages carry the effects of a transaction from its coordinator to a range.
 
 package rangepb
 

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/rangepb/range.proto
 
-// Package rangepb holds what describes a range and its replicas.
+// These messages describe a range and its replicas.
 
 package rangepb
 

@@ -653,7 +653,7 @@ type WriteResponse struct {
 	Revision int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// result is the finished response (see rangewire), empty unless it was applied.
 	Result []byte `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
-	// stages says where the request's time went on this node (stages.Report).
+	// stages says where the request's time went on this node (background.Stopwatch.Report).
 	Stages []uint64 `protobuf:"varint,5,rep,packed,name=stages,proto3" json:"stages,omitempty"`
 	// revoked_keys: a revoke has deleted keys, and so made its revision.
 	RevokedKeys   bool `protobuf:"varint,6,opt,name=revoked_keys,json=revokedKeys,proto3" json:"revoked_keys,omitempty"`

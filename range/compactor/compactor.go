@@ -1,6 +1,8 @@
-// Package compactor removes from a node's engine what a compaction of the
-// keyspace has made garbage (revisions.md R9), in small steps beside the
-// traffic.
+// Package compactor does a node's upkeep of data, in small steps beside the traffic. It removes the history that a
+// compaction has made garbage (R9). materialiser.go writes out large deletions, and reclaim*.go returns unused
+// disk space and memory to the system.
+//
+// It must never hold up writers, and reclaiming must never remove data.
 package compactor
 
 import (

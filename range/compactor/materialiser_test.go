@@ -51,7 +51,7 @@ func (s *store) MaterialiseStep(maxKeys int) (did mvcc.Materialised, err error) 
 func TestAllIsWrittenOut(t *testing.T) {
 	s := &store{revs: []int64{5, 9}, left: []int{25, 3}}
 	finished := make(chan struct{}, 10)
-	m := newMaterialiserTested(MaterialiserConfig{Store: s, StepKeys: 10, Finished: func() { finished <- struct{}{} }})
+	m := newRunningMaterialiser(MaterialiserConfig{Store: s, StepKeys: 10, Finished: func() { finished <- struct{}{} }})
 	m.Start(func(err error) { t.Error(err) })
 	<-finished
 	<-finished
@@ -73,7 +73,7 @@ func TestAllIsWrittenOut(t *testing.T) {
 func TestAFaultEndsIt(t *testing.T) {
 	fault := errors.New("the disk is gone")
 	s := &store{revs: []int64{5}, left: []int{25}, err: fault}
-	m := newMaterialiserTested(MaterialiserConfig{Store: s})
+	m := newRunningMaterialiser(MaterialiserConfig{Store: s})
 	failed := make(chan error, 1)
 	m.Start(func(err error) { failed <- err })
 	if err := <-failed; !errors.Is(err, fault) {
@@ -91,7 +91,7 @@ func TestDamageOfOneDeletionEndsNothing(t *testing.T) {
 	damage := errors.New("damaged")
 	s := &store{revs: []int64{5, 9}, left: []int{25, 3}, err: damage}
 	finished := make(chan struct{}, 1)
-	m := newMaterialiserTested(MaterialiserConfig{
+	m := newRunningMaterialiser(MaterialiserConfig{
 		Store: s, StepKeys: 10,
 		Finished: func() { finished <- struct{}{} },
 		Damaged: func(err error) bool {
@@ -116,7 +116,7 @@ func TestDamageOfOneDeletionEndsNothing(t *testing.T) {
 // least.
 func TestPauses(t *testing.T) {
 	awaited := false
-	m := newMaterialiserTested(MaterialiserConfig{Store: &store{}, Pause: 4 * time.Millisecond, Awaited: func() bool { return awaited }})
+	m := newRunningMaterialiser(MaterialiserConfig{Store: &store{}, Pause: 4 * time.Millisecond, Awaited: func() bool { return awaited }})
 	for _, c := range []struct {
 		awaited    bool
 		took, want time.Duration
@@ -130,14 +130,14 @@ func TestPauses(t *testing.T) {
 			t.Errorf("awaited %t: a pause of %s after %s, want %s", c.awaited, got, c.took, c.want)
 		}
 	}
-	if got := newMaterialiserTested(MaterialiserConfig{Store: &store{}, Pause: -1}).pause(time.Second); got != 0 {
+	if got := newRunningMaterialiser(MaterialiserConfig{Store: &store{}, Pause: -1}).pause(time.Second); got != 0 {
 		t.Errorf("a pause of %s where none is wanted", got)
 	}
 }
 
 func TestDeferrableWorkYieldsUnlessAwaited(t *testing.T) {
 	awaited := false
-	m := newMaterialiserTested(MaterialiserConfig{Store: &store{}, Awaited: func() bool { return awaited }, Deferrable: func() bool { return true }})
+	m := newRunningMaterialiser(MaterialiserConfig{Store: &store{}, Awaited: func() bool { return awaited }, Deferrable: func() bool { return true }})
 	short, long := m.pause(8*time.Millisecond), m.pause(200*time.Millisecond)
 	awaited = true
 	if urgent := m.pause(8 * time.Millisecond); short != 56*time.Millisecond || long != maxDeferral || urgent != 2*time.Millisecond {
@@ -145,14 +145,14 @@ func TestDeferrableWorkYieldsUnlessAwaited(t *testing.T) {
 	}
 }
 
-// materialiserTested is a materialiser that runs on a goroutine of its own.
-type materialiserTested struct {
+// runningMaterialiser is a materialiser that runs on a goroutine of its own.
+type runningMaterialiser struct {
 	*Materialiser
 	group *background.Group
 }
 
-// newMaterialiserTested completes a configuration with neighbours that never ask for anything.
-func newMaterialiserTested(cfg MaterialiserConfig) materialiserTested {
+// newRunningMaterialiser completes a configuration with neighbours that never ask for anything.
+func newRunningMaterialiser(cfg MaterialiserConfig) runningMaterialiser {
 	for _, f := range []*func() bool{&cfg.Awaited, &cfg.Deferrable} {
 		if *f == nil {
 			*f = func() bool { return false }
@@ -165,12 +165,12 @@ func newMaterialiserTested(cfg MaterialiserConfig) materialiserTested {
 		cfg.Damaged = func(error) bool { return false }
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
-	return materialiserTested{NewMaterialiser(cfg), background.NewGroup(background.System{})}
+	return runningMaterialiser{NewMaterialiser(cfg), background.NewGroup(background.System{})}
 }
 
-func (m materialiserTested) Start(failed func(error)) { m.group.GoChecked(m.Run, failed) }
+func (m runningMaterialiser) Start(failed func(error)) { m.group.GoChecked(m.Run, failed) }
 
-func (m materialiserTested) Stop() {
+func (m runningMaterialiser) Stop() {
 	m.group.Stop()
 	m.group.Wait()
 }

@@ -107,11 +107,9 @@ func (f *checkedBlob) ReadAt(p []byte, offset int64) (int, error) {
 	return n, nil
 }
 
-var blobCRCTable = crc32.MakeTable(crc32.Castagnoli)
-
 // blobChecksum is the masked CRC-32C of the LevelDB file formats.
 func blobChecksum(data []byte) uint32 {
-	c := crc32.Checksum(data, blobCRCTable)
+	c := crc32.Checksum(data, castagnoli)
 	return (c>>15 | c<<17) + 0xa282ead8
 }
 

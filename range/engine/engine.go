@@ -1,8 +1,9 @@
-// Package engine opens and closes the one Pebble engine of a node: its data
-// directory and whose it is, its options, the checks that it is what was
-// written, and the fault that ends it. It knows nothing of what the rows mean,
-// but for the few that prove what was durable. What it leans on inside Pebble is
-// listed in pebble_test.go.
+// Package engine opens and closes the one Pebble engine of a node. It has the data directory, Pebble's options,
+// blob files, memory, write pressure, integrity checks and the fault that ends the engine. tablefile.go buffers
+// the writes of SSTables and blob files.
+//
+// It must never interpret a row, except the few that prove what was durable. pebble_test.go lists what it relies
+// on inside Pebble.
 package engine
 
 import (

@@ -134,7 +134,7 @@ func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 	if err != nil || c != flushCategory && c != mergeCategory && c != rewriteCategory {
 		return p.timeIfWAL(f, name, err)
 	}
-	return &pacedFile{File: BufferTable(f), pace: p.pacer, category: c, work: background.NewPacer(paceWork, p.now, func(worked time.Duration) {
+	return &pacedFile{File: bufferTable(f), pace: p.pacer, category: c, work: background.NewPacer(paceWork, p.now, func(worked time.Duration) {
 		if p.mayRest(c) {
 			p.sleep(p.budget.ChargeEngine(worked))
 		}

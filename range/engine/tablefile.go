@@ -12,57 +12,57 @@ import (
 // This file writes SSTables and blob files in large, aligned pieces. Pebble buffers only
 // 4 KiB, so each block would cost two system calls that end inside a page.
 
-const bufferBytes = 128 << 10
+const tableBufferBytes = 128 << 10
 
-var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
+var tableBuffers = sync.Pool{New: func() any { return new([tableBufferBytes]byte) }}
 
 // NewTableWriter returns the writer of a table for an ingest. It hands the file to the disk in steps of
 // bytesPerSync, so that the sync at its end is short and holds up nobody else's.
 func NewTableWriter(f vfs.File, bytesPerSync int, opts sstable.WriterOptions) *sstable.Writer {
-	f = vfs.NewSyncingFile(BufferTable(f), vfs.SyncingFileOptions{BytesPerSync: bytesPerSync})
+	f = vfs.NewSyncingFile(bufferTable(f), vfs.SyncingFileOptions{BytesPerSync: bytesPerSync})
 	return sstable.NewWriter(objstorageprovider.NewFileWritable(f), opts)
 }
 
-// BufferTable buffers the writes to a new file, which may then only be appended to, synced and closed.
+// bufferTable buffers the writes to a new file, which may then only be appended to, synced and closed.
 // After a write has failed, all these fail.
-func BufferTable(f vfs.File) vfs.File { return &file{File: f} }
+func bufferTable(f vfs.File) vfs.File { return &bufferedFile{File: f} }
 
-type file struct {
+type bufferedFile struct {
 	vfs.File
 	// buffer is nil while nothing is buffered.
-	buffer   *[bufferBytes]byte
+	buffer   *[tableBufferBytes]byte
 	buffered int
 	written  int64
 	err      error
 }
 
-func (f *file) Write(p []byte) (n int, _ error) {
+func (f *bufferedFile) Write(p []byte) (n int, _ error) {
 	for n < len(p) && f.err == nil {
 		if f.buffer == nil {
-			f.buffer = buffers.Get().(*[bufferBytes]byte)
+			f.buffer = tableBuffers.Get().(*[tableBufferBytes]byte)
 		}
 		copied := copy(f.buffer[f.buffered:], p[n:])
-		if n, f.buffered = n+copied, f.buffered+copied; f.buffered == bufferBytes {
+		if n, f.buffered = n+copied, f.buffered+copied; f.buffered == tableBufferBytes {
 			f.err = f.flush()
 		}
 	}
 	return n, f.err
 }
 
-func (f *file) flush() error {
+func (f *bufferedFile) flush() error {
 	if f.buffer != nil {
 		_, f.err = f.File.Write(f.buffer[:f.buffered])
-		buffers.Put(f.buffer)
+		tableBuffers.Put(f.buffer)
 		f.buffer, f.buffered, f.written = nil, 0, f.written+int64(f.buffered)
 	}
 	return f.err
 }
 
-func (f *file) Sync() error { return cmp.Or(f.flush(), f.File.Sync()) }
+func (f *bufferedFile) Sync() error { return cmp.Or(f.flush(), f.File.Sync()) }
 
-func (f *file) SyncData() error { return cmp.Or(f.flush(), f.File.SyncData()) }
+func (f *bufferedFile) SyncData() error { return cmp.Or(f.flush(), f.File.SyncData()) }
 
-func (f *file) SyncTo(length int64) (fullSync bool, err error) {
+func (f *bufferedFile) SyncTo(length int64) (fullSync bool, err error) {
 	if length > f.written {
 		f.err = f.flush()
 	}
@@ -70,4 +70,4 @@ func (f *file) SyncTo(length int64) (fullSync bool, err error) {
 	return fullSync && f.buffered == 0, cmp.Or(f.err, err)
 }
 
-func (f *file) Close() error { return cmp.Or(f.flush(), f.File.Close()) }
+func (f *bufferedFile) Close() error { return cmp.Or(f.flush(), f.File.Close()) }

@@ -27,19 +27,19 @@ func (d *disk) SyncTo(int64) (bool, error) { return true, d.Sync() }
 func (d *disk) Close() error               { return d.Sync() }
 
 func TestEverySyncCoversTheBufferOrFails(t *testing.T) {
-	data := make([]byte, 3*bufferBytes+17)
+	data := make([]byte, 3*tableBufferBytes+17)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
 	syncTo := func(f vfs.File) error { _, err := f.SyncTo(int64(len(data))); return err }
 	for i, end := range []func(vfs.File) error{vfs.File.Sync, vfs.File.SyncData, vfs.File.Close, syncTo} {
 		for _, failure := range []error{nil, errors.New("the disk is full")} {
 			d := new(disk)
-			f := BufferTable(d)
+			f := bufferTable(d)
 			for block := range slices.Chunk(data, 5000<<(2*i)) {
 				if n, err := f.Write(block); n != len(block) || err != nil {
 					t.Fatal(n, err)
 				}
 			}
-			if full, err := f.SyncTo(bufferBytes); full || err != nil {
+			if full, err := f.SyncTo(tableBufferBytes); full || err != nil {
 				t.Errorf("a sync of the first part: full %t, error %v", full, err)
 			}
 			d.failure = failure

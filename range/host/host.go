@@ -1,7 +1,8 @@
-// Package host holds a node's ranges as others ask them: it loads the replicas when
-// they are needed, gives them writes and latches, opens views of them, and keeps in mind
-// which are damaged. Who asks is on the same node; the messages and errors are those of
-// proto/rangepb.
+// Package host holds a node's ranges. It loads the replicas when they are needed, routes writes, latches and
+// reads to them, carries their snapshots, and erases those that have left. remote_*.go serves the same calls to
+// other nodes over gRPC, and meta.go lets the store drive the meta group's replica.
+//
+// It must never trust a peer, decide where a replica belongs, or interpret an entry of the meta group.
 package host
 
 import (

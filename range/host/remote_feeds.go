@@ -373,7 +373,7 @@ func (s *Server) sendPending(st *feedStream, f *feed, send func(*rangepb.FeedsRe
 }
 
 // errEnded: a feed has ended, and the client was told.
-var errEnded = errors.New("remote: the feed has ended")
+var errEnded = errors.New("host: the feed has ended")
 
 // end ends a feed that cannot be served here, and says why: errEnded.
 func (s *Server) end(st *feedStream, f *feed, err error, send func(*rangepb.FeedsResponse) error) error {

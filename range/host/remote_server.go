@@ -17,7 +17,7 @@ import (
 )
 
 // The code in remote*.go serves a node's ranges to other nodes (rangepb.Ranges over gRPC). It
-// turns messages into the calls that a proxy on the same node makes of range/host, and
+// turns messages into the calls that a proxy on the same node makes of the Host, and
 // the answers back.
 //
 // A peer is not trusted to be right: whatever it names is checked before a range hears of
@@ -25,7 +25,7 @@ import (
 // waits alone. What a range refuses stands in the response; a status says that the
 // request was not understood, or that contact was lost.
 
-// ServedRanges are the ranges of this node: range/host. The rules are those of the methods of
+// ServedRanges are the ranges of this node: a Host. The rules are those of the methods of
 // the same name there. Safe for concurrent use.
 type ServedRanges interface {
 	Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))

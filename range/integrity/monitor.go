@@ -1,9 +1,11 @@
 // Package integrity looks after the correctness of one node's data. It collects findings of
 // corruption, has other nodes serve the affected ranges, keeps the node's CORRUPT alarm, rebuilds
 // the revision index, hashes replicas and checks their derived state for proxy/admin, and keeps
-// compaction from passing a replica that is corrupt or new.
+// compaction from passing a replica that is corrupt or new. scrub*.go decides when the scrub checks
+// which keys, paces it, and keeps its journal.
 //
-// It never repairs a replica: the planner replaces it, and range/host erases it.
+// It never repairs a replica's versions: the planner replaces it, and range/host erases it. Scheduling the scrub
+// never wakes a range.
 package integrity
 
 import (
@@ -109,7 +111,7 @@ func (m *Monitor) Connect(cfg Config) {
 	}
 	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
 	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
-	m.Scrub.Journal = OpenScrubJournal(m.engine.DB, m.engine.Fault.Write)
+	m.Scrub.Journal = openScrubJournal(m.engine.DB, m.engine.Fault.Write)
 	m.Scrub.Budget.Quota, m.Scrub.Budget.Yield = cfg.CPUQuota, cfg.Yield
 	m.Compactions.cfg = m.cfg
 }

@@ -46,9 +46,9 @@ func timesOf(key, value []byte) times {
 	return times{int64(binary.BigEndian.Uint64(payload)), int64(binary.BigEndian.Uint64(payload[8:]))}
 }
 
-// OpenScrubJournal reads a node's journal. An unreadable one is empty, which only brings the next pass
+// openScrubJournal reads a node's journal. An unreadable one is empty, which only brings the next pass
 // forward. guard runs each write to the engine.
-func OpenScrubJournal(db *pebble.DB, guard func(write func() error) error) *ScrubJournal {
+func openScrubJournal(db *pebble.DB, guard func(write func() error) error) *ScrubJournal {
 	j := &ScrubJournal{rows: rows{db: db, guard: guard}}
 	j.mu.parts = []part{{}}
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: sharedKey, UpperBound: rowsEnd})

@@ -10,7 +10,7 @@ import (
 )
 
 // The code in scrub*.go decides when a node checks which keys, and how fast. proxy/admin compares the
-// replicas, and range/integrity reads them.
+// replicas, and the Hasher reads them.
 //
 // A range is checked in parts of a few megabytes, each at a revision of its own. Every replica
 // records each part in its ScrubJournal, so any of them can go on after a restart, a failure, a split or

@@ -28,7 +28,7 @@ func TestJournalAgreesWithAnArrayAcrossRestarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
-	open := func() *ScrubJournal { return OpenScrubJournal(db, func(write func() error) error { return write() }) }
+	open := func() *ScrubJournal { return openScrubJournal(db, func(write func() error) error { return write() }) }
 	var want [12]times
 	j, rng := open(), rand.New(rand.NewPCG(1, 1))
 	for now := int64(1); now < 500; now++ {

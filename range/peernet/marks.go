@@ -32,7 +32,7 @@ const (
 )
 
 // meter is the node's monitor of its load. Its methods must not block.
-type meter = interface {
+type meter interface {
 	// Delivered takes some bytes that have reached a peer, wait later than the fastest did, over a
 	// path with a round trip. It reports whether that is a queue, or else whether the path has become longer.
 	Delivered(peer uint64, bytes int, wait, roundTrip time.Duration) (waited, distance bool)

@@ -1,9 +1,11 @@
 // Package peernet opens byte streams between the members of a cluster, and keeps them flowing when
 // a link between two members fails.
 //
-// A node probes the peers that fall silent, and package route chooses between the direct link and a relay. A
+// A node probes the peers that fall silent, and route*.go chooses between the direct link and a relay. A
 // stream is a session, which moves to the chosen path without losing a byte. So the protocols above
 // need not know about partial partitions.
+//
+// It must never know what the streams carry. The choice of a route does no I/O and reads no clock.
 package peernet
 
 import (

@@ -7,7 +7,7 @@ import (
 
 // The code in route*.go decides whether a node reaches each peer directly or through a third node.
 //
-// A Table is a deterministic state machine. Once per tick, its driver calls Tick and sends the
+// A RouteTable is a deterministic state machine. Once per tick, its driver calls Tick and sends the
 // Probes over the direct links. The receiver's table answers each (Asked), and the driver passes the
 // answer to Answered. A probe needs both directions of a link, so a cut in either one is detected.
 //

@@ -201,7 +201,7 @@ func (a *applier) applyCommand(b *pebble.Batch, c *decodedCommand) (refused stri
 	}
 	span := a.staged.desc.Span()
 	if a.staged.clipped {
-		if c.decoded, err = ClipEffects(a.mvcc.Latest(), c.decoded, span.End); err != nil {
+		if c.decoded, err = clipEffects(a.mvcc.Latest(), c.decoded, span.End); err != nil {
 			return "", err
 		}
 	}

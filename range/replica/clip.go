@@ -6,23 +6,12 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // This file describes a clipped replica (R11): one that has given up the upper keys of its span
 // before it has applied the split that takes them away. Its descriptor is its log's, with a lower end.
-
-// rowFormat follows that of an ordinary descriptor.
-const rowFormat = 2
-
-// ClipRows seals the descriptor of a clipped replica. The format is all that marks it, so the mark
-// travels in snapshots, and releases that would misread the log reject it.
-var ClipRows = durable.Rows{Format: rowFormat, BigEndian: true}
-
-// IsClipRow reports whether a descriptor row is that of a clipped replica.
-func IsClipRow(value []byte) bool { return len(value) > 0 && value[0] == ClipRows.Format }
 
 // ClipDescriptor returns d without the keys from end on, and whether it had any. An empty end is that
 // of the keyspace.
@@ -35,9 +24,9 @@ func ClipDescriptor(d *rangepb.RangeDescriptor, end []byte) (_ *rangepb.RangeDes
 	return d, true
 }
 
-// ClipEffects returns what the effects of one revision do to the keys below end. before is the state
+// clipEffects returns what the effects of one revision do to the keys below end. before is the state
 // that precedes them. Subs follow the order of keys, so those that remain are the same as on every replica.
-func ClipEffects(before mvcc.View, effects []mvcc.Effect, end []byte) (kept []mvcc.Effect, err error) {
+func clipEffects(before mvcc.View, effects []mvcc.Effect, end []byte) (kept []mvcc.Effect, err error) {
 	held := rangepb.Span{End: end}
 	for _, e := range effects {
 		if !held.Contains(e.Key) {

@@ -36,7 +36,7 @@ func TestRecordedDescriptor(t *testing.T) {
 	if got := hex.EncodeToString(row); got != want {
 		t.Errorf("this release writes %s, want %s", got, want)
 	}
-	newer := durable.Rows{Format: ClipRows.Format + 1, BigEndian: true}
+	newer := durable.Rows{Format: clipRows.Format + 1, BigEndian: true}
 	if _, err := DecodeDescriptor(key, newer.Seal(newer.Begin(nil), 0, key)); !durable.IsNewer(err) {
 		t.Errorf("a descriptor of a newer release: %v", err)
 	}

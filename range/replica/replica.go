@@ -4,6 +4,9 @@
 // R11). It is a state machine that the store drives: no goroutine, no clock, no
 // network. It does not know etcd's API beyond mvcc's requests, and never answers
 // a client with a state that may not be committed.
+//
+// flow*.go tells the leaders which writes a full link can carry, and clip.go describes a replica that has given
+// up keys before their split. A leader must never evaluate on the state of another term.
 package replica
 
 import (

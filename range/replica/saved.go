@@ -95,20 +95,27 @@ func Load(r pebble.Reader, rangeID uint64) (Saved, error) {
 	if err != nil {
 		return Saved{}, fmt.Errorf("range %d: %w", rangeID, err)
 	}
-	return Saved{Descriptor: desc, Resolved: resolved, Clipped: IsClipRow(row)}, nil
+	return Saved{Descriptor: desc, Resolved: resolved, Clipped: isClipRow(row)}, nil
 }
 
-// descriptorFormat is the version of the row of a descriptor. ClipRows has the next one.
+// descriptorFormat is the version of the row of a descriptor. clipFormat is the next one.
 const descriptorFormat = 1
 
 // descriptorRows says how it is sealed. The payload is the RangeDescriptor.
 var descriptorRows = durable.Rows{Format: descriptorFormat, BigEndian: true}
 
+// clipFormat is all that marks the descriptor of a clipped replica, so the mark travels in snapshots.
+const clipFormat = 2
+
+var clipRows = durable.Rows{Format: clipFormat, BigEndian: true}
+
+func isClipRow(row []byte) bool { return len(row) > 0 && row[0] == clipFormat }
+
 // DescriptorRow returns the row of the descriptor of a replica, which may be clipped.
 func DescriptorRow(desc *rangepb.RangeDescriptor, clipped bool) (raftlog.Row, error) {
 	key, rows := durable.GroupKey(desc.RangeId, durable.KindDescriptor), descriptorRows
 	if clipped {
-		rows = ClipRows
+		rows = clipRows
 	}
 	row, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(rows.Begin(nil), desc)
 	if err != nil {
@@ -128,8 +135,8 @@ func stageDescriptor(b *pebble.Batch, desc *rangepb.RangeDescriptor, clipped boo
 // DecodeDescriptor decodes the row of a replica's descriptor.
 func DecodeDescriptor(key, row []byte) (*rangepb.RangeDescriptor, error) {
 	rows := descriptorRows
-	if IsClipRow(row) {
-		rows = ClipRows
+	if isClipRow(row) {
+		rows = clipRows
 	}
 	payload, err := openRow(rows, "descriptor row", key, row)
 	if err != nil {

@@ -22,12 +22,12 @@ const (
 type indexWriter struct {
 	in     *Incoming
 	db     *pebble.DB
-	sorter *scratch.MergeSorter
+	sorter *scratch.Sorter
 	bytes  int
 }
 
 func newIndexWriter(in *Incoming, db *pebble.DB) *indexWriter {
-	return &indexWriter{in: in, db: db, sorter: scratch.NewMergeSorter(scratch.MergeSortConfig{Require: scratch.Unlimited, Go: scratch.Inline, Create: in.createScratch, MemoryBytes: in.SortBytes})}
+	return &indexWriter{in: in, db: db, sorter: scratch.NewSorterWith(scratch.SortConfig{Require: scratch.Unlimited, Go: scratch.Inline, Create: in.createScratch, MemoryBytes: in.SortBytes})}
 }
 
 // Set copies a row. Rows may come in any order.

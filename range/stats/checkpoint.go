@@ -130,7 +130,7 @@ func (c *checkpoint) writeSome() (more bool) {
 	if len(c.pending) == 0 && c.goal == c.revision {
 		return false
 	}
-	rows := make([]BucketRow, min(len(c.pending), rowsPerWrite))
+	rows := make([]bucketRow, min(len(c.pending), rowsPerWrite))
 	revision := c.goal
 	if len(rows) < len(c.pending) && c.revision != 0 {
 		revision = min(revision, c.revision)
@@ -139,7 +139,7 @@ func (c *checkpoint) writeSome() (more bool) {
 		for i := range rows {
 			rows[i] = c.sizes.rowAt(c.pending[i])
 		}
-		return WriteCheckpoint(c.DB, revision, rows, c.revision == 0)
+		return writeCheckpoint(c.DB, revision, rows, c.revision == 0)
 	})
 	if err != nil {
 		return false // the disk is full, or the node reports the engine's fault
@@ -150,12 +150,12 @@ func (c *checkpoint) writeSome() (more bool) {
 }
 
 // rowAt returns the row of the bucket that begins at start. It is a deletion unless that is measured and local.
-func (s *sizes) rowAt(start []byte) BucketRow {
+func (s *sizes) rowAt(start []byte) bucketRow {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at := find(s.mu.buckets, start)
 	b := s.mu.buckets[at]
-	row := BucketRow{Start: start, End: s.endLocked(at)}
+	row := bucketRow{Start: start, End: s.endLocked(at)}
 	if !bytes.Equal(b.start, start) {
 		return row
 	}

@@ -1,6 +1,6 @@
 // Package stats measures the size and load of a node's replicas, reports them to the planner, and
-// chooses the boundaries of automatic splits. It has no goroutine or clock of its own, and it
-// never scans on a worker. See DESIGN.md.
+// chooses the boundaries of splits. sizerows.go has the rows of the checkpoint of sizes. It has no goroutine
+// or clock of its own, and it never scans on a worker. See DESIGN.md.
 package stats
 
 import (

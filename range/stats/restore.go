@@ -18,7 +18,7 @@ const (
 
 // load reads the stored buckets, before any event is applied. It returns nil if there are none to be had.
 func (c *checkpoint) load() *replay {
-	revision, rows, err := ReadCheckpoint(c.DB)
+	revision, rows, err := readCheckpoint(c.DB)
 	if err != nil || revision <= 0 {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (c *checkpoint) load() *replay {
 }
 
 // restore makes the buckets from their rows. An interrupted round may have left gaps and overlaps.
-func (s *sizes) restore(rows []BucketRow) {
+func (s *sizes) restore(rows []bucketRow) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.saving = true

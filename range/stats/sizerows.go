@@ -13,7 +13,7 @@ import (
 
 // This file stores the checkpoint of a node's sizes: a row for each bucket, and one for the
 // revision up to which they count all events. The rows are derived from the versions, so one that
-// cannot be decoded counts as missing. Releases up to 0.6.0 never look at them.
+// cannot be decoded counts as missing.
 
 const sizesFormat = 1
 
@@ -25,23 +25,23 @@ var (
 	sealed = durable.Rows{Format: sizesFormat, BigEndian: true}
 )
 
-// BucketRow is the totals of the keys of [Start, End). A nil End is the end of the keyspace.
-type BucketRow struct {
+// bucketRow is the totals of the keys of [Start, End). A nil End is the end of the keyspace.
+type bucketRow struct {
 	Start, End []byte
 	// Totals is nil in a row that is to be deleted, or that cannot be decoded.
 	Totals []int64
 }
 
-// ReadCheckpoint returns the revision, or 0, and the buckets in key order.
-func ReadCheckpoint(r pebble.Reader) (revision int64, buckets []BucketRow, err error) {
+// readCheckpoint returns the revision, or 0, and the buckets in key order.
+func readCheckpoint(r pebble.Reader) (revision int64, buckets []bucketRow, err error) {
 	it, err := r.NewIter(&pebble.IterOptions{LowerBound: revisionKey, UpperBound: rowsEnd})
 	if err != nil {
 		return 0, nil, err
 	}
 	for ok := it.First(); ok; ok = it.Next() {
-		numbers, end := decode(it.Key(), it.Value())
+		numbers, end := decodeSizes(it.Key(), it.Value())
 		if start, isBucket := bytes.CutPrefix(it.Key(), bucketPrefix); isBucket {
-			buckets = append(buckets, BucketRow{bytes.Clone(start), end, numbers})
+			buckets = append(buckets, bucketRow{bytes.Clone(start), end, numbers})
 		} else if len(numbers) == 1 {
 			revision = numbers[0]
 		}
@@ -49,11 +49,11 @@ func ReadCheckpoint(r pebble.Reader) (revision int64, buckets []BucketRow, err e
 	return revision, buckets, it.Close()
 }
 
-// WriteCheckpoint commits the revision and the buckets, without an fsync. The WAL keeps them behind the
+// writeCheckpoint commits the revision and the buckets, without an fsync. The WAL keeps them behind the
 // versions that they count. With replace, all other buckets are deleted.
-func WriteCheckpoint(db *pebble.DB, revision int64, buckets []BucketRow, replace bool) error {
+func writeCheckpoint(db *pebble.DB, revision int64, buckets []bucketRow, replace bool) error {
 	batch := db.NewBatch()
-	err := batch.Set(revisionKey, encode(revisionKey, []int64{revision}, nil), nil)
+	err := batch.Set(revisionKey, encodeSizes(revisionKey, []int64{revision}, nil), nil)
 	if replace {
 		err = errors.Join(err, batch.DeleteRange(bucketPrefix, rowsEnd, nil))
 	}
@@ -62,7 +62,7 @@ func WriteCheckpoint(db *pebble.DB, revision int64, buckets []BucketRow, replace
 		if b.Totals == nil {
 			err = errors.Join(err, batch.Delete(key, nil))
 		} else {
-			err = errors.Join(err, batch.Set(key, encode(key, b.Totals, b.End), nil))
+			err = errors.Join(err, batch.Set(key, encodeSizes(key, b.Totals, b.End), nil))
 		}
 	}
 	if err == nil {
@@ -71,8 +71,8 @@ func WriteCheckpoint(db *pebble.DB, revision int64, buckets []BucketRow, replace
 	return errors.Join(err, batch.Close())
 }
 
-// encode seals a count of one byte, so many varints, and end.
-func encode(key []byte, numbers []int64, end []byte) []byte {
+// encodeSizes seals a count of one byte, so many varints, and end.
+func encodeSizes(key []byte, numbers []int64, end []byte) []byte {
 	row := append(sealed.Begin(nil), byte(len(numbers)))
 	for _, n := range numbers {
 		row = binary.AppendVarint(row, n)
@@ -80,7 +80,7 @@ func encode(key []byte, numbers []int64, end []byte) []byte {
 	return sealed.Seal(append(row, end...), 0, key)
 }
 
-func decode(key, row []byte) (numbers []int64, end []byte) {
+func decodeSizes(key, row []byte) (numbers []int64, end []byte) {
 	payload, err := sealed.Open("sizes", key, row)
 	if err != nil || len(payload) == 0 {
 		return nil, nil

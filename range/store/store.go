@@ -1,7 +1,6 @@
-// Package store runs all replicas of a node on one engine: a worker per shard
-// goes round its members that have something to do, and everything they stage
-// in a round is one engine batch with at most one sync. It knows neither Raft
-// nor requests: members bring these.
+// Package store runs all replicas of a node on one engine. A worker per shard visits the members that have
+// something to do, and all that they stage in a round is one engine batch with at most one sync. It must never
+// interpret a request, or a Raft message beyond its type and size.
 package store
 
 import (

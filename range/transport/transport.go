@@ -3,6 +3,9 @@
 // node when its stream is free leaves as one frame: the messages of a round, and the
 // heartbeats of all groups. It knows no group: who gives it messages must expect that
 // they are lost, and hears of it (Config.Unreachable).
+//
+// It also carries snapshots, and a standalone proxy's connections to the members. It must never block a
+// worker or trust a peer.
 package transport
 
 import (

@@ -2,25 +2,16 @@ package durable
 
 import "encoding/binary"
 
-// This file is the map of the engine: every key that a node stores in its
-// one Pebble engine starts with one of the bytes below. Those of mvcc, which does
-// not know who shares the engine with it, are named in internal/durable.
-//
-//	0x01  node       identity of the engine: format version, cluster, node, store ids; tombstones of ranges
-//	0x02  group      per Raft group: 0x02 | group id (8, big endian) | kind (1) | ...
-//	0x03  version    MVCC versions: 0x03 | escaped user key | revision, inverted (mvcc)
-//	0x04  event      revision index: 0x04 | revision (8) | sub (4) | user key      (mvcc)
-//	0x05  count      the live-key counts of releases up to 0.5.0                  (mvcc/counts)
-//	0x06  mvcc meta  forgotten revision, compaction progress, count checkpoint     (mvcc)
-//	0x07  lease      keys attached to a lease: 0x07 | lease id (8) | user key      (mvcc)
-//
-// Versions and events carry no group id, so a split moves no data
-// (revisions.md R11).
-
-// Prefixes of the engine's key space, one byte each.
+// Every key in a node's engine starts with one of these bytes. Versions and events carry no group id, so a
+// split moves no data (R11).
 const (
-	NodePrefix  byte = 0x01
-	GroupPrefix byte = 0x02
+	NodePrefix     byte = 0x01 // name: the engine's identity, the tombstones of ranges, and other rows of the node
+	GroupPrefix    byte = 0x02 // group id (8, big endian) | kind (1) | ...
+	VersionPrefix  byte = 0x03 // escaped user key | revision, inverted
+	EventPrefix    byte = 0x04 // the revision index: revision (8) | sub (4) | user key
+	CountPrefix    byte = 0x05 // the live-key counts of releases up to 0.5.0
+	MVCCMetaPrefix byte = 0x06 // name: GC thresholds, compaction progress, counts
+	LeasePrefix    byte = 0x07 // the keys of leases: lease id (8) | user key
 )
 
 // Kinds of per-group keys, the byte after the group id.
@@ -70,6 +61,11 @@ func LogEntryKey(id, index uint64) []byte {
 // NodeKey returns the key of a row about the engine itself.
 func NodeKey(name string) []byte {
 	return append([]byte{NodePrefix}, name...)
+}
+
+// MVCCMeta returns the key of a row of the mvcc store about itself.
+func MVCCMeta(name string) []byte {
+	return append([]byte{MVCCMetaPrefix}, name...)
 }
 
 // TombstoneKey returns the key of the row that says which replicas of a range were removed from
