@@ -34,6 +34,7 @@ func (s *State) Apply(change *placementpb.AuthChange) (*State, Rows, error) {
 	return n, rows, err
 }
 
+// apply leaves the header of the rows to endTokens.
 func (s *State) apply(change *placementpb.AuthChange) (*State, Rows, error) {
 	switch c := change.GetChange().(type) {
 	case *placementpb.AuthChange_Enable:
@@ -68,11 +69,11 @@ func (s *State) refuse(why placementpb.AuthRefusal) (*State, Rows, error) {
 	return s, Rows{}, &placementpb.AuthError{Refusal: why}
 }
 
-// next returns a copy at the next revision, to be changed, and its header.
-func (s *State) next() (*State, Rows) {
+// next returns a copy at the next revision, to be changed.
+func (s *State) next() *State {
 	n := s.clone()
 	n.revision++
-	return n, Rows{Header: n.header()}
+	return n
 }
 
 func (s *State) header() *placementpb.AuthHeader {
@@ -92,7 +93,7 @@ func (s *State) enable() (*State, Rows, error) {
 	}
 	n := s.clone() // at the same revision (etcd/A6)
 	n.enabled = true
-	return n, Rows{Header: n.header()}, nil
+	return n, Rows{}, nil
 }
 
 func (s *State) disable() (*State, Rows, error) {
@@ -102,10 +103,9 @@ func (s *State) disable() (*State, Rows, error) {
 	if s.tenants.Len() > 0 {
 		return s, Rows{}, conflict("authentication cannot be disabled while tenants exist; remove them first")
 	}
-	n, rows := s.next()
+	n := s.next()
 	n.enabled = false
-	rows.Header = n.header()
-	return n, rows, nil
+	return n, Rows{}, nil
 }
 
 func (s *State) addUser(c *placementpb.AuthAddUser) (*State, Rows, error) {
@@ -125,10 +125,9 @@ func (s *State) addUser(c *placementpb.AuthAddUser) (*State, Rows, error) {
 			return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_NO_PASSWORD)
 		}
 	}
-	n, rows := s.next()
+	n := s.next()
 	u.ID = n.revision
-	n.setUser(&rows, u)
-	return n, rows, nil
+	return n, n.setUser(u), nil
 }
 
 func (s *State) deleteUser(name string) (*State, Rows, error) {
@@ -139,10 +138,9 @@ func (s *State) deleteUser(name string) (*State, Rows, error) {
 	if u == nil {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_USER_NOT_FOUND)
 	}
-	n, rows := s.next()
+	n := s.next()
 	n.users.Delete(u)
-	rows.Dropped = &placementpb.AuthSnapshot{Users: []*placementpb.AuthUser{{Id: u.ID}}}
-	return n, rows, nil
+	return n, Rows{Dropped: &placementpb.AuthSnapshot{Users: []*placementpb.AuthUser{{Id: u.ID}}}}, nil
 }
 
 func (s *State) setPassword(c *placementpb.AuthSetPassword) (*State, Rows, error) {
@@ -158,9 +156,8 @@ func (s *State) setPassword(c *placementpb.AuthSetPassword) (*State, Rows, error
 			return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_NO_PASSWORD)
 		}
 	}
-	n, rows := s.next()
-	n.setUser(&rows, &changed)
-	return n, rows, nil
+	n := s.next()
+	return n, n.setUser(&changed), nil
 }
 
 func (s *State) grantRole(user, role string, date int64) (*State, Rows, error) {
@@ -182,7 +179,7 @@ func (s *State) grantRole(user, role string, date int64) (*State, Rows, error) {
 	if s.HasRole(u, role) {
 		return s, Rows{}, nil
 	}
-	n, rows := s.next()
+	n := s.next()
 	changed := *u
 	changed.held = s.current(u, "")
 	// All of a user's grants share this date, so a role that adds no reads leaves it to those that exist.
@@ -191,8 +188,7 @@ func (s *State) grantRole(user, role string, date int64) (*State, Rows, error) {
 	}
 	at, _ := changed.find(role)
 	changed.held = slices.Insert(changed.held, at, heldRole{role, id})
-	n.setUser(&rows, &changed)
-	return n, rows, nil
+	return n, n.setUser(&changed), nil
 }
 
 // current returns the roles that the user holds, but for one.
@@ -217,11 +213,10 @@ func (s *State) revokeRole(user, role string) (*State, Rows, error) {
 	if !s.HasRole(u, role) {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_ROLE_NOT_GRANTED)
 	}
-	n, rows := s.next()
+	n := s.next()
 	changed := *u
 	changed.held = s.current(u, role)
-	n.setUser(&rows, &changed)
-	return n, rows, nil
+	return n, n.setUser(&changed), nil
 }
 
 func (s *State) addRole(name string) (*State, Rows, error) {
@@ -234,14 +229,13 @@ func (s *State) addRole(name string) (*State, Rows, error) {
 	if s.Role(name) != nil {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_ROLE_EXISTS)
 	}
-	n, rows := s.next()
+	n := s.next()
 	r := &Role{ID: n.revision, Name: name}
 	if name == root {
 		r.ID = s.rootID
 	}
 	n.roles.ReplaceOrInsert(r)
-	rows.Roles = []*placementpb.AuthRole{{Id: r.ID, Name: name}}
-	return n, rows, nil
+	return n, Rows{Roles: []*placementpb.AuthRole{{Id: r.ID, Name: name}}}, nil
 }
 
 func (s *State) deleteRole(name string) (*State, Rows, error) {
@@ -252,14 +246,12 @@ func (s *State) deleteRole(name string) (*State, Rows, error) {
 	if r == nil {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_ROLE_NOT_FOUND)
 	}
-	n, rows := s.next()
+	n := s.next()
 	n.roles.Delete(r)
 	if name == root {
 		n.rootID = n.revision
-		rows.Header = n.header()
 	}
-	rows.Dropped = &placementpb.AuthSnapshot{Roles: []*placementpb.AuthRole{{Id: r.ID}}, Permissions: r.permissions}
-	return n, rows, nil
+	return n, Rows{Dropped: &placementpb.AuthSnapshot{Roles: []*placementpb.AuthRole{{Id: r.ID}}, Permissions: r.permissions}}, nil
 }
 
 func (s *State) grantPermission(c *placementpb.AuthGrantPermission, date int64) (*State, Rows, error) {
@@ -273,7 +265,7 @@ func (s *State) grantPermission(c *placementpb.AuthGrantPermission, date int64) 
 	if r == nil {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_ROLE_NOT_FOUND)
 	}
-	n, rows := s.next()
+	n := s.next()
 	p := &placementpb.AuthPermission{RoleId: r.ID, Id: n.revision, Interval: proto.CloneOf(c.Interval), Access: c.Access, Since: date}
 	changed := *r
 	// As etcd does: the first permission of the key is replaced if it is for the same
@@ -293,8 +285,7 @@ func (s *State) grantPermission(c *placementpb.AuthGrantPermission, date int64) 
 		changed.permissions = slices.Insert(slices.Clone(r.permissions), at, p)
 	}
 	n.roles.ReplaceOrInsert(&changed)
-	rows.Permissions = []*placementpb.AuthPermission{p}
-	return n, rows, nil
+	return n, Rows{Permissions: []*placementpb.AuthPermission{p}}, nil
 }
 
 func (s *State) revokePermission(c *placementpb.AuthRevokePermission) (*State, Rows, error) {
@@ -315,16 +306,15 @@ func (s *State) revokePermission(c *placementpb.AuthRevokePermission) (*State, R
 	if dropped == nil {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_NOT_GRANTED)
 	}
-	n, rows := s.next()
+	n := s.next()
 	n.roles.ReplaceOrInsert(&changed)
-	rows.Dropped = &placementpb.AuthSnapshot{Permissions: dropped}
-	return n, rows, nil
+	return n, Rows{Dropped: &placementpb.AuthSnapshot{Permissions: dropped}}, nil
 }
 
-// setUser puts a user into a state that is being made.
-func (s *State) setUser(rows *Rows, u *User) {
+// setUser puts a user into a state that is being made, and returns its row.
+func (s *State) setUser(u *User) Rows {
 	s.users.ReplaceOrInsert(u)
-	rows.Users = []*placementpb.AuthUser{u.row()}
+	return Rows{Users: []*placementpb.AuthUser{u.row()}}
 }
 
 func sameInterval(a, b *placementpb.AuthInterval) bool {

@@ -65,14 +65,14 @@ func (s *State) changeTenant(c *placementpb.TenantChange, date int64) (*State, R
 	if t == old {
 		return s, Rows{}, nil
 	}
-	n, rows := s.next()
+	n, rows := s.next(), Rows{}
 	all := slices.DeleteFunc(slices.Clone(s.tenants.All()), func(o *placementpb.Tenant) bool { return o == old })
 	if t == nil {
 		n.tenants, rows.Dropped = placementpb.NewTenantSet(all), &placementpb.AuthSnapshot{Tenants: []*placementpb.Tenant{old}}
 		return n, rows, nil
 	}
 	n.tenants, n.lastTenant = placementpb.NewTenantSet(append(all, t)), max(s.lastTenant, t.Id)
-	rows.Header, rows.Tenants = n.header(), []*placementpb.Tenant{t}
+	rows.Tenants = []*placementpb.Tenant{t}
 	switch {
 	case t.Removing:
 		err = n.setMembers(&rows, t, nil, nil, date)

@@ -44,7 +44,7 @@ var version4Mutants = []mutant{
 	{
 		name: "tenant-keeps-auth-revision", rule: "R15",
 		change: "A change of a tenant does not raise the auth revision.",
-		edits:  []edit{{"placement/auth/tenants.go", "n, rows := s.next()", "n, rows := s.clone(), Rows{}"}},
+		edits:  []edit{{"placement/auth/tenants.go", "n, rows := s.next(), Rows{}", "n, rows := s.clone(), Rows{}"}},
 	},
 	{
 		name: "tenant-encloses-another", rule: "R15",
