@@ -23,9 +23,3 @@ func (b *backupProgress) reported(n *node, r *placementpb.BackupReport) {
 		b.proposals.propose(&placementpb.MetaCommand_Backup{Backup: next}, func() { b.commit(next, &b.changes) })
 	}
 }
-
-func (b *backupProgress) fill(cut *placementpb.Cut, after uint64) {
-	if b.belongsIn(cut, after) {
-		cut.Backup = b.committed
-	}
-}

@@ -68,6 +68,14 @@ func (r *replicated[T]) belongsIn(cut *placementpb.Cut, after uint64) bool {
 	return cut.First || r.changed > after
 }
 
+// forCut returns the committed value if it belongs in a cut, and otherwise the zero value.
+func (r *replicated[T]) forCut(cut *placementpb.Cut, after uint64) (value T) {
+	if r.belongsIn(cut, after) {
+		value = r.committed
+	}
+	return value
+}
+
 // unsent are the committed changes of a subject that cuts carry one by one, while some node's newest cut may lack them.
 type unsent[T any] []numbered[T]
 

@@ -41,7 +41,7 @@ func (o *leaseOwners) spared(id int64) bool { return o.loading(id) || o.fenced(o
 func (g *leasing) restartTenant(tenant uint64) {
 	for _, id := range g.ofTenant(tenant) {
 		if l := g.table.Get(id); l.Expired() {
-			g.table.Adopt(id, l.TTL())
+			g.table.Adopt(id, l.ttl)
 			g.note(LeaseNote{ID: id})
 			g.reopen(id)
 		} else if g.table.Renew(l) {

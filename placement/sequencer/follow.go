@@ -90,7 +90,7 @@ func (f *following) asked(n *node, r *placementpb.FollowRequest) {
 		f.ingest(n, r.Id, r.Ingest)
 	case r.ListLeases:
 		result := f.status(r.Id)
-		f.leasing.describe(result, f.leasing.ids(func(int64) bool { return true }))
+		f.leasing.describe(result, slices.Sorted(maps.Keys(f.leasing.table.all)))
 		f.answer(n, result, f.proposals.newest)
 	default:
 		f.answer(n, f.status(r.Id), 0)
@@ -122,7 +122,7 @@ func (f *following) refuseForGood(n *node, id uint64, reason placementpb.Refusal
 func (g *leasing) describe(r *placementpb.FollowResult, ids []int64) {
 	r.LeaseIds, r.LeaseTenants = ids, g.owners.records.Column(ids)
 	for _, id := range ids {
-		r.LeaseTtls = append(r.LeaseTtls, g.table.Get(id).TTL())
+		r.LeaseTtls = append(r.LeaseTtls, g.table.Get(id).ttl)
 	}
 }
 
@@ -260,12 +260,6 @@ func (f *following) endSessions() {
 		if n.session != 0 && !n.ended {
 			f.endSession(n, n.session)
 		}
-	}
-}
-
-func (f *following) fill(cut *placementpb.Cut, after uint64) {
-	if f.belongsIn(cut, after) {
-		cut.Follow = f.committed
 	}
 }
 

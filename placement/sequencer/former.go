@@ -17,7 +17,7 @@ func (g *leasing) spanOf(p meta.LeasePair) rangepb.Span {
 // record gives a lease a pair for all keys of the range, and reports whether it had none. A pair from before a
 // merge may stand for only some of them.
 func (x *ledger) record(l *Lease) (added bool) {
-	for _, p := range l.Pairs() {
+	for _, p := range l.pairs {
 		if p.RangeID == x.id && (p.Epoch == x.desc.Epoch || meta.SpanAt(x.desc, x.ends, p.Epoch).Covers(x.desc.Span())) {
 			return false
 		}

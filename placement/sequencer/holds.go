@@ -49,9 +49,3 @@ func (h *holds) restrain(lowestFloor int64) int64 {
 	}
 	return min(lowestFloor, h.table.Lowest())
 }
-
-func (h *holds) fill(cut *placementpb.Cut, after uint64) {
-	if h.belongsIn(cut, after) {
-		cut.Holds = h.committed
-	}
-}

@@ -199,7 +199,7 @@ func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCo
 		cmd.Leases = append(cmd.Leases, &placementpb.MetaLease{Lease: id, Ttl: ttl, Tenant: tenant})
 	}
 	for _, l := range in.Leases {
-		if old := g.table.Get(l.Lease); old == nil || old.TTL() != l.Ttl || g.owners.records[l.Lease] != l.Tenant {
+		if old := g.table.Get(l.Lease); old == nil || old.ttl != l.Ttl || g.owners.records[l.Lease] != l.Tenant {
 			adopt(l.Lease, l.Ttl, l.Tenant)
 		}
 	}

@@ -36,11 +36,3 @@ func (t *LeaseTable) reset() {
 		t.timers.heap = append(t.timers.heap, l)
 	}
 }
-
-// EachID visits the ids of all leases, in any order.
-func (t *LeaseTable) EachID(visit func(id int64)) {
-	// In any order, as it says.
-	for id := range t.all {
-		visit(id)
-	}
-}

@@ -13,7 +13,7 @@ func TestResetRevivesAndRestartSpreads(t *testing.T) {
 	}
 	table.Reset()
 	for _, id := range table.IDs() {
-		if l := table.Get(id); l.Expired() || table.Remaining(l) != l.TTL() || id != 99 && len(l.Pairs()) != 1 {
+		if l := table.Get(id); l.Expired() || table.Remaining(l) != l.ttl || id != 99 && len(l.pairs) != 1 {
 			t.Fatalf("after the reset: %+v has %d s left", l, table.Remaining(l))
 		}
 	}

@@ -99,9 +99,9 @@ type Lease struct {
 	// deadline is when it expires, timer when it is looked at, which is not later: both
 	// on the LeaseTable's clock. A renewal moves the deadline alone.
 	deadline, timer int64
-	ttl             int64 // seconds
-	pairs           []meta.LeasePair
-	index           int32 // in the heap of timers, -1 if it is not there
+	ttl             int64            // seconds
+	pairs           []meta.LeasePair // the ranges in which it is used
+	index           int32            // in the heap of timers, -1 if it is not there
 	state           leaseState
 	// noted: the meta state has what was left of it.
 	noted bool
@@ -127,17 +127,8 @@ func NewLeaseTable(cfg LeaseConfig, spared func(id int64) bool) *LeaseTable {
 	return &LeaseTable{cfg: cfg, spared: spared, all: map[int64]*Lease{}, expiring: newExpiring(), slow: map[int64]slowRevoke{}}
 }
 
-// ID of the lease.
-func (l *Lease) ID() int64 { return l.id }
-
-// TTL that was granted, in seconds.
-func (l *Lease) TTL() int64 { return l.ttl }
-
 // Expired says whether S has decided that the lease is over.
 func (l *Lease) Expired() bool { return l.state == expired }
-
-// Pairs are the ranges in which the lease is used.
-func (l *Lease) Pairs() []meta.LeasePair { return l.pairs }
 
 // Record adds a pair. After a merge, a range may have several.
 func (l *Lease) Record(rangeID, epoch uint64) {

@@ -58,7 +58,7 @@ func TestLeasesExpireAsInTheModel(t *testing.T) {
 				due := table.Tick(0)
 				for _, b := range due.Expired {
 					for _, l := range b.Leases {
-						got = append(got, l.ID())
+						got = append(got, l.id)
 					}
 				}
 				slices.Sort(want)
@@ -131,7 +131,7 @@ func TestLeasesThatCannotEndHoldUpNoOthers(t *testing.T) {
 			for _, b := range due {
 				for _, l := range slices.Clone(b.Leases) {
 					if b.Place.RangeID == 7 {
-						stuck[l.ID()] = true
+						stuck[l.id] = true
 					} else {
 						table.Remove(l)
 					}
@@ -177,7 +177,7 @@ func TestLostRangesDelayNoOtherLease(t *testing.T) {
 		for range 150 {
 			for due := table.Tick(0).Expired; len(due) > 0; due = table.Next() {
 				for _, b := range due {
-					if slices.ContainsFunc(b.Leases, func(l *Lease) bool { return l.ID() > 0 }) {
+					if slices.ContainsFunc(b.Leases, func(l *Lease) bool { return l.id > 0 }) {
 						continue
 					}
 					for _, l := range b.Leases {
@@ -198,7 +198,7 @@ func describe(batches []*RevokeBatch) string {
 	for _, b := range batches {
 		var ids []int64
 		for _, l := range b.Leases {
-			ids = append(ids, l.ID())
+			ids = append(ids, l.id)
 		}
 		s := fmt.Sprintf("r%d%v", b.Place.RangeID, ids)
 		if b.Again {

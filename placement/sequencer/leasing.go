@@ -62,20 +62,9 @@ func (g *leasing) load(st *meta.State) {
 	g.table.Restored()
 }
 
-// ids returns the wanted leases, ascending.
-func (g *leasing) ids(wanted func(id int64) bool) (ids []int64) {
-	g.table.EachID(func(id int64) {
-		if wanted(id) {
-			ids = append(ids, id)
-		}
-	})
-	slices.Sort(ids)
-	return ids
-}
-
 // ofTenant returns a tenant's leases, ascending.
 func (g *leasing) ofTenant(tenant uint64) []int64 {
-	return g.ids(func(id int64) bool { return g.owners.tenantOf(id) == tenant })
+	return sortedKeys(g.table.all, func(l *Lease) bool { return g.owners.tenantOf(l.id) == tenant })
 }
 
 // grantBarrier returns the barrier of an answer that shows that a lease exists (I6).
@@ -120,8 +109,8 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 		g.proposals.propose(&placementpb.MetaCommand_GrantLeases{GrantLeases: c}, func() { g.granted(c) })
 		p = g.proposals.open()
 	}
-	c, answer := p.command.GetGrantLeases(), &placementpb.LeaseAnswer{Id: q.Id, Granted: l.TTL(), Revision: g.bound.revision()}
-	c.Leases = append(c.Leases, &placementpb.MetaLease{Lease: l.ID(), Ttl: l.TTL(), Owner: owner, Tenant: q.Tenant})
+	c, answer := p.command.GetGrantLeases(), &placementpb.LeaseAnswer{Id: q.Id, Granted: l.ttl, Revision: g.bound.revision()}
+	c.Leases = append(c.Leases, &placementpb.MetaLease{Lease: l.id, Ttl: l.ttl, Owner: owner, Tenant: q.Tenant})
 	p.answers = append(p.answers, Envelope{n.id, g.speech.to(n, &placementpb.FromSequencer_Lease{Lease: answer})})
 }
 
@@ -176,7 +165,7 @@ func (g *leasing) renew(by renewal, id int64) {
 	if g.table.Renew(l) {
 		barrier = g.note(LeaseNote{ID: id})
 	}
-	g.speech.answerQuickly(by.node, &placementpb.FromSequencer_Lease{Lease: &placementpb.LeaseAnswer{Id: by.id, Granted: l.TTL()}}, barrier)
+	g.speech.answerQuickly(by.node, &placementpb.FromSequencer_Lease{Lease: &placementpb.LeaseAnswer{Id: by.id, Granted: l.ttl}}, barrier)
 }
 
 // query says how long a lease lives and where keys may be attached to it.
@@ -186,7 +175,7 @@ func (g *leasing) query(n *node, q *placementpb.LeaseQuery) {
 		g.notFound(n, q.Id, q.Lease)
 		return
 	}
-	answer := &placementpb.LeaseAnswer{Id: q.Id, Granted: l.TTL(), Remaining: g.table.Remaining(l), Spans: g.spans(l.Pairs()), Tenant: g.owners.records[q.Lease]}
+	answer := &placementpb.LeaseAnswer{Id: q.Id, Granted: l.ttl, Remaining: g.table.Remaining(l), Spans: g.spans(l.pairs), Tenant: g.owners.records[q.Lease]}
 	g.speech.answerQuickly(n, &placementpb.FromSequencer_Lease{Lease: answer}, g.grantBarrier(l))
 }
 
@@ -248,8 +237,8 @@ func (g *leasing) close(n *node, q *placementpb.LeaseClose) {
 			continue
 		}
 		g.closed[leaseID] = closing{by: id, since: g.table.Now()}
-		pairs = append(pairs, l.Pairs()...)
-		answer.Granted = l.TTL()
+		pairs = append(pairs, l.pairs...)
+		answer.Granted = l.ttl
 		if len(q.Leases) > 1 {
 			answer.Closed = append(answer.Closed, leaseID)
 		}
@@ -327,7 +316,7 @@ func (g *leasing) expire(batches []*RevokeBatch) {
 		b.Turn++
 		expired := &placementpb.LeaseExpired{Leases: make([]int64, len(b.Leases))}
 		for i, l := range b.Leases {
-			expired.Leases[i] = l.ID()
+			expired.Leases[i] = l.id
 		}
 		g.speech.tell(n, &placementpb.FromSequencer_LeaseExpired{LeaseExpired: expired})
 	}

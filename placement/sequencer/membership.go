@@ -22,12 +22,6 @@ type membership struct {
 // settings returns the committed settings, or nil if none was ever set.
 func (m *membership) settings() *placementpb.Settings { return m.committed.Header.GetSettings() }
 
-func (m *membership) fill(cut *placementpb.Cut, after uint64) {
-	if m.belongsIn(cut, after) {
-		cut.Nodes = m.committed
-	}
-}
-
 // heard notes a sign of life, unless it is a standalone proxy's.
 func (m *membership) heard(n *node) {
 	if !m.isProxy(n) {

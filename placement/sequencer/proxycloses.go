@@ -38,7 +38,7 @@ func (g *leasing) revokeFailed(id int64) {
 	by := g.closed[id].by
 	if l := g.table.Get(id); l != nil && watched(g.sessions.get(by.node)) {
 		owner := &placementpb.TxnID{NodeId: by.node, Session: by.session, Number: by.number}
-		for _, x := range g.rangesOf(g.spans(l.Pairs())) {
+		for _, x := range g.rangesOf(g.spans(l.pairs)) {
 			if x.open {
 				g.unlatch(x, owner)
 			}

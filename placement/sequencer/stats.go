@@ -8,9 +8,8 @@ type Stats struct {
 	Phase string
 	// Revision is R, 0 while S does not lead; Bound is the committed bound.
 	Revision, Bound int64
-	Compacted       int64
-	// Ranges in the directory, and how many of them are active and open.
-	Ranges, Active, Open int
+	// Active and Open count the ranges that are.
+	Active, Open int
 	// Nodes with a session.
 	Nodes int
 	// Known counts the nodes and proxies of which anything is kept.
@@ -43,8 +42,8 @@ func (s *Sequencer) Stats() Stats {
 	if s.phase == idle {
 		return st
 	}
-	st.Revision, st.Bound, st.Compacted = s.bound.revision(), s.bound.committed, s.compaction.committed
-	st.Ranges, st.Held, st.Proposed = s.directory.len(), len(s.held), len(s.proposals.queue)
+	st.Revision, st.Bound = s.bound.revision(), s.bound.committed
+	st.Held, st.Proposed = len(s.held), len(s.proposals.queue)
 	st.Leases, st.HeavyLoad = s.LeaseStats(), s.Serving() && s.speech.load.heavy()
 	s.directory.all(func(x *ledger) {
 		if x.active {

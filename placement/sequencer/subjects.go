@@ -85,12 +85,12 @@ func (s *Sequencer) fillCut(n *node, cut *placementpb.Cut) {
 	s.authentication.fill(cut, n.cut)
 	s.version.fill(cut, n.cut)
 	s.alarms.fill(cut, n.cut)
-	s.backup.fill(cut, n.cut)
-	s.holds.fill(cut, n.cut)
+	cut.Backup = s.backup.forCut(cut, n.cut)
+	cut.Holds = s.holds.forCut(cut, n.cut)
 	s.policy.fill(cut, n.cut)
 	s.floors.fill(cut, n.cut)
-	s.following.fill(cut, n.cut)
-	s.membership.fill(cut, n.cut)
+	cut.Follow = s.following.forCut(cut, n.cut)
+	cut.Nodes = s.membership.forCut(cut, n.cut)
 	if cut.First {
 		cut.Timeline = s.times.timeline
 		cut.Moves = s.moves.all()

@@ -39,11 +39,11 @@ func (a *authChanges) completeTenantChange(c *placementpb.TenantChange) *placeme
 		for _, left := range a.floors.former {
 			used[left.Tenant] = true
 		}
-		a.leasing.table.EachID(func(lease int64) {
+		for lease := range a.leasing.table.all { // in any order: it fills a set
 			if id := a.leasing.owners.tenantOf(lease); id >= c.Tenant.Id {
 				used[id] = true
 			}
-		})
+		}
 		for used[c.Tenant.Id] {
 			c.Tenant.Id++
 		}

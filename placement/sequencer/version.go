@@ -28,9 +28,7 @@ func (v *clusterVersion) fill(cut *placementpb.Cut, after uint64) {
 	if cut.First || v.stepChanged > after {
 		cut.Upgrade = v.control.Upgrade.Step()
 	}
-	if v.belongsIn(cut, after) {
-		cut.ClusterVersion = v.committed
-	}
+	cut.ClusterVersion = v.forCut(cut, after)
 }
 
 // asked takes a request to upgrade. The answer follows the cut that tells the nodes of a new version.
