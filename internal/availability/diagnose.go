@@ -108,11 +108,7 @@ func (r Report) answerTo(node uint64) *placementpb.OutagesResponse {
 func (s Survey) sequencerOutage() Outage {
 	voters := s.MetaVoters
 	if len(voters) == 0 {
-		for _, n := range s.Members.GetNodes() {
-			if !n.Role.IsLearner() {
-				voters = append(voters, n.NodeId)
-			}
-		}
+		voters = placementpb.NonLearners(s.Members.GetNodes())
 	}
 	down := slices.DeleteFunc(slices.Sorted(slices.Values(voters)), func(node uint64) bool { return s.Loads[node] != nil })
 	o := Outage{Reason: NoQuorum, Nodes: down, What: "This server cannot reach a sequencer, so its writes and linearizable reads fail."}
@@ -147,9 +143,9 @@ func (s Survey) fenceOutage() (Outage, *Fence) {
 		if lost := slices.DeleteFunc(slices.Clone(open), func(x RangeState) bool { return x.Reason() == "" }); len(lost) > 0 {
 			open = lost
 		}
-		o, predecessor := s.outageOf(Fenced, open), NodeLabel(s.Members, f.Predecessor)
+		o, predecessor := s.outageOf(Fenced, open), s.Members.Label(f.Predecessor)
 		o.What = fmt.Sprintf("Nothing is served: the new sequencer on %s waits for its predecessor on %s, or for a new leader in %s.",
-			NodeLabel(s.Members, node), predecessor, rangeList(open))
+			s.Members.Label(node), predecessor, rangeList(open))
 		o.Action += " To keep one range from stopping the others again, run 'hawser cluster set fast-ranges=off' afterwards."
 		if !slices.Contains(o.Nodes, f.Predecessor) {
 			o.Action = fmt.Sprintf("Check that %s reaches the new sequencer. %s", predecessor, o.Action)

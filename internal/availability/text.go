@@ -3,11 +3,9 @@ package availability
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // namedRanges and namedNodes bound the lists in a sentence.
@@ -75,16 +73,8 @@ func (s Survey) action(m missingVotes) string {
 	return strings.Join(steps, " ")
 }
 
-// NodeLabel names a member in a sentence.
-func NodeLabel(members *placementpb.NodeList, id uint64) string {
-	if name := members.Get(id).GetName(); name != "" {
-		return strconv.Quote(name)
-	}
-	return strconv.FormatUint(id, 16)
-}
-
 func (s Survey) nodeList(ids []uint64) string {
-	return list(ids, namedNodes, func(id uint64) string { return NodeLabel(s.Members, id) })
+	return list(ids, namedNodes, s.Members.Label)
 }
 
 func rangeList(ranges []RangeState) string {

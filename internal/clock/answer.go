@@ -27,7 +27,7 @@ type wallSample struct {
 
 // Note takes a server's question on the sequencer's node, and moves the date if a majority has moved.
 func (c *Clock) Note(nodeID uint64, question *placementpb.ClockReading) {
-	voters := c.voters()
+	voters := placementpb.NonLearners(c.cfg.Members())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.cfg.Now()
@@ -73,15 +73,6 @@ func (c *Clock) followMajorityLocked(date time.Time, majority int) time.Time {
 // Answer answers a question that Note has taken.
 func (c *Clock) Answer(question *placementpb.ClockReading) *placementpb.ClockReading {
 	return c.reading(c.cfg.Now(), question.Asked)
-}
-
-func (c *Clock) voters() (ids []uint64) {
-	for _, m := range c.cfg.Members() {
-		if !m.Role.IsLearner() {
-			ids = append(ids, m.NodeId)
-		}
-	}
-	return ids
 }
 
 func (c *Clock) isSoleVoter() bool {

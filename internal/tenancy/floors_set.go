@@ -83,14 +83,7 @@ func (s Floors) ByKey(tenants *placementpb.TenantSet) mvcc.Thresholds {
 }
 
 // Highest returns the revision from which on the copy has the history of all keys.
-func (s Floors) Highest() int64 {
-	highest := s.Former.Highest()
-	// In any order: a maximum.
-	for _, floor := range s.Current {
-		highest = max(highest, floor)
-	}
-	return highest
-}
+func (s Floors) Highest() int64 { return RetainedFloors(s.Current).Highest(s.Former.Highest()) }
 
 // ByID returns the floors as a backup or a standby records them. The keys outside the tenants share the highest of theirs.
 func (s Floors) ByID(tenants *placementpb.TenantSet, compacted int64) RetainedFloors {

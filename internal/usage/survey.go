@@ -1,12 +1,12 @@
 package usage
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -118,14 +118,10 @@ func spansOf(tenant *placementpb.Tenant, all *placementpb.TenantSet) (spans []ra
 	if tenant != nil {
 		return []rangepb.Span{{Start: tenant.Prefix, End: tenant.End()}}
 	}
-	var start []byte
-	for _, t := range all.All() {
-		if bytes.Compare(start, t.Prefix) < 0 {
-			spans = append(spans, rangepb.Span{Start: start, End: t.Prefix})
-		}
-		if start = t.End(); start == nil {
-			return spans
+	for id, span := range tenancy.RetainedSpans(all, rangepb.Span{}) {
+		if id == 0 {
+			spans = append(spans, span)
 		}
 	}
-	return append(spans, rangepb.Span{Start: start})
+	return spans
 }

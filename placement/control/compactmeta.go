@@ -20,13 +20,7 @@ const copyPatience = planner.Minute / 6
 
 // compactsMeta reports whether the meta group of these members is compact.
 func compactsMeta(list *placementpb.NodeList) bool {
-	voters := 0
-	for _, m := range list.Nodes {
-		if !m.Role.IsLearner() {
-			voters++
-		}
-	}
-	return len(list.Nodes) > placementpb.MaxMetaVoters && voters >= placementpb.MaxMetaVoters
+	return len(list.Nodes) > placementpb.MaxMetaVoters && len(placementpb.NonLearners(list.Nodes)) >= placementpb.MaxMetaVoters
 }
 
 // plannedMeta returns the meta group as the planner is to see it. In a compact group, every started

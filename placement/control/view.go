@@ -3,7 +3,6 @@ package control
 import (
 	"math"
 	"slices"
-	"strconv"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/placement/planner"
@@ -190,9 +189,4 @@ func (v *view) hasQuorum(d *rangepb.RangeDescriptor) bool {
 func quorum(voters int) int { return voters/2 + 1 }
 
 // label names a member in a message.
-func (v *view) label(nodeID uint64) string {
-	if name := v.records().Proposed.Get(nodeID).GetName(); name != "" {
-		return strconv.Quote(name)
-	}
-	return placementpb.NodeID(nodeID).String()
-}
+func (v *view) label(nodeID uint64) string { return v.records().Proposed.Label(nodeID) }

@@ -33,13 +33,7 @@ func MajorityRuns(t *background.Task, ask Ask, pause time.Duration, clusterID, n
 // isMajority reports whether the nodes are a majority of the voting members. One node alone never
 // is: its learners would keep it from being the cluster of one that the flag asks for.
 func isMajority(members *placementpb.NodeList, nodes []uint64) bool {
-	voters, present := 0, 0
-	for _, m := range members.Nodes {
-		if !m.Role.IsLearner() {
-			if voters++; slices.Contains(nodes, m.NodeId) {
-				present++
-			}
-		}
-	}
-	return len(nodes) > 1 && 2*present > voters
+	voters := placementpb.NonLearners(members.Nodes)
+	present := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return !slices.Contains(nodes, id) })
+	return len(nodes) > 1 && 2*len(present) > len(voters)
 }

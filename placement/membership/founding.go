@@ -2,7 +2,6 @@ package membership
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -140,25 +139,14 @@ func (f Founding) Check(nodeID uint64) error {
 // ReadFounding returns the founding that the engine knows. A node that was alone when its
 // directory was made has none there: then found is false, and f is that of such a node.
 func ReadFounding(r pebble.Reader, nodeID uint64) (f Founding, found bool, err error) {
-	row, closer, err := r.Get(foundingKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return Alone(nodeID), false, nil
-	}
-	if err != nil {
-		return Founding{}, false, err
-	}
 	f = Founding{Founding: &placementpb.Founding{}}
-	payload, err := foundingRows.Open("row of the cluster's members", foundingKey, row)
-	if err == nil {
-		err = proto.Unmarshal(payload, f.Founding)
+	found, err = meta.ReadNodeRow(r, foundingRows, "row of the cluster's members", foundingKey, func(payload []byte) error {
+		return cmp.Or(proto.Unmarshal(payload, f.Founding), f.Check(nodeID))
+	})
+	if !found && err == nil {
+		f = Alone(nodeID)
 	}
-	if err == nil {
-		err = f.Check(nodeID)
-	}
-	if err = errors.Join(err, closer.Close()); err != nil && !durable.IsNewer(err) {
-		err = &meta.CorruptError{What: "the stored row", Reason: err.Error()}
-	}
-	return f, true, err
+	return f, found, err
 }
 
 // Stage writes the founding of a new cluster.

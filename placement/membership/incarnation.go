@@ -1,10 +1,8 @@
 package membership
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -25,22 +23,17 @@ var incarnationKey = durable.NodeKey("incarnation")
 // anybody hears of the node. The name is random and never changes, so a node that has lost its
 // disk differs from the one that it was: see placementpb.Node.
 func OpenIncarnation(db *pebble.DB, random io.Reader) ([]byte, error) {
-	row, closer, err := db.Get(incarnationKey)
-	if err == nil {
-		name, err := incarnationRows.Open("row of the incarnation", incarnationKey, row)
-		if err == nil && len(name) != meta.IncarnationBytes {
-			err = fmt.Errorf("%d bytes", len(name))
+	name := make([]byte, meta.IncarnationBytes)
+	found, err := meta.ReadNodeRow(db, incarnationRows, "row of the incarnation", incarnationKey, func(payload []byte) error {
+		if len(payload) != len(name) {
+			return fmt.Errorf("%d bytes", len(payload))
 		}
-		name = slices.Clone(name)
-		if err = errors.Join(err, closer.Close()); err != nil && !durable.IsNewer(err) {
-			err = &meta.CorruptError{What: "the stored row", Reason: err.Error()}
-		}
+		copy(name, payload)
+		return nil
+	})
+	if found || err != nil {
 		return name, err
 	}
-	if !errors.Is(err, pebble.ErrNotFound) {
-		return nil, err
-	}
-	name := make([]byte, meta.IncarnationBytes)
 	if _, err := io.ReadFull(random, name); err != nil {
 		return nil, fmt.Errorf("no random name for the data directory: %w", err)
 	}

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,11 +15,7 @@ import (
 // FormerRanges returns the ranges that were merged away and that lease pairs still name, by id. They are kept
 // so that a merge rewrites no pairs. Only Desc and Ends are set. The caller must not modify them.
 func (s *State) FormerRanges() []*Range {
-	var all []*Range
-	for _, id := range slices.Sorted(maps.Keys(s.directory.former)) {
-		all = append(all, s.directory.former[id])
-	}
-	return all
+	return slices.SortedFunc(maps.Values(s.directory.former), func(a, b *Range) int { return cmp.Compare(a.Desc.RangeId, b.Desc.RangeId) })
 }
 
 // merge extends a range over its right neighbour; its leader gets the entry (R11). The right

@@ -19,27 +19,34 @@ var (
 	recordKey  = durable.NodeKey("cluster")
 )
 
-// ReadRecord returns the node's cluster record, or nil if it has none.
-func ReadRecord(r pebble.Reader) (*placementpb.ClusterRecord, error) {
-	row, closer, err := r.Get(recordKey)
+// ReadNodeRow passes the payload of one of the node's own rows to decode, which must not keep it. A row that cannot be
+// opened or decoded is a *CorruptError, or a *durable.NewerFormatError.
+func ReadNodeRow(r pebble.Reader, rows durable.Rows, what string, key []byte, decode func(payload []byte) error) (found bool, _ error) {
+	row, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
+		return false, nil
 	}
 	if err != nil {
-		return nil, err
+		return false, err
 	}
-	record := &placementpb.ClusterRecord{}
-	payload, err := recordRows.Open("row of the cluster record", recordKey, row)
+	payload, err := rows.Open(what, key, row)
 	if err == nil {
-		err = proto.Unmarshal(payload, record)
+		err = decode(payload)
 	}
-	switch err = errors.Join(err, closer.Close()); {
-	case err == nil:
-		return record, nil
-	case durable.IsNewer(err):
+	if err = errors.Join(err, closer.Close()); err != nil && !durable.IsNewer(err) {
+		err = &CorruptError{What: "the stored row", Reason: err.Error()}
+	}
+	return true, err
+}
+
+// ReadRecord returns the node's cluster record, or nil if it has none.
+func ReadRecord(r pebble.Reader) (*placementpb.ClusterRecord, error) {
+	record := &placementpb.ClusterRecord{}
+	found, err := ReadNodeRow(r, recordRows, "row of the cluster record", recordKey, func(payload []byte) error { return proto.Unmarshal(payload, record) })
+	if !found || err != nil {
 		return nil, err
 	}
-	return nil, &CorruptError{What: "the stored row", Reason: err.Error()}
+	return record, nil
 }
 
 // WriteRecord replaces the node's cluster record, durably.

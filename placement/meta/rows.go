@@ -109,7 +109,7 @@ func decodeRow(key, value []byte, m proto.Message) error {
 func (s *State) Stage(b *pebble.Batch, c Changes) error {
 	var buffer []byte
 	for _, r := range c.rows {
-		if r.deleted {
+		if r.message == nil {
 			if err := b.Delete(r.key, nil); err != nil {
 				return err
 			}

@@ -74,11 +74,10 @@ type Changes struct {
 	rows []rowChange
 }
 
-// rowChange is a row and what it says now.
+// rowChange is a row and what it says now: nil if it is deleted.
 type rowChange struct {
 	key     []byte
 	message proto.Message
-	deleted bool
 }
 
 // entry is the one of the meta log that is being applied.
@@ -93,9 +92,7 @@ func (e *entry) set(key []byte, m proto.Message) {
 }
 
 // drop deletes a row.
-func (e *entry) drop(key []byte) {
-	e.changes.rows = append(e.changes.rows, rowChange{key: key, deleted: true})
-}
+func (e *entry) drop(key []byte) { e.set(key, nil) }
 
 // invalid returns the error for a command that does not fit the state.
 func (e *entry) invalid(format string, args ...any) error {

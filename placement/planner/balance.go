@@ -31,8 +31,8 @@ const (
 
 type balancer struct {
 	*step
-	// held are the ranges that may leave each member.
-	held map[uint64][]int32
+	// held are the ranges that may leave each member, by its index.
+	held [][]int32
 	// all and zones are the means over the members that have room for an average range.
 	all   mean
 	zones map[string]mean
@@ -74,21 +74,17 @@ func newBalancer(s *step) *balancer {
 // ranges returns the ranges that may leave a member. A balanced cluster never needs the index.
 func (b *balancer) ranges(m *Member) []int32 {
 	if b.held == nil {
-		held := make([][]int32, len(b.Members))
+		b.held = make([][]int32, len(b.Members))
 		for i := range b.Ranges {
 			if b.movable(i) {
 				for _, r := range b.Ranges[i].Desc.Replicas {
 					at := b.layout.index[r.NodeId]
-					held[at] = append(held[at], int32(i))
+					b.held[at] = append(b.held[at], int32(i))
 				}
 			}
 		}
-		b.held = make(map[uint64][]int32, len(held))
-		for at, ranges := range held {
-			b.held[b.Members[at].NodeID] = ranges
-		}
 	}
-	return b.held[m.NodeID]
+	return b.held[b.layout.index[m.NodeID]]
 }
 
 // run relieves the fullest member until none can be relieved. With copysets it only makes room,

@@ -50,12 +50,8 @@ func newLayout(members []Member, maxVoters, maxCopies int) Layout {
 	l := Layout{members: members, index: make(map[uint64]int, len(members))}
 	for i, m := range members {
 		l.index[m.NodeID] = i
-		if m.Role.Votes() {
-			l.voters++
-		}
-		if !m.Role.Leaving() {
-			l.copies++
-		}
+		l.voters += count(m.Role.Votes())
+		l.copies += count(!m.Role.Leaving())
 	}
 	l.voters, l.copies = min(l.voters, maxVoters), min(l.copies, maxCopies)
 	return l

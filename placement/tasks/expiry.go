@@ -101,10 +101,7 @@ func (r *Revoker) attempt(t *background.Task, batch []int64) error {
 			return r.cfg.Revoke(batch, t.Group().Exec, done)
 		})
 		busy := err != nil && errors.Is(err, r.cfg.Busy)
-		if !busy || len(batch) > 1 || retries == busyRetries {
-			return err
-		}
-		if !t.Sleep(busyPause) {
+		if !busy || len(batch) > 1 || retries == busyRetries || !t.Sleep(busyPause) {
 			return err
 		}
 	}

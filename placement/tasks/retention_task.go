@@ -51,7 +51,7 @@ type Retention struct {
 // Start runs the task until the group stops.
 func (r Retention) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
-		s := &retentionState{Retention: r, began: t.Now()}
+		s := &retentionState{Retention: r, began: t.Now(), examined: map[uint64]attempt{}}
 		var failing background.Episode
 		for !t.Stopped() {
 			tenants, pause := r.Tenants(), background.Forever
@@ -159,9 +159,6 @@ func (s *retentionState) raise(t *background.Task, now time.Duration, due []usag
 		if err := s.Raise(t, floors); err != nil {
 			return err
 		}
-	}
-	if s.examined == nil {
-		s.examined = map[uint64]attempt{}
 	}
 	for i, c := range changes {
 		s.examined[due[i].Tenant.GetId()] = attempt{now, c.Incomplete}

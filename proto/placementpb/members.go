@@ -2,6 +2,7 @@ package placementpb
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -39,6 +40,24 @@ func (l *NodeList) Get(nodeID uint64) *Node {
 		}
 	}
 	return nil
+}
+
+// Label names a member in a sentence.
+func (l *NodeList) Label(nodeID uint64) string {
+	if name := l.Get(nodeID).GetName(); name != "" {
+		return strconv.Quote(name)
+	}
+	return NodeID(nodeID).String()
+}
+
+// NonLearners returns the ids of the members that clients see as voters.
+func NonLearners(members []*Node) (ids []uint64) {
+	for _, m := range members {
+		if !m.Role.IsLearner() {
+			ids = append(ids, m.NodeId)
+		}
+	}
+	return ids
 }
 
 // Removed reports whether a node is a former member.

@@ -106,7 +106,7 @@ func urgency(p *adminpb.Problem) int {
 func firstRanges(ids []uint64) []uint64 { return ids[:min(len(ids), listedRanges)] }
 
 // nodeLabel names a node in a sentence.
-func (v *clusterView) nodeLabel(id uint64) string { return availability.NodeLabel(v.nodes, id) }
+func (v *clusterView) nodeLabel(id uint64) string { return v.nodes.Label(id) }
 
 func (v *clusterView) alarmProblem(alarm *pb.AlarmMember) *adminpb.Problem {
 	p := &adminpb.Problem{NodeId: alarm.MemberID, Command: "etcdctl alarm disarm"}
