@@ -67,11 +67,7 @@ type Catalog struct {
 
 // List reads the summaries of all files. Errors: ErrNotCovered if there is no backup.
 func (l Location) List() (*Catalog, error) {
-	chains, strays, err := l.scan()
-	if err != nil {
-		return nil, err
-	}
-	extents, err := extentsOf(chains)
+	chains, extents, strays, err := l.survey()
 	if err != nil {
 		return nil, err
 	}

@@ -35,11 +35,7 @@ func (l Location) Lock() (*Dir, error) {
 // the summaries and states of the files, but does not read their versions, and decrypts nothing.
 // Errors: ErrNotCovered if there is no backup, ErrDamaged.
 func (d *Dir) Head() (*Head, error) {
-	chains, _, err := d.location.scan()
-	if err != nil {
-		return nil, err
-	}
-	extents, err := extentsOf(chains)
+	chains, extents, _, err := d.location.survey()
 	if err != nil {
 		return nil, err
 	}

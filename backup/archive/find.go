@@ -10,11 +10,7 @@ import (
 // in between only where the result depends on them, so its work does not grow with the retained
 // increments. Errors: ErrNotCovered, ErrDamaged, and ErrEmpty if Selector.Without leaves no backup.
 func (l Location) Find(s Selector) (*Point, error) {
-	chains, _, err := l.scan()
-	if err != nil {
-		return nil, err
-	}
-	extents, err := extentsOf(chains)
+	chains, extents, _, err := l.survey()
 	if err != nil {
 		return nil, err
 	}

@@ -25,14 +25,10 @@ func sameLineage(a, b *Summary) bool { return a.ClusterID == b.ClusterID && a.Li
 
 // extents returns the backups of the location from the oldest to the newest, or none.
 func (d *Dir) extents() ([]extent, error) {
-	chains, _, err := d.location.scan()
+	_, all, _, err := d.location.survey()
 	if errors.Is(err, ErrNotCovered) {
 		return nil, nil
 	} else if err != nil {
-		return nil, err
-	}
-	all, err := extentsOf(chains)
-	if err != nil {
 		return nil, err
 	}
 	var ordered []extent

@@ -191,3 +191,11 @@ func newest(all []extent) (int, error) {
 	}
 	return last, nil
 }
+
+// survey is like scan, and also reads the extent of each chain.
+func (l *Location) survey() (chains []chain, extents []extent, strays []string, err error) {
+	if chains, strays, err = l.scan(); err == nil {
+		extents, err = extentsOf(chains)
+	}
+	return chains, extents, strays, err
+}

@@ -172,15 +172,10 @@ func appendNumberField(dst []byte, field protowire.Number, n int64) []byte {
 }
 
 func appendLease(dst []byte, l Lease) []byte {
-	for i, n := range []int64{l.ID, l.TTL, l.Remaining} {
-		if n != 0 {
-			dst = protowire.AppendVarint(protowire.AppendTag(dst, protowire.Number(i+1), protowire.VarintType), uint64(n))
-		}
-	}
-	if l.Tenant != 0 {
-		dst = protowire.AppendVarint(protowire.AppendTag(dst, leaseTenantField, protowire.VarintType), l.Tenant)
-	}
-	return dst
+	dst = appendNumberField(dst, 1, l.ID)
+	dst = appendNumberField(dst, 2, l.TTL)
+	dst = appendNumberField(dst, 3, l.Remaining)
+	return appendNumberField(dst, leaseTenantField, int64(l.Tenant))
 }
 
 // eachField visits the varint and length-delimited fields of a protobuf message, and reports

@@ -1,13 +1,15 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
-	"sync"
-	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -32,9 +34,7 @@ func (a Auth) current(ctx context.Context) (*auth.State, error) {
 		if v.Revision() > newest.AuthRevision || v.Revision() == newest.AuthRevision && (v.Enabled() || !newest.Enabled) {
 			return v.State, nil
 		}
-		select {
-		case <-a.Copy.Changed(v):
-		case <-ctx.Done():
+		if !background.WaitFor(ctx, a.Copy.Changed(v)) {
 			return nil, ctx.Err()
 		}
 	}
@@ -104,28 +104,23 @@ func (l Leases) of(ctx context.Context, tenant uint64) (map[int64]int64, error) 
 
 // ttls returns the granted TTLs of those leases that still exist.
 func (l Leases) ttls(ctx context.Context, ids []int64) (map[int64]int64, error) {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
 	ttls := make([]int64, len(ids))
-	var next atomic.Int64
-	var readers sync.WaitGroup
-	for range min(leaseReaders, len(ids)) {
-		readers.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(ids)) && ctx.Err() == nil; i = next.Add(1) - 1 {
-				ttl, err := l.TTL(ctx, ids[i])
-				if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
-					fail(err)
-				}
-				ttls[i] = ttl
+	readers, reading := errgroup.WithContext(ctx)
+	readers.SetLimit(leaseReaders)
+	for i := 0; i < len(ids) && reading.Err() == nil; i++ {
+		readers.Go(func() (err error) {
+			if ttls[i], err = l.TTL(reading, ids[i]); errors.Is(err, mvcc.ErrLeaseNotFound) {
+				return nil
 			}
+			return err
 		})
 	}
-	readers.Wait()
+	err := readers.Wait()
 	leases := make(map[int64]int64, len(ids))
 	for i, id := range ids {
 		if ttls[i] > 0 {
 			leases[id] = ttls[i]
 		}
 	}
-	return leases, context.Cause(ctx)
+	return leases, cmp.Or(context.Cause(ctx), err)
 }

@@ -6,16 +6,16 @@
 package online
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -117,28 +117,22 @@ func (c Cluster) leases(ctx context.Context, earlier archive.State, attached map
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
 	ttls, tenants := make([]int64, len(list.Leases)), make([]uint64, len(list.Leases))
-	var next atomic.Int64
-	var readers sync.WaitGroup
-	for range min(leaseReaders, len(ttls)) {
-		readers.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(ttls)) && ctx.Err() == nil; i = next.Add(1) - 1 {
-				id := list.Leases[i].GetID()
-				// A follower learns the TTL of a lease after its keys.
-				if ttls[i], tenants[i] = earlier.Leases[id], earlier.LeaseTenants[id]; ttls[i] > 0 && ttls[i] != placementpb.UnknownLeaseTTL && !attached[id] {
-					continue
-				}
-				lease, err := call(ctx, c, client.LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
-				if err != nil {
-					fail(err)
-				}
-				ttls[i], tenants[i] = lease.GetGrantedTTL(), tenancy.LeaseIn(lease) // The TTL is 0 if the lease has ended.
-			}
+	readers, reading := errgroup.WithContext(ctx)
+	readers.SetLimit(leaseReaders)
+	for i := 0; i < len(ttls) && reading.Err() == nil; i++ {
+		id := list.Leases[i].GetID()
+		// A follower learns the TTL of a lease after its keys.
+		if ttls[i], tenants[i] = earlier.Leases[id], earlier.LeaseTenants[id]; ttls[i] > 0 && ttls[i] != placementpb.UnknownLeaseTTL && !attached[id] {
+			continue
+		}
+		readers.Go(func() error {
+			lease, err := call(reading, c, client.LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
+			ttls[i], tenants[i] = lease.GetGrantedTTL(), tenancy.LeaseIn(lease) // The TTL is 0 if the lease has ended.
+			return err
 		})
 	}
-	readers.Wait()
+	err = readers.Wait()
 	leases := make(map[int64]int64, len(ttls))
 	for i, ttl := range ttls {
 		if ttl > 0 {
@@ -146,7 +140,7 @@ func (c Cluster) leases(ctx context.Context, earlier archive.State, attached map
 			records.Set(list.Leases[i].GetID(), tenants[i])
 		}
 	}
-	return leases, records, context.Cause(ctx)
+	return leases, records, cmp.Or(context.Cause(ctx), err)
 }
 
 // Reason says why a full backup was started.

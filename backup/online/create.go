@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -108,9 +109,7 @@ func Create(ctx context.Context, path string, opts Options) error {
 			opts.Observer.Retrying(err)
 			j.connected, pause, failures = false, retryPause, failures+1
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, pause) {
 			if succeeded {
 				return nil
 			}

@@ -78,10 +78,7 @@ func (w *Rewriter) writeObjects(ctx context.Context, v *waves) error {
 		ctx := writeCtx
 		writes.Go(func() error {
 			if after != nil {
-				select {
-				case <-after:
-				case <-ctx.Done():
-				}
+				background.WaitFor(ctx, after)
 			}
 			err := w.writeObject(ctx, s)
 			if written != nil && err == nil {

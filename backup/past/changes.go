@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -181,9 +182,7 @@ func (s *Source) watchOnce(ctx context.Context, keys span, opts ChangesOptions, 
 func askProgress(ctx context.Context, stream pb.Watch_WatchClient) {
 	request := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: new(pb.WatchProgressRequest)}}
 	for pause := time.Millisecond; stream.Send(request) == nil; pause = min(2*pause, progressInterval) {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, pause) {
 			return
 		}
 	}

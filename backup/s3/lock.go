@@ -17,6 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -139,7 +140,7 @@ func (l *lock) put(ctx context.Context, when condition) error {
 	content, _ := json.Marshal(l.content) // It cannot fail.
 	sent := time.Now()
 	etag, err := l.store.put(ctx, lockName, content, when)
-	if isThrottled(err) && sleep(ctx, throttledPause) {
+	if isThrottled(err) && background.Sleep(ctx, throttledPause) {
 		etag, err = l.store.put(ctx, lockName, content, when)
 	}
 	if err == nil {

@@ -47,19 +47,9 @@ func (s *store) retry(operation, name string, request func(context.Context) erro
 		if isThrottled(err) {
 			wait = max(wait, throttledPause)
 		}
-		if !sleep(s.ctx, wait) {
+		if !background.Sleep(s.ctx, wait) {
 			return s.ctx.Err()
 		}
-	}
-}
-
-// sleep reports whether the time has passed before the context ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 )
@@ -62,4 +63,12 @@ func TestInitialClusterIsCheckedAsInEtcd(t *testing.T) {
 			t.Errorf("%s: %v, want %s", tt.cluster, err, tt.want)
 		}
 	}
+}
+
+func mustParseURLs(text string) []url.URL {
+	urls, err := parseURLs(text)
+	if err != nil {
+		panic(fmt.Sprintf("config: built-in URL list %q: %v", text, err))
+	}
+	return urls
 }

@@ -8,6 +8,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net/url"
@@ -288,19 +289,12 @@ func (c *Config) EnsureDefaults() {
 		}
 	}
 	// These depend on other fields.
-	setDefault(&c.DataDir, c.Name+".hawser")
+	c.DataDir = cmp.Or(c.DataDir, c.Name+".hawser")
 	if len(c.AdvertiseClientURLs) == 0 && firstWildcard(c.ListenClientURLs) == nil {
 		c.AdvertiseClientURLs = c.ListenClientURLs
 	}
 	if c.InitialCluster == "" {
 		c.InitialCluster = formatCluster(c.Name, c.InitialAdvertisePeerURLs)
-	}
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
 	}
 }
 

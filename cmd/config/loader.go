@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -142,10 +143,8 @@ func (l *loader) deriveBootstrapDefaults() {
 	}
 	// etcd advertises the address of the default route then, and the list must name it.
 	if a := formatURLs(c.InitialAdvertisePeerURLs); (a == "" || a == DefaultPeerURL) && firstWildcard(c.ListenPeerURLs) != nil {
-		name := c.Name
-		setDefault(&name, DefaultName)
 		if members, err := parseCluster(c.InitialCluster); err == nil {
-			c.InitialAdvertisePeerURLs = members[name]
+			c.InitialAdvertisePeerURLs = members[cmp.Or(c.Name, DefaultName)]
 		}
 	}
 }

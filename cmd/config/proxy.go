@@ -97,7 +97,7 @@ func (p *ProxySource) Load(environ []string) (Config, []string, error) {
 	}
 	s.loadFlagsAndEnvironment(l, env)
 	c := &l.config
-	c.AdvertiseClientURLs = mustParseURLs(DefaultClientURL) // never published, but Validate wants some
+	c.AdvertiseClientURLs = slices.Clone(defaults.AdvertiseClientURLs) // never published, but Validate wants some
 	c.EnsureDefaults()
 	l.problems = append(l.problems, c.Validate())
 	c.Name, c.DataDir = "proxy", ""

@@ -87,14 +87,6 @@ func ListenAddress(u url.URL) (network, address string) {
 	return "tcp", u.Host
 }
 
-func mustParseURLs(text string) []url.URL {
-	urls, err := parseURLs(text)
-	if err != nil {
-		panic(fmt.Sprintf("config: built-in URL list %q: %v", text, err))
-	}
-	return urls
-}
-
 // URLStrings returns the texts of some URLs, in their order.
 func URLStrings(urls []url.URL) []string {
 	texts := make([]string, len(urls))

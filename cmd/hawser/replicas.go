@@ -71,9 +71,7 @@ func awaitReplicas(ctx context.Context, progress io.Writer, status func() (*admi
 			}
 			meter.update(answered, &adminpb.PlannerJob{Id: "replicate", RemainingRanges: left})
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, pause) {
 			return "", ctx.Err()
 		}
 	}

@@ -94,9 +94,7 @@ func (c *connection) change(ctx context.Context, send sendFunc, advice string) e
 func (c *connection) poll(ctx context.Context, retryFor time.Duration, meter *jobMeter, send sendFunc, done func() bool) (unanswered bool, _ error) {
 	answered := time.Now()
 	for pause := firstPoll; !done(); pause = background.NextPause(pause, firstPoll, slowestPoll) {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, pause) {
 			return false, ctx.Err()
 		}
 		switch retry, err := c.try(ctx, send); {

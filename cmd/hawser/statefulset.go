@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -218,10 +219,8 @@ func (h *hook) try(ctx context.Context, step func(context.Context) error) (err e
 }
 
 func (h *hook) pause(ctx context.Context) error {
-	select {
-	case <-time.After(slowestPoll):
+	if background.Sleep(ctx, slowestPoll) {
 		return nil
-	case <-ctx.Done():
 	}
 	state := cmp.Or(h.said, "no server answered")
 	if errors.Is(ctx.Err(), context.Canceled) {

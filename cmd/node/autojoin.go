@@ -32,11 +32,6 @@ func (n *process) joinNode(id uint64) membership.JoinNode {
 	}
 }
 
-func newID() uint64 {
-	id, _ := newIDs()
-	return id
-}
-
 // Door returns this member's side of --join.
 func (c *Core) Door(self membership.JoinNode, accept bool) *membership.Door {
 	return &membership.Door{JoinNode: self, Accept: accept, Logger: c.log, Cluster: membership.JoinCluster{

@@ -55,10 +55,7 @@ func (s compacting) nearQuota() bool {
 func (s compacting) flush(ctx context.Context) {
 	done := make(chan struct{})
 	defer s.c.Compactor.Flush(func(error) { close(done) })()
-	select {
-	case <-done:
-	case <-ctx.Done():
-	}
+	background.WaitFor(ctx, done)
 }
 
 func (s compacting) Pending() int64 { return s.c.MVCC.Pending() }

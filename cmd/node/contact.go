@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -36,10 +36,8 @@ func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan
 		err error
 	}
 	for {
-		select {
-		case <-lost:
+		if background.Closed(lost) {
 			return 0, 0, errContactLost
-		default:
 		}
 		got := make(chan answer, 1)
 		withdraw := c.Client.Query(permit, nil, func(a *placementpb.QueryAnswer, err error) { got <- answer{a, err} })
@@ -68,9 +66,7 @@ func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan
 			withdraw()
 			return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, c.local.err())
 		}
-		select {
-		case <-time.After(client.RetryPause):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, client.RetryPause) {
 			return 0, 0, ctx.Err()
 		}
 	}

@@ -92,19 +92,18 @@ type CoreConfig struct {
 	allowExposedKeys, embedded bool
 }
 
-// newIDs draws a cluster and a node id; both fit a positive int64, which some
-// clients parse.
-func newIDs() (clusterID, nodeID uint64) {
-	draw := func() uint64 {
-		var b [8]byte
-		for {
-			_, _ = rand.Read(b[:]) // never fails
-			if id := binary.BigEndian.Uint64(b[:]) >> 1; id != 0 {
-				return id
-			}
+// newIDs draws a cluster and a node id.
+func newIDs() (clusterID, nodeID uint64) { return newID(), newID() }
+
+// newID draws an id that fits a positive int64, which some clients parse.
+func newID() uint64 {
+	var b [8]byte
+	for {
+		_, _ = rand.Read(b[:]) // never fails
+		if id := binary.BigEndian.Uint64(b[:]) >> 1; id != 0 {
+			return id
 		}
 	}
-	return draw(), draw()
 }
 
 // idsOf returns what gives a new data directory its ids: etcd's for a member of a cluster,

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
 )
@@ -39,9 +38,7 @@ func (n *Node) awaitForwardedWrites(ctx context.Context) {
 	defer cancel()
 	for seen := uint64(0); seen != n.core.Remote.WriteActivity(); {
 		seen = n.core.Remote.WriteActivity()
-		select {
-		case <-time.After(n.cfg.HeartbeatInterval):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, n.cfg.HeartbeatInterval) {
 			return
 		}
 	}

@@ -2,6 +2,8 @@ package node
 
 import (
 	"sync"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // linkedNodes are the other nodes that Raft messages reach. Safe for concurrent use.
@@ -12,15 +14,15 @@ type linkedNodes struct {
 	// voters are the nodes that vote in the meta group.
 	voters []uint64
 	ids    map[uint64]struct{}
-	// enough is closed when the linked voters cease to be a majority with this node; nil while
-	// they are none.
+	// enough is closed when the linked voters cease to be a majority with this node, and replaced
+	// when they become one again.
 	enough chan struct{}
 }
 
 // newLinkedNodes returns those of a node in a cluster whose meta group is on voters. None is
 // linked.
 func newLinkedNodes(self uint64, voters []uint64) *linkedNodes {
-	l := &linkedNodes{self: self, ids: make(map[uint64]struct{})}
+	l := &linkedNodes{self: self, ids: make(map[uint64]struct{}), enough: make(chan struct{})}
 	l.setVoters(voters)
 	return l
 }
@@ -60,30 +62,20 @@ func (l *linkedNodes) countLocked() {
 			linked++
 		}
 	}
-	switch few := linked <= len(l.voters)/2; {
-	case few && l.enough != nil:
+	switch few, wereFew := linked <= len(l.voters)/2, background.Closed(l.enough); {
+	case few && !wereFew:
 		close(l.enough)
-		l.enough = nil
-	case !few && l.enough == nil:
+	case !few && wereFew:
 		l.enough = make(chan struct{})
 	}
 }
 
 // few reports whether no sequencer can lead, for want of a majority of the meta group.
-func (l *linkedNodes) few() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.enough == nil
-}
+func (l *linkedNodes) few() bool { return background.Closed(l.becomeFew()) }
 
 // becomeFew returns a channel that is closed as soon as few is true.
 func (l *linkedNodes) becomeFew() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.enough != nil {
-		return l.enough
-	}
-	few := make(chan struct{})
-	close(few)
-	return few
+	return l.enough
 }

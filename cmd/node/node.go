@@ -129,17 +129,12 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 // mayHaveTakenPart reports whether other nodes may rely on the data of a node that has stopped.
 // Before its admission is ready, it receives no Raft message and does not register.
 func (n *Node) mayHaveTakenPart() bool {
-	if n.core == nil {
+	if n.core == nil || !background.Closed(n.core.Admission.WhenReady()) {
 		return false
 	}
-	select {
-	case <-n.core.Admission.WhenReady():
-		n.peering.listening.Lock()
-		defer n.peering.listening.Unlock()
-		return n.peering.listening.done // It connects to others only once it listens.
-	default:
-		return false
-	}
+	n.peering.listening.Lock()
+	defer n.peering.listening.Unlock()
+	return n.peering.listening.done // It connects to others only once it listens.
 }
 
 // run starts everything and returns when the node serves, or has a fault.

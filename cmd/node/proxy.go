@@ -94,7 +94,7 @@ func (p *Proxy) listenForClients() (err error) {
 
 // openFrontend opens the parts that serve clients, under a new id, for the cluster that was found.
 func (p *Proxy) openFrontend(found *placementpb.MemberDescription) {
-	_, id := newIDs()
+	id := newID()
 	cc := CoreConfig{FrontendConfig: p.frontendConfig()}
 	if p.cfg.Tune != nil {
 		p.cfg.Tune(&cc)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -91,10 +92,8 @@ func (g *proxyGate) admit(ctx context.Context, method string) error {
 	case placementpb.Proxies_Describe_FullMethodName, placementpb.Nodes_Introduce_FullMethodName, placementpb.Availability_Outages_FullMethodName:
 		return g.check()
 	}
-	select {
-	case <-g.auth.WhenKnown():
+	if background.Closed(g.auth.WhenKnown()) {
 		return g.check() // The usual case needs no timer.
-	default:
 	}
 	select {
 	case <-g.auth.WhenKnown():

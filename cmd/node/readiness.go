@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -50,10 +51,7 @@ func (r readiness) poll(ctx context.Context, timeouts time.Duration, done func(t
 		if done(s) || ctx.Err() != nil {
 			return s
 		}
-		select {
-		case <-time.After(readinessPoll):
-		case <-ctx.Done():
-		}
+		background.Sleep(ctx, readinessPoll)
 	}
 }
 

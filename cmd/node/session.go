@@ -123,21 +123,16 @@ var sessionKey = durable.NodeKey("session")
 // never used twice, over restarts too (R3).
 func (c *Core) nextSession() (uint64, error) {
 	var last uint64
-	v, closer, err := c.DB.Get(sessionKey)
-	switch {
-	case err == nil:
-		if len(v) == 8 {
-			last = binary.BigEndian.Uint64(v)
-		}
-		size := len(v)
-		if err := closer.Close(); err != nil {
-			return 0, err
-		}
-		if size != 8 {
-			return 0, fmt.Errorf("%w: %d bytes", pebble.ErrCorruption, size)
-		}
-	case !errors.Is(err, pebble.ErrNotFound):
+	switch v, closer, err := c.DB.Get(sessionKey); {
+	case errors.Is(err, pebble.ErrNotFound):
+	case err != nil:
 		return 0, err
+	default:
+		defer closer.Close() // It was only read.
+		if len(v) != 8 {
+			return 0, fmt.Errorf("%w: %d bytes", pebble.ErrCorruption, len(v))
+		}
+		last = binary.BigEndian.Uint64(v)
 	}
 	next := last + capacity.SessionsPerStart
 	if err := c.DB.Set(sessionKey, binary.BigEndian.AppendUint64(nil, next), pebble.Sync); err != nil {

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"errors"
 	"net"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -30,13 +32,20 @@ func (n *process) bindSocket(u url.URL) (net.Listener, error) {
 	if !n.cfg.SocketOpts.Empty() {
 		return transport.NewListenerWithOpts(address, "http", transport.WithSocketOpts(&n.cfg.SocketOpts))
 	}
-	return listenOn(u)
+	return net.Listen(network, address)
 }
 
-// bindSocketFile listens on a Unix socket. An embedded server does not remove one with a relative
-// path when it stops, because the path may name another file by then.
+// bindSocketFile listens on a Unix socket. It replaces a file that a killed server left behind, but
+// not one that somebody listens on. An embedded server does not remove one with a relative path when it
+// stops, because the path may name another file by then.
 func (n *process) bindSocketFile(path string) (net.Listener, error) {
-	l, err := listenOn(url.URL{Scheme: "unix", Path: path})
+	l, err := net.Listen("unix", path)
+	if errors.Is(err, syscall.EADDRINUSE) && isLeftBehind(path) {
+		if err := os.Remove(path); err != nil {
+			return nil, err
+		}
+		l, err = net.Listen("unix", path)
+	}
 	if socket, ok := l.(*net.UnixListener); ok && n.cfg.Embedded {
 		socket.SetUnlinkOnClose(filepath.IsAbs(path))
 	}

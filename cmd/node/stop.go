@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/store"
@@ -44,10 +45,7 @@ func (n *process) drain(ctx context.Context) error {
 	defer cancel()
 	delegated := drainDelegated(n.front.Router)
 	err := n.server.Drain(limited)
-	select {
-	case <-delegated:
-	case <-limited.Done():
-	}
+	background.WaitFor(limited, delegated)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		n.log.Warn("closing client connections that are still busy", zap.Duration("waited", n.server.RequestTimeout()))
 		return nil

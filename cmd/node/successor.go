@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -31,10 +31,7 @@ func (s *successorCheck) suspect(node uint64) {
 	if !slices.Contains(s.suspects, node) {
 		s.suspects = append(s.suspects, node)
 	}
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	background.Wake(s.wake)
 }
 
 // take returns and forgets the suspects among the voters, once they are a majority.
@@ -52,12 +49,7 @@ func (s *successorCheck) take(voters []*placementpb.Node) []*placementpb.Node {
 // run returns when ctx ends or the node is excluded. A node that has never served has nothing to
 // protect, and keeps waiting for its peers. One whose meta group can still have a quorum stays too.
 func (s *successorCheck) run(ctx context.Context, n *process, c *Core) {
-	for {
-		select {
-		case <-s.wake:
-		case <-ctx.Done():
-			return
-		}
+	for background.WaitFor(ctx, s.wake) {
 		voters := slices.DeleteFunc(slices.Clone(c.Members.Known()), func(m *placementpb.Node) bool { return !m.Role.Votes() })
 		suspects := s.take(voters)
 		if len(suspects) == 0 || !c.Admission.OnRecord() {
@@ -67,10 +59,7 @@ func (s *successorCheck) run(ctx context.Context, n *process, c *Core) {
 			c.Members.Exclude(membership.MadeAnewError{NodeID: moved[0]})
 			return
 		}
-		select {
-		case <-time.After(n.cfg.ElectionTimeout):
-		case <-ctx.Done():
-		}
+		background.Sleep(ctx, n.cfg.ElectionTimeout)
 	}
 }
 

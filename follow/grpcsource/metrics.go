@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -53,10 +54,7 @@ func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint
 	}
 	second := first
 	for end := time.Now().Add(watch); m.Calls == 0 && time.Now().Before(end); {
-		select {
-		case <-time.After(follow.SampleInterval):
-		case <-ctx.Done():
-		}
+		background.Sleep(ctx, follow.SampleInterval)
 		first = second
 		if second, err = scrape(ctx, transport, page.String()); err != nil {
 			return nil, fmt.Errorf("%s: %w", &page, err)

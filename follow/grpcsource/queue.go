@@ -42,15 +42,10 @@ func (q *queue) add(ctx context.Context, events []*mvccpb.Event, through int64) 
 	full := q.bytes >= q.limit
 	q.mu.Unlock()
 	q.arrived.Notify()
-	if !full {
-		return nil
-	}
-	select {
-	case <-q.emptied:
-		return nil
-	case <-ctx.Done():
+	if full && !background.WaitFor(ctx, q.emptied) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // fail ends the queue after what it holds.

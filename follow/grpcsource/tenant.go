@@ -61,9 +61,7 @@ func (m *member) withinTenant(ctx context.Context, method string, req, resp any,
 		if !hasText(err, rpctypes.ErrTooManyRequests) {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, pause) {
 			return err
 		}
 	}

@@ -120,22 +120,12 @@ func (w *stream) Next(t *background.Task, timeout time.Duration) (standby.Source
 	return w.queue.take(t, timeout)
 }
 
-func (w *stream) RequestProgress() {
-	select {
-	case w.progress <- struct{}{}:
-	default:
-	}
-}
+func (w *stream) RequestProgress() { background.Wake(w.progress) }
 
 func (w *stream) sendProgressRequests(ctx context.Context) {
 	request := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
-	for {
-		select {
-		case <-w.progress:
-			if w.watch.Send(request) != nil {
-				return
-			}
-		case <-ctx.Done():
+	for background.WaitFor(ctx, w.progress) {
+		if w.watch.Send(request) != nil {
 			return
 		}
 	}
