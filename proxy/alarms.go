@@ -84,19 +84,14 @@ func txnPutBytes(t *pb.TxnRequest) (most int64) {
 // putsSomething reports whether the request has a put in any branch: that is
 // what a full store refuses (etcd/X12).
 func putsSomething(req *mvcc.Request) bool {
-	return req.Put != nil || req.Txn != nil && txnPuts(req.Txn)
+	return req.Put != nil || txnPuts(req.Txn)
 }
 
 func txnPuts(t *pb.TxnRequest) bool {
 	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
 		for _, op := range ops {
-			switch u := op.GetRequest().(type) {
-			case *pb.RequestOp_RequestPut:
+			if op.GetRequestPut() != nil || txnPuts(op.GetRequestTxn()) {
 				return true
-			case *pb.RequestOp_RequestTxn:
-				if txnPuts(u.RequestTxn) {
-					return true
-				}
 			}
 		}
 	}

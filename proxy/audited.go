@@ -5,7 +5,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
 	"github.com/hawser-kv/hawser/proxy/audit"
@@ -72,9 +71,7 @@ func origin(ctx context.Context) audit.Caller {
 	}
 	c := audit.Caller{Remote: clientAddress(ctx)}
 	if ok {
-		if tls, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(tls.State.VerifiedChains) > 0 {
-			c.Certificate = tls.State.VerifiedChains[0][0].Subject.CommonName
-		}
+		c.Certificate, _ = certificateName(p)
 	}
 	return c
 }

@@ -43,8 +43,7 @@ func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange)
 		}
 		res, err := s.Router.ChangeAuth(ctx, c.User, change)
 		if err != nil {
-			var refused *placementpb.AuthError
-			if errors.As(err, &refused) {
+			if _, refused := errors.AsType[*placementpb.AuthError](err); refused {
 				s.Guard.count(err)
 			}
 			return toGRPC(err)

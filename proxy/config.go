@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -243,21 +244,14 @@ const grpcOverheadBytes = 512 * 1024
 
 // fillDefaults fills what is zero.
 func (c *Settings) fillDefaults() {
-	setDefault(&c.MaxRequestBytes, 1536*1024)
-	setDefault(&c.MaxTxnOps, mvcc.DefaultMaxTxnOps)
-	setDefault(&c.MaxConcurrentStreams, 16_384)
-	setDefault(&c.KeepaliveMinTime, 5*time.Second)
-	setDefault(&c.KeepaliveInterval, 2*time.Hour)
-	setDefault(&c.KeepaliveTimeout, 20*time.Second)
-	setDefault(&c.RequestTimeout, 7*time.Second)
-	setDefault(&c.ElectionTimeout, time.Second)
-	setDefault(&c.SlowRequest, 300*time.Millisecond)
-	setDefault(&c.HeaderTimeout, 10*time.Second)
-}
-
-func setDefault[T comparable](p *T, def T) {
-	var zero T
-	if *p == zero {
-		*p = def
-	}
+	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, 1536*1024)
+	c.MaxTxnOps = cmp.Or(c.MaxTxnOps, mvcc.DefaultMaxTxnOps)
+	c.MaxConcurrentStreams = cmp.Or(c.MaxConcurrentStreams, 16_384)
+	c.KeepaliveMinTime = cmp.Or(c.KeepaliveMinTime, 5*time.Second)
+	c.KeepaliveInterval = cmp.Or(c.KeepaliveInterval, 2*time.Hour)
+	c.KeepaliveTimeout = cmp.Or(c.KeepaliveTimeout, 20*time.Second)
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, 7*time.Second)
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
+	c.SlowRequest = cmp.Or(c.SlowRequest, 300*time.Millisecond)
+	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, 10*time.Second)
 }

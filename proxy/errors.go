@@ -140,8 +140,7 @@ func etcdError(err error) error {
 			return row.etcd
 		}
 	}
-	var refused *placementpb.AuthError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*placementpb.AuthError](err); ok {
 		if error(refused) == tenancy.ErrFenced { // errors.Is would match any conflict
 			return standby.ErrFenced
 		}
@@ -152,12 +151,11 @@ func etcdError(err error) error {
 			return status.Error(code, refused.Error())
 		}
 	}
-	var large *router.ResponseTooLargeError
-	if errors.As(err, &large) {
-		return responseTooLarge(large.Bytes, large.Max)
+	if large, ok := errors.AsType[*router.ResponseTooLargeError](err); ok {
+		// This is what gRPC says in etcd of a response that it does not send. Of one that we stop reading, Bytes is what was read.
+		return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", large.Bytes, large.Max)
 	}
-	var re *rangepb.Error
-	if errors.As(err, &re) {
+	if re, ok := errors.AsType[*rangepb.Error](err); ok {
 		switch re.Kind {
 		case rangepb.Corrupt:
 			return rpctypes.ErrGRPCCorrupt
@@ -180,10 +178,4 @@ func etcdError(err error) error {
 		return err
 	}
 	return status.Error(codes.Unknown, err.Error())
-}
-
-// responseTooLarge is what gRPC says in etcd of a response that it does not send. Of
-// one that we stop reading, bytes is what was read.
-func responseTooLarge(bytes, most int64) error {
-	return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", bytes, most)
 }

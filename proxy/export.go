@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -23,14 +24,9 @@ const (
 	maxChangesPause = time.Second
 )
 
-// Pin pins all versions that are not compacted, at the current revision. local is not called for a
-// keyspace without replicas. It ignores floors, so it fails once one has removed history.
-func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin) (router.Point, mvcc.PinnedVersions, error) {
-	return k.PinSpan(ctx, local, []byte{}, nil, func() int64 { return -1 })
-}
-
-// PinSpan is Pin for [start, end), where a nil end is that of the keyspace. It leaves out the history
-// below the floor, which it reads once it has the revision.
+// PinSpan pins the versions of [start, end) that are not compacted, at the current revision. A nil end is that of the
+// keyspace. It leaves out the history below the floor, which it reads once it has the revision. local is not called
+// for a keyspace without replicas.
 func (k *Keyspace) PinSpan(ctx context.Context, local remote.LocalPin, start, end []byte, floor func() int64) (at router.Point, pinned mvcc.PinnedVersions, _ error) {
 	return k.pin(ctx, local, start, end, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
 		p.Compacted = max(p.Compacted, min(floor(), p.Revision))
@@ -38,7 +34,7 @@ func (k *Keyspace) PinSpan(ctx context.Context, local remote.LocalPin, start, en
 	})
 }
 
-// PinAbove is Pin with a floor for each key, which it reads once it has the revision.
+// PinAbove is PinSpan for the whole keyspace, with a floor for each key.
 func (k *Keyspace) PinAbove(ctx context.Context, local remote.LocalPin, byKey func(router.Point) mvcc.Thresholds) (router.Point, mvcc.PinnedVersions, error) {
 	return k.pin(ctx, local, []byte{}, nil, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
 		return tenancy.SplitByFloors(byKey(*p), pieces)
@@ -98,9 +94,7 @@ func (k *Keyspace) changes(ctx context.Context, span rangepb.Span, pieces []rang
 		if stalled > changesPatience {
 			return router.ErrTimeout
 		}
-		select {
-		case <-time.After(min(stalled/2, maxChangesPause)):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, min(stalled/2, maxChangesPause)) {
 			return ctx.Err()
 		}
 		if _, pieces, err = k.resolve(ctx, span); err != nil {

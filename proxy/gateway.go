@@ -66,13 +66,9 @@ func (s *Server) serveGateway(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	if r.TLS != nil && s.cfg.Guard.knowsByCertificate() {
-		for _, chain := range r.TLS.VerifiedChains {
-			if len(chain) > 0 && chain[0].Subject.CommonName != "" {
-				http.Error(w, "CommonName of client sending a request against gateway will be ignored and not used as expected", http.StatusBadRequest)
-				return
-			}
-		}
+	if s.cfg.Guard.knowsByCertificate() && gateway.ClientOf(r).CommonName != "" {
+		http.Error(w, "CommonName of client sending a request against gateway will be ignored and not used as expected", http.StatusBadRequest)
+		return
 	}
 	s.gateway.ServeHTTP(w, r)
 }

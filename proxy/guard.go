@@ -161,16 +161,16 @@ func commonName(ctx context.Context) (name string, ok bool) {
 	if !ok || len(metadata.ValueFromIncomingContext(ctx, gatewayHeader)) > 0 {
 		return "", false
 	}
-	tls, ok := p.AuthInfo.(credentials.TLSInfo)
-	if !ok {
+	return certificateName(p)
+}
+
+// certificateName returns the common name of a peer's verified certificate, if it has one.
+func certificateName(p *peer.Peer) (name string, ok bool) {
+	tls, _ := p.AuthInfo.(credentials.TLSInfo)
+	if len(tls.State.VerifiedChains) == 0 {
 		return "", false
 	}
-	for _, chain := range tls.State.VerifiedChains {
-		if len(chain) > 0 {
-			return chain[0].Subject.CommonName, true
-		}
-	}
-	return "", false
+	return tls.State.VerifiedChains[0][0].Subject.CommonName, true
 }
 
 // outdated says whether there is a newer state than that on which the caller was

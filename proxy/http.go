@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -144,14 +145,7 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 			reason = fmt.Sprintf("RANGE ERROR:%s", err)
 		}
 	}
-	body := healthBody{Health: "true", Reason: reason}
-	if reason != "" {
-		body.Health = "false"
-	}
-	b, err := json.Marshal(body)
-	if err != nil {
-		panic(fmt.Sprintf("proxy: health body: %v", err)) // two strings always marshal
-	}
+	b, _ := json.Marshal(healthBody{Health: strconv.FormatBool(reason == ""), Reason: reason}) // strings always marshal
 	if reason != "" {
 		s.cfg.Metrics.healthFailures.Inc()
 		s.httpLog.Warn("/health error", zap.ByteString("output", b))

@@ -69,11 +69,10 @@ func (c *calls) bindMethods(srv *grpc.Server) {
 	sent := m.counters("grpc_server_msg_sent_total", "Total number of gRPC stream messages sent by the server.", labels...)
 	var seconds *prometheus.HistogramVec
 	if extensive {
-		seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		seconds = m.factory.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "grpc_server_handling_seconds", Buckets: prometheus.DefBuckets,
 			Help: "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.",
 		}, labels)
-		m.registry.MustRegister(seconds)
 	}
 	for service, info := range srv.GetServiceInfo() {
 		for _, method := range info.Methods {
@@ -157,13 +156,10 @@ func (c *calls) admit(ctx context.Context, v *versions) (needsLeader bool, err e
 		}
 	}
 	v.count(version)
-	if requiresLeader(ctx) {
-		if c.Meta.Leader() == 0 {
-			return false, toGRPC(errNoLeader)
-		}
-		return true, nil
+	if needsLeader = requiresLeader(ctx); needsLeader && c.Meta.Leader() == 0 {
+		return false, toGRPC(errNoLeader)
 	}
-	return false, nil
+	return needsLeader, nil
 }
 
 // requiresLeader reports whether the client wants an error while there is no leader.

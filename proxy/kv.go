@@ -15,7 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
-	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
@@ -41,20 +40,10 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 			return nil, err
 		}
 	}
-	req := &mvcc.Request{Range: r}
-	began, err := s.forward.beforeRead(ctx, c.principal(), req)
-	if err != nil {
-		return nil, toGRPC(err)
-	}
 	if len(r.RangeEnd) > 0 && !copiesResponses(ctx) {
 		ctx = router.WithLargeList(ctx)
 	}
-	res, share, err := s.read(ctx, c, req)
-	if err == nil {
-		if err = s.forward.afterRead(ctx, began, req, res.Range.Header); err != nil {
-			share.Release()
-		}
-	}
+	res, share, err := s.read(ctx, c, &mvcc.Request{Range: r})
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -199,25 +188,28 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Mess
 		return nil, nil, toGRPC(errRequestTooLarge)
 	}
 	if req.IsReadOnly() {
-		var began standby.Mark
-		if began, err = s.forward.beforeRead(ctx, c.principal(), req); err == nil {
-			res, share, err = s.read(ctx, c, req)
-		}
-		if err == nil {
-			if err = s.forward.afterRead(ctx, began, req, res.Txn.Header); err != nil {
-				share.Release()
-			}
-		}
+		res, share, err = s.read(ctx, c, req)
 		return res, share, toGRPC(err)
 	}
 	out := keyCall{s: s, caller: c, asked: req, gates: writeGates}.next(ctx)
 	return out.res, out.share, toGRPC(out.err)
 }
 
-// read passes a request that changes nothing through its gates.
+// read passes a request that changes nothing through its gates. It asks the follower before and after them.
 func (s *kvServer) read(ctx context.Context, c caller, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
+	began, err := s.forward.beforeRead(ctx, c.principal(), req)
+	if err != nil {
+		return nil, nil, err
+	}
 	out := keyCall{s: s, caller: c, asked: req, gates: readGates}.next(ctx)
-	return out.res, out.share, out.err
+	if out.err != nil {
+		return nil, nil, out.err
+	}
+	if err := s.forward.afterRead(ctx, began, req, out.res.Response().GetHeader()); err != nil {
+		out.share.Release()
+		return nil, nil, err
+	}
+	return out.res, out.share, nil
 }
 
 // attach leaves what a response holds to who encodes it. One that gRPC would not

@@ -15,24 +15,25 @@ import (
 // ServeGRPC serves gRPC alone on l, for when HTTP has listeners of its own
 // (--listen-client-http-urls). Otherwise as Serve.
 func (s *Server) ServeGRPC(l net.Listener) error {
-	return s.serveOn(l, s.grpc.Serve)
+	return s.serveOn(l, 0, s.grpc.Serve)
 }
 
 // ServeHTTP1 serves the HTTP endpoints alone on l, without gRPC. Otherwise as
 // Serve.
 func (s *Server) ServeHTTP1(l net.Listener) error {
-	return s.serveOn(l, s.http.Serve)
+	return s.serveOn(l, 0, s.http.Serve)
 }
 
 // ServeMetrics serves /metrics, /health, /livez and /readyz on l, and nothing
 // else: such an address is often open to more than the clients' is
 // (--listen-metrics-urls). Otherwise as Serve.
 func (s *Server) ServeMetrics(l net.Listener) error {
-	return s.serveOn(l, s.metricsHTTP.Serve)
+	return s.serveOn(l, 0, s.metricsHTTP.Serve)
 }
 
-func (s *Server) serveOn(l net.Listener, serve func(net.Listener) error) error {
-	if !s.track(l, 0) {
+// serveOn runs serve, unless the server has stopped. serve starts so many goroutines that call running.Done.
+func (s *Server) serveOn(l net.Listener, goroutines int, serve func(net.Listener) error) error {
+	if !s.track(l, goroutines) {
 		return ErrServerStopped
 	}
 	err := serve(l)

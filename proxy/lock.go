@@ -193,20 +193,12 @@ func (s *electionServer) Observe(r *epb.LeaderRequest, stream epb.Election_Obser
 		return err
 	}
 	defer cancel()
-	leaders := concurrency.NewElection(session, string(r.Name)).Observe(ctx)
-	for {
-		select {
-		case <-ctx.Done():
-			return s.explain(ctx.Err())
-		case resp, ok := <-leaders:
-			if !ok {
-				return s.explain(ctx.Err())
-			}
-			if err := stream.Send(leaderResponse(resp)); err != nil {
-				return err
-			}
+	for resp := range concurrency.NewElection(session, string(r.Name)).Observe(ctx) { // The channel closes with ctx.
+		if err := stream.Send(leaderResponse(resp)); err != nil {
+			return err
 		}
 	}
+	return s.explain(ctx.Err())
 }
 
 func leaderResponse(resp *clientv3.GetResponse) *epb.LeaderResponse {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -145,9 +146,7 @@ func (s *clusterServer) change(ctx context.Context, r *placementpb.MemberRequest
 			return nil, rpctypes.ErrGRPCLearnerNotReady
 		}
 		pending = result.Pending
-		select {
-		case <-time.After(memberPoll):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, memberPoll) {
 			return nil, toGRPC(ctx.Err())
 		}
 	}

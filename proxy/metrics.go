@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
@@ -18,6 +19,8 @@ import (
 // atomic addition and allocates nothing.
 type Metrics struct {
 	registry *prometheus.Registry
+	// factory registers what it makes.
+	factory promauto.Factory
 
 	sentBytes, receivedBytes prometheus.Counter
 	clientRequests           *prometheus.CounterVec
@@ -56,6 +59,7 @@ type duration [2]prometheus.Observer
 // NewMetrics returns metrics in a new registry.
 func NewMetrics() *Metrics {
 	m := &Metrics{registry: prometheus.NewRegistry()}
+	m.factory = promauto.With(m.registry)
 	m.registry.MustRegister(
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
@@ -69,11 +73,10 @@ func NewMetrics() *Metrics {
 	m.streamFailures = m.counters("etcd_network_server_stream_failures_total",
 		"The total number of stream failures from the local server.", "Type", "API")
 
-	requests := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+	requests := m.factory.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "etcd_server_request_duration_seconds", Buckets: latencyBuckets,
 		Help: "Response latency distribution in seconds for each type.",
 	}, []string{"type", "success"})
-	m.registry.MustRegister(requests)
 	bind := func(name string) duration {
 		return duration{requests.WithLabelValues(name, "false"), requests.WithLabelValues(name, "true")}
 	}
@@ -86,11 +89,10 @@ func NewMetrics() *Metrics {
 	m.txns = m.counter("etcd_mvcc_txn_total", "Total number of txns seen by this member.")
 	m.ranges = m.counter("etcd_mvcc_range_total", "Total number of ranges seen by this member.")
 	m.putBytes = m.gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "The total size of put kv pairs seen by this member.")
-	ranges := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+	ranges := m.factory.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "etcd_server_range_duration_seconds", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 20),
 		Help: "The latency distributions of txn.Range",
 	}, []string{"success"})
-	m.registry.MustRegister(ranges)
 	m.rangeSeconds = [2]prometheus.Observer{ranges.WithLabelValues("false"), ranges.WithLabelValues("true")}
 	m.hashSeconds = m.histogram("etcd_mvcc_hash_rev_duration_seconds",
 		"The latency distribution of storage hash by revision operation.", prometheus.ExponentialBuckets(.01, 2, 15))
@@ -103,11 +105,8 @@ func NewMetrics() *Metrics {
 	m.events = m.counter("etcd_debugging_mvcc_events_total", "Total number of events sent by this member.")
 	// A node that is alone has nobody to send to, and in a cluster nobody counts them yet.
 	m.counter("etcd_server_heartbeat_send_failures_total", "Always 0. It exists for dashboards and alerts that were written for etcd.")
-	m.leaseTTLs = prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: "etcd_debugging_lease_ttl_total", Help: "Bucketed histogram of lease TTLs.",
-		Buckets: prometheus.ExponentialBuckets(1, 2, 24), // 1 s to 3 months
-	})
-	m.registry.MustRegister(m.leaseTTLs)
+	m.leaseTTLs = m.histogram("etcd_debugging_lease_ttl_total",
+		"Bucketed histogram of lease TTLs.", prometheus.ExponentialBuckets(1, 2, 24)) // 1 s to 3 months
 	m.proposalsFailed = m.counter("etcd_server_proposals_failed_total", "The total number of failed proposals seen.")
 
 	m.promotions = m.counter("etcd_server_learner_promote_successes", "MemberPromote calls to this node that succeeded.")
@@ -115,12 +114,11 @@ func NewMetrics() *Metrics {
 
 	m.healthSuccess = m.counter("etcd_server_health_success", "The total number of successful health checks")
 	m.healthFailures = m.counter("etcd_server_health_failures", "The total number of failed health checks")
-	m.healthcheck = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	m.healthcheck = m.factory.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "etcd_server_healthcheck", Help: "The result of each kind of healthcheck.",
 	}, []string{"type", "name"})
 	m.healthchecks = m.counters("etcd_server_healthchecks_total",
 		"The total number of each kind of healthcheck.", "type", "name", "status")
-	m.registry.MustRegister(m.healthcheck)
 	return m
 }
 
@@ -133,27 +131,19 @@ func (m *Metrics) MemoryLimit(bytes int64) {
 }
 
 func (m *Metrics) counter(name, help string) prometheus.Counter {
-	c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
-	m.registry.MustRegister(c)
-	return c
+	return m.factory.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 }
 
 func (m *Metrics) gauge(name, help string) prometheus.Gauge {
-	g := prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
-	m.registry.MustRegister(g)
-	return g
+	return m.factory.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 }
 
 func (m *Metrics) counters(name, help string, labels ...string) *prometheus.CounterVec {
-	c := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
-	m.registry.MustRegister(c)
-	return c
+	return m.factory.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 }
 
 func (m *Metrics) histogram(name, help string, buckets []float64) prometheus.Histogram {
-	h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets})
-	m.registry.MustRegister(h)
-	return h
+	return m.factory.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets})
 }
 
 // observe takes the duration of a request; deferred, so err points to what the
@@ -217,9 +207,7 @@ func (n *txnCount) add(r *pb.TxnRequest, resp *pb.TxnResponse) {
 // describe sets what stays the same while the server lives.
 func (m *Metrics) describe(memberID uint64, version string) {
 	one := func(name, help, label, value string) {
-		g := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, []string{label})
-		m.registry.MustRegister(g)
-		g.WithLabelValues(value).Set(1)
+		m.factory.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, []string{label}).WithLabelValues(value).Set(1)
 	}
 	one("etcd_server_version", "Which version is running. 1 for 'server_version' label with current version.", "server_version", EtcdVersion)
 	one("etcd_cluster_version", "Which version is running. 1 for 'cluster_version' label with current cluster version", "cluster_version", clusterMinor)

@@ -143,6 +143,10 @@ func (*fakeCluster) OpenMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowSt
 	return func(func(*placementpb.Tenant, *adminpb.FollowStatus) bool) {}
 }
 
+func (*fakeCluster) Ask(context.Context, *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
+	return &placementpb.PlacementResult{}, nil
+}
+
 func (*fakeCluster) ReplicaFigures(context.Context, uint64, []uint64) ([]*placementpb.ReplicaFigures, error) {
 	return nil, nil
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -47,10 +48,7 @@ func awaitProbe(ctx context.Context, r Readiness, revision int64) error {
 	began := time.Now()
 	err := r.Await(ctx, revision)
 	if err != nil {
-		select {
-		case <-time.After(failedProbePause - time.Since(began)):
-		case <-ctx.Done():
-		}
+		background.Sleep(ctx, max(failedProbePause-time.Since(began), 0))
 	}
 	return err
 }

@@ -166,13 +166,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	if cfg.Embedded != nil {
 		s.serveEmbedded(services.kv, codec, unary, lastConnection.Add(1))
 	}
-	s.running.Add(1)
-	go func() {
-		defer s.running.Done()
-		t := time.NewTicker(cfg.ElectionTimeout)
-		defer t.Stop()
-		around.watchLeader(t.C, s.stop)
-	}()
+	s.running.Go(func() { around.watchLeader(time.Tick(cfg.ElectionTimeout), s.stop) })
 	return s, nil
 }
 
@@ -236,9 +230,10 @@ var ErrServerStopped = errors.New("proxy: server stopped")
 // of a connection tell whether it speaks HTTP/2, which may carry both; they must come
 // within HeaderTimeout. It may be called for several listeners; it closes l.
 func (s *Server) Serve(l net.Listener) error {
-	if !s.track(l, 2) {
-		return ErrServerStopped
-	}
+	return s.serveOn(l, 2, s.serveBoth)
+}
+
+func (s *Server) serveBoth(l net.Listener) error {
 	mux := cmux.New(l)
 	mux.SetReadTimeout(s.cfg.HeaderTimeout)
 	grpcL := splitListener{mux.Match(cmux.HTTP2()), &s.http2}
@@ -251,12 +246,8 @@ func (s *Server) Serve(l net.Listener) error {
 		defer s.running.Done()
 		s.ended("http", s.http.Serve(httpL))
 	}()
-	err := mux.Serve()
-	mux.Close()
-	if s.isStopped() {
-		return ErrServerStopped
-	}
-	return fmt.Errorf("proxy: listener %s: %w", l.Addr(), err)
+	defer mux.Close()
+	return mux.Serve()
 }
 
 func (s *Server) ended(what string, err error) {

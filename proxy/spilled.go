@@ -20,9 +20,9 @@ func (s *Server) enableSpilling() {
 		s.httpLog.Warn("cannot use a scratch file for a large response", zap.Error(err))
 	})
 	spills := s.cfg.Metrics.counter("hawser_responses_spilled_total", "Scratch files created for responses that did not fit in memory.")
-	s.cfg.Metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	s.cfg.Metrics.factory.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "hawser_responses_spilled_bytes", Help: "Disk space that the scratch files of responses hold.",
-	}, func() float64 { return float64(pool.Bytes()) }))
+	}, func() float64 { return float64(pool.Bytes()) })
 	if s.cfg.Scratch.Dir == "" {
 		return
 	}

@@ -51,15 +51,15 @@ func (*tenantMetrics) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (m *tenantMetrics) Collect(ch chan<- prometheus.Metric) {
 	tenants := m.Guard.auth.View().Tenants()
-	ch <- prometheus.MustNewConstMetric(descTenants, prometheus.GaugeValue, float64(tenants.Len()))
+	scrape(ch).gauge(descTenants, float64(tenants.Len()))
 	reports := m.Meta.Leader() == m.MemberID
 	for _, t := range tenants.All() {
 		id := strconv.FormatUint(t.Id, 10)
 		if n, ok := m.requests.Load(t.Id); ok {
-			ch <- prometheus.MustNewConstMetric(descTenantRequests, prometheus.CounterValue, float64(n.(*atomic.Uint64).Load()), id)
+			scrape(ch).counter(descTenantRequests, n.(*atomic.Uint64).Load(), id)
 		}
 		if reports {
-			ch <- prometheus.MustNewConstMetric(descTenantCompacted, prometheus.GaugeValue, float64(m.compactedOf(tenants, t)), id)
+			scrape(ch).gauge(descTenantCompacted, float64(m.compactedOf(tenants, t)), id)
 		}
 	}
 }

@@ -3,13 +3,13 @@ package proxy
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -45,10 +45,7 @@ func (s *boundStream) sampling(owner *caller) sampling {
 // stays, because its watcher was never checked. Its calls must not overlap.
 func (s *boundStream) bind(c caller) error {
 	if c.shutOut {
-		select {
-		case <-time.After(fencedWatchPause):
-		case <-s.Context().Done():
-		}
+		background.Sleep(s.Context(), fencedWatchPause)
 	}
 	owner := s.owner.Load()
 	if owner != nil && (owner.space.ID() != c.space.ID() || s.guard.moved(owner)) {
@@ -116,11 +113,7 @@ func (s *boundStream) SendMsg(m any) error {
 	if err := s.prepare(p.events); err != nil {
 		return err
 	}
-	size := int(p.fileBytes)
-	for _, encoded := range p.events {
-		size += len(encoded)
-	}
-	s.rates.spendEvents(size)
+	s.rates.spendEvents(int(p.size()) - len(p.frame))
 	return s.Watch_WatchServer.SendMsg(m)
 }
 
@@ -130,11 +123,15 @@ func (s *boundStream) prepare(events [][]byte) (err error) {
 		return err
 	}
 	owner := s.owner.Load()
-	if owner != nil && s.guard.moved(owner) {
+	if owner == nil {
+		return nil
+	}
+	if s.guard.moved(owner) {
 		return errLeftTenant
 	}
-	if v := s.guard.auth.View(); owner != nil && isOutsider(v, owner) {
-		for _, encoded := range events {
+	v := s.guard.auth.View()
+	for i, encoded := range events {
+		if isOutsider(v, owner) {
 			var r pb.WatchResponse
 			if err := proto.Unmarshal(encoded, &r); err != nil {
 				return err
@@ -143,15 +140,9 @@ func (s *boundStream) prepare(events [][]byte) (err error) {
 				return err
 			}
 		}
-	}
-	if owner != nil {
-		for _, encoded := range events {
-			s.sampling(owner).packed(encoded)
-		}
-	}
-	if owner != nil && owner.space.ID() != 0 {
-		for i := range events {
-			if events[i], err = s.guard.newestSpace(owner).EncodedEvents(events[i]); err != nil {
+		s.sampling(owner).packed(encoded)
+		if owner.space.ID() != 0 {
+			if events[i], err = s.guard.newestSpace(owner).EncodedEvents(encoded); err != nil {
 				return err
 			}
 		}

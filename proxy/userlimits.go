@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -144,9 +145,7 @@ func (rs rates) pace(ctx context.Context, l *admission.UserLimiter, c *caller, p
 		if pause == 0 {
 			return rs, nil
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, pause) {
 			return rs, ctx.Err()
 		}
 	}

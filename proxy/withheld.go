@@ -5,7 +5,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -65,6 +64,6 @@ func lacksCertificate(ctx context.Context) bool {
 	if p.Addr.Network() == inProcessNetwork {
 		return gateway.CallLacksCertificate(ctx)
 	}
-	tls, _ := p.AuthInfo.(credentials.TLSInfo)
-	return p.Addr.Network() == "tcp" && len(tls.State.VerifiedChains) == 0
+	_, verified := certificateName(p)
+	return p.Addr.Network() == "tcp" && !verified
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -134,9 +135,7 @@ func (b *backupStream) sendAfter(revision int64) (err error) {
 		if !errors.Is(err, errUsersNewer) {
 			return err
 		}
-		select {
-		case <-time.After(backupRestartPause):
-		case <-b.ctx.Done():
+		if !background.Sleep(b.ctx, backupRestartPause) {
 			return b.ctx.Err()
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/remote"
 )
 
 const (
@@ -28,11 +29,6 @@ const (
 	rangeRetryPause = 50 * time.Millisecond
 )
 
-// CheckCaller sends requests to other nodes.
-type CheckCaller interface {
-	Call(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
-}
-
 // CheckAlarms changes the cluster's alarms. It retries until the timeout while no sequencer serves.
 type CheckAlarms interface {
 	Request(t *background.Task, timeout time.Duration, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error)
@@ -47,7 +43,7 @@ type CheckLocal interface {
 // CheckClient is the CheckedNodes of a running node or proxy.
 type CheckClient struct {
 	ClusterID, NodeID uint64
-	Others            CheckCaller
+	Others            *remote.Ranges
 	Alarms            CheckAlarms
 	// Local is nil on a standalone proxy.
 	Local CheckLocal

@@ -27,13 +27,10 @@ const answerTimeout = 2 * time.Second
 // loads asks all nodes how busy they are. One that hangs is waited for half of the time that
 // the caller has.
 func (s *cluster) loads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
-	ctx, cancel := halfDeadline(ctx)
+	ctx, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	return s.Cluster.NodeLoads(ctx)
 }
-
-// hasPlanner reports whether this server has ever reached the sequencer, which runs the planner.
-func (s *cluster) hasPlanner() bool { return s.ClusterVersion.Current() != 0 }
 
 // whileServing returns a context that also ends, with a cause, when the server begins to stop.
 func (s *cluster) whileServing(ctx context.Context, cause error) (context.Context, context.CancelCauseFunc) {
@@ -56,9 +53,10 @@ func (s *cluster) catchUp(ctx context.Context) {
 }
 
 // halfDeadline bounds a call whose answer is optional, so that there is time to respond without it.
-func halfDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+// otherwise is the bound for a caller without a deadline.
+func halfDeadline(ctx context.Context, otherwise time.Duration) (context.Context, context.CancelFunc) {
 	if end, ok := ctx.Deadline(); ok {
 		return context.WithTimeout(ctx, time.Until(end)/2)
 	}
-	return context.WithTimeout(ctx, answerTimeout)
+	return context.WithTimeout(ctx, otherwise)
 }

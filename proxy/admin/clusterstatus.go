@@ -62,7 +62,7 @@ func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterSta
 // survey collects a view of the cluster, for a caller who is already authorized. withRanges adds
 // the planner's figures of every range.
 func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterView, error) {
-	asking, cancel := halfDeadline(ctx)
+	asking, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	asking, cancel = context.WithTimeout(asking, s.RequestTimeout)
 	defer cancel()
@@ -78,14 +78,12 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 			v.memberJobs = result
 		}
 	})
-	if s.hasPlanner() {
-		calls.Go(func() {
-			result, err := s.Cluster.Ask(asking, &placementpb.PlacementRequest{Permit: placementpb.Unchecked, WithRanges: withRanges})
-			if err == nil && s.placementError(result) == nil {
-				v.planner = result.Status
-			}
-		})
-	}
+	calls.Go(func() {
+		result, err := s.Cluster.Ask(asking, &placementpb.PlacementRequest{Permit: placementpb.Unchecked, WithRanges: withRanges})
+		if err == nil && s.placementError(result) == nil {
+			v.planner = result.Status
+		}
+	})
 	calls.Wait()
 	d, err := s.directory()
 	if err != nil {
@@ -188,14 +186,20 @@ func (v *clusterView) store(node uint64) *placementpb.StoreStatus {
 	return nil
 }
 
-// nodeStatuses joins what each member says with what the planner knows of it.
-func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
-	replicas := make(map[uint64]uint64)
-	for _, r := range v.ranges {
+// replicaCounts returns how many replicas of some ranges each node has.
+func replicaCounts(ranges []*rangepb.RangeDescriptor) map[uint64]uint64 {
+	counts := make(map[uint64]uint64)
+	for _, r := range ranges {
 		for _, replica := range r.Replicas {
-			replicas[replica.NodeId]++
+			counts[replica.NodeId]++
 		}
 	}
+	return counts
+}
+
+// nodeStatuses joins what each member says with what the planner knows of it.
+func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
+	replicas := replicaCounts(v.ranges)
 	for _, m := range v.nodes.GetNodes() {
 		n := &adminpb.NodeStatus{NodeId: m.NodeId, Name: m.Name, Release: m.Version, Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining, Replicas: replicas[m.NodeId]}
 		if load := v.loads[m.NodeId]; load != nil {

@@ -16,13 +16,11 @@ func (s *plannerService) ListJobs(ctx context.Context, _ *adminpb.ListJobsReques
 	if result.Refused {
 		return nil, s.Members.Refusal(result)
 	}
-	var planned *placementpb.PlacementResult
-	if s.hasPlanner() {
-		if planned, err = s.askPlanner(ctx, &placementpb.PlacementRequest{}); err != nil {
-			return nil, err
-		}
+	planned, err := s.askPlanner(ctx, &placementpb.PlacementRequest{})
+	if err != nil {
+		return nil, err
 	}
-	return jobList(result, planned.GetStatus()), nil
+	return jobList(result, planned.Status), nil
 }
 
 // jobList describes the members' jobs and the planner's. planner may be nil.

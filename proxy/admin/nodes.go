@@ -15,13 +15,9 @@ func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	replicas := make(map[uint64]uint64)
+	var replicas map[uint64]uint64
 	if d := s.Router.Directory(); d != nil {
-		for _, r := range d.All() {
-			for _, replica := range r.Replicas {
-				replicas[replica.NodeId]++
-			}
-		}
+		replicas = replicaCounts(d.All())
 	}
 	loads := s.loads(ctx)
 	resp := &adminpb.ListNodesResponse{}

@@ -140,7 +140,7 @@ func (s *plannerService) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebal
 
 // GetSettings returns the cluster settings. Without a sequencer it returns the last known.
 func (s *plannerService) GetSettings(ctx context.Context, _ *adminpb.GetSettingsRequest) (*adminpb.SettingsResponse, error) {
-	asking, cancel := halfDeadline(ctx)
+	asking, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	result, err := s.askPlanner(asking, &placementpb.PlacementRequest{})
 	switch status.Code(err) {

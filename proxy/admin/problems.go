@@ -64,7 +64,7 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 			Kind: "planner-off", Message: "The planner is off, so ranges are not repaired, split or balanced.", Command: "hawser cluster set planner=on",
 		})
 	}
-	slices.SortStableFunc(found, func(a, b *adminpb.Problem) int { return cmp.Compare(urgency(b), urgency(a)) })
+	slices.SortStableFunc(found, func(a, b *adminpb.Problem) int { return cmp.Compare(bit(b.Critical), bit(a.Critical)) })
 	return found
 }
 
@@ -94,13 +94,6 @@ func outageProblem(o availability.Outage) *adminpb.Problem {
 		p.Kind, p.Command = "ranges-unavailable", fmt.Sprintf("hawser range describe %d", o.Ranges[0])
 	}
 	return p
-}
-
-func urgency(p *adminpb.Problem) int {
-	if p.Critical {
-		return 1
-	}
-	return 0
 }
 
 func firstRanges(ids []uint64) []uint64 { return ids[:min(len(ids), listedRanges)] }

@@ -31,7 +31,7 @@ func (s *rangeService) addRemoteFigures(ctx context.Context, ranges []*adminpb.R
 		}
 		byNode[node][r.Desc.RangeId] = r
 	}
-	ctx, cancel := halfDeadline(ctx)
+	ctx, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
 	for node, wanted := range byNode {

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -141,7 +140,7 @@ func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLe
 	if desc == nil {
 		return nil, unknownRange(r.RangeId)
 	}
-	if !slices.ContainsFunc(desc.Replicas, func(x *rangepb.Replica) bool { return x.GetNodeId() == r.NodeId }) {
+	if desc.ReplicaOn(r.NodeId) == nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x has no replica of range %d", r.NodeId, r.RangeId)
 	}
 	if !desc.HasVoterOn(r.NodeId) {
@@ -151,14 +150,13 @@ func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLe
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x does not answer", r.NodeId)
 	}
 	err = s.Cluster.TransferLeader(ctx, r.RangeId, r.NodeId)
-	var re *rangepb.Error
 	switch {
 	case err == nil:
 		return &adminpb.TransferLeaderResponse{}, nil
-	case errors.As(err, &re) && re.Kind == rangepb.NotLeader:
+	case rangepb.KindOf(err) == rangepb.NotLeader:
 		return nil, status.Errorf(codes.FailedPrecondition,
 			"hawser: range %d has no leader; try again", r.RangeId)
-	case errors.As(err, &re) && re.Kind == rangepb.Dropped:
+	case rangepb.KindOf(err) == rangepb.Dropped:
 		return nil, status.Errorf(codes.FailedPrecondition,
 			"hawser: leadership of range %d was not transferred: node %x has not caught up, or timed out; try again", r.RangeId, r.NodeId)
 	case ctx.Err() != nil:

@@ -29,7 +29,7 @@ func measureHistory(ctx context.Context, h *usage.Cluster, tenants []*placementp
 	for i := range sizes {
 		sizes[i].Incomplete = true // unless the task runs
 	}
-	ctx, cancel := halfDeadline(ctx)
+	ctx, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	background.Run(ctx, func(t *background.Task) { sizes = h.Sizes(t, tenants) })
 	return sizes

@@ -107,7 +107,7 @@ func (s *tenantService) checkCreation(ctx context.Context, r *adminpb.CreateTena
 
 // isUnused reports whether a tenant's prefix is known to have no keys and no history.
 func (s *tenantService) isUnused(ctx context.Context, t *placementpb.Tenant) bool {
-	ctx, cancel := scanContext(ctx)
+	ctx, cancel := halfDeadline(ctx, maxScan)
 	defer cancel()
 	unused, err := s.Tenants.Unused(ctx, t)
 	return unused && err == nil
@@ -194,7 +194,7 @@ func (s *tenantService) checkRemoval(ctx context.Context, r *adminpb.RemoveTenan
 // leasedKeysRisk returns the risk, not accepted, that the keys with a lease under a tenant's prefix meet a fate.
 // A scan that fails or takes too long cannot rule it out.
 func (s *tenantService) leasedKeysRisk(ctx context.Context, t *placementpb.Tenant, fate string) []risk.Risk {
-	ctx, cancel := scanContext(ctx)
+	ctx, cancel := halfDeadline(ctx, maxScan)
 	defer cancel()
 	var leased int64
 	err := s.Tenants.LiveKeys(ctx, t, func(v *mvcc.Version) {
@@ -209,15 +209,6 @@ func (s *tenantService) leasedKeysRisk(ctx context.Context, t *placementpb.Tenan
 		return nil
 	}
 	return []risk.Risk{risk.New(risk.AllowLostLeases, false, "%s with a lease under %q %s", amount, t.Prefix, fate)}
-}
-
-// scanContext leaves a call half of its time.
-func scanContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	timeout := maxScan
-	if deadline, ok := ctx.Deadline(); ok {
-		timeout = time.Until(deadline) / 2
-	}
-	return context.WithTimeout(ctx, timeout)
 }
 
 // heldLeasesRisk returns the risk that users stop renewing the leases which they were granted where they are now.

@@ -31,11 +31,6 @@ func NewBuckets(requestsPerSecond, bytesPerSecond int64) *Buckets {
 	}
 }
 
-// PerSecond returns the arguments of NewBuckets.
-func (b *Buckets) PerSecond() (requests, bytes int64) {
-	return int64(b.requests.perSecond), int64(b.bytes.perSecond)
-}
-
 func (b *Buckets) advance(now time.Time) {
 	if elapsed := now.Sub(b.at).Seconds(); elapsed > 0 {
 		b.at = now

@@ -37,7 +37,7 @@ type UserLimiter struct {
 
 	mu sync.Mutex
 	// watchers counts those of all users, so that a new limit includes the existing ones.
-	watchers map[string]int64
+	watchers Ledger[string]
 }
 
 // Set takes a policy, which may be nil. Calls must not overlap.
@@ -97,20 +97,15 @@ func (l *UserLimiter) AddWatcher(user string) (remove func(), ok bool) {
 	limit := l.policy.Load().LimitOf(user).GetWatchers()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if limit > 0 && l.watchers[user] >= limit {
+	if limit > 0 && l.watchers.Of(user) >= limit {
 		l.CountRejection(LimitWatchers)
 		return nil, false
 	}
-	if l.watchers == nil {
-		l.watchers = map[string]int64{}
-	}
-	l.watchers[user]++
+	l.watchers.Add(user, 1)
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.watchers[user]--; l.watchers[user] == 0 {
-			delete(l.watchers, user)
-		}
+		l.watchers.Add(user, -1)
 	}, true
 }
 
@@ -122,11 +117,7 @@ type UserRate struct {
 
 // has reports whether a rate, which may be nil, has these limits.
 func (r *UserRate) has(requests, bytes int64) bool {
-	if r == nil {
-		return false
-	}
-	ownRequests, ownBytes := r.PerSecond()
-	return ownRequests == requests && ownBytes == bytes
+	return r != nil && r.requests.perSecond == float64(requests) && r.bytes.perSecond == float64(bytes)
 }
 
 // Admit charges a request of so many bytes, unless the user is over a limit. Its size does not
@@ -142,7 +133,4 @@ func (r *UserRate) Admit(now time.Time, bytes int) bool {
 }
 
 // CountsBytes reports whether sizes matter.
-func (r *UserRate) CountsBytes() bool {
-	_, bytes := r.PerSecond()
-	return bytes > 0
-}
+func (r *UserRate) CountsBytes() bool { return r.bytes.perSecond > 0 }

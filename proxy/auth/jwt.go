@@ -1,9 +1,7 @@
 package auth
 
 import (
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"crypto/rsa"
+	"crypto"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
@@ -119,40 +117,19 @@ func (t *jwtTokens) readKeys(public, private []byte) error {
 		t.sign, t.verify = private, private
 		return nil
 	case *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS:
-		t.sign, t.verify, err = pair(public, private, jwt.ParseRSAPublicKeyFromPEM, jwt.ParseRSAPrivateKeyFromPEM,
-			func(k *rsa.PrivateKey) *rsa.PublicKey { return &k.PublicKey }, func(a, b *rsa.PublicKey) bool { return a.Equal(b) })
+		t.sign, t.verify, err = pair(public, private, jwt.ParseRSAPublicKeyFromPEM, jwt.ParseRSAPrivateKeyFromPEM)
 	case *jwt.SigningMethodECDSA:
-		t.sign, t.verify, err = pair(public, private, jwt.ParseECPublicKeyFromPEM, jwt.ParseECPrivateKeyFromPEM,
-			func(k *ecdsa.PrivateKey) *ecdsa.PublicKey { return &k.PublicKey }, func(a, b *ecdsa.PublicKey) bool { return a.Equal(b) })
+		t.sign, t.verify, err = pair(public, private, jwt.ParseECPublicKeyFromPEM, jwt.ParseECPrivateKeyFromPEM)
 	case *jwt.SigningMethodEd25519:
-		t.sign, t.verify, err = pair(public, private, edPublic, edPrivate,
-			func(k ed25519.PrivateKey) ed25519.PublicKey { return k.Public().(ed25519.PublicKey) },
-			func(a, b ed25519.PublicKey) bool { return a.Equal(b) })
+		t.sign, t.verify, err = pair(public, private, jwt.ParseEdPublicKeyFromPEM, jwt.ParseEdPrivateKeyFromPEM)
 	default:
 		return fmt.Errorf("unsupported signing method: %T", t.method)
 	}
 	return err
 }
 
-func edPublic(pem []byte) (ed25519.PublicKey, error) {
-	k, err := jwt.ParseEdPublicKeyFromPEM(pem)
-	if err != nil {
-		return nil, err
-	}
-	return k.(ed25519.PublicKey), nil
-}
-
-func edPrivate(pem []byte) (ed25519.PrivateKey, error) {
-	k, err := jwt.ParseEdPrivateKeyFromPEM(pem)
-	if err != nil {
-		return nil, err
-	}
-	return k.(ed25519.PrivateKey), nil
-}
-
 // pair reads keys of one kind; if there are both they must belong together.
-func pair[Public, Private any](public, private []byte, parsePublic func([]byte) (Public, error), parsePrivate func([]byte) (Private, error),
-	of func(Private) Public, equal func(a, b Public) bool) (sign, verify any, err error) {
+func pair[Public, Private any](public, private []byte, parsePublic func([]byte) (Public, error), parsePrivate func([]byte) (Private, error)) (sign, verify any, err error) {
 	if len(private) == 0 && len(public) == 0 {
 		return nil, nil, ErrMissingKey
 	}
@@ -169,10 +146,12 @@ func pair[Public, Private any](public, private []byte, parsePublic func([]byte) 
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(public) > 0 && !equal(pub, of(key)) {
+	// All key types of the standard library have these methods.
+	own := any(key).(crypto.Signer).Public()
+	if len(public) > 0 && !own.(interface{ Equal(crypto.PublicKey) bool }).Equal(pub) {
 		return nil, nil, ErrKeyMismatch
 	}
-	return key, of(key), nil
+	return key, own, nil
 }
 
 // Assign signs a token. ErrVerifyOnly.
@@ -234,7 +213,8 @@ func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
 
 // parse verifies a token's signature and times, and returns its claims.
 func (t *jwtTokens) parse(parser *jwt.Parser, token string) (jwtClaims, bool) {
-	parsed, err := parser.Parse(token, func(token *jwt.Token) (any, error) {
+	claims := jwt.MapClaims{}
+	parsed, err := parser.ParseWithClaims(token, claims, func(token *jwt.Token) (any, error) {
 		// The token names its method: whoever takes its word can be made to take a
 		// public key for a shared secret.
 		if token.Method.Alg() != t.method.Alg() {
@@ -243,10 +223,6 @@ func (t *jwtTokens) parse(parser *jwt.Parser, token string) (jwtClaims, bool) {
 		return t.verify, nil
 	})
 	if err != nil || !parsed.Valid {
-		return jwtClaims{}, false
-	}
-	claims, ok := parsed.Claims.(jwt.MapClaims)
-	if !ok {
 		return jwtClaims{}, false
 	}
 	user, ok := claims["username"].(string)

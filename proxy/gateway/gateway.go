@@ -7,6 +7,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"time"
@@ -56,7 +57,7 @@ func New(conn grpc.ClientConnInterface, cfg Config) (*Gateway, error) {
 	)
 	conn = handoverConn{conn}
 	ctx := context.Background() // is not used
-	for _, err := range []error{
+	return g, errors.Join(
 		etcdgw.RegisterKVHandlerClient(ctx, g.mux, pb.NewKVClient(conn)),
 		etcdgw.RegisterWatchHandlerClient(ctx, g.mux, pb.NewWatchClient(conn)),
 		etcdgw.RegisterLeaseHandlerClient(ctx, g.mux, pb.NewLeaseClient(conn)),
@@ -64,12 +65,7 @@ func New(conn grpc.ClientConnInterface, cfg Config) (*Gateway, error) {
 		etcdgw.RegisterMaintenanceHandlerClient(ctx, g.mux, pb.NewMaintenanceClient(conn)),
 		etcdgw.RegisterAuthHandlerClient(ctx, g.mux, pb.NewAuthClient(conn)),
 		addLockAndElection(g.mux, conn),
-	} {
-		if err != nil {
-			return nil, err
-		}
-	}
-	return g, nil
+	)
 }
 
 // ServeHTTP answers one request, or those that come on a WebSocket.

@@ -192,18 +192,18 @@ func (s *clusterState) noteRanges(note note, cut *placementpb.Cut) {
 
 func (s *clusterState) noteReplicas(note note, before, after *rangepb.RangeDescriptor) {
 	for _, r := range after.Replicas {
-		if old := replicaOf(before, r.ReplicaId); !r.Learner && (old == nil || old.Learner) && cmp.Or(r.Replaces, old.GetReplaces()) == 0 {
+		if old := before.Replica(r.ReplicaId); !r.Learner && (old == nil || old.Learner) && cmp.Or(r.Replaces, old.GetReplaces()) == 0 {
 			note(move, r.NodeId, "Range %d gained a replica on %s.", after.RangeId, nameOf(s.members, r.NodeId))
 		}
 	}
 	all := slices.Concat(before.Replicas, after.Replicas)
 	for _, r := range before.Replicas {
-		if replicaOf(after, r.ReplicaId) != nil {
+		if after.Replica(r.ReplicaId) != nil {
 			continue
 		}
 		from := nameOf(s.members, r.NodeId)
 		i := slices.IndexFunc(all, func(x *rangepb.Replica) bool {
-			successor := replicaOf(after, x.ReplicaId)
+			successor := after.Replica(x.ReplicaId)
 			return x.Replaces == r.ReplicaId && successor != nil && !successor.Learner
 		})
 		if i < 0 {
@@ -214,13 +214,4 @@ func (s *clusterState) noteReplicas(note note, before, after *rangepb.RangeDescr
 		reason := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(to.Reason.String(), "MOVE_REASON_")), "_", "-")
 		note(move, to.NodeId, "Range %d moved from %s to %s (%s).", after.RangeId, from, nameOf(s.members, to.NodeId), reason)
 	}
-}
-
-func replicaOf(d *rangepb.RangeDescriptor, id uint64) *rangepb.Replica {
-	for _, r := range d.Replicas {
-		if r.ReplicaId == id {
-			return r
-		}
-	}
-	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -145,10 +146,7 @@ func (x *Inspector) poll(ctx context.Context) {
 		}
 		if request = out; err != nil {
 			turn, request = turn+1, &adminpb.PollResponse{}
-			select {
-			case <-time.After(pollPause):
-			case <-ctx.Done():
-			}
+			background.Sleep(ctx, pollPause)
 		}
 	}
 }

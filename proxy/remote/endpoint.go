@@ -5,9 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -201,28 +198,27 @@ func (r *Ranges) Call(node uint64, method string, in, out proto.Message, timeout
 	return r.contacts.get(node).call(method, in, out, timeout, done)
 }
 
-// client returns the blocking calls of another node, for reads.
-func (r *Ranges) client(node uint64) (rangepb.RangesClient, error) {
+// readAnswer is the response to a read.
+type readAnswer interface {
+	proto.Message
+	GetFailure() *rangepb.Failure
+}
+
+// invoke sends another node a read, and waits at most timeout for the answer, which replaces out. The error may be
+// the failure in that answer.
+func (r *Ranges) invoke(ctx context.Context, node, rangeID uint64, timeout time.Duration, method string, in proto.Message, out readAnswer) error {
 	c := r.contacts.get(node)
 	peer, err := c.peer()
 	if err != nil {
-		return nil, err
+		return failed(rangepb.Unresolved, rangeID, err)
 	}
-	return rangepb.NewRangesClient(unaryConn{c, peer}), nil
-}
-
-// unaryConn lets the generated client use Peer.Invoke.
-type unaryConn struct {
-	contact *contact
-	peer    Peer
-}
-
-func (u unaryConn) Invoke(ctx context.Context, method string, in, out any, _ ...grpc.CallOption) error {
-	u.contact.calls.Add(1)
-	defer u.contact.calls.Add(-1)
-	return u.peer.Invoke(ctx, method, in.(proto.Message), out.(proto.Message))
-}
-
-func (unaryConn) NewStream(_ context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
-	return nil, status.Errorf(codes.Unimplemented, "%s is a stream: open it through the Peer", method)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	c.calls.Add(1)
+	defer c.calls.Add(-1)
+	proto.Reset(out)
+	if err := peer.Invoke(ctx, method, in, out); err != nil {
+		return err
+	}
+	return rangewire.ErrorOf(out.GetFailure())
 }

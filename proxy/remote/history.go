@@ -2,7 +2,6 @@ package remote
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -225,22 +225,13 @@ func (h *History) read(s *source, p page) error {
 
 func (h *History) readAt(s *source, p page) (part mvcc.EventsPart, err error) {
 	r, upTo := h.Feeds.r, p.upTo
-	c, err := r.client(s.node)
-	if err != nil {
-		return part, err
-	}
 	m := &rangepb.EventsRequest{ClusterId: r.cfg.ClusterID, FromRevision: s.next.Revision, FromSub: s.next.Sub, UpTo: upTo, MaxBytes: r.cfg.ChunkBytes}
 	m.Previous, m.MaxRevisions = p.previous, uint32(p.revisions)
 	for i := range s.pieces {
 		m.Pieces = append(m.Pieces, rangewire.PieceRefOf(&s.pieces[i]))
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, r.cfg.ReadTimeout)
-	defer cancel()
-	out, err := c.Events(ctx, m)
-	if err == nil {
-		err = rangewire.ErrorOf(out.GetFailure())
-	}
-	if err != nil {
+	out := &rangepb.EventsResponse{}
+	if err := r.invoke(r.ctx, s.node, s.pieces[0].RangeID, r.cfg.ReadTimeout, rangepb.Ranges_Events_FullMethodName, m, out); err != nil {
 		return part, err
 	}
 	if part.Events, err = rangewire.DecodeEvents(out.GetEvents()); err != nil {
@@ -312,10 +303,7 @@ func later(err error) error { return fmt.Errorf("%w: %w", watch.ErrLater, err) }
 // pauseIfLater returns an error, after a short wait if it is one of later.
 func (h *History) pauseIfLater(err error) error {
 	if pause := cmp.Or(h.LaterPause, defaultLaterPause); pause > 0 && errors.Is(err, watch.ErrLater) {
-		select {
-		case <-time.After(pause):
-		case <-h.Feeds.r.ctx.Done():
-		}
+		background.Sleep(h.Feeds.r.ctx, pause)
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -17,18 +18,14 @@ import (
 )
 
 // atReplicas asks the nodes with a replica of a range, each for at most timeout, until one
-// answers. A range that was split is stale for all of them. If none answers, the next read awaits
-// the range again, which tells the router whether it is unavailable.
-func (r *Ranges) atReplicas(ctx context.Context, rangeID uint64, timeout time.Duration, ask func(ctx context.Context, node uint64, c rangepb.RangesClient) error) error {
+// gives an answer that accept takes from out. A range that was split is stale for all of them. If none answers, the
+// next read awaits the range again, which tells the router whether it is unavailable.
+func (r *Ranges) atReplicas(ctx context.Context, rangeID uint64, timeout time.Duration, method string, in proto.Message, out readAnswer, accept func(node uint64) error) error {
 	s := r.searchReplicas(rangeID)
 	for node := s.next(); node != 0; node = s.next() {
-		c, err := r.client(node)
-		if err != nil {
-			err = failed(rangepb.Unresolved, rangeID, err)
-		} else {
-			under, cancel := context.WithTimeout(ctx, timeout)
-			err = ask(under, node, c)
-			cancel()
+		err := r.invoke(ctx, node, rangeID, timeout, method, in, out)
+		if err == nil {
+			err = accept(node)
 		}
 		if err == nil {
 			return nil
@@ -74,14 +71,8 @@ func (r *Ranges) readAtMost(ctx context.Context, piece *rangepb.Piece, rev int64
 	if rev != newest {
 		m.Revision = rev
 	}
-	var out *rangepb.ReadResponse
-	err := r.atReplicas(ctx, piece.RangeID, r.cfg.ReadTimeout, func(ctx context.Context, node uint64, c rangepb.RangesClient) (err error) {
-		if out, err = c.Read(ctx, m); err != nil {
-			return err
-		}
-		if err := rangewire.ErrorOf(out.GetFailure()); err != nil {
-			return err
-		}
+	out := &rangepb.ReadResponse{}
+	err := r.atReplicas(ctx, piece.RangeID, r.cfg.ReadTimeout, rangepb.Ranges_Read_FullMethodName, m, out, func(node uint64) error {
 		if len(out.Results) == 0 || len(out.Results) > len(ops) {
 			return fmt.Errorf("%w: %d results of %d operations", rangewire.ErrMalformed, len(out.Results), len(ops))
 		}
@@ -156,15 +147,9 @@ func (r *Ranges) hashPiece(rev, compacted int64, p rangepb.Piece, h *sharedHashe
 		}
 		m := &rangepb.HashRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p), Revision: rev, Compacted: compacted}
 		rangewire.SetWindow(m, window)
-		var out *rangepb.HashResponse
+		out := &rangepb.HashResponse{}
 		var entries []mvcc.HashEntry
-		err = r.atReplicas(r.ctx, p.RangeID, 10*r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) (err error) {
-			if out, err = c.Hash(ctx, m); err != nil {
-				return err
-			}
-			if err := rangewire.ErrorOf(out.GetFailure()); err != nil {
-				return err
-			}
+		err = r.atReplicas(r.ctx, p.RangeID, 10*r.cfg.ReadTimeout, rangepb.Ranges_Hash_FullMethodName, m, out, func(uint64) error {
 			entries = entries[:0]
 			if err := rangewire.DecodeHashEntries(out.GetEntries(), func(e mvcc.HashEntry) { entries = append(entries, e) }); err != nil {
 				return failed(rangepb.Unresolved, p.RangeID, err)
@@ -190,18 +175,12 @@ func (r *Ranges) HalfKey(p rangepb.Piece) ([]byte, error) {
 	if r.IsHere(p.RangeID) {
 		return r.cfg.Local.HalfKey(p)
 	}
-	var key []byte
-	err := r.atReplicas(r.ctx, p.RangeID, 10*r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) error {
-		out, err := c.HalfKey(ctx, &rangepb.HalfKeyRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p)})
-		if err != nil {
-			return err
-		}
-		if key = nil; len(out.GetKey()) > 0 {
-			key = out.GetKey()
-		}
-		return rangewire.ErrorOf(out.GetFailure())
-	})
-	return key, err
+	m, out := &rangepb.HalfKeyRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p)}, &rangepb.HalfKeyResponse{}
+	err := r.atReplicas(r.ctx, p.RangeID, 10*r.cfg.ReadTimeout, rangepb.Ranges_HalfKey_FullMethodName, m, out, func(uint64) error { return nil })
+	if err != nil || len(out.Key) == 0 {
+		return nil, err
+	}
+	return out.Key, nil
 }
 
 // LeaseKeys returns keys of the piece that are attached to a lease.
@@ -209,17 +188,14 @@ func (r *Ranges) LeaseKeys(lease int64, p rangepb.Piece, limit int) (keys [][]by
 	if r.IsHere(p.RangeID) {
 		return r.cfg.Local.LeaseKeys(lease, p, limit)
 	}
-	err = r.atReplicas(r.ctx, p.RangeID, r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) error {
-		out, err := c.LeaseKeys(ctx, &rangepb.LeaseKeysRequest{
-			ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p), Lease: lease, Limit: uint32(max(limit, 0))})
-		if err != nil {
-			return err
-		}
+	m := &rangepb.LeaseKeysRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p), Lease: lease, Limit: uint32(max(limit, 0))}
+	out := &rangepb.LeaseKeysResponse{}
+	err = r.atReplicas(r.ctx, p.RangeID, r.cfg.ReadTimeout, rangepb.Ranges_LeaseKeys_FullMethodName, m, out, func(uint64) error {
 		if next = out.GetNext(); len(next) > 0 && bytes.Compare(next, p.Start) <= 0 {
 			return failed(rangepb.Unresolved, p.RangeID, fmt.Errorf("%w: keys of a lease go on at %q", rangewire.ErrMalformed, next))
 		}
 		keys = out.GetKeys()
-		return rangewire.ErrorOf(out.GetFailure())
+		return nil
 	})
 	return keys, next, err
 }

@@ -168,7 +168,7 @@ func (v *view) Get(key []byte) (*mvccpb.KeyValue, error) {
 	span := pointOf(key)
 	parts := v.over(rangepb.Span{Start: span.Start, End: span.End})
 	if len(parts) == 0 {
-		return nil, v.outside(key)
+		return nil, fmt.Errorf("remote: read of %q, which is in none of %d pieces", key, len(v.parts)) // a fault of the caller
 	}
 	if parts[0].local {
 		return v.here.Get(key)
@@ -185,11 +185,6 @@ func (v *view) Get(key []byte) (*mvccpb.KeyValue, error) {
 		return nil, nil
 	}
 	return rows[0], nil
-}
-
-// outside is the error of a read of keys that are in no piece: a fault of the caller.
-func (v *view) outside(key []byte) error {
-	return fmt.Errorf("remote: read of %q, which is in none of %d pieces", key, len(v.parts))
 }
 
 // copyOf: who gets a key-value may change its fields.
