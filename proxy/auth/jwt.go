@@ -225,12 +225,9 @@ func (t *jwtTokens) parse(parser *jwt.Parser, token string) (jwtClaims, bool) {
 	if err != nil || !parsed.Valid {
 		return jwtClaims{}, false
 	}
-	user, ok := claims["username"].(string)
-	if !ok {
-		return jwtClaims{}, false
-	}
+	user, named := claims["username"].(string)
 	revision, ok := claims["revision"].(float64)
-	if !ok || !(revision >= 0 && revision < 1<<63) {
+	if !named || !ok || !(revision >= 0 && revision < 1<<63) {
 		return jwtClaims{}, false
 	}
 	c := jwtClaims{Identity: Identity{User: user, Revision: uint64(revision)}}

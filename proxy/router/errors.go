@@ -124,12 +124,8 @@ func isSentBack(err error) bool {
 
 // isEvaluationError reports whether err is what mvcc.Evaluate says of a state.
 func isEvaluationError(err error) bool {
-	for _, e := range []error{mvcc.ErrKeyNotFound, mvcc.ErrLeaseNotFound, mvcc.ErrCompacted, mvcc.ErrFutureRev, mvcc.ErrTooLarge} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	return errors.Is(err, mvcc.ErrKeyNotFound) || errors.Is(err, mvcc.ErrLeaseNotFound) ||
+		errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, mvcc.ErrFutureRev) || errors.Is(err, mvcc.ErrTooLarge)
 }
 
 // rangeErrors are the router's errors as ranges give them, and as they cross to the sender of a delegated request.

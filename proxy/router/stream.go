@@ -275,10 +275,7 @@ func (s *stream) segmentEnd() []byte {
 		n++
 		return n < segmentRanges
 	})
-	if len(end) == 0 {
-		return s.end
-	}
-	if s.end != nil && bytes.Compare(s.end, end) < 0 {
+	if len(end) == 0 || s.end != nil && bytes.Compare(s.end, end) < 0 {
 		return s.end
 	}
 	return end

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -76,7 +77,7 @@ func (t *turns) after(d *rangepb.RangeDescriptor, f func()) {
 	s := &splitTurn{f: f}
 	t.mu.Lock()
 	for x := range t.mu.taken {
-		if x.touches(d) {
+		if slices.ContainsFunc(x.spans, func(a mvcc.Access) bool { return d.Span().Overlaps(keysOf(a)) }) {
 			x.before = append(x.before, s)
 			s.left++
 		}
@@ -86,15 +87,6 @@ func (t *turns) after(d *rangepb.RangeDescriptor, f func()) {
 	if !wait {
 		f()
 	}
-}
-
-func (x *turn) touches(d *rangepb.RangeDescriptor) bool {
-	for _, s := range x.spans {
-		if d.Span().Overlaps(keysOf(s)) {
-			return true
-		}
-	}
-	return false
 }
 
 // writeTurn holds the turn of a write. The answer that sends the write back takes it, on the range's

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -143,14 +142,6 @@ type Move struct {
 	lists    moveTurns
 	id       uint64
 	switched atomic.Pointer[MoveSwitch]
-}
-
-// SourceRevision returns the source's current revision.
-func (m *Move) SourceRevision(ctx context.Context) (int64, error) { return m.history.Revision(ctx) }
-
-// ReadEarlier answers a request that the switch follows. The headers have the revision current.
-func (m *Move) ReadEarlier(ctx context.Context, req *mvcc.Request, current int64, maxBytes int) (*mvcc.Result, error) {
-	return m.history.ReadEarlier(ctx, req, current, maxBytes)
 }
 
 // BeginList waits until another list may be fetched from the source.

@@ -48,11 +48,11 @@ func (s *MoveSwitch) Follows(req *mvcc.Request) bool {
 }
 
 // ReadEarlier answers a request that the switch follows. The headers have the revision current.
-func (l *link) ReadEarlier(ctx context.Context, req *mvcc.Request, current int64, maxBytes int) (*mvcc.Result, error) {
-	ctx, cancel := background.WithTimeout(ctx, l.timeout)
+func (m *Move) ReadEarlier(ctx context.Context, req *mvcc.Request, current int64, maxBytes int) (*mvcc.Result, error) {
+	ctx, cancel := background.WithTimeout(ctx, m.history.timeout)
 	defer cancel()
 	all := &pb.TxnResponse{Header: &pb.ResponseHeader{Revision: current}, Succeeded: true}
-	if err := l.call(ctx, func(t *background.Task, c *connection) error {
+	if err := m.history.call(ctx, func(t *background.Task, c *connection) error {
 		for _, r := range readsOf(req) {
 			r = proto.CloneOf(r)
 			r.ProtoReflect().SetUnknown(nil) // Hawser's own fields are for root.

@@ -161,8 +161,9 @@ func (l *link) revision(t *background.Task, c *connection) (int64, error) {
 	return revision, err
 }
 
-// Revision returns the source's current one.
-func (l *link) Revision(ctx context.Context) (revision int64, err error) {
+// SourceRevision returns the source's current revision.
+func (m *Move) SourceRevision(ctx context.Context) (revision int64, err error) {
+	l := &m.history.link
 	err = l.call(ctx, func(t *background.Task, c *connection) (err error) {
 		if revision, err = l.revision(t, c); err != nil && ctx.Err() == nil {
 			l.drop(c)
