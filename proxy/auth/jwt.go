@@ -1,8 +1,10 @@
 package auth
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/sha256"
+	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -146,12 +148,17 @@ func pair[Public, Private any](public, private []byte, parsePublic func([]byte) 
 	if err != nil {
 		return nil, nil, err
 	}
-	// All key types of the standard library have these methods.
-	own := any(key).(crypto.Signer).Public()
-	if len(public) > 0 && !own.(interface{ Equal(crypto.PublicKey) bool }).Equal(pub) {
+	own := any(key).(crypto.Signer).Public() // Every private key of the standard library is one.
+	if len(public) > 0 && !samePublicKey(pub, own) {
 		return nil, nil, ErrKeyMismatch
 	}
 	return key, own, nil
+}
+
+func samePublicKey(a, b crypto.PublicKey) bool {
+	encodedA, errA := x509.MarshalPKIXPublicKey(a)
+	encodedB, errB := x509.MarshalPKIXPublicKey(b)
+	return errA == nil && errB == nil && bytes.Equal(encodedA, encodedB)
 }
 
 // Assign signs a token. ErrVerifyOnly.
