@@ -70,11 +70,9 @@ func (c *compaction) BeginPass(to Thresholds) error {
 	complete := c.indexComplete()
 	c.Lock()
 	defer c.Unlock()
-	if list := c.reader.pending.list.Load(); list != nil {
-		for i := range *list {
-			if p := &(*list)[i]; p.rev <= to.Highest(p.start, p.end) {
-				return ErrPending
-			}
+	for _, p := range c.reader.pending.all() {
+		if p.rev <= to.Highest(p.start, p.end) {
+			return ErrPending
 		}
 	}
 	p := newPass(c.Removed(), to)

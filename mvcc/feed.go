@@ -38,12 +38,9 @@ func (p *EventsPart) UpTo() int64 { return p.Next.Revision - 1 }
 // pause, which may be nil, is called now and then, and ends it with its error.
 func (s *Store) ReadEvents(spans []Access, from Place, upTo int64, limit EventsLimit, pause func() error) (part EventsPart, err error) {
 	// The list first: what has left it is in the engine.
-	if list := s.pending.list.Load(); list != nil {
-		for i := range *list {
-			p := &(*list)[i]
-			if from.Revision <= p.rev && p.rev <= upTo && slices.ContainsFunc(spans, func(a Access) bool { return p.touches(a.Start, a.End) }) {
-				part.Pending = append(part.Pending, PendingSpan{p.start, p.end, p.rev})
-			}
+	for _, p := range s.pending.all() {
+		if from.Revision <= p.rev && p.rev <= upTo && slices.ContainsFunc(spans, func(a Access) bool { return p.touches(a.Start, a.End) }) {
+			part.Pending = append(part.Pending, PendingSpan{p.start, p.end, p.rev})
 		}
 	}
 	err = s.readEvents(&part, spans, from, upTo, limit, pause, func(row EventRow) bool { return inSpans(spans, row.Key) })
@@ -155,12 +152,8 @@ type PendingSpan struct {
 // PendingIn returns the deletions of keys of [start, end), end empty for the end of the
 // keyspace, that are pending, in the order of their revisions.
 func (s *Store) PendingIn(start, end []byte) (spans []PendingSpan) {
-	list := s.pending.list.Load()
-	if list == nil {
-		return nil
-	}
-	for i := range *list {
-		if p := &(*list)[i]; p.touches(start, end) {
+	for _, p := range s.pending.all() {
+		if p.touches(start, end) {
 			spans = append(spans, PendingSpan{p.start, p.end, p.rev})
 		}
 	}

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"sync"
@@ -10,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
 // gaps holds the GC threshold of each key (R9): below it, the key's history has a gap and cannot be
@@ -116,23 +116,6 @@ func PendingIn(db pebble.Reader, start, end []byte) (pending bool, err error) {
 }
 
 // visitMeta visits the rows of a name in a view of an engine.
-func visitMeta(r pebble.Reader, name string, fn func(rest, row []byte) error) (err error) {
-	lower := durable.MVCCMeta(name)
-	upper := bytes.Clone(lower)
-	upper[len(upper)-1]++
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return fmt.Errorf("mvcc: rows %q: %w", name, err)
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return fmt.Errorf("mvcc: rows %q: %w", name, err)
-		}
-		if err := fn(it.Key()[len(lower):], row); err != nil {
-			return err
-		}
-	}
-	return it.Error()
+func visitMeta(r pebble.Reader, name string, fn func(rest, row []byte) error) error {
+	return counts.VisitRows(r, durable.MVCCMeta(name), fn)
 }

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -67,13 +68,10 @@ func (s *Store) MaterialiseStep(maxKeys int) (did Materialised, err error) {
 // nextPending returns the deletion that is to be written out next, nil if there is none:
 // the oldest that is not blocked, is committed, and has no keys of one that is older.
 func (s *Store) nextPending() (*pendingDeletion, error) {
-	list := s.pending.list.Load()
-	if list == nil {
-		return nil, nil
-	}
+	list := s.pending.all()
 	var uncommitted pendingList
-	for i := range *list {
-		p := &(*list)[i]
+	for i := range list {
+		p := &list[i]
 		if p.blocked || uncommitted.overlaps(p) {
 			continue
 		}
@@ -90,22 +88,12 @@ func (s *Store) nextPending() (*pendingDeletion, error) {
 
 // overlaps says whether one of the deletions has keys of p.
 func (l pendingList) overlaps(p *pendingDeletion) bool {
-	for i := range l {
-		if p.touches(l[i].start, l[i].end) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l, func(q pendingDeletion) bool { return p.touches(q.start, q.end) })
 }
 
 // blocks says whether one of the deletions is blocked and has keys of p.
 func (l pendingList) blocks(p *pendingDeletion) bool {
-	for i := range l {
-		if l[i].blocked && p.touches(l[i].start, l[i].end) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l, func(q pendingDeletion) bool { return q.blocked && p.touches(q.start, q.end) })
 }
 
 // Block has MaterialiseStep leave out the deletion that an error names, and the later
@@ -116,11 +104,10 @@ func (s *Store) Block(e *SpanError) {
 	defer s.pending.step.Unlock()
 	s.pending.mu.Lock()
 	defer s.pending.mu.Unlock()
-	old := s.pending.list.Load()
-	if old == nil {
+	list := slices.Clone(s.pending.all())
+	if list == nil {
 		return
 	}
-	list := append(pendingList(nil), *old...)
 	for i := range list {
 		p := &list[i]
 		if p.rev == e.Revision && p.sub == e.Sub || list[:i].blocks(p) {
@@ -139,14 +126,8 @@ type Blocked struct {
 
 // Blocked returns the oldest deletion that is blocked, at or below a revision.
 func (s *Store) Blocked(upTo int64) (b Blocked, found bool) {
-	list := s.pending.list.Load()
-	if list == nil {
-		return b, false
-	}
-	for i := range *list {
-		if p := &(*list)[i]; p.rev > upTo {
-			break
-		} else if p.blocked {
+	for _, p := range s.pending.all() {
+		if p.blocked && p.rev <= upTo {
 			return Blocked{p.rev, p.start, p.end}, true
 		}
 	}

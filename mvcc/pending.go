@@ -50,6 +50,14 @@ type pendings struct {
 
 type pendingList []pendingDeletion
 
+// all returns the list, which must not be changed.
+func (p *pendings) all() pendingList {
+	if list := p.list.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
 // pendingDeletion is what is left of the deletion of a span.
 type pendingDeletion struct {
 	rev int64
@@ -205,10 +213,7 @@ func (p *pendings) load(db *pebble.DB) error {
 func (p *pendings) set(d pendingDeletion, keep bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var list pendingList
-	if old := p.list.Load(); old != nil {
-		list = slices.Clone(*old)
-	}
+	list := slices.Clone(p.all())
 	i, found := slices.BinarySearchFunc(list, d, func(a, b pendingDeletion) int {
 		return cmp.Or(cmp.Compare(a.rev, b.rev), cmp.Compare(a.sub, b.sub))
 	})
@@ -258,12 +263,8 @@ func (s *Store) hasDeletion(p *pendingDeletion) (has bool, err error) {
 	if p.rev > s.recent.known {
 		return false, nil
 	}
-	if list := s.pending.list.Load(); list != nil {
-		for i := range *list {
-			if q := &(*list)[i]; q.rev == p.rev && q.sub == p.sub {
-				return true, nil
-			}
-		}
+	if slices.ContainsFunc(s.pending.all(), func(q pendingDeletion) bool { return q.rev == p.rev && q.sub == p.sub }) {
+		return true, nil
 	}
 	epoch := s.reader.indexEpoch.Load()
 	lower := appendEventKey(nil, p.rev, p.sub, nil)
@@ -310,13 +311,9 @@ type PendingStats struct {
 
 // PendingStats returns what is not written out yet.
 func (s *Store) PendingStats() (st PendingStats) {
-	list := s.pending.list.Load()
-	if list == nil {
-		return st
-	}
-	st.Oldest, st.Spans = (*list)[0].rev, len(*list)
-	for i := range *list {
-		p := &(*list)[i]
+	for _, p := range s.pending.all() {
+		st.Oldest = cmp.Or(st.Oldest, p.rev)
+		st.Spans++
 		keys := max(p.left, 1) // its count may be used up before its span is
 		st.Keys += keys
 		if p.blocked {

@@ -18,7 +18,7 @@ import (
 // them: then their cost does not grow with their number. 0: none does. Each deletion lies
 // within one latched span, because a key may be put between two of them before the commit.
 func EvaluateRevokeWithin(v View, lease int64, keys [][]byte, spanKeys int64, latched []Access) ([]Effect, error) {
-	r := revoking{evaluator: evaluator{base: v, result: &Result{}}, lease: lease, latched: latched}
+	r := revoking{evaluator: evaluator{base: v, result: &Result{}}, latched: latched}
 	if n := int64(len(keys)); spanKeys > 0 && n > spanKeys {
 		// Every read looks through the spans that are pending: they are few.
 		r.minSpan = max(min(minRevokedSpan, minPartKeys*int(spanKeys)), len(keys)/maxRevokedSpans)
@@ -67,7 +67,6 @@ const (
 // revoking evaluates the end of a lease.
 type revoking struct {
 	evaluator
-	lease   int64
 	latched []Access
 	// keys are attached to the lease, heads what stands there.
 	keys  [][]byte

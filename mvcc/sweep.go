@@ -59,11 +59,9 @@ func (s *Store) SweepIndexes(at *IndexSweep, maxRows int, stale func(key []byte)
 
 // BlockedSpans returns the blocked deletions, oldest first.
 func (s *Store) BlockedSpans() (all []Blocked) {
-	if list := s.pending.list.Load(); list != nil {
-		for i := range *list {
-			if p := &(*list)[i]; p.blocked {
-				all = append(all, Blocked{p.rev, p.start, p.end})
-			}
+	for _, p := range s.pending.all() {
+		if p.blocked {
+			all = append(all, Blocked{p.rev, p.start, p.end})
 		}
 	}
 	return all
@@ -75,14 +73,12 @@ func (s *Store) DropBlocked(b *pebble.Batch, start, end []byte) error {
 	s.pending.step.Lock()
 	defer s.pending.step.Unlock()
 	var dropped pendingList
-	if list := s.pending.list.Load(); list != nil {
-		for _, p := range *list {
-			if p.blocked && p.touches(start, end) {
-				if err := b.Delete(p.key(), nil); err != nil {
-					return err
-				}
-				dropped = append(dropped, p)
+	for _, p := range s.pending.all() {
+		if p.blocked && p.touches(start, end) {
+			if err := b.Delete(p.key(), nil); err != nil {
+				return err
 			}
+			dropped = append(dropped, p)
 		}
 	}
 	if b.Empty() {

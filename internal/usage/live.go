@@ -68,7 +68,7 @@ func (b *Bucket) knownLive(exact bool) (_ Amount, ok bool) {
 		return Amount{}, false
 	}
 	s := b.Memo.live.Load()
-	if s == nil || !sameSpan(s.span, b.Span) {
+	if s == nil || !s.span.Equal(b.Span) {
 		return Amount{b.MostBytes, b.Versions}, !exact && b.MostBytes >= 0
 	}
 	if b.Written.events <= s.written.events { // A concurrent request may have scanned later.
@@ -138,8 +138,4 @@ func (m *Meter) scanLive(ctx context.Context, b Bucket) (s *liveScan, rest []byt
 		})
 	})
 	return s, rest, err
-}
-
-func sameSpan(a, b rangepb.Span) bool {
-	return bytes.Equal(a.Start, b.Start) && bytes.Equal(a.End, b.End)
 }

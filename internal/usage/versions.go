@@ -28,7 +28,7 @@ func (b *Bucket) remembered(floor int64) *sizes {
 		return nil
 	}
 	s := b.Memo.versions.Load()
-	if s == nil || s.latest != b.Latest || s.floor != floor || !sameSpan(s.span, b.Span) {
+	if s == nil || s.latest != b.Latest || s.floor != floor || !s.span.Equal(b.Span) {
 		return nil
 	}
 	return s

@@ -65,7 +65,7 @@ func newAscending(t *testing.T, n int, opts Options) *stored {
 
 // strayChunks returns how many chunks the engine has beyond those of the runs.
 func (s *stored) strayChunks() (n int64) {
-	s.must(visit(s.e.db, durable.MVCCMeta(chunkPrefix), func(_, _ []byte) error { n++; return nil }))
+	s.must(VisitRows(s.e.db, durable.MVCCMeta(chunkPrefix), func(_, _ []byte) error { n++; return nil }))
 	s.x.mu.dir.each(span{}, func(_ *page, r *run, _ []byte) { n -= r.chunks.next - r.chunks.first })
 	return n
 }
@@ -113,7 +113,7 @@ func TestOldCountsComeFromStoredHistory(t *testing.T) {
 func TestHistoryIsStoredOnlyFromItsVersionOn(t *testing.T) {
 	s := newStored(t)
 	s.create(2, "a", "b", "c", "d", "e", "f")
-	s.must(visit(s.e.db, durable.MVCCMeta(countPrefix), func(_, row []byte) error {
+	s.must(VisitRows(s.e.db, durable.MVCCMeta(countPrefix), func(_, row []byte) error {
 		if !decodeRow(row, new(int64), new(int64), new(int64)) {
 			t.Errorf("release 0.6.0 cannot read the row %x", row)
 		}
@@ -203,9 +203,9 @@ func (s *stored) corruptBlock(name string) {
 	opts.Levels[0].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
 	db, err := pebble.Open("db", opts)
 	s.must(err)
-	s.must(visit(s.e.db, prefix, func(rest, row []byte) error { return db.Set(append(durable.MVCCMeta(name), rest...), row, nil) }))
+	s.must(VisitRows(s.e.db, prefix, func(rest, row []byte) error { return db.Set(append(durable.MVCCMeta(name), rest...), row, nil) }))
 	s.must(db.Flush())
-	s.must(visit(s.e.db, durable.MVCCMeta(""), func(rest, row []byte) error {
+	s.must(VisitRows(s.e.db, durable.MVCCMeta(""), func(rest, row []byte) error {
 		if bytes.HasPrefix(rest, []byte(name)) {
 			return nil
 		}

@@ -234,7 +234,6 @@ func (x *Index) startRun(key []byte) {
 // Stats describes the size of an Index.
 type Stats struct {
 	Runs     int
-	Pages    int
 	LiveKeys int64
 	// HistoryBytes is the memory of the packed histories, PendingSplits the
 	// number of runs that wait for Maintain.
@@ -246,7 +245,7 @@ type Stats struct {
 func (x *Index) Stats() Stats {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	s := Stats{Pages: len(x.mu.dir.pages), PendingSplits: x.splits.len()}
+	s := Stats{PendingSplits: x.splits.len()}
 	for _, p := range x.mu.dir.pages {
 		p.mu.Lock()
 		s.Runs += len(p.runs)

@@ -168,7 +168,7 @@ func (l *loader) addCount(name, row []byte) {
 }
 
 func loadInvalid(engine pebble.Reader) (invalid []span, err error) {
-	err = visit(engine, durable.MVCCMeta(invalidPrefix), func(rest, row []byte) error {
+	err = VisitRows(engine, durable.MVCCMeta(invalidPrefix), func(rest, row []byte) error {
 		s, ok := decodeSpan(rest)
 		if !ok || !decodeRow(row) {
 			return fmt.Errorf("%w: invalid span %x", ErrCorrupt, rest)

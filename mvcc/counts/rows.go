@@ -144,9 +144,9 @@ func (x *Index) stageCountLocked(b *pebble.Batch, p *page, r *run) (err error) {
 	return op.Finish()
 }
 
-// visit calls fn for all rows whose key begins with prefix, with the rest of the
-// key. Both slices belong to visit.
-func visit(engine pebble.Reader, prefix []byte, fn func(rest, row []byte) error) (err error) {
+// VisitRows calls fn for all rows whose key begins with prefix, with the rest of the
+// key. Both slices are valid only during the call.
+func VisitRows(engine pebble.Reader, prefix []byte, fn func(rest, row []byte) error) (err error) {
 	it, err := engine.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	if err != nil {
 		return err
@@ -164,11 +164,11 @@ func visit(engine pebble.Reader, prefix []byte, fn func(rest, row []byte) error)
 	return it.Error()
 }
 
-// salvage is visit for rows among which a block may be corrupt. It reads up to the corruption from both
+// salvage is VisitRows for rows among which a block may be corrupt. It reads up to the corruption from both
 // ends, and calls gap in place of the rows in between.
 func salvage(engine pebble.Reader, prefix []byte, fn func(rest, row []byte), gap func(error)) error {
 	lower := slices.Clone(prefix)
-	err := visit(engine, prefix, func(rest, row []byte) error {
+	err := VisitRows(engine, prefix, func(rest, row []byte) error {
 		lower = append(append(lower[:len(prefix)], rest...), 0)
 		fn(rest, row)
 		return nil

@@ -36,6 +36,11 @@ func (p *Piece) Span() Span { return Span{Start: p.Start, End: p.End} }
 // IsEmpty reports whether no key is in the span.
 func (s Span) IsEmpty() bool { return len(s.End) != 0 && bytes.Compare(s.Start, s.End) >= 0 }
 
+// Equal reports whether two spans have the same bounds.
+func (s Span) Equal(other Span) bool {
+	return bytes.Equal(s.Start, other.Start) && bytes.Equal(s.End, other.End)
+}
+
 // endsAfter reports whether the key lies before the end of the span.
 func (s Span) endsAfter(key []byte) bool {
 	return len(s.End) == 0 || bytes.Compare(key, s.End) < 0

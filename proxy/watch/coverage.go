@@ -56,14 +56,10 @@ func (c *coverage) holding(key []byte) *spans.Node[segment] {
 
 // exact returns the segment that is the span, nil if there is none.
 func (c *coverage) exact(s rangepb.Span) *spans.Node[segment] {
-	if n := c.holding(s.Start); sameSpan(n.Item.span, s) {
+	if n := c.holding(s.Start); n.Item.span.Equal(s) {
 		return n
 	}
 	return nil
-}
-
-func sameSpan(a, b rangepb.Span) bool {
-	return bytes.Equal(a.Start, b.Start) && bytes.Equal(a.End, b.End)
 }
 
 // over returns the segments that touch a span, which is not empty, in order.

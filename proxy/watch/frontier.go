@@ -145,7 +145,7 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before *horizon) {
 		if m, ok := ms[x.id]; ok {
 			x.m = m
 		}
-		if prior := f.mu.byID[x.id]; prior != nil && sameSpan(prior.span(), x.span()) {
+		if prior := f.mu.byID[x.id]; prior != nil && prior.span().Equal(x.span()) {
 			if x.m > prior.m {
 				f.mu.demand.raising(prior, before.of(x.start, x.end))
 			}
@@ -290,7 +290,7 @@ func (f *Frontier) take(c *rangepb.FeedChunk, events []mvcc.Event, put func([]mv
 	if x != nil {
 		// This is the usual case: the chunk follows on the one before it of the same
 		// range.
-		if n := f.segmentLocked(x); n != nil && n.Item.upTo == c.After && sameSpan(n.Item.span, c.Span) {
+		if n := f.segmentLocked(x); n != nil && n.Item.upTo == c.After && n.Item.span.Equal(c.Span) {
 			if len(events) > 0 {
 				put(events)
 			}
@@ -355,7 +355,7 @@ func (f *Frontier) Complete(start, end []byte) int64 {
 func (f *Frontier) CompleteFor(rangeID uint64, span rangepb.Span, resolved int64) int64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if x := f.mu.byID[rangeID]; x != nil && sameSpan(x.span(), span) && resolved >= x.m {
+	if x := f.mu.byID[rangeID]; x != nil && x.span().Equal(span) && resolved >= x.m {
 		return max(resolved, f.mu.horizon.of(x.start, x.end))
 	}
 	return resolved

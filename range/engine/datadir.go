@@ -159,10 +159,7 @@ func (d *dataDir) complete() error {
 // the directory that holds it.
 func makeDir(fs vfs.FS, path string) error {
 	var parents []string
-	for p := path; ; {
-		if _, err := fs.Stat(p); err == nil {
-			break
-		}
+	for p := path; !pathExists(fs, p); {
 		parent := fs.PathDir(p)
 		parents = append(parents, parent)
 		if parent == p {

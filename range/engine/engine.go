@@ -113,10 +113,8 @@ type Engine struct {
 	dir     *dataDir
 	halter  halter
 	discard func() bool
-	// clusterVersion is that of the directory, and raised says that it is 2 or more. raising
-	// orders those who raise it.
+	// clusterVersion is that of the directory. raising orders those who raise it.
 	clusterVersion atomic.Uint32
-	raised         atomic.Bool
 	raising        sync.Mutex
 	// synced is the notes of what is synced; nil if none are made.
 	synced *syncedTable
@@ -273,10 +271,8 @@ func (e *Engine) closeDB() error {
 		return nil
 	}
 	defer e.Hurry()()
-	select {
-	case <-e.Fault.Locked():
+	if background.Closed(e.Fault.Locked()) {
 		return ErrNotClosed
-	default:
-		return Guard(e.DB.Close)
 	}
+	return Guard(e.DB.Close)
 }

@@ -59,14 +59,9 @@ func (id Identity) sealed() Identity {
 // above; one that wraps os.ErrNotExist if there is none.
 func readIdentity(fs vfs.FS, dir string) (Identity, error) {
 	var id Identity
-	f, err := fs.Open(fs.PathJoin(dir, identityFile))
+	b, err := readUpTo(fs, dir, identityFile, 4096)
 	if err != nil {
 		return id, fmt.Errorf("%s: %w", dir, err)
-	}
-	defer func() { _ = f.Close() }() // read only
-	b, err := io.ReadAll(io.LimitReader(f, 4096))
-	if err != nil {
-		return id, fmt.Errorf("%s: read %s: %w", dir, identityFile, err)
 	}
 	// The format comes first: a newer one may look different.
 	if err := json.Unmarshal(b, &struct {
@@ -91,6 +86,16 @@ func writeIdentity(fs vfs.FS, dir string, id Identity) error {
 		return err
 	}
 	return replaceFile(fs, dir, identityFile, append(b, '\n'))
+}
+
+// readUpTo returns at most limit bytes from the beginning of a file.
+func readUpTo(fs vfs.FS, dir, base string, limit int64) ([]byte, error) {
+	f, err := fs.Open(fs.PathJoin(dir, base))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // read only
+	return io.ReadAll(io.LimitReader(f, limit))
 }
 
 // replaceFile makes a file, or puts another in its place, durably: a crash leaves
@@ -159,7 +164,7 @@ func (d *dataDir) checkEngine(db *pebble.DB) error {
 	if err := d.checkEngineRow(db); err != nil {
 		return err
 	}
-	if _, err := d.fs.Stat(d.fs.PathJoin(d.enginePath(), identityFile)); err == nil {
+	if pathExists(d.fs, d.fs.PathJoin(d.enginePath(), identityFile)) {
 		return nil
 	}
 	return writeIdentity(d.fs, d.enginePath(), d.engineID())

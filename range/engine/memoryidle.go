@@ -3,6 +3,8 @@ package engine
 import (
 	"context"
 	"errors"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // SetIdle makes Tend lower the floor of the cache and give a small store smaller memtables, unless their sizes are
@@ -36,9 +38,7 @@ func (e *Engine) ReleaseMemTables(ctx context.Context) (err error) {
 			err = e.Flush(ctx)
 		}
 	}
-	select {
-	case <-e.Fault.Locked(): // closing an iterator could wait for ever
-	default:
+	if !background.Closed(e.Fault.Locked()) { // else closing an iterator could wait for ever
 		for _, unpin := range pins {
 			err = errors.Join(err, unpin())
 		}

@@ -40,7 +40,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	o.EventListener.BackgroundError = func(err error) { e.failed.Store(true); failed(err) }
 	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.logs.signal() }
 	e.cuts.configure(o)
-	e.separation.enabled, e.separation.files = &e.raised, blobs
+	e.separation.enabled, e.separation.files = e.SeparatesValues, blobs
 	e.separation.configure(o)
 	new(indexCuts).configure(o)
 	o.EventListener.WriteStallBegin = func(pebble.WriteStallBeginInfo) { c.Stalled(true) }

@@ -3,7 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
-	"io"
+	"math"
 	"os"
 	"sync"
 
@@ -38,15 +38,11 @@ func (p *PromiseFile) Name() string { return p.fs.PathJoin(p.path, promiseFile) 
 
 // Read returns the content, or nil if there is no file.
 func (p *PromiseFile) Read() ([]byte, error) {
-	f, err := p.fs.Open(p.Name())
+	content, err := readUpTo(p.fs, p.path, promiseFile, math.MaxInt64)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
-	if err != nil {
-		return nil, err
-	}
-	content, err := io.ReadAll(f)
-	return content, errors.Join(err, f.Close())
+	return content, err
 }
 
 // Write replaces the content durably.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -34,7 +33,7 @@ const (
 // calls its methods with its own lock held, so they never call Pebble.
 type separation struct {
 	// enabled is true once the data directory is at cluster version 2.
-	enabled *atomic.Bool
+	enabled func() bool
 	files   *blobFS
 
 	mu sync.Mutex
@@ -61,7 +60,7 @@ func (s *separation) configure(o *pebble.Options) {
 	s.converting = make(map[int]bool)
 	o.Experimental.ValueSeparationPolicy = s.policy
 	o.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
-		if !s.enabled.Load() {
+		if !s.enabled() {
 			return pebble.SpanPolicy{}, nil, nil
 		}
 		return mvcc.SeparationSpans(start)
@@ -74,7 +73,7 @@ func (s *separation) configure(o *pebble.Options) {
 
 func (s *separation) policy() pebble.ValueSeparationPolicy {
 	p := pebble.ValueSeparationPolicy{
-		Enabled: s.enabled.Load(), MinimumSize: mvcc.LargeRowBytes,
+		Enabled: s.enabled(), MinimumSize: mvcc.LargeRowBytes,
 		MaxBlobReferenceDepth: maxReferenceDepth, TargetGarbageRatio: routineGarbage,
 	}
 	s.mu.Lock()
@@ -224,4 +223,4 @@ func hasVersions(t pebble.SSTableInfo) bool {
 }
 
 // SeparatesValues reports whether large values go to blob files. Safe for concurrent use.
-func (e *Engine) SeparatesValues() bool { return e.raised.Load() }
+func (e *Engine) SeparatesValues() bool { return e.ClusterVersion() >= versionOf(raisedFormat) }

@@ -47,8 +47,7 @@ func BeginRestore(fs vfs.FS, path string) (*Staging, error) {
 // BeginImport locks an etcd data directory for an import, and removes the remains of an
 // interrupted one.
 func BeginImport(fs vfs.FS, path string) (*Staging, error) {
-	_, err := fs.Stat(fs.PathJoin(path, stagingDir))
-	interrupted := err == nil
+	interrupted := pathExists(fs, fs.PathJoin(path, stagingDir))
 	return beginStaging(fs, path, func(name string) bool { return name == identityFile || name == engineDir && !interrupted })
 }
 
@@ -136,20 +135,13 @@ func (s *Staging) Abort() error {
 }
 
 // HasIdentity reports whether dir is a Hawser data directory, complete or not.
-func HasIdentity(fs vfs.FS, dir string) bool {
-	_, err := fs.Stat(fs.PathJoin(dir, identityFile))
-	return err == nil
-}
+func HasIdentity(fs vfs.FS, dir string) bool { return pathExists(fs, fs.PathJoin(dir, identityFile)) }
 
 // ImportedFrom returns the source that was given to Commit, or "" if dir was not imported.
 func ImportedFrom(fs vfs.FS, dir string) (string, error) {
-	f, err := fs.Open(fs.PathJoin(dir, importedFile))
+	source, err := readUpTo(fs, dir, importedFile, 4096)
 	if errors.Is(err, os.ErrNotExist) {
 		return "", nil
 	}
-	if err != nil {
-		return "", err
-	}
-	source, err := io.ReadAll(io.LimitReader(f, 4096))
-	return string(source), errors.Join(err, f.Close())
+	return string(source), err
 }

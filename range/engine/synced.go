@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/durable"
 )
 
@@ -70,12 +70,7 @@ func syncedHeader() []byte {
 // be read of it is left out and counted: it proves nothing, and the logs may be
 // good. Without a file it is empty, with an error that wraps os.ErrNotExist.
 func readSynced(fs vfs.FS, dir string) (slots []syncedSlot, unreadable int, err error) {
-	f, err := fs.Open(fs.PathJoin(dir, syncedFile))
-	if err != nil {
-		return nil, 0, err
-	}
-	defer func() { _ = f.Close() }() // read only
-	b, err := io.ReadAll(io.LimitReader(f, syncedSlotSize*(1+syncedSlots)))
+	b, err := readUpTo(fs, dir, syncedFile, syncedSlotSize*(1+syncedSlots))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -92,7 +87,7 @@ func readSynced(fs vfs.FS, dir string) (slots []syncedSlot, unreadable int, err 
 	for b = b[syncedSlotSize:]; len(b) >= syncedSlotSize; b = b[syncedSlotSize:] {
 		slot, whole := openSlot(b[:syncedSlotSize])
 		if !whole {
-			if !bytes.Equal(b[:syncedSlotSize], make([]byte, syncedSlotSize)) {
+			if !allZero(b[:syncedSlotSize]) {
 				unreadable++
 			}
 			continue
@@ -113,10 +108,10 @@ type syncedTable struct {
 		sync.Mutex
 		// at is the place of a log's slot; next is the one that is taken next, the
 		// oldest.
-		at     map[uint64]int
-		owner  [syncedSlots]uint64
-		next   int
-		failed bool
+		at      map[uint64]int
+		owner   [syncedSlots]uint64
+		next    int
+		failing background.Episode
 	}
 }
 
@@ -174,10 +169,9 @@ func (t *syncedTable) sync() {
 
 // noticed logs the first of errors that follow each other.
 func (t *syncedTable) noticed(err error) {
-	if err != nil && !t.mu.failed {
+	if t.mu.failing.Begins(err) {
 		t.log.Warn("failed to write WAL sync marks; corruption at the end of the WAL may go undetected", zap.Error(err))
 	}
-	t.mu.failed = err != nil
 }
 
 func (t *syncedTable) close() error { return t.f.Close() }

@@ -22,10 +22,7 @@ func formatFor(clusterVersion uint32) int {
 }
 
 // setFormat notes the format that the directory durably has.
-func (e *Engine) setFormat(format int) {
-	e.raised.Store(format >= raisedFormat)
-	e.clusterVersion.Store(versionOf(format))
-}
+func (e *Engine) setFormat(format int) { e.clusterVersion.Store(versionOf(format)) }
 
 // versionOf is the inverse of formatFor.
 func versionOf(format int) uint32 { return uint32(max(format, dataFormat) - dataFormat + 1) }

@@ -275,7 +275,7 @@ func (s *Server) feed(st *feedStream, f *feed, send func(*rangepb.FeedsResponse)
 // together not large, and the others.
 func joined(queue []appliedChunk) (appliedChunk, []appliedChunk) {
 	n, bytes := 1, queue[0].bytes
-	for n < len(queue) && bytes+queue[n].bytes <= feedChunkBytes && sameSpan(queue[n].chunk.Span, queue[0].chunk.Span) {
+	for n < len(queue) && bytes+queue[n].bytes <= feedChunkBytes && queue[n].chunk.Span.Equal(queue[0].chunk.Span) {
 		bytes += queue[n].bytes
 		n++
 	}
@@ -287,10 +287,6 @@ func joined(queue []appliedChunk) (appliedChunk, []appliedChunk) {
 		}
 	}
 	return c, queue[n:]
-}
-
-func sameSpan(a, b rangepb.Span) bool {
-	return string(a.Start) == string(b.Start) && string(a.End) == string(b.End)
 }
 
 // catchUp sends a chunk from the index, and goes on with the queue if that follows. It skips

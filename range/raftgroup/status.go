@@ -49,7 +49,6 @@ type Status struct {
 	FirstIndex, LastIndex     uint64
 	DurableApplied, LogBytes  uint64
 	Voters, Learners          []uint64
-	SoleVoter                 bool
 }
 
 // Status returns a copy of the group's status. It allocates.
@@ -63,7 +62,7 @@ func (g *Group) Status() Status {
 		ID: g.id, Replica: g.replica, Term: st.HardState.GetTerm(), Leader: st.Lead,
 		State: st.RaftState, Committed: st.HardState.GetCommit(), Applied: applied,
 		FirstIndex: first, LastIndex: last, DurableApplied: g.durableApplied, LogBytes: g.log.Bytes(),
-		Voters: cs.GetVoters(), Learners: cs.GetLearners(), SoleVoter: g.soleVoter,
+		Voters: cs.GetVoters(), Learners: cs.GetLearners(),
 	}
 }
 

@@ -364,7 +364,6 @@ func (r *Replica) Close(err error) {
 // Status is what operators want to know of a replica.
 type Status struct {
 	Descriptor *rangepb.RangeDescriptor
-	Resolved   int64
 	Raft       raftgroup.Status
 	// Queued requests, latches given among them.
 	Queued, Latches int
@@ -376,9 +375,8 @@ type Status struct {
 // Status returns a copy of the replica's status. For the worker.
 func (r *Replica) Status() Status {
 	q := r.leader.requests
-	visible := r.applier.visible
 	return Status{
-		Descriptor: visible.desc, Resolved: visible.resolved, Raft: r.group.Status(),
+		Descriptor: r.applier.visible.desc, Raft: r.group.Status(),
 		Queued: q.live.count, Latches: q.givenLatches(), Registered: r.leader.reg.phase == regOpen,
 		Throttled: q.free.len() > 0 && !r.leader.hold.throttle.admits(),
 	}

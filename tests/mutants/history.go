@@ -5,8 +5,8 @@ var historyMutants = []mutant{
 	{
 		name: "threshold-passes-own-range", rule: "R9", test: &unitTest{"./tests/simulation", "TestLaggingReplicaKeepsOnlyItsOwnHistory"},
 		change: "A node removes history as far as any feed has come, although its replica lags.",
-		edits: []edit{{"proxy/watch/frontier.go", "x != nil && sameSpan(x.span(), span) && resolved >= x.m {",
-			"x != nil && sameSpan(x.span(), span) {"}},
+		edits: []edit{{"proxy/watch/frontier.go", "x != nil && x.span().Equal(span) && resolved >= x.m {",
+			"x != nil && x.span().Equal(span) {"}},
 	},
 	{
 		name: "lost-range-holds-all-garbage", rule: "R9", test: &unitTest{"./tests/simulation", "TestLaggingReplicaKeepsOnlyItsOwnHistory"},
