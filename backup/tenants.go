@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // In etcd's format, a tenant is a role that may read and write its prefix. The tenant's record is in a
@@ -34,13 +35,7 @@ func readerRole(s *auth.State, id uint64, own *authpb.Role) *authpb.Role {
 
 // tenantOfReaders returns the id of the tenant whose read-only users have a role, or 0.
 func tenantOfReaders(r *authpb.Role) uint64 {
-	unknown := r.ProtoReflect().GetUnknown()
-	number, kind, n := protowire.ConsumeTag(unknown)
-	if n < 0 || number != readerField || kind != protowire.VarintType {
-		return 0
-	}
-	id, _ := protowire.ConsumeVarint(unknown[n:]) // the role was parsed
-	return id
+	return wire.UnknownNumber(r, readerField)
 }
 
 // exportTenants returns the role of each tenant by id. Their names differ from those of other roles.
@@ -64,12 +59,10 @@ func exportTenants(s *auth.State) map[uint64]*authpb.Role {
 
 // tenantOfRole returns the tenant that a role stands for, or nil.
 func tenantOfRole(r *authpb.Role) (*placementpb.Tenant, error) {
-	unknown := r.ProtoReflect().GetUnknown()
-	number, kind, n := protowire.ConsumeTag(unknown)
-	if n < 0 || number != tenantField || kind != protowire.BytesType {
+	record := wire.FindField(r.ProtoReflect().GetUnknown(), uint64(tenantField))
+	if record == nil {
 		return nil, nil
 	}
-	record, _ := protowire.ConsumeBytes(unknown[n:]) // the role was parsed
 	t := &placementpb.Tenant{}
 	if err := proto.Unmarshal(record, t); err != nil {
 		return nil, fmt.Errorf("%w: the tenant in role %.80q: %w", etcdfile.ErrDamaged, r.Name, err)

@@ -58,6 +58,12 @@ func interval(key, rangeEnd []byte) (start, end []byte) {
 	return key, rangeEnd
 }
 
+// IsOneKey reports whether only its first key is in [start, end).
+func IsOneKey(start, end []byte) bool {
+	n := len(start)
+	return len(end) == n+1 && end[n] == 0 && bytes.Equal(end[:n], start)
+}
+
 // emptyInterval says whether [start, end) holds no key.
 func emptyInterval(start, end []byte) bool {
 	return end != nil && bytes.Compare(start, end) >= 0
@@ -121,7 +127,7 @@ func appendTxnAccess(spans []Access, txn *pb.TxnRequest) []Access {
 // appendAccess adds the span of an operation. Successive ones of the same key share their bounds.
 func appendAccess(spans []Access, key, rangeEnd []byte, write bool) []Access {
 	if n := len(key); len(spans) > 0 && len(rangeEnd) == 0 {
-		if end := spans[len(spans)-1].End; len(end) == n+1 && end[n] == 0 && bytes.Equal(end[:n], key) {
+		if end := spans[len(spans)-1].End; IsOneKey(key, end) {
 			return append(spans, Access{end[:n:n], end, write})
 		}
 	}

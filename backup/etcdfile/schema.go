@@ -182,26 +182,12 @@ func appendLease(dst []byte, l Lease) []byte {
 // whether the message is well formed. data aliases message.
 func eachField(message []byte, visit func(field protowire.Number, number uint64, data []byte)) bool {
 	for len(message) > 0 {
-		field, kind, n := protowire.ConsumeTag(message)
-		if n < 0 {
-			return false
-		}
-		message = message[n:]
-		var number uint64
-		var data []byte
-		switch kind {
-		case protowire.VarintType:
-			number, n = protowire.ConsumeVarint(message)
-		case protowire.BytesType:
-			data, n = protowire.ConsumeBytes(message)
-		default:
-			return false
-		}
-		if n < 0 {
+		tag, number, data := wire.NextField(&message)
+		field, _ := protowire.DecodeTag(tag)
+		if field < protowire.MinValidNumber {
 			return false
 		}
 		visit(field, number, data)
-		message = message[n:]
 	}
 	return true
 }

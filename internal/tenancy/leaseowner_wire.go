@@ -3,6 +3,8 @@ package tenancy
 import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Backups and standbys copy leases through etcd's API, as root. There the record is in a field that etcd does
@@ -18,12 +20,4 @@ func WithLeaseOwner[M proto.Message](m M, tenant uint64) M {
 }
 
 // LeaseIn returns the record in a message, or 0.
-func LeaseIn(m proto.Message) uint64 {
-	unknown := m.ProtoReflect().GetUnknown()
-	number, kind, n := protowire.ConsumeTag(unknown)
-	if n < 0 || number != recordField || kind != protowire.VarintType {
-		return 0
-	}
-	tenant, _ := protowire.ConsumeVarint(unknown[n:]) // the message was parsed
-	return tenant
-}
+func LeaseIn(m proto.Message) uint64 { return wire.UnknownNumber(m, recordField) }

@@ -29,7 +29,7 @@ func (s *State) grantsOf(u *User) (all []access.Grant) {
 	}
 	for _, r := range s.heldRoles(u) {
 		for _, p := range r.permissions {
-			if keys := spanOf(p.Interval.Key, p.Interval.RangeEnd); allowsReads(p) {
+			if keys := rangepb.SpanOf(p.Interval.Key, p.Interval.RangeEnd); allowsReads(p) {
 				all = append(all, access.Grant{User: u.Name, Start: keys.Start, End: keys.End, Since: max(u.since, p.Since), Undated: u.since == 0 || p.Since == 0})
 			}
 		}

@@ -17,17 +17,6 @@ func grantable(i *placementpb.AuthInterval) bool {
 // isOpen says whether a range end means that there is no end.
 func isOpen(rangeEnd []byte) bool { return len(rangeEnd) == 1 && rangeEnd[0] == 0 }
 
-// spanOf returns the keys of an interval as etcd names them.
-func spanOf(key, rangeEnd []byte) rangepb.Span {
-	switch {
-	case len(rangeEnd) == 0:
-		return rangepb.Span{Start: key, End: append(bytes.Clone(key), 0)}
-	case isOpen(rangeEnd):
-		return rangepb.Span{Start: key}
-	}
-	return rangepb.Span{Start: key, End: rangeEnd}
-}
-
 // spans are the result of rangepb.Union.
 type spans []rangepb.Span
 
@@ -72,7 +61,7 @@ func (s *State) permissionsOf(u *User) *permissions {
 	for _, r := range p.roles {
 		for _, q := range r.permissions {
 			// As in etcd, any number may be granted as the access. Unknown ones allow nothing.
-			keys := spanOf(q.Interval.Key, q.Interval.RangeEnd)
+			keys := rangepb.SpanOf(q.Interval.Key, q.Interval.RangeEnd)
 			if allowsReads(q) {
 				read = append(read, keys)
 			}

@@ -11,6 +11,18 @@ import (
 // value is the whole keyspace.
 type Span struct{ Start, End []byte }
 
+// SpanOf returns the keys that etcd's key and range_end name: one key without a range_end, and all
+// from the key on for "\x00" (etcd/R1).
+func SpanOf(key, rangeEnd []byte) Span {
+	switch string(rangeEnd) {
+	case "":
+		return Span{Start: key, End: slices.Concat(key, []byte{0})}
+	case "\x00":
+		return Span{Start: key}
+	}
+	return Span{Start: key, End: rangeEnd}
+}
+
 // PrefixSpan returns the keys that have a prefix. Its End is nil if no key follows them.
 func PrefixSpan(prefix []byte) Span {
 	for i := len(prefix) - 1; i >= 0; i-- {

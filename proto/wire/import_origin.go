@@ -53,6 +53,6 @@ func (o Origin) Mark(kv *mvccpb.KeyValue) {
 
 // OriginOf is the inverse of Mark.
 func OriginOf(kv *mvccpb.KeyValue) Origin {
-	o, _ := DecodeOrigin(number(kv, MarkField))
+	o, _ := DecodeOrigin(UnknownNumber(kv, MarkField))
 	return o
 }

@@ -14,7 +14,7 @@ func SetSource(kv *mvccpb.KeyValue, revision int64) {
 }
 
 // SourceOf is the inverse of SetSource.
-func SourceOf(kv *mvccpb.KeyValue) int64 { return int64(number(kv, SourceField)) }
+func SourceOf(kv *mvccpb.KeyValue) int64 { return int64(UnknownNumber(kv, SourceField)) }
 
 // Shown returns the mod revision of a key-value as its tenant's users see it.
 func Shown(kv *mvccpb.KeyValue) int64 {

@@ -120,19 +120,19 @@ func (r Revisions) MarkTxn(txn *pb.TxnRequest) *pb.TxnRequest {
 // that explains them, and means the same for their request.
 func (r *Revisions) ReadRange(q *pb.RangeRequest) {
 	if q != nil {
-		r.read(q, q.MaxModRevision, number(q, lostField))
+		r.read(q, q.MaxModRevision, UnknownNumber(q, lostField))
 	}
 }
 
 // ReadCompare is ReadRange for a compare.
 func (r *Revisions) ReadCompare(c *pb.Compare) {
 	if c.GetTarget() == pb.Compare_MOD {
-		r.read(c, c.GetModRevision(), max(number(c, MarkField), number(c, lostField)))
+		r.read(c, c.GetModRevision(), max(UnknownNumber(c, MarkField), UnknownNumber(c, lostField)))
 	}
 }
 
 func (r *Revisions) read(m proto.Message, revision int64, ended uint64) {
-	if r.Shown = r.Shown || number(m, SourceField) != 0; ended != 0 {
+	if r.Shown = r.Shown || UnknownNumber(m, SourceField) != 0; ended != 0 {
 		r.Ceiling, r.Ended = max(r.Ceiling, revision-1, 1), int64(ended)
 	}
 }
@@ -169,8 +169,8 @@ func markOf(m proto.Message, field protowire.Number, want protowire.Type) []byte
 	return nil
 }
 
-// number returns a mark that is a number, or 0.
-func number(m proto.Message, field protowire.Number) uint64 {
+// UnknownNumber returns the number in a field that the type of a message does not define, or 0.
+func UnknownNumber(m proto.Message, field protowire.Number) uint64 {
 	n, _ := protowire.ConsumeVarint(markOf(m, field, protowire.VarintType))
 	return n
 }

@@ -19,12 +19,7 @@ func (m LeaseMapping) Annotate(c *pb.Compare) {
 
 // ComparedLease returns the id that a compare takes for a key's stored one.
 func ComparedLease(c *pb.Compare, stored int64) int64 {
-	unknown := c.ProtoReflect().GetUnknown()
-	number, kind, n := protowire.ConsumeTag(unknown)
-	if n < 0 || number != mappingField || kind != protowire.BytesType {
-		return stored
-	}
-	encoded, _ := protowire.ConsumeBytes(unknown[n:])
+	encoded, _ := protowire.ConsumeBytes(markOf(c, mappingField, protowire.BytesType))
 	if len(encoded) != 8+LeaseSecretBytes {
 		return stored
 	}

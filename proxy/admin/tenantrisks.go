@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -14,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // This file works out the risks of creating, changing and removing a tenant. A write or a grant that races
@@ -39,13 +39,7 @@ type User struct {
 // reaches reports whether the user's roles cover any key of the tenants.
 func (u User) reaches(tenants *placementpb.TenantSet) bool {
 	return slices.ContainsFunc(slices.Concat(u.Keys...), func(keys *placementpb.AuthInterval) bool {
-		end := keys.RangeEnd
-		if len(end) == 0 {
-			end = slices.Concat(keys.Key, []byte{0})
-		} else if bytes.Equal(end, []byte{0}) {
-			end = nil
-		}
-		return len(tenants.Overlapping(keys.Key, end)) > 0
+		return len(tenants.Overlapping(keys.Key, rangepb.SpanOf(keys.Key, keys.RangeEnd).End)) > 0
 	})
 }
 

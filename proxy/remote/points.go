@@ -107,7 +107,7 @@ func (v *view) prefetch(spans []mvcc.Access) {
 	}
 	var keys [][]byte
 	for _, s := range spans {
-		if _, known := v.points[string(s.Start)]; !known && isPoint(s.Start, s.End) && v.remotePart(s.Start) != nil {
+		if _, known := v.points[string(s.Start)]; !known && mvcc.IsOneKey(s.Start, s.End) && v.remotePart(s.Start) != nil {
 			keys = append(keys, s.Start)
 		}
 	}

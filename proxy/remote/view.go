@@ -286,12 +286,6 @@ func pointOf(key []byte) *rangepb.KeySpan {
 	return &rangepb.KeySpan{Start: b[:len(key):len(key)], End: b}
 }
 
-// isPoint reports whether only its first key is in a span.
-func isPoint(start, end []byte) bool {
-	n := len(start)
-	return len(end) == n+1 && end[n] == 0 && bytes.Equal(end[:n], start)
-}
-
 // parallel calls do for each of n, at most some at once, and returns the errors. After an error
 // it starts no further call.
 func (r *Ranges) parallel(n, some int, do func(i int) error) error {

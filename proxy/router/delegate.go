@@ -21,10 +21,7 @@ func rangeIDs(pieces []rangepb.Piece) []uint64 {
 
 // singleKeys reports whether each span is one key, which bounds the work and the response.
 func singleKeys(spans []mvcc.Access) bool {
-	return !slices.ContainsFunc(spans, func(s mvcc.Access) bool {
-		n := len(s.Start)
-		return len(s.End) != n+1 || s.End[n] != 0 || string(s.End[:n]) != string(s.Start)
-	})
+	return !slices.ContainsFunc(spans, func(s mvcc.Access) bool { return !mvcc.IsOneKey(s.Start, s.End) })
 }
 
 // rangesOfKeys returns the ids of the ranges that hold spans of single keys. An id may come twice.

@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc/spans"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // maxProbes bounds the ranges of one stream that are read at the switch. The rest are taken to have keys.
@@ -68,15 +68,11 @@ func (m *Move) NewStream(local MoveLocal) *MoveStream {
 
 // Add begins to relay for a watcher, from a revision of the source.
 func (s *MoveStream) Add(id int64, r *pb.WatchCreateRequest, from int64) {
-	w := &watcher{WatchCreateRequest: r, id: id, start: r.Key, end: r.RangeEnd, from: from, resume: cmp.Or(r.StartRevision, from-1)}
+	w := &watcher{WatchCreateRequest: r, id: id, start: r.Key, from: from, resume: cmp.Or(r.StartRevision, from-1)}
 	if len(w.start) == 0 {
 		w.start = []byte{0}
 	}
-	if len(w.end) == 0 {
-		w.end = slices.Concat(w.start, []byte{0})
-	} else if bytes.Equal(w.end, []byte{0}) {
-		w.end = nil
-	}
+	w.end = rangepb.SpanOf(w.start, r.RangeEnd).End
 	s.watchers[id], s.behind[id], s.latest = w, w, max(s.latest, r.StartRevision)
 	recent, _ := s.move.history.newest()
 	s.join(w, recent)

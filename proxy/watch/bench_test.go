@@ -203,7 +203,7 @@ func BenchmarkMatch(b *testing.B) {
 			for n := range keys {
 				i := order[(n*7919)%len(order)]
 				keys[n] = bm.key(i)
-				if s := bm.span(i); !singleKey(s.start, s.end) {
+				if s := bm.span(i); !mvcc.IsOneKey(s.start, s.end) {
 					keys[n] = append(keys[n], "pod-1"...)
 				}
 			}

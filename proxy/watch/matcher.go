@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/mvcc/spans"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -38,7 +39,7 @@ func newMatcher[T any]() matcher[T] {
 // get returns what belongs to a span, and whether the matcher has it.
 func (m *matcher[T]) get(start, end []byte) (of T, ok bool) {
 	switch {
-	case singleKey(start, end):
+	case mvcc.IsOneKey(start, end):
 		of, ok = m.keys[string(start)]
 		return of, ok
 	case isPrefix(start, end):
@@ -57,7 +58,7 @@ func (m *matcher[T]) get(start, end []byte) (of T, ok bool) {
 func (m *matcher[T]) add(start, end []byte, of T) {
 	m.n++
 	switch {
-	case singleKey(start, end):
+	case mvcc.IsOneKey(start, end):
 		m.keys[string(start)] = of
 	case isPrefix(start, end) && m.hashes(len(start)):
 		m.prefixes[string(start)] = of
@@ -70,7 +71,7 @@ func (m *matcher[T]) add(start, end []byte, of T) {
 // remove removes a span, which the matcher must have.
 func (m *matcher[T]) remove(start, end []byte) {
 	m.n--
-	if singleKey(start, end) {
+	if mvcc.IsOneKey(start, end) {
 		delete(m.keys, string(start))
 		return
 	}
@@ -145,9 +146,4 @@ func isPrefix(start, end []byte) bool {
 	}
 	last := rangepb.PrefixSpan(start).End
 	return last != nil && bytes.Equal(last, end)
-}
-
-// singleKey says whether [start, end) holds one key.
-func singleKey(start, end []byte) bool {
-	return len(end) == len(start)+1 && end[len(start)] == 0 && bytes.HasPrefix(end, start)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -45,7 +46,7 @@ func TestMatcherFindsWhatAScanFinds(t *testing.T) {
 				if got, ok := m.get(w.start, w.end); !ok || got != w {
 					t.Fatalf("seed %d: [%q, %q) was added and is not there", seed, w.start, w.end)
 				}
-				if _, hashed := m.prefixes[string(w.start)]; isPrefix(w.start, w.end) && !singleKey(w.start, w.end) && !hashed {
+				if _, hashed := m.prefixes[string(w.start)]; isPrefix(w.start, w.end) && !mvcc.IsOneKey(w.start, w.end) && !hashed {
 					unhashed++
 					if !isNew {
 						t.Fatalf("seed %d: prefix %q is not hashed, others of its length are", seed, w.start)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // Texts of the reasons with which a watcher is refused, as clients match them.
@@ -149,16 +150,12 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 		s.refuse(r.Current, r.Denied)
 		return
 	}
-	start, end := r.Start, r.End
+	start := r.Start
 	if len(start) == 0 {
 		start = []byte{0}
 	}
-	switch {
-	case len(end) == 0:
-		end = append(bytes.Clone(start), 0)
-	case bytes.Equal(end, []byte{0}):
-		end = nil
-	case bytes.Compare(start, end) >= 0:
+	end := rangepb.SpanOf(start, r.End).End
+	if end != nil && bytes.Compare(start, end) >= 0 {
 		s.refuse(r.Current, reasonEmptyRange)
 		return
 	}

@@ -47,7 +47,7 @@ func singleKeys(spans []*rangepb.LatchSpan) (keys [][]byte, cover rangepb.Span, 
 	size := 0
 	for i, s := range spans {
 		span := rangepb.Span{Start: s.GetSpan().GetStart(), End: s.GetSpan().GetEnd()}
-		if size += len(span.Start); size > maxHeadKeyBytes || !isPoint(span) {
+		if size += len(span.Start); size > maxHeadKeyBytes || !mvcc.IsOneKey(span.Start, span.End) {
 			return nil, cover, false
 		}
 		if i == 0 || string(span.Start) < string(cover.Start) {

@@ -117,7 +117,7 @@ func (r *reading) do(op *rangepb.ReadOp) (*rangepb.ReadResult, error) {
 		res.Count, err = r.view.Count(span.Start, span.End)
 		return res, err
 	}
-	if isPoint(span) {
+	if mvcc.IsOneKey(span.Start, span.End) {
 		kv, err := r.view.Get(span.Start)
 		if kv != nil {
 			r.add(res, kv, op.GetKeysOnly())
@@ -189,10 +189,4 @@ func (r *reading) add(res *rangepb.ReadResult, kv *mvccpb.KeyValue, keysOnly boo
 	res.Rows = rangewire.AppendRow(res.Rows, kv, keysOnly)
 	r.room -= len(res.Rows) - before
 	res.Count++
-}
-
-// isPoint reports whether only its first key is in a span.
-func isPoint(s rangepb.Span) bool {
-	n := len(s.Start)
-	return len(s.End) == n+1 && s.End[n] == 0 && string(s.End[:n]) == string(s.Start)
 }
