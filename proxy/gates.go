@@ -17,7 +17,7 @@ import (
 // The gates that each kind of call passes, in order. An interceptor has applied the user limit before, and the
 // router and the range have the remaining rows of "The gates of a write" in ARCHITECTURE.md.
 var (
-	// writeGates see every put, delete and transaction that may change a key. To add a rule for these, write a keyGate
+	// writeGates see every put, delete and transaction that may change a key, an import's too. To add a rule for these, write a keyGate
 	// in a file of its own and list it here. Behind translate it has the stored keys, and before passAdmission a write
 	// that it rejects has not waited for a turn.
 	writeGates = []keyGate{
@@ -37,7 +37,7 @@ var (
 )
 
 // A keyGate answers a call itself, or passes it on with next, perhaps repeatedly. The client gets an error that
-// is a gRPC status as it is. Inside a *refusal, it is logged too.
+// is a gRPC status as it is. Inside a *refusal (refusals.go), it is logged too.
 type keyGate func(context.Context, keyCall) keyOutcome
 
 // keyCall is a request of the KV service on its way through the gates. It is passed by value, so that it needs no

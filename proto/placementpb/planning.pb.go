@@ -239,7 +239,7 @@ func (PlacementJob_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8, 0}
 }
 
-// Settings are the replicated settings of the planner. An absent field has its default.
+// Settings are the cluster's replicated settings. An absent field has its default.
 type Settings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// range_max_bytes is the size above which a range is split.
