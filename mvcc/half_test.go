@@ -98,8 +98,6 @@ func TestHalfOfARangeThatIsMostlyDead(t *testing.T) {
 	}
 }
 
-func noEstimate() ([]byte, error) { return nil, nil }
-
 func TestHalfOfALargeSpanIsItsEstimateIfThatDividesTheLiveKeys(t *testing.T) {
 	key := func(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
 	s := newStore(t)

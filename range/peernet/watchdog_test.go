@@ -219,7 +219,9 @@ func TestOneResetDoesNotMeanAnOlderRelease(t *testing.T) {
 	}()
 	n := newNetwork(t, Config{})
 	endpoints, _ := parseEndpoints([]string{"http://" + l.Addr().String()})
-	conn, err := n.open(t.Context(), &peer{id: 2, ctx: n.ctx, endpoints: endpoints, patience: new(background.Patience)}, &path{ctx: n.ctx}) // No probe takes the reset.
+	p := &peer{id: 2, ctx: n.ctx, endpoints: endpoints, patience: new(background.Patience)} // No probe takes the reset.
+	p.reroute(0)
+	conn, err := n.open(t.Context(), p, p.path)
 	if _, ok := conn.(*session); !ok {
 		t.Fatalf("got a %T, %v", conn, err)
 	}
