@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// Dial opens a stream to a peer, which follows the route to that peer. A stream to an older release
-// is a plain connection. Once it has its turn, it gives up after MaxDialTimeout at the latest.
+// Dial opens a stream to a peer, which follows the route to that peer. A stream to a release before 0.4.0
+// is a plain connection, over which a migration learns that it must not begin. Once it has its turn, it gives up after MaxDialTimeout at the latest.
 func (n *Network) Dial(ctx context.Context, node uint64) (net.Conn, error) {
 	p, err := n.peer(node)
 	if err != nil {

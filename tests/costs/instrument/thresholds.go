@@ -15,6 +15,7 @@ var thresholds = []threshold{
 	{"mvcc", `flushBlockSizeBytes +=`, "1 << 10"},
 	{"mvcc", `fullSortRows +=`, "100"},
 	{"mvcc", `maxWindowKeys +=`, "64"},
+	{"mvcc", `halfRows, halfBytes =`, "256"},
 	{"mvcc", `minRevokedSpan +=`, "32"},
 	{"mvcc", `MaxCompactionHashBytes +=`, "1 << 10"},
 	{"internal/scratch", `DefaultSortBytes +=`, "256 << 10"},
