@@ -8,10 +8,18 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
+// A write latches in key order while it has at most orderedRanges ranges, and for at most orderedAttempts
+// attempts. It then uses its age, so that wide writes cannot starve it.
+const (
+	orderedRanges   = 16
+	orderedAttempts = 8
+)
+
 // contention is what a write remembers of its transactions, to choose how the next one latches.
 type contention struct {
-	// age is the newest revision that this node had answered at the first, plus one.
-	age int64
+	// attempts counts them, and age is the newest revision that this node had answered at the first, plus one.
+	attempts int
+	age      int64
 	// hurried: it has tried to latch all ranges without waiting, and waits for them from now on.
 	hurried bool
 	// reshaped: a split or merge has made it start over. deferral is the id of its deferral, or 0.
@@ -34,24 +42,28 @@ type latchAnswer struct {
 }
 
 // latchAll takes the latches of all participants (R7). Unless this node leads them all, the first attempt
-// asks for all at once, and leaders reject a request that would have to wait. Any other latches by age: it
-// waits for the first latch, and then for all others at once. Transactions over the same keys thus queue at
-// the first, where nobody has to yield.
+// asks for all at once, and leaders reject a request that would have to wait. Otherwise a narrow write latches in
+// key order, in which no two make each other begin again. The others latch by age: they wait for the first
+// latch, and then for all others at once.
 func (x *transaction) latchAll() error {
 	c, n := &x.contention, len(x.parts)
 	c.age = cmp.Or(c.age, x.r.answered.Load()+1)
-	first := x.requester(false)
-	if n == 1 { // It cannot be part of a deadlock, and with an age it would make others begin again.
-		return x.latch(0, 1, first)
-	}
-	if !c.hurried {
+	c.attempts++
+	first, others := x.requester(false), x.requester(true)
+	if !c.hurried && n > 1 {
 		if _, here := x.r.cfg.Peers.CommonLeader(rangeIDs(x.pieces)); !here {
 			c.hurried, first.NoWait = true, true
 			return x.latch(0, n, first)
 		}
 	}
+	if n == 1 || n <= orderedRanges && c.attempts <= orderedAttempts && !c.reshaped {
+		err := x.latch(0, 1, first)
+		for i := 1; i < n && err == nil; i++ {
+			err = x.latch(i, i+1, others)
+		}
+		return err
+	}
 	x.deferReshaping(x.parts)
-	others := x.requester(true)
 	first.Age, others.Age = c.age, c.age
 	if err := x.latch(0, 1, first); err != nil {
 		return err

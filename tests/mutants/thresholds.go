@@ -12,6 +12,7 @@ import (
 // build. A small world would never cross the shipped ones. No answer may depend on any of them. The
 // thresholds that a node's configuration has are drawn by each seed instead.
 var smallConstants = map[string]map[string]string{
+	"proxy/router/latches.go":          {"orderedRanges": "2"},
 	"mvcc/compaction_hashes.go":        {"compactionHashStep": "8"},
 	"mvcc/compaction_pass.go":          {"maxWindowKeyBytes": "256"},
 	"mvcc/counts/count.go":             {"sumPages": "2"},

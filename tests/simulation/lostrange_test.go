@@ -85,7 +85,7 @@ func TestQueuedTransactionsSkipASilentRange(t *testing.T) {
 	m := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0, 1}, client: 0})
 	w := m.w
 	m.requests(putTxn(2))
-	m.requests(putTxn(2), putTxn(2)) // after a conflict, transactions latch by age
+	m.requests(putTxn(2), putTxn(2)) // after a conflict, transactions latch in key order
 	w.loseRange(t, 2)
 	w.stream(0, 1).up = false
 	for range 100 {
