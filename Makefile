@@ -3,10 +3,10 @@
 
 SHELL     := /bin/bash
 TOOLS     := $(CURDIR)/bin/tools
-VERSION   := $(shell sed -n 's/^.Version = "\(.*\)"$$/\1/p' cmd/version/version.go)
+VERSION   := $(shell sed -n 's/^.Version = "\(.*\)"$$/\1/p' cmd/config/version.go)
 COMMIT    := $(shell git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)
 MODULE    := github.com/hawser-kv/hawser
-VERSIONPKG := $(MODULE)/cmd/version
+VERSIONPKG := $(MODULE)/cmd/config
 LDFLAGS   := -X $(VERSIONPKG).Version=$(VERSION) -X $(VERSIONPKG).Commit=$(COMMIT)
 
 # What a caller may set: make fuzz FUZZTIME=10m, make test TESTFLAGS=-v ...
@@ -241,7 +241,7 @@ bin/releases/%/src:
 bin/releases/%/hawser:
 	@$(REQUIRE_RELEASE)
 	set -eo pipefail; src=$$(mktemp -d); trap 'rm -rf "$$src"' EXIT; git archive $* | tar -x -C "$$src"; \
-		go build -C "$$src" -ldflags '-X $(VERSIONPKG).Version=$*' -o $(CURDIR)/$@ ./cmd/hawser
+		go build -C "$$src" -ldflags '-X $(VERSIONPKG).Version=$* -X $(MODULE)/cmd/version.Version=$*' -o $(CURDIR)/$@ ./cmd/hawser
 
 .PHONY: limits
 limits: build ## the limit tests at full size and on three nodes

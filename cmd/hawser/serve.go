@@ -13,7 +13,6 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/cmd/version"
 	"github.com/hawser-kv/hawser/internal/logging"
 )
 
@@ -66,7 +65,7 @@ func serve(ctx context.Context, a *app, source configSource, start startFunc) er
 	for _, w := range warnings {
 		lg.Warn("configuration: " + w)
 	}
-	build := version.Get()
+	build := config.ThisBuild()
 	lg.Info("starting hawser",
 		zap.String("version", build.Version), zap.String("commit", build.Commit), zap.String("go", build.Go),
 		zap.String("name", c.Name), zap.String("data-dir", c.DataDir))

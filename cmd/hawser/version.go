@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/cmd/version"
 )
 
 // versionPrinter is `version`, and the server's --version.
@@ -17,7 +17,7 @@ func versionCommand(a *app) *cobra.Command {
 }
 
 func (c versionPrinter) run(*cobra.Command, []string) error {
-	v := version.Get()
+	v := config.ThisBuild()
 	c.out.json(v)
 	c.out.line("Hawser Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s\netcd Version: %s", v.Version, v.Commit, v.Go, v.Platform, node.EtcdVersion)
 	return nil

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/cmd/version"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -64,7 +64,7 @@ func (n *process) collectDiagnostics(ctx context.Context, cpuSeconds uint32) *ad
 		resp.Files = append(resp.Files, file)
 	}
 	add("version.txt", func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "%+v\nCPUs: %d, GOMAXPROCS: %d\n", version.Get(), runtime.NumCPU(), runtime.GOMAXPROCS(0))
+		_, err := fmt.Fprintf(w, "%+v\nCPUs: %d, GOMAXPROCS: %d\n", config.ThisBuild(), runtime.NumCPU(), runtime.GOMAXPROCS(0))
 		return err
 	})
 	add("flags.txt", func(w io.Writer) error {

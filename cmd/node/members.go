@@ -7,7 +7,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/version"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
@@ -65,7 +64,7 @@ func (n *Node) self() *placementpb.Node {
 	return &placementpb.Node{
 		NodeId: n.core.NodeID, Name: validText(n.cfg.Name),
 		PeerUrls: config.URLStrings(n.cfg.InitialAdvertisePeerURLs), ClientUrls: config.URLStrings(n.cfg.AdvertiseClientURLs),
-		Version: version.Get().Version, Incarnation: n.core.Incarnation(), Zone: n.cfg.Zone,
+		Version: config.Version, Incarnation: n.core.Incarnation(), Zone: n.cfg.Zone,
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/hawser-kv/hawser/cmd/version"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -59,7 +59,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 	sc := proxy.Config{
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
-		Version: version.Get().Version, ClusterVersion: &c.Version,
+		Version: config.Version, ClusterVersion: &c.Version,
 		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.Meters,
 		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watches: proxy.WatchSource{

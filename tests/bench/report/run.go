@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hawser-kv/hawser/cmd/version"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
@@ -144,7 +144,7 @@ func (s *section) command(args string) string { return "go run ./" + s.pkg() + "
 
 // versionOf asks a binary for its release and commit.
 func versionOf(hawser string) (string, error) {
-	var info version.Info
+	var info config.Build
 	text, err := exec.Command(hawser, "version", "-o", "json").Output()
 	if err == nil {
 		err = json.Unmarshal(text, &info)

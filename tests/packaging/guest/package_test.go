@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/hawser-kv/hawser/cmd/version"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 )
@@ -22,7 +22,7 @@ func TestPackageUpgradeAndRemoval(t *testing.T) {
 	s.installPackage()
 	s.run(unitState+"; tail -n 1 /etc/hawser/hawser.yaml", before+"\n# edited")
 	s.run("systemctl stop hawser; systemctl start hawser; journalctl -u hawser -o cat | grep 'starting hawser' | tail -n 1",
-		regexp.QuoteMeta(`"version":"`+version.Version+`"`))
+		regexp.QuoteMeta(`"version":"`+config.Version+`"`))
 	s.run(s.block("upgrade", "upgrade finish"), fmt.Sprintf(`The cluster version is already %d\.|Raised the cluster version from \d+ to %[1]d\.`, placementpb.MaxVersion))
 	s.run("etcdctl get kept", "kept\nold")
 

@@ -1,8 +1,4 @@
-// Package version says which build of Hawser this is.
-//
-// It is not the version that etcd clients see: that one is an etcd version,
-// because clients choose features by it.
-package version
+package config
 
 import (
 	"regexp"
@@ -10,26 +6,26 @@ import (
 	"runtime/debug"
 )
 
-const unknown = "unknown"
+const unknownCommit = "unknown"
 
 // Version is the release's number, which the Makefile reads from here, and Commit the short commit id.
-// The linker may set both. Otherwise Get takes the commit from Go's build info.
+// The linker may set both. Otherwise ThisBuild takes the commit from Go's build info.
 var (
 	Version = "0.9.0-dev"
-	Commit  = unknown
+	Commit  = unknownCommit
 )
 
-// Info is a build in words.
-type Info struct {
+// Build says which build of Hawser this is. Clients see an etcd version instead, by which they choose features.
+type Build struct {
 	Version  string `json:"version"`
 	Commit   string `json:"commit"`
 	Go       string `json:"go"`
 	Platform string `json:"platform"`
 }
 
-// Get returns this build.
-func Get() Info {
-	info := Info{
+// ThisBuild describes the running program.
+func ThisBuild() Build {
+	info := Build{
 		Version:  Version,
 		Commit:   Commit,
 		Go:       runtime.Version(),
@@ -45,8 +41,8 @@ func Get() Info {
 var pseudoVersion = regexp.MustCompile(`\d{14}-([0-9a-f]{12})`)
 
 // fill replaces an unknown commit with what the go command recorded.
-func (i *Info) fill(build *debug.BuildInfo) {
-	commit, version, settings := unknown, build.Main.Version, build.Settings
+func (i *Build) fill(build *debug.BuildInfo) {
+	commit, version, settings := unknownCommit, build.Main.Version, build.Settings
 	for _, dep := range build.Deps {
 		if dep.Path == "github.com/hawser-kv/hawser" { // The main module is the program that embeds Hawser.
 			version, settings = dep.Version, nil
@@ -60,7 +56,7 @@ func (i *Info) fill(build *debug.BuildInfo) {
 			commit = s.Value[:min(len(s.Value), 12)]
 		}
 	}
-	if i.Commit == unknown {
+	if i.Commit == unknownCommit {
 		i.Commit = commit
 	}
 }

@@ -1,4 +1,4 @@
-package version
+package config
 
 import (
 	"os"
@@ -14,12 +14,12 @@ func TestBuildInfoFillsWhatTheLinkerLeftUnknown(t *testing.T) {
 		settings       []debug.BuildSetting
 		commit         string
 	}{
-		{unknown, "v1.2.3", nil, unknown},
-		{unknown, "v0.0.0-20260102030405-abcdef012345", nil, "abcdef012345"},
-		{unknown, "(devel)", checkout, "0123456789ab"},
+		{unknownCommit, "v1.2.3", nil, unknownCommit},
+		{unknownCommit, "v0.0.0-20260102030405-abcdef012345", nil, "abcdef012345"},
+		{unknownCommit, "(devel)", checkout, "0123456789ab"},
 		{"linked", "v1.2.3", checkout, "linked"},
 	} {
-		info := Info{Commit: tc.linked}
+		info := Build{Commit: tc.linked}
 		info.fill(&debug.BuildInfo{Main: debug.Module{Version: tc.module}, Settings: tc.settings})
 		if info.Commit != tc.commit {
 			t.Errorf("%+v: got %+v", tc, info)
@@ -33,14 +33,14 @@ func TestTheChartHasTheVersionOfTheBinary(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, key := range []string{"version", "appVersion"} {
-		if line := "\n" + key + ": " + Get().Version + "\n"; !strings.Contains(string(chart), line) {
+		if line := "\n" + key + ": " + ThisBuild().Version + "\n"; !strings.Contains(string(chart), line) {
 			t.Errorf("the chart lacks the line %q", line)
 		}
 	}
 }
 
 func TestAnEmbeddedServerReportsItsOwnCommit(t *testing.T) {
-	info := Info{Commit: unknown}
+	info := Build{Commit: unknownCommit}
 	info.fill(&debug.BuildInfo{
 		Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "ffffffffffff"}},
 		Deps:     []*debug.Module{{Path: "github.com/hawser-kv/hawser", Version: "v0.0.0-20260101000000-0123456789ab"}},
