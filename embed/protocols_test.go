@@ -4,19 +4,27 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/embed"
 	"github.com/hawser-kv/hawser/embed/embedtest"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/ports"
@@ -116,5 +124,48 @@ func TestATLSPortServesEveryOfferOfProtocols(t *testing.T) {
 				want(http.MethodPost, "/v3/kv/range", "application/json", nil, "CommonName of client")
 			}
 		}
+	}
+}
+
+// The calls of a reverse proxy reach the services through net/http.
+func TestAuthTenantsAndAuditApplyBehindAReverseProxy(t *testing.T) {
+	ca, address, audit := certificates.NewAuthority(t), ports.Loopback(t), filepath.Join(t.TempDir(), "audit")
+	own, backend := ca.Issue(t, "server", nil), url.URL{Scheme: "https", Host: address}
+	s, ctx := embedtest.Start(t, func(c *embed.Config) {
+		c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{backend}, []url.URL{backend}
+		c.ClientTLSInfo = transport.TLSInfo{CertFile: own.Cert, KeyFile: own.Key, TrustedCAFile: ca.File, ClientCertAuth: true}
+		c.Flags = append(c.Flags, "--audit-log-path", audit)
+	}), deadline.Context(t)
+	c := s.Client()
+	must(c.UserAdd(ctx, "root", "root"))
+	must(c.UserAdd(ctx, "a", "a"))
+	must(c.UserGrantRole(ctx, "root", "root"))
+	must(c.AuthEnable(ctx))
+
+	proxy := httputil.NewSingleHostReverseProxy(&backend)
+	proxy.Transport = &http.Transport{TLSClientConfig: ca.Client(t, ca.Issue(t, "a", nil)), ForceAttemptHTTP2: true}
+	front := httptest.NewUnstartedServer(proxy)
+	front.Config.Protocols = new(http.Protocols)
+	front.Config.Protocols.SetUnencryptedHTTP2(true)
+	front.Start()
+	t.Cleanup(front.Close)
+	through := clientv3.Config{Endpoints: []string{front.URL}}
+	root, byCertificate := connect(t, through, "root"), connect(t, through, "")
+	if _, err := byCertificate.Put(ctx, "k", ""); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		t.Errorf("without a role: %v", err)
+	}
+	must(adminpb.NewTenantsClient(root.ActiveConnection()).CreateTenant(ctx, &adminpb.CreateTenantRequest{Name: "a", Prefix: []byte("/a/"), Users: []string{"a"}}))
+	revision := must(byCertificate.Put(ctx, "proxied", "")).Header.Revision
+	for client, key := range map[*clientv3.Client]string{root: "/a/proxied", byCertificate: "proxied"} {
+		if r := deadline.Receive(t, client.Watch(ctx, key, clientv3.WithRev(revision))); len(r.Events) != 1 || string(r.Events[0].Kv.Key) != key {
+			t.Errorf("the watch of %s: %v, %v", key, r.Events, r.Err())
+		}
+	}
+	must(0, s.Close())
+	text := string(must(os.ReadFile(audit)))
+	if !slices.ContainsFunc(strings.Split(text, "\n"), func(record string) bool {
+		return strings.Contains(record, "proxied") && strings.Contains(record, `"certificate":"a"`) && strings.Contains(record, `"remote":"127.`)
+	}) {
+		t.Errorf("audit log:\n%s", text)
 	}
 }

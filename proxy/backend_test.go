@@ -9,6 +9,7 @@ import (
 	"math"
 	"net"
 	"sort"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -389,6 +390,9 @@ func startWithWatch(t testing.TB, b *backend, w pb.WatchServer, change ...func(*
 }
 
 func dial(t testing.TB, addr string, opts ...grpc.DialOption) *grpc.ClientConn {
+	if strings.HasPrefix(t.Name(), "TestOnASharedConnection") {
+		opts = append(opts, grpc.WithContextDialer(dialAsProxy))
+	}
 	conn, err := grpc.NewClient(addr, append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 	if err != nil {
 		t.Fatal(err)

@@ -10,8 +10,6 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-
-	"github.com/hawser-kv/hawser/proxy/gateway"
 )
 
 const (
@@ -99,7 +97,7 @@ func (c *connection) awaitTurn(ctx context.Context) (hasTurn bool, err error) {
 // readBufferBytes is the size of gRPC's own read buffer by default.
 const readBufferBytes = 32 << 10
 
-// numbered gives each gRPC connection its state, and a read buffer.
+// numbered gives each connection that may carry gRPC its state, and a read buffer.
 type numbered struct {
 	credentials.TransportCredentials
 	last *atomic.Uint64
@@ -119,10 +117,7 @@ func (n numbered) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	if c.host, _, err = net.SplitHostPort(c.address); err != nil {
 		c.host = c.Network()
 	}
-	if _, isBuffered := conn.(*gateway.SplitConn); !isBuffered {
-		conn = buffered{conn, bufio.NewReaderSize(conn, readBufferBytes)}
-	}
-	return addressed{conn, c}, info, nil
+	return addressed{buffered{conn, bufio.NewReaderSize(conn, readBufferBytes)}, c}, info, nil
 }
 
 func (n numbered) Clone() credentials.TransportCredentials { return n }

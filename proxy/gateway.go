@@ -46,7 +46,7 @@ func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOpt
 	return g, err
 }
 
-// reserveBody counts a part of a request's JSON in admission's memory. The sender's token is not checked yet, so its
+// reserveBody counts a part of a request's body in admission's memory. The sender's token is not checked yet, so its
 // certificate or its host names it.
 func (s *Server) reserveBody(r *http.Request, before, more int64) (release func(), _ error) {
 	sender := gateway.ClientOf(r)

@@ -9,31 +9,32 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 )
 
 // ServeGRPC serves gRPC alone on l, for when HTTP has listeners of its own
 // (--listen-client-http-urls). Otherwise as Serve.
 func (s *Server) ServeGRPC(l net.Listener) error {
-	return s.serveOn(l, 0, s.grpc.Serve)
+	return s.serveOn(l, s.grpc.Serve)
 }
 
 // ServeHTTP1 serves the HTTP endpoints alone on l, without gRPC. Otherwise as
 // Serve.
 func (s *Server) ServeHTTP1(l net.Listener) error {
-	return s.serveOn(l, 0, s.http.Serve)
+	return s.serveOn(l, s.http.Serve)
 }
 
 // ServeMetrics serves /metrics, /health, /livez and /readyz on l, and nothing
 // else: such an address is often open to more than the clients' is
 // (--listen-metrics-urls). Otherwise as Serve.
 func (s *Server) ServeMetrics(l net.Listener) error {
-	return s.serveOn(l, 0, s.metricsHTTP.Serve)
+	return s.serveOn(l, s.metricsHTTP.Serve)
 }
 
-// serveOn runs serve, unless the server has stopped. serve starts so many goroutines that call running.Done.
-func (s *Server) serveOn(l net.Listener, goroutines int, serve func(net.Listener) error) error {
-	if !s.track(l, goroutines) {
+// serveOn runs serve, unless the server has stopped.
+func (s *Server) serveOn(l net.Listener, serve func(net.Listener) error) error {
+	if !s.track(l) {
 		return ErrServerStopped
 	}
 	err := serve(l)
@@ -110,12 +111,17 @@ func dropSlow(h http.Handler, headerTimeout time.Duration) http.Handler {
 // shutdownHTTP ends the HTTP servers when the requests under way have ended, or
 // with ctx.
 func (s *Server) shutdownHTTP(ctx context.Context) error {
-	var errs []error
-	for _, h := range []*http.Server{s.http, s.metricsHTTP} {
-		// The listeners are closed already, by Drain and by gRPC.
-		if err := h.Shutdown(ctx); !errors.Is(err, net.ErrClosed) {
-			errs = append(errs, err)
-		}
+	servers := []*http.Server{s.http, s.sharedHTTP, s.metricsHTTP}
+	errs := make([]error, len(servers))
+	var all sync.WaitGroup
+	for i, h := range servers {
+		all.Go(func() {
+			// The listeners are closed already, by Drain and by gRPC.
+			if err := h.Shutdown(ctx); !errors.Is(err, net.ErrClosed) {
+				errs[i] = err
+			}
+		})
 	}
+	all.Wait()
 	return errors.Join(errs...)
 }

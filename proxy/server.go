@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/soheilhy/cmux"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -24,7 +23,6 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
-	"github.com/hawser-kv/hawser/proxy/gateway"
 )
 
 // maxHeaderBytes bounds the metadata of a request: tokens are some kilobytes at
@@ -59,8 +57,10 @@ type Server struct {
 	cfg  Config
 	grpc *grpc.Server
 	http *http.Server
-	// http2 shares the HTTP/2 connections of Serve between grpc and the handler of http.
-	http2 gateway.SplitConfig
+	// sharedHTTP serves the HTTP/2 connections that may mix gRPC calls with other requests, and sharedGRPC their
+	// calls. That is not grpc, whose GracefulStop would abort them.
+	sharedHTTP *http.Server
+	sharedGRPC *grpc.Server
 	// metricsHTTP serves what ServeMetrics serves.
 	metricsHTTP *http.Server
 	health      *health.Server
@@ -135,15 +135,15 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 		grpc.WaitForHandlers(true),
 	}
 	spilled := spilledSender{codec}
-	s.grpc = grpc.NewServer(append(slices.Clip(calls),
-		grpc.UnaryInterceptor(spilled.unary(unary)),
-		grpc.StreamInterceptor(spilled.stream(stream)),
-		grpc.Creds(heldUntilReady{numbered{newSecured(), lastConnection}, s}),
+	remote := append(slices.Clip(calls), grpc.UnaryInterceptor(spilled.unary(unary)), grpc.StreamInterceptor(spilled.stream(stream)))
+	s.sharedGRPC = grpc.NewServer(append(slices.Clip(remote), grpc.InTapHandle(showConnection))...)
+	s.grpc = grpc.NewServer(append(remote,
+		grpc.Creds(frontDoor{numbered{newSecured(), lastConnection}, s}),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
 		grpc.ConnectionTimeout(cfg.HeaderTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.KeepaliveMinTime, PermitWithoutStream: false}),
 		grpc.NumStreamWorkers(workers),
-		grpc.ReadBufferSize(0), // numbered buffers the connections that no gateway.SplitConn does.
+		grpc.ReadBufferSize(0), // numbered buffers the connections.
 		grpc.InitialWindowSize(streamWindow), grpc.InitialConnWindowSize(connWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout}),
 	)...)
@@ -161,7 +161,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 
 	handler := s.newHandler()
 	s.http = s.newHTTPServer(handler)
-	s.http2 = s.newHTTP2(handler)
+	s.sharedHTTP = s.newSharedServer(handler)
 	s.metricsHTTP = s.newHTTPServer(s.newMetricsHandler())
 	if cfg.Embedded != nil {
 		s.serveEmbedded(services.kv, codec, unary, lastConnection.Add(1))
@@ -179,7 +179,7 @@ type service struct {
 
 // register registers all services for clients, and returns those of etcd's API.
 func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
-	c := &s.cfg
+	c, servers := &s.cfg, registrars{s.grpc, s.sharedGRPC}
 	admit := gate{Config: c, probes: new(atomic.Int32)}
 	base := service{Config: c, gate: admit, forward: forwarder{Config: c, gate: admit, tokens: &certificateTokens{}}}
 	s.enableSpilling()
@@ -189,21 +189,21 @@ func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
 	c.Metrics.registry.MustRegister(kv.tenants)
 	lease := gatedLeases{&leaseServer{service: base, renewals: newRenewals(), stopping: s.draining}}
 	s.admin = admin.New(s.adminConfig())
-	adminpb.RegisterAdminServer(s.grpc, s.admin)
-	adminpb.RegisterEventsServer(s.grpc, s.admin)
-	adminpb.RegisterQuotasServer(s.grpc, s.admin)
-	adminpb.RegisterTenantsServer(s.grpc, s.admin)
-	adminpb.RegisterTenantHistoryServer(s.grpc, s.admin)
-	adminpb.RegisterTenantImportsServer(s.grpc, s.admin)
-	adminpb.RegisterTenantMovesServer(s.grpc, s.admin)
+	adminpb.RegisterAdminServer(servers, s.admin)
+	adminpb.RegisterEventsServer(servers, s.admin)
+	adminpb.RegisterQuotasServer(servers, s.admin)
+	adminpb.RegisterTenantsServer(servers, s.admin)
+	adminpb.RegisterTenantHistoryServer(servers, s.admin)
+	adminpb.RegisterTenantImportsServer(servers, s.admin)
+	adminpb.RegisterTenantMovesServer(servers, s.admin)
 	departures := departureServer{FollowServer: s.admin, adminTenants: adminTenants{c}}
-	adminpb.RegisterFollowServer(s.grpc, departures)
-	adminpb.RegisterTenantDeparturesServer(s.grpc, departures)
-	adminpb.RegisterPreflightServer(s.grpc, s.admin)
-	adminpb.RegisterHoldsServer(s.grpc, holdsServer{access: adminAccess{c.Guard}, source: c.Backups})
-	adminpb.RegisterPastServer(s.grpc, pastServer{Config: c, kv: kv})
+	adminpb.RegisterFollowServer(servers, departures)
+	adminpb.RegisterTenantDeparturesServer(servers, departures)
+	adminpb.RegisterPreflightServer(servers, s.admin)
+	adminpb.RegisterHoldsServer(servers, holdsServer{access: adminAccess{c.Guard}, source: c.Backups})
+	adminpb.RegisterPastServer(servers, pastServer{Config: c, kv: kv})
 	s.health = health.NewServer()
-	healthpb.RegisterHealthServer(s.grpc, s.health)
+	healthpb.RegisterHealthServer(servers, s.health)
 
 	var err error
 	if s.inProcess, err = newInProcess(kv, lease, watch, uncountedCodec(c.Router.Responses()), c.Logger); err != nil {
@@ -215,7 +215,7 @@ func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
 		auth: &authServer{service: base}, cluster: &clusterServer{service: base}, maintenance: &maintenanceServer{service: base},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
 	}
-	services.register(kvHandlers{s.grpc, s.refusals})
+	services.register(kvHandlers{servers, s.refusals})
 	s.auth = services.auth
 	return services, nil
 }
@@ -227,27 +227,10 @@ func (s *Server) RequestTimeout() time.Duration { return s.cfg.RequestTimeout }
 var ErrServerStopped = errors.New("proxy: server stopped")
 
 // Serve serves gRPC and HTTP on l until Stop, or until l fails. The first bytes
-// of a connection tell whether it speaks HTTP/2, which may carry both; they must come
+// of a connection tell which server gets it (frontDoor); they must come
 // within HeaderTimeout. It may be called for several listeners; it closes l.
 func (s *Server) Serve(l net.Listener) error {
-	return s.serveOn(l, 2, s.serveBoth)
-}
-
-func (s *Server) serveBoth(l net.Listener) error {
-	mux := cmux.New(l)
-	mux.SetReadTimeout(s.cfg.HeaderTimeout)
-	grpcL := splitListener{mux.Match(cmux.HTTP2()), &s.http2}
-	httpL := mux.Match(cmux.Any())
-	go func() {
-		defer s.running.Done()
-		s.ended("grpc", s.grpc.Serve(grpcL))
-	}()
-	go func() {
-		defer s.running.Done()
-		s.ended("http", s.http.Serve(httpL))
-	}()
-	defer mux.Close()
-	return mux.Serve()
+	return s.serveOn(mixedListener{l}, s.grpc.Serve)
 }
 
 func (s *Server) ended(what string, err error) {
@@ -256,17 +239,14 @@ func (s *Server) ended(what string, err error) {
 	}
 }
 
-// track takes a listener in, with as many goroutines as will call running.Done, so
-// that Stop waits for those that begin as it is called. Once it was called the
-// listener is closed.
-func (s *Server) track(l net.Listener, goroutines int) bool {
+// track takes a listener in, or closes it if the server has stopped.
+func (s *Server) track(l net.Listener) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.stopped {
 		l.Close()
 		return false
 	}
-	s.running.Add(goroutines)
 	s.mu.listeners = append(s.mu.listeners, l)
 	return true
 }
@@ -289,11 +269,11 @@ func (s *Server) Drain(ctx context.Context) error {
 		close(done)
 	}()
 	err := s.shutdownHTTP(ctx)
+	s.stopShared()
 	select {
 	case <-done:
 	case <-ctx.Done():
 		err = errors.Join(err, ctx.Err())
-		s.http2.HTTP.Close()
 		s.grpc.Stop()
 		s.cfg.Embedded.Stop()
 		<-done
@@ -309,7 +289,7 @@ func (s *Server) Stop() {
 	default:
 		close(s.stop)
 	}
-	s.http2.HTTP.Close() // first, because gRPC waits for the connections that it has drained
+	s.stopShared()
 	s.grpc.Stop()
 	s.cfg.Embedded.Stop()
 	if s.gateway != nil {

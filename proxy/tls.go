@@ -6,19 +6,19 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/soheilhy/cmux"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/hawser-kv/hawser/proxy/gateway"
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // tlsState returns what the TLS handshake of a connection found out; nil: it has none.
 // Listeners give connections with the handshake done.
 func tlsState(c net.Conn) *tls.ConnectionState {
-	c = gateway.SplitClient(c)
-	if sniffed, ok := c.(*cmux.MuxConn); ok {
+	if shared, ok := c.(addressed); ok {
+		c = shared.state.conn
+	}
+	if sniffed, ok := c.(*sniffedConn); ok {
 		c = sniffed.Conn
 	}
 	secured, ok := c.(*tls.Conn)

@@ -1,8 +1,5 @@
 // Package gateway is etcd's API as JSON over HTTP. It translates each request into a call of the gRPC services and the
 // answer back, and must never decide anything about either.
-//
-// It also lets gRPC's server and net/http's share one HTTP/2 connection (split*.go). That never changes the frames of a
-// connection that has only gRPC calls.
 package gateway
 
 import (

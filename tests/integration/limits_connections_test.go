@@ -288,8 +288,9 @@ func TestHalfOpenRequests(t *testing.T) {
 func halfOpen(t *testing.T, conn net.Conn, i, streams int) {
 	var header bytes.Buffer
 	enc := hpack.NewEncoder(&header)
+	userAgent := []string{"grpc-go", "other"}[i/2%2] // It decides which server gets the connection.
 	for _, f := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", "/etcdserverpb.KV/Put"}, {":authority", "x"},
-		{"content-type", "application/grpc"}, {"te", "trailers"}} {
+		{"content-type", "application/grpc"}, {"te", "trailers"}, {"user-agent", userAgent}} {
 		if err := enc.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}); err != nil {
 			t.Error(err)
 		}

@@ -199,6 +199,8 @@ func (b backend) checkThrough(t *testing.T, front string, webSockets bool) {
 	}
 	check(t, wantText(ctx, http.MethodPost, "http://"+front+"/v3/kv/range", `{"key":"aw==","range_end":"bA=="}`, fmt.Sprintf(`"%d"}`, writers*puts)))
 
+	checkUploadsBesideLargeGets(t, store, front)
+
 	// A stop ends the gateway's watch with an error that says why.
 	check(t, b.server.Terminate(ctx))
 	if last, err := io.ReadAll(lines); !strings.Contains(string(last), `"error"`) {
@@ -213,6 +215,33 @@ func (b backend) checkThrough(t *testing.T, front string, webSockets bool) {
 	if b.secure {
 		checkIsRoot(t, store)
 	}
+}
+
+// checkUploadsBesideLargeGets makes puts of several flow-control windows, while responses fill the other direction.
+func checkUploadsBesideLargeGets(t *testing.T, store *clientv3.Client, front string) {
+	ctx, value := deadline.Context(t), strings.Repeat("v", 150_000)
+	var all sync.WaitGroup
+	for _, call := range []func() error{
+		func() error { _, err := store.Put(ctx, "upload", value); return err },
+		func() error { _, err := store.Get(ctx, "k", clientv3.WithPrefix()); return err },
+		func() error {
+			return wantText(ctx, http.MethodPost, "http://"+front+"/v3/kv/put", fmt.Sprintf(`{"key":"dQ==","value":%q}`, encode(value)), "revision")
+		},
+		func() error {
+			return wantText(ctx, http.MethodPost, "http://"+front+"/v3/kv/range", `{"key":"aw==","range_end":"bA=="}`, "count")
+		},
+	} {
+		for range 3 {
+			all.Go(func() {
+				for range 4 {
+					if err := call(); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+	}
+	all.Wait()
 }
 
 // checkIsRoot turns authentication on, after which only a certificate can say who calls.
