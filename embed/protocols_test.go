@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -127,6 +128,76 @@ func TestATLSPortServesEveryOfferOfProtocols(t *testing.T) {
 	}
 }
 
+// reverseProxy returns the URL of a proxy that speaks HTTP/2 on both sides.
+func reverseProxy(t *testing.T, backend url.URL, secure *tls.Config) string {
+	protocols := new(http.Protocols)
+	protocols.SetHTTP2(true)
+	protocols.SetUnencryptedHTTP2(true)
+	proxy := httputil.NewSingleHostReverseProxy(&backend)
+	proxy.Transport = &http.Transport{TLSClientConfig: secure, Protocols: protocols}
+	front := httptest.NewUnstartedServer(proxy)
+	front.Config.Protocols = protocols
+	front.Start()
+	t.Cleanup(front.Close)
+	return front.URL
+}
+
+// Watchers of the same keys may be sent the same buffers, whichever server has their connection.
+func TestLargeAndManyEventsArriveDirectlyAndThroughAReverseProxy(t *testing.T) {
+	backend := url.URL{Scheme: "http", Host: ports.Loopback(t)}
+	embedtest.Start(t, func(c *embed.Config) {
+		c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{backend}, []url.URL{backend}
+	})
+	ctx := deadline.Context(t)
+	var clients []*clientv3.Client
+	var watches []clientv3.WatchChan
+	for _, endpoint := range []string{backend.String(), reverseProxy(t, backend, nil)} {
+		clients = append(clients, connect(t, clientv3.Config{Endpoints: []string{endpoint}}, ""))
+	}
+	watchFrom := func(revision int64) {
+		for _, c := range clients {
+			options := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(revision), clientv3.WithCreatedNotify()}
+			for _, options := range [][]clientv3.OpOption{options, append(options, clientv3.WithFragment())} {
+				watches = append(watches, c.Watch(ctx, "k", options...))
+				deadline.Receive(t, watches[len(watches)-1])
+			}
+		}
+	}
+	watchFrom(0)
+	var keys, values []string
+	for txn := range 54 {
+		puts, size := 100, 100
+		if txn >= 50 {
+			puts, size = 1, 1<<20
+		}
+		var ops []clientv3.Op
+		for range puts {
+			key := fmt.Sprintf("k%05d", len(keys))
+			keys, values = append(keys, key), append(values, strings.Repeat(key, size/len(key)))
+			ops = append(ops, clientv3.OpPut(key, values[len(values)-1]))
+		}
+		must(clients[txn%2].Txn(ctx).Then(ops...).Commit())
+	}
+	must(clients[1].Delete(ctx, "k", clientv3.WithPrefix()))
+	watchFrom(1)
+	for i, watch := range watches {
+		for n := 0; n < 2*len(keys); {
+			r := deadline.Receive(t, watch)
+			must(0, r.Err())
+			for _, e := range r.Events {
+				kv := e.Kv
+				if n >= len(keys) {
+					kv = e.PrevKv
+				}
+				if string(kv.GetKey()) != keys[n%len(keys)] || string(kv.GetValue()) != values[n%len(keys)] {
+					t.Fatalf("watch %d, event %d: %.200v", i, n, e)
+				}
+				n++
+			}
+		}
+	}
+}
+
 // The calls of a reverse proxy reach the services through net/http.
 func TestAuthTenantsAndAuditApplyBehindAReverseProxy(t *testing.T) {
 	ca, address, audit := certificates.NewAuthority(t), ports.Loopback(t), filepath.Join(t.TempDir(), "audit")
@@ -142,14 +213,7 @@ func TestAuthTenantsAndAuditApplyBehindAReverseProxy(t *testing.T) {
 	must(c.UserGrantRole(ctx, "root", "root"))
 	must(c.AuthEnable(ctx))
 
-	proxy := httputil.NewSingleHostReverseProxy(&backend)
-	proxy.Transport = &http.Transport{TLSClientConfig: ca.Client(t, ca.Issue(t, "a", nil)), ForceAttemptHTTP2: true}
-	front := httptest.NewUnstartedServer(proxy)
-	front.Config.Protocols = new(http.Protocols)
-	front.Config.Protocols.SetUnencryptedHTTP2(true)
-	front.Start()
-	t.Cleanup(front.Close)
-	through := clientv3.Config{Endpoints: []string{front.URL}}
+	through := clientv3.Config{Endpoints: []string{reverseProxy(t, backend, ca.Client(t, ca.Issue(t, "a", nil)))}}
 	root, byCertificate := connect(t, through, "root"), connect(t, through, "")
 	if _, err := byCertificate.Put(ctx, "k", ""); !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		t.Errorf("without a role: %v", err)

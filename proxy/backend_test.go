@@ -9,7 +9,6 @@ import (
 	"math"
 	"net"
 	"sort"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -390,7 +389,7 @@ func startWithWatch(t testing.TB, b *backend, w pb.WatchServer, change ...func(*
 }
 
 func dial(t testing.TB, addr string, opts ...grpc.DialOption) *grpc.ClientConn {
-	if strings.HasPrefix(t.Name(), "TestOnASharedConnection") {
+	if isOnSharedConnection(t) {
 		opts = append(opts, grpc.WithContextDialer(dialAsProxy))
 	}
 	conn, err := grpc.NewClient(addr, append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()))...)

@@ -18,7 +18,7 @@ const embeddedStreamWorkers = 16
 // serveEmbedded serves Config.Embedded. Its direct calls count as those of one connection.
 func (s *Server) serveEmbedded(kv pb.KVServer, codec encoding.CodecV2, unary grpc.UnaryServerInterceptor, connectionID uint64) {
 	e := s.cfg.Embedded
-	s.running.Go(func() { s.ended("grpc", s.grpc.Serve(e)) })
+	s.running.Go(func() { _ = s.grpc.Serve(e) }) // It ends only when e is closed.
 	if s.observers.tracer != nil {
 		return // gRPC begins the spans, so no call may bypass it.
 	}

@@ -136,7 +136,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	}
 	spilled := spilledSender{codec}
 	remote := append(slices.Clip(calls), grpc.UnaryInterceptor(spilled.unary(unary)), grpc.StreamInterceptor(spilled.stream(stream)))
-	s.sharedGRPC = grpc.NewServer(append(slices.Clip(remote), grpc.InTapHandle(showConnection))...)
+	s.sharedGRPC = grpc.NewServer(append(slices.Clip(remote), grpc.InTapHandle(beginSharedCall))...)
 	s.grpc = grpc.NewServer(append(remote,
 		grpc.Creds(frontDoor{numbered{newSecured(), lastConnection}, s}),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
@@ -231,12 +231,6 @@ var ErrServerStopped = errors.New("proxy: server stopped")
 // within HeaderTimeout. It may be called for several listeners; it closes l.
 func (s *Server) Serve(l net.Listener) error {
 	return s.serveOn(mixedListener{l}, s.grpc.Serve)
-}
-
-func (s *Server) ended(what string, err error) {
-	if err != nil && !s.isStopped() {
-		s.cfg.Logger.Warn("client listener stopped", zap.String("protocol", what), zap.Error(err))
-	}
 }
 
 // track takes a listener in, or closes it if the server has stopped.

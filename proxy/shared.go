@@ -63,7 +63,7 @@ func (s *Server) serveSharedCall(w http.ResponseWriter, r *http.Request) {
 		err = s.receiveUpload(w, r)
 	}
 	if err == nil {
-		s.sharedGRPC.ServeHTTP(w, r)
+		s.sharedGRPC.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), responseKey{}, w)))
 		return
 	}
 	refusal := status.Convert(err)
@@ -98,10 +98,20 @@ func (s *Server) receiveUpload(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// showConnection gives the peer of a call on a shared connection its *connection, which ServeHTTP reduces to text.
-func showConnection(ctx context.Context, _ *tap.Info) (context.Context, error) {
+// responseKey is the key of the http.ResponseWriter in the context of a call on a shared connection.
+type responseKey struct{}
+
+// statusGrace is the time after a call's deadline in which its status may still be sent.
+const statusGrace = 100 * time.Millisecond
+
+// beginSharedCall adds what ServeHTTP lacks of gRPC's own transport. The peer's address becomes the *connection. The
+// deadline resets the stream, because an unread response would otherwise stay in memory, where it is no longer counted.
+func beginSharedCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
 	p, _ := peer.FromContext(ctx) // ServeHTTP makes one for each call.
 	p.Addr = spill.ConnOf(ctx).RemoteAddr()
+	if deadline, ok := ctx.Deadline(); ok {
+		return ctx, http.NewResponseController(ctx.Value(responseKey{}).(http.ResponseWriter)).SetWriteDeadline(deadline.Add(statusGrace))
+	}
 	return ctx, nil
 }
 

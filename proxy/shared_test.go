@@ -18,6 +18,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -198,7 +199,7 @@ func (c *proxyLikeConn) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// TestOnASharedConnection repeats the tests that depend on gRPC's transport with ServeHTTP's. dial knows its name.
+// TestOnASharedConnection repeats the tests that depend on gRPC's transport with ServeHTTP's. dial knows it by isOnSharedConnection.
 func TestOnASharedConnection(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"large responses":   TestLargeResponsesShareTheMemory,
@@ -209,20 +210,59 @@ func TestOnASharedConnection(t *testing.T) {
 		"spilled events":    TestATwinSpillsItsOwnEventsAfterAWait,
 		"compression":       TestACompressedStreamIsRecognized,
 		"drain":             TestDrainLetsRequestsEnd,
-		"the path itself": func(t *testing.T) {
-			_, addr := startWithWatch(t, newBackend(t, router.Config{}), packedWatch{})
-			stream, err := pb.NewWatchClient(dial(t, addr)).Watch(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			for range 3 {
-				if r, err := stream.Recv(); err != nil || !r.Created || len(r.Events) != 2 || len(r.Events[1].Kv.Value) != 100_000 {
-					t.Fatalf("%.200v, %v", r, err)
-				}
-			}
-		},
+		"encoded events":    TestEncodedEventsArriveByTheExpectedServer,
 	} {
 		t.Run(name, test)
+	}
+}
+
+func TestEncodedEventsArriveByTheExpectedServer(t *testing.T) {
+	_, addr := startWithWatch(t, newBackend(t, router.Config{}), packedWatch{})
+	stream, err := pb.NewWatchClient(dial(t, addr)).Watch(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		if r, err := stream.Recv(); err != nil || r.Created != isOnSharedConnection(t) || len(r.Events) != 2 || len(r.Events[1].Kv.Value) != 100_000 {
+			t.Fatalf("%.200v, %v", r, err)
+		}
+	}
+}
+
+func isOnSharedConnection(t testing.TB) bool {
+	return strings.HasPrefix(t.Name(), "TestOnASharedConnection")
+}
+
+// A response's memory is no longer counted after the deadline of its call, so the server must let go of it.
+func TestAnUnreadCallEndsAtItsDeadline(t *testing.T) {
+	_, addr := startWithWatch(t, newBackend(t, router.Config{}), packedWatch{})
+	for _, settings := range [][]http2.Setting{haproxy, grpcC} {
+		c := newFrameClient(t, addr, settings) // It grants no window.
+		c.request(1, http.MethodPost, pb.Watch_Watch_FullMethodName, "", "content-type", "application/grpc", "user-agent", "grpc-c", "grpc-timeout", "200m")
+		for f := c.next(); f.Header().Type != http2.FrameRSTStream && !f.Header().Flags.Has(http2.FlagDataEndStream) || f.Header().StreamID != 1; {
+			f = c.next()
+		}
+		c.check(c.WriteWindowUpdate(0, 1<<10))
+		c.call(3, "")
+	}
+}
+
+func TestStreamsBeyondTheLimitAreRefused(t *testing.T) {
+	w := lateWatch{answer: make(chan struct{})}
+	_, addr := startWithWatch(t, newBackend(t, router.Config{}), w, func(c *Config) { c.MaxConcurrentStreams = 2 })
+	for _, settings := range [][]http2.Setting{haproxy, grpcC} {
+		c := newFrameClient(t, addr, settings)
+		c.shakeHands()
+		for _, stream := range []uint32{1, 3, 5} {
+			c.request(stream, http.MethodPost, pb.Watch_Watch_FullMethodName, "", "content-type", "application/grpc", "user-agent", "grpc-c")
+		}
+		f := c.next()
+		for f.Header().StreamID == 0 {
+			f = c.next()
+		}
+		if h := f.Header(); h.Type != http2.FrameRSTStream || h.StreamID != 5 {
+			t.Errorf("%v: %v", settings, f)
+		}
 	}
 }
 
