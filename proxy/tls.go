@@ -21,13 +21,18 @@ func tlsState(c net.Conn) *tls.ConnectionState {
 	if sniffed, ok := c.(*sniffedConn); ok {
 		c = sniffed.Conn
 	}
-	secured, ok := c.(*tls.Conn)
+	secured, ok := c.(SecureConn)
 	if !ok {
 		return nil
 	}
 	state := secured.ConnectionState()
 	return &state
 }
+
+// SecureConn is a *tls.Conn, or a listener's wrapper of one.
+type SecureConn interface{ ConnectionState() tls.ConnectionState }
+
+var _ SecureConn = (*tls.Conn)(nil)
 
 // secured tells gRPC who the client is, by the certificate of the connection (etcd/A5).
 // The rest is that of connections without TLS: the listener did the handshake.

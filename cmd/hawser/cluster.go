@@ -65,6 +65,19 @@ type (
 		Scrub *scrubStatusJSON `json:"scrub"`
 		// Bottleneck is null while no node is saturated.
 		Bottleneck *bottleneckJSON `json:"bottleneck"`
+		Warnings   []problemJSON   `json:"warnings"`
+		TLSFiles   []tlsFileJSON   `json:"tls_files"`
+	}
+	tlsFileJSON struct {
+		ServerID      uint64   `json:"server_id"`
+		Server        string   `json:"server"`
+		Proxy         bool     `json:"proxy"`
+		Flag          string   `json:"flag"`
+		Path          string   `json:"path"`
+		SHA256        []string `json:"sha256"`
+		ExpiresUnixMs int64    `json:"expires_unix_ms,omitempty"`
+		Rejected      string   `json:"rejected,omitempty"`
+		Fault         string   `json:"fault,omitempty"`
 	}
 	bottleneckJSON struct {
 		NodeID   uint64 `json:"node_id"`
@@ -144,6 +157,15 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 	}
 	for _, p := range r.Problems {
 		st.Problems = append(st.Problems, problemJSON{p.Kind, p.Critical, p.Message, p.Command, p.NodeId, p.RangeIds, p.Reason, p.NodeIds})
+	}
+	st.Warnings, st.TLSFiles = []problemJSON{}, []tlsFileJSON{}
+	for _, w := range r.Warnings {
+		st.Warnings = append(st.Warnings, problemJSON{Kind: w.Kind, Message: w.Message, Command: w.Command, NodeID: w.NodeId})
+	}
+	for _, s := range r.Tls {
+		for _, f := range s.Files {
+			st.TLSFiles = append(st.TLSFiles, tlsFileJSON{s.Server.GetId(), s.Server.GetName(), s.Server.GetProxy(), f.Flag, f.Path, f.Fingerprints, f.ExpiresUnixMs, f.Rejected, f.Fault})
+		}
 	}
 	if b := r.Bottleneck; b != nil {
 		st.Bottleneck = &bottleneckJSON{b.NodeId, b.Resource, b.Percent, b.Cause, b.RangeId, b.Advice}
@@ -302,6 +324,16 @@ func (st clusterStatusJSON) printText(out *output, all bool) {
 	}
 	for _, p := range problems {
 		out.line("- %s\n    %s", printable(p.Message), printable(p.Command))
+	}
+	if len(st.Warnings) > 0 {
+		out.line("\nWarnings:")
+	}
+	for i, w := range st.Warnings {
+		if !all && i == listedNodes {
+			out.line("- --all shows %s.", risk.Amount(len(st.Warnings)-i, "more warning"))
+			break
+		}
+		out.line("- %s", printable(w.Message))
 	}
 	if note != "" {
 		out.line("\n%s", note)

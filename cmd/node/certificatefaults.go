@@ -8,132 +8,139 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"sync"
 	"time"
 
-	"go.etcd.io/etcd/client/pkg/v3/transport"
+	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
-// securedPorts checks the TLS files of a server for the status and the metrics. TLS reads them for each new connection, so a
-// bad file shows nowhere else until an open connection breaks. The zero value has no ports.
-type securedPorts struct {
-	mu sync.Mutex
-	// byName has "client", "peer" or both.
-	byName map[string]securedPort
-	// expires has the last known end of each file's certificate, by flag.
-	expires map[string]time.Time
+// peerRole is what a port's certificates do between nodes. The client port has the zero value, because only
+// the clients know which authorities they trust, and which name they dial.
+type peerRole struct {
+	serves, calls bool
+	// serverName replaces the hosts of urls, which returns where the other members reach this one.
+	serverName string
+	urls       func() []string
 }
 
-// securedPort is the TLS configuration of one port.
-type securedPort struct {
-	// name is "client" or "peer", and prefix is that of the port's flags.
-	name, prefix string
-	info         transport.TLSInfo
-	// peerHosts are the names by which the other members reach the peer port. Each check sets them.
-	peerHosts []string
-	// authorities are read once, as they are for TLS.
-	authorities []*x509.Certificate
-}
+// tlsFaults has an error or nil for each purpose.
+type tlsFaults [tlsPurposes]error
 
-// add has a port checked from now on.
-func (s *securedPorts) add(name, prefix string, info transport.TLSInfo) {
-	port := securedPort{name: name, prefix: prefix, info: info, authorities: readCertificates(info.TrustedCAFile)}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.byName == nil {
-		s.byName, s.expires = map[string]securedPort{}, map[string]time.Time{}
+// next returns the set to use after s: as much of newest as works together, and the faults of the whole.
+// A revocation always applies, and a set that already fails is always replaced.
+func (s tlsSet) next(newest tlsSet, now time.Time, role peerRole) (tlsSet, tlsFaults) {
+	if newest == s {
+		return s, tlsFaults{}
 	}
-	s.byName[name] = port
-	if len(port.authorities) > 0 {
-		s.expires[prefix+"trusted-ca-file"] = authorityExpiry(port.authorities, readCertificates(info.CertFile))
-	}
-}
-
-// faults says why new connections, or the next start, would fail at a time. Each text begins with a flag.
-// peerURLs are those that the cluster has for this member.
-func (s *securedPorts) faults(now time.Time, peerURLs []string) []string {
-	s.mu.Lock()
-	client, peer := s.byName["client"], s.byName["peer"]
-	s.mu.Unlock()
-	for _, text := range peerURLs {
-		if u, err := url.Parse(text); err == nil && u.Scheme == "https" {
-			peer.peerHosts = append(peer.peerHosts, cmp.Or(peer.info.ServerName, u.Hostname()))
+	s[revokedFile] = newest[revokedFile]
+	newPairs, newTrust := newest, s
+	newPairs[trustedFile], newTrust[trustedFile] = s[trustedFile], newest[trustedFile]
+	for _, candidate := range []tlsSet{newest, newPairs, newTrust, s} {
+		if candidate.faults(now, role) == (tlsFaults{}) {
+			return candidate, newest.faults(now, role)
 		}
 	}
-	return slices.Concat(client.faults(now), peer.faults(now))
+	return newest, tlsFaults{}
 }
 
-func (p securedPort) faults(now time.Time) (found []string) {
-	note := func(flag string, err error) {
-		if err != nil {
-			found = append(found, fmt.Sprintf("--%s: %v", flag, err))
-		}
-	}
-	serves, calls := x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
-	if p.info.ClientCertFile == "" {
-		note(p.prefix+"cert-file", p.checkPair(p.info.CertFile, p.info.KeyFile, now, serves, calls))
-	} else {
-		note(p.prefix+"cert-file", p.checkPair(p.info.CertFile, p.info.KeyFile, now, serves))
-		note(p.prefix+"client-cert-file", p.checkPair(p.info.ClientCertFile, p.info.ClientKeyFile, now, calls))
-	}
-	note(p.name+"-crl-file", checkRevoked(p.info.CRLFile))
-	note(p.prefix+"trusted-ca-file", checkAuthorities(p.info.TrustedCAFile))
-	if len(p.authorities) > 0 {
-		if expiry := authorityExpiry(p.authorities, readCertificates(p.info.CertFile)); now.After(expiry) {
-			note(p.prefix+"trusted-ca-file", fmt.Errorf("the authority has expired at %s", expiry.Format(time.RFC3339)))
-		}
+// faults says why connections would fail at a time.
+func (s tlsSet) faults(now time.Time, role peerRole) (found tlsFaults) {
+	serving, calling := role, role
+	serving.calls, calling.serves = role.calls && s[callingFile] == nil, false
+	found[servingFile], found[callingFile] = s.checkChain(s[servingFile].chain(), now, serving), s.checkChain(s[callingFile].chain(), now, calling)
+	if s[trustedFile] != nil && now.After(s.expiry(trustedFile)) {
+		found[trustedFile] = fmt.Errorf("the authority has expired at %s", s.expiry(trustedFile).Format(time.RFC3339))
 	}
 	return found
 }
 
-// checkPair returns why a certificate and its key are unusable, or nil if there are none. A peer certificate must
-// also allow the usages.
-func (p securedPort) checkPair(certFile, keyFile string, now time.Time, usages ...x509.ExtKeyUsage) error {
-	if certFile == "" || keyFile == "" {
+// checkChain returns why one of the server's own certificates is unusable, or nil if there is none.
+func (s tlsSet) checkChain(chain []*x509.Certificate, now time.Time, role peerRole) error {
+	switch {
+	case len(chain) == 0:
+		return nil
+	case now.After(chain[0].NotAfter):
+		return fmt.Errorf("the certificate has expired at %s", chain[0].NotAfter.Format(time.RFC3339))
+	case now.Before(chain[0].NotBefore):
+		return fmt.Errorf("the certificate is not valid before %s", chain[0].NotBefore.Format(time.RFC3339))
+	case s[trustedFile] == nil:
 		return nil
 	}
-	if _, err := tls.LoadX509KeyPair(certFile, keyFile); err != nil {
-		return err
+	var err error
+	if role.serves {
+		err = cmp.Or(s.checkAsPeer(chain, now, x509.ExtKeyUsageServerAuth), role.checkHosts(chain[0]))
 	}
-	chain := readCertificates(certFile)
-	if len(chain) == 0 {
-		return errors.New("the file holds no certificate")
+	if role.calls && err == nil {
+		err = s.checkAsPeer(chain, now, x509.ExtKeyUsageClientAuth)
 	}
-	switch leaf := chain[0]; {
-	case now.After(leaf.NotAfter):
-		return fmt.Errorf("the certificate has expired at %s", leaf.NotAfter.Format(time.RFC3339))
-	case now.Before(leaf.NotBefore):
-		return fmt.Errorf("the certificate is not valid before %s", leaf.NotBefore.Format(time.RFC3339))
-	case p.name != "peer" || len(p.authorities) == 0:
-		return nil // Only the clients know which authorities they trust, and which name they dial.
-	}
-	for _, usage := range usages {
-		if err := p.checkAsPeer(chain, now, usage); err != nil {
-			return fmt.Errorf("a member with the same authorities rejects the certificate: %w", err)
-		}
+	if err != nil {
+		return fmt.Errorf("a member with the same authorities rejects this server's certificate: %w", err)
 	}
 	return nil
 }
 
 // checkAsPeer verifies a chain as the other end of a peer connection does.
-func (p securedPort) checkAsPeer(chain []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
-	options := x509.VerifyOptions{Roots: poolOf(p.authorities), Intermediates: poolOf(chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}}
-	if _, err := chain[0].Verify(options); err != nil || usage != x509.ExtKeyUsageServerAuth {
-		return err
-	}
-	var mismatch error
-	for _, host := range p.peerHosts {
-		if mismatch = chain[0].VerifyHostname(host); mismatch == nil {
-			break // One URL is enough to reach the member.
+func (s tlsSet) checkAsPeer(chain []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
+	verified, err := chain[0].Verify(x509.VerifyOptions{
+		Roots: s[trustedFile].pool, Intermediates: textfile.CertPool(chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage},
+	})
+	return cmp.Or(err, s.judge(&tls.ConnectionState{PeerCertificates: chain, VerifiedChains: verified}))
+}
+
+// checkHosts returns nil if a certificate is for one of the member's https URLs, or if it has none.
+func (r peerRole) checkHosts(leaf *x509.Certificate) (mismatch error) {
+	for _, text := range r.urls() {
+		if u, err := url.Parse(text); err == nil && u.Scheme == "https" {
+			if mismatch = leaf.VerifyHostname(cmp.Or(r.serverName, u.Hostname())); mismatch == nil {
+				break
+			}
 		}
 	}
 	return mismatch
 }
 
-func poolOf(certificates []*x509.Certificate) *x509.CertPool {
-	pool := x509.NewCertPool()
-	for _, c := range certificates {
-		pool.AddCert(c)
+// expiry returns when the first certificate of a chain expires. For the authorities it is when the last one that has
+// signed the server's chain expires, or the last of all if none has: a bundle may keep expired ones that nobody uses.
+func (s tlsSet) expiry(purpose int) time.Time {
+	byExpiry := func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+	all := s[purpose].certificates
+	if purpose != trustedFile {
+		return slices.MinFunc(all, byExpiry).NotAfter
 	}
-	return pool
+	issuers := slices.DeleteFunc(slices.Clone(all), func(ca *x509.Certificate) bool {
+		return !slices.ContainsFunc(s[servingFile].chain(), func(c *x509.Certificate) bool { return c.CheckSignatureFrom(ca) == nil })
+	})
+	if len(issuers) == 0 {
+		issuers = all
+	}
+	return slices.MaxFunc(issuers, byExpiry).NotAfter
+}
+
+var errUntrusted = errors.New("the certificate's authority is no longer trusted")
+
+// judge returns why the other end of a connection must not go on: it is revoked, or errUntrusted.
+func (s tlsSet) judge(state *tls.ConnectionState) error {
+	verified := slices.Concat(state.VerifiedChains...)
+	if s[revokedFile] != nil {
+		for _, list := range s[revokedFile].lists {
+			signed := func(ca *x509.Certificate) bool {
+				return ca.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
+			}
+			for _, c := range state.PeerCertificates {
+				// etcd compares only serial numbers. So do we, unless the list is known to be another authority's.
+				if list.serials[string(c.SerialNumber.Bytes())] && (slices.ContainsFunc(verified, signed) || !slices.ContainsFunc(s[trustedFile].chain(), signed)) {
+					return fmt.Errorf("the certificate with serial number %x is revoked", c.SerialNumber)
+				}
+			}
+		}
+	}
+	// A renewed authority has the same name and key.
+	trusted := func(c *x509.Certificate) bool {
+		return slices.ContainsFunc(s[trustedFile].certificates, func(ca *x509.Certificate) bool {
+			return slices.Equal(ca.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo) && slices.Equal(ca.RawSubject, c.RawSubject)
+		})
+	}
+	if s[trustedFile] != nil && len(verified) > 0 && !slices.ContainsFunc(verified, trusted) {
+		return errUntrusted
+	}
+	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
@@ -32,16 +33,24 @@ func TestFaultsOfCertificatesNameTheirFlags(t *testing.T) {
 		"only for servers":          {"peer", files(ofServer), 0, "--peer-cert-file: a member with"},
 		"with another for calls":    {"peer", transport.TLSInfo{CertFile: ofServer.Cert, KeyFile: ofServer.Key, ClientCertFile: good.Cert, ClientKeyFile: good.Key, TrustedCAFile: ca.File}, 0, ""},
 		"for another address":       {"peer", files(elsewhere), 0, "--peer-cert-file: a member with"},
-		"no authority in the file":  {"client", transport.TLSInfo{TrustedCAFile: good.Key}, 0, "--trusted-ca-file: the file holds no"},
+		"no authority in the file":  {"client", transport.TLSInfo{TrustedCAFile: good.Key}, 0, "--trusted-ca-file: " + good.Key + " holds a private key"},
 		"not yet valid":             {"client", files(good), -2 * time.Hour, "--cert-file: the certificate is not valid before"},
 		"an expired CA":             {"client", files(lasting), 48 * time.Hour, "--trusted-ca-file: the authority has expired"},
 		"a missing key":             {"client", files(certificates.Pair{Cert: good.Cert, Key: good.Key + ".gone"}), 0, "--cert-file: open"},
-		"another key":               {"peer", transport.TLSInfo{ClientCertFile: good.Cert, ClientKeyFile: lasting.Key}, 0, "--peer-client-cert-file: tls: private key does not match"},
-		"no revocation list":        {"client", transport.TLSInfo{CRLFile: good.Cert}, 0, "--client-crl-file: must be"},
+		"another key":               {"peer", transport.TLSInfo{ClientCertFile: good.Cert, ClientKeyFile: lasting.Key}, 0, "--peer-client-cert-file: " + good.Cert + " with " + lasting.Key + ": tls: private key does not match"},
+		"no revocation list":        {"client", transport.TLSInfo{CRLFile: good.Cert}, 0, "--client-crl-file: " + good.Cert + " holds a certificate"},
 	} {
-		var ports securedPorts
-		ports.add(c.port, map[string]string{"peer": "peer-"}[c.port], c.info)
-		got := ports.faults(now.Add(c.after), []string{"https://127.0.0.1:2380"})
+		var port securedPort
+		var got []string
+		role := peerRole{serves: c.port == "peer", calls: c.port == "peer", urls: func() []string { return []string{"https://127.0.0.1:2380"} }}
+		if err := port.open(c.port, c.info, role, zap.NewNop()); err != nil {
+			got = append(got, err.Error())
+		}
+		for _, f := range port.report(now.Add(c.after)) {
+			if f.Fault != "" {
+				got = append(got, "--"+f.Flag+": "+f.Fault)
+			}
+		}
 		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.HasPrefix(got[0], c.want)) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}

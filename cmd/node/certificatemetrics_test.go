@@ -10,7 +10,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
+	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
@@ -26,16 +28,22 @@ func TestCertificateExpiryFollowsTheFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	caExpires := readCertificates(ca.File)[0].NotAfter.Unix()
+	own, err := textfile.Certificates(ca.File)
+	if err != nil {
+		t.Fatal(err)
+	}
+	caExpires := own[0].NotAfter.Unix()
 	// Neither has signed the node's certificate.
 	appendTo(ca.File, until(soon))
 	appendTo(ca.File, until(soon.AddDate(1, 0, 0)))
 	pair := until(soon)
 
-	var ports securedPorts
+	var port securedPort
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector(ports.collect))
-	ports.add("peer", "peer-", transport.TLSInfo{CertFile: pair.Cert, TrustedCAFile: ca.File})
+	registry.MustRegister(collector(func(out samples) { collectTLSFiles(port.report(time.Now()), out) }))
+	if err := port.open("peer", transport.TLSInfo{CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File}, peerRole{}, zap.NewNop()); err != nil {
+		t.Fatal(err)
+	}
 	want := func(when string, at time.Time) {
 		t.Helper()
 		families, err := registry.Gather()

@@ -55,7 +55,7 @@ type localData struct {
 	// failed is closed when the engine has a fault, which err returns.
 	failed  <-chan struct{}
 	err     func() error
-	load    func(*placementpb.LoadRequest) *placementpb.NodeLoad
+	load    func() *placementpb.NodeLoad
 	hasher  admin.CheckLocal
 	pin     func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
 	backups *export.ScheduleAccess

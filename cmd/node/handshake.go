@@ -17,7 +17,7 @@ const peerHandshakeTimeout = 40 * time.Second
 // done, so that nobody waits for a client that is slow, or silent (etcd/TL5).
 type secureListener struct {
 	net.Listener
-	config  *tls.Config
+	secure  func(net.Conn) *tls.Conn
 	timeout time.Duration
 	refused func(*tls.Conn, error)
 	ready   chan accepted
@@ -31,8 +31,8 @@ type accepted struct {
 	err  error
 }
 
-func newSecureListener(l net.Listener, config *tls.Config, timeout time.Duration, refused func(*tls.Conn, error)) *secureListener {
-	s := &secureListener{Listener: l, config: config, timeout: timeout, refused: refused, ready: make(chan accepted)}
+func newSecureListener(l net.Listener, secure func(net.Conn) *tls.Conn, timeout time.Duration, refused func(*tls.Conn, error)) *secureListener {
+	s := &secureListener{Listener: l, secure: secure, timeout: timeout, refused: refused, ready: make(chan accepted)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	go s.acceptAll()
 	return s
@@ -52,13 +52,13 @@ func (s *secureListener) acceptAll() {
 func (s *secureListener) handshake(raw net.Conn) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.timeout)
 	defer cancel()
-	c := tls.Server(raw, s.config)
+	c := s.secure(raw)
 	err := c.HandshakeContext(ctx)
 	if err != nil && s.ctx.Err() == nil {
 		s.refused(c, err)
 	}
 	if err != nil || !s.give(accepted{conn: c}) {
-		_ = raw.Close() // nobody has it
+		_ = c.NetConn().Close() // nobody has it
 	}
 }
 

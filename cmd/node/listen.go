@@ -30,8 +30,7 @@ func (n *process) listen() error {
 	if err != nil {
 		return err
 	}
-	secure, err := n.clientTLS()
-	if err != nil {
+	if err := n.loadClientTLS(); err != nil {
 		return err
 	}
 	refused := newRefusals("client", n.log)
@@ -56,7 +55,10 @@ func (n *process) listen() error {
 				l = newLimitedListener(l, group.places)
 			}
 			if config.IsSecure(u) {
-				l = newSecureListener(l, secure, handshakeTimeout, refused.tell)
+				l = newSecureListener(l, n.clientTLS.Server, handshakeTimeout, refused.tell)
+				if group.to == &n.listeners {
+					l = goAwayListener{l}
+				}
 			}
 			*group.to = append(*group.to, l)
 		}

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -27,32 +26,18 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	}
 }
 
-// answerLoad returns the node's load, and the faults of its certificates if the request asks for them.
-func (c *Core) answerLoad(r *placementpb.LoadRequest) *placementpb.NodeLoad {
-	load := c.NodeLoad()
-	if r.CheckCertificates {
-		for _, fault := range c.cfg.secured.faults(time.Now(), c.Members.List().Get(c.NodeID).GetPeerUrls()) {
-			load.CertificateFaults = append(load.CertificateFaults, validText(fault))
-		}
-	}
-	return load
-}
-
 // Load implements placementpb.NodesServer.
 func (s nodesServer) Load(_ context.Context, r *placementpb.LoadRequest) (*placementpb.NodeLoad, error) {
 	if err := s.core.checkCluster(r.ClusterId); err != nil {
 		return nil, err
 	}
-	return s.core.answerLoad(r), nil
+	return s.core.NodeLoad(), nil
 }
 
-// NodeLoads asks all nodes how busy they are, and whether their certificates work. It returns what
-// those say that answer before ctx ends, by their ids.
+// NodeLoads asks all nodes how busy they are. It returns what those say that answer before ctx ends, by their ids.
 func (c *Frontend) NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
 	answered := make(chan tasks.Loads, 1)
-	survey := surveyOf(c)
-	survey.CheckCertificates = true
-	cancel := survey.Start(awaitFor, func(loads tasks.Loads) { answered <- loads })
+	cancel := surveyOf(c).Start(awaitFor, func(loads tasks.Loads) { answered <- loads })
 	defer context.AfterFunc(ctx, cancel)()
 	return <-answered
 }

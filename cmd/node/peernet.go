@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -23,15 +23,8 @@ func (n *process) peerNetwork() peernet.Config {
 		Proxy:           http.ProxyFromEnvironment,
 		Logger:          n.log,
 		Meter:           &n.monitor,
-		ClientTLS: func() (*tls.Config, error) {
-			config, err := n.peerTLS.ClientConfig()
-			if err != nil {
-				return nil, fmt.Errorf("TLS between nodes: %w", err)
-			}
-			return config, nil
-		},
 		// A relayed stream comes from the relay's address, so its certificate is not compared with it.
-		ServerTLS: n.peerServerTLS,
+		TLS: &n.peerTLS,
 	}
 }
 
@@ -52,28 +45,20 @@ func answerTimeout(electionTimeout time.Duration) time.Duration {
 	return 2 * max(electionTimeout, time.Second)
 }
 
-// peerServerTLS returns the TLS settings of the peer port, without the check of the caller's address.
-func (n *process) peerServerTLS() (*tls.Config, error) {
-	config, err := n.peerTLS.ServerConfig()
-	if err != nil {
-		return nil, fmt.Errorf("TLS between nodes: %w", err)
-	}
-	n.peerTLS.ConfigureCRLVerification(config)
-	return config, nil
-}
-
 // bindForPeers listens on a peer URL. It does not use etcd's TLS listener, which stops for good at
 // the first failed accept.
 func (n *process) bindForPeers(u url.URL, refused *refusals) (net.Listener, error) {
 	if !config.IsSecure(u) {
 		return n.bind(u)
 	}
-	secure, err := n.peerServerTLS()
-	if err != nil {
-		return nil, err
+	if n.peerTLS.info.Empty() {
+		return nil, errors.New("give --peer-cert-file and --peer-key-file, or --peer-auto-tls")
 	}
-	if !n.peerTLS.SkipClientSANVerify {
-		secure = peernet.RequireCallerAddress(secure, peernet.DNS)
+	secure := n.peerTLS.Server
+	if !n.peerTLS.info.SkipClientSANVerify {
+		secure = func(raw net.Conn) *tls.Conn {
+			return n.peerTLS.accept(raw, func(c *tls.Config) *tls.Config { return peernet.RequireCallerAddress(c, peernet.DNS) })
+		}
 	}
 	l, err := n.bind(u)
 	if err != nil {

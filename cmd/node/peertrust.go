@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -84,7 +85,9 @@ func limitsNames(info transport.TLSInfo) bool {
 // clientsPassAsPeers reports whether the peer port accepts any certificate of a CA for clients.
 func clientsPassAsPeers(cfg *config.Config) bool {
 	clients, peers := cfg.ClientTLS.TrustedCAFile, cfg.PeerTLS.TrustedCAFile
-	return !limitsNames(cfg.PeerTLS) && (clients == peers || trustsAny(readCertificates(peers), readCertificates(clients)))
+	ofPeers, _ := textfile.Certificates(peers) // The port reports a file that it cannot use.
+	ofClients, _ := textfile.Certificates(clients)
+	return !limitsNames(cfg.PeerTLS) && (clients == peers || trustsAny(ofPeers, ofClients))
 }
 
 // trustsAny reports whether one of the others has the key of a root, or is signed by one.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -47,8 +46,8 @@ type process struct {
 	// metricsListeners for HTTP alone and for metrics and health; peerListeners for the
 	// other nodes of a cluster.
 	listeners, webListeners, metricsListeners, peerListeners []net.Listener
-	// peerTLS protects the connections between them, if their URLs are https.
-	peerTLS transport.TLSInfo
+	// clientTLS and peerTLS protect the connections whose URLs are https.
+	clientTLS, peerTLS securedPort
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup
@@ -89,7 +88,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 		n.endpoint = inprocess.NewEndpoint()
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}
-	n.metrics.Registry().MustRegister(collector(n.secured.collect))
+	n.metrics.Registry().MustRegister(collector(func(out samples) { collectTLSFiles(n.tlsFiles(), out) }))
 	// Its keys first: what is asked for and cannot be had is found before the data is
 	// touched.
 	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, tokenClocksOf(n), n.log); err != nil {

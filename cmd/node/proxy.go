@@ -86,7 +86,7 @@ func (p *Proxy) listenForClients() (err error) {
 		}
 		p.cfg.DataDir = p.certificateDir
 	}
-	if p.peerTLS, err = p.certificates("peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs); err != nil {
+	if err := p.openPort(&p.peerTLS, "peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs, peerRole{calls: true}); err != nil {
 		return err
 	}
 	return p.listen()

@@ -28,7 +28,7 @@ func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *pl
 		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(_, _ uint64) {}, SplitOrdered: func(*placementpb.SplitOrder) {},
 		LeasesExpired: func([]int64) {}, Heartbeat: func(uint64, *placementpb.Heartbeat) {},
 	})
-	noData := localData{load: func(*placementpb.LoadRequest) *placementpb.NodeLoad { return nil }, quota: quota.NewNode(quota.NodeConfig{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
+	noData := localData{load: func() *placementpb.NodeLoad { return nil }, quota: quota.NewNode(quota.NodeConfig{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
 	f = openFrontend(s, noData, proxy.KeyspaceConfig{Router: cfg.Router, History: &remote.History{}, Local: proxy.NoData{}})
 	f.Outages = availability.NewMonitor(monitorConfig(f))
 	return f

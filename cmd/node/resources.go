@@ -24,9 +24,8 @@ type Resources struct {
 	// budget is that of the background work.
 	budget *capacity.WorkBudget
 	// pacer gives the workers and senders their turns.
-	pacer   *capacity.Pacer
-	slack   writeSlack
-	secured securedPorts
+	pacer *capacity.Pacer
+	slack writeSlack
 }
 
 // NewResources returns those of a small machine that is never busy. A process then describes its own.

@@ -40,6 +40,7 @@ func (s memberStorage) AwaitFloors(ctx context.Context, floors mvcc.Thresholds) 
 // services returns what a member's data adds to etcd's services.
 func (n *Node) services() ownServices {
 	c := n.core
+	n.peerTLS.reachedAt(func() []string { return c.Members.List().Get(c.NodeID).GetPeerUrls() })
 	n.inspector = n.startInspector(c.events)
 	return ownServices{
 		Meta: &c.Meta, Storage: memberStorage{c, replicasOf(c), readiness{c}}, Inspector: n.inspector,

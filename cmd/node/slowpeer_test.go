@@ -26,8 +26,11 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	t.Parallel()
 	const answer = "the peer's answer"
 	ca := certificates.NewAuthority(t)
-	n := &process{Resources: NewResources(time.Second), log: zap.NewNop()}
-	n.cfg.ElectionTimeout, n.peerTLS.TrustedCAFile = time.Second, ca.File
+	n := &process{Resources: NewResources(time.Second), log: zap.NewNop(), tasks: tasksOf(t)}
+	n.cfg.ElectionTimeout, n.cfg.PeerTLS.TrustedCAFile = time.Second, ca.File
+	if err := n.loadPeerTLS(); err != nil {
+		t.Fatal(err)
+	}
 	network := peernet.New(n.peerNetwork())
 	t.Cleanup(network.Stop)
 	l, err := tls.Listen("tcp", "127.0.0.1:0", ca.SlowServer(t, network.DialTimeout()+100*time.Millisecond))

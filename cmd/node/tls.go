@@ -2,13 +2,11 @@ package node
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -17,50 +15,34 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// clientTLS returns what protects the addresses for clients, nil if none is to be. A file
-// that cannot be used is an error now, and not when the first client comes. Certificate
-// and key are read again for each connection, so they can be replaced at any time.
-func (n *process) clientTLS() (*tls.Config, error) {
+// loadClientTLS reads the files for the clients' addresses, if any of them needs TLS.
+func (n *process) loadClientTLS() error {
 	urls := slices.Concat(n.cfg.ListenClientURLs, n.cfg.ListenClientHTTPURLs, n.cfg.ListenMetricsURLs)
 	if !slices.ContainsFunc(urls, config.IsSecure) {
-		return nil, nil
+		return nil
 	}
-	info, err := n.certificates("client", n.cfg.ClientTLS, n.cfg.ClientAutoTLS, urls)
-	if err != nil {
-		return nil, err
-	}
-	n.secured.add("client", "", info)
-	t, err := info.ServerConfig()
-	if err != nil {
-		return nil, fmt.Errorf("TLS for clients: %w", err)
-	}
-	info.ConfigureCRLVerification(t)
-	// A reverse proxy offers both, and needs h2 for gRPC.
-	t.NextProtos = []string{"h2", "http/1.1"}
-	return t, nil
+	return n.openPort(&n.clientTLS, "client", n.cfg.ClientTLS, n.cfg.ClientAutoTLS, urls, peerRole{})
 }
 
-// loadPeerTLS sets what protects a member's connections to the others.
-func (n *process) loadPeerTLS() (err error) {
+// loadPeerTLS reads the files that protect a member's connections to the others, unless that is done.
+func (n *process) loadPeerTLS() error {
+	if n.peerTLS.name != "" {
+		return nil
+	}
 	if warning := peerTrustWarning(&n.cfg.Config); warning != "" {
 		n.log.Warn(warning)
 	}
-	if n.peerTLS, err = n.certificates("peer", n.cfg.PeerTLS, n.cfg.PeerAutoTLS, n.cfg.ListenPeerURLs); err == nil {
-		n.secured.add("peer", "peer-", n.peerTLS)
-	}
-	return err
+	role := peerRole{serves: true, calls: true, serverName: n.cfg.PeerTLS.ServerName, urls: func() []string { return nil }}
+	return n.openPort(&n.peerTLS, "peer", n.cfg.PeerTLS, n.cfg.PeerAutoTLS, n.cfg.ListenPeerURLs, role)
 }
 
-// certificates completes and checks what protects a port, "client" or "peer".
-func (n *process) certificates(port string, info transport.TLSInfo, auto bool, listening []url.URL) (transport.TLSInfo, error) {
-	info.Logger = n.log
-	prefix := "" // of the port's flags
-	if port == "peer" {
-		prefix = "peer-"
-	}
+// openPort completes the settings of a port, "client" or "peer", reads its files, and keeps looking for changes.
+func (n *process) openPort(p *securedPort, name string, info transport.TLSInfo, auto bool, listening []url.URL, role peerRole) (err error) {
 	if auto && info.Empty() {
 		var hosts []string
 		for _, u := range listening {
@@ -68,58 +50,40 @@ func (n *process) certificates(port string, info transport.TLSInfo, auto bool, l
 				hosts = append(hosts, u.Host)
 			}
 		}
-		var err error
-		if info, err = transport.SelfCert(n.log, filepath.Join(n.cfg.DataDir, "fixtures", port), hosts, uint(n.cfg.SelfSignedCertYears)); err != nil {
-			return info, fmt.Errorf("--%sauto-tls: %w", prefix, err)
+		if info, err = transport.SelfCert(n.log, filepath.Join(n.cfg.DataDir, "fixtures", name), hosts, uint(n.cfg.SelfSignedCertYears)); err != nil {
+			return fmt.Errorf("--%sauto-tls: %w", flagPrefix(name), err)
+		}
+		info.ClientCertFile, info.ClientKeyFile, info.InsecureSkipVerify = "", "", true
+	}
+	//lint:ignore SA1019 an embedding program may still set them
+	for one, list := range map[*string]*[]string{&info.AllowedCN: &info.AllowedCNs, &info.AllowedHostname: &info.AllowedHostnames} {
+		if *one != "" {
+			*list = append(slices.Clip(*list), *one)
 		}
 	}
-	for _, pair := range []struct{ flags, cert, key string }{
-		{prefix, info.CertFile, info.KeyFile}, {prefix + "client-", info.ClientCertFile, info.ClientKeyFile},
-	} {
-		if pair.cert == "" || pair.key == "" {
-			continue // transport says what is missing, if it is needed
-		}
-		loaded, err := tls.LoadX509KeyPair(pair.cert, pair.key)
-		if err != nil {
-			return info, fmt.Errorf("--%scert-file=%s with --%skey-file=%s: %w", pair.flags, pair.cert, pair.flags, pair.key, err)
-		}
-		if now := time.Now(); now.After(loaded.Leaf.NotAfter) || now.Before(loaded.Leaf.NotBefore) {
-			n.log.Error("certificate has expired or is not yet valid; replace the file", zap.String("file", pair.cert),
-				zap.Time("not-before", loaded.Leaf.NotBefore), zap.Time("not-after", loaded.Leaf.NotAfter))
-		}
+	if len(info.AllowedCNs) > 0 && len(info.AllowedHostnames) > 0 {
+		return fmt.Errorf("--%[1]s-cert-allowed-cn and --%[1]s-cert-allowed-hostname are mutually exclusive", name)
 	}
-	if err := checkAuthorities(info.TrustedCAFile); err != nil {
-		return info, fmt.Errorf("--%strusted-ca-file=%s: %w", prefix, info.TrustedCAFile, err)
-	}
-	if err := checkRevoked(info.CRLFile); err != nil {
-		return info, fmt.Errorf("--%s-crl-file=%s: %w", port, info.CRLFile, err)
-	}
-	return n.cfg.WithSuites(info), nil
-}
-
-// checkAuthorities refuses a file that would make every certificate a bad one.
-func checkAuthorities(file string) error {
-	if file == "" {
-		return nil
-	}
-	content, err := os.ReadFile(file)
-	if err == nil && !x509.NewCertPool().AppendCertsFromPEM(content) {
-		err = errors.New("the file holds no PEM certificate")
+	// Only these two files can end an open connection. The others can wait for the next handshake.
+	if err = p.open(name, n.cfg.WithSuites(info), role, n.log); err == nil && info.TrustedCAFile+info.CRLFile != "" {
+		n.tasks.Every(reloadInterval, func(*background.Task) { p.reload() })
 	}
 	return err
 }
 
-func checkRevoked(file string) error {
-	if file == "" {
-		return nil
-	}
-	content, err := os.ReadFile(file)
-	if err == nil {
-		if _, err = x509.ParseRevocationList(content); err != nil {
-			err = fmt.Errorf("must be a list of revoked certificates in DER: %w", err)
+// tlsFiles describes the TLS files in use.
+func (n *process) tlsFiles() []*adminpb.TLSFile {
+	return slices.Concat(n.clientTLS.report(time.Now()), n.peerTLS.report(time.Now()))
+}
+
+// collectTLSFiles exports when the certificates in use expire, and which files are rejected.
+func collectTLSFiles(files []*adminpb.TLSFile, out samples) {
+	for _, f := range files {
+		if f.ExpiresUnixMs != 0 {
+			out.gauge("hawser_certificate_expiration_timestamp_seconds", "Unix time at which the certificate in the file of each flag expires.", float64(f.ExpiresUnixMs/1000), "flag", f.Flag)
 		}
+		out.gauge("hawser_tls_file_rejected", "1 while the server keeps an earlier content of the file of each flag.", float64(min(len(f.Rejected), 1)), "flag", f.Flag)
 	}
-	return err
 }
 
 // refusals logs connections whose TLS handshake fails. Who tries again and again is
@@ -134,7 +98,7 @@ func newRefusals(port string, log *zap.Logger) *refusals {
 	return &refusals{log: log, message: "rejected connection on " + port + " endpoint", limit: logging.Limiter{Interval: time.Hour}}
 }
 
-// tell is transport.TLSInfo's HandshakeFailure.
+// tell logs a failed handshake.
 func (r *refusals) tell(c *tls.Conn, err error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
 		return // a probe of the port

@@ -23,11 +23,22 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 var anySecurePort = []url.URL{{Scheme: "https", Host: "127.0.0.1:0"}}
+
+// tasksOf returns a group that ends with the test.
+func tasksOf(t *testing.T) *background.Group {
+	g := background.NewGroup(background.System{})
+	t.Cleanup(func() {
+		g.Stop()
+		g.Wait()
+	})
+	return g
+}
 
 func startSecure(t *testing.T, change func(*config.Config)) (*Node, error) {
 	t.Helper()
@@ -187,12 +198,12 @@ func TestUnusableFilesEndTheStart(t *testing.T) {
 		info transport.TLSInfo
 		want string
 	}{
-		{"no such file", transport.TLSInfo{CertFile: "/none.crt", KeyFile: a.Key}, "--cert-file=/none.crt with --key-file=" + a.Key + ": open /none.crt: no such file"},
+		{"no such file", transport.TLSInfo{CertFile: "/none.crt", KeyFile: a.Key}, "--cert-file: open /none.crt: no such file"},
 		{"the key of another", transport.TLSInfo{CertFile: a.Cert, KeyFile: b.Key}, "private key does not match public key"},
 		{"no permission", transport.TLSInfo{CertFile: secret.Cert, KeyFile: secret.Key}, "permission denied"},
-		{"a key alone", transport.TLSInfo{KeyFile: a.Key}, "KeyFile and CertFile must both be present"},
-		{"an authority that is none", transport.TLSInfo{CertFile: a.Cert, KeyFile: a.Key, TrustedCAFile: a.Key}, "--trusted-ca-file=" + a.Key + ": the file holds no PEM certificate"},
-		{"a list in PEM", transport.TLSInfo{CertFile: a.Cert, KeyFile: a.Key, CRLFile: a.Cert}, "--client-crl-file=" + a.Cert + ": must be a list"},
+		{"a key alone", transport.TLSInfo{KeyFile: a.Key}, "give --cert-file and --key-file together"},
+		{"an authority that is none", transport.TLSInfo{CertFile: a.Cert, KeyFile: a.Key, TrustedCAFile: a.Key}, "--trusted-ca-file: " + a.Key + " holds a private key, but no certificate"},
+		{"a list that is none", transport.TLSInfo{CertFile: a.Cert, KeyFile: a.Key, CRLFile: a.Cert}, "--client-crl-file: " + a.Cert + " holds a certificate, but no revocation list"},
 	} {
 		if c.what == "no permission" && os.Geteuid() == 0 {
 			continue // root may read everything
@@ -221,7 +232,7 @@ func TestExpiredCertificateIsLogged(t *testing.T) {
 	}
 	defer closeTest(t, n)
 	told := logs.FilterField(zap.String("file", old.Cert)).All()
-	if len(told) != 1 || !strings.Contains(told[0].Message, "expired or is not yet valid") {
+	if len(told) != 1 || !strings.Contains(told[0].ContextMap()["error"].(string), "has expired") {
 		t.Errorf("logged: %v", logs.All())
 	}
 }
@@ -241,7 +252,7 @@ func TestSilentClientsAreDropped(t *testing.T) {
 		const silent = 10_000
 		pipes := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 		refused := make(chan error, silent)
-		l := newSecureListener(pipes, &tls.Config{Certificates: []tls.Certificate{loaded}}, handshakeTimeout, func(_ *tls.Conn, err error) { refused <- err })
+		l := newSecureListener(pipes, certificates.Fixed{AsServer: &tls.Config{Certificates: []tls.Certificate{loaded}}}.Server, handshakeTimeout, func(_ *tls.Conn, err error) { refused <- err })
 		defer func() { _ = l.Close() }() // it never fails
 		var ends []net.Conn
 		for range silent {
@@ -300,7 +311,7 @@ func TestNodesNeedTheRightCertificate(t *testing.T) {
 	own, good, revoked := ca.Issue(t, "node", nil), ca.Issue(t, "node", nil), ca.Issue(t, "node", nil)
 	elsewhere := ca.Issue(t, "node", func(c *x509.Certificate) { c.DNSNames, c.IPAddresses = nil, []net.IP{net.IPv4(192, 0, 2, 1)} })
 	core, logs := observer.New(zap.WarnLevel)
-	n := &process{Resources: NewResources(time.Second), log: zap.New(core)}
+	n := &process{Resources: NewResources(time.Second), log: zap.New(core), tasks: tasksOf(t)}
 	n.cfg.ListenPeerURLs = anySecurePort
 	n.cfg.PeerTLS = transport.TLSInfo{
 		CertFile: own.Cert, KeyFile: own.Key, TrustedCAFile: ca.File, ClientCertAuth: true, CRLFile: ca.Revoke(t, revoked), AllowedCNs: []string{"node"},

@@ -221,10 +221,11 @@ groups:
   - name: hawser-certificates
     rules:
       - alert: HawserCertificateExpiresSoon
-        expr: hawser_certificate_expiration_timestamp_seconds{job=~"hawser.*"} - time() < 14 * 86400
+        expr: hawser_certificate_expiration_timestamp_seconds{job=~"hawser.*"} - time() < 30 * 86400
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A certificate expires within 14 days.
+          summary: A certificate expires within 30 days.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/security.md#renew-certificates
       - alert: HawserCertificateExpiring
         expr: hawser_certificate_expiration_timestamp_seconds{job=~"hawser.*"} - time() < 2 * 86400

@@ -394,7 +394,7 @@ tests:
     input_series:
       # Each crosses a threshold after ten minutes. The first is renewed after thirty.
       - {series: 'hawser_certificate_expiration_timestamp_seconds{job="hawser", instance="n1", flag="cert-file"}', values: 173400+0x30 9000000+0x30}
-      - {series: 'hawser_certificate_expiration_timestamp_seconds{job="hawser", instance="n1", flag="trusted-ca-file"}', values: 1210200+0x61}
+      - {series: 'hawser_certificate_expiration_timestamp_seconds{job="hawser", instance="n1", flag="trusted-ca-file"}', values: 2592600+0x61}
     alert_rule_test:
       - {alertname: HawserCertificateExpiring, eval_time: 5m, exp_alerts: []}
       - {alertname: HawserCertificateExpiring, eval_time: 40m, exp_alerts: []}
@@ -403,7 +403,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: hawser, instance: n1, flag: trusted-ca-file, severity: warning}
             exp_annotations:
-              summary: A certificate expires within 14 days.
+              summary: A certificate expires within 30 days.
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/security.md#renew-certificates
       - alertname: HawserCertificateExpiring
         eval_time: 20m

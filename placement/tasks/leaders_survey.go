@@ -24,9 +24,7 @@ type LeaderSurvey struct {
 	// Call makes a unary call to another node. It calls done once, also after cancel.
 	Call func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
 	// Local returns the load of this node. A standalone proxy returns nil.
-	Local func(*placementpb.LoadRequest) *placementpb.NodeLoad
-	// CheckCertificates also has each node read its TLS files.
-	CheckCertificates bool
+	Local func() *placementpb.NodeLoad
 }
 
 // Start calls done once, with the loads of the nodes that answer before the timeout or cancel.
@@ -46,14 +44,14 @@ func (s LeaderSurvey) Start(timeout time.Duration, done func(Loads)) (cancel fun
 			done(loads)
 		}
 	}
-	request := &placementpb.LoadRequest{ClusterId: s.ClusterID, CheckCertificates: s.CheckCertificates}
+	request := &placementpb.LoadRequest{ClusterId: s.ClusterID}
 	cancels := make([]func(), len(others))
 	for i, n := range others {
 		load := &placementpb.NodeLoad{}
 		cancels[i] = s.Call(n.NodeId, placementpb.Nodes_Load_FullMethodName, request,
 			load, timeout, func(err error) { answered(n.NodeId, load, err == nil) })
 	}
-	own := s.Local(request)
+	own := s.Local()
 	answered(s.NodeID, own, own != nil)
 	return func() {
 		for _, cancel := range cancels {

@@ -1216,7 +1216,11 @@ type ClusterStatusResponse struct {
 	// bottleneck is absent while no member is saturated, and in releases up to 0.6.0. It does not affect health.
 	Bottleneck *Bottleneck `protobuf:"bytes,40,opt,name=bottleneck,proto3" json:"bottleneck,omitempty"`
 	// tenant_moves are the tenants that follow a source. Releases up to 0.7.0 omit them.
-	TenantMoves   []*TenantMove `protobuf:"bytes,41,rep,name=tenant_moves,json=tenantMoves,proto3" json:"tenant_moves,omitempty"`
+	TenantMoves []*TenantMove `protobuf:"bytes,41,rep,name=tenant_moves,json=tenantMoves,proto3" json:"tenant_moves,omitempty"`
+	// tls has the members, then the standalone proxies. warnings need attention soon, but do not affect health.
+	// Releases up to 0.8.0 omit both.
+	Tls           []*ServerTLS `protobuf:"bytes,50,rep,name=tls,proto3" json:"tls,omitempty"`
+	Warnings      []*Problem   `protobuf:"bytes,51,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1429,6 +1433,20 @@ func (x *ClusterStatusResponse) GetBottleneck() *Bottleneck {
 func (x *ClusterStatusResponse) GetTenantMoves() []*TenantMove {
 	if x != nil {
 		return x.TenantMoves
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetTls() []*ServerTLS {
+	if x != nil {
+		return x.Tls
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetWarnings() []*Problem {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1939,7 +1957,7 @@ var File_proto_adminpb_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\"\x8d\a\n" +
+	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\x1a\x17proto/adminpb/tls.proto\"\x8d\a\n" +
 	"\x0fClusterSettings\x12\x1f\n" +
 	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x88\x01\x01\x12(\n" +
 	"\rreplicas_auto\x18\a \x01(\bH\x01R\freplicasAuto\x88\x01\x01\x12+\n" +
@@ -2050,7 +2068,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xfc\t\n" +
+	"\x14ClusterStatusRequest\"\xde\n" +
+	"\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -2082,7 +2101,9 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
 	"bottleneck\x18( \x01(\v2\x1a.hawser.adminpb.BottleneckR\n" +
 	"bottleneck\x12=\n" +
-	"\ftenant_moves\x18) \x03(\v2\x1a.hawser.adminpb.TenantMoveR\vtenantMovesB\b\n" +
+	"\ftenant_moves\x18) \x03(\v2\x1a.hawser.adminpb.TenantMoveR\vtenantMoves\x12+\n" +
+	"\x03tls\x182 \x03(\v2\x19.hawser.adminpb.ServerTLSR\x03tls\x123\n" +
+	"\bwarnings\x183 \x03(\v2\x17.hawser.adminpb.ProblemR\bwarningsB\b\n" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
@@ -2192,6 +2213,7 @@ var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(*BackupStatus)(nil),          // 26: hawser.adminpb.BackupStatus
 	(*FollowStatus)(nil),          // 27: hawser.adminpb.FollowStatus
 	(*ScrubStatus)(nil),           // 28: hawser.adminpb.ScrubStatus
+	(*ServerTLS)(nil),             // 29: hawser.adminpb.ServerTLS
 }
 var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ClusterSettings.tenant_defaults:type_name -> hawser.adminpb.TenantDefaults
@@ -2210,12 +2232,14 @@ var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	28, // 13: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
 	21, // 14: hawser.adminpb.ClusterStatusResponse.bottleneck:type_name -> hawser.adminpb.Bottleneck
 	20, // 15: hawser.adminpb.ClusterStatusResponse.tenant_moves:type_name -> hawser.adminpb.TenantMove
-	27, // 16: hawser.adminpb.TenantMove.status:type_name -> hawser.adminpb.FollowStatus
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	29, // 16: hawser.adminpb.ClusterStatusResponse.tls:type_name -> hawser.adminpb.ServerTLS
+	24, // 17: hawser.adminpb.ClusterStatusResponse.warnings:type_name -> hawser.adminpb.Problem
+	27, // 18: hawser.adminpb.TenantMove.status:type_name -> hawser.adminpb.FollowStatus
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_cluster_proto_init() }
@@ -2226,6 +2250,7 @@ func file_proto_adminpb_cluster_proto_init() {
 	file_proto_adminpb_backupstatus_proto_init()
 	file_proto_adminpb_check_proto_init()
 	file_proto_adminpb_follow_proto_init()
+	file_proto_adminpb_tls_proto_init()
 	file_proto_adminpb_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[18].OneofWrappers = []any{}

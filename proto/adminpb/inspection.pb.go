@@ -293,7 +293,7 @@ func (x *MeasureResponse) GetLarge() []*UsageEntry {
 	return nil
 }
 
-// SampleRequest has one of top, heat_map and events, with defaults filled in.
+// SampleRequest has one of top, heat_map, events and tls, with defaults filled in.
 type SampleRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -302,6 +302,7 @@ type SampleRequest struct {
 	// unix_ms is the caller's time, to which the periods are shifted.
 	UnixMs        int64              `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	Events        *ListEventsRequest `protobuf:"bytes,5,opt,name=events,proto3" json:"events,omitempty"`
+	Tls           bool               `protobuf:"varint,20,opt,name=tls,proto3" json:"tls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -371,6 +372,13 @@ func (x *SampleRequest) GetEvents() *ListEventsRequest {
 	return nil
 }
 
+func (x *SampleRequest) GetTls() bool {
+	if x != nil {
+		return x.Tls
+	}
+	return false
+}
+
 type SampleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Servers       []*ServerSample        `protobuf:"bytes,1,rep,name=servers,proto3" json:"servers,omitempty"`
@@ -417,11 +425,13 @@ func (x *SampleResponse) GetServers() []*ServerSample {
 
 // ServerSample is the traffic of the clients of one server, or the events that it has noticed.
 type ServerSample struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Server        *ServerAnswer          `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
-	Top           *TopResponse           `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
-	Periods       []*HeatPeriod          `protobuf:"bytes,3,rep,name=periods,proto3" json:"periods,omitempty"`
-	Events        *ListEventsResponse    `protobuf:"bytes,4,opt,name=events,proto3" json:"events,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Server  *ServerAnswer          `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
+	Top     *TopResponse           `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
+	Periods []*HeatPeriod          `protobuf:"bytes,3,rep,name=periods,proto3" json:"periods,omitempty"`
+	Events  *ListEventsResponse    `protobuf:"bytes,4,opt,name=events,proto3" json:"events,omitempty"`
+	// tls has no server.
+	Tls           *ServerTLS `protobuf:"bytes,20,opt,name=tls,proto3" json:"tls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -480,6 +490,13 @@ func (x *ServerSample) GetPeriods() []*HeatPeriod {
 func (x *ServerSample) GetEvents() *ListEventsResponse {
 	if x != nil {
 		return x.Events
+	}
+	return nil
+}
+
+func (x *ServerSample) GetTls() *ServerTLS {
+	if x != nil {
+		return x.Tls
 	}
 	return nil
 }
@@ -656,7 +673,7 @@ var File_proto_adminpb_inspection_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/adminpb/inspection.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/events.proto\x1a\x19proto/adminpb/stats.proto\"\xb9\x01\n" +
+	"\x1eproto/adminpb/inspection.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/events.proto\x1a\x19proto/adminpb/stats.proto\x1a\x17proto/adminpb/tls.proto\"\xb9\x01\n" +
 	"\x0eMeasureRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
@@ -676,21 +693,23 @@ const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\x0fMeasureResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x03(\x04R\arefused\x124\n" +
 	"\aentries\x18\x02 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\aentries\x120\n" +
-	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xeb\x01\n" +
+	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xfd\x01\n" +
 	"\rSampleRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12,\n" +
 	"\x03top\x18\x02 \x01(\v2\x1a.hawser.adminpb.TopRequestR\x03top\x129\n" +
 	"\bheat_map\x18\x03 \x01(\v2\x1e.hawser.adminpb.HeatMapRequestR\aheatMap\x12\x17\n" +
 	"\aunix_ms\x18\x04 \x01(\x03R\x06unixMs\x129\n" +
-	"\x06events\x18\x05 \x01(\v2!.hawser.adminpb.ListEventsRequestR\x06events\"H\n" +
+	"\x06events\x18\x05 \x01(\v2!.hawser.adminpb.ListEventsRequestR\x06events\x12\x10\n" +
+	"\x03tls\x18\x14 \x01(\bR\x03tls\"H\n" +
 	"\x0eSampleResponse\x126\n" +
-	"\aservers\x18\x01 \x03(\v2\x1c.hawser.adminpb.ServerSampleR\aservers\"\xe5\x01\n" +
+	"\aservers\x18\x01 \x03(\v2\x1c.hawser.adminpb.ServerSampleR\aservers\"\x92\x02\n" +
 	"\fServerSample\x124\n" +
 	"\x06server\x18\x01 \x01(\v2\x1c.hawser.adminpb.ServerAnswerR\x06server\x12-\n" +
 	"\x03top\x18\x02 \x01(\v2\x1b.hawser.adminpb.TopResponseR\x03top\x124\n" +
 	"\aperiods\x18\x03 \x03(\v2\x1a.hawser.adminpb.HeatPeriodR\aperiods\x12:\n" +
-	"\x06events\x18\x04 \x01(\v2\".hawser.adminpb.ListEventsResponseR\x06events\"U\n" +
+	"\x06events\x18\x04 \x01(\v2\".hawser.adminpb.ListEventsResponseR\x06events\x12+\n" +
+	"\x03tls\x18\x14 \x01(\v2\x19.hawser.adminpb.ServerTLSR\x03tls\"U\n" +
 	"\n" +
 	"HeatPeriod\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x123\n" +
@@ -740,7 +759,8 @@ var file_proto_adminpb_inspection_proto_goTypes = []any{
 	(*ServerAnswer)(nil),       // 14: hawser.adminpb.ServerAnswer
 	(*TopResponse)(nil),        // 15: hawser.adminpb.TopResponse
 	(*ListEventsResponse)(nil), // 16: hawser.adminpb.ListEventsResponse
-	(*HeatMapColumn)(nil),      // 17: hawser.adminpb.HeatMapColumn
+	(*ServerTLS)(nil),          // 17: hawser.adminpb.ServerTLS
+	(*HeatMapColumn)(nil),      // 18: hawser.adminpb.HeatMapColumn
 }
 var file_proto_adminpb_inspection_proto_depIdxs = []int32{
 	1,  // 0: hawser.adminpb.MeasureRequest.pieces:type_name -> hawser.adminpb.MeasurePiece
@@ -755,20 +775,21 @@ var file_proto_adminpb_inspection_proto_depIdxs = []int32{
 	15, // 9: hawser.adminpb.ServerSample.top:type_name -> hawser.adminpb.TopResponse
 	7,  // 10: hawser.adminpb.ServerSample.periods:type_name -> hawser.adminpb.HeatPeriod
 	16, // 11: hawser.adminpb.ServerSample.events:type_name -> hawser.adminpb.ListEventsResponse
-	17, // 12: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
-	6,  // 13: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
-	4,  // 14: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
-	0,  // 15: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
-	4,  // 16: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
-	8,  // 17: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
-	3,  // 18: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
-	5,  // 19: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
-	9,  // 20: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
-	18, // [18:21] is the sub-list for method output_type
-	15, // [15:18] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	17, // 12: hawser.adminpb.ServerSample.tls:type_name -> hawser.adminpb.ServerTLS
+	18, // 13: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
+	6,  // 14: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
+	4,  // 15: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
+	0,  // 16: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
+	4,  // 17: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
+	8,  // 18: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
+	3,  // 19: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
+	5,  // 20: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
+	9,  // 21: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
+	19, // [19:22] is the sub-list for method output_type
+	16, // [16:19] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_inspection_proto_init() }
@@ -778,6 +799,7 @@ func file_proto_adminpb_inspection_proto_init() {
 	}
 	file_proto_adminpb_events_proto_init()
 	file_proto_adminpb_stats_proto_init()
+	file_proto_adminpb_tls_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

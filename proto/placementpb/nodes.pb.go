@@ -267,12 +267,10 @@ func (x *DiscoverRequest) GetMaxVersion() uint32 {
 }
 
 type LoadRequest struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// check_certificates has the node read its TLS files, for certificate_faults.
-	CheckCertificates bool `protobuf:"varint,2,opt,name=check_certificates,json=checkCertificates,proto3" json:"check_certificates,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LoadRequest) Reset() {
@@ -312,13 +310,6 @@ func (x *LoadRequest) GetClusterId() uint64 {
 	return 0
 }
 
-func (x *LoadRequest) GetCheckCertificates() bool {
-	if x != nil {
-		return x.CheckCertificates
-	}
-	return false
-}
-
 type NodeLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// leads are the ranges that the node leads.
@@ -351,12 +342,10 @@ type NodeLoad struct {
 	// disk_reserve is as in StoreReport.
 	DiskReserve uint64 `protobuf:"varint,60,opt,name=disk_reserve,json=diskReserve,proto3" json:"disk_reserve,omitempty"`
 	// clock_skew_ms is how far the wall clock is ahead of the cluster's date.
-	ClockSkewMs *int64       `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
-	Utilization *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
-	// certificate_faults say why new TLS connections fail. Each begins with the flag of its file.
-	CertificateFaults []string `protobuf:"bytes,41,rep,name=certificate_faults,json=certificateFaults,proto3" json:"certificate_faults,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	ClockSkewMs   *int64       `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
+	Utilization   *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeLoad) Reset() {
@@ -511,13 +500,6 @@ func (x *NodeLoad) GetClockSkewMs() int64 {
 func (x *NodeLoad) GetUtilization() *Utilization {
 	if x != nil {
 		return x.Utilization
-	}
-	return nil
-}
-
-func (x *NodeLoad) GetCertificateFaults() []string {
-	if x != nil {
-		return x.CertificateFaults
 	}
 	return nil
 }
@@ -726,11 +708,10 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"has_quorum\x18G \x01(\bR\thasQuorum\"2\n" +
 	"\x0fDiscoverRequest\x12\x1f\n" +
 	"\vmax_version\x18\x01 \x01(\rR\n" +
-	"maxVersion\"[\n" +
+	"maxVersion\"2\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12-\n" +
-	"\x12check_certificates\x18\x02 \x01(\bR\x11checkCertificates\"\x8a\a\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterIdJ\x04\b\x02\x10\x03\"\xe1\x06\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
@@ -754,9 +735,8 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\fdisk_stalled\x18\x17 \x01(\bR\vdiskStalled\x12!\n" +
 	"\fdisk_reserve\x18< \x01(\x04R\vdiskReserve\x12'\n" +
 	"\rclock_skew_ms\x18\x1e \x01(\x12H\x00R\vclockSkewMs\x88\x01\x01\x12A\n" +
-	"\vutilization\x18( \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilization\x12-\n" +
-	"\x12certificate_faults\x18) \x03(\tR\x11certificateFaultsB\x10\n" +
-	"\x0e_clock_skew_ms\"X\n" +
+	"\vutilization\x18( \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilizationB\x10\n" +
+	"\x0e_clock_skew_msJ\x04\b)\x10*\"X\n" +
 	"\bLedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +

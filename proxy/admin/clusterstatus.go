@@ -36,6 +36,8 @@ type clusterView struct {
 	follow *adminpb.FollowStatus
 	// moves are the tenants that follow a source.
 	moves []*adminpb.TenantMove
+	// tls is only collected for ClusterStatus.
+	tls []*adminpb.ServerTLS
 }
 
 // statusService surveys the cluster, for its status, range map and metrics.
@@ -47,10 +49,16 @@ func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterSta
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
+	asking, cancel := halfDeadline(ctx, answerTimeout)
+	defer cancel()
+	files := make(chan []*adminpb.ServerTLS, 1)
+	go func() { files <- s.Inspector.TLS(asking) }()
 	v, err := s.survey(ctx, false)
+	tls := <-files
 	if err != nil {
 		return nil, err
 	}
+	v.tls = tls
 	resp := v.status()
 	resp.ClusterId = s.ClusterID
 	if slices.ContainsFunc(resp.Problems, isShortOfSpace) {
@@ -108,7 +116,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	resp := &adminpb.ClusterStatusResponse{
 		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
 		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup, Follow: v.follow, MetaVoters: v.metaVoters,
-		Settings: v.settings(), Scrub: v.scrubStatus(), TenantMoves: v.moves,
+		Settings: v.settings(), Scrub: v.scrubStatus(), TenantMoves: v.moves, Tls: v.tls,
 	}
 	if v.planner != nil {
 		resp.Bytes, resp.Imbalance = &v.planner.Bytes, new(imbalance(resp.Nodes))

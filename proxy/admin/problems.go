@@ -21,7 +21,7 @@ const (
 	listedJobs   = 3
 )
 
-// problems returns what needs attention, the critical problems first.
+// problems returns what needs attention, the critical problems first. It sets the warnings of st.
 func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication) []*adminpb.Problem {
 	var found []*adminpb.Problem
 	for _, o := range r.report.Outages {
@@ -56,6 +56,8 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 			Kind: "quorum-on-drained", Command: "hawser job list", Message: "The quorum of the meta group depends on drained nodes. Do not stop them.",
 		})
 	}
+	ofTLS, warnings := v.tlsProblems(time.Now())
+	found, st.Warnings = append(found, ofTLS...), warnings
 	found = append(found, v.backupProblems()...)
 	found = append(found, v.followProblems()...)
 	found = append(found, moveProblems(v.moves)...)
@@ -161,9 +163,6 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 			direction = "behind"
 		}
 		add("clock-skew", "hawser cluster status", "has a clock that is %v %s the cluster's. Check its time synchronization.", skew.Abs().Round(time.Second), direction)
-	}
-	for _, fault := range v.loads[n.NodeId].GetCertificateFaults() {
-		add("certificate-unusable", "hawser cluster status", "has a TLS file that fails new connections or its next start: %s. Replace the file before you restart any node.", fault)
 	}
 	corrupt := store.GetCorrupt()
 	if store == nil {

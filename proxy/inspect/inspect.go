@@ -31,6 +31,8 @@ type Config struct {
 	Members func() []*placementpb.Node
 	// Events reads the member's own event log. A standalone proxy does not call it.
 	Events func(*adminpb.ListEventsRequest) *adminpb.ListEventsResponse
+	// TLSFiles describes those that this server uses.
+	TLSFiles func() []*adminpb.TLSFile
 }
 
 const (
@@ -141,6 +143,17 @@ func (x *Inspector) Events(ctx context.Context, r *adminpb.ListEventsRequest) (*
 	return mergeEvents(members, int(r.Limit)), nil
 }
 
+// TLS returns the TLS files of each server, members first.
+func (x *Inspector) TLS(ctx context.Context) (servers []*adminpb.ServerTLS) {
+	for _, s := range x.gather(ctx, &adminpb.SampleRequest{Tls: true}) {
+		if s.Tls == nil && s.Server.Error == "" {
+			s.Server.Error = "runs a release that does not report its TLS files"
+		}
+		servers = append(servers, &adminpb.ServerTLS{Server: s.Server, Files: s.Tls.GetFiles()})
+	}
+	return servers
+}
+
 // gather returns one sample for each server, members first.
 func (x *Inspector) gather(ctx context.Context, r *adminpb.SampleRequest) []*adminpb.ServerSample {
 	r.ClusterId = x.cfg.Meters.ClusterID
@@ -194,7 +207,7 @@ func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
 	return a
 }
 
-// sample returns this server's own traffic or events.
+// sample returns this server's own traffic, events or TLS files.
 func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.Meters.NodeID, Name: x.cfg.Name, Proxy: x.cfg.Standalone}}
 	if top := r.GetTop(); top != nil {
@@ -205,6 +218,9 @@ func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 	}
 	if events := r.GetEvents(); events != nil && !x.cfg.Standalone {
 		s.Events = x.cfg.Events(events)
+	}
+	if r.GetTls() {
+		s.Tls = &adminpb.ServerTLS{Files: x.cfg.TLSFiles()}
 	}
 	return s
 }

@@ -92,8 +92,7 @@ func newCluster(t *testing.T, secure bool, change func(*Config)) *cluster {
 				t.Fatal(err)
 			}
 			server := &tls.Config{Certificates: []tls.Certificate{own}, ClientCAs: client.RootCAs, ClientAuth: tls.RequireAndVerifyClientCert}
-			cfg.ClientTLS = func() (*tls.Config, error) { return client, nil }
-			cfg.ServerTLS = func() (*tls.Config, error) { return server, nil }
+			cfg.TLS = certificates.Fixed{AsClient: client, AsServer: server}
 			l, scheme = tls.NewListener(l, server), "https://"
 		}
 		if change != nil {
@@ -258,8 +257,8 @@ func complete(c Config) Config {
 	c.ElectionTimeout, c.Logger = cmp.Or(c.ElectionTimeout, time.Second), cmp.Or(c.Logger, zap.NewNop())
 	c.Slack, c.Meter = func() time.Duration { return 0 }, new(capacity.Monitor)
 	c.Misdirected, c.ProbedBy = func(net.Addr, WrongNodeError) {}, func(uint64, uint64) {}
-	if c.ClientTLS == nil {
-		c.ClientTLS = func() (*tls.Config, error) { return &tls.Config{}, nil }
+	if c.TLS == nil {
+		c.TLS = certificates.Fixed{AsClient: &tls.Config{}}
 	}
 	if c.Dial == nil {
 		c.Dial = DNS.Dial

@@ -2,7 +2,6 @@ package peernet
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -150,18 +149,10 @@ func (n *Network) dialOne(ctx context.Context, a attempt) (net.Conn, error) {
 
 // secure runs the client's side of the TLS handshake with e. It closes conn on failure.
 func (n *Network) secure(ctx context.Context, conn net.Conn, e endpoint) (net.Conn, error) {
-	config, err := n.clientTLS()
-	if err != nil {
-		return nil, errors.Join(err, conn.Close())
-	}
-	config = config.Clone()
-	config.NextProtos = []string{"h2"}
-	if config.ServerName == "" {
-		config.ServerName, _, _ = net.SplitHostPort(e.address) // checked by parseEndpoint
-	}
-	secured := tls.Client(conn, config)
+	host, _, _ := net.SplitHostPort(e.address) // checked by parseEndpoint
+	secured := n.cfg.TLS.Client(conn, host)
 	if err := secured.HandshakeContext(ctx); err != nil {
-		_ = conn.Close() // the handshake's error says more
+		_ = secured.NetConn().Close() // the handshake's error says more
 		return nil, err
 	}
 	return secured, nil

@@ -2,7 +2,6 @@ package peernet
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"io"
@@ -22,6 +21,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 // hosts stands in for DNS and the network: it connects names to loopback addresses, and drops the
@@ -63,7 +64,7 @@ func TestEveryURLIsTriedWithItsOwnScheme(t *testing.T) {
 		"localhost:1": secure.nodes[2].listener.Addr().String(), "other.test:1": secure.nodes[2].listener.Addr().String(),
 		"plain.test:1": plain.nodes[3].listener.Addr().String(),
 	})
-	n := newNetwork(t, Config{NodeID: 1, Dial: h.dial, ClientTLS: secure.nodes[1].clientTLS})
+	n := newNetwork(t, Config{NodeID: 1, Dial: h.dial, TLS: secure.nodes[1].cfg.TLS})
 	setPeers(t, n, map[uint64][]string{
 		2: {"https://silent.test:1", "https://other.test:1", "https://localhost:1"},
 		3: {"https://plain.test:1", "http://plain.test:1"},
@@ -119,15 +120,12 @@ func TestProxyIsChosenByTheSchemeOfThePeerURL(t *testing.T) {
 				table["peer.test:1"] = target
 			}
 			h := newHosts(table)
+			asClient := c.nodes[1].cfg.TLS.(certificates.Fixed).AsClient.Clone()
+			asClient.ServerName = "localhost"
 			n := newNetwork(t, Config{
 				NodeID: 1, Dial: h.dial,
 				Proxy: func(r *http.Request) (*url.URL, error) { return tc.env.ProxyFunc()(r.URL) },
-				ClientTLS: func() (*tls.Config, error) {
-					config, err := c.nodes[1].clientTLS()
-					config = config.Clone()
-					config.ServerName = "localhost"
-					return config, err
-				},
+				TLS:   certificates.Fixed{AsClient: asClient},
 			})
 			setPeers(t, n, map[uint64][]string{2: {map[bool]string{false: "http", true: "https"}[tc.secure] + "://peer.test:1"}})
 			mustEcho(t, dial(t, n, 2))

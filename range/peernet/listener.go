@@ -135,6 +135,7 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 	}
 	switch h.Purpose {
 	case purposeProbe, purposeProxyProbe:
+		defer closeWith(n.cfg.TLS.Current(), conn)()
 		return nil, n.answerProbes(from, conn)
 	case purposeRelay:
 		return nil, errors.Join(n.relay(from, conn, h), io.EOF)
@@ -143,11 +144,12 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 			return nil, err
 		}
 		if _, secure := conn.(*tls.Conn); secure {
-			config, err := n.serverTLS()
+			conn = n.cfg.TLS.Server(conn)
+			stream, err := l.dispatch(conn, from.id)
 			if err != nil {
-				return nil, err
+				_ = conn.Close() // the caller knows only the outer connection
 			}
-			conn = tls.Server(conn, config)
+			return stream, err
 		}
 		return l.dispatch(conn, from.id)
 	}

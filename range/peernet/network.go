@@ -27,7 +27,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/logging"
 )
 
-// Config configures a Network. Only Listen needs ServerTLS, Misdirected and ProbedBy.
+// Config configures a Network. Only Listen needs Misdirected and ProbedBy.
 type Config struct {
 	// NodeID is 0 for a standalone proxy.
 	ClusterID, NodeID uint64
@@ -40,11 +40,8 @@ type Config struct {
 	Slack func() time.Duration
 	// Meter is the node's monitor of its load.
 	Meter meter
-	// ClientTLS returns the TLS settings for https peers. It is called at most once.
-	ClientTLS func() (*tls.Config, error)
-	// ServerTLS returns the TLS settings for streams that a relay brings to a TLS listener. It is
-	// called at most once.
-	ServerTLS func() (*tls.Config, error)
+	// TLS protects the connections with https peers.
+	TLS TLS
 	// Dial opens a socket.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Proxy selects the proxy for a peer URL.
@@ -56,17 +53,25 @@ type Config struct {
 	Logger   *zap.Logger
 }
 
+// TLS starts TLS on connections, with the certificates of the moment.
+type TLS interface {
+	Client(conn net.Conn, host string) *tls.Conn
+	// Server is for a stream that a relay brings to a TLS listener.
+	Server(conn net.Conn) *tls.Conn
+	// Current ends when the certificates change. The probes then reconnect, which moves all streams to new connections.
+	Current() context.Context
+}
+
 // maxTick makes a relay take over before gRPC's keepalive gives a connection up, however long the
 // election timeout is.
 const maxTick = 500 * time.Millisecond
 
 // Network is one node's view of its peers. It is safe for concurrent use.
 type Network struct {
-	cfg                  Config
-	tick                 time.Duration
-	clientTLS, serverTLS func() (*tls.Config, error)
-	warnings             logging.Limiter
-	turns                turns
+	cfg      Config
+	tick     time.Duration
+	warnings logging.Limiter
+	turns    turns
 	// peerCount is that of the last tick.
 	peerCount atomic.Int64
 
@@ -116,13 +121,13 @@ func (p *peer) reroute(via uint64) {
 
 // newDialler returns a Network that can only open sockets, and so needs no Stop.
 func newDialler(cfg Config) *Network {
-	return &Network{cfg: cfg, tick: min(cfg.ElectionTimeout/TicksPerElection, maxTick), clientTLS: sync.OnceValues(cfg.ClientTLS)}
+	return &Network{cfg: cfg, tick: min(cfg.ElectionTimeout/TicksPerElection, maxTick)}
 }
 
 // New returns a Network without peers. The caller must call Stop.
 func New(cfg Config) *Network {
 	n := newDialler(cfg)
-	n.serverTLS, n.warnings.Interval, n.table.Self = sync.OnceValues(cfg.ServerTLS), time.Minute, cfg.NodeID
+	n.warnings.Interval, n.table.Self = time.Minute, cfg.NodeID
 	n.peers, n.sessions, n.dialled = make(map[uint64]*peer), make(map[sessionID]*inbound), make(map[sessionID]*session)
 	n.turns.taken = make(chan struct{}, maxTurns)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -146,9 +151,6 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 	parsed := make(map[uint64][]endpoint, len(urls))
 	for id, list := range urls {
 		endpoints, err := parseEndpoints(list)
-		if err == nil && slices.ContainsFunc(endpoints, func(e endpoint) bool { return e.secure }) {
-			_, err = n.clientTLS()
-		}
 		if err != nil {
 			return fmt.Errorf("node %x: %w", id, err)
 		}

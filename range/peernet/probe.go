@@ -89,7 +89,7 @@ func (n *Network) announce(c RouteChange, wasRelayed bool) {
 func (n *Network) keepProbing(ctx context.Context, p *peer) {
 	connectedBefore := false
 	for pause := n.tick; ctx.Err() == nil; pause = n.longer(pause) {
-		next := time.After(pause)
+		next, certificates := time.After(pause), n.cfg.TLS.Current()
 		if conn, err := n.dialProbes(ctx, p); err == nil {
 			n.mu.Lock()
 			// The peer may have a new address, or the streams may wait for TCP's next retransmission.
@@ -98,7 +98,9 @@ func (n *Network) keepProbing(ctx context.Context, p *peer) {
 			}
 			n.mu.Unlock()
 			connectedBefore, pause = true, 0
+			stop := closeWith(certificates, conn)
 			n.probe(ctx, p, conn)
+			stop()
 		}
 		select {
 		case <-ctx.Done():

@@ -11,8 +11,8 @@ import (
 // addProxy returns the network of a standalone proxy, which is node 0 in cuts.
 func (c *cluster) addProxy() *Network {
 	n := newNetwork(c.t, Config{
-		ClientTLS: c.nodes[1].cfg.ClientTLS,
-		Dial:      func(ctx context.Context, _, address string) (net.Conn, error) { return c.dial(ctx, 0, address) },
+		TLS:  c.nodes[1].cfg.TLS,
+		Dial: func(ctx context.Context, _, address string) (net.Conn, error) { return c.dial(ctx, 0, address) },
 	})
 	setPeers(c.t, n, c.urls)
 	return n

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 var (
@@ -92,13 +93,13 @@ func TestNodeStartsWhileALinkIsCut(t *testing.T) {
 func TestRelayedStreamIsAuthenticatedEndToEnd(t *testing.T) {
 	var caller atomic.Value
 	c := newCluster(t, true, func(cfg *Config) {
-		config, _ := cfg.ServerTLS()
-		config = config.Clone()
+		fixed := cfg.TLS.(certificates.Fixed)
+		config := fixed.AsServer.Clone()
 		config.VerifyConnection = func(s tls.ConnectionState) error {
 			caller.Store(s.PeerCertificates[0].Subject.CommonName)
 			return errors.New("revoked")
 		}
-		cfg.ServerTLS = func() (*tls.Config, error) { return config, nil }
+		cfg.TLS = certificates.Fixed{AsClient: fixed.AsClient, AsServer: config}
 	})
 	c.cut(1, 2)
 	c.join().awaitRoute(1, 2, viaThree)

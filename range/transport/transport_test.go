@@ -30,6 +30,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/range/peernet"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
 	"github.com/hawser-kv/hawser/tests/support/ports"
 )
 
@@ -533,8 +534,8 @@ func complete(c peernet.Config) peernet.Config {
 	c.ElectionTimeout, c.Logger = cmp.Or(c.ElectionTimeout, time.Second), cmp.Or(c.Logger, zap.NewNop())
 	c.Slack, c.Meter = func() time.Duration { return 0 }, new(capacity.Monitor)
 	c.Misdirected, c.ProbedBy = func(net.Addr, peernet.WrongNodeError) {}, func(uint64, uint64) {}
-	if c.ClientTLS == nil {
-		c.ClientTLS = func() (*tls.Config, error) { return &tls.Config{}, nil }
+	if c.TLS == nil {
+		c.TLS = certificates.Fixed{AsClient: &tls.Config{}}
 	}
 	if c.Dial == nil {
 		c.Dial = peernet.DNS.Dial

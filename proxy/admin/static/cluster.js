@@ -12,7 +12,7 @@ export function showStatus(status, { top, events } = {}) {
   document.title = `Hawser: ${status.health}`;
   notice('#summary', status.unknown.join(' '));
   showSummary(status);
-  showProblems(status.problems);
+  showProblems([...status.problems, ...(status.warnings ?? [])]);
   showNodes(status, top?.servers ?? [], events?.down ?? []);
   show($('#moves'), ...(status.tenantMoves ?? []).slice(0, maxJobs).map(tenantMove));
 }

@@ -149,3 +149,19 @@ func write(tb testing.TB, file, kind string, der []byte) {
 		tb.Fatal(err)
 	}
 }
+
+// Join replaces a file by the contents of others.
+func Join(tb testing.TB, file string, parts ...string) {
+	tb.Helper()
+	var joined []byte
+	for _, part := range parts {
+		content, err := os.ReadFile(part)
+		if err != nil {
+			tb.Fatal(err)
+		}
+		joined = append(joined, content...)
+	}
+	if err := os.WriteFile(file, joined, 0o600); err != nil {
+		tb.Fatal(err)
+	}
+}

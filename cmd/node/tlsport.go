@@ -1,0 +1,175 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+const (
+	// reloadInterval bounds how long open connections outlast a change of the files.
+	reloadInterval = 2 * time.Second
+	// A changed file is read when it has stayed the same for settleTime, or after maxSettles of them. A bundle
+	// that is half written can be valid.
+	settleTime, maxSettles = 50 * time.Millisecond, 10
+)
+
+// securedPort is the TLS of the client port or the peer port, for incoming and outgoing connections. It looks for
+// changed files at each handshake and report, and keeps the last good ones. The zero value has no files.
+type securedPort struct {
+	// The first three are set by open, before the first connection.
+	name string
+	info transport.TLSInfo
+	log  *zap.Logger
+
+	connections securedConnections
+
+	mu    sync.Mutex
+	files []*tlsFile
+	inUse tlsSet
+	// role says what the other members ask of the certificates.
+	role peerRole
+	// current ends when inUse changes. It is made on demand.
+	current context.Context
+	replace context.CancelFunc
+}
+
+// flagPrefix returns that of the flags of a port, "client" or "peer".
+func flagPrefix(port string) string {
+	if port == "peer" {
+		return "peer-"
+	}
+	return ""
+}
+
+// open reads the files of a port. One that is expired or untrusted is only logged, as in etcd.
+func (p *securedPort) open(name string, info transport.TLSInfo, role peerRole, log *zap.Logger) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	prefix := flagPrefix(name)
+	var files []*tlsFile
+	var set tlsSet
+	for _, f := range []*tlsFile{
+		{purpose: servingFile, flag: prefix + "cert-file", paths: []string{info.CertFile, info.KeyFile}},
+		{purpose: callingFile, flag: prefix + "client-cert-file", paths: []string{info.ClientCertFile, info.ClientKeyFile}},
+		{purpose: trustedFile, flag: prefix + "trusted-ca-file", paths: []string{info.TrustedCAFile}},
+		{purpose: revokedFile, flag: name + "-crl-file", paths: []string{info.CRLFile}},
+	} {
+		if cmp.Or(f.paths...) == "" {
+			continue
+		} else if slices.Contains(f.paths, "") {
+			return fmt.Errorf("give --%[1]scert-file and --%[1]skey-file together", f.flag[:len(f.flag)-len("cert-file")])
+		}
+		// The first reload reads it again: a file this young may change without a new time.
+		if f.read(); f.err != nil {
+			return fmt.Errorf("--%s: %w", f.flag, f.err)
+		}
+		files, set[f.purpose] = append(files, f), f.newest
+	}
+	p.name, p.info, p.log, p.role, p.files, p.inUse = name, info, log, role, files, set
+	p.connections.judgeBy(set, log)
+	faults := set.faults(time.Now(), role)
+	for _, f := range files {
+		if err := faults[f.purpose]; err != nil {
+			log.Error("a TLS file fails connections; replace it", zap.String("file", f.paths[0]), zap.Error(err))
+		}
+	}
+	return nil
+}
+
+// reachedAt makes the checks of a member's peer certificate include its URLs.
+func (p *securedPort) reachedAt(urls func() []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.role.urls = urls
+}
+
+// Current returns a context that ends when the port begins to use other files.
+func (p *securedPort) Current() context.Context {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.current == nil {
+		p.current, p.replace = context.WithCancel(context.Background())
+	}
+	return p.current
+}
+
+// reload takes in the files that have changed, and returns the set to use.
+func (p *securedPort) reload() tlsSet {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	changed := map[*tlsFile]bool{}
+	for range maxSettles {
+		settled := true
+		for _, f := range p.files {
+			if f.look() {
+				changed[f], settled = true, false
+			}
+		}
+		if settled {
+			break
+		}
+		time.Sleep(settleTime)
+	}
+	var newest tlsSet
+	for _, f := range p.files {
+		if changed[f] || f.mayRecover() {
+			f.read()
+		}
+		newest[f.purpose] = f.newest
+	}
+	chosen, why := p.inUse.next(newest, time.Now(), p.role)
+	for _, f := range p.files {
+		rejected := f.err
+		if rejected == nil && chosen[f.purpose] != f.newest {
+			rejected = cmp.Or(why[f.purpose], cmp.Or(why[:]...))
+		}
+		if rejected != nil && (f.rejected == nil || changed[f]) {
+			p.log.Warn("rejected a changed TLS file; the previous one stays in use", zap.String("flag", f.flag), zap.Error(rejected))
+		} else if chosen[f.purpose] != p.inUse[f.purpose] {
+			p.log.Info("reloaded a TLS file", zap.String("flag", f.flag), zap.Strings("sha256", chosen[f.purpose].fingerprints))
+		}
+		f.rejected = rejected
+	}
+	if chosen != p.inUse {
+		p.inUse = chosen
+		p.connections.judgeBy(chosen, p.log)
+		if p.current != nil {
+			p.replace()
+			p.current = nil
+		}
+	}
+	return chosen
+}
+
+// report reloads the files, and describes them.
+func (p *securedPort) report(now time.Time) (report []*adminpb.TLSFile) {
+	p.reload()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	text := func(err error) string {
+		if err == nil {
+			return ""
+		}
+		return validText(err.Error())
+	}
+	faults := p.inUse.faults(now, p.role)
+	for _, f := range p.files {
+		r := &adminpb.TLSFile{
+			Flag: f.flag, Path: validText(f.paths[0]), Fingerprints: p.inUse[f.purpose].fingerprints, Rejected: text(f.rejected), Fault: text(faults[f.purpose]),
+		}
+		if f.purpose != revokedFile {
+			r.ExpiresUnixMs = p.inUse.expiry(f.purpose).UnixMilli()
+		}
+		report = append(report, r)
+	}
+	return report
+}
