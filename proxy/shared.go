@@ -59,6 +59,7 @@ func (s *Server) serveSharedCall(w http.ResponseWriter, r *http.Request) {
 	var err error
 	if !s.isReady() {
 		err = status.Error(codes.Unavailable, errNotReady.Error())
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second)) // The body of a stream has no end.
 	} else if r.URL.Path == pb.KV_Put_FullMethodName || r.URL.Path == pb.KV_Txn_FullMethodName {
 		err = s.receiveUpload(w, r)
 	}
@@ -66,6 +67,8 @@ func (s *Server) serveSharedCall(w http.ResponseWriter, r *http.Request) {
 		s.sharedGRPC.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), responseKey{}, w)))
 		return
 	}
+	// An answer before the end of the request resets the stream, and HAProxy then drops the answer.
+	_, _ = io.CopyN(io.Discard, r.Body, int64(s.cfg.MaxRequestBytes+grpcOverheadBytes))
 	refusal := status.Convert(err)
 	w.Header().Set("Content-Type", "application/grpc")
 	w.Header().Set("Grpc-Status", strconv.Itoa(int(refusal.Code())))
@@ -79,12 +82,12 @@ func (s *Server) receiveUpload(w http.ResponseWriter, r *http.Request) error {
 	var pieces net.Buffers
 	for size := int64(0); size <= int64(s.cfg.MaxRequestBytes+grpcOverheadBytes); size += streamWindow {
 		if size > 0 {
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(answerTimeouts * s.cfg.HeaderTimeout)) // HTTP/2 supports it.
 			release, err := s.reserveBody(r, size-streamWindow, streamWindow)
 			if err != nil {
 				return err
 			}
 			defer release()
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(answerTimeouts * s.cfg.HeaderTimeout)) // HTTP/2 supports it.
 		}
 		piece, _ := io.ReadAll(io.LimitReader(r.Body, streamWindow)) // gRPC gets the same error.
 		if pieces = append(pieces, piece); len(piece) < streamWindow {

@@ -285,34 +285,43 @@ func TestUnfinishedUploadsOnASharedConnectionShareAdmissionsMemory(t *testing.T)
 	held := func() int64 { _, n := gate.Stats(); return n }
 	c := newHTTP2Client(t, addr)
 	const uploads = 40
-	ended, stalled := make(chan string, uploads), make(chan struct{})
-	breakOff := sync.OnceFunc(func() { close(stalled) })
-	defer breakOff()
+	ended := make(chan string, uploads)
 	begun := append(binary.BigEndian.AppendUint32([]byte{0}, 1<<20+1), make([]byte, 1<<20)...)
+	var bodies []*io.PipeWriter
+	var sent sync.WaitGroup
 	for range uploads {
-		rest, end := io.Pipe()
-		go func() { <-stalled; end.CloseWithError(io.ErrClosedPipe) }()
+		body, end := io.Pipe()
+		bodies = append(bodies, end)
+		sent.Go(func() { _, _ = end.Write(begun) }) // It fails if the call has ended, which is checked below.
 		go func() {
-			body := struct {
-				io.Reader
-				io.Closer
-			}{io.MultiReader(bytes.NewReader(begun), rest), rest}
 			resp, err := c.try(t, http.MethodPost, pb.KV_Put_FullMethodName, "application/grpc", body)
-			if err == nil {
-				resp.Body.Close()
-				ended <- resp.Header.Get("Grpc-Message")
+			if err != nil {
+				ended <- err.Error()
+				return
 			}
+			resp.Body.Close()
+			ended <- resp.Header.Get("Grpc-Message")
 		}()
 	}
-	for range uploads - 4 {
-		if message := deadline.Receive(t, ended); !strings.Contains(message, "too many requests") || held() > 4<<20 {
-			t.Fatalf("%q, while %d bytes are held", message, held())
+	sent.Wait()
+	if code := c.put(t, nil); code != "0" || held() == 0 || held() > 4<<20 {
+		t.Errorf("a small put: status %q, while %d bytes are held", code, held())
+	}
+	if len(ended) > 0 {
+		t.Error("an answer before the end of its upload, which HAProxy turns into a cancellation")
+	}
+	refused := 0
+	for _, body := range bodies {
+		body.Close()
+	}
+	for range uploads {
+		if strings.Contains(deadline.Receive(t, ended), "too many requests") {
+			refused++
 		}
 	}
-	if code := c.put(t, nil); code != "0" {
-		t.Errorf("a small put: status %q", code)
+	if unread := sharedConnWindow >> 20; refused < uploads-unread-8 {
+		t.Errorf("%d uploads were refused", refused)
 	}
-	breakOff()
 	for ctx := deadline.Context(t); held() > 0; runtime.Gosched() {
 		if ctx.Err() != nil {
 			t.Fatalf("%d bytes are still held", held())
