@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -35,19 +36,49 @@ func TestKeysOfTheLoad(t *testing.T) {
 
 func TestEventsOfAWatchResponseAreCounted(t *testing.T) {
 	response := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: 9}, WatchId: 3, Created: true}
-	for range 5 {
-		response.Events = append(response.Events, &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), Value: []byte("v")}})
+	for i := range int64(5) {
+		response.Events = append(response.Events, &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), Value: []byte("v"), ModRevision: 4 + i}})
 	}
+	response.Events[2].Kv.Key = []byte("a")
+	response.Events[1].PrevKv = &mvccpb.KeyValue{ModRevision: 2}
 	b, err := proto.Marshal(response)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var f frame
-	if err := f.parse(b); err != nil || f.events != 5 || !f.created || f.canceled {
+	if err := f.parse(b); err != nil || f != (frame{watcher: 3, created: true, events: 5, previous: 1, first: 4, last: 8, lowKey: "a", highKey: "k"}) {
 		t.Errorf("%+v, %v", f, err)
 	}
-	if err := f.parse(b[:len(b)-1]); err == nil {
+	if err := new(frame).parse(b[:len(b)-1]); err == nil {
 		t.Error("a response that is cut off is taken")
+	}
+	if err := new(frame).parse(append(b, b...)); err == nil {
+		t.Error("repeated events are taken")
+	}
+}
+
+func TestEachWatchedKeyHasOneNarrowWatcher(t *testing.T) {
+	requests, each := delivery{watchers: watchedPrefixes, revisions: watchedKeys, narrow: true}.requests(watchedKeys + 70)
+	if each != 5 || requests[0].StartRevision != 71 {
+		t.Errorf("%d events from revision %d", each, requests[0].StartRevision)
+	}
+	for i := 0; i < watchedKeys; i += 37 {
+		key, watchers := watchedKey(i), 0
+		for _, r := range requests {
+			if bytes.Compare(r.Key, key) <= 0 && bytes.Compare(key, r.RangeEnd) < 0 {
+				watchers++
+			}
+		}
+		if watchers != 1 {
+			t.Errorf("%s has %d watchers", key, watchers)
+		}
+	}
+}
+
+func TestPercentChangeOfRatios(t *testing.T) {
+	change, standardError := percentChange([]float64{1.02 * 1.01, 1.02 / 1.01})
+	if math.Abs(change-2) > 0.01 || math.Abs(standardError-1) > 0.01 {
+		t.Errorf("%v%% with an error of %v%%", change, standardError)
 	}
 }
 
@@ -75,7 +106,7 @@ func TestOptionsAreChecked(t *testing.T) {
 		t.Errorf("%+v", b)
 	}
 	for _, bad := range [][]string{
-		{"-targets", "hawser"}, {"-targets", "hawser-0"}, {"-targets", "hawser-x"}, {"-targets", "zookeeper"},
+		{"-targets", "hawser"}, {"-targets", "hawser-0"}, {"-targets", "hawser-x"}, {"-targets", "zookeeper"}, {"-targets", "etcd+proxy"},
 		{"-works", "put,nothing"}, {"-rounds", "0"}, {"-clients", "-1"},
 	} {
 		if _, err := parse(bad); err == nil {

@@ -82,7 +82,7 @@ func (s *server) read() (r reading, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	r.counts = counts{}
-	for _, m := range s.Members {
+	for _, m := range s.Processes() {
 		status, metrics, err := m.Get(ctx, "/metrics")
 		if err == nil && status != http.StatusOK {
 			err = fmt.Errorf("metrics: status %d", status)

@@ -26,7 +26,10 @@ func workNames() []string {
 	for _, w := range historyWorks {
 		names = append(names, w.name)
 	}
-	return append(names, randomName, objectsName, largeName, compactName, splitName)
+	for _, d := range deliveries {
+		names = append(names, d.name)
+	}
+	return append(names, stoppedName, stoppedBesideName, randomName, objectsName, largeName, compactName, splitName)
 }
 
 // largeBatch is the puts of one transaction that fills a store. All are in one namespace, so in one range.

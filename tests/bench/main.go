@@ -5,6 +5,7 @@
 //	go run ./tests/bench -short     the works on a small store, about two minutes
 //	go run ./tests/bench -works objects    4 KB values on a large store
 //	go run ./tests/bench -works list,list-versions,list-deleted    lists over history
+//	go run ./tests/bench -works replay,resume,prefixes,live -targets etcd,hawser-1,hawser-1+proxy    watches
 //	go run ./tests/bench -h         all options
 package main
 
@@ -34,6 +35,8 @@ type options struct {
 	Keys, Ops, OneOps       int
 	ValueBytes              int
 	Watchers, WatchPuts     int
+	WatchStreams            int
+	WatchPrevious           bool
 	LargeKeys               int
 	CompactRevisions        int
 	CompactRate             int
@@ -104,7 +107,7 @@ func parse(args []string) (*bench, error) {
 	o := &b.options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	var names, works string
-	flags.StringVar(&names, "targets", "etcd,hawser-1,hawser-64", "servers, in turn: etcd, hawser-N with N ranges, hawser-N=BINARY for another build")
+	flags.StringVar(&names, "targets", "etcd,hawser-1,hawser-64", "servers, in turn: etcd, hawser-N with N ranges, hawser-N+proxy behind a standalone proxy, and either with =BINARY for another build")
 	flags.StringVar(&works, "works", "put,put1,put8,put64,get,get1,get8,get64,sget,cas,watch,ycsb-a,ycsb-b,ycsb-e,large,compact,split", "what to measure, of: "+strings.Join(workNames(), ", "))
 	o.randomOptions.declare(flags)
 	flags.IntVar(&o.Rounds, "rounds", 3, "rounds over all targets; large, compact and split run in the first alone")
@@ -117,6 +120,8 @@ func parse(args []string) (*bench, error) {
 	flags.IntVar(&o.ValueBytes, "value-bytes", 256, "size of a value")
 	flags.IntVar(&o.Watchers, "watchers", 100, "watchers of the whole prefix")
 	flags.IntVar(&o.WatchPuts, "watch-puts", 5000, "puts that they see")
+	flags.IntVar(&o.WatchStreams, "watch-streams", 200, "streams that the watchers of resume, prefixes and live share")
+	flags.BoolVar(&o.WatchPrevious, "watch-previous", false, "resume and prefixes also ask for previous values")
 	flags.IntVar(&o.LargeKeys, "large-keys", 2_000_000, "keys of the work large")
 	flags.IntVar(&o.CompactRevisions, "compact-revisions", 1_000_000, "revisions of the work compact")
 	flags.IntVar(&o.CompactRate, "compact-rate", 2000, "puts a second while compacting")
@@ -170,7 +175,7 @@ func parse(args []string) (*bench, error) {
 	for name, n := range map[string]int{
 		"rounds": o.Rounds, "members": o.Members, "clients": o.Clients, "conns": o.Conns, "keys": o.Keys, "ops": o.Ops, "one-ops": o.OneOps,
 		"watchers": o.Watchers, "watch-puts": o.WatchPuts, "large-keys": o.LargeKeys, "compact-revisions": o.CompactRevisions,
-		"compact-rate": o.CompactRate, "splits": o.Splits, "history-percent": o.HistoryPercent,
+		"compact-rate": o.CompactRate, "watch-streams": o.WatchStreams, "turns": o.Turns, "splits": o.Splits, "history-percent": o.HistoryPercent,
 	} {
 		if n < 1 {
 			return nil, fmt.Errorf("-%s %d: at least 1", name, n)
@@ -204,6 +209,19 @@ func (b *bench) measureAll(ctx context.Context) error {
 	if b.wants(randomName) {
 		if err := b.runRandom(ctx); err != nil {
 			return fmt.Errorf("%s: %w", randomName, err)
+		}
+	}
+	if err := b.runDeliveries(ctx); err != nil {
+		return err
+	}
+	for _, name := range []string{stoppedName, stoppedBesideName} {
+		for _, t := range b.targets {
+			if !b.wants(name) {
+				continue
+			}
+			if err := b.runStopped(ctx, t, name); err != nil {
+				return fmt.Errorf("%s on %s: %w", name, t.name, err)
+			}
 		}
 	}
 	for round := range b.Rounds {

@@ -37,7 +37,7 @@ func (o *randomOptions) declare(flags *flag.FlagSet) {
 	o.RandomClients = []int{16, 256}
 	flags.Func("random-clients", "numbers of clients of the work random (default 16,256)", harness.Numbers(&o.RandomClients))
 	flags.BoolVar(&o.RandomTxn, "random-txn", false, "the works random and serial send the transactions of txn2 instead of puts")
-	flags.IntVar(&o.Turns, "turns", 24, "half seconds that each target gets for each of them")
+	flags.IntVar(&o.Turns, "turns", 24, "half seconds that each target gets for each of them, and blocks of 5,000 puts of the works stopped and stopped-beside")
 	flags.DurationVar(&o.Settle, "settle", time.Minute, "time with a light load before that, in which Hawser places its leaders")
 	flags.DurationVar(&o.Idle, "idle", 0, "time without load after that, at whose end memory is measured again")
 }

@@ -57,7 +57,7 @@ func (b *bench) measure(s *server, load func() (*measured, error)) (*result, err
 
 // measureInto is measure with a directory for profiles, or "" for none.
 func (b *bench) measureInto(profiles string, s *server, load func() (*measured, error)) (*result, error) {
-	for _, m := range s.Members {
+	for _, m := range s.Processes() {
 		if err := m.ResetPeak(); err != nil {
 			return nil, err
 		}
@@ -110,19 +110,19 @@ func (b *bench) profile(s *server, dir string) (wait func() error) {
 	}
 	done, current := make(chan error, 1), b.current
 	fetch := func(path, prefix string) error {
-		return harness.Together(context.Background(), len(s.Members), func(ctx context.Context, i int) error {
-			return harness.SaveProfile(ctx, s.Members[i], path, b.ProfileTime, filepath.Join(dir, prefix+current.profileName(s, i)))
+		return harness.Together(context.Background(), len(s.Processes()), func(ctx context.Context, i int) error {
+			return harness.SaveProfile(ctx, s.Processes()[i], path, b.ProfileTime, filepath.Join(dir, prefix+current.profileName(s, i)))
 		})
 	}
 	go func() { done <- fetch(fmt.Sprint("profile?seconds=", max(int(b.ProfileTime.Seconds()), 1)), "") }()
 	return func() error { return errors.Join(<-done, fetch("heap?gc=1", "heap-")) }
 }
 
-// profileName returns the file name of a member's CPU profile.
+// profileName returns the file name of the CPU profile of a member or the proxy.
 func (p progress) profileName(s *server, member int) string {
 	name := fmt.Sprintf("%s-%s-%d.pb.gz", p.work, p.target, p.round)
-	if len(s.Members) > 1 {
-		name = fmt.Sprintf("n%d-%s", member+1, name)
+	if all := s.Processes(); len(all) > 1 {
+		name = all[member].Name + "-" + name
 	}
 	return name
 }
@@ -130,7 +130,7 @@ func (p progress) profileName(s *server, member int) string {
 // add keeps a result and shows it at once: a run takes long.
 func (b *bench) add(r *result) {
 	b.results = append(b.results, r)
-	fmt.Printf("round %d  %-8s %-12s %10.0f/s  p50 %8.2f ms  p99 %8.2f ms  max %8.2f ms  server %7.1f us (busiest %.1f)  client %6.1f us  peak %6.0f MiB  written %7.0f B/op",
+	fmt.Printf("round %d  %-8s %-14s %10.0f/s  p50 %8.2f ms  p99 %8.2f ms  max %8.2f ms  server %7.1f us (busiest %.1f)  client %6.1f us  peak %6.0f MiB  written %7.0f B/op",
 		r.Round, r.Work, r.Target, r.perSecond(), r.P50Millis, r.P99Millis, r.MaxMillis, r.ServerMicros, r.BusiestMicros, r.ClientMicros, r.PeakMiB, r.WrittenBytes)
 	for _, name := range sortedKeys(r.Extra) {
 		fmt.Printf("  %s %.4g", name, r.Extra[name])

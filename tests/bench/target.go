@@ -22,9 +22,11 @@ type target struct {
 	ranges int
 	// otherBuild is set if the name gave the binary.
 	otherBuild bool
+	// proxied is set if clients use a standalone proxy, whose work counts as the server's.
+	proxied bool
 }
 
-// parseTarget reads "etcd", "hawser-N", or "hawser-N=BINARY" for another build.
+// parseTarget reads "etcd", "hawser-N" or "hawser-N+proxy". Each may be followed by "=BINARY" for another build.
 func parseTarget(name string) (target, error) {
 	if name, binary, ok := strings.Cut(name, "="); ok {
 		t, err := parseTarget(name)
@@ -34,11 +36,12 @@ func parseTarget(name string) (target, error) {
 	if name == "etcd" {
 		return target{name: name}, nil
 	}
-	n, err := strconv.Atoi(strings.TrimPrefix(name, "hawser-"))
+	ranges, proxied := strings.CutSuffix(strings.TrimPrefix(name, "hawser-"), "+proxy")
+	n, err := strconv.Atoi(ranges)
 	if err != nil || !strings.HasPrefix(name, "hawser-") || n < 1 || n > namespaces {
-		return target{}, fmt.Errorf("target %q: etcd, or hawser-N with N ranges, 1 to %d", name, namespaces)
+		return target{}, fmt.Errorf("target %q: etcd, or hawser-N or hawser-N+proxy with N ranges, 1 to %d", name, namespaces)
 	}
-	return target{name: name, ranges: n}, nil
+	return target{name: name, ranges: n, proxied: proxied}, nil
 }
 
 // quotaBytes is far above what is stored: a quota is not what is measured.
@@ -57,6 +60,9 @@ func (b *bench) start(ctx context.Context, t target) (*server, error) {
 	if b.Profiles != "" || b.wants(serialName) {
 		flags = append(flags, "--enable-pprof")
 	}
+	if t.proxied && b.Members == 1 {
+		flags = append(flags, "--accept-proxies")
+	}
 	c, err := harness.Start(ctx, processes.Options{Binary: t.binary, Dir: b.Dir, Members: b.Members, Flags: flags})
 	if err != nil {
 		return nil, err
@@ -74,8 +80,11 @@ func (b *bench) start(ctx context.Context, t target) (*server, error) {
 	if err == nil {
 		err = c.Split(ctx, boundaries)
 	}
+	if err == nil && t.proxied {
+		_, err = c.StartProxy(ctx, "--enable-pprof")
+	}
 	if err == nil {
-		s.pool, err = c.Connect(c.Members, b.Conns)
+		s.pool, err = c.Connect(s.Entries(), b.Conns)
 	}
 	if err != nil {
 		c.Stop()
@@ -88,7 +97,7 @@ func (b *bench) start(ctx context.Context, t target) (*server, error) {
 func (s *server) restart(ctx context.Context) (seconds float64, _ error) {
 	took, err := s.Restart(ctx, s.Members[0])
 	if err == nil {
-		s.pool, err = s.Connect(s.Members, len(s.pool))
+		s.pool, err = s.Connect(s.Entries(), len(s.pool))
 	}
 	return took.Seconds(), err
 }

@@ -5,57 +5,31 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/mem"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // watchWork measures how fast the events of puts reach all watchers of the whole prefix: an operation is one event at
 // one watcher. Latencies are those of the puts.
 func watchWork(ctx context.Context, b *bench, s *server, p pool) (*result, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	streams := min(len(p), b.Watchers)
-	total := make(chan error, streams)
-	var created sync.WaitGroup
-	for i := range streams {
-		mine := b.Watchers / streams
-		if i < b.Watchers%streams {
-			mine++
-		}
-		created.Add(1)
-		go func() { total <- receiveEvents(ctx, p[i], mine, mine*b.WatchPuts, created.Done) }()
-	}
-	created.Wait()
+	all := []*pb.WatchCreateRequest{{Key: []byte(keyPrefix), RangeEnd: prefixEnd()}}
+	w := startWatchers(ctx, p, len(p), slices.Repeat(all, b.Watchers), b.WatchPuts)
+	defer w.close()
 	r, err := b.measure(s, func() (*measured, error) {
 		begin := time.Now()
-		m, err := closedLoop(ctx, p, b.Clients, b.WatchPuts, b.WorkLimit, func(ctx context.Context, kv pb.KVClient, i int) error {
+		m, err := closedLoop(ctx, p, b.Clients, b.WatchPuts, b.TotalLimit, func(ctx context.Context, kv pb.KVClient, i int) error {
 			_, err := kv.Put(ctx, &pb.PutRequest{Key: keyOf(i * 7 % b.Keys), Value: b.values.of(i)})
 			return err
 		})
 		if err != nil {
 			return nil, err
 		}
-		if len(m.latencies) != b.WatchPuts {
-			return nil, fmt.Errorf("%d puts within %s instead of %d", len(m.latencies), b.WorkLimit, b.WatchPuts)
-		}
-		for range streams {
-			select {
-			case err := <-total:
-				if err != nil {
-					return nil, err
-				}
-			case <-time.After(b.WorkLimit):
-				return nil, errors.New("events are missing")
-			}
-		}
+		err = w.wait(b.WorkLimit)
 		m.elapsed = time.Since(begin)
-		return m, nil
+		return m, err
 	})
 	if err != nil {
 		return nil, err
@@ -64,100 +38,168 @@ func watchWork(ctx context.Context, b *bench, s *server, p pool) (*result, error
 	return r, nil
 }
 
-// receiveEvents makes watchers on a stream of their own and returns when it has counted the wanted events over all of
-// them. created is called once, when all watchers are made or the stream has failed.
-func receiveEvents(ctx context.Context, conn *grpc.ClientConn, watchers, want int, created func()) error {
-	once := sync.OnceFunc(created)
-	defer once()
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, pb.Watch_Watch_FullMethodName,
-		grpc.ForceCodecV2(frameCodec{}))
-	if err != nil {
-		return err
+// delivery is a work that sends the events of a number of revisions to watchers. An operation is one event at one
+// watcher, and a latency is the time for all of them. The targets run at once and take turns.
+type delivery struct {
+	name                string
+	watchers, revisions int
+	previous            bool
+	// live watchers are created before the revisions are written, and the others afterwards.
+	live bool
+	// narrow watchers have a prefix each, and the others watch all keys. Their revisions must be whole passes over
+	// the keys, and the longest history, so that all get the same number of events.
+	narrow bool
+}
+
+var deliveries = []delivery{
+	{name: "replay", watchers: 1, revisions: 30_000, previous: true},
+	{name: "resume", watchers: 200, revisions: 500},
+	{name: "prefixes", watchers: watchedPrefixes, revisions: 30_000, narrow: true},
+	{name: "live", watchers: 50, revisions: 2000, previous: true, live: true},
+}
+
+const (
+	watchedPrefixes   = 2 * namespaces
+	watchedKeys       = 5 * watchedPrefixes
+	watchedValueBytes = 2048
+)
+
+// watchedPrefix is the prefix of key i.
+func watchedPrefix(i int) []byte {
+	return fmt.Appendf(namespacePrefix(i%namespaces), "app-%d/", i%watchedPrefixes/namespaces)
+}
+
+func watchedKey(i int) []byte { return fmt.Appendf(watchedPrefix(i), "pod-%05d", i) }
+
+// requests returns the watchers for a store at a revision, and the number of events that each gets.
+func (d delivery) requests(revision int64) (requests []*pb.WatchCreateRequest, each int) {
+	for i := range d.watchers {
+		r := &pb.WatchCreateRequest{Key: []byte(keyPrefix), RangeEnd: prefixEnd(), PrevKv: d.previous}
+		if d.narrow {
+			r.Key, r.RangeEnd = watchedPrefix(i), append(watchedPrefix(i), 0xff)
+		}
+		if !d.live {
+			r.StartRevision = revision + 1 - int64(d.revisions)
+		}
+		requests = append(requests, r)
 	}
-	for range watchers {
-		err := stream.SendMsg(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
-			CreateRequest: &pb.WatchCreateRequest{Key: []byte(keyPrefix), RangeEnd: prefixEnd()},
-		}})
+	if d.narrow {
+		return requests, d.revisions / d.watchers
+	}
+	return requests, d.revisions
+}
+
+// watchedServer has all of watchedKey, so every put has a previous value.
+type watchedServer struct {
+	*server
+	bench  *bench
+	values values
+	puts   int
+}
+
+// startWatched starts a target, and stores the keys and a number of revisions. The caller stops it.
+func (b *bench) startWatched(ctx context.Context, t target, revisions int) (*watchedServer, error) {
+	started, err := b.start(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	s := &watchedServer{server: started, bench: b, values: newValues(watchedValueBytes)}
+	err = b.inBatches(ctx, s.pool, watchedKeys, func(i int) *pb.RequestOp { return harness.PutOp(watchedKey(i), s.values.of(i)) })
+	if err == nil {
+		_, err = s.write(ctx, revisions)
+	}
+	if err != nil {
+		s.Stop()
+		return nil, fmt.Errorf("filling %s: %w", t.name, err)
+	}
+	return s, nil
+}
+
+// write overwrites n keys, each in a revision of its own.
+func (s *watchedServer) write(ctx context.Context, n int) (*measured, error) {
+	const stride = 7919 // a prime, so all keys take turns, and not in their order
+	first := s.puts
+	s.puts += n
+	return closedLoop(ctx, s.pool, s.bench.Clients, n, s.bench.TotalLimit, func(ctx context.Context, kv pb.KVClient, i int) error {
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: watchedKey((first + i) * stride % watchedKeys), Value: s.values.of(first + i)})
+		return err
+	})
+}
+
+// deliver does a delivery once, and returns the number of its events.
+func (s *watchedServer) deliver(ctx context.Context, d delivery) (int, error) {
+	now, err := s.pool.kv(0).Range(ctx, &pb.RangeRequest{Key: watchedKey(0), KeysOnly: true})
+	if err != nil {
+		return 0, err
+	}
+	requests, each := d.requests(now.Header.Revision)
+	w := startWatchers(ctx, s.pool, s.bench.WatchStreams, requests, each)
+	defer w.close()
+	if d.live {
+		if _, err := s.write(ctx, d.revisions); err != nil {
+			return 0, err
+		}
+	}
+	return each * d.watchers, w.wait(s.bench.WorkLimit)
+}
+
+// turn repeats a delivery for at least a given time. profiles is as for measureInto.
+func (s *watchedServer) turn(ctx context.Context, d delivery, length time.Duration, profiles string) (*result, error) {
+	var events int
+	r, err := s.bench.measureInto(profiles, s.server, func() (*measured, error) {
+		return closedLoop(ctx, s.pool, 1, maxTurnPuts, length, func(ctx context.Context, _ pb.KVClient, _ int) (err error) {
+			events, err = s.deliver(ctx, d)
+			return err
+		})
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%s on %s: %w", d.name, s.target.name, errors.Join(err, s.Ended()))
+	}
+	r.scale(float64(events))
+	return r, nil
+}
+
+// runDeliveries runs the wanted deliveries. Round 0 is not kept: the storage engines are still busy with the fill.
+func (b *bench) runDeliveries(ctx context.Context) error {
+	wanted := slices.DeleteFunc(slices.Clone(deliveries), func(d delivery) bool { return !b.wants(d.name) })
+	if len(wanted) == 0 {
+		return nil
+	}
+	longest := slices.MaxFunc(wanted, func(x, y delivery) int { return x.revisions - y.revisions })
+	var all []*watchedServer
+	for _, t := range b.targets {
+		s, err := b.startWatched(ctx, t, longest.revisions)
 		if err != nil {
 			return err
 		}
+		defer s.Stop()
+		all = append(all, s)
 	}
-	made, events := 0, 0
-	for events < want {
-		var f frame
-		if err := stream.RecvMsg(&f); err != nil {
-			return err
+	for _, d := range wanted {
+		d.previous = d.previous || b.WatchPrevious
+		for round := range b.Rounds + 1 {
+			for _, s := range all {
+				b.current = progress{work: d.name, target: s.target.name, round: round}
+				r, err := s.turn(ctx, d, turnLength, "")
+				if err != nil {
+					return err
+				}
+				if round > 0 {
+					b.add(r)
+				}
+			}
+			slices.Reverse(all)
 		}
-		if f.canceled {
-			return errors.New("a watcher was cancelled")
-		}
-		if f.created {
-			if made++; made == watchers {
-				once()
+		// A profile has a fixed length, so it gets a turn of its own.
+		for _, s := range all {
+			if b.Profiles == "" || s.target.ranges == 0 {
+				continue
+			}
+			b.current = progress{work: d.name, target: s.target.name, round: 1}
+			if _, err := s.turn(ctx, d, b.ProfileTime, b.Profiles); err != nil {
+				return err
 			}
 		}
-		events += f.events
-	}
-	if events != want {
-		return fmt.Errorf("%d events instead of %d", events, want)
 	}
 	return nil
-}
-
-// frame is a WatchResponse of which only the events are counted: decoding a hundred copies of each event would cost
-// this process more than the server.
-type frame struct {
-	created, canceled bool
-	events            int
-}
-
-// Field numbers of etcdserverpb.WatchResponse.
-const (
-	fieldCreated  = 3
-	fieldCanceled = 4
-	fieldEvents   = 11
-)
-
-func (f *frame) parse(b []byte) error {
-	for len(b) > 0 {
-		number, kind, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return protowire.ParseError(n)
-		}
-		b = b[n:]
-		switch number {
-		case fieldCreated:
-			f.created = true
-		case fieldCanceled:
-			f.canceled = true
-		case fieldEvents:
-			f.events++
-		}
-		if n = protowire.ConsumeFieldValue(number, kind, b); n < 0 {
-			return protowire.ParseError(n)
-		}
-		b = b[n:]
-	}
-	return nil
-}
-
-// frameCodec sends messages and receives frames.
-type frameCodec struct{}
-
-func (frameCodec) Name() string { return "proto" }
-
-func (frameCodec) Marshal(v any) (mem.BufferSlice, error) {
-	b, err := proto.Marshal(v.(proto.Message))
-	return mem.BufferSlice{mem.SliceBuffer(b)}, err
-}
-
-func (frameCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	f, ok := v.(*frame)
-	if !ok {
-		return fmt.Errorf("frameCodec cannot receive a %T", v)
-	}
-	if len(data) == 1 {
-		return f.parse(data[0].ReadOnlyData())
-	}
-	return f.parse(slices.Clip(data.Materialize()))
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -139,13 +140,25 @@ func (c *Cluster) Split(ctx context.Context, keys [][]byte) error {
 	return nil
 }
 
-// Usages has an element for each member.
+// Processes returns the members, and then the proxies.
+func (c *Cluster) Processes() []*processes.Member { return slices.Concat(c.Members, c.Proxies) }
+
+// Entries returns the processes that clients use: the proxies if there are any, or else the members.
+func (c *Cluster) Entries() []*processes.Member {
+	if len(c.Proxies) > 0 {
+		return c.Proxies
+	}
+	return c.Members
+}
+
+// Usages has an element for each of a cluster's Processes.
 type Usages []processes.Usage
 
-// Usages returns what the members have used. That of a killed one is zero.
+// Usages returns what the processes have used. That of a killed one is zero.
 func (c *Cluster) Usages() (Usages, error) {
-	all, errs := make(Usages, len(c.Members)), make([]error, len(c.Members))
-	for i, m := range c.Members {
+	measured := c.Processes()
+	all, errs := make(Usages, len(measured)), make([]error, len(measured))
+	for i, m := range measured {
 		if m.Running() {
 			all[i], errs[i] = m.Usage()
 		}
@@ -153,7 +166,7 @@ func (c *Cluster) Usages() (Usages, error) {
 	return all, errors.Join(append(errs, c.Ended())...)
 }
 
-// Sum adds up the members.
+// Sum adds up the processes.
 func (all Usages) Sum() (sum processes.Usage) {
 	for _, u := range all {
 		sum.CPU += u.CPU

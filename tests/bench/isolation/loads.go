@@ -34,6 +34,8 @@ type load struct {
 	// clients is the number of connections that run gets. It is called for each, and returns when ctx ends.
 	clients int
 	run     func(ctx context.Context, c *harness.Cluster, conn *grpc.ClientConn, client int, t *tally)
+	// once is set if the load repeats a long step, of which a part says nothing about the rate. It does one step.
+	once func(ctx context.Context, c *harness.Cluster, t *tally)
 }
 
 // scenario is a set of loads, of which the first is the one that the tables show.

@@ -33,9 +33,8 @@ func run(ctx context.Context, args []string) error {
 	}
 	var failed error
 	for _, s := range o.scenarios {
-		// Targets take turns under the small puts, and otherwise run alone.
 		together := 1
-		if s.name == smallPuts {
+		if o.inTurns(s.name) {
 			together = len(o.targets)
 		}
 		for targets := range slices.Chunk(o.targets, together) {
@@ -44,7 +43,7 @@ func run(ctx context.Context, args []string) error {
 				say("%s, %s", s.name, t.name)
 				measured = append(measured, &result{Work: s.name, Target: t.name})
 			}
-			if s.name == smallPuts {
+			if o.inTurns(s.name) {
 				err = measureInTurns(ctx, o, s, targets, measured)
 			} else {
 				err = measure(ctx, o, s, targets[0], measured[0])

@@ -17,6 +17,8 @@ import (
 const (
 	sampleEvery = 100 * time.Millisecond
 	turn        = 500 * time.Millisecond
+	// stepLimit ends a step of a load whose server does not answer.
+	stepLimit = 2 * time.Minute
 )
 
 // stage is a cluster with a scenario's data and connections.
@@ -47,6 +49,11 @@ func newStage(ctx context.Context, o *options, s scenario, t target) (_ *stage, 
 			return nil, err
 		}
 	}
+	if t.proxied {
+		if _, err := c.StartProxy(ctx, "--enable-pprof"); err != nil {
+			return nil, err
+		}
+	}
 	st := &stage{Cluster: c, loads: s.loads, tallies: make([]tally, len(s.loads))}
 	for i, l := range s.loads {
 		if !slices.ContainsFunc(s.loads[:i], func(earlier load) bool { return earlier.data == l.data }) {
@@ -54,7 +61,7 @@ func newStage(ctx context.Context, o *options, s scenario, t target) (_ *stage, 
 				return nil, err
 			}
 		}
-		conns, err := c.Connect(c.Members, l.clients)
+		conns, err := c.Connect(c.Entries(), l.clients)
 		if err != nil {
 			return nil, err
 		}
@@ -78,6 +85,18 @@ func (st *stage) startLoads(ctx context.Context) (stop func()) {
 	}
 }
 
+// takeTurn runs the loads for a time, or one whole step of a load that has steps.
+func (st *stage) takeTurn(ctx context.Context, length time.Duration) {
+	if len(st.loads) == 1 && st.loads[0].once != nil {
+		ctx, cancel := context.WithTimeout(ctx, stepLimit)
+		defer cancel()
+		st.loads[0].once(ctx, st.Cluster, &st.tallies[0])
+		return
+	}
+	defer st.startLoads(ctx)()
+	_ = harness.Pause(ctx, length) // the caller checks ctx
+}
+
 // take returns the counts of each load since the last call.
 func (st *stage) take() (all []loadResult) {
 	for i, l := range st.loads {
@@ -88,7 +107,7 @@ func (st *stage) take() (all []loadResult) {
 
 // sampleUntil returns each member's largest resident memory until a time, and its usage then.
 func (st *stage) sampleUntil(ctx context.Context, end time.Time) (largest []int64, _ harness.Usages, _ error) {
-	largest = make([]int64, len(st.Members))
+	largest = make([]int64, len(st.Processes()))
 	for {
 		usages, err := st.Usages()
 		for i, u := range usages {
@@ -112,13 +131,13 @@ func measure(ctx context.Context, o *options, s scenario, t target, r *result) e
 	defer st.Stop()
 	// A limit must also hold during the fill, but a comparison is about the load.
 	if !o.memory {
-		for _, m := range st.Members {
+		for _, m := range st.Processes() {
 			if err := m.ResetPeak(); err != nil {
 				return err
 			}
 		}
 	}
-	client, err := startQuiet(ctx, o, st.Members[0].ClientURL())
+	client, err := startQuiet(ctx, o, st.Entries()[0].ClientURL())
 	if err != nil {
 		return err
 	}
@@ -134,7 +153,7 @@ func measure(ctx context.Context, o *options, s scenario, t target, r *result) e
 	}
 	quiet.Latencies = nil // Errors and lost leases count in the warm-up too.
 	st.take()
-	profiles := startProfiles(ctx, o, st.Members, r)
+	profiles := startProfiles(ctx, o, st.Processes(), r)
 	defer profiles.finish()
 	begin, ownCPU := time.Now(), harness.OwnCPU()
 	for from, until := begin, time.Duration(0); until < o.Duration; {
@@ -174,14 +193,14 @@ func measureInTurns(ctx context.Context, o *options, s scenario, targets []targe
 		defer st.Stop()
 		stages = append(stages, st)
 	}
-	// run gives each target the load for a total time, and returns the time that each really had.
+	// run goes round until a target has had the load for a total time, and returns the time that each had.
 	run := func(total time.Duration) []time.Duration {
 		spent := make([]time.Duration, len(stages))
-		for left := total; left > 0 && ctx.Err() == nil; left -= turn {
+		for slices.Max(spent) < total && ctx.Err() == nil {
+			length := min(turn, total-slices.Max(spent))
 			for i, st := range stages {
-				begin, stop := time.Now(), st.startLoads(ctx)
-				_ = harness.Pause(ctx, min(turn, left)) // the loop checks ctx
-				stop()
+				begin := time.Now()
+				st.takeTurn(ctx, length)
 				spent[i] += time.Since(begin)
 			}
 		}
@@ -193,7 +212,7 @@ func measureInTurns(ctx context.Context, o *options, s scenario, targets []targe
 	for i, st := range stages {
 		st.take()
 		before[i], errs[i] = st.Usages()
-		profiles = append(profiles, startProfiles(ctx, o, st.Members, results[i]))
+		profiles = append(profiles, startProfiles(ctx, o, st.Processes(), results[i]))
 		defer profiles[i].finish()
 	}
 	for i, spent := range run(o.Duration) {

@@ -24,22 +24,27 @@ type options struct {
 	Writers, Listers, Pagers, Putters       int
 	Watchers, WatchConns, QuietRate, Leases int
 
-	memory              bool
+	memory, turns       bool
 	dir, json, profiles string
 	targets             []target
 	scenarios           []scenario
 }
 
+// inTurns reports whether the targets take turns in a scenario. Otherwise each runs alone.
+func (o *options) inTurns(scenario string) bool { return o.turns || scenario == smallPuts }
+
 // target is a server binary with its flags.
 type target struct {
 	name, binary string
 	flags        []string
+	// proxied is set if clients use a standalone proxy, whose work counts as the server's.
+	proxied bool
 }
 
 func parse(args []string) (*options, error) {
 	o := &options{Members: 3}
 	f := flag.NewFlagSet("isolation", flag.ContinueOnError)
-	targets := f.String("targets", "", "any of etcd,hawser,baseline (default etcd and hawser, and baseline with -baseline)")
+	targets := f.String("targets", "", "any of etcd,hawser,proxy,baseline, where proxy is hawser behind a standalone proxy (default etcd and hawser, and baseline with -baseline)")
 	names := f.String("scenarios", "alone,bulk,bulk2,list,storm,puts", "any of alone,bulk,bulk2,list,pages,storm,puts")
 	hawser := f.String("hawser", filepath.Join("bin", "hawser"), "binary of hawser")
 	baseline := f.String("baseline", "", "binary of a hawser without admission control")
@@ -51,6 +56,7 @@ func parse(args []string) (*options, error) {
 	f.DurationVar(&o.Duration, "duration", 0, "measured time of a scenario on a target (default 10s, or 10m with -memory)")
 	f.DurationVar(&o.Interval, "interval", 0, "print a row for each interval of this length (default none, or 30s with -memory)")
 	f.DurationVar(&o.Warmup, "warmup", 2*time.Second, "time under load before the measurement")
+	f.BoolVar(&o.turns, "turns", false, "run all targets at once, in turns and without the quiet client, as puts always does")
 	f.DurationVar(&o.Delay, "delay", 0, "round-trip time between members")
 	f.DurationVar(&o.CompactEvery, "compact-every", 5*time.Second, "period of compactions beside bulk writers")
 	list := f.String("list-size", "200MB", "size of the listed prefix")
@@ -111,12 +117,12 @@ func parse(args []string) (*options, error) {
 		switch {
 		case name == "etcd":
 			t.flags = strings.Fields(*etcdFlags)
-		case name == "hawser":
-			t.binary, t.flags = *hawser, strings.Fields(*hawserFlags)
+		case name == "hawser" || name == "proxy":
+			t.binary, t.flags, t.proxied = *hawser, strings.Fields(*hawserFlags), name == "proxy"
 		case name == "baseline" && *baseline != "":
 			t.binary, t.flags = *baseline, strings.Fields(*baselineFlags)
 		default:
-			return nil, fmt.Errorf("no target %q; there are etcd, hawser and, with -baseline, baseline", name)
+			return nil, fmt.Errorf("no target %q; there are etcd, hawser, proxy and, with -baseline, baseline", name)
 		}
 		if t.binary, err = harness.Binary(name, t.binary); err != nil {
 			return nil, err

@@ -111,7 +111,7 @@ func printResults(o *options, results []*result) {
 	t := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "\nscenario\ttarget\tp50 ms\tp99 ms\tmax ms\terrors\tleases lost\tpeak MiB\tserver cores\tgenerator cores")
 	for _, r := range results {
-		if r.Work != smallPuts {
+		if !o.inTurns(r.Work) {
 			fmt.Fprintf(t, "%s\t%s\t%.1f\t%.1f\t%.1f\t%d\t%d\t%.0f\t%.2f\t%.2f\n", r.Work, r.Target, r.P50Millis, r.P99Millis, r.MaxMillis,
 				r.Errors, r.LeasesLost, r.PeakMiB, r.serverCPU.Seconds()/r.Seconds, r.GeneratorCores)
 		}
@@ -133,8 +133,8 @@ func printResults(o *options, results []*result) {
 		}
 	}
 	for _, r := range results {
-		if r.Work == smallPuts {
-			fmt.Printf("%s, %s: %.1f us of server CPU per put\n", r.Work, r.Target, r.ServerMicros)
+		if o.inTurns(r.Work) {
+			fmt.Printf("%s, %s: %.1f us of server CPU per operation\n", r.Work, r.Target, r.ServerMicros)
 		}
 		if o.MemoryLimitBytes > 0 {
 			fmt.Printf("peak memory of a node: %.0f MiB (VmHWM), %.0f MiB (samples); limit %.0f MiB\n", r.PeakMiB, r.SampledMiB, mebibytes(int64(o.MemoryLimitBytes)))
@@ -146,13 +146,13 @@ func printResults(o *options, results []*result) {
 // printRatios prints those of Hawser's ratios for which the run has both figures.
 func printRatios(results []*result) {
 	for _, r := range results {
-		if r.Target != "hawser" {
+		if r.Target != "hawser" && r.Target != "proxy" {
 			continue
 		}
 		ratio := func(label, work, target string, value func(*result) float64) {
 			for _, base := range results {
 				if base != r && base.Work == work && base.Target == target && value(base) > 0 {
-					fmt.Printf("%s: %.3fx %s\n", r.Work, value(r)/value(base), label)
+					fmt.Printf("%s, %s: %.3fx %s\n", r.Work, r.Target, value(r)/value(base), label)
 				}
 			}
 		}
@@ -163,5 +163,7 @@ func printRatios(results []*result) {
 			ratio("etcd's p99 (target 0.2x)", r.Work, "etcd", func(r *result) float64 { return r.P99Millis })
 		}
 		ratio("the baseline's throughput (target for bulk writers 0.7x)", r.Work, "baseline", (*result).rate)
+		ratio("etcd's throughput", r.Work, "etcd", (*result).rate)
+		ratio("etcd's CPU per operation", r.Work, "etcd", func(r *result) float64 { return r.ServerMicros })
 	}
 }

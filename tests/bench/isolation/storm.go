@@ -28,24 +28,28 @@ const (
 func reconnectStorm(watchers, conns int) load {
 	conns = min(conns, watchers)
 	data := dataset{stormPrefix, min(stormSpans, watchers) * stormSpanKeys, stormValueBytes}
-	return load{name: "storm", data: data, clients: 1, run: func(ctx context.Context, c *harness.Cluster, _ *grpc.ClientConn, _ int, t *tally) {
+	once := func(ctx context.Context, c *harness.Cluster, t *tally) {
+		entries := c.Entries()
+		storm, drop := context.WithCancel(ctx)
+		var watching, connected sync.WaitGroup
+		watching.Add(conns)
+		for i := range conns {
+			connected.Go(func() {
+				ready := sync.OnceFunc(watching.Done)
+				defer ready()
+				for storm.Err() == nil {
+					t.fail(storm, listAndWatch(storm, entries[i%len(entries)], i*watchers/conns, (i+1)*watchers/conns, t, ready))
+				}
+			})
+		}
+		watching.Wait()
+		_ = harness.Pause(ctx, stormHold) // the caller checks ctx
+		drop()
+		connected.Wait()
+	}
+	return load{name: "storm", data: data, clients: 1, once: once, run: func(ctx context.Context, c *harness.Cluster, _ *grpc.ClientConn, _ int, t *tally) {
 		for ctx.Err() == nil {
-			storm, drop := context.WithCancel(ctx)
-			var watching, connected sync.WaitGroup
-			watching.Add(conns)
-			for i := range conns {
-				connected.Go(func() {
-					ready := sync.OnceFunc(watching.Done)
-					defer ready()
-					for storm.Err() == nil {
-						t.fail(storm, listAndWatch(storm, c.Members[i%len(c.Members)], i*watchers/conns, (i+1)*watchers/conns, t, ready))
-					}
-				})
-			}
-			watching.Wait()
-			_ = harness.Pause(ctx, stormHold) // the loop checks ctx
-			drop()
-			connected.Wait()
+			once(ctx, c, t)
 		}
 	}}
 }

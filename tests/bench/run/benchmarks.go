@@ -15,6 +15,7 @@ var benchmarks = []benchmark{
 	{name: "smallrequests", summary: "saturated rates of small requests on 3 and 9 members with capped CPUs, beside etcd (half an hour; needs user namespaces)"},
 	{name: "snapshot", summary: "snapshots and backups of 0.5 GB and 5 GB, on etcd and on Hawser (needs 30 GB of disk)"},
 	{name: "splits", summary: "10,000 splits during puts, in several orders", program: ".", flags: "-targets hawser-1 -works split"},
+	{name: "stopped", summary: "what a client that has stopped reading its watch costs the writers", program: ".", flags: "-works stopped,stopped-beside -targets hawser-1,hawser-1+proxy"},
 	{name: "tenants", summary: "1,000 tenants beside ten etcd clusters, the removal of a large one, and the cost of puts and history", needs: "bin/releases/e0529a7/hawser"},
 	{name: "traffic", summary: "packets, bytes and idle CPU of each member, at several cluster sizes (needs iproute2)"},
 
@@ -48,6 +49,11 @@ var benchmarks = []benchmark{
 		go test -C tests/e2e/ui -count=1 -vet=off -timeout "${LONG_TIMEOUT:-4h}" -run '^$' -bench PageLoad -benchtime 10x "$@"`},
 	{name: "undo", summary: "time and memory of an undo of a million deleted keys, beside a prefix restore", script: `make build
 		HAWSER_BINARY=$PWD/bin/hawser go test ./tests/e2e/backup -v -vet=off -timeout "${LONG_TIMEOUT:-4h}" -run '^$' -bench '^BenchmarkUndo$' -benchtime 1x "$@"`},
+	{name: "watches", summary: "watchers that replay, resume, stay live and reconnect, on etcd, on Hawser and through a proxy; WORKS selects", script: `make build
+		works=,${WORKS:-replay,resume,prefixes,live,storm}
+		others=${works/,storm}
+		[[ -z $others ]] || go run ./tests/bench -works "${others#,}" -targets etcd,hawser-1,hawser-1+proxy "$@"
+		[[ $works == "$others" ]] || go run ./tests/bench/isolation -scenarios storm -targets etcd,hawser,proxy -turns -duration 15s "$@"`},
 }
 
 const (

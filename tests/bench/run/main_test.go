@@ -42,6 +42,13 @@ func TestFlagsFollowTheDefaultsUnchanged(t *testing.T) {
 	}
 }
 
+func TestWatchesRunsBothPrograms(t *testing.T) {
+	got := trace(t, "watches")
+	if !strings.Contains(got, "|-works|replay,resume,prefixes,live|") || !strings.Contains(got, "|-scenarios|storm|") {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestEveryBenchmarkGetsItsFlagsAndNamesExistingPackages(t *testing.T) {
 	seen := map[string]bool{}
 	for _, b := range benchmarks {

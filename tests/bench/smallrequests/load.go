@@ -25,10 +25,10 @@ type load struct {
 	started           int
 	tasks             sync.WaitGroup
 
-	latencies    harness.Samples
-	done, events atomic.Int64
-	mu           sync.Mutex
-	failures     map[string]int
+	latencies                  harness.Samples
+	done, events, endedStreams atomic.Int64
+	mu                         sync.Mutex
+	failures                   map[string]int
 }
 
 // fill writes every key once.
@@ -51,7 +51,10 @@ func (l *load) fill(ctx context.Context, conn *grpc.ClientConn) error {
 func (l *load) begin(ctx context.Context, conns []*grpc.ClientConn) {
 	for i := range l.watchers {
 		watcher := pb.NewWatchClient(conns[i*len(conns)/l.watchers])
-		l.tasks.Go(func() { l.fail(ctx, fmt.Errorf("watch: %w", l.watch(ctx, watcher))) })
+		l.tasks.Go(func() {
+			l.fail(ctx, fmt.Errorf("watch: %w", l.watch(ctx, watcher)))
+			l.endedStreams.Add(1)
+		})
 	}
 	for _, conn := range conns {
 		l.attach(ctx, conn)
@@ -104,6 +107,11 @@ func (l *load) watch(ctx context.Context, watcher pb.WatchClient) error {
 		}
 		l.events.Add(int64(len(resp.Events)))
 	}
+}
+
+// eventShare returns a number of events as a part of those that a number of requests make for the watchers.
+func (l *load) eventShare(events, requests float64) float64 {
+	return events / max(1, requests*float64(l.watchers))
 }
 
 // fail counts an error, unless the run has ended.

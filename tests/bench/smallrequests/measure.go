@@ -93,6 +93,7 @@ func (t *trial) measure(ctx context.Context) (result, error) {
 		return t.measureWindow(ctx, began.Add(t.duration), &r)
 	})
 	r.Rates, r.Failures = rates, t.load.failed()
+	r.EndedStreams, r.RunEventShare = t.load.endedStreams.Load(), t.load.eventShare(float64(t.load.events.Load()), float64(t.load.done.Load()))
 	return r, err
 }
 
@@ -175,6 +176,7 @@ func (t *trial) measureWindow(ctx context.Context, end time.Time, r *result) err
 		return fmt.Errorf("no request succeeded: %v", t.load.failed())
 	}
 	r.Rate, r.EventRate = requests/seconds, float64(t.load.events.Load()-events)/seconds
+	r.EventShare = t.load.eventShare(r.EventRate, r.Rate)
 	r.P99Millis = t.load.latencies.Take().Millis(0.99)
 	last, err := countsOf(ctx, servers)
 	if err != nil {

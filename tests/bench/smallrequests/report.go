@@ -14,11 +14,16 @@ type result struct {
 	Clients int
 	// These cover the last window. CPUPercents says how much of its share each server has used, in ascending order.
 	Rate, EventRate, P99Millis float64
-	PerRequest                 counts
-	CPUPercents                []int
+	// EventShare is the events that the watchers got, as a part of those that the requests made for them.
+	EventShare  float64
+	PerRequest  counts
+	CPUPercents []int
 	// These cover the whole run. Rates has an element for each interval.
 	Rates    []float64
 	Failures map[string]int
+	// EndedStreams counts the watchers that failed. RunEventShare is EventShare since the start.
+	EndedStreams  int64
+	RunEventShare float64
 }
 
 // worstDip returns the lowest ratio of an interval's rate to that of the one before or of the first one, or 1 if the rate never fell.
@@ -44,8 +49,9 @@ func printResults(w io.Writer, results []result) {
 	}
 	fmt.Fprintln(w)
 	for _, r := range results {
-		if r.EventRate > 0 {
-			fmt.Fprintf(w, "%s: %.0f events a second\n", r.Cluster, r.EventRate)
+		if r.RunEventShare > 0 || r.EndedStreams > 0 {
+			fmt.Fprintf(w, "%s: %.0f events a second; watchers got %.1f%% of the events in the window and %.1f%% in the whole run; %d streams ended\n",
+				r.Cluster, r.EventRate, 100*r.EventShare, 100*r.RunEventShare, r.EndedStreams)
 		}
 		for _, text := range slices.Sorted(maps.Keys(r.Failures)) {
 			fmt.Fprintf(w, "%s: %d failed with %q\n", r.Cluster, r.Failures[text], text)
