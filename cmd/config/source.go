@@ -76,7 +76,8 @@ func (v *textValue) Type() string       { return v.kind.String() }
 // problem on a line of its own.
 //
 // With a config file, given by flag or ETCD_CONFIG_FILE, nothing else counts,
-// as in etcd. Without, a variable counts where its flag is not given; both
+// as in etcd, but to drop a protection in this way is an error.
+// Without, a variable counts where its flag is not given; both
 // given is an error, because one of the two is not what the operator believes
 // (the flags of etcd's help).
 func (s *Source) Load(environ []string) (Config, []string, error) {
@@ -172,6 +173,29 @@ func (s *Source) loadFile(l *loader, path string, env map[string]string) {
 		return
 	}
 	parseFile(l, path, content)
+	ignored := &loader{}
+	s.loadFlagsAndEnvironment(ignored, env)
+	for _, name := range droppedProtections(ignored.config, l.config) {
+		source := "--" + name
+		if !s.fs.Changed(name) {
+			source = variableOf(name)
+		}
+		l.problems = append(l.problems, fmt.Errorf("%s would be ignored because of the config file, and the server less protected than it asks; move the setting into %s, or remove it", source, path))
+	}
+}
+
+// droppedProtections names the options in which asked has a protection that kept lacks.
+func droppedProtections(asked, kept Config) (names []string) {
+	kept.EnsureDefaults()
+	for _, o := range asked.options() {
+		want, has := o.get(), kept.option(o.name).get()
+		hasOtherCertificate := has != "" && (strings.HasSuffix(o.name, "cert-file") || strings.HasSuffix(o.name, "key-file"))
+		losesTLS := strings.HasPrefix(o.name, "listen-") && strings.Contains(want, "s://") && has != "" && !strings.Contains(has, "s://")
+		if losesTLS || o.protective && asksForSomething(want) && want != has && want != o.fallback && !hasOtherCertificate {
+			names = append(names, o.name)
+		}
+	}
+	return names
 }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -527,6 +527,44 @@ func TestConfigFileReplacesFlagsAndVariables(t *testing.T) {
 	}
 }
 
+func TestConfigFileDropsNoProtectionOfAFlag(t *testing.T) {
+	const secure = "client-transport-security: {cert-file: c, key-file: k, trusted-ca-file: ca}\n"
+	for _, c := range []struct {
+		file, given string
+		refused     bool
+	}{
+		{secure, "--client-crl-file=list", true},
+		{secure, "ETCD_PEER_CRL_FILE=list", true},
+		{secure, "--trusted-ca-file=other", true},
+		{secure, "--listen-client-urls=https://localhost:2379", true},
+		{"name: n", "--cert-file=c", true},
+		{"name: n", "--peer-client-cert-auth", true},
+		{"name: n", "--audit-log-path=log", true},
+		{"name: n", "ETCD_INITIAL_ROOT_PASSWORD=SECRET", true},
+		{"tls-min-version: TLS1.2", "--tls-min-version=TLS1.3", true},
+		{"tls-min-version: TLS1.3", "--tls-min-version=TLS1.2", false},
+		{secure, "--trusted-ca-file=ca", false},
+		{secure, "--cert-file=other", false},
+		{secure, "--listen-metrics-urls=https://localhost:2381", false},
+		{"name: n", "--client-cert-auth=false", false},
+		{"name: n", "ETCD_CORS=*", false},
+	} {
+		file := filepath.Join(t.TempDir(), "c.yaml")
+		if err := os.WriteFile(file, []byte(c.file), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		args := []string{"--config-file", file}
+		if strings.HasPrefix(c.given, "--") {
+			args = append(args, c.given)
+		}
+		_, _, err := load(t, args, c.given)
+		name, _, _ := strings.Cut(c.given, "=")
+		if (err != nil) != c.refused || c.refused && (!strings.HasPrefix(err.Error(), name+" would be ignored") || strings.Contains(err.Error(), "SECRET")) {
+			t.Errorf("%s beside %q: %v", c.given, c.file, err)
+		}
+	}
+}
+
 func TestConfigFileThatCannotBeReadIsAnError(t *testing.T) {
 	dir := t.TempDir()
 	big := filepath.Join(dir, "big")
