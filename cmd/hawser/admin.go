@@ -3,7 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
-	"math"
+	"net/http"
+	"net/url"
 	"regexp"
 	"strings"
 	"time"
@@ -12,12 +13,10 @@ import (
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -31,9 +30,17 @@ type connection struct {
 	dialTimeout    time.Duration
 	commandTimeout time.Duration
 	// user is "name" or "name:password".
-	user, password string
-	// tls are the files of --cacert, --cert and --key.
-	tls transport.TLSInfo
+	user, password, token      string
+	cacert, cert, key          string
+	skipVerify, plainTransport bool
+	srvDomain, srvName         string
+	plainDiscovery             bool
+	// pings notice a server that stops without closing its connections, which a stream would wait for.
+	pings               keepalive.ClientParameters
+	maxSend, maxReceive int
+	// account is nil until the first call of open.
+	account     *account
+	askPassword func(context.Context) (string, error)
 	// flags are those of above, which variables of environ stand for, too.
 	flags   *pflag.FlagSet
 	environ []string
@@ -59,12 +66,26 @@ func (c *connection) addFlags(cmd *cobra.Command) {
 		who = "a user with access to the keys"
 	}
 	f.StringVar(&c.user, "user", "", "NAME[:PASSWORD] of "+who+", if authentication is enabled")
-	f.StringVar(&c.password, "password", "", "password, if --user has none")
+	f.StringVar(&c.password, "password", "", "password of --user (default: ask for it)")
 	durationVar(f, &c.commandTimeout, "command-timeout", 5*time.Second, "timeout for each request")
-	f.StringVar(&c.tls.TrustedCAFile, "cacert", "", "CA bundle that verifies servers (default: the system's)")
-	f.StringVar(&c.tls.CertFile, "cert", "", "client certificate")
-	f.StringVar(&c.tls.KeyFile, "key", "", "private key of --cert")
-	f.BoolVar(&c.tls.InsecureSkipVerify, "insecure-skip-tls-verify", false, "do not verify server certificates")
+	f.StringVar(&c.cacert, "cacert", "", "CA bundle that verifies servers (default: the system's)")
+	f.StringVar(&c.cert, "cert", "", "client certificate")
+	f.StringVar(&c.key, "key", "", "private key of --cert")
+	f.BoolVar(&c.skipVerify, "insecure-skip-tls-verify", false, "do not verify server certificates")
+
+	// The rest of etcdctl's flags would crowd the help of every command.
+	rare := pflag.NewFlagSet("", pflag.ContinueOnError)
+	rare.StringVar(&c.token, "auth-jwt-token", "", "token to use instead of --user")
+	rare.BoolVar(&c.plainTransport, "insecure-transport", true, "use no TLS unless an endpoint or another flag asks for it")
+	rare.StringVarP(&c.srvDomain, "discovery-srv", "d", "", "domain whose DNS SRV records list the endpoints")
+	rare.StringVar(&c.srvName, "discovery-srv-name", "", "suffix of the SRV service names")
+	rare.BoolVar(&c.plainDiscovery, "insecure-discovery", true, "accept SRV records without TLS, and certificates without the domain")
+	durationVar(rare, &c.pings.Time, "keepalive-time", 10*time.Second, "idle time before the server is pinged")
+	durationVar(rare, &c.pings.Timeout, "keepalive-timeout", 20*time.Second, "time to wait for the reply to that ping")
+	rare.IntVar(&c.maxSend, "max-request-bytes", 0, "largest request to send; 0 for any")
+	rare.IntVar(&c.maxReceive, "max-recv-bytes", 0, "largest response to accept; 0 for any")
+	rare.VisitAll(func(flag *pflag.Flag) { flag.Hidden = true })
+	f.AddFlagSet(rare)
 }
 
 // variable returns the name and the value of etcdctl's variable for a flag.
@@ -86,20 +107,6 @@ func (c *connection) readEnvironment() (err error) {
 	return err
 }
 
-// credentials protect the way to an endpoint: if it says https, or says nothing and there
-// are flags for it.
-func (c *connection) credentials(endpoint string) (credentials.TransportCredentials, error) {
-	asked := !c.tls.Empty() || c.tls.TrustedCAFile != "" || c.tls.InsecureSkipVerify
-	if !strings.HasPrefix(endpoint, "https://") && (!asked || strings.Contains(endpoint, "://")) {
-		return insecure.NewCredentials(), nil
-	}
-	cfg, err := c.tls.ClientConfig()
-	if err != nil {
-		return nil, failf(exitUsage, "--cacert, --cert, --key: %w", err)
-	}
-	return credentials.NewTLS(cfg), nil
-}
-
 // admin is the admin service of one server that has answered.
 type admin struct {
 	adminpb.AdminClient
@@ -117,20 +124,26 @@ type admin struct {
 }
 
 // open returns the admin service of the server that is connected, or else of the first endpoint that answers.
-func (c *connection) open(ctx context.Context, opts ...grpc.DialOption) (*admin, error) {
+func (c *connection) open(ctx context.Context) (*admin, error) {
 	if c.isOpen {
 		return c.srv, nil
 	}
 	if err := c.readEnvironment(); err != nil {
 		return nil, err
 	}
-	if len(c.endpoints) == 0 {
-		return nil, failf(exitUsage, "--endpoints: must not be empty")
-	}
 	if c.dialTimeout <= 0 || c.commandTimeout <= 0 {
 		return nil, failf(exitUsage, "--dial-timeout and --command-timeout must be above zero")
 	}
-	srv, err := c.openFirst(ctx, c.endpoints, opts...)
+	if c.account == nil {
+		err := c.findEndpoints()
+		if err == nil {
+			c.account, err = c.readAccount(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	srv, err := c.openFirst(ctx, c.endpoints)
 	if err == nil {
 		c.srv, c.isOpen = srv, true
 	}
@@ -149,25 +162,18 @@ func (c *connection) close() {
 var oldRelease = regexp.MustCompile(`^v?0\.[1-7]\.`)
 
 // openFirst logs in at the first of some endpoints that answers. It refuses a server before release 0.8.0.
-func (c *connection) openFirst(ctx context.Context, endpoints []string, opts ...grpc.DialOption) (*admin, error) {
+func (c *connection) openFirst(ctx context.Context, endpoints []string) (*admin, error) {
 	var silent []string
 	problem := "no server answers; check --endpoints and the TLS flags"
 	for _, endpoint := range endpoints {
-		address, err := addressOf(endpoint)
+		scheme, address, err := parseEndpoint(endpoint)
 		if err != nil {
 			return nil, err
 		}
-		protection, err := c.credentials(endpoint)
+		who := &login{account: *c.account, timeout: max(c.commandTimeout, c.dialTimeout)}
+		conn, err := c.dial(scheme, address, who)
 		if err != nil {
 			return nil, err
-		}
-		who := c.newLogin()
-		conn, err := grpc.NewClient("passthrough:///"+address, append(opts,
-			grpc.WithUnaryInterceptor(who.unary), grpc.WithStreamInterceptor(who.stream),
-			grpc.WithTransportCredentials(protection),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))...)
-		if err != nil {
-			return nil, failf(exitUsage, "--endpoints: %s: %w", endpoint, err)
 		}
 		a := &admin{AdminClient: adminpb.NewAdminClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout + c.serverWaits, anyUser: c.anyUser}
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
@@ -196,7 +202,10 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string, opts ...
 			return a, nil
 		case codes.Unavailable, codes.DeadlineExceeded:
 			reason := status.Convert(err).Message()
-			if status.Code(err) == codes.DeadlineExceeded && conn.GetState() != connectivity.Ready {
+			via, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: address}}) // gRPC's errors name no proxy.
+			if via != nil && !strings.HasPrefix(scheme, "unix") {
+				reason += " (https_proxy leads through " + via.Host + "; list the server in no_proxy to bypass it)"
+			} else if status.Code(err) == codes.DeadlineExceeded && conn.GetState() != connectivity.Ready {
 				reason += " (a node that starts without a quorum does not answer; read its log, and start the other nodes)"
 			}
 			if strings.Contains(reason, "looked like an HTTP/1.1 header") {
@@ -219,21 +228,6 @@ func (a *admin) tenants() adminpb.TenantsClient { return adminpb.NewTenantsClien
 // closeQuietly closes a connection whose work is done; an error there changes
 // nothing for the user.
 func closeQuietly(conn *grpc.ClientConn) { _ = conn.Close() }
-
-// addressOf turns an endpoint as etcdctl takes it into host:port.
-func addressOf(endpoint string) (string, error) {
-	scheme, rest, found := strings.Cut(endpoint, "://")
-	if !found {
-		rest = endpoint
-	} else if scheme != "http" && scheme != "https" {
-		return "", failf(exitUsage, "--endpoints: %s: must be http or https", endpoint)
-	}
-	rest = strings.TrimSuffix(rest, "/")
-	if rest == "" || strings.Contains(rest, "/") {
-		return "", failf(exitUsage, "--endpoints: %q is not of the form host:port", endpoint)
-	}
-	return rest, nil
-}
 
 // call gives one request its deadline and explains what went wrong.
 func call[Req, Resp any](ctx context.Context, a *admin, f func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {

@@ -23,7 +23,7 @@ func (a *app) newEnv(cmd *cobra.Command) env {
 
 // newConnection returns a connection that is closed when the command ends.
 func (a *app) newConnection() *connection {
-	c := &connection{environ: a.environ}
+	c := &connection{environ: a.environ, askPassword: a.askPassword}
 	a.connections = append(a.connections, c)
 	return c
 }

@@ -4,17 +4,12 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/keepalive"
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 )
-
-// pings notice a server that stops without closing its connections, which a stream would wait for.
-var pings = grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second})
 
 // failover is a connection that moves to another of --endpoints once its server has failed a call. It repeats no call.
 // gRPC's pick_first would stay with a server that is up but has lost its cluster, and would accept another cluster.
@@ -34,7 +29,7 @@ type failover struct {
 
 // openFailover is open for a command that repeats its calls. The caller closes the result.
 func (c *connection) openFailover(ctx context.Context) (*failover, error) {
-	server, err := c.open(ctx, pings)
+	server, err := c.open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +48,7 @@ func (f *failover) pick(ctx context.Context) *grpc.ClientConn {
 		if f.tried = (f.tried + 1) % len(endpoints); endpoints[f.tried] == f.server.endpoint {
 			continue
 		}
-		next, err := f.flags.openFirst(ctx, endpoints[f.tried:f.tried+1], pings)
+		next, err := f.flags.openFirst(ctx, endpoints[f.tried:f.tried+1])
 		if err != nil {
 			continue
 		}

@@ -2,13 +2,16 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"os"
 	"strings"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/term"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 )
@@ -16,24 +19,59 @@ import (
 // maxRenewals bounds the logins for one call. A change of users or roles can outdate a new token.
 const maxRenewals = 3
 
+// account is who a command acts as: a user with a password, the holder of a token, or nobody.
+type account struct{ name, password, token string }
+
+// readAccount returns the account of the flags. As in etcdctl, a token replaces the user, and a separate
+// password makes a colon part of the name. But no variable overrides the password within the flag --user.
+func (c *connection) readAccount(ctx context.Context) (_ *account, err error) {
+	name, password, hasPassword := strings.Cut(c.user, ":")
+	switch {
+	case c.token != "" || c.user == "":
+		return &account{token: c.token}, nil
+	case c.password != "" && (!hasPassword || c.flags.Changed("password") || !c.flags.Changed("user")):
+		name, password = c.user, c.password
+	case !hasPassword && !c.flags.Changed("password"):
+		password, err = c.askPassword(ctx)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading the password: %w", err)
+	}
+	return &account{name: name, password: password}, nil
+}
+
+// maxPasswordBytes ends the read of an input that has no line break.
+const maxPasswordBytes = 4096
+
+// askPassword reads one line of the standard input, and no more. A terminal does not show it.
+func (a *app) askPassword(ctx context.Context) (string, error) {
+	if file, ok := a.stdin.(*os.File); ok {
+		if before, err := term.GetState(int(file.Fd())); err == nil {
+			fmt.Fprint(a.stderr, "Password: ")
+			defer fmt.Fprintln(a.stderr)
+			// Ctrl-C ends the program during the read.
+			defer context.AfterFunc(ctx, func() { _ = term.Restore(int(file.Fd()), before) })()
+			line, err := term.ReadPassword(int(file.Fd()))
+			return string(line), err
+		}
+	}
+	var line []byte
+	for next := make([]byte, 1); len(line) < maxPasswordBytes; line = append(line, next[0]) {
+		if _, err := io.ReadFull(a.stdin, next); err != nil || next[0] == '\n' {
+			break // A server without authentication needs no password, and any other says that it is wrong.
+		}
+	}
+	return strings.TrimSuffix(string(line), "\r"), nil
+}
+
 // login adds a token to the calls of one connection, and renews it when the server rejects it. The
 // server does so before it acts, so every rejected call can be repeated.
 type login struct {
-	name, password string
-	timeout        time.Duration
-
-	// mu is held during a renewal, so that concurrent calls share it.
+	// The account's token is empty without a user, and while authentication is off.
+	account
+	timeout time.Duration
+	// mu guards the token. It is held during a renewal, so that concurrent calls share it.
 	mu sync.Mutex
-	// token is empty without a user, and while authentication is off.
-	token string
-}
-
-func (c *connection) newLogin() *login {
-	name, password, ok := strings.Cut(c.user, ":")
-	if !ok {
-		password = c.password
-	}
-	return &login{name: name, password: password, timeout: max(c.commandTimeout, c.dialTimeout)}
 }
 
 // renew replaces the token, unless it is no longer the rejected one.

@@ -117,21 +117,33 @@ func undoCommandLine(conn *connection, keys *selection, to, until int64, more ..
 // plainWord matches what needs no quotes in a shell.
 var plainWord = regexp.MustCompile(`^[\w@%+:,./-][\w@%+=:,./-]*$`)
 
-// givenFlags returns the words that connect a later command in the same way, except for the password.
+// givenFlags returns the words that connect a later command in the same way, except for its secrets.
 func (c *connection) givenFlags() (words []string) {
-	user, _, _ := strings.Cut(c.user, ":")
-	for _, f := range [][2]string{
-		{"endpoints", strings.Join(c.endpoints, ",")}, {"user", user}, {"cacert", c.tls.TrustedCAFile}, {"cert", c.tls.CertFile}, {"key", c.tls.KeyFile},
-	} {
-		if c.flags.Changed(f[0]) {
-			words = append(words, "--"+f[0], f[1])
+	add := func(name, value string) {
+		if c.flags.Changed(name) {
+			words = append(words, "--"+name, value)
 		}
 	}
-	if c.flags.Changed("user") && (strings.Contains(c.user, ":") || c.flags.Changed("password")) {
+	add("endpoints", strings.Join(c.endpoints, ","))
+	user, _, hasPassword := strings.Cut(c.user, ":")
+	if c.flags.Changed("password") {
+		user, hasPassword = c.user, true
+	}
+	add("user", user)
+	for _, name := range []string{"cacert", "cert", "key", "discovery-srv", "discovery-srv-name"} {
+		add(name, c.flags.Lookup(name).Value.String())
+	}
+	if c.flags.Changed("user") && hasPassword {
 		words = append(words, "--password", "PASSWORD")
 	}
-	if c.flags.Changed("insecure-skip-tls-verify") && c.tls.InsecureSkipVerify {
+	add("auth-jwt-token", "TOKEN")
+	if c.flags.Changed("insecure-skip-tls-verify") && c.skipVerify {
 		words = append(words, "--insecure-skip-tls-verify")
+	}
+	for _, name := range []string{"insecure-transport", "insecure-discovery"} {
+		if c.flags.Changed(name) {
+			words = append(words, "--"+name+"="+c.flags.Lookup(name).Value.String())
+		}
 	}
 	return words
 }

@@ -323,7 +323,8 @@ func TestExitCodes(t *testing.T) {
 		{"second endpoint answers", []string{"range", "list", "--endpoints", closed + "," + hawser}, 0, ""},
 		{"TLS without a server that has it", []string{"range", "list", "--endpoints", "https://" + hawser}, exitNoAnswer, "tls: "},
 		{"a certificate that is not there", []string{"range", "list", "--cert", "/none", "--key", "/none", "--endpoints", hawser}, exitUsage, "--cert, --key: open /none"},
-		{"Unix socket", []string{"range", "list", "--endpoints", "unix:///x"}, exitUsage, "must be http or https"},
+		{"missing socket", []string{"range", "list", "--endpoints", "unix:///x"}, exitNoAnswer, "dial unix /x"},
+		{"unknown scheme", []string{"range", "list", "--endpoints", "ftp://" + hawser}, exitUsage, "http, https, unix or unixs"},
 		{"path in endpoint", []string{"range", "list", "--endpoints", hawser + "/x"}, exitUsage, "not of the form host:port"},
 		{"no endpoint", []string{"range", "list", "--endpoints", ""}, exitUsage, "must not be empty"},
 		{"zero timeout", []string{"range", "list", "--dial-timeout", "0"}, exitUsage, "above zero"},
@@ -493,8 +494,8 @@ func FuzzEndpoint(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, endpoint string) {
-		address, err := addressOf(endpoint)
-		if err == nil && (address == "" || strings.Contains(address, "/")) {
+		scheme, address, err := parseEndpoint(endpoint)
+		if err == nil && !strings.HasPrefix(scheme, "unix") && (address == "" || strings.Contains(address, "/")) {
 			t.Errorf("%s became %s", strconv.Quote(endpoint), strconv.Quote(address))
 		}
 	})

@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,6 +21,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 // scriptedStandby answers each call from a script, whose last answer repeats. An answer is an error
@@ -98,6 +101,8 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 		failed    = `promotion {attempt: 2 step: STEP_FAILED error: "key \x1b differs" fence_token: 255 `
 		start     = "start --source a:1 "
 	)
+	pair, large := certificates.NewAuthority(t).Issue(t, "follower", nil), filepath.Join(t.TempDir(), "large")
+	certificates.Join(t, large, slices.Repeat([]string{pair.Cert}, 300)...)
 	for _, tc := range []struct {
 		line   string
 		script []any
@@ -134,7 +139,9 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 		{start + "--source-password SECRET", nil, exitUsage, "with its password"},
 		{start + "--source-cert c", nil, exitUsage, "together"},
 		{start + "--source-cacert missing", nil, exitUsage, "--source-cacert: open missing"},
-		{start + "--source-cacert /dev/zero", nil, exitUsage, "more than 98304 bytes"},
+		{start + "--source-cacert /dev/zero", nil, exitUsage, "check that it is the right file"},
+		{start + "--source-cacert " + large, nil, exitUsage, "more than 98304 bytes"},
+		{start + "--source-cacert " + pair.Key, nil, exitUsage, "holds a private key, but no certificate"},
 		{start + "--source-cacert /dev/null", nil, exitUsage, "is empty"},
 		{start + "--source-cacert=-----BEGIN-SECRET", nil, exitUsage, "not its content"},
 		{"promote", []any{comparing, comparing, rpctypes.ErrGRPCTimeout, promoted}, 0, "Promoted at revision 9, after comparing 6 keys. Requests were held for 31 ms."},
@@ -164,16 +171,22 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 
 func TestFollowCommandsSendTheirFlags(t *testing.T) {
 	dir := t.TempDir()
-	for _, name := range []string{"ca", "cert", "key"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(name+" file"), 0o600); err != nil {
+	ca := certificates.NewAuthority(t)
+	pair, contents := ca.Issue(t, "follower", nil), ""
+	for name, file := range map[string]string{"ca": ca.File, "cert": pair.Cert, "key": pair.Key} {
+		content, err := os.ReadFile(file)
+		if err != nil {
 			t.Fatal(err)
 		}
+		contents += fmt.Sprintf("%s_pem: %q ", name, content)
+		certificates.Join(t, filepath.Join(dir, name), file)
 	}
+	certificates.Join(t, filepath.Join(dir, "ca"), ca.File, pair.Key) // A key in the bundle must not be sent.
 	const start = "start --source a:1 "
 	for _, tc := range []struct{ line, environ, want string }{
 		{start + "--source b:2,c:3 --forward --replace-auth", "ETCDCTL_USER=root:SECRET", `source {endpoints: ["a:1", "b:2", "c:3"]} forward: true replace_auth: true`},
 		{start + "--source-cacert DIR/ca --source-cert DIR/cert --source-key DIR/key --source-insecure-skip-tls-verify", "",
-			`source {endpoints: "a:1" ca_pem: "ca file" cert_pem: "cert file" key_pem: "key file" insecure_skip_verify: true}`},
+			`source {endpoints: "a:1" ` + contents + `insecure_skip_verify: true}`},
 		{start + "--source-user u:p:q", "HAWSER_SOURCE_USER=v HAWSER_SOURCE_PASSWORD=r", `source {endpoints: "a:1" login: "u" password: "p:q"}`},
 		{start + "--source-user u:v --source-password p", "", `source {endpoints: "a:1" login: "u:v" password: "p"}`},
 		{start, "HAWSER_SOURCE_USER=v HAWSER_SOURCE_PASSWORD=r", `source {endpoints: "a:1" login: "v" password: "r"}`},

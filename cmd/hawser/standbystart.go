@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -73,32 +72,29 @@ func (s *startFlags) request(environ []string) (*adminpb.StartFollowingRequest, 
 	case (source.Login == "") != (source.Password == ""):
 		return nil, failf(exitUsage, "give the source's user with its password: --source-user NAME:PASSWORD, --source-password or HAWSER_SOURCE_PASSWORD")
 	}
-	for _, file := range []struct {
-		flag, path string
-		content    *[]byte
-	}{{"--source-cacert", s.cacert, &source.CaPem}, {"--source-cert", s.cert, &source.CertPem}, {"--source-key", s.key, &source.KeyPem}} {
-		var err error
-		if *file.content, err = readSourceFile(file.path); err != nil {
-			return nil, failf(exitUsage, "%s: %w", file.flag, err)
-		}
-	}
 	s.start.Source = source
-	return &s.start, nil
+	return &s.start, s.readFiles(source)
 }
 
-// readSourceFile returns nil for no path. It does not quote a private key that was given as the path.
-func readSourceFile(path string) ([]byte, error) {
-	if path == "" {
-		return nil, nil
+// readFiles gives source the certificates and the key of the flags, in plain PEM.
+func (s *startFlags) readFiles(source *adminpb.FollowSource) error {
+	if s.cacert != "" {
+		authorities, err := textfile.Certificates(s.cacert)
+		if err != nil {
+			return failf(exitUsage, "--source-cacert: %w", err)
+		}
+		source.CaPem = textfile.EncodeCertificates(authorities)
 	}
-	if strings.Contains(path, "-----BEGIN") {
-		return nil, errors.New("must be the path of a file, not its content")
+	if s.cert != "" {
+		var err error
+		if source.CertPem, source.KeyPem, err = textfile.KeyPairPEM(s.cert, s.key); err != nil {
+			return failf(exitUsage, "--source-cert, --source-key: %w", err)
+		}
 	}
-	content, err := textfile.Read(path, maxSourceFileBytes)
-	if err == nil && len(content) == 0 {
-		err = fmt.Errorf("%s is empty", path)
+	if max(len(source.CaPem), len(source.CertPem), len(source.KeyPem)) > maxSourceFileBytes {
+		return failf(exitUsage, "a TLS file of the source has more than %d bytes; keep only the certificates that it needs", maxSourceFileBytes)
 	}
-	return content, err
+	return nil
 }
 
 // followStart is `follow start`.
@@ -176,9 +172,9 @@ func (s *standby) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource
 		return st.NodeId != 0 && st.Load == nil && st.Error == "" && st.Revision >= target && st.LagMs < caughtUp.Milliseconds()
 	}
 	err := s.await(ctx, what, done)
-	if !s.isTenant && exitCodeIs(err, exitFailed) && source.Login != "" && !strings.Contains(source.Login, ":") {
+	if !s.isTenant && exitCodeIs(err, exitFailed) && source.Login != "" {
 		s.conn.leave()
-		s.conn.user, s.conn.password = source.Login, source.Password
+		s.conn.account = &account{name: source.Login, password: source.Password}
 		err = s.await(ctx, what, done)
 	}
 	return cmp.Or(err, lasting)

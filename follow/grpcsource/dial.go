@@ -12,7 +12,9 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,6 +25,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
@@ -96,6 +99,15 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 		grpc.WithInitialWindowSize(unread), grpc.WithInitialConnWindowSize(4 * unread),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), grpc.WithPerRPCCredentials(header{rpctypes.MetadataClientAPIVersionKey, clientLabel}),
 	}, opts...)...)
+}
+
+// proxyNote returns words for the error of a connection that is not established, if it leads through a proxy. gRPC's errors name none.
+func proxyNote(conn *grpc.ClientConn) string {
+	via, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: path.Base(conn.Target())}})
+	if via == nil || conn.GetState() == connectivity.Ready {
+		return ""
+	}
+	return fmt.Sprintf(" (https_proxy leads through %s; list the server in no_proxy to bypass it)", via.Host)
 }
 
 // answeringCluster returns the ID in the headers of the source's responses.

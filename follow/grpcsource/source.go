@@ -140,7 +140,9 @@ func (m *member) explain(err error) error {
 	case errors.Is(err, standby.ErrHasTenants):
 		return follow.ErrShared
 	case s.Code() == codes.DeadlineExceeded:
-		return fmt.Errorf("%s: no answer in time", m.endpoint)
+		return fmt.Errorf("%s: no answer in time%s", m.endpoint, proxyNote(m.conn))
+	case s.Code() == codes.Unavailable:
+		return fmt.Errorf("%s: %s%s", m.endpoint, message, proxyNote(m.conn))
 	default:
 		return fmt.Errorf("%s: %s", m.endpoint, message)
 	}
