@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// maxPEMBytes allows a list of a million revoked certificates.
-const maxPEMBytes = 96 << 20
+// maxPEMBytes allows a list of 100,000 revoked certificates. Handshakes wait while a server parses a file.
+const maxPEMBytes = 8 << 20
 
 // Certificates returns the certificates of a PEM file, at least one. It skips a key beside them.
 func Certificates(path string) ([]*x509.Certificate, error) {

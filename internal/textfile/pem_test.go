@@ -70,6 +70,7 @@ func TestErrorsOfTLSFilesNameTheirCause(t *testing.T) {
 		{cert, cert, "holds a certificate, but no private key"},
 		{strings.ReplaceAll(cert, "CERTIFICATE", "CERTIFICATE REQUEST"), key, "holds a certificate request, but no certificate"},
 		{string(block.Bytes), key, "convert it to PEM"},
+		{strings.Repeat(cert, 20_000), key, "more than 8388608 bytes"},
 		{"hello", key, "holds no certificate in PEM"},
 		{cert, strings.ReplaceAll(key, "PRIVATE", "ENCRYPTED PRIVATE"), "passphrase"},
 		{cert, strings.Replace(key, "\n", "\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n", 1), "passphrase"},
