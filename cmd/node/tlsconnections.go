@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // retireGrace is how long a connection lasts after its authority has left the trusted file. Its client may have
@@ -130,6 +132,27 @@ func (s *securedConnections) admit(c *securedConn, state *tls.ConnectionState) e
 		s.open[c] = state
 	}
 	return err
+}
+
+// byAuthority names up to five of those who are connected, for each CA that has verified a connection.
+func (s *securedConnections) byAuthority() (all []*adminpb.TLSConnected) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	of := map[string]*adminpb.TLSConnected{}
+	for _, state := range s.open {
+		for _, chain := range state.VerifiedChains {
+			ca := chain[len(chain)-1].Raw
+			c := of[string(ca)]
+			if c == nil {
+				c = &adminpb.TLSConnected{Ca: adminpb.Fingerprint(ca)}
+				of[string(ca)], all = c, append(all, c)
+			}
+			if subject := validText(chain[0].Subject.String()); len(c.Subjects) < 5 && !slices.Contains(c.Subjects, subject) {
+				c.Subjects = append(c.Subjects, subject)
+			}
+		}
+	}
+	return all
 }
 
 // judgeBy ends the connections that a set of files refuses: a revoked one at once, and an untrusted one after retireGrace.

@@ -169,6 +169,9 @@ func (p *securedPort) report(now time.Time) (report []*adminpb.TLSFile) {
 		if f.purpose != revokedFile {
 			r.ExpiresUnixMs = p.inUse.expiry(f.purpose).UnixMilli()
 		}
+		if f.purpose == trustedFile && len(r.Fingerprints) > 1 {
+			r.Connected = p.connections.byAuthority()
+		}
 		report = append(report, r)
 	}
 	return report

@@ -89,7 +89,9 @@ type TLSFile struct {
 	// rejected says why the server keeps an earlier content of the file. It is empty if it does not.
 	Rejected string `protobuf:"bytes,5,opt,name=rejected,proto3" json:"rejected,omitempty"`
 	// fault says why the content in use fails connections, if it does.
-	Fault         string `protobuf:"bytes,6,opt,name=fault,proto3" json:"fault,omitempty"`
+	Fault string `protobuf:"bytes,6,opt,name=fault,proto3" json:"fault,omitempty"`
+	// connected is set for a bundle of several CAs.
+	Connected     []*TLSConnected `protobuf:"bytes,7,rep,name=connected,proto3" json:"connected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -166,6 +168,67 @@ func (x *TLSFile) GetFault() string {
 	return ""
 }
 
+func (x *TLSFile) GetConnected() []*TLSConnected {
+	if x != nil {
+		return x.Connected
+	}
+	return nil
+}
+
+// TLSConnected names some of those who have an open connection, and a certificate of one CA.
+type TLSConnected struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ca is a fingerprint.
+	Ca            string   `protobuf:"bytes,1,opt,name=ca,proto3" json:"ca,omitempty"`
+	Subjects      []string `protobuf:"bytes,2,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TLSConnected) Reset() {
+	*x = TLSConnected{}
+	mi := &file_proto_adminpb_tls_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TLSConnected) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TLSConnected) ProtoMessage() {}
+
+func (x *TLSConnected) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_tls_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TLSConnected.ProtoReflect.Descriptor instead.
+func (*TLSConnected) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_tls_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TLSConnected) GetCa() string {
+	if x != nil {
+		return x.Ca
+	}
+	return ""
+}
+
+func (x *TLSConnected) GetSubjects() []string {
+	if x != nil {
+		return x.Subjects
+	}
+	return nil
+}
+
 var File_proto_adminpb_tls_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_tls_proto_rawDesc = "" +
@@ -173,14 +236,18 @@ const file_proto_adminpb_tls_proto_rawDesc = "" +
 	"\x17proto/adminpb/tls.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/stats.proto\"p\n" +
 	"\tServerTLS\x124\n" +
 	"\x06server\x18\x01 \x01(\v2\x1c.hawser.adminpb.ServerAnswerR\x06server\x12-\n" +
-	"\x05files\x18\x02 \x03(\v2\x17.hawser.adminpb.TLSFileR\x05files\"\xaf\x01\n" +
+	"\x05files\x18\x02 \x03(\v2\x17.hawser.adminpb.TLSFileR\x05files\"\xeb\x01\n" +
 	"\aTLSFile\x12\x12\n" +
 	"\x04flag\x18\x01 \x01(\tR\x04flag\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\"\n" +
 	"\ffingerprints\x18\x03 \x03(\tR\ffingerprints\x12&\n" +
 	"\x0fexpires_unix_ms\x18\x04 \x01(\x03R\rexpiresUnixMs\x12\x1a\n" +
 	"\brejected\x18\x05 \x01(\tR\brejected\x12\x14\n" +
-	"\x05fault\x18\x06 \x01(\tR\x05faultB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
+	"\x05fault\x18\x06 \x01(\tR\x05fault\x12:\n" +
+	"\tconnected\x18\a \x03(\v2\x1c.hawser.adminpb.TLSConnectedR\tconnected\":\n" +
+	"\fTLSConnected\x12\x0e\n" +
+	"\x02ca\x18\x01 \x01(\tR\x02ca\x12\x1a\n" +
+	"\bsubjects\x18\x02 \x03(\tR\bsubjectsB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
 var (
 	file_proto_adminpb_tls_proto_rawDescOnce sync.Once
@@ -194,20 +261,22 @@ func file_proto_adminpb_tls_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_tls_proto_rawDescData
 }
 
-var file_proto_adminpb_tls_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_proto_adminpb_tls_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_proto_adminpb_tls_proto_goTypes = []any{
 	(*ServerTLS)(nil),    // 0: hawser.adminpb.ServerTLS
 	(*TLSFile)(nil),      // 1: hawser.adminpb.TLSFile
-	(*ServerAnswer)(nil), // 2: hawser.adminpb.ServerAnswer
+	(*TLSConnected)(nil), // 2: hawser.adminpb.TLSConnected
+	(*ServerAnswer)(nil), // 3: hawser.adminpb.ServerAnswer
 }
 var file_proto_adminpb_tls_proto_depIdxs = []int32{
-	2, // 0: hawser.adminpb.ServerTLS.server:type_name -> hawser.adminpb.ServerAnswer
+	3, // 0: hawser.adminpb.ServerTLS.server:type_name -> hawser.adminpb.ServerAnswer
 	1, // 1: hawser.adminpb.ServerTLS.files:type_name -> hawser.adminpb.TLSFile
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	2, // 2: hawser.adminpb.TLSFile.connected:type_name -> hawser.adminpb.TLSConnected
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_tls_proto_init() }
@@ -222,7 +291,7 @@ func file_proto_adminpb_tls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_tls_proto_rawDesc), len(file_proto_adminpb_tls_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
