@@ -10,6 +10,8 @@ type BackupConfig struct {
 	// AllowedURLs are the locations at or below which backup-url may lie. Without any, it may be any
 	// bucket and no directory.
 	AllowedURLs []string
+	// InitialRecipients, unless empty, become the setting backup-recipients if that has never been set.
+	InitialRecipients string
 	// RestoreFrom, unless empty, is the location of the backups that a new cluster starts from.
 	RestoreFrom       string
 	RestoreAllowEmpty bool
@@ -32,6 +34,8 @@ func (c *Config) backupOptions() []option {
 	return []option{
 		protective(optional(listOption("backup-allowed-urls", "buckets and directories in which the setting backup-url may lie (default: any bucket, no directory)",
 			&c.Backups.AllowedURLs, anyList))),
+		protective(optional(textOption("initial-backup-recipients", "age public keys that become the setting backup-recipients, if that has never been set",
+			&c.Backups.InitialRecipients, anyValue))),
 		optional(textOption("restore-from", "start a new cluster from the newest backup at this s3:// URL or directory; ignored on restarts and joins",
 			&c.Backups.RestoreFrom, checkNotBlank)),
 		boolOption("allow-exposed-keys", "with --restore-from or --force-new-cluster, and in snapshots, accept that users might read keys that they never had access to",

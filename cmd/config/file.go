@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +15,8 @@ import (
 )
 
 const (
+	// FileDirectory, in a value of a config file, stands for the directory of that file.
+	FileDirectory = "${config-dir}"
 	// maxFileBytes bounds a config file; a real one has a few kilobytes.
 	maxFileBytes = 1 << 20
 	// maxExpandedBytes bounds a file with its aliases expanded. A node counts as nodeBytes
@@ -41,6 +44,7 @@ func parseFile(l *loader, path string, content []byte) {
 	}
 	l.apply(func(name string, k kind) (setting, bool) {
 		v := f.values[name]
+		v.text = strings.ReplaceAll(v.text, FileDirectory, filepath.Dir(path))
 		return setting{source: fmt.Sprintf("%s: line %d: %s", path, v.line, name), separator: ": ", text: flagText(k, v.text)}, v.text != ""
 	})
 	for _, u := range f.ignored {
@@ -52,6 +56,19 @@ func parseFile(l *loader, path string, content []byte) {
 		}
 	}
 	l.advertiseLocalhost()
+}
+
+// CheckFile returns the problems and the warnings of a config file for a node without data.
+func CheckFile(path string, content []byte) error {
+	l := &loader{}
+	parseFile(l, path, content)
+	l.config.EnsureDefaults()
+	l.problems = append(append(l.problems, l.bootstrapProblems...), l.config.Validate(), l.config.validateBootstrap())
+	for _, warning := range append(l.warnings, l.config.Warnings()...) {
+		l.problems = append(l.problems, errors.New(warning))
+	}
+	_, _, err := l.result()
+	return err
 }
 
 // flagText converts a YAML 1.1 scalar to the syntax of a flag. A duration without a unit
@@ -111,7 +128,7 @@ func (f *fileReader) read(content []byte) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil && first:
-			return err
+			return ExplainYAML(err, content)
 		case err != nil:
 			f.warnings = append(f.warnings, "only the first YAML document is used; after it: "+err.Error())
 			return nil
@@ -124,6 +141,16 @@ func (f *fileReader) read(content []byte) error {
 			f.ignore(fmt.Sprintf("line %d: only the first YAML document is used", document.Line), document.Content[0], "")
 		}
 	}
+}
+
+// ExplainYAML adds to a syntax error what pasting from a page leaves in a file.
+func ExplainYAML(err error, content []byte) error {
+	for _, pasted := range [][2]string{{"```", "a Markdown fence"}, {"\u00a0", "a no-break space"}} {
+		if before, _, found := bytes.Cut(content, []byte(pasted[0])); found {
+			return fmt.Errorf("%w; line %d has %s", err, 1+bytes.Count(before, []byte("\n")), pasted[1])
+		}
+	}
+	return err
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }

@@ -94,6 +94,7 @@ var accepted = []struct {
 	{"max-learners", "0", func(c Config) bool { return c.LearnerLimit() == 0 }},
 	{"max-learners", "3", func(c Config) bool { return c.LearnerLimit() == 3 }},
 	{"backup-allowed-urls", "s3://b/p,/mnt", func(c Config) bool { return slices.Equal(c.Backups.AllowedURLs, []string{"s3://b/p", "/mnt"}) }},
+	{"initial-backup-recipients", "age1x", func(c Config) bool { return c.Backups.InitialRecipients == "age1x" }},
 	{"restore-from", "s3://b/p", func(c Config) bool {
 		return c.Backups.RestoreFrom == "s3://b/p" && c.Backups.RestoreBump == nil
 	}},

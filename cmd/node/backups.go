@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -25,6 +28,10 @@ func (c *Config) checkBackupFlags() error {
 		if err := placementpb.CheckBackupURL(url); err != nil {
 			return fmt.Errorf("each entry of --backup-allowed-urls %w", err)
 		}
+	}
+	_, err := archive.ParseRecipients(c.Backups.InitialRecipients)
+	if err = cmp.Or(err, (&placementpb.Settings{BackupRecipients: &c.Backups.InitialRecipients}).BackupPolicy().Check()); err != nil {
+		return fmt.Errorf("--initial-backup-recipients: %w", err)
 	}
 	if strings.Contains(strings.ToUpper(c.Backups.RestoreIdentityFile), "AGE-SECRET-KEY-") {
 		return errors.New("--restore-identity-file must be the path of a file, not a private key")
@@ -51,6 +58,27 @@ func backupAccessOf(n *process) export.ScheduleAccess {
 
 func (s *session) backupPolicy() placementpb.BackupPolicy {
 	return s.Members.List().GetHeader().GetSettings().BackupPolicy()
+}
+
+// setInitialRecipients carries out --initial-backup-recipients: it returns once this member's copy of the settings
+// has recipients, or "none". Call it after the member has joined, and before clients can turn backups on.
+func (n *process) setInitialRecipients(ctx context.Context) error {
+	f, recipients := n.front, n.cfg.Backups.InitialRecipients
+	for sent := false; recipients != "" && cmp.Or(f.Members.List().GetHeader().GetSettings(), &placementpb.Settings{}).BackupRecipients == nil; {
+		if !sent {
+			result, err := placementAdmin{f, n}.Ask(ctx, &placementpb.PlacementRequest{
+				Action: placementpb.PlacementRequest_ACTION_SET, Permit: placementpb.Unchecked, Settings: &placementpb.Settings{BackupRecipients: &recipients},
+			})
+			if result.GetOutcome() == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID {
+				return fmt.Errorf("--initial-backup-recipients: %s", result.Message)
+			}
+			sent = err == nil && !result.Refused
+		}
+		if !background.Sleep(ctx, client.RetryPause) {
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 func startBackups(c *Core, g *background.Group) {

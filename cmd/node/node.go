@@ -167,6 +167,9 @@ func (n *Node) begin(ctx context.Context) error {
 		return err
 	}
 	c.StartMemberTasks(n.tasks)
+	if err := n.setInitialRecipients(ctx); err != nil {
+		return err
+	}
 	if err := n.requireLogins(ctx); err != nil {
 		return err
 	}
