@@ -287,6 +287,10 @@ follow-old-etcd: ## the same with etcd 3.4 from conda-forge as the source (HAWSE
 kube-follow: build ## two kube-apiservers move from three etcd members to three nodes, under steady writes
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesMovesWithoutDowntime$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: kube-rotation
+kube-rotation: build ## both CAs and all certificates are replaced under two kube-apiservers and steady writes
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesOutlivesItsCAs$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: kube-tenant-moves
 kube-tenant-moves: build ## two kube-apiservers move from etcd into a tenant, and on to a cluster of their own
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesMovesThroughATenant$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)

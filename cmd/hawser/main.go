@@ -177,7 +177,7 @@ here has no effect and logs a warning.`,
 		return serve(cmd.Context(), a, image, a.start)
 	}
 	for _, define := range []func(*app) *cobra.Command{
-		versionCommand, rangeCommand, nodeCommand, jobCommand, clusterCommand, rebalanceCommand, usageCommand, topCommand,
+		versionCommand, initCommand, certCommand, rangeCommand, nodeCommand, jobCommand, clusterCommand, rebalanceCommand, usageCommand, topCommand,
 		quotaCommand, limitCommand, tenantCommand, debugCommand, snapshotCommand, recoverCommand, backupCommand,
 		historyCommand, changesCommand, undoCommand, followCommand, upgradeCommand, statefulSetCommand,
 	} {

@@ -107,11 +107,17 @@ func undoCommandLine(conn *connection, keys *selection, to, until int64, more ..
 	}
 	words = slices.Concat(words, more, conn.givenFlags())
 	for i, word := range words {
-		if !plainWord.MatchString(word) {
-			words[i] = "'" + strings.ReplaceAll(visibleText(word), "'", `'\''`) + "'"
-		}
+		words[i] = shellWord(word)
 	}
 	return strings.Join(words, " ")
+}
+
+// shellWord quotes a word if a shell needs that.
+func shellWord(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(visibleText(word), "'", `'\''`) + "'"
 }
 
 // plainWord matches what needs no quotes in a shell.

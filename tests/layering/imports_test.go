@@ -80,6 +80,7 @@ backup/...            backup/... placement/... range/... !backup/s3 !net !raft
 follow                backup backup/etcdfile placement/auth proxy/... !proxy !net !os !raft !grpc !pebble
 follow/grpcsource     follow proxy/standby !os !raft !pebble
 
+cmd/pki               cmd/config !raft !grpc !pebble
 cmd/config            !raft !pebble
 cmd/node              backup/... cmd/... follow/... placement/... proxy/... range/... !backup/s3
 cmd/hawser            backup/... cmd/... follow proxy/audit proxy/inspect !mvcc !raft !pebble

@@ -21,20 +21,16 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-// TestCertificateRecipe runs the commands and flags of docs/security.md on the loopback
-// address. The client's certificate must open the client port and not the peer port.
+// TestCertificateRecipe runs the flags of docs/security.md with the files of `hawser init`.
+// The client's certificate must open the client port and not the peer port.
 func TestCertificateRecipe(t *testing.T) {
 	t.Parallel()
-	for _, program := range []string{"bash", "openssl"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip("the recipe needs", program)
-		}
-	}
-	page, dir := runbook.Read(t, "security"), t.TempDir()
-	block := func(with string) string { return page.Take(t, "security", with) }
-	runbook.Output(t, runbook.Command(t.Context(), dir, strings.ReplaceAll(block("openssl req"), "10.0.0.1", "127.0.0.1")))
+	page, cluster := runbook.Read(t, "security"), t.TempDir()
+	runbook.Output(t, exec.Command(compat.HawserBinary(t), "init", cluster, "n1=127.0.0.1"))
+	dir := filepath.Join(cluster, "n1")
+	const root = "../operator/root"
 	var flags []string
-	for _, word := range strings.Fields(strings.ReplaceAll(block("--peer-trusted-ca-file"), `\`, "")) {
+	for _, word := range strings.Fields(strings.ReplaceAll(page.Take(t, "security", "--peer-trusted-ca-file"), `\`, "")) {
 		if !strings.HasPrefix(word, "--") {
 			word = filepath.Join(dir, word)
 		}
@@ -53,7 +49,7 @@ func TestCertificateRecipe(t *testing.T) {
 	start := func() *processes.Member {
 		return processes.Run(t, processes.Options{
 			Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), Members: 2, Flags: flags,
-			ClientTLS: showing("root", "ca"), PeerTLS: true,
+			ClientTLS: showing(root, "ca"), PeerTLS: true,
 		}).Members[0]
 	}
 	passesAsPeer := func(m *processes.Member, name string) bool {
@@ -68,7 +64,7 @@ func TestCertificateRecipe(t *testing.T) {
 	const warning = "client certificates pass on the peer port"
 
 	m := start()
-	for name, want := range map[string]bool{"n1-peer": true, "root": false, "n1": false} {
+	for name, want := range map[string]bool{"peer": true, root: false, "server": false} {
 		if got := passesAsPeer(m, name); got != want {
 			t.Errorf("%s.crt passes on the peer port: %t, want %t", name, got, want)
 		}
@@ -89,7 +85,7 @@ func TestCertificateRecipe(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "peer-ca.crt"), both, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if m := start(); !passesAsPeer(m, "root") || !strings.Contains(m.Log(1<<20), warning) {
+	if m := start(); !passesAsPeer(m, root) || !strings.Contains(m.Log(1<<20), warning) {
 		t.Error("with a shared CA the client certificate must pass, and the node must warn")
 	}
 }

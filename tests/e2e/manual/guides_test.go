@@ -2,8 +2,10 @@
 package manual
 
 import (
+	"cmp"
 	"fmt"
 	"os/exec"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
@@ -22,8 +24,6 @@ type reader struct {
 	*site
 	// unread has the code blocks of each guide that the test has not used yet.
 	unread runbook.Blocks
-	// config is the configuration file of n1.
-	config string
 }
 
 // newGuideSite skips the test where the guides cannot run.
@@ -31,10 +31,8 @@ func newGuideSite(t *testing.T) *site {
 	if testing.Short() {
 		t.Skip("it runs clusters through the guides")
 	}
-	for _, program := range []string{"bash", "openssl"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip("the guides need", program)
-		}
+	if _, err := exec.LookPath("bash"); err != nil {
+		t.Skip("the guides need bash")
 	}
 	return newSite(t)
 }
@@ -50,11 +48,14 @@ func TestGuides(t *testing.T) {
 		r.take("kubernetes", block)
 	}
 	r.take("production", "apt install")
-	r.take("production", "systemctl enable")
 	r.take("monitoring", "scrape_configs")
 	r.take("security", "--peer-trusted-ca-file")
+	// TestProductionGuide has these.
+	for _, text := range []string{"cert issue", "cert renew", "rotate trust", "rotate reissue", "rotate retire", "cert revoke"} {
+		r.take("security", text)
+	}
 
-	r.install()
+	r.install(r.take("migration", "hawser init"))
 	r.migrate()
 	r.secure()
 	r.freeSpace()
@@ -87,23 +88,40 @@ func (r *reader) awaitHealth() {
 	r.await("etcdctl endpoint health --cluster; hawser cluster status -o json", `"failures_survived": ?1`)
 }
 
-func (r *reader) install() {
-	r.run(r.take("security", "openssl req"), "")
-	r.run("for n in n2 n3 n4; do issue ca $n IP:127.0.0.1; issue peer-ca $n-peer IP:127.0.0.1; done; mkdir bucket", "")
-	r.config = r.take("production", "name: n1") + "backup-allowed-urls: s3://bucket\n"
-	for _, name := range founders {
-		r.write(name+".yaml", forNode(r.config, name))
-	}
+// install follows the production guide until the cluster is healthy, with another first command if there is one.
+// It returns the commands that are left.
+func (r *reader) install(init string) string {
+	commands := strings.SplitAfterN(r.take("production", "hawser init"), "\n", 6)
+	r.run(cmp.Or(init, commands[0]), "rsync -ac --chown hawser:hawser production/n3/ root@10.0.0.3:/etc/hawser")
+	r.write("production/operator/env", r.read("production/operator/env"))
+	r.run(commands[1]+commands[2], "")
 	r.start(founders...)
-	r.await(r.take("production", "export ETCDCTL_ENDPOINTS"), `Health:? +healthy`)
-	r.run(r.take("security", "endpoint health"), "is healthy")
+	r.await(commands[3]+commands[4], `Health:? +healthy`)
+	return commands[5]
+}
+
+// deploy starts nodes of a directory other than the production guide's.
+func (r *reader) deploy(dir string, nodes ...string) {
+	for _, node := range nodes {
+		machine := machineOf(dir + "-" + node)
+		host := path.Base(machine)
+		r.run(fmt.Sprintf("rsync %s/%s/ %s:/etc/hawser; ssh %[3]s systemctl enable --now hawser", dir, node, host), "")
+		r.start(dir + "-" + node)
+	}
+}
+
+// serverFlags give a server that is not of `hawser init` the files of n1.
+const serverFlags = " --cert-file production/n1/server.crt --key-file production/n1/server.key --client-cert-auth --trusted-ca-file production/n1/ca.crt"
+
+// as returns the variables with which the next command logs in as a user.
+func as(user string) string {
+	return fmt.Sprintf(" ETCDCTL_CERT=$HAWSER_DIR/%s.crt ETCDCTL_KEY=$HAWSER_DIR/%[1]s.key ", user)
 }
 
 func (r *reader) migrate() {
 	const urls = "https://10.0.2.1:2379,https://10.0.2.2:2379,https://10.0.2.3:2379"
-	r.run("cp ca.crt etcd-ca.crt; issue ca etcd-client", "")
-	r.serve("etcd", "etcd --listen-peer-urls http://10.0.2.1:2380 --listen-client-urls "+urls+" --advertise-client-urls "+urls+
-		" --cert-file n1.crt --key-file n1.key --client-cert-auth --trusted-ca-file ca.crt")
+	r.run("hawser cert issue etcd-client; cp $HAWSER_DIR/etcd-client.* .; cp $ETCDCTL_CACERT etcd-ca.crt", "")
+	r.serve("etcd", "etcd --listen-peer-urls http://10.0.2.1:2380 --listen-client-urls "+urls+" --advertise-client-urls "+urls+serverFlags)
 	r.await("ETCDCTL_ENDPOINTS="+urls+" etcdctl put /registry/pods/a from-etcd", "OK")
 	r.run(r.take("migration", "follow start"), "Following etcd")
 	r.run(r.take("migration", "follow status"), "forwarded")
@@ -115,21 +133,19 @@ func (r *reader) secure() {
 	// There is no terminal at which to type the password.
 	r.run(strings.Replace(r.take("security", "auth enable"), "add root", "add root:secret", 1), "Authentication Enabled")
 	r.run(r.take("kubernetes", "user add"), "granted")
-	r.run("ETCDCTL_CERT=kube-apiserver.crt ETCDCTL_KEY=kube-apiserver.key etcdctl get /registry/pods/a", "from-etcd")
+	r.run(as("kube-apiserver")+"etcdctl get /registry/pods/a", "from-etcd")
 }
 
 // freeSpace fills a small quota with the history of one key, and clears the alarm.
 func (r *reader) freeSpace() {
 	restart := func(setting string) {
 		r.kill(founders...)
-		for _, name := range founders {
-			r.write(name+".yaml", forNode(r.config+setting, name))
-		}
+		r.settings = setting
 		r.start(founders...)
 		r.awaitHealth()
 	}
 	restart("quota-backend-bytes: 8MiB\n")
-	r.await("openssl rand -base64 750000 | etcdctl put /large || true; etcdctl alarm list", "NOSPACE")
+	r.await("head -c 750000 /dev/urandom | base64 | etcdctl put /large || true; etcdctl alarm list", "NOSPACE")
 	r.run("etcdctl del /large", "1")
 	free, disarm, _ := strings.Cut(r.take("troubleshooting", "compaction"), "etcdctl defrag")
 	r.run(free, "compacted revision")
@@ -142,7 +158,6 @@ func (r *reader) share() {
 	r.run(r.take("tenants", "quota set"), "/tenants/a/")
 	r.run(r.take("tenants", "--history-quota"), "HISTORY QUOTA.*256MiB")
 	r.run(r.take("tenants", "tenant-quota-bytes"), "tenant-quota-bytes.*1GiB")
-	r.run(r.take("security", "-revoke")+"openssl crl -inform DER -in crl.der -text", "Serial Number")
 }
 
 func (r *reader) inspect() {
@@ -156,17 +171,20 @@ func (r *reader) inspect() {
 
 // moveTenant takes both ways out of the production cluster, and lifts the fence in between.
 func (r *reader) moveTenant() {
-	for name, host := range map[string]string{"etcd": "10.0.3.1", "hawser own": "10.0.4.1", "hawser other": "10.0.5.1"} {
+	for name, host := range map[string]string{"etcd": "10.0.3.1", "hawser other": "10.0.5.1"} {
 		program, _, _ := strings.Cut(name, " ")
 		name = strings.ReplaceAll(name, " ", "-")
 		r.serve(name, fmt.Sprintf("%s --name %s --listen-peer-urls http://%[3]s:2380 --initial-advertise-peer-urls http://%[3]s:2380 --initial-cluster %[2]s=http://%[3]s:2380"+
-			" --listen-client-urls https://%[3]s:2379 --advertise-client-urls https://%[3]s:2379"+
-			" --cert-file n1.crt --key-file n1.key --client-cert-auth --trusted-ca-file ca.crt", program, name, host))
+			" --listen-client-urls https://%[3]s:2379 --advertise-client-urls https://%[3]s:2379"+serverFlags, program, name, host))
 		defer r.kill(name)
 		r.await("ETCDCTL_ENDPOINTS=https://"+host+":2379 etcdctl endpoint health", "is healthy")
 	}
 	r.run("ETCDCTL_ENDPOINTS=https://10.0.3.1:2379 etcdctl put /app/origin etcd", "OK")
-	const get, both = " ETCDCTL_CERT=bob.crt ETCDCTL_KEY=bob.key etcdctl get --prefix /app/", "/app/origin\netcd\n/app/store\nhawser"
+	r.run("hawser init own n1=10.0.4.1 --ca $HAWSER_DIR/ca.crt --ca-key $HAWSER_DIR/ca.key", "")
+	r.deploy("own", "n1")
+	defer r.kill("own-n1")
+	r.await("ETCDCTL_ENDPOINTS=https://10.0.4.1:2379 etcdctl endpoint health", "is healthy")
+	get, both := as("bob")+"etcdctl get --prefix /app/", "/app/origin\netcd\n/app/store\nhawser"
 	r.run(r.take("moving", "tenant check"), "Following etcd")
 	r.run(r.take("moving", "tenant status")+get, "forwarded.*Promoted.*"+both)
 	r.run(r.take("moving", "allow-move"), "may move out")
@@ -186,12 +204,15 @@ func (r *reader) changeMembers() {
 	join := func(name, announce string) {
 		members := r.await(announce, `ETCD_INITIAL_CLUSTER="(.*?)"`)
 		id := idOf("") // a member has no name before its first start
-		r.write(name+".yaml", regexp.MustCompile(`initial-cluster: .*`).ReplaceAllString(forNode(r.config, name),
-			"initial-cluster-state: existing\ninitial-cluster: "+members))
+		// These steps are for nodes without --join.
+		file := machineOf(name) + "/hawser.yaml"
+		r.write(file, regexp.MustCompile(`(?m)^(join|initial-cluster-state): .*`).ReplaceAllString(r.read(file), "")+
+			"initial-cluster-state: existing\ninitial-cluster: "+members+"\n")
 		r.start(name)
 		r.await(withID(r.take("operations", "member promote"), id), "promoted")
 		r.awaitHealth()
 	}
+	r.run(r.take("operations", "hawser init"), "")
 	join("n4", r.take("operations", "member add n4"))
 	r.run(r.take("operations", "hawser rebalance"), "replicas")
 	r.run(withID(r.take("operations", "node drain"), idOf("n4")), "holds no ranges.*removed")
@@ -208,9 +229,8 @@ func (r *reader) changeMembers() {
 }
 
 func (r *reader) backUpAndRestore() {
-	r.await(r.take("production", "backup verify"), "Backup")
 	r.run(r.take("backup", "backup-interval"), "30d")
-	r.run(r.take("backup", "backup verify"), "")
+	r.await(r.take("backup", "backup verify"), "")
 	r.run(r.take("backup", "backup create"), "Wrote full")
 	r.run(r.take("backup", "snapshot save"), "Snapshot saved")
 	// The newest file has the delete, so only the time brings the key back.
@@ -218,6 +238,7 @@ func (r *reader) backUpAndRestore() {
 	r.run("then=$(date -u +%FT%T.%NZ); etcdctl del /app/store; hawser backup create backups\n"+restorePrefix+"etcdctl get /app/store", "/app/store\nhawser")
 
 	r.kill(founders...)
+	r.run("cp $HAWSER_DIR/backup-identity.txt .", "")
 	restore := r.take("backup", "--initial-cluster-token")
 	for _, name := range founders {
 		r.run(forNode("rm -r /var/lib/hawser/*\n"+restore, name), "Restored")
@@ -247,11 +268,8 @@ sed -n 's/"Revision" : //p' answer > revision; test $(cat revision) -ge $((befor
 }
 
 func (r *reader) runStandby() {
-	second := strings.NewReplacer("10.0.0.", "10.0.1.", "token: production", "token: standby", "data-dir: ", "data-dir: standby-")
-	for _, name := range founders {
-		r.write("standby-"+name+".yaml", second.Replace(forNode(r.config, name)))
-		r.start("standby-" + name)
-	}
+	r.run(r.take("standby", "hawser init"), "")
+	r.deploy("standby", founders...)
 	r.await("ETCDCTL_ENDPOINTS=https://10.0.1.1:2379 hawser cluster status", `Health:? +healthy`)
 	r.run(r.take("standby", "follow status"), "Following Hawser")
 	r.run(r.take("standby", "follow promote"), "Promoted at")

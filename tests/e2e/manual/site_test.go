@@ -22,7 +22,14 @@ import (
 // hangLimit bounds one command, and the repetitions of one.
 const hangLimit = 2 * time.Minute
 
-var guideAddress = regexp.MustCompile(`10\.0\.\d+\.\d+(:\d+)?`)
+// guideAddress also takes in what shows that an address names a machine to ssh, or a node to `hawser init`.
+var guideAddress = regexp.MustCompile(`(@|\bn\d=)?10\.0\.\d+\.\d+(:\d+)?`)
+
+// remoteCommands stand in for the programs that reach other machines. Each machine is a directory with its /etc/hawser.
+var remoteCommands = map[string]string{
+	"rsync": `[[ ${@: -1} =~ ^(root@.*):/etc/hawser$ ]]; mkdir -p machines; cp -aT "${@: -2:1}" machines/${BASH_REMATCH[1]}`,
+	"ssh":   `[[ ${*:2} = "systemctl enable --now "*hawser ]]; touch machines/$1/enabled`,
+}
 
 // site stands in for the operator's shell and the machines of the guides. Their addresses become
 // reserved loopback ports, and their directories and the bucket lie in dir.
@@ -32,6 +39,8 @@ type site struct {
 	addresses map[string]string
 	running   map[string]*child.Process
 	shell     runbook.Shell
+	// settings are added to the configuration of the nodes that start.
+	settings string
 }
 
 func newSite(t *testing.T) *site {
@@ -43,10 +52,16 @@ func newSite(t *testing.T) *site {
 		err := child.Run(cmd)
 		return out.Bytes(), err
 	}}
+	for _, name := range []string{"bucket", "audit-logs"} {
+		check(t, os.Mkdir(filepath.Join(s.dir, name), 0o700))
+	}
 	for name, path := range map[string]string{
 		"hawser": compat.ShippedBinary(t), "etcd": etcdtools.Server.Path(t), "etcdctl": etcdtools.Etcdctl.Path(t),
 	} {
 		check(t, os.Symlink(path, filepath.Join(s.dir, name)))
+	}
+	for name, script := range remoteCommands {
+		check(t, os.WriteFile(filepath.Join(s.dir, name), []byte("#!/bin/bash -e\n"+script), 0o700))
 	}
 	t.Cleanup(func() {
 		for name := range s.running {
@@ -68,9 +83,14 @@ func check(t *testing.T, err error) {
 
 // localize replaces the addresses and locations in a text of the guides.
 func (s *site) localize(text string) string {
-	text = strings.NewReplacer("/etc/hawser", s.dir, "s3://bucket", s.dir+"/bucket").Replace(text)
+	text = strings.ReplaceAll(text, "s3://bucket", s.dir+"/bucket")
 	return guideAddress.ReplaceAllStringFunc(text, func(address string) string {
-		if !strings.Contains(address, ":") {
+		switch {
+		case address[0] == '@':
+			return address
+		case address[0] == 'n': // The files name the guide's addresses until a test reads them.
+			return address + ",127.0.0.1"
+		case !strings.Contains(address, ":"):
 			return "127.0.0.1"
 		}
 		if s.addresses[address] == "" {
@@ -78,6 +98,12 @@ func (s *site) localize(text string) string {
 		}
 		return s.addresses[address]
 	})
+}
+
+func (s *site) read(name string) string {
+	text, err := os.ReadFile(filepath.Join(s.dir, name))
+	check(s.t, err)
+	return string(text)
 }
 
 func (s *site) write(name, text string) {
@@ -109,10 +135,20 @@ func (s *site) serve(name, command string) {
 	s.running[name] = process
 }
 
-// start runs nodes from their configuration files, as the service does.
+// machineOf returns the directory of the machine of a node, such as n1 or standby-n1.
+func machineOf(name string) string {
+	i := strings.LastIndex(name, "n")
+	return "machines/root@" + map[string]string{"": "10.0.0.", "standby-": "10.0.1.", "own-": "10.0.4."}[name[:i]] + name[i+1:]
+}
+
+// start runs nodes from the files on their machines, as the service does if it is enabled.
 func (s *site) start(names ...string) {
 	for _, name := range names {
-		s.serve(name, "hawser --config-file "+name+".yaml")
+		machine := machineOf(name)
+		s.read(machine + "/enabled")
+		config := strings.NewReplacer("/var/lib/hawser", name+".hawser", "/var/log/hawser/audit", "audit-logs/"+name).Replace(s.read(machine + "/hawser.yaml"))
+		s.write(machine+"/local.yaml", config+"backup-allowed-urls: s3://bucket\n"+s.settings)
+		s.serve(name, "hawser --config-file "+machine+"/local.yaml")
 	}
 }
 

@@ -11,17 +11,10 @@ import (
 
 // TestUndoGuide makes the guide's mistakes on the production cluster, with other writes in between.
 func TestUndoGuide(t *testing.T) {
-	r := &reader{site: newGuideSite(t), unread: runbook.Read(t, "production", "security")}
-	r.install()
+	r := &reader{site: newGuideSite(t), unread: runbook.Read(t, "production")}
+	r.install("")
 	r.unread = runbook.Read(t, "undo")
-	r.kill(founders...)
-	r.run("mkdir audit-logs", "")
-	for _, name := range founders {
-		r.write(name+".yaml", forNode(r.config, name)+"audit-log-path: audit-logs/"+name+".log\n")
-	}
-	r.start(founders...)
-	r.awaitHealth()
-	r.run("etcdctl user add root:secret; etcdctl user add deploy:secret; etcdctl user grant-role deploy root; etcdctl auth enable; hawser range split /app/d", "")
+	r.run("etcdctl user add deploy:secret; etcdctl user grant-role deploy root; hawser range split /app/d", "")
 	for _, o := range []kube.Object{{Kind: "Namespace", Name: "shop"}, {Kind: "ConfigMap", Namespace: "shop", Name: "c"}} {
 		o.APIVersion, o.UID = "v1", o.Name
 		r.write(o.Kind, string(kubevalue.JSON(o, "")))

@@ -2,9 +2,9 @@ package guest
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 )
@@ -51,32 +51,28 @@ func TestRestoreAndReboot(t *testing.T) {
 	s.run(`systemd-run -u lost --service-type notify hawser --data-dir /srv/lost
 		etcdctl put saved before; hawser backup create /srv/backups; systemctl stop lost; chown -R hawser /srv/backups`, "Wrote full")
 
-	// RSA keys take long under emulation.
-	onHost(t, "bash", "-e", "-c", "exec 2>&1; mkdir $0; cd $0\n"+s.block("security", "openssl req")+
-		"for i in 2 3; do issue ca n$i IP:10.0.0.$i; issue peer-ca n$i-peer IP:10.0.0.$i; done", s.shared+"/pki")
-	s.run(fmt.Sprintf("date -s @%d; install -o hawser -m 600 /host/pki/{n*.key,*.crt} /etc/hawser; cp /host/pki/{ca.crt,root.*} .", time.Now().Unix()), "")
-
-	config := s.block("production", "name: n1")
-	s.write("n1.yaml", config)
-	s.run("cp /host/n1.yaml /etc/hawser/hawser.yaml", "")
-	restore := strings.Replace(s.block("backup", "--bump-revision"), "s3://bucket/production", "/srv/backups", 1)
+	// The guide's second and third command reach the machines, which are all this one.
+	commands := strings.Split(s.block("production", "hawser init"), "\n")
+	s.run(commands[0]+"\ncp -a production/n1/. production/n[23] /etc/hawser; chown -R hawser:hawser /etc/hawser\n"+
+		"install -o hawser production/operator/backup-identity.txt /srv", "")
+	restore := strings.NewReplacer("s3://bucket/production", "/srv/backups", "backup-identity", "/srv/backup-identity").Replace(s.block("backup", "--initial-cluster-token"))
 	s.run("sudo -u hawser "+restore, "Restored")
 	for _, i := range []int{2, 3} {
-		s.write(fmt.Sprintf("n%d.yaml", i), forNode(config, i))
-		s.run(fmt.Sprintf(`cp /host/n%d.yaml /etc/hawser; install -d -o hawser -g hawser -m 700 /var/lib/hawser%[1]d
-			sed 's/hawser.yaml/n%[1]d.yaml/; s|^StateDirectory=hawser|&%[1]d\nNetworkNamespacePath=/run/netns/n%[1]d|' \
+		s.run(fmt.Sprintf(`sed -i -E 's,/var/(lib|log)/hawser,&%d,' /etc/hawser/n%[1]d/hawser.yaml; install -d -o hawser -g hawser -m 700 /var/lib/hawser%[1]d
+			sed 's|hawser.yaml|n%[1]d/&|; s|^LogsDirectory=hawser|&%[1]d|; s|^StateDirectory=hawser|&%[1]d\nNetworkNamespacePath=/run/netns/n%[1]d|' \
 				/usr/lib/systemd/system/hawser.service >/etc/systemd/system/n%[1]d.service`, i), "")
 		// Operators also restore as root.
 		s.run(forNode(restore, i), "Restored")
 	}
 
-	s.run(network+"\nsystemctl start network\n"+s.block("production", "systemctl enable"), "")
+	enable := regexp.MustCompile(`systemctl [^;]*`).FindString(commands[2])
+	s.run(network+"\nsystemctl start network\n"+enable, "")
 	s.await("curl -s 10.0.0.1:2381/livez", "ok")
 	s.reboot()
 	s.await("curl -s 10.0.0.1:2381/livez; systemctl is-active multi-user.target", "ok")
 	s.run(unitState, `ActiveState=activating MainPID=\d+ NRestarts=0`)
 
 	s.run("systemctl start hawser n2 n3", "")
-	s.await(s.block("production", "export ETCDCTL_ENDPOINTS"), `Health:? +healthy`)
-	s.run("etcdctl get saved -w fields", `"Revision" : 1\d{9}\n.*"before"`)
+	s.await(commands[3]+"\n"+commands[4], `Health:? +healthy`)
+	s.run("etcdctl get saved -w fields", `"Revision" : \d{10,}\n.*"before"`)
 }

@@ -48,6 +48,30 @@ func Reserve(ip netip.Addr) (*Reservation, error) {
 // Release gives the port back. It is called once.
 func (r *Reservation) Release() { _ = syscall.Close(r.fd) } // nothing was written to it
 
+// Consecutive returns the first of n addresses of 127.0.0.1 with consecutive ports, which are reserved until the test ends.
+func Consecutive(t testing.TB, n int) string {
+	t.Helper()
+	for {
+		first := netip.MustParseAddrPort(Loopback(t))
+		var err error
+		for i := 1; i < n && err == nil; i++ {
+			var fd int
+			if fd, err = syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup((&Reservation{fd: fd}).Release)
+			// With SO_REUSEADDR set first, it would share the port of another reservation.
+			err = errors.Join(syscall.Bind(fd, &syscall.SockaddrInet4{Addr: first.Addr().As4(), Port: int(first.Port()) + i}),
+				syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
+		}
+		if err == nil {
+			return first.String()
+		} else if !errors.Is(err, syscall.EADDRINUSE) {
+			t.Fatal(err)
+		}
+	}
+}
+
 // Loopback returns an address of 127.0.0.1, as host:port, that is reserved until the test ends.
 func Loopback(t testing.TB) string {
 	t.Helper()

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/cmd/pki"
+)
+
+// initializer is `hawser init`.
+type initializer struct {
+	*app
+	plan     pki.Plan
+	settings []string
+}
+
+func initCommand(a *app) *cobra.Command {
+	c := &initializer{app: a}
+	cmd := &cobra.Command{
+		Use:   "init DIR NAME=HOST[:PORT][,HOST...]...",
+		Short: "Write the certificates and configuration of a secure cluster, or of further nodes",
+		Long: `Write a directory for each node, and one for the operator. The nodes get TLS, authentication,
+the audit log and a key for encrypted backups. Run it again with a new name to add a node; nothing
+that exists is overwritten.
+
+A node serves clients at PORT (default 2379), peers at the next port, and metrics at the one after.
+Further hosts, such as a load balancer, are added to its certificates.`,
+		Example: "  hawser init production n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3",
+		Args:    cobra.MinimumNArgs(2),
+		RunE:    c.run,
+	}
+	cmd.Flags().StringArrayVar(&c.settings, "set", nil, "KEY=VALUE for the configuration files, or KEY= to leave one out; may be repeated")
+	addCAFlags(cmd, &c.plan.CAs)
+	addValidityFlag(cmd, &c.plan.Validity)
+	return cmd
+}
+
+func addCAFlags(cmd *cobra.Command, cas *[2]pki.CAFiles) {
+	for i, flag := range []string{"ca", "peer-ca"} {
+		cmd.Flags().StringVar(&cas[i].Cert, flag, "", "certificate of an existing CA for "+[]string{"clients", "peers"}[i]+" (default: a new CA)")
+		cmd.Flags().StringVar(&cas[i].Key, flag+"-key", "", "private key of --"+flag)
+	}
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		for _, ca := range cas {
+			if (ca.Cert == "") != (ca.Key == "") {
+				return failf(exitUsage, "give --ca together with --ca-key, and --peer-ca with --peer-ca-key")
+			}
+		}
+		return nil
+	}
+}
+
+// validityValue is a duration that is long enough for a certificate.
+type validityValue struct{ *durationValue }
+
+func (v validityValue) Set(text string) error {
+	if err := v.durationValue.Set(text); err != nil || time.Duration(*v.durationValue) < time.Minute {
+		return errors.New("must be a duration of at least a minute, such as 90d")
+	}
+	return nil
+}
+
+func (v validityValue) String() string {
+	return daysText(uint64(time.Duration(*v.durationValue).Milliseconds()))
+}
+
+func addValidityFlag(cmd *cobra.Command, validity *time.Duration) {
+	*validity = pki.DefaultValidity
+	cmd.Flags().Var(validityValue{(*durationValue)(validity)}, "validity", "lifetime of new certificates, at most that of their CA")
+}
+
+func (c *initializer) run(_ *cobra.Command, args []string) error {
+	dir := args[0]
+	if strings.Contains(filepath.Base(dir), "=") || dir == "" {
+		return failf(exitUsage, "the first argument is the directory to write, as in `hawser init production n1=10.0.0.1`")
+	}
+	for _, arg := range args[1:] {
+		n, err := pki.ParseNode(arg)
+		if err != nil {
+			return failf(exitUsage, "%w", err)
+		}
+		c.plan.Nodes = append(c.plan.Nodes, n)
+	}
+	c.plan.Settings = map[string]string{}
+	for _, setting := range c.settings {
+		key, value, ok := strings.Cut(setting, "=")
+		if !ok {
+			return failf(exitUsage, "--set takes KEY=VALUE")
+		}
+		c.plan.Settings[strings.ToLower(strings.TrimLeft(key, "-"))] = value
+	}
+	defer c.writingFiles()()
+	added, isNew, err := pki.Init(dir, c.plan)
+	if err == nil {
+		c.print(func(name string) string { return shellWord(filepath.Join(dir, name)) }, added, isNew)
+	}
+	return err
+}
+
+// print says what to do next. path returns a file of the directory, as a word for the shell.
+func (c *initializer) print(path func(string) string, added []pki.Node, isNew bool) {
+	if len(added) == 0 {
+		c.out.line("These nodes exist already, so nothing was changed.")
+		return
+	}
+	if isNew {
+		c.out.line("Keep %s private, and keep a copy elsewhere: it has the keys of the CAs and of the backups.\n", path(filepath.Dir(pki.EnvFile)))
+	}
+	c.out.line("Start the new nodes:")
+	for _, n := range added {
+		host := n.Hosts[0]
+		switch {
+		case n.IsLocal():
+			c.out.line("  hawser --config-file %s &", path(filepath.Join(n.Name, pki.ConfigFile)))
+			continue
+		case strings.Contains(host, ":"):
+			host = "[" + host + "]"
+		}
+		c.out.line("  rsync -ac --chown hawser:hawser %s/ %s", path(n.Name), shellWord("root@"+host+":/etc/hawser"))
+		c.out.line("  ssh root@%s systemctl enable --now --no-block hawser", n.Hosts[0])
+	}
+	c.out.line("Then check the cluster:\n  . %s\n  hawser cluster status", path(pki.EnvFile))
+	if isNew {
+		c.out.line("And turn on backups, which %s decrypts:\n  hawser cluster set backup-url=s3://BUCKET/PREFIX", path(pki.IdentityFile))
+	}
+}

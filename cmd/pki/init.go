@@ -1,0 +1,296 @@
+package pki
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/textfile"
+)
+
+// Files of a node, and of the operator.
+const (
+	ConfigFile   = "hawser.yaml"
+	EnvFile      = operatorDir + "/env"
+	IdentityFile = operatorDir + "/backup-identity.txt"
+	settingsFile = "settings.yaml"
+)
+
+// Node is a member's name and address.
+type Node struct {
+	Name string
+	// Hosts are all named by its certificates. It listens and is reached at the first.
+	Hosts []string
+	// port is that for clients. The next two are for peers and for metrics.
+	port int
+}
+
+// ParseNode reads NAME=HOST[:PORT][,HOST...].
+func ParseNode(text string) (Node, error) {
+	name, address, ok := strings.Cut(text, "=")
+	if !ok || strings.ContainsAny(address, "/=") {
+		return Node{}, fmt.Errorf("%.80q is not of the form NAME=HOST[:PORT], such as n1=10.0.0.1; give each node as an argument of its own", text)
+	}
+	n := Node{Name: name, Hosts: strings.Split(strings.ToLower(address), ","), port: 2379}
+	if host, port, err := net.SplitHostPort(n.Hosts[0]); err == nil {
+		if n.port, err = strconv.Atoi(port); err != nil || n.port < 1 || n.port > 65533 {
+			return n, fmt.Errorf("%.80q: the port must be from 1 to 65533, because a node uses the next two as well", text)
+		}
+		n.Hosts[0] = host
+	}
+	for i, host := range n.Hosts {
+		if ip := net.ParseIP(strings.Trim(host, "[]")); ip != nil {
+			n.Hosts[i] = ip.String()
+		}
+	}
+	return n, checkHost(n.Hosts[0])
+}
+
+// IsLocal reports whether only this machine reaches the node.
+func (n Node) IsLocal() bool {
+	return n.Hosts[0] == "localhost" || net.ParseIP(n.Hosts[0]).IsLoopback()
+}
+
+func (n Node) address(host string, offset int) string {
+	return net.JoinHostPort(host, strconv.Itoa(n.port+offset))
+}
+
+func (n Node) url(port int) string { return "https://" + n.address(n.Hosts[0], port) }
+
+// settings are the keys of a configuration file. They keep their YAML, so that no value changes on its way.
+type settings map[string]yaml.Node
+
+var plainValue = regexp.MustCompile(`^(true|false|[0-9]+)$`)
+
+func settingsOf(values map[string]string) settings {
+	s := settings{}
+	for key, value := range values {
+		node := yaml.Node{Kind: yaml.ScalarNode, Value: value}
+		if !plainValue.MatchString(value) {
+			node.Tag = "!!str"
+		}
+		s[key] = node
+	}
+	return s
+}
+
+func readSettings(path string, required ...string) (s settings, _ error) {
+	text, err := textfile.Read(path, maxFileBytes)
+	if err != nil {
+		return nil, err
+	}
+	if err := yaml.Unmarshal(text, &s); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, config.ExplainYAML(err, text))
+	}
+	for _, key := range required {
+		if s[key].Value == "" {
+			return nil, fmt.Errorf("%s lacks the line `%s: VALUE`", path, key)
+		}
+	}
+	return s, nil
+}
+
+func (s settings) encode(comment string) ([]byte, error) {
+	text, err := yaml.Marshal(s)
+	return append([]byte("# "+comment+"\n"), text...), err
+}
+
+// Plan is what Init is asked for.
+type Plan struct {
+	Nodes []Node
+	// Settings override those of the configuration files, and an empty value removes one. The first ones stay for later nodes.
+	Settings map[string]string
+	// CAs are those of clients and of peers.
+	CAs      [2]CAFiles
+	Validity time.Duration
+}
+
+// Init creates the directory of a cluster, or adds nodes to one. It returns the nodes that were missing, and whether the
+// operator's files were. It writes nothing until it has made and checked all files.
+func Init(path string, plan Plan) (added []Node, isNew bool, err error) {
+	d := &Directory{root: path, operator: filepath.Join(path, operatorDir)}
+	var shared settings
+	var operator files
+	if isNew = !exists(d.operator); isNew {
+		shared, operator, err = d.found(plan)
+	} else if plan.CAs != [2]CAFiles{} {
+		err = fmt.Errorf("%s has its CAs already; `hawser cert rotate` replaces them", path)
+	} else if d, err = Open(path); err == nil {
+		defer d.Close()
+		shared, err = readSettings(filepath.Join(d.operator, settingsFile), "initial-cluster-token", "join")
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	added, peerURLs, err := d.missing(plan.Nodes)
+	if err != nil {
+		return nil, false, err
+	}
+	made := make([]files, len(added))
+	for i, n := range added {
+		if made[i], err = d.serverFiles(n.Name, n.Hosts, plan.Validity); err == nil {
+			made[i][ConfigFile], err = n.configuration(shared, plan.Settings, peerURLs)
+		}
+		if err != nil {
+			return nil, false, err
+		}
+	}
+	if isNew {
+		if err := cmp.Or(os.MkdirAll(path, 0o700), d.create(operatorDir, operator)); err != nil {
+			return nil, false, err
+		}
+	}
+	for i, n := range added {
+		if err := d.create(n.Name, made[i]); err != nil {
+			return nil, false, err
+		}
+	}
+	return added, isNew, nil
+}
+
+// envScript takes the endpoints. It finds its own directory in bash and zsh, and otherwise takes the working directory.
+const envScript = `# Read this file into your shell with "." to point hawser and etcdctl at the cluster, as root.
+HAWSER_DIR=$(CDPATH= cd -- "$(dirname -- "${BASH_SOURCE:-${ZSH_VERSION:+$0}}")" && pwd)
+export HAWSER_DIR ETCDCTL_ENDPOINTS='%s'
+export ETCDCTL_CACERT="$HAWSER_DIR/ca.crt" ETCDCTL_CERT="$HAWSER_DIR/root.crt" ETCDCTL_KEY="$HAWSER_DIR/root.key"
+`
+
+// found gives a new directory its authorities, and returns the settings of all nodes and the operator's files.
+func (d *Directory) found(plan Plan) (settings, files, error) {
+	entries, _ := os.ReadDir(d.root) // It need not exist.
+	for _, e := range entries {
+		if _, err := os.Stat(filepath.Join(d.root, e.Name(), ConfigFile)); err == nil || e.Name() == settingsFile {
+			return nil, nil, fmt.Errorf("%s has files of a cluster, but no directory %q; name the directory that has it, or an empty one", d.root, operatorDir)
+		}
+	}
+	made := files{}
+	for i, p := range ports {
+		s, err := plan.CAs[i].signer(p)
+		if err != nil {
+			return nil, nil, err
+		}
+		// A root above the CA is not trusted, since it may also have signed the other CA.
+		a := &authority{port: p, trusted: []*x509.Certificate{s.certificate()}, signers: []*signer{s}}
+		if a.lists, err = s.revoke(nil); err != nil {
+			return nil, nil, err
+		}
+		d.authorities, made[p.prefix+"ca.key"] = append(d.authorities, a), s.encode()
+		maps.Copy(made, a.publicFiles())
+	}
+	clients := d.authorities[client].signers
+	identity, err := age.GenerateX25519Identity()
+	if err := errors.Join(err, checkSeparate(clients, d.authorities[peer].signers), clients[0].issue(made, "root", clientLike("root"), plan.Validity)); err != nil {
+		return nil, nil, err
+	}
+	made[filepath.Base(IdentityFile)] = fmt.Appendf(nil, "# Without this key, the backups are lost.\n# public key: %s\n%s\n", identity.Recipient(), identity)
+
+	var urls [2][]string
+	for _, n := range plan.Nodes {
+		urls[client], urls[peer] = append(urls[client], n.url(client)), append(urls[peer], n.url(peer))
+	}
+	made[filepath.Base(EnvFile)] = fmt.Appendf(nil, envScript, strings.Join(urls[client], ","))
+	values := map[string]string{
+		"join": strings.Join(urls[peer], ","), "accept-joins": "true", "initial-cluster-token": rand.Text(), "replicas": "3", "auto-compaction-retention": "1h",
+		"initial-root-password": rand.Text(), "initial-backup-recipients": identity.Recipient().String(),
+	}
+	if len(plan.Nodes) < 3 {
+		delete(values, "replicas")
+	}
+	maps.Copy(values, plan.Settings)
+	shared := settingsOf(values)
+	made[settingsFile], err = shared.encode("`hawser init` gives these settings to each node that it adds. join names the first nodes.")
+	return shared, made, err
+}
+
+// missing returns the nodes that have no directory yet, and the peer URLs of all others too. It refuses a second use of a
+// name or a port.
+func (d *Directory) missing(nodes []Node) (added []Node, peerURLs []string, _ error) {
+	const key = "initial-advertise-peer-urls"
+	urlOf := map[string]string{}
+	for _, server := range d.servers {
+		if path := filepath.Join(d.root, server, ConfigFile); exists(path) {
+			s, err := readSettings(path, key)
+			if err != nil {
+				return nil, nil, err
+			}
+			urlOf[server] = s[key].Value
+		}
+	}
+	for i, n := range nodes {
+		if slices.ContainsFunc(nodes[:i], func(other Node) bool { return strings.EqualFold(other.Name, n.Name) }) {
+			return nil, nil, fmt.Errorf("the name %q is given twice", n.Name)
+		} else if n.Name == "root" {
+			return nil, nil, errors.New(`"root" is the operator's certificate; give the node another name`)
+		} else if url, known := urlOf[n.Name]; url == n.url(peer) {
+			continue
+		} else if known {
+			return nil, nil, fmt.Errorf("%s exists with the peer URL %s, and is never overwritten; choose another name, or move its directory away", n.Name, url)
+		}
+		for other, url := range urlOf {
+			for offset := peer - 2; offset <= peer+2; offset++ {
+				if url == n.url(offset) {
+					return nil, nil, fmt.Errorf("%s and %s would share a port; a node uses its port and the next two", other, n.Name)
+				}
+			}
+		}
+		added, urlOf[n.Name] = append(added, n), n.url(peer)
+	}
+	return added, slices.Sorted(maps.Values(urlOf)), nil
+}
+
+// configuration returns a node's checked configuration file.
+func (n Node) configuration(shared settings, overrides map[string]string, peerURLs []string) ([]byte, error) {
+	const here = config.FileDirectory + "/"
+	listen := n.Hosts[0]
+	if net.ParseIP(listen) == nil && !n.IsLocal() {
+		listen = "0.0.0.0"
+	}
+	own := map[string]string{
+		"name": n.Name, "data-dir": "/var/lib/hawser", "audit-log-path": "/var/log/hawser/audit.log",
+		"listen-client-urls": "https://" + n.address(listen, client), "advertise-client-urls": n.url(client),
+		"listen-peer-urls": "https://" + n.address(listen, peer), "initial-advertise-peer-urls": n.url(peer),
+		"listen-metrics-urls": "http://" + n.address(listen, peer+1),
+	}
+	if n.IsLocal() { // Such nodes share a machine, and are no services.
+		own["data-dir"], own["audit-log-path"] = here+"data", here+"audit.log"
+	}
+	for _, p := range ports {
+		own[p.prefix+"cert-file"], own[p.prefix+"key-file"] = here+p.certificate+".crt", here+p.certificate+".key"
+		own[p.prefix+"trusted-ca-file"], own[p.name+"-crl-file"] = here+p.prefix+"ca.crt", here+p.prefix+"ca.crl"
+		own[p.prefix+"client-cert-auth"] = "true"
+	}
+	s := settingsOf(own)
+	maps.Copy(s, shared)
+	switch founders := strings.Split(shared["join"].Value, ","); {
+	case !slices.Contains(founders, n.url(peer)):
+		all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(founders, peerURLs))))
+		maps.Copy(s, settingsOf(map[string]string{"join": strings.Join(all, ","), "initial-cluster-state": "existing"}))
+	case len(founders) == 1:
+		delete(s, "join") // A single node has nobody to ask.
+	}
+	maps.Copy(s, settingsOf(overrides))
+	maps.DeleteFunc(s, func(_ string, v yaml.Node) bool { return v.Kind == yaml.ScalarNode && v.Value == "" })
+	if s["name"].Value != n.Name {
+		return nil, errors.New("the setting name belongs to each node, and cannot be set")
+	}
+	text, err := s.encode("The keys are the flags of `hawser --help`. This file holds root's first password.")
+	if err == nil {
+		err = config.CheckFile(filepath.Join(n.Name, ConfigFile), text)
+	}
+	return text, err
+}
