@@ -18,6 +18,7 @@ type prefixUsage struct {
 	env
 	request adminpb.UsageRequest
 	keys    keyFormat
+	from    string
 }
 
 func usageCommand(a *app) *cobra.Command {
@@ -34,6 +35,7 @@ Quotas count only live keys and their current values.`,
 	}
 	cmd.Flags().Uint32Var(&c.request.Depth, "depth", 1, "levels to list below PREFIX")
 	cmd.Flags().Uint32Var(&c.request.Limit, "limit", 100, "children to list of each prefix, besides its largest")
+	cmd.Flags().StringVar(&c.from, "from", "", "leave out the keys below this one, to continue a list that is cut off")
 	c.env = a.newEnv(cmd)
 	a.out.addFlag(cmd)
 	c.keys.addFlag(cmd)
@@ -43,6 +45,11 @@ Quotas count only live keys and their current values.`,
 func (c *prefixUsage) parse(_ *pflag.FlagSet, args []string) (err error) {
 	if c.request.Limit == 0 {
 		return failf(exitUsage, "--limit must be at least 1")
+	}
+	if c.from != "" {
+		if c.request.From, err = c.keys.argument(c.from, c.stderr); err != nil {
+			return err
+		}
 	}
 	c.request.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr)
 	return err
@@ -67,6 +74,7 @@ type (
 		Bytes        int64  `json:"bytes"`
 		OmittedKeys  int64  `json:"omitted_keys"`
 		OmittedBytes int64  `json:"omitted_bytes"`
+		Next         []byte `json:"next,omitempty"`
 	}
 	serverJSON struct {
 		ID    uint64 `json:"id"`
@@ -77,7 +85,11 @@ type (
 )
 
 func (c *prefixUsage) fetch(ctx context.Context, srv *admin) (*adminpb.UsageResponse, error) {
-	return call(ctx, srv, srv.Usage, &c.request)
+	resp, err := call(ctx, srv, srv.Usage, &c.request)
+	if err == nil && len(resp.From) != len(c.request.From) {
+		return nil, failf(exitUsage, "this server's release ignores --from; ask one that has been upgraded")
+	}
+	return resp, err
 }
 
 func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
@@ -87,7 +99,7 @@ func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
 	cutOff := false
 	var add func(e *adminpb.UsageEntry, depth int)
 	add = func(e *adminpb.UsageEntry, depth int) {
-		out.Entries = append(out.Entries, usageEntryJSON{notNil(e.GetPrefix()), depth, e.GetIsKey(), e.GetKeys(), e.GetBytes(), e.GetOmittedKeys(), e.GetOmittedBytes()})
+		out.Entries = append(out.Entries, usageEntryJSON{notNil(e.GetPrefix()), depth, e.GetIsKey(), e.GetKeys(), e.GetBytes(), e.GetOmittedKeys(), e.GetOmittedBytes(), e.GetNext()})
 		indent, name := strings.Repeat("  ", depth), adminpb.KeyText(e.GetPrefix())
 		if e.GetIsKey() {
 			name += " (key)"
@@ -104,7 +116,9 @@ func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
 	add(resp.Root, 0)
 	c.out.json(out)
 	c.out.table([]string{"KEYS", "SIZE", "PREFIX"}, rows)
-	if cutOff {
+	if next := resp.Root.GetNext(); len(next) > 0 {
+		c.out.line("The list is cut off. Name a longer prefix, raise --limit, or continue with --from %q.", next)
+	} else if cutOff {
 		c.out.line("The list is cut off. Name a longer prefix, or raise --limit.")
 	}
 	if len(out.Quotas) > 0 {

@@ -145,12 +145,12 @@ type ClusterEvent struct {
 	UnixMs int64 `protobuf:"varint,1,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	// late is set if that member had just started or was cut off, so the event may be much older.
 	Late bool `protobuf:"varint,2,opt,name=late,proto3" json:"late,omitempty"`
-	// kind is "election", "member-lost", "member-back", "membership", "upgrade", "alarm", "setting",
-	// "tenant-move", "split", "merge" or "move".
+	// kind is "start", "stop", "election", "member-lost", "member-back", "membership", "upgrade", "alarm",
+	// "setting", "tenant-move", "split", "merge" or "move".
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// message may quote keys and names, and must be shown as text.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
-	// node_id is the member concerned, or 0.
+	// node_id is the member or proxy concerned, or 0.
 	NodeId uint64 `protobuf:"varint,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// observers are the members that noticed the event.
 	Observers     []uint64 `protobuf:"varint,6,rep,packed,name=observers,proto3" json:"observers,omitempty"`

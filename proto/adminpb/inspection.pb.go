@@ -21,6 +21,94 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type AnnounceRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Event         *ClusterEvent          `protobuf:"bytes,2,opt,name=event,proto3" json:"event,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnounceRequest) Reset() {
+	*x = AnnounceRequest{}
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnounceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnounceRequest) ProtoMessage() {}
+
+func (x *AnnounceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnounceRequest.ProtoReflect.Descriptor instead.
+func (*AnnounceRequest) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *AnnounceRequest) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *AnnounceRequest) GetEvent() *ClusterEvent {
+	if x != nil {
+		return x.Event
+	}
+	return nil
+}
+
+type AnnounceResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnounceResponse) Reset() {
+	*x = AnnounceResponse{}
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnounceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnounceResponse) ProtoMessage() {}
+
+func (x *AnnounceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnounceResponse.ProtoReflect.Descriptor instead.
+func (*AnnounceResponse) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{1}
+}
+
 type MeasureRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -35,7 +123,7 @@ type MeasureRequest struct {
 
 func (x *MeasureRequest) Reset() {
 	*x = MeasureRequest{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[0]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -47,7 +135,7 @@ func (x *MeasureRequest) String() string {
 func (*MeasureRequest) ProtoMessage() {}
 
 func (x *MeasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[0]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -60,7 +148,7 @@ func (x *MeasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRequest.ProtoReflect.Descriptor instead.
 func (*MeasureRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{0}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *MeasureRequest) GetClusterId() uint64 {
@@ -106,7 +194,7 @@ type MeasurePiece struct {
 
 func (x *MeasurePiece) Reset() {
 	*x = MeasurePiece{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[1]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -118,7 +206,7 @@ func (x *MeasurePiece) String() string {
 func (*MeasurePiece) ProtoMessage() {}
 
 func (x *MeasurePiece) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[1]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -131,7 +219,7 @@ func (x *MeasurePiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasurePiece.ProtoReflect.Descriptor instead.
 func (*MeasurePiece) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{1}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MeasurePiece) GetRangeId() uint64 {
@@ -171,17 +259,19 @@ func (x *MeasurePiece) GetEnd() []byte {
 
 // MeasureEntry names a prefix or a key, and how many of its children to list.
 type MeasureEntry struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	IsKey         bool                   `protobuf:"varint,2,opt,name=is_key,json=isKey,proto3" json:"is_key,omitempty"`
-	Children      uint32                 `protobuf:"varint,3,opt,name=children,proto3" json:"children,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Prefix   []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	IsKey    bool                   `protobuf:"varint,2,opt,name=is_key,json=isKey,proto3" json:"is_key,omitempty"`
+	Children uint32                 `protobuf:"varint,3,opt,name=children,proto3" json:"children,omitempty"`
+	// large_keys lets large name single keys. Release 0.8.0 would take them for prefixes.
+	LargeKeys     bool `protobuf:"varint,4,opt,name=large_keys,json=largeKeys,proto3" json:"large_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MeasureEntry) Reset() {
 	*x = MeasureEntry{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[2]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -193,7 +283,7 @@ func (x *MeasureEntry) String() string {
 func (*MeasureEntry) ProtoMessage() {}
 
 func (x *MeasureEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[2]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -206,7 +296,7 @@ func (x *MeasureEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureEntry.ProtoReflect.Descriptor instead.
 func (*MeasureEntry) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{2}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MeasureEntry) GetPrefix() []byte {
@@ -230,11 +320,19 @@ func (x *MeasureEntry) GetChildren() uint32 {
 	return 0
 }
 
+func (x *MeasureEntry) GetLargeKeys() bool {
+	if x != nil {
+		return x.LargeKeys
+	}
+	return false
+}
+
 type MeasureResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// refused are ranges of the request that cannot be read here. Then nothing else is set.
 	Refused []uint64 `protobuf:"varint,1,rep,packed,name=refused,proto3" json:"refused,omitempty"`
-	// entries answer those of the request. Their children have no figures.
+	// entries answer those of the request. Their children have no figures. next is set only if a list
+	// ends before it has as many children as were asked for, although there may be more.
 	Entries []*UsageEntry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
 	// large has, for each entry, its largest children with their bytes.
 	Large         []*UsageEntry `protobuf:"bytes,3,rep,name=large,proto3" json:"large,omitempty"`
@@ -244,7 +342,7 @@ type MeasureResponse struct {
 
 func (x *MeasureResponse) Reset() {
 	*x = MeasureResponse{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[3]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -256,7 +354,7 @@ func (x *MeasureResponse) String() string {
 func (*MeasureResponse) ProtoMessage() {}
 
 func (x *MeasureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[3]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -269,7 +367,7 @@ func (x *MeasureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureResponse.ProtoReflect.Descriptor instead.
 func (*MeasureResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{3}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MeasureResponse) GetRefused() []uint64 {
@@ -309,7 +407,7 @@ type SampleRequest struct {
 
 func (x *SampleRequest) Reset() {
 	*x = SampleRequest{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[4]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +419,7 @@ func (x *SampleRequest) String() string {
 func (*SampleRequest) ProtoMessage() {}
 
 func (x *SampleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[4]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +432,7 @@ func (x *SampleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleRequest.ProtoReflect.Descriptor instead.
 func (*SampleRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{4}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SampleRequest) GetClusterId() uint64 {
@@ -388,7 +486,7 @@ type SampleResponse struct {
 
 func (x *SampleResponse) Reset() {
 	*x = SampleResponse{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[5]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -400,7 +498,7 @@ func (x *SampleResponse) String() string {
 func (*SampleResponse) ProtoMessage() {}
 
 func (x *SampleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[5]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -413,7 +511,7 @@ func (x *SampleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleResponse.ProtoReflect.Descriptor instead.
 func (*SampleResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{5}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SampleResponse) GetServers() []*ServerSample {
@@ -438,7 +536,7 @@ type ServerSample struct {
 
 func (x *ServerSample) Reset() {
 	*x = ServerSample{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[6]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -450,7 +548,7 @@ func (x *ServerSample) String() string {
 func (*ServerSample) ProtoMessage() {}
 
 func (x *ServerSample) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[6]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -463,7 +561,7 @@ func (x *ServerSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerSample.ProtoReflect.Descriptor instead.
 func (*ServerSample) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{6}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ServerSample) GetServer() *ServerAnswer {
@@ -514,7 +612,7 @@ type HeatPeriod struct {
 
 func (x *HeatPeriod) Reset() {
 	*x = HeatPeriod{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[7]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +624,7 @@ func (x *HeatPeriod) String() string {
 func (*HeatPeriod) ProtoMessage() {}
 
 func (x *HeatPeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[7]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +637,7 @@ func (x *HeatPeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatPeriod.ProtoReflect.Descriptor instead.
 func (*HeatPeriod) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{7}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HeatPeriod) GetKeys() [][]byte {
@@ -568,7 +666,7 @@ type PollRequest struct {
 
 func (x *PollRequest) Reset() {
 	*x = PollRequest{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[8]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +678,7 @@ func (x *PollRequest) String() string {
 func (*PollRequest) ProtoMessage() {}
 
 func (x *PollRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[8]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +691,7 @@ func (x *PollRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollRequest.ProtoReflect.Descriptor instead.
 func (*PollRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{8}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PollRequest) GetClusterId() uint64 {
@@ -627,7 +725,7 @@ type PollResponse struct {
 
 func (x *PollResponse) Reset() {
 	*x = PollResponse{}
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[9]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +737,7 @@ func (x *PollResponse) String() string {
 func (*PollResponse) ProtoMessage() {}
 
 func (x *PollResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_inspection_proto_msgTypes[9]
+	mi := &file_proto_adminpb_inspection_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +750,7 @@ func (x *PollResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollResponse.ProtoReflect.Descriptor instead.
 func (*PollResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{9}
+	return file_proto_adminpb_inspection_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PollResponse) GetNumber() uint64 {
@@ -673,7 +771,12 @@ var File_proto_adminpb_inspection_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/adminpb/inspection.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/events.proto\x1a\x19proto/adminpb/stats.proto\x1a\x17proto/adminpb/tls.proto\"\xb9\x01\n" +
+	"\x1eproto/adminpb/inspection.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/events.proto\x1a\x19proto/adminpb/stats.proto\x1a\x17proto/adminpb/tls.proto\"d\n" +
+	"\x0fAnnounceRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x122\n" +
+	"\x05event\x18\x02 \x01(\v2\x1c.hawser.adminpb.ClusterEventR\x05event\"\x12\n" +
+	"\x10AnnounceResponse\"\xb9\x01\n" +
 	"\x0eMeasureRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
@@ -685,11 +788,13 @@ const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aresolve\x18\x03 \x01(\x03R\aresolve\x12\x14\n" +
 	"\x05start\x18\x04 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x05 \x01(\fR\x03end\"Y\n" +
+	"\x03end\x18\x05 \x01(\fR\x03end\"x\n" +
 	"\fMeasureEntry\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x15\n" +
 	"\x06is_key\x18\x02 \x01(\bR\x05isKey\x12\x1a\n" +
-	"\bchildren\x18\x03 \x01(\rR\bchildren\"\x93\x01\n" +
+	"\bchildren\x18\x03 \x01(\rR\bchildren\x12\x1d\n" +
+	"\n" +
+	"large_keys\x18\x04 \x01(\bR\tlargeKeys\"\x93\x01\n" +
 	"\x0fMeasureResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x03(\x04R\arefused\x124\n" +
 	"\aentries\x18\x02 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\aentries\x120\n" +
@@ -721,12 +826,13 @@ const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\aanswers\x18\x03 \x01(\x04R\aanswers\"_\n" +
 	"\fPollResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x127\n" +
-	"\arequest\x18\x02 \x01(\v2\x1d.hawser.adminpb.SampleRequestR\arequest2\xe4\x01\n" +
+	"\arequest\x18\x02 \x01(\v2\x1d.hawser.adminpb.SampleRequestR\arequest2\xb3\x02\n" +
 	"\n" +
 	"Inspection\x12J\n" +
 	"\aMeasure\x12\x1e.hawser.adminpb.MeasureRequest\x1a\x1f.hawser.adminpb.MeasureResponse\x12G\n" +
 	"\x06Sample\x12\x1d.hawser.adminpb.SampleRequest\x1a\x1e.hawser.adminpb.SampleResponse\x12A\n" +
-	"\x04Poll\x12\x1b.hawser.adminpb.PollRequest\x1a\x1c.hawser.adminpb.PollResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
+	"\x04Poll\x12\x1b.hawser.adminpb.PollRequest\x1a\x1c.hawser.adminpb.PollResponse\x12M\n" +
+	"\bAnnounce\x12\x1f.hawser.adminpb.AnnounceRequest\x1a .hawser.adminpb.AnnounceResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
 var (
 	file_proto_adminpb_inspection_proto_rawDescOnce sync.Once
@@ -740,56 +846,62 @@ func file_proto_adminpb_inspection_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_inspection_proto_rawDescData
 }
 
-var file_proto_adminpb_inspection_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_proto_adminpb_inspection_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_proto_adminpb_inspection_proto_goTypes = []any{
-	(*MeasureRequest)(nil),     // 0: hawser.adminpb.MeasureRequest
-	(*MeasurePiece)(nil),       // 1: hawser.adminpb.MeasurePiece
-	(*MeasureEntry)(nil),       // 2: hawser.adminpb.MeasureEntry
-	(*MeasureResponse)(nil),    // 3: hawser.adminpb.MeasureResponse
-	(*SampleRequest)(nil),      // 4: hawser.adminpb.SampleRequest
-	(*SampleResponse)(nil),     // 5: hawser.adminpb.SampleResponse
-	(*ServerSample)(nil),       // 6: hawser.adminpb.ServerSample
-	(*HeatPeriod)(nil),         // 7: hawser.adminpb.HeatPeriod
-	(*PollRequest)(nil),        // 8: hawser.adminpb.PollRequest
-	(*PollResponse)(nil),       // 9: hawser.adminpb.PollResponse
-	(*UsageEntry)(nil),         // 10: hawser.adminpb.UsageEntry
-	(*TopRequest)(nil),         // 11: hawser.adminpb.TopRequest
-	(*HeatMapRequest)(nil),     // 12: hawser.adminpb.HeatMapRequest
-	(*ListEventsRequest)(nil),  // 13: hawser.adminpb.ListEventsRequest
-	(*ServerAnswer)(nil),       // 14: hawser.adminpb.ServerAnswer
-	(*TopResponse)(nil),        // 15: hawser.adminpb.TopResponse
-	(*ListEventsResponse)(nil), // 16: hawser.adminpb.ListEventsResponse
-	(*ServerTLS)(nil),          // 17: hawser.adminpb.ServerTLS
-	(*HeatMapColumn)(nil),      // 18: hawser.adminpb.HeatMapColumn
+	(*AnnounceRequest)(nil),    // 0: hawser.adminpb.AnnounceRequest
+	(*AnnounceResponse)(nil),   // 1: hawser.adminpb.AnnounceResponse
+	(*MeasureRequest)(nil),     // 2: hawser.adminpb.MeasureRequest
+	(*MeasurePiece)(nil),       // 3: hawser.adminpb.MeasurePiece
+	(*MeasureEntry)(nil),       // 4: hawser.adminpb.MeasureEntry
+	(*MeasureResponse)(nil),    // 5: hawser.adminpb.MeasureResponse
+	(*SampleRequest)(nil),      // 6: hawser.adminpb.SampleRequest
+	(*SampleResponse)(nil),     // 7: hawser.adminpb.SampleResponse
+	(*ServerSample)(nil),       // 8: hawser.adminpb.ServerSample
+	(*HeatPeriod)(nil),         // 9: hawser.adminpb.HeatPeriod
+	(*PollRequest)(nil),        // 10: hawser.adminpb.PollRequest
+	(*PollResponse)(nil),       // 11: hawser.adminpb.PollResponse
+	(*ClusterEvent)(nil),       // 12: hawser.adminpb.ClusterEvent
+	(*UsageEntry)(nil),         // 13: hawser.adminpb.UsageEntry
+	(*TopRequest)(nil),         // 14: hawser.adminpb.TopRequest
+	(*HeatMapRequest)(nil),     // 15: hawser.adminpb.HeatMapRequest
+	(*ListEventsRequest)(nil),  // 16: hawser.adminpb.ListEventsRequest
+	(*ServerAnswer)(nil),       // 17: hawser.adminpb.ServerAnswer
+	(*TopResponse)(nil),        // 18: hawser.adminpb.TopResponse
+	(*ListEventsResponse)(nil), // 19: hawser.adminpb.ListEventsResponse
+	(*ServerTLS)(nil),          // 20: hawser.adminpb.ServerTLS
+	(*HeatMapColumn)(nil),      // 21: hawser.adminpb.HeatMapColumn
 }
 var file_proto_adminpb_inspection_proto_depIdxs = []int32{
-	1,  // 0: hawser.adminpb.MeasureRequest.pieces:type_name -> hawser.adminpb.MeasurePiece
-	2,  // 1: hawser.adminpb.MeasureRequest.entries:type_name -> hawser.adminpb.MeasureEntry
-	10, // 2: hawser.adminpb.MeasureResponse.entries:type_name -> hawser.adminpb.UsageEntry
-	10, // 3: hawser.adminpb.MeasureResponse.large:type_name -> hawser.adminpb.UsageEntry
-	11, // 4: hawser.adminpb.SampleRequest.top:type_name -> hawser.adminpb.TopRequest
-	12, // 5: hawser.adminpb.SampleRequest.heat_map:type_name -> hawser.adminpb.HeatMapRequest
-	13, // 6: hawser.adminpb.SampleRequest.events:type_name -> hawser.adminpb.ListEventsRequest
-	6,  // 7: hawser.adminpb.SampleResponse.servers:type_name -> hawser.adminpb.ServerSample
-	14, // 8: hawser.adminpb.ServerSample.server:type_name -> hawser.adminpb.ServerAnswer
-	15, // 9: hawser.adminpb.ServerSample.top:type_name -> hawser.adminpb.TopResponse
-	7,  // 10: hawser.adminpb.ServerSample.periods:type_name -> hawser.adminpb.HeatPeriod
-	16, // 11: hawser.adminpb.ServerSample.events:type_name -> hawser.adminpb.ListEventsResponse
-	17, // 12: hawser.adminpb.ServerSample.tls:type_name -> hawser.adminpb.ServerTLS
-	18, // 13: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
-	6,  // 14: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
-	4,  // 15: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
-	0,  // 16: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
-	4,  // 17: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
-	8,  // 18: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
-	3,  // 19: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
-	5,  // 20: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
-	9,  // 21: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
-	19, // [19:22] is the sub-list for method output_type
-	16, // [16:19] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	12, // 0: hawser.adminpb.AnnounceRequest.event:type_name -> hawser.adminpb.ClusterEvent
+	3,  // 1: hawser.adminpb.MeasureRequest.pieces:type_name -> hawser.adminpb.MeasurePiece
+	4,  // 2: hawser.adminpb.MeasureRequest.entries:type_name -> hawser.adminpb.MeasureEntry
+	13, // 3: hawser.adminpb.MeasureResponse.entries:type_name -> hawser.adminpb.UsageEntry
+	13, // 4: hawser.adminpb.MeasureResponse.large:type_name -> hawser.adminpb.UsageEntry
+	14, // 5: hawser.adminpb.SampleRequest.top:type_name -> hawser.adminpb.TopRequest
+	15, // 6: hawser.adminpb.SampleRequest.heat_map:type_name -> hawser.adminpb.HeatMapRequest
+	16, // 7: hawser.adminpb.SampleRequest.events:type_name -> hawser.adminpb.ListEventsRequest
+	8,  // 8: hawser.adminpb.SampleResponse.servers:type_name -> hawser.adminpb.ServerSample
+	17, // 9: hawser.adminpb.ServerSample.server:type_name -> hawser.adminpb.ServerAnswer
+	18, // 10: hawser.adminpb.ServerSample.top:type_name -> hawser.adminpb.TopResponse
+	9,  // 11: hawser.adminpb.ServerSample.periods:type_name -> hawser.adminpb.HeatPeriod
+	19, // 12: hawser.adminpb.ServerSample.events:type_name -> hawser.adminpb.ListEventsResponse
+	20, // 13: hawser.adminpb.ServerSample.tls:type_name -> hawser.adminpb.ServerTLS
+	21, // 14: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
+	8,  // 15: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
+	6,  // 16: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
+	2,  // 17: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
+	6,  // 18: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
+	10, // 19: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
+	0,  // 20: hawser.adminpb.Inspection.Announce:input_type -> hawser.adminpb.AnnounceRequest
+	5,  // 21: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
+	7,  // 22: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
+	11, // 23: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
+	1,  // 24: hawser.adminpb.Inspection.Announce:output_type -> hawser.adminpb.AnnounceResponse
+	21, // [21:25] is the sub-list for method output_type
+	17, // [17:21] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_inspection_proto_init() }
@@ -806,7 +918,7 @@ func file_proto_adminpb_inspection_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_inspection_proto_rawDesc), len(file_proto_adminpb_inspection_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,9 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Inspection_Measure_FullMethodName = "/hawser.adminpb.Inspection/Measure"
-	Inspection_Sample_FullMethodName  = "/hawser.adminpb.Inspection/Sample"
-	Inspection_Poll_FullMethodName    = "/hawser.adminpb.Inspection/Poll"
+	Inspection_Measure_FullMethodName  = "/hawser.adminpb.Inspection/Measure"
+	Inspection_Sample_FullMethodName   = "/hawser.adminpb.Inspection/Sample"
+	Inspection_Poll_FullMethodName     = "/hawser.adminpb.Inspection/Poll"
+	Inspection_Announce_FullMethodName = "/hawser.adminpb.Inspection/Announce"
 )
 
 // InspectionClient is the client API for Inspection service.
@@ -38,6 +39,8 @@ type InspectionClient interface {
 	// Poll is called in a loop by a standalone proxy, which has no peer port. It returns the next
 	// request for the proxy, or none after a while.
 	Poll(ctx context.Context, in *PollRequest, opts ...grpc.CallOption) (*PollResponse, error)
+	// Announce adds the caller's own start or stop to the member's event log. Release 0.8.0 lacks it.
+	Announce(ctx context.Context, in *AnnounceRequest, opts ...grpc.CallOption) (*AnnounceResponse, error)
 }
 
 type inspectionClient struct {
@@ -78,6 +81,16 @@ func (c *inspectionClient) Poll(ctx context.Context, in *PollRequest, opts ...gr
 	return out, nil
 }
 
+func (c *inspectionClient) Announce(ctx context.Context, in *AnnounceRequest, opts ...grpc.CallOption) (*AnnounceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AnnounceResponse)
+	err := c.cc.Invoke(ctx, Inspection_Announce_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // InspectionServer is the server API for Inspection service.
 // All implementations must embed UnimplementedInspectionServer
 // for forward compatibility.
@@ -92,6 +105,8 @@ type InspectionServer interface {
 	// Poll is called in a loop by a standalone proxy, which has no peer port. It returns the next
 	// request for the proxy, or none after a while.
 	Poll(context.Context, *PollRequest) (*PollResponse, error)
+	// Announce adds the caller's own start or stop to the member's event log. Release 0.8.0 lacks it.
+	Announce(context.Context, *AnnounceRequest) (*AnnounceResponse, error)
 	mustEmbedUnimplementedInspectionServer()
 }
 
@@ -110,6 +125,9 @@ func (UnimplementedInspectionServer) Sample(context.Context, *SampleRequest) (*S
 }
 func (UnimplementedInspectionServer) Poll(context.Context, *PollRequest) (*PollResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Poll not implemented")
+}
+func (UnimplementedInspectionServer) Announce(context.Context, *AnnounceRequest) (*AnnounceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Announce not implemented")
 }
 func (UnimplementedInspectionServer) mustEmbedUnimplementedInspectionServer() {}
 func (UnimplementedInspectionServer) testEmbeddedByValue()                    {}
@@ -186,6 +204,24 @@ func _Inspection_Poll_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Inspection_Announce_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AnnounceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InspectionServer).Announce(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Inspection_Announce_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InspectionServer).Announce(ctx, req.(*AnnounceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Inspection_ServiceDesc is the grpc.ServiceDesc for Inspection service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -204,6 +240,10 @@ var Inspection_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Poll",
 			Handler:    _Inspection_Poll_Handler,
+		},
+		{
+			MethodName: "Announce",
+			Handler:    _Inspection_Announce_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

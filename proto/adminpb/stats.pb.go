@@ -93,7 +93,9 @@ type ServerAnswer struct {
 	// error is empty if it answered.
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	// calls are those that its own clients made. Only a TopResponse has them.
-	Calls         *Calls `protobuf:"bytes,5,opt,name=calls,proto3" json:"calls,omitempty"`
+	Calls *Calls `protobuf:"bytes,5,opt,name=calls,proto3" json:"calls,omitempty"`
+	// release is that of a proxy which has answered.
+	Release       string `protobuf:"bytes,6,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -161,6 +163,13 @@ func (x *ServerAnswer) GetCalls() *Calls {
 		return x.Calls
 	}
 	return nil
+}
+
+func (x *ServerAnswer) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
 }
 
 // Calls are the gets, puts, deletes and transactions that have ended, whatever their keys. They are
@@ -306,7 +315,10 @@ type UsageRequest struct {
 	Depth uint32 `protobuf:"varint,2,opt,name=depth,proto3" json:"depth,omitempty"`
 	// limit is how many children of each prefix are listed in key order, at most 3,000. The
 	// largest of the others follow. 0 means 100.
-	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// from leaves the keys below it out of all lists and figures. It is empty or begins with prefix,
+	// and has at most 2,048 bytes.
+	From          []byte `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -362,6 +374,13 @@ func (x *UsageRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *UsageRequest) GetFrom() []byte {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
 // UsageEntry is a prefix or a single key.
 type UsageEntry struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -376,8 +395,11 @@ type UsageEntry struct {
 	Children []*UsageEntry `protobuf:"bytes,5,rep,name=children,proto3" json:"children,omitempty"`
 	// omitted_keys is above 0 if the list of children is cut off. omitted_bytes is the size of
 	// what is not listed.
-	OmittedKeys   int64 `protobuf:"varint,6,opt,name=omitted_keys,json=omittedKeys,proto3" json:"omitted_keys,omitempty"`
-	OmittedBytes  int64 `protobuf:"varint,7,opt,name=omitted_bytes,json=omittedBytes,proto3" json:"omitted_bytes,omitempty"`
+	OmittedKeys  int64 `protobuf:"varint,6,opt,name=omitted_keys,json=omittedKeys,proto3" json:"omitted_keys,omitempty"`
+	OmittedBytes int64 `protobuf:"varint,7,opt,name=omitted_bytes,json=omittedBytes,proto3" json:"omitted_bytes,omitempty"`
+	// next is where the list in key order ends, if it is cut off. With this prefix, and next as from,
+	// a request returns the next page.
+	Next          []byte `protobuf:"bytes,8,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -461,6 +483,13 @@ func (x *UsageEntry) GetOmittedBytes() int64 {
 	return 0
 }
 
+func (x *UsageEntry) GetNext() []byte {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 type UsageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Root  *UsageEntry            `protobuf:"bytes,1,opt,name=root,proto3" json:"root,omitempty"`
@@ -474,7 +503,9 @@ type UsageResponse struct {
 	// quotas are those that overlap the prefix.
 	Quotas []*Quota `protobuf:"bytes,5,rep,name=quotas,proto3" json:"quotas,omitempty"`
 	// tenants are those that overlap the prefix.
-	Tenants       []*Tenant `protobuf:"bytes,6,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	Tenants []*Tenant `protobuf:"bytes,6,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	// from is that of the request. Release 0.8.0 ignores it, and returns none.
+	From          []byte `protobuf:"bytes,7,opt,name=from,proto3" json:"from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -547,6 +578,13 @@ func (x *UsageResponse) GetQuotas() []*Quota {
 func (x *UsageResponse) GetTenants() []*Tenant {
 	if x != nil {
 		return x.Tenants
+	}
+	return nil
+}
+
+func (x *UsageResponse) GetFrom() []byte {
+	if x != nil {
+		return x.From
 	}
 	return nil
 }
@@ -850,8 +888,10 @@ type TopResponse struct {
 	Keys     []*TopEntry     `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
 	Clients  []*TopEntry     `protobuf:"bytes,4,rep,name=clients,proto3" json:"clients,omitempty"`
 	Servers  []*ServerAnswer `protobuf:"bytes,5,rep,name=servers,proto3" json:"servers,omitempty"`
-	// calls ignores the prefix.
-	Calls         *Calls `protobuf:"bytes,6,opt,name=calls,proto3" json:"calls,omitempty"`
+	// calls and failures ignore the prefix.
+	Calls *Calls `protobuf:"bytes,6,opt,name=calls,proto3" json:"calls,omitempty"`
+	// failures has the most frequent first. Servers of release 0.8.0 contribute none.
+	Failures      []*Failure `protobuf:"bytes,7,rep,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -928,6 +968,94 @@ func (x *TopResponse) GetCalls() *Calls {
 	return nil
 }
 
+func (x *TopResponse) GetFailures() []*Failure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+// Failure is the calls of one client and method that have failed for one reason. It names no key.
+type Failure struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Address string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	// user is empty unless the client is known, or has tried to log in as a user that exists.
+	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	// method is a name such as "Put" or "Authenticate".
+	Method string `protobuf:"bytes,3,opt,name=method,proto3" json:"method,omitempty"`
+	// reason is a limit, one of etcd's errors, or the name of a gRPC code.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// per_second is estimated from samples.
+	PerSecond     float32 `protobuf:"fixed32,5,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Failure) Reset() {
+	*x = Failure{}
+	mi := &file_proto_adminpb_stats_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Failure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Failure) ProtoMessage() {}
+
+func (x *Failure) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_stats_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Failure.ProtoReflect.Descriptor instead.
+func (*Failure) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Failure) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Failure) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Failure) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *Failure) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Failure) GetPerSecond() float32 {
+	if x != nil {
+		return x.PerSecond
+	}
+	return 0
+}
+
 type HeatMapRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// prefix selects the keys. It has at most 96 bytes.
@@ -942,7 +1070,7 @@ type HeatMapRequest struct {
 
 func (x *HeatMapRequest) Reset() {
 	*x = HeatMapRequest{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[10]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1082,7 @@ func (x *HeatMapRequest) String() string {
 func (*HeatMapRequest) ProtoMessage() {}
 
 func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[10]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1095,7 @@ func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapRequest.ProtoReflect.Descriptor instead.
 func (*HeatMapRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{10}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HeatMapRequest) GetPrefix() []byte {
@@ -1007,7 +1135,7 @@ type HeatMapResponse struct {
 
 func (x *HeatMapResponse) Reset() {
 	*x = HeatMapResponse{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[11]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1147,7 @@ func (x *HeatMapResponse) String() string {
 func (*HeatMapResponse) ProtoMessage() {}
 
 func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[11]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1032,7 +1160,7 @@ func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapResponse.ProtoReflect.Descriptor instead.
 func (*HeatMapResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{11}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HeatMapResponse) GetRowStarts() [][]byte {
@@ -1080,7 +1208,7 @@ type HeatMapColumn struct {
 
 func (x *HeatMapColumn) Reset() {
 	*x = HeatMapColumn{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[12]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1220,7 @@ func (x *HeatMapColumn) String() string {
 func (*HeatMapColumn) ProtoMessage() {}
 
 func (x *HeatMapColumn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[12]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1233,7 @@ func (x *HeatMapColumn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapColumn.ProtoReflect.Descriptor instead.
 func (*HeatMapColumn) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{12}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HeatMapColumn) GetStartUnixSeconds() int64 {
@@ -1154,13 +1282,14 @@ var File_proto_adminpb_stats_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\x1a\x1aproto/adminpb/tenant.proto\"\x8b\x01\n" +
+	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\x1a\x1aproto/adminpb/tenant.proto\"\xa5\x01\n" +
 	"\fServerAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05proxy\x18\x03 \x01(\bR\x05proxy\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12+\n" +
-	"\x05calls\x18\x05 \x01(\v2\x15.hawser.adminpb.CallsR\x05calls\"k\n" +
+	"\x05calls\x18\x05 \x01(\v2\x15.hawser.adminpb.CallsR\x05calls\x12\x18\n" +
+	"\arelease\x18\x06 \x01(\tR\arelease\"k\n" +
 	"\x05Calls\x12/\n" +
 	"\x05reads\x18\x01 \x01(\v2\x19.hawser.adminpb.CallStatsR\x05reads\x121\n" +
 	"\x06writes\x18\x02 \x01(\v2\x19.hawser.adminpb.CallStatsR\x06writes\"\xf0\x01\n" +
@@ -1173,11 +1302,12 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\thistogram\x18\x05 \x03(\x02R\thistogram\x1a9\n" +
 	"\vErrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x02R\x05value:\x028\x01\"R\n" +
+	"\x05value\x18\x02 \x01(\x02R\x05value:\x028\x01\"f\n" +
 	"\fUsageRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xe5\x01\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x12\n" +
+	"\x04from\x18\x04 \x01(\fR\x04from\"\xf9\x01\n" +
 	"\n" +
 	"UsageEntry\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x15\n" +
@@ -1186,14 +1316,16 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x126\n" +
 	"\bchildren\x18\x05 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\bchildren\x12!\n" +
 	"\fomitted_keys\x18\x06 \x01(\x03R\vomittedKeys\x12#\n" +
-	"\romitted_bytes\x18\a \x01(\x03R\fomittedBytes\"\x9b\x02\n" +
+	"\romitted_bytes\x18\a \x01(\x03R\fomittedBytes\x12\x12\n" +
+	"\x04next\x18\b \x01(\fR\x04next\"\xaf\x02\n" +
 	"\rUsageResponse\x12.\n" +
 	"\x04root\x18\x01 \x01(\v2\x1a.hawser.adminpb.UsageEntryR\x04root\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12%\n" +
 	"\x0emissing_ranges\x18\x03 \x03(\x04R\rmissingRanges\x126\n" +
 	"\aservers\x18\x04 \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aservers\x12-\n" +
 	"\x06quotas\x18\x05 \x03(\v2\x15.hawser.adminpb.QuotaR\x06quotas\x120\n" +
-	"\atenants\x18\x06 \x03(\v2\x16.hawser.adminpb.TenantR\atenants\"\x93\x02\n" +
+	"\atenants\x18\x06 \x03(\v2\x16.hawser.adminpb.TenantR\atenants\x12\x12\n" +
+	"\x04from\x18\a \x01(\fR\x04from\"\x93\x02\n" +
 	"\aTraffic\x12\x14\n" +
 	"\x05reads\x18\x01 \x01(\x02R\x05reads\x12\x1d\n" +
 	"\n" +
@@ -1230,14 +1362,22 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\bis_range\x18\x03 \x01(\bR\aisRange\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04user\x18\x05 \x01(\tR\x04user\x121\n" +
-	"\atraffic\x18\x06 \x01(\v2\x17.hawser.adminpb.TrafficR\atraffic\"\xb9\x02\n" +
+	"\atraffic\x18\x06 \x01(\v2\x17.hawser.adminpb.TrafficR\atraffic\"\xee\x02\n" +
 	"\vTopResponse\x12-\n" +
 	"\x05total\x18\x01 \x01(\v2\x17.hawser.adminpb.TrafficR\x05total\x124\n" +
 	"\bprefixes\x18\x02 \x03(\v2\x18.hawser.adminpb.TopEntryR\bprefixes\x12,\n" +
 	"\x04keys\x18\x03 \x03(\v2\x18.hawser.adminpb.TopEntryR\x04keys\x122\n" +
 	"\aclients\x18\x04 \x03(\v2\x18.hawser.adminpb.TopEntryR\aclients\x126\n" +
 	"\aservers\x18\x05 \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aservers\x12+\n" +
-	"\x05calls\x18\x06 \x01(\v2\x15.hawser.adminpb.CallsR\x05calls\"j\n" +
+	"\x05calls\x18\x06 \x01(\v2\x15.hawser.adminpb.CallsR\x05calls\x123\n" +
+	"\bfailures\x18\a \x03(\v2\x17.hawser.adminpb.FailureR\bfailures\"\x86\x01\n" +
+	"\aFailure\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
+	"\x06method\x18\x03 \x01(\tR\x06method\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1d\n" +
+	"\n" +
+	"per_second\x18\x05 \x01(\x02R\tperSecond\"j\n" +
 	"\x0eHeatMapRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12%\n" +
 	"\x0ewindow_seconds\x18\x02 \x01(\rR\rwindowSeconds\x12\x19\n" +
@@ -1269,7 +1409,7 @@ func file_proto_adminpb_stats_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_adminpb_stats_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_adminpb_stats_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_proto_adminpb_stats_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_proto_adminpb_stats_proto_goTypes = []any{
 	(TopRequest_Order)(0),   // 0: hawser.adminpb.TopRequest.Order
 	(*ServerAnswer)(nil),    // 1: hawser.adminpb.ServerAnswer
@@ -1282,23 +1422,24 @@ var file_proto_adminpb_stats_proto_goTypes = []any{
 	(*TopRequest)(nil),      // 8: hawser.adminpb.TopRequest
 	(*TopEntry)(nil),        // 9: hawser.adminpb.TopEntry
 	(*TopResponse)(nil),     // 10: hawser.adminpb.TopResponse
-	(*HeatMapRequest)(nil),  // 11: hawser.adminpb.HeatMapRequest
-	(*HeatMapResponse)(nil), // 12: hawser.adminpb.HeatMapResponse
-	(*HeatMapColumn)(nil),   // 13: hawser.adminpb.HeatMapColumn
-	nil,                     // 14: hawser.adminpb.CallStats.ErrorsEntry
-	(*Quota)(nil),           // 15: hawser.adminpb.Quota
-	(*Tenant)(nil),          // 16: hawser.adminpb.Tenant
+	(*Failure)(nil),         // 11: hawser.adminpb.Failure
+	(*HeatMapRequest)(nil),  // 12: hawser.adminpb.HeatMapRequest
+	(*HeatMapResponse)(nil), // 13: hawser.adminpb.HeatMapResponse
+	(*HeatMapColumn)(nil),   // 14: hawser.adminpb.HeatMapColumn
+	nil,                     // 15: hawser.adminpb.CallStats.ErrorsEntry
+	(*Quota)(nil),           // 16: hawser.adminpb.Quota
+	(*Tenant)(nil),          // 17: hawser.adminpb.Tenant
 }
 var file_proto_adminpb_stats_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ServerAnswer.calls:type_name -> hawser.adminpb.Calls
 	3,  // 1: hawser.adminpb.Calls.reads:type_name -> hawser.adminpb.CallStats
 	3,  // 2: hawser.adminpb.Calls.writes:type_name -> hawser.adminpb.CallStats
-	14, // 3: hawser.adminpb.CallStats.errors:type_name -> hawser.adminpb.CallStats.ErrorsEntry
+	15, // 3: hawser.adminpb.CallStats.errors:type_name -> hawser.adminpb.CallStats.ErrorsEntry
 	5,  // 4: hawser.adminpb.UsageEntry.children:type_name -> hawser.adminpb.UsageEntry
 	5,  // 5: hawser.adminpb.UsageResponse.root:type_name -> hawser.adminpb.UsageEntry
 	1,  // 6: hawser.adminpb.UsageResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	15, // 7: hawser.adminpb.UsageResponse.quotas:type_name -> hawser.adminpb.Quota
-	16, // 8: hawser.adminpb.UsageResponse.tenants:type_name -> hawser.adminpb.Tenant
+	16, // 7: hawser.adminpb.UsageResponse.quotas:type_name -> hawser.adminpb.Quota
+	17, // 8: hawser.adminpb.UsageResponse.tenants:type_name -> hawser.adminpb.Tenant
 	0,  // 9: hawser.adminpb.TopRequest.order:type_name -> hawser.adminpb.TopRequest.Order
 	7,  // 10: hawser.adminpb.TopEntry.traffic:type_name -> hawser.adminpb.Traffic
 	7,  // 11: hawser.adminpb.TopResponse.total:type_name -> hawser.adminpb.Traffic
@@ -1307,14 +1448,15 @@ var file_proto_adminpb_stats_proto_depIdxs = []int32{
 	9,  // 14: hawser.adminpb.TopResponse.clients:type_name -> hawser.adminpb.TopEntry
 	1,  // 15: hawser.adminpb.TopResponse.servers:type_name -> hawser.adminpb.ServerAnswer
 	2,  // 16: hawser.adminpb.TopResponse.calls:type_name -> hawser.adminpb.Calls
-	13, // 17: hawser.adminpb.HeatMapResponse.columns:type_name -> hawser.adminpb.HeatMapColumn
-	1,  // 18: hawser.adminpb.HeatMapResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	2,  // 19: hawser.adminpb.HeatMapColumn.calls:type_name -> hawser.adminpb.Calls
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	11, // 17: hawser.adminpb.TopResponse.failures:type_name -> hawser.adminpb.Failure
+	14, // 18: hawser.adminpb.HeatMapResponse.columns:type_name -> hawser.adminpb.HeatMapColumn
+	1,  // 19: hawser.adminpb.HeatMapResponse.servers:type_name -> hawser.adminpb.ServerAnswer
+	2,  // 20: hawser.adminpb.HeatMapColumn.calls:type_name -> hawser.adminpb.Calls
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_stats_proto_init() }
@@ -1330,7 +1472,7 @@ func file_proto_adminpb_stats_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_stats_proto_rawDesc), len(file_proto_adminpb_stats_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -24,6 +24,8 @@ const (
 	maxEntries = 3000
 	// largeChildren is how many further children of a prefix are listed for their size.
 	largeChildren = 20
+	// A child is large if it has largeBytes, or one part in largeShare of its prefix.
+	largeBytes, largeShare = 1 << 20, 100
 	// queryTimeout is how long the sequencer is waited for.
 	queryTimeout = 500 * time.Millisecond
 	// measureTimeout is how long a member may take over one level.
@@ -35,10 +37,13 @@ const (
 // Usage returns the keys and bytes of a prefix and of the levels below it.
 func (x *Inspector) Usage(ctx context.Context, r *adminpb.UsageRequest) (resp *adminpb.UsageResponse, err error) {
 	if err := check(
-		bound{"the length of the prefix", len(r.Prefix), maxPrefixBytes},
+		bound{"the length of the prefix", len(r.Prefix), maxPrefixBytes}, bound{"the length of the key to start from", len(r.From), 2 * maxPrefixBytes},
 		bound{"the depth", int(r.Depth), maxDepth}, bound{"the limit", int(r.Limit), maxEntries},
 	); err != nil {
 		return nil, err
+	}
+	if len(r.From) > 0 && !bytes.HasPrefix(r.From, r.Prefix) {
+		return nil, status.Error(codes.InvalidArgument, "hawser: the key to start from must begin with the prefix")
 	}
 	background.Run(ctx, func(t *background.Task) { resp, err = x.usage(t, r) })
 	if ctx.Err() != nil {
@@ -49,13 +54,13 @@ func (x *Inspector) Usage(ctx context.Context, r *adminpb.UsageRequest) (resp *a
 
 // usage starts over while ranges are missing that may only have changed.
 func (x *Inspector) usage(t *background.Task, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
-	asked := map[uint64]error{}
+	asked, span := map[uint64]error{}, rangepb.PrefixSpan(r.Prefix).Clip(rangepb.Span{Start: r.From})
 	for attempt := 1; ; attempt++ {
 		s := &measurement{x: x, asked: asked}
-		if s.plan(t, r.Prefix); len(s.parts) == 0 {
+		if s.plan(t, span); len(s.parts) == 0 {
 			return nil, status.Error(codes.Unavailable, "hawser: the directory of ranges is not known yet")
 		}
-		resp := &adminpb.UsageResponse{Root: s.tree(t, r), Revision: s.revision}
+		resp := &adminpb.UsageResponse{Root: s.tree(t, r), Revision: s.revision, From: r.From}
 		if len(s.missing) > 0 && attempt < usageAttempts && (s.refused || slices.ContainsFunc(s.missing, x.cfg.Meters.Reshaped)) {
 			continue
 		}
@@ -84,10 +89,10 @@ type measurement struct {
 	refused bool
 }
 
-// plan finds the ranges of the prefix, and what each must have resolved (R5). Without the sequencer, there is no revision.
-func (s *measurement) plan(t *background.Task, prefix []byte) {
+// plan finds the ranges of a span, and what each must have resolved (R5). Without the sequencer, there is no revision.
+func (s *measurement) plan(t *background.Task, span rangepb.Span) {
 	for left := t.Countdown(queryTimeout); ; {
-		plan, answer := s.x.cfg.Meters.Plan(t, left(), []rangepb.Span{rangepb.PrefixSpan(prefix)})
+		plan, answer := s.x.cfg.Meters.Plan(t, left(), []rangepb.Span{span})
 		plan.Concentrate()
 		s.parts, s.revision = plan.Parts, answer.GetRevision()
 		if answer != nil || !t.Sleep(10*time.Millisecond) || left() <= 0 { // The pause is for a newer directory.
@@ -114,9 +119,9 @@ func (s *measurement) tree(t *background.Task, r *adminpb.UsageRequest) *adminpb
 		}
 		request := make([]*adminpb.MeasureEntry, len(level))
 		for i, e := range level {
-			request[i] = &adminpb.MeasureEntry{Prefix: e.Prefix, IsKey: e.IsKey}
-			if !e.IsKey {
-				request[i].Children = uint32(children)
+			request[i] = &adminpb.MeasureEntry{Prefix: e.Prefix, IsKey: e.IsKey, LargeKeys: true}
+			if !e.IsKey && children > 0 {
+				request[i].Children = uint32(children) + 1 // The last begins the next page.
 			}
 		}
 		missing := len(s.missing)
@@ -130,9 +135,12 @@ func (s *measurement) tree(t *background.Task, r *adminpb.UsageRequest) *adminpb
 			for _, a := range answers {
 				e.Keys, e.Bytes = e.Keys+a.Entries[i].Keys, e.Bytes+a.Entries[i].Bytes
 				first, large = append(first, a.Entries[i].Children...), append(large, a.Large[i].Children...)
+				if end := a.Entries[i].Next; len(end) > 0 && (e.Next == nil || bytes.Compare(end, e.Next) < 0) {
+					e.Next = end
+				}
 			}
 			if depth > 0 {
-				e.Children = chooseChildren(first, large, children)
+				chooseChildren(e, first, large, children)
 				next = append(next, e.Children...)
 			}
 		}
@@ -142,23 +150,28 @@ func (s *measurement) tree(t *background.Task, r *adminpb.UsageRequest) *adminpb
 	return root
 }
 
-// chooseChildren returns the first limit children that the members listed, and the largest.
-func chooseChildren(first, large []*adminpb.UsageEntry, limit int) []*adminpb.UsageEntry {
+// chooseChildren gives e the first limit children that the members listed, and the largest. It lowers e.Next, from where
+// some member's list is incomplete, to the child after the first ones.
+func chooseChildren(e *adminpb.UsageEntry, first, large []*adminpb.UsageEntry, limit int) {
 	distinct := func(entries []*adminpb.UsageEntry) []*adminpb.UsageEntry {
 		slices.SortFunc(entries, func(a, b *adminpb.UsageEntry) int { return bytes.Compare(a.Prefix, b.Prefix) })
 		return slices.CompactFunc(entries, func(a, b *adminpb.UsageEntry) bool { return bytes.Equal(a.Prefix, b.Prefix) })
 	}
-	chosen := distinct(first)
-	chosen = chosen[:min(len(chosen), limit)]
-	sizes := map[string]int64{}
-	for _, e := range large {
-		sizes[string(e.Prefix)] += e.Bytes
+	chosen := slices.DeleteFunc(distinct(first), func(c *adminpb.UsageEntry) bool { return e.Next != nil && bytes.Compare(c.Prefix, e.Next) >= 0 })
+	if len(chosen) > limit {
+		chosen, e.Next = chosen[:limit], chosen[limit].Prefix
 	}
+	sizes := map[string]int64{}
+	for _, c := range large {
+		sizes[string(c.Prefix)] += c.Bytes
+	}
+	maps.DeleteFunc(sizes, func(_ string, size int64) bool { return size < min(largeBytes, e.Bytes/largeShare) })
 	prefixes := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int { return cmp.Or(cmp.Compare(sizes[b], sizes[a]), cmp.Compare(a, b)) })
 	for _, prefix := range prefixes[:min(len(prefixes), largeChildren, limit)] {
-		chosen = append(chosen, &adminpb.UsageEntry{Prefix: []byte(prefix)})
+		child, isKey := adminpb.Child(e.Prefix, []byte(prefix))
+		chosen = append(chosen, &adminpb.UsageEntry{Prefix: child, IsKey: isKey})
 	}
-	return distinct(chosen)
+	e.Children = distinct(chosen)
 }
 
 // finish drops the children that did not exist at the revision, and accounts for the unlisted.
@@ -175,6 +188,8 @@ func finish(e *adminpb.UsageEntry, depth uint32) {
 	e.Bytes = max(e.Bytes, size) // both are estimates
 	if e.Keys > keys {
 		e.OmittedKeys, e.OmittedBytes = e.Keys-keys, e.Bytes-size
+	} else {
+		e.Next = nil
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 const (
 	// edgeBudget is what one request may spend on scans of buckets that its entries cover in part.
 	edgeBudget = 48 << 20
+	// weighBudget is what it may spend on scans of buckets that hold several children, to find the largest.
+	weighBudget = 16 << 20
 	// edgeShare: edges are not scanned if they are less than one part in so many of the entry.
 	edgeShare = 16
 	// largeChildren is how many children are named for their size.
@@ -29,6 +31,7 @@ const (
 // complete for them.
 func (m *Monitor) Measure(ctx context.Context, view mvcc.View, spans []rangepb.Span, entries []*adminpb.MeasureEntry) (*adminpb.MeasureResponse, error) {
 	u := measurement{sizes: m.sizes, budget: edgeBudget, skips: maxSkips}
+	weighing := measurement{sizes: m.sizes, budget: weighBudget}
 	resp := &adminpb.MeasureResponse{}
 	for _, e := range entries {
 		sum, large := &adminpb.UsageEntry{}, map[string]int64{}
@@ -45,8 +48,7 @@ func (m *Monitor) Measure(ctx context.Context, view mvcc.View, spans []rangepb.S
 			}
 			size, err := u.bytes(span, keys)
 			if err == nil && e.Children > 0 {
-				err = u.listChildren(e, span, sum)
-				u.weighChildren(e.Prefix, span, large)
+				err = cmp.Or(u.listChildren(e, span, sum), weighing.weighChildren(e, span, large))
 			}
 			if err != nil {
 				return nil, err
@@ -103,7 +105,8 @@ func (u *measurement) bytes(span rangepb.Span, keys int64) (int64, error) {
 		edges, scan = []rangepb.Span{span}, true
 	}
 	if scan && u.budget > 0 {
-		scanned, err := u.scan(edges)
+		var scanned int64
+		err := u.scan(edges, func(_ []byte, f mvcc.Footprint) { scanned += f.Bytes })
 		switch {
 		case err != nil:
 			return 0, err
@@ -121,27 +124,32 @@ func (u *measurement) bytes(span rangepb.Span, keys int64) (int64, error) {
 	return size + int64(float64(edge.bytes)*min(max(share, 0), 1)), nil
 }
 
-// scan sums the versions of spans until the budget is spent.
-func (u *measurement) scan(spans []rangepb.Span) (sum int64, err error) {
-	for _, span := range spans {
-		err = cmp.Or(err, u.sizes.data.ScanFootprints(span.Start, span.End, func(_ []byte, f mvcc.Footprint) bool {
-			sum, u.budget = sum+f.Bytes, u.budget-f.Bytes-versionCost*f.Versions
+// scan visits the keys of spans until the budget is spent.
+func (u *measurement) scan(spans []rangepb.Span, visit func(key []byte, f mvcc.Footprint)) (err error) {
+	for i := 0; i < len(spans) && err == nil && u.budget > 0; i++ {
+		err = u.sizes.data.ScanFootprints(spans[i].Start, spans[i].End, func(key []byte, f mvcc.Footprint) bool {
+			visit(key, f)
+			u.budget -= f.Bytes + versionCost*f.Versions
 			return u.budget > 0
-		}))
+		})
 	}
-	return sum, err
+	return err
 }
 
-// listChildren adds the first children of e in span to sum, with one seek for each.
+// listChildren adds the first children of e in span to sum, with one seek for each. If it gives up early, it sets sum.Next.
 func (u *measurement) listChildren(e *adminpb.MeasureEntry, span rangepb.Span, sum *adminpb.UsageEntry) error {
-	if len(sum.Children) >= int(e.Children) {
+	if len(sum.Children) >= int(e.Children) || sum.Next != nil {
 		return nil
 	}
 	return u.sizes.data.SeekKeys(span.Start, span.End, func(key []byte, deleted bool) []byte {
 		child, isKey := adminpb.Child(e.Prefix, key)
+		if len(child) > maxChildBytes { // So is every child that begins like it.
+			child, isKey = child[:maxChildBytes+1], false
+		}
 		switch n := len(sum.Children); {
 		case isKey && deleted || len(child) > maxChildBytes:
 			if u.skips--; u.skips < 0 {
+				sum.Next = bytes.Clone(child)
 				return nil
 			}
 		case n == 0 || !bytes.Equal(sum.Children[n-1].Prefix, child): // the previous span may have had it
@@ -154,21 +162,40 @@ func (u *measurement) listChildren(e *adminpb.MeasureEntry, span rangepb.Span, s
 	})
 }
 
-// weighChildren adds each bucket in span to the child of prefix that holds all of it.
-func (u *measurement) weighChildren(prefix []byte, span rangepb.Span, weights map[string]int64) {
+// weighChildren adds the bytes in span to the children of e. A bucket within one child counts whole. The others are
+// scanned, the largest first, because only a large key makes a bucket outgrow the rest.
+func (u *measurement) weighChildren(e *adminpb.MeasureEntry, span rangepb.Span, weights map[string]int64) error {
+	type part struct {
+		rangepb.Span
+		bytes int64
+	}
+	var mixed []part
 	s := u.sizes
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	buckets := overlapping(s.mu.buckets, span.Start, span.End)
-	for i := 1; i < len(buckets); i++ {
-		b := buckets[i-1]
-		if !bytes.HasPrefix(b.start, prefix) {
-			continue
+	for i, b := range buckets {
+		extent := rangepb.Span{Start: b.start}
+		if i+1 < len(buckets) {
+			extent.End = buckets[i+1].start
 		}
-		if child, isKey := adminpb.Child(prefix, b.start); !isKey && len(child) <= maxChildBytes && bytes.HasPrefix(buckets[i].start, child) {
+		child, isKey := adminpb.Child(e.Prefix, b.start)
+		if isKey || !span.Covers(extent) || !bytes.HasPrefix(extent.End, child) {
+			mixed = append(mixed, part{span.Clip(extent), b.bytes})
+		} else if len(child) <= maxChildBytes {
 			weights[string(child)] += b.bytes
 		}
 	}
+	s.mu.Unlock()
+	slices.SortStableFunc(mixed, func(a, b part) int { return cmp.Compare(b.bytes, a.bytes) })
+	spans := make([]rangepb.Span, len(mixed))
+	for i, p := range mixed {
+		spans[i] = p.Span
+	}
+	return u.scan(spans, func(key []byte, f mvcc.Footprint) {
+		if child, isKey := adminpb.Child(e.Prefix, key); len(child) <= maxChildBytes && (!isKey || e.LargeKeys && !f.Deleted) {
+			weights[string(child)] += f.Bytes
+		}
+	})
 }
 
 func largest(weights map[string]int64) *adminpb.UsageEntry {

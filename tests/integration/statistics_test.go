@@ -191,6 +191,55 @@ func TestUsageListsLargeChildrenBeyondTheLimit(t *testing.T) {
 	})
 }
 
+// None of these children fills a bucket of the sizes.
+func TestUsageListsTheLargestOfSmallChildren(t *testing.T) {
+	t.Parallel()
+	c := statisticsOf(t, testcluster.Start(t, testcluster.Options{Splits: []string{"/ns/m"}}))
+	c.load(3000, 0, func(i int) string { return fmt.Sprintf("/ns/%04d/key", i) })
+	c.load(50, 10_000, func(i int) string { return fmt.Sprint("/ns/zoo/", i) })
+	c.load(1, 300_000, func(int) string { return "/ns/2500-key" })
+	c.load(1, 400_000, func(int) string { return "/ns/deleted" })
+	c.check(c.Delete(t.Context(), "/ns/deleted"))
+	const want = "/ns/=3051 /ns/0000/=1 /ns/0001/=1 /ns/2500-key=1 /ns/zoo/=50 +2998"
+	if got := usageText(c.usage(&adminpb.UsageRequest{Prefix: []byte("/ns/"), Depth: 1, Limit: 2}).Root); got != want {
+		t.Errorf("usage is %s, want %s", got, want)
+	}
+}
+
+func TestUsagePagesReachEveryChild(t *testing.T) {
+	t.Parallel()
+	c := statisticsOf(t, testcluster.Start(t, testcluster.Options{Splits: []string{"/ns/00500/b", "/ns/24000"}}))
+	// More keys are deleted in a row than one request steps over.
+	const children, firstDeleted, deleted = 25_000, 1000, 21_000
+	name := func(i int) string {
+		if i < firstDeleted && i%2 == 0 {
+			return fmt.Sprintf("/ns/%05d/", i)
+		}
+		return fmt.Sprintf("/ns/%05d", i)
+	}
+	c.load(children, 0, name)
+	c.check(c.Put(t.Context(), "/ns/00500/c", ""))
+	c.check(c.Delete(t.Context(), name(firstDeleted), clientv3.WithRange(name(firstDeleted+deleted))))
+	seen := map[string]int64{}
+	r := &adminpb.UsageRequest{Prefix: []byte("/ns/"), Depth: 1, Limit: 1500}
+	for more := true; more; more = len(r.From) > 0 {
+		root := c.usage(r).Root
+		for _, child := range root.Children {
+			seen[string(child.Prefix)] = child.Keys
+		}
+		if len(root.Next) > 0 && bytes.Compare(root.Next, r.From) <= 0 {
+			t.Fatalf("the page from %q continues at %q", r.From, root.Next)
+		}
+		r.From = root.Next
+	}
+	if len(seen) != children-deleted || seen["/ns/00500/"] != 2 {
+		t.Errorf("the pages have %d children, not %d, and %d keys in the one that a range divides", len(seen), children-deleted, seen["/ns/00500/"])
+	}
+	if _, err := c.admin.Usage(t.Context(), &adminpb.UsageRequest{Prefix: []byte("/ns/"), From: []byte("/other")}); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("a start outside the prefix: %v", err)
+	}
+}
+
 func TestStatisticsAreForRoot(t *testing.T) {
 	t.Parallel()
 	c := statisticsOf(t, testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}))
