@@ -25,7 +25,7 @@ func clusterEventsCommand(e env) *cobra.Command {
 	c := &clusterEvents{env: e}
 	cmd := &cobra.Command{
 		Use:   "events [KIND...]",
-		Short: "Show the last elections, lost members, splits, moves, alarms and changed settings",
+		Short: "Show the last restarts, elections, lost members, splits, moves, alarms and changed settings",
 		Long: `Show the last events of the cluster, the newest first. The command needs no quorum. The kinds are:
 ` + strings.Join(inspect.EventKinds, ", ") + ".",
 		ValidArgs: inspect.EventKinds,

@@ -1,11 +1,24 @@
 package node
 
-import "github.com/hawser-kv/hawser/proxy/inspect"
+import (
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/proxy/inspect"
+)
 
 // startInspector starts this server's part in `hawser usage` and `hawser top`. events is nil on a standalone proxy.
 func (n *process) startInspector(events *inspect.EventLog) *inspect.Inspector {
 	c := n.front
-	inspector := inspect.New(inspect.Config{Meters: c.Policy.Meters, Standalone: events == nil, Name: n.cfg.Name, Members: c.Members.Known, Events: events.List, TLSFiles: n.tlsFiles})
-	n.background(func() { inspector.Run(n.stopping) })
-	return inspector
+	n.inspector = inspect.New(inspect.Config{
+		Meters: c.Policy.Meters, Standalone: events == nil, Name: n.cfg.Name, Release: config.Version, Date: c.clock.Now,
+		Members: c.Members.Known, Events: events, TLSFiles: n.tlsFiles,
+	})
+	n.background(func() { n.inspector.Run(n.stopping) })
+	return n.inspector
+}
+
+// announceStop adds a clean stop to the cluster's events. The server must still reach the members.
+func (n *process) announceStop() {
+	if n.fault.Load() == nil && n.front.Members.Excluded() == nil {
+		n.inspector.Stopping()
+	}
 }

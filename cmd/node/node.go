@@ -16,7 +16,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/range/compactor"
 )
 
@@ -44,8 +43,7 @@ type Node struct {
 	*process
 	core *Core
 	// peering is the way to the other nodes.
-	peering   *peering
-	inspector *inspect.Inspector
+	peering *peering
 	// force is --force-new-cluster.
 	force *datadir.Force
 }
@@ -174,6 +172,7 @@ func (n *Node) begin(ctx context.Context) error {
 		return err
 	}
 	close(ready)
+	n.inspector.Started()
 	return nil
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 // process is what a node and a standalone proxy both run around their frontend: listeners, etcd's
@@ -34,7 +35,8 @@ type process struct {
 	// memory is set before anything is opened.
 	memory capacity.MemoryBudget
 
-	server *proxy.Server
+	server    *proxy.Server
+	inspector *inspect.Inspector
 	// endpoint is that of an embedded server, and otherwise nil.
 	endpoint *inprocess.Endpoint
 	metrics  *proxy.Metrics

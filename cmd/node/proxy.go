@@ -75,6 +75,7 @@ func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
 		return err
 	}
 	close(ready)
+	p.inspector.Started()
 	return nil
 }
 
@@ -135,6 +136,7 @@ func (p *Proxy) followMembers(l *placementpb.NodeList) {
 func (p *Proxy) Close(ctx context.Context) (err error) {
 	p.closeOnce.Do(func() {
 		err = p.drain(ctx)
+		p.announceStop()
 		p.stop()
 		if fault := p.fault.Load(); fault != nil {
 			err = errors.Join(*fault, err)

@@ -41,9 +41,8 @@ func (s memberStorage) AwaitFloors(ctx context.Context, floors mvcc.Thresholds) 
 func (n *Node) services() ownServices {
 	c := n.core
 	n.peerTLS.reachedAt(func() []string { return c.Members.List().Get(c.NodeID).GetPeerUrls() })
-	n.inspector = n.startInspector(c.events)
 	return ownServices{
-		Meta: &c.Meta, Storage: memberStorage{c, replicasOf(c), readiness{c}}, Inspector: n.inspector,
+		Meta: &c.Meta, Storage: memberStorage{c, replicasOf(c), readiness{c}}, Inspector: n.startInspector(c.events),
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Scratch: c.scratch.forResponses(c.log),
 	}
 }

@@ -25,7 +25,9 @@ func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() {
 		err = n.end(nil, func() error {
 			n.leave(ctx)
-			return errors.Join(n.drain(ctx), n.stopCore(ctx, true))
+			drained := n.drain(ctx)
+			n.announceStop()
+			return errors.Join(drained, n.stopCore(ctx, true))
 		})
 	})
 	return err

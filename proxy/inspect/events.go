@@ -19,11 +19,13 @@ import (
 // for operators. Nothing else may depend on them.
 //
 // Each member writes down what it notices itself, and a reader merges the logs of all members. So
-// events need no message, no quorum and no cluster version, and they outlive any one member.
+// events need no quorum and no cluster version, and they outlive any one member. Only starts and stops cost a message.
 // proxy/inspect/DESIGN.md has the reasons.
 
 // The kinds of events.
 const (
+	start      = "start"
+	stop       = "stop"
 	election   = "election"
 	memberLost = "member-lost"
 	memberBack = "member-back"
@@ -38,7 +40,7 @@ const (
 )
 
 // EventKinds lists the kinds of events.
-var EventKinds = []string{election, memberLost, memberBack, membership, upgrade, alarm, setting, tenantMove, split, merge, move}
+var EventKinds = []string{start, stop, election, memberLost, memberBack, membership, upgrade, alarm, setting, tenantMove, split, merge, move}
 
 const (
 	// MaxListedEvents is the highest limit of a request.
@@ -137,13 +139,21 @@ func (l *EventLog) List(r *adminpb.ListEventsRequest) *adminpb.ListEventsRespons
 
 // event returns an event of this moment.
 func (l *EventLog) event(kind string, node uint64, late bool, format string, args ...any) *adminpb.ClusterEvent {
-	message := fmt.Sprintf(format, args...)
+	return &adminpb.ClusterEvent{UnixMs: l.cfg.Date(l.cfg.Now()).UnixMilli(), Late: late, Kind: kind, NodeId: node, Message: shortMessage(fmt.Sprintf(format, args...))}
+}
+
+func shortMessage(message string) string {
 	if len(message) > maxMessageBytes {
 		message = message[:maxMessageBytes] + "..."
 	}
-	return &adminpb.ClusterEvent{
-		UnixMs: l.cfg.Date(l.cfg.Now()).UnixMilli(), Late: late, Kind: kind, NodeId: node, Message: strings.ToValidUTF8(message, "?"),
-	}
+	return strings.ToValidUTF8(message, "?")
+}
+
+// add appends an event that a server has announced.
+func (l *EventLog) add(e *adminpb.ClusterEvent) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.addLocked(&adminpb.ClusterEvent{UnixMs: e.UnixMs, Kind: e.Kind, NodeId: e.NodeId, Message: shortMessage(e.Message)})
 }
 
 // addLocked appends an event, and drops the oldest of its kind if there are too many.

@@ -70,6 +70,9 @@ func nearby(earlier, later *adminpb.ClusterEvent) bool {
 
 // earlierSighting returns the event that s repeats, or nil. equal are those with its message, the oldest first.
 func earlierSighting(equal []*adminpb.ClusterEvent, s *adminpb.ClusterEvent) (found *adminpb.ClusterEvent) {
+	if isAnnounced(s) { // All copies have one time.
+		equal = slices.DeleteFunc(slices.Clone(equal), func(e *adminpb.ClusterEvent) bool { return e.UnixMs != s.UnixMs })
+	}
 	// The message of these kinds has a number that is used only once.
 	anyTime := s.Late || s.Kind == election || s.Kind == split || s.Kind == merge
 	for _, e := range slices.Backward(equal) {

@@ -24,13 +24,15 @@ import (
 type Config struct {
 	// Meters measure the replicas, and are the way to the other members.
 	Meters *usage.Cluster
-	// Standalone says that this server is a proxy, and Name names it.
-	Standalone bool
-	Name       string
+	// Standalone says that this server is a proxy. Name and Release are its own.
+	Standalone    bool
+	Name, Release string
+	// Date returns the cluster's date.
+	Date func() time.Time
 	// Members returns the members as this server knows them.
 	Members func() []*placementpb.Node
-	// Events reads the member's own event log. A standalone proxy does not call it.
-	Events func(*adminpb.ListEventsRequest) *adminpb.ListEventsResponse
+	// Events is the member's own log. A standalone proxy has none.
+	Events *EventLog
 	// TLSFiles describes those that this server uses.
 	TLSFiles func() []*adminpb.TLSFile
 }
@@ -209,7 +211,7 @@ func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
 
 // sample returns this server's own traffic, events or TLS files.
 func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
-	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.Meters.NodeID, Name: x.cfg.Name, Proxy: x.cfg.Standalone}}
+	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.Meters.NodeID, Name: x.cfg.Name, Proxy: x.cfg.Standalone, Release: x.cfg.Release}}
 	if top := r.GetTop(); top != nil {
 		s.Top = x.Sampler.Top(top, time.Now())
 	}
@@ -217,7 +219,7 @@ func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 		s.Periods = x.Sampler.HeatFor(heat, time.Now(), time.UnixMilli(r.UnixMs))
 	}
 	if events := r.GetEvents(); events != nil && !x.cfg.Standalone {
-		s.Events = x.cfg.Events(events)
+		s.Events = x.cfg.Events.List(events)
 	}
 	if r.GetTls() {
 		s.Tls = &adminpb.ServerTLS{Files: x.cfg.TLSFiles()}

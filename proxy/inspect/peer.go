@@ -54,6 +54,17 @@ func (s peerServer) Sample(ctx context.Context, r *adminpb.SampleRequest) (*admi
 	return s.x.sampleWithProxies(ctx, r), nil
 }
 
+func (s peerServer) Announce(_ context.Context, r *adminpb.AnnounceRequest) (*adminpb.AnnounceResponse, error) {
+	if err := s.admit(r.ClusterId); err != nil {
+		return nil, err
+	}
+	if !isAnnounced(r.Event) {
+		return nil, status.Error(codes.InvalidArgument, "the event is no start or stop")
+	}
+	s.x.cfg.Events.add(r.Event)
+	return &adminpb.AnnounceResponse{}, nil
+}
+
 func (s peerServer) Poll(ctx context.Context, r *adminpb.PollRequest) (*adminpb.PollResponse, error) {
 	if err := s.admit(r.ClusterId); err != nil {
 		return nil, err

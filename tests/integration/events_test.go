@@ -31,6 +31,59 @@ func awaitEvents(t *testing.T, c *clientv3.Client, messages ...string) (resp *ad
 	return resp
 }
 
+// awaitStartsAndStops waits until a server lists exactly these starts and stops, the oldest first, each as its kind and its server's name.
+func awaitStartsAndStops(t *testing.T, c *clientv3.Client, since time.Time, want ...string) {
+	t.Helper()
+	var got []string
+	var err error
+	testcluster.Wait(t, func() string { return fmt.Sprintf("%q, not %q, %v", want, got, err) }, func() bool {
+		var resp *adminpb.ListEventsResponse
+		resp, err = adminpb.NewEventsClient(c.ActiveConnection()).ListEvents(t.Context(), &adminpb.ListEventsRequest{Kinds: []string{"start", "stop"}})
+		got = nil
+		for _, e := range slices.Backward(resp.GetEvents()) {
+			if e.UnixMs >= since.UnixMilli() {
+				got = append(got, e.Kind+" "+strings.Fields(e.Message)[0])
+			}
+		}
+		return slices.Equal(got, want)
+	})
+}
+
+func TestEventsHaveEveryStartAndCleanStop(t *testing.T) {
+	t.Parallel()
+	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.AcceptProxies = true }})
+	n1, n2, n3 := cluster.Nodes[0], cluster.Nodes[1], cluster.Nodes[2]
+	since := time.Now()
+	var want []string
+	for i := range 6 {
+		n := cluster.Nodes[i%3]
+		n.Close()
+		n.Restart()
+		want = append(want, fmt.Sprint("stop n", i%3+1), fmt.Sprint("start n", i%3+1))
+	}
+	awaitStartsAndStops(t, n1.Client(), since, want...)
+
+	t.Log("a proxy has no log of its own, and that of a stopped member cannot be read")
+	proxy := testcluster.StartProxy(t, testcluster.Options{}, cluster.PeerURL(0))
+	want = append(want, "start Proxy")
+	awaitStartsAndStops(t, n1.Client(), since, want...)
+	if err := proxy.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n3.Close()
+	want = append(want, "stop Proxy", "stop n3")
+	awaitStartsAndStops(t, n1.Client(), since, want...)
+
+	t.Log("a kill is no clean stop, and a stop without a quorum is")
+	n2.Kill()
+	n1.Close()
+	cluster.Each((*testcluster.Node).Restart)
+	resp, err := adminpb.NewEventsClient(n1.Client().ActiveConnection()).ListEvents(t.Context(), &adminpb.ListEventsRequest{Kinds: []string{"stop"}, Limit: 2})
+	if err != nil || !strings.HasPrefix(resp.Events[0].Message, "n1 ") || !strings.HasPrefix(resp.Events[1].Message, "n3 ") {
+		t.Errorf("the last stops: %v, %v", resp, err)
+	}
+}
+
 func TestEventsOutliveTheSequencerAndTheQuorum(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.StartCluster(t, 3, testcluster.Options{
