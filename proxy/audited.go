@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"net/http"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -56,8 +57,13 @@ func (a auditedSteps) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest,
 	return resp, err
 }
 
-// consoleClientKey is the key of a gateway.Client in the context of a console's call.
+// consoleClientKey is the key of a gateway.Client in the context of a call that bypasses gRPC, as the console's do.
 type consoleClientKey struct{}
+
+// withHTTPClient returns the context of a request, in which origin finds its sender.
+func withHTTPClient(r *http.Request) context.Context {
+	return context.WithValue(r.Context(), consoleClientKey{}, gateway.ClientOf(r))
+}
 
 // origin returns the connection of a call.
 func origin(ctx context.Context) audit.Caller {

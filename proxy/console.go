@@ -4,13 +4,25 @@ import (
 	"context"
 	"net/http"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proxy/gateway"
 )
+
+// consoleCall makes and audits a call of the console. Of those that fail it samples only logins, because a page finds out
+// by failing whether it needs one.
+func (s *Server) consoleCall(ctx context.Context, method string, req any, call grpc.UnaryHandler) (any, error) {
+	resp, err := s.observers.audited(ctx, method, req, call)
+	if err != nil && method == pb.Auth_Authenticate_FullMethodName {
+		s.refusals.failed(ctx, method, req, err)
+	}
+	return resp, err
+}
 
 // consoleCaller identifies the sender of a request as for gRPC: by its token, or else by its
 // certificate.
@@ -22,7 +34,7 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	if err := (withholding{s.cfg.Standby, s.cfg.Guard}).refusal(); err != nil && gateway.LacksCertificate(r) {
 		return nil, err
 	}
-	ctx := context.WithValue(r.Context(), consoleClientKey{}, gateway.ClientOf(r))
+	ctx := withHTTPClient(r)
 	if token := r.Header.Get("Authorization"); token != "" {
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, token))
 		freshTokens{s.cfg.Guard, s.cfg.Router}.await(ctx)

@@ -34,14 +34,15 @@ type jsonGateway struct {
 func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOption, unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) (_ *jsonGateway, err error) {
 	g := &jsonGateway{responses: s.cfg.Router.Responses(), sent: s.cfg.Metrics.sentBytes}
 	g.server = grpc.NewServer(append(options, grpc.UnaryInterceptor(g.unary(unary)), grpc.StreamInterceptor(g.stream(stream)))...)
-	services.register(g.server)
+	services.register(kvHandlers{g.server, s.refusals})
 	g.conn, err = serveInProcess(g.server)
 	if err != nil {
 		return nil, err
 	}
 	g.Gateway, err = gateway.New(g.conn, gateway.Config{
 		MaxMessageBytes: s.cfg.MaxRequestBytes + grpcOverheadBytes, Patience: answerTimeouts * s.cfg.HeaderTimeout,
-		Reserve: s.reserveBody,
+		Reserve:  s.reserveBody,
+		TooLarge: func(r *http.Request, err error) { s.refusals.received(withHTTPClient(r), r.URL.Path, err) },
 	})
 	return g, err
 }
@@ -54,7 +55,7 @@ func (s *Server) reserveBody(r *http.Request, before, more int64) (release func(
 	client := mvcc.Client{Principal: cmp.Or(sender.CommonName, host, sender.Address)}
 	release, err := s.cfg.Admission.Reserve(admission.ForBody(client, before, more))
 	if err = toGRPC(err); err != nil {
-		s.refusals.failed(r.Context(), r.URL.Path, nil, err)
+		s.refusals.failed(withHTTPClient(r), r.URL.Path, nil, err)
 	}
 	return release, err
 }

@@ -211,9 +211,10 @@ func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Stre
 	}
 	if err != nil {
 		m.done(start, err)
+		c.refusals.failed(ss.Context(), info.FullMethod, nil, err)
 		return err
 	}
-	counted := &countedStream{ServerStream: ss, m: m, method: info.FullMethod, withholding: c.withholding}
+	counted := &countedStream{ServerStream: ss, m: m, method: info.FullMethod, withholding: c.withholding, refusals: c.refusals}
 	if needsLeader {
 		l := &leaderStream{countedStream: counted}
 		l.ctx, l.cancel = context.WithCancelCause(ss.Context())
@@ -235,7 +236,9 @@ func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Stre
 	if info.FullMethod == pb.KV_RangeStream_FullMethodName {
 		c.Inspector.Sampler.Calls.Count(true, time.Since(start), status.Code(err))
 	}
-	c.refusals.failed(ss.Context(), info.FullMethod, nil, err)
+	if err != nil && (ss.Context().Err() == nil || !info.IsClientStream) { // A client ends a watch by ending its context.
+		c.refusals.failed(ss.Context(), info.FullMethod, nil, err)
+	}
 	switch status.Code(err) {
 	case codes.OK, codes.Canceled, codes.DeadlineExceeded:
 	default:
@@ -251,6 +254,7 @@ type countedStream struct {
 	m           *methodMetrics
 	method      string
 	withholding withholding
+	refusals    *refusalLog
 }
 
 func (s *countedStream) RecvMsg(m any) error {
@@ -264,6 +268,9 @@ func (s *countedStream) RecvMsg(m any) error {
 func (s *countedStream) SendMsg(m any) error {
 	if err := s.withholding.check(s.Context(), s.method); err != nil {
 		return err
+	}
+	if r, ok := m.(*pb.WatchResponse); ok && r.Canceled {
+		s.refusals.sampleWatcher(s.Context(), r)
 	}
 	err := s.ServerStream.SendMsg(m)
 	if err == nil {

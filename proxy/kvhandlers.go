@@ -41,11 +41,11 @@ func kvHandler[Request, Response any](info *grpc.UnaryServerInfo, serve func(con
 		request := new(Request)
 		if c := connectionOf(ctx); inTurns && c != nil {
 			err = c.receive(ctx, decode, request)
-			refusals.received(ctx, info.FullMethod, err)
 		} else {
 			err = decode(request)
 		}
 		if err != nil {
+			refusals.received(ctx, info.FullMethod, err)
 			return nil, err
 		}
 		return interceptor(ctx, request, info, handler)

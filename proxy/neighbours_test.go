@@ -88,7 +88,8 @@ func newWatchServer(cfg watchConfig) *watchServer {
 	if cfg.Known == nil {
 		cfg.Known = func() (int64, bool) { return 0, false }
 	}
-	return &watchServer{refusals: newRefusalLog(zap.NewNop()), Config: &Config{
+	c := &Config{
+		Logger:   zap.NewNop(),
 		MemberID: cfg.MemberID, Settings: Settings{MaxRequestBytes: cfg.FragmentBytes - grpcOverheadBytes},
 		Watches: WatchSource{
 			Service: cfg.Service, Current: cfg.Current, Known: cfg.Known, Previous: cfg.Previous,
@@ -97,7 +98,8 @@ func newWatchServer(cfg watchConfig) *watchServer {
 		Router: router.New(router.Config{Responses: cmp.Or(cfg.Responses, router.NewResponses(math.MaxInt64/4))}),
 		Guard:  cmp.Or(cfg.Guard, NewGuard(off{}, names{}, false)), Admission: cfg.Admission, Meta: noTerm{}, Metrics: NewMetrics(),
 		Standby: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: &inspect.Inspector{Sampler: inspect.NewSampler(time.Now())},
-	}}
+	}
+	return &watchServer{refusals: newRefusalLog(c), Config: c}
 }
 
 // fakeStorage is a backend's data, which is never behind.

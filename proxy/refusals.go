@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
@@ -101,18 +102,24 @@ type refusal struct {
 func (r *refusal) Unwrap() error              { return r.error }
 func (r *refusal) GRPCStatus() *status.Status { return status.Convert(r.error) }
 
-// refusalLog logs one refusal of each kind in a minute.
+// refusalLog logs one refusal of each kind in a minute, and samples all failed calls.
 type refusalLog struct {
-	logger *zap.Logger
-	lines  logging.Limiter
+	logger  *zap.Logger
+	lines   logging.Limiter
+	guard   *Guard
+	sampler *inspect.Sampler
 }
 
-func newRefusalLog(logger *zap.Logger) *refusalLog {
-	return &refusalLog{logger: logger, lines: logging.Limiter{Interval: time.Minute}}
+func newRefusalLog(cfg *Config) *refusalLog {
+	return &refusalLog{logger: cfg.Logger, lines: logging.Limiter{Interval: time.Minute}, guard: cfg.Guard, sampler: cfg.Inspector.Sampler}
 }
 
-// failed logs the error of a call if a limit caused it, or if it leaves the outcome unknown. req may be nil.
+// failed samples the error of a call, unless its client has canceled it. It logs the error if a limit caused it, or if
+// it leaves the outcome unknown. req may be nil.
 func (l *refusalLog) failed(ctx context.Context, method string, req any, err error) {
+	if status.Code(err) != codes.Canceled {
+		l.sample(ctx, method, req, reasonOf(err))
+	}
 	if r, ok := errors.AsType[*refusal](err); ok {
 		l.log(ctx, r, method, req)
 	} else if a, ok := errors.AsType[*ambiguousError](err); ok {
@@ -135,7 +142,7 @@ func (l *refusalLog) log(ctx context.Context, r *refusal, method string, req any
 	}
 	fields := []zap.Field{
 		zap.String("reason", r.limit.reason), zap.String("setting", r.limit.setting), zap.String("method", method),
-		zap.String("remote", audit.KeyText([]byte(clientAddress(ctx)))), zap.String("error", r.GRPCStatus().Message()), zap.Int("suppressed", suppressed),
+		zap.String("remote", audit.KeyText([]byte(origin(ctx).Remote))), zap.String("error", r.GRPCStatus().Message()), zap.Int("suppressed", suppressed),
 	}
 	switch r := req.(type) {
 	case *pb.RangeRequest:

@@ -101,7 +101,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	s.httpLog = cfg.Logger.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(c, time.Minute, httpLinesPerMinute, 0)
 	}))
-	s.refusals = newRefusalLog(cfg.Logger)
+	s.refusals = newRefusalLog(&s.cfg)
 	cfg.Metrics.describe(cfg.MemberID, cfg.Version)
 	cfg.Metrics.registry.MustRegister(&collector{cfg: &s.cfg})
 

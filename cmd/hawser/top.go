@@ -28,7 +28,8 @@ func topCommand(a *app) *cobra.Command {
 		Short: "Show the busiest prefixes, keys and clients",
 		Long: `Show the prefixes, keys and clients that cause the most work, over all nodes and proxies. WORK
 is the share of an estimate of the CPU time, which counts scanned keys even if they are not returned.
-The other figures are per second. All are estimated from samples.`,
+The other figures are per second. A last list says whose calls fail, and why. All are estimated
+from samples.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: fetchAndPrint(c),
 	}
@@ -71,7 +72,15 @@ type (
 		Prefixes      []topPrefixJSON `json:"prefixes"`
 		Keys          []topKeyJSON    `json:"keys"`
 		Clients       []topClientJSON `json:"clients"`
+		Failures      []failureJSON   `json:"failures"`
 		Servers       []serverJSON    `json:"servers"`
+	}
+	failureJSON struct {
+		Address   string  `json:"address"`
+		User      string  `json:"user"`
+		Method    string  `json:"method"`
+		Reason    string  `json:"reason"`
+		PerSecond float32 `json:"per_second"`
 	}
 	trafficJSON struct {
 		Reads       float32 `json:"reads_per_second"`
@@ -108,21 +117,29 @@ func trafficOf(t *adminpb.Traffic) trafficJSON {
 	}
 }
 
+func rateText(r float32) string {
+	if r == 0 || r >= 100 {
+		return strconv.FormatFloat(float64(r), 'f', 0, 32)
+	}
+	return strconv.FormatFloat(float64(max(r, 0.1)), 'f', 1, 32)
+}
+
+func clientText(address, user string) string {
+	if user == "" {
+		return address
+	}
+	return address + " user " + strconv.Quote(user)
+}
+
 // row returns the columns of an entry. Its work is a share of total's.
 func (t trafficJSON) row(total trafficJSON, name string) []string {
-	rate := func(r float32) string {
-		if r == 0 || r >= 100 {
-			return strconv.FormatFloat(float64(r), 'f', 0, 32)
-		}
-		return strconv.FormatFloat(float64(max(r, 0.1)), 'f', 1, 32)
-	}
 	size := func(r float32) string { return sizeText(uint64(r + 0.5)) }
 	work := "-"
 	if total.Work > 0 {
 		work = strconv.FormatFloat(float64(100*t.Work/total.Work), 'f', 0, 32) + "%"
 	}
 	return []string{
-		work, rate(t.ScannedKeys), rate(t.LeaseCalls), rate(t.Reads), rate(t.Writes), rate(t.WatchEvents),
+		work, rateText(t.ScannedKeys), rateText(t.LeaseCalls), rateText(t.Reads), rateText(t.Writes), rateText(t.WatchEvents),
 		size(t.ReadBytes), size(t.WriteBytes), size(t.WatchBytes), name,
 	}
 }
@@ -134,10 +151,10 @@ func (c *top) fetch(ctx context.Context, srv *admin) (*adminpb.TopResponse, erro
 func (c *top) print(resp *adminpb.TopResponse) {
 	out := topJSON{
 		WindowSeconds: c.request.WindowSeconds, Total: trafficOf(resp.Total), Servers: warnOfServers(c.stderr, resp.Servers),
-		Prefixes: []topPrefixJSON{}, Keys: []topKeyJSON{}, Clients: []topClientJSON{},
+		Prefixes: []topPrefixJSON{}, Keys: []topKeyJSON{}, Clients: []topClientJSON{}, Failures: []failureJSON{},
 	}
 	prefixes := [][]string{out.Total.row(out.Total, "(total)")}
-	var keys, clients [][]string
+	var keys, clients, failures [][]string
 	for _, e := range resp.Prefixes {
 		t := trafficOf(e.Traffic)
 		out.Prefixes, prefixes = append(out.Prefixes, topPrefixJSON{notNil(e.Key), t}), append(prefixes, t.row(out.Total, adminpb.KeyText(e.Key)))
@@ -153,21 +170,26 @@ func (c *top) print(resp *adminpb.TopResponse) {
 		out.Keys, keys = append(out.Keys, topKeyJSON{notNil(e.Key), e.Truncated, e.IsRange, t}), append(keys, t.row(out.Total, name))
 	}
 	for _, e := range resp.Clients {
-		t, name := trafficOf(e.Traffic), e.Address
-		if e.User != "" {
-			name += " user " + strconv.Quote(e.User)
-		}
-		out.Clients, clients = append(out.Clients, topClientJSON{e.Address, e.User, t}), append(clients, t.row(out.Total, name))
+		t := trafficOf(e.Traffic)
+		out.Clients, clients = append(out.Clients, topClientJSON{e.Address, e.User, t}), append(clients, t.row(out.Total, clientText(e.Address, e.User)))
+	}
+	for _, f := range resp.Failures {
+		out.Failures = append(out.Failures, failureJSON{f.Address, f.User, f.Method, f.Reason, f.PerSecond})
+		failures = append(failures, []string{rateText(f.PerSecond), clientText(f.Address, f.User), f.Method, f.Reason})
 	}
 	c.out.json(out)
-	if len(resp.Prefixes) == 0 && len(resp.Clients) == 0 {
-		c.out.line("No such traffic in the last %d s.", out.WindowSeconds)
-		return
-	}
-	for i, rows := range [][][]string{prefixes, keys, clients} {
-		if i > 0 {
-			c.out.line("")
+	if len(prefixes) > 1 || len(clients) > 0 {
+		for i, rows := range [][][]string{prefixes, keys, clients} {
+			if i > 0 {
+				c.out.line("")
+			}
+			c.out.table([]string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", []string{"PREFIX", "KEY", "CLIENT"}[i]}, rows)
 		}
-		c.out.table([]string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", []string{"PREFIX", "KEY", "CLIENT"}[i]}, rows)
+	} else {
+		c.out.line("No such traffic in the last %d s.", out.WindowSeconds)
+	}
+	if len(failures) > 0 {
+		c.out.line("")
+		c.out.table([]string{"FAILED/S", "CLIENT", "METHOD", "REASON"}, failures)
 	}
 }

@@ -31,8 +31,11 @@ func (statsAdmin) Usage(_ context.Context, r *adminpb.UsageRequest) (*adminpb.Us
 		Prefix: r.Prefix, Keys: 1_000_001, Bytes: 50 << 20, OmittedKeys: 1_000_000, OmittedBytes: 49 << 20,
 		Children: []*adminpb.UsageEntry{{Prefix: []byte("/a/\xff" + hostile), IsKey: true, Keys: 1, Bytes: 1 << 20}},
 	}}
-	if string(r.Prefix) == "/lost/" {
+	switch string(r.Prefix) {
+	case "/lost/":
 		resp.MissingRanges = []uint64{4}
+	case "/pages/":
+		resp.From, resp.Root.Next = r.From, append(r.From, hostile...)
 	}
 	return resp, nil
 }
@@ -42,8 +45,9 @@ func (statsAdmin) Top(_ context.Context, r *adminpb.TopRequest) (*adminpb.TopRes
 	load := &adminpb.Traffic{Reads: 1234.4, Writes: 0.5, WriteBytes: 20 << 10, Work: 2000, ScannedKeys: 777}
 	keys := []*adminpb.TopEntry{{Key: []byte("/a/" + hostile), IsRange: true, Traffic: load}}
 	clients := []*adminpb.TopEntry{{Address: "10.0.0.1", User: hostile, Traffic: load}, {Address: hostile, Traffic: load}}
+	failures := []*adminpb.Failure{{Address: "10.0.0.2", User: "alice", Method: hostile, Reason: "permission denied", PerSecond: 20}}
 	servers := append([]*adminpb.ServerAnswer{{Error: r.Order.String()}}, deadNode...)
-	return &adminpb.TopResponse{Total: load, Prefixes: keys, Keys: keys, Clients: clients, Servers: servers, Calls: &adminpb.Calls{}}, nil
+	return &adminpb.TopResponse{Total: load, Prefixes: keys, Keys: keys, Clients: clients, Servers: servers, Calls: &adminpb.Calls{}, Failures: failures}, nil
 }
 
 func (statsAdmin) ListEvents(context.Context, *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
@@ -77,6 +81,11 @@ func TestUsageTopAndEvents(t *testing.T) {
 		{"usage /a/ --depth 2", 0, []string{`1000001 50 MiB "/a/"`, `1 1024 KiB "/a/\xff\x1b[2J\n" (key)`, "1000000 49 MiB (not listed)", "cut off", `(b) does not answer`}},
 		{"usage -o json", 0, []string{`"omitted_keys": 1000000`, `"missing_ranges": []`}},
 		{"usage /lost/", exitNoAnswer, []string{"1000001", "exclude 1 unavailable ranges"}},
+		{"usage /pages/ --from /pages/b", 0, []string{`continue with --from "/pages/b\x1b[2J\n"`}},
+		{"usage /pages/ -o json", 0, []string{`"next": "G1sySgo="`}},
+		{"usage /a/ --from /a/b", exitUsage, []string{"ignores --from"}},
+		{"top", 0, []string{`20.0 10.0.0.2 user "alice" "\x1b[2J\n" permission denied`}},
+		{"top -o json", 0, []string{`"reason": "permission denied", "per_second": 20`}},
 		{"usage a b", exitUsage, nil},
 		{"usage --depth -1", exitUsage, nil},
 		{"top", 0, []string{"ORDER_WORK", `100% 777 0 1234 0.5 0 0 B 20 KiB 0 B "/a/\x1b[2J\n" (range)`, `10.0.0.1 user "\x1b[2J\n"`, "does not answer"}},

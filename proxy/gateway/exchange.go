@@ -43,7 +43,7 @@ func newExchange(cfg Config, w http.ResponseWriter, r *http.Request, cancel func
 	x := &exchange{slot: spill.OpenSlot(r.Context()), answer: newAnswerWriter(w, r, cfg.Patience)}
 	control := x.answer.control
 	x.request.ReadCloser, x.request.mu.control, x.request.cancel = r.Body, control, cancel
-	x.request.limit = jsonFactor * int64(cfg.MaxMessageBytes)
+	x.request.limit, x.request.tooLarge = jsonFactor*int64(cfg.MaxMessageBytes), cfg.TooLarge
 	x.request.of, x.request.reserve, x.request.covered = r, cfg.Reserve, freeBodyBytes
 	// A call may take long, and an answer that is a stream any time. Errors of these mean
 	// that the connection is no more, or is one that needs nothing of it.
@@ -71,6 +71,7 @@ type requestBody struct {
 	// read are the bytes of this message, at most limit.
 	read, limit int64
 	cancel      func()
+	tooLarge    func(*http.Request, error)
 	// reserve is Config.Reserve for the request of. covered is how large a message may be without more memory.
 	reserve func(r *http.Request, before, more int64) (release func(), err error)
 	of      *http.Request
@@ -175,7 +176,9 @@ func (b *requestBody) discard() (int64, error) {
 
 // refuse ends the call with gRPC's error for a message that is too large.
 func (b *requestBody) refuse(size, limit int64) error {
-	return b.fail(status.Newf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit))
+	refused := status.Newf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit)
+	b.tooLarge(b.of, refused.Err())
+	return b.fail(refused)
 }
 
 // fail ends the call with an error.

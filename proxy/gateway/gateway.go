@@ -33,6 +33,8 @@ type Config struct {
 	// Reserve is called with more memory that a request's body takes, beside what it has reserved
 	// before. That lasts until a unary call begins or a stream ends. It must not wait, and may refuse with an error of gRPC.
 	Reserve func(r *http.Request, before, more int64) (release func(), err error)
+	// TooLarge is told of a request that is refused for the size of its body, which no service sees.
+	TooLarge func(r *http.Request, err error)
 }
 
 // Gateway serves the paths below Prefix.

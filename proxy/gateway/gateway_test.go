@@ -76,7 +76,7 @@ func start(t *testing.T, patience time.Duration, valueBytes int) (address string
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	g, err := New(conn, Config{MaxMessageBytes: 1 << 20, Patience: patience, Reserve: func(*http.Request, int64, int64) (func(), error) {
+	g, err := New(conn, Config{MaxMessageBytes: 1 << 20, Patience: patience, TooLarge: func(*http.Request, error) {}, Reserve: func(*http.Request, int64, int64) (func(), error) {
 		return func() {}, nil
 	}})
 	if err != nil {

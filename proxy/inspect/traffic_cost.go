@@ -26,6 +26,8 @@ var prices = [kinds]price{
 	Write: {operation: 2.8, batched: 0.14, byte: 1. / (4 << 10), interval: 1, scanned: 1. / 20},
 	Watch: {operation: 0.03, byte: 1. / (128 << 10)},
 	Lease: {operation: 0.9, scanned: 1. / 250},
+	// All failures are sampled alike, and add to nobody's work.
+	Failure: {operation: 1},
 }
 
 // weightBytes of an operation raise its chance to be sampled as much as another operation would.

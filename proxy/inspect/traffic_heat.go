@@ -56,7 +56,7 @@ func lastPeriod(ticks []*tick, now time.Time) *period {
 	}
 	var points []point
 	eachSample(ticks[first:], now, func(kind Kind, s *sample, rate float64) {
-		if kind == Lease {
+		if kind == Lease || kind == Failure {
 			return
 		}
 		p := point{key: s.key()[:min(s.keyBytes, MaxHeatKeyBytes)], bytes: float32(rate * float64(s.bytes))}

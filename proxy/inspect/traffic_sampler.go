@@ -25,6 +25,8 @@ const (
 	Watch
 	// Lease is a call of the Lease service. It has no key.
 	Lease
+	// Failure is a call that has failed. In place of a key it has the result of FailureKey.
+	Failure
 	kinds
 )
 

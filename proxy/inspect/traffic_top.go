@@ -111,9 +111,18 @@ func (s *Sampler) Top(r *adminpb.TopRequest, now time.Time) *adminpb.TopResponse
 	ticks = ticks[max(len(ticks)-1-int(min(r.WindowSeconds, MaxWindowSeconds)), 0):]
 	var total rates
 	prefixes, keys, clients := tally{}, tally{}, tally{}
-	filter := string(r.Prefix)
+	filter, failed := string(r.Prefix), failures{}
 	eachSample(ticks, now, func(kind Kind, x *sample, rate float64) {
 		key := x.key()
+		address, user := x.client()
+		if port := strings.LastIndexAny(address, ":]"); !r.ByConnection && port > 0 && address[port] == ':' {
+			address = address[:port]
+		}
+		if kind == Failure {
+			method, reason, _ := strings.Cut(key, "\x00")
+			failed[failure{address, user, method, reason}] += float32(rate)
+			return
+		}
 		if !strings.HasPrefix(key, filter) {
 			return
 		}
@@ -125,15 +134,11 @@ func (s *Sampler) Top(r *adminpb.TopRequest, now time.Time) *adminpb.TopResponse
 			prefixes.add(subject{key: prefixAt(r.Prefix, []byte(key), r.Depth)}, one)
 			keys.add(subject{key: key, truncated: x.truncated, isRange: x.isRange}, one)
 		}
-		address, user := x.client()
-		if port := strings.LastIndexAny(address, ":]"); !r.ByConnection && port > 0 && address[port] == ':' {
-			address = address[:port]
-		}
 		clients.add(subject{address: address, user: user}, one)
 	})
 	return &adminpb.TopResponse{
 		Total: total.traffic(), Calls: callRates(ticks, now), Prefixes: prefixes.busiest(r.Order, MaxTopEntries, true),
-		Keys: keys.busiest(r.Order, MaxTopEntries, true), Clients: clients.busiest(r.Order, MaxTopEntries, true),
+		Keys: keys.busiest(r.Order, MaxTopEntries, true), Clients: clients.busiest(r.Order, MaxTopEntries, true), Failures: failed.mostFrequent(MaxTopEntries),
 	}
 }
 
@@ -154,7 +159,7 @@ func mergeTop(r *adminpb.TopRequest, servers []*adminpb.ServerSample) *adminpb.T
 	var total rates
 	prefixes, keys, clients := tally{}, tally{}, tally{}
 	resp := &adminpb.TopResponse{}
-	calls := &adminpb.Calls{}
+	calls, failed := &adminpb.Calls{}, failures{}
 	for _, s := range servers {
 		server := s.Server
 		if own := s.Top.GetCalls(); own != nil && server != nil {
@@ -167,10 +172,14 @@ func mergeTop(r *adminpb.TopRequest, servers []*adminpb.ServerSample) *adminpb.T
 		prefixes.addEntries(s.Top.GetPrefixes())
 		keys.addEntries(s.Top.GetKeys())
 		clients.addEntries(s.Top.GetClients())
+		for _, f := range s.Top.GetFailures() {
+			failed[failure{f.Address, f.User, f.Method, f.Reason}] += f.PerSecond
+		}
 	}
 	resp.Calls = callSummary(calls)
 	limit := int(r.Limit)
 	resp.Total, resp.Prefixes = total.traffic(), prefixes.busiest(r.Order, limit, false)
 	resp.Keys, resp.Clients = keys.busiest(r.Order, limit, false), clients.busiest(r.Order, limit, false)
+	resp.Failures = failed.mostFrequent(limit)
 	return resp
 }

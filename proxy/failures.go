@@ -1,0 +1,63 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"path"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
+	"github.com/hawser-kv/hawser/proxy/standby"
+)
+
+// This file tells `hawser top` and the console whose calls fail, and why.
+
+// fixedErrors are those of ours whose text is always the same.
+var fixedErrors = []error{placementpb.ErrGRPCReadOnly, standby.ErrFenced, errShortage, errLeftTenant, errLostPermission, errTenantBehind}
+
+// reasonOf returns the limit behind a gRPC error, or its text if that cannot quote a request, or else its code.
+func reasonOf(err error) string {
+	if r, ok := errors.AsType[*refusal](err); ok {
+		return r.limit.reason
+	}
+	_, isEtcds := errors.AsType[rpctypes.EtcdError](rpctypes.Error(err))
+	if isEtcds || slices.ContainsFunc(fixedErrors, func(fixed error) bool { return errors.Is(err, fixed) }) {
+		return status.Convert(err).Message()
+	}
+	return status.Code(err).String()
+}
+
+// sample offers a failed call to the sampler. req may be nil.
+func (l *refusalLog) sample(ctx context.Context, method string, req any, reason string) {
+	ticket, ok := l.sampler.DrawCost(inspect.Failure, inspect.Cost{})
+	if !ok {
+		return
+	}
+	c := l.guard.auditCaller(ctx)
+	if login, ok := req.(*pb.AuthenticateRequest); ok {
+		if _, exists := l.guard.auth.View().RolesOf(login.Name); exists { // Any other name may be a misplaced password.
+			c.User = login.Name
+		}
+	}
+	reason = strings.TrimPrefix(strings.TrimPrefix(reason, "etcdserver: "), "hawser: ")
+	l.sampler.Record(ticket, inspect.Operation{Key: inspect.FailureKey(path.Base(method), reason), Address: c.Remote, User: c.User})
+}
+
+// sampleWatcher samples a response if it ends a watcher against its client's will. One beyond a limit has been sampled with that limit.
+func (l *refusalLog) sampleWatcher(ctx context.Context, r *pb.WatchResponse) {
+	reason := r.CancelReason
+	if r.CompactRevision != 0 {
+		reason = rpctypes.ErrCompacted.Error()
+	} else if _, message, isStatus := strings.Cut(reason, " desc = "); isStatus {
+		reason = message
+	}
+	if reason != "" && reason != rpctypes.ErrTooManyRequests.Error() {
+		l.sample(ctx, pb.Watch_Watch_FullMethodName, nil, reason)
+	}
+}
