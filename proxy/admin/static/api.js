@@ -3,6 +3,8 @@
 // Longer than any timeout of the server.
 const timeoutMs = 20000;
 
+export const noAnswer = 'This server does not answer. Try the console of another node.';
+
 export class CallError extends Error {
   constructor(message, status) {
     super(message);
@@ -24,7 +26,7 @@ export async function call(method, request = {}) {
     });
     text = await response.text();
   } catch {
-    throw new CallError('This server does not answer. Try the console of another node.', 0);
+    throw new CallError(noAnswer, 0);
   }
   let body;
   try {

@@ -1,6 +1,6 @@
 // The summary, the problems, the nodes and the jobs.
 
-import { $, bar, el, notice, show, table } from './dom.js';
+import { $, bar, el, keyed, notice, show, table } from './dom.js';
 import { byName, count, elapsed, errorRate, eventTime, hexID, milliseconds, plain, plural, rate, size } from './text.js';
 
 const tile = (id, title, figure, note, tone = '') =>
@@ -8,7 +8,7 @@ const tile = (id, title, figure, note, tone = '') =>
 
 // showStatus takes the answers of Top and ListEvents too, if the page has them.
 export function showStatus(status, { top, events } = {}) {
-  $('#identity').textContent = `cluster ${hexID(status.clusterId)}`;
+  show($('#identity'), `cluster ${hexID(status.clusterId)}`);
   document.title = `Hawser: ${status.health}`;
   notice('#summary', status.unknown.join(' '));
   showSummary(status);
@@ -104,8 +104,8 @@ function backupTile({ backup, problems }) {
 
 function showProblems(problems) {
   $('#problems').hidden = problems.length === 0;
-  show($('#problems .body'), ...problems.map((p) =>
-    el('div', p.critical ? 'problem critical' : 'problem', el('p', p.critical ? 'bad' : '', p.message), el('code', '', p.command))));
+  show($('#problems .body'), ...problems.map((p) => keyed(`${p.kind} ${p.nodeId}`,
+    el('div', p.critical ? 'problem critical' : 'problem', el('p', p.critical ? 'bad' : '', p.message), el('code', '', p.command)))));
 }
 
 const nodesInView = 10;
@@ -117,15 +117,16 @@ function ordered({ nodes, problems, sequencerNodeId }) {
   return [...nodes].sort((a, b) => rank(a) - rank(b) || byName(a, b));
 }
 
-// showNodes takes the servers of Top, and the members that ListEvents names as down.
+// showNodes takes the servers of Top, of which the proxies follow the members, and the members that ListEvents names as down.
 function showNodes(status, servers, down) {
+  const proxies = servers.filter((s) => s.proxy).sort(byName).map((s) => ({ ...s, nodeId: s.id, role: 'proxy', alive: !s.error }));
   const calls = new Map(servers.map((s) => [s.id, s.calls]));
   const callRate = (c) => (c.reads?.perSecond ?? 0) + (c.writes?.perSecond ?? 0);
   const errors = (c) => el('span', errorRate(c.reads, c.writes) ? 'bad' : '', rate(errorRate(c.reads, c.writes)));
   const ofCalls = (cell) => (n) => (calls.get(n.nodeId) ? cell(calls.get(n.nodeId)) : count(null));
   const name = (n) => {
     const drain = n.draining && (Number(n.replicas) ? 'draining' : 'drained');
-    const tags = [n.nodeId === status.sequencerNodeId && 'sequencer', n.role !== 'voter' && n.role, drain, n.zone];
+    const tags = [n.nodeId === status.sequencerNodeId && 'sequencer', n.role !== 'voter' && n.role, drain, n.zone, n.proxy && hexID(n.id)];
     const cell = el('span', '', el('strong', '', n.name || hexID(n.nodeId)), ...tags.filter(Boolean).map((t) => el('span', 'tag', t)));
     cell.title = `Node ${hexID(n.nodeId)}`;
     return cell;
@@ -134,12 +135,13 @@ function showNodes(status, servers, down) {
     if (n.unfitReason) return el('span', 'state bad', `unfit: ${n.unfitReason}`);
     if (n.catchingUp) return el('span', 'state warn', 'catching up');
     if (n.alive) return el('span', 'state good', 'up');
+    if (n.proxy) return el('span', 'state bad', 'not answering');
     const lost = down.find((e) => e.nodeId === n.nodeId);
     return el('span', 'state bad', lost ? `down since ${eventTime(lost)}` : 'down');
   };
   const disk = (n) => {
     const used = Number(n.diskUsed) / (Number(n.diskUsed) + Number(n.diskFree));
-    return n.alive && bar(used, used > 0.9 ? 'full' : '');
+    return n.alive && !n.proxy && bar(used, used > 0.9 ? 'full' : '');
   };
   show($('#nodes .body'), table([
     ['Node', name],
@@ -157,7 +159,7 @@ function showNodes(status, servers, down) {
     ['Disk used', (n) => size(n.diskUsed), 'number'],
     ['Free', (n) => size(n.diskFree), 'number'],
     ['', disk],
-  ], ordered(status), (n) => (n.alive ? '' : 'down')));
+  ], [...ordered(status), ...proxies], (n) => n.nodeId, (n) => (n.alive ? '' : 'down')));
 }
 
 const maxJobs = 50;
@@ -214,6 +216,6 @@ function plannerJob(j, name) {
 function job(title, tag, done, total, detail, blocked) {
   const progress = Object.assign(el('progress'), { max: Math.max(Number(total), 1), value: Number(done) });
   progress.setAttribute('aria-label', 'Progress');
-  return el('div', 'job', el('strong', '', title), tag && el('span', 'tag', tag), progress,
-    el('p', 'muted', detail), blocked && el('p', 'warn', `Blocked: ${blocked}`));
+  return keyed(title, el('div', 'job', el('strong', '', title), tag && el('span', 'tag', tag), progress,
+    el('p', 'muted', detail), blocked && el('p', 'warn', `Blocked: ${blocked}`)));
 }

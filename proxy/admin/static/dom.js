@@ -1,35 +1,67 @@
 // Building blocks of the page. Strings only ever become text nodes, never markup.
 
-import { plain } from './text.js';
+import { plain, rightToLeft } from './text.js';
 
 export const $ = (selector) => document.querySelector(selector);
+
+function textNodes(text) {
+  const isolated = (words) => Object.assign(document.createElement('bdi'), { textContent: words });
+  return plain(text).split(rightToLeft).map((part, i) => (i % 2 ? isolated(part) : part)).filter(Boolean);
+}
 
 export function el(tag, className, ...children) {
   const element = document.createElement(tag);
   if (className) element.className = className;
-  element.append(...children.filter(Boolean).map((c) => (typeof c === 'string' ? plain(c) : c)));
+  element.append(...children.filter(Boolean).flatMap((c) => (typeof c === 'string' ? textNodes(c) : c)));
   return element;
 }
 
-// show replaces the content of an element. If nothing has changed it keeps the old content, and
-// with it the focus and the selection.
-export function show(parent, ...children) {
-  const fresh = children.filter(Boolean);
-  const old = parent.childNodes;
-  if (old.length !== fresh.length || fresh.some((c, i) => !c.isEqualNode(old[i]))) parent.replaceChildren(...fresh);
+// keyed gives an element the identity by which show finds it again among its siblings.
+export const keyed = (key, element) => Object.assign(element, { key });
+
+// show gives an element new content. It changes only what differs, which keeps the focus and the selection.
+export const show = (parent, ...children) => patchChildren(parent, el('div', '', ...children));
+
+function patchChildren(parent, fresh) {
+  const identity = (node) => `${node.nodeName} ${node.key ?? node.id}`;
+  const old = Map.groupBy(parent.childNodes, identity);
+  const wanted = [...fresh.childNodes].map((node) => patch(old.get(identity(node))?.shift(), node));
+  for (const unused of [...old.values()].flat()) unused.remove();
+  // A node that moves loses the focus and the selection, so the others move around it.
+  const inUse = (node) => [document.activeElement, getSelection().anchorNode, getSelection().focusNode].some((n) => node.contains(n));
+  let next = parent.firstChild;
+  for (const node of wanted) {
+    const stays = node === next || (inUse(node) && next?.compareDocumentPosition(node) & Node.DOCUMENT_POSITION_FOLLOWING);
+    if (stays) next = node.nextSibling;
+    else parent.insertBefore(node, next);
+  }
+}
+
+// patch makes old equal to fresh and returns it. Without old, it returns fresh.
+function patch(old, fresh) {
+  if (!old) return fresh;
+  if (old.nodeValue !== fresh.nodeValue) old.nodeValue = fresh.nodeValue;
+  if (old.nodeType === Node.TEXT_NODE) return old;
+  for (const name of old.getAttributeNames()) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
+  for (const { name, value } of fresh.attributes) {
+    if (name === 'style') old.style.cssText = value; // The content security policy forbids setting the attribute.
+    else if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+  }
+  patchChildren(old, fresh);
+  return old;
 }
 
 export function notice(section, text) {
   const element = $(`${section} > .notice`);
-  element.textContent = plain(text);
+  show(element, text);
   element.hidden = !text;
 }
 
-// table takes columns as [heading, cell(row), class].
-export function table(columns, rows, rowClass = () => '') {
+// table takes columns as [heading, cell(row), class]. key(row) identifies a row from one refresh to the next.
+export function table(columns, rows, key, rowClass = () => '') {
   return el('table', '',
     el('thead', '', el('tr', '', ...columns.map(([heading, , kind]) => el('th', kind, heading)))),
-    el('tbody', '', ...rows.map((row) => el('tr', rowClass(row), ...columns.map(([, cell, kind]) => el('td', kind, cell(row)))))));
+    el('tbody', '', ...rows.map((row) => keyed(key(row), el('tr', rowClass(row), ...columns.map(([, cell, kind]) => el('td', kind, cell(row))))))));
 }
 
 export function bar(fraction, className = '') {
@@ -59,7 +91,8 @@ export function label(context, text, x, y, width, fill = color('muted')) {
   const half = Math.floor((fits - 1) / 2);
   context.fillStyle = fill;
   const characters = [...text];
-  context.fillText(characters.length > fits ? [...characters.slice(0, half), '…', ...characters.slice(-half)].join('') : text, x, y, width);
+  const shown = characters.length > fits ? [...characters.slice(0, half), '…', ...characters.slice(-half)].join('') : text;
+  context.fillText(shown.replace(rightToLeft, '$1\u200e'), x, y, width);
 }
 
 // explain shows below a section's canvas what describe(x, y) says about the point under the
@@ -68,7 +101,7 @@ export function explain(section, summary, describe) {
   const canvas = $(`${section} canvas`);
   const detail = $(`${section} .detail`);
   canvas.setAttribute('aria-label', summary);
-  canvas.onpointermove = (e) => (detail.textContent = describe(e.offsetX, e.offsetY) || summary);
-  canvas.onpointerleave = () => (detail.textContent = summary);
-  if (!canvas.matches(':hover') || !detail.textContent) detail.textContent = summary;
+  canvas.onpointermove = (e) => show(detail, describe(e.offsetX, e.offsetY) || summary);
+  canvas.onpointerleave = () => show(detail, summary);
+  if (!canvas.matches(':hover') || !detail.textContent) show(detail, summary);
 }

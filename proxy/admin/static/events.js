@@ -19,5 +19,5 @@ export function showEvents({ events, servers }) {
   show($('#events .body'), events.length === 0 ? el('p', 'muted', 'No such events.') : table([
     ['Time', eventTime, 'time'],
     ['Event', (e) => el('span', '', el('span', tones[e.kind], e.message), observers(e))],
-  ], events));
+  ], events, (e) => `${e.unixMs} ${e.message}`));
 }

@@ -1,7 +1,7 @@
 // Signing in, and the refresh of the panels. Each panel loads by itself, so one that fails or
 // hangs does not hold up the others.
 
-import { call, signIn, signOut, signedIn } from './api.js';
+import { CallError, call, noAnswer, signIn, signOut, signedIn } from './api.js';
 import { showJobs, showStatus, showUnknownHealth, showUnknownJobs } from './cluster.js';
 import { $, notice } from './dom.js';
 import { loadEvents, showEvents } from './events.js';
@@ -10,8 +10,11 @@ import { clock, plain } from './text.js';
 import { heatRows, showHeatMap, showTop } from './traffic.js';
 import { loadUsage, onUsageNavigation, showUsage } from './usage.js';
 
-// A Panel fills some sections of the page from one call. The first shows its errors.
+// A Panel fills some sections of the page from one call. The first shows its errors. patience is a second more than the
+// server gives the call: by then the panel says that it has no answer, although it still waits for one.
 class Panel {
+  patience = 5;
+
   constructor(sections, seconds, load, show, failed = () => {}) {
     Object.assign(this, { sections, seconds, load, show, failed, turn: 0 });
   }
@@ -22,13 +25,20 @@ class Panel {
     const turn = ++this.turn;
     clearTimeout(this.timer);
     if (document.hidden || !$('#login').hidden) return;
+    this.timer = setTimeout(() => this.settle(null, new CallError(noAnswer, 0)), this.patience * 1000);
     const [data, error] = await this.load().then((data) => [data], (error) => [null, error]);
     if (turn !== this.turn || !$('#login').hidden) return;
+    clearTimeout(this.timer);
     if (error?.needsLogin) {
       askForLogin(error);
       return;
     }
     this.timer = setTimeout(() => this.refresh(), this.seconds * 1000);
+    this.settle(data, error);
+  }
+
+  settle(data, error) {
+    if (!$('#login').hidden) return;
     $('main').hidden = false;
     this.error = error;
     if (error) {
@@ -88,7 +98,7 @@ const events = new Panel(['#events'], 3, loadEvents, (data) => {
   showEvents(data);
   showCluster();
 });
-const usage = new Panel(['#usage'], 15, loadUsage, showUsage);
+const usage = Object.assign(new Panel(['#usage'], 15, loadUsage, showUsage), { patience: 9 });
 
 // showCluster draws the status, with the figures that two other panels have for the nodes.
 function showCluster() {
@@ -96,14 +106,25 @@ function showCluster() {
 }
 
 function refreshAll() {
+  document.title = 'Hawser'; // A hidden page loads nothing, so it must claim no health.
   $('#sign-out').hidden = !signedIn();
   for (const panel of [overview, usage, heat, top, events]) panel.refresh();
 }
 
+// askForLogin ends the session. A page that has shown anything loads itself again, which leaves nothing of that behind.
 function askForLogin(error) {
   const reason = error.status === 403 ? 'This user lacks the root role.' : 'The session has ended. Sign in again.';
-  $('#login-error').textContent = error.status === 403 || signedIn() ? reason : '';
+  const shown = !$('main').hidden;
+  showLogin(error.status === 403 || signedIn() ? reason : '');
   signOut();
+  if (!shown) return;
+  document.body.hidden = true;
+  sessionStorage.setItem('ended', $('#login-error').textContent);
+  location.reload();
+}
+
+function showLogin(reason) {
+  $('#login-error').textContent = reason;
   $('main').hidden = $('#sign-out').hidden = true;
   $('#login').hidden = false;
   $('#user').focus();
@@ -137,4 +158,7 @@ $('#heat-window').addEventListener('change', () => heat.refresh());
 $('#top-kind').addEventListener('change', () => top.redraw());
 $('#events-kinds').addEventListener('change', () => events.refresh());
 onUsageNavigation(() => usage.refresh());
-refreshAll();
+const ended = sessionStorage.getItem('ended');
+sessionStorage.removeItem('ended');
+if (ended === null) refreshAll();
+else showLogin(ended);

@@ -11,6 +11,11 @@ export const plain = (text) =>
     return code < 0x80 ? `\\x${hex(code, 2)}` : `\\u{${hex(code, 4)}}`;
   });
 
+// rightToLeft matches words of scripts such as Hebrew and Arabic, with the spaces between them. Unless each match is
+// isolated, a browser also reverses the order of a key's levels.
+const rightToLeftLetter = '[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}]';
+export const rightToLeft = new RegExp(`(${rightToLeftLetter}(?: *${rightToLeftLetter})*)`, 'gu');
+
 // keyText shows a key, given with one character for each byte, so that every byte is visible.
 export function keyText(key) {
   const escaped = key.replaceAll('\\', '\\\\');
@@ -62,6 +67,8 @@ export function eventTime({ unixMs, late }) {
 
 // errorRate sums the failed calls per second of some kinds of calls, each of which may be absent.
 export const errorRate = (...kinds) => kinds.flatMap((k) => Object.values(k?.errors ?? {})).reduce((sum, n) => sum + n, 0);
+
+export const clientText = ({ user, address }) => [user, address].filter(Boolean).join(' at ');
 
 // silent names the servers that are missing from a response, or returns ''.
 export function silent(servers) {

@@ -1,7 +1,7 @@
 // The heat map, the charts of traffic and latency below it, and the busiest prefixes, keys and clients.
 
 import { $, bar, clear, color, el, explain, label, notice, show, table } from './dom.js';
-import { clock, errorRate, keyText, milliseconds, rate, silent, size, startText } from './text.js';
+import { clientText, clock, errorRate, keyText, milliseconds, rate, silent, size, startText } from './text.js';
 
 export const heatRows = 16;
 const heatHeight = 224;
@@ -105,22 +105,29 @@ function showCalls({ reads, writes }) {
     ['p50', ([, stats]) => milliseconds(stats?.p50Ms), 'number'],
     ['p99', ([, stats]) => milliseconds(stats?.p99Ms), 'number'],
     ['Errors/s', ([, stats]) => errors(stats), 'number'],
-  ], [['Reads', reads], ['Writes', writes]]), codes('reads', reads), codes('writes', writes));
+  ], [['Reads', reads], ['Writes', writes]], ([name]) => name), codes('reads', reads), codes('writes', writes));
+}
+
+function showFailures(failures) {
+  show($('#failures'), failures.length > 0 && table([
+    ['Failing clients', (f) => el('div', '', el('p', 'key', clientText(f)), el('p', 'bad', `${f.method}: ${f.reason}`))],
+    ['Errors/s', (f) => rate(f.perSecond), 'number'],
+  ], failures, (f) => `${clientText(f)} ${f.method} ${f.reason}`));
 }
 
 export function showTop(top) {
   notice('#top', silent(top.servers));
   showCalls(top.calls);
+  showFailures(top.failures);
   const kind = $('#top-kind').value;
-  const name = (e) => (kind === 'clients'
-    ? [e.user, e.address].filter(Boolean).join(' at ') || 'other clients'
-    : keyText(atob(e.key)) + (e.truncated ? '…' : '') || '(no prefix)');
+  const name = (e) => (kind === 'clients' ? clientText(e) || 'other clients' : keyText(atob(e.key)) + (e.truncated ? '…' : '') || '(no prefix)');
   const entry = (e) => el('div', '', el('span', 'key', name(e)), e.isRange && el('span', 'tag', 'range'), bar(e.traffic.work / top.total.work));
-  show($('#busiest'), top[kind].length === 0 ? el('p', 'muted', 'No traffic in the last 10 seconds.') : table([
+  const none = top.failures.length ? 'Nothing else' : 'No traffic';
+  show($('#busiest'), top[kind].length === 0 ? el('p', 'muted', `${none} in the last 10 seconds.`) : table([
     ['By work, per second', entry],
     ['Reads', (e) => rate(e.traffic.reads), 'number'],
     ['Writes', (e) => rate(e.traffic.writes), 'number'],
     ['Watch', (e) => rate(e.traffic.watchEvents), 'number'],
     ['Scanned', (e) => rate(e.traffic.scannedKeys), 'number'],
-  ], top[kind]));
+  ], top[kind], (e) => `${name(e)} ${e.isRange}`));
 }

@@ -4,19 +4,34 @@ import { call } from './api.js';
 import { $, bar, el, notice, show, table } from './dom.js';
 import { count, keyText, plural, silent, size } from './text.js';
 
-// path holds the prefixes that lead to the one shown.
+// path holds the prefixes that lead to the one shown, and pages the first keys of its pages after the first, up to the one shown.
 let path = [''];
+let pages = [];
+// next is where the page after the last one loaded begins, or ''.
+let next = '';
 
-export const loadUsage = () => call('Usage', { prefix: btoa(path.at(-1)), depth: 1 });
+export const loadUsage = () => call('Usage', { prefix: btoa(path.at(-1)), from: btoa(pages.at(-1) ?? ''), depth: 1 });
 
-// onUsageNavigation calls reload when the user has chosen another prefix.
+// onUsageNavigation calls reload when the user has chosen another prefix or page.
 export function onUsageNavigation(reload) {
+  const turnTo = (newPages) => {
+    pages = newPages;
+    $('#usage-from').value = '';
+    reload();
+  };
   $('#usage').addEventListener('click', (event) => {
     const chosen = event.target.closest('button')?.dataset.prefix;
     if (chosen === undefined) return;
     const prefix = atob(chosen);
     path = [...path.filter((p) => p !== prefix && prefix.startsWith(p)), prefix];
-    reload();
+    next = '';
+    turnTo([]);
+  });
+  $('#usage-back').addEventListener('click', () => turnTo(pages.slice(0, -1)));
+  $('#usage-next').addEventListener('click', () => next && next !== pages.at(-1) && turnTo([...pages, next]));
+  $('#usage-from').addEventListener('change', ({ target }) => {
+    const typed = String.fromCharCode(...new TextEncoder().encode(target.value));
+    turnTo([...pages, typed.startsWith(path.at(-1)) ? typed : path.at(-1) + typed]);
   });
 }
 
@@ -41,7 +56,7 @@ function showQuotas(quotas) {
     ['Size without history', (q) => use(size, q, q.usedBytes, q.bytes), 'number'],
     ['Used', (q) => (q.measured ? `${Math.floor(100 * fullness(q))}%` : '–'), 'number'],
     ['Share of the quota', (q) => bar(Math.min(fullness(q), 1))],
-  ], [...quotas].sort((a, b) => fullness(b) - fullness(a)).slice(0, maxQuotas)));
+  ], [...quotas].sort((a, b) => fullness(b) - fullness(a)).slice(0, maxQuotas), (q) => q.prefix));
 }
 
 // maxTenants is how many tenants are listed. Those that keep the most history come first.
@@ -65,26 +80,32 @@ function showTenants(tenants) {
     ['Live', (t) => bytes(t, 'liveBytes'), 'number'],
     ['History', (t) => bytes(t, 'historyBytes') + quota(t.historyQuota), 'number'],
     ['Compacted, not yet freed', (t) => bytes(t, 'unfreedBytes'), 'number'],
-  ], [...tenants].sort((a, b) => (b.size?.historyBytes ?? 0) - (a.size?.historyBytes ?? 0)).slice(0, maxTenants)));
+  ], [...tenants].sort((a, b) => (b.size?.historyBytes ?? 0) - (a.size?.historyBytes ?? 0)).slice(0, maxTenants), (t) => t.name));
 }
 
-export function showUsage({ root, revision, missingRanges, servers, quotas, tenants }) {
+export function showUsage({ root, from, revision, missingRanges, servers, quotas, tenants }) {
   showTenants(tenants);
   showQuotas(quotas);
+  next = atob(root.next);
+  $('#usage-pages').hidden = !next && !from;
+  $('#usage-back').disabled = !from;
+  $('#usage-next').disabled = !next;
   notice('#usage', [
-    root.omittedKeys !== '0' && `The list is cut off: ${plural(root.omittedKeys, 'key')} (${size(root.omittedBytes)}) not listed.`,
+    root.omittedKeys !== '0' &&
+      `${plural(root.omittedKeys, 'key')} (${size(root.omittedBytes)}) ${next ? 'on later pages. The largest children are listed here too' : 'not listed'}.`,
     missingRanges.length && `${plural(missingRanges.length, 'range')} did not answer, so the figures are too low.`,
     revision === '0' && 'The sequencer did not answer, so recent writes may be missing.',
     missingRanges.length && silent(servers),
   ].filter(Boolean).join(' '));
   show($('#usage nav'),
     ...path.flatMap((p, i) => [i && el('span', 'muted', '›'), link(p, i ? keyText(p.slice(path[i - 1].length)) : 'all keys')]),
+    from && el('span', 'muted', `from ${keyText(atob(from).slice(atob(root.prefix).length))}`),
     el('span', 'muted', `· ${plural(root.keys, 'key')}, ${size(root.bytes)} with history`));
   const name = (e) => (e.isKey ? el('span', 'key', keyText(atob(e.prefix))) : link(atob(e.prefix), keyText(atob(e.prefix))));
-  show($('#usage .body'), root.children.length === 0 ? el('p', 'muted', 'No keys.') : table([
+  show($('#usage .body'), root.children.length === 0 ? el('p', 'muted', next ? 'No keys on this page.' : 'No keys.') : table([
     ['Prefix or key', name],
     ['Keys', (e) => count(e.keys), 'number'],
     ['Size', (e) => size(e.bytes), 'number'],
     ['Share', (e) => bar(e.bytes / root.bytes)],
-  ], [...root.children].sort((a, b) => b.bytes - a.bytes)));
+  ], [...root.children].sort((a, b) => b.bytes - a.bytes), (e) => e.prefix));
 }
