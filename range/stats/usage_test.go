@@ -43,6 +43,23 @@ func TestBytesOfAPrefix(t *testing.T) {
 	}
 }
 
+func TestALargeKeyIsFoundBehindMoreThanTheBudget(t *testing.T) {
+	f := newFixture(t, 64<<10)
+	for i := range 1000 {
+		f.put(fmt.Sprintf("/flat/%04d", i), 1000)
+	}
+	f.put("/flat/0990-large", 200_000)
+	f.pass(time.Second)
+	// A server of release 0.8.0 does not set LargeKeys.
+	for _, largeKeys := range []bool{true, false} {
+		e, weights := &adminpb.MeasureEntry{Prefix: []byte("/flat/"), LargeKeys: largeKeys}, map[string]int64{}
+		must(t, (&measurement{sizes: f.m.sizes, budget: 300_000}).weighChildren(e, rangepb.PrefixSpan(e.Prefix), weights))
+		if weights["/flat/0990-large"] >= 200_000 != largeKeys || len(weights) > 300 {
+			t.Errorf("with LargeKeys %t, it weighs %d among %d", largeKeys, weights["/flat/0990-large"], len(weights))
+		}
+	}
+}
+
 // largeMonitor knows 10,000 ranges and about 100 GiB.
 func largeMonitor(b *testing.B) (f *fixture, keys [][]byte) {
 	f = newFixture(b, 0)
