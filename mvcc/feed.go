@@ -3,11 +3,8 @@ package mvcc
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"slices"
 	"sort"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 // EventsLimit bounds what is read of the revision index at once: it ends before a row once
@@ -30,9 +27,6 @@ type EventsPart struct {
 	Pending []PendingSpan
 }
 
-// UpTo returns the revision at or below which all events are in.
-func (p *EventsPart) UpTo() int64 { return p.Next.Revision - 1 }
-
 // ReadEvents returns the events of the keys of spans, which are in key order and apart,
 // from a place on up to a revision, or the first of them. Errors are those of Events.
 // pause, which may be nil, is called now and then, and ends it with its error.
@@ -45,64 +39,6 @@ func (s *Store) ReadEvents(spans []Access, from Place, upTo int64, limit EventsL
 	}
 	err = s.readEvents(&part, spans, from, upTo, limit, pause, func(row EventRow) bool { return inSpans(spans, row.Key) })
 	return part, err
-}
-
-// ErrLargeRevision: one revision has more than the limit.
-var ErrLargeRevision = errors.New("mvcc: a revision has more events than are read at once")
-
-// FeedEvents returns what a replica with the keys of [start, end), end nil for the end of
-// the keyspace, gives of them as it applies it, read from the revision index: all events
-// with after < revision <= upTo, or of the first whole revisions among these; in place of
-// those of a deletion that is not written out the one of the span, or of what is left of
-// it. Errors are those of Events, and ErrLargeRevision.
-func (s *Store) FeedEvents(start, end []byte, after, upTo int64, limit EventsLimit) (part EventsPart, err error) {
-	// The list first: what a step moves from it to the engine meanwhile is in both.
-	list := s.pending.list.Load()
-	err = s.readEvents(&part, []Access{{Start: start, End: end}}, Place{Revision: after + 1}, upTo, limit, nil, func(row EventRow) bool {
-		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0) && !list.names(row.Revision, row.Sub, row.Key)
-	})
-	if err != nil {
-		return part, err
-	}
-	if part.Next.Sub > 0 { // whole revisions
-		part.Next.Sub = 0
-		part.Events = slices.DeleteFunc(part.Events, func(e Event) bool { return e.Revision >= part.Next.Revision })
-		if part.UpTo() <= after {
-			return part, ErrLargeRevision
-		}
-	}
-	if list != nil {
-		part.Events = list.appendEvents(part.Events, start, end, after, part.UpTo())
-	}
-	return part, nil
-}
-
-// appendEvents merges the events of the deletions of keys of [start, end) with after <
-// revision <= upTo into others.
-func (l *pendingList) appendEvents(events []Event, start, end []byte, after, upTo int64) []Event {
-	before := len(events)
-	for i := range *l {
-		p := &(*l)[i]
-		if p.rev <= after || p.rev > upTo || !p.touches(start, end) {
-			continue
-		}
-		e := Event{Delete: true, Revision: p.rev, Sub: p.nextSub(), Span: true, SpanEnd: p.end}
-		key := p.start
-		if bytes.Compare(key, start) < 0 {
-			key = start
-		}
-		if end != nil && (p.end == nil || bytes.Compare(end, p.end) < 0) {
-			e.SpanEnd = end
-		}
-		e.Kv = &mvccpb.KeyValue{Key: key, ModRevision: p.rev}
-		events = append(events, e)
-	}
-	if len(events) > before {
-		slices.SortStableFunc(events, func(a, b Event) int {
-			return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Sub, b.Sub))
-		})
-	}
-	return events
 }
 
 // readEvents adds to part the events that wants picks, all of which are in spans.

@@ -62,33 +62,6 @@ func TestReadEventsInParts(t *testing.T) {
 			if !slices.Equal(texts(got), texts(want)) {
 				t.Fatalf("after %d, limit %v:\n%v\nwant\n%v", after, limit, texts(got), texts(want))
 			}
-			got = nil
-			for at := after; at < upTo; {
-				part, err := h.s.FeedEvents([]byte("k03"), []byte("k31"), at, upTo, limit)
-				if errors.Is(err, ErrLargeRevision) {
-					if limit.Rows > 3 && limit.Bytes > 30 {
-						t.Fatal(err)
-					}
-					at++ // its watchers read it elsewhere
-					continue
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
-				for i := range part.Events {
-					if rev := part.Events[i].Revision; rev <= at || rev > part.UpTo() {
-						t.Fatalf("event of %d in a chunk of %d to %d", rev, at, part.UpTo())
-					}
-				}
-				got, at = append(got, part.Events...), part.UpTo()
-			}
-			if limit.Rows == 1<<20 {
-				want = nil
-				_ = h.s.Events([]byte("k03"), []byte("k31"), after, upTo, false, func(e Event) (bool, error) { want = append(want, e); return true, nil })
-				if !slices.Equal(texts(got), texts(want)) {
-					t.Fatalf("feed after %d: %v\nwant\n%v", after, texts(got), texts(want))
-				}
-			}
 		}
 	}
 	stop := errors.New("stop")
@@ -97,9 +70,8 @@ func TestReadEventsInParts(t *testing.T) {
 	}
 }
 
-// The deletion of a span is one event of a feed until its events are there, and what is
-// left of it in between: each key is in one of the two.
-func TestFeedOfADeletionThatIsWrittenOut(t *testing.T) {
+// A read of events lists the deletion of a span, or what is left of it, until it is written out.
+func TestReadEventsListsADeletionThatIsWrittenOut(t *testing.T) {
 	h := newHistory(t)
 	for i := range 30 {
 		h.put(fmt.Sprintf("k%02d", i), "v")
@@ -108,37 +80,7 @@ func TestFeedOfADeletionThatIsWrittenOut(t *testing.T) {
 	h.deleteSpan("k", "l")
 	h.put("k05", "again")
 	all := EventsLimit{Bytes: 1 << 20, Rows: 1 << 20}
-	for step := 0; ; step++ {
-		part, err := h.s.FeedEvents([]byte("k03"), []byte("k20"), before, h.rev, all)
-		if err != nil {
-			t.Fatal(err)
-		}
-		dead := map[string]bool{}
-		for i := range part.Events {
-			e := &part.Events[i]
-			if e.Revision != before+1 {
-				continue
-			}
-			if !e.Span {
-				dead[string(e.Kv.Key)] = true
-				continue
-			}
-			if string(e.Kv.Key) < "k03" || string(e.SpanEnd) > "k20" {
-				t.Fatalf("%s is not of the range", eventText(e))
-			}
-			for k := range 30 {
-				key := fmt.Sprintf("k%02d", k)
-				if key >= string(e.Kv.Key) && key < string(e.SpanEnd) {
-					if dead[key] {
-						t.Fatalf("%q is there twice", key)
-					}
-					dead[key] = true
-				}
-			}
-		}
-		if len(dead) != 17 || part.Events[len(part.Events)-1].Revision != h.rev {
-			t.Fatalf("after %d steps: %v", step, texts(part.Events))
-		}
+	for {
 		pending := h.s.PendingIn([]byte("k03"), []byte("k20"))
 		read, err := h.s.ReadEvents([]Access{{Start: []byte("k03"), End: []byte("k20")}}, Place{Revision: before}, h.rev, all, nil)
 		if err != nil || !reflect.DeepEqual(read.Pending, pending) {

@@ -177,23 +177,6 @@ func (l *pendingList) killsKey(key []byte, rev, readRev int64) bool {
 	return l.kills(appendVersionPrefix(few[:0], key), rev, readRev) != 0
 }
 
-// names says whether an event is that of a key whose deletion is pending. Programs of
-// before could write it out before the row of the deletion.
-func (l *pendingList) names(rev int64, sub uint32, key []byte) bool {
-	if l == nil {
-		return false
-	}
-	i, _ := slices.BinarySearchFunc(*l, rev, func(p pendingDeletion, rev int64) int { return cmp.Compare(p.rev, rev) })
-	for ; i < len(*l) && (*l)[i].rev == rev; i++ {
-		p := &(*l)[i]
-		reserved := p.next <= sub && int64(sub) < int64(p.next)+p.left
-		if reserved || sub >= overflowSubs && p.touches(interval(key, nil)) {
-			return true
-		}
-	}
-	return false
-}
-
 // load reads the rows at the start.
 func (p *pendings) load(db *pebble.DB) error {
 	var list pendingList

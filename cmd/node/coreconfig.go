@@ -66,6 +66,8 @@ type CoreConfig struct {
 	Compactor compactor.Config
 	// LogCacheBytes is that of host.Config.
 	LogCacheBytes int64
+	// FeedBytes is that of host.ServerConfig.
+	FeedBytes int64
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one
 	// alone. A data directory with data knows its own.
 	Founding *placementpb.Founding
@@ -189,7 +191,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
 	return CoreConfig{
 		FrontendConfig:   n.frontendConfig(),
-		allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, LogCacheBytes: n.memory.RaftLog,
+		allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, LogCacheBytes: n.memory.RaftLog, FeedBytes: n.memory.Feeds,
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,

@@ -57,6 +57,7 @@ func (c *Core) openRanges() (*localRanges, error) {
 	r.Deposits = &deposit.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, d *deposit.Request) { r.Store.Post(rangeID, d) }}
 	r.Remote = host.NewServer(host.ServerConfig{
 		ClusterID: c.ClusterID, Ranges: r.Ranges, Transfer: r.Ranges.Leaders.Transfer, Deposits: r.Deposits, Clock: clock, Pacer: c.cfg.pacer,
+		FeedBytes: cmp.Or(c.cfg.FeedBytes, 64<<20),
 	})
 	return r, nil
 }

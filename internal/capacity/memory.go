@@ -20,6 +20,8 @@ type MemoryBudget struct {
 	// WatchBuffer is the events that wait for the frontier. WatchQueues is those that wait to be
 	// sent, and WatchStream the part of one stream.
 	WatchBuffer, WatchQueues, WatchStream int64
+	// Feeds is the events that wait to be sent to other nodes.
+	Feeds int64
 	// RaftLog is the entries that are cached for followers. PeerQueue is the messages that wait for
 	// one peer, and RangeQueue the writes that one range's leader holds.
 	RaftLog, PeerQueue, RangeQueue int64
@@ -53,12 +55,13 @@ func DivideMemory(limit, engine int64) MemoryBudget {
 		RangeQueue:  part(16, 64*mib),
 	}
 	b.Counts = limit / 16
+	b.Feeds = min((limit-192*mib)/32, 256*mib) // The lowest limit has little room left.
 	// Memtables that wait for a flush and the allocator's fragments come on top of the engine's cache.
 	// The collector's target is soft, so a margin remains.
 	b.Heap = max(limit-programBytes-engine/2*3-limit/16, limit/4)
 	// Responses get what is left when the collector has its headroom. They are counted without the
 	// eighth that is reserved for modest ones.
-	others := b.Versions + b.Requests + b.WatchBuffer + b.WatchQueues + b.RaftLog + b.PeerQueue
+	others := b.Versions + b.Requests + b.WatchBuffer + b.WatchQueues + b.Feeds + b.RaftLog + b.PeerQueue
 	b.Responses = min(max((b.Heap/4*3-others)/9*8, minResponses), maxResponses)
 	return b
 }

@@ -69,7 +69,7 @@ func newFeedNode(t *testing.T) *feedNode {
 		t.Fatal(err)
 	}
 	n := &feedNode{node: node{t: t, store: store}, db: db, ranges: map[uint64]*replicaState{}, pipe: bufconn.Listen(1 << 16)}
-	n.server = host.NewServer(host.ServerConfig{ClusterID: cluster, Ranges: n})
+	n.server = host.NewServer(host.ServerConfig{ClusterID: cluster, Ranges: n, FeedBytes: 1 << 10})
 	n.grpc = grpc.NewServer()
 	n.server.Register(n.grpc)
 	served := make(chan struct{})
@@ -160,24 +160,12 @@ func (n *feedNode) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, l
 	return n.node.Events(pieces, from, upTo, limit, pause)
 }
 
-func (n *feedNode) FeedChunk(id uint64, after int64, limit mvcc.EventsLimit) (c rangepb.FeedChunk, events []mvcc.Event, skipped bool, err error) {
+func (n *feedNode) Replica(id uint64) (rangepb.Span, int64, error) {
 	desc, resolved, ok := n.state(id)
 	if !ok {
-		return c, nil, false, &rangepb.Error{Kind: rangepb.Unresolved, RangeID: id}
+		return rangepb.Span{}, 0, &rangepb.Error{Kind: rangepb.Unresolved, RangeID: id}
 	}
-	c = rangepb.FeedChunk{RangeID: id, Span: desc.Span(), After: max(after, 0), UpTo: max(resolved, after)}
-	if after < 0 {
-		return c, nil, true, nil
-	}
-	limit.Bytes = 40 // some chunks
-	part, err := n.store.FeedEvents(desc.Start, desc.Span().End, after, resolved, limit)
-	if errors.Is(err, mvcc.ErrLargeRevision) {
-		return c, nil, true, nil
-	}
-	if c.UpTo = max(part.UpTo(), after); err != nil {
-		return c, nil, false, err
-	}
-	return c, part.Events, false, nil
+	return desc.Span(), resolved, nil
 }
 
 func (n *feedNode) PendingOf(id uint64) ([]mvcc.PendingSpan, error) {
@@ -511,6 +499,9 @@ func TestFeedsFromReplicasThatFail(t *testing.T) {
 				}
 				n.mu.Lock()
 				n.memory, n.refusing = true, false
+				for id, s := range n.ranges { // as after a snapshot, which is how a replica misses entries
+					n.server.Applied(rangepb.FeedChunk{RangeID: id, Span: s.desc.Span(), After: s.resolved, UpTo: s.resolved}, nil)
+				}
 				n.mu.Unlock()
 				n.server.HistoryGrew()
 			}

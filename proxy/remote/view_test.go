@@ -187,8 +187,12 @@ func (n *node) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit
 	return n.store.ReadEvents(spans, from, upTo, limit, pause)
 }
 
-func (n *node) FeedChunk(uint64, int64, mvcc.EventsLimit) (c rangepb.FeedChunk, events []mvcc.Event, skipped bool, err error) {
-	return c, nil, false, errors.New("not here")
+func (n *node) Replica(uint64) (rangepb.Span, int64, error) {
+	return rangepb.Span{}, 0, errors.New("not here")
+}
+
+func (n *node) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
+	return n.store.PrevKV(key, rev+1)
 }
 
 func (n *node) PendingOf(uint64) ([]mvcc.PendingSpan, error) { return nil, nil }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -124,9 +125,11 @@ func (s served) Events([]rangepb.Piece, mvcc.Place, int64, mvcc.EventsLimit, fun
 	return mvcc.EventsPart{}, errors.New("not here")
 }
 
-func (s served) FeedChunk(uint64, int64, mvcc.EventsLimit) (c rangepb.FeedChunk, events []mvcc.Event, skipped bool, err error) {
-	return c, nil, false, errors.New("not here")
+func (s served) Replica(uint64) (rangepb.Span, int64, error) {
+	return rangepb.Span{}, 0, errors.New("not here")
 }
+
+func (s served) Previous([]byte, int64) (*mvccpb.KeyValue, error) { return nil, errors.New("not here") }
 
 func (s served) PendingOf(uint64) ([]mvcc.PendingSpan, error) { return nil, errors.New("not here") }
 

@@ -3,6 +3,8 @@ package host
 import (
 	"fmt"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -23,15 +25,21 @@ func (h *Host) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit
 	return part, h.viewError(pieces, err)
 }
 
-// FeedChunk reads the next chunk of a range's feed from the revision index. Skipped: it
-// has no events, for there are more than limit or some are forgotten, and whoever wants
-// them reads the history. After -1 begins at what is resolved, and skips all before.
-func (h *Host) FeedChunk(rangeID uint64, after int64, limit mvcc.EventsLimit) (chunk rangepb.FeedChunk, events []mvcc.Event, skipped bool, err error) {
-	err = h.Readers.Steady(nil, func() (err error) {
-		chunk, events, skipped, err = h.History.chunk(rangeID, after, limit)
-		return err
-	}, nil)
-	return chunk, events, skipped, h.errorOf(rangeID, err)
+// Replica returns the span of a range's replica and a revision that it has resolved, if it can be read.
+func (h *Host) Replica(rangeID uint64) (span rangepb.Span, resolved int64, err error) {
+	// What is resolved first, the span then: a split makes the span smaller, and the
+	// smaller one has all that the larger had.
+	resolved, ok := h.Readers.Resolved(rangeID)
+	d := h.Readers.Descriptor(rangeID)
+	if !ok || d == nil {
+		return span, 0, &rangepb.Error{Kind: rangepb.Unresolved, RangeID: rangeID}
+	}
+	return d.Span(), resolved, h.errorOf(rangeID, h.Readers.Check(rangepb.Piece{RangeID: rangeID, Start: d.Start, End: d.Span().End}))
+}
+
+// Previous is History.Previous.
+func (h *Host) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
+	return h.History.Previous(key, rev)
 }
 
 // PendingOf returns the deletions of keys of a range whose events the history does not

@@ -2,77 +2,122 @@ package host
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/rangewire"
 )
 
-// pieceBytes is about the size of a feed's messages. Each must pass a full link before the client takes
-// the feed for stalled.
-const pieceBytes = 64 << 10
+const (
+	// pieceBytes is about the size of a feed's messages. Each must pass a full link before the client takes
+	// the feed for stalled.
+	pieceBytes = 64 << 10
+	// maxRevisionBytes of one revision are sent in a feed. A larger one is left to history, which comes in pages.
+	maxRevisionBytes = 8 << 20
+	// maxFedPreviousBytes bounds the previous values of one revision, except that one value is never cut.
+	maxFedPreviousBytes = 4 << 20
+	// entryBytes is what a feedEntry and its place in the list take.
+	entryBytes = 160
+	// numbersBytes is enough for the flags, numbers and lengths of nearly any version in an event.
+	numbersBytes = 32
+)
 
-// turnBytes is about what a feed sends of its queue before the next has its turn.
-const turnBytes = 4 * pieceBytes
-
-// deletedBytes is the guess for the size of a deleted value.
-const deletedBytes = 2 << 10
-
-// takeTurnLocked removes the first chunks of a feed's queue. The rest waits behind the stream's other feeds.
-func (st *feedStream) takeTurnLocked(f *feed) (turn []appliedChunk) {
-	n, bytes := 0, 0
-	for ; n < len(f.queue) && bytes < turnBytes; n++ {
-		bytes += f.queue[n].bytes
-	}
-	st.mu.bytes -= bytes
-	if n == len(f.queue) {
-		turn, f.queue = f.queue, nil
-		return turn
-	}
-	turn = slices.Clone(f.queue[:n])
-	clear(f.queue[:n])
-	f.queue = f.queue[n:]
-	st.readyLocked(f)
-	return turn
+// feedEntry is a part of a chunk with the events of at most one revision. It keeps them only in their
+// encoded form, since the events themselves would pin the Raft messages that brought them.
+type feedEntry struct {
+	span        rangepb.Span
+	after, upTo int64
+	events      []byte
+	// withPrevious is events with their previous versions, or nil if they have none. The first feed
+	// that wants it sets it, through readPrevious.
+	withPrevious []byte
+	readPrevious sync.Once
+	// Guarded by feeds.mu: offset is what its list had appended before it. charged is what the budget
+	// counts for it, and 0 once it has left the list.
+	offset, charged int64
 }
 
-// sendPieces sends a chunk as several that follow on each other. It returns errEnded once the feed is canceled.
-func (s *Server) sendPieces(st *feedStream, f *feed, rest rangepb.FeedChunk, events []mvcc.Event, skipped bool, send func(*rangepb.FeedsResponse) error) error {
-	for !st.canceled(f) {
-		n := f.pieceLength(events)
-		if n == len(events) {
-			return s.sendChunk(f, rest, events, skipped, send)
-		}
-		piece := rest
-		piece.UpTo = events[n].Revision - 1
-		if err := s.sendChunk(f, piece, events[:n], false, send); err != nil {
-			return err
-		}
-		rest.After, events = piece.UpTo, events[n:]
-	}
-	return errEnded
-}
-
-// pieceLength returns how many events make the next piece. It has whole revisions, and ends above what was sent.
-func (f *feed) pieceLength(events []mvcc.Event) int {
-	bytes := 0
+// encodeEvents encodes events with their PrevKv, which take about size bytes beside their numbers.
+func encodeEvents(events []mvcc.Event, size int) []byte {
+	b := slices.Grow([]byte(nil), size+len(events)*numbersBytes)
 	for i := range events {
-		e := &events[i]
-		if bytes >= pieceBytes && e.Revision > max(events[i-1].Revision, f.sent+1) {
-			return i
-		}
-		bytes += len(e.Kv.Key) + len(e.Kv.Value)
-		switch { // The previous values are not read yet.
-		case f.previous && e.Delete:
-			bytes += deletedBytes
-		case f.previous:
-			bytes += len(e.Kv.Value)
-		}
+		b = rangewire.AppendEventWithPrevious(b, &events[i], events[i].PrevKv)
 	}
-	return len(events)
+	return b
 }
 
-func (st *feedStream) canceled(f *feed) bool {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	return f.canceled
+// entriesOf encodes a chunk. A revision of more than limit bytes becomes a gap.
+func entriesOf(c rangepb.FeedChunk, events []mvcc.Event, limit int) (entries []*feedEntry) {
+	for {
+		n, size := 0, 0
+		for ; n < len(events) && events[n].Revision == events[0].Revision; n++ {
+			size += len(events[n].Kv.Key) + len(events[n].Kv.Value)
+		}
+		e := &feedEntry{span: c.Span, after: c.After, upTo: c.UpTo}
+		if n < len(events) {
+			e.upTo = events[0].Revision
+		}
+		if size+n*numbersBytes > limit {
+			e.after = e.upTo
+		} else {
+			e.events = encodeEvents(events[:n], size)
+		}
+		entries = append(entries, e)
+		if c.After, events = e.upTo, events[n:]; len(events) == 0 {
+			return entries
+		}
+	}
+}
+
+// encoding returns the entry's events, with or without their previous versions. A version that cannot be
+// read, such as a compacted one, is left out: the client asks for it when it needs it, and learns the reason.
+func (e *feedEntry) encoding(previous bool, ranges ServedRanges) []byte {
+	if !previous {
+		return e.events
+	}
+	e.readPrevious.Do(func() {
+		events, _ := rangewire.DecodeEvents(e.events) // The client reports what is malformed.
+		size := 0
+		for i := 0; i < len(events) && size < maxFedPreviousBytes; i++ {
+			if x := &events[i]; !x.Span && (x.Delete || x.Kv.CreateRevision < x.Revision) {
+				if kv, err := ranges.Previous(x.Kv.Key, x.Revision-1); err == nil && kv != nil {
+					x.PrevKv, size = kv, size+len(kv.Key)+len(kv.Value)
+				}
+			}
+		}
+		if size > 0 {
+			e.withPrevious = encodeEvents(events, len(e.events)+size)
+		}
+	})
+	if e.withPrevious == nil {
+		return e.events
+	}
+	return e.withPrevious
+}
+
+// adjoining returns a copy of the first entries that one message can have: they follow on each other,
+// are of one span, and are not large together.
+func adjoining(entries []*feedEntry) []*feedEntry {
+	n := min(len(entries), 1)
+	for size := 0; n < len(entries) && size < pieceBytes && entries[n].after == entries[n-1].upTo && entries[n].span.Equal(entries[0].span); n++ {
+		size += len(entries[n].events)
+	}
+	return slices.Clone(entries[:n])
+}
+
+// piece joins the events of the first entries until they fill a message, and returns how many entries
+// that took. The bytes are valid until the stream's next turn.
+func (st *feedStream) piece(entries []*feedEntry, previous bool, ranges ServedRanges) (events []byte, n int) {
+	for st.buffer = st.buffer[:0]; n < len(entries) && len(st.buffer) < pieceBytes; n++ {
+		b := entries[n].encoding(previous, ranges)
+		if n == 0 && (len(b) >= pieceBytes || len(entries) == 1) {
+			return b, 1
+		}
+		if len(b) >= pieceBytes {
+			break // It goes alone, without a copy.
+		}
+		st.buffer = append(st.buffer, b...)
+	}
+	return st.buffer, n
 }

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -19,15 +18,13 @@ type FeedSession struct {
 	st *feedStream
 }
 
-// OpenFeeds starts a session. ready is called when Flush has something to send; it must not
+// OpenFeeds starts a session. ready is called when Next has something to send; it must not
 // block or call the session.
 func (s *Server) OpenFeeds(ready func()) FeedSession {
-	st := &feedStream{kick: ready}
-	st.mu.feeds = make(map[uint64]*feed)
+	st := &feedStream{kick: ready, feeds: make(map[uint64]*feed)}
 	s.feeds.mu.Lock()
 	defer s.feeds.mu.Unlock()
 	s.feeds.mu.streams = append(s.feeds.mu.streams, st)
-	s.feeds.open.Add(1)
 	return FeedSession{s, st}
 }
 
@@ -36,30 +33,42 @@ func (x FeedSession) Close() {
 	all := &x.s.feeds
 	all.mu.Lock()
 	defer all.mu.Unlock()
+	for _, f := range x.st.feeds { // in any order: each by itself
+		all.closeLocked(f)
+	}
+	x.st.feeds = nil
 	all.mu.streams = slices.DeleteFunc(all.mu.streams, func(other *feedStream) bool { return other == x.st })
-	all.open.Add(-1)
 }
 
 // Subscribe takes a request of the client. An error ends the stream.
 func (x FeedSession) Subscribe(m *rangepb.FeedsRequest) error { return x.s.subscribe(x.st, m) }
 
-// Flush gives each feed that is ready one turn to send. One goroutine calls it at a time. An error
-// ends the stream.
-func (x FeedSession) Flush(send func(*rangepb.FeedsResponse) error) error {
-	st := x.st
-	st.mu.Lock()
-	ready := st.mu.ready
-	st.mu.ready = nil
-	st.mu.Unlock()
-	for _, f := range ready {
-		st.mu.Lock()
-		f.inReady = false
-		st.mu.Unlock()
-		if err := x.s.feed(st, f, send); err != nil && !errors.Is(err, errEnded) {
-			return err
+// Next gives the feeds their turns until one has messages, and returns those. They are valid until the next
+// call. After it has returned none, the session calls ready when there are more. One goroutine calls it at a time.
+func (x FeedSession) Next() []*rangepb.FeedsResponse {
+	for f := x.nextInLine(); f != nil; f = x.nextInLine() {
+		out, err := x.s.turn(f)
+		if err != nil {
+			out = x.s.feeds.end(f, err)
+		}
+		if len(out) > 0 {
+			return out
 		}
 	}
 	return nil
+}
+
+// nextInLine returns the open feed whose turn it is, or nil.
+func (x FeedSession) nextInLine() (next *feed) {
+	st := x.st
+	x.s.feeds.mu.Lock()
+	defer x.s.feeds.mu.Unlock()
+	for ; next == nil && len(st.line) > 0; st.line[0], st.line = nil, st.line[1:] {
+		if f := st.line[0]; f.isOpen() {
+			next, f.inLine = f, false
+		}
+	}
+	return next
 }
 
 // Feeds serves the feeds of a client.
@@ -86,8 +95,12 @@ func (s *Server) Feeds(stream grpc.BidiStreamingServer[rangepb.FeedsRequest, ran
 		select {
 		case <-ready:
 			loop.AwaitTurn()
-			if err := session.Flush(stream.Send); err != nil {
-				cancel(err)
+			for out := session.Next(); len(out) > 0 && ctx.Err() == nil; out = session.Next() {
+				for _, m := range out {
+					if err := stream.Send(m); err != nil {
+						cancel(err)
+					}
+				}
 			}
 		case <-ctx.Done():
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -152,14 +153,13 @@ func (s *strict) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, lim
 	return s.store.ReadEvents(spans, from, upTo, limit, pause)
 }
 
-func (s *strict) FeedChunk(id uint64, after int64, limit mvcc.EventsLimit) (rangepb.FeedChunk, []mvcc.Event, bool, error) {
+func (s *strict) Replica(id uint64) (rangepb.Span, int64, error) {
 	s.asks(id)
-	c := rangepb.FeedChunk{RangeID: id, Span: rangepb.Span{Start: []byte{}}, After: max(after, 0), UpTo: 29}
-	if after < 0 || after >= 29 {
-		return c, nil, true, nil
-	}
-	part, err := s.store.FeedEvents([]byte{}, nil, after, 29, limit)
-	return c, part.Events, false, err
+	return rangepb.Span{Start: []byte{}}, 29, nil
+}
+
+func (s *strict) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
+	return s.store.PrevKV(key, rev+1)
 }
 
 func (s *strict) PendingOf(uint64) ([]mvcc.PendingSpan, error) { return nil, nil }

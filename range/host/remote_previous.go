@@ -50,14 +50,3 @@ func previousOf(view mvcc.View, e *mvcc.Event) *mvccpb.KeyValue {
 	}
 	return kv
 }
-
-// packChunk packs the events of a feed's chunk. Previous versions beyond the bound are left out, so
-// that they cannot hold up the other feeds of the stream.
-func (s *Server) packChunk(f *feed, c rangepb.FeedChunk, events []mvcc.Event) []byte {
-	if !f.previous {
-		return packed(events)
-	}
-	// After a split the replica has less than the span of an older chunk, and the view is refused.
-	b, rest := s.packWithPrevious([]rangepb.Piece{{RangeID: f.rangeID, Start: c.Span.Start, End: c.Span.End, Resolve: c.UpTo}}, events)
-	return append(b, packed(rest)...)
-}

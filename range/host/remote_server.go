@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -40,7 +41,8 @@ type ServedRanges interface {
 	Nudge(rangeID uint64)
 	Wake(rangeID uint64)
 	Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error)
-	FeedChunk(rangeID uint64, after int64, limit mvcc.EventsLimit) (chunk rangepb.FeedChunk, events []mvcc.Event, skipped bool, err error)
+	Replica(rangeID uint64) (span rangepb.Span, resolved int64, err error)
+	Previous(key []byte, rev int64) (*mvccpb.KeyValue, error)
 	PendingOf(rangeID uint64) ([]mvcc.PendingSpan, error)
 	PinVersions(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
 	// Check makes the checks of View alone.
@@ -75,6 +77,8 @@ type ServerConfig struct {
 	Clock background.StageClock
 	// Pacer gives the senders of answers and feeds their turns.
 	Pacer *capacity.Pacer
+	// FeedBytes bounds the events that wait to be sent in feeds.
+	FeedBytes int64
 }
 
 // Server serves the ranges of a node to others.
@@ -95,7 +99,9 @@ type Server struct {
 
 // NewServer returns a server; Register makes gRPC serve it.
 func NewServer(cfg ServerConfig) *Server {
-	return &Server{cfg: cfg, reading: make(chan struct{}, maxReading)}
+	s := &Server{cfg: cfg, reading: make(chan struct{}, maxReading)}
+	s.feeds.budget, s.feeds.mu.lists = cfg.FeedBytes, make(map[uint64]*feedList)
+	return s
 }
 
 // Register registers the services of ranges and deposits.

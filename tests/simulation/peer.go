@@ -51,6 +51,8 @@ type exchange struct {
 	abandon  func()
 	// stopWatching is nil unless watchSilence has a timer.
 	stopWatching func()
+	// unread is the size of the events of a stream of feeds whose arrival the server has not heard of.
+	unread int
 }
 
 // call is start for a request with one answer.
@@ -347,23 +349,38 @@ func (p *peer) Feeds(h remote.FeedHandler) (kick func()) {
 	return kick
 }
 
-// flush sends what the feeds of a session have.
+// flush sends what the feeds of a session have, as far as the stream's window allows.
 func (x *exchange) flush(session host.FeedSession, h remote.FeedHandler) {
-	if !x.serving() {
-		return
-	}
 	w := x.p.to.w
-	w.failedIf(session.Flush(func(m *rangepb.FeedsResponse) error {
-		x.p.returns(m)
-		x.respond(func() {
-			w.stats.Fed++
-			w.stats.FedPrevious += countPrevious(m.GetChunk().GetEvents())
-			if m.GetChunk() == nil || !w.merger.withholds(x.p.from.n, m.RangeId) {
-				h.Receive(m)
-			}
-		})
-		return nil
-	}))
+	window := w.opt.thresholds.feedWindow()
+	for x.serving() && (window == 0 || x.unread < window) {
+		out := session.Next()
+		if len(out) == 0 {
+			return
+		}
+		for _, m := range out {
+			m = proto.CloneOf(m)
+			size := len(m.GetChunk().GetEvents())
+			x.unread += size
+			x.p.returns(m)
+			x.respond(func() {
+				w.stats.Fed++
+				w.stats.FedPrevious += countPrevious(m.GetChunk().GetEvents())
+				if m.GetChunk().GetSkipped() {
+					w.stats.FedSkips++
+				}
+				if m.GetChunk() == nil || !w.merger.withholds(x.p.from.n, m.RangeId) {
+					h.Receive(m)
+				}
+				if window > 0 && size > 0 {
+					x.request(func() {
+						x.unread -= size
+						x.flush(session, h)
+					})
+				}
+			})
+		}
+	}
 }
 
 // countPrevious returns how many packed events carry their previous version.

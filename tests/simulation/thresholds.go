@@ -23,8 +23,11 @@ type thresholds struct {
 	patches bool
 	// chunkBytes bounds an answer to a remote read.
 	chunkBytes uint32
-	watch      watch.Limits
-	batches    batchLimits
+	// feedBytes bounds a node's lists of events for feeds, and feedWindowBytes the events in flight on a stream.
+	feedBytes       int64
+	feedWindowBytes int
+	watch           watch.Limits
+	batches         batchLimits
 }
 
 // batchLimits bound how much the product does at a time. Zero is its default.
@@ -62,6 +65,8 @@ func drawThresholds(c Case) *thresholds {
 		fullLinks:        oneOf(c, "full links", false, false, false, true),
 		patches:          oneOf(c, "patches", false, true),
 		chunkBytes:       oneOf[uint32](c, "chunk bytes", 50, 200, 4<<10),
+		feedBytes:        oneOf[int64](c, "feed bytes", 2<<10, 16<<10, 0),
+		feedWindowBytes:  oneOf(c, "feed window", 256, 4<<10, 0),
 		watch: watch.Limits{
 			BufferBytes: oneOf(c, "watch buffer", 4<<10, 16<<10, 0), StreamBytes: oneOf(c, "watch stream", 4<<10, 64<<10),
 			QueuedBytes: oneOf(c, "watch queues", 32<<10, 0), SearchedEvents: oneOf(c, "searched events", 1, 8, 0),
@@ -80,10 +85,18 @@ func (t *thresholds) tune(c *node.CoreConfig) {
 	c.Router.SpanKeys, c.Limits.MaxDeletedKeys = int64(t.spanKeys), t.spanKeys
 	c.Limits.MaxEvaluationRows, c.Limits.MaxEvaluationBytes = t.evaluationRows, t.evaluationBytes
 	c.Watch.Limits = t.watch
-	c.Router.DepositBytes = t.depositBytes
+	c.Router.DepositBytes, c.FeedBytes = t.depositBytes, t.feedBytes
 	c.Sequencer.Leases.MaxTogether = t.batches.expiredLeases
 	c.Store.MaxBatchBytes, c.Store.MaxSyncs = t.batches.roundBytes, t.batches.syncs
 	c.Store.MaxPasses, c.Store.MaxItems = t.batches.roundPasses, t.batches.roundItems
+}
+
+// feedWindow returns 0 for a stream that never blocks.
+func (t *thresholds) feedWindow() int {
+	if t == nil {
+		return 0
+	}
+	return t.feedWindowBytes
 }
 
 func (t *thresholds) remoteChunkBytes() uint32 {
