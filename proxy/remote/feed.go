@@ -15,10 +15,10 @@ type feed struct {
 	// widest covers every span that the range has had since it is followed: what a chunk
 	// may speak of.
 	widest rangepb.Span
-	// node that was asked, and how many were before without a chunk in between.
-	node    uint64
-	attempt int
-	// resting: a timer will ask the next node. Until then the feed expects nothing of node.
+	// node is the one that was asked, and declines counts those that have declined since the last chunk.
+	node     uint64
+	declines int
+	// resting: node has declined, and a timer will ask the next one.
 	resting bool
 	// asks counts the calls of askLocked, so that a timer can tell that its rest is over.
 	asks int
@@ -31,9 +31,6 @@ type feed struct {
 	// pending are the deletions whose events the history lacks.
 	pending []mvcc.PendingSpan
 }
-
-// moveOn makes the next replica the one to ask.
-func (x *feed) moveOn() { x.attempt, x.turn = x.attempt+1, x.turn+1 }
 
 // awaits reports whether a node was asked for the feed, and has not failed since.
 func (x *feed) awaits(node uint64) bool { return x.node == node && !x.resting }
@@ -68,15 +65,35 @@ func (x *feed) turnTo(node, self uint64) bool {
 	return i >= 0
 }
 
-// feedStream is the FeedHandler of the stream from one node.
+// feedStream is the FeedHandler of the stream from one node. Feeds.mu guards what changes.
 type feedStream struct {
 	f    *Feeds
 	node uint64
-	// wanted are the ranges to subscribe to, or to cancel, in order. Guarded by Feeds.mu.
+	// wanted are the ranges to subscribe to, or to cancel, in order.
 	wanted []uint64
+	// kick is nil until the stream is opened.
 	kick   func()
-	// inflow is guarded by Feeds.mu.
 	inflow inflow
+	// failures counts the node's streams that have ended since its last message.
+	failures int
+	// backingOff: the node's last stream has just ended, so this one is not opened yet.
+	backingOff bool
+}
+
+// flushLocked has the stream send what is wanted, and opens it for that unless it is backing off.
+func (s *feedStream) flushLocked() {
+	if s.backingOff || len(s.wanted) == 0 {
+		return
+	}
+	if s.kick == nil {
+		s.kick = nothing
+		if peer, err := s.f.r.contacts.get(s.node).peer(); err != nil {
+			s.f.r.cfg.After(0, func() { s.Ended(err) })
+		} else {
+			s.kick = peer.Feeds(s)
+		}
+	}
+	s.kick()
 }
 
 // Requests implements FeedHandler.
@@ -93,17 +110,12 @@ func (s *feedStream) Requests() []*rangepb.FeedsRequest {
 }
 
 // Receive implements FeedHandler.
-func (s *feedStream) Receive(m *rangepb.FeedsResponse) { s.f.take(s.node, m) }
+func (s *feedStream) Receive(m *rangepb.FeedsResponse) { s.f.take(s, m) }
 
 // Ended implements FeedHandler.
-func (s *feedStream) Ended(err error) { s.f.ended(s.node, err) }
+func (s *feedStream) Ended(err error) { s.f.ended(s, err) }
 
-// Waits before a node is asked again.
-const (
-	minFeedBackoff = 20 * time.Millisecond
-	maxFeedBackoff = time.Second
-)
-
-func feedBackoff(attempt int) time.Duration {
-	return background.Doubled(attempt, minFeedBackoff, maxFeedBackoff)
+// feedBackoff is the wait after so many failures in a row.
+func feedBackoff(failures int) time.Duration {
+	return background.Doubled(failures, 20*time.Millisecond, time.Second)
 }

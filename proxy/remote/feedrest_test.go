@@ -2,6 +2,7 @@ package remote
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -16,14 +17,16 @@ type restWorld struct {
 	// stream is the open stream, or nil.
 	stream FeedHandler
 	timers []func()
+	// waits are the durations of all timers so far.
+	waits []time.Duration
 }
 
 func newRestWorld(t *testing.T, starts ...string) (*restWorld, []*rangepb.RangeDescriptor) {
 	w, l := &restWorld{}, newLayout(starts, []uint64{2})
 	cfg := l.config(nil)
 	cfg.Dial = func(uint64) Peer { return w }
-	cfg.After = func(_ time.Duration, f func()) func() {
-		w.timers = append(w.timers, f)
+	cfg.After = func(d time.Duration, f func()) func() {
+		w.timers, w.waits = append(w.timers, f), append(w.waits, d)
 		return nothing
 	}
 	w.feeds = newFeeds(newRanges(t, cfg), taken(1))
@@ -72,15 +75,29 @@ func TestRetriesOfFeedsDoNotMultiplyWhileTheirNodeIsDown(t *testing.T) {
 	}
 }
 
-func TestAMoveReplacesTheRetryOfAFeed(t *testing.T) {
-	w, ranges := newRestWorld(t, "")
+func TestRetriesBackOffForTheNode(t *testing.T) {
+	w, ranges := newRestWorld(t, "", "b", "c")
 	w.breakStream()
-	w.feeds.Move(ranges[0].RangeId)
-	if got := w.breakStream(); got != 1 {
-		t.Errorf("the move made %d requests, want 1", got)
+	if w.feeds.Move(ranges[0].RangeId); w.stream != nil {
+		t.Error("a move has opened a stream during the backoff")
 	}
+	w.retry()
+	w.retry()
+	w.timers[0]()
+	w.stream.Receive(&rangepb.FeedsResponse{RangeId: ranges[0].RangeId, Body: &rangepb.FeedsResponse_Pending{Pending: &rangepb.Pending{}}})
+	w.breakStream()
+	if want := []time.Duration{feedBackoff(1), feedBackoff(2), feedBackoff(3), feedBackoff(1)}; !slices.Equal(w.waits, want) {
+		t.Errorf("waits of %v, want %v", w.waits, want)
+	}
+}
+
+func TestAMoveReplacesTheRetryOfADeclinedFeed(t *testing.T) {
+	w, ranges := newRestWorld(t, "")
+	w.stream.Requests()
+	w.stream.Receive(&rangepb.FeedsResponse{RangeId: ranges[0].RangeId})
+	w.feeds.Move(ranges[0].RangeId)
 	if got := w.retry(); got != 1 {
-		t.Errorf("the timers made %d requests, want 1", got)
+		t.Errorf("the move and the timer made %d requests, want 1", got)
 	}
 }
 

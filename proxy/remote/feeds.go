@@ -151,7 +151,8 @@ func (f *Feeds) dropLocked(id uint64) {
 	f.cancelLocked(x.node, id)
 }
 
-// askLocked asks the next node for a feed, and ends its rest.
+// askLocked asks the node whose turn it is for a feed, and ends the feed's rest. It passes over the
+// nodes that are backing off, unless all are.
 func (f *Feeds) askLocked(id uint64, x *feed) {
 	x.resting = false
 	x.asks++
@@ -161,7 +162,12 @@ func (f *Feeds) askLocked(id uint64, x *feed) {
 	if len(nodes) == 0 {
 		return // the next descriptor may name some
 	}
-	x.node = nodes[(x.first(nodes, f.r.cfg.NodeID)+x.turn)%len(nodes)]
+	for last := x.turn + len(nodes); ; x.turn++ {
+		x.node = nodes[(x.first(nodes, f.r.cfg.NodeID)+x.turn)%len(nodes)]
+		if s := f.mu.streams[x.node]; s == nil || !s.backingOff || x.turn == last {
+			break
+		}
+	}
 	if old != x.node {
 		x.stays = 0
 		f.cancelLocked(old, id)
@@ -169,30 +175,18 @@ func (f *Feeds) askLocked(id uint64, x *feed) {
 	f.wantLocked(x.node, id)
 }
 
-// cancelLocked ends the feed of a range from a node, if there is a stream to say so.
+// cancelLocked ends the feed of a range from a node, if there is an open stream to say so.
 func (f *Feeds) cancelLocked(node, id uint64) {
-	if f.mu.streams[node] != nil {
+	if s := f.mu.streams[node]; s != nil && s.kick != nil {
 		f.wantLocked(node, id)
 	}
 }
 
 // wantLocked has the stream of a node look at what is wanted of a range.
 func (f *Feeds) wantLocked(node, id uint64) {
-	if node == 0 {
-		return
-	}
-	s := f.mu.streams[node]
-	if s == nil {
-		s = &feedStream{f: f, node: node, kick: nothing}
-		f.mu.streams[node] = s
-		if peer, err := f.r.contacts.get(node).peer(); err != nil {
-			f.r.cfg.After(0, func() { s.Ended(err) })
-		} else {
-			s.kick = peer.Feeds(s)
-		}
-	}
-	s.wanted = append(s.wanted, id)
-	s.kick()
+	s := cmp.Or(f.mu.streams[node], &feedStream{f: f, node: node})
+	f.mu.streams[node], s.wanted = s, append(s.wanted, id)
+	s.flushLocked()
 }
 
 // Move has the feed of a range come from another replica, if there is one: this one lags. A feed on a
@@ -205,7 +199,7 @@ func (f *Feeds) Move(rangeID uint64) {
 	case f.onBusyStreamLocked(x):
 		x.stays++
 	default:
-		x.moveOn()
+		x.turn++
 		f.askLocked(rangeID, x)
 	}
 	if d := f.r.stalled(rangeID); d != nil {
@@ -213,7 +207,7 @@ func (f *Feeds) Move(rangeID uint64) {
 	}
 }
 
-// askLater asks the next node for a feed after a while, if it still awaits this one.
+// askLater asks the next node for a feed that this one has declined: after a while, unless one is asked before then.
 func (f *Feeds) askLater(id, node uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -221,40 +215,44 @@ func (f *Feeds) askLater(id, node uint64) {
 	if x == nil || !x.awaits(node) {
 		return
 	}
-	x.moveOn()
-	f.restLocked(id, x)
-}
-
-// restLocked asks the next node for a feed after a while, unless one is asked before then.
-func (f *Feeds) restLocked(id uint64, x *feed) {
-	x.resting = true
+	x.resting, x.declines, x.turn = true, x.declines+1, x.turn+1
 	asks := x.asks
-	f.r.cfg.After(feedBackoff(x.attempt), func() {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		if f.mu.feeds[id] == x && x.asks == asks && f.r.ctx.Err() == nil {
+	f.afterBackoff(x.declines, func() {
+		if f.mu.feeds[id] == x && x.asks == asks {
 			f.askLocked(id, x)
 		}
 	})
 }
 
-// ended moves the feeds of a broken stream to other replicas: at once, unless all have failed.
-// A resting feed keeps its timer. If it got another, each failed retry would multiply the retries.
-func (f *Feeds) ended(node uint64, err error) {
+// afterBackoff calls do with the lock held, unless the feeds have ended by then.
+func (f *Feeds) afterBackoff(failures int, do func()) {
+	f.r.cfg.After(feedBackoff(failures), func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if f.r.ctx.Err() == nil {
+			do()
+		}
+	})
+}
+
+// ended moves the feeds of a broken stream to other replicas. Its node gets no other stream until
+// its backoff is over, however many feeds want one.
+func (f *Feeds) ended(s *feedStream, err error) {
 	if f.r.ctx.Err() != nil {
 		return
 	}
-	f.log.Info("event stream from peer ended", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
+	f.log.Info("event stream from peer ended", zap.Stringer("node", placementpb.NodeID(s.node)), zap.Error(err))
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.mu.streams, node)
-	for _, id := range f.feedsLocked(func(_ uint64, x *feed) bool { return x.awaits(node) }) {
-		x := f.mu.feeds[id]
-		if x.moveOn(); x.attempt >= len(x.desc.Replicas) {
-			f.restLocked(id, x)
-		} else {
-			f.askLocked(id, x)
-		}
+	next := &feedStream{f: f, node: s.node, failures: s.failures + 1, backingOff: true}
+	f.mu.streams[s.node] = next
+	f.afterBackoff(next.failures, func() {
+		next.backingOff = false
+		next.flushLocked()
+	})
+	for _, id := range f.feedsLocked(func(_ uint64, x *feed) bool { return x.awaits(s.node) }) {
+		f.mu.feeds[id].turn++
+		f.askLocked(id, f.mu.feeds[id])
 	}
 }
 
@@ -290,12 +288,11 @@ func (f *Feeds) request(id, node uint64) *rangepb.FeedsRequest {
 }
 
 // take takes a message of a node.
-func (f *Feeds) take(node uint64, m *rangepb.FeedsResponse) {
-	id := m.GetRangeId()
+func (f *Feeds) take(s *feedStream, m *rangepb.FeedsResponse) {
+	id, node := m.GetRangeId(), s.node
 	f.mu.Lock()
-	if s := f.mu.streams[node]; s != nil {
-		s.inflow.current += len(m.GetChunk().GetEvents())
-	}
+	s.failures = 0
+	s.inflow.current += len(m.GetChunk().GetEvents())
 	x := f.mu.feeds[id]
 	if x == nil || x.node != node {
 		f.mu.Unlock()
@@ -309,7 +306,7 @@ func (f *Feeds) take(node uint64, m *rangepb.FeedsResponse) {
 		err = f.takeChunk(id, widest, body.Chunk)
 		if err == nil {
 			f.mu.Lock()
-			x.attempt, x.stays = 0, 0
+			x.declines, x.stays = 0, 0
 			f.mu.Unlock()
 		}
 	case *rangepb.FeedsResponse_Pending:
