@@ -32,6 +32,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.history.woke.Store(false)
 	c.Ranges.Readers.Tick(awaitTicks)
 	c.Ranges.Eraser.Tick()
+	c.Remote.TickFeeds()
 	c.Quota.Poll()
 	c.Members.Learn(c.Placement.Members())
 	c.Holds.Tick(c.cfg.Tick, c.reclaimer.Urgent)

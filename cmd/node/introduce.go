@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -65,6 +68,16 @@ const (
 	callerNode        = "hawser-node"
 	callerIncarnation = "hawser-incarnation-bin"
 )
+
+// callerOf returns the ID of the node that has opened a stream, or the host of a standalone proxy.
+func callerOf(ctx context.Context) string {
+	if names := metadata.ValueFromIncomingContext(ctx, callerNode); len(names) == 1 {
+		return validText(names[0])
+	}
+	caller, _ := peer.FromContext(ctx)
+	host, _, _ := net.SplitHostPort(caller.Addr.String())
+	return cmp.Or(host, caller.Addr.Network())
+}
 
 // greet opens a stream to another node. First that is asked who it is: if it takes part with
 // another data directory than the one on record, this node ends.

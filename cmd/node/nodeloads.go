@@ -13,11 +13,12 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	free, unreadable := freeForData(c)
 	behind, lagging := c.catchUp.Lagging()
 	leads := c.Ranges.Leads()
+	subscribers, _ := c.Remote.FeedLag()
 	for _, r := range leads {
 		r.WriteLoad = float32(c.Statistics.Gauge.WriteLoad(r.RangeId))
 	}
 	return &placementpb.NodeLoad{
-		Utilization:   utilizationOf(c),
+		Utilization: utilizationOf(c), LaggingSubscribers: subscribers,
 		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), ClockSkewMs: new(c.clock.Skew().Milliseconds()),
 		CatchingUp: behind, LaggingRanges: lagging, Unreported: unreportedReplicaSets(c),
 		StalledReplicas: stalledReplicas(c), CorruptReplicas: c.Ranges.Eraser.Corrupt(), Fence: c.Placement.Fence(),

@@ -57,7 +57,7 @@ func (c *Core) openRanges() (*localRanges, error) {
 	r.Deposits = &deposit.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, d *deposit.Request) { r.Store.Post(rangeID, d) }}
 	r.Remote = host.NewServer(host.ServerConfig{
 		ClusterID: c.ClusterID, Ranges: r.Ranges, Transfer: r.Ranges.Leaders.Transfer, Deposits: r.Deposits, Clock: clock, Pacer: c.cfg.pacer,
-		FeedBytes: cmp.Or(c.cfg.FeedBytes, 64<<20),
+		FeedBytes: cmp.Or(c.cfg.FeedBytes, 64<<20), Caller: callerOf,
 	})
 	return r, nil
 }
@@ -96,6 +96,7 @@ func (c *Core) replicaConfig() replica.Config {
 	rc := replica.Config{
 		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Home: c.Meta.Leader, Pressure: c.WritePressure,
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
+		FeedPressure:   func(id uint64) int { return c.Remote.FeedPressure(id) },
 		Silent:         func(node uint64) bool { return c.Keyspace.Ranges.Silent(node) },
 		SpaceElsewhere: func(id uint64) bool { return c.Leaders.HasTaker(id) },
 		LogLimit:       func(id uint64) uint64 { return capacity.LogLimit(c.Statistics.Bytes(id)) },

@@ -342,10 +342,12 @@ type NodeLoad struct {
 	// disk_reserve is as in StoreReport.
 	DiskReserve uint64 `protobuf:"varint,60,opt,name=disk_reserve,json=diskReserve,proto3" json:"disk_reserve,omitempty"`
 	// clock_skew_ms is how far the wall clock is ahead of the cluster's date.
-	ClockSkewMs   *int64       `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
-	Utilization   *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ClockSkewMs *int64       `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
+	Utilization *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
+	// lagging_subscribers are behind with the feeds that the node serves: IDs of members, and hosts of proxies.
+	LaggingSubscribers []string `protobuf:"bytes,45,rep,name=lagging_subscribers,json=laggingSubscribers,proto3" json:"lagging_subscribers,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NodeLoad) Reset() {
@@ -500,6 +502,13 @@ func (x *NodeLoad) GetClockSkewMs() int64 {
 func (x *NodeLoad) GetUtilization() *Utilization {
 	if x != nil {
 		return x.Utilization
+	}
+	return nil
+}
+
+func (x *NodeLoad) GetLaggingSubscribers() []string {
+	if x != nil {
+		return x.LaggingSubscribers
 	}
 	return nil
 }
@@ -711,7 +720,7 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"maxVersion\"2\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterIdJ\x04\b\x02\x10\x03\"\xe1\x06\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterIdJ\x04\b\x02\x10\x03\"\x92\a\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
@@ -735,7 +744,8 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\fdisk_stalled\x18\x17 \x01(\bR\vdiskStalled\x12!\n" +
 	"\fdisk_reserve\x18< \x01(\x04R\vdiskReserve\x12'\n" +
 	"\rclock_skew_ms\x18\x1e \x01(\x12H\x00R\vclockSkewMs\x88\x01\x01\x12A\n" +
-	"\vutilization\x18( \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilizationB\x10\n" +
+	"\vutilization\x18( \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilization\x12/\n" +
+	"\x13lagging_subscribers\x18- \x03(\tR\x12laggingSubscribersB\x10\n" +
 	"\x0e_clock_skew_msJ\x04\b)\x10*\"X\n" +
 	"\bLedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -33,6 +34,7 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 	for _, n := range st.Nodes {
 		found = append(found, v.nodeProblems(n, st.Settings, r.lostOn[n.NodeId])...)
 	}
+	found = append(found, v.feedProblems()...)
 	found = append(found, v.toleranceProblems(r.tolerance)...)
 	found = append(found, v.zoneProblems()...)
 	if len(r.repairable) > 0 {
@@ -67,6 +69,24 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 		})
 	}
 	slices.SortStableFunc(found, func(a, b *adminpb.Problem) int { return cmp.Compare(bit(b.Critical), bit(a.Critical)) })
+	return found
+}
+
+// feedProblems names the members and proxies that are behind with the feeds of any node.
+func (v *clusterView) feedProblems() (found []*adminpb.Problem) {
+	var names []string
+	for _, load := range v.loads { // in any order: sorted below
+		names = append(names, load.GetLaggingSubscribers()...)
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		p, who := &adminpb.Problem{Kind: "feed-lagging", Command: "hawser cluster status"}, "The proxy at "+name
+		if id, err := strconv.ParseUint(name, 16, 64); err == nil {
+			p.NodeId, who = id, "Node "+v.nodeLabel(id)
+		}
+		p.Message = who + " is behind with its watch events, which can slow the writes to the ranges that it watches. Check its link and CPU, or move its watchers."
+		found = append(found, p)
+	}
 	return found
 }
 

@@ -69,7 +69,7 @@ func newFeedNode(t *testing.T) *feedNode {
 		t.Fatal(err)
 	}
 	n := &feedNode{node: node{t: t, store: store}, db: db, ranges: map[uint64]*replicaState{}, pipe: bufconn.Listen(1 << 16)}
-	n.server = host.NewServer(host.ServerConfig{ClusterID: cluster, Ranges: n, FeedBytes: 1 << 10})
+	n.server = host.NewServer(host.ServerConfig{ClusterID: cluster, Ranges: n, FeedBytes: 1 << 10, Caller: func(context.Context) string { return "" }})
 	n.grpc = grpc.NewServer()
 	n.server.Register(n.grpc)
 	served := make(chan struct{})
@@ -399,12 +399,12 @@ func TestFeedsRestWhenAllNodesFail(t *testing.T) {
 	defer r.Close()
 	began := time.Now()
 	newFeeds(r, taken(0)).Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
-	for range 5 {
+	for range 9 {
 		<-asked
 	}
-	// Both at once, and then one after each pause.
-	if least, took := feedBackoff(2)+feedBackoff(3)+feedBackoff(4), time.Since(began); took < least {
-		t.Errorf("five attempts took %v, the pauses alone are %v", took, least)
+	// One of the two nodes was asked five times.
+	if least, took := feedBackoff(1)+feedBackoff(2)+feedBackoff(3)+feedBackoff(4), time.Since(began); took < least {
+		t.Errorf("nine attempts took %v, the pauses alone are %v", took, least)
 	}
 }
 

@@ -67,6 +67,7 @@ func (all *feeds) trimLocked(l *feedList) {
 func (all *feeds) shedLocked() {
 	for all.mu.bytes > all.budget {
 		st := slices.MaxFunc(all.mu.streams, func(a, b *feedStream) int { return cmp.Compare(a.backlog(), b.backlog()) })
+		st.pressure.lostBacklog()
 		for _, f := range st.feeds { // in any order: one with a backlog is in line for a turn already
 			if len(f.unsent()) > 0 {
 				f.position = noPosition

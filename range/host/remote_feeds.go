@@ -34,6 +34,7 @@ const maxFeeds = 1 << 20
 
 // feedStream is the feeds of one client.
 type feedStream struct {
+	subscriber string
 	// kick says that line is no longer empty. It does not block.
 	kick func()
 	// buffer is the sender's, for the bytes of a message.
@@ -43,6 +44,9 @@ type feedStream struct {
 	feeds map[uint64]*feed
 	// line has the feeds that wait for a turn.
 	line []*feed
+	// drained says that the stream has sent everything at some time since the last tick.
+	drained  bool
+	pressure feedPressure
 }
 
 // feed is that of one range on one stream.

@@ -108,7 +108,7 @@ type feedClient struct {
 // follow opens a stream with the feeds of some ranges, and takes its first messages.
 func (r *feedSource) follow(previous bool, ids ...uint64) *feedClient {
 	c := &feedClient{t: r.t}
-	c.FeedSession = r.server.OpenFeeds(func() { c.kicked = true })
+	c.FeedSession = r.server.OpenFeeds("subscriber", func() { c.kicked = true })
 	r.t.Cleanup(c.Close)
 	for _, id := range ids {
 		c.ask(id, max(r.resolved[id], 1), previous)

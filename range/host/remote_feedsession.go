@@ -20,8 +20,8 @@ type FeedSession struct {
 
 // OpenFeeds starts a session. ready is called when Next has something to send; it must not
 // block or call the session.
-func (s *Server) OpenFeeds(ready func()) FeedSession {
-	st := &feedStream{kick: ready, feeds: make(map[uint64]*feed)}
+func (s *Server) OpenFeeds(subscriber string, ready func()) FeedSession {
+	st := &feedStream{subscriber: subscriber, kick: ready, feeds: make(map[uint64]*feed)}
 	s.feeds.mu.Lock()
 	defer s.feeds.mu.Unlock()
 	s.feeds.mu.streams = append(s.feeds.mu.streams, st)
@@ -68,6 +68,7 @@ func (x FeedSession) nextInLine() (next *feed) {
 			next, f.inLine = f, false
 		}
 	}
+	st.drained, st.pressure.idle = st.drained || next == nil, 0
 	return next
 }
 
@@ -76,7 +77,7 @@ func (s *Server) Feeds(stream grpc.BidiStreamingServer[rangepb.FeedsRequest, ran
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	ready := make(chan struct{}, 1)
-	session := s.OpenFeeds(func() { background.Wake(ready) })
+	session := s.OpenFeeds(s.cfg.Caller(ctx), func() { background.Wake(ready) })
 	defer session.Close()
 	go func() { // it ends with the stream
 		for {

@@ -79,6 +79,8 @@ type ServerConfig struct {
 	Pacer *capacity.Pacer
 	// FeedBytes bounds the events that wait to be sent in feeds.
 	FeedBytes int64
+	// Caller names the node or proxy that has opened a stream.
+	Caller func(context.Context) string
 }
 
 // Server serves the ranges of a node to others.

@@ -27,6 +27,8 @@ type Config struct {
 	SpaceElsewhere func(rangeID uint64) bool
 	// Pressure says how far the engine is behind, from 0 to capacity.MaxPressure.
 	Pressure func() int
+	// FeedPressure says how far other nodes are behind with the feeds of a range, from 0 to MaxFollowerPressure.
+	FeedPressure func(rangeID uint64) int
 	// Home returns the sequencer's node, or 0. Its replica is the first to campaign.
 	Home func() uint64
 	// LogBudget bounds what the logs of all ranges keep for followers.

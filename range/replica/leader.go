@@ -135,6 +135,7 @@ func (l *leader) timePassed() {
 		l.leaderless = 0
 	}
 	l.rejectLate() // before the throttle has a new allowance
+	l.hold.throttle.feeds = l.env.FeedPressure(l.rangeID)
 	l.hold.throttle.tick()
 	l.reportIngests()
 	l.requests.expire(l.tick, uint64(l.limits.WaitTicks))

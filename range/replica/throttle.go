@@ -12,22 +12,24 @@ const (
 	unpressedTickBytes = 12 << 20
 	// effectOverheadBytes is about what the rows of an effect take beside its key and value.
 	effectOverheadBytes = 128
-	// maxFollowerPressure keeps a minority from stopping a range.
-	maxFollowerPressure = 8
+	// MaxFollowerPressure keeps a minority from stopping a range.
+	MaxFollowerPressure = 8
 	// reportTicks is how long a follower's report counts.
 	reportTicks = 5
-	// patienceTicks is how long writers are slowed for a follower whose pressure does not change.
-	patienceTicks = 100
+	// PatienceTicks is how long writers are slowed for a follower whose pressure does not change.
+	PatienceTicks = 100
 	// maxDebtTicks is how long one large write closes a range at most.
 	maxDebtTicks = 10
 )
 
-// throttle slows a range's writers while the engine of one of its replicas is behind. It acts
+// throttle slows a range's writers while the engine or a feed of one of its replicas is behind. It acts
 // before evaluation: a write that has its revision is never held back, since reads wait for it.
 type throttle struct {
 	// pressure is that of this node.
 	pressure func() int
-	reports  map[uint64]pressureReport
+	// feeds is the pressure of the feeds that this replica serves, as of the last tick.
+	feeds   int
+	reports map[uint64]pressureReport
 	// followers is the highest pressure among the reports that count.
 	followers int
 	// balance is what may still be written. One write may overdraw it.
@@ -40,7 +42,7 @@ type pressureReport struct {
 	age, stuck int
 }
 
-func (t *throttle) level() int { return max(t.pressure(), t.followers) }
+func (t *throttle) level() int { return max(t.pressure(), t.feeds, t.followers) }
 
 // admits reports whether another write may be evaluated.
 func (t *throttle) admits() bool {
@@ -68,8 +70,8 @@ func (t *throttle) tick() {
 			continue
 		}
 		r.stuck++
-		if t.reports[id] = r; r.stuck <= patienceTicks {
-			t.followers = max(t.followers, min(r.pressure, maxFollowerPressure))
+		if t.reports[id] = r; r.stuck <= PatienceTicks {
+			t.followers = max(t.followers, min(r.pressure, MaxFollowerPressure))
 		}
 	}
 	level := t.level()
@@ -103,9 +105,9 @@ func (t *throttle) receive(m *raftpb.Message) bool {
 	return true
 }
 
-// reporting returns a round that tells the leader of this node's pressure.
+// reporting returns a round that tells the leader of this replica's pressure.
 func (t *throttle) reporting(round Round) Round {
-	if pressure := t.pressure(); pressure > 0 {
+	if pressure := max(t.pressure(), t.feeds); pressure > 0 {
 		return reportingRound{round, uint64(pressure)}
 	}
 	return round

@@ -53,11 +53,11 @@ func TestThrottleForgetsItsDebtWithThePressure(t *testing.T) {
 }
 
 func TestFollowerSlowsItsLeaderButCannotStopIt(t *testing.T) {
-	const floor = unpressedTickBytes >> maxFollowerPressure
+	const floor = unpressedTickBytes >> MaxFollowerPressure
 	th := &throttle{pressure: func() int { return 0 }}
 	report := func() { th.receive(pressureFrom(2, 1<<40)); th.receive(pressureFrom(3, 0)) }
-	if got := admitted(th, patienceTicks, report); got < patienceTicks*floor || got > (patienceTicks+1)*floor {
-		t.Errorf("%d bytes, want %d", got, patienceTicks*floor)
+	if got := admitted(th, PatienceTicks, report); got < PatienceTicks*floor || got > (PatienceTicks+1)*floor {
+		t.Errorf("%d bytes, want %d", got, PatienceTicks*floor)
 	}
 	if admitted(th, 1, report); th.level() != 0 {
 		t.Error("a follower that is stuck still slows the writers")
@@ -87,14 +87,26 @@ func TestOverloadedFollowerReportsAndDropsOnlyEntries(t *testing.T) {
 	round := &sentRound{}
 	follower.reporting(round).Send([]*raftpb.Message{pressureFrom(2, 0), {Type: raftpb.MsgVoteResp.Enum()}})
 	leader.receive(round.sent[0])
-	if leader.tick(); leader.level() != maxFollowerPressure || round.sent[1].Vote != nil {
+	if leader.tick(); leader.level() != MaxFollowerPressure || round.sent[1].Vote != nil {
 		t.Errorf("level %d after %v", leader.level(), round.sent)
+	}
+}
+
+func TestLaggingFeedSlowsTheLeaderAndMovesNoLeadership(t *testing.T) {
+	const floor = unpressedTickBytes >> MaxFollowerPressure
+	none := func() int { return 0 }
+	source, leader, round := &throttle{pressure: none, feeds: MaxFollowerPressure}, &throttle{pressure: none}, &sentRound{}
+	source.reporting(round).Send([]*raftpb.Message{pressureFrom(2, 0)})
+	for _, got := range []int64{admitted(source, 20, func() {}), admitted(leader, 20, func() { leader.receive(round.sent[0]) })} {
+		if got < 20*floor || got > 21*floor || source.stuckAlone() || leader.stuckAlone() {
+			t.Errorf("%d bytes, want %d, or the leader would hand over", got, 20*floor)
+		}
 	}
 }
 
 func TestFollowerWithAHungDiskIsNotWaitedFor(t *testing.T) {
 	th := &throttle{pressure: func() int { return 0 }}
-	if admitted(th, patienceTicks+1, func() { th.receive(pressureFrom(2, 5)) }); th.level() != 0 {
+	if admitted(th, PatienceTicks+1, func() { th.receive(pressureFrom(2, 5)) }); th.level() != 0 {
 		t.Errorf("level %d", th.level())
 	}
 }

@@ -48,7 +48,7 @@ func (s *Stats) workEvents() []Event {
 		{"leader moved by the balancer", s.Balanced}, {"quiesced replica", s.Slept},
 		{"request through a proxy", s.Proxies.Answered}, {"watch through a proxy", s.Proxies.Events},
 		{"remote read", s.RemoteReads}, {"remote read of history", s.RemoteHistory}, {"message of a remote feed", s.Fed},
-		{"skip in a remote feed", s.FedSkips},
+		{"skip in a remote feed", s.FedSkips}, {"write pressure from a feed", s.FedUnderPressure},
 		{"previous version in a feed", s.FedPrevious}, {"previous version in history", s.HistoryPrevious}, {"stalled watch", s.Stalled},
 		{"fence", s.Fenced}, {"witness", s.Witnessed}, {"delegated request", s.Delegated}, {"latch out of key order", s.Unordered},
 		{"lease that ended with keys", s.Ended}, {"request checked again after an auth change", s.Stale},

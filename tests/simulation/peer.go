@@ -326,7 +326,7 @@ func (p *peer) Feeds(h remote.FeedHandler) (kick func()) {
 	kick = p.from.soon(func() {
 		if x == nil {
 			x = p.start(h.Ended, func(x *exchange) {
-				session = p.to.core.Remote.OpenFeeds(x.server.soon(func() { x.flush(session, h) }))
+				session = p.to.core.Remote.OpenFeeds(placementpb.NodeID(p.from.n.id()).String(), x.server.soon(func() { x.flush(session, h) }))
 				x.abandon = session.Close
 			})
 		}
@@ -362,6 +362,9 @@ func (x *exchange) flush(session host.FeedSession, h remote.FeedHandler) {
 			m = proto.CloneOf(m)
 			size := len(m.GetChunk().GetEvents())
 			x.unread += size
+			if x.p.to.core.Remote.FeedPressure(m.RangeId) > 0 {
+				w.stats.FedUnderPressure++
+			}
 			x.p.returns(m)
 			x.respond(func() {
 				w.stats.Fed++

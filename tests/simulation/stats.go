@@ -32,8 +32,9 @@ type Stats struct {
 	Balanced, Left int
 	// RemoteReads and RemoteHistory are reads served for other nodes, Fed the messages of their feeds.
 	RemoteReads, RemoteHistory, Fed int
-	// FedSkips are the messages of feeds that left events to history.
-	FedSkips int
+	// FedSkips are the messages of feeds that left events to history, and FedUnderPressure those of a
+	// range whose feeds caused write pressure.
+	FedSkips, FedUnderPressure int
 	// FedPrevious and HistoryPrevious are the previous versions that feeds and remote history carried.
 	FedPrevious, HistoryPrevious int
 	// Departed is how often the sequencer left on request.
