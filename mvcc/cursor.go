@@ -52,6 +52,11 @@ func (c *cursor) seekVersion(key []byte, rev int64, need detail) (v version, mod
 		}
 		return v, 0, false, nil
 	}
+	return c.current(key, rev, need)
+}
+
+// current is seekVersion once the iterator is at that version, after a seek of the key.
+func (c *cursor) current(key []byte, rev int64, need detail) (v version, modRevision int64, found bool, err error) {
 	prefix, modRevision, sub, ok := splitVersionKey(c.it.Key())
 	if !ok {
 		return v, 0, false, fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())

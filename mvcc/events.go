@@ -34,6 +34,11 @@ type Event struct {
 	SpanEnd []byte
 }
 
+// Replaces reports whether the event's key existed before it (etcd/W11).
+func (e *Event) Replaces() bool {
+	return e.Delete || e.Kv.CreateRevision != e.Kv.ModRevision && e.Origin != wire.ImportAdded
+}
+
 // EventOf returns the event of an effect applied at rev, without PrevKv. Key and
 // value are shared with the effect.
 func EventOf(eff Effect, rev int64) Event {
@@ -66,14 +71,14 @@ type EventRow struct {
 
 // PickEventsOf walks the revision index over after < revision <= upTo in the order of (revision, sub), for a
 // caller who needs the events of spans. Everything up to upTo is applied. pick sees every row, and says
-// whether fn gets its event, without PrevKv, and whether the walk goes on to it at all. The rows of other
-// keys may be incomplete. A row whose version is not there any more is picked in vain.
+// whether fn gets its event, and whether the walk goes on to it at all. The event has PrevKv if previous is true
+// for its revision. The rows of other keys may be incomplete. A row whose version is not there any more is picked in vain.
 //
 // It returns ErrCompacted if a revision above after is below a GC threshold of the spans, so that the events
 // could not be complete. What is compacted while it runs is still there. Its cost is that of all events
 // between the two revisions on this engine, whatever the spans.
-func (s *Store) PickEventsOf(spans []Access, after, upTo int64, pick func(EventRow) (want, more bool), fn func(Event) error) error {
-	return s.walkEvents(spans, Place{Revision: after + 1}, upTo, pick, func(e Event) (bool, error) { return true, fn(e) })
+func (s *Store) PickEventsOf(spans []Access, after, upTo int64, previous func(revision int64) bool, pick func(EventRow) (want, more bool), fn func(Event) error) error {
+	return s.walkEvents(spans, Place{Revision: after + 1}, upTo, previous, pick, func(e Event) (bool, error) { return true, fn(e) })
 }
 
 // KeyError says that an event cannot be read because of the data of its key, not of the
@@ -89,7 +94,7 @@ func (e *KeyError) Error() string { return fmt.Sprintf("mvcc: events of %q: %v",
 func (e *KeyError) Unwrap() error { return e.Err }
 
 // walkEvents walks the rows of all keys from a place on, if those of spans are complete.
-func (s *Store) walkEvents(spans []Access, from Place, upTo int64, pick func(EventRow) (want, more bool), fn func(Event) (more bool, err error)) (err error) {
+func (s *Store) walkEvents(spans []Access, from Place, upTo int64, previous func(revision int64) bool, pick func(EventRow) (want, more bool), fn func(Event) (more bool, err error)) (err error) {
 	if from.Revision > upTo {
 		return nil
 	}
@@ -140,6 +145,9 @@ func (s *Store) walkEvents(spans []Access, from Place, upTo int64, pick func(Eve
 			continue
 		}
 		ev, ok, err := c.event(key, rev, sub)
+		if ok && ev.Replaces() && previous(rev) && !thresholds.HidesKey(rev-1, key) {
+			ev.PrevKv, err = c.before(key, rev)
+		}
 		if err != nil {
 			return &KeyError{Key: bytes.Clone(key), Err: err}
 		}
@@ -181,6 +189,34 @@ func (c *cursor) event(key []byte, rev int64, sub uint32) (ev Event, ok bool, er
 	ev.Origin.Mark(ev.Kv)
 	return ev, true, nil
 }
+
+// before returns the key-value that precedes the event just made, or nil. It is in the next rows, so it takes no seek.
+func (c *cursor) before(key []byte, rev int64) (kv *mvccpb.KeyValue, err error) {
+	if invariants.Enabled {
+		defer c.verifyBefore(key, rev, &kv, &err)
+	}
+	for c.it.Next() {
+		v, modRevision, _, err := c.current(key, rev-1, withValue)
+		switch {
+		case err == nil && modRevision >= rev: // a transaction has changed the key twice
+		case err != nil || v.tombstone:
+			return nil, err
+		default:
+			return newKeyValue(key, &v, modRevision)
+		}
+	}
+	return nil, c.it.Error()
+}
+
+// verifyBefore compares the result of before with a seek.
+func (c *cursor) verifyBefore(key []byte, rev int64, got **mvccpb.KeyValue, failed *error) {
+	if want, err := c.get(key, rev-1); *failed == nil && err == nil && !equalKeyValues(*got, want, false) {
+		invariants.Failf("the row before %q at %d has %s, and a seek finds %s", key, rev, formatKeyValue(*got), formatKeyValue(want))
+	}
+}
+
+// NoPrevious is the argument of PickEventsOf for events without PrevKv.
+func NoPrevious(int64) bool { return false }
 
 // PrevKV returns the key-value of a key just before a revision: what a watcher
 // with prev_kv gets for a live event. Nil if there was none. ErrCompacted.

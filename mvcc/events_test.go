@@ -17,7 +17,7 @@ func TestPickEvents(t *testing.T) {
 	h.put("b", "w")
 	h.put("a", "w")
 	var rows, got []string
-	err := h.s.PickEventsOf([]Access{{}}, 2, h.rev, func(row EventRow) (want, more bool) {
+	err := h.s.PickEventsOf([]Access{{}}, 2, h.rev, NoPrevious, func(row EventRow) (want, more bool) {
 		rows = append(rows, fmt.Sprintf("%d:%s delete=%t", row.Revision, row.Key, row.Delete))
 		return row.Delete || string(row.Key) == "b", row.Revision < h.rev
 	}, func(e Event) error {
@@ -33,7 +33,7 @@ func TestPickEvents(t *testing.T) {
 	if s := fmt.Sprint(got); s != "[3:b v 4:a  5:b w]" {
 		t.Errorf("events %s", s)
 	}
-	if err := h.s.PickEventsOf([]Access{{}}, 2, h.rev, func(EventRow) (want, more bool) { return true, true }, func(e Event) error {
+	if err := h.s.PickEventsOf([]Access{{}}, 2, h.rev, NoPrevious, func(EventRow) (want, more bool) { return true, true }, func(e Event) error {
 		return errCorruptRow
 	}); !errors.Is(err, errCorruptRow) {
 		t.Errorf("the error of fn came back as %v", err)
@@ -47,7 +47,7 @@ func (s *Store) Events(start, end []byte, after, upTo int64, prevKV bool, fn fun
 		return nil
 	}
 	more := true
-	return s.PickEventsOf([]Access{{Start: start, End: end}}, after, upTo, func(row EventRow) (want, _ bool) {
+	return s.PickEventsOf([]Access{{Start: start, End: end}}, after, upTo, NoPrevious, func(row EventRow) (want, _ bool) {
 		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0), more
 	}, func(e Event) (err error) {
 		if prevKV && (e.Delete || !e.Origin.Creates(e.Kv.Version)) {

@@ -12,14 +12,16 @@ import (
 // are.
 type EventsLimit struct {
 	Bytes, Rows int
-	// Revisions, unless 0, ends the read once so many whole revisions have events.
-	Revisions int
+	// Previous asks for the events' PrevKv, whose values count too.
+	Previous bool
 }
 
 // EventsPart is a part of the events of some spans.
 type EventsPart struct {
 	// Events in the order of (revision, sub).
 	Events []Event
+	// Bytes is the size of their keys and values.
+	Bytes int
 	// Next is where the rest begins, above the last revision that was asked for if there
 	// is none.
 	Next Place
@@ -44,11 +46,10 @@ func (s *Store) ReadEvents(spans []Access, from Place, upTo int64, limit EventsL
 // readEvents adds to part the events that wants picks, all of which are in spans.
 func (s *Store) readEvents(part *EventsPart, spans []Access, from Place, upTo int64, limit EventsLimit, pause func() error, wants func(EventRow) bool) error {
 	part.Next = Place{Revision: max(from.Revision, upTo+1)}
-	rows, size := 0, 0
-	revisions, last := 0, int64(0)
+	rows := 0
 	var paused error
-	err := s.walkEvents(spans, from, upTo, func(row EventRow) (want, more bool) {
-		if rows > 0 && (rows >= limit.Rows || size >= limit.Bytes || limit.Revisions > 0 && revisions >= limit.Revisions && row.Revision > last) {
+	err := s.walkEvents(spans, from, upTo, func(int64) bool { return limit.Previous }, func(row EventRow) (want, more bool) {
+		if rows > 0 && (rows >= limit.Rows || part.Bytes >= limit.Bytes) {
 			part.Next = Place{row.Revision, row.Sub}
 			return false, false
 		}
@@ -60,10 +61,7 @@ func (s *Store) readEvents(part *EventsPart, spans []Access, from Place, upTo in
 		return wants(row), true
 	}, func(e Event) (bool, error) {
 		part.Events = append(part.Events, e)
-		size += len(e.Kv.Key) + len(e.Kv.Value)
-		if e.Revision > last {
-			revisions, last = revisions+1, e.Revision
-		}
+		part.Bytes += len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetValue())
 		return true, nil
 	})
 	return cmp.Or(err, paused)

@@ -99,7 +99,7 @@ func (d *derivedStore) answers() string {
 		fmt.Fprintln(&out, kv.GetVersion(), page.Count, show(page.Kvs...))
 	}
 	leased, _, err := LeaseKeys(d.s.Latest(), derivedLease, nil, nil, 0)
-	d.must(err, d.s.PickEventsOf([]Access{{}}, 0, d.rev, func(row EventRow) (want, more bool) {
+	d.must(err, d.s.PickEventsOf([]Access{{}}, 0, d.rev, NoPrevious, func(row EventRow) (want, more bool) {
 		fmt.Fprintln(&out, row)
 		return false, true
 	}, nil))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"net"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -90,7 +89,10 @@ func (s gatewayStream) sendPacked(p *packedResponse) error {
 		if p.file != nil {
 			return io.NewSectionReader(p.file, 0, p.fileBytes)
 		}
-		events := net.Buffers(slices.Clone(p.events)) // Reading changes the list.
+		var events net.Buffers
+		for _, b := range p.events {
+			events = append(events, b)
+		}
 		return &events
 	})
 }

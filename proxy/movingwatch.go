@@ -14,7 +14,6 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/gateway"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
@@ -135,11 +134,11 @@ func (w *relayedWatchers) take(ctx context.Context, r *watch.Response) (taken bo
 		return true, err
 	case r.Canceled:
 		return w.cancelled(ctx, r, at)
-	case w.stream.Muted(r.WatchID), at == nil && r.NumEvents() > 0:
+	case w.stream.Muted(r.WatchID), at == nil && r.HasEvents():
 		return true, nil
 	case at == nil:
 		return w.progress(ctx, r)
-	case r.NumEvents() == 0:
+	case !r.HasEvents():
 		r.Revision = max(r.Revision, at.First)
 	case w.twins[r.WatchID]:
 		return true, w.sendOwn(ctx, r, at)
@@ -161,7 +160,7 @@ func (w *relayedWatchers) created(ctx context.Context, r *watch.Response) (taken
 		return false, nil
 	}
 	if e.move == nil {
-		if err := w.server.sendQueued(ctx, r, w.server.Watches.Previous, w.bound); err != nil {
+		if err := w.server.sendResponse(ctx, r, tenant.Space{}, w.bound); err != nil {
 			return true, err
 		}
 		last := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: e.request.StartRevision}, WatchId: r.WatchID, Events: e.last}
@@ -250,27 +249,16 @@ func (w *relayedWatchers) progress(ctx context.Context, r *watch.Response) (drop
 // sendOwn sends those events of a twin that have followed the switch.
 func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *standby.MoveSwitch) error {
 	r.DropThrough(at.First)
-	if r.NumEvents() == 0 {
+	if !r.HasEvents() {
 		return nil
 	}
 	delete(w.twins, r.WatchID)
-	ahead := watch.ReadAhead{One: w.server.Watches.Previous, Many: w.server.Watches.PreviousVersions}
-	defer ahead.Release()
-	return w.server.sendQueued(ctx, r, ahead.For(r, nil), w.bound)
+	return w.server.sendResponse(ctx, r, w.bound.space(), w.bound)
 }
 
-// Send is boundStream.Send for events that need no translation.
-func (w *relayedWatchers) Send(ctx context.Context, r *pb.WatchResponse, fragment bool) (err error) {
-	s, owner := w.bound, w.bound.owner.Load()
-	if s.rates, err = s.rates.pace(ctx, w.server.Limiter, owner, (*admission.UserRate).PauseEvents); err != nil {
-		return err
-	}
-	if s.guard.moved(owner) {
-		return errLeftTenant
-	}
-	s.rates.spendEvents(s.rates.size(r))
-	s.sampling(owner).untranslated(owner).events(r)
-	return w.server.sendRelayed(ctx, r, fragment, s.Watch_WatchServer.Send)
+// Send sends a response whose events need no translation.
+func (w *relayedWatchers) Send(ctx context.Context, r *pb.WatchResponse, fragment bool) error {
+	return w.server.sendResponse(ctx, watch.Relayed(r, fragment), tenant.Space{}, w.bound)
 }
 
 func (w *relayedWatchers) Compact(id, revision int64) { w.client.Compact(id, revision) }

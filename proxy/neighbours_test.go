@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.uber.org/zap"
 	"golang.org/x/crypto/bcrypt"
 
@@ -69,7 +68,7 @@ type watchConfig struct {
 	Service   *watch.Service
 	Current   func(context.Context, uint64) (revision, compacted int64, err error)
 	Known     func() (int64, bool)
-	Previous  watch.PreviousReader
+	Versions  watch.Versions
 	Guard     *Guard
 	Admission *admission.Controller
 	Responses *router.Responses
@@ -92,8 +91,7 @@ func newWatchServer(cfg watchConfig) *watchServer {
 		Logger:   zap.NewNop(),
 		MemberID: cfg.MemberID, Settings: Settings{MaxRequestBytes: cfg.FragmentBytes - grpcOverheadBytes},
 		Watches: WatchSource{
-			Service: cfg.Service, Current: cfg.Current, Known: cfg.Known, Previous: cfg.Previous,
-			PreviousVersions: func(iter.Seq2[[]byte, int64]) map[watch.KeyAt]*mvccpb.KeyValue { return nil },
+			Service: cfg.Service, Current: cfg.Current, Known: cfg.Known, Versions: cfg.Versions,
 		},
 		Router: router.New(router.Config{Responses: cmp.Or(cfg.Responses, router.NewResponses(math.MaxInt64/4))}),
 		Guard:  cmp.Or(cfg.Guard, NewGuard(off{}, names{}, false)), Admission: cfg.Admission, Meta: noTerm{}, Metrics: NewMetrics(),

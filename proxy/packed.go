@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"iter"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -21,8 +20,8 @@ import (
 // packedResponse is a WatchResponse that is encoded: its fields but the events, and
 // the events. countingCodec hands them over to gRPC without a copy.
 type packedResponse struct {
-	frame  []byte
-	events [][]byte
+	frame  mem.SliceBuffer
+	events []mem.SliceBuffer
 	// share holds what the events take until gRPC has written them; nil if nothing is
 	// counted.
 	share *router.Share
@@ -44,9 +43,9 @@ func (p *packedResponse) buffers() mem.BufferSlice {
 		return spill.Buffers(p.file, p.fileBytes, p.frame, p.share.Release)
 	}
 	out := make(mem.BufferSlice, 0, len(p.events)+1)
-	out = append(out, mem.SliceBuffer(p.frame))
-	for _, b := range p.events {
-		out = append(out, mem.SliceBuffer(b))
+	out = append(out, &p.frame)
+	for i := range p.events {
+		out = append(out, &p.events[i]) // a pointer takes no allocation
 	}
 	if p.share == nil {
 		return out
@@ -54,71 +53,78 @@ func (p *packedResponse) buffers() mem.BufferSlice {
 	return spill.Releasing(out, p.share.Release)
 }
 
-// sendPacked sends a response with the events of a large revision, which are encoded:
-// in one message, or in fragments if the watcher asked for them.
-func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream) error {
-	n := r.NumEvents()
-	wr := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: r.Revision}, WatchId: r.WatchID}
-	s.signHeader(wr.Header)
-	var err error
-	if r.Fragment {
-		err = s.sendPackedFragments(ctx, r, previous, wr, stream)
-	} else {
-		err = s.sendPackedWhole(ctx, r, previous, wr, stream)
+// encoder returns the encoder for a client. It joins only so much of several revisions that one with default limits takes it.
+func (s *watchServer) encoder(ctx context.Context, space watch.Space) *watch.Encoder {
+	// gRPC's libraries reject a message above 4 MiB.
+	c := &watch.Encoder{Space: space, Versions: s.Watches.Versions, LiveBytes: 3 << 20, HistoryBytes: 3 << 20}
+	if isGatewayCall(ctx) {
+		// Like etcd, the gateway joins no live revisions. Libraries end a line or a WebSocket's message at 32 KiB or more.
+		c.LiveBytes, c.HistoryBytes = 0, 16<<10
 	}
-	if err == nil {
-		s.Metrics.events.Add(float64(n))
-	}
-	return err
+	return c
 }
 
-// sendPackedWhole sends the events in one message, from memory or else from a scratch file. A caller within the
+// sendResponse sends a response as it looks in a space, in as many messages as its client needs. Events wait for
+// their user's byte limit.
+func (s *watchServer) sendResponse(ctx context.Context, r *watch.Response, space watch.Space, stream *boundStream) error {
+	encoder := s.encoder(ctx, space)
+	for more := true; more; more = r.HasEvents() {
+		m, err := r.Cut(encoder)
+		if err != nil {
+			return err
+		}
+		if s.signHeader(m.Frame.Header); m.NumEvents == 0 {
+			return stream.Send(m.Frame)
+		}
+		if stream.rates, err = stream.rates.pace(ctx, s.Limiter, stream.owner.Load(), (*admission.UserRate).PauseEvents); err != nil {
+			return err
+		}
+		if r.Fragment {
+			err = s.sendFragments(ctx, &m, stream)
+		} else {
+			err = s.sendWhole(ctx, &m, stream)
+		}
+		if err != nil {
+			return err
+		}
+		s.Metrics.events.Add(float64(m.NumEvents))
+	}
+	return nil
+}
+
+// sendWhole sends the events in one message, from memory or else from a scratch file. A caller within the
 // process would hold all of a file anyway, and so would the compressor of a stream.
-func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream *boundStream) error {
-	frame, err := proto.Marshal(wr)
+func (s *watchServer) sendWhole(ctx context.Context, m *watch.Message, stream *boundStream) error {
+	frame, err := proto.Marshal(m.Frame)
 	if err != nil {
 		return err
 	}
-	p, events := &packedResponse{frame: frame}, r.Encoded(previous)
-	if r.ReadsPrevious() {
-		err = s.sendHeld(ctx, p, stream, func(share *router.Share) error { return p.collect(events, share.HoldEncoded) })
-	} else if err = p.collect(events, func(int64) error { return nil }); err == nil {
-		events, err = p.all, s.sendEncoded(ctx, p, stream) // r gives such events only once
-	}
+	p := &packedResponse{frame: frame}
+	err = s.sendHeld(ctx, p, stream, func(share *router.Share) error { return p.collect(m, share) })
 	if _, large := errors.AsType[*router.ResponseTooLargeError](err); !large || copiesResponses(ctx) || isCompressed(ctx) {
 		return err
 	}
-	spilled := &packedResponse{frame: frame}
-	spillErr := s.sendHeld(ctx, spilled, stream, func(share *router.Share) error { return spilled.spill(ctx, share, events, stream) })
+	spillErr := s.sendHeld(ctx, p, stream, func(share *router.Share) error { return p.spill(ctx, share, m.Events, stream) })
 	if errors.Is(spillErr, spill.ErrUnavailable) {
 		return err
 	}
 	return spillErr
 }
 
-// collect keeps the events in memory. hold is told of the bytes of each piece; after its error p has no events.
-func (p *packedResponse) collect(events iter.Seq2[[]byte, error], hold func(n int64) error) error {
-	var pieces [][]byte
-	for b, err := range events {
-		if err = cmp.Or(err, hold(int64(len(b)))); err != nil {
+// collect keeps the events of a message in memory, which it counts in a share. After an error p has no events.
+func (p *packedResponse) collect(m *watch.Message, share *router.Share) error {
+	pieces := make([]mem.SliceBuffer, 0, min(m.NumEvents, 1024))
+	for b, err := range m.Events {
+		if err = cmp.Or(err, share.HoldEncoded(int64(len(b)))); err != nil {
 			return err
 		}
 		pieces = append(pieces, b)
 	}
-	err := hold(int64(len(p.frame)))
+	err := share.HoldEncoded(int64(len(p.frame)))
 	if err == nil {
 		p.events = pieces
 	}
 	return err
-}
-
-// all yields the events.
-func (p *packedResponse) all(yield func([]byte, error) bool) {
-	for _, encoded := range p.events {
-		if !yield(encoded, nil) {
-			return
-		}
-	}
 }
 
 // sendEncoded sends a complete response when there is memory for it.
@@ -139,23 +145,23 @@ func (s *watchServer) sendHeld(ctx context.Context, p *packedResponse, stream gr
 	return stream.SendMsg(p)
 }
 
-// sendPackedFragments cuts where sendFragments does. A compaction that overtakes it after the first fragment ends
-// the stream, because etcd's client would take a cancellation for the last fragment.
-func (s *watchServer) sendPackedFragments(ctx context.Context, r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream grpc.ServerStream) error {
-	wr.Fragment = true
-	more, err := proto.Marshal(wr)
+// sendFragments sends a message in pieces below the size of a request, each with one event at least (etcd/W14). A
+// compaction that overtakes it after the first fragment ends the stream, because etcd's client would take a
+// cancellation for the last fragment.
+func (s *watchServer) sendFragments(ctx context.Context, m *watch.Message, stream grpc.ServerStream) error {
+	last, err := proto.Marshal(m.Frame)
 	if err != nil {
 		return err
 	}
-	wr.Fragment = false
-	last, err := proto.Marshal(wr)
+	m.Frame.Fragment = true
+	more, err := proto.Marshal(m.Frame)
 	if err != nil {
 		return err
 	}
 	piece := &packedResponse{frame: more}
 	n, size := 0, len(more)
 	begun := false
-	for b, err := range r.Encoded(previous) {
+	for b, err := range m.Events {
 		if begun && errors.Is(err, mvcc.ErrCompacted) {
 			return mvcc.ErrCompacted
 		}
@@ -164,11 +170,10 @@ func (s *watchServer) sendPackedFragments(ctx context.Context, r *watch.Response
 		}
 		from := 0 // what of b is in no piece yet begins here
 		for at := 0; at < len(b); {
-			_, _, event := protowire.ConsumeField(b[at:])
-			if event < 0 {
-				return protowire.ParseError(event)
-			}
-			if n > 0 && size+event >= s.fragmentBytes() {
+			rest := b[at:]
+			wire.NextField(&rest)
+			event := len(b) - at - len(rest)
+			if n > 0 && size+event >= s.MaxRequestBytes+grpcOverheadBytes {
 				if at > from {
 					piece.events = append(piece.events, b[from:at])
 				}

@@ -21,21 +21,20 @@ import (
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
-// oneRevision is a history of one large revision, 2.
-type oneRevision []mvcc.Event
-
-func (h oneRevision) Scan(s *watch.Scan) error { return h.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
-
-func (h oneRevision) PickEvents(_, _ int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	for _, e := range h {
-		if want, _ := pick(mvcc.EventRow{Key: e.Kv.Key, Revision: e.Revision, Delete: e.Delete}); !want {
-			continue
+// fragmentsOf cuts a response as etcd does: into pieces below limit bytes, of one event at least.
+func fragmentsOf(whole *pb.WatchResponse, limit int) (pieces []*pb.WatchResponse) {
+	size := 0
+	for _, e := range whole.Events {
+		n := proto.Size(&pb.WatchResponse{Events: []*mvccpb.Event{e}})
+		if len(pieces) == 0 || size+n >= limit {
+			pieces = append(pieces, &pb.WatchResponse{Header: whole.Header, Fragment: true})
+			size = proto.Size(pieces[len(pieces)-1])
 		}
-		if err := fn(e); err != nil {
-			return err
-		}
+		last := pieces[len(pieces)-1]
+		last.Events, size = append(last.Events, e), size+n
 	}
-	return nil
+	pieces[len(pieces)-1].Fragment = false
+	return pieces
 }
 
 // encodedCall is a Watch call whose messages go through the server's codec.
@@ -61,11 +60,11 @@ func (c *encodedCall) SendMsg(m any) error {
 }
 
 // A large revision goes to watchers as it would in messages: whole in one response to
-// who did not ask for fragments, to others in the pieces that sendFragments makes. What
+// who did not ask for fragments, to others in the pieces that etcd makes. What
 // it takes is counted until it is written.
 func TestALargeRevisionIsSentAsItIsEncoded(t *testing.T) {
 	const n, limit = 50_000, 300_000
-	var history oneRevision
+	var history eventList
 	whole := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: 2, MemberId: 7}}
 	for i := range n {
 		e := mvcc.Event{Revision: 2, Sub: uint32(i), Delete: true, Kv: &mvccpb.KeyValue{Key: fmt.Appendf(nil, "k%0*d", 6+i%40, i), ModRevision: 2}}
@@ -89,10 +88,7 @@ func TestALargeRevisionIsSentAsItIsEncoded(t *testing.T) {
 	for _, fragment := range []bool{false, true} {
 		want := []*pb.WatchResponse{whole}
 		if fragment {
-			want = nil
-			if err := sendFragments(whole, limit, func(r *pb.WatchResponse) error { want = append(want, r); return nil }); err != nil {
-				t.Fatal(err)
-			}
+			want = fragmentsOf(whole, limit)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		call := &encodedCall{
@@ -133,7 +129,7 @@ func TestALargeRevisionIsSentAsItIsEncoded(t *testing.T) {
 // not waits for its turn, and fragments are read one by one.
 func TestPreviousValuesOfALargeRevisionAreBounded(t *testing.T) {
 	const n, valueBytes, limit, watchers = 1000, 48 << 10, 1 << 20, 4
-	var history oneRevision
+	var history eventList
 	for i := range n {
 		history = append(history, mvcc.Event{Revision: 3, Sub: uint32(i), Delete: true, Kv: &mvccpb.KeyValue{Key: fmt.Appendf(nil, "k%04d", i), ModRevision: 3}})
 	}
@@ -148,13 +144,13 @@ func TestPreviousValuesOfALargeRevisionAreBounded(t *testing.T) {
 	server := newWatchServer(watchConfig{
 		Service: s,
 		Current: func(context.Context, uint64) (int64, int64, error) { return 3, 0, nil },
-		Previous: func(key []byte, _ int64) (*mvccpb.KeyValue, error) {
+		Versions: listVersions{history, func(key []byte) *mvccpb.KeyValue {
 			read.Add(valueBytes)
 			if held, _ := responses.Held(); held > responses.Limit() {
 				t.Errorf("%d bytes are held, %d may be", held, responses.Limit())
 			}
-			return &mvccpb.KeyValue{Key: key, Value: make([]byte, valueBytes), CreateRevision: 2, ModRevision: 2, Version: 1}, nil
-		},
+			return &mvccpb.KeyValue{Key: key, Value: make([]byte, valueBytes), CreateRevision: 2, ModRevision: 2, Version: 1}
+		}},
 		FragmentBytes: limit,
 		Responses:     responses,
 	})

@@ -10,11 +10,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/gateway"
 	"github.com/hawser-kv/hawser/proxy/inspect"
@@ -268,30 +266,6 @@ func firstInterval(r *pb.TxnRequest) (key, end []byte) {
 		}
 	}
 	return nil, nil
-}
-
-// events takes those of a watch response.
-func (s sampling) events(r *pb.WatchResponse) {
-	for _, e := range r.Events {
-		key := e.Kv.GetKey()
-		s.offer(inspect.Watch, key, nil, inspect.Cost{Bytes: len(key) + len(e.Kv.GetValue()) + len(e.PrevKv.GetValue())})
-	}
-}
-
-// packed takes encoded events. It decodes only the keys of those that are sampled.
-func (s sampling) packed(events []byte) {
-	for len(events) > 0 {
-		_, _, tag := protowire.ConsumeTag(events)
-		encoded, n := protowire.ConsumeBytes(events[max(tag, 0):])
-		if tag < 0 || n < 0 {
-			return
-		}
-		events = events[tag+n:]
-		if ticket, ok := s.sampler.DrawCost(inspect.Watch, inspect.Cost{Bytes: len(encoded)}); ok {
-			const eventKv, kvKey = 2, 1
-			s.record(ticket, wire.FindField(wire.FindField(encoded, eventKv), kvKey), false)
-		}
-	}
 }
 
 // sampleCall offers a call of the Lease service. It identifies the caller only if the call is sampled.

@@ -8,10 +8,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
@@ -35,15 +35,16 @@ func TestSamplingOfTransactionsAndPackedEvents(t *testing.T) {
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("put")}}}
 	get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("get")}}}
 	txn := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("compare")}}, Success: []*pb.RequestOp{put, get, {}}}
-	event := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("event")}}
-	events, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{event, event}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	event := &mvccpb.KeyValue{Key: []byte("event")}
+	events := wire.AppendEvent(wire.AppendEvent(nil, mvccpb.PUT, event, nil), mvccpb.DELETE, event, event)
 	wantSampled(t, func(s sampling) {
 		s.txn(txn, &pb.TxnResponse{Succeeded: true})
 		s.txn(txn, &pb.TxnResponse{})
-		s.packed(events)
+		stream := &boundStream{Watch_WatchServer: acceptingStream{}, sampler: s.sampler, guard: NewGuard(off{}, names{}, false)}
+		stream.owner.Store(&caller{view: stream.guard.auth.View()})
+		if err := stream.prepare(events); err != nil {
+			t.Fatal(err)
+		}
 	}, "event 0 0 2 0", "compare 1 0 0 0", "get 1 0 0 0", "put 0 1 0 0")
 }
 

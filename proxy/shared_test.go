@@ -20,6 +20,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -274,7 +275,7 @@ func (packedWatch) Watch(stream pb.Watch_WatchServer) error {
 	frame, err := proto.Marshal(&pb.WatchResponse{Created: ctx.Value(http.ServerContextKey) != nil && connectionOf(ctx).host == "127.0.0.1"})
 	event, eventErr := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Value: make([]byte, 100_000)}}}})
 	for err = errors.Join(err, eventErr); err == nil; {
-		err = stream.SendMsg(&packedResponse{frame: frame, events: [][]byte{event, event}})
+		err = stream.SendMsg(&packedResponse{frame: frame, events: []mem.SliceBuffer{event, event}})
 	}
 	return err
 }

@@ -42,26 +42,25 @@ func isCompressed(ctx context.Context) bool {
 	return ok && stream.SendCompress() == gzip.Name
 }
 
-// spill writes events to a new scratch file, as the stream's client is to see them.
+// spill writes events to a new scratch file, if the stream's client may see them.
 func (p *packedResponse) spill(ctx context.Context, share *router.Share, events iter.Seq2[[]byte, error], stream *boundStream) (err error) {
 	p.fileBytes = 0
 	p.file, err = share.CreateFile()
 	if err != nil {
 		return err
 	}
-	for stored, err := range events {
+	for piece, err := range events {
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
-		piece := [][]byte{stored}
 		if err := stream.prepare(piece); err != nil {
 			return err
 		}
-		p.fileBytes += int64(len(piece[0]))
+		p.fileBytes += int64(len(piece))
 		if p.fileBytes > maxSendBytes {
 			return &router.ResponseTooLargeError{Bytes: p.fileBytes, Max: maxSendBytes}
 		}
-		if _, err := p.file.Write(piece[0]); err != nil {
+		if _, err := p.file.Write(piece); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -137,7 +138,7 @@ func TestPackedEventsOfATenantNeedACurrentPermission(t *testing.T) {
 			t.Fatal(err)
 		}
 		state.view = &tenancyView{onView: onView{revision: 2}, tenant: someTenant, member: "a"}
-		if err := stream.SendMsg(&packedResponse{events: [][]byte{events}}); !errors.Is(err, c.want) {
+		if err := stream.SendMsg(&packedResponse{events: []mem.SliceBuffer{events}}); !errors.Is(err, c.want) {
 			t.Errorf("an event of %s for user %s: %v, want %v", c.key, c.user, err, c.want)
 		}
 	}

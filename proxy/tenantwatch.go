@@ -6,15 +6,17 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -22,7 +24,7 @@ import (
 var errLostPermission = status.Error(codes.PermissionDenied, "hawser: the user may no longer read a key that it watches: etcdserver: permission denied")
 
 // boundStream is a Watch stream that belongs to the tenant, or to no tenant, that its user had at its
-// first watcher. It translates the events, and ends when the user's tenant changes (R15).
+// first watcher. It ends when the user's tenant changes (R15).
 type boundStream struct {
 	pb.Watch_WatchServer
 	guard   *Guard
@@ -36,9 +38,12 @@ type boundStream struct {
 	relayed relayedWatchers
 }
 
-// sampling returns that of the stream's owner, for events with stored keys.
-func (s *boundStream) sampling(owner *caller) sampling {
-	return sampling{sampler: s.sampler, ctx: s.Context(), user: owner.User}
+// space returns how the stream's owner sees stored events.
+func (s *boundStream) space() tenant.Space {
+	if owner := s.owner.Load(); owner != nil {
+		return s.guard.newestSpace(owner)
+	}
+	return tenant.Space{}
 }
 
 // bind takes the caller of a watcher that is about to be created. An owner from before authentication
@@ -82,43 +87,27 @@ func (s *boundStream) check() (changed <-chan struct{}, _ error) {
 	return changed, s.checkFence()
 }
 
-// Send checks the user again. A server learns of a move before it emits any later event.
+// Send sends a response without events.
 func (s *boundStream) Send(r *pb.WatchResponse) error {
-	if err := s.checkFence(); err != nil {
+	if err := s.prepare(); err != nil {
 		return err
-	}
-	if owner := s.owner.Load(); owner != nil {
-		if s.guard.moved(owner) {
-			return errLeftTenant
-		}
-		if v := s.guard.auth.View(); isOutsider(v, owner) {
-			if err := mayReadTenants(v, owner.User, r); err != nil {
-				return err
-			}
-		}
-		s.sampling(owner).events(r)
-		if err := s.guard.newestSpace(owner).Events(r); err != nil {
-			return err
-		}
-	}
-	if len(s.rates) > 0 && len(r.Events) > 0 {
-		s.rates.spendEvents(s.rates.size(r))
 	}
 	return s.Watch_WatchServer.Send(r)
 }
 
-// SendMsg is Send for a packed response.
+// SendMsg sends a packed response.
 func (s *boundStream) SendMsg(m any) error {
 	p := m.(*packedResponse)
-	if err := s.prepare(p.events); err != nil {
+	if err := s.prepare(p.events...); err != nil {
 		return err
 	}
 	s.rates.spendEvents(int(p.size()) - len(p.frame))
 	return s.Watch_WatchServer.SendMsg(m)
 }
 
-// prepare checks that the user may see some encoded events, samples them, and replaces them with their translations.
-func (s *boundStream) prepare(events [][]byte) (err error) {
+// prepare checks the user again, and that it may see some encoded events, which it samples. A server learns of a
+// move before it emits any later event.
+func (s *boundStream) prepare(events ...mem.SliceBuffer) error {
 	if err := s.checkFence(); err != nil {
 		return err
 	}
@@ -130,21 +119,14 @@ func (s *boundStream) prepare(events [][]byte) (err error) {
 		return errLeftTenant
 	}
 	v := s.guard.auth.View()
-	for i, encoded := range events {
-		if isOutsider(v, owner) {
-			var r pb.WatchResponse
-			if err := proto.Unmarshal(encoded, &r); err != nil {
-				return err
+	outsider, sample := isOutsider(v, owner), sampling{sampler: s.sampler, ctx: s.Context(), user: owner.User}.untranslated(owner)
+	for _, piece := range events {
+		for rest := []byte(piece); len(rest) > 0; {
+			key, size := wire.NextEvent(&rest)
+			if outsider && !mayReadTenants(v, owner.User, key) {
+				return errLostPermission
 			}
-			if err := mayReadTenants(v, owner.User, &r); err != nil {
-				return err
-			}
-		}
-		s.sampling(owner).packed(encoded)
-		if owner.space.ID() != 0 {
-			if events[i], err = s.guard.newestSpace(owner).EncodedEvents(encoded); err != nil {
-				return err
-			}
+			sample.offer(inspect.Watch, key, nil, inspect.Cost{Bytes: size})
 		}
 	}
 	return nil
@@ -155,18 +137,11 @@ func isOutsider(v AuthView, c *caller) bool {
 	return c.space.ID() == 0 && v.Tenants() != nil && v.Admin(c.User) != nil
 }
 
-// mayReadTenants checks the events of tenants' keys against a user's current roles. For other keys, a
+// mayReadTenants checks a key, if it is a tenant's, against a user's current roles. For other keys, a
 // watcher outlives its permission (etcd/W20).
-func mayReadTenants(v AuthView, user string, r *pb.WatchResponse) error {
-	tenants := v.Tenants()
-	for _, e := range r.Events {
-		key := e.Kv.GetKey()
-		from := tenants.Overlapping(key, nil)
-		if len(from) > 0 && from[0].Covers(key, nil) && v.Allows(user, v.Revision(), key, nil, false) != nil {
-			return errLostPermission
-		}
-	}
-	return nil
+func mayReadTenants(v AuthView, user string, key []byte) bool {
+	from := v.Tenants().Overlapping(key, nil)
+	return len(from) == 0 || !from[0].Covers(key, nil) || v.Allows(user, v.Revision(), key, nil, false) == nil
 }
 
 // confineWatcher translates a watcher's request, and applies the floors of its keys.

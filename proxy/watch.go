@@ -6,15 +6,11 @@ import (
 	"io"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
-	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -29,10 +25,8 @@ type WatchSource struct {
 	// Known returns the newest revision that this node has heard of, if the sequencer tells it of every
 	// revision at once. A progress request then waits for no query.
 	Known func() (revision int64, ok bool)
-	// Previous reads the version of a key at a revision, for prev_kv.
-	Previous watch.PreviousReader
-	// PreviousVersions reads many at once.
-	PreviousVersions watch.VersionsReader
+	// Versions reads previous versions, for prev_kv.
+	Versions watch.Versions
 }
 
 // watchServer is etcd's Watch service: it turns requests into calls of
@@ -227,9 +221,7 @@ func known(req *pb.WatchRequest) bool {
 
 // send sends what the service queues for the stream, until served ends.
 func (s *watchServer) send(ctx, served context.Context, stream *boundStream, client *watch.Client) error {
-	ahead := watch.ReadAhead{One: s.Watches.Previous, Many: s.Watches.PreviousVersions}
 	for {
-		ahead.Release()
 		responses, err := stream.relayed.next(ctx, client)
 		if err == nil && served.Err() != nil {
 			err = context.Cause(served)
@@ -238,15 +230,15 @@ func (s *watchServer) send(ctx, served context.Context, stream *boundStream, cli
 			return err
 		}
 		for len(responses) > 0 {
-			if responses, err = s.sendBurst(ctx, stream, &ahead, responses); err != nil {
+			if responses, err = s.sendBurst(ctx, stream, responses); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// sendBurst sends the next burst of responses, and returns the rest. Events wait for their user's byte limit.
-func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead *watch.ReadAhead, responses []*watch.Response) (rest []*watch.Response, err error) {
+// sendBurst sends the next burst of responses, and returns the rest.
+func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, responses []*watch.Response) (rest []*watch.Response, err error) {
 	owner := stream.owner.Load()
 	n, heavy := nextBurst(responses)
 	if heavy && owner != nil && owner.space.ID() != 0 {
@@ -261,10 +253,9 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead 
 		if r.Void() {
 			continue
 		}
-		previous := ahead.For(r, responses[i+1:])
-		err := s.deliver(ctx, r, previous, stream, owner)
+		err := s.deliver(ctx, r, stream)
 		if overtaken, ok := errors.AsType[*watch.OvertakenError](err); ok {
-			err = s.deliver(ctx, stream.relayed.client.CancelOvertaken(r, overtaken), previous, stream, owner)
+			err = s.deliver(ctx, stream.relayed.client.CancelOvertaken(r, overtaken), stream)
 		}
 		if err != nil {
 			return nil, err
@@ -273,111 +264,11 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead 
 	return responses[n:], nil
 }
 
-// deliver sends a response within its owner's byte limit, unless the relay of a move deals with it.
-func (s *watchServer) deliver(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream, owner *caller) error {
+// deliver sends a response, unless the relay of a move deals with it.
+func (s *watchServer) deliver(ctx context.Context, r *watch.Response, stream *boundStream) error {
 	taken, err := stream.relayed.take(ctx, r)
 	if taken || err != nil {
 		return err
 	}
-	if r.NumEvents() > 0 {
-		if stream.rates, err = stream.rates.pace(ctx, s.Limiter, owner, (*admission.UserRate).PauseEvents); err != nil {
-			return err
-		}
-	}
-	return s.sendQueued(ctx, r, previous, stream)
-}
-
-// sendQueued sends a response of the watch service, in several if it joins more revisions than the client can take.
-func (s *watchServer) sendQueued(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream) error {
-	liveBytes, historyBytes := joinLimits(ctx)
-	for r != nil {
-		part, rest, err := r.Cut(liveBytes, historyBytes, previous)
-		if err == nil {
-			err = s.sendPart(ctx, part, previous, stream)
-		}
-		if err != nil {
-			return err
-		}
-		r = rest
-	}
-	return nil
-}
-
-// sendPart sends one response, from a scratch file if memory cannot hold it.
-func (s *watchServer) sendPart(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream) error {
-	if r.Packed() {
-		return s.sendPacked(ctx, r, previous, stream)
-	}
-	wr, err := r.WatchResponse(previous)
-	if err != nil {
-		return err
-	}
-	err = s.sendResponse(ctx, wr, r.Fragment, stream.Send)
-	if _, large := errors.AsType[*router.ResponseTooLargeError](err); large && !r.Fragment {
-		return s.sendPacked(ctx, r, s.Watches.Previous, stream)
-	}
-	return err
-}
-
-// fragmentBytes is the size from which a response is split for a watcher that has asked for fragments (etcd/W14).
-func (s *watchServer) fragmentBytes() int { return s.MaxRequestBytes + grpcOverheadBytes }
-
-// sendResponse completes a response's header and sends it, in fragments if its watcher has asked for them.
-func (s *watchServer) sendResponse(ctx context.Context, wr *pb.WatchResponse, fragment bool, send func(*pb.WatchResponse) error) (err error) {
-	s.signHeader(wr.Header)
-	if fragment {
-		err = sendFragments(wr, s.fragmentBytes(), func(piece *pb.WatchResponse) error { return s.sendWhole(ctx, piece, send) })
-	} else {
-		err = s.sendWhole(ctx, wr, send)
-	}
-	if err == nil && len(wr.Events) > 0 {
-		s.Metrics.events.Add(float64(len(wr.Events)))
-	}
-	return err
-}
-
-// sendWhole sends a response in one message, however large, when there is room for
-// it. One that gRPC would not send ends the stream as in etcd, but before it is
-// encoded.
-func (s *watchServer) sendWhole(ctx context.Context, wr *pb.WatchResponse, send func(*pb.WatchResponse) error) error {
-	size := int64(0)
-	for _, e := range wr.Events {
-		size += int64(len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetKey()) + len(e.PrevKv.GetValue()))
-	}
-	share, err := s.Router.Responses().Hold(ctx, size)
-	if err != nil {
-		return err
-	}
-	return share.Send(ctx, wr, func() error { return send(wr) })
-}
-
-// sendFragments sends a response in pieces below limit bytes, except that a
-// piece holds one event at least (etcd/W14).
-func sendFragments(wr *pb.WatchResponse, limit int, send func(*pb.WatchResponse) error) error {
-	if len(wr.Events) < 2 || proto.Size(wr) < limit {
-		return send(wr)
-	}
-	events := wr.Events
-	frame := proto.Size(&pb.WatchResponse{Header: wr.Header, WatchId: wr.WatchId, Fragment: true})
-	for len(events) > 0 {
-		n, size := 0, frame
-		for n < len(events) {
-			size += eventSize(events[n])
-			if n > 0 && size >= limit {
-				break
-			}
-			n++
-		}
-		piece := &pb.WatchResponse{Header: wr.Header, WatchId: wr.WatchId, Events: events[:n], Fragment: n < len(events)}
-		if err := send(piece); err != nil {
-			return err
-		}
-		events = events[n:]
-	}
-	return nil
-}
-
-// eventSize is what an event adds to the size of a WatchResponse, in bytes.
-func eventSize(e *mvccpb.Event) int {
-	return proto.Size(&pb.WatchResponse{Events: []*mvccpb.Event{e}})
+	return s.sendResponse(ctx, r, stream.space(), stream)
 }

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -36,6 +37,14 @@ func (c *watchCall) Recv() (*pb.WatchRequest, error) {
 	case <-c.ctx.Done():
 		return nil, c.ctx.Err()
 	}
+}
+
+func (c *watchCall) SendMsg(m any) error {
+	r := new(pb.WatchResponse)
+	if err := proto.Unmarshal(m.(*packedResponse).buffers().Materialize(), r); err != nil {
+		return err
+	}
+	return c.Send(r)
 }
 
 func (c *watchCall) Send(r *pb.WatchResponse) error {

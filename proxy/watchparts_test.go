@@ -50,20 +50,35 @@ func (l eventList) newest() int64 {
 	return l[len(l)-1].Revision
 }
 
-func (l eventList) Scan(s *watch.Scan) error { return l.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
-
-func (l eventList) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
+func (l eventList) Scan(s *watch.Scan) error {
 	for _, e := range l {
-		if e.Revision <= after || e.Revision > upTo {
+		if e.Revision <= s.After || e.Revision > s.UpTo {
 			continue
 		}
-		want, more := pick(mvcc.EventRow{Key: e.Kv.Key, Revision: e.Revision})
-		if want {
-			if err := fn(e); err != nil {
+		if want, more := s.Walk(mvcc.EventRow{Key: e.Kv.Key, Revision: e.Revision, Delete: e.Delete}); !more {
+			break
+		} else if want {
+			if err := s.Take(e); err != nil {
 				return err
 			}
 		}
-		if !more {
+	}
+	return nil
+}
+
+// listVersions is the watch.Versions of a list whose events lack their previous versions.
+type listVersions struct {
+	events   eventList
+	previous func(key []byte) *mvccpb.KeyValue
+}
+
+func (v listVersions) Previous(key []byte, _ int64) (*mvccpb.KeyValue, error) {
+	return v.previous(key), nil
+}
+
+func (v listVersions) Reread(span rangepb.Span, from mvcc.Place, _ bool, visit func(*mvcc.Event) bool) error {
+	for _, e := range v.events {
+		if e.Revision == from.Revision && e.Sub >= from.Sub && span.Contains(e.Kv.Key) && !visit(&e) {
 			break
 		}
 	}
@@ -100,9 +115,9 @@ func (c watchCase) run(t *testing.T, open watchOpener) []*pb.WatchResponse {
 	server := newWatchServer(watchConfig{
 		Service: service, Responses: responses, FragmentBytes: 10 << 20,
 		Current: func(context.Context, uint64) (int64, int64, error) { return current, -1, nil },
-		Previous: func(key []byte, _ int64) (*mvccpb.KeyValue, error) {
-			return &mvccpb.KeyValue{Key: key, Value: previous, Version: 1}, nil
-		},
+		Versions: listVersions{c.events, func(key []byte) *mvccpb.KeyValue {
+			return &mvccpb.KeyValue{Key: key, Value: previous, Version: 1}
+		}},
 	})
 	_, addr := startWithWatch(t, newBackend(t, router.Config{Responses: responses}), server, func(cfg *Config) { cfg.Scratch = scratch.Space{Dir: t.TempDir()} })
 	create := &pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), StartRevision: 2, PrevKv: c.previousBytes > 0, Fragment: c.fragment}

@@ -8,17 +8,21 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/watch"
+	watched "github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // events returns the events that a watch was sent, with previous values if it wants them.
 func (d *drivenCore) events(w *watch.Client) (all []*mvccpb.Event) {
 	d.t.Helper()
-	for _, r := range d.take(w) {
-		events, err := r.Events(d.Keyspace.History.Previous)
-		if err != nil || r.Canceled {
-			d.t.Fatalf("the watch ends: %+v, %v", r, err)
+	messages, err := watched.Messages(d.Keyspace.History, d.take(w)...)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	for _, m := range messages {
+		if m.Canceled {
+			d.t.Fatalf("the watch ends: %v", m)
 		}
-		all = append(all, events...)
+		all = append(all, m.Events...)
 	}
 	return all
 }

@@ -164,6 +164,7 @@ func (n *process) frontendConfig() FrontendConfig {
 		Forwarding:   Forwarding{context.Background(), n.stopping, standby.MoveDialer{Members: grpcsource.DialMembers, Source: dialMoveSource}},
 		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Readers: n.machine.HistoryReaders(), Limits: watch.Limits{
 			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
+			ReadBytes: min(int(memory.WatchQueues)/2/n.machine.HistoryReaders(), int(2*memory.WatchStream)),
 		}},
 		Follow:  follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
 		Ceiling: n.ceiling(),

@@ -39,19 +39,19 @@ func newHistory(c *Core) *history {
 	return h
 }
 
-// PickEventsOf implements remote.LocalHistory.
-func (h *history) PickEventsOf(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
+// Scan implements remote.LocalHistory.
+func (h *history) Scan(scan *watch.Scan) error {
 	// A walk is long and never waits: on a machine with few cores all requests
 	// would queue behind it.
 	rows := 0
-	err := h.core.Ranges.History.PickEvents(spans, after, upTo, func(row mvcc.EventRow) (want, more bool) {
+	err := h.core.Ranges.History.PickEvents(scan.Spans, scan.After, scan.UpTo, scan.Previous, func(row mvcc.EventRow) (want, more bool) {
 		if rows++; rows%rowsWithoutYield == 0 {
 			runtime.Gosched()
 		}
-		return pick(row)
-	}, fn)
+		return scan.Walk(row)
+	}, scan.Take)
 	if re := new(rangepb.Error); errors.As(err, &re) && re.Kind == rangepb.Unresolved {
-		h.missed(spans)
+		h.missed(scan.Spans)
 	}
 	return ofHistory(h.elsewhere(err))
 }

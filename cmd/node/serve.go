@@ -64,7 +64,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watches: proxy.WatchSource{
 			Service: c.Watch, Current: c.currentOrLocal, Known: c.knownRevision,
-			Previous: c.Keyspace.History.Previous, PreviousVersions: c.Keyspace.History.PreviousVersions,
+			Versions: c.Keyspace.History,
 		},
 		Meta: own.Meta, Storage: own.Storage, Inspector: own.Inspector, Alarms: c.Alarms, Backups: c.BackupSource(),
 		Cluster: placementAdmin{c, n}, Follower: followCalls{process: n},

@@ -17,7 +17,7 @@ type MemoryBudget struct {
 	Requests int64
 	// Responses are the large ones.
 	Responses int64
-	// WatchBuffer is the events that wait for the frontier. WatchQueues is those that wait to be
+	// WatchBuffer is the recent events that watchers take from. WatchQueues is those that wait to be
 	// sent, and WatchStream the part of one stream.
 	WatchBuffer, WatchQueues, WatchStream int64
 	// Feeds is the events that wait to be sent to other nodes.
@@ -47,9 +47,6 @@ func DivideMemory(limit, engine int64) MemoryBudget {
 		Total:       limit,
 		Versions:    part(16, 64*mib),
 		Requests:    part(16, 512*mib),
-		WatchBuffer: part(64, 64*mib),
-		WatchQueues: part(32, 256*mib),
-		WatchStream: part(256, 8*mib),
 		RaftLog:     part(32, 64*mib),
 		PeerQueue:   part(32, 64*mib),
 		RangeQueue:  part(16, 64*mib),
@@ -59,6 +56,9 @@ func DivideMemory(limit, engine int64) MemoryBudget {
 	// Memtables that wait for a flush and the allocator's fragments come on top of the engine's cache.
 	// The collector's target is soft, so a margin remains.
 	b.Heap = max(limit-programBytes-engine/2*3-limit/16, limit/4)
+	b.WatchBuffer, b.WatchQueues = min(b.Heap/24, 512*mib), min(b.Heap/12, 256*mib)
+	// A watcher catches up by half of this in each round trip, which must be more than its feeds bring.
+	b.WatchStream = min(b.WatchQueues/2, 16*mib)
 	// Responses get what is left when the collector has its headroom. They are counted without the
 	// eighth that is reserved for modest ones.
 	others := b.Versions + b.Requests + b.WatchBuffer + b.WatchQueues + b.Feeds + b.RaftLog + b.PeerQueue

@@ -2558,9 +2558,7 @@ type EventsRequest struct {
 	// max_bytes bounds the events. 0: the replica's own bound, which holds in any case.
 	MaxBytes uint32 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// previous asks for events with their previous versions. Any event may still come without.
-	Previous bool `protobuf:"varint,7,opt,name=previous,proto3" json:"previous,omitempty"`
-	// max_revisions bounds the revisions that have events. 0: no bound.
-	MaxRevisions  uint32 `protobuf:"varint,8,opt,name=max_revisions,json=maxRevisions,proto3" json:"max_revisions,omitempty"`
+	Previous      bool `protobuf:"varint,7,opt,name=previous,proto3" json:"previous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2642,13 +2640,6 @@ func (x *EventsRequest) GetPrevious() bool {
 		return x.Previous
 	}
 	return false
-}
-
-func (x *EventsRequest) GetMaxRevisions() uint32 {
-	if x != nil {
-		return x.MaxRevisions
-	}
-	return 0
 }
 
 type EventsResponse struct {
@@ -3507,7 +3498,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\"K\n" +
 	"\x16TransferLeaderResponse\x121\n" +
-	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\"\x93\x02\n" +
+	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\"\xf4\x01\n" +
 	"\rEventsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x120\n" +
@@ -3516,8 +3507,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\bfrom_sub\x18\x04 \x01(\rR\afromSub\x12\x13\n" +
 	"\x05up_to\x18\x05 \x01(\x03R\x04upTo\x12\x1b\n" +
 	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\x12\x1a\n" +
-	"\bprevious\x18\a \x01(\bR\bprevious\x12#\n" +
-	"\rmax_revisions\x18\b \x01(\rR\fmaxRevisions\"\xea\x01\n" +
+	"\bprevious\x18\a \x01(\bR\bpreviousJ\x04\b\b\x10\t\"\xea\x01\n" +
 	"\x0eEventsResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x16\n" +
 	"\x06events\x18\x02 \x01(\fR\x06events\x12#\n" +

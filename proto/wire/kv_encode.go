@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -58,6 +59,29 @@ func Fill(b []byte, m proto.Message) {
 	}
 }
 
+// AppendEvent appends an event as it stands in a WatchResponse. previous may be nil.
+func AppendEvent(b []byte, kind mvccpb.Event_EventType, kv, previous *mvccpb.KeyValue) []byte {
+	var sizer encoder
+	sizer.event(kind, kv, previous)
+	from := len(b)
+	b = slices.Grow(b, sizer.Len)[:from+sizer.Len]
+	(&encoder{FieldWriter{Buffer: b[from:]}}).event(kind, kv, previous)
+	if invariants.Enabled {
+		want, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{{Type: kind, Kv: kv, PrevKv: previous}}})
+		if err != nil || !bytes.Equal(b[from:], want) {
+			invariants.Failf("encoding: an event is %x, and protobuf encodes %x: %v", b[from:], want, err)
+		}
+	}
+	return b
+}
+
+// NextEvent takes the first of some events that AppendEvent has encoded, and returns its key and its size.
+func NextEvent(events *[]byte) (key []byte, size int) {
+	before := len(*events)
+	_, _, event := NextField(events)
+	return FindField(FindField(event, 2), 1), before - len(*events)
+}
+
 // encoder writes fields in the reverse of protobuf's order: unknown ones, oneofs, then by falling number.
 type encoder struct{ FieldWriter }
 
@@ -77,6 +101,15 @@ func (e *encoder) header(h *pb.ResponseHeader) {
 	if h != nil {
 		e.nested(1, h)
 	}
+}
+
+func (e *encoder) event(kind mvccpb.Event_EventType, kv, previous *mvccpb.KeyValue) {
+	if previous != nil {
+		e.nested(3, previous)
+	}
+	e.nested(2, kv)
+	e.Int(1, int64(kind))
+	e.Wrap(11, 0)
 }
 
 func (e *encoder) message(m proto.Message) {

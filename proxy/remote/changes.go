@@ -10,17 +10,22 @@ import (
 // of each node in memory. Every piece must name what a read at upTo would resolve. Unlike a watcher,
 // it needs no feed. After watch.ErrLater, call it again with fresh pieces and the next place.
 func (h *History) Changes(pieces []rangepb.Piece, from mvcc.Place, upTo int64, visit func(*mvcc.Event) error) error {
-	sources, err := h.sourcesOf(pieces, from.Revision-1)
+	return h.pauseIfLater(h.changes(pieces, from, upTo, false, func(mvcc.PendingSpan) bool { return true }, visit))
+}
+
+// changes is Changes without the pause, with previous versions if they are asked for. needs is watch.Scan.Needs.
+func (h *History) changes(pieces []rangepb.Piece, from mvcc.Place, upTo int64, previous bool, needs func(mvcc.PendingSpan) bool, visit func(*mvcc.Event) error) error {
+	sources, err := h.sourcesOf(pieces, from, upTo)
 	if err != nil {
-		return h.pauseIfLater(later(err))
+		return later(err)
 	}
-	for _, s := range sources {
-		s.next = from
+	if len(sources) == 0 {
+		return nil
 	}
-	return h.pauseIfLater(h.merge(sources, &watch.Scan{
-		UpTo: upTo, Needs: func(mvcc.PendingSpan) bool { return true },
-		Previous: func() bool { return false }, Stop: func(int64) bool { return false },
-		Pick: func(mvcc.EventRow) (want, more bool) { return true, true },
+	return h.merge([][]*source{sources}, &watch.Scan{
+		UpTo: upTo, Needs: needs,
+		Previous: func(int64) bool { return previous }, Stop: func(int64) bool { return false },
+		Pick: func(mvcc.EventRow) bool { return true },
 		Take: func(e mvcc.Event) error { return visit(&e) },
-	}))
+	})
 }

@@ -24,7 +24,7 @@ type Watch interface {
 	// Taken returns up to which revision the events of a span were taken.
 	Taken(span rangepb.Span) int64
 	// Applied takes a chunk.
-	Applied(c rangepb.FeedChunk, events []mvcc.Event)
+	Received(c rangepb.FeedChunk, events []mvcc.Event)
 	// Loaded says that the events of a span up to a revision are history.
 	Loaded(span rangepb.Span, upTo int64)
 	// HistoryGrew says that EventsComplete may have grown.
@@ -357,7 +357,7 @@ func (f *Feeds) takeChunk(id uint64, widest rangepb.Span, m *rangepb.Chunk) erro
 		f.watch.Loaded(span, c.UpTo)
 		return nil
 	}
-	f.watch.Applied(c, events)
+	f.watch.Received(c, events)
 	return nil
 }
 

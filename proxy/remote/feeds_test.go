@@ -523,15 +523,13 @@ func TestFeedsFromReplicasThatFail(t *testing.T) {
 				if err != nil {
 					t.Fatalf("%v after %d events of %d; frontier %d of %d, lagging %v", err, len(got), len(want), w.frontier.Complete(nil, nil), w.rev, w.frontier.Lagging())
 				}
-				for _, r := range rs {
-					if r.Canceled {
-						t.Fatalf("canceled: %+v", r)
+				messages, err := history.Messages(nil, rs...)
+				must(t, err)
+				for _, m := range messages {
+					if m.Canceled {
+						t.Fatalf("canceled: %v", m)
 					}
-					events, err := r.Events(nil)
-					if err != nil {
-						t.Fatal(err)
-					}
-					for _, e := range events {
+					for _, e := range m.Events {
 						got = append(got, fmt.Sprintf("%d %q %v", e.Kv.ModRevision, e.Kv.Key, e.Type == mvccpb.DELETE))
 					}
 				}

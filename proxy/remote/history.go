@@ -21,8 +21,7 @@ import (
 // LocalHistory is the history of the ranges that have a replica on this node. An error of kind
 // Unresolved says that some replica is not here for now.
 type LocalHistory interface {
-	// PickEventsOf walks the events of spans. pick may see rows of other keys, too.
-	PickEventsOf(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error
+	watch.History
 	// Events reads a part of the events of pieces, for spans of which others are elsewhere.
 	Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error)
 	// Previous reads the version of a key at a revision.
@@ -30,8 +29,7 @@ type LocalHistory interface {
 }
 
 // History is the history that watchers read when ranges are elsewhere: the events of the
-// nodes that have them, in the order of revisions. Of each node it holds a part of a
-// megabyte.
+// nodes that have them, in the order of revisions. It fetches them in pages of a megabyte.
 type History struct {
 	Feeds *Feeds
 	// Here is read only with Config.Local.
@@ -56,6 +54,9 @@ const (
 	// that is wanted to the last.
 	maxHistoryPieces  = 4096
 	defaultLaterPause = 50 * time.Millisecond
+	// A window of revisions aims at half a page, so that it seldom needs a second one. A scan has at most
+	// maxPagesInFlight, or one for each source.
+	windowBytes, maxPagesInFlight = 512 << 10, 48
 )
 
 // Scan implements watch.History.
@@ -67,35 +68,57 @@ func (h *History) Scan(scan *watch.Scan) error {
 	if err != nil {
 		return later(err)
 	}
-	sources, err := h.sourcesOf(pieces, scan.After)
+	sources, err := h.sourcesOf(pieces, mvcc.Place{Revision: scan.After + 1}, scan.UpTo)
 	if err != nil {
 		return later(err)
 	}
 	if invariants.Enabled {
 		verifySources(sources, scan)
 	}
+	if len(sources) == 0 {
+		return nil
+	}
 	if len(sources) == 1 && sources[0].node == h.Feeds.r.cfg.NodeID {
 		return h.here(scan)
 	}
-	return h.merge(sources, scan)
+	return h.merge(windowsOf(sources, scan), scan)
 }
 
-// merge gives a scan the events of the sources, in order. A source is read when it has no event
-// left and its position is the lowest.
-func (h *History) merge(sources []*source, scan *watch.Scan) error {
-	page := page{upTo: scan.UpTo, needs: scan.Needs, revisions: scan.Revisions}
+// windowsOf divides a scan into windows of revisions, each of which is asked of all sources. It lowers the scan's end to
+// where it is expected to have enough, so that nothing is fetched in vain.
+func windowsOf(sources []*source, scan *watch.Scan) (windows [][]*source) {
+	revisions, n := scan.UpTo-scan.After, int64(1)
+	if scan.Density > 0 {
+		revisions = max(int64(min(float64(revisions), 0.8*float64(scan.Bytes)/scan.Density)), 1)
+		n = max(min(int64(float64(revisions)*scan.Density/windowBytes)+1, int64(maxPagesInFlight/len(sources)), revisions), 1)
+	}
+	scan.UpTo = scan.After + revisions
+	for after := scan.After; n > 0; n-- {
+		upTo := after + (scan.UpTo-after)/n
+		var window []*source
+		for _, s := range sources {
+			window = append(window, &source{node: s.node, pieces: s.pieces, next: mvcc.Place{Revision: after + 1}, upTo: upTo})
+		}
+		windows, after = append(windows, window), upTo
+	}
+	return windows
+}
+
+// merge gives a scan the events of the sources, in order, one window after the other. It reads the first pages of all
+// at once. A source is read again when it has no event left and its position is the lowest.
+func (h *History) merge(windows [][]*source, scan *watch.Scan) error {
 	var last mvcc.Place
-	for len(sources) > 0 {
+	for len(windows) > 0 {
+		sources := windows[0]
 		first := slices.MinFunc(sources, func(a, b *source) int { return comparePlaces(a.head(), b.head()) })
 		if len(first.events) == 0 {
-			if first.next.Revision > scan.UpTo || scan.Stop(first.next.Revision) {
+			if first.next.Revision > first.upTo {
+				windows = windows[1:]
+			} else if scan.Stop(first.next.Revision) {
 				break
-			}
-			page.previous = scan.Previous()
-			if err := h.refill(sources, page); err != nil {
+			} else if err := h.refill(slices.Concat(windows...), first.next.Revision, scan); err != nil {
 				return err
 			}
-			page.revisions = 0 // the estimate was too low
 			continue
 		}
 		if invariants.Enabled {
@@ -103,10 +126,7 @@ func (h *History) merge(sources []*source, scan *watch.Scan) error {
 		}
 		e := first.events[0]
 		first.events = first.events[1:]
-		switch want, more := scan.Pick(mvcc.EventRow{Key: e.Kv.Key, Revision: e.Revision, Sub: e.Sub, Delete: e.Delete}); {
-		case !more:
-			return nil
-		case want:
+		if scan.Pick(mvcc.EventRow{Key: e.Kv.Key, Revision: e.Revision, Sub: e.Sub, Delete: e.Delete}) {
 			if err := scan.Take(e); err != nil {
 				return err
 			}
@@ -117,20 +137,23 @@ func (h *History) merge(sources []*source, scan *watch.Scan) error {
 
 // page says what is asked of a source.
 type page struct {
-	upTo      int64
-	needs     func(mvcc.PendingSpan) bool
-	revisions int
-	previous  bool
+	upTo     int64
+	needs    func(mvcc.PendingSpan) bool
+	previous bool
 }
 
-// refill reads all sources that have no event left, at the same time.
-func (h *History) refill(sources []*source, p page) error {
-	empty := slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return len(s.events) > 0 || s.next.Revision > p.upTo })
+// refill reads all sources that have no event left, at the same time. The scan has come to a revision.
+func (h *History) refill(sources []*source, revision int64, scan *watch.Scan) error {
+	p := page{upTo: scan.UpTo, needs: scan.Needs, previous: scan.Previous(revision)}
+	if !p.previous && scan.Previous(revision+1) {
+		p.upTo = revision
+	}
+	empty := slices.DeleteFunc(sources, func(s *source) bool { return len(s.events) > 0 || s.next.Revision > min(s.upTo, p.upTo) })
 	return h.Feeds.r.parallel(len(empty), len(empty), func(i int) error { return h.read(empty[i], p) })
 }
 
-// sourcesOf shares pieces out among the nodes that are asked for them.
-func (h *History) sourcesOf(pieces []rangepb.Piece, after int64) (sources []*source, err error) {
+// sourcesOf shares pieces out among the nodes that are asked for their events from a place up to a revision.
+func (h *History) sourcesOf(pieces []rangepb.Piece, from mvcc.Place, upTo int64) (sources []*source, err error) {
 	r := h.Feeds.r
 	byNode := make(map[uint64]*source)
 	for _, p := range pieces {
@@ -147,7 +170,7 @@ func (h *History) sourcesOf(pieces []rangepb.Piece, after int64) (sources []*sou
 		}
 		s := byNode[node]
 		if s == nil {
-			s = &source{node: node, next: mvcc.Place{Revision: after + 1}}
+			s = &source{node: node, next: from, upTo: upTo}
 			byNode[node], sources = s, append(sources, s)
 		}
 		s.pieces = append(s.pieces, p)
@@ -157,7 +180,7 @@ func (h *History) sourcesOf(pieces []rangepb.Piece, after int64) (sources []*sou
 
 // here reads the history of this node alone.
 func (h *History) here(scan *watch.Scan) error {
-	err := h.Here.PickEventsOf(scan.Spans, scan.After, scan.UpTo, scan.Pick, scan.Take)
+	err := h.Here.Scan(scan)
 	if isUnresolved(err) {
 		pieces, _ := h.pieces(scan.Spans, scan.UpTo, func(_, _ []byte) bool { return false }) // none before the first cut
 		for _, p := range pieces {
@@ -173,12 +196,13 @@ func isUnresolved(err error) bool {
 	return isKind(err, rangepb.Unresolved) || isKind(err, rangepb.Damaged)
 }
 
-// source is the events of the pieces that one node is asked for.
+// source is the events of the pieces that one node is asked for, from next up to the revision upTo.
 type source struct {
 	node   uint64
 	pieces []rangepb.Piece
 	events []mvcc.Event
 	next   mvcc.Place
+	upTo   int64
 }
 
 // head returns the lowest place that the source's next event can have.
@@ -193,10 +217,11 @@ func (s *source) head() mvcc.Place {
 // the watchers wait.
 func (h *History) read(s *source, p page) error {
 	r := h.Feeds.r
+	p.upTo = min(p.upTo, s.upTo)
 	var part mvcc.EventsPart
 	var err error
 	if s.node == r.cfg.NodeID {
-		part, err = h.Here.Events(s.pieces, s.next, p.upTo, mvcc.EventsLimit{Bytes: 1 << 20, Rows: 64 << 10, Revisions: p.revisions}, r.ctx.Err)
+		part, err = h.Here.Events(s.pieces, s.next, p.upTo, mvcc.EventsLimit{Bytes: 1 << 20, Rows: 64 << 10, Previous: p.previous}, r.ctx.Err)
 	} else {
 		part, err = h.readAt(s, p)
 	}
@@ -225,8 +250,7 @@ func (h *History) read(s *source, p page) error {
 
 func (h *History) readAt(s *source, p page) (part mvcc.EventsPart, err error) {
 	r, upTo := h.Feeds.r, p.upTo
-	m := &rangepb.EventsRequest{ClusterId: r.cfg.ClusterID, FromRevision: s.next.Revision, FromSub: s.next.Sub, UpTo: upTo, MaxBytes: r.cfg.ChunkBytes}
-	m.Previous, m.MaxRevisions = p.previous, uint32(p.revisions)
+	m := &rangepb.EventsRequest{ClusterId: r.cfg.ClusterID, FromRevision: s.next.Revision, FromSub: s.next.Sub, UpTo: upTo, MaxBytes: r.cfg.ChunkBytes, Previous: p.previous}
 	for i := range s.pieces {
 		m.Pieces = append(m.Pieces, rangewire.PieceRefOf(&s.pieces[i]))
 	}

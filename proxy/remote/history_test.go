@@ -15,10 +15,10 @@ import (
 // taken is a watch of which everything was taken up to a revision.
 type taken int64
 
-func (t taken) Taken(rangepb.Span) int64              { return int64(t) }
-func (taken) Applied(rangepb.FeedChunk, []mvcc.Event) {}
-func (taken) Loaded(rangepb.Span, int64)              {}
-func (taken) HistoryGrew()                            {}
+func (t taken) Taken(rangepb.Span) int64               { return int64(t) }
+func (taken) Received(rangepb.FeedChunk, []mvcc.Event) {}
+func (taken) Loaded(rangepb.Span, int64)               {}
+func (taken) HistoryGrew()                             {}
 
 // hereHistory is the history of this node.
 type hereHistory struct {
@@ -30,12 +30,12 @@ func (h hereHistory) Events(pieces []rangepb.Piece, from mvcc.Place, upTo int64,
 	return h.here.Events(pieces, from, upTo, limit, pause)
 }
 
-func (h hereHistory) PickEventsOf(_ []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	return h.here.store.PickEventsOf([]mvcc.Access{{}}, after, upTo, pick, fn)
+func (h hereHistory) Scan(s *watch.Scan) error {
+	return h.here.store.PickEventsOf([]mvcc.Access{{}}, s.After, s.UpTo, s.Previous, s.Walk, s.Take)
 }
 
 // What watchers read of several nodes, and of this one, is what one store has, in its
-// order, whatever they want of it and however small the parts are.
+// order, whatever they want of it and however small the pages and windows are.
 func TestHistoryOfSeveralNodes(t *testing.T) {
 	for seed := range int64(10) {
 		rnd := rand.New(rand.NewSource(seed))
@@ -63,25 +63,35 @@ func TestHistoryOfSeveralNodes(t *testing.T) {
 			}
 			after := rnd.Int63n(last)
 			upTo := after + rnd.Int63n(last-after+1)
-			stop := 1 + rnd.Intn(40)
-			read := func(pick func(func(mvcc.EventRow) (bool, bool), func(mvcc.Event) error) error) (out []string) {
-				err := pick(func(row mvcc.EventRow) (want, more bool) {
-					return wants(row.Key) && row.Revision%3 != 0, len(out) < stop
-				}, func(e mvcc.Event) error {
-					out = append(out, fmt.Sprintf("%d.%d %q %v %q", e.Revision, e.Sub, e.Kv.Key, e.Delete, e.Kv.Value))
-					return nil
-				})
-				if err != nil {
-					t.Fatal(err)
+			stop, previous := 1+rnd.Intn(40), rnd.Intn(2) == 0
+			// read repeats scans, each of which stops after some events, until it has all.
+			read := func(history watch.History) (out []string) {
+				for from := after; from < upTo; {
+					at, first, done := int64(0), len(out), upTo
+					scan := &watch.Scan{
+						Spans: spans, After: from, UpTo: upTo, Bytes: 1 + rnd.Intn(8<<20), Density: float64(rnd.Intn(3) * rnd.Intn(1<<20)),
+						Needs: func(mvcc.PendingSpan) bool { return true }, Previous: func(int64) bool { return previous },
+						Pick: func(row mvcc.EventRow) bool {
+							at = row.Revision
+							return wants(row.Key) && row.Revision%3 != 0
+						},
+						Take: func(e mvcc.Event) error {
+							out = append(out, fmt.Sprintf("%d.%d %q %v %q after %q", e.Revision, e.Sub, e.Kv.Key, e.Delete, e.Kv.Value, e.PrevKv.GetValue()))
+							return nil
+						},
+						Stop: func(revision int64) bool {
+							if revision > at && len(out) >= first+stop {
+								done = revision - 1
+							}
+							return done < upTo
+						},
+					}
+					must(t, history.Scan(scan))
+					from = min(done, scan.UpTo)
 				}
 				return out
 			}
-			got := read(func(pick func(mvcc.EventRow) (bool, bool), fn func(mvcc.Event) error) error {
-				return h.pickEventsOf(spans, after, upTo, pick, fn)
-			})
-			want := read(func(pick func(mvcc.EventRow) (bool, bool), fn func(mvcc.Event) error) error {
-				return store.PickEventsOf([]mvcc.Access{{}}, after, upTo, pick, fn)
-			})
+			got, want := read(h), read(hereHistory{here: here})
 			if !slices.Equal(got, want) {
 				t.Fatalf("seed %d: events of %v from %d to %d:\n%v\nwant\n%v", seed, spans, after, upTo, got, want)
 			}
@@ -100,7 +110,7 @@ func TestHistoryWaitsForAnotherReplica(t *testing.T) {
 	h := &History{Feeds: newFeeds(newRanges(t, l.config(fakeWire{2: bad, 3: good})), taken(last))}
 	events := 0
 	read := func() error {
-		return h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { events++; return nil })
+		return h.readAll(last, func(mvcc.Event) error { events++; return nil })
 	}
 	if err := read(); !errors.Is(err, watch.ErrLater) || events != 0 {
 		t.Fatalf("%v, %d events", err, events)
@@ -123,7 +133,7 @@ func TestLostHistoryIsReadOfOthers(t *testing.T) {
 	h := &History{Feeds: newFeeds(newRanges(t, cfg), taken(last))} // A read of Here would panic.
 	h.Lose()
 	events := 0
-	if err := h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { events++; return nil }); err != nil || events == 0 {
+	if err := h.readAll(last, func(mvcc.Event) error { events++; return nil }); err != nil || events == 0 {
 		t.Errorf("%v, %d events", err, events)
 	}
 }
@@ -137,7 +147,7 @@ func TestHistoryOfADamagedReplica(t *testing.T) {
 		want     error
 	}{{[]uint64{2}, watch.ErrDamaged}, {[]uint64{2, 3}, watch.ErrLater}} {
 		h := &History{Feeds: newFeeds(newRanges(t, newLayout([]string{""}, tt.replicas).config(fakeWire{2: bad})), taken(last))}
-		err := h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil })
+		err := h.readAll(last, func(mvcc.Event) error { return nil })
 		if !errors.Is(err, tt.want) {
 			t.Errorf("replicas on %v: %v, want %v", tt.replicas, err, tt.want)
 		}
@@ -159,7 +169,7 @@ func TestHistoryOfAnIdleRange(t *testing.T) {
 	}
 	l := newLayout([]string{""}, []uint64{2})
 	h := &History{Feeds: newFeeds(newRanges(t, l.config(fakeWire{2: n})), taken(resolved))}
-	if err := h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil }); err != nil {
+	if err := h.readAll(last, func(mvcc.Event) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -174,7 +184,7 @@ func TestHistoryWaitsForADeletionThatIsPendingHere(t *testing.T) {
 	cfg.Local = here
 	h := &History{Feeds: newFeeds(newRanges(t, cfg), taken(last)), Here: hereHistory{here: here}, LaterPause: -1}
 	read := func() error {
-		return h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil })
+		return h.readAll(last, func(mvcc.Event) error { return nil })
 	}
 	if err := read(); !errors.Is(err, mvcc.ErrPending) {
 		t.Errorf("while it is pending: %v", err)
@@ -183,14 +193,10 @@ func TestHistoryWaitsForADeletionThatIsPendingHere(t *testing.T) {
 	must(t, read())
 }
 
-// PickEvents reads the history of all keys.
-func (h *History) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	return h.pickEventsOf([]rangepb.Span{{}}, after, upTo, pick, fn)
-}
-
-func (h *History) pickEventsOf(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
+// readAll visits the history of all keys.
+func (h *History) readAll(upTo int64, fn func(mvcc.Event) error) error {
 	return h.pauseIfLater(h.Scan(&watch.Scan{
-		Spans: spans, After: after, UpTo: upTo, Pick: pick, Take: fn,
-		Needs: func(mvcc.PendingSpan) bool { return true }, Previous: func() bool { return false }, Stop: func(int64) bool { return false },
+		Spans: []rangepb.Span{{}}, UpTo: upTo, Pick: func(mvcc.EventRow) bool { return true }, Take: fn,
+		Needs: func(mvcc.PendingSpan) bool { return true }, Previous: mvcc.NoPrevious, Stop: func(int64) bool { return false },
 	}))
 }

@@ -2,14 +2,11 @@ package remote
 
 import (
 	"errors"
-	"iter"
-	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -38,7 +35,7 @@ func (h *History) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 		var kv *mvccpb.KeyValue
 		var err error
 		switch {
-		case h.hasPreviousHere(key):
+		case r.elsewhere.Load() == 0 || d != nil && r.IsHere(d.RangeId):
 			kv, err = h.Here.Previous(key, rev)
 		case d == nil:
 			err = &rangepb.Error{Kind: rangepb.Stale}
@@ -66,70 +63,29 @@ func (h *History) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 // range that is split, or moves.
 const previousTries = 60
 
-// Bounds of one call of PreviousVersions.
-const (
-	// previousReads are in flight at once. Each answer has at most a chunk and one value.
-	previousReads = 32
-	// previousShares is the number of reads that a window is spread over, so that each part fits
-	// in an answer.
-	previousShares = 8
-)
+// errVisited ends a Reread whose visitor wants no more.
+var errVisited = errors.New("remote: no more events are wanted")
 
-// PreviousVersions is a watch.VersionsReader. For ranges without a replica here, it sends one read per
-// revision and range, all at the same time. What it fails to read is left to Previous, which retries.
-func (h *History) PreviousVersions(wanted iter.Seq2[[]byte, int64]) map[watch.KeyAt]*mvccpb.KeyValue {
-	r := h.Feeds.r
-	if r.elsewhere.Load() == 0 {
-		return h.localVersions(wanted)
-	}
-	batches := h.batchesOf(wanted)
-	if len(batches) == 0 {
-		return h.localVersions(wanted)
-	}
-	_ = r.parallel(len(batches), previousReads, func(i int) error {
-		_, _ = batches[i].read(r.ctx, r) // Previous meets a failure again, and reports it.
-		return nil
-	})
-	versions := make(map[watch.KeyAt]*mvccpb.KeyValue)
-	for _, b := range batches {
-		for i, kv := range b.versions {
-			versions[watch.KeyAt{Key: string(b.keys[i]), Revision: b.revision}] = kv
-		}
-	}
-	return versions
-}
-
-// batchesOf returns the reads for the first versions of remote ranges, or none if the very first
-// is local.
-func (h *History) batchesOf(wanted iter.Seq2[[]byte, int64]) (batches []*pointBatch) {
-	r, total := h.Feeds.r, 0
-	for key, rev := range wanted {
-		d := r.cfg.Lookup(key)
-		if d == nil || r.IsHere(d.RangeId) {
-			if total == 0 {
+// Reread implements watch.Versions. It holds one page of each node, and waits for a range as Previous does.
+func (h *History) Reread(span rangepb.Span, from mvcc.Place, deletes bool, visit func(*mvcc.Event) bool) error {
+	for try := 0; ; try++ {
+		pieces, err := h.pieces([]rangepb.Span{span}, from.Revision, func(_, _ []byte) bool { return false })
+		if err != nil {
+			err = later(err)
+		} else {
+			err = h.changes(pieces, from, from.Revision, true, func(mvcc.PendingSpan) bool { return deletes }, func(e *mvcc.Event) error {
+				if !visit(e) {
+					return errVisited
+				}
+				try, from.Sub = 0, e.Sub+1
 				return nil
-			}
-			continue
+			})
 		}
-		i := slices.IndexFunc(batches, func(b *pointBatch) bool {
-			return b.revision == rev && b.piece.RangeID == d.RangeId && b.piece.Epoch == d.Epoch && b.keyBytes < batchKeyBytes
-		})
-		if i < 0 {
-			if i = len(batches); i == previousReads {
-				break
-			}
-			piece := rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End, Resolve: rev}
-			batches = append(batches, &pointBatch{piece: piece, revision: rev})
+		if errors.Is(err, errVisited) {
+			return nil
 		}
-		batches[i].add(key)
-		total++
-	}
-	var parts []*pointBatch
-	share := min(max((total+previousShares-1)/previousShares, 1), rangewire.MaxReadOps)
-	for _, b := range batches {
-		for keys := range slices.Chunk(b.keys, share) {
-			parts = append(parts, &pointBatch{piece: b.piece, revision: b.revision, keys: keys})
+		if !errors.Is(h.pauseIfLater(err), watch.ErrLater) || try == previousTries || h.Feeds.r.ctx.Err() != nil {
+			return err
 		}
 	}
-	return parts[:min(len(parts), previousReads)]
 }

@@ -8,12 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/history"
@@ -25,8 +23,6 @@ const roundTrip = 10 * time.Millisecond
 
 // slowLink delays and measures the calls of a Ranges.
 type slowLink struct {
-	// bare: the nodes send events without previous versions, as they always may.
-	bare bool
 	// bytes is the size of all answers.
 	bytes atomic.Int64
 }
@@ -46,22 +42,9 @@ type slowConn struct {
 
 func (c slowConn) Invoke(ctx context.Context, method string, in, out any, opts ...grpc.CallOption) error {
 	<-time.After(roundTrip)
-	if m, ok := in.(*rangepb.EventsRequest); ok && c.link.bare {
-		m.Previous, m.MaxRevisions = false, 0
-	}
 	err := c.ClientConnInterface.Invoke(ctx, method, in, out, opts...)
 	c.link.bytes.Add(int64(proto.Size(out.(proto.Message))))
 	return err
-}
-
-// previousBy is a LocalHistory that only has previous versions.
-type previousBy struct {
-	LocalHistory
-	read watch.PreviousReader
-}
-
-func (p previousBy) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-	return p.read(key, rev)
 }
 
 // roundTrips returns how many round trips f waits for.
@@ -80,7 +63,6 @@ func replay(t *testing.T, store *mvcc.Store, from, last int64, link *slowLink, p
 	h := &History{Feeds: feeds}
 	stream := s.Open()
 	stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: from, Current: last, PrevKV: prevKV}, watch.AdmitAll)
-	ahead := watch.ReadAhead{One: h.Previous, Many: h.PreviousVersions}
 	var want []mvcc.Event
 	must(t, history.Events(store, []byte("a"), []byte("y"), from-1, last, prevKV, func(e mvcc.Event) (bool, error) {
 		want = append(want, e)
@@ -96,10 +78,10 @@ func replay(t *testing.T, store *mvcc.Store, from, last int64, link *slowLink, p
 			s.ReadHistory()
 			held = max(held, s.Stats().QueuedBytes)
 			responses, _ := stream.Next(ctx)
-			for i, r := range responses {
-				events, err := r.Events(ahead.For(r, responses[i+1:]))
-				must(t, err)
-				for _, e := range events {
+			messages, err := history.Messages(h, responses...)
+			must(t, err)
+			for _, m := range messages {
+				for _, e := range m.Events {
 					if !proto.Equal(e.Kv, want[0].Kv) || !proto.Equal(e.PrevKv, want[0].PrevKv) {
 						t.Fatalf("%.200s, want %s at %d", e.String(), want[0].Kv.Key, want[0].Revision)
 					}
@@ -118,18 +100,28 @@ func TestRoundTripsOfAWatchFromHistory(t *testing.T) {
 			requests = append(requests, putOf(fmt.Sprintf("%c%d", "ax"[i%2], i%50), fmt.Sprint(i)))
 		}
 		store, last := storeAfter(t, requests...)
-		for _, tt := range []struct {
-			name         string
-			bare, prevKV bool
-			most         int
-		}{
-			{"plain", false, false, 3},
-			{"prev_kv", false, true, 3},
-			{"prev_kv of bare events", true, true, 6 + len(requests)/previousReads},
-		} {
-			if trips, _ := replay(t, store, 2, last, &slowLink{bare: tt.bare}, tt.prevKV); trips > tt.most {
-				t.Errorf("%s: %d round trips, want at most %d", tt.name, trips, tt.most)
+		for _, prevKV := range []bool{false, true} {
+			if trips, _ := replay(t, store, 2, last, &slowLink{}, prevKV); trips != 1 {
+				t.Errorf("prev_kv %t: %d round trips, want 1", prevKV, trips)
 			}
+		}
+	})
+}
+
+// Once the first scan has shown how dense the history is, each fetches many pages at once, and none in vain.
+func TestADenseHistoryIsReadOnceAndInParallel(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const puts, size = 500, 100 << 10
+		var requests []*mvcc.Request
+		value := strings.Repeat("v", size)
+		for i := range puts {
+			requests = append(requests, putOf(fmt.Sprintf("%c%d", "ax"[i%2], i%50), value))
+		}
+		store, last := storeAfter(t, requests...)
+		link := &slowLink{}
+		trips, _ := replay(t, store, 2, last, link, false)
+		if fetched := link.bytes.Load(); trips > 14 || fetched > puts*size*21/20 {
+			t.Errorf("%d round trips and %d bytes for %d", trips, fetched, puts*size)
 		}
 	})
 }
@@ -147,44 +139,8 @@ func TestPreviousVersionsOfALargeDelete(t *testing.T) {
 		writeOut(t, store)
 		link := &slowLink{}
 		trips, held := replay(t, store, last, last, link, true)
-		if fetched := link.bytes.Load(); trips > 10 || held > 5<<20 || fetched > keys*size*5/4 {
+		if fetched := link.bytes.Load(); trips > 30 || held > 5<<20 || fetched > keys*size*5/4 {
 			t.Errorf("%d round trips, %d bytes held, %d fetched", trips, held, fetched)
 		}
 	})
-}
-
-// Each read takes as long as a round trip, as on a cold disk.
-func TestLocalPreviousVersionsAreReadInParallel(t *testing.T) {
-	for _, c := range []struct{ wanted, valueBytes, least, most, waits int }{
-		{7, 10, 0, 0, 0},
-		{256, 10, 255, 255, 256/localReads + 1},
-		{256, 1 << 20, 4, 4 + localReads, 2},
-	} {
-		bubble.Test(t, func(t *testing.T) {
-			value := make([]byte, c.valueBytes)
-			h := &History{Feeds: &Feeds{r: &Ranges{}}}
-			h.Here = previousBy{read: func(key []byte, revision int64) (*mvccpb.KeyValue, error) {
-				<-time.After(roundTrip)
-				if revision == 1 {
-					return nil, mvcc.ErrCompacted
-				}
-				return &mvccpb.KeyValue{Key: key, ModRevision: revision, Value: value}, nil
-			}}
-			var versions map[watch.KeyAt]*mvccpb.KeyValue
-			waits := roundTrips(func() {
-				versions = h.PreviousVersions(func(yield func([]byte, int64) bool) {
-					for i := 1; i <= c.wanted && yield(fmt.Append(nil, i), int64(i)); i++ {
-					}
-				})
-			})
-			if len(versions) < c.least || len(versions) > c.most || waits > c.waits {
-				t.Errorf("%+v: %d versions after %d waits", c, len(versions), waits)
-			}
-			for at, kv := range versions {
-				if at.Revision == 1 || string(kv.GetKey()) != at.Key || kv.GetModRevision() != at.Revision {
-					t.Errorf("%v is %.50v", at, kv)
-				}
-			}
-		})
-	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 func must(t *testing.T, err error) {
@@ -139,10 +140,10 @@ func TestWatcherWaitsForADeletionThatTheReplicaHasNotWrittenOut(t *testing.T) {
 			responses, err := stream.Next(t.Context())
 			must(t, err)
 			var got []string
-			for _, r := range responses {
-				events, err := r.Events(nil)
-				must(t, err)
-				for _, e := range events {
+			messages, err := history.Messages(nil, responses...)
+			must(t, err)
+			for _, m := range messages {
+				for _, e := range m.Events {
 					got = append(got, e.Type.String()+" "+string(e.Kv.Key))
 				}
 			}
@@ -168,15 +169,15 @@ func TestWatcherIsCompactedBeforeTheCutSaysSo(t *testing.T) {
 	}
 }
 
-// The previous versions of a large delete cost a few messages, not one for each key. The same
-// keys are deleted twice, so a batch must not outlive its revision.
-func TestPreviousVersionsAreReadInBatches(t *testing.T) {
-	const keys = 600
+// The previous versions of a large delete are read again in pages when they are sent, not one for each key. The same
+// keys are deleted twice, so a page must not outlive its revision.
+func TestPreviousVersionsOfALargeRevisionAreReadInPages(t *testing.T) {
+	const keys, valueBytes = 600, 4 << 10
 	var requests []*mvcc.Request
 	for _, round := range []string{"first", "second"} {
 		for i := range keys {
 			key := fmt.Sprintf("%c%03d", "ax"[i%2], i)
-			requests = append(requests, putOf(key, round+key))
+			requests = append(requests, putOf(key, round+key+strings.Repeat(".", valueBytes)))
 		}
 		requests = append(requests, deleteOf("a", "y"), putOf("x599", "between"), deleteOf("a", "y"))
 	}
@@ -187,11 +188,10 @@ func TestPreviousVersionsAreReadInBatches(t *testing.T) {
 		chunkBytes uint32
 		compacted  bool
 		mostReads  int
-	}{{"whole answers", 0, false, 30}, {"answers that are cut short", 1000, false, 150}, {"compacted", 0, true, 30}} {
+	}{{"whole answers", 0, false, 30}, {"answers that are cut short", 10 * valueBytes, false, 150}, {"compacted", 0, true, 30}} {
 		t.Run(tt.name, func(t *testing.T) {
 			n := &node{t: t, store: store}
 			s, feeds := watchOver(t, n, last)
-			(&slowLink{bare: true}).install(feeds.r) // events come without their previous versions
 			feeds.r.cfg.Sequential = true
 			stream := s.Open()
 			stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: 2, Current: last, PrevKV: true, NoPut: true}, watch.AdmitAll)
@@ -206,20 +206,18 @@ func TestPreviousVersionsAreReadInBatches(t *testing.T) {
 				return nil
 			}
 			feeds.r.cfg.ChunkBytes = tt.chunkBytes
-			h, got := &History{Feeds: feeds}, &pb.WatchResponse{}
-			for _, r := range responses {
-				ahead := watch.ReadAhead{One: h.Previous, Many: h.PreviousVersions}
-				for b, err := range r.Encoded(ahead.For(r, nil)) {
-					if _, overtaken := errors.AsType[*watch.OvertakenError](err); overtaken != tt.compacted {
-						t.Fatalf("after %d events: %v", len(got.Events), err)
-					} else if overtaken {
-						return
-					}
-					must(t, err)
-					must(t, proto.UnmarshalOptions{Merge: true}.Unmarshal(b, got))
-				}
+			messages, err := history.Messages(&History{Feeds: feeds}, responses...)
+			if _, overtaken := errors.AsType[*watch.OvertakenError](err); overtaken != tt.compacted {
+				t.Fatalf("after %d messages: %v", len(messages), err)
+			} else if overtaken {
+				return
 			}
-			if len(got.Events) != 2*(keys+1) || reads > tt.mostReads {
+			must(t, err)
+			got := &pb.WatchResponse{}
+			for _, m := range messages {
+				got.Events = append(got.Events, m.Events...)
+			}
+			if len(got.Events) != 2*(keys+1) || reads == 0 || reads > tt.mostReads {
 				t.Errorf("%d events with %d reads", len(got.Events), reads)
 			}
 			for _, e := range got.Events {

@@ -63,38 +63,6 @@ func (s Space) txnResponse(t *pb.TxnResponse) (err error) {
 	return nil
 }
 
-// Events translates the events of a watch response.
-func (s Space) Events(r *pb.WatchResponse) (err error) {
-	if s.t == nil {
-		return nil
-	}
-	for _, e := range r.Events {
-		if e.Kv, err = s.keyValue(e.Kv); err != nil {
-			return err
-		}
-		if e.PrevKv, err = s.keyValue(e.PrevKv); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// EncodedEvents returns the translation of whole events as they stand in an encoded watch response.
-func (s Space) EncodedEvents(encoded []byte) ([]byte, error) {
-	var r pb.WatchResponse
-	if err := proto.Unmarshal(encoded, &r); err != nil {
-		return nil, err
-	}
-	if err := s.Events(&r); err != nil {
-		return nil, err
-	}
-	// The capacity tells gRPC whether to report that it has written the buffer.
-	return proto.MarshalOptions{}.MarshalAppend(make([]byte, 0, min(cap(encoded), len(encoded)+reportedBytes)), &r)
-}
-
-// reportedBytes is above the capacity from which gRPC reports that it has written a buffer.
-const reportedBytes = 2 << 10
-
 // Version translates a version for a snapshot, and reports whether the tenant sees it. A deletion at or
 // before its creation would name a predecessor's key. A version moves to the mod revision that the tenant is shown,
 // where the caller must give it a sub-revision of its own.
@@ -111,7 +79,7 @@ func (s Space) Version(v *mvcc.Version) (visible bool) {
 	return ok && !(v.Tombstone && v.Revision <= s.t.GetCreated())
 }
 
-// Row translates a row on its way to a scratch file. Result leaves its placeholder alone.
+// Row translates a version of an event, or a row on its way to a scratch file, whose placeholder Result leaves alone.
 func (s Space) Row(stored *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 	if s.t == nil {
 		return stored, nil

@@ -196,7 +196,7 @@ func BenchmarkMatch(b *testing.B) {
 					m.add(s.start, s.end, g)
 					t.Set(s.start, s.end, 0, g)
 				}
-				g.synced = g.synced.with(&watcher{start: s.start, end: s.end})
+				g.idle = g.idle.with(&watcher{start: s.start, end: s.end})
 			}
 			const turn = 1000
 			keys := make([][]byte, turn)
@@ -210,7 +210,7 @@ func BenchmarkMatch(b *testing.B) {
 			hashed, inTree := time.Duration(math.MaxInt64), time.Duration(math.MaxInt64)
 			found := 0
 			count := func(g *group) {
-				for _, w := range g.synced {
+				for _, w := range g.idle {
 					if w.wantsKind(false) {
 						found++
 					}

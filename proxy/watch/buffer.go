@@ -6,8 +6,7 @@ import (
 	"slices"
 )
 
-// buffer holds the events that were applied here and are not dispatched to
-// every group yet, by revision.
+// buffer holds the events that have come to this node, by revision.
 //
 // Revisions are nearly dense, but a fail-over or a restore may leave a gap of
 // any width (revisions.md, section 1). So the slots of neighbouring revisions
@@ -22,6 +21,10 @@ type buffer struct {
 	bytes, n int
 	// newest is the highest revision that was added.
 	newest int64
+	// arrived is the sum of the sizes of all events that were ever added.
+	arrived int64
+	// forms counts the encodings of the events held.
+	forms ledger
 }
 
 // pageSlots is the number of revisions of a page: small enough that a lone
@@ -69,13 +72,14 @@ func (b *buffer) add(e *event) bool {
 	s.sorted = len(s.events) == 1
 	b.bytes += e.size
 	b.n++
+	b.arrived += int64(e.size)
+	e.mu.ledger = &b.forms // nobody else has the event yet
 	b.newest = max(b.newest, e.revision)
 	return true
 }
 
 // between visits the revisions from <= r <= to that have events, in ascending
-// order, and gives the events of each in sub-revision order. The revisions must
-// be complete: nothing is added to them any more.
+// order, and gives the events of each in sub-revision order.
 func (b *buffer) between(from, to int64) iter.Seq[[]*event] {
 	return func(yield func([]*event) bool) {
 		from := max(from, b.base)
@@ -101,20 +105,33 @@ func (b *buffer) between(from, to int64) iter.Seq[[]*event] {
 	}
 }
 
-// half returns the revision below which half of what is held lies, in bytes.
-func (b *buffer) half() int64 {
-	bytes := 0
-	for _, p := range b.pages {
-		for i := range p.slots {
-			for _, e := range p.slots[i].events {
-				bytes += e.size
-			}
-			if bytes > 0 && 2*bytes >= b.bytes {
-				return p.number*pageSlots + int64(i) + 1
-			}
+// hasAtMost reports whether the revisions from <= r <= to have at most n events.
+func (b *buffer) hasAtMost(n int, from, to int64) bool {
+	if b.n <= n {
+		return true
+	}
+	for events := range b.between(from, to) {
+		if n -= len(events); n < 0 {
+			return false
 		}
 	}
-	return b.base
+	return true
+}
+
+// below returns the revision below which events must go, so that at most n of so many bytes remain, or limit if that is lower.
+func (b *buffer) below(bytes, n int, limit int64) int64 {
+	base, bytesOver, over := b.base, b.bytes-bytes, b.n-n
+	for events := range b.between(base, limit-1) {
+		if bytesOver <= 0 && over <= 0 {
+			break
+		}
+		for _, e := range events {
+			bytesOver -= e.size
+		}
+		over -= len(events)
+		base = events[0].revision + 1
+	}
+	return base
 }
 
 // trim drops everything below revision. Its cost is that of what it drops.
@@ -131,6 +148,7 @@ func (b *buffer) trim(revision int64) {
 			for _, e := range p.slots[i].events {
 				b.bytes -= e.size
 				b.n--
+				e.unbuffer()
 			}
 			p.slots[i] = slot{}
 		}

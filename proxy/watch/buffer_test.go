@@ -2,6 +2,7 @@ package watch
 
 import (
 	"cmp"
+	"math"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -15,7 +16,7 @@ import (
 )
 
 func putAt(revision int64, sub uint32) *event {
-	return newEvent(mvcc.Event{Revision: revision, Sub: sub, Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: revision}})
+	return newEvent(&mvcc.Event{Revision: revision, Sub: sub, Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: revision}})
 }
 
 // held lists the events of the buffer with from <= revision <= to, as pairs of
@@ -48,7 +49,7 @@ func TestBufferHoldsWhatASortedListHolds(t *testing.T) {
 				list = slices.DeleteFunc(list, func(e *event) bool { return e.revision < base })
 			case n == 2 && len(list) > 0:
 				before := b.bytes
-				b.trim(b.half())
+				b.trim(b.below(b.bytes/2, b.n, math.MaxInt64))
 				list = slices.DeleteFunc(list, func(e *event) bool { return e.revision < b.base })
 				if b.bytes > before/2 {
 					t.Fatalf("seed %d: %d of %d bytes are left after half were to go", seed, b.bytes, before)
@@ -90,6 +91,8 @@ func TestBufferHoldsWhatASortedListHolds(t *testing.T) {
 	}
 }
 
+func lost(upTo int64) gap { return gap{upTo: upTo} }
+
 // A gap in the revisions costs nothing, however wide: a fail-over and a restore
 // that raises revisions leave one (revisions.md, section 1).
 func TestGapInRevisionsCostsNothing(t *testing.T) {
@@ -116,7 +119,8 @@ func TestGapInRevisionsCostsNothing(t *testing.T) {
 				h.Step()
 				h.Applied(putsOf(10, int(at+gap), int(at+gap)))
 				h.Step()
-				h.shed(at + gap + 1)
+				h.lose(lost(at + gap))
+				h.trim(at + gap + 1)
 				at += gap
 				f.Cut(&placementpb.Cut{Revision: at, Marks: []*placementpb.Mark{{RangeId: 1, Revision: at}}})
 				f.Resolved(1, at)

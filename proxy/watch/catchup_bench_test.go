@@ -144,5 +144,5 @@ func cpuTime(b *testing.B) float64 {
 type storedHistory struct{ *mvcc.Store }
 
 func (h storedHistory) Scan(s *Scan) error {
-	return h.PickEventsOf([]mvcc.Access{{}}, s.After, s.UpTo, s.Pick, s.Take)
+	return h.PickEventsOf([]mvcc.Access{{}}, s.After, s.UpTo, s.Previous, s.Walk, s.Take)
 }

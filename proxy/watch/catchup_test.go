@@ -84,7 +84,7 @@ func TestWatchersThatKeepComingStarveNobody(t *testing.T) {
 	others := h.NewStream(func() {})
 	// It waits for each group of watchers between two of its reads, at most.
 	const groups = last / rows
-	for n := 0; !ahead.watchers[0].synced; n++ {
+	for n := 0; !ahead.watchers[0].idle; n++ {
 		if n > 2*groups*groups {
 			t.Fatalf("after %d reads the watcher is at %d of %d", n, ahead.watchers[0].pos, last)
 		}
@@ -159,8 +159,8 @@ func TestOneReadIsBoundedForAllItsWatchers(t *testing.T) {
 	}
 }
 
-// A read that brings more than a stream has room for fills it, and no more: what
-// its watchers do not get they read again.
+// A read that brings more than a stream has room for fills it by half as much again, and no
+// more: what its watchers do not get they read again.
 func TestStreamBytesBoundWhatOneReadBrings(t *testing.T) {
 	const last, valueBytes = 501, 1000
 	limits := Limits{BufferBytes: 1000, StreamBytes: 30_000, CatchUpBytes: 2 * valueBytes}
@@ -173,7 +173,7 @@ func TestStreamBytesBoundWhatOneReadBrings(t *testing.T) {
 	}
 	got := map[*Stream]map[int64]int{}
 	for runTasks(h, history); len(s.out) > 0; runTasks(h, history) {
-		if most := limits.StreamBytes + valueBytes + eventOverhead + responseOverhead + 100; s.bytes > most {
+		if most := limits.StreamBytes/2*3 + valueBytes + eventOverhead + responseOverhead + 100; s.bytes > most {
 			t.Fatalf("%d bytes wait for a client that does not read, want at most %d", s.bytes, most)
 		}
 		countTaken(got, s)
@@ -193,7 +193,7 @@ type brokenHistory struct {
 
 var errBroken = errors.New("broken")
 
-func (h *brokenHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+func (h *brokenHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Walk, s.Take) }
 
 func (h *brokenHistory) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	return h.fakeHistory.PickEvents(after, upTo, pick, func(e mvcc.Event) error {

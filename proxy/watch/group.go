@@ -5,29 +5,27 @@ import (
 	"cmp"
 	"container/heap"
 	"math"
-	"slices"
-	"sort"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// group is the set of the watchers of one span, and the events of the span that wait
-// for its frontier.
+// group is the watchers of one span, and the events of the span above a floor.
 type group struct {
 	start, end []byte // end empty: to the end of the keyspace
 	at         int    // in hub.groups
 	members    int
-	synced     alike
-	// parked are watchers that are behind and wait for the frontier: there is no
+	// idle are the watchers that have had the whole tail.
+	idle alike
+	// parked are watchers that need history and wait for the frontier: there is no
 	// history for them before it moves. pos+1 of each is above what was complete.
 	parked alike
-	// floor is the revision at or below which the group holds no event, as the group was
-	// made later.
-	floor int64
-	// lastEvent is a revision above which the span has had no event up to Hub.emitted.
-	lastEvent int64
-	// waiting holds the events above floor, and above what is complete, by revision.
+	// floor is the revision above which the group has all events that have come. It cannot fall below oldest,
+	// up to which the buffer may lack some.
+	floor, oldest int64
+	// tail has those that are complete, in order, and waiting the others. holding: the group is in Hub.holding.
+	tail    []*event
 	waiting eventHeap
+	holding bool
 	// The group waits in blocked, at blockedAt, until what that is of has reached the
 	// revision threshold; blocked is nil if it waits for nothing.
 	blocked   *blockedGroups
@@ -50,23 +48,12 @@ func (h *Hub) groupOf(start, end []byte) *group {
 	g := &group{start: start, end: end, at: len(h.groups)}
 	h.groups = append(h.groups, g)
 	h.match.add(start, end, g)
-	g.floor = h.follow(rangepb.Span{Start: start, End: end})
-	if h.buffer.n > h.limits.SearchedEvents {
-		g.floor = max(g.floor, h.buffer.newest)
-		g.lastEvent = h.emitted(g)
-		return g
-	}
-	g.lastEvent = h.emitted(g)
-	for events := range h.buffer.between(max(h.complete(g), g.floor)+1, math.MaxInt64) {
-		for _, e := range events {
-			if g.concerns(e) {
-				h.hold(g, e)
-			}
-		}
-	}
-	h.block(g)
+	g.oldest = max(h.follow(g.span()), h.lost)
+	g.floor = max(g.oldest, h.buffer.base-1, h.buffer.newest)
 	return g
 }
+
+func (g *group) span() rangepb.Span { return rangepb.Span{Start: g.start, End: g.end} }
 
 func (g *group) holds(key []byte) bool {
 	return bytes.Compare(g.start, key) <= 0 && endsAfter(g.end, key)
@@ -80,11 +67,12 @@ func (g *group) concerns(e *event) bool {
 	return endsAfter(g.end, e.kv.Key) && (e.spanEnd == nil || bytes.Compare(g.start, e.spanEnd) < 0)
 }
 
-// join puts a watcher, which is behind, into the group of its span.
+// join puts a new watcher into the group of its span.
 func (h *Hub) join(w *watcher) {
 	h.previous.count(w, 1) // before a new group asks for its feeds
 	w.group = h.groupOf(w.start, w.end)
 	w.group.members++
+	h.extend(w.group, w.pos)
 }
 
 // leave takes a watcher out of its group, and the group away with its last.
@@ -92,8 +80,8 @@ func (h *Hub) leave(w *watcher) {
 	h.previous.count(w, -1)
 	g := w.group
 	switch {
-	case w.synced:
-		g.synced = g.synced.without(w)
+	case w.idle:
+		w.idle, g.idle = false, g.idle.without(w)
 	case w.parked:
 		w.parked, g.parked = false, g.parked.without(w)
 		h.letGo(w)
@@ -103,8 +91,8 @@ func (h *Hub) leave(w *watcher) {
 		return
 	}
 	g.unblock()
-	h.waiting -= len(g.waiting)
-	g.waiting = nil
+	h.references -= len(g.waiting) + len(g.tail)
+	g.waiting, g.tail = nil, nil
 	h.match.remove(g.start, g.end)
 	end := len(h.groups) - 1
 	h.groups[g.at] = h.groups[end]
@@ -122,23 +110,13 @@ func (h *Hub) complete(g *group) int64 {
 	return g.complete
 }
 
-// emitted is the revision up to which the synced watchers of a group have been given
-// everything. Watchers that are behind read history up to there.
-func (h *Hub) emitted(g *group) int64 {
-	return max(h.complete(g), h.buffer.base-1, g.floor)
-}
-
 // give hands a group an event of its span that was applied just now.
 func (h *Hub) give(g *group, e *event) {
 	if e.revision > g.floor {
-		h.hold(g, e)
+		heap.Push(&g.waiting, e)
+		h.references++
 		h.visit(g)
 	}
-}
-
-func (h *Hub) hold(g *group, e *event) {
-	heap.Push(&g.waiting, e)
-	h.waiting++
 }
 
 // visit has the step look at a group.
@@ -149,24 +127,21 @@ func (h *Hub) visit(g *group) {
 	}
 }
 
-// dispatch gives the synced watchers of a group what is complete, and has the group
+// dispatch moves what is complete to a group's tail, rouses the idle watchers that want some of it, and has the group
 // wait for the rest.
 func (h *Hub) dispatch(g *group) {
-	complete := h.complete(g)
-	var due []*event
+	complete, old := h.complete(g), len(g.tail)
+	puts, deletes := false, false
 	for len(g.waiting) > 0 && g.waiting[0].revision <= complete {
 		e := heap.Pop(&g.waiting).(*event)
-		h.waiting--
-		g.lastEvent = max(g.lastEvent, e.revision)
-		if e.span {
-			h.offer(g, due)
-			h.holdBack(g, e)
-			due = nil
-		} else {
-			due = append(due, e)
-		}
+		puts, deletes = puts || !e.delete, deletes || e.delete
+		h.setTail(g, append(g.tail, e))
 	}
-	h.offer(g, due)
+	if due := g.tail[old:]; len(due) > 0 {
+		h.rouse(g, due[0].revision-1, func(w *watcher) bool {
+			return (puts && !w.noPut || deletes && !w.noDelete) && w.pos < due[len(due)-1].revision
+		})
+	}
 	if len(g.waiting) == 0 && cap(g.waiting) > mostKeptWaiting {
 		g.waiting = nil
 	}
@@ -174,36 +149,6 @@ func (h *Hub) dispatch(g *group) {
 		h.unpark(g)
 	}
 	h.block(g)
-}
-
-// offer adds events, which are in order, to the batches of the synced watchers that want them. Watchers with
-// the same filters share one slice: all clients wait for a step, which must not cost watchers times events.
-func (h *Hub) offer(g *group, events []*event) {
-	if len(events) == 0 {
-		return
-	}
-	var filtered map[[2]bool][]*event
-	for _, w := range g.synced {
-		wanted := events
-		if filters := [2]bool{w.noPut, w.noDelete}; w.noPut || w.noDelete {
-			if filtered == nil {
-				filtered = map[[2]bool][]*event{}
-			}
-			if wanted = filtered[filters]; wanted == nil {
-				wanted = slices.DeleteFunc(slices.Clone(events), func(e *event) bool { return !w.wantsKind(e.delete) })
-				filtered[filters] = wanted
-			}
-		}
-		if len(wanted) > 0 && wanted[0].revision < w.min { // a copy, so that it does not keep the earlier ones
-			wanted = slices.Clone(wanted[sort.Search(len(wanted), func(i int) bool { return wanted[i].revision >= w.min }):])
-		}
-		if len(w.batch) > 0 {
-			w.batch = append(w.batch, wanted...)
-		} else if len(wanted) > 0 {
-			w.batch = slices.Clip(wanted)
-			h.touch(w)
-		}
-	}
 }
 
 // unpark has the watchers of a group that wait for it ask for history again.
@@ -217,34 +162,7 @@ func (h *Hub) unpark(g *group) {
 	g.parked = g.parked[:0]
 }
 
-// holdBack has the watchers of a group that want the events of a deletion of a span
-// read them from history, when they are there, and what comes after them.
-func (h *Hub) holdBack(g *group, e *event) {
-	for n := len(g.synced); n > 0; n-- {
-		if w := g.synced[n-1]; w.wants(e) {
-			h.fallBehind(w, e.revision-1)
-		}
-	}
-}
-
-// forget drops what a group holds below a revision.
-func (h *Hub) forget(g *group, below int64) {
-	g.lastEvent = max(g.lastEvent, below-1)
-	h.waiting -= len(g.waiting)
-	kept := g.waiting[:0]
-	for _, e := range g.waiting {
-		if e.revision >= below {
-			kept = append(kept, e)
-		}
-	}
-	clear(g.waiting[len(kept):])
-	g.waiting = kept
-	heap.Init(&g.waiting)
-	h.waiting += len(kept)
-	h.block(g)
-}
-
-// park has a watcher that is behind wait until its group is complete further.
+// park has a watcher that needs history wait until its group is complete further.
 func (h *Hub) park(w *watcher) {
 	w.parked = true
 	w.group.parked = w.group.parked.with(w)
@@ -329,18 +247,18 @@ func (b *blockedGroups) Pop() any {
 	return g
 }
 
-// eventHeap has the events in order of revision, and of their place in it.
+// compareEvents orders events by revision, and by their place in it.
+func compareEvents(a, b *event) int {
+	return cmp.Or(cmp.Compare(a.revision, b.revision), cmp.Compare(a.sub, b.sub))
+}
+
+// eventHeap has the events in that order.
 type eventHeap []*event
 
 // Len, Less, Swap, Push and Pop make it a heap.
-func (e eventHeap) Len() int { return len(e) }
-func (e eventHeap) Less(i, j int) bool {
-	if e[i].revision == e[j].revision && e[i].span != e[j].span {
-		return e[i].span
-	}
-	return cmp.Or(cmp.Compare(e[i].revision, e[j].revision), cmp.Compare(e[i].sub, e[j].sub)) < 0
-}
-func (e eventHeap) Swap(i, j int) { e[i], e[j] = e[j], e[i] }
+func (e eventHeap) Len() int           { return len(e) }
+func (e eventHeap) Less(i, j int) bool { return compareEvents(e[i], e[j]) < 0 }
+func (e eventHeap) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
 
 // Push is for the heap.
 func (e *eventHeap) Push(x any) { *e = append(*e, x.(*event)) }

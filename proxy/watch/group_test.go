@@ -177,11 +177,11 @@ func TestGroupsHoldNoMoreThanTheBuffer(t *testing.T) {
 		h.Step()
 		held := 0
 		for _, g := range h.groups {
-			held += len(g.waiting)
+			held += len(g.waiting) + len(g.tail)
 		}
-		if held != h.waiting || held > h.buffer.n*len(h.groups) || h.Buffered() > limit {
+		if held != h.references || held > h.buffer.n*len(h.groups) || h.Buffered() > limit {
 			t.Fatalf("at %d: %d events in the buffer, %d in %d groups and %d counted, %d bytes; want at most %d bytes",
-				revision, h.buffer.n, held, len(h.groups), h.waiting, h.Buffered(), limit)
+				revision, h.buffer.n, held, len(h.groups), h.references, h.Buffered(), limit)
 		}
 	}
 }

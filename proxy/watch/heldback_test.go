@@ -58,8 +58,8 @@ func TestADeletionOfASpanHoldsItsWatchersBack(t *testing.T) {
 	h.frontier.Resolved(1, 4)
 	h.Step()
 	history.events = append(history.events, put(3, 2, "x"), put(4, 0, "b"))
-	runTasks(h, history)
 	got := taken(s)
+	runTasks(h, history)
 	if len(got[all]) != 0 || !slices.Equal(got[other], []string{"3 x"}) || !slices.Equal(got[puts], []string{"3 x", "4 b"}) {
 		t.Errorf("while the deletion is pending the watchers got %v", got)
 	}
@@ -69,7 +69,7 @@ func TestADeletionOfASpanHoldsItsWatchersBack(t *testing.T) {
 	// One that comes now waits, too, and may leave.
 	s.Create(CreateRequest{Start: []byte("a"), End: []byte("c"), StartRevision: 3, Current: 4})
 	s.Create(CreateRequest{Start: []byte("b"), StartRevision: 3, Current: 4})
-	runTasks(h, history)
+	takeAll(h, history, s)
 	s.Cancel(late+1, 4)
 	s.RequestProgress(4)
 	h.Step()

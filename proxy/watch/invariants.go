@@ -1,10 +1,11 @@
 package watch
 
 import (
+	"bytes"
 	"math"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
@@ -13,7 +14,7 @@ import (
 const verifiedPairs, verifiedGroups = 16 << 10, 64
 
 // verifyGroups compares groups with a walk over the buffer, before a step dispatches. That covers
-// the matcher, the search for a new group, shedding, and the heaps that wake blocked groups.
+// the matcher, the search for a new watcher, trimming, gaps, and the heaps that wake blocked groups.
 // If there are many groups, they take turns.
 func (h *Hub) verifyGroups() {
 	n := min(len(h.groups), verifiedGroups, verifiedPairs/(h.buffer.n+1))
@@ -32,7 +33,14 @@ func (h *Hub) verifyGroup(g *group) {
 		}
 		held[e] = true
 	}
-	for events := range h.buffer.between(max(complete, g.floor)+1, math.MaxInt64) {
+	for _, e := range g.tail {
+		if e.revision > complete || e.revision <= g.floor || held[e] || !g.concerns(e) {
+			invariants.Failf("the tail of [%q, %q), from %d up to %d, wrongly has the event of %q at %d (twice: %t)",
+				g.start, g.end, g.floor, complete, e.kv.Key, e.revision, held[e])
+		}
+		held[e] = true
+	}
+	for events := range h.buffer.between(g.floor+1, math.MaxInt64) {
 		for _, e := range events {
 			if g.concerns(e) && !held[e] {
 				invariants.Failf("watchers of [%q, %q), complete up to %d, lack the buffered event of %q at %d", g.start, g.end, complete, e.kv.Key, e.revision)
@@ -41,10 +49,27 @@ func (h *Hub) verifyGroup(g *group) {
 	}
 }
 
-// verify checks that a run is the encoding of one event.
-func (r run) verify(want *mvccpb.Event) {
-	p := packed{n: 1, runs: []run{r}}
-	if got, err := p.unpack(); err != nil || len(got) != 1 || !proto.Equal(got[0], want) {
-		invariants.Failf("event %.500v is packed as %.500v (error %v)", want, got, err)
+// verifyForm compares a kept encoding with a new one, unless that would take a read.
+func (c *Encoder) verifyForm(e *event, previous bool, kept []byte) {
+	if previous && e.previous == nil {
+		return
+	}
+	if want, err := c.marshal(e, previous); err != nil || !bytes.Equal(kept, want) {
+		invariants.Failf("the event at %d is kept as %.200x, and encoded as %.200x (error %v)", e.revision, kept, want, err)
+	}
+}
+
+// verifyPrevious checks that a previous version, which may be nil, is an earlier one of the event's key. mvcc has
+// checked the version where it was read.
+func (e *event) verifyPrevious(previous *mvccpb.KeyValue) {
+	if previous != nil && (previous.ModRevision >= e.revision || !bytes.Equal(previous.Key, e.kv.Key)) {
+		invariants.Failf("previous: the event of %q at %d gets the version of %q at %d", e.kv.Key, e.revision, previous.Key, previous.ModRevision)
+	}
+}
+
+// verifyQueued checks that events are in order, and continue those that the watcher has been given.
+func (w *watcher) verifyQueued(events []*event) {
+	if first := events[0].revision; first <= max(w.queued, w.pos) || !slices.IsSortedFunc(events, compareEvents) {
+		invariants.Failf("queues: watcher %d at %d gets revision %d after %d, or events out of order", w.id, w.pos, first, w.queued)
 	}
 }

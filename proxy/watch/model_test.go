@@ -252,7 +252,7 @@ func (w *world) take(c rangepb.FeedChunk, events []mvcc.Event) {
 			}
 			delete(w.missing, id)
 		}
-		w.h.applied(fresh)
+		w.h.applied(fresh, w.pulled)
 	})
 }
 
@@ -319,7 +319,7 @@ func (w *world) pendingBelow(start, end []byte, revision int64) *mvcc.Event {
 	return nil
 }
 
-func (w *world) Scan(s *Scan) error { return w.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+func (w *world) Scan(s *Scan) error { return w.PickEvents(s.After, s.UpTo, s.Walk, s.Take) }
 
 // PickEvents makes the model a History.
 func (w *world) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
@@ -435,9 +435,9 @@ func TestWatchersGetExactlyTheHistory(t *testing.T) {
 	for seed := range uint64(70) {
 		limits := Limits{}
 		if seed >= 60 { // a tenant, whose streams are often rationed
-			limits = Limits{StreamBytes: 1000, QueuedBytes: 500, CatchUpRevisions: 5, CatchUpBytes: 32 * 400}
+			limits = Limits{StreamBytes: 2000, QueuedBytes: 1000, CatchUpRevisions: 5, CatchUpBytes: 32 * 800}
 		} else if seed%3 == 1 {
-			limits = Limits{BufferBytes: 2000, StreamBytes: 1500, QueuedBytes: 2000 * int(seed%2), CatchUpRevisions: 3, CatchUpBytes: 600, ReadBytes: 2000, ReadRows: 20}
+			limits = Limits{BufferBytes: 4000 << (seed % 4 * 2), StreamBytes: 3000, QueuedBytes: 2000 * int(seed%2), CatchUpRevisions: 3, CatchUpBytes: 600, ReadBytes: 2000, ReadRows: 20}
 		}
 		w := newWorld(t, seed, limits)
 		w.gaps, w.pulled = seed%2 == 1, seed%5 < 2
@@ -483,7 +483,7 @@ func (r *watchRun) checkGroups() {
 		if want := r.w.f.Complete(g.start, g.end); complete != want || g.at != i {
 			r.t.Fatalf("seed %d: group %d of [%q, %q) is complete up to %d and says it is %d, want %d", r.seed, i, g.start, g.end, complete, g.at, want)
 		}
-		waiting += len(g.waiting)
+		waiting += len(g.waiting) + len(g.tail)
 		for _, e := range g.waiting {
 			if e.revision <= complete {
 				r.t.Fatalf("seed %d: an event at %d waits, %d is complete", r.seed, e.revision, complete)
@@ -493,8 +493,8 @@ func (r *watchRun) checkGroups() {
 			r.t.Fatalf("seed %d: %d events and %d watchers wait, but nothing will wake them: %v", r.seed, len(g.waiting), len(g.parked), g)
 		}
 	}
-	if waiting != r.w.h.waiting {
-		r.t.Fatalf("seed %d: %d events are counted to wait in groups, want %d", r.seed, r.w.h.waiting, waiting)
+	if waiting != r.w.h.references {
+		r.t.Fatalf("seed %d: %d events are counted to wait in groups, want %d", r.seed, r.w.h.references, waiting)
 	}
 }
 
@@ -710,7 +710,7 @@ func (r *watchRun) finish() {
 			more = true
 		}
 		for _, c := range r.clients {
-			if len(c.s.out) > 0 || c.s.lagged {
+			if len(c.s.out)+len(c.s.ready)+len(c.s.waiting)+len(c.s.starved) > 0 {
 				more = true
 			}
 			r.take(c)

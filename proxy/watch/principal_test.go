@@ -2,8 +2,6 @@ package watch
 
 import (
 	"testing"
-
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 func TestFrozenStreamsShortenOnlyTheirPrincipalsQueues(t *testing.T) {
@@ -39,31 +37,11 @@ func TestPrincipalsTakeTurnsAtHistory(t *testing.T) {
 		many.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: from, Current: last, Principal: "many"})
 	}
 	quiet.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: last - 2*rows, Current: last, Principal: "quiet"})
-	for reads := 0; !quiet.watchers[0].synced; reads++ {
+	for reads := 0; !quiet.watchers[0].idle; reads++ {
 		task, ok := h.NextTask()
 		if !ok || reads > 12 {
 			t.Fatalf("after %d reads the quiet watcher is at %d of %d", reads, quiet.watchers[0].pos, last)
 		}
 		h.TaskDone(task, task.Run(history))
-	}
-}
-
-func TestWatchersOfOneSpanShareTheirListOfEvents(t *testing.T) {
-	h, _ := oneRange(Limits{}, putsOf(1, 2, 2))
-	s := h.NewStream(func() {})
-	for _, start := range []int64{0, 0, 8} {
-		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: start, Current: 2, NoDelete: true})
-	}
-	s.Take()
-	h.Applied(putsOf(1, 3, 10))
-	h.frontier.Cut(&placementpb.Cut{Revision: 10, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 10}}})
-	h.frontier.Resolved(1, 10)
-	h.Step()
-	got := s.Take()
-	if len(got) != 3 || len(got[0].events) != 8 || len(got[2].events) != 3 {
-		t.Fatalf("responses: %v", got)
-	}
-	if &got[0].events[0] != &got[1].events[0] {
-		t.Error("each watcher has its own list")
 	}
 }

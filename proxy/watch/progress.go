@@ -55,11 +55,11 @@ func (s *Stream) answerProgress() {
 	}
 	together := revision >= max(s.newest, s.notified)
 	for _, w := range s.watchers { // in any order
-		together = together && revision >= w.min-1
+		together = together && revision >= w.first-1
 	}
 	for len(s.wanted) > 0 && s.wanted[0] <= revision {
 		if s.wanted = s.wanted[1:]; together {
-			s.push(&Response{WatchID: InvalidWatchID, Revision: revision}, true)
+			s.push(&Response{WatchID: InvalidWatchID, Revision: revision})
 			s.newest = revision
 		}
 	}
@@ -67,8 +67,8 @@ func (s *Stream) answerProgress() {
 		highest := s.newest
 		for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 			// One that was created after the request may begin later than that.
-			if own := s.watchers[id].promises(); own >= s.watchers[id].min-1 {
-				s.push(&Response{WatchID: id, Revision: own}, true)
+			if own := s.watchers[id].promises(); own >= s.watchers[id].first-1 {
+				s.push(&Response{WatchID: id, Revision: own})
 				highest = max(highest, own)
 			}
 		}
@@ -97,20 +97,15 @@ func (s *Stream) reached(wanted int64) (int64, bool) {
 	return max(revision, wanted), true
 }
 
-// promises returns the revision that a progress response may name for a watcher. One that reads
-// history may never reach the frontier of busy keys, so its position counts, unless the stream has
+// promises returns the revision that a progress response may name for a watcher. One that lags
+// may never reach the frontier of busy keys, so its position counts, unless the stream has
 // had a later event or answer: clients resume all its watchers after that revision.
 func (w *watcher) promises() int64 {
 	switch {
-	case w.synced:
-		return w.stream.hub.emitted(w.group)
+	case w.idle:
+		return w.stream.hub.complete(w.group)
 	case w.pos >= w.stream.newest:
 		return w.pos
 	}
 	return -1
-}
-
-// reached says whether a watcher is synced and was sent everything at or below a revision.
-func (w *watcher) reached(revision int64) bool {
-	return w.synced && w.stream.hub.emitted(w.group) >= revision
 }

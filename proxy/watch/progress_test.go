@@ -39,7 +39,7 @@ func TestANewWatcherDoesNotTurnProgressBack(t *testing.T) {
 // A watcher of busy keys stays ten revisions behind, and a quiet one is notified between any two of its reads.
 func TestNotificationsDoNotStarveAProgressRequest(t *testing.T) {
 	const wanted = 12
-	h, history := oneRange(Limits{CatchUpRevisions: 1}, putsOf(1, 2, wanted))
+	h, history := oneRange(Limits{ReadRows: 1, StreamBytes: 1000}, putsOf(1, 2, wanted))
 	s := h.NewStream(func() {})
 	quiet := CreateRequest{Start: []byte("a"), End: []byte("b"), Progress: true, Current: wanted}
 	behind := CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: wanted}

@@ -20,40 +20,21 @@ func (h *Hub) exhausted(p *principal) bool {
 
 func (s *Stream) rationed() bool { return s.tenant && s.hub.exhausted(s.principal) }
 
-// withheld returns the first revision of a response that exceeds the stream's ration, or 0.
-func (s *Stream) withheld(r *Response) int64 {
-	if !s.rationed() {
-		return 0
-	}
-	left := s.hub.ration()
-	for _, e := range r.events {
-		if left -= e.size; left < 0 {
-			return e.revision
-		}
-	}
-	for _, run := range r.packed.runs {
-		if left -= len(run.bytes()); left < 0 {
-			return r.packed.revision
-		}
-	}
-	return 0
-}
-
-// endBefore drops the events from a revision on, and keeps no reference to them.
-func (r *Response) endBefore(revision int64) {
-	if n := slices.IndexFunc(r.events, func(e *event) bool { return e.revision >= revision }); n >= 0 {
-		r.events = slices.Clone(r.events[:n])
-	}
-	r.packed = packed{}
-}
-
-// starve notes that a watcher of the stream waits for the rationing to end.
-func (s *Stream) starve() {
+// starve has a watcher wait for the rationing to end.
+func (s *Stream) starve(w *watcher) {
+	s.starved = append(s.starved, w)
 	p := s.principal
 	if p.starved == nil {
 		p.starved, s.hub.starving = map[int64]*Stream{}, append(s.hub.starving, p)
 	}
 	p.starved[s.number] = s
+}
+
+// resume ends the wait of the stream's starved watchers.
+func (s *Stream) resume() {
+	starved := s.starved
+	s.starved = nil
+	s.hub.settleAll(starved)
 }
 
 // relieve resumes the starved streams of the principals that are no longer exhausted.

@@ -58,7 +58,7 @@ func (r *retries) rest(failed []*watcher) []*watcher {
 		}
 		// Pauses end at multiples of their length, so that watchers of the same ranges meet.
 		pause := 1 << min(w.failures-2, maxRetryDoublings)
-		w.ride, w.reading = ride{}, true
+		w.ride = ride{}
 		r.resting = append(r.resting, resting{w, (r.ticks/pause + 1) * pause})
 		return true
 	})
@@ -74,11 +74,8 @@ func (h *Hub) tickRetries() (more bool) {
 		h.HistoryGrew()
 	}
 	r.resting = slices.DeleteFunc(r.resting, func(x resting) bool {
-		if x.until <= r.ticks {
-			x.w.reading = false
-			if x.w.group != nil {
-				h.settle(x.w)
-			}
+		if x.until <= r.ticks && x.w.group != nil {
+			h.settle(x.w)
 		}
 		return x.until <= r.ticks
 	})

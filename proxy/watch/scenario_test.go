@@ -143,7 +143,7 @@ func TestScenarios(t *testing.T) {
 
 type fakeHistory struct{ events []mvcc.Event }
 
-func (h *fakeHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+func (h *fakeHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Walk, s.Take) }
 
 func (h *fakeHistory) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	w := &world{history: h.events}

@@ -87,11 +87,16 @@ func (s *Service) Cut(c *placementpb.Cut) {
 // Applied takes a chunk of the feed of a range that has a replica on this node, whose
 // history is at hand: what is missing before the chunk, as after a snapshot of Raft, is
 // read there. The batch must be visible in the engine. It does not block.
-func (s *Service) Applied(c rangepb.FeedChunk, events []mvcc.Event) {
-	moved, gap := s.hub.Take(&c, events)
+func (s *Service) Applied(c rangepb.FeedChunk, events []mvcc.Event) { s.take(&c, events, false) }
+
+// Received is Applied for a feed from another node.
+func (s *Service) Received(c rangepb.FeedChunk, events []mvcc.Event) { s.take(&c, events, true) }
+
+func (s *Service) take(c *rangepb.FeedChunk, events []mvcc.Event, remote bool) {
+	moved, gap := s.hub.Take(c, events, remote)
 	if gap {
 		s.hub.Skip(c.Span, c.After)
-		s.hub.Take(&c, events)
+		s.hub.Take(c, events, remote)
 		moved = true
 	}
 	if moved {
@@ -172,6 +177,7 @@ func (s *Service) ReadHistory() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hub.TaskDone(task, res)
+	s.wakeReadersLocked() // this reader pauses
 	if len(s.hub.retries.resting) > 0 {
 		s.rest.Notify()
 	}
@@ -181,7 +187,7 @@ func (s *Service) ReadHistory() bool {
 // Stats are figures for metrics and tests.
 type Stats struct {
 	Streams, Watchers, Behind int
-	// BufferedBytes are held for watchers until the frontier allows to emit them,
+	// BufferedBytes are the events that the hub keeps.
 	// QueuedBytes wait to be sent on streams or are being sent: Limits bounds both.
 	BufferedBytes, QueuedBytes int
 	// Reads of history that were begun since the start, and the rows of the
@@ -294,11 +300,11 @@ func (c *Client) Next(ctx context.Context) ([]*Response, error) {
 		if c.taken {
 			c.taken = false
 			c.stream.Drained()
-			c.s.wakeReadersLocked()
 			c.hasRoom()
 		}
 		out, err := c.stream.Take(), c.stream.Err()
 		c.taken = len(out) > 0
+		c.s.wakeReadersLocked()
 		c.s.mu.Unlock()
 		switch {
 		case len(out) > 0:

@@ -69,7 +69,7 @@ func TestRequestsWaitForAClientThatDoesNotRead(t *testing.T) {
 // slowHistory has nothing, and takes its time to say so.
 type slowHistory struct{ takes time.Duration }
 
-func (h slowHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+func (h slowHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Walk, s.Take) }
 
 func (h slowHistory) PickEvents(int64, int64, func(mvcc.EventRow) (want, more bool), func(mvcc.Event) error) error {
 	<-time.After(h.takes)

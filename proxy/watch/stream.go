@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -38,13 +37,13 @@ type Stream struct {
 	// out waits to be taken by the sender; wake tells it.
 	out  []*Response
 	wake func()
-	// bytes of out. An event that a dispatch or a read of history gives to
-	// several watchers of the stream is shared by them and counts once.
+	// bytes of out, and of what was taken and is not sent yet.
 	bytes int
-	// touched are the watchers that get something of what is under way.
-	touched []*watcher
-	// lagged: some watcher fell behind because the queue was full.
-	lagged bool
+	// ready are the watchers with events in the tail. waiting are those that read history once the stream has
+	// room, and starved those that wait for its rationing to end. All three may have watchers that have ended.
+	ready, waiting, starved []*watcher
+	// read numbers the last read of history in which a watcher of the stream has ridden.
+	read int64
 	// wanted are the revisions that progress requests wait for, ascending.
 	wanted []int64
 	// listed: the stream is in hub.progress.
@@ -84,8 +83,10 @@ func (s *Stream) Close() {
 	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 		s.hub.drop(s.watchers[id])
 	}
-	s.out = nil
+	s.out, s.ready, s.waiting, s.starved = nil, nil, nil, nil
+	delete(s.hub.lagging, s)
 	s.leavePrincipal()
+	s.hub.trimTail()
 }
 
 // setBytes says how much of out there is.
@@ -179,28 +180,27 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 		id: id, stream: s, start: start, end: end,
 		prevKV: r.PrevKV, fragment: r.Fragment, progress: r.Progress,
 		noPut: r.NoPut, noDelete: r.NoDelete,
-		asked: r.StartRevision, min: r.StartRevision, compacted: r.Compacted, backlog: r.Current,
+		asked: r.StartRevision, first: r.StartRevision, compacted: r.Compacted, created: r.Current,
 	}
-	if w.min == 0 {
-		w.min = r.Current + 1
+	if w.first == 0 {
+		w.first = r.Current + 1
 	}
-	if w.min >= r.Compacted {
+	if w.first >= r.Compacted {
 		var ok bool
 		if w.release, ok = admit(); !ok {
 			s.refuse(r.Current, reasonLimited)
 			return
 		}
 	}
-	s.push(&Response{WatchID: id, Revision: r.Current, Created: true}, true)
-	if w.min < r.Compacted {
+	s.push(&Response{WatchID: id, Revision: r.Current, Created: true})
+	if w.first < r.Compacted {
 		s.compacted[id] = true
-		s.push(&Response{WatchID: id, Canceled: true, CompactRevision: r.Compacted}, true)
+		s.push(&Response{WatchID: id, Canceled: true, CompactRevision: r.Compacted})
 		return
 	}
 	s.watchers[id] = w
-	w.pos = w.min - 1
+	w.pos = w.first - 1
 	s.hub.watchers++
-	s.hub.slow++
 	s.hub.join(w)
 	s.hub.settle(w)
 }
@@ -208,7 +208,7 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 func (s *Stream) used(id int64) bool { return s.watchers[id] != nil || s.compacted[id] }
 
 func (s *Stream) refuse(current int64, reason string) {
-	s.push(&Response{WatchID: InvalidWatchID, Revision: current, Created: true, Canceled: true, Reason: reason}, true)
+	s.push(&Response{WatchID: InvalidWatchID, Revision: current, Created: true, Canceled: true, Reason: reason})
 }
 
 // Cancel ends a watcher at its client's wish; an unknown id is ignored (etcd/W8).
@@ -222,10 +222,10 @@ func (s *Stream) Cancel(id, current int64) {
 	default:
 		return
 	}
-	s.push(&Response{WatchID: id, Revision: current, Canceled: true}, true)
+	s.push(&Response{WatchID: id, Revision: current, Canceled: true})
 }
 
-// ProgressTick sends a progress notification to each synced watcher that
+// ProgressTick sends a progress notification to each idle watcher that
 // asked for them and was sent nothing since the tick before (etcd/W15). It promises no
 // less than what the watcher was told before. While the client reads too slowly
 // there is none.
@@ -235,103 +235,10 @@ func (s *Stream) ProgressTick() {
 		if !w.progress {
 			continue
 		}
-		if !w.sent && w.reached(max(w.asked, w.min-1)) {
-			promise := &Response{WatchID: id, Revision: s.hub.emitted(w.group)}
-			if s.push(promise, false) {
-				s.notified = max(s.notified, promise.Revision)
-			}
+		if complete := s.hub.complete(w.group); !w.sent && w.idle && complete >= max(w.asked, w.first-1) && !s.full() {
+			s.push(&Response{WatchID: id, Revision: complete})
+			s.notified = max(s.notified, complete)
 		}
 		w.sent = false
-	}
-}
-
-// responseOverhead is the memory of a queued response beside its events,
-// eventReference what each of them costs there, in bytes.
-const (
-	responseOverhead = 128
-	eventReference   = 8
-)
-
-// push queues a response. Unless forced it refuses when the queue is full.
-func (s *Stream) push(r *Response, force bool) bool {
-	if s.closed {
-		return true
-	}
-	if !force && s.full() {
-		s.lagged = true
-		return false
-	}
-	if r.NumEvents() > 0 {
-		s.newest = max(s.newest, r.lastRevision())
-	}
-	if invariants.Enabled {
-		s.verifyQueued(r)
-	}
-	r.watcher = s.watchers[r.WatchID]
-	r.bytes = responseOverhead + eventReference*len(r.events)
-	for _, e := range r.events {
-		if e.counted != s.hub.emissions {
-			r.bytes += e.size
-			e.counted = s.hub.emissions
-		}
-	}
-	r.bytes += runBytes * len(r.packed.runs)
-	for _, p := range r.packed.runs {
-		if p.of.counted != s.hub.emissions {
-			r.bytes += cap(p.of.b)
-			p.of.counted = s.hub.emissions
-		}
-	}
-	s.setBytes(s.bytes + r.bytes)
-	s.out = append(s.out, r)
-	s.wake()
-	return true
-}
-
-func (s *Stream) full() bool {
-	most := s.hub.limits.StreamBytes
-	if s.hub.crowded(s.principal) {
-		most /= 16
-	}
-	if s.rationed() {
-		most = min(most, s.hub.ration())
-	}
-	if s.bytes > most {
-		s.lagged = true
-		return true
-	}
-	return false
-}
-
-// Take hands the queue over to the sender.
-func (s *Stream) Take() []*Response {
-	out := s.out
-	s.out = nil
-	return out
-}
-
-// Drained tells that what was taken has been sent: watchers that fell behind
-// for lack of room go on.
-func (s *Stream) Drained() {
-	if s.closed {
-		return
-	}
-	n := 0
-	for _, r := range s.out {
-		n += r.bytes
-	}
-	s.setBytes(n)
-	s.hub.relieve()
-	if !s.lagged || s.full() {
-		return
-	}
-	s.lagged = false
-	s.resume()
-}
-
-// resume has the watchers that are behind ask for history again.
-func (s *Stream) resume() {
-	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
-		s.hub.settle(s.watchers[id])
 	}
 }

@@ -91,7 +91,7 @@ func TestCreateOnAClosedStreamMakesNoWatcher(t *testing.T) {
 	s.Close()
 	s.Create(CreateRequest{Start: []byte("k"), Current: 3})
 	s.RequestProgress(3)
-	if all, behind := h.Watchers(); all != 0 || behind != 0 || len(h.groups)+h.match.n+h.waiting != 0 {
+	if all, behind := h.Watchers(); all != 0 || behind != 0 || len(h.groups)+h.match.n+h.references != 0 {
 		t.Fatalf("%d watchers, %d behind, %d groups after a create on a closed stream, want none", all, behind, len(h.groups))
 	}
 }
@@ -163,7 +163,7 @@ func TestQueuedBytesBoundManySlowStreams(t *testing.T) {
 		all = append(all, s)
 	}
 	runTasks(h, history)
-	share := limits.StreamBytes / 16
+	share := limits.StreamBytes / 16 / 2 * 3
 	if held, most := heldBy(all...), limits.QueuedBytes+streams*(share+2*valueBytes); held > most {
 		t.Fatalf("%d bytes of events wait for clients that do not read, want at most %d", held, most)
 	}

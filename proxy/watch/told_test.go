@@ -6,7 +6,7 @@ import (
 )
 
 // Applied gives the hub events of which Resolved is told afterwards.
-func (h *Hub) Applied(events []mvcc.Event) { h.applied(events) }
+func (h *Hub) Applied(events []mvcc.Event) { h.applied(events, false) }
 
 // Resolved takes a chunk without events that follows on what was taken of a range's span
 // as the directory has it, of all keys if it has none.

@@ -1,19 +1,9 @@
 package watch
 
-import (
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
+import "github.com/hawser-kv/hawser/proto/rangepb"
 
-	"github.com/hawser-kv/hawser/internal/invariants"
-)
-
-// watcher is one watch of one stream.
-//
-// It is *synced* while it belongs to a group: it has been sent everything its
-// group has dispatched. Otherwise it is *behind*: everything at or below pos
-// has been sent, and the rest comes from history until it has reached its
-// group. It becomes behind at creation with an old start revision, when its
-// stream's queue is full, and when its group falls out of the event buffer.
+// watcher is one watch of one stream: a position in the events of its span. It waits in exactly one place, which
+// Hub.settle chooses.
 type watcher struct {
 	id         int64
 	stream     *Stream
@@ -28,41 +18,41 @@ type watcher struct {
 	prevKV, fragment, progress bool
 	noPut, noDelete            bool
 
-	// asked is the start revision in the request, 0 for "from now on".
-	asked int64
-	// backlog is the current revision at its creation, or 0 once a response has ended where etcd's would not.
-	backlog int64
-	// min is the first revision that is still to be sent, as far as a synced
-	// watcher is concerned: nothing below it is.
-	min int64
-	// group of the span; set while synced and behind.
-	group  *group
-	synced bool
-	// pos: everything at or below it has been sent; kept while behind.
+	// asked is the start revision in the request, 0 for "from now on". first is the revision that this means, and
+	// created the current one of that time.
+	asked, first, created int64
+
+	// group is that of its span, and nil once it has ended.
+	group *group
+	// pos: everything at or below it has been queued. It is not kept up to date while the watcher is idle.
 	pos int64
-	// reading: it waits for a catch-up task, or rides in one.
-	reading bool
-	// since says when it began to wait: the hub counts them.
+	// hole is a revision that it must read from history, although the tail reaches back further.
+	hole int64
+	// idle: it is in group.idle. parked: it is in group.parked. place is its index there.
+	idle, parked bool
+	place        int
+	// heldBack: it is parked for the events of a deletion of a span.
+	heldBack bool
+	// behind: it has needed history, or lagged in the tail, since it was last idle.
+	behind bool
+
+	// since says when it began to wait for a read of history: the hub counts them.
 	since int64
 	// failures counts the reads of history in a row that ended with ErrLater.
 	failures int
-	ride     ride
-	// place among those of its group that are synced, or that are parked.
-	place  int
-	parked bool
-	// heldBack: it is parked for the events of a deletion of a span.
-	heldBack bool
+	// density is the bytes per revision that its last read found, or 0.
+	density float64
+	ride    ride
+
 	// sent since the last progress interval.
 	sent bool
+	// queued is the revision of its last queued event, or 0.
+	queued int64
 	// overtaken: it has lost a previous version, so what is queued for it is not sent. Only the stream's sender uses this.
 	overtaken bool
-	// batch collects the events of the dispatch under way.
-	batch []*event
-	// queued is the revision of its last queued event. Only the invariants build keeps it.
-	queued int64
 }
 
-func (w *watcher) wants(e *event) bool { return e.revision >= w.min && w.wantsKind(e.delete) }
+func (w *watcher) span() rangepb.Span { return rangepb.Span{Start: w.start, End: w.end} }
 
 func (w *watcher) wantsKind(isDelete bool) bool {
 	if isDelete {
@@ -71,89 +61,74 @@ func (w *watcher) wantsKind(isDelete bool) bool {
 	return !w.noPut
 }
 
-// Response is one message for a stream, before it is made into etcd's.
-type Response struct {
-	WatchID  int64
-	Revision int64 // header.revision; 0 on a cancel for compaction
-	Created  bool
-	Canceled bool
-	Reason   string
-	// CompactRevision is set on a cancel for compaction.
-	CompactRevision int64
-	Fragment        bool // the watcher asked for fragments
-	prevKV          bool
-	live            bool  // the events are not from history
-	compacted       int64 // as the watcher's
-	events          []*event
-	// packed are the events behind those.
-	packed packed
-	// watcher is nil unless the response was queued for one that existed.
-	watcher *watcher
-	// bytes that it counts for in its stream's queue.
-	bytes int
+// wantsPrevious reports whether it gets the previous version of an event, or may get some of a run.
+func (w *watcher) wantsPrevious(e *event) bool {
+	return w.prevKV && (e.replaces || e.run != nil) && e.revision > w.compacted
 }
 
-// lastRevision returns that of the last event. There must be one.
-func (r *Response) lastRevision() int64 {
-	if r.packed.n > 0 {
-		return r.packed.revision
-	}
-	return r.events[len(r.events)-1].revision
+// needsHistory reports whether its next events are not in the tail.
+func (w *watcher) needsHistory() bool { return w.pos < max(w.group.floor, w.hole) }
+
+// lacks reports whether only history has what the watcher needs of an event of the tail.
+func (w *watcher) lacks(e *event) bool {
+	return e.span || e.remote && e.previous == nil && w.wantsPrevious(e)
 }
 
-// PreviousReader finds the version of a key just before a revision: nil if
-// there was none. mvcc.ErrCompacted.
-type PreviousReader func(key []byte, revision int64) (*mvccpb.KeyValue, error)
-
-// Events makes etcd's events of the response, with previous values where they
-// were asked for. Values are shared with other watchers: never modify them. *OvertakenError.
-func (r *Response) Events(previous PreviousReader) ([]*mvccpb.Event, error) {
-	if r.NumEvents() == 0 {
-		return nil, nil
-	}
-	out := make([]*mvccpb.Event, len(r.events), r.NumEvents())
-	backing := make([]mvccpb.Event, len(r.events))
-	for i, e := range r.events {
-		ev := &backing[i]
-		if err := r.message(ev, e, previous); err != nil {
-			return nil, err
+// settle puts a watcher that is in no place where it waits for its next events: with the readers of history, with its
+// stream if those are in the tail or the stream is full, and otherwise with its group.
+func (h *Hub) settle(w *watcher) {
+	s, g := w.stream, w.group
+	switch history := w.needsHistory(); {
+	case history && !s.full():
+		h.setBehind(w, true)
+		h.waits++
+		w.since = h.waits
+		h.tasks = append(h.tasks, w)
+	case history:
+		h.setBehind(w, true)
+		s.waiting = append(s.waiting, w)
+		s.lag()
+	case len(g.tail) > 0 && g.tail[len(g.tail)-1].revision > w.pos:
+		if s.ready = append(s.ready, w); len(s.ready) == 1 {
+			s.lag()
+			s.wake()
 		}
-		out[i] = ev
+	default:
+		h.setBehind(w, false)
+		w.idle, g.idle = true, g.idle.with(w)
 	}
-	more, err := r.packed.unpack()
-	return append(out, more...), err
 }
 
-// message makes m the message of an event for this response.
-func (r *Response) message(m *mvccpb.Event, e *event, previous PreviousReader) (err error) {
-	m.Kv, m.Type = e.kv, eventType(e.delete)
-	if r.wantsPrevious(e) {
-		m.PrevKv, err = e.previousKV(previous)
-		if invariants.Enabled {
-			r.verifyPrevious(e, m.PrevKv)
+// settleAll settles those of some watchers that have not ended.
+func (h *Hub) settleAll(watchers []*watcher) {
+	for _, w := range watchers {
+		if w.group != nil {
+			h.settle(w)
 		}
 	}
-	return err
 }
 
-func (r *Response) wantsPrevious(e *event) bool {
-	return r.prevKV && !e.isCreate() && e.revision > r.compacted
-}
-
-// WatchResponse makes etcd's message, without what only the server knows of
-// its header.
-func (r *Response) WatchResponse(previous PreviousReader) (*pb.WatchResponse, error) {
-	events, err := r.Events(previous)
-	if err != nil {
-		return nil, err
+// rouse settles those idle watchers of a group again that have something to get. The span has had nothing for them up
+// to the revision quiet.
+func (h *Hub) rouse(g *group, quiet int64, concerned func(*watcher) bool) {
+	idle := g.idle
+	g.idle = idle[:0]
+	for i, w := range idle {
+		if idle[i] = nil; !concerned(w) {
+			g.idle = g.idle.with(w)
+			continue
+		}
+		w.idle, w.pos = false, max(w.pos, quiet)
+		h.settle(w)
 	}
-	return &pb.WatchResponse{
-		Header:          &pb.ResponseHeader{Revision: r.Revision},
-		WatchId:         r.WatchID,
-		Created:         r.Created,
-		Canceled:        r.Canceled,
-		CompactRevision: r.CompactRevision,
-		CancelReason:    r.Reason,
-		Events:          events,
-	}, nil
+}
+
+func (h *Hub) setBehind(w *watcher, behind bool) {
+	switch {
+	case behind && !w.behind:
+		h.slow++
+	case !behind && w.behind:
+		h.slow--
+	}
+	w.behind = behind
 }

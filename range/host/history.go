@@ -19,7 +19,7 @@ type History struct{ h *Host }
 
 // PickEvents is mvcc.Store.PickEventsOf. If some of them are not here now, it
 // is a *rangepb.Error that says Unresolved, and nothing was picked.
-func (x History) PickEvents(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
+func (x History) PickEvents(spans []rangepb.Span, after, upTo int64, previous func(revision int64) bool, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	replacements := x.h.Readers.Replacements()
 	if !x.h.Readers.Have(spans) {
 		return errNotHere
@@ -31,7 +31,7 @@ func (x History) PickEvents(spans []rangepb.Span, after, upTo int64, pick func(m
 	for i, s := range spans {
 		needed[i] = mvcc.Access{Start: s.Start, End: s.End}
 	}
-	err := x.h.cfg.MVCC.PickEventsOf(needed, after, upTo, func(row mvcc.EventRow) (want, more bool) {
+	err := x.h.cfg.MVCC.PickEventsOf(needed, after, upTo, previous, func(row mvcc.EventRow) (want, more bool) {
 		if !opened {
 			if opened, replaced = true, x.h.Readers.Replacements() != replacements; replaced {
 				return false, false

@@ -24,7 +24,7 @@ func (s *Server) Events(ctx context.Context, m *rangepb.EventsRequest) (*rangepb
 		return nil, err
 	}
 	defer s.endReading()
-	limit := mvcc.EventsLimit{Bytes: maxChunkBytes, Rows: maxWalkedRows, Revisions: int(min(m.GetMaxRevisions(), maxWalkedRows))}
+	limit := mvcc.EventsLimit{Bytes: maxChunkBytes, Rows: maxWalkedRows, Previous: m.GetPrevious()}
 	if n := int(m.GetMaxBytes()); n > 0 {
 		limit.Bytes = min(limit.Bytes, n)
 	}
@@ -37,12 +37,7 @@ func (s *Server) Events(ctx context.Context, m *rangepb.EventsRequest) (*rangepb
 		return &rangepb.EventsResponse{Failure: rangewire.FailureOf(pieces[0].RangeID, err)}, nil
 	}
 	out := &rangepb.EventsResponse{NextRevision: part.Next.Revision, NextSub: part.Next.Sub, Complete: m.GetUpTo()}
-	var rest []mvcc.Event
-	if !m.GetPrevious() {
-		out.Events = packed(part.Events)
-	} else if out.Events, rest = s.packWithPrevious(pieces, part.Events); len(rest) > 0 {
-		out.NextRevision, out.NextSub = rest[0].Revision, rest[0].Sub
-	}
+	out.Events = encodeEvents(part.Events, part.Bytes)
 	if len(part.Pending) > 0 {
 		out.Complete, out.Pending = part.Pending[0].Revision-1, rangewire.PendingOf(part.Pending)
 	}
@@ -69,10 +64,3 @@ func (s *Server) eventPieces(m *rangepb.EventsRequest) ([]rangepb.Piece, error) 
 
 // before reports whether a span ends at or before the start of the next.
 func before(a, b rangepb.Span) bool { return len(a.End) > 0 && string(a.End) <= string(b.Start) }
-
-func packed(events []mvcc.Event) (b []byte) {
-	for i := range events {
-		b = rangewire.AppendEvent(b, &events[i])
-	}
-	return b
-}

@@ -434,7 +434,7 @@ func TestHistoryOfMissingKeysIsNotRead(t *testing.T) {
 	pick := func(mvcc.EventRow) (want, more bool) { return true, true }
 	take := func(mvcc.Event) error { return nil }
 	read := func(start, end string) error {
-		return r.History.PickEvents([]rangepb.Span{{Start: []byte(start), End: []byte(end)}}, 0, 1, pick, take)
+		return r.History.PickEvents([]rangepb.Span{{Start: []byte(start), End: []byte(end)}}, 0, 1, mvcc.NoPrevious, pick, take)
 	}
 	missing := func(err error) bool {
 		var re *rangepb.Error

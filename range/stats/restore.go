@@ -94,7 +94,7 @@ func (r *replay) step() (done bool) {
 	done = true
 	var b *bucket
 	var x *sample
-	err := r.store.PickEventsOf(nil, r.after, math.MaxInt64-1, func(row mvcc.EventRow) (want, more bool) {
+	err := r.store.PickEventsOf(nil, r.after, math.MaxInt64-1, mvcc.NoPrevious, func(row mvcc.EventRow) (want, more bool) {
 		if rows >= replayStepRows && row.Revision != r.after {
 			done = false
 			return false, false

@@ -315,7 +315,7 @@ func TestCompactionOvertakesASilentWatcher(t *testing.T) {
 	}
 	value := bytes.Repeat([]byte("x"), mib)
 	last := int64(0)
-	for i := range 40 {
+	for i := range 100 { // more than the server keeps for a stream that takes nothing
 		resp, err := kv.Put(t.Context(), &pb.PutRequest{Key: fmt.Appendf(nil, "k%d", i%10), Value: value})
 		if err != nil {
 			t.Fatal(err)

@@ -41,7 +41,6 @@ func TestAWatcherWhosePreviousValuesAreCompactedIsCancelled(t *testing.T) {
 		must(t)(deleted, err)
 		must(t)(c.Put(ctx, "k", "an event after the gap"))
 		must(t)(c.Compact(ctx, deleted.Header.Revision, clientv3.WithCompactPhysical()))
-		must(t)(c.Put(ctx, "n-last", ""))
 
 		var got []*pb.WatchResponse
 		for ended := false; !ended; {
@@ -49,6 +48,7 @@ func TestAWatcherWhosePreviousValuesAreCompactedIsCancelled(t *testing.T) {
 			must(t)(r, err)
 			if r.WatchId == overtaken {
 				got = append(got, r)
+				must(t)(c.Put(ctx, "n-last", "")) // All that is queued for the watcher comes before this.
 			}
 			ended = r.WatchId == neighbour && string(r.Events[len(r.Events)-1].Kv.Key) == "n-last"
 		}

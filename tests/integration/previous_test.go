@@ -69,7 +69,7 @@ func (r *remoteWatch) received(m any) {
 		r.reads.Add(1)
 	case *rangepb.EventsRequest:
 		if r.pages.Add(1); r.older {
-			m.Previous, m.MaxRevisions = false, 0
+			m.Previous = false
 		}
 	case *rangepb.FeedsRequest:
 		m.Previous = m.Previous && !r.older
@@ -143,7 +143,7 @@ func TestPreviousVersionsTravelWithRemoteEvents(t *testing.T) {
 			r.churn()
 			w := r.watch(t.Context(), "", clientv3.WithPrevKV(), clientv3.WithRev(1))
 			r.check(w)
-			if n := r.pages.Load(); n > 3 {
+			if n := r.pages.Load(); n > 2 {
 				t.Errorf("history took %d pages", n)
 			}
 			r.churn()

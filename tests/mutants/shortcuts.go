@@ -180,17 +180,17 @@ var shortcutMutants = []mutant{
 	{
 		name: "shed-events-are-skipped", rule: shortcutRule,
 		change: "Watchers continue after the events that the buffer has shed.",
-		edits:  []edit{{"proxy/watch/hub.go", "h.fallBehind(g.synced[n-1], emitted)", "h.fallBehind(g.synced[n-1], base-1)"}},
+		edits:  []edit{{"proxy/watch/tail.go", "g.floor = max(g.floor, g.tail[n-1].revision)", ""}},
 	},
 	{
 		name: "full-stream-drops-events", rule: shortcutRule,
 		change: "A watcher skips the first revision that its stream had no room for.",
-		edits:  []edit{{"proxy/watch/hub.go", "pos := events[0].revision - 1;", "pos := events[0].revision;"}},
+		edits:  []edit{{"proxy/watch/queue.go", "events[:whole], e.revision-1", "events[:whole], e.revision"}},
 	},
 	{
 		name: "new-group-skips-buffer", rule: shortcutRule,
-		change: "A new group neither searches a large buffer nor reads it from history.",
-		edits:  []edit{{"proxy/watch/group.go", "g.floor = max(g.floor, h.buffer.newest)", ""}},
+		change: "A new group neither searches the buffer nor reads it from history.",
+		edits:  []edit{{"proxy/watch/group.go", "max(g.oldest, h.buffer.base-1, h.buffer.newest)", "max(g.oldest, h.buffer.base-1)"}},
 	},
 	{
 		name: "matcher-skips-whole-prefix", rule: shortcutRule,
@@ -199,13 +199,23 @@ var shortcutMutants = []mutant{
 	},
 	{
 		name: "packed-run-stays-short", rule: shortcutRule,
-		change: "Only the first of adjacent packed events is sent.",
-		edits:  []edit{{"proxy/watch/packed.go", "p.runs[last].to = r.to", ""}},
+		change: "Only the last event of a run is sent.",
+		edits:  []edit{{"proxy/watch/scan.go", "wire.AppendEvent(e.run.encoded,", "wire.AppendEvent(nil,"}},
 	},
 	{
 		name: "previous-value-too-new", rule: shortcutRule,
 		change: "The previous value that watchers share is that of the event itself.",
-		edits:  []edit{{"proxy/watch/event.go", "read(e.kv.Key, e.revision-1)", "read(e.kv.Key, e.revision)"}},
+		edits:  []edit{{"proxy/watch/encoder.go", "Previous(e.kv.Key, e.revision-1)", "Previous(e.kv.Key, e.revision)"}},
+	},
+	{
+		name: "encoding-ignores-its-look", rule: shortcutRule,
+		change: "A watcher gets the encoding that another has made, with or without the previous value.",
+		edits:  []edit{{"proxy/watch/event.go", "e.mu.forms[i].look == l", "e.mu.forms[i].look.space == l.space"}},
+	},
+	{
+		name: "windows-leave-a-revision-out", rule: shortcutRule,
+		change: "Each window of a remote scan but the first begins one revision late.",
+		edits:  []edit{{"proxy/remote/history.go", "append(windows, window), upTo", "append(windows, window), upTo+1"}},
 	},
 	{
 		name: "lease-list-misses-grants", rule: shortcutRule,

@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // loseRange takes the quorum from one range of a meter's world. A write has its revision by then, so
@@ -217,9 +218,9 @@ func (p *watchProbe) poll() *watchProbe {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	out, _ := p.conn.Next(ctx)
-	for _, r := range out {
-		resp, err := r.WatchResponse(nil)
-		must(p.t, err)
+	messages, err := history.Messages(nil, out...)
+	must(p.t, err)
+	for _, resp := range messages {
 		if n := len(resp.Events); n > 0 {
 			p.lastEvent = resp.Events[n-1].Kv.ModRevision
 		} else if !resp.Created {

@@ -153,7 +153,7 @@ func (p *prober) watchFor(op *history.Op) {
 	p.await("event", 0, func() bool {
 		out, _ := stream.Next(noWait) // an error leaves the deadline to report it
 		for _, r := range out {
-			if resp, err := r.WatchResponse(nil); err == nil && (len(resp.Events) > 0 || resp.CompactRevision > 0) {
+			if r.HasEvents() || r.CompactRevision > 0 {
 				stream.Close()
 				return true
 			}
@@ -186,7 +186,7 @@ func (p *prober) watchProgress(key []byte) {
 		}
 		out, _ := stream.Next(noWait) // an error leaves the deadline to report it
 		for _, r := range out {
-			if resp, err := r.WatchResponse(nil); err == nil && !resp.Created {
+			if !r.Created {
 				stream.Close()
 				return true
 			}

@@ -91,14 +91,15 @@ func (s *sharedStream) take() bool {
 		w.failed(fmt.Errorf("shared stream: %w", err))
 		return false
 	}
-	for _, r := range out {
-		resp, err := r.WatchResponse(nil)
-		if w.failedIf(err); err != nil || resp.Canceled {
+	messages, err := history.Messages(nil, out...)
+	w.failedIf(err)
+	for _, resp := range messages {
+		if resp.Canceled {
 			return false
 		}
 		to := s.watchers[:s.created]
-		if r.WatchID != watch.InvalidWatchID {
-			to = s.watchers[r.WatchID-1:][:1]
+		if resp.WatchId != watch.InvalidWatchID {
+			to = s.watchers[resp.WatchId-1:][:1]
 		}
 		if resp.Created {
 			s.created++

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -102,11 +101,7 @@ func TestWatchWakesWhatItsNodeMissed(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, r := range out {
-			resp, err := r.WatchResponse(func([]byte, int64) (*mvccpb.KeyValue, error) { return nil, nil })
-			if err != nil {
-				t.Fatal(err)
-			}
-			events += len(resp.Events)
+			events += r.NumEvents()
 		}
 		return events > 0
 	})

@@ -194,27 +194,8 @@ func (wt *simWatch) take() {
 	if len(out) == 0 {
 		return
 	}
-	h := wt.node.front().Keyspace.History
-	ahead := watch.ReadAhead{Many: h.PreviousVersions, One: func(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-		kv, err := h.Previous(key, rev)
-		if errors.Is(err, mvcc.ErrCompacted) {
-			return nil, nil // A server would cancel the watcher. This one goes on, so that its later events are checked.
-		}
-		if re := new(rangepb.Error); errors.As(err, &re) && (re.Kind == rangepb.Unresolved || re.Kind == rangepb.Stale) {
-			return nil, nil // a server would wait for a snapshot, a cut or another node
-		}
-		return kv, err
-	}}
-	for i, r := range out {
-		resp, err := r.WatchResponse(ahead.For(r, out[i+1:]))
-		if isReadError(err) {
-			wt.disconnect()
-			return
-		}
-		if err != nil {
-			w.fail = fmt.Errorf("watch %s: %w", wt.Name, err)
-			return
-		}
+	messages, err := history.Messages(patientVersions{wt.node.front().Keyspace.History}, out...)
+	for _, resp := range messages {
 		for _, got := range wt.corruptWatch(resp) {
 			wt.got(got)
 		}
@@ -222,6 +203,26 @@ func (wt *simWatch) take() {
 			return
 		}
 	}
+	// A large revision is read again for its previous versions. A server would wait, or cancel the watcher.
+	if isReadError(err) || errors.Is(err, watch.ErrLater) || errors.Is(err, mvcc.ErrCompacted) {
+		wt.disconnect()
+	} else if err != nil {
+		w.fail = fmt.Errorf("watch %s: %w", wt.Name, err)
+	}
+}
+
+// patientVersions leaves out a previous version that it cannot read now.
+type patientVersions struct{ watch.Versions }
+
+func (v patientVersions) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
+	kv, err := v.Versions.Previous(key, rev)
+	if errors.Is(err, mvcc.ErrCompacted) {
+		return nil, nil // A server would cancel the watcher. This one goes on, so that its later events are checked.
+	}
+	if re := new(rangepb.Error); errors.As(err, &re) && (re.Kind == rangepb.Unresolved || re.Kind == rangepb.Stale) {
+		return nil, nil // a server would wait for a snapshot, a cut or another node
+	}
+	return kv, err
 }
 
 func (wt *simWatch) got(resp *pb.WatchResponse) {

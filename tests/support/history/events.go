@@ -14,7 +14,7 @@ func Events(s *mvcc.Store, start, end []byte, after, upTo int64, prevKV bool, fn
 		return nil
 	}
 	more := true
-	return s.PickEventsOf([]mvcc.Access{{Start: start, End: end}}, after, upTo, func(row mvcc.EventRow) (want, _ bool) {
+	return s.PickEventsOf([]mvcc.Access{{Start: start, End: end}}, after, upTo, mvcc.NoPrevious, func(row mvcc.EventRow) (want, _ bool) {
 		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0), more
 	}, func(e mvcc.Event) (err error) {
 		if prevKV && (e.Delete || !e.Origin.Creates(e.Kv.Version)) {

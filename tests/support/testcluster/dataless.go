@@ -138,7 +138,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 	sc.Settings, sc.Metrics = proxy.Settings{RequestTimeout: farOff}, proxy.NewMetrics()
 	sc.Router, sc.Admission = p.Router, p.Admission
 	sc.Watches = proxy.WatchSource{
-		Service: p.Watch, Current: p.current, Previous: p.History.Previous, PreviousVersions: p.History.PreviousVersions,
+		Service: p.Watch, Current: p.current, Versions: p.History,
 		Known: func() (int64, bool) { return 0, false },
 	}
 	if opt.TuneServer != nil {
