@@ -22,9 +22,11 @@ import (
 
 // feedLink carries the feeds of a proxy.
 type feedLink struct {
-	// byteTime is the time that a byte takes, in nanoseconds. Nothing passes while paused is locked.
-	byteTime, skips atomic.Int64
-	paused          sync.Mutex
+	// While the link is slow, one message passes in each of its turns. None passes while paused is locked.
+	turns  *time.Ticker
+	slow   atomic.Bool
+	skips  atomic.Int64
+	paused sync.Mutex
 }
 
 type linkedStream struct {
@@ -36,7 +38,9 @@ func (s linkedStream) SendMsg(m any) error {
 	if m, ok := m.(*rangepb.FeedsResponse); ok {
 		s.link.paused.Lock()
 		defer s.link.paused.Unlock()
-		time.Sleep(time.Duration(s.link.byteTime.Load() * int64(len(m.GetChunk().GetEvents()))))
+		if s.link.slow.Load() {
+			<-s.link.turns.C
+		}
 		if m.GetChunk().GetSkipped() {
 			s.link.skips.Add(1)
 		}
@@ -51,7 +55,8 @@ func TestALaggingFeedSlowsWritersAndIsNamed(t *testing.T) {
 	}
 	t.Parallel()
 	const budget, valueBytes = 8 << 20, 64 << 10
-	n, link := testcluster.Start(t, testcluster.Options{Tune: func(c *node.CoreConfig) { c.FeedBytes = budget }}), new(feedLink)
+	link := &feedLink{turns: time.NewTicker(30 * time.Millisecond)}
+	n := testcluster.Start(t, testcluster.Options{Tune: func(c *node.CoreConfig) { c.FeedBytes = budget }})
 	p := testcluster.StartDataless(t, n, testcluster.DatalessOptions{NodeOptions: []grpc.ServerOption{
 		grpc.StreamInterceptor(func(server any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 			return handle(server, linkedStream{s, link})
@@ -102,10 +107,10 @@ func TestALaggingFeedSlowsWritersAndIsNamed(t *testing.T) {
 	receive()
 
 	link.skips.Store(0)
-	link.byteTime.Store(500)
+	link.slow.Store(true)
 	await(true, true, 4*valueBytes)
 	write(2 * budget)
-	link.byteTime.Store(0)
+	link.slow.Store(false)
 	if receive(); link.skips.Load() > 0 {
 		t.Errorf("the feed has left events to history %d times", link.skips.Load())
 	}
