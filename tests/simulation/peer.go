@@ -377,8 +377,10 @@ func (x *exchange) flush(session host.FeedSession, h remote.FeedHandler) {
 				}
 				if window > 0 && size > 0 {
 					x.request(func() {
-						x.unread -= size
-						x.flush(session, h)
+						x.p.to.after(w.opt.thresholds.feedWindowDelay, func() {
+							x.unread -= size
+							x.flush(session, h)
+						})
 					})
 				}
 			})

@@ -1,6 +1,8 @@
 package simulation
 
 import (
+	"time"
+
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -26,6 +28,8 @@ type thresholds struct {
 	// feedBytes bounds a node's lists of events for feeds, and feedWindowBytes the events in flight on a stream.
 	feedBytes       int64
 	feedWindowBytes int
+	// feedWindowDelay is how much later than its events arrive a window opens again.
+	feedWindowDelay time.Duration
 	watch           watch.Limits
 	batches         batchLimits
 }
@@ -66,6 +70,7 @@ func drawThresholds(c Case) *thresholds {
 		patches:          oneOf(c, "patches", false, true),
 		chunkBytes:       oneOf[uint32](c, "chunk bytes", 50, 200, 4<<10),
 		feedBytes:        oneOf[int64](c, "feed bytes", 2<<10, 16<<10, 0),
+		feedWindowDelay:  oneOf(c, "feed window delay", 0, 2*tickInterval),
 		feedWindowBytes:  oneOf(c, "feed window", 256, 4<<10, 0),
 		watch: watch.Limits{
 			BufferBytes: oneOf(c, "watch buffer", 4<<10, 16<<10, 0), StreamBytes: oneOf(c, "watch stream", 4<<10, 64<<10),
