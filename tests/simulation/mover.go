@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/host"
@@ -281,7 +282,7 @@ func (m *mover) drain(n *simNode) {
 	})
 }
 
-// whenSettled calls then once every range has at least three voters, all with data, and no move.
+// whenSettled calls then once every range has at least three voters, all with data, and no move or ordered step.
 func (m *mover) whenSettled(then func()) {
 	m.until("ranges that can spare a replica", func() bool {
 		all := m.ranges()
@@ -295,8 +296,16 @@ func (m *mover) whenSettled(then func()) {
 					n.core.Keyspace.Ranges.Nudge(d.RangeId)
 					return true
 				})
-		})
+		}) && m.w.sequencer() != nil && !m.w.sequencer().hasIntent()
 	}, then)
+}
+
+// hasIntent reports whether the member's meta state orders a change of some range's replicas, or cannot be read.
+// Such a step is taken even if its reason has gone (R12).
+func (n *simNode) hasIntent() bool {
+	state, err := meta.Load(n.core.DB)
+	n.w.failedIf(err)
+	return err != nil || slices.ContainsFunc(state.Ranges(), func(r *meta.Range) bool { return r.Intent != nil })
 }
 
 // kill ends a node for good. After the repair, a new member takes its place.

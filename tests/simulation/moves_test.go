@@ -89,3 +89,22 @@ func TestCompactionsDuringAMove(t *testing.T) {
 	}
 	t.Errorf("%s: no version is left in %d seeds", ForgottenByFeed, plantSeeds)
 }
+
+// A step towards a lower target is taken even if the target rises again first. The descriptors do not show it,
+// and a range that lost a node meanwhile could be left with one of two voters.
+func TestNoReplicaIsDestroyedBeforeAnOrderedDemotion(t *testing.T) {
+	c := newCalmWithSpare(t, 1, NoPlant)
+	setTarget := func(replicas uint32, then func(bool)) {
+		c.mover.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: replicas}, true, then)
+	}
+	setTarget(1, func(bool) {})
+	must(t, c.until("an intent", 3*time.Second, func() bool { return c.sequencer().hasIntent() }))
+	c.stalledGroup = 1
+	settled := false
+	setTarget(3, func(bool) { c.mover.whenSettled(func() { settled = true }) })
+	if must(t, c.pass(electionTimeout/2)); settled {
+		t.Fatal("the range counts as settled while a demotion is ordered")
+	}
+	c.stalledGroup = 0
+	must(t, c.until("three voters", 10*time.Second, func() bool { return settled }))
+}
