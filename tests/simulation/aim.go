@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -174,7 +173,7 @@ func (a *aimer) outrun(key []byte) {
 	w, c := a.w, a.w.addClient()
 	steps := []func(){
 		func() { c.fillBeside(key) },
-		func() { c.deleteKeys(fmt.Appendf(nil, "%s/", key), fmt.Appendf(nil, "%s0", key)) },
+		func() { c.deleteBeside(key) },
 		c.burst, c.compactAll, c.compactAll,
 	}
 	var next func()

@@ -63,8 +63,7 @@ func (w *world) reshapeWhileDeleting(key []byte) error {
 	}
 	kind := w.rng.Uint()
 	for range codaSteps {
-		until := w.time.now + codaPause
-		if err := w.quiesce(func() bool { return w.time.now >= until }); err != nil {
+		if err := w.quiesceFor(codaPause); err != nil {
 			return err
 		}
 		busy := slices.DeleteFunc(w.remaining(), func(n *simNode) bool {
@@ -93,12 +92,15 @@ func clientKeysOf(d *rangepb.RangeDescriptor) (start, end []byte) {
 // watchEverywhere returns a new client that watches a span on each server that is up.
 func (w *world) watchEverywhere(start, end []byte) *simClient {
 	c := w.addClient()
-	for _, n := range slices.Concat(w.nodes, w.proxies) {
-		if n.up() && (n.proxy == nil || n.proxy.ready) {
-			wt := &simWatch{c: c, Watch: &history.Watch{Name: fmt.Sprint("watch on server ", n.index), Start: string(start), End: string(end)}}
-			c.watches = append(c.watches, wt)
-			wt.connectTo(n)
-		}
+	for _, n := range w.readyServers() {
+		wt := &simWatch{c: c, Watch: &history.Watch{Name: fmt.Sprint("watch on server ", n.index), Start: string(start), End: string(end)}}
+		c.watches = append(c.watches, wt)
+		wt.connectTo(n)
 	}
 	return c
+}
+
+// readyServers returns the members and proxies that serve clients now.
+func (w *world) readyServers() []*simNode {
+	return slices.DeleteFunc(slices.Concat(w.nodes, w.proxies), func(n *simNode) bool { return !n.up() || n.proxy != nil && !n.proxy.ready })
 }

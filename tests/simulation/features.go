@@ -79,6 +79,7 @@ const (
 	slowWorkers   Feature = "slow-workers"
 	starvedTasks  Feature = "starved-tasks"  // some background tasks get no core
 	sluggishTasks Feature = "sluggish-tasks" // background tasks are late at every step
+	slowTasks     Feature = "slow-work"      // some kinds of background work are slow, so large deletions stay pending
 	earlyTimeouts Feature = "early-timeouts"
 	heldFollowers Feature = "held-followers" // a follower gets the entries of seconds at once
 	readErrors    Feature = "read-errors"
@@ -186,6 +187,7 @@ var featureRules = []featureRule{
 	{feature: slowWorkers, percent: 40, fault: true},
 	{feature: starvedTasks, percent: 40, fault: true},
 	{feature: sluggishTasks, percent: 25, fault: true},
+	{feature: slowTasks, percent: 20, fault: true},
 	{feature: earlyTimeouts, percent: 35, fault: true},
 	{feature: heldFollowers, percent: 50, fault: true},
 	{feature: readErrors, percent: 15, fault: true, excludes: []Feature{divergence, rehearsing}},

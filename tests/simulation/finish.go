@@ -64,6 +64,9 @@ func (w *world) finish() error {
 	// A failed read crashes its node up to readErrorWindow later, which can be after the random phase.
 	w.run.Dense = w.run.Dense && w.stats.Sightings[failedRead] == 0
 	broken, elections := w.stats.Broken, w.sightings.elections
+	if err := w.slowWork.playCoda(); err != nil {
+		return fmt.Errorf("held deletion: %w", err)
+	}
 	if err := w.playCodas(); err != nil {
 		return err
 	}

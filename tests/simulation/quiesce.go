@@ -48,6 +48,12 @@ func (w *world) quiesce(done func() bool) error {
 	return fmt.Errorf("it does not come to rest within %v: %s", w.time.now-began, w.pending())
 }
 
+// quiesceFor lets some time pass without faults.
+func (w *world) quiesceFor(d time.Duration) error {
+	until := w.time.now + d
+	return w.quiesce(func() bool { return w.time.now >= until })
+}
+
 // restWithin is after what time at most a cluster has done what was asked of it, once
 // the faults have ended.
 const restWithin = time.Minute

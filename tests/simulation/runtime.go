@@ -22,10 +22,10 @@ type taskRuntime struct {
 	after func(d time.Duration, f func()) (stop func())
 	// delay returns how long a task that can run waits for a core. Nil: not at all.
 	delay func() time.Duration
-	// starvedFor returns for how much longer the task with a number gets no core. Nil: all get one.
-	starvedFor func(task int) time.Duration
+	// starvedFor returns for how much longer a task gets no core. Nil: all get one.
+	starvedFor func(*coroutine) time.Duration
 	// lag returns how late each resumption of a task is. Nil: none is.
-	lag     func(task int) time.Duration
+	lag     func(*coroutine) time.Duration
 	started int
 	group   *background.Group
 	threads []*coroutine
@@ -90,6 +90,9 @@ type coroutine struct {
 	next             func() (struct{}, bool)
 	yield            func(struct{}) bool
 	parked, unparked bool
+	// work is what the task does. It is known once the task has waited.
+	work   string
+	waited bool
 	// spin is how long its next wait of zero lasts.
 	spin time.Duration
 	// cancel withdraws the pending resumption. It is nil if there is none.
@@ -97,6 +100,9 @@ type coroutine struct {
 }
 
 func (c *coroutine) Park(timeout time.Duration) (timedOut bool) {
+	if !c.waited {
+		c.work, c.waited = callersWork(), true
+	}
 	// Work takes no simulated time, so a task that retries without a pause would stop the clock.
 	if timeout == 0 {
 		timeout, c.spin = c.spin, min(2*c.spin+time.Microsecond, maxSpin)
@@ -129,7 +135,7 @@ func (c *coroutine) Unpark() {
 func (c *coroutine) resumeAfter(d time.Duration) {
 	c.withdraw()
 	if lag := c.runtime.lag; lag != nil {
-		d += lag(c.number)
+		d += lag(c)
 	}
 	// A timer that has fired may still be waiting for a paused process, where stop cannot reach it.
 	withdrawn := false
@@ -142,8 +148,8 @@ func (c *coroutine) resumeAfter(d time.Duration) {
 }
 
 func (c *coroutine) resumeUnlessStarved() {
-	if starvedFor := c.runtime.starvedFor; starvedFor != nil && starvedFor(c.number) > 0 {
-		c.resumeAfter(starvedFor(c.number))
+	if starvedFor := c.runtime.starvedFor; starvedFor != nil && starvedFor(c) > 0 {
+		c.resumeAfter(starvedFor(c))
 		return
 	}
 	c.resume()

@@ -133,10 +133,17 @@ func (v *visitor) leave() {
 	v.c.stopWatching()
 }
 
-// disturbLargeCluster loads the sequencer, or gives a member outside the meta group a straggler. Few worlds have
-// such members, and neither stops the clients, so these come on top of the faults that the world has earned.
+// disturbLargeCluster loads the sequencer, or gives a straggler to a member outside the meta group, if possible to one
+// with a replica. Few worlds have such members, and neither stops the clients, so these come on top
+// of the faults that the world has earned.
 func (w *world) disturbLargeCluster() {
-	outsider := w.nodes[placementpb.MaxMetaVoters+w.rng.IntN(w.opt.Nodes-placementpb.MaxMetaVoters)]
+	outsiders := w.nodes[placementpb.MaxMetaVoters:w.opt.Nodes]
+	outsider := outsiders[w.rng.IntN(len(outsiders))]
+	for _, i := range w.rng.Perm(len(outsiders)) {
+		if n := outsiders[i]; n.up() && len(n.core.Ranges.Loaded()) > 0 {
+			outsider = n
+		}
+	}
 	switch {
 	case w.rng.IntN(3) == 0:
 		w.loadSequencer()

@@ -100,6 +100,8 @@ const (
 	rehearsalDropsUnacknowledged
 	rehearsalLosesSpan
 	deposedUnderHeavyLoad
+	heldDeletion
+	readBesideStraggler
 	sightingCount
 )
 
@@ -132,6 +134,7 @@ var sightingNames = [sightingCount]string{
 	"decided deposit", "reference to a deposit at a registration", "failed deposit", "discarded deposit",
 	"rehearsed recovery that drops changes", "rehearsed recovery that drops changes although the meta group has a majority",
 	"rehearsed recovery that drops abandoned writes", "rehearsed recovery that loses a span", "sequencer deposed under heavy load",
+	"watchers served before a held deletion", "serializable read outside the scope and of a lagging replica",
 }
 
 // sightings watches the messages between nodes for rare states, and passes them to the aimer.

@@ -58,15 +58,17 @@ func (n *simNode) starveTasks() error {
 func (n *simNode) starved() bool { return n.w.time.now < n.starvedUntil }
 
 // lag is taskRuntime.lag. A sluggish task is late at every step, so its unfinished work meets all else that happens.
-func (n *simNode) lag(task int) time.Duration {
-	if w := n.w; (w.playing && w.opt.Faults || w.hushed) && n.sluggish>>(task%64)&1 == 1 {
+func (n *simNode) lag(c *coroutine) time.Duration {
+	if w := n.w; (w.playing && w.opt.Faults || w.hushed) && n.sluggish>>(c.number%64)&1 == 1 {
 		return w.upTo(time.Duration(cmp.Or(w.opt.FaultWeights[sluggishTasks], 4)) * sluggishLag)
 	}
-	return 0
+	return n.w.slowWork.lag(n, c)
 }
 
 // leftToTasks reports whether the world takes no steps of the materialiser and the compactor.
-func (n *simNode) leftToTasks() bool { return n.starved() || n.sluggish != 0 && n.w.playing }
+func (n *simNode) leftToTasks() bool {
+	return n.starved() || n.sluggish != 0 && n.w.playing || n.w.slowWork.slows(n) || n.w.slowWork.holds(n)
+}
 
 // timeout returns when a timer of a server's router fires. To the router, an early one looks as if all else were slow.
 func (w *world) timeout(d time.Duration) time.Duration {
@@ -82,8 +84,11 @@ func (w *world) timeout(d time.Duration) time.Duration {
 }
 
 // starvedFor is taskRuntime.starvedFor.
-func (n *simNode) starvedFor(task int) time.Duration {
-	if !n.starved() || n.starvedHalf>>(task%64)&1 == 0 {
+func (n *simNode) starvedFor(c *coroutine) time.Duration {
+	if c.work == writingOut && n.w.slowWork.holds(n) {
+		return tickInterval
+	}
+	if !n.starved() || n.starvedHalf>>(c.number%64)&1 == 0 {
 		return 0
 	}
 	return n.starvedUntil - n.w.time.now

@@ -49,6 +49,11 @@ func (c *simClient) fillBeside(key []byte) {
 	c.begin(&history.Op{Client: c.id, Txn: txn})
 }
 
+// deleteBeside deletes what fillBeside has put.
+func (c *simClient) deleteBeside(key []byte) {
+	c.deleteKeys(fmt.Appendf(nil, "%s/", key), fmt.Appendf(nil, "%s0", key))
+}
+
 func (c *simClient) deleteKeys(start, end []byte) {
 	c.begin(&history.Op{Client: c.id, Delete: &pb.DeleteRangeRequest{Key: start, RangeEnd: end}})
 }
@@ -84,7 +89,7 @@ func (n *simNode) spotRead(key []byte) {
 	if c == nil || !n.up() || n.front().Router.Directory() == nil || !w.takesWrites() {
 		return
 	}
-	keys := [][]byte{w.keyWith(func(key []byte) bool { return !n.stores(key) })}
+	keys := [][]byte{n.distantKey()}
 	if w.rng.IntN(4) > 0 {
 		keys = append(keys, key)
 	}
@@ -94,13 +99,32 @@ func (n *simNode) spotRead(key []byte) {
 		r.Key, r.RangeEnd = clientKeysOf(n.front().Router.Directory().Lookup(key))
 		op.Txn.Success = append(op.Txn.Success, rangeRequest(r))
 	}
-	w.sightings.count(readOutsideScope, slices.ContainsFunc(spansOf(op), func(s rangepb.Span) bool { return n.front().Frontier.Outdated(s.Start, s.End) }))
+	outside := slices.ContainsFunc(spansOf(op), func(s rangepb.Span) bool { return n.front().Frontier.Outdated(s.Start, s.End) })
+	w.sightings.count(readOutsideScope, outside)
+	w.sightings.count(readBesideStraggler, outside && len(keys) > 1 && n.lags(key))
 	c.server, w.impatient = n, true
 	c.begin(op)
 	w.impatient = false
 }
 
+// distantKey draws a key that the server does not store, if possible one outside the scope of its cuts.
+func (n *simNode) distantKey() []byte {
+	outside := func(key []byte) bool { return n.front().Frontier.Outdated(key, append(slices.Clip(key), 0)) }
+	if key := n.w.keyWith(outside); outside(key) {
+		return key
+	}
+	return n.w.keyWith(func(key []byte) bool { return !n.stores(key) })
+}
+
+// lags reports whether the server has a replica of a key, and knows of a revision that this lacks.
+func (n *simNode) lags(key []byte) bool {
+	f := n.front().Frontier
+	newest, _ := f.Revision()
+	return n.stores(key) && f.Complete(key, append(slices.Clip(key), 0)) < newest
+}
+
 // stores reports whether the server's directory lists it for a key.
 func (n *simNode) stores(key []byte) bool {
-	return n.front().Router.Directory().Lookup(key).ReplicaOn(n.id()) != nil
+	directory := n.front().Router.Directory()
+	return directory != nil && directory.Lookup(key).ReplicaOn(n.id()) != nil
 }

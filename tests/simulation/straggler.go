@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -74,13 +75,13 @@ func (s *straggler) step(key []byte) {
 		return
 	}
 	txn := &pb.TxnRequest{}
-	for _, key := range slices.CompactFunc([][]byte{key, c.key(), c.key()}[w.rng.IntN(2):][:2], slices.Equal) {
+	for _, key := range slices.CompactFunc([][]byte{key, n.distantKey(), c.key()}[w.rng.IntN(2):][:2], slices.Equal) {
 		txn.Success = append(txn.Success, putRequest(key, c.value(), 0))
 	}
 	txn.Success = txn.Success[:1+w.rng.IntN(len(txn.Success))]
 	c.server = server
 	c.begin(&history.Op{Client: c.id, Txn: txn})
-	if w.rng.IntN(3) == 0 {
+	if w.rng.IntN(3) == 0 || n.index >= placementpb.MaxMetaVoters { // Its cuts may be partial.
 		n.spotRead(key)
 	}
 }

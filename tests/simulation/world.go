@@ -94,6 +94,8 @@ type world struct {
 	filler *filler
 	// damager is nil unless derived state is damaged.
 	damager *damager
+	// slowWork is nil unless the world has that fault.
+	slowWork *slowWork
 	// following is nil unless the cluster follows a source.
 	following *following
 	// merger merges ranges, nil if nobody does.
@@ -191,6 +193,9 @@ func newWorld(opt Options) (*world, error) {
 	}
 	if opt.DamageDerived {
 		w.damager = newDamager(w)
+	}
+	if opt.FaultWeights[slowTasks] > 0 {
+		w.slowWork = newSlowWork(w)
 	}
 	if opt.SharedStream {
 		w.shareStream()
