@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/hawser-kv/hawser/proxy/gateway"
 )
@@ -24,8 +26,7 @@ func (s *Server) consoleCall(ctx context.Context, method string, req any, call g
 	return resp, err
 }
 
-// consoleCaller identifies the sender of a request as for gRPC: by its token, or else by its
-// certificate.
+// consoleCaller identifies the sender of a request by its session or token, or else by its certificate.
 func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	// Until it is ready, the server may not know that authentication is on.
 	if !s.isReady() {
@@ -36,6 +37,9 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	}
 	ctx := withHTTPClient(r)
 	if token := r.Header.Get("Authorization"); token != "" {
+		if session, ok := s.cfg.Guard.sessions.Open(token); ok {
+			ctx, token = context.WithValue(ctx, sessionKey{}, session.ID), session.Token
+		}
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, token))
 		freshTokens{s.cfg.Guard, s.cfg.Router}.await(ctx)
 	}
@@ -44,3 +48,31 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	}
 	return ctx, nil
 }
+
+// sessionKey is the key of the session's id in the context of a console's call.
+type sessionKey struct{}
+
+// signIn is Authenticate with a session in place of the token.
+func (s *Server) signIn(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	resp, err := s.auth.Authenticate(ctx, r)
+	if err == nil {
+		resp.Token = s.cfg.Guard.sessions.Begin(resp.Token)
+	}
+	return resp, err
+}
+
+// signOut ends the caller's session on all servers.
+func (s *Server) signOut(ctx context.Context, none *emptypb.Empty) (*emptypb.Empty, error) {
+	id, ok := ctx.Value(sessionKey{}).(string)
+	if !ok {
+		return nil, rpctypes.ErrGRPCInvalidAuthToken
+	}
+	// The page may close before the others have answered.
+	if missed := s.cfg.Inspector.EndSession(context.WithoutCancel(ctx), id); len(missed) > 0 {
+		return nil, status.Errorf(codes.Unavailable, "these servers do not answer: %s", strings.Join(missed, ", "))
+	}
+	return none, nil
+}
+
+// EndSession ends a login of the console on this server.
+func (g *Guard) EndSession(id string) { g.sessions.End(id) }

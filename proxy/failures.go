@@ -19,7 +19,7 @@ import (
 // This file tells `hawser top` and the console whose calls fail, and why.
 
 // fixedErrors are those of ours whose text is always the same.
-var fixedErrors = []error{placementpb.ErrGRPCReadOnly, standby.ErrFenced, errShortage, errLeftTenant, errLostPermission, errTenantBehind}
+var fixedErrors = []error{placementpb.ErrGRPCReadOnly, standby.ErrFenced, errShortage, errLeftTenant, errDisconnected, errTenantBehind}
 
 // reasonOf returns the limit behind a gRPC error, or its text if that cannot quote a request, or else its code.
 func reasonOf(err error) string {

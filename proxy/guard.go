@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -77,13 +78,23 @@ type Guard struct {
 	// (etcd/A5).
 	certNames bool
 
+	sessions *auth.Sessions
+	// streams has the open *guardedStream as its keys. connections has an *adminpb.UserConnection for each userConnection.
+	streams, connections sync.Map
+
 	denied, stale atomic.Uint64
 }
 
 // NewGuard returns a guard over the node's state and its tokens. certNames lets the
 // common names of client certificates stand for tokens.
 func NewGuard(a Auth, tokens auth.Tokens, certNames bool) *Guard {
-	return &Guard{auth: a, tokens: tokens, certNames: certNames, moves: a.Moves()}
+	return &Guard{auth: a, tokens: tokens, certNames: certNames, moves: a.Moves(), sessions: auth.NewSessions()}
+}
+
+// UseSecret replaces the cluster's secret, for tokens and the console's sessions. Calls must not overlap.
+func (g *Guard) UseSecret(secret []byte) {
+	g.tokens.UseSecret(secret)
+	g.sessions.UseSecret(secret)
 }
 
 // knowsByCertificate reports whether a certificate can stand for a token now.
@@ -122,6 +133,7 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 		if name, ok := commonName(ctx); ok && g.certNames {
 			c.User, c.Revision, c.space = name, c.view.Revision(), spaceOf(c.view, name)
 			c.shutOut = shutOut(ctx, c.space)
+			g.noteConnection(ctx, name)
 		}
 		return requireUnshared(ctx, c)
 	}
@@ -132,6 +144,7 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 	}
 	c.Identity, c.space = id, spaceOf(c.view, id.User)
 	c.shutOut = shutOut(ctx, c.space)
+	g.noteConnection(ctx, id.User)
 	return requireUnshared(ctx, c)
 }
 

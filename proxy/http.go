@@ -27,7 +27,7 @@ func (s *Server) newHandler() http.Handler {
 	mux.HandleFunc("/debug/vars", getOnly(s.serveVars))
 	mux.Handle("/debug/", s.cfg.Debug)
 	if !s.cfg.NoConsole {
-		mux.Handle(admin.ConsolePrefix, admin.NewConsole(admin.ConsoleConfig{Admin: s.admin, Auth: s.auth, Audit: s.consoleCall, Caller: s.consoleCaller}))
+		mux.Handle(admin.ConsolePrefix, admin.NewConsole(admin.ConsoleConfig{Admin: s.admin, SignIn: s.signIn, SignOut: s.signOut, Audit: s.consoleCall, Caller: s.consoleCaller}))
 	}
 	if s.gateway != nil {
 		mux.HandleFunc(gateway.Prefix, s.serveGateway)

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -90,3 +91,9 @@ func TestARequestThatIsNotSampledAllocatesNothing(t *testing.T) {
 		t.Errorf("%g allocations", n)
 	}
 }
+
+// acceptingStream takes every packed response.
+type acceptingStream struct{ pb.Watch_WatchServer }
+
+func (acceptingStream) SendMsg(any) error        { return nil }
+func (acceptingStream) Context() context.Context { return context.Background() }

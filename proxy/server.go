@@ -127,7 +127,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(codec),
 		s.observers.serverOption(),
-		grpc.ChainStreamInterceptor(cfg.Guard.confineStream(limits.stream)),
+		grpc.ChainStreamInterceptor(cfg.Guard.confineStream(cfg.Guard.guardStream(limits.stream))),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
@@ -166,6 +166,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	if cfg.Embedded != nil {
 		s.serveEmbedded(services.kv, codec, unary, lastConnection.Add(1))
 	}
+	s.running.Go(func() { cfg.Guard.followAuth(s.stop) })
 	s.running.Go(func() { around.watchLeader(time.Tick(cfg.ElectionTimeout), s.stop) })
 	return s, nil
 }

@@ -26,7 +26,7 @@ func (c *caller) inOwnBlock(id int64) bool {
 
 // mayName keeps the tenants' blocks from the users outside all tenants, whether or not the lease exists.
 func (c *caller) mayName(id int64) error {
-	if c.view.Tenants().OfLease(id) != nil && isOutsider(c.view, c) {
+	if c.view.Tenants().OfLease(id) != nil && c.space.ID() == 0 && c.view.Admin(c.User) != nil {
 		return errPermissionDenied
 	}
 	return nil

@@ -6,14 +6,8 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc/mem"
-	"google.golang.org/protobuf/proto"
-
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
-	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -118,30 +112,6 @@ func TestTenantHoldsOneSnapshotAtATime(t *testing.T) {
 			t.Errorf("after the first was closed: %v", err)
 		}
 	})
-}
-
-// acceptingStream takes every packed response.
-type acceptingStream struct{ pb.Watch_WatchServer }
-
-func (acceptingStream) SendMsg(any) error        { return nil }
-func (acceptingStream) Context() context.Context { return context.Background() }
-
-func TestPackedEventsOfATenantNeedACurrentPermission(t *testing.T) {
-	for _, c := range []struct {
-		user, key string
-		want      error
-	}{{"u", "/a/k", errLostPermission}, {"u", "/a", nil}, {"u", "/b", nil}, {"/", "/a/k", nil}, {"root", "/a/k", nil}} {
-		state := &states{view: &tenancyView{}}
-		stream := &boundStream{Watch_WatchServer: acceptingStream{}, sampler: inspect.NewSampler(time.Now()), guard: NewGuard(state, nil, false)}
-		events, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Key: []byte(c.key)}}}})
-		if err := errors.Join(err, stream.bind(state.caller(c.user))); err != nil {
-			t.Fatal(err)
-		}
-		state.view = &tenancyView{onView: onView{revision: 2}, tenant: someTenant, member: "a"}
-		if err := stream.SendMsg(&packedResponse{events: []mem.SliceBuffer{events}}); !errors.Is(err, c.want) {
-			t.Errorf("an event of %s for user %s: %v, want %v", c.key, c.user, err, c.want)
-		}
-	}
 }
 
 func TestUsersOfATenantShareOnePrincipal(t *testing.T) {

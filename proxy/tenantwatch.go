@@ -1,13 +1,12 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -19,9 +18,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
-
-// errLostPermission ends a stream, like errLeftTenant.
-var errLostPermission = status.Error(codes.PermissionDenied, "hawser: the user may no longer read a key that it watches: etcdserver: permission denied")
 
 // boundStream is a Watch stream that belongs to the tenant, or to no tenant, that its user had at its
 // first watcher. It ends when the user's tenant changes (R15).
@@ -36,6 +32,7 @@ type boundStream struct {
 	// rates are charged for the events. They belong to the goroutine that sends.
 	rates   rates
 	relayed relayedWatchers
+	access  watchAccess
 }
 
 // space returns how the stream's owner sees stored events.
@@ -78,13 +75,13 @@ func (s *boundStream) checkFence() error {
 	return nil
 }
 
-// check returns an error if the user's tenant has changed or is fenced, and a channel that is closed when it may have.
+// check returns an error if the user has lost its access, or its tenant has changed or is fenced, and a channel that is closed when it may have.
 func (s *boundStream) check() (changed <-chan struct{}, _ error) {
 	changed = s.guard.auth.Changed(s.guard.auth.View())
 	if owner := s.owner.Load(); owner != nil && s.guard.moved(owner) {
 		return nil, errLeftTenant
 	}
-	return changed, s.checkFence()
+	return changed, cmp.Or(s.checkFence(), s.access.check())
 }
 
 // Send sends a response without events.
@@ -105,7 +102,7 @@ func (s *boundStream) SendMsg(m any) error {
 	return s.Watch_WatchServer.SendMsg(m)
 }
 
-// prepare checks the user again, and that it may see some encoded events, which it samples. A server learns of a
+// prepare checks the tenant of the user again, and samples some encoded events. A server learns of a
 // move before it emits any later event.
 func (s *boundStream) prepare(events ...mem.SliceBuffer) error {
 	if err := s.checkFence(); err != nil {
@@ -118,30 +115,14 @@ func (s *boundStream) prepare(events ...mem.SliceBuffer) error {
 	if s.guard.moved(owner) {
 		return errLeftTenant
 	}
-	v := s.guard.auth.View()
-	outsider, sample := isOutsider(v, owner), sampling{sampler: s.sampler, ctx: s.Context(), user: owner.User}.untranslated(owner)
+	sample := sampling{sampler: s.sampler, ctx: s.Context(), user: owner.User}.untranslated(owner)
 	for _, piece := range events {
 		for rest := []byte(piece); len(rest) > 0; {
 			key, size := wire.NextEvent(&rest)
-			if outsider && !mayReadTenants(v, owner.User, key) {
-				return errLostPermission
-			}
 			sample.offer(inspect.Watch, key, nil, inspect.Cost{Bytes: size})
 		}
 	}
 	return nil
-}
-
-// isOutsider reports whether there are tenants, and the caller is neither root nor a user of one.
-func isOutsider(v AuthView, c *caller) bool {
-	return c.space.ID() == 0 && v.Tenants() != nil && v.Admin(c.User) != nil
-}
-
-// mayReadTenants checks a key, if it is a tenant's, against a user's current roles. For other keys, a
-// watcher outlives its permission (etcd/W20).
-func mayReadTenants(v AuthView, user string, key []byte) bool {
-	from := v.Tenants().Overlapping(key, nil)
-	return len(from) == 0 || !from[0].Covers(key, nil) || v.Allows(user, v.Revision(), key, nil, false) == nil
 }
 
 // confineWatcher translates a watcher's request, and applies the floors of its keys.

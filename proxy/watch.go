@@ -54,6 +54,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 	}
 
 	bound := &boundStream{Watch_WatchServer: stream, guard: s.Guard, sampler: s.Inspector.Sampler, unshared: standby.WantsUnshared(ctx)}
+	bound.access = watchAccess{guard: s.Guard, client: client}
 	bound.relayed = relayedWatchers{server: s, bound: bound, client: client}
 	go s.receive(ctx, bound, client, cancel)
 	go func() {
@@ -158,6 +159,7 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 					create.NoDelete = true
 				}
 			}
+			stream.access.expect(ctx, &c, r, denied)
 			client.Create(create, admit)
 		case *pb.WatchRequest_CancelRequest:
 			client.Cancel(u.CancelRequest.WatchId, revision)
@@ -181,8 +183,8 @@ func (s *watchServer) requestKnownProgress(client *watch.Client) bool {
 }
 
 // admit returns the current revision, and says why the client may not watch what it
-// asks for; create is nil if it asks for something else. Permission is checked once, at
-// the creation (etcd/W6, etcd/W20).
+// asks for; create is nil if it asks for something else. That is the check at the creation
+// (etcd/W6), and watchAccess has the later ones.
 func (s *watchServer) admit(ctx context.Context, query *batchQuery, create *pb.WatchCreateRequest) (revision, compacted int64, _ caller, denied string, err error) {
 	if create == nil {
 		revision, compacted, err = query.current(ctx, placementpb.Unchecked)
@@ -264,8 +266,11 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, respon
 	return responses[n:], nil
 }
 
-// deliver sends a response, unless the relay of a move deals with it.
+// deliver sends a response, unless its watcher has lost its access or the relay of a move deals with it.
 func (s *watchServer) deliver(ctx context.Context, r *watch.Response, stream *boundStream) error {
+	if send, err := stream.access.screen(r); !send {
+		return err
+	}
 	taken, err := stream.relayed.take(ctx, r)
 	if taken || err != nil {
 		return err

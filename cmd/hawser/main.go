@@ -178,7 +178,7 @@ here has no effect and logs a warning.`,
 	}
 	for _, define := range []func(*app) *cobra.Command{
 		versionCommand, initCommand, certCommand, rangeCommand, nodeCommand, jobCommand, clusterCommand, rebalanceCommand, usageCommand, topCommand,
-		quotaCommand, limitCommand, tenantCommand, debugCommand, snapshotCommand, recoverCommand, backupCommand,
+		quotaCommand, limitCommand, userCommand, tenantCommand, debugCommand, snapshotCommand, recoverCommand, backupCommand,
 		historyCommand, changesCommand, undoCommand, followCommand, upgradeCommand, statefulSetCommand,
 	} {
 		cmd := define(a)

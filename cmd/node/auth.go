@@ -93,7 +93,8 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		}
 		return hash, v.Revision()
 	})
-	c.Version.SignTokens(tokens.UseSecret)
+	guard := proxy.NewGuard(authCopy{c.Auth, &c.Floors, &c.Gates.Moves}, tokens, certNames)
+	c.Version.SignTokens(guard.UseSecret)
 	c.Auth.Ended = tokens.End
-	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, &c.Gates.Moves}, tokens, certNames)
+	return guard
 }

@@ -10,7 +10,7 @@ func (n *process) startInspector(events *inspect.EventLog) *inspect.Inspector {
 	c := n.front
 	n.inspector = inspect.New(inspect.Config{
 		Meters: c.Policy.Meters, Standalone: events == nil, Name: n.cfg.Name, Release: config.Version, Date: c.clock.Now,
-		Members: c.Members.Known, Events: events, TLSFiles: n.tlsFiles,
+		Members: c.Members.Known, Events: events, TLSFiles: n.tlsFiles, Clients: n.guard,
 	})
 	n.background(func() { n.inspector.Run(n.stopping) })
 	return n.inspector

@@ -1510,7 +1510,7 @@ var File_proto_adminpb_admin_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/adminpb/check.proto\x1a\x1bproto/adminpb/cluster.proto\x1a\x1fproto/adminpb/diagnostics.proto\x1a\x19proto/adminpb/stats.proto\x1a\x19proto/rangepb/range.proto\"\x13\n" +
+	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/adminpb/check.proto\x1a\x1bproto/adminpb/cluster.proto\x1a\x1fproto/adminpb/connections.proto\x1a\x1fproto/adminpb/diagnostics.proto\x1a\x19proto/adminpb/stats.proto\x1a\x19proto/rangepb/range.proto\"\x13\n" +
 	"\x11ListRangesRequest\"\xe2\x01\n" +
 	"\x12ListRangesResponse\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.hawser.adminpb.RangeInfoR\x06ranges\x12\x1a\n" +
@@ -1623,7 +1623,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"unix_nanos\x18[ \x01(\x03R\tunixNanos\x12%\n" +
 	"\vincarnation\x18\\ \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
-	"\f_incarnation2\xf9\x10\n" +
+	"\f_incarnation2\xdd\x11\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1652,7 +1652,8 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\x03Top\x12\x1a.hawser.adminpb.TopRequest\x1a\x1b.hawser.adminpb.TopResponse\x12J\n" +
 	"\aHeatMap\x12\x1e.hawser.adminpb.HeatMapRequest\x1a\x1f.hawser.adminpb.HeatMapResponse\x12M\n" +
 	"\bRangeMap\x12\x1f.hawser.adminpb.RangeMapRequest\x1a .hawser.adminpb.RangeMapResponse\x12M\n" +
-	"\bDiagnose\x12\x1f.hawser.adminpb.DiagnoseRequest\x1a .hawser.adminpb.DiagnoseResponse\x12S\n" +
+	"\bDiagnose\x12\x1f.hawser.adminpb.DiagnoseRequest\x1a .hawser.adminpb.DiagnoseResponse\x12b\n" +
+	"\x0fUserConnections\x12&.hawser.adminpb.UserConnectionsRequest\x1a'.hawser.adminpb.UserConnectionsResponse\x12S\n" +
 	"\n" +
 	"ServerInfo\x12!.hawser.adminpb.ServerInfoRequest\x1a\".hawser.adminpb.ServerInfoResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
@@ -1714,19 +1715,21 @@ var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*HeatMapRequest)(nil),          // 41: hawser.adminpb.HeatMapRequest
 	(*RangeMapRequest)(nil),         // 42: hawser.adminpb.RangeMapRequest
 	(*DiagnoseRequest)(nil),         // 43: hawser.adminpb.DiagnoseRequest
-	(*BackupResponse)(nil),          // 44: hawser.adminpb.BackupResponse
-	(*ClusterStatusResponse)(nil),   // 45: hawser.adminpb.ClusterStatusResponse
-	(*SettingsResponse)(nil),        // 46: hawser.adminpb.SettingsResponse
-	(*JobProgress)(nil),             // 47: hawser.adminpb.JobProgress
-	(*PlanRebalanceResponse)(nil),   // 48: hawser.adminpb.PlanRebalanceResponse
-	(*UndrainNodeResponse)(nil),     // 49: hawser.adminpb.UndrainNodeResponse
-	(*CancelJobResponse)(nil),       // 50: hawser.adminpb.CancelJobResponse
-	(*CheckRangesResponse)(nil),     // 51: hawser.adminpb.CheckRangesResponse
-	(*UsageResponse)(nil),           // 52: hawser.adminpb.UsageResponse
-	(*TopResponse)(nil),             // 53: hawser.adminpb.TopResponse
-	(*HeatMapResponse)(nil),         // 54: hawser.adminpb.HeatMapResponse
-	(*RangeMapResponse)(nil),        // 55: hawser.adminpb.RangeMapResponse
-	(*DiagnoseResponse)(nil),        // 56: hawser.adminpb.DiagnoseResponse
+	(*UserConnectionsRequest)(nil),  // 44: hawser.adminpb.UserConnectionsRequest
+	(*BackupResponse)(nil),          // 45: hawser.adminpb.BackupResponse
+	(*ClusterStatusResponse)(nil),   // 46: hawser.adminpb.ClusterStatusResponse
+	(*SettingsResponse)(nil),        // 47: hawser.adminpb.SettingsResponse
+	(*JobProgress)(nil),             // 48: hawser.adminpb.JobProgress
+	(*PlanRebalanceResponse)(nil),   // 49: hawser.adminpb.PlanRebalanceResponse
+	(*UndrainNodeResponse)(nil),     // 50: hawser.adminpb.UndrainNodeResponse
+	(*CancelJobResponse)(nil),       // 51: hawser.adminpb.CancelJobResponse
+	(*CheckRangesResponse)(nil),     // 52: hawser.adminpb.CheckRangesResponse
+	(*UsageResponse)(nil),           // 53: hawser.adminpb.UsageResponse
+	(*TopResponse)(nil),             // 54: hawser.adminpb.TopResponse
+	(*HeatMapResponse)(nil),         // 55: hawser.adminpb.HeatMapResponse
+	(*RangeMapResponse)(nil),        // 56: hawser.adminpb.RangeMapResponse
+	(*DiagnoseResponse)(nil),        // 57: hawser.adminpb.DiagnoseResponse
+	(*UserConnectionsResponse)(nil), // 58: hawser.adminpb.UserConnectionsResponse
 }
 var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ListRangesResponse.ranges:type_name -> hawser.adminpb.RangeInfo
@@ -1766,35 +1769,37 @@ var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	41, // 34: hawser.adminpb.Admin.HeatMap:input_type -> hawser.adminpb.HeatMapRequest
 	42, // 35: hawser.adminpb.Admin.RangeMap:input_type -> hawser.adminpb.RangeMapRequest
 	43, // 36: hawser.adminpb.Admin.Diagnose:input_type -> hawser.adminpb.DiagnoseRequest
-	21, // 37: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
-	1,  // 38: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
-	4,  // 39: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
-	7,  // 40: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
-	9,  // 41: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
-	11, // 42: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
-	14, // 43: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
-	17, // 44: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
-	19, // 45: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
-	44, // 46: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
-	45, // 47: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
-	46, // 48: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
-	46, // 49: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
-	47, // 50: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
-	47, // 51: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
-	47, // 52: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
-	47, // 53: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
-	48, // 54: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
-	49, // 55: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
-	50, // 56: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
-	51, // 57: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
-	52, // 58: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
-	53, // 59: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
-	54, // 60: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
-	55, // 61: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
-	56, // 62: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
-	22, // 63: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
-	38, // [38:64] is the sub-list for method output_type
-	12, // [12:38] is the sub-list for method input_type
+	44, // 37: hawser.adminpb.Admin.UserConnections:input_type -> hawser.adminpb.UserConnectionsRequest
+	21, // 38: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
+	1,  // 39: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
+	4,  // 40: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
+	7,  // 41: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
+	9,  // 42: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
+	11, // 43: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
+	14, // 44: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
+	17, // 45: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
+	19, // 46: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
+	45, // 47: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
+	46, // 48: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
+	47, // 49: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
+	47, // 50: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
+	48, // 51: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
+	48, // 52: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
+	48, // 53: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
+	48, // 54: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
+	49, // 55: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
+	50, // 56: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
+	51, // 57: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
+	52, // 58: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
+	53, // 59: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
+	54, // 60: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
+	55, // 61: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
+	56, // 62: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
+	57, // 63: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
+	58, // 64: hawser.adminpb.Admin.UserConnections:output_type -> hawser.adminpb.UserConnectionsResponse
+	22, // 65: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
+	39, // [39:66] is the sub-list for method output_type
+	12, // [12:39] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -1808,6 +1813,7 @@ func file_proto_adminpb_admin_proto_init() {
 	file_proto_adminpb_backup_proto_init()
 	file_proto_adminpb_check_proto_init()
 	file_proto_adminpb_cluster_proto_init()
+	file_proto_adminpb_connections_proto_init()
 	file_proto_adminpb_diagnostics_proto_init()
 	file_proto_adminpb_stats_proto_init()
 	file_proto_adminpb_admin_proto_msgTypes[6].OneofWrappers = []any{

@@ -22,32 +22,33 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Admin_ListRanges_FullMethodName     = "/hawser.adminpb.Admin/ListRanges"
-	Admin_DescribeRange_FullMethodName  = "/hawser.adminpb.Admin/DescribeRange"
-	Admin_SplitRange_FullMethodName     = "/hawser.adminpb.Admin/SplitRange"
-	Admin_TransferLeader_FullMethodName = "/hawser.adminpb.Admin/TransferLeader"
-	Admin_ListNodes_FullMethodName      = "/hawser.adminpb.Admin/ListNodes"
-	Admin_UpgradeStatus_FullMethodName  = "/hawser.adminpb.Admin/UpgradeStatus"
-	Admin_FinishUpgrade_FullMethodName  = "/hawser.adminpb.Admin/FinishUpgrade"
-	Admin_ListJobs_FullMethodName       = "/hawser.adminpb.Admin/ListJobs"
-	Admin_Backup_FullMethodName         = "/hawser.adminpb.Admin/Backup"
-	Admin_ClusterStatus_FullMethodName  = "/hawser.adminpb.Admin/ClusterStatus"
-	Admin_GetSettings_FullMethodName    = "/hawser.adminpb.Admin/GetSettings"
-	Admin_SetSettings_FullMethodName    = "/hawser.adminpb.Admin/SetSettings"
-	Admin_MoveRange_FullMethodName      = "/hawser.adminpb.Admin/MoveRange"
-	Admin_MergeRange_FullMethodName     = "/hawser.adminpb.Admin/MergeRange"
-	Admin_DrainNode_FullMethodName      = "/hawser.adminpb.Admin/DrainNode"
-	Admin_Rebalance_FullMethodName      = "/hawser.adminpb.Admin/Rebalance"
-	Admin_PlanRebalance_FullMethodName  = "/hawser.adminpb.Admin/PlanRebalance"
-	Admin_UndrainNode_FullMethodName    = "/hawser.adminpb.Admin/UndrainNode"
-	Admin_CancelJob_FullMethodName      = "/hawser.adminpb.Admin/CancelJob"
-	Admin_CheckRanges_FullMethodName    = "/hawser.adminpb.Admin/CheckRanges"
-	Admin_Usage_FullMethodName          = "/hawser.adminpb.Admin/Usage"
-	Admin_Top_FullMethodName            = "/hawser.adminpb.Admin/Top"
-	Admin_HeatMap_FullMethodName        = "/hawser.adminpb.Admin/HeatMap"
-	Admin_RangeMap_FullMethodName       = "/hawser.adminpb.Admin/RangeMap"
-	Admin_Diagnose_FullMethodName       = "/hawser.adminpb.Admin/Diagnose"
-	Admin_ServerInfo_FullMethodName     = "/hawser.adminpb.Admin/ServerInfo"
+	Admin_ListRanges_FullMethodName      = "/hawser.adminpb.Admin/ListRanges"
+	Admin_DescribeRange_FullMethodName   = "/hawser.adminpb.Admin/DescribeRange"
+	Admin_SplitRange_FullMethodName      = "/hawser.adminpb.Admin/SplitRange"
+	Admin_TransferLeader_FullMethodName  = "/hawser.adminpb.Admin/TransferLeader"
+	Admin_ListNodes_FullMethodName       = "/hawser.adminpb.Admin/ListNodes"
+	Admin_UpgradeStatus_FullMethodName   = "/hawser.adminpb.Admin/UpgradeStatus"
+	Admin_FinishUpgrade_FullMethodName   = "/hawser.adminpb.Admin/FinishUpgrade"
+	Admin_ListJobs_FullMethodName        = "/hawser.adminpb.Admin/ListJobs"
+	Admin_Backup_FullMethodName          = "/hawser.adminpb.Admin/Backup"
+	Admin_ClusterStatus_FullMethodName   = "/hawser.adminpb.Admin/ClusterStatus"
+	Admin_GetSettings_FullMethodName     = "/hawser.adminpb.Admin/GetSettings"
+	Admin_SetSettings_FullMethodName     = "/hawser.adminpb.Admin/SetSettings"
+	Admin_MoveRange_FullMethodName       = "/hawser.adminpb.Admin/MoveRange"
+	Admin_MergeRange_FullMethodName      = "/hawser.adminpb.Admin/MergeRange"
+	Admin_DrainNode_FullMethodName       = "/hawser.adminpb.Admin/DrainNode"
+	Admin_Rebalance_FullMethodName       = "/hawser.adminpb.Admin/Rebalance"
+	Admin_PlanRebalance_FullMethodName   = "/hawser.adminpb.Admin/PlanRebalance"
+	Admin_UndrainNode_FullMethodName     = "/hawser.adminpb.Admin/UndrainNode"
+	Admin_CancelJob_FullMethodName       = "/hawser.adminpb.Admin/CancelJob"
+	Admin_CheckRanges_FullMethodName     = "/hawser.adminpb.Admin/CheckRanges"
+	Admin_Usage_FullMethodName           = "/hawser.adminpb.Admin/Usage"
+	Admin_Top_FullMethodName             = "/hawser.adminpb.Admin/Top"
+	Admin_HeatMap_FullMethodName         = "/hawser.adminpb.Admin/HeatMap"
+	Admin_RangeMap_FullMethodName        = "/hawser.adminpb.Admin/RangeMap"
+	Admin_Diagnose_FullMethodName        = "/hawser.adminpb.Admin/Diagnose"
+	Admin_UserConnections_FullMethodName = "/hawser.adminpb.Admin/UserConnections"
+	Admin_ServerInfo_FullMethodName      = "/hawser.adminpb.Admin/ServerInfo"
 )
 
 // AdminClient is the client API for Admin service.
@@ -123,6 +124,9 @@ type AdminClient interface {
 	// Diagnose returns the flags, metrics and profiles of one server. It needs no quorum. NotFound:
 	// no such member. Unavailable: it does not answer. Unimplemented: it runs an earlier release.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
+	// UserConnections lists a user's connections to all servers, except the caller's own, and can end
+	// them. It needs no quorum. Release 0.8.0 lacks it.
+	UserConnections(ctx context.Context, in *UserConnectionsRequest, opts ...grpc.CallOption) (*UserConnectionsResponse, error)
 	// ServerInfo says what the server is.
 	ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error)
 }
@@ -403,6 +407,16 @@ func (c *adminClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ..
 	return out, nil
 }
 
+func (c *adminClient) UserConnections(ctx context.Context, in *UserConnectionsRequest, opts ...grpc.CallOption) (*UserConnectionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UserConnectionsResponse)
+	err := c.cc.Invoke(ctx, Admin_UserConnections_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ServerInfoResponse)
@@ -486,6 +500,9 @@ type AdminServer interface {
 	// Diagnose returns the flags, metrics and profiles of one server. It needs no quorum. NotFound:
 	// no such member. Unavailable: it does not answer. Unimplemented: it runs an earlier release.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
+	// UserConnections lists a user's connections to all servers, except the caller's own, and can end
+	// them. It needs no quorum. Release 0.8.0 lacks it.
+	UserConnections(context.Context, *UserConnectionsRequest) (*UserConnectionsResponse, error)
 	// ServerInfo says what the server is.
 	ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error)
 	mustEmbedUnimplementedAdminServer()
@@ -572,6 +589,9 @@ func (UnimplementedAdminServer) RangeMap(context.Context, *RangeMapRequest) (*Ra
 }
 func (UnimplementedAdminServer) Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Diagnose not implemented")
+}
+func (UnimplementedAdminServer) UserConnections(context.Context, *UserConnectionsRequest) (*UserConnectionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UserConnections not implemented")
 }
 func (UnimplementedAdminServer) ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ServerInfo not implemented")
@@ -1033,6 +1053,24 @@ func _Admin_Diagnose_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_UserConnections_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UserConnectionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).UserConnections(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_UserConnections_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).UserConnections(ctx, req.(*UserConnectionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_ServerInfo_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ServerInfoRequest)
 	if err := dec(in); err != nil {
@@ -1149,6 +1187,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Diagnose",
 			Handler:    _Admin_Diagnose_Handler,
+		},
+		{
+			MethodName: "UserConnections",
+			Handler:    _Admin_UserConnections_Handler,
 		},
 		{
 			MethodName: "ServerInfo",

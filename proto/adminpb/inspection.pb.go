@@ -395,8 +395,11 @@ func (x *MeasureResponse) GetLarge() []*UsageEntry {
 type SampleRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Top       *TopRequest            `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
-	HeatMap   *HeatMapRequest        `protobuf:"bytes,3,opt,name=heat_map,json=heatMap,proto3" json:"heat_map,omitempty"`
+	// connections, or end_session with the id of a console's login, may take their place.
+	Connections *UserConnectionsRequest `protobuf:"bytes,30,opt,name=connections,proto3" json:"connections,omitempty"`
+	EndSession  string                  `protobuf:"bytes,31,opt,name=end_session,json=endSession,proto3" json:"end_session,omitempty"`
+	Top         *TopRequest             `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
+	HeatMap     *HeatMapRequest         `protobuf:"bytes,3,opt,name=heat_map,json=heatMap,proto3" json:"heat_map,omitempty"`
 	// unix_ms is the caller's time, to which the periods are shifted.
 	UnixMs        int64              `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	Events        *ListEventsRequest `protobuf:"bytes,5,opt,name=events,proto3" json:"events,omitempty"`
@@ -440,6 +443,20 @@ func (x *SampleRequest) GetClusterId() uint64 {
 		return x.ClusterId
 	}
 	return 0
+}
+
+func (x *SampleRequest) GetConnections() *UserConnectionsRequest {
+	if x != nil {
+		return x.Connections
+	}
+	return nil
+}
+
+func (x *SampleRequest) GetEndSession() string {
+	if x != nil {
+		return x.EndSession
+	}
+	return ""
 }
 
 func (x *SampleRequest) GetTop() *TopRequest {
@@ -523,11 +540,13 @@ func (x *SampleResponse) GetServers() []*ServerSample {
 
 // ServerSample is the traffic of the clients of one server, or the events that it has noticed.
 type ServerSample struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Server  *ServerAnswer          `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
-	Top     *TopResponse           `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
-	Periods []*HeatPeriod          `protobuf:"bytes,3,rep,name=periods,proto3" json:"periods,omitempty"`
-	Events  *ListEventsResponse    `protobuf:"bytes,4,opt,name=events,proto3" json:"events,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Server *ServerAnswer          `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
+	// connections has no server.
+	Connections *ServerConnections  `protobuf:"bytes,30,opt,name=connections,proto3" json:"connections,omitempty"`
+	Top         *TopResponse        `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
+	Periods     []*HeatPeriod       `protobuf:"bytes,3,rep,name=periods,proto3" json:"periods,omitempty"`
+	Events      *ListEventsResponse `protobuf:"bytes,4,opt,name=events,proto3" json:"events,omitempty"`
 	// tls has no server.
 	Tls           *ServerTLS `protobuf:"bytes,20,opt,name=tls,proto3" json:"tls,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -567,6 +586,13 @@ func (*ServerSample) Descriptor() ([]byte, []int) {
 func (x *ServerSample) GetServer() *ServerAnswer {
 	if x != nil {
 		return x.Server
+	}
+	return nil
+}
+
+func (x *ServerSample) GetConnections() *ServerConnections {
+	if x != nil {
+		return x.Connections
 	}
 	return nil
 }
@@ -771,7 +797,7 @@ var File_proto_adminpb_inspection_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/adminpb/inspection.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/events.proto\x1a\x19proto/adminpb/stats.proto\x1a\x17proto/adminpb/tls.proto\"d\n" +
+	"\x1eproto/adminpb/inspection.proto\x12\x0ehawser.adminpb\x1a\x1fproto/adminpb/connections.proto\x1a\x1aproto/adminpb/events.proto\x1a\x19proto/adminpb/stats.proto\x1a\x17proto/adminpb/tls.proto\"d\n" +
 	"\x0fAnnounceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x122\n" +
@@ -798,19 +824,23 @@ const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\x0fMeasureResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x03(\x04R\arefused\x124\n" +
 	"\aentries\x18\x02 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\aentries\x120\n" +
-	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xfd\x01\n" +
+	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xe8\x02\n" +
 	"\rSampleRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12,\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12H\n" +
+	"\vconnections\x18\x1e \x01(\v2&.hawser.adminpb.UserConnectionsRequestR\vconnections\x12\x1f\n" +
+	"\vend_session\x18\x1f \x01(\tR\n" +
+	"endSession\x12,\n" +
 	"\x03top\x18\x02 \x01(\v2\x1a.hawser.adminpb.TopRequestR\x03top\x129\n" +
 	"\bheat_map\x18\x03 \x01(\v2\x1e.hawser.adminpb.HeatMapRequestR\aheatMap\x12\x17\n" +
 	"\aunix_ms\x18\x04 \x01(\x03R\x06unixMs\x129\n" +
 	"\x06events\x18\x05 \x01(\v2!.hawser.adminpb.ListEventsRequestR\x06events\x12\x10\n" +
 	"\x03tls\x18\x14 \x01(\bR\x03tls\"H\n" +
 	"\x0eSampleResponse\x126\n" +
-	"\aservers\x18\x01 \x03(\v2\x1c.hawser.adminpb.ServerSampleR\aservers\"\x92\x02\n" +
+	"\aservers\x18\x01 \x03(\v2\x1c.hawser.adminpb.ServerSampleR\aservers\"\xd7\x02\n" +
 	"\fServerSample\x124\n" +
-	"\x06server\x18\x01 \x01(\v2\x1c.hawser.adminpb.ServerAnswerR\x06server\x12-\n" +
+	"\x06server\x18\x01 \x01(\v2\x1c.hawser.adminpb.ServerAnswerR\x06server\x12C\n" +
+	"\vconnections\x18\x1e \x01(\v2!.hawser.adminpb.ServerConnectionsR\vconnections\x12-\n" +
 	"\x03top\x18\x02 \x01(\v2\x1b.hawser.adminpb.TopResponseR\x03top\x124\n" +
 	"\aperiods\x18\x03 \x03(\v2\x1a.hawser.adminpb.HeatPeriodR\aperiods\x12:\n" +
 	"\x06events\x18\x04 \x01(\v2\".hawser.adminpb.ListEventsResponseR\x06events\x12+\n" +
@@ -848,28 +878,30 @@ func file_proto_adminpb_inspection_proto_rawDescGZIP() []byte {
 
 var file_proto_adminpb_inspection_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_proto_adminpb_inspection_proto_goTypes = []any{
-	(*AnnounceRequest)(nil),    // 0: hawser.adminpb.AnnounceRequest
-	(*AnnounceResponse)(nil),   // 1: hawser.adminpb.AnnounceResponse
-	(*MeasureRequest)(nil),     // 2: hawser.adminpb.MeasureRequest
-	(*MeasurePiece)(nil),       // 3: hawser.adminpb.MeasurePiece
-	(*MeasureEntry)(nil),       // 4: hawser.adminpb.MeasureEntry
-	(*MeasureResponse)(nil),    // 5: hawser.adminpb.MeasureResponse
-	(*SampleRequest)(nil),      // 6: hawser.adminpb.SampleRequest
-	(*SampleResponse)(nil),     // 7: hawser.adminpb.SampleResponse
-	(*ServerSample)(nil),       // 8: hawser.adminpb.ServerSample
-	(*HeatPeriod)(nil),         // 9: hawser.adminpb.HeatPeriod
-	(*PollRequest)(nil),        // 10: hawser.adminpb.PollRequest
-	(*PollResponse)(nil),       // 11: hawser.adminpb.PollResponse
-	(*ClusterEvent)(nil),       // 12: hawser.adminpb.ClusterEvent
-	(*UsageEntry)(nil),         // 13: hawser.adminpb.UsageEntry
-	(*TopRequest)(nil),         // 14: hawser.adminpb.TopRequest
-	(*HeatMapRequest)(nil),     // 15: hawser.adminpb.HeatMapRequest
-	(*ListEventsRequest)(nil),  // 16: hawser.adminpb.ListEventsRequest
-	(*ServerAnswer)(nil),       // 17: hawser.adminpb.ServerAnswer
-	(*TopResponse)(nil),        // 18: hawser.adminpb.TopResponse
-	(*ListEventsResponse)(nil), // 19: hawser.adminpb.ListEventsResponse
-	(*ServerTLS)(nil),          // 20: hawser.adminpb.ServerTLS
-	(*HeatMapColumn)(nil),      // 21: hawser.adminpb.HeatMapColumn
+	(*AnnounceRequest)(nil),        // 0: hawser.adminpb.AnnounceRequest
+	(*AnnounceResponse)(nil),       // 1: hawser.adminpb.AnnounceResponse
+	(*MeasureRequest)(nil),         // 2: hawser.adminpb.MeasureRequest
+	(*MeasurePiece)(nil),           // 3: hawser.adminpb.MeasurePiece
+	(*MeasureEntry)(nil),           // 4: hawser.adminpb.MeasureEntry
+	(*MeasureResponse)(nil),        // 5: hawser.adminpb.MeasureResponse
+	(*SampleRequest)(nil),          // 6: hawser.adminpb.SampleRequest
+	(*SampleResponse)(nil),         // 7: hawser.adminpb.SampleResponse
+	(*ServerSample)(nil),           // 8: hawser.adminpb.ServerSample
+	(*HeatPeriod)(nil),             // 9: hawser.adminpb.HeatPeriod
+	(*PollRequest)(nil),            // 10: hawser.adminpb.PollRequest
+	(*PollResponse)(nil),           // 11: hawser.adminpb.PollResponse
+	(*ClusterEvent)(nil),           // 12: hawser.adminpb.ClusterEvent
+	(*UsageEntry)(nil),             // 13: hawser.adminpb.UsageEntry
+	(*UserConnectionsRequest)(nil), // 14: hawser.adminpb.UserConnectionsRequest
+	(*TopRequest)(nil),             // 15: hawser.adminpb.TopRequest
+	(*HeatMapRequest)(nil),         // 16: hawser.adminpb.HeatMapRequest
+	(*ListEventsRequest)(nil),      // 17: hawser.adminpb.ListEventsRequest
+	(*ServerAnswer)(nil),           // 18: hawser.adminpb.ServerAnswer
+	(*ServerConnections)(nil),      // 19: hawser.adminpb.ServerConnections
+	(*TopResponse)(nil),            // 20: hawser.adminpb.TopResponse
+	(*ListEventsResponse)(nil),     // 21: hawser.adminpb.ListEventsResponse
+	(*ServerTLS)(nil),              // 22: hawser.adminpb.ServerTLS
+	(*HeatMapColumn)(nil),          // 23: hawser.adminpb.HeatMapColumn
 }
 var file_proto_adminpb_inspection_proto_depIdxs = []int32{
 	12, // 0: hawser.adminpb.AnnounceRequest.event:type_name -> hawser.adminpb.ClusterEvent
@@ -877,31 +909,33 @@ var file_proto_adminpb_inspection_proto_depIdxs = []int32{
 	4,  // 2: hawser.adminpb.MeasureRequest.entries:type_name -> hawser.adminpb.MeasureEntry
 	13, // 3: hawser.adminpb.MeasureResponse.entries:type_name -> hawser.adminpb.UsageEntry
 	13, // 4: hawser.adminpb.MeasureResponse.large:type_name -> hawser.adminpb.UsageEntry
-	14, // 5: hawser.adminpb.SampleRequest.top:type_name -> hawser.adminpb.TopRequest
-	15, // 6: hawser.adminpb.SampleRequest.heat_map:type_name -> hawser.adminpb.HeatMapRequest
-	16, // 7: hawser.adminpb.SampleRequest.events:type_name -> hawser.adminpb.ListEventsRequest
-	8,  // 8: hawser.adminpb.SampleResponse.servers:type_name -> hawser.adminpb.ServerSample
-	17, // 9: hawser.adminpb.ServerSample.server:type_name -> hawser.adminpb.ServerAnswer
-	18, // 10: hawser.adminpb.ServerSample.top:type_name -> hawser.adminpb.TopResponse
-	9,  // 11: hawser.adminpb.ServerSample.periods:type_name -> hawser.adminpb.HeatPeriod
-	19, // 12: hawser.adminpb.ServerSample.events:type_name -> hawser.adminpb.ListEventsResponse
-	20, // 13: hawser.adminpb.ServerSample.tls:type_name -> hawser.adminpb.ServerTLS
-	21, // 14: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
-	8,  // 15: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
-	6,  // 16: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
-	2,  // 17: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
-	6,  // 18: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
-	10, // 19: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
-	0,  // 20: hawser.adminpb.Inspection.Announce:input_type -> hawser.adminpb.AnnounceRequest
-	5,  // 21: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
-	7,  // 22: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
-	11, // 23: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
-	1,  // 24: hawser.adminpb.Inspection.Announce:output_type -> hawser.adminpb.AnnounceResponse
-	21, // [21:25] is the sub-list for method output_type
-	17, // [17:21] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	14, // 5: hawser.adminpb.SampleRequest.connections:type_name -> hawser.adminpb.UserConnectionsRequest
+	15, // 6: hawser.adminpb.SampleRequest.top:type_name -> hawser.adminpb.TopRequest
+	16, // 7: hawser.adminpb.SampleRequest.heat_map:type_name -> hawser.adminpb.HeatMapRequest
+	17, // 8: hawser.adminpb.SampleRequest.events:type_name -> hawser.adminpb.ListEventsRequest
+	8,  // 9: hawser.adminpb.SampleResponse.servers:type_name -> hawser.adminpb.ServerSample
+	18, // 10: hawser.adminpb.ServerSample.server:type_name -> hawser.adminpb.ServerAnswer
+	19, // 11: hawser.adminpb.ServerSample.connections:type_name -> hawser.adminpb.ServerConnections
+	20, // 12: hawser.adminpb.ServerSample.top:type_name -> hawser.adminpb.TopResponse
+	9,  // 13: hawser.adminpb.ServerSample.periods:type_name -> hawser.adminpb.HeatPeriod
+	21, // 14: hawser.adminpb.ServerSample.events:type_name -> hawser.adminpb.ListEventsResponse
+	22, // 15: hawser.adminpb.ServerSample.tls:type_name -> hawser.adminpb.ServerTLS
+	23, // 16: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
+	8,  // 17: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
+	6,  // 18: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
+	2,  // 19: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
+	6,  // 20: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
+	10, // 21: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
+	0,  // 22: hawser.adminpb.Inspection.Announce:input_type -> hawser.adminpb.AnnounceRequest
+	5,  // 23: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
+	7,  // 24: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
+	11, // 25: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
+	1,  // 26: hawser.adminpb.Inspection.Announce:output_type -> hawser.adminpb.AnnounceResponse
+	23, // [23:27] is the sub-list for method output_type
+	19, // [19:23] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_inspection_proto_init() }
@@ -909,6 +943,7 @@ func file_proto_adminpb_inspection_proto_init() {
 	if File_proto_adminpb_inspection_proto != nil {
 		return
 	}
+	file_proto_adminpb_connections_proto_init()
 	file_proto_adminpb_events_proto_init()
 	file_proto_adminpb_stats_proto_init()
 	file_proto_adminpb_tls_proto_init()

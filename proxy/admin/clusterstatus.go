@@ -46,7 +46,8 @@ type statusService struct{ *cluster }
 // ClusterStatus summarizes the cluster. It needs no quorum: it asks the sequencer and all nodes
 // at once, and reports what it knows when half of the caller's time has passed.
 func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+	hideKeys, err := s.checkViewer(ctx)
+	if err != nil {
 		return nil, err
 	}
 	asking, cancel := halfDeadline(ctx, answerTimeout)
@@ -59,6 +60,9 @@ func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterSta
 		return nil, err
 	}
 	v.tls = tls
+	if hideKeys {
+		v.hideKeys()
+	}
 	resp := v.status()
 	resp.ClusterId = s.ClusterID
 	if slices.ContainsFunc(resp.Problems, isShortOfSpace) {

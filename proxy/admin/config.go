@@ -51,6 +51,10 @@ type Config struct {
 type Access interface {
 	// CheckRoot returns a gRPC status unless the caller is root or authentication is off.
 	CheckRoot(ctx context.Context) error
+	// IsOperator reports whether the caller is not root, but may see the cluster's state without its keys.
+	IsOperator(ctx context.Context) bool
+	// SpareConnection takes the connection of a call from those of a user.
+	SpareConnection(ctx context.Context, user string)
 	// AsRoot checks the caller and calls do with the auth revision of that check. It repeats both
 	// while do returns router.ErrStalePermit.
 	AsRoot(ctx context.Context, do func(permit uint64) error) error
@@ -83,8 +87,6 @@ type Members interface {
 	List() *placementpb.NodeList
 	// Change sends one request to the sequencer. A refusal is a result, not an error.
 	Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error)
-	// ChangeAsRoot is Change for a caller who must be root. Its error is a gRPC status.
-	ChangeAsRoot(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error)
 	// Refusal returns the gRPC status for a refused request.
 	Refusal(result *placementpb.MemberResult) error
 }

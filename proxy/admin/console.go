@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/audit"
@@ -61,7 +62,9 @@ var contentTypes = map[string]string{
 // ConsoleConfig is what the console calls.
 type ConsoleConfig struct {
 	Admin *Service
-	Auth  pb.AuthServer
+	// SignIn returns a session as its token. SignOut ends that of the caller.
+	SignIn  func(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error)
+	SignOut func(context.Context, *emptypb.Empty) (*emptypb.Empty, error)
 	// Audit makes a call and records it, because the console's calls bypass gRPC.
 	Audit func(ctx context.Context, method string, req any, call grpc.UnaryHandler) (any, error)
 	// Caller returns the context by which the services identify the sender of a request. An error,
@@ -102,7 +105,8 @@ func NewConsole(cfg ConsoleConfig) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+ConsolePrefix, serveFile)
 	// Nothing else is reachable. No call here may change the cluster or return a value.
-	handle(mux, cfg, pb.Auth_Authenticate_FullMethodName, loginTimeout, cfg.Auth.Authenticate, encode)
+	handle(mux, cfg, pb.Auth_Authenticate_FullMethodName, loginTimeout, cfg.SignIn, encode)
+	handle(mux, cfg, "/hawser.console/SignOut", consoleCallTimeout, cfg.SignOut, encode)
 	handle(mux, cfg, audit.ConsoleOverview, consoleCallTimeout, cfg.Admin.Overview, (*ConsoleOverview).encode)
 	handle(mux, cfg, adminpb.Admin_Top_FullMethodName, consoleCallTimeout, cfg.Admin.Top, encode)
 	handle(mux, cfg, adminpb.Admin_HeatMap_FullMethodName, consoleCallTimeout, cfg.Admin.HeatMap, encode)

@@ -3,10 +3,15 @@ package admin
 import (
 	"context"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
-// inspectService reports usage, traffic and events.
+// inspectService reports usage, traffic, events and connections.
 type inspectService struct {
 	adminpb.UnsafeEventsServer
 	*cluster
@@ -30,10 +35,18 @@ func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*a
 
 // Top returns the busiest prefixes, keys and clients.
 func (s *inspectService) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+	hideKeys, err := s.checkViewer(ctx)
+	if err != nil {
 		return nil, err
 	}
-	return s.Inspector.Top(ctx, r)
+	if hideKeys && len(r.Prefix) > 0 { // Its traffic would confirm a guess.
+		return nil, rpctypes.ErrGRPCPermissionDenied
+	}
+	resp, err := s.Inspector.Top(ctx, r)
+	if err == nil && hideKeys {
+		hideTopKeys(resp)
+	}
+	return resp, err
 }
 
 // HeatMap returns the traffic by key span and time.
@@ -46,8 +59,25 @@ func (s *inspectService) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest)
 
 // ListEvents returns the last events of the cluster.
 func (s *inspectService) ListEvents(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
+	hideKeys, err := s.checkViewer(ctx)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := s.Inspector.Events(ctx, r)
+	if err == nil && hideKeys {
+		resp = inspect.WithoutKeys(resp)
+	}
+	return resp, err
+}
+
+// UserConnections lists a user's connections to all servers, and ends them if that is asked for.
+func (s *inspectService) UserConnections(ctx context.Context, r *adminpb.UserConnectionsRequest) (*adminpb.UserConnectionsResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	return s.Inspector.Events(ctx, r)
+	if r.User == "" {
+		return nil, status.Error(codes.InvalidArgument, "hawser: name a user")
+	}
+	s.Access.SpareConnection(ctx, r.User) // The answer needs it.
+	return s.Inspector.UserConnections(ctx, r), nil
 }

@@ -9,14 +9,19 @@ import (
 
 // ListJobs returns the changes of members and the planner's work that are in progress.
 func (s *plannerService) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*adminpb.ListJobsResponse, error) {
-	result, err := s.Members.ChangeAsRoot(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_LIST_JOBS})
-	if err != nil {
+	if _, err := s.checkViewer(ctx); err != nil {
 		return nil, err
+	}
+	asking, cancel := context.WithTimeout(ctx, s.RequestTimeout)
+	defer cancel()
+	result, err := s.Members.Change(asking, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_LIST_JOBS, Permit: placementpb.Unchecked})
+	if err != nil {
+		return nil, s.Access.Status(err)
 	}
 	if result.Refused {
 		return nil, s.Members.Refusal(result)
 	}
-	planned, err := s.askPlanner(ctx, &placementpb.PlacementRequest{})
+	planned, err := s.readPlanner(ctx)
 	if err != nil {
 		return nil, err
 	}

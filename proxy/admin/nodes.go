@@ -12,7 +12,7 @@ type nodeService struct{ *cluster }
 // ListNodes returns the nodes of the cluster. It asks no sequencer: it is for finding out
 // why there is none, too.
 func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest) (*adminpb.ListNodesResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+	if _, err := s.checkViewer(ctx); err != nil {
 		return nil, err
 	}
 	var replicas map[uint64]uint64
@@ -35,10 +35,12 @@ func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest
 }
 
 // ServerInfo says what the server is. A tenant's user learns only what its backups record.
-func (s *nodeService) ServerInfo(ctx context.Context, _ *adminpb.ServerInfoRequest) (*adminpb.ServerInfoResponse, error) {
-	_, tenantClusterID, err := s.Backups(ctx)
-	if err != nil {
-		return nil, err
+func (s *nodeService) ServerInfo(ctx context.Context, _ *adminpb.ServerInfoRequest) (_ *adminpb.ServerInfoResponse, err error) {
+	var tenantClusterID uint64
+	if !s.Access.IsOperator(ctx) {
+		if _, tenantClusterID, err = s.Backups(ctx); err != nil {
+			return nil, err
+		}
 	}
 	var incarnation *uint64
 	if s.ClusterVersion.Current() != 0 {

@@ -48,6 +48,17 @@ func (s *plannerService) askPlanner(ctx context.Context, r *placementpb.Placemen
 	return result, s.placementError(result)
 }
 
+// readPlanner is askPlanner for its status, and for a caller who is already authorized.
+func (s *plannerService) readPlanner(ctx context.Context) (*placementpb.PlacementResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
+	defer cancel()
+	result, err := s.Cluster.Ask(ctx, &placementpb.PlacementRequest{Permit: placementpb.Unchecked})
+	if err != nil {
+		return nil, s.Access.Status(err)
+	}
+	return result, s.placementError(result)
+}
+
 func (s *cluster) placementError(result *placementpb.PlacementResult) error {
 	if result.Refused {
 		return s.Members.Refusal(&placementpb.MemberResult{Reason: result.Reason})
@@ -140,9 +151,12 @@ func (s *plannerService) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebal
 
 // GetSettings returns the cluster settings. Without a sequencer it returns the last known.
 func (s *plannerService) GetSettings(ctx context.Context, _ *adminpb.GetSettingsRequest) (*adminpb.SettingsResponse, error) {
+	if _, err := s.checkViewer(ctx); err != nil {
+		return nil, err
+	}
 	asking, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
-	result, err := s.askPlanner(asking, &placementpb.PlacementRequest{})
+	result, err := s.readPlanner(asking)
 	switch status.Code(err) {
 	case codes.OK:
 		return &adminpb.SettingsResponse{Settings: clusterSettings(result.Status.GetReplicas(), result.Status.GetSettings())}, nil

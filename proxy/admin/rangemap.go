@@ -28,13 +28,16 @@ func (s *statusService) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest
 
 // surveyForMap checks the caller and the request, and collects what a map is drawn from.
 func (s *statusService) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+	hideKeys, err := s.checkViewer(ctx)
+	if err != nil {
 		return nil, 0, err
 	}
 	if r.MaxColumns > maxMapColumns {
 		return nil, 0, status.Errorf(codes.InvalidArgument, "hawser: max_columns is %d; use at most %d", r.MaxColumns, maxMapColumns)
 	}
-	v, err = s.survey(ctx, true)
+	if v, err = s.survey(ctx, true); err == nil && hideKeys {
+		v.hideKeys()
+	}
 	return v, cmp.Or(int(r.MaxColumns), defaultMapColumns), err
 }
 

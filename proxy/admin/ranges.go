@@ -32,7 +32,8 @@ func (s *rangeService) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
 
 // ListRanges returns the directory in key order, with the leaders and figures of the ranges.
 func (s *rangeService) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+	hideKeys, err := s.checkViewer(ctx)
+	if err != nil {
 		return nil, err
 	}
 	rev, err := s.Router.Confirm(ctx, placementpb.Unchecked)
@@ -53,6 +54,11 @@ func (s *rangeService) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequ
 		r.LeaderNodeId = leaders[r.Desc.RangeId]
 	}
 	s.addRemoteFigures(ctx, resp.Ranges, loads)
+	if hideKeys {
+		for _, r := range resp.Ranges {
+			r.Desc = withoutBounds(r.Desc)
+		}
+	}
 	return resp, nil
 }
 
@@ -62,7 +68,8 @@ func unknownRange(id uint64) error {
 
 // DescribeRange returns one range.
 func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeRequest) (*adminpb.DescribeRangeResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+	hideKeys, err := s.checkViewer(ctx)
+	if err != nil {
 		return nil, err
 	}
 	d, err := s.directory()
@@ -79,6 +86,9 @@ func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRan
 	}
 	if !desc.HasVoterOn(s.MemberID) {
 		s.addRemoteFigures(ctx, []*adminpb.RangeInfo{resp.Range}, s.loads(ctx))
+	}
+	if hideKeys {
+		resp.Range.Desc = withoutBounds(desc)
 	}
 	return resp, nil
 }

@@ -2,8 +2,9 @@
 // (console.go). The service keeps no state: it asks the sequencer, the router and the other nodes. Each job has its own
 // type, and Service combines them.
 //
-// With authentication on, it must never serve a caller who is not root, except about that caller's own tenant. A check
-// never stops a replica without a majority against it. The console offers no call that writes or returns a value.
+// With authentication on, it must never serve a caller who is not root, except about that caller's own tenant, or an
+// operator without any key (operators.go). A check never stops a replica without a majority against it. The console
+// offers no call that writes or returns a value.
 package admin
 
 import (

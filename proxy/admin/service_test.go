@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 var errNotRoot = errors.New("not root")
@@ -17,13 +16,9 @@ type denyAll struct{}
 
 func (denyAll) CheckRoot(context.Context) error                  { return errNotRoot }
 func (denyAll) AsRoot(context.Context, func(uint64) error) error { return errNotRoot }
+func (denyAll) IsOperator(context.Context) bool                  { return false }
+func (denyAll) SpareConnection(context.Context, string)          {}
 func (denyAll) Status(err error) error                           { return err }
-
-type deniedMembers struct{ Members }
-
-func (deniedMembers) ChangeAsRoot(context.Context, *placementpb.MemberRequest) (*placementpb.MemberResult, error) {
-	return nil, errNotRoot
-}
 
 // emptyStream delivers an empty request.
 type emptyStream struct {
@@ -36,7 +31,7 @@ func (emptyStream) RecvMsg(any) error          { return nil }
 
 // The service has no other parts here, so a call that used one before its check would panic.
 func TestEveryCallIsImplementedAndChecksItsCallerFirst(t *testing.T) {
-	s := New(Config{Access: denyAll{}, Members: deniedMembers{}, Backups: func(context.Context) (Backups, uint64, error) { return nil, 0, errNotRoot }})
+	s := New(Config{Access: denyAll{}, Backups: func(context.Context) (Backups, uint64, error) { return nil, 0, errNotRoot }})
 	stream := emptyStream{ctx: t.Context()}
 	for _, m := range adminpb.Admin_ServiceDesc.Methods {
 		if _, err := m.Handler(s, t.Context(), stream.RecvMsg, nil); !errors.Is(err, errNotRoot) {

@@ -17,7 +17,7 @@ type upgradeService struct{ *cluster }
 
 // UpgradeStatus returns the cluster version and what each member supports. It needs no quorum.
 func (s *upgradeService) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusRequest) (*adminpb.UpgradeStatusResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+	if _, err := s.checkViewer(ctx); err != nil {
 		return nil, err
 	}
 	if s.ClusterVersion.Current() == 0 {
@@ -41,6 +41,9 @@ func (s *upgradeService) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeSt
 
 // FinishUpgrade raises the cluster version to the highest that this node supports.
 func (s *upgradeService) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgradeRequest) (*adminpb.FinishUpgradeResponse, error) {
+	if err := s.Access.CheckRoot(ctx); err != nil {
+		return nil, err
+	}
 	before, err := s.UpgradeStatus(ctx, nil)
 	if err != nil {
 		return nil, err

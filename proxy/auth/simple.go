@@ -69,6 +69,8 @@ type simpleShard struct {
 
 type simpleToken struct {
 	user string
+	// hash is that of the password which it was given for.
+	hash []byte
 	// secret is the one that signed it.
 	secret     *secret
 	issuedHere bool
@@ -144,9 +146,11 @@ func (s *simple) shard(token string) *simpleShard {
 func (s *simple) Share(users Users) { s.users = users }
 
 // key returns what the tokens of a user are signed with, nil if there is nothing.
-func (s *simple) key(user string, secret *secret) []byte {
+func (s *simple) key(user string, secret *secret) []byte { return secret.signingKey(s.hash(user)) }
+
+func (s *simple) hash(user string) []byte {
 	hash, _ := s.users(user)
-	return secret.signingKey(hash)
+	return hash
 }
 
 // stamp converts a reading of the server's own clock to the cluster's times.
@@ -165,7 +169,7 @@ func (s *simple) Assign(user string, revision uint64) (string, error) {
 	now := s.clocks.Now()
 	claim := newClaim(claim{s.stamp(now), revision, user})
 	token := sign(key, claim) + "." + claim
-	s.keep(token, &simpleToken{user: user, secret: secret, issuedHere: true}, now)
+	s.keep(token, &simpleToken{user: user, hash: s.hash(user), secret: secret, issuedHere: true}, now)
 	return token, nil
 }
 
@@ -208,7 +212,7 @@ func (s *simple) recognize(token string) (user string, ok bool) {
 	if len(key) == 0 || !c.issued.Within(s.ttl, s.stamp(now)) || s.ended.has(c) || !hmac.Equal([]byte(sign(key, text)), []byte(signature)) {
 		return "", false
 	}
-	s.keep(token, &simpleToken{user: c.user, secret: secret}, now)
+	s.keep(token, &simpleToken{user: c.user, hash: s.hash(c.user), secret: secret}, now)
 	// If it was voided before it was there, End has not found it.
 	if s.ended.has(c) || !bytes.Equal(key, s.key(c.user, secret)) {
 		s.EndToken(token)
@@ -241,6 +245,10 @@ func (s *simple) identify(token string, revision uint64, onStream bool) (Identit
 	}
 	now := s.clocks.Now()
 	if s.over(t, now) || !onStream && s.retired(t) {
+		return Identity{}, false
+	}
+	// End follows the new password by a moment, and a watcher that began in between would outlive it.
+	if onStream && !bytes.Equal(t.hash, s.hash(t.user)) {
 		return Identity{}, false
 	}
 	// A token that many connections share is not written by each request.

@@ -35,6 +35,7 @@ type Config struct {
 	Events *EventLog
 	// TLSFiles describes those that this server uses.
 	TLSFiles func() []*adminpb.TLSFile
+	Clients  Clients
 }
 
 const (
@@ -209,9 +210,15 @@ func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
 	return a
 }
 
-// sample returns this server's own traffic, events or TLS files.
+// sample returns this server's own traffic, events, TLS files or connections, or ends a session.
 func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.Meters.NodeID, Name: x.cfg.Name, Proxy: x.cfg.Standalone, Release: x.cfg.Release}}
+	if c := r.GetConnections(); c != nil {
+		s.Connections = x.cfg.Clients.UserConnections(c)
+	}
+	if id := r.GetEndSession(); id != "" {
+		x.cfg.Clients.EndSession(id)
+	}
 	if top := r.GetTop(); top != nil {
 		s.Top = x.Sampler.Top(top, time.Now())
 	}

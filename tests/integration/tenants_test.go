@@ -502,7 +502,6 @@ func TestOldJWTDoesNotReachTheTenantOfANamesake(t *testing.T) {
 	}
 }
 
-// As in etcd, a watcher outlives its permission. That must not show it a tenant.
 func TestWatcherWithoutPermissionGetsNoEventOfATenant(t *testing.T) {
 	t.Parallel()
 	n, ctx := startForTenants(t, testcluster.Options{FS: vfs.NewMem()}), t.Context()
@@ -517,9 +516,7 @@ func TestWatcherWithoutPermissionGetsNoEventOfATenant(t *testing.T) {
 	}
 	wantEvent(revisionOfPut(t, n.addRiskyTenant("a", "/a/"), "permitted"))
 	must(t)(n.root.UserDelete(ctx, "u"))
-	b := n.addTenant("b", "/b/")
-	wantEvent(revisionOfPut(t, n.root, "/a"))
-	revisionOfPut(t, b, "secret")
+	revisionOfPut(t, n.addTenant("b", "/b/"), "secret")
 	if r := deadline.Receive(t, watch); len(r.Events) > 0 || r.Err() == nil {
 		t.Errorf("a deleted user's watcher got %v, %v", r.Events, r.Err())
 	}

@@ -89,6 +89,10 @@ func (s session) revision() (int64, error) { return s.Confirm(s.t.Context(), pla
 
 func (session) CheckRoot(context.Context) error { return nil }
 
+func (session) IsOperator(context.Context) bool { return false }
+
+func (session) SpareConnection(context.Context, string) {}
+
 func (session) Status(err error) error { return err }
 
 func (s session) AsRoot(_ context.Context, do func(permit uint64) error) error {

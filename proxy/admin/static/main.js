@@ -30,7 +30,9 @@ class Panel {
     if (turn !== this.turn || !$('#login').hidden) return;
     clearTimeout(this.timer);
     if (error?.needsLogin) {
-      askForLogin(error);
+      // An operator sees no keys, and so lacks these two panels.
+      if (error.status === 403 && [usage, heat].includes(this)) $(this.sections[0]).hidden = true;
+      else askForLogin(error);
       return;
     }
     this.timer = setTimeout(() => this.refresh(), this.seconds * 1000);
@@ -113,7 +115,7 @@ function refreshAll() {
 
 // askForLogin ends the session. A page that has shown anything loads itself again, which leaves nothing of that behind.
 function askForLogin(error) {
-  const reason = error.status === 403 ? 'This user lacks the root role.' : 'The session has ended. Sign in again.';
+  const reason = error.status === 403 ? 'This user lacks the root role, and is no operator.' : 'The session has ended. Sign in again.';
   const shown = !$('main').hidden;
   showLogin(error.status === 403 || signedIn() ? reason : '');
   signOut();
@@ -142,10 +144,15 @@ $('#login').addEventListener('submit', async (event) => {
     return;
   }
   $('#login').hidden = true;
+  $('#usage').hidden = $('#heat').hidden = false;
   refreshAll();
 });
-$('#sign-out').addEventListener('click', () => {
+$('#sign-out').addEventListener('click', async () => {
+  const ending = call('SignOut');
   signOut();
+  $('#login').inert = true;
+  showLogin('');
+  await ending.catch((error) => error.needsLogin || sessionStorage.setItem('ended', plain(`The session may still be valid: ${error.message}`)));
   location.reload();
 });
 

@@ -134,6 +134,8 @@ func (r *reader) secure() {
 	r.run(strings.Replace(r.take("security", "auth enable"), "add root", "add root:secret", 1), "Authentication Enabled")
 	r.run(r.take("kubernetes", "user add"), "granted")
 	r.run(as("kube-apiserver")+"etcdctl get /registry/pods/a", "from-etcd")
+	r.run(r.take("security", "hawser:operator"), "granted to user olga")
+	r.run(r.take("security", "--disconnect"), "No connections")
 }
 
 // freeSpace fills a small quota with the history of one key, and clears the alarm.

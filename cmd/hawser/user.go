@@ -1,0 +1,90 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// userConnections is `user connections`.
+type userConnections struct {
+	env
+	request adminpb.UserConnectionsRequest
+	// incomplete says that a server has not answered.
+	incomplete bool
+}
+
+func userCommand(a *app) *cobra.Command {
+	cmd := group("user", "List and end the connections of a user", "")
+	c := &userConnections{env: a.newEnv(cmd)}
+	connections := &cobra.Command{
+		Use:   "connections USER",
+		Short: "List a user's connections to all members and proxies, or end them",
+		Long: `List the gRPC connections on which USER has made a call, and its open JSON streams. The command
+needs no quorum. A client that is disconnected can come back, so first change the password, revoke
+the certificate or delete the user.`,
+		Example: "  hawser user connections alice --disconnect",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := fetchAndPrint(c)(cmd, args); err != nil || !c.incomplete || !c.request.Disconnect {
+				return err
+			}
+			return failf(exitFailed, "the user may still be connected to the servers that are named above; repeat the command, or restart them")
+		},
+	}
+	connections.Flags().BoolVar(&c.request.Disconnect, "disconnect", false, "end the connections")
+	a.addWithOutput(cmd, connections)
+	return cmd
+}
+
+func (c *userConnections) parse(_ *pflag.FlagSet, args []string) error {
+	if c.request.User = args[0]; args[0] == "" || !utf8.ValidString(args[0]) {
+		return failf(exitUsage, "USER must be a name in UTF-8")
+	}
+	return nil
+}
+
+func (c *userConnections) fetch(ctx context.Context, srv *admin) (*adminpb.UserConnectionsResponse, error) {
+	return call(ctx, srv, srv.UserConnections, &c.request)
+}
+
+type connectionJSON struct {
+	ServerID    uint64 `json:"server_id"`
+	Address     string `json:"address"`
+	Protocol    string `json:"protocol"`
+	SinceUnixMs int64  `json:"since_unix_ms"`
+	Streams     uint32 `json:"streams"`
+}
+
+func (c *userConnections) print(resp *adminpb.UserConnectionsResponse) {
+	list, omitted := []connectionJSON{}, uint64(0)
+	var answers []*adminpb.ServerAnswer
+	var rows [][]string
+	for _, s := range resp.Servers {
+		answers, omitted = append(answers, s.Server), omitted+s.Omitted
+		for _, conn := range s.Connections {
+			list = append(list, connectionJSON{s.Server.GetId(), conn.Address, conn.Protocol, conn.SinceUnixMs, conn.Streams})
+			rows = append(rows, cells(s.Server.GetName(), conn.Address, conn.Protocol, time.UnixMilli(conn.SinceUnixMs).UTC().Format(time.RFC3339), conn.Streams))
+		}
+	}
+	servers := warnOfServers(c.stderr, answers)
+	c.incomplete = slices.ContainsFunc(servers, func(s serverJSON) bool { return s.Error != "" })
+	c.out.json(map[string]any{"connections": list, "omitted": omitted, "servers": servers})
+	if len(rows) == 0 {
+		c.out.line("No connections.")
+		return
+	}
+	c.out.table([]string{"SERVER", "ADDRESS", "PROTOCOL", "SINCE", "STREAMS"}, rows)
+	if omitted > 0 {
+		c.out.line("There are %d more.", omitted)
+	}
+	if c.request.Disconnect && !c.incomplete {
+		c.out.line("All were ended.")
+	}
+}
