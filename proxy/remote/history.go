@@ -54,9 +54,9 @@ const (
 	// that is wanted to the last.
 	maxHistoryPieces  = 4096
 	defaultLaterPause = 50 * time.Millisecond
-	// A window of revisions aims at half a page, so that it seldom needs a second one. A scan has at most
+	// A window of revisions aims at less than a page, so that it seldom needs a second one. A scan has at most
 	// maxPagesInFlight, or one for each source.
-	windowBytes, maxPagesInFlight = 512 << 10, 48
+	windowBytes, maxPagesInFlight = 768 << 10, 48
 )
 
 // Scan implements watch.History.
@@ -89,7 +89,7 @@ func (h *History) Scan(scan *watch.Scan) error {
 func windowsOf(sources []*source, scan *watch.Scan) (windows [][]*source) {
 	revisions, n := scan.UpTo-scan.After, int64(1)
 	if scan.Density > 0 {
-		revisions = max(int64(min(float64(revisions), 0.8*float64(scan.Bytes)/scan.Density)), 1)
+		revisions = max(int64(min(float64(revisions), float64(scan.Bytes)/scan.Density)), 1)
 		n = max(min(int64(float64(revisions)*scan.Density/windowBytes)+1, int64(maxPagesInFlight/len(sources)), revisions), 1)
 	}
 	scan.UpTo = scan.After + revisions
@@ -97,7 +97,7 @@ func windowsOf(sources []*source, scan *watch.Scan) (windows [][]*source) {
 		upTo := after + (scan.UpTo-after)/n
 		var window []*source
 		for _, s := range sources {
-			window = append(window, &source{node: s.node, pieces: s.pieces, next: mvcc.Place{Revision: after + 1}, upTo: upTo})
+			window = append(window, &source{node: s.node, pieces: s.pieces, refs: s.refs, next: mvcc.Place{Revision: after + 1}, upTo: upTo})
 		}
 		windows, after = append(windows, window), upTo
 	}
@@ -173,7 +173,7 @@ func (h *History) sourcesOf(pieces []rangepb.Piece, from mvcc.Place, upTo int64)
 			s = &source{node: node, next: from, upTo: upTo}
 			byNode[node], sources = s, append(sources, s)
 		}
-		s.pieces = append(s.pieces, p)
+		s.pieces, s.refs = append(s.pieces, p), append(s.refs, rangewire.PieceRefOf(&p))
 	}
 	return sources, nil
 }
@@ -200,6 +200,7 @@ func isUnresolved(err error) bool {
 type source struct {
 	node   uint64
 	pieces []rangepb.Piece
+	refs   []*rangepb.PieceRef
 	events []mvcc.Event
 	next   mvcc.Place
 	upTo   int64
@@ -251,9 +252,7 @@ func (h *History) read(s *source, p page) error {
 func (h *History) readAt(s *source, p page) (part mvcc.EventsPart, err error) {
 	r, upTo := h.Feeds.r, p.upTo
 	m := &rangepb.EventsRequest{ClusterId: r.cfg.ClusterID, FromRevision: s.next.Revision, FromSub: s.next.Sub, UpTo: upTo, MaxBytes: r.cfg.ChunkBytes, Previous: p.previous}
-	for i := range s.pieces {
-		m.Pieces = append(m.Pieces, rangewire.PieceRefOf(&s.pieces[i]))
-	}
+	m.Pieces = s.refs
 	out := &rangepb.EventsResponse{}
 	if err := r.invoke(r.ctx, s.node, s.pieces[0].RangeID, r.cfg.ReadTimeout, rangepb.Ranges_Events_FullMethodName, m, out); err != nil {
 		return part, err
