@@ -159,7 +159,7 @@ func (h *Hub) TaskDone(t *Task, res TaskResult) {
 			s.give(w, events[:len(events)-len(after(events, done))], done, s.limit()/2*3+1)
 		}
 		if i+1 == len(here) || s != here[i+1].stream {
-			s.answerProgress() // no step may come for long
+			s.answerProgress() // the positions count too
 		}
 	}
 	if later {

@@ -203,3 +203,21 @@ func TestALiveWatcherGoesOnBesideOneThatFillsTheStream(t *testing.T) {
 		}
 	}
 }
+
+// Another stream's watcher extends the tail while this one waits for a read, which it then does not need.
+func TestProgressIsAnsweredWhenAWatcherNeedsNoHistoryAfterAll(t *testing.T) {
+	r := newTailRun(t, Limits{SearchedEvents: 8}, 1)
+	r.NewStream(func() {}).Create(CreateRequest{Start: []byte("other"), Current: int64(r.last)})
+	r.put(4)
+	r.limits.SearchedEvents = 1
+	quiet := CreateRequest{Start: []byte("quiet"), StartRevision: 4, Current: int64(r.last)}
+	s := r.NewStream(func() {})
+	s.Create(quiet)
+	s.RequestProgress(int64(r.last))
+	r.limits.SearchedEvents = 8
+	r.NewStream(func() {}).Create(quiet)
+	runTasks(r.Hub, r.history)
+	if out := s.Take(); len(out) != 2 || out[1].Revision != int64(r.last) || r.reads > 0 {
+		t.Errorf("after %d reads: %s", r.reads, show(out))
+	}
+}

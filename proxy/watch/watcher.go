@@ -96,6 +96,7 @@ func (h *Hub) settle(w *watcher) {
 	default:
 		h.setBehind(w, false)
 		w.idle, g.idle = true, g.idle.with(w)
+		s.answerProgress() // no step may come for long
 	}
 }
 
