@@ -44,12 +44,12 @@ func DivideMemory(limit, engine int64) MemoryBudget {
 	limit = max(limit, MinMemoryLimit)
 	part := func(divisor, most int64) int64 { return min(limit/divisor, most) }
 	b := MemoryBudget{
-		Total:       limit,
-		Versions:    part(16, 64*mib),
-		Requests:    part(16, 512*mib),
-		RaftLog:     part(32, 64*mib),
-		PeerQueue:   part(32, 64*mib),
-		RangeQueue:  part(16, 64*mib),
+		Total:      limit,
+		Versions:   part(16, 64*mib),
+		Requests:   part(16, 512*mib),
+		RaftLog:    part(32, 64*mib),
+		PeerQueue:  part(32, 64*mib),
+		RangeQueue: part(16, 64*mib),
 	}
 	b.Counts = limit / 16
 	b.Feeds = min((limit-192*mib)/32, 256*mib) // The lowest limit has little room left.
