@@ -105,19 +105,23 @@ func windowsOf(sources []*source, scan *watch.Scan) (windows [][]*source) {
 }
 
 // merge gives a scan the events of the sources, in order, one window after the other. It reads the first pages of all
-// at once. A source is read again when it has no event left and its position is the lowest.
+// at once. A source is read again when it has no event left and its position is the lowest. A failed read ends
+// the scan only there, so what came before it is not lost.
 func (h *History) merge(windows [][]*source, scan *watch.Scan) error {
 	var last mvcc.Place
 	for len(windows) > 0 {
 		sources := windows[0]
 		first := slices.MinFunc(sources, func(a, b *source) int { return comparePlaces(a.head(), b.head()) })
 		if len(first.events) == 0 {
-			if first.next.Revision > first.upTo {
+			switch {
+			case first.next.Revision > first.upTo:
 				windows = windows[1:]
-			} else if scan.Stop(first.next.Revision) {
-				break
-			} else if err := h.refill(slices.Concat(windows...), first.next.Revision, scan); err != nil {
-				return err
+			case scan.Stop(first.next.Revision):
+				return nil
+			case first.err != nil:
+				return first.err
+			default:
+				h.refill(windows, first.next.Revision, scan)
 			}
 			continue
 		}
@@ -140,16 +144,23 @@ type page struct {
 	upTo     int64
 	needs    func(mvcc.PendingSpan) bool
 	previous bool
+	timeout  time.Duration
 }
 
 // refill reads all sources that have no event left, at the same time. The scan has come to a revision.
-func (h *History) refill(sources []*source, revision int64, scan *watch.Scan) error {
-	p := page{upTo: scan.UpTo, needs: scan.Needs, previous: scan.Previous(revision)}
+func (h *History) refill(windows [][]*source, revision int64, scan *watch.Scan) {
+	// A node that is short of CPU answers the pages of all windows at about the same time.
+	p := page{upTo: scan.UpTo, needs: scan.Needs, previous: scan.Previous(revision), timeout: h.Feeds.r.cfg.ReadTimeout * time.Duration(len(windows))}
 	if !p.previous && scan.Previous(revision+1) {
 		p.upTo = revision
 	}
-	empty := slices.DeleteFunc(sources, func(s *source) bool { return len(s.events) > 0 || s.next.Revision > min(s.upTo, p.upTo) })
-	return h.Feeds.r.parallel(len(empty), len(empty), func(i int) error { return h.read(empty[i], p) })
+	empty := slices.DeleteFunc(slices.Concat(windows...), func(s *source) bool {
+		return len(s.events) > 0 || s.err != nil || s.next.Revision > min(s.upTo, p.upTo)
+	})
+	_ = h.Feeds.r.parallel(len(empty), len(empty), func(i int) error { // merge finds the errors
+		empty[i].err = h.read(empty[i], p)
+		return nil
+	})
 }
 
 // sourcesOf shares pieces out among the nodes that are asked for their events from a place up to a revision.
@@ -204,6 +215,8 @@ type source struct {
 	events []mvcc.Event
 	next   mvcc.Place
 	upTo   int64
+	// err is why its last read has failed.
+	err error
 }
 
 // head returns the lowest place that the source's next event can have.
@@ -254,7 +267,7 @@ func (h *History) readAt(s *source, p page) (part mvcc.EventsPart, err error) {
 	m := &rangepb.EventsRequest{ClusterId: r.cfg.ClusterID, FromRevision: s.next.Revision, FromSub: s.next.Sub, UpTo: upTo, MaxBytes: r.cfg.ChunkBytes, Previous: p.previous}
 	m.Pieces = s.refs
 	out := &rangepb.EventsResponse{}
-	if err := r.invoke(r.ctx, s.node, s.pieces[0].RangeID, r.cfg.ReadTimeout, rangepb.Ranges_Events_FullMethodName, m, out); err != nil {
+	if err := r.invoke(r.ctx, s.node, s.pieces[0].RangeID, p.timeout, rangepb.Ranges_Events_FullMethodName, m, out); err != nil {
 		return part, err
 	}
 	if part.Events, err = rangewire.DecodeEvents(out.GetEvents()); err != nil {

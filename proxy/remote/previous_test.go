@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/history"
@@ -124,6 +126,33 @@ func TestADenseHistoryIsReadOnceAndInParallel(t *testing.T) {
 			t.Errorf("%d round trips and %d bytes for %d", trips, fetched, puts*size)
 		}
 	})
+}
+
+// A node that fails on a later window does not cost a scan the earlier ones.
+func TestAFailedWindowKeepsThoseBeforeIt(t *testing.T) {
+	var requests []*mvcc.Request
+	for i := range 100 {
+		requests = append(requests, putOf(fmt.Sprint("a", i), "v"))
+	}
+	store, last := storeAfter(t, requests...)
+	n, reads := &node{t: t, store: store}, 0
+	n.refuse = func(p rangepb.Piece) error {
+		if reads++; reads > 2 {
+			return &rangepb.Error{Kind: rangepb.Unresolved, RangeID: p.RangeID}
+		}
+		return nil
+	}
+	cfg := newLayout([]string{""}, []uint64{2}).config(fakeWire{2: n})
+	cfg.Sequential = true
+	events := 0
+	err := (&History{Feeds: newFeeds(newRanges(t, cfg), taken(last))}).Scan(&watch.Scan{
+		Spans: []rangepb.Span{{}}, After: 1, UpTo: last, Bytes: 1 << 30, Density: 3.5 * windowBytes / 100,
+		Pick: func(mvcc.EventRow) bool { return true }, Take: func(mvcc.Event) error { events++; return nil },
+		Needs: func(mvcc.PendingSpan) bool { return true }, Previous: mvcc.NoPrevious, Stop: func(int64) bool { return false },
+	})
+	if !errors.Is(err, watch.ErrLater) || events != 50 {
+		t.Errorf("%d events of two windows in four, and %v", events, err)
+	}
 }
 
 // The previous versions of a large delete are neither held at once nor fetched twice.

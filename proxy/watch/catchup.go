@@ -70,6 +70,10 @@ func (h *Hub) NextTask() (*Task, bool) {
 			}
 			return false
 		}
+		// A live watcher reads only its gap, while the tail has room to wait for it. A backlog is not cut there, since etcd's is not.
+		if w.pos >= max(w.created, w.hole) && h.Buffered() < h.limits.BufferBytes/2 {
+			w.ride.upTo = min(w.ride.upTo, w.group.floor)
+		}
 		switch {
 		case w.failures > 1 && h.retries.running:
 		case first == nil || farthest && w.pos < first.pos && w.failures == first.failures,

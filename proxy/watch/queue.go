@@ -102,13 +102,13 @@ func (s *Stream) pushEvents(w *watcher, events []*event, done int64) {
 	s.push(r)
 }
 
-// Take hands the sender what is queued, and then what the tail has for the stream's watchers. They take turns, within a
-// quarter of the stream's limit. So live events wait in no queue, and a stream that lags gets larger batches.
+// Take hands the sender what is queued, and then what the tail has for the stream's watchers. They take turns, within
+// half of the stream's limit. So live events wait in no queue, and a stream that lags gets larger batches.
 func (s *Stream) Take() []*Response {
 	h := s.hub
 	if len(s.ready) > 0 {
 		h.emissions++
-		ceiling := s.bytes + s.limit()/4 + 1
+		ceiling := s.bytes + s.limit()/2 + 1
 		// The watchers stay in the list meanwhile, so that one that comes again wakes nobody.
 		served := 0
 		for n := len(s.ready); served < n && s.bytes < ceiling; served++ {

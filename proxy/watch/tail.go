@@ -55,7 +55,7 @@ func (h *Hub) needed() int64 {
 			if w.group != nil && !stopped {
 				needed = min(needed, w.pos)
 			}
-			if w.group != nil && arrived > int64(h.limits.StreamBytes/4) {
+			if w.group != nil && arrived > int64(h.limits.StreamBytes/2) {
 				h.setBehind(w, true)
 			}
 		}

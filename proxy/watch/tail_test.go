@@ -170,6 +170,19 @@ func TestAGapConcernsOnlyItsSpan(t *testing.T) {
 	}
 }
 
+func TestALiveWatcherReadsOnlyItsGap(t *testing.T) {
+	r := newTailRun(t, Limits{}, 1)
+	s := r.watch(r.last + 1)
+	r.history.events = append(r.history.events, putsOf(1, 3, 4)...)
+	r.last = 4
+	r.Skip(rangepb.Span{}, 4)
+	r.put(100)
+	runTasks(r.Hub, r.history)
+	if s.read(); s.next != int64(r.last)+1 || r.readRows != 2 {
+		t.Errorf("at %d of %d, after %d rows of history", s.next, r.last, r.readRows)
+	}
+}
+
 // A previous version that another node did not send would take a round trip. History brings all at once.
 func TestRemoteEventsWithoutPreviousVersionsAreReadAgain(t *testing.T) {
 	h, _ := oneRange(Limits{}, putsOf(1, 2, 2))
