@@ -274,6 +274,10 @@ func (d drawing) cluster(o *Options) {
 	if d.has(proxies) {
 		o.Proxies = oneOf(d.Case, "proxy count", 1, 2)
 	}
+	if d.has(slowLinkUse) {
+		o.SlowLinks = oneOf(d.Case, "link latency", 20*time.Millisecond, 50*time.Millisecond)
+		o.thresholds.fitSlowLinks()
+	}
 	if d.has(slowSnapshots) {
 		o.SnapshotRate = oneOf(d.Case, "snapshot rate", 100, 1000, 10_000)
 	}

@@ -68,6 +68,7 @@ const (
 	scrubs         Feature = "scrubs"
 	derivedDamage  Feature = "derived-damage"
 	wrongClocks    Feature = "wrong-clocks"
+	slowLinkUse    Feature = "slow-links" // reads of history take time, and a watcher must catch up with steady writes
 
 	crashes       Feature = "crashes"
 	blackouts     Feature = "blackouts" // all nodes crash together
@@ -175,6 +176,7 @@ var featureRules = []featureRule{
 		followSource, lateFounder, divergence, recoveries, rehearsing, backupSchedule, readErrors, wipes,
 	}},
 	{feature: wrongClocks, percent: 30, excludes: []Feature{derivedDamage}, local: true},
+	{feature: slowLinkUse, percent: 15, needs: []Feature{lowThresholds}},
 	{feature: aimed, percent: 85, local: true},
 
 	{feature: crashes, percent: 70, fault: true, local: true},

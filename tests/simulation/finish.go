@@ -70,6 +70,9 @@ func (w *world) finish() error {
 	if err := w.playCodas(); err != nil {
 		return err
 	}
+	if err := w.checkCatchingUp(); err != nil {
+		return err
+	}
 	// A coda's sluggish tasks can make a hand-over too slow as well.
 	w.run.Dense = w.run.Dense && w.stats.Broken == broken && w.sightings.elections == elections
 	if err := w.quiesce(idle); err != nil {

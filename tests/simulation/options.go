@@ -116,6 +116,9 @@ type Options struct {
 	Shards int
 	// Network says how messages between nodes fare.
 	Network NetworkOptions
+	// SlowLinks, if not 0, is the latency of the watchers' reads of history, and of the links over which one must
+	// catch up in the end. It needs thresholds.
+	SlowLinks time.Duration
 	// Drift is by how many thousandths the nodes' clocks may be fast or slow.
 	Drift int
 	// ClockSteps, if not 0, makes the wall clocks wrong, and is the time between two jumps of each.

@@ -274,10 +274,11 @@ func (p *peer) Call(method string, in, out proto.Message, done func(error)) (can
 	}).Cancel
 }
 
-// Invoke implements remote.Peer. The world has one thread, so a blocking read takes no time. It
-// fails if the other node could not answer now.
+// Invoke implements remote.Peer. The world has one thread, so a blocking read takes no time, except
+// over slow links. It fails if the other node could not answer now.
 func (p *peer) Invoke(_ context.Context, method string, in, out proto.Message) error {
-	if s := p.stream(); p.closed || !p.from.alive() || !s.up || s.blocked() || s.silentUntil > p.to.w.time.now || !p.to.up() {
+	p.travel(p.from.n, p.to)
+	if s := p.stream(); p.closed || !p.from.alive() || p.from.n.tasks.stopped || !s.up || s.blocked() || s.silentUntil > p.to.w.time.now || !p.to.up() {
 		return status.Error(codes.Unavailable, errBroken.Error())
 	}
 	if method == rangepb.Ranges_Events_FullMethodName {
@@ -291,6 +292,7 @@ func (p *peer) Invoke(_ context.Context, method string, in, out proto.Message) e
 	result, err := p.to.handle(method, in)
 	p.carries(in)
 	p.returns(result)
+	defer p.travel(p.to, p.from.n)
 	if err == nil {
 		proto.Merge(out, result)
 		p.from.n.readErasedHistory(in, out)

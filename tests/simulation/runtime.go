@@ -27,6 +27,7 @@ type taskRuntime struct {
 	// lag returns how late each resumption of a task is. Nil: none is.
 	lag     func(*coroutine) time.Duration
 	started int
+	stopped bool
 	group   *background.Group
 	threads []*coroutine
 	// running is the thread that has been resumed last.
@@ -72,6 +73,7 @@ func (r *taskRuntime) Go(f func(background.Thread)) background.Thread {
 
 // stop ends the group and runs every task to its end. A task must not call it.
 func (r *taskRuntime) stop() {
+	r.stopped = true
 	r.group.Stop()
 	if r.handlers != nil {
 		r.handlers.end()
@@ -90,6 +92,8 @@ type coroutine struct {
 	next             func() (struct{}, bool)
 	yield            func(struct{}) bool
 	parked, unparked bool
+	// runs is set between a resumption and the next wait.
+	runs bool
 	// work is what the task does. It is known once the task has waited.
 	work   string
 	waited bool
@@ -119,6 +123,12 @@ func (c *coroutine) Park(timeout time.Duration) (timedOut bool) {
 	timedOut = !c.unparked
 	c.parked, c.unparked = false, false
 	return timedOut
+}
+
+// block is a wait within a call, which Unpark does not end.
+func (c *coroutine) block(d time.Duration) {
+	c.resumeAfter(d)
+	c.yield(struct{}{})
 }
 
 func (c *coroutine) Unpark() {
@@ -166,7 +176,9 @@ func (c *coroutine) resume() {
 	c.withdraw()
 	c.runtime.clock.line.resumed++
 	c.runtime.running = c
-	if _, parked := c.next(); !parked {
+	c.runs = true
+	_, parked := c.next()
+	if c.runs = false; !parked {
 		r := c.runtime
 		r.threads = slices.DeleteFunc(r.threads, func(other *coroutine) bool { return other == c })
 	}

@@ -102,6 +102,7 @@ const (
 	deposedUnderHeavyLoad
 	heldDeletion
 	readBesideStraggler
+	caughtUp
 	sightingCount
 )
 
@@ -135,6 +136,7 @@ var sightingNames = [sightingCount]string{
 	"rehearsed recovery that drops changes", "rehearsed recovery that drops changes although the meta group has a majority",
 	"rehearsed recovery that drops abandoned writes", "rehearsed recovery that loses a span", "sequencer deposed under heavy load",
 	"watchers served before a held deletion", "serializable read outside the scope and of a lagging replica",
+	"watcher that caught up with steady writes to a remote range",
 }
 
 // sightings watches the messages between nodes for rare states, and passes them to the aimer.

@@ -120,7 +120,7 @@ func TestSeedReplaysExactly(t *testing.T) {
 		append(faults, divergence),
 		append(faults, manyNodes, scatter, rehearsing, merges, stragglers),
 		append(faults, lowThresholds, fills, derivedDamage, splits, leaseUse, largeValues),
-		append(faults, slowTasks, spareNodes, proxies, splits, merges),
+		append(faults, slowTasks, slowLinkUse, spareNodes, proxies, splits, merges),
 	}
 	if testing.Short() {
 		worlds = worlds[:2]

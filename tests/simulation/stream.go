@@ -64,7 +64,7 @@ func (s *stream) carry(from int, response bool, arrive func()) {
 		s.breakOff()
 		return
 	}
-	s.arrived[to] = max(s.arrived[to], max(w.time.now, s.silentUntil)+w.net.delay())
+	s.arrived[to] = max(s.arrived[to], max(w.time.now, s.silentUntil)+w.net.delay()+w.slowLinks.delay(from, s.ends[to]))
 	life := s.life
 	w.arriveAt(s.ends[to], s.arrived[to], func() {
 		if s.life != life {

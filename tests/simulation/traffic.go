@@ -40,7 +40,10 @@ func (t traffic) frame(a, b int, msg any) {
 }
 
 // returns counts a message from the other node.
-func (p *peer) returns(m proto.Message) { p.to.w.net.traffic.message(p.to.index, p.from.n.index, m) }
+func (p *peer) returns(m proto.Message) {
+	p.to.w.net.traffic.message(p.to.index, p.from.n.index, m)
+	p.to.w.slowLinks.returned(p.from.n, m)
+}
 
 // carries counts a message to the other node.
 func (p *peer) carries(m proto.Message) { p.to.w.net.traffic.message(p.from.n.index, p.to.index, m) }

@@ -96,6 +96,8 @@ type world struct {
 	damager *damager
 	// slowWork is nil unless the world has that fault.
 	slowWork *slowWork
+	// slowLinks is nil except while a watcher must catch up.
+	slowLinks *slowLinks
 	// following is nil unless the cluster follows a source.
 	following *following
 	// merger merges ranges, nil if nobody does.
