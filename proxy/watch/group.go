@@ -139,6 +139,9 @@ func (h *Hub) dispatch(g *group) {
 	}
 	if due := g.tail[old:]; len(due) > 0 {
 		h.rouse(g, due[0].revision-1, func(w *watcher) bool {
+			if first := due[0]; w.wantsKind(first.delete) && w.lacks(first) {
+				w.hole = first.revision // It does not wait for its sender, because a compaction may follow.
+			}
 			return (puts && !w.noPut || deletes && !w.noDelete) && w.pos < due[len(due)-1].revision
 		})
 	}
