@@ -21,6 +21,7 @@ var exceptions = []exception{
 	{"D5", "RangeStream with a sort target and no order"},                 // referenceOp
 	{"D6", "A key deleted and put at one revision"},                       // Runner.isLeftOut
 	{"D8", "Ties in a large sort with a limit"},                           // allowTiesByKey in package bulk
+	{"D9", "A stream ends with its user's access"},                        // no compared stream outlives a change of its user
 }
 
 // keepLease applies D1: where etcd 3.7 leaves `lease` out of a keys-only answer, Hawser may send it. a and b are the answers of etcd
