@@ -186,16 +186,8 @@ func (w *world) awaitLastRevision() (last, compacted int64, err error) {
 	if err := w.landlord.finish(); err != nil {
 		return 0, 0, err
 	}
-	asked := false
-	current := func() bool {
-		if n := w.pick(); n != nil && !asked {
-			asked = true
-			n.current(func(rev, c int64) { last, compacted, asked = rev, c, rev > 0 })
-		}
-		return last > 0
-	}
-	if err := w.quiesce(current); err != nil {
-		return 0, 0, fmt.Errorf("the sequencer does not answer: %w", err)
+	if last, compacted, err = w.askLastRevision(); err != nil {
+		return 0, 0, err
 	}
 	w.stats.Revision, w.run.Revision = last, last
 	reached := func() bool {
@@ -211,6 +203,24 @@ func (w *world) awaitLastRevision() (last, compacted int64, err error) {
 	}
 	if len(w.leases.attached) > 0 { // The truth had not seen these keys yet.
 		return w.awaitLastRevision()
+	}
+	return last, compacted, nil
+}
+
+// askLastRevision asks the sequencer through some node. It asks again after a rejection, and if that node restarts:
+// a planned stop may outlast the faults.
+func (w *world) askLastRevision() (last, compacted int64, err error) {
+	waiting := func() bool { return false }
+	current := func() bool {
+		if n := w.pick(); n != nil && last == 0 && !waiting() {
+			life, answered := n.life, false
+			waiting = func() bool { return !answered && n.life == life }
+			n.current(func(rev, c int64) { last, compacted, answered = rev, c, true })
+		}
+		return last > 0
+	}
+	if err := w.quiesce(current); err != nil {
+		return 0, 0, fmt.Errorf("the sequencer does not answer: %w", err)
 	}
 	return last, compacted, nil
 }
