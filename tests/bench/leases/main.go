@@ -1,6 +1,5 @@
 // Command leases gives a cluster of Hawser many leases and prints what its clients notice:
 // when the node of the sequencer is killed, and when very many leases expire at once.
-// docs/reference/benchmarks.md has its figures.
 package main
 
 import (

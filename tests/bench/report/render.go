@@ -311,11 +311,11 @@ const kubeMoveID = "kube-follow"
 // KubeMove renders the result of moving Kubernetes from etcd.
 func (p *page) KubeMove() string { return p.results.of(kubeMoveID).Text }
 
-// OtherRuns renders the other records that are text, as a table. stress selects those of stress runs, or the rest.
-func (p *page) OtherRuns(stress bool) string {
+// OtherRuns renders the other records that are text, as a table.
+func (p *page) OtherRuns() string {
 	text := "| Run | Result | Command |\n|---|---|---|"
 	for _, r := range p.results {
-		if r.Text != "" && r.Stress == stress && r.ID != kubeMoveID {
+		if r.Text != "" && r.ID != kubeMoveID {
 			text += fmt.Sprintf("\n| %s | %s | `%s` |", r.Title, r.Text, r.Command)
 		}
 	}

@@ -34,8 +34,6 @@ type record struct {
 	// The figures of a program that writes no JSON are copied from its output as text.
 	Title string `json:"title,omitempty"`
 	Text  string `json:"text,omitempty"`
-	// Stress marks a run that strains one mechanism. Such runs have a table of their own.
-	Stress bool `json:"stress,omitempty"`
 }
 
 // figure has medians over the rounds. Ratio is the median of the ratios within rounds, because
