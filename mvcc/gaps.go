@@ -99,10 +99,10 @@ func ForgottenIn(r pebble.Reader) (int64, error) {
 	return base, thresholdsError(err)
 }
 
-// FloorIn is Store.Floor in a view of an engine.
-func FloorIn(db pebble.Reader, start, end []byte) (floor int64, err error) {
+// ThresholdsIn returns the GC thresholds in a view of an engine. A malformed row is corruption.
+func ThresholdsIn(db pebble.Reader) (Thresholds, error) {
 	t, err := LoadThresholds(db)
-	return t.Highest(start, end), thresholdsError(err)
+	return t, thresholdsError(err)
 }
 
 // PendingIn reports whether a deletion that touches [start, end) is pending in a view of an engine.

@@ -117,10 +117,11 @@ func (e *evidence) readFloors() error {
 		if p.source == nil {
 			continue
 		}
-		floor, err := mvcc.FloorIn(p.source.on.DB, p.Start, p.End)
+		thresholds, err := mvcc.ThresholdsIn(p.source.on.DB)
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.source.on.Dir, err)
 		}
+		floor := thresholds.Highest(p.Start, p.End)
 		e.floor = max(e.floor, p.source.unchangedSince(p.Span, min(floor, p.resolved)))
 		e.newest = max(e.newest, floor)
 	}

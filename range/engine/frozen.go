@@ -31,12 +31,13 @@ func (f frozen) NewIterWithContext(ctx context.Context, o *pebble.IterOptions) (
 	return f.root.CloneWithContext(ctx, pebble.CloneOptions{IterOptions: o})
 }
 
+// Get seeks by prefix, as the engine does, so that it reads no table that has only other keys.
 func (f frozen) Get(key []byte) ([]byte, io.Closer, error) {
 	it, err := f.NewIter(nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	if !it.SeekGE(key) || !bytes.Equal(it.Key(), key) {
+	if !it.SeekPrefixGE(key) || !bytes.Equal(it.Key(), key) {
 		return nil, nil, cmp.Or(it.Close(), pebble.ErrNotFound)
 	}
 	value, err := it.ValueAndErr()

@@ -30,8 +30,7 @@ type OutgoingSnapshot struct {
 	source *snapshot.Source
 	// endScan is set with source. Until it is called, what is read hardly grows the block cache.
 	endScan func()
-	// stale: a snapshot of the group is being installed here, and the versions that it
-	// replaces go from every view of the engine.
+	// stale says that the replica is being replaced or removed here, so a view may show it in part.
 	stale atomic.Bool
 	// urgent is closed when a quorum waits for it.
 	urgent chan struct{}

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -27,7 +28,7 @@ type Source struct {
 
 	header *Header
 	floors mvcc.Thresholds // 0 outside the span
-	view   *pebble.Snapshot
+	view   pebble.Reader
 	parts  []part // still to be read
 	it     *pebble.Iterator
 	ok     bool // it has a row
@@ -42,12 +43,14 @@ type Source struct {
 // part is a span of rows that a snapshot takes as they are.
 type part struct{ lower, upper []byte }
 
-// NewSource opens a view of the group that the message (raft's MsgSnap) is about, which
-// must have applied what the message names: its batch is committed. Errors: ErrPending;
-// those of damage.
+// NewSource freezes a view of the group that the message (raft's MsgSnap) is about, which must have
+// committed what the message names. The view keeps the keys that the range splits off later, even if
+// the node then excises them. The errors are ErrPending and those of damage.
 func NewSource(db *pebble.DB, group uint64, m *raftpb.Message) (_ *Source, err error) {
 	s := &Source{header: &Header{Group: group}, tombstones: &mvcc.PendingTombstones{}}
-	s.view = db.NewSnapshot()
+	if s.view, err = engine.Freeze(db); err != nil {
+		return nil, err
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.Close())
@@ -85,17 +88,13 @@ func (s *Source) addVersions(group uint64) error {
 	} else if err != nil {
 		return err
 	}
-	floor, err := mvcc.FloorIn(s.view, span.Start, span.End)
-	if err != nil {
-		return err
-	}
-	if s.floors, err = mvcc.LoadThresholds(s.view); err != nil {
+	if s.floors, err = mvcc.ThresholdsIn(s.view); err != nil {
 		return err
 	}
 	s.floors = mvcc.MinThresholds(s.floors, mvcc.ThresholdsWithin(span.Start, span.End, mvcc.UnboundedThreshold, 0))
 	lower, upper := VersionsOf(span)
 	s.parts = append(s.parts, part{lower, upper})
-	s.header.Span, s.header.HasData, s.header.Floor = span, true, floor
+	s.header.Span, s.header.HasData, s.header.Floor = span, true, s.floors.Highest(span.Start, span.End)
 	return nil
 }
 
@@ -197,8 +196,7 @@ func (s *Source) advance() (bool, error) {
 }
 
 // Close gives the view back.
-func (s *Source) Close() error {
-	var err error
+func (s *Source) Close() (err error) {
 	if s.it != nil {
 		err = s.it.Close()
 		s.it = nil

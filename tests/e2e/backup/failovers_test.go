@@ -160,7 +160,7 @@ func (l *partialLoss) compact(revision int64) {
 	must(l.survivors[0].Client().Compact(l.t.Context(), revision))(l.t)
 	for _, n := range l.survivors {
 		testcluster.Wait(l.t, func() string { return "the GC threshold to rise" }, func() bool {
-			return must(mvcc.FloorIn(n.Inside().Core().DB, nil, []byte("/z")))(l.t) >= revision
+			return must(mvcc.ThresholdsIn(n.Inside().Core().DB))(l.t).Highest(nil, []byte("/z")) >= revision
 		})
 	}
 }
