@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -85,7 +86,7 @@ func (p *grpcPeer) Invoke(ctx context.Context, method string, in, out proto.Mess
 func (p *grpcPeer) Feeds(h FeedHandler) (kick func()) {
 	kicked := make(chan struct{}, 1)
 	p.spawn(func() { h.Ended(p.runFeeds(h, kicked)) })
-	return func() { signal(kicked) }
+	return func() { background.Wake(kicked) }
 }
 
 // runFeeds runs a stream of feeds until it breaks.
@@ -124,13 +125,5 @@ func (p *grpcPeer) runFeeds(h FeedHandler, kicked <-chan struct{}) error {
 			return err
 		}
 		h.Receive(m)
-	}
-}
-
-// signal wakes the receiver of a channel that has room for one element.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // callStream carries all calls of one kind to one node on one gRPC stream, because a gRPC call for each costs
@@ -73,7 +75,7 @@ func (s *callStream[In, Out]) add(m *In, size int, done func(*Out, error)) *stre
 	s.mu.running = true
 	s.mu.Unlock()
 	if running && first {
-		signal(s.wake)
+		background.Wake(s.wake)
 	}
 	if !running && !s.peer.spawn(s.run) {
 		s.end(errClosed)

@@ -114,14 +114,7 @@ func (h *Hub) NextTask() (*Task, bool) {
 
 // sift keeps those of the waiting watchers for which keep is true.
 func (h *Hub) sift(keep func(*watcher) bool) {
-	kept := h.tasks[:0]
-	for _, w := range h.tasks {
-		if keep(w) {
-			kept = append(kept, w)
-		}
-	}
-	clear(h.tasks[len(kept):])
-	h.tasks = kept
+	h.tasks = slices.DeleteFunc(h.tasks, func(w *watcher) bool { return !keep(w) })
 }
 
 // TaskDone takes what a task found. A fault of the engine ends the streams of the

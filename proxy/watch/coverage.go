@@ -112,12 +112,7 @@ func (c *coverage) remove(n *spans.Node[segment]) {
 // less was taken than the chunk begins with it takes nothing: complete is false then.
 func (c *coverage) take(chunk *rangepb.FeedChunk, events []mvcc.Event) (fresh []mvcc.Event, complete bool) {
 	all := c.cut(chunk.Span)
-	complete, fresh = true, events
-	for _, n := range all {
-		if n.Item.upTo < chunk.After {
-			complete = false
-		}
-	}
+	fresh, complete = events, !slices.ContainsFunc(all, func(n *spans.Node[segment]) bool { return n.Item.upTo < chunk.After })
 	if !complete || len(all) > 1 || all[0].Item.upTo > chunk.After {
 		fresh = nil
 		for i := range events {

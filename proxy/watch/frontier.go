@@ -3,6 +3,7 @@ package watch
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -99,9 +100,7 @@ func (f *Frontier) Cut(c *placementpb.Cut) {
 	if f.mu.horizon.revision = c.Revision; !c.Partial {
 		f.mu.horizon.whole = c.Revision
 	}
-	if c.Compacted > f.mu.compacted {
-		f.mu.compacted = c.Compacted
-	}
+	f.mu.compacted = max(f.mu.compacted, c.Compacted)
 	if c.First || len(c.Descriptors) > 0 || len(c.Removed) > 0 {
 		f.changeLayoutLocked(c, &before)
 		f.mu.scope.demandChanges++
@@ -378,9 +377,7 @@ func (f *Frontier) Revision() (revision, compacted int64) {
 func (f *Frontier) Compacted(revision int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if revision > f.mu.compacted {
-		f.mu.compacted = revision
-	}
+	f.mu.compacted = max(f.mu.compacted, revision)
 }
 
 // Lagging returns the ids of the ranges that keep the frontier back, in
@@ -388,10 +385,5 @@ func (f *Frontier) Compacted(revision int64) {
 func (f *Frontier) Lagging() []uint64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	ids := make([]uint64, 0, len(f.mu.pending))
-	for id := range f.mu.pending {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
+	return slices.Sorted(maps.Keys(f.mu.pending))
 }

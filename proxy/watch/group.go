@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"bytes"
 	"cmp"
 	"container/heap"
 	"math"
@@ -55,19 +54,15 @@ func (h *Hub) groupOf(start, end []byte) *group {
 
 func (g *group) span() rangepb.Span { return rangepb.Span{Start: g.start, End: g.end} }
 
-func (g *group) holds(key []byte) bool {
-	return bytes.Compare(g.start, key) <= 0 && endsAfter(g.end, key)
-}
-
 // concerns says whether an event is of a key of the group's span.
 func (g *group) concerns(e *event) bool {
 	if !e.span {
-		return g.holds(e.kv.Key)
+		return g.span().Contains(e.kv.Key)
 	}
-	return endsAfter(g.end, e.kv.Key) && (e.spanEnd == nil || bytes.Compare(g.start, e.spanEnd) < 0)
+	return g.span().Overlaps(rangepb.Span{Start: e.kv.Key, End: e.spanEnd})
 }
 
-// join puts a new watcher into the group of its span.
+// join puts a new or suspended watcher into the group of its span.
 func (h *Hub) join(w *watcher) {
 	h.previous.count(w, 1) // before a new group asks for its feeds
 	w.group = h.groupOf(w.start, w.end)

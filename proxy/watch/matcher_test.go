@@ -163,7 +163,7 @@ func checkSame(t *testing.T, of string, got, in []*watcher, key []byte) {
 		ids = append(ids, w.id)
 	}
 	for _, w := range in {
-		if w.holds(key) {
+		if w.span().Contains(key) {
 			want = append(want, w.id)
 		}
 	}

@@ -93,15 +93,13 @@ func (t *tiling) least(start, end []byte) *spans.Node[tile] {
 	least, after := first, first.Item.start
 	n := t.tiles.Root()
 	for n != nil {
-		switch {
-		case bytes.Compare(n.Item.start, after) <= 0:
+		if bytes.Compare(n.Item.start, after) <= 0 {
 			n = n.Right
-			continue
-		case !endsAfter(end, n.Item.start):
+		} else if !endsAfter(end, n.Item.start) {
 			n = n.Left
-			continue
+		} else {
+			break
 		}
-		break
 	}
 	if n == nil {
 		return least
