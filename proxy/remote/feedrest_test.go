@@ -111,3 +111,24 @@ func TestAFeedIsRetriedOnceAfterSeveralBadMessages(t *testing.T) {
 		t.Errorf("the timers made %d requests, want 1", got)
 	}
 }
+
+// A decline says nothing about the node's other ranges.
+func TestADeclinedFeedRestsAlone(t *testing.T) {
+	w, ranges := newRestWorld(t, "", "b")
+	decline := func(d *rangepb.RangeDescriptor) {
+		w.stream.Requests()
+		w.stream.Receive(&rangepb.FeedsResponse{RangeId: d.RangeId})
+	}
+	for i := range 3 {
+		decline(ranges[0])
+		w.timers[i]()
+	}
+	decline(ranges[0])
+	if w.feeds.Move(ranges[1].RangeId); len(w.stream.Requests()) != 1 {
+		t.Error("the other feed is not requested at once")
+	}
+	decline(ranges[1])
+	if want := []time.Duration{feedBackoff(1), feedBackoff(2), feedBackoff(3), feedBackoff(4), feedBackoff(1)}; !slices.Equal(w.waits, want) {
+		t.Errorf("waits of %v, want %v", w.waits, want)
+	}
+}
