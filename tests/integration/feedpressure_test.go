@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -20,7 +22,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-// feedLink carries the feeds of a proxy.
+// feedLink carries the feeds of a proxy or a member.
 type feedLink struct {
 	// While the link is slow, one message passes in each of its turns. None passes while paused is locked.
 	turns  *time.Ticker
@@ -126,4 +128,85 @@ func TestALaggingFeedSlowsWritersAndIsNamed(t *testing.T) {
 	if receive(); link.skips.Load() == 0 {
 		t.Error("the list has outgrown its budget")
 	}
+}
+
+// linkedPeers, linkedConn and linkedClientStream make a member receive its feeds through a link.
+type linkedPeers struct {
+	node.Peers
+	link *feedLink
+}
+
+func (p linkedPeers) Conn(id uint64) (grpc.ClientConnInterface, error) {
+	conn, err := p.Peers.Conn(id)
+	return linkedConn{conn, p.link}, err
+}
+
+type linkedConn struct {
+	grpc.ClientConnInterface
+	link *feedLink
+}
+
+func (c linkedConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	s, err := c.ClientConnInterface.NewStream(ctx, desc, method, opts...)
+	return linkedClientStream{s, c.link}, err
+}
+
+type linkedClientStream struct {
+	grpc.ClientStream
+	link *feedLink
+}
+
+func (s linkedClientStream) RecvMsg(m any) error {
+	if _, ok := m.(*rangepb.FeedsResponse); ok && s.link.slow.Load() {
+		<-s.link.turns.C
+	}
+	return s.ClientStream.RecvMsg(m)
+}
+
+func TestALaggingMemberIsNamed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes five seconds")
+	}
+	t.Parallel()
+	link := &feedLink{turns: time.NewTicker(100 * time.Millisecond)}
+	e := startElastic(t, 4, testcluster.Options{
+		Configure: func(c *config.Config) { c.Replicas = 3 },
+		Tune: func(c *node.CoreConfig) {
+			connect := c.Connect
+			c.FeedBytes, c.Connect = 8<<20, func(core *node.Core) (node.Peers, error) {
+				peers, err := connect(core)
+				return linkedPeers{peers, link}, err
+			}
+		},
+	})
+	must(t)(e.admin().SetSettings(t.Context(), &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{Planner: new(false)}}))
+	holder, spare := e.holderAndSpare("k")
+	writer, w := holder.Client(), createdWatch(t.Context(), t, spare.Client(), "k")
+	lagging := func(st *adminpb.ClusterStatusResponse) []*adminpb.Problem {
+		return slices.DeleteFunc(slices.Clone(st.Problems), func(p *adminpb.Problem) bool { return p.Kind != "feed-lagging" })
+	}
+	var written int64
+	var named []*adminpb.Problem
+	link.slow.Store(true)
+	e.awaitStatus("a feed lags", func(st *adminpb.ClusterStatusResponse) bool {
+		for range 4 {
+			must(t)(writer.Put(t.Context(), "k", strings.Repeat("v", 64<<10)))
+			written++
+		}
+		named = lagging(st)
+		return len(named) > 0
+	})
+	name := fmt.Sprintf(`"n%d"`, 1+slices.Index(e.Nodes, spare))
+	if p := named[0]; len(named) != 1 || p.NodeId != idOf(spare) || !strings.HasPrefix(p.Message, "Node "+name+" ") {
+		t.Errorf("%s (%x) lags, and the status says %v", name, idOf(spare), named)
+	}
+
+	link.slow.Store(false)
+	for received := int64(0); received < written; {
+		r := deadline.Receive(t, w)
+		if r.Err() != nil || slices.ContainsFunc(r.Events, func(e *clientv3.Event) bool { received++; return e.Kv.Version != received }) {
+			t.Fatalf("event %d is missing: %v", received, r.Err())
+		}
+	}
+	e.awaitStatus("no feed lags", func(st *adminpb.ClusterStatusResponse) bool { return len(lagging(st)) == 0 })
 }
