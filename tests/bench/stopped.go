@@ -24,6 +24,8 @@ const (
 	// stoppedTurnPuts take about 50 ms. A block is so many turns of each server, and gives one pair of ratios.
 	stoppedTurnPuts   = 500
 	stoppedBlockTurns = 10
+	// In the first blocks of a half, which are not kept, the server finds that the client has stopped and ends its feeds.
+	stoppedFirstBlocks = 8
 )
 
 func watchOfEverything() *pb.WatchCreateRequest {
@@ -42,7 +44,7 @@ func (b *bench) runStopped(ctx context.Context, t target, name string) error {
 		}
 		defer s.Stop()
 		if pair[i] = s; name == stoppedBesideName {
-			w := startWatchers(ctx, s.pool, 1, []*pb.WatchCreateRequest{watchOfEverything()}, 2*(blocks+1)*stoppedBlockTurns*stoppedTurnPuts)
+			w := startWatchers(ctx, s.pool, 1, []*pb.WatchCreateRequest{watchOfEverything()}, 2*(blocks+stoppedFirstBlocks)*stoppedBlockTurns*stoppedTurnPuts)
 			defer w.close()
 			readers = append(readers, w)
 		}
@@ -91,9 +93,10 @@ func (b *bench) besideStopped(ctx context.Context, pair [2]*watchedServer, block
 	if err := stream.RecvMsg(&f); err != nil || !f.created || f.canceled {
 		return nil, fmt.Errorf("the watch was not created: %+v, %v", f, err)
 	}
-	// The first block fills the client's window, and is not kept.
-	if _, _, err := stoppedBlock(ctx, pair, &measured{}); err != nil {
-		return nil, err
+	for range stoppedFirstBlocks {
+		if _, _, err := stoppedBlock(ctx, pair, &measured{}); err != nil {
+			return nil, err
+		}
 	}
 	return b.measure(pair[1].server, func() (*measured, error) {
 		var sum measured
