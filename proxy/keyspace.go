@@ -162,7 +162,8 @@ func (k *Keyspace) Cut(c *placementpb.Cut) error {
 // patience ticks, and returns them.
 func (k *Keyspace) Tick(patience int) (nudged []uint64) {
 	k.Feeds.Tick(patience)
-	k.pace.tick(k.Watch.Stats().Streams > 0, patience)
+	stats := k.Watch.Stats()
+	k.pace.tick(stats.Streams > stats.Stopped, patience)
 	k.scope.tick(patience)
 	if k.ticks++; k.ticks%(releaseTimeouts*patience) == 0 {
 		k.Watch.Release(k.Feeds.HasPending)

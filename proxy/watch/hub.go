@@ -50,6 +50,8 @@ type Hub struct {
 	// that began or it last took something. trimmedAt is what that was when they were last looked at.
 	lagging   map[*Stream]int64
 	trimmedAt int64
+	// stopped has the streams that were suspended and have taken nothing since.
+	stopped map[*Stream]bool
 	// lost is the revision up to which the buffer may lack events of some keys.
 	lost int64
 	// tasks are watchers that wait for a catch-up read; waits numbers them.
@@ -172,6 +174,7 @@ func NewHub(f *Frontier, limits Limits) *Hub {
 		frontier: f, limits: limits, view: newView(), match: newMatcher[*group](), streams: make(map[int64]*Stream),
 		principals:     make(map[string]*principal),
 		lagging:        make(map[*Stream]int64),
+		stopped:        make(map[*Stream]bool),
 		buffer:         buffer{forms: ledger{limit: int64(limits.BufferBytes / 4 * 3)}},
 		eventsComplete: func(_, _ []byte, _ int64) int64 { return math.MaxInt64 },
 		floors:         func() mvcc.Thresholds { return mvcc.Thresholds{} },
@@ -296,7 +299,9 @@ func (h *Hub) HistoryGrew() {
 // drop ends a watcher.
 func (h *Hub) drop(w *watcher) {
 	h.setBehind(w, false)
-	h.leave(w)
+	if w.group != nil {
+		h.leave(w)
+	}
 	h.watchers--
 	w.release()
 	delete(w.stream.watchers, w.id)

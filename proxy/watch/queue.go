@@ -106,6 +106,9 @@ func (s *Stream) pushEvents(w *watcher, events []*event, done int64) {
 // half of the stream's limit. So live events wait in no queue, and a stream that lags gets larger batches.
 func (s *Stream) Take() []*Response {
 	h := s.hub
+	if h.stopped[s] {
+		s.rejoin()
+	}
 	if len(s.ready) > 0 {
 		h.emissions++
 		ceiling := s.bytes + s.limit()/2 + 1
@@ -155,7 +158,7 @@ func (s *Service) PendingEvents() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 0
-	for stream := range s.mu.streams {
+	for _, stream := range s.hub.streams {
 		for _, r := range stream.out {
 			n += r.NumEvents()
 		}

@@ -28,10 +28,8 @@ type Service struct {
 	work       []background.Signal
 	// own is the group of Start.
 	own *background.Group
-	mu  struct {
-		sync.Mutex
-		streams map[*Stream]struct{}
-	}
+	// mu guards hub.
+	mu sync.Mutex
 }
 
 // Config says how a Service runs.
@@ -74,7 +72,6 @@ func NewService(frontier *Frontier, cfg Config) *Service {
 		work:     make([]background.Signal, cfg.Readers),
 	}
 	s.hub.eventsComplete, s.hub.floors, s.hub.demandChanged = cfg.EventsComplete, cfg.Floors, cfg.DemandChanged
-	s.mu.streams = make(map[*Stream]struct{})
 	return s
 }
 
@@ -187,6 +184,8 @@ func (s *Service) ReadHistory() bool {
 // Stats are figures for metrics and tests.
 type Stats struct {
 	Streams, Watchers, Behind int
+	// Stopped counts the streams whose clients have stopped reading.
+	Stopped int
 	// BufferedBytes are the events that the hub keeps.
 	// QueuedBytes wait to be sent on streams or are being sent: Limits bounds both.
 	BufferedBytes, QueuedBytes int
@@ -202,7 +201,7 @@ func (s *Service) Stats() Stats {
 	defer s.mu.Unlock()
 	all, behind := s.hub.Watchers()
 	return Stats{
-		Streams: len(s.mu.streams), Watchers: all, Behind: behind, BufferedBytes: s.hub.Buffered(), QueuedBytes: s.hub.queued,
+		Streams: len(s.hub.streams), Stopped: len(s.hub.stopped), Watchers: all, Behind: behind, BufferedBytes: s.hub.Buffered(), QueuedBytes: s.hub.queued,
 		Reads: s.hub.reads, ReadRows: s.hub.readRows,
 	}
 }
@@ -226,13 +225,7 @@ func (s *Service) Open() *Client {
 	c := &Client{s: s, ready: make(chan struct{}, 1), room: make(chan struct{}, 1), closed: make(chan struct{})}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c.stream = s.hub.NewStream(func() {
-		select {
-		case c.ready <- struct{}{}:
-		default:
-		}
-	})
-	s.mu.streams[c.stream] = struct{}{}
+	c.stream = s.hub.NewStream(func() { background.Wake(c.ready) })
 	return c
 }
 
@@ -265,7 +258,7 @@ func (c *Client) do(fn func()) {
 		}
 		c.s.mu.Lock()
 		if !c.stream.full() {
-			c.hasRoom() // others may wait, too
+			background.Wake(c.room) // others may wait, too
 		}
 	}
 	fn()
@@ -283,14 +276,6 @@ func (c *Client) Full() bool {
 	return !c.stream.closed && c.stream.full()
 }
 
-// hasRoom has the requests that wait look at the queue again.
-func (c *Client) hasRoom() {
-	select {
-	case c.room <- struct{}{}:
-	default:
-	}
-}
-
 // Next waits for responses and hands them over; what it handed over before
 // counts as sent. It fails with the context's error, or with the fault that
 // ended the stream.
@@ -300,7 +285,7 @@ func (c *Client) Next(ctx context.Context) ([]*Response, error) {
 		if c.taken {
 			c.taken = false
 			c.stream.Drained()
-			c.hasRoom()
+			background.Wake(c.room)
 		}
 		out, err := c.stream.Take(), c.stream.Err()
 		c.taken = len(out) > 0
@@ -329,5 +314,4 @@ func (c *Client) Close() {
 	}
 	c.stream.Close()
 	c.s.wakeReadersLocked()
-	delete(c.s.mu.streams, c.stream)
 }

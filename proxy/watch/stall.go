@@ -38,13 +38,13 @@ func (c *Client) RequireLeader() {
 func (s *Service) EndStalled(spans []rangepb.Span) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for stream := range s.mu.streams {
+	for _, stream := range s.hub.streams {
 		if !stream.requiresLeader || stream.err != nil {
 			continue
 		}
 		for _, w := range stream.watchers {
-			i := sort.Search(len(spans), func(i int) bool { return len(spans[i].End) == 0 || bytes.Compare(spans[i].End, w.start) > 0 })
-			if i < len(spans) && spans[i].Overlaps(rangepb.Span{Start: w.start, End: w.end}) {
+			i := sort.Search(len(spans), func(i int) bool { return endsAfter(spans[i].End, w.start) })
+			if i < len(spans) && spans[i].Overlaps(w.span()) {
 				stream.fail(ErrStalled)
 				break
 			}

@@ -85,6 +85,7 @@ func (s *Stream) Close() {
 	}
 	s.out, s.ready, s.waiting, s.starved = nil, nil, nil, nil
 	delete(s.hub.lagging, s)
+	delete(s.hub.stopped, s)
 	s.leavePrincipal()
 	s.hub.trimTail()
 }
@@ -232,7 +233,7 @@ func (s *Stream) Cancel(id, current int64) {
 func (s *Stream) ProgressTick() {
 	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 		w := s.watchers[id]
-		if !w.progress {
+		if !w.progress || w.group == nil {
 			continue
 		}
 		if complete := s.hub.complete(w.group); !w.sent && w.idle && complete >= max(w.asked, w.first-1) && !s.full() {

@@ -1,16 +1,15 @@
 package watch
 
 import (
+	"cmp"
 	"container/heap"
+	"maps"
 	"math"
 	"slices"
 )
 
 // The buffer keeps events after they are complete, and each group lists those of its span: its tail. The newest always
 // stay, for watchers that start a little in the past. Older ones stay while a watcher is on its way to them.
-
-// stoppedAfter is how many times its limit may arrive while a stream takes nothing, before the tail stops waiting for it.
-const stoppedAfter = 4
 
 // lag notes that a watcher of the stream is not at the end of the tail.
 func (s *Stream) lag() {
@@ -40,24 +39,25 @@ func (h *Hub) trimTail() {
 }
 
 // needed returns the revision above which the buffer is needed. Whoever reads history needs all of it.
+// It suspends the streams that have stopped.
 func (h *Hub) needed() int64 {
 	needed := h.view.fed()
 	if len(h.tasks)+h.running > 0 {
 		needed = 0
 	}
-	for s, since := range h.lagging { // in any order: a minimum
-		arrived := h.buffer.arrived - since
-		stopped := arrived > stoppedAfter*int64(h.limits.StreamBytes)
-		if stopped {
-			delete(h.lagging, s)
-		}
+	for _, s := range slices.SortedFunc(maps.Keys(h.lagging), func(a, b *Stream) int { return cmp.Compare(a.number, b.number) }) {
+		arrived := h.buffer.arrived - h.lagging[s]
+		stopped := h.stopped[s] || arrived > stoppedAfter*int64(h.limits.StreamBytes)
 		for _, w := range slices.Concat(s.ready, s.waiting) {
 			if w.group != nil && !stopped {
 				needed = min(needed, w.pos)
 			}
-			if w.group != nil && arrived > int64(h.limits.StreamBytes/2) {
+			if w.group != nil && (stopped || arrived > int64(h.limits.StreamBytes/2)) {
 				h.setBehind(w, true)
 			}
+		}
+		if stopped {
+			s.suspend()
 		}
 	}
 	return needed

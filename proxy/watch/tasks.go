@@ -21,7 +21,7 @@ func (s *Service) StartTasks(g *background.Group) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		// In any order: streams are independent.
-		for st := range s.mu.streams {
+		for _, st := range s.hub.streams {
 			st.ProgressTick()
 		}
 	})

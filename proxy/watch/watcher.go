@@ -18,11 +18,11 @@ type watcher struct {
 	prevKV, fragment, progress bool
 	noPut, noDelete            bool
 
-	// asked is the start revision in the request, 0 for "from now on". first is the revision that this means, and
-	// created the current one of that time.
+	// asked is the start revision in the request, 0 for "from now on". first is the revision that this means, or
+	// a later one where it has rejoined. created is the current revision of that request.
 	asked, first, created int64
 
-	// group is that of its span, and nil once it has ended.
+	// group is that of its span, and nil while it is suspended and once it has ended.
 	group *group
 	// pos: everything at or below it has been queued. It is not kept up to date while the watcher is idle.
 	pos int64

@@ -42,6 +42,7 @@ var smallConstants = map[string]map[string]string{
 	"proxy/watch/buffer.go":            {"pageSlots": "4"},
 	"proxy/watch/matcher.go":           {"mostLengths": "1"},
 	"proxy/watch/scan.go":              {"runBytes": "1 << 10"},
+	"proxy/watch/stopped.go":           {"stoppedAfter": "1"},
 	"range/host/sweeper.go":            {"sweepStepRows": "16"},
 	"range/raftgroup/coalesce.go":      {"maxJoinedBytes": "512"},
 	"range/raftgroup/group.go":         {"maxSizePerMsg": "2 << 10", "maxCommittedSize": "8 << 10"},

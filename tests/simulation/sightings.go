@@ -103,6 +103,7 @@ const (
 	heldDeletion
 	readBesideStraggler
 	caughtUp
+	resumedWithoutFeed
 	sightingCount
 )
 
@@ -136,7 +137,7 @@ var sightingNames = [sightingCount]string{
 	"rehearsed recovery that drops changes", "rehearsed recovery that drops changes although the meta group has a majority",
 	"rehearsed recovery that drops abandoned writes", "rehearsed recovery that loses a span", "sequencer deposed under heavy load",
 	"watchers served before a held deletion", "serializable read outside the scope and of a lagging replica",
-	"watcher that caught up with steady writes to a remote range",
+	"watcher that caught up with steady writes to a remote range", "stopped client that reads again after its feed has ended",
 }
 
 // sightings watches the messages between nodes for rare states, and passes them to the aimer.

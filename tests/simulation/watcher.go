@@ -151,9 +151,16 @@ func (wt *simWatch) progress() {
 // take reads what the watches of the client have been sent.
 func (c *simClient) take() {
 	for _, wt := range c.watches {
-		wt.connect()
-		wt.take()
+		if wt.connect(); !wt.stopped() {
+			wt.take()
+		}
 	}
+}
+
+// stopped reports whether the watcher's client does not read now. While faults are played, some leave a watcher of a remote
+// range unread until its server has ended the feed.
+func (wt *simWatch) stopped() bool {
+	return wt.c.w.playing && wt.c.id%3 == 2 && wt.conn != nil && wt.served.Err() == nil && !wt.node.stores([]byte(wt.Start)) && wt.followed()
 }
 
 func (wt *simWatch) disconnect() {
@@ -181,7 +188,9 @@ func (wt *simWatch) take() {
 		wt.disconnect()
 		return
 	}
+	followed := wt.followed()
 	out, err := wt.conn.Next(noWait)
+	w.sightings.count(resumedWithoutFeed, !followed && wt.followed())
 	if errors.Is(err, watch.ErrStalled) && !w.checker.calm || isReadError(err) || w.endedByLostReplica(err, wt.returnsBefore) {
 		w.stats.Stalled++
 		wt.disconnect()
@@ -209,6 +218,13 @@ func (wt *simWatch) take() {
 	} else if err != nil {
 		w.fail = fmt.Errorf("watch %s: %w", wt.Name, err)
 	}
+}
+
+// followed reports whether the watcher's server has the feed of its first key.
+func (wt *simWatch) followed() bool {
+	front := wt.node.front()
+	d := front.Router.Directory().Lookup([]byte(wt.Start))
+	return d == nil || front.Frontier.Follows(d.RangeId)
 }
 
 // patientVersions leaves out a previous version that it cannot read now.
