@@ -1,4 +1,4 @@
-# Hawser's configuration. Keys are the flags of `hawser --help` without the dashes.
+# Hawser's configuration. Keys are the flags of `hawser --help-all` without the dashes.
 # As it stands, this file runs a single node for clients on the same machine.
 
 name: default

@@ -191,11 +191,23 @@ func TestLogFileIsRotated(t *testing.T) {
 }
 
 func TestUsageGroupsFlagsAndShowsTypes(t *testing.T) {
-	usage := Usage()
+	usage := Usage(true)
 	for _, want := range []string{"\nCluster:\n", "--max-txn-ops int (default 128)\n", "--grpc-keepalive-timeout duration (default 20s)\n",
 		"--listen-client-urls urls (default http://localhost:2379)\n", "--enable-pprof\n", "--config-file path\n"} {
 		if !strings.Contains(usage, want) {
 			t.Errorf("no %q in:\n%s", want, usage)
 		}
+	}
+}
+
+func TestShortUsageHasExactlyTheEverydayFlags(t *testing.T) {
+	usage := Usage(false)
+	for _, name := range everydayFlags {
+		if !strings.Contains(usage, "\n  --"+name+" ") {
+			t.Errorf("no --%s in:\n%s", name, usage)
+		}
+	}
+	if strings.Count(usage, "\n  --") != len(everydayFlags)+1 || strings.Contains(usage, "Tracing:") {
+		t.Errorf("want only these flags and --config-file, and no empty group:\n%s", usage)
 	}
 }

@@ -48,11 +48,6 @@ func findOption(name string) (option, bool) {
 	return option{}, false
 }
 
-func isKnown(name string) bool {
-	_, ours := findOption(name)
-	return ours || slices.ContainsFunc(foreignOptions, func(o foreignOption) bool { return o.name == name })
-}
-
 // isProtective reports whether ignoring an option would leave the server less protected.
 func isProtective(name string) bool {
 	o, _ := findOption(name)
@@ -66,12 +61,12 @@ func flagOfKey(path, key string) (name string, known bool) {
 		return name, true
 	}
 	name = sections[path] + strings.TrimPrefix(key, sections[path])
-	return name, isKnown(name)
+	_, ours := findOption(name)
+	return name, ours || slices.ContainsFunc(foreignOptions, func(o foreignOption) bool { return o.name == name })
 }
 
 // currentNames are the flags that etcd 3.7 or Hawser has.
-func currentNames() []string {
-	var names []string
+func currentNames() (names []string) {
 	for _, o := range options {
 		names = append(names, o.name)
 	}
@@ -105,7 +100,7 @@ func nearestKey(path, key string) (near string, isTypo bool) {
 
 // NearestFlag returns the server flag whose name is most like name.
 func NearestFlag(name string) string {
-	near, _ := nearest(name, append(currentNames(), "config-file", "version", "help"))
+	near, _ := nearest(name, append(currentNames(), "config-file", "version", "help", "help-all"))
 	return near
 }
 

@@ -1,24 +1,23 @@
 package config
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-)
+import "slices"
 
 const configFileUsage = "YAML or JSON file with all options; flags and ETCD_* variables are then ignored"
 
 // derivedDefaults depend on other options or on the machine. Their usage text describes them.
 var derivedDefaults = []string{"data-dir", "advertise-client-urls", "initial-cluster", "shards"}
 
-// Usage describes the server's flags by topic, for --help.
-func Usage() string {
-	var b strings.Builder
-	describe := func(heading, usage string) { fmt.Fprintf(&b, "  --%s\n        %s\n", heading, usage) }
-	b.WriteString("\nConfiguration file:\n")
-	describe("config-file path", configFileUsage)
+// everydayFlags are the options that the short help shows.
+var everydayFlags = []string{
+	"name", "data-dir", "listen-client-urls", "advertise-client-urls", "listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster",
+	"initial-cluster-state", "auto-compaction-retention", "memory-limit-bytes", "log-level", "listen-metrics-urls",
+}
+
+// Usage describes the server's flags by topic: all of them, or those of everyday use.
+func Usage(all bool) string {
+	text := "\nConfiguration file:\n  --config-file path\n        " + configFileUsage + "\n"
 	for _, g := range defaults.groups() {
-		fmt.Fprintf(&b, "\n%s:\n", g.title)
+		title := "\n" + g.title + ":\n"
 		for _, o := range g.options {
 			heading := o.name
 			if o.kind != boolean {
@@ -27,8 +26,10 @@ func Usage() string {
 			if d := o.get(); d != "" && d != "false" && !slices.Contains(derivedDefaults, o.name) {
 				heading += " (default " + d + ")"
 			}
-			describe(heading, o.usage)
+			if all || slices.Contains(everydayFlags, o.name) {
+				text, title = text+title+"  --"+heading+"\n        "+o.usage+"\n", ""
+			}
 		}
 	}
-	return b.String()
+	return text
 }

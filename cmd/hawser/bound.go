@@ -61,8 +61,7 @@ func (f boundFlag) Set(text string) error {
 	case n > placementpb.MaxPolicyValue:
 		return errors.New("is too large")
 	}
-	bound := int64(n)
-	*f.value = &bound
+	*f.value = new(int64(n))
 	return nil
 }
 

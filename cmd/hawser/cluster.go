@@ -270,10 +270,10 @@ func (st clusterStatusJSON) printText(out *output, all bool) {
 	sequencer := "no quorum"
 	switch {
 	case st.Quorum:
-		sequencer = "sequencer on " + printable(nodeOrDash(st.SequencerNodeID, names))
+		sequencer = "sequencer on " + printable(nodeName(st.SequencerNodeID, names))
 	case st.Fence != nil:
 		sequencer = fmt.Sprintf("sequencer on %s is waiting for %s",
-			printable(nodeOrDash(st.Fence.SequencerNodeID, names)), risk.Amount(len(st.Fence.RangeIDs), "range"))
+			printable(nodeName(st.Fence.SequencerNodeID, names)), risk.Amount(len(st.Fence.RangeIDs), "range"))
 	case slices.ContainsFunc(st.Problems, func(p problemJSON) bool { return p.Reason == string(availability.NoSequencer) }):
 		sequencer = "no sequencer answers"
 	}
@@ -302,12 +302,12 @@ func (st clusterStatusJSON) printText(out *output, all bool) {
 	if len(st.MetaVoters) > 0 && len(st.Nodes) > placementpb.MaxMetaVoters {
 		var voters []string
 		for _, id := range st.MetaVoters {
-			voters = append(voters, printable(nodeOrDash(id, names)))
+			voters = append(voters, printable(nodeName(id, names)))
 		}
 		summary = slices.Insert(summary, 1, []string{"Meta voters", strings.Join(voters, ", ")})
 	}
 	if b := st.Bottleneck; b != nil {
-		text := fmt.Sprintf("%s of %s at %d%%. %s", b.Resource, nodeOrDash(b.NodeID, names), b.Percent, b.Advice)
+		text := fmt.Sprintf("%s of %s at %d%%. %s", b.Resource, nodeName(b.NodeID, names), b.Percent, b.Advice)
 		summary = append(summary, []string{"Bottleneck", printable(text)})
 	}
 	if st.Scrub != nil {

@@ -106,7 +106,7 @@ func plannerJobRow(j jobJSON, names map[uint64]string) []string {
 		detail = append(detail, j.Blocked)
 	}
 	progress := fmt.Sprintf("%s, %s left", risk.Amount(j.RemainingRanges, "range"), sizeText(j.RemainingBytes))
-	return []string{j.Kind, nodeOrDash(j.NodeID, nil), orDash(j.NodeName), j.State, progress, orDash(j.ID), orDash(strings.Join(detail, " "))}
+	return []string{j.Kind, nodeName(j.NodeID, nil), orDash(j.NodeName), j.State, progress, orDash(j.ID), orDash(strings.Join(detail, " "))}
 }
 
 // jobCancel is `job cancel`.

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/hawser-kv/hawser/backup/datadir"
@@ -87,7 +86,7 @@ func main() {
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	a := &app{
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr,
-		interactive: term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stderr.Fd())),
+		interactive: isTerminal(os.Stdin) && isTerminal(os.Stderr),
 		environ:     os.Environ(),
 		signals:     signals,
 		// timeout(1) and others signal a process and then its whole group.
@@ -133,8 +132,7 @@ func (a *app) report(err error) int {
 		return exitNeedsConsent
 	}
 	a.printError(err)
-	var exit *exitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exitError](err); ok {
 		return exit.code
 	}
 	if a.begun.Load() {
@@ -155,8 +153,8 @@ func (a *app) rootCommand() *cobra.Command {
 		Use:   "hawser",
 		Short: "A key-value store with etcd's API, spread over many Raft groups",
 		Long: `Without a command, hawser starts a server. It accepts etcd's flags and config files, and
-each flag as a variable: ETCD_DATA_DIR for --data-dir. A setting of etcd that is not listed
-here has no effect and logs a warning.`,
+each flag as a variable: ETCD_DATA_DIR for --data-dir. A setting of etcd that --help-all
+does not list has no effect and logs a warning.`,
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -167,26 +165,36 @@ here has no effect and logs a warning.`,
 	root.SetErr(a.stderr)
 	root.CompletionOptions.HiddenDefaultCmd = true
 	printVersion := root.Flags().Bool("version", false, "print the version and exit")
+	helpAll := root.Flags().Bool("help-all", false, "list all commands and flags")
 	source := config.NewSource(root.Flags())
 	source.HasData = datadir.HasData
 	image := newImageSource(source, root.Flags())
 	root.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *printVersion {
-			return versionPrinter{a}.run(cmd, nil)
+			return a.printVersion(cmd, nil)
+		} else if *helpAll {
+			return cmd.Help()
 		}
 		return serve(cmd.Context(), a, image, a.start)
 	}
-	for _, define := range []func(*app) *cobra.Command{
-		versionCommand, initCommand, certCommand, rangeCommand, nodeCommand, jobCommand, clusterCommand, rebalanceCommand, usageCommand, topCommand,
-		quotaCommand, limitCommand, userCommand, tenantCommand, debugCommand, snapshotCommand, recoverCommand, backupCommand,
-		historyCommand, changesCommand, undoCommand, followCommand, upgradeCommand, statefulSetCommand,
-	} {
-		cmd := define(a)
-		refuseSecondValues(cmd)
-		a.askAboutRisks(cmd)
-		root.AddCommand(cmd)
+	add := func(id, title string, commands ...func(*app) *cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: id, Title: title})
+		for _, define := range commands {
+			cmd := define(a)
+			if cmd.GroupID = id; cmd.Name() != "proxy" { // a server: the last value of a flag counts
+				refuseSecondValues(cmd)
+				a.askAboutRisks(cmd)
+			}
+			root.AddCommand(cmd)
+		}
 	}
-	root.AddCommand(proxyCommand(a)) // a server: the last value of a flag counts
-	setUsage(root)
+	add("setup", "Set up a cluster", initCommand, certCommand)
+	add("inspect", "Inspect and manage it", clusterCommand, nodeCommand, topCommand, usageCommand)
+	add("protect", "Back up and undo", backupCommand, snapshotCommand, changesCommand, historyCommand, undoCommand)
+	add("place", "Place data", rangeCommand, rebalanceCommand, jobCommand)
+	add("share", "Share a cluster", tenantCommand, quotaCommand, limitCommand, userCommand)
+	add("move", "Migrate, recover and upgrade", followCommand, recoverCommand, upgradeCommand)
+	add("other", "Other commands", proxyCommand, statefulSetCommand, debugCommand, versionCommand)
+	setUsage(root, helpAll)
 	return root
 }

@@ -78,8 +78,11 @@ func (c nodeList) print(resp *adminpb.ListNodesResponse) {
 	c.out.table([]string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS", "ZONE", "ROLE"}, rows)
 }
 
-// nodeName is the name of a node, or its id if the name says nothing.
+// nodeName is the name of a node, or its id if the name says nothing. The id 0, which means no node, is a dash.
 func nodeName(id uint64, names map[uint64]string) string {
+	if id == 0 {
+		return "-"
+	}
 	name, same := names[id], 0
 	for _, other := range names { // in any order: counted
 		if other == name {

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"unicode/utf8"
 )
@@ -17,12 +16,7 @@ type progressBar struct {
 }
 
 func newProgressBar(out io.Writer) progressBar {
-	b := progressBar{out: out}
-	if file, ok := out.(*os.File); ok {
-		info, err := file.Stat()
-		b.terminal = err == nil && info.Mode()&os.ModeCharDevice != 0
-	}
-	return b
+	return progressBar{out: out, terminal: isTerminal(out)}
 }
 
 // draw shows a bar of width columns and its percentage between two texts.

@@ -54,7 +54,7 @@ func rangeRow(r rangeInfoJSON, names map[uint64]string) []string {
 		figures[0] = "damaged"
 	}
 	replicas := r.replicasText(func(replica replicaJSON) string { return nodeName(replica.NodeID, names) })
-	return slices.Concat(cells(r.ID, boundary(r.Start), boundary(r.End), r.Epoch), figures, cells(nodeOrDash(r.LeaderNodeID, names), replicas, r.scrubbedText()))
+	return slices.Concat(cells(r.ID, boundary(r.Start), boundary(r.End), r.Epoch), figures, cells(nodeName(r.LeaderNodeID, names), replicas, r.scrubbedText()))
 }
 
 // replicasText lists the replicas by some name, and marks the learners.

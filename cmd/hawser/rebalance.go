@@ -80,15 +80,8 @@ func (c *rebalance) printPlan(plan rebalanceJSON, names map[uint64]string) {
 	}
 	var rows [][]string
 	for _, s := range plan.Plan {
-		rows = append(rows, cells(s.Kind, s.RangeID, nodeOrDash(s.FromNodeID, names), nodeOrDash(s.ToNodeID, names), sizeText(s.Bytes), orDash(s.Reason)))
+		rows = append(rows, cells(s.Kind, s.RangeID, nodeName(s.FromNodeID, names), nodeName(s.ToNodeID, names), sizeText(s.Bytes), orDash(s.Reason)))
 	}
 	c.out.table([]string{"STEP", "RANGE", "FROM", "TO", "BYTES", "REASON"}, rows)
 	c.out.line("\n%s, %s to copy.", risk.Amount(len(rows), "step"), sizeText(plan.PlanBytes))
-}
-
-func nodeOrDash(id uint64, names map[uint64]string) string {
-	if id == 0 {
-		return "-"
-	}
-	return nodeName(id, names)
 }

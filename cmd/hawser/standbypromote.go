@@ -32,7 +32,7 @@ func promoteCommand(s *standby) *cobra.Command {
 	c := &promote{standby: s}
 	cmd := &cobra.Command{
 		Use:   "promote",
-		Short: "Fence the source, and accept writes in its place",
+		Short: "Stop the source's writes, and accept writes in its place",
 		Long: `Print the warnings of "hawser follow check", and compare all keys with the source. Then hold
 requests, fence the source, receive its last writes, and serve. If a step fails, the source is released
 and stays the only writer, and the exit code is 7. An etcd source is refused while other clients use it,

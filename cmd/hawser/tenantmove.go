@@ -41,7 +41,7 @@ with all its flags, to change them or --forward, or to resume after a halt.`
 	status.Use, status.Short = "status NAME", "Show the source, the lag and the last promotion of a tenant's move"
 	status.Long = `The revisions are the source's. The command exits with 0 in every state; scripts read "state" in the JSON.`
 
-	promote.Use, promote.Short = "promote NAME", "Fence a tenant's source, and accept writes in its place"
+	promote.Use, promote.Short = "promote NAME", "Stop the writes of a tenant's source, and accept writes in its place"
 	promote.Long = `Print the warnings of "hawser tenant check", and compare all keys with the source. Then hold the tenant's
 requests, fence the source, receive its last writes, and serve. If a step fails, the source is released
 and stays the only writer, and the exit code is 7. An etcd source is refused while other clients use it,

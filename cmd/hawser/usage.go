@@ -13,15 +13,15 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 )
 
-// setUsage groups the server's flags in the help of root, and makes mistakes on the command
+// setUsage gives root its help, which is complete if *all is set, and makes mistakes on the command
 // line name their cause. root must have all its subcommands.
-func setUsage(root *cobra.Command) {
+func setUsage(root *cobra.Command, all *bool) {
 	standard := root.UsageFunc()
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
 		if cmd != root {
 			return standard(cmd)
 		}
-		_, err := fmt.Fprint(cmd.OutOrStderr(), rootUsage(root))
+		_, err := fmt.Fprint(cmd.OutOrStderr(), rootUsage(root, *all))
 		return err
 	})
 	root.SetFlagErrorFunc(flagError)
@@ -32,15 +32,24 @@ func setUsage(root *cobra.Command) {
 	}
 }
 
-func rootUsage(root *cobra.Command) string {
-	var b strings.Builder
-	b.WriteString("Usage:\n  hawser [flags]\n  hawser COMMAND [flags]\n  hawser --version\n\nCommands:\n")
-	for _, cmd := range root.Commands() {
-		if cmd.IsAvailableCommand() {
-			fmt.Fprintf(&b, "  %-12s %s\n", cmd.Name(), cmd.Short)
+// rootUsage describes the commands and the server's flags: all of them, or those of everyday use.
+func rootUsage(root *cobra.Command, all bool) string {
+	const everydayGroups = 3 // They come first.
+	text := "Usage:\n  hawser [flags]\n  hawser COMMAND [flags]\n  hawser --version\n"
+	for i, group := range root.Groups() {
+		lines, names := "", []string{}
+		for _, cmd := range root.Commands() {
+			if cmd.GroupID == group.ID {
+				lines, names = lines+fmt.Sprintf("  %-12s %s\n", cmd.Name(), cmd.Short), append(names, cmd.Name())
+			}
+		}
+		if all || i < everydayGroups {
+			text += "\n" + group.Title + ":\n" + lines
+		} else {
+			text += "\n" + group.Title + ": " + strings.Join(names, ", ") + "\n"
 		}
 	}
-	return b.String() + config.Usage() + "\nRun \"hawser COMMAND --help\" for the flags of a command.\n"
+	return text + config.Usage(all) + "\nRun \"hawser COMMAND --help\" for the flags of a command, and \"hawser --help-all\" for all flags of the server.\n"
 }
 
 // unknownCommand rejects the arguments of a command that has subcommands.
@@ -67,8 +76,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	if before := cmd.Flags().Args(); cmd.HasSubCommands() && len(before) > 0 {
 		return unknownCommand(cmd, before)
 	}
-	var unknown *pflag.NotExistError
-	if errors.As(err, &unknown) && !cmd.HasParent() {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && !cmd.HasParent() {
 		return failf(exitUsage, "%w; the nearest known flag is --%s", err, config.NearestFlag(unknown.GetSpecifiedName()))
 	}
 	return failf(exitUsage, "%w", err)

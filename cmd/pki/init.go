@@ -288,7 +288,7 @@ func (n Node) configuration(shared settings, overrides map[string]string, peerUR
 	if s["name"].Value != n.Name {
 		return nil, errors.New("the setting name belongs to each node, and cannot be set")
 	}
-	text, err := s.encode("The keys are the flags of `hawser --help`. This file holds root's first password.")
+	text, err := s.encode("The keys are the flags of `hawser --help-all`. This file holds root's first password.")
 	if err == nil {
 		err = config.CheckFile(filepath.Join(n.Name, ConfigFile), text)
 	}
