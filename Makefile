@@ -213,7 +213,7 @@ mutants: ## the CPU time, up to MUTANT_CPU, until random seeds catch each wrong 
 mutants-sample: ## the same for the required mutants and one of each rule
 	go run ./tests/mutants -sample -cpu $(MUTANT_CPU)
 
-# The commit of the latest release, with which a cluster upgrades and rolls back. docs/upgrade.md gives its number.
+# The commit of the latest release, with which a cluster upgrades and rolls back. CHANGELOG.md gives its number.
 RELEASE := 0397d25
 
 .PHONY: upgrade

@@ -10,9 +10,3 @@ func (p *page) Headline(id string, row int) string { return p.headline(id, p.row
 
 // HeadlineCPU renders the second figure of a row that has the columns of load.
 func (p *page) HeadlineCPU(id string, row int) string { return p.headline(id, p.rows(id)[row][1]) }
-
-// QuietClient renders the p99 beside the bulk writers.
-func (p *page) QuietClient() string {
-	runs := p.results.of(isolationID).Isolation
-	return p.headline(isolationID, runs.p99("bulk"))
-}

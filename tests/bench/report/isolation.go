@@ -45,7 +45,7 @@ type neighbour struct {
 }
 
 var (
-	isolationTargets = []string{"etcd", "baseline", "hawser"}
+	isolationTargets = []string{"etcd", "hawser"}
 	// isolationWorks are in the order of the tables. The last has no quiet client.
 	isolationWorks  = []string{"alone", "bulk", "bulk2", "list", "storm", "puts"}
 	neighbourLabels = map[string]string{
@@ -178,11 +178,6 @@ func (n neighbour) cells(seconds float64, rounds ...scenario) string {
 	return fmt.Sprintf("%s | %d | %s", throughput, rejections, cmp.Or(strings.Join(others, ", "), "0"))
 }
 
-// slowdown is the quiet client's p50 on Hawser, relative to that without a neighbour.
-func (all *isolation) slowdown(work string) float64 {
-	return divide(all.of(work, "hawser").P50Millis, all.of("alone", "hawser").P50Millis)
-}
-
 // p99 compares the quiet client's p99 with that on etcd, round by round.
 func (all *isolation) p99(work string) cell {
 	c := compareRounds(all.rounds(work, "etcd"), all.rounds(work, "hawser"), scenario.p99)
@@ -190,22 +185,12 @@ func (all *isolation) p99(work string) cell {
 	return c
 }
 
-// throughputRatio is the neighbour's rate, relative to the baseline. A starved neighbour's is just
-// above 0, which would mean that it was not measured.
-func (all *isolation) throughputRatio(work string) float64 {
-	s := all.of(work, "hawser")
-	if s.Seconds == 0 {
-		return 0
-	}
-	return divide(max(s.rate(), 1e-9), all.of(work, "baseline").rate())
-}
-
-// table renders the scenarios that have a quiet client, on some targets.
-func (all *isolation) table(targets ...string) string {
+// table renders the scenarios that have a quiet client.
+func (all *isolation) table() string {
 	text := "| Neighbour | Server | Put p50 | Put p99 | Failed puts | Leases lost | Neighbour's throughput | Rejected | Other errors | Peak memory of a node |\n" +
 		"|---|---|---|---|---|---|---|---|---|---|"
 	for _, work := range isolationWorks[:len(isolationWorks)-1] {
-		for _, target := range targets {
+		for _, target := range isolationTargets {
 			s, load := all.of(work, target), "- | - | -"
 			if s.Seconds == 0 {
 				continue
@@ -229,28 +214,7 @@ func (p *page) Isolation() string {
 	if all == nil {
 		return text + "This is not measured yet."
 	}
-	return text + all.table("etcd", "hawser")
-}
-
-// IsolationRatios renders the baseline's figures, and Hawser's ratios.
-func (p *page) IsolationRatios() string {
-	all := p.results.of(isolationID).Isolation
-	if all == nil {
-		return "This is not measured yet."
-	}
-	ratios := "| Neighbour | p50, relative to none | p99, relative to etcd | Neighbour's throughput, relative to the baseline |\n|---|---|---|---|\n"
-	for _, work := range isolationWorks[:len(isolationWorks)-1] {
-		if len(all.of(work, "hawser").Loads) > 0 {
-			ratios += fmt.Sprintf("| %s | %s | %s | %s |\n", neighbourLabels[work],
-				ratioText(all.slowdown(work)), all.p99(work).ratio(), ratioText(all.throughputRatio(work)))
-		}
-	}
-	puts, base, cost := all.of("puts", "hawser"), all.of("puts", "baseline"), notMeasured
-	if puts.ServerMicros > 0 && base.ServerMicros > 0 {
-		cost = fmt.Sprintf("%.0f µs against %.0f µs, or %s, at %.0f puts/s against %.0f",
-			puts.ServerMicros, base.ServerMicros, ratioText(puts.ServerMicros/base.ServerMicros), puts.rate(), base.rate())
-	}
-	return all.table("baseline") + "\n\nHawser's ratios:\n\n" + ratios + "\nCPU per put of 256 B from 64 clients, relative to the baseline: " + cost + "."
+	return text + all.table()
 }
 
 // MemoryLimit renders the run of all loads under a memory limit.

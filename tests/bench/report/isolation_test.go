@@ -2,21 +2,18 @@ package main
 
 import "testing"
 
-func TestIsolationRatiosHaveTheirOwnBases(t *testing.T) {
+func TestIsolationShowsErrorsByCause(t *testing.T) {
 	bulk := func(transactions float64) []neighbour {
 		return []neighbour{{"bulk", transactions, transactions * 4e5, map[string]int{"etcdserver: too many requests": 7, "etcdserver: request timed out": 3, "watch canceled by a compaction": 1, "other": 2}}}
 	}
 	expect(t, render(t, isolationID,
 		measurement{Work: "alone", Target: "hawser", Seconds: 10, P50Millis: 2},
 		measurement{Work: "bulk", Target: "etcd", Seconds: 10, P99Millis: 1000, Loads: bulk(100)},
-		measurement{Work: "bulk", Target: "baseline", Seconds: 10, P99Millis: 500, Loads: bulk(1000)},
 		measurement{Work: "bulk", Target: "hawser", Seconds: 10, P50Millis: 30, P99Millis: 100, LeasesLost: 1, PeakMiB: 300, Loads: bulk(600)},
-		measurement{Work: "puts", Target: "baseline", Seconds: 10, ServerMicros: 100},
 		measurement{Work: "puts", Target: "hawser", Seconds: 10, ServerMicros: 102}),
 		"| 64 bulk writers | Hawser | 30.0 ms | 100.0 ms | 0 | 1 | 24.0 MB/s | 7 | 1 overtaken by a compaction, 3 timed out, 2 unclassified | 300 MiB |",
-		"| 64 bulk writers | 15x | 0.10x | 0.60x |", "bulk writers | 1,000 ms | 100 ms |",
 		"≤ 0.2x | met |", "leases lost | 0 | missed |",
-		"102 µs against 100 µs, or 1.02x", "The run failed")
+		"The run failed")
 }
 
 func TestMemoryAboveTheLimitMissesItsTarget(t *testing.T) {

@@ -50,7 +50,7 @@ func TestRoundsOfIsolationHideNoFailure(t *testing.T) {
 			measurement{Work: "bulk", Target: "hawser", Seconds: 10, P50Millis: 5, P99Millis: millis, LeasesLost: i % 2, PeakMiB: millis, Loads: loads})
 	}
 	expect(t, render(t, isolationID, measured...),
-		"| 200.0 ms (100.0–300.0) | 0 | 1 | 2.0 MB/s (1.0–3.0) | 6 | 0 | 300 MiB |", "| 1,000 ms | 200 ms | 0.20x (0.10–0.30) |")
+		"| 200.0 ms (100.0–300.0) | 0 | 1 | 2.0 MB/s (1.0–3.0) | 6 | 0 | 300 MiB |", "64 bulk writers | ≤ 0.2x | met |")
 }
 
 func TestRoundsOfFollowingKeepTheLongestLag(t *testing.T) {

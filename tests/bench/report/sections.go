@@ -214,7 +214,7 @@ var sections = []section{
 	},
 	{
 		id: isolationID, title: "Isolation", program: "isolation", limit: 20 * time.Minute, repeated: true, optional: true, members: 3,
-		args: "-baseline bin/releases/740263f/hawser", quick: quickNeighbours,
+		quick: quickNeighbours,
 	},
 	{
 		id: memoryLimitID, title: "Memory limit", program: "isolation", limit: 20 * time.Minute, optional: true, members: 3,

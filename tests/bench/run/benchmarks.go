@@ -22,8 +22,7 @@ var benchmarks = []benchmark{
 	{name: "page", summary: "Hawser beside etcd; writes the benchmark page (an hour, and 25 GB of disk)", script: report + `-run all "$@"
 		if [[ -n ${BENCH_STORES_MB:-}${BENCHCOUNT:-} ]]; then make bench-micro STATIC="${STATIC:-1}"; fi`},
 	{name: "follow", summary: "CPU, lag and memory of a follower 50 ms from etcd; updates the page", script: report + `-run follow "$@"`},
-	{name: "isolation", summary: "a quiet client beside heavy ones, a memory limit, and a misbehaving tenant; updates the page", script: "make bin/releases/740263f/hawser\n" +
-		report + `-run isolation,memory-limit "$@"
+	{name: "isolation", summary: "a quiet client beside heavy ones, a memory limit, and a misbehaving tenant; updates the page", script: report + `-run isolation,memory-limit "$@"
 		go run ./tests/bench/tenants -parts neighbour`},
 	{name: "six-members", summary: "the Kubernetes workload on three members and on six; updates the page", script: report + `-run six-members "$@"`},
 	{name: "soak", summary: "30 minutes of the Kubernetes workload on one node with 30 GB; updates the page", script: report + `-run soak "$@"`},

@@ -76,17 +76,11 @@ func TestReadmeCommandsWork(t *testing.T) {
 			if server == nil || watch == nil {
 				t.Fatal("the README no longer starts a server and a watch before the cluster; update this test")
 			}
-			watch.await("PUT\n/stock/apple\n5\nPUT\n/sold/apple\n2\nDELETE\n/fruit/apple\n")
+			watch.await("PUT\n/stock/apple\n5\nPUT\n/sold/apple\n1\nDELETE\n/fruit/apple\n")
 			watch.interrupt()
 			server.interrupt()
 			server = r.start("make -o build cluster", "CLIENT_PORTS="+portList(r.clients), "PEER_PORTS="+portList(r.peers))
 			server.await("Ctrl-C stops them")
-		case strings.HasPrefix(c.script, "hawser --name"):
-			r.start(c.script).await("ready to serve client requests")
-		case strings.HasPrefix(c.script, "hawser cluster status"):
-			if got := r.run(c.script); !regexp.MustCompile(`(?m)^n4 +- +up +voter +[1-9]`).MatchString(got) {
-				t.Errorf("no range has moved to the new node:\n%s", got)
-			}
 		case words[0] == "make":
 			r.run("make -n " + strings.TrimPrefix(c.script, "make "))
 		case strings.HasPrefix(c.script, "etcdctl watch"):
@@ -114,7 +108,7 @@ func TestReadmeCommandsWork(t *testing.T) {
 type readmeRun struct {
 	t              *testing.T
 	dir            string
-	clients, peers [4]string
+	clients, peers [3]string
 }
 
 func newReadmeRun(t *testing.T) *readmeRun {
@@ -140,7 +134,7 @@ func newReadmeRun(t *testing.T) *readmeRun {
 	return r
 }
 
-func portList(addresses [4]string) string {
+func portList(addresses [3]string) string {
 	return strings.ReplaceAll(strings.Join(addresses[:], " "), "127.0.0.1:", "")
 }
 
@@ -156,8 +150,8 @@ func readText(t *testing.T, name string) string {
 // command prepares a script so that it reaches only this run's nodes.
 func (r *readmeRun) command(ctx context.Context, script string, env ...string) *exec.Cmd {
 	reserved := map[string]string{
-		"127.0.0.1:2379": r.clients[0], "127.0.0.1:22379": r.clients[1], "127.0.0.1:32379": r.clients[2], "127.0.0.1:23704": r.clients[3],
-		"127.0.0.1:2380": r.peers[0], "127.0.0.1:22380": r.peers[1], "127.0.0.1:32380": r.peers[2], "127.0.0.1:23804": r.peers[3],
+		"127.0.0.1:2379": r.clients[0], "127.0.0.1:22379": r.clients[1], "127.0.0.1:32379": r.clients[2],
+		"127.0.0.1:2380": r.peers[0], "127.0.0.1:22380": r.peers[1], "127.0.0.1:32380": r.peers[2],
 	}
 	script = runbook.Address.ReplaceAllStringFunc(script, func(address string) string {
 		if reserved[address] == "" {

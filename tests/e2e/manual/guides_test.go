@@ -44,6 +44,11 @@ func TestGuides(t *testing.T) {
 	// those for systemd and kubeadm.
 	delete(r.unread, "helm")
 	delete(r.unread, "undo") // TestUndoGuide has it.
+	// The tests of the recipes have these.
+	delete(r.unread, "sites")
+	for _, block := range runbook.Section(t, "operations", "Change all addresses") {
+		r.take("operations", block)
+	}
 	for _, block := range runbook.Section(t, "kubernetes", "kubeadm") {
 		r.take("kubernetes", block)
 	}
@@ -93,20 +98,26 @@ func (r *reader) awaitHealth() {
 func (r *reader) install(init string) string {
 	commands := strings.SplitAfterN(r.take("production", "hawser init"), "\n", 6)
 	r.run(cmp.Or(init, commands[0]), "rsync -ac --chown hawser:hawser production/n3/ root@10.0.0.3:/etc/hawser")
-	r.write("production/operator/env", r.read("production/operator/env"))
+	r.localizeEnv()
 	r.run(commands[1]+commands[2], "")
 	r.start(founders...)
 	r.await(commands[3]+commands[4], `Health:? +healthy`)
 	return commands[5]
 }
 
-// deploy starts nodes of a directory other than the production guide's.
+// localizeEnv points the operator's variables at the site, and keeps a copy of the file as it was.
+func (r *reader) localizeEnv() {
+	r.run("cp production/operator/env unlocalized-env", "")
+	r.write("production/operator/env", r.read("production/operator/env"))
+}
+
+// deploy copies the files of nodes to their machines, and starts them.
 func (r *reader) deploy(dir string, nodes ...string) {
 	for _, node := range nodes {
-		machine := machineOf(dir + "-" + node)
-		host := path.Base(machine)
+		name := strings.TrimPrefix(dir+"-"+node, "production-")
+		host := path.Base(r.machineOf(name))
 		r.run(fmt.Sprintf("rsync %s/%s/ %s:/etc/hawser; ssh %[3]s systemctl enable --now hawser", dir, node, host), "")
-		r.start(dir + "-" + node)
+		r.start(name)
 	}
 }
 
@@ -163,7 +174,7 @@ func (r *reader) share() {
 }
 
 func (r *reader) inspect() {
-	r.run(r.take("kubernetes", "hawser usage"), "/registry/pods/")
+	r.run("hawser usage /registry/ --depth 2; hawser top /registry/", "/registry/pods/")
 	r.run(r.take("monitoring", "hawser top"), "Survives.*/tenants/a/")
 	r.run(r.take("operations", "node list"), "Survives.*n3")
 	r.run(r.take("troubleshooting", "range check"), "consistent")
@@ -207,7 +218,7 @@ func (r *reader) changeMembers() {
 		members := r.await(announce, `ETCD_INITIAL_CLUSTER="(.*?)"`)
 		id := idOf("") // a member has no name before its first start
 		// These steps are for nodes without --join.
-		file := machineOf(name) + "/hawser.yaml"
+		file := r.machineOf(name) + "/hawser.yaml"
 		r.write(file, regexp.MustCompile(`(?m)^(join|initial-cluster-state): .*`).ReplaceAllString(r.read(file), "")+
 			"initial-cluster-state: existing\ninitial-cluster: "+members+"\n")
 		r.start(name)
@@ -216,7 +227,9 @@ func (r *reader) changeMembers() {
 	}
 	r.run(r.take("operations", "hawser init"), "")
 	join("n4", r.take("operations", "member add n4"))
+	r.run("for i in 1 2 3 4; do head -c 750000 /dev/urandom | base64 | etcdctl put /blob/$i; done; hawser range split /blob/{2,3,4}", "")
 	r.run(r.take("operations", "hawser rebalance"), "replicas")
+	r.await("hawser rebalance; hawser cluster status", `\nn4 +- +up +voter +[1-9]`)
 	r.run(withID(r.take("operations", "node drain"), idOf("n4")), "holds no ranges.*removed")
 	r.kill("n4")
 	r.awaitHealth()
@@ -269,11 +282,15 @@ func (r *reader) startRebuilt() {
 sed -n 's/"Revision" : //p' answer > revision; test $(cat revision) -ge $((before + 100000)) && echo bumped`, `from-etcd(?s:.*)bumped`)
 }
 
-func (r *reader) runStandby() {
+func (r *reader) startStandby() {
 	r.run(r.take("standby", "hawser init"), "")
 	r.deploy("standby", founders...)
 	r.await("ETCDCTL_ENDPOINTS=https://10.0.1.1:2379 hawser cluster status", `Health:? +healthy`)
 	r.run(r.take("standby", "follow status"), "Following Hawser")
+}
+
+func (r *reader) runStandby() {
+	r.startStandby()
 	r.run(r.take("standby", "follow promote"), "Promoted at")
 	r.run(r.take("standby", "follow promote"), "Following Hawser.*Promoted at.*Following Hawser")
 	r.run(r.take("standby", "--force"), "Promoted by force")

@@ -39,6 +39,8 @@ type site struct {
 	addresses map[string]string
 	running   map[string]*child.Process
 	shell     runbook.Shell
+	// hosts has the machines of the nodes that are not where the production guide puts them.
+	hosts map[string]string
 	// settings are added to the configuration of the nodes that start.
 	settings string
 }
@@ -123,7 +125,7 @@ func (s *site) run(script, pattern string) string {
 
 func (s *site) await(script, pattern string) string {
 	s.t.Helper()
-	return s.shell.Await(script, pattern)
+	return s.shell.Await(script, s.localize(pattern))
 }
 
 // serve runs a server until kill or the end of the test.
@@ -136,7 +138,10 @@ func (s *site) serve(name, command string) {
 }
 
 // machineOf returns the directory of the machine of a node, such as n1 or standby-n1.
-func machineOf(name string) string {
+func (s *site) machineOf(name string) string {
+	if host, ok := s.hosts[name]; ok {
+		return "machines/root@" + host
+	}
 	i := strings.LastIndex(name, "n")
 	return "machines/root@" + map[string]string{"": "10.0.0.", "standby-": "10.0.1.", "own-": "10.0.4."}[name[:i]] + name[i+1:]
 }
@@ -144,7 +149,7 @@ func machineOf(name string) string {
 // start runs nodes from the files on their machines, as the service does if it is enabled.
 func (s *site) start(names ...string) {
 	for _, name := range names {
-		machine := machineOf(name)
+		machine := s.machineOf(name)
 		s.read(machine + "/enabled")
 		config := strings.NewReplacer("/var/lib/hawser", name+".hawser", "/var/log/hawser/audit", "audit-logs/"+name).Replace(s.read(machine + "/hawser.yaml"))
 		s.write(machine+"/local.yaml", config+"backup-allowed-urls: s3://bucket\n"+s.settings)

@@ -195,10 +195,10 @@ func TestManualNumbersTheLatestRelease(t *testing.T) {
 	_, release, _ := strings.Cut(read(t, "../../../Makefile"), "\nRELEASE := ")
 	release, _, _ = strings.Cut(release, "\n")
 	var numbered []string
-	for _, m := range regexp.MustCompile("(?m)^\\| \\d+\\.\\d+\\.\\d+ \\| `(\\w+)` \\|").FindAllStringSubmatch(read(t, "../../../docs/upgrade.md"), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| \\d+\\.\\d+\\.\\d+ \\| `(\\w+)` \\|").FindAllStringSubmatch(read(t, "../../../CHANGELOG.md"), -1) {
 		numbered = append(numbered, m[1])
 	}
 	if got := strings.Join(numbered, " "); release == "" || !strings.HasSuffix(got, " "+release) {
-		t.Errorf("docs/upgrade.md numbers the commits %q, and the Makefile's RELEASE is %q", got, release)
+		t.Errorf("CHANGELOG.md numbers the commits %q, and the Makefile's RELEASE is %q", got, release)
 	}
 }
