@@ -185,7 +185,7 @@ func (all *isolation) p99(work string) cell {
 	return c
 }
 
-// table renders the scenarios that have a quiet client.
+// table renders the scenarios that have a quiet client. A p99 that is missing from the results is a dash.
 func (all *isolation) table() string {
 	text := "| Neighbour | Server | Put p50 | Put p99 | Failed puts | Leases lost | Neighbour's throughput | Rejected | Other errors | Peak memory of a node |\n" +
 		"|---|---|---|---|---|---|---|---|---|---|"
@@ -199,9 +199,12 @@ func (all *isolation) table() string {
 			if len(s.Loads) > 0 {
 				load = s.Loads[0].cells(s.Seconds, rounds...)
 			}
-			text += fmt.Sprintf("\n| %s | %s | %.1f ms%s | %.1f ms%s | %d | %d | %s | %.0f MiB |", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
-				s.P50Millis, spread(rounds, scenario.p50, tenths), s.P99Millis, spread(rounds, scenario.p99, tenths),
-				s.Errors, s.LeasesLost, load, s.PeakMiB)
+			tail := "-"
+			if s.P99Millis > 0 {
+				tail = tenths(s.P99Millis) + " ms" + spread(rounds, scenario.p99, tenths)
+			}
+			text += fmt.Sprintf("\n| %s | %s | %.1f ms%s | %s | %d | %d | %s | %.0f MiB |", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
+				s.P50Millis, spread(rounds, scenario.p50, tenths), tail, s.Errors, s.LeasesLost, load, s.PeakMiB)
 		}
 	}
 	return text

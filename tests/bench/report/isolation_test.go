@@ -12,7 +12,7 @@ func TestIsolationShowsErrorsByCause(t *testing.T) {
 		measurement{Work: "bulk", Target: "hawser", Seconds: 10, P50Millis: 30, P99Millis: 100, LeasesLost: 1, PeakMiB: 300, Loads: bulk(600)},
 		measurement{Work: "puts", Target: "hawser", Seconds: 10, ServerMicros: 102}),
 		"| 64 bulk writers | Hawser | 30.0 ms | 100.0 ms | 0 | 1 | 24.0 MB/s | 7 | 1 overtaken by a compaction, 3 timed out, 2 unclassified | 300 MiB |",
-		"≤ 0.2x | met |", "leases lost | 0 | missed |",
+		"| none | Hawser | 2.0 ms | - | 0 |", "≤ 0.2x | met |", "leases lost | 0 | missed |",
 		"The run failed")
 }
 
