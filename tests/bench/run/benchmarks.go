@@ -15,6 +15,7 @@ var benchmarks = []benchmark{
 	{name: "smallrequests", summary: "saturated rates of small requests on 3 and 9 members with capped CPUs, beside etcd (half an hour; needs user namespaces)"},
 	{name: "snapshot", summary: "snapshots and backups of 0.5 GB and 5 GB, on etcd and on Hawser (needs 30 GB of disk)"},
 	{name: "splits", summary: "10,000 splits during puts, in several orders", program: ".", flags: "-targets hawser-1 -works split"},
+	{name: "steady", summary: "CPU, sleeps, packets and syncs of three members that idle or take everyday rates, beside etcd (needs iproute2)"},
 	{name: "stopped", summary: "what a client that has stopped reading its watch costs the writers", program: ".", flags: "-works stopped,stopped-beside -targets hawser-1,hawser-1+proxy"},
 	{name: "tenants", summary: "1,000 tenants beside ten etcd clusters, the removal of a large one, and the cost of puts and history", needs: "bin/releases/e0529a7/hawser"},
 	{name: "traffic", summary: "packets, bytes and idle CPU of each member, at several cluster sizes (needs iproute2)"},

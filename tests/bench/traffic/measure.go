@@ -33,14 +33,14 @@ const (
 
 // usage is what one member has used in a second, or for a call.
 type usage struct {
-	volume
+	harness.Volume
 	cpuMillis float64
 	// calls are those of the whole cluster. They fall short of the rate, since reading the counters takes time.
 	calls float64
 }
 
-func packetsOf(u usage) float64 { return u.packets }
-func bytesOf(u usage) float64   { return u.bytes }
+func packetsOf(u usage) float64 { return u.Packets }
+func bytesOf(u usage) float64   { return u.Bytes }
 func cpuOf(u usage) float64     { return u.cpuMillis }
 
 // bench is a running cluster. etcd gets the same keys as Hawser, and has no ranges.
@@ -87,7 +87,7 @@ func (o options) measure(ctx context.Context, system string, members int) (colum
 			return c, fmt.Errorf("%s: %w", load.name, err)
 		}
 		for i, u := range used {
-			used[i].volume = volume{(u.packets - idle[i].packets) / u.calls, (u.bytes - idle[i].bytes) / u.calls}
+			used[i].Volume = harness.Volume{Packets: (u.Packets - idle[i].Packets) / u.calls, Bytes: (u.Bytes - idle[i].Bytes) / u.calls}
 			used[i].cpuMillis = (u.cpuMillis - idle[i].cpuMillis) / u.calls
 		}
 		c.add(load.name+": packets", used, packetsOf)
@@ -178,7 +178,7 @@ func (b bench) rebalance(ctx context.Context) error {
 
 // window returns what each member uses per second, with calls at the rate. do may be nil.
 func (b bench) window(ctx context.Context, do call) ([]usage, error) {
-	before, err := readCounters(ctx, b.Members)
+	before, err := harness.ReadSockets(ctx, b.Members)
 	if err != nil {
 		return nil, err
 	}
@@ -204,16 +204,16 @@ func (b bench) window(ctx context.Context, do call) ([]usage, error) {
 	if err := context.Cause(calls); err != nil {
 		return nil, err
 	}
-	after, err := readCounters(ctx, b.Members)
+	after, err := harness.ReadSockets(ctx, b.Members)
 	if err != nil {
 		return nil, err
 	}
-	seconds, byPid := time.Since(began).Seconds(), after.since(before)
+	seconds, byPid := time.Since(began).Seconds(), after.Since(before)
 	cpu, err := b.Usages()
 	used := make([]usage, len(b.Members))
 	for i, m := range b.Members {
 		v := byPid[m.Pid()]
-		used[i] = usage{volume{v.packets / seconds, v.bytes / seconds}, 1000 * (cpu[i].CPU - cpuBefore[i].CPU).Seconds() / seconds, float64(made.Load()) / seconds}
+		used[i] = usage{harness.Volume{Packets: v.Packets / seconds, Bytes: v.Bytes / seconds}, 1000 * (cpu[i].CPU - cpuBefore[i].CPU).Seconds() / seconds, float64(made.Load()) / seconds}
 	}
 	return used, err
 }

@@ -53,7 +53,7 @@ func TestManyWatchersCostOneEventPerProxy(t *testing.T) {
 		}
 		return nil
 	}))
-	before, err := readCounters(ctx, c.Members)
+	before, err := harness.ReadSockets(ctx, c.Members)
 	check(err)
 	for i := range keys {
 		put, err := pb.NewKVClient(c.Conns[0]).Put(ctx, &pb.PutRequest{Key: fmt.Append(nil, "written", i), Value: value()})
@@ -64,10 +64,10 @@ func TestManyWatchersCostOneEventPerProxy(t *testing.T) {
 			}
 		}
 	}
-	after, err := readCounters(ctx, c.Members)
+	after, err := harness.ReadSockets(ctx, c.Members)
 	check(err)
 	for p, want := range []int{1, 1, 1, 0} {
-		copies := after.since(before)[c.Proxies[p].Pid()].bytes / (keys * valueBytes)
+		copies := after.Since(before)[c.Proxies[p].Pid()].Bytes / (keys * valueBytes)
 		if t.Logf("proxy %d has exchanged %.2f times the values", p, copies); int(copies) != want {
 			t.Errorf("want %d and some overhead", want)
 		}

@@ -1,4 +1,4 @@
-package main
+package harness
 
 import (
 	"maps"
@@ -14,7 +14,7 @@ func TestCountersAreSummedByProcess(t *testing.T) {
 0 0 127.0.0.1:2381 127.0.0.1:40002 users:(("hawser",pid=8,fd=11)) cubic bytes_received:5 data_segs_in:1
 0 0 127.0.0.1:2381 127.0.0.1:40003 cubic bytes_received:900 data_segs_in:9
 `)
-	if got, want := after.since(before), (map[int]volume{7: {3, 75}, 8: {1, 5}}); !maps.Equal(got, want) {
+	if got, want := after.Since(before), (map[int]Volume{7: {3, 75}, 8: {1, 5}}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package harness
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
-// volume is TCP data, sent plus received.
-type volume struct{ packets, bytes float64 }
+// Volume is TCP data, sent plus received.
+type Volume struct{ Packets, Bytes float64 }
 
 // socket names one end of a connection.
 type socket struct {
@@ -21,11 +21,11 @@ type socket struct {
 	local, remote string
 }
 
-// counters has what each socket has carried since it was opened.
-type counters map[socket]volume
+// Sockets has what each socket has carried since it was opened.
+type Sockets map[socket]Volume
 
-// readCounters returns the kernel's counters of the connections to the members' peer ports.
-func readCounters(ctx context.Context, members []*processes.Member) (counters, error) {
+// ReadSockets returns the kernel's counters of the connections to the members' peer ports.
+func ReadSockets(ctx context.Context, members []*processes.Member) (Sockets, error) {
 	var filter []string
 	for _, m := range members {
 		_, port, err := net.SplitHostPort(m.Peer)
@@ -47,20 +47,20 @@ var (
 )
 
 // parseCounters parses the output of ss, which has a line for each socket and omits counters that are 0.
-func parseCounters(text string) counters {
-	all := counters{}
+func parseCounters(text string) Sockets {
+	all := Sockets{}
 	for line := range strings.Lines(text) {
 		ends := socketPattern.FindStringSubmatch(line)
 		if ends == nil {
 			continue // its process has closed it
 		}
-		var v volume
+		var v Volume
 		for _, counter := range counterPattern.FindAllStringSubmatch(line, -1) {
 			n, _ := strconv.ParseFloat(counter[2], 64) // the pattern admits only digits
 			if strings.HasPrefix(counter[1], "bytes") {
-				v.bytes += n
+				v.Bytes += n
 			} else {
-				v.packets += n
+				v.Packets += n
 			}
 		}
 		pid, _ := strconv.Atoi(ends[3])
@@ -69,12 +69,12 @@ func parseCounters(text string) counters {
 	return all
 }
 
-// since returns what each process has exchanged since an earlier reading, on the sockets that are still open.
-func (c counters) since(before counters) map[int]volume {
-	byPid := map[int]volume{}
+// Since returns what each process has exchanged since an earlier reading, on the sockets that are still open.
+func (c Sockets) Since(before Sockets) map[int]Volume {
+	byPid := map[int]Volume{}
 	for s, v := range c {
 		sum, was := byPid[s.pid], before[s]
-		byPid[s.pid] = volume{sum.packets + v.packets - was.packets, sum.bytes + v.bytes - was.bytes}
+		byPid[s.pid] = Volume{sum.Packets + v.Packets - was.Packets, sum.Bytes + v.Bytes - was.Bytes}
 	}
 	return byPid
 }
