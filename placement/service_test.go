@@ -304,7 +304,7 @@ func TestPlannedStopLeavesNoGap(t *testing.T) {
 	n = open(t, db, 4, 200)
 	n.group.run(t)
 	n.register(1, 7)
-	if first := n.grant(1, 7, 1); first <= 12 || first > 12+2*32 {
+	if first := n.grant(1, 7, 1); first <= 12 || first > 12+2*256 {
 		t.Fatalf("first=%d after a crash at 12", first)
 	}
 }

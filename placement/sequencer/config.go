@@ -16,8 +16,8 @@ type Config struct {
 	Bootstrap *placementpb.Bootstrap
 	// MinBoundStep and MaxBoundStep limit how many revisions the bound is
 	// raised ahead (R2). A crash of S leaves a gap of at most one and a half
-	// steps; a step too small makes bursts wait for the meta log. Defaults 32
-	// and 1<<20.
+	// steps; a step too small makes bursts wait for the meta log. Each raise also
+	// costs all members a sync. Defaults 256 and 1<<20.
 	MinBoundStep, MaxBoundStep int64
 	// KeepFirstRevision delays the first raise of the bound until the first write. A cluster that was
 	// never written to then stays at revision 1 through failovers, and can still follow another (R14).
@@ -55,7 +55,7 @@ type Config struct {
 
 // EnsureDefaults fills zero fields.
 func (c *Config) EnsureDefaults() {
-	c.MinBoundStep = cmp.Or(c.MinBoundStep, 32)
+	c.MinBoundStep = cmp.Or(c.MinBoundStep, 256)
 	c.MaxBoundStep = max(cmp.Or(c.MaxBoundStep, 1<<20), c.MinBoundStep)
 	c.MaxHeld = cmp.Or(c.MaxHeld, 1<<16)
 	c.MaxAborted = cmp.Or(c.MaxAborted, 1<<16)

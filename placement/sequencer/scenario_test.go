@@ -75,7 +75,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 	w.t = t
 	var out strings.Builder
 	if d.Cmd == "cluster" {
-		w.cfg, w.sole = Config{minVersion: 1}, false // The scenarios leave out the entry of the cluster version.
+		w.cfg, w.sole = Config{minVersion: 1, MinBoundStep: 32}, false // The scenarios leave out the entry of the cluster version.
 		var boundaries [][]byte
 		var replicas []*rangepb.Replica
 		var nodes []*placementpb.Node

@@ -154,7 +154,7 @@ type Options struct {
 	AutoCompaction time.Duration
 	// StoredVersion is the cluster version in whose format data directories are made; 0: the newest.
 	StoredVersion uint32
-	// BoundStep is the least by which the sequencer raises its bound; 0: the default.
+	// BoundStep is the least by which the sequencer raises its bound; 0: 32, so that short runs have raises.
 	BoundStep int64
 	// HeavyRate is that of sequencer.Config.
 	HeavyRate int64
