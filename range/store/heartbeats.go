@@ -37,6 +37,11 @@ type heartbeat struct {
 	vote uint64
 }
 
+// isRoutine reports whether a message is a heartbeat or its response, for which no read waits.
+func isRoutine(m *raftpb.Message) bool {
+	return (m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgHeartbeatResp) && len(m.GetContext()) == 0
+}
+
 // recentBeats is how far record looks back, so that a busy range does not add a record for each append.
 const recentBeats = 8
 

@@ -186,3 +186,51 @@ func TestHeartbeatsContinueWhileAWorkerMakesProgress(t *testing.T) {
 		t.Error("a worker that has stopped making progress must fall silent")
 	}
 }
+
+// flushedBatches has the number of messages of each Flush.
+type flushedBatches struct {
+	waiting int
+	batches []int
+}
+
+func (f *flushedBatches) Send(_ uint64, msgs []*raftpb.Message) { f.waiting += len(msgs) }
+
+func (f *flushedBatches) Flush() { f.batches, f.waiting = append(f.batches, f.waiting), 0 }
+
+func TestTheHeartbeatsOfAllWorkersLeaveTogether(t *testing.T) {
+	heartbeat, read := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum()}, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Context: []byte("read")}
+	for name, tt := range map[string]struct {
+		first *raftpb.Message
+		// late: the second worker has no round before the next tick.
+		late bool
+		want []int
+	}{
+		"heartbeats":         {first: heartbeat, want: []int{2}},
+		"a worker is late":   {first: heartbeat, late: true, want: []int{1, 1}},
+		"a read waits":       {first: read, want: []int{1, 1}},
+		"an append is there": {first: &raftpb.Message{Type: raftpb.MsgApp.Enum()}, want: []int{1, 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			db := openDB(t, vfs.NewMem())
+			defer func() { must(t, db.Close()) }()
+			var flushed flushedBatches
+			s, err := open(Config{DB: db, Shards: 1, MetaShard: true, Transport: &flushed,
+				Loader: func(uint64) (Member, error) { return &beating{kind: raftpb.MsgHup}, nil }})
+			must(t, err)
+			s.Post(1, []*raftpb.Message{tt.first})
+			s.Post(metaGroup, []*raftpb.Message{heartbeat})
+			_, err = s.RunRound(0)
+			must(t, err)
+			if tt.late {
+				s.Tick()
+			}
+			for _, shard := range []int{0, 1} {
+				_, err = s.RunRound(shard)
+				must(t, err)
+			}
+			if !slices.Equal(flushed.batches, tt.want) {
+				t.Errorf("the messages left in batches of %v, want %v", flushed.batches, tt.want)
+			}
+		})
+	}
+}

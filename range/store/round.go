@@ -24,10 +24,21 @@ func (s *Store) RunRound(shard int) (worked bool, err error) {
 }
 
 // Tick delivers one tick to all loaded members that want it, in the next round
-// of each shard.
+// of each shard. It lets out the heartbeats that still wait for a late worker.
 func (s *Store) Tick() {
 	now := s.ticks.Add(1)
+	if s.unflushed.Swap(false) {
+		s.cfg.Transport.Flush()
+	}
 	for _, sh := range s.shards {
+		if sh.counters.loaded.Load() > 0 {
+			sh.expected.Store(true)
+		}
+	}
+	for _, sh := range s.shards {
+		if sh.counters.loaded.Load() == 0 && sh.workload.Load() == 0 && sh.parked.Load() {
+			continue // it has nothing to tick
+		}
 		sh.mu.Lock()
 		late := sh.mu.ticks > 0
 		// A worker that is late gets the ticks it missed, but not an age's worth:
@@ -93,6 +104,7 @@ func (s *shard) doRound() (worked bool, err error) {
 		}
 	}
 	if !worked {
+		s.send(r)
 		return false, nil
 	}
 	s.counters.rounds.Add(1)
@@ -166,20 +178,29 @@ func (s *shard) commit(r *Round) error {
 }
 
 // send sends the round's messages. They promise nothing that the batch holds, so
-// followers write the entries of a leader while it does itself.
+// followers write the entries of a leader while it does itself. A tick's heartbeats, and their
+// responses, wait for those of the other workers, so that a peer gets them in one write.
 func (s *shard) send(r *Round) {
-	if t := s.store.cfg.Transport; len(r.sends) > 0 {
+	st, urgent := s.store, false
+	if len(r.sends) > 0 {
 		s.heartbeats.record(r.sends)
 		for _, o := range r.sends {
 			for _, m := range o.msgs {
-				s.store.noteLargeEntries(m)
+				st.noteLargeEntries(m)
+				urgent = urgent || !isRoutine(m)
 			}
-			t.Send(o.group, o.msgs)
+			st.cfg.Transport.Send(o.group, o.msgs)
 		}
-		t.Flush()
+		st.unflushed.Store(true)
 	}
 	clear(r.sends)
 	r.sends = r.sends[:0]
+	s.expected.Store(false)
+	othersFollow := func() bool { return slices.ContainsFunc(st.shards, func(sh *shard) bool { return sh.expected.Load() }) }
+	if urgent || st.unflushed.Load() && !othersFollow() {
+		st.unflushed.Store(false)
+		st.cfg.Transport.Flush()
+	}
 }
 
 // write commits a batch; with sync, its sync is in flight afterwards.

@@ -53,11 +53,15 @@ func (s *Store) Stop() {
 	s.workers.Wait()
 }
 
+// idlePollTicks separate two looks at the free space while the store writes nothing.
+const idlePollTicks = 5
+
+// keepTime ticks the store, and follows the free space.
 func (s *Store) keepTime(ctx context.Context) {
 	beat := s.cfg.Grid.Beat(time.Now(), s.cfg.TickInterval)
 	t := time.NewTimer(time.Until(beat.Next()))
 	defer t.Stop()
-	for {
+	for written := uint64(0); ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -67,6 +71,10 @@ func (s *Store) keepTime(ctx context.Context) {
 			beat.Advance(time.Now())
 			t.Reset(time.Until(beat.Next()))
 			s.Tick()
+			before := written
+			if written = s.Stats().BatchBytes; written == before && s.ticks.Load()%idlePollTicks != 0 {
+				continue
+			}
 			if err := s.PollSpace(); err != nil {
 				s.cfg.Logger.Warn("failed to read free disk space", zap.Error(err))
 			}
@@ -94,8 +102,10 @@ func (s *shard) work(ctx context.Context) {
 		if worked {
 			continue
 		}
+		s.parked.Store(true)
 		select {
 		case <-s.wake:
+			s.parked.Store(false)
 			loop.AwaitTurn()
 		case <-s.store.Failed():
 		case <-ctx.Done():

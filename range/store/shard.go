@@ -39,6 +39,10 @@ type shard struct {
 	}
 
 	heartbeats heartbeats
+	// expected is set from a tick or an item until the round that takes it has sent its messages.
+	expected atomic.Bool
+	// parked is set while the worker waits for work.
+	parked atomic.Bool
 	// roundWork sums this round's calls of Progress. They keep heartbeats going up to the tick workingUntil.
 	roundWork    int64
 	workingUntil atomic.Int64
@@ -133,6 +137,7 @@ func (s *shard) post(id uint64, ev any) error {
 		sl.inbox = append(sl.inbox, ev)
 	}
 	s.queueLocked(sl)
+	s.expected.Store(true)
 	s.mu.Unlock()
 	background.Wake(s.wake)
 	return nil

@@ -23,7 +23,7 @@ func (s *Store) Disk() capacity.SpaceUsage {
 	return capacity.SpaceUsage{Free: s.FreeBytes(), FreeKnown: s.LowSpace(), Reserve: s.cfg.Reserve()}
 }
 
-// PollSpace looks how much room there is. Start does it every tick.
+// PollSpace looks how much room there is. Start does it in every tick with a write, and in some others.
 func (s *Store) PollSpace() error {
 	free, err := s.cfg.FreeBytes()
 	if err != nil {

@@ -126,6 +126,8 @@ type Store struct {
 	// busy has the nanoseconds that each shard has spent in rounds.
 	busy []atomic.Int64
 
+	// unflushed says that the transport has heartbeats that wait for another worker's round.
+	unflushed atomic.Bool
 	// low: see LowSpace. Only PollSpace changes it.
 	low  atomic.Bool
 	free atomic.Uint64
