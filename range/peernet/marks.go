@@ -17,9 +17,9 @@ const (
 	millisShift, millisBits = 32, 28
 
 	// A mark follows markBytes, or bytes that have waited, but not within minMarkGap of the last. Any
-	// write after maxMarkGap gets one.
-	markBytes              = 16 << 10
-	minMarkGap, maxMarkGap = 50 * time.Millisecond, 5 * time.Second
+	// write after maxMarkGap gets one, unless the session has only carried a few keepalives.
+	markBytes, minMarkBytes = 16 << 10, 256
+	minMarkGap, maxMarkGap  = 50 * time.Millisecond, 5 * time.Second
 	// While bytes wait, a mark also follows every burstBytes. Buffers take a whole burst at once, and
 	// the seconds in which it leaves would otherwise have no sample.
 	burstBytes = 32 << 10
@@ -109,7 +109,7 @@ func (m *marks) next(now time.Duration, position uint64) (notice uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	bytes, gap := int(position-m.last.position), now-m.last.sent
-	due := m.last.position == 0 || gap >= maxMarkGap || gap >= minMarkGap && (bytes >= markBytes || m.waited)
+	due := m.last.position == 0 || gap >= maxMarkGap && bytes >= minMarkBytes || gap >= minMarkGap && (bytes >= markBytes || m.waited)
 	due = due || m.waited && bytes >= burstBytes
 	if !due || len(m.pending) >= maxMarks {
 		return 0

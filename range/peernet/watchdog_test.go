@@ -126,7 +126,7 @@ func TestIdleStreamCostsOnlyItsKeepalives(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := new(wired).start(t, 3)
 		dialler, acceptor, _ := w.open(1)
-		const ping, markAndAnswer = 17, 2 * segmentHeader
+		const ping, markAndAnswer = 17, 2 * segmentHeader // only the first write has a mark
 		before := w.bytes()
 		w.carry(dialler, acceptor, ping, promise)
 		w.carry(acceptor, dialler, ping, promise)
@@ -137,7 +137,7 @@ func TestIdleStreamCostsOnlyItsKeepalives(t *testing.T) {
 		before = w.bytes()
 		w.carry(acceptor, dialler, ping, promise)
 		<-time.After(30 * testElection)
-		if got := w.bytes() - before; got != segmentHeader+ping+markAndAnswer {
+		if got := w.bytes() - before; got != 2*segmentHeader+ping {
 			t.Errorf("a message and its acknowledgement cost %d bytes", got)
 		}
 	})
