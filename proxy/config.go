@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/inprocess"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/usage"
@@ -213,6 +214,8 @@ type Settings struct {
 	// ElectionTimeout paces the watch over streams that require a leader
 	// (etcd/X1). 0: 1 s.
 	ElectionTimeout time.Duration
+	// Grid aligns that watch with the node's other periodic work.
+	Grid background.Grid
 	// QuotaBytes is the quota that Status and the metrics report; Alarms
 	// enforces it. 0: there is none, and the metrics report the size at which the
 	// disk would be full: etcd's alerts divide by it.

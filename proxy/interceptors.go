@@ -293,17 +293,17 @@ func (s *leaderStream) Context() context.Context { return s.ctx }
 // than refusing new ones (etcd/X1).
 const noLeaderTimeouts = 3
 
-// watchLeader looks at the leader once a tick: it counts changes, and cancels
+// watchLeader looks at the leader once in an election timeout: it counts changes, and cancels
 // streams that require a leader when none is known for noLeaderTimeouts ticks.
 // It returns when stop is closed.
-func (c *calls) watchLeader(tick <-chan time.Time, stop <-chan struct{}) {
+func (c *calls) watchLeader(stop <-chan struct{}) {
 	missing := 0
 	var leader, term uint64
 	for {
 		select {
 		case <-stop:
 			return
-		case <-tick:
+		case <-time.After(c.Grid.Align(c.ElectionTimeout)):
 		}
 		if l, t := c.Meta.Leader(), c.Meta.Term(); l != 0 {
 			if l != leader || t != term {

@@ -167,7 +167,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 		s.serveEmbedded(services.kv, codec, unary, lastConnection.Add(1))
 	}
 	s.running.Go(func() { cfg.Guard.followAuth(s.stop) })
-	s.running.Go(func() { around.watchLeader(time.Tick(cfg.ElectionTimeout), s.stop) })
+	s.running.Go(func() { around.watchLeader(s.stop) })
 	return s, nil
 }
 

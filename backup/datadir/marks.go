@@ -16,18 +16,15 @@ type MarkWriter struct {
 	Marks  *recovery.Marks
 	Engine *engine.Engine
 	Tick   time.Duration
-	Grid   background.Grid
 	// Wanted is false on a lone node, which needs no marks, and before the first cut.
 	Wanted func() bool
 }
 
 // Start starts the task. It writes once more when the group stops.
 func (w MarkWriter) Start(g *background.Group) {
-	due := w.Grid.Beat(g.Now(), w.Tick)
 	g.Go(func(t *background.Task) {
 		for running, ranges := true, 0; running; {
-			running = t.Sleep(due.Next().Sub(t.Now()) + w.Tick*time.Duration(ranges/marksPerTick))
-			due.Advance(t.Now())
+			running = t.Sleep(t.OnGrid(w.Tick * time.Duration(1+ranges/marksPerTick)))
 			if w.Engine.Fault.Err() != nil {
 				return
 			}

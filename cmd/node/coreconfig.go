@@ -43,10 +43,12 @@ type FrontendConfig struct {
 	// waits for a range before it is nudged.
 	Tick          time.Duration
 	ElectionTicks int
-	MemberPolicy  membership.Policy
-	Watch         watch.Config
-	Router        router.Config
-	Requests      admission.Config
+	// Grid aligns the periodic work that is no task.
+	Grid         background.Grid
+	MemberPolicy membership.Policy
+	Watch        watch.Config
+	Router       router.Config
+	Requests     admission.Config
 	// Ceiling keeps the process under its memory limit.
 	Ceiling compactor.MemoryCeiling
 	// Follow lets the cluster follow another. Its scratch space defaults to that of snapshots.
@@ -158,7 +160,7 @@ func (n *process) frontendConfig() FrontendConfig {
 		responses.SetHeadroom(n.ceiling().HasRoomFor)
 	}
 	return FrontendConfig{
-		Resources: n.Resources, Logger: n.log, Now: time.Now,
+		Resources: n.Resources, Logger: n.log, Now: time.Now, Grid: n.tasks.Grid(),
 		Tick: c.HeartbeatInterval, ElectionTicks: ticksOf(c.ElectionTimeout, c.HeartbeatInterval),
 		MemberPolicy: membership.Policy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
 		Forwarding:   Forwarding{context.Background(), n.stopping, standby.MoveDialer{Members: grpcsource.DialMembers, Source: dialMoveSource}},
@@ -207,7 +209,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Backups:  backupAccessOf(n.process),
 		Heap:     c.Heap,
 		Store: store.Config{
-			Shards: c.Shards, MetaShard: true, Grid: n.grid,
+			Shards: c.Shards, MetaShard: true, Grid: n.tasks.Grid(),
 			Reserve: func() uint64 {
 				if n.core == nil {
 					return capacity.SpaceReserve

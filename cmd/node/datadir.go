@@ -87,7 +87,7 @@ func loadMarks(c *Core) {
 
 func markWriterOf(c *Core) datadir.MarkWriter {
 	return datadir.MarkWriter{
-		Marks: &c.marks, Engine: c.engine, Tick: c.cfg.Tick, Grid: c.cfg.Store.Grid,
+		Marks: &c.marks, Engine: c.engine, Tick: c.cfg.Tick,
 		Wanted: func() bool { return c.Version.Known() && len(c.Members.Known()) > 1 },
 	}
 }

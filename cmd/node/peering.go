@@ -33,9 +33,11 @@ type peering struct {
 	transport *transport.Transport
 	link      *client.GRPCLink
 	server    *grpc.Server
-	others    *linkedNodes
-	successor *successorCheck
-	listening struct {
+	// conversations is set before the transport has a peer.
+	conversations *client.Server
+	others        *linkedNodes
+	successor     *successorCheck
+	listening     struct {
 		sync.Mutex
 		done bool
 	}
@@ -64,9 +66,14 @@ func (n *Node) connect(c *Core) (Peers, error) {
 	p := &peering{n: n, core: c, others: newLinkedNodes(self.nodeID, c.founding.MetaVoters()), successor: newSuccessorCheck()}
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.link = client.NewGRPCLink(client.LinkConfig{
+		ClusterID: self.clusterID, NodeID: self.nodeID, Local: c.Placement, Conn: p.Conn, Pacer: n.pacer, Logger: n.log,
+	})
 	p.transport = transport.New(transport.Config{
 		ClusterID: self.clusterID, NodeID: self.nodeID,
 		Receive:        p.receive,
+		TakeRiders:     func(to uint64, add func(uint64, uint64, []byte)) { p.conversations.TakeRiders(to, add) },
+		Rider:          p.link.Rider,
 		Unreachable:    func(group, replica uint64) { c.Ranges.Unreachable(group, replica) },
 		Locate:         c.Locate,
 		Snapshots:      p.takeSnapshot,
@@ -81,9 +88,6 @@ func (n *Node) connect(c *Core) (Peers, error) {
 		Congested:      n.monitor.LinkFull,
 		Greet:          p.greet,
 		Logger:         n.log,
-	})
-	p.link = client.NewGRPCLink(client.LinkConfig{
-		ClusterID: self.clusterID, NodeID: self.nodeID, Local: c.Placement, Conn: p.Conn, Pacer: n.pacer, Logger: n.log,
 	})
 	return p, nil
 }
@@ -100,6 +104,11 @@ func (p *peering) Forget(rangeID uint64)                     { p.transport.Addre
 func (p *peering) SendDelay(node uint64) time.Duration {
 	stats, _ := p.transport.Stats(node)
 	return stats.Delay
+}
+
+func (p *peering) Received(node uint64) uint64 {
+	stats, _ := p.transport.Stats(node)
+	return stats.ReceivedBytes
 }
 
 func (p *peering) Reachable() (members []uint64) {
@@ -223,11 +232,12 @@ func (p *peering) begin(ctx context.Context) error {
 	placementpb.RegisterHistoryMeterServer(p.server, c.Policy.Meters.Meter)
 	placementpb.RegisterJoinsServer(p.server, doorServer{door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins)})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c, demandsCertificates: demandsClientCertificates(&p.n.cfg.Config)})
-	client.NewServer(client.ServerConfig{
+	p.conversations = client.NewServer(client.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Pacer: c.cfg.pacer, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 		Proxy:  c.Members.AdmitProxy,
-	}).Register(p.server)
+	})
+	p.conversations.Register(p.server)
 	p.n.metrics.Registry().MustRegister(collector(p.collect))
 	c.Members.Observe(p.followMembers)
 	if err := p.introduce(ctx); err != nil {

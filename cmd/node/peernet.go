@@ -17,7 +17,7 @@ import (
 func (n *process) peerNetwork() peernet.Config {
 	return peernet.Config{
 		ElectionTimeout: n.cfg.ElectionTimeout,
-		Grid:            n.grid,
+		Grid:            n.tasks.Grid(),
 		Slack:           n.slack.left,
 		Dial:            n.dialPeer,
 		Proxy:           http.ProxyFromEnvironment,

@@ -25,6 +25,8 @@ type Network interface {
 	CanListen() error
 	// Congested reports whether this node's link has had a queue lately.
 	Congested() bool
+	// Received returns a count that grows with the Raft messages from another node.
+	Received(nodeID uint64) uint64
 }
 
 // Peers adds what only members send to each other: Raft messages and snapshots.

@@ -53,8 +53,6 @@ type process struct {
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup
-	// grid is that of tasks, for the tickers that run outside it.
-	grid background.Grid
 	// serving ends when the server begins to drain, and with it the calls about following.
 	serving    context.Context
 	endServing context.CancelFunc
@@ -85,7 +83,6 @@ func newProcess(cfg Config) (_ *process, err error) {
 	n.serving, n.endServing = context.WithCancel(context.Background())
 	n.machine, n.cpuQuota, n.cpuTime, n.hasMemory = machineOf(&cfg), capacity.CgroupCores(os.DirFS("/")), cpuTimePerCore, n.hasMemoryForFiles
 	n.budget = capacity.NewWorkBudget(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
-	n.grid = background.NewGrid(n.tasks.Now()) // The group has begun its own just now.
 	if cfg.Embedded {
 		n.endpoint = inprocess.NewEndpoint()
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.

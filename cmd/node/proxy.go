@@ -116,6 +116,7 @@ func (n proxyNetwork) Sequencer() client.Link           { return n.link }
 func (n proxyNetwork) Followed() (nodeID, epoch uint64) { return n.link.Followed() }
 func (proxyNetwork) CanListen() error                   { return nil }
 func (proxyNetwork) Congested() bool                    { return false }
+func (proxyNetwork) Received(uint64) uint64             { return 0 }
 
 // followMembers connects to the members of a list, and to no other node.
 func (p *Proxy) followMembers(l *placementpb.NodeList) {

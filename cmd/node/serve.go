@@ -73,7 +73,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 			QuotaBytes: own.QuotaBytes, Scratch: own.Scratch,
 			MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps, MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
 			KeepaliveMinTime: n.cfg.GRPCKeepAliveMinTime, KeepaliveInterval: keepaliveInterval, KeepaliveTimeout: keepaliveTimeout,
-			RequestTimeout: requestTimeout(n.cfg.ElectionTimeout), ElectionTimeout: n.cfg.ElectionTimeout,
+			RequestTimeout: requestTimeout(n.cfg.ElectionTimeout), ElectionTimeout: n.cfg.ElectionTimeout, Grid: n.tasks.Grid(),
 			ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
 			NoGateway: n.cfg.NoGRPCGateway, NoConsole: n.cfg.NoConsole, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist,
 		},

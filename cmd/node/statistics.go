@@ -27,7 +27,7 @@ func newStatistics(c *Core) *statistics {
 	return &statistics{Monitor: stats.New(stats.Config{
 		NodeID: c.NodeID, Storage: sizeStorageOf(c), BucketBytes: c.cfg.BucketBytes,
 		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants,
-		After: c.cfg.Router.After, Policy: func() *placementpb.Policy { return c.Policy.Current() },
+		After: c.cfg.Router.After, Grid: c.cfg.Grid, Policy: func() *placementpb.Policy { return c.Policy.Current() },
 		// The quota's count of compressed values is only as new as the sizes.
 		Hurry:     func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
 		ReadBytes: func(rangeID uint64) int64 { return c.measures.loads.of(rangeID).readBytes.Load() },

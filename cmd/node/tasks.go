@@ -64,7 +64,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	markWriterOf(c).Start(g)
 	g.Go(func(t *background.Task) {
 		for running := true; running; {
-			running = t.Sleep(time.Second)
+			running = t.Sleep(t.OnGrid(time.Second))
 			c.Ranges.LogSplits()
 		}
 	})

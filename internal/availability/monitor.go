@@ -74,7 +74,7 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 func (m *Monitor) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
 		m.surveyed = t.Now()
-		for t.Sleep(m.cfg.ElectionTimeout / 2) {
+		for t.Sleep(t.OnGrid(m.cfg.ElectionTimeout / 2)) {
 			sequencer, serving := m.cfg.Sequencer()
 			switch {
 			case !serving:

@@ -40,6 +40,17 @@ func (b *Beat) Advance(now time.Time) {
 	b.next = b.next.Add((missed + 1) * b.interval)
 }
 
+// Align returns the pause of periodic work that ends on the grid, on the system clock.
+func (g Grid) Align(pause time.Duration) time.Duration { return g.align(time.Now(), pause) }
+
+// align shortens a pause so that it ends on the grid, unless that would always take more than a tenth of it.
+func (g Grid) align(now time.Time, pause time.Duration) time.Duration {
+	if pause%gridStep > pause/10 {
+		return pause
+	}
+	return g.Early(now, pause)
+}
+
 // Early shortens a wait so that it ends on the grid, if an instant lies within it.
 func (g Grid) Early(now time.Time, wait time.Duration) time.Duration {
 	if past := now.Add(wait).Sub(g.origin) % gridStep; !g.origin.IsZero() && 0 < past && past < wait {

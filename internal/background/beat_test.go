@@ -29,3 +29,13 @@ func TestAWaitEndsEarlyOnlyOnTheGrid(t *testing.T) {
 		}
 	}
 }
+
+func TestAPauseIsAlignedUnlessThatChangesItsPeriod(t *testing.T) {
+	const ms = time.Millisecond
+	origin := time.Unix(5, 1234)
+	for pause, want := range map[time.Duration]time.Duration{200 * ms: 170 * ms, 1005 * ms: 970 * ms, 150 * ms: 150 * ms, 250 * ms: 250 * ms} {
+		if got := NewGrid(origin).align(origin.Add(30*ms), pause); got != want {
+			t.Errorf("a pause of %v becomes %v, want %v", pause, got, want)
+		}
+	}
+}

@@ -42,6 +42,9 @@ func NewGroup(runtime Runtime) *Group {
 	return &Group{runtime: runtime, grid: NewGrid(runtime.Now()), ctx: ctx, cancel: cancel}
 }
 
+// Grid returns the grid of the group's periodic work, for such work outside it.
+func (g *Group) Grid() Grid { return g.grid }
+
 // Now returns the time on the group's clock.
 func (g *Group) Now() time.Time { return g.runtime.Now() }
 

@@ -64,7 +64,7 @@ func (m *Monitor) Start(g *background.Group, from MonitorSources) {
 			if elapsed := t.Now().Sub(began); elapsed >= tickLength {
 				began, interval = t.Now(), probeInterval
 				if m.tick(elapsed, from).cpu < quietShare {
-					interval += tickLength
+					interval = t.OnGrid(tickLength * 11 / 10)
 				}
 				from.Ticked(elapsed, m.LinkFull())
 			}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -12,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
@@ -84,6 +84,9 @@ type GRPCLink struct {
 type outgoing struct {
 	*queue
 	cancel context.CancelFunc
+	// id names the conversation in riders.
+	id       uint64
+	arrivals arrivals
 }
 
 // NewGRPCLink returns a link that is not connected.
@@ -157,7 +160,7 @@ func (l *GRPCLink) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	case followed == l.cfg.NodeID:
 		l.cfg.Local.Receive(m)
 	case to != nil:
-		if at, ok := to.add(m); ok {
+		if at, ok := to.add(m, true); ok {
 			return func() bool { return to.recall(at) }
 		}
 		to.cancel() // keep begins the new session
@@ -251,8 +254,9 @@ func (l *GRPCLink) converse(ctx context.Context, node uint64) (open bool, err er
 	if err != nil {
 		return false, err
 	}
+	id := rand.Uint64()
 	// An error of Send says only that the stream is over, Recv says why.
-	_ = g.Send(&placementpb.ConverseRequest{Version: conversationVersion, ClusterId: l.cfg.ClusterID, NodeId: l.cfg.NodeID, To: node, Proxy: l.cfg.Proxy})
+	_ = g.Send(&placementpb.ConverseRequest{Version: conversationVersion, ClusterId: l.cfg.ClusterID, NodeId: l.cfg.NodeID, To: node, Proxy: l.cfg.Proxy, Id: id})
 	hello, err := g.Recv()
 	if err != nil {
 		return false, err
@@ -260,7 +264,9 @@ func (l *GRPCLink) converse(ctx context.Context, node uint64) (open bool, err er
 	if hello.Version != conversationVersion || hello.ClusterId != l.cfg.ClusterID || hello.NodeId != node {
 		return false, fmt.Errorf("node %x of cluster %x answers, in version %d of the conversation", hello.NodeId, hello.ClusterId, hello.Version)
 	}
-	s := &outgoing{newQueue(l.cfg.MaxQueuedBytes), cancel}
+	s := &outgoing{queue: newQueue(l.cfg.MaxQueuedBytes), cancel: cancel, id: id, arrivals: arrivals{
+		early: map[uint64][]byte{}, deliver: func(messages []*placementpb.FromSequencer) { l.inbox.take(node, messages) },
+	}}
 	l.mu.Lock()
 	l.mu.streams[node] = s
 	l.mu.Unlock()
@@ -271,31 +277,25 @@ func (l *GRPCLink) converse(ctx context.Context, node uint64) (open bool, err er
 			return g.Send(&placementpb.ConverseRequest{Messages: messages})
 		})
 	})
-	err = l.hear(node, g)
+	err = hear(g, &s.arrivals)
 	cancel()
 	sending.Wait()
 	l.broken(node, s)
 	return true, err
 }
 
-// hear gives the inbox what a node says until the stream ends.
-func (l *GRPCLink) hear(node uint64, g grpc.BidiStreamingClient[placementpb.ConverseRequest, placementpb.ConverseResponse]) error {
-	var messages []*placementpb.FromSequencer
-	for {
+// hear passes on what a node says until the stream ends.
+func hear(g grpc.BidiStreamingClient[placementpb.ConverseRequest, placementpb.ConverseResponse], to *arrivals) error {
+	defer to.end()
+	for position := uint64(0); ; {
 		resp, err := g.Recv()
 		if err != nil {
 			return err
 		}
-		for _, b := range resp.Messages {
-			m := new(placementpb.FromSequencer)
-			if err := proto.Unmarshal(b, m); err != nil {
-				return fmt.Errorf("a message of the sequencer: %w", err)
-			}
-			messages = append(messages, m)
+		if err := to.take(position, resp.Messages...); err != nil {
+			return err
 		}
-		l.inbox.take(node, messages)
-		clear(messages)
-		messages = messages[:0]
+		position += uint64(len(resp.Messages))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -38,8 +39,11 @@ type queue struct {
 		// bytes is the weight of what waits, and of what was taken and is not sent.
 		bytes int
 		over  bool
-		// takes counts how often waiting was taken away.
-		takes uint64
+		// taken counts the messages before those that wait.
+		taken position
+		// due says that the sender was woken for them. Until then, the first ridden have left as riders.
+		due    bool
+		ridden int
 	}
 	// probing has the highest probe that was queued, and its position. Its lock comes before mu.
 	probing struct {
@@ -75,15 +79,13 @@ func weigh(m proto.Message, size int) int {
 
 func newQueue(limit int) *queue { return &queue{limit: limit, wake: make(chan struct{}, 1)} }
 
-// position is where a message waits in a queue.
-type position struct {
-	takes uint64
-	index int
-}
+// position is the number of messages that a queue has had before one.
+type position uint64
 
 // add encodes a message, which the caller may change afterwards, and returns its position. ok is false if the
-// queue takes no more, now and later. One message passes the limit, however large it is.
-func (q *queue) add(m proto.Message) (at position, ok bool) {
+// queue takes no more, now and later. One message passes the limit, however large it is. Unless it is
+// due, it waits for the next one that is.
+func (q *queue) add(m proto.Message, due bool) (at position, ok bool) {
 	b, err := proto.Marshal(m)
 	q.mu.Lock()
 	if err != nil || q.mu.bytes >= q.limit {
@@ -94,17 +96,15 @@ func (q *queue) add(m proto.Message) (at position, ok bool) {
 		q.mu.Unlock()
 		return at, false
 	}
-	at = position{q.mu.takes, len(q.mu.waiting)}
+	at = q.mu.taken + position(len(q.mu.waiting))
 	e := queued{data: b, weight: weigh(m, len(b))}
 	q.mu.waiting = append(q.mu.waiting, e)
 	q.mu.bytes += e.weight
-	first := len(q.mu.waiting) == 1
+	first := due && !q.mu.due
+	q.mu.due = q.mu.due || due
 	q.mu.Unlock()
 	if first {
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
+		background.Wake(q.wake)
 	}
 	return at, true
 }
@@ -119,7 +119,7 @@ func (q *queue) addProbe(m *placementpb.ToSequencer) {
 		return
 	}
 	if p.highest == 0 || !q.replace(p.at, m) {
-		at, ok := q.add(m)
+		at, ok := q.add(m, true)
 		if !ok {
 			return
 		}
@@ -132,12 +132,12 @@ func (q *queue) addProbe(m *placementpb.ToSequencer) {
 func (q *queue) replace(at position, m proto.Message) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if at.takes != q.mu.takes || at.index >= len(q.mu.waiting) {
+	if at-q.mu.taken >= position(len(q.mu.waiting)) {
 		return false
 	}
 	data, err := proto.Marshal(m)
 	if err == nil {
-		q.mu.waiting[at.index].data = data
+		q.mu.waiting[at-q.mu.taken].data = data
 	}
 	return err == nil
 }
@@ -147,10 +147,10 @@ func (q *queue) replace(at position, m proto.Message) bool {
 func (q *queue) recall(at position) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if at.takes != q.mu.takes || at.index >= len(q.mu.waiting) {
+	if at-q.mu.taken >= position(len(q.mu.waiting)) {
 		return false
 	}
-	e := &q.mu.waiting[at.index]
+	e := &q.mu.waiting[at-q.mu.taken]
 	q.mu.bytes -= e.weight - messageOverhead
 	*e = queued{weight: messageOverhead, recalled: true}
 	return true
@@ -172,7 +172,8 @@ func (q *queue) take(room []queued) []queued {
 	defer q.mu.Unlock()
 	taken := q.mu.waiting
 	q.mu.waiting = room[:0]
-	q.mu.takes++
+	q.mu.taken += position(len(taken))
+	q.mu.due, q.mu.ridden = false, 0
 	return taken
 }
 

@@ -53,6 +53,6 @@ func TestLargeTransactionDoesNotEndTheStream(t *testing.T) {
 }
 
 func (q *queue) push(m proto.Message) bool {
-	_, ok := q.add(m)
+	_, ok := q.add(m, true)
 	return ok
 }

@@ -15,7 +15,7 @@ func TestRecalledMessageIsNotSent(t *testing.T) {
 	q := newQueue(defaultMaxQueued)
 	var at []position
 	for session := range uint64(3) {
-		p, _ := q.add(&placementpb.ToSequencer{Session: session + 1})
+		p, _ := q.add(&placementpb.ToSequencer{Session: session + 1}, true)
 		at = append(at, p)
 	}
 	if !q.recall(at[1]) {

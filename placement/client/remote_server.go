@@ -65,7 +65,8 @@ type Server struct {
 
 // conversation is a stream of one node, while it is attached to the service.
 type conversation struct {
-	node uint64
+	// id is ConverseRequest.Id.
+	node, id uint64
 	*queue
 	// end ends the stream, with what its node is told.
 	end context.CancelCauseFunc
@@ -110,7 +111,7 @@ func (s *Server) Converse(g grpc.BidiStreamingServer[placementpb.ConverseRequest
 	}
 	ctx, end := context.WithCancelCause(g.Context())
 	defer end(nil)
-	c := &conversation{node: hello.NodeId, queue: newQueue(s.cfg.MaxQueuedBytes), end: end}
+	c := &conversation{node: hello.NodeId, id: hello.Id, queue: newQueue(s.cfg.MaxQueuedBytes), end: end}
 	s.begin(c)
 	defer s.forget(c)
 	if !c.attach(s.cfg.Service) {
@@ -190,7 +191,7 @@ func (c *conversation) attach(to RemoteService) bool {
 	defer c.mu.Unlock()
 	if !c.mu.over {
 		c.mu.detach = to.Attach(c.node, func(m *placementpb.FromSequencer) {
-			if _, ok := c.add(m); !ok {
+			if _, ok := c.add(m, c.id == 0 || !m.GetCut().GetWithAppend()); !ok {
 				c.end(errSlow)
 			}
 		})

@@ -1,12 +1,19 @@
 package control
 
 import (
+	"slices"
+
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// heartbeatsPerTimeout is how many heartbeats a member gets within an election timeout.
-const heartbeatsPerTimeout = 3
+const (
+	// heartbeatsPerTimeout is how many heartbeats a member gets within an election timeout, if the meta group is compact.
+	heartbeatsPerTimeout = 3
+	// Otherwise Raft hears all members, and heartbeats only bring news of the absent ones. They are repeated after
+	// repeatTimeouts, for the sessions that have begun since.
+	repeatTimeouts = 10
+)
 
 // Presence tracks the members' liveness through their sessions, because Raft does not hear those
 // that are outside the meta group.
@@ -14,8 +21,10 @@ type Presence struct {
 	view *view
 	// last is the newest sign of each member that has given one in this term.
 	last map[uint64]sign
-	// sent is when the last heartbeats left, and next when more are due.
+	// sent is when the last heartbeats left, and next when more may.
 	sent, next planner.Millis
+	// answering are the members that answer the meta group's leader in time, and announced the absent ones of the last heartbeats.
+	answering, announced []uint64
 }
 
 type sign struct {
@@ -45,9 +54,17 @@ func (p *Presence) of(nodeID uint64) (heard, down bool) {
 	return ok && !down, down
 }
 
-// absent returns the members that have given no sign since the last heartbeats. The others ping
-// only these, so that no write is sent to a node that has long been silent.
-func (p *Presence) absent() []uint64 {
+// absent returns the members that do not answer Raft or, if the meta group is compact, have given no sign since
+// the last heartbeats. The others ping only these, so that no write is sent to a node that has long been silent.
+func (p *Presence) absent() (ids []uint64) {
+	if !p.view.compactMeta {
+		for _, m := range p.view.members {
+			if !slices.Contains(p.answering, m.NodeID) {
+				ids = append(ids, m.NodeID)
+			}
+		}
+		return ids
+	}
 	if ids := p.silentSince(p.sent); 2*len(ids) <= len(p.view.members) {
 		return ids
 	}
@@ -68,16 +85,19 @@ func (p *Presence) silentSince(since planner.Millis) (ids []uint64) {
 // the meta group as of the last Reconcile.
 func (p *Presence) Heartbeats(metaIndex uint64, send func(nodeID uint64, h *placementpb.Heartbeat)) {
 	v := p.view
-	if !v.compactMeta || v.now < p.next {
+	if v.meta.Desc == nil || v.now < p.next {
 		return
 	}
 	tick := planner.Millis(v.cfg.TickMillis)
 	absent := p.absent()
-	p.sent, p.next = v.now, v.now+p.timeout()/heartbeatsPerTimeout/tick*tick
+	if !v.compactMeta && p.next != 0 && slices.Equal(absent, p.announced) && v.now < p.sent+repeatTimeouts*p.timeout() {
+		return
+	}
+	p.sent, p.next, p.announced = v.now, v.now+p.timeout()/heartbeatsPerTimeout/tick*tick, absent
 	inside, outside := &placementpb.Heartbeat{Absent: absent}, &placementpb.Heartbeat{Absent: absent, MetaIndex: metaIndex}
 	outside.MetaVoters, _ = v.meta.Desc.ReplicaIDs()
 	for _, m := range v.members {
-		if v.meta.Desc.ReplicaOn(m.NodeID) != nil {
+		if !v.compactMeta || v.meta.Desc.ReplicaOn(m.NodeID) != nil {
 			send(m.NodeID, inside)
 		} else {
 			send(m.NodeID, outside)

@@ -111,6 +111,7 @@ func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaPr
 	v.meta, v.metaBusy = planner.Group{Desc: &rangepb.RangeDescriptor{}}, busy
 	v.compactMeta = compactsMeta(list)
 	members := make([]planner.Member, len(list.Nodes))
+	presence.answering = presence.answering[:0]
 	for i, n := range list.Nodes {
 		m := &members[i]
 		*m = planner.Member{NodeID: n.NodeId, Role: n.Role, Zone: n.Zone, Draining: n.Draining, Down: !n.Started()}
@@ -123,6 +124,9 @@ func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaPr
 			continue
 		}
 		p := progress[at]
+		if p.Heard && !p.Late {
+			presence.answering = append(presence.answering, n.NodeId)
+		}
 		// A learner that was just added has not answered Raft yet. Raft alone judges a voter.
 		if !p.Learner || !m.Heard {
 			m.Heard, m.Down = p.Heard, p.Down || m.Down && !p.Heard

@@ -15,6 +15,7 @@ func (s *Sequencer) flushCuts() {
 	c := &s.changes
 	last := c.last && s.phase == handingOver
 	c.last = false
+	defer func() { c.appending = nil }()
 	if s.phase != serving && !last {
 		return
 	}
@@ -54,6 +55,7 @@ func (s *Sequencer) sendCuts() {
 			if cut == nil {
 				continue
 			}
+			cut.WithAppend = c.appending != nil && n.cut >= c.urgent && c.appending.desc.ReplicaOn(n.id) != nil
 			s.sendCut(n, cut)
 			if n.cut < c.urgent {
 				s.out.UrgentCuts = true

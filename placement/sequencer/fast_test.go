@@ -208,3 +208,63 @@ func TestHandOverLeavesNoFence(t *testing.T) {
 		t.Error("the successor waits")
 	}
 }
+
+func TestTheCutOfAFastGrantLeavesWithIt(t *testing.T) {
+	c := marked(t)
+	leader := c.session
+	c.subscribe(2, c.term)
+	c.session = leader
+	withAppend := func() (cuts int) {
+		c.grantsAtOnce(1, 5)
+		for _, m := range c.heard {
+			if m.GetCut().GetWithAppend() {
+				cuts++
+			}
+		}
+		return cuts
+	}
+	c.seq.Tick()
+	for i := range maxAppendCuts {
+		if n := withAppend(); n != 2 {
+			t.Fatalf("grant %d brings %d cuts for two nodes", i, n)
+		}
+	}
+	if n := withAppend(); n != 0 {
+		t.Errorf("a busy sequencer sends %d cuts with a grant", n)
+	}
+	c.heard = nil
+	c.seq.Cut()
+	c.ready()
+	if len(c.heard) != 2 || c.heard[1].GetCut().WithAppend {
+		t.Errorf("the gathered cuts are %v, which no append need follow", c.heard)
+	}
+}
+
+func TestASmallClusterHearsOfAbsentMembersOnlyWhenThatIsNews(t *testing.T) {
+	c := newFastCluster(t, 3)
+	// told returns the absent members of each heartbeat within some ticks.
+	told := func(ticks int, late bool) (absent [][]uint64) {
+		c.heard = nil
+		for range ticks {
+			c.seq.Tick()
+			c.seq.Reconcile([]*rangepb.ReplicaProgress{{ReplicaId: 1, Leader: true, Heard: true}, {ReplicaId: 2, Heard: true}, {ReplicaId: 3, Heard: true, Late: late}}, false)
+			c.seq.SendHeartbeats(c.index)
+			c.ready()
+		}
+		for _, m := range c.heard {
+			if h := m.GetHeartbeat(); h != nil {
+				absent = append(absent, h.Absent)
+			}
+		}
+		return absent
+	}
+	for i, step := range []struct {
+		ticks int
+		late  bool
+		want  [][]uint64
+	}{{1, false, [][]uint64{nil}}, {50, false, nil}, {1, true, [][]uint64{{3}}}, {50, true, nil}, {150, false, [][]uint64{nil, nil}}} {
+		if got := told(step.ticks, step.late); !slices.EqualFunc(got, step.want, slices.Equal) {
+			t.Errorf("step %d: the heartbeats name %v, want %v", i, got, step.want)
+		}
+	}
+}

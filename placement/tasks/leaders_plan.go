@@ -20,7 +20,7 @@ func (b *Balancer) followPlan(t *background.Task) {
 	var plan *planner.Leaders
 	// The plan's time is the sum of the pauses, so a slow survey does not count as calm.
 	now := time.Unix(0, 0)
-	for pause := cfg.Plan.Interval; t.Sleep(pause); {
+	for pause := cfg.Plan.Interval; t.Sleep(t.OnGrid(pause)); {
 		now, pause = now.Add(pause), cfg.Plan.Interval
 		if cfg.Sequencer() != cfg.NodeID || cfg.Local.Leaving() {
 			plan = nil

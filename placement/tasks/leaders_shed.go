@@ -16,7 +16,7 @@ const (
 
 // shed gives the leaders away while this node is unfit to lead.
 func (b *Balancer) shed(t *background.Task) {
-	for round := uint64(1); t.Sleep(fitnessInterval); round++ {
+	for round := uint64(1); t.Sleep(t.OnGrid(fitnessInterval)); round++ {
 		if !b.cfg.Unfit() {
 			b.takers.Store(nil)
 			continue

@@ -35,7 +35,9 @@ type ConverseRequest struct {
 	// messages are ToSequencer, encoded.
 	Messages [][]byte `protobuf:"bytes,5,rep,name=messages,proto3" json:"messages,omitempty"`
 	// In the first message: the caller is a standalone proxy, not a member.
-	Proxy         bool `protobuf:"varint,6,opt,name=proxy,proto3" json:"proxy,omitempty"`
+	Proxy bool `protobuf:"varint,6,opt,name=proxy,proto3" json:"proxy,omitempty"`
+	// In the first message: a random number, by which riders in Raft frames name this conversation. 0: it gets none.
+	Id            uint64 `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -110,6 +112,13 @@ func (x *ConverseRequest) GetProxy() bool {
 		return x.Proxy
 	}
 	return false
+}
+
+func (x *ConverseRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
 }
 
 // ConverseResponse has messages of the sequencer. The first one has none and says who
@@ -188,7 +197,7 @@ var File_proto_placementpb_conversation_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_conversation_proto_rawDesc = "" +
 	"\n" +
-	"$proto/placementpb/conversation.proto\x12\x12hawser.placementpb\"\xa5\x01\n" +
+	"$proto/placementpb/conversation.proto\x12\x12hawser.placementpb\"\xb5\x01\n" +
 	"\x0fConverseRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -196,7 +205,8 @@ const file_proto_placementpb_conversation_proto_rawDesc = "" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x0e\n" +
 	"\x02to\x18\x04 \x01(\x04R\x02to\x12\x1a\n" +
 	"\bmessages\x18\x05 \x03(\fR\bmessages\x12\x14\n" +
-	"\x05proxy\x18\x06 \x01(\bR\x05proxy\"\x80\x01\n" +
+	"\x05proxy\x18\x06 \x01(\bR\x05proxy\x12\x0e\n" +
+	"\x02id\x18\a \x01(\x04R\x02id\"\x80\x01\n" +
 	"\x10ConverseResponse\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +

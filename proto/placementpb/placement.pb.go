@@ -2344,6 +2344,8 @@ type Cut struct {
 	Partial bool `protobuf:"varint,7,opt,name=partial,proto3" json:"partial,omitempty"`
 	// scope, in a whole cut, repeats the node's request. It holds for the partial cuts that follow.
 	Scope *CutScope `protobuf:"bytes,8,opt,name=scope,proto3" json:"scope,omitempty"`
+	// with_append: an append to the node follows from the sequencer's, so the cut may travel with that.
+	WithAppend bool `protobuf:"varint,9,opt,name=with_append,json=withAppend,proto3" json:"with_append,omitempty"`
 	// auth is the state of authentication; with the first cut of a subscription, and when a
 	// follower has replaced it.
 	Auth *AuthSnapshot `protobuf:"bytes,20,opt,name=auth,proto3" json:"auth,omitempty"`
@@ -2461,6 +2463,13 @@ func (x *Cut) GetScope() *CutScope {
 		return x.Scope
 	}
 	return nil
+}
+
+func (x *Cut) GetWithAppend() bool {
+	if x != nil {
+		return x.WithAppend
+	}
+	return false
 }
 
 func (x *Cut) GetAuth() *AuthSnapshot {
@@ -10701,7 +10710,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\x9b\b\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xbc\b\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -10710,7 +10719,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\tcompacted\x18\x05 \x01(\x03R\tcompacted\x12\x14\n" +
 	"\x05first\x18\x06 \x01(\bR\x05first\x12\x18\n" +
 	"\apartial\x18\a \x01(\bR\apartial\x122\n" +
-	"\x05scope\x18\b \x01(\v2\x1c.hawser.placementpb.CutScopeR\x05scope\x124\n" +
+	"\x05scope\x18\b \x01(\v2\x1c.hawser.placementpb.CutScopeR\x05scope\x12\x1f\n" +
+	"\vwith_append\x18\t \x01(\bR\n" +
+	"withAppend\x124\n" +
 	"\x04auth\x18\x14 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12A\n" +
 	"\fauth_changes\x18\x15 \x03(\v2\x1e.hawser.placementpb.AuthChangeR\vauthChanges\x12K\n" +
 	"\x0fcluster_version\x18\x16 \x01(\v2\".hawser.placementpb.ClusterVersionR\x0eclusterVersion\x129\n" +

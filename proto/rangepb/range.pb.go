@@ -444,7 +444,9 @@ type ReplicaProgress struct {
 	CaughtUp bool `protobuf:"varint,6,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
 	// behind counts the committed entries that it lacks. It is 0 while it is empty or a snapshot is on
 	// its way.
-	Behind        uint64 `protobuf:"varint,45,opt,name=behind,proto3" json:"behind,omitempty"`
+	Behind uint64 `protobuf:"varint,45,opt,name=behind,proto3" json:"behind,omitempty"`
+	// late: it has not answered the heartbeats of the last third of an election timeout.
+	Late          bool `protobuf:"varint,46,opt,name=late,proto3" json:"late,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -526,6 +528,13 @@ func (x *ReplicaProgress) GetBehind() uint64 {
 		return x.Behind
 	}
 	return 0
+}
+
+func (x *ReplicaProgress) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
 }
 
 // AppliedState is the part of a replica's state that commits in the same
@@ -682,7 +691,7 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\x10KIND_ADD_LEARNER\x10\x01\x12\x10\n" +
 	"\fKIND_PROMOTE\x10\x02\x12\x0f\n" +
 	"\vKIND_DEMOTE\x10\x03\x12\x17\n" +
-	"\x13KIND_REMOVE_LEARNER\x10\x04\"\xc1\x01\n" +
+	"\x13KIND_REMOVE_LEARNER\x10\x04\"\xd5\x01\n" +
 	"\x0fReplicaProgress\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x18\n" +
@@ -691,7 +700,8 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\x05heard\x18\x04 \x01(\bR\x05heard\x12\x12\n" +
 	"\x04down\x18\x05 \x01(\bR\x04down\x12\x1b\n" +
 	"\tcaught_up\x18\x06 \x01(\bR\bcaughtUp\x12\x16\n" +
-	"\x06behind\x18- \x01(\x04R\x06behind\"R\n" +
+	"\x06behind\x18- \x01(\x04R\x06behind\x12\x12\n" +
+	"\x04late\x18. \x01(\bR\x04late\"R\n" +
 	"\fAppliedState\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +

@@ -106,7 +106,7 @@ func OpenEventLog(cfg EventLogConfig) *EventLog {
 // Start starts the tasks that look for elections and lost members, and that store the log.
 func (l *EventLog) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
-		for running := true; running; running = t.Sleep(l.pollInterval()) {
+		for running := true; running; running = t.Sleep(t.OnGrid(l.pollInterval())) {
 			l.poll()
 		}
 	})

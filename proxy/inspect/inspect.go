@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -59,7 +60,7 @@ func New(cfg Config) *Inspector {
 }
 
 // Run does the background work until stop is closed.
-func (x *Inspector) Run(stop <-chan struct{}) {
+func (x *Inspector) Run(grid background.Grid, stop <-chan struct{}) {
 	var polling sync.WaitGroup
 	defer polling.Wait()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -67,13 +68,11 @@ func (x *Inspector) Run(stop <-chan struct{}) {
 	if x.cfg.Standalone {
 		polling.Go(func() { x.poll(ctx) })
 	}
-	t := time.NewTicker(time.Second)
-	defer t.Stop()
 	for {
 		select {
 		case <-stop:
 			return
-		case <-t.C:
+		case <-time.After(grid.Align(time.Second)):
 			x.Sampler.Tick(time.Now())
 			x.proxies.list() // forgets those that are gone
 		}

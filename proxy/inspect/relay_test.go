@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -51,7 +52,7 @@ func TestTopCountsEachServerOnce(t *testing.T) {
 	stops := map[uint64]func(){}
 	for _, id := range []uint64{4, 5} { // 5 tries the dead member first
 		stop, running := make(chan struct{}), new(sync.WaitGroup)
-		running.Go(func() { servers[id].Run(stop) })
+		running.Go(func() { servers[id].Run(background.Grid{}, stop) })
 		stops[id] = sync.OnceFunc(func() { close(stop); running.Wait() })
 		defer stops[id]()
 	}

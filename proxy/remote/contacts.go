@@ -61,7 +61,7 @@ func (cs *contacts) get(node uint64) *contact {
 
 func (cs *contacts) tickLater() {
 	if cfg := &cs.r.cfg; cfg.SilentAfter > 0 {
-		cfg.After(cfg.SilentAfter/silentTicks, cs.tick)
+		cfg.After(cfg.Grid.Align(cfg.SilentAfter/silentTicks), cs.tick)
 	}
 }
 
@@ -69,7 +69,7 @@ func (cs *contacts) tickLater() {
 func (cs *contacts) tick() {
 	cs.mu.Lock()
 	all, roll, closed := cs.all, cs.roll, cs.closed
-	cs.roll.tick()
+	cs.roll.age++
 	cs.mu.Unlock()
 	if closed {
 		return
@@ -89,7 +89,7 @@ func (cs *contacts) setMembers(nodes []*placementpb.Node) {
 	}
 	cs.mu.Lock()
 	before := cs.members
-	cs.members, cs.roll.outdated = ids, true
+	cs.members = ids
 	cs.mu.Unlock()
 	for _, id := range before {
 		if !slices.Contains(ids, id) {
@@ -117,8 +117,8 @@ func (cs *contacts) close() {
 
 // contact is the endpoint of another node, and tracks whether the node answers. A node that is
 // paused or cut off closes no connection, and gRPC notices that only after many seconds. So the
-// node is pinged, unless the roll call vouches for it and no call waits.
-// When a ping has no answer for SilentAfter, the calls in flight fail, and new
+// node is pinged, unless no call waits and its Raft messages or the roll call show that it is alive.
+// When it has given no sign for SilentAfter and a ping has no answer, the calls in flight fail, and new
 // ones fail without being sent, until a ping is answered.
 type contact struct {
 	r           *Ranges
@@ -136,11 +136,16 @@ type contact struct {
 	waited int
 	// refused: the last ping ended with an error. mu guards it.
 	refused bool
+	// received is Config.Received at the last tick. heard says that it had grown, and alive that the node needed no ping.
+	received     uint64
+	heard, alive bool
+	// lapsed: the node had been without a sign for a tick when the ping left, and still is.
+	lapsed bool
 }
 
 // silentTicks is how many ticks make SilentAfter. Ticks are counted, not time: a process that was
 // paused itself blames nobody.
-const silentTicks = 4
+const silentTicks = 5
 
 func newContact(r *Ranges, node uint64) *contact {
 	return &contact{r: r, node: node, link: r.cfg.Dial(node), leaderCalls: leaderCalls{r: r, node: node}}
@@ -174,7 +179,7 @@ func (r *Ranges) Unreachable(nodeID uint64) bool {
 func (r *Ranges) Tracks(nodeID uint64) bool {
 	r.contacts.mu.RLock()
 	defer r.contacts.mu.RUnlock()
-	return r.contacts.byNode[nodeID] != nil || r.contacts.roll.counts()
+	return r.contacts.byNode[nodeID] != nil || r.contacts.roll.taken
 }
 
 // peer returns the way to the node, or an error that wraps ErrNotSent.
@@ -210,28 +215,38 @@ func (c *contact) end(why error) {
 func (c *contact) overdue() bool {
 	cfg := &c.r.cfg
 	late := time.Duration(c.waited-silentTicks) * (cfg.SilentAfter / silentTicks)
+	if c.lapsed {
+		late += cfg.SilentAfter / silentTicks
+	}
 	return late >= 0 && late >= cfg.Slack()
 }
 
-// tick sends a ping, or counts how long the last one has waited.
+// tick sends a ping, or counts how long the last one has waited. The end of a node's Raft messages
+// earns one ping despite the roll call, which would report a failure later.
 func (c *contact) tick(vouchedFor bool) {
 	var silent Peer
+	received := c.r.cfg.Received(c.node)
 	c.mu.Lock()
 	if c.link == nil {
 		c.mu.Unlock()
 		return
 	}
+	heard := received != c.received
+	alive := heard || vouchedFor && !c.heard
+	c.lapsed = c.lapsed && !heard
 	if c.pinged != nil {
 		if c.waited++; c.down == nil && c.overdue() {
 			silent = c.link
 			c.link, c.down, c.pinged = c.r.cfg.Dial(c.node), errSilent, nil
 		}
 	}
-	inDoubt := !vouchedFor || c.down != nil || c.refused || c.calls.Load() > 0
+	inDoubt := !alive || c.down != nil || c.refused || c.calls.Load() > 0
 	link, due := c.link, c.pinged == nil && inDoubt
 	if due {
 		c.pinged, c.waited = link, 0
+		c.lapsed = c.alive && !alive
 	}
+	c.received, c.heard, c.alive = received, heard, alive
 	c.mu.Unlock()
 	if silent != nil {
 		silent.Close()

@@ -17,6 +17,9 @@ func newWithDefaults(cfg Config) *Ranges {
 	if cfg.Congested == nil {
 		cfg.Congested = func() bool { return false }
 	}
+	if cfg.Received == nil {
+		cfg.Received = func(uint64) uint64 { return 0 }
+	}
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}

@@ -20,6 +20,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -100,6 +101,10 @@ type Config struct {
 	// SilentAfter is how long a node may leave a ping unanswered before all calls to it fail:
 	// an election timeout, after which others lead its ranges. 0: nodes are not pinged.
 	SilentAfter time.Duration
+	// Received returns a count that grows with the Raft messages from a node, which spare it pings.
+	Received func(nodeID uint64) uint64
+	// Grid aligns the pings with the node's other periodic work.
+	Grid background.Grid
 	// Slack returns what is left of the time allowed for a large write, whose copies can pause a
 	// whole process. A ping may take that much longer. It must not block.
 	Slack func() time.Duration

@@ -2,35 +2,26 @@ package remote
 
 import "slices"
 
-const (
-	// overdueTicks after a heartbeat, the next one should have come.
-	overdueTicks = 2
-	// rollCallTicks is how long a heartbeat counts once the members have changed, since a small
-	// cluster has none. Otherwise it counts until the next: an overloaded cluster that has lost its
-	// sequencer would not recover if all members began to ping each other.
-	rollCallTicks = 3 * silentTicks
-)
+// overdueTicks after a heartbeat, the next one should have come.
+const overdueTicks = 2
 
 // rollCall is the sequencer's last word on which members answer it. It stands in for pings to those
-// for which no call waits. The zero value vouches for nobody.
+// for which no call waits. It counts until the next: an overloaded cluster that has lost its sequencer
+// would not recover if all members began to ping each other. The zero value vouches for nobody.
 type rollCall struct {
 	sequencer uint64
 	absent    []uint64
-	// taken: there has been one, age ticks ago. outdated: the members have changed since.
-	taken, outdated bool
-	age             int
+	// taken: there has been one, age ticks ago.
+	taken bool
+	age   int
 }
-
-func (c *rollCall) tick() { c.age++ }
-
-func (c *rollCall) counts() bool { return c.taken && (!c.outdated || c.age < rollCallTicks) }
 
 // vouchesFor reports whether a node needs no ping.
 func (c *rollCall) vouchesFor(node uint64) bool {
 	if node == c.sequencer {
 		return c.age < overdueTicks
 	}
-	return c.counts() && !slices.Contains(c.absent, node)
+	return c.taken && !slices.Contains(c.absent, node)
 }
 
 // RollCall takes a heartbeat from the sequencer's node, with the members that do not answer it.

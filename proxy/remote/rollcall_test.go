@@ -27,8 +27,10 @@ func (p *pingCounter) Call(method string, _, _ proto.Message, done func(error)) 
 func TestOnlyNodesInDoubtArePinged(t *testing.T) {
 	const sequencer, other = 2, 3
 	peers := map[uint64]*pingCounter{sequencer: {}, other: {}}
+	received := map[uint64]uint64{}
 	r := newWithDefaults(Config{
-		NodeID: 1, SilentAfter: time.Second, Dial: func(node uint64) Peer { return peers[node] },
+		Received: func(node uint64) uint64 { return received[node] },
+		NodeID:   1, SilentAfter: time.Second, Dial: func(node uint64) Peer { return peers[node] },
 		After: func(time.Duration, func()) func() { return nothing },
 	})
 	r.Silent(sequencer)
@@ -52,8 +54,47 @@ func TestOnlyNodesInDoubtArePinged(t *testing.T) {
 	cancel()
 	expect("all is well", 1, 0, 0)
 	expect("heartbeats are overdue", 100, 100, 0)
-	r.contacts.setMembers(nil)
-	expect("heartbeats have ended", 2, 2, 2)
+	received[sequencer]++
+	expect("a Raft message has arrived", 1, 0, 0)
+	received[other]++
+	expect("the Raft messages have ended", 3, 3, 1)
+}
+
+// silentPeer answers nothing.
+type silentPeer struct{ Peer }
+
+func (silentPeer) Call(string, proto.Message, proto.Message, func(error)) func() { return nothing }
+func (silentPeer) Close()                                                        {}
+
+// A node is silent a timeout after its last sign, although the first ping leaves a tick later. One that
+// goes on sending but answers nothing has the whole timeout for the ping.
+func TestSilenceCountsFromTheLastRaftMessage(t *testing.T) {
+	const node = 2
+	for _, keepsSending := range []bool{false, true} {
+		var received uint64
+		r := newWithDefaults(Config{
+			NodeID: 1, SilentAfter: time.Second, Dial: func(uint64) Peer { return silentPeer{} },
+			After: func(time.Duration, func()) func() { return nothing }, Received: func(uint64) uint64 { return received },
+		})
+		waiting := &r.contacts.get(node).calls
+		waiting.Store(0)
+		received++
+		r.contacts.tick()
+		ticks, want := 0, silentTicks
+		if keepsSending {
+			waiting.Store(1)
+			want++
+		}
+		for ; !r.Silent(node) && ticks < 100; ticks++ {
+			if keepsSending {
+				received++
+			}
+			r.contacts.tick()
+		}
+		if ticks != want {
+			t.Errorf("keeps sending: %v: silent after %d ticks, want %d", keepsSending, ticks, want)
+		}
+	}
 }
 
 func TestOnlyCalledNodesAreTrackedWithoutHeartbeats(t *testing.T) {

@@ -65,11 +65,11 @@ func (d *DiskReclaimer) Start(g *background.Group) {
 	policy.FitReserve(d.cfg.ReserveBytes)
 	g.Go(func(t *background.Task) {
 		var failing background.Episode
-		nextStep := t.Now().Add(interval)
+		nextStep := t.Now().Add(t.OnGrid(interval))
 		for t.Wait(&d.requests.arrived, max(d.requests.due(nextStep).Sub(t.Now()), 0)) {
 			err := d.serveRequests(t, policy)
 			if now := t.Now(); !now.Before(nextStep) {
-				nextStep = now.Add(interval)
+				nextStep = now.Add(t.OnGrid(interval))
 				err = cmp.Or(err, d.step(t, policy))
 			} else if err == nil {
 				continue

@@ -64,7 +64,7 @@ func (i Idle) Start(g *background.Group) {
 		defer i.setIdle(false)
 		var policy idleness
 		i.Heap.SetLoad(0)
-		for last := i.Heap.Allocated(); t.Sleep(interval); {
+		for last := i.Heap.Allocated(); t.Sleep(t.OnGrid(interval)); {
 			now := i.Heap.Allocated()
 			switch policy.look(now - last) {
 			case becameBusy:

@@ -41,7 +41,7 @@ func (e *Engine) StartTending(g *background.Group) {
 			if e.Pressure() > 0 {
 				task.Wait(changed, lookInterval)
 			} else {
-				task.Wait(changed, surveyInterval)
+				task.Wait(changed, task.OnGrid(surveyInterval))
 			}
 		}
 	})
@@ -90,7 +90,7 @@ func (t *tender) step(now time.Time) (release bool) {
 	}
 	e.pressure.Store(int32(pressureOf(depth, int(int64(m.MemTable.Size)/e.memory.memTable))))
 	release = t.flushEarly(now)
-	if now.Sub(t.surveyed) >= surveyInterval {
+	if now.Sub(t.surveyed) >= surveyInterval*9/10 { // the pause may be shortened
 		t.surveyed = now
 		t.survey(m)
 		t.demand.observe(t.readCache(now, m), e.memory.cache)

@@ -99,7 +99,7 @@ func (s *Scrub) summarize(t *background.Task) {
 			}
 		}
 		s.Summary.Store(sum)
-		if !t.Sleep(summaryPause + time.Duration(len(all))*summaryPausePerReplica) {
+		if !t.Sleep(t.OnGrid(summaryPause + time.Duration(len(all))*summaryPausePerReplica)) {
 			return
 		}
 	}

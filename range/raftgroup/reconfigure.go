@@ -30,6 +30,7 @@ func (g *Group) Progress() []*rangepb.ReplicaProgress {
 			other := g.Sleep.other(id)
 			r.Down = !g.Sleep.up(other)
 			r.Heard = other.heard && !r.Down
+			r.Late = other.silent > max(g.election.ticks/3, 1)
 			if r.Learner && p.State == tracker.StateSnapshot {
 				r.Down = slices.Contains(g.others.gone, id)
 			}

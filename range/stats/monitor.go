@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -45,6 +46,8 @@ type Config struct {
 	Node Node
 	// After calls f once, d from now, and never before it returns.
 	After func(d time.Duration, f func()) (stop func())
+	// Grid aligns the ticks with the node's other periodic work.
+	Grid background.Grid
 	// BucketBytes is the granularity of sizes. Default 2 MiB.
 	BucketBytes int64
 	// MinOverloadWrites is the rate of writes below which no range overloads its worker. Default 500.
@@ -174,7 +177,7 @@ func (m *Monitor) Start() {
 	m.inbox.Lock()
 	m.inbox.running = true
 	m.inbox.Unlock()
-	m.after(tickInterval, m.tick)
+	m.after(m.cfg.Grid.Align(tickInterval), m.tick)
 	m.wake(true)
 }
 
@@ -249,7 +252,7 @@ func (m *Monitor) wake(outdated bool) {
 }
 
 func (m *Monitor) tick() {
-	m.after(tickInterval, m.tick)
+	m.after(m.cfg.Grid.Align(tickInterval), m.tick)
 	m.ticks++
 	m.rescanBudget = min(m.rescanBudget+rescanRate, rescanBurst)
 	if m.cfg.Hurry() {

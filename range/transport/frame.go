@@ -31,6 +31,10 @@ const (
 	// maxEntries of a message: raft sends 256 KiB at once. An entry of a few bytes takes
 	// forty times as much memory.
 	maxEntries = 1 << 16
+
+	// riderType, which Raft does not have, marks a rider. Its term is the conversation, its index the position
+	// and its context the data.
+	riderType raftpb.MessageType = 255
 )
 
 // errFrame says that a frame is damaged or no frame.

@@ -231,9 +231,14 @@ func (p *peer) stillSending(left []outgoing) {
 	p.mu.sendingSince = oldest.queuedAt
 }
 
-// sendFrame sends messages as one frame, and counts them.
+// sendFrame sends messages as one frame, with the riders that wait, and counts them.
 func (p *peer) sendFrame(s grpc.ClientStream, msgs []outgoing) error {
-	f, err := p.t.frameOf(p.node, msgs)
+	all := slices.Clip(msgs)
+	p.t.cfg.TakeRiders(p.node, func(conversation, position uint64, data []byte) {
+		m := &raftpb.Message{Type: riderType.Enum(), Term: &conversation, Index: &position, Context: data}
+		all = append(all, outgoing{m: m, size: sizeOf(m)})
+	})
+	f, err := p.t.frameOf(p.node, all)
 	if err != nil {
 		return err
 	}

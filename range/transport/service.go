@@ -207,6 +207,10 @@ func (t *Transport) takeFrame(b []byte, node *uint64) error {
 		if err != nil || !ok {
 			return err
 		}
+		if m.GetType() == riderType {
+			t.cfg.Rider(e.from, m.GetTerm(), m.GetIndex(), m.GetContext())
+			continue
+		}
 		if err := checkMessage(m); err != nil {
 			return fmt.Errorf("%w: node %x: group %d: %w", errFrame, e.from, group, err)
 		}

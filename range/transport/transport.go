@@ -34,6 +34,10 @@ type Config struct {
 	// Receive takes a message for a replica on this node, which belongs to the receiver
 	// then. It must not block, and may be called by several goroutines.
 	Receive func(group uint64, m *raftpb.Message)
+	// TakeRiders adds to a frame what the conversation with its node sends along, and Rider takes that
+	// at the other end. They must not block.
+	TakeRiders func(to uint64, add func(conversation, position uint64, data []byte))
+	Rider      func(from, conversation, position uint64, data []byte)
 	// Unreachable says that entries for a replica were dropped: its node is not there,
 	// or takes less than it gets. It must not block. Called once for each replica
 	// of what is dropped together.

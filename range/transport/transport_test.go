@@ -215,6 +215,25 @@ func TestMessagesOfAllGroupsTravelTogether(t *testing.T) {
 }
 
 // A replica that nobody has told of yet is answered where it spoke from.
+func TestAFrameTakesRidersAlong(t *testing.T) {
+	got := make(chan string, 1)
+	a := newHost(t, testCluster, 1, func(c *Config) {
+		c.TakeRiders = func(to uint64, add func(uint64, uint64, []byte)) { add(7, 0, fmt.Append(nil, "to ", to)) }
+	})
+	b := newHost(t, testCluster, 2, func(c *Config) {
+		c.Rider = func(from, conversation, position uint64, data []byte) {
+			got <- fmt.Sprintf("from %d %s: %d/%d", from, data, conversation, position)
+		}
+	})
+	knows(t, a, b)
+	until(t, "streams", func() bool { return a.up(2) && b.up(1) })
+	a.Send(1, []*raftpb.Message{app(1, 2, 1, nil)})
+	a.Flush()
+	if rider := <-got; rider != "from 1 to 2: 7/0" || b.count() != 1 {
+		t.Errorf("the rider is %q, behind %d messages", rider, b.count())
+	}
+}
+
 func TestReplicaIsAnsweredWhereItSpoke(t *testing.T) {
 	a, b := newHost(t, testCluster, 1, nil), newHost(t, testCluster, 2, nil)
 	knows(t, a, b)
@@ -553,6 +572,9 @@ func withFakes(c Config) Config {
 	c.Locate, c.OtherCluster = nowhere, func(uint64) {}
 	c.ControlGroup, c.Congested = func(uint64) bool { return false }, func() bool { return false }
 	c.Snapshots = func(uint64) (SnapshotSink, error) { return nil, status.Error(codes.Unimplemented, "no snapshots") }
+	if c.TakeRiders == nil {
+		c.TakeRiders = func(uint64, func(uint64, uint64, []byte)) {}
+	}
 	if c.Greet == nil {
 		c.Greet = func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 			return open(ctx, desc, conn, method, opts...)

@@ -111,6 +111,10 @@ func (n *simNode) receive(from int, msg any) {
 		return
 	}
 	n.w.auditor.received(n.peers, from)
+	if n.arrived == nil {
+		n.arrived = map[uint64]uint64{}
+	}
+	n.arrived[n.w.nodes[from].id()]++
 	for _, m := range msg.(*frame).messages {
 		if n.down {
 			return

@@ -32,6 +32,7 @@ func (lone) Conn(uint64) (grpc.ClientConnInterface, error) {
 }
 func (lone) CanListen() error                    { return nil }
 func (lone) Congested() bool                     { return false }
+func (lone) Received(uint64) uint64              { return 0 }
 func (lone) Send(uint64, []*raftpb.Message)      {}
 func (lone) Flush()                              {}
 func (lone) SendSnapshot(*host.OutgoingSnapshot) { panic("a lone node sends a snapshot") }

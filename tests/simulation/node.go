@@ -61,6 +61,8 @@ type simNode struct {
 	pausedUntil time.Duration
 	// paused are frames that came since it is paused, by their senders.
 	paused map[int][]any
+	// arrived counts the frames that it has taken, by the ID of their sender.
+	arrived map[uint64]uint64
 	// slowUntil is when its disk ends syncs again.
 	slowUntil time.Duration
 	// stalledWorker, heldBack and starvedUntil are the faults of slowness.go. heldBack may be nil.

@@ -60,6 +60,7 @@ type memberNetwork struct {
 func (m memberNetwork) Sequencer() client.Link                    { return m.n.peers }
 func (m memberNetwork) Followed() (nodeID, epoch uint64)          { return m.n.peers.followed() }
 func (m memberNetwork) Congested() bool                           { return m.n.congested() }
+func (m memberNetwork) Received(from uint64) uint64               { return m.n.arrived[from] }
 func (m memberNetwork) Send(group uint64, msgs []*raftpb.Message) { link{m.n}.Send(group, msgs) }
 func (m memberNetwork) Flush()                                    { link{m.n}.Flush() }
 func (m memberNetwork) SendSnapshot(o *host.OutgoingSnapshot)     { m.n.sendSnapshot(o) }
@@ -129,7 +130,7 @@ func (n *simNode) config() node.CoreConfig {
 			},
 		}),
 		Sequencer: sequencer.Config{
-			MinBoundStep: w.opt.BoundStep, HeavyRate: w.opt.HeavyRate, Config: control.Config{MinRangeMaxBytes: smallRangeBytes},
+			MinBoundStep: cmp.Or(w.opt.BoundStep, 32), HeavyRate: w.opt.HeavyRate, Config: control.Config{MinRangeMaxBytes: smallRangeBytes},
 			Leases: node.LeaseConfig(10 * tickInterval),
 		},
 		Store: store.Config{
