@@ -29,11 +29,9 @@ func (h *Hub) Damaged(start, end []byte) {
 	d := rangepb.Span{Start: start, End: end}
 	h.damaged = append(h.damaged, d)
 	for _, number := range slices.Sorted(maps.Keys(h.streams)) {
-		s := h.streams[number]
-		for _, w := range s.watchers {
-			if d.Overlaps(rangepb.Span{Start: w.start, End: w.end}) {
-				s.fail(ErrDamaged)
-				break
+		for _, w := range h.streams[number].watchers {
+			if d.Overlaps(w.span()) {
+				w.stream.fail(ErrDamaged)
 			}
 		}
 	}

@@ -183,9 +183,8 @@ func (s *Service) ReadHistory() bool {
 
 // Stats are figures for metrics and tests.
 type Stats struct {
-	Streams, Watchers, Behind int
-	// Stopped counts the streams whose clients have stopped reading.
-	Stopped int
+	// Stopped counts the streams whose clients have stopped reading, and Behind the watchers that lag.
+	Streams, Stopped, Watchers, Behind int
 	// BufferedBytes are the events that the hub keeps.
 	// QueuedBytes wait to be sent on streams or are being sent: Limits bounds both.
 	BufferedBytes, QueuedBytes int

@@ -111,3 +111,11 @@ func TestWatchersOfAStoppedStreamCanEnd(t *testing.T) {
 		t.Errorf("the feed carries %d events for %+v", carried, stats)
 	}
 }
+
+// A node without watchers trims its buffer in every step.
+func TestLookingForStoppedStreamsIsFreeWhileNoneLags(t *testing.T) {
+	r := newRemoteRun(t)
+	if n := testing.AllocsPerRun(10, func() { r.needed() }); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}

@@ -45,6 +45,9 @@ func (h *Hub) needed() int64 {
 	if len(h.tasks)+h.running > 0 {
 		needed = 0
 	}
+	if len(h.lagging) == 0 {
+		return needed // Sorting would allocate in every step of a node without watchers.
+	}
 	for _, s := range slices.SortedFunc(maps.Keys(h.lagging), func(a, b *Stream) int { return cmp.Compare(a.number, b.number) }) {
 		arrived := h.buffer.arrived - h.lagging[s]
 		stopped := h.stopped[s] || arrived > stoppedAfter*int64(h.limits.StreamBytes)
