@@ -28,7 +28,7 @@ func TestTimesKeepTheirLengthWhateverTheTick(t *testing.T) {
 		if err := c.Validate(); err != nil {
 			t.Fatal(err)
 		}
-		cc := (&Node{process: &process{Resources: NewResources(time.Second), cfg: Config{Config: c}}}).coreConfig(config.Cluster{Members: make([]config.Member, 1)})
+		cc := (&Node{process: &process{Resources: NewResources(time.Second), cfg: Config{Config: c}, tasks: tasksOf(t)}}).coreConfig(config.Cluster{Members: make([]config.Member, 1)})
 		if cc.Tick != tc.heartbeat {
 			t.Errorf("%v: a tick of %s", tc, cc.Tick)
 		}
