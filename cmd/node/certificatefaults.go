@@ -26,11 +26,21 @@ type peerRole struct {
 type tlsFaults [tlsPurposes]error
 
 // next returns the set to use after s: as much of newest as works together, and the faults of the whole.
-// A revocation always applies, and a set that already fails is always replaced.
+// New revocation lists apply unless they are the wrong ones, and a set that already fails is always replaced.
 func (s tlsSet) next(newest tlsSet, now time.Time, role peerRole) (tlsSet, tlsFaults) {
 	if newest == s {
 		return s, tlsFaults{}
 	}
+	chosen, why := s.working(newest, now, role)
+	if s.losesRevocations(chosen) {
+		chosen[revokedFile] = s[revokedFile]
+		why[revokedFile] = errors.New("no trusted authority has signed it, and it would undo the revocations in use; keep their list in the file")
+	}
+	return chosen, why
+}
+
+// working is next, but always takes the newest revocation lists.
+func (s tlsSet) working(newest tlsSet, now time.Time, role peerRole) (tlsSet, tlsFaults) {
 	s[revokedFile] = newest[revokedFile]
 	newPairs, newTrust := newest, s
 	newPairs[trustedFile], newTrust[trustedFile] = s[trustedFile], newest[trustedFile]
@@ -42,15 +52,29 @@ func (s tlsSet) next(newest tlsSet, now time.Time, role peerRole) (tlsSet, tlsFa
 	return newest, tlsFaults{}
 }
 
+// losesRevocations reports that newest has no list of its own authorities, although one of them revokes something in s.
+func (s tlsSet) losesRevocations(newest tlsSet) bool {
+	ours := func(l revocationList) bool { return slices.ContainsFunc(newest[trustedFile].chain(), l.signedBy) }
+	return newest[revokedFile] != s[revokedFile] && !slices.ContainsFunc(newest[revokedFile].lists, ours) &&
+		slices.ContainsFunc(s[revokedFile].lists, func(l revocationList) bool { return len(l.serials) > 0 && ours(l) })
+}
+
 // faults says why connections would fail at a time.
 func (s tlsSet) faults(now time.Time, role peerRole) (found tlsFaults) {
 	serving, calling := role, role
 	serving.calls, calling.serves = role.calls && s[callingFile] == nil, false
 	found[servingFile], found[callingFile] = s.checkChain(s[servingFile].chain(), now, serving), s.checkChain(s[callingFile].chain(), now, calling)
+	if chain := s[servingFile].chain(); len(chain) > 0 && !role.serves && !role.calls && !isForServers(chain[0]) {
+		found[servingFile] = errors.New("the certificate is not for a server: its extended key usage lacks serverAuth")
+	}
 	if s[trustedFile] != nil && now.After(s.expiry(trustedFile)) {
 		found[trustedFile] = fmt.Errorf("the authority has expired at %s", s.expiry(trustedFile).Format(time.RFC3339))
 	}
 	return found
+}
+
+func isForServers(c *x509.Certificate) bool {
+	return len(c.ExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
 // checkChain returns why one of the server's own certificates is unusable, or nil if there is none.
@@ -122,12 +146,9 @@ func (s tlsSet) judge(state *tls.ConnectionState) error {
 	verified := slices.Concat(state.VerifiedChains...)
 	if s[revokedFile] != nil {
 		for _, list := range s[revokedFile].lists {
-			signed := func(ca *x509.Certificate) bool {
-				return ca.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
-			}
 			for _, c := range state.PeerCertificates {
 				// etcd compares only serial numbers. So do we, unless the list is known to be another authority's.
-				if list.serials[string(c.SerialNumber.Bytes())] && (slices.ContainsFunc(verified, signed) || !slices.ContainsFunc(s[trustedFile].chain(), signed)) {
+				if list.serials[string(c.SerialNumber.Bytes())] && (slices.ContainsFunc(verified, list.signedBy) || !slices.ContainsFunc(s[trustedFile].chain(), list.signedBy)) {
 					return fmt.Errorf("the certificate with serial number %x is revoked", c.SerialNumber)
 				}
 			}

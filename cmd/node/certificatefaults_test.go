@@ -17,6 +17,7 @@ func TestFaultsOfCertificatesNameTheirFlags(t *testing.T) {
 	good, foreign := ca.Issue(t, "node", nil), certificates.NewAuthority(t).Issue(t, "node", nil)
 	lasting := ca.Issue(t, "node", func(c *x509.Certificate) { c.NotAfter = now.AddDate(1, 0, 0) })
 	ofServer := ca.Issue(t, "node", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })
+	ofClient := ca.Issue(t, "user", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} })
 	elsewhere := ca.Issue(t, "node", func(c *x509.Certificate) { c.IPAddresses = nil })
 	files := func(p certificates.Pair) transport.TLSInfo {
 		return transport.TLSInfo{CertFile: p.Cert, KeyFile: p.Key, TrustedCAFile: ca.File}
@@ -31,6 +32,7 @@ func TestFaultsOfCertificatesNameTheirFlags(t *testing.T) {
 		"for clients of another CA": {"client", files(foreign), 0, ""},
 		"from another CA":           {"peer", files(foreign), 0, "--peer-cert-file: a member with"},
 		"only for servers":          {"peer", files(ofServer), 0, "--peer-cert-file: a member with"},
+		"only for clients":          {"client", files(ofClient), 0, "--cert-file: the certificate is not for a server"},
 		"with another for calls":    {"peer", transport.TLSInfo{CertFile: ofServer.Cert, KeyFile: ofServer.Key, ClientCertFile: good.Cert, ClientKeyFile: good.Key, TrustedCAFile: ca.File}, 0, ""},
 		"for another address":       {"peer", files(elsewhere), 0, "--peer-cert-file: a member with"},
 		"no authority in the file":  {"client", transport.TLSInfo{TrustedCAFile: good.Key}, 0, "--trusted-ca-file: " + good.Key + " holds a private key"},

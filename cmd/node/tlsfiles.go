@@ -39,6 +39,10 @@ type revocationList struct {
 	serials map[string]bool
 }
 
+func (l revocationList) signedBy(ca *x509.Certificate) bool {
+	return ca.CheckSignature(l.SignatureAlgorithm, l.RawTBSRevocationList, l.Signature) == nil
+}
+
 func (c *tlsContent) chain() []*x509.Certificate {
 	if c == nil {
 		return nil

@@ -80,6 +80,31 @@ func TestABadReplacementKeepsTheLastGoodFiles(t *testing.T) {
 	want("then its authority", foreign, 1, "", "")
 }
 
+func TestTheListOfAnotherAuthorityUndoesNoRevocation(t *testing.T) {
+	t.Parallel()
+	ca, other := certificates.NewAuthority(t), certificates.NewAuthority(t)
+	trusted, list := filepath.Join(t.TempDir(), "ca"), filepath.Join(t.TempDir(), "crl")
+	certificates.Join(t, trusted, ca.File)
+	certificates.Join(t, list, ca.Revoke(t))
+	var port securedPort
+	if err := port.open("client", transport.TLSInfo{TrustedCAFile: trusted, CRLFile: list}, peerRole{}, zap.NewNop()); err != nil {
+		t.Fatal(err)
+	}
+	want := func(when, file string, revoked int, rejected bool) {
+		t.Helper()
+		certificates.Join(t, list, file)
+		f, got := port.report(time.Now())[1], len(port.reload()[revokedFile].lists[0].serials)
+		if got != revoked || strings.Contains(f.Rejected, "no trusted authority") != rejected {
+			t.Errorf("%s: %d are revoked: %v", when, got, f)
+		}
+	}
+	want("with nothing to lose", other.Revoke(t), 0, false)
+	want("a revocation", ca.Revoke(t, ca.Issue(t, "leaked", nil)), 1, false)
+	want("the wrong list", other.Revoke(t), 1, true)
+	certificates.Join(t, trusted, other.File)
+	want("then its authority", other.Revoke(t), 0, false)
+}
+
 func TestRevokedAndUntrustedClientsLoseTheirConnections(t *testing.T) {
 	t.Parallel()
 	ca, old := certificates.NewAuthority(t), certificates.NewAuthority(t)
