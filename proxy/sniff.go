@@ -32,6 +32,8 @@ const (
 	initialFrameBytes = 16 << 10
 	initialTableBytes = 4 << 10
 	settingsAck       = "\x00\x00\x00\x04\x01\x00\x00\x00\x00"
+	// prefaceMethod tells HTTP/2 from a request of HTTP/1, which may be shorter than the whole preface.
+	prefaceMethod = "PRI "
 	// idlePings is how many pings sniff answers. gRPC enforces its limit on further ones.
 	idlePings = 2
 	// maxSettings is the most that net/http takes in a frame. About ten are defined.
@@ -62,12 +64,10 @@ func (s *Server) sniff(conn net.Conn) (*sniffedConn, protocol, error) {
 	})()
 	var opening, frames bytes.Buffer
 	c.in = bufio.NewReaderSize(io.MultiReader(&opening, &frames, conn), frameHeaderBytes)
-	// A request of HTTP/1 may be shorter than the whole preface.
-	const method = "PRI "
-	if _, err := io.CopyN(&opening, conn, int64(len(method))); err != nil || opening.String() != method {
+	if _, err := io.CopyN(&opening, conn, int64(len(prefaceMethod))); err != nil || opening.String() != prefaceMethod {
 		return c, http1, err
 	}
-	if _, err := io.CopyN(&opening, conn, int64(len(http2.ClientPreface)-len(method))); err != nil {
+	if _, err := io.CopyN(&opening, conn, int64(len(http2.ClientPreface)-len(prefaceMethod))); err != nil {
 		return nil, 0, err
 	}
 	settings, p, err := s.sniffHTTP2(c, &frames)

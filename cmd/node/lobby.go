@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proxy"
 )
 
 // lobbyHeaderTimeout is how long a prober may take to send its request.
@@ -39,7 +41,12 @@ func openLobby(cfg Config, reason func() string) (*lobby, error) {
 		}
 		http.Error(w, "not a member of a cluster: "+reason(), http.StatusServiceUnavailable)
 	})
-	l.serveAll(slices.Concat(p.listeners, p.webListeners, p.metricsListeners), l.web.Serve)
+	l.web.Protocols = new(http.Protocols)
+	l.web.Protocols.SetHTTP1(true)
+	l.web.Protocols.SetUnencryptedHTTP2(true)
+	l.serveAll(slices.Concat(p.listeners, p.webListeners, p.metricsListeners), func(listener net.Listener) error {
+		return l.web.Serve(proxy.WithoutGRPC(listener, lobbyHeaderTimeout))
+	})
 	return l, nil
 }
 
