@@ -2,9 +2,9 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
-	"net/http"
-	"net/url"
 	"regexp"
 	"strings"
 	"time"
@@ -38,6 +38,9 @@ type connection struct {
 	// pings notice a server that stops without closing its connections, which a stream would wait for.
 	pings               keepalive.ClientParameters
 	maxSend, maxReceive int
+	// authorities and pair are what the TLS files held when they were first read. A pipe can be read only once.
+	authorities *x509.CertPool
+	pair        *tls.Certificate
 	// account is nil until the first call of open.
 	account     *account
 	askPassword func(context.Context) (string, error)
@@ -201,17 +204,7 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string) (*admin,
 		case codes.OK:
 			return a, nil
 		case codes.Unavailable, codes.DeadlineExceeded:
-			reason := status.Convert(err).Message()
-			via, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: address}}) // gRPC's errors name no proxy.
-			if via != nil && !strings.HasPrefix(scheme, "unix") {
-				reason += " (https_proxy leads through " + via.Host + "; list the server in no_proxy to bypass it)"
-			} else if status.Code(err) == codes.DeadlineExceeded && conn.GetState() != connectivity.Ready {
-				reason += " (a node that starts without a quorum does not answer; read its log, and start the other nodes)"
-			}
-			if strings.Contains(reason, "looked like an HTTP/1.1 header") {
-				reason += " (a node that waits to join a cluster answers only HTTP; its /readyz says why it waits)"
-			}
-			silent = append(silent, fmt.Sprintf("%s: %s", endpoint, reason))
+			silent = append(silent, fmt.Sprintf("%s: %s", endpoint, c.whyNoAnswer(err, scheme, address, conn.GetState() == connectivity.Ready)))
 		default:
 			err = a.explain(err)
 			closeQuietly(conn)

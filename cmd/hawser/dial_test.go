@@ -5,8 +5,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/binary"
+	"fmt"
 	"io"
+	"log"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"strings"
@@ -118,6 +122,47 @@ func TestCommandsConnectAsEtcdctlDoes(t *testing.T) {
 		}
 		if code, _, stderr := execute(t, "", args...); (code == 0) != (want == "") || !strings.Contains(stderr, want) {
 			t.Errorf("%s: exit code %d: %s", line, code, stderr)
+		}
+	}
+}
+
+// A shell's <(...) can be read only once.
+func TestTLSFilesMayBePipes(t *testing.T) {
+	ca := certificates.NewAuthority(t)
+	user := ca.Issue(t, "user", nil)
+	args := []string{"range", "list", "--dial-timeout=1m", "--endpoints", ports.Loopback(t) + "," + serveAdminAt(t, "tcp", "127.0.0.1:0", ca, "node").String()}
+	for flag, file := range map[string]string{"--cacert": ca.File, "--cert": user.Cert, "--key": user.Key} {
+		content, _ := os.ReadFile(file)
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		_, _ = w.Write(content) // The command reports an empty file.
+		w.Close()
+		args = append(args, flag, fmt.Sprint("/dev/fd/", r.Fd()))
+	}
+	if code, _, stderr := execute(t, "", args...); code != 0 {
+		t.Errorf("exit code %d: %s", code, stderr)
+	}
+}
+
+func TestAFailedConnectionNamesItsLikelyCause(t *testing.T) {
+	ca := certificates.NewAuthority(t)
+	web := httptest.NewServer(http.NotFoundHandler())
+	defer web.Close()
+	strict := httptest.NewUnstartedServer(nil)
+	strict.EnableHTTP2, strict.TLS, strict.Config.ErrorLog = true, &tls.Config{ClientAuth: tls.RequireAnyClientCert}, log.New(io.Discard, "", 0)
+	strict.StartTLS()
+	defer strict.Close()
+	for flags, want := range map[string]string{
+		web.URL: "answers HTTP, but not gRPC",
+		strict.URL + " --insecure-skip-tls-verify":                 "refuses the client's certificate",
+		serveAdminAt(t, "tcp", "127.0.0.1:0", ca, "node").String(): "use https://",
+	} {
+		code, _, stderr := execute(t, "", strings.Fields("range list --dial-timeout 1m --endpoints "+flags)...)
+		if code != exitNoAnswer || !strings.Contains(stderr, want) {
+			t.Errorf("%s: exit code %d: %s", flags, code, stderr)
 		}
 	}
 }
