@@ -212,7 +212,11 @@ func (d *Directory) Differences(servers []*adminpb.ServerTLS, before Step) (foun
 			}
 			for _, c := range bundle.GetConnected() {
 				if before == Retire && len(a.signers) > 1 && c.Ca == adminpb.Fingerprint(a.signers[0].certificate().Raw) {
-					note("still has %s connections with the old certificate of %s; restart each with its new one", p.name, strings.Join(c.Subjects, " and "))
+					advice := "restart each with its new one"
+					if p.name == "peer" {
+						advice = "each reconnects by itself once it has its new one"
+					}
+					note("still has %s connections with the old certificate of %s; %s", p.name, strings.Join(c.Subjects, " and "), advice)
 				}
 			}
 			revokes := slices.ContainsFunc(a.lists, func(l *x509.RevocationList) bool { return len(l.RevokedCertificateEntries) > 0 })
