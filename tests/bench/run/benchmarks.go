@@ -2,6 +2,7 @@ package main
 
 // benchmarks are the subcommands. A new program in tests/bench/NAME needs only its name and summary.
 var benchmarks = []benchmark{
+	{name: "calls", summary: "CPU and rate of every call of the API through each interface, and the time of everyday commands, beside etcd (four minutes)"},
 	{name: "catchup", summary: "write pauses in a rolling restart where each member misses 400 MB", flags: "-rolling -keys 250000 -value-bytes 4096 -away 100000 -span 4s"},
 	{name: "cluster", summary: "the same load on three members of etcd and of Hawser", program: ".", flags: "-members 3 -conns 12"},
 	{name: "failover", summary: "how long clients wait when a member fails, on etcd and on Hawser"},

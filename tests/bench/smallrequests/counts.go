@@ -41,7 +41,7 @@ func countsOf(ctx context.Context, servers []*processes.Member) ([]counts, error
 }
 
 func count(ctx context.Context, m *processes.Member) (counts, error) {
-	cpu, err := cpuTime(m.Pid())
+	cpu, err := processes.CPUTime(m.Pid())
 	if err != nil {
 		return counts{}, err
 	}

@@ -42,7 +42,7 @@ type ration struct {
 
 // add begins to ration a running member.
 func (r *rationer) add(m *processes.Member) error {
-	used, err := cpuTime(m.Pid())
+	used, err := processes.CPUTime(m.Pid())
 	if err != nil {
 		return fmt.Errorf("CPU clock of %s: %w", m.Name, err)
 	}
@@ -89,7 +89,7 @@ func (r *rationer) release() {
 }
 
 func (p *ration) enforce(now time.Time, share float64) error {
-	used, err := cpuTime(p.pid)
+	used, err := processes.CPUTime(p.pid)
 	if err != nil {
 		return err
 	}
@@ -105,14 +105,6 @@ func (p *ration) enforce(now time.Time, share float64) error {
 		return p.member.Pause()
 	}
 	return p.member.Resume()
-}
-
-// cpuTime reads the CPU clock of a process, as clock_getcpuclockid(3) names it.
-func cpuTime(pid int) (time.Duration, error) {
-	const schedulerClock = 2
-	var t unix.Timespec
-	err := unix.ClockGettime(int32(^pid<<3|schedulerClock), &t)
-	return time.Duration(t.Nano()), err
 }
 
 // launcher writes a script into dir that runs a server with one processor, in a mount namespace of its own. There,

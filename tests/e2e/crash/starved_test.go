@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 	"github.com/hawser-kv/hawser/tests/support/processes"
@@ -121,7 +119,7 @@ func ration(ctx context.Context, t *testing.T, members []*processes.Member, shar
 		allowed := time.Duration(share * float64(time.Since(began)))
 		mean = 0
 		for i, m := range members {
-			used, err := cpuTime(m.Pid())
+			used, err := processes.CPUTime(m.Pid())
 			switch {
 			case err != nil:
 			case running[i] && used >= allowed:
@@ -138,12 +136,4 @@ func ration(ctx context.Context, t *testing.T, members []*processes.Member, shar
 		}
 	}
 	return mean
-}
-
-// cpuTime reads Linux's CPU clock of a process, which is finer than the times in /proc.
-func cpuTime(pid int) (time.Duration, error) {
-	const schedulerClock = 2
-	var used unix.Timespec
-	err := unix.ClockGettime(int32(^pid<<3|schedulerClock), &used)
-	return time.Duration(used.Nano()), err
 }

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Usage is what a member's process has used since it started.
@@ -52,6 +54,14 @@ func UsageOf(pid int) (Usage, error) {
 		ReadBytes: field("io", "\nread_bytes:", 0),
 	}
 	return u, errors.Join(errs...)
+}
+
+// CPUTime reads the CPU clock of a process, as clock_getcpuclockid(3) names it. It is finer than Usage.CPU.
+func CPUTime(pid int) (time.Duration, error) {
+	const schedulerClock = 2
+	var used unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|schedulerClock), &used)
+	return time.Duration(used.Nano()), err
 }
 
 // ResetPeak makes Usage.PeakBytes count from now.
