@@ -31,8 +31,6 @@ type leaseServer struct {
 	service
 	renewals  renewals
 	listTurns tenantTurns
-	// stopping ends the streams.
-	stopping <-chan struct{}
 }
 
 // LeaseGrant grants a lease (etcd/L1, etcd/L2).
@@ -245,21 +243,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	defer renewing.close()
 	ctx, cancel := context.WithCancel(s.Guard.beginStream(stream.Context()))
 	defer cancel()
-	ended := make(chan error, 1)
-	go func() { ended <- s.keepAlive(ctx, stream, &renewing) }()
-	select {
-	case err := <-ended:
-		return err
-	case <-stream.Context().Done():
-		return stream.Context().Err()
-	case <-s.stopping:
-		return rpctypes.ErrGRPCStopped
-	}
-}
-
-// keepAlive serves a stream, and counts its renewals in renewing.
-func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, renewing *inFlight) error {
-	return s.renewals.of(s.Guard.client(ctx).Principal).serve(ctx, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
+	return s.renewals.serve(ctx, s.Guard.client(ctx).Principal, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
 		if !renewing.enter() {
 			return nil, rpctypes.ErrGRPCStopped
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
@@ -40,18 +41,8 @@ type renewFunc func(lease int64) (*pb.LeaseKeepAliveResponse, error)
 type renewals struct {
 	slots    *admission.Slots
 	patience time.Duration
-	// principal is set in the copy that serves one stream.
-	principal string
-}
-
-func newRenewals() renewals {
-	return renewals{slots: admission.NewSlots(overlappingRenewals), patience: renewalPatience}
-}
-
-// of returns the renewals for a stream of a principal.
-func (r renewals) of(principal string) renewals {
-	r.principal = principal
-	return r
+	// stopping ends the streams.
+	stopping <-chan struct{}
 }
 
 // renewal is one request, or the end of a stream's requests if it has an error from the start.
@@ -63,21 +54,30 @@ type renewal struct {
 	// overtaken is the number of requests that it answers out of order, or 0. repeats is how many
 	// more have come for its lease since it began.
 	overtaken, repeats int
+	// keepsTurn says that its goroutine receives the next request.
+	keepsTurn bool
 
 	done bool
 	resp *pb.LeaseKeepAliveResponse
 	err  error
 }
 
-// renewingStream is the state of one stream. It belongs to the goroutine that sends.
+// renewingStream is the state of one stream. One goroutine at a time has the turn to receive. It renews what it
+// has received, and leaves the turn to a new one. For the same lease as before it keeps the turn unless it is overtaken,
+// because most streams have one lease, whose renewals could not overlap anyway.
 type renewingStream struct {
 	renewals
-	stream   keepAliveStream
-	renew    renewFunc
-	finished chan *renewal
+	principal string
+	stream    keepAliveStream
+	renew     renewFunc
+	ended     chan error
 
-	// next is received and cannot begin yet.
-	next *renewal
+	// mu guards the rest, and is held while a response is sent.
+	mu        sync.Mutex
+	changed   sync.Cond
+	impatient *time.Timer
+	isOver    bool
+	lastLease int64
 	// queue has those that are answered in order.
 	queue []*renewal
 	// running has those in flight, by lease. unslotted is the one of the queue that has no slot.
@@ -87,85 +87,69 @@ type renewingStream struct {
 }
 
 // serve answers a stream until it ends. An error comes after the responses before it. The caller
-// must end ctx afterwards.
-func (r renewals) serve(ctx context.Context, stream keepAliveStream, renew renewFunc) error {
-	s := &renewingStream{renewals: r, stream: stream, renew: renew, finished: make(chan *renewal), running: map[int64]*renewal{}}
-	requests := make(chan *renewal)
-	go receiveRenewals(ctx, stream, requests)
-	impatient := time.NewTimer(r.patience)
-	defer impatient.Stop()
-	for {
-		s.beginNext(ctx)
-		if err := s.sendInOrder(); err != nil {
-			return unlessEOF(err)
+// must then end the stream and the calls of renew.
+func (r renewals) serve(ctx context.Context, principal string, stream keepAliveStream, renew renewFunc) error {
+	s := &renewingStream{renewals: r, principal: principal, stream: stream, renew: renew, ended: make(chan error, 1), running: map[int64]*renewal{}}
+	s.changed.L = &s.mu
+	s.impatient = time.AfterFunc(r.patience, s.overtake)
+	go s.work()
+	select {
+	case err := <-s.ended:
+		if errors.Is(err, io.EOF) {
+			return nil
 		}
-		var receive <-chan *renewal
-		if s.next == nil && len(s.queue) < streamRenewals {
-			receive = requests
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-r.stopping:
+		return rpctypes.ErrGRPCStopped
+	}
+}
+
+// work runs for as long as it has the turn.
+func (s *renewingStream) work() {
+	growStack(0)
+	for hasTurn := true; hasTurn; {
+		req, err := s.stream.Recv()
+		if x := (&renewal{lease: req.GetID(), err: err}); s.begin(x) {
+			hasTurn = s.run(x)
+		} else {
+			hasTurn = err == nil
 		}
-		if impatient.Stop(); len(s.queue) > 0 && !s.queue[0].done && s.overtaken < overtakenRenewals {
-			impatient.Reset(r.patience - time.Since(s.queue[0].began))
-		}
-		select {
-		case s.next = <-receive:
-		case x := <-s.finished:
-			if err := s.finish(ctx, x); err != nil {
-				return unlessEOF(err)
+	}
+}
+
+// begin waits until a request may begin. It reports false if the request needs no renewal of its own.
+func (s *renewingStream) begin(x *renewal) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ; !s.isOver; s.changed.Wait() {
+		switch earlier := s.running[x.lease]; {
+		case len(s.queue) >= streamRenewals:
+		case errors.Is(x.err, io.EOF) && len(s.running) > 0: // The client still reads.
+		case x.err != nil:
+			x.done, s.queue = true, append(s.queue, x)
+			s.advanceLocked()
+			return false
+		case earlier != nil && earlier.overtaken > 0:
+			earlier.repeats++
+			return false
+		case earlier == nil && s.takeSlotLocked(x):
+			x.began, s.running[x.lease] = time.Now(), x
+			s.queue = append(s.queue, x)
+			s.advanceLocked()
+			x.keepsTurn, s.lastLease = x.lease == s.lastLease, x.lease
+			if !x.keepsTurn {
+				go s.work()
 			}
-		case <-impatient.C:
-			s.overtake()
-		case <-ctx.Done():
-			return ctx.Err()
+			return true
 		}
 	}
+	return false
 }
 
-func unlessEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return nil
-	}
-	return err
-}
-
-func receiveRenewals(ctx context.Context, stream keepAliveStream, requests chan<- *renewal) {
-	for {
-		req, err := stream.Recv()
-		select {
-		case requests <- &renewal{lease: req.GetID(), err: err}:
-		case <-ctx.Done():
-			return
-		}
-		if err != nil {
-			return
-		}
-	}
-}
-
-// beginNext begins the request that was received last, if it can.
-func (s *renewingStream) beginNext(ctx context.Context) {
-	x := s.next
-	if x == nil {
-		return
-	}
-	switch earlier := s.running[x.lease]; {
-	case x.err != nil:
-		if len(s.running) > 0 && errors.Is(x.err, io.EOF) {
-			return // the client still reads
-		}
-		x.done, s.queue = true, append(s.queue, x)
-	case earlier != nil && earlier.overtaken > 0:
-		earlier.repeats++
-	case earlier != nil || !s.takeSlot(x):
-		return
-	default:
-		s.queue = append(s.queue, x)
-		s.run(ctx, x)
-	}
-	s.next = nil
-}
-
-// takeSlot reports whether a renewal may run beside the others.
-func (s *renewingStream) takeSlot(x *renewal) bool {
+// takeSlotLocked reports whether a renewal may run beside the others.
+func (s *renewingStream) takeSlotLocked(x *renewal) bool {
 	if s.unslotted == nil {
 		s.unslotted = x
 		return true
@@ -177,43 +161,43 @@ func (s *renewingStream) takeSlot(x *renewal) bool {
 	return true
 }
 
-func (s *renewingStream) run(ctx context.Context, x *renewal) {
-	x.began, s.running[x.lease] = time.Now(), x
-	go func() {
+// run renews a lease, and reports whether its goroutine still has the turn. The result of an overtaken
+// renewal is sent at once, and one more then answers all requests for its lease that came meanwhile.
+func (s *renewingStream) run(x *renewal) (hasTurn bool) {
+	for {
 		x.resp, x.err = s.renew(x.lease)
 		if x.release != nil {
 			x.release()
 		}
-		select {
-		case s.finished <- x:
-		case <-ctx.Done():
+		s.mu.Lock()
+		for range x.overtaken {
+			s.sendLocked(x)
 		}
-	}()
-}
-
-// finish takes the result of a renewal. That of an overtaken one is sent at once, and one more
-// renewal then answers all requests for its lease that came meanwhile.
-func (s *renewingStream) finish(ctx context.Context, x *renewal) error {
+		if x.repeats == 0 || s.isOver {
+			break
+		}
+		x.overtaken, x.repeats = x.repeats, 0
+		s.mu.Unlock()
+	}
+	defer s.mu.Unlock()
 	x.done = true
 	delete(s.running, x.lease)
-	if s.unslotted == x {
+	if x.overtaken > 0 {
+		s.overtaken--
+	} else if s.unslotted == x {
 		s.unslotted = nil
 	}
-	for range x.overtaken {
-		if err := s.send(x); err != nil {
-			return err
-		}
-	}
-	if x.repeats > 0 {
-		s.run(ctx, &renewal{lease: x.lease, overtaken: x.repeats})
-	} else if x.overtaken > 0 {
-		s.overtaken--
-	}
-	return nil
+	s.advanceLocked()
+	return x.keepsTurn
 }
 
-// overtake lets the rest of the queue pass its first renewal.
+// overtake lets the rest of the queue pass its first renewal, if that is overdue.
 func (s *renewingStream) overtake() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.queue) == 0 || time.Since(s.queue[0].began) < s.patience || s.overtaken >= overtakenRenewals {
+		return
+	}
 	x := s.queue[0]
 	x.overtaken, s.queue = 1, s.queue[1:]
 	s.overtaken++
@@ -222,20 +206,36 @@ func (s *renewingStream) overtake() {
 	} else {
 		x.release()
 	}
+	if x.keepsTurn {
+		x.keepsTurn = false
+		go s.work()
+	}
+	s.advanceLocked()
 }
 
-func (s *renewingStream) sendInOrder() error {
+// advanceLocked follows each change. It sends the responses that are next in order, and times the renewal that is first then.
+func (s *renewingStream) advanceLocked() {
 	for ; len(s.queue) > 0 && s.queue[0].done; s.queue = s.queue[1:] {
-		if err := s.send(s.queue[0]); err != nil {
-			return err
-		}
+		s.sendLocked(s.queue[0])
 	}
-	return nil
+	if len(s.queue) > 0 {
+		s.impatient.Reset(s.patience - time.Since(s.queue[0].began))
+	} else {
+		s.impatient.Stop()
+	}
+	s.changed.Signal()
 }
 
-func (s *renewingStream) send(x *renewal) error {
-	if x.err != nil {
-		return x.err
+func (s *renewingStream) sendLocked(x *renewal) {
+	if s.isOver {
+		return
 	}
-	return s.stream.Send(x.resp)
+	err := x.err
+	if err == nil {
+		err = s.stream.Send(x.resp)
+	}
+	if err != nil {
+		s.isOver = true
+		s.ended <- err
+	}
 }

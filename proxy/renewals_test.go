@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,7 +50,7 @@ func TestRenewalsOverlapAndStayInOrder(t *testing.T) {
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			stream, began := &scriptedKeepAlives{requests: tc.requests}, time.Now()
-			err := renewals{slots: admission.NewSlots(tc.slots), patience: time.Hour}.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
+			err := renewals{slots: admission.NewSlots(tc.slots), patience: time.Hour}.serve(t.Context(), "", stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
 				<-time.After(time.Duration(id) * time.Second)
 				if id == 4 {
 					return nil, errRenewal
@@ -69,7 +70,7 @@ func TestStuckRenewalHoldsUpNoOtherLease(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			r, began := renewals{slots: admission.NewSlots(slots), patience: renewalPatience}, time.Now()
 			stream, revoked := &scriptedKeepAlives{requests: []int64{1, 9, 2, 9, 1, 9, 2}}, began.Add(time.Minute)
-			err := r.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
+			err := r.serve(t.Context(), "", stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
 				if id == 9 {
 					<-time.After(time.Until(revoked) - time.Second)
 					if r.slots.Taken() > 0 {
@@ -88,11 +89,30 @@ func TestStuckRenewalHoldsUpNoOtherLease(t *testing.T) {
 	}
 }
 
+// The second renewal of lease 9 is stuck while it keeps the turn to receive.
+func TestStuckRepetitionHoldsUpNoOtherLease(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var renewed atomic.Int32
+		stream, began := &scriptedKeepAlives{requests: []int64{9, 9, 1}}, time.Now()
+		err := renewals{slots: admission.NewSlots(8), patience: renewalPatience}.serve(t.Context(), "", stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
+			if renewed.Add(1) == 2 {
+				<-time.After(time.Minute)
+			} else if time.Since(began) > renewalPatience {
+				t.Errorf("lease %d is renewed after %v", id, time.Since(began))
+			}
+			return &pb.LeaseKeepAliveResponse{ID: id}, nil
+		})
+		if want := []int64{9, 1, 9}; err != nil || !slices.Equal(stream.responses, want) {
+			t.Errorf("sent %v, then %v", stream.responses, err)
+		}
+	})
+}
+
 func TestRenewalsOverlapBesideAFlood(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := renewals{slots: admission.NewSlots(8), patience: time.Hour}
 		serve := func(principal string, took time.Duration, leases ...int64) {
-			err := r.of(principal).serve(t.Context(), &scriptedKeepAlives{requests: leases}, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
+			err := r.serve(t.Context(), principal, &scriptedKeepAlives{requests: leases}, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
 				<-time.After(took)
 				return &pb.LeaseKeepAliveResponse{ID: id}, nil
 			})

@@ -23,6 +23,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // maxHeaderBytes bounds the metadata of a request: tokens are some kilobytes at
@@ -188,7 +189,7 @@ func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
 	c.Router.Responses().Sending = stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch
 	kv := &kvServer{service: base, tenants: &tenantMetrics{Config: c}}
 	c.Metrics.registry.MustRegister(kv.tenants)
-	lease := gatedLeases{&leaseServer{service: base, renewals: newRenewals(), stopping: s.draining}}
+	lease := gatedLeases{&leaseServer{service: base, renewals: renewals{slots: admission.NewSlots(overlappingRenewals), patience: renewalPatience, stopping: s.draining}}}
 	s.admin = admin.New(s.adminConfig())
 	adminpb.RegisterAdminServer(servers, s.admin)
 	adminpb.RegisterEventsServer(servers, s.admin)
