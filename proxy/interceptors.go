@@ -40,8 +40,9 @@ type calls struct {
 // methodMetrics are the counters of one method, with the names and labels of
 // go-grpc-prometheus that dashboards know.
 type methodMetrics struct {
-	started, received, sent prometheus.Counter
-	handled                 [codes.Unauthenticated + 1]prometheus.Counter
+	started, received, sent, succeeded prometheus.Counter
+	// handled lacks only the label of the code.
+	handled *prometheus.CounterVec
 	// seconds is nil unless extensive metrics are asked for.
 	seconds prometheus.Observer
 }
@@ -51,15 +52,18 @@ func (m *methodMetrics) done(start time.Time, err error) {
 	if m.seconds != nil {
 		m.seconds.Observe(time.Since(start).Seconds())
 	}
-	code := status.Code(err)
-	if int(code) >= len(m.handled) {
-		code = codes.Unknown
+	if err == nil {
+		m.succeeded.Inc()
+	} else {
+		m.handled.WithLabelValues(status.Code(err).String()).Inc()
 	}
-	m.handled[code].Inc()
 }
 
-// bindMethods makes the counters of every method that srv serves, at zero, and
-// with ExtensiveMetrics its latency histogram.
+// alertedCodes are those that etcd's alert rules count as failures, so its methods have them from the start.
+// The zeros of all codes and methods would be most of a scrape.
+var alertedCodes = []codes.Code{codes.Unknown, codes.FailedPrecondition, codes.ResourceExhausted, codes.Internal, codes.Unavailable, codes.DataLoss, codes.DeadlineExceeded}
+
+// bindMethods makes the counters of every method that srv serves, at zero, and with ExtensiveMetrics its latency histogram.
 func (c *calls) bindMethods(srv *grpc.Server) {
 	m, extensive := c.Metrics, c.ExtensiveMetrics
 	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
@@ -86,15 +90,19 @@ func (c *calls) bindMethods(srv *grpc.Server) {
 				kind = "server_stream"
 			}
 			mm := &methodMetrics{
-				started:  started.WithLabelValues(kind, service, method.Name),
-				received: received.WithLabelValues(kind, service, method.Name),
-				sent:     sent.WithLabelValues(kind, service, method.Name),
+				started:   started.WithLabelValues(kind, service, method.Name),
+				received:  received.WithLabelValues(kind, service, method.Name),
+				sent:      sent.WithLabelValues(kind, service, method.Name),
+				succeeded: handled.WithLabelValues(kind, service, method.Name, codes.OK.String()),
+				handled:   handled.MustCurryWith(prometheus.Labels{"grpc_type": kind, "grpc_service": service, "grpc_method": method.Name}),
 			}
 			if extensive {
 				mm.seconds = seconds.WithLabelValues(kind, service, method.Name)
 			}
-			for code := range mm.handled {
-				mm.handled[code] = handled.WithLabelValues(kind, service, method.Name, codes.Code(code).String())
+			for _, code := range alertedCodes {
+				if strings.HasPrefix(service, "etcdserverpb.") {
+					mm.handled.WithLabelValues(code.String())
+				}
 			}
 			c.methods["/"+service+"/"+method.Name] = mm
 		}
