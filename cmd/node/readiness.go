@@ -44,11 +44,9 @@ func (r readiness) Status(ctx context.Context, revision int64) (index, applied u
 
 // poll returns the first state that is done, or the last one within so many election timeouts.
 func (r readiness) poll(ctx context.Context, timeouts time.Duration, done func(tasks.CatchUpState) bool) tasks.CatchUpState {
-	ctx, cancel := context.WithTimeout(ctx, timeouts*r.c.cfg.electionTimeout())
-	defer cancel()
-	for {
+	for began := time.Now(); ; {
 		s := r.c.catchUp.State()
-		if done(s) || ctx.Err() != nil {
+		if done(s) || ctx.Err() != nil || time.Since(began) >= timeouts*r.c.cfg.electionTimeout() {
 			return s
 		}
 		background.Sleep(ctx, readinessPoll)
