@@ -26,16 +26,21 @@ type sessions struct {
 }
 
 // begin returns a session under a lease, 0: under one that is made for it, which nobody
-// renews; and a context for what it waits for.
+// renews; and a context for what it waits for, which also ends when the server stops.
 func (s *sessions) begin(ctx context.Context, lease int64) (*concurrency.Session, context.Context, context.CancelFunc, error) {
-	ctx, cancel := s.context(ctx)
+	ctx, cancel := context.WithCancel(asCaller(ctx))
+	go func() {
+		select {
+		case <-s.stopping:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 	session, err := concurrency.NewSession(s.clientOf(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
 	if err != nil {
 		cancel()
 		return nil, nil, nil, s.explain(err)
 	}
-	// The client renews its lease itself.
-	session.Orphan()
 	return session, ctx, cancel, nil
 }
 
@@ -46,21 +51,17 @@ func (s *sessions) begin(ctx context.Context, lease int64) (*concurrency.Session
 // delete it later is not safe: a retry under the same lease has the same key, and may hold the lock.
 func (s *sessions) clientOf(ctx context.Context) *clientv3.Client {
 	c := clientv3.NewCtxClient(context.WithoutCancel(ctx), clientv3.WithZapLogger(s.client.GetLogger()))
-	c.KV, c.Lease, c.Watcher = s.client.KV, s.client.Lease, s.client.Watcher
+	c.KV, c.Lease, c.Watcher = s.client.KV, unrenewed{s.client.Lease}, s.client.Watcher
 	return c
 }
 
-// context ends with the call, and when the server stops.
-func (s *sessions) context(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(asCaller(ctx))
-	go func() {
-		select {
-		case <-s.stopping:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, cancel
+// unrenewed keeps a session from renewing its lease, which is the caller's job.
+type unrenewed struct{ clientv3.Lease }
+
+func (unrenewed) KeepAlive(context.Context, clientv3.LeaseID) (<-chan *clientv3.LeaseKeepAliveResponse, error) {
+	ended := make(chan *clientv3.LeaseKeepAliveResponse)
+	close(ended)
+	return ended, nil
 }
 
 // explain says why a call has ended: the server stops, or err.
@@ -169,17 +170,12 @@ func (s *electionServer) Resign(ctx context.Context, r *epb.ResignRequest) (*epb
 	return &epb.ResignResponse{Header: electionHeader(e.Header())}, nil
 }
 
-// noLease makes a session that needs none.
-const noLease = -1
-
 // Leader says who is elected.
 func (s *electionServer) Leader(ctx context.Context, r *epb.LeaderRequest) (*epb.LeaderResponse, error) {
-	session, ctx, cancel, err := s.begin(ctx, noLease)
-	if err != nil {
-		return nil, err
+	resp, err := s.client.Get(asCaller(ctx), string(r.Name)+"/", clientv3.WithFirstCreate()...)
+	if err == nil && len(resp.Kvs) == 0 {
+		err = concurrency.ErrElectionNoLeader
 	}
-	defer cancel()
-	resp, err := concurrency.NewElection(session, string(r.Name)).Leader(ctx)
 	if err != nil {
 		return nil, s.explain(err)
 	}
@@ -188,6 +184,7 @@ func (s *electionServer) Leader(ctx context.Context, r *epb.LeaderRequest) (*epb
 
 // Observe says who is elected, and each change.
 func (s *electionServer) Observe(r *epb.LeaderRequest, stream epb.Election_ObserveServer) error {
+	const noLease = -1 // For 0, one would be granted.
 	session, ctx, cancel, err := s.begin(stream.Context(), noLease)
 	if err != nil {
 		return err

@@ -47,15 +47,6 @@ func (kv *heldKV) DeleteRange(ctx context.Context, _ *pb.DeleteRangeRequest, _ .
 	return &pb.DeleteRangeResponse{}, ctx.Err()
 }
 
-// unrenewed are leases that nobody keeps alive.
-type unrenewed struct{ clientv3.Lease }
-
-func (unrenewed) KeepAlive(context.Context, clientv3.LeaseID) (<-chan *clientv3.LeaseKeepAliveResponse, error) {
-	none := make(chan *clientv3.LeaseKeepAliveResponse)
-	close(none)
-	return none, nil
-}
-
 // TestCallerThatLeaves: one that waits takes its key along (etcd/K1, etcd/K2). One whose put is
 // still under way must not: by the time of the answer it may have asked again, and hold the
 // lock with the same key.
@@ -73,7 +64,7 @@ func TestCallerThatLeaves(t *testing.T) {
 		for _, early := range []bool{false, true} {
 			ctx, leave := context.WithCancel(metadata.NewIncomingContext(t.Context(), metadata.Pairs("token", "t")))
 			kv, client := &heldKV{leave: leave, early: early}, clientv3.NewCtxClient(t.Context())
-			client.KV, client.Lease = clientv3.NewKVFromKVClient(kv, client), unrenewed{}
+			client.KV = clientv3.NewKVFromKVClient(kv, client)
 			if err := call(ctx, sessions{client: client}); err == nil || !kv.put || kv.deleted == early {
 				t.Errorf("%s, early %v: %v; the key was put: %v, deleted: %v", name, early, err, kv.put, kv.deleted)
 			}
