@@ -68,7 +68,7 @@ func (g gate) origin(ctx context.Context) admission.Origin {
 	}
 	conn := connectionOf(ctx)
 	switch {
-	case conn == nil && clientAddress(ctx) == "internal":
+	case networkOf(ctx) == internalNetwork:
 		return admission.Local
 	case conn == nil:
 		return admission.Remote
@@ -133,7 +133,7 @@ func (g gate) bypass(ctx context.Context, req *mvcc.Request) (_ pass, ok bool) {
 		}
 		g.probes.Add(-1)
 	}
-	return pass{}, req.DeleteRange != nil && connectionOf(ctx) == nil && clientAddress(ctx) == "internal"
+	return pass{}, req.DeleteRange != nil && networkOf(ctx) == internalNetwork
 }
 
 // reserveKeys counts the memory of a request of the KV service that waits for another cluster or for the

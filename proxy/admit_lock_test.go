@@ -13,7 +13,7 @@ import (
 
 func TestAnyNumberOfWaitersCanLeaveALock(t *testing.T) {
 	g := gate{Config: &Config{Admission: newAdmission(admission.Config{MaxBytes: 1 << 20}, nothingHeld)}}
-	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.UnixAddr{Net: inProcessNetwork}})
+	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.UnixAddr{Net: internalNetwork}})
 	for i := range 10_000 {
 		leave := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("lock/waiter")}}
 		if _, _, err := g.enterKeys(ctx, &caller{}, leave); err != nil {

@@ -70,13 +70,12 @@ func origin(ctx context.Context) audit.Caller {
 	if c, ok := ctx.Value(consoleClientKey{}).(gateway.Client); ok {
 		return audit.Caller{Remote: c.Address, Certificate: c.CommonName, Via: "console"}
 	}
-	p, ok := peer.FromContext(ctx)
-	if ok && p.Addr != nil && p.Addr.Network() == inProcessNetwork {
+	if networkOf(ctx) == gatewayNetwork {
 		c := gateway.ClientOfCall(ctx)
 		return audit.Caller{Remote: c.Address, Certificate: c.CommonName, Via: "gateway"}
 	}
 	c := audit.Caller{Remote: clientAddress(ctx)}
-	if ok {
+	if p, ok := peer.FromContext(ctx); ok {
 		c.Certificate, _ = certificateName(p)
 	}
 	return c

@@ -25,8 +25,9 @@ func (s *Server) serveEmbedded(kv pb.KVServer, codec encoding.CodecV2, unary grp
 	c := &connection{Addr: e.Addr(), id: connectionID, host: e.Addr().Network()}
 	c.conn, _ = net.Pipe() // It carries nothing, so closing it does no harm.
 	c.open, c.closed = context.WithCancel(context.Background())
-	e.ServeDirect(inprocess.Service{
-		Desc: &pb.KV_ServiceDesc, Impl: kv, Codec: codec, Interceptor: unary, MaxRequestBytes: s.cfg.MaxRequestBytes,
+	e.ServeDirect(inprocess.Server{
+		Codec: codec, Interceptor: unary, MaxRequestBytes: s.cfg.MaxRequestBytes,
 		Context: peer.NewContext(c.open, &peer.Peer{Addr: c}), Cancel: c.closed,
 	})
+	pb.RegisterKVServer(e, kv)
 }

@@ -8,7 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
 
+	"github.com/hawser-kv/hawser/internal/inprocess"
 	"github.com/hawser-kv/hawser/mvcc"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
@@ -23,19 +25,21 @@ import (
 // (etcd/A5), only by a token.
 type jsonGateway struct {
 	*gateway.Gateway
-	server    *grpc.Server
-	conn      *grpc.ClientConn
+	ownServer
 	responses *router.Responses
 	// sent counts the bytes of the responses that the codec does not see.
 	sent prometheus.Counter
 }
 
 // newJSONGateway returns a gateway to the services, which has a server with the given options and interceptors.
-func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOption, unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) (_ *jsonGateway, err error) {
+func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOption, codec encoding.CodecV2, unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) (_ *jsonGateway, err error) {
 	g := &jsonGateway{responses: s.cfg.Router.Responses(), sent: s.cfg.Metrics.sentBytes}
-	g.server = grpc.NewServer(append(options, grpc.UnaryInterceptor(g.unary(unary)), grpc.StreamInterceptor(g.stream(stream)))...)
-	services.register(kvHandlers{g.server, s.refusals})
-	g.conn, err = serveInProcess(g.server)
+	direct := inprocess.Server{Codec: codec, Interceptor: g.unary(unary), MaxRequestBytes: s.cfg.MaxRequestBytes}
+	if s.observers.tracer != nil {
+		direct.MaxRequestBytes = -1 // gRPC begins the spans, so no call may bypass it.
+	}
+	register := func(on grpc.ServiceRegistrar) { services.register(kvHandlers{on, s.refusals}) }
+	g.ownServer, err = serveOwn(gatewayNetwork, direct, register, append(options, grpc.StreamInterceptor(g.stream(stream)))...)
 	if err != nil {
 		return nil, err
 	}
@@ -72,12 +76,6 @@ func (s *Server) serveGateway(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.gateway.ServeHTTP(w, r)
-}
-
-// stop ends every call.
-func (g *jsonGateway) stop() {
-	_ = g.conn.Close()
-	g.server.Stop()
 }
 
 // etcdServices are the services of etcd's API, which are the same for every server that

@@ -15,19 +15,14 @@ import (
 // The gateway's calls pass large responses by reference, with the memory or the file that they hold. So a response
 // needs no more of either than over gRPC. These interceptors must be the outermost: the others must see the real response.
 
-// gatewayCallKey marks the context of a call that the JSON gateway makes.
-type gatewayCallKey struct{}
-
-func isGatewayCall(ctx context.Context) bool { return ctx.Value(gatewayCallKey{}) != nil }
-
 // copiesResponses reports whether the caller is within the process, and would get a second copy of a large response.
 func copiesResponses(ctx context.Context) bool {
-	return connectionOf(ctx) == nil && !isGatewayCall(ctx)
+	return connectionOf(ctx) == nil && networkOf(ctx) != gatewayNetwork
 }
 
 func (g *jsonGateway) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		resp, err := next(context.WithValue(ctx, gatewayCallKey{}, true), req, info, handler)
+		resp, err := next(ctx, req, info, handler)
 		if err != nil {
 			return nil, err
 		}
@@ -47,17 +42,14 @@ func (g *jsonGateway) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerIn
 
 func (g *jsonGateway) stream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
 	return func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-		return next(srv, gatewayStream{stream, context.WithValue(stream.Context(), gatewayCallKey{}, true), g}, info, handler)
+		return next(srv, gatewayStream{stream, g}, info, handler)
 	}
 }
 
 type gatewayStream struct {
 	grpc.ServerStream
-	ctx     context.Context
 	gateway *jsonGateway
 }
-
-func (s gatewayStream) Context() context.Context { return s.ctx }
 
 func (s gatewayStream) SendMsg(m any) error {
 	if p, ok := m.(*packedResponse); ok {

@@ -174,6 +174,9 @@ func commonName(ctx context.Context) (name string, ok bool) {
 	if !ok || len(metadata.ValueFromIncomingContext(ctx, gatewayHeader)) > 0 {
 		return "", false
 	}
+	if names := metadata.ValueFromIncomingContext(ctx, certNameHeader); len(names) > 0 && networkOf(ctx) == internalNetwork {
+		return names[0], true
+	}
 	return certificateName(p)
 }
 

@@ -13,80 +13,91 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/tap"
-	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/grpc/peer"
+
+	"github.com/hawser-kv/hawser/internal/inprocess"
 )
 
-// inProcess is a client of the server's own services, for those that etcd makes of a
-// client. It has a gRPC server of its own without a socket, and nothing counts its calls
-// as those of clients.
-type inProcess struct {
-	server *grpc.Server
-	conn   *grpc.ClientConn
-	client *clientv3.Client
-}
+// The networks of the calls that the server makes to its own services: for the JSON gateway's clients, and all others.
+const gatewayNetwork, internalNetwork = "gateway", "internal"
 
-// inProcessNetwork is the network of its addresses.
-const inProcessNetwork = "bufconn"
-
-// inProcessBufferBytes is what waits in each direction.
-const inProcessBufferBytes = 256 << 10
-
-func newInProcess(kv pb.KVServer, lease pb.LeaseServer, watch pb.WatchServer, codec encoding.CodecV2, log *zap.Logger) (*inProcess, error) {
-	p := &inProcess{server: grpc.NewServer(
-		grpc.InTapHandle(takeCertName), grpc.ForceServerCodecV2(codec), grpc.MaxRecvMsgSize(math.MaxInt32), grpc.MaxSendMsgSize(maxSendBytes), grpc.WaitForHandlers(true),
-	)}
-	pb.RegisterKVServer(p.server, kv)
-	pb.RegisterLeaseServer(p.server, lease)
-	pb.RegisterWatchServer(p.server, watch)
-	var err error
-	if p.conn, err = serveInProcess(p.server); err != nil {
-		return nil, err
+// networkOf returns the network over which a call has come, or "".
+func networkOf(ctx context.Context) string {
+	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
+		return p.Addr.Network()
 	}
-	p.client = clientv3.NewCtxClient(context.Background(), clientv3.WithZapLogger(log))
-	p.client.KV = clientv3.NewKVFromKVClient(auditedSteps{pb.NewKVClient(p.conn)}, p.client)
-	p.client.Lease = clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(p.conn), p.client, time.Second)
-	p.client.Watcher = clientv3.NewWatchFromWatchClient(pb.NewWatchClient(p.conn), p.client)
-	return p, nil
+	return ""
 }
 
-// serveInProcess serves a gRPC server without a socket until it stops, and returns a
-// connection to it.
-func serveInProcess(server *grpc.Server) (*grpc.ClientConn, error) {
-	listener := bufconn.Listen(inProcessBufferBytes)
-	conn, err := grpc.NewClient("passthrough:///in-process",
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }),
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
+// ownServer is a gRPC server without a socket, and a connection to it. Unary calls bypass HTTP/2.
+type ownServer struct {
+	server   *grpc.Server
+	endpoint *inprocess.Endpoint
+	conn     *grpc.ClientConn
+}
+
+// serveOwn serves what register adds, until stop. The options apply only to calls that take HTTP/2.
+func serveOwn(network string, direct inprocess.Server, register func(grpc.ServiceRegistrar), options ...grpc.ServerOption) (o ownServer, err error) {
+	o.endpoint = inprocess.NewEndpoint(network)
+	o.conn, err = grpc.NewClient("passthrough:///"+network,
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return o.endpoint.Dial(ctx, "") }),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(o.endpoint.Invoke),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 	)
 	if err != nil {
+		return o, err
+	}
+	direct.Context, direct.Cancel = context.WithCancel(peer.NewContext(context.Background(), &peer.Peer{Addr: o.endpoint.Addr()}))
+	o.endpoint.ServeDirect(direct)
+	o.server = grpc.NewServer(append([]grpc.ServerOption{
+		grpc.ForceServerCodecV2(direct.Codec), grpc.UnaryInterceptor(direct.Interceptor), grpc.MaxRecvMsgSize(math.MaxInt32), grpc.WaitForHandlers(true),
+	}, options...)...)
+	register(registrars{o.server, o.endpoint})
+	go func() { _ = o.server.Serve(o.endpoint) }() // It ends when the server stops.
+	return o, nil
+}
+
+// stop ends every call.
+func (o ownServer) stop() {
+	_ = o.conn.Close()
+	o.server.Stop()
+	o.endpoint.Stop()
+}
+
+// inProcess is a client of the server's own services, for those that etcd makes of a
+// client. Nothing counts its calls as those of clients.
+type inProcess struct {
+	ownServer
+	client *clientv3.Client
+}
+
+func newInProcess(kv pb.KVServer, lease pb.LeaseServer, watch pb.WatchServer, codec encoding.CodecV2, log *zap.Logger) (*inProcess, error) {
+	own, err := serveOwn(internalNetwork, inprocess.Server{Codec: codec, MaxRequestBytes: math.MaxInt32}, func(on grpc.ServiceRegistrar) {
+		pb.RegisterKVServer(on, kv)
+		pb.RegisterLeaseServer(on, lease)
+		pb.RegisterWatchServer(on, watch)
+	})
+	if err != nil {
 		return nil, err
 	}
-	// It ends when the server stops.
-	go func() { _ = server.Serve(listener) }()
-	return conn, nil
+	client := clientv3.NewCtxClient(context.Background(), clientv3.WithZapLogger(log))
+	client.KV = clientv3.NewKVFromKVClient(auditedSteps{pb.NewKVClient(own.conn)}, client)
+	client.Lease = clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(own.conn), client, time.Second)
+	client.Watcher = clientv3.NewWatchFromWatchClient(pb.NewWatchClient(own.conn), client)
+	return &inProcess{own, client}, nil
 }
 
 // stop ends every call of the client.
 func (p *inProcess) stop() {
 	_ = p.client.Close() // of its own context
-	_ = p.conn.Close()
-	p.server.Stop()
+	p.ownServer.stop()
 }
 
-// certNameHeader has the common name of the caller's certificate. The in-process server
-// alone believes it.
+// certNameHeader has the common name of the caller's certificate. It is believed only on internalNetwork.
 const certNameHeader = "certificate-name-bin"
 
-// certNameKey is of that name in a context.
+// certNameKey is of that name in the context of the console's calls.
 type certNameKey struct{}
-
-func takeCertName(ctx context.Context, _ *tap.Info) (context.Context, error) {
-	if names := metadata.ValueFromIncomingContext(ctx, certNameHeader); len(names) > 0 {
-		ctx = context.WithValue(ctx, certNameKey{}, names[0])
-	}
-	return ctx, nil
-}
 
 // asCaller passes on who calls, as the metadata or the certificate says it.
 func asCaller(ctx context.Context) context.Context {

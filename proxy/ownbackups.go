@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/inprocess"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -25,19 +26,18 @@ func (s *Server) WithOwnBackups(use func(grpc.ClientConnInterface) error) error 
 	cfg.Backups = func(context.Context) (admin.Backups, uint64, error) {
 		return backups{Config: &s.cfg, readsHeld: true}, 0, nil
 	}
-	server := grpc.NewServer(grpc.MaxRecvMsgSize(math.MaxInt32), grpc.WaitForHandlers(true))
-	defer server.Stop()
-	adminpb.RegisterAdminServer(server, admin.New(cfg))
-	adminpb.RegisterHoldsServer(server, holdsServer{access: cfg.Access, source: s.cfg.Backups})
-	adminpb.RegisterPastServer(server, revisionDates{cfg: &s.cfg})
-	pb.RegisterKVServer(server, ownReads{router: s.cfg.Router})
-	pb.RegisterLeaseServer(server, ownReads{router: s.cfg.Router})
-	conn, err := serveInProcess(server)
+	own, err := serveOwn(internalNetwork, inprocess.Server{Codec: baseCodec(), MaxRequestBytes: math.MaxInt32}, func(on grpc.ServiceRegistrar) {
+		adminpb.RegisterAdminServer(on, admin.New(cfg))
+		adminpb.RegisterHoldsServer(on, holdsServer{access: cfg.Access, source: s.cfg.Backups})
+		adminpb.RegisterPastServer(on, revisionDates{cfg: &s.cfg})
+		pb.RegisterKVServer(on, ownReads{router: s.cfg.Router})
+		pb.RegisterLeaseServer(on, ownReads{router: s.cfg.Router})
+	})
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	return use(conn)
+	defer own.stop()
+	return use(own.conn)
 }
 
 // trusted admits the reads of every caller. Changes still need root.

@@ -57,7 +57,7 @@ func (p *packedResponse) buffers() mem.BufferSlice {
 func (s *watchServer) encoder(ctx context.Context, space watch.Space) *watch.Encoder {
 	// gRPC's libraries reject a message above 4 MiB.
 	c := &watch.Encoder{Space: space, Versions: s.Watches.Versions, LiveBytes: 3 << 20, HistoryBytes: 3 << 20}
-	if isGatewayCall(ctx) {
+	if networkOf(ctx) == gatewayNetwork {
 		// Like etcd, the gateway joins no live revisions. Libraries end a line or a WebSocket's message at 32 KiB or more.
 		c.LiveBytes, c.HistoryBytes = 0, 16<<10
 	}

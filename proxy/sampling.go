@@ -7,7 +7,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -89,31 +88,21 @@ func (s *sampling) record(ticket inspect.Ticket, key []byte, isRange bool) {
 	s.sampler.Record(ticket, inspect.Operation{Key: key, IsRange: isRange, Address: clientAddress(s.ctx), User: s.user})
 }
 
-// clientAddress returns where a request came from. The lock and election services are "internal".
+// clientAddress returns where a request came from. The lock and election services are internalNetwork.
 func clientAddress(ctx context.Context) string {
-	p, ok := peer.FromContext(ctx)
-	if !ok || p.Addr == nil {
+	switch networkOf(ctx) {
+	case "":
 		return "unknown"
-	}
-	switch p.Addr.Network() {
 	case "unix":
 		return "unix"
-	case inProcessNetwork:
-		if gateway.ClientOfCall(ctx).Address == "unix" { // The gateway has no address to append for it.
-			return "unix"
+	case gatewayNetwork:
+		address := gateway.ClientOfCall(ctx).Address
+		if port := strings.LastIndexByte(address, ':'); port >= 0 {
+			return address[:port]
 		}
-		from := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for")
-		if len(from) == 0 {
-			return "internal"
-		}
-		// The gateway appends the address that it saw, without a port, to what the client claims.
-		hops := from[len(from)-1]
-		host := strings.TrimSpace(hops[strings.LastIndexByte(hops, ',')+1:])
-		if strings.Contains(host, ":") {
-			return "[" + host + "]"
-		}
-		return host
+		return address
 	}
+	p, _ := peer.FromContext(ctx)
 	return p.Addr.String()
 }
 

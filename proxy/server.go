@@ -154,7 +154,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	}
 	cfg.Metrics.registry.MustRegister(s.admin.Collector(s.isReady))
 	if !cfg.NoGateway {
-		if s.gateway, err = s.newJSONGateway(services, calls, unary, stream); err != nil {
+		if s.gateway, err = s.newJSONGateway(services, calls, codec, unary, stream); err != nil {
 			return nil, fmt.Errorf("proxy: JSON gateway: %w", err)
 		}
 	}

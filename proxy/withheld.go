@@ -57,13 +57,10 @@ func (w withholding) check(ctx context.Context, method string) error {
 // lacksCertificate reports whether a call has come over the network without a verified certificate. A Unix socket has the
 // protection of its file.
 func lacksCertificate(ctx context.Context) bool {
-	p, ok := peer.FromContext(ctx)
-	if !ok || p.Addr == nil {
-		return false
+	if network := networkOf(ctx); network != "tcp" {
+		return network == gatewayNetwork && gateway.CallLacksCertificate(ctx)
 	}
-	if p.Addr.Network() == inProcessNetwork {
-		return gateway.CallLacksCertificate(ctx)
-	}
+	p, _ := peer.FromContext(ctx)
 	_, verified := certificateName(p)
-	return p.Addr.Network() == "tcp" && !verified
+	return !verified
 }

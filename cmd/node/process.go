@@ -84,7 +84,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 	n.machine, n.cpuQuota, n.cpuTime, n.hasMemory = machineOf(&cfg), capacity.CgroupCores(os.DirFS("/")), cpuTimePerCore, n.hasMemoryForFiles
 	n.budget = capacity.NewWorkBudget(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
 	if cfg.Embedded {
-		n.endpoint = inprocess.NewEndpoint()
+		n.endpoint = inprocess.NewEndpoint("embedded")
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}
 	n.metrics.Registry().MustRegister(collector(func(out samples) { collectTLSFiles(n.tlsFiles(), out) }))

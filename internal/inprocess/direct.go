@@ -2,6 +2,7 @@ package inprocess
 
 import (
 	"context"
+	"errors"
 	"math"
 	"sync"
 	"time"
@@ -18,10 +19,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
-// Service is a gRPC service with what its server does around each unary call.
-type Service struct {
-	Desc        *grpc.ServiceDesc
-	Impl        any
+// Server is what a gRPC server does around each unary call.
+type Server struct {
 	Codec       encoding.CodecV2
 	Interceptor grpc.UnaryServerInterceptor
 	// MaxRequestBytes is at most the size from which the server's transport rejects a request.
@@ -38,8 +37,9 @@ const workers = 4
 // disk would outlast the deadline and a panic might be recovered with locks held.
 // Messages are still encoded, so the two sides share no memory and the codec accounts for them.
 type direct struct {
-	service  Service
-	handlers map[string]grpc.MethodHandler
+	addr     addr
+	server   Server
+	handlers map[string]func(ctx context.Context, decode func(any) error) (any, error)
 	calls    sync.WaitGroup
 	work     chan *call
 	endWork  sync.Once
@@ -49,12 +49,9 @@ type direct struct {
 	}
 }
 
-// ServeDirect lets Invoke call the unary methods of s. It must precede all calls.
-func (d *direct) ServeDirect(s Service) {
-	d.service, d.handlers = s, make(map[string]grpc.MethodHandler)
-	for _, m := range s.Desc.Methods {
-		d.handlers["/"+s.Desc.ServiceName+"/"+m.MethodName] = m.Handler
-	}
+// ServeDirect must precede RegisterService, and both all calls.
+func (d *direct) ServeDirect(s Server) {
+	d.server, d.handlers = s, map[string]func(context.Context, func(any) error) (any, error){}
 	for range workers {
 		go func() {
 			for c := range d.work {
@@ -64,26 +61,40 @@ func (d *direct) ServeDirect(s Service) {
 	}
 }
 
-// Invoke is the last interceptor of a connection to the endpoint that has no credentials. It calls
+// RegisterService lets Invoke call the unary methods of a service.
+func (d *direct) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	for _, m := range desc.Methods {
+		d.handlers["/"+desc.ServiceName+"/"+m.MethodName] = func(ctx context.Context, decode func(any) error) (any, error) {
+			return m.Handler(impl, ctx, decode, d.server.Interceptor)
+		}
+	}
+}
+
+// Invoke is the last interceptor of a connection to the server that has no credentials. It calls
 // the handler directly, unless gRPC might treat the call differently.
 func (d *direct) Invoke(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	handler := d.handlers[method]
+	_, isServed := d.handlers[method]
 	request, isRequest := req.(proto.Message)
 	response, isResponse := reply.(proto.Message)
-	if handler == nil || !isRequest || !isResponse || ctx.Err() != nil {
+	if !isServed || !isRequest || !isResponse || ctx.Err() != nil {
 		return invoker(ctx, method, req, reply, cc, opts...)
 	}
 	encoded, err := proto.Marshal(request)
-	if err != nil || len(encoded) > d.service.MaxRequestBytes || !applyOptions(opts, len(encoded)) || !d.begin() {
+	if err != nil || len(encoded) > d.server.MaxRequestBytes || !d.applyOptions(opts, len(encoded)) || !d.begin() {
 		return invoker(ctx, method, req, reply, cc, opts...)
 	}
-	switch err = d.call(ctx, handler, encoded, response); {
+	switch err = d.call(ctx, method, encoded, response); {
 	case err == nil:
+		for _, o := range opts {
+			if o, ok := o.(grpc.HeaderCallOption); ok {
+				*o.HeaderAddr = metadata.MD{"content-type": {"application/grpc"}}
+			}
+		}
 		return nil
 	case ctx.Err() != nil:
 		return status.FromContextError(ctx.Err()).Err()
-	case d.service.Context.Err() != nil:
-		return status.Error(codes.Unavailable, "the embedded server has stopped")
+	case d.server.Context.Err() != nil:
+		return status.Error(codes.Unavailable, "the server has stopped")
 	}
 	if s, ok := status.FromError(err); ok {
 		return s.Err()
@@ -91,14 +102,14 @@ func (d *direct) Invoke(ctx context.Context, method string, req, reply any, cc *
 	return status.FromContextError(err).Err()
 }
 
-// applyOptions reports whether a direct call honours all options, as it does those of etcd's client.
-func applyOptions(opts []grpc.CallOption, requestBytes int) bool {
+// applyOptions reports whether a direct call honours all options, as it does those of etcd's client and gateway.
+func (d *direct) applyOptions(opts []grpc.CallOption, requestBytes int) bool {
 	acceptsAnySize := false
 	for _, o := range opts {
 		switch o := o.(type) {
-		case grpc.FailFastCallOption, grpc.StaticMethodCallOption:
+		case grpc.FailFastCallOption, grpc.StaticMethodCallOption, grpc.HeaderCallOption, grpc.TrailerCallOption:
 		case grpc.PeerCallOption:
-			*o.PeerAddr = peer.Peer{Addr: addr{}}
+			*o.PeerAddr = peer.Peer{Addr: d.addr}
 		case grpc.MaxRecvMsgSizeCallOption:
 			acceptsAnySize = o.MaxRecvMsgSize >= math.MaxInt32
 		case grpc.MaxSendMsgSizeCallOption:
@@ -121,10 +132,10 @@ func (d *direct) begin() bool {
 	return !d.mu.closed
 }
 
-// call is a request on its way to a handler.
+// call is a request on its way to a handler, and its stream for grpc.Method.
 type call struct {
 	ctx     context.Context
-	handler grpc.MethodHandler
+	method  string
 	request []byte
 	// done passes the ownership of response to the caller, unless abandoned closes first.
 	done      chan error
@@ -132,16 +143,22 @@ type call struct {
 	response  mem.BufferSlice
 }
 
+func (c *call) Method() string             { return c.method }
+func (*call) SetHeader(metadata.MD) error  { return errors.ErrUnsupported }
+func (*call) SendHeader(metadata.MD) error { return errors.ErrUnsupported }
+func (*call) SetTrailer(metadata.MD) error { return errors.ErrUnsupported }
+
 // call passes on only what a connection would: metadata, the deadline and cancellation. The caller
 // may itself be a gRPC handler, whose context has the token and certificate of another client.
-func (d *direct) call(caller context.Context, handler grpc.MethodHandler, request []byte, response proto.Message) error {
-	ctx, cancel := context.WithCancel(d.service.Context)
+func (d *direct) call(caller context.Context, method string, request []byte, response proto.Message) error {
+	ctx, cancel := context.WithCancel(d.server.Context)
 	defer cancel()
 	if deadline, ok := caller.Deadline(); ok {
 		ctx = withDeadline{ctx, deadline}
 	}
 	md, _ := metadata.FromOutgoingContext(caller)
-	c := &call{ctx: metadata.NewIncomingContext(ctx, md), handler: handler, request: request, done: make(chan error), abandoned: caller.Done()}
+	c := &call{method: method, request: request, done: make(chan error), abandoned: caller.Done()}
+	c.ctx = grpc.NewContextWithServerTransportStream(metadata.NewIncomingContext(ctx, md), c)
 	if invariants.Enabled {
 		d.verifyContext(c.ctx, caller)
 	}
@@ -168,9 +185,9 @@ func (d *direct) call(caller context.Context, handler grpc.MethodHandler, reques
 // serve runs a call that begin has counted.
 func (d *direct) serve(c *call) {
 	defer d.calls.Done()
-	s := &d.service
+	s := &d.server
 	decode := func(m any) error { return s.Codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(c.request)}, m) }
-	result, err := c.handler(s.Impl, c.ctx, decode, s.Interceptor)
+	result, err := d.handlers[c.method](c.ctx, decode)
 	if err == nil {
 		if c.response, err = s.Codec.Marshal(result); err != nil {
 			err = status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)

@@ -20,15 +20,16 @@ import (
 
 func TestDrainWaitsForDirectCallsAndStopCancelsThem(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		e, errConnection := NewEndpoint(), errors.New("left to the connection")
+		e, errConnection := NewEndpoint("test"), errors.New("left to the connection")
 		served, stop := context.WithCancel(t.Context())
-		e.ServeDirect(Service{Context: served, Cancel: stop, Desc: &grpc.ServiceDesc{ServiceName: "s", Methods: []grpc.MethodDesc{{
+		e.ServeDirect(Server{Context: served, Cancel: stop})
+		e.RegisterService(&grpc.ServiceDesc{ServiceName: "s", Methods: []grpc.MethodDesc{{
 			MethodName: "Wait",
 			Handler: func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			},
-		}}}})
+		}}}, nil)
 		call := func(ctx context.Context) error {
 			connection := func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error {
 				return errConnection
@@ -61,14 +62,15 @@ func TestDrainWaitsForDirectCallsAndStopCancelsThem(t *testing.T) {
 
 func TestAStalledHandlerDoesNotOutlastTheDeadline(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		e, disk := NewEndpoint(), make(chan struct{})
-		e.ServeDirect(Service{Context: t.Context(), Codec: encoding.GetCodecV2("proto"), Desc: &grpc.ServiceDesc{ServiceName: "s", Methods: []grpc.MethodDesc{{
+		e, disk := NewEndpoint("test"), make(chan struct{})
+		e.ServeDirect(Server{Context: t.Context(), Codec: encoding.GetCodecV2("proto")})
+		e.RegisterService(&grpc.ServiceDesc{ServiceName: "s", Methods: []grpc.MethodDesc{{
 			MethodName: "Read",
 			Handler: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
 				<-disk
 				return wrapperspb.String("late"), nil
 			},
-		}}}})
+		}}}, nil)
 		reply := new(wrapperspb.StringValue)
 		for range workers + 1 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)

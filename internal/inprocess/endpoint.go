@@ -1,5 +1,5 @@
 // Package inprocess connects gRPC clients to a server in their own process: by connections in
-// memory, and for the unary methods of one service by direct calls. It must never skip an interceptor,
+// memory, and for unary methods by direct calls. It must never skip an interceptor,
 // or share a buffer with the caller.
 package inprocess
 
@@ -31,11 +31,11 @@ type Endpoint struct {
 	direct
 }
 
-// NewEndpoint returns an endpoint whose address is unique in the process.
-func NewEndpoint() *Endpoint {
+// NewEndpoint returns an endpoint whose address is unique in the process. Its server tells its clients by their network.
+func NewEndpoint(network string) *Endpoint {
 	return &Endpoint{
 		pipes: bufconn.Listen(bufferBytes), address: fmt.Sprint("server", lastEndpoint.Add(1), domain),
-		direct: direct{service: Service{Cancel: func() {}}, work: make(chan *call)},
+		direct: direct{addr: addr(network), server: Server{Cancel: func() {}}, work: make(chan *call)},
 	}
 }
 
@@ -46,7 +46,7 @@ func (e *Endpoint) URL() string { return "http://" + e.address }
 // over the network, because maintenance calls name other members.
 func (e *Endpoint) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if address == e.address || address == "" {
-		return wrap(e.pipes.DialContext(ctx))
+		return e.wrap(e.pipes.DialContext(ctx))
 	}
 	if strings.HasSuffix(address, domain) {
 		return nil, fmt.Errorf("%s is another embedded server: use its own client", address)
@@ -58,7 +58,7 @@ func (e *Endpoint) Dial(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // Accept implements net.Listener.
-func (e *Endpoint) Accept() (net.Conn, error) { return wrap(e.pipes.Accept()) }
+func (e *Endpoint) Accept() (net.Conn, error) { return e.wrap(e.pipes.Accept()) }
 
 // Close rejects further connections and direct calls.
 func (e *Endpoint) Close() error {
@@ -69,7 +69,7 @@ func (e *Endpoint) Close() error {
 }
 
 // Addr implements net.Listener. It is also the address of all clients.
-func (e *Endpoint) Addr() net.Addr { return addr{} }
+func (e *Endpoint) Addr() net.Addr { return e.addr }
 
 // Drain closes e, which may be nil, waits for its direct calls and ends their workers.
 func (e *Endpoint) Drain() {
@@ -83,27 +83,30 @@ func (e *Endpoint) Drain() {
 // Stop is Drain, but cancels the calls.
 func (e *Endpoint) Stop() {
 	if e != nil {
-		e.service.Cancel()
+		e.server.Cancel()
 	}
 	e.Drain()
 }
 
-// addr replaces bufconn's address, by which the server recognizes its own JSON gateway.
-type addr struct{}
+// addr is the name of a network.
+type addr string
 
-func (addr) Network() string { return "embedded" }
-func (addr) String() string  { return "embedded" }
+func (a addr) Network() string { return string(a) }
+func (a addr) String() string  { return string(a) }
 
-type conn struct{ net.Conn }
+type conn struct {
+	net.Conn
+	addr addr
+}
 
-func wrap(c net.Conn, err error) (net.Conn, error) {
+func (e *Endpoint) wrap(c net.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return conn{c}, nil
+	return conn{c, e.addr}, nil
 }
 
-func (conn) RemoteAddr() net.Addr { return addr{} }
+func (c conn) RemoteAddr() net.Addr { return c.addr }
 
 // Close also stops the timers of deadlines, which would keep the buffers alive.
 func (c conn) Close() error { return errors.Join(c.Conn.Close(), c.SetDeadline(time.Time{})) }

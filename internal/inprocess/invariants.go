@@ -23,7 +23,7 @@ func (d *direct) verifyContext(handler, caller context.Context) {
 	if got, _ := handler.Deadline(); limited && !got.Equal(want) {
 		invariants.Failf("direct: the handler has the deadline %v, and the caller %v", got, want)
 	}
-	own, _ := peer.FromContext(d.service.Context)
+	own, _ := peer.FromContext(d.server.Context)
 	if got, _ := peer.FromContext(handler); got != own {
 		invariants.Failf("direct: the handler has the peer %v, and the endpoint %v", got, own)
 	}
