@@ -125,11 +125,12 @@ func (d *Directory) find(names []string) (found []Certificate, _ error) {
 }
 
 // namePattern matches what is safe as a file's name and in a shell, and fits in a common name.
-var namePattern = regexp.MustCompile(`^[\pL\pN_][\pL\pM\pN_.:@+-]{0,63}$`)
+// Compiling it takes milliseconds, which the start of every command must not spend.
+const namePattern = `^[\pL\pN_][\pL\pM\pN_.:@+-]{0,63}$`
 
 // checkNewName refuses a name that is malformed or taken.
 func (d *Directory) checkNewName(name string) error {
-	if !namePattern.MatchString(name) || name == operatorDir {
+	if !regexp.MustCompile(namePattern).MatchString(name) || name == operatorDir {
 		return fmt.Errorf("%.80q is not a valid name: use up to 64 letters, digits and _.:@+-, begin with a letter or digit, and avoid %q", name, operatorDir)
 	}
 	base := filepath.Join(d.operator, name)
@@ -212,10 +213,10 @@ func (d *Directory) serverFiles(name string, hosts []string, validity time.Durat
 }
 
 // hostPattern matches DNS names, but no mistyped IP address.
-var hostPattern = regexp.MustCompile(`(?i)^([a-z0-9_][a-z0-9_-]{0,62}\.){0,16}[0-9]*[a-z][a-z0-9_-]{0,62}$`)
+const hostPattern = `(?i)^([a-z0-9_][a-z0-9_-]{0,62}\.){0,16}[0-9]*[a-z][a-z0-9_-]{0,62}$`
 
 func checkHost(host string) error {
-	if ip := net.ParseIP(host); ip == nil && !hostPattern.MatchString(host) || ip.IsUnspecified() {
+	if ip := net.ParseIP(host); ip == nil && !regexp.MustCompile(hostPattern).MatchString(host) || ip.IsUnspecified() {
 		return fmt.Errorf("%.80q is not the IP address or DNS name of a machine", host)
 	}
 	return nil
