@@ -25,12 +25,15 @@ const (
 	maxBehind, steadyWrites, catchUpWrites = 40, 12, 400
 )
 
-// fitSlowLinks raises the limits that would leave a scan fewer than eventsPerScan. That of a stream matters only
-// if the hub cannot keep all events that arrive meanwhile. It must keep those of a few scans, or nobody can rejoin.
+// roomyStreamBytes is a stream's limit that leaves a scan at least eventsPerScan of any size.
+const roomyStreamBytes = 64 << 10
+
+// fitSlowLinks raises the limits that would leave a scan fewer than eventsPerScan. That of a stream may stay small
+// if the hub can keep all events that arrive meanwhile. It must keep those of a few scans, or nobody can rejoin.
 func (t *thresholds) fitSlowLinks() {
 	t.feedWindowBytes, t.feedBytes = 0, 0 // The live feed must carry the writes.
 	if t.chunkBytes = 4 << 10; t.watch.BufferBytes > 0 {
-		t.watch.StreamBytes, t.watch.BufferBytes = 64<<10, 16<<10
+		t.watch.StreamBytes, t.watch.BufferBytes = roomyStreamBytes, 16<<10
 	}
 }
 
@@ -88,6 +91,31 @@ type chase struct {
 	// which began at the revision steadyFrom.
 	due, steadyFrom int64
 	steady          int
+	deadline        chaseDeadline
+}
+
+// chaseDeadline gives a watcher catchUpWrites to catch up.
+type chaseDeadline struct {
+	// smallScans says that a scan brings only two or three events, so that a backlog alone may take longer. The backlog
+	// also has the gaps of a feed that moves. The time then starts again whenever the watcher advances within the
+	// first catchUpWrites. One that never gains on the writes still passes those, and runs out of time.
+	smallScans bool
+	// writes counts all writes, and waited those since the time has started.
+	writes, waited int
+	// next is the revision that the watcher wanted at the last write. backlogEnd is the last of the first catchUpWrites.
+	next, backlogEnd int64
+}
+
+// passes counts a write, at which the watcher wants next and the cluster has last. It reports whether the time is up.
+func (d *chaseDeadline) passes(next, last int64) bool {
+	if d.writes++; d.writes <= catchUpWrites {
+		d.backlogEnd = last
+	}
+	if d.waited++; d.smallScans && d.next < next && next <= d.backlogEnd {
+		d.waited = 0
+	}
+	d.next = next
+	return d.waited >= catchUpWrites
 }
 
 // checkCatchingUp has a watcher fall behind in a cluster at rest, by a start in the past or by a client that stops reading.
@@ -122,14 +150,14 @@ func (w *world) checkCatchingUp() error {
 			}
 			c.watches = append(c.watches, late) // From here on its client reads.
 		}
-		return backlog < 0 && ch.judge(late, -backlog)
+		return backlog < 0 && ch.judge(late)
 	})
 }
 
 // newChase slows the links of a server, if possible of one that lacks a range. They carry the writes four times over.
 // If the hub's memory is short, the writes are slower than history is read. Otherwise they may be much faster.
 func (w *world) newChase() *chase {
-	ch := &chase{w: w, valueBytes: 16}
+	ch := &chase{w: w, valueBytes: 16, deadline: chaseDeadline{smallScans: w.opt.thresholds.watch.StreamBytes < roomyStreamBytes}}
 	servers := w.readyServers()
 	for _, i := range w.rng.Perm(len(servers)) {
 		ch.server = servers[i]
@@ -211,10 +239,10 @@ func (ch *chase) lastRevision(limit int64) (last int64) {
 	return last
 }
 
-// judge looks at a watcher some writes after it began to catch up, and reports whether the chase is over. The watcher
+// judge looks at a watcher at each write after it began to catch up, and reports whether the chase is over. The watcher
 // keeps pace if it has all that its server's frontier had passed at the last look. Meanwhile it must also get an
 // answer to a progress request, which shows that the frontier keeps pace too.
-func (ch *chase) judge(wt *simWatch, writes int) (over bool) {
+func (ch *chase) judge(wt *simWatch) (over bool) {
 	w := ch.w
 	if wt.take(); wt.over || !ch.server.up() || wt.node != ch.server { // A compaction or a planned stop has ended it.
 		return true
@@ -233,7 +261,7 @@ func (ch *chase) judge(wt *simWatch, writes int) (over bool) {
 		w.sightings.count(caughtUp, wt.lastEvent > ch.steadyFrom && !ch.server.stores(ch.keys[0]))
 		return true
 	}
-	if writes == catchUpWrites {
+	if ch.deadline.passes(wt.next, w.lastAnswered) {
 		w.failed(fmt.Errorf("%s does not catch up with a write of %d bytes every %v, over links of %v: it wants revision %d and has progress at %d, of %d",
 			wt.Name, ch.valueBytes, ch.interval, w.opt.SlowLinks, wt.next, wt.promised, w.lastAnswered))
 		return true
