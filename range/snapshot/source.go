@@ -195,15 +195,10 @@ func (s *Source) advance() (bool, error) {
 	}
 }
 
-// Close gives the view back.
+// Close releases the view. It must be called exactly once.
 func (s *Source) Close() (err error) {
 	if s.it != nil {
 		err = s.it.Close()
-		s.it = nil
 	}
-	if s.view != nil {
-		err = errors.Join(err, s.view.Close())
-		s.view = nil
-	}
-	return err
+	return errors.Join(err, s.view.Close())
 }
