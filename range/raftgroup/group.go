@@ -94,6 +94,7 @@ type Group struct {
 	idleTicks    int
 	// heldBack: the leader waits for syncs of other groups (Driver.SetHeldBack).
 	heldBack bool
+	offered  bool // A stall has begun a transfer of leadership, which may have ended since.
 	slack    slack
 	marks    commitMarks
 	resent   resendCache

@@ -45,3 +45,12 @@ func (g *Group) TransferLeader(to uint64) error {
 	// A transfer to this replica ends any other.
 	return g.giveAsLeader(func() error { g.rn.TransferLeader(cmp.Or(to, g.replica)); return nil })
 }
+
+// Yielding reports whether raft drops proposals because this leader has stalled and is handing over, or has just done so.
+func (g *Group) Yielding() bool {
+	if g.offered { // BasicStatus allocates. Unlike IsLeader, it shows the messages of this round.
+		st := g.rn.BasicStatus()
+		g.offered = st.LeadTransferee != raft.None || st.RaftState != raft.StateLeader
+	}
+	return g.offered
+}

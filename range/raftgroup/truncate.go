@@ -158,7 +158,7 @@ func (g *Group) leaderTicked() {
 		return
 	}
 	if to, _, _ := g.Heir(0); to != 0 {
-		g.stalledTicks, g.dirty = 0, true
+		g.stalledTicks, g.dirty, g.offered = 0, true, true
 		g.rn.TransferLeader(to)
 	}
 }

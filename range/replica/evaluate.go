@@ -23,7 +23,7 @@ func (l *leader) evaluate(round Round) {
 		l.inflightBytes() >= l.limits.MaxInflightBytes || l.widening() || !l.disk.canPropose(round) {
 		return
 	}
-	if !l.hold.throttle.admits() {
+	if !l.hold.throttle.admits() || l.group.Yielding() { // A dropped proposal would lose its revision.
 		l.disk.heldBack = l.hold.throttle.stuckAlone()
 		return
 	}
@@ -78,7 +78,7 @@ func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 		l.requests.refuse(q, ErrTooWide)
 	case capacity.IsShortage(err):
 		l.requests.refuse(q, err)
-	case err != nil && !mvccRefusal(err):
+	case err != nil && !slices.ContainsFunc(mvccRefusals, func(refusal error) bool { return errors.Is(err, refusal) }):
 		l.requests.refuse(q, ErrFailed)
 		l.fail(fmt.Errorf("evaluate: %w", err))
 	case err != nil:
@@ -99,8 +99,4 @@ var mvccRefusals = []error{
 	mvcc.ErrEmptyKey, mvcc.ErrInvalidSortOption, mvcc.ErrValueProvided, mvcc.ErrLeaseProvided,
 	mvcc.ErrTooManyOps, mvcc.ErrDuplicateKey, mvcc.ErrKeyNotFound, mvcc.ErrLeaseNotFound,
 	mvcc.ErrCompacted, mvcc.ErrFutureRev, mvcc.ErrTooLarge,
-}
-
-func mvccRefusal(err error) bool {
-	return slices.ContainsFunc(mvccRefusals, func(refusal error) bool { return errors.Is(err, refusal) })
 }
