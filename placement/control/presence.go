@@ -7,13 +7,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-const (
-	// heartbeatsPerTimeout is how many heartbeats a member gets within an election timeout, if the meta group is compact.
-	heartbeatsPerTimeout = 3
-	// Otherwise Raft hears all members, and heartbeats only bring news of the absent ones. They are repeated after
-	// repeatTimeouts, for the sessions that have begun since.
-	repeatTimeouts = 10
-)
+// heartbeatsPerTimeout is how many heartbeats a member gets within an election timeout, if the meta group is compact.
+// Otherwise Raft hears all members, and heartbeats only bring news of the absent ones.
+const heartbeatsPerTimeout = 3
 
 // Presence tracks the members' liveness through their sessions, because Raft does not hear those
 // that are outside the meta group.
@@ -25,6 +21,8 @@ type Presence struct {
 	sent, next planner.Millis
 	// answering are the members that answer the meta group's leader in time, and announced the absent ones of the last heartbeats.
 	answering, announced []uint64
+	// owed: a session has begun since.
+	owed bool
 }
 
 type sign struct {
@@ -39,6 +37,9 @@ func (p *Presence) timeout() planner.Millis {
 
 // Heard says that a member has subscribed, or has answered a heartbeat.
 func (p *Presence) Heard(nodeID uint64) { p.last[nodeID] = sign{at: p.view.now} }
+
+// Began says that a session has had its first cut, and can take heartbeats.
+func (p *Presence) Began() { p.owed = true }
 
 // Disconnected says that a node's stream has ended.
 func (p *Presence) Disconnected(nodeID uint64) {
@@ -90,10 +91,11 @@ func (p *Presence) Heartbeats(metaIndex uint64, send func(nodeID uint64, h *plac
 	}
 	tick := planner.Millis(v.cfg.TickMillis)
 	absent := p.absent()
-	if !v.compactMeta && p.next != 0 && slices.Equal(absent, p.announced) && v.now < p.sent+repeatTimeouts*p.timeout() {
+	if !v.compactMeta && !p.owed && slices.Equal(absent, p.announced) {
 		return
 	}
-	p.sent, p.next, p.announced = v.now, v.now+p.timeout()/heartbeatsPerTimeout/tick*tick, absent
+	p.sent, p.next = v.now, v.now+p.timeout()/heartbeatsPerTimeout/tick*tick
+	p.announced, p.owed = absent, false
 	inside, outside := &placementpb.Heartbeat{Absent: absent}, &placementpb.Heartbeat{Absent: absent, MetaIndex: metaIndex}
 	outside.MetaVoters, _ = v.meta.Desc.ReplicaIDs()
 	for _, m := range v.members {

@@ -82,6 +82,7 @@ func (s *Sequencer) firstCut(n *node) {
 	s.directory.fill(cut)
 	s.sendCut(n, cut)
 	n.cut, n.began = s.changes.newest, true
+	s.control.Presence.Began()
 	n.scope.whole, n.scope.examined = n.cut, n.cut
 	s.directory.all(func(x *ledger) {
 		if x.active && !x.open && s.speech.settled(x.outbox.barrier) && x.committed.ReplicaOn(n.id) != nil {

@@ -262,9 +262,13 @@ func TestASmallClusterHearsOfAbsentMembersOnlyWhenThatIsNews(t *testing.T) {
 		ticks int
 		late  bool
 		want  [][]uint64
-	}{{1, false, [][]uint64{nil}}, {50, false, nil}, {1, true, [][]uint64{{3}}}, {50, true, nil}, {150, false, [][]uint64{nil, nil}}} {
+	}{{1, false, [][]uint64{nil}}, {50, false, nil}, {1, true, [][]uint64{{3}}}, {50, true, nil}, {150, false, [][]uint64{nil}}} {
 		if got := told(step.ticks, step.late); !slices.EqualFunc(got, step.want, slices.Equal) {
 			t.Errorf("step %d: the heartbeats name %v, want %v", i, got, step.want)
 		}
+	}
+	c.subscribe(2, c.term)
+	if got := told(50, false); len(got) != 2 {
+		t.Errorf("after a new session, two nodes get %d heartbeats", len(got))
 	}
 }
