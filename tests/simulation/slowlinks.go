@@ -184,6 +184,11 @@ func (w *world) newChase() *chase {
 		ch.interval = 3 * scan / (2 * eventsPerScan)
 	}
 	w.slowLinks = &slowLinks{server: ch.server, latency: w.opt.SlowLinks, perByte: ch.interval / time.Duration(4*(2*ch.valueBytes+eventOverhead))}
+	if w.opt.LargeValues {
+		// Other writes, such as a lease's expiry, have far larger events. The line sends a response in one piece, so
+		// one that took an election timeout would make the other nodes seem silent, at every attempt.
+		w.slowLinks.perByte = min(w.slowLinks.perByte, electionTimeout/4/(2*maxEnlargedBytes))
+	}
 	return ch
 }
 

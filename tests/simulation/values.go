@@ -11,6 +11,9 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
+// maxEnlargedBytes bounds the values of enlarge.
+const maxEnlargedBytes = 10 * (mvcc.LargeRowBytes + 240)
+
 // enlarge repeats half of the values until they go to blob files and get head rows. Some stay
 // just below that size, and some get so large that they are compressed.
 func (w *world) enlarge(value []byte) []byte {
