@@ -110,9 +110,12 @@ func (c *connection) readEnvironment() (err error) {
 	return err
 }
 
-// admin is the admin service of one server that has answered.
+// admin is the admin services of one server that has answered.
 type admin struct {
 	adminpb.AdminClient
+	adminpb.EventsClient
+	adminpb.QuotasClient
+	adminpb.TenantsClient
 	conn     *grpc.ClientConn
 	endpoint string
 	timeout  time.Duration
@@ -178,7 +181,11 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string) (*admin,
 		if err != nil {
 			return nil, err
 		}
-		a := &admin{AdminClient: adminpb.NewAdminClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout + c.serverWaits, anyUser: c.anyUser}
+		a := &admin{
+			AdminClient: adminpb.NewAdminClient(conn), EventsClient: adminpb.NewEventsClient(conn),
+			QuotasClient: adminpb.NewQuotasClient(conn), TenantsClient: adminpb.NewTenantsClient(conn),
+			conn: conn, endpoint: endpoint, timeout: c.commandTimeout + c.serverWaits, anyUser: c.anyUser,
+		}
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
 		// The connection's state cannot tell whether a call reached a server: it may change after the reply.
 		var reached peer.Peer
@@ -214,9 +221,6 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string) (*admin,
 	}
 	return nil, failf(exitNoAnswer, "%s:\n  %s", problem, strings.Join(silent, "\n  "))
 }
-
-func (a *admin) quotas() adminpb.QuotasClient   { return adminpb.NewQuotasClient(a.conn) }
-func (a *admin) tenants() adminpb.TenantsClient { return adminpb.NewTenantsClient(a.conn) }
 
 // closeQuietly closes a connection whose work is done; an error there changes
 // nothing for the user.

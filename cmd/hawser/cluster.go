@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -18,15 +17,19 @@ import (
 func clusterCommand(a *app) *cobra.Command {
 	cmd := group("cluster", "Show the state of the cluster, and change its settings", "")
 	e := a.newEnv(cmd)
-	c := &clusterStatus{env: e}
+	var all bool
 	status := &cobra.Command{
 		Use:   "status",
 		Short: "Show nodes, size, balance and problems",
 		Long:  `The command needs no quorum. It exits with 0 whenever a server answers; scripts read "health" in the JSON.`,
 		Args:  cobra.NoArgs,
-		RunE:  fetchAndPrint(c),
+		RunE: showing(e, (*admin).ClusterStatus, func(resp *adminpb.ClusterStatusResponse) {
+			st := clusterStatusOf(resp)
+			e.out.json(st)
+			st.printText(&e.out, all)
+		}),
 	}
-	status.Flags().BoolVar(&c.all, "all", false, "list every node and problem of a large cluster")
+	status.Flags().BoolVar(&all, "all", false, "list every node and problem of a large cluster")
 	a.addWithOutput(cmd, status, clusterEventsCommand(e), clusterGetCommand(e), clusterSetCommand(e))
 	return cmd
 }
@@ -122,22 +125,6 @@ type (
 		NodeIDs  []uint64 `json:"node_ids,omitempty"`
 	}
 )
-
-// clusterStatus is `cluster status`.
-type clusterStatus struct {
-	env
-	all bool
-}
-
-func (*clusterStatus) fetch(ctx context.Context, srv *admin) (*adminpb.ClusterStatusResponse, error) {
-	return call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
-}
-
-func (c *clusterStatus) print(resp *adminpb.ClusterStatusResponse) {
-	st := clusterStatusOf(resp)
-	c.out.json(st)
-	st.printText(&c.out, c.all)
-}
 
 func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 	st := clusterStatusJSON{

@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 )
 
 // env is what the sub-commands that talk to a server share: the program's output and consent, and a connection.
-// Each command is a type that embeds it and holds the command's own flags.
+// A command with flags of its own is a type that embeds it.
 type env struct {
 	*app
 	conn *connection
@@ -41,36 +41,36 @@ func (a *app) addWithOutput(group *cobra.Command, subs ...*cobra.Command) {
 	}
 }
 
-// command asks one server, and prints its answer. env provides connect, and parse for a command without arguments.
-type command[Answer any] interface {
-	// parse checks the flags and arguments before any server is asked.
-	parse(flags *pflag.FlagSet, args []string) error
-	connect(ctx context.Context) (*admin, error)
-	fetch(ctx context.Context, srv *admin) (Answer, error)
-	print(Answer)
-}
-
-func (env) parse(*pflag.FlagSet, []string) error { return nil }
-
 func (e env) connect(ctx context.Context) (*admin, error) { return e.conn.open(ctx) }
 
 // runFunc is the RunE of a cobra.Command.
 type runFunc func(cmd *cobra.Command, args []string) error
 
-// fetchAndPrint runs the steps of a command.
-func fetchAndPrint[Answer any](c command[Answer]) runFunc {
-	return func(cmd *cobra.Command, args []string) error {
-		if err := c.parse(cmd.Flags(), args); err != nil {
-			return err
-		}
-		srv, err := c.connect(cmd.Context())
-		if err != nil {
-			return err
-		}
-		answer, err := c.fetch(cmd.Context(), srv)
-		if err == nil {
-			c.print(answer)
-		}
-		return err
+// adminCall is a unary call of the admin services, such as (*admin).ListNodes.
+type adminCall[Req, Resp any] = func(*admin, context.Context, Req, ...grpc.CallOption) (Resp, error)
+
+// ask makes one call on the command's server, to which it connects if necessary.
+func ask[Req, Resp any](ctx context.Context, e env, method adminCall[Req, Resp], req Req) (resp Resp, err error) {
+	srv, err := e.connect(ctx)
+	if err != nil {
+		return resp, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, srv.timeout)
+	defer cancel()
+	resp, err = method(srv, ctx, req)
+	return resp, srv.explain(err)
+}
+
+// show asks, and prints the answer.
+func show[Req, Resp any](ctx context.Context, e env, method adminCall[Req, Resp], req Req, print func(Resp)) error {
+	resp, err := ask(ctx, e, method, req)
+	if err == nil {
+		print(resp)
+	}
+	return err
+}
+
+// showing returns a command that shows the answer to an empty request.
+func showing[Req, Resp any](e env, method adminCall[*Req, Resp], print func(Resp)) runFunc {
+	return func(cmd *cobra.Command, _ []string) error { return show(cmd.Context(), e, method, new(Req), print) }
 }

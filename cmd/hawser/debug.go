@@ -150,7 +150,7 @@ func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesRespo
 	addAnswer(ctx, b, "range-map.json", b.srv.RangeMap)
 	addAnswer(ctx, b, "jobs.json", b.srv.ListJobs)
 	addAnswer(ctx, b, "upgrade.json", b.srv.UpgradeStatus)
-	addAnswerTo(ctx, b, "events.json", adminpb.NewEventsClient(b.srv.conn).ListEvents, &adminpb.ListEventsRequest{Limit: inspect.MaxListedEvents})
+	addAnswerTo(ctx, b, "events.json", b.srv.ListEvents, &adminpb.ListEventsRequest{Limit: inspect.MaxListedEvents})
 	addAnswerTo(ctx, b, "top.json", b.srv.Top, &adminpb.TopRequest{Order: adminpb.TopRequest_ORDER_WORK, Limit: 100, WindowSeconds: 60})
 	for _, n := range nodes.Nodes {
 		b.calls.Go(func() { b.addServer(ctx, fmt.Sprintf("nodes/%s-%x", fileName(n.Name), n.NodeId), n.NodeId) })

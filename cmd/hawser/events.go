@@ -2,14 +2,12 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/inspect"
@@ -29,13 +27,14 @@ func clusterEventsCommand(e env) *cobra.Command {
 		Long: `Show the last events of the cluster, the newest first. The command needs no quorum. The kinds are:
 ` + strings.Join(inspect.EventKinds, ", ") + ".",
 		ValidArgs: inspect.EventKinds,
-		RunE:      fetchAndPrint(c),
+		RunE:      c.run,
 	}
 	cmd.Flags().Uint32Var(&c.request.Limit, "limit", 50, "number of events")
 	return cmd
 }
 
-func (c *clusterEvents) parse(_ *pflag.FlagSet, kinds []string) error {
+// run lists the events of some kinds, or of all.
+func (c *clusterEvents) run(cmd *cobra.Command, kinds []string) error {
 	if c.request.Limit == 0 || c.request.Limit > inspect.MaxListedEvents {
 		return failf(exitUsage, "--limit must be between 1 and %d", inspect.MaxListedEvents)
 	}
@@ -45,7 +44,7 @@ func (c *clusterEvents) parse(_ *pflag.FlagSet, kinds []string) error {
 		}
 	}
 	c.request.Kinds = kinds
-	return nil
+	return show(cmd.Context(), c.env, (*admin).ListEvents, &c.request, c.print)
 }
 
 // The JSON of `cluster events`.
@@ -63,10 +62,6 @@ type (
 		Observers []uint64 `json:"observers"`
 	}
 )
-
-func (c *clusterEvents) fetch(ctx context.Context, srv *admin) (*adminpb.ListEventsResponse, error) {
-	return call(ctx, srv, adminpb.NewEventsClient(srv.conn).ListEvents, &c.request)
-}
 
 func (c *clusterEvents) print(resp *adminpb.ListEventsResponse) {
 	out := eventsJSON{Events: []eventJSON{}, Servers: warnOfServers(c.stderr, resp.Servers)}

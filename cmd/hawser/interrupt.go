@@ -25,12 +25,7 @@ func (a *app) interruptibly(command func(context.Context) error) error {
 	}
 	cancel()
 	first := time.Now()
-	var abandon <-chan time.Time
-	if a.abandonAfter > 0 {
-		ticker := time.NewTicker(a.abandonAfter)
-		defer ticker.Stop()
-		abandon = ticker.C
-	}
+	abandon := time.Tick(a.abandonAfter) // nil for 0
 	for {
 		select {
 		case err := <-done:

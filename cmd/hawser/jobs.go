@@ -1,13 +1,11 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -17,14 +15,14 @@ func jobCommand(a *app) *cobra.Command {
 	cmd := group("job", "Show and cancel moves, merges, drains and other work in progress", "")
 	e := a.newEnv(cmd)
 	a.addWithOutput(cmd, &cobra.Command{
-		Use: "list", Short: "List unfinished jobs and their progress", Args: cobra.NoArgs, RunE: fetchAndPrint(jobList{e}),
+		Use: "list", Short: "List unfinished jobs and their progress", Args: cobra.NoArgs, RunE: showing(e, (*admin).ListJobs, e.printJobs),
 	}, &cobra.Command{
 		Use:   "cancel ID",
 		Short: "Cancel a job",
 		Long: `ID is from "hawser job list". What the job has completed stays. The planner may start
 similar work again, unless you run "hawser cluster set planner=off".`,
 		Args: cobra.ExactArgs(1),
-		RunE: fetchAndPrint(&jobCancel{env: e}),
+		RunE: e.cancelJob,
 	})
 	return cmd
 }
@@ -56,14 +54,8 @@ type (
 	}
 )
 
-// jobList is `job list`.
-type jobList struct{ env }
-
-func (jobList) fetch(ctx context.Context, srv *admin) (*adminpb.ListJobsResponse, error) {
-	return call(ctx, srv, srv.ListJobs, &adminpb.ListJobsRequest{})
-}
-
-func (c jobList) print(resp *adminpb.ListJobsResponse) {
+// printJobs prints the answer of `job list`.
+func (e env) printJobs(resp *adminpb.ListJobsResponse) {
 	list := jobsJSON{Jobs: []jobJSON{}}
 	var rows [][]string
 	for _, j := range resp.GetJobs() {
@@ -87,8 +79,8 @@ func (c jobList) print(resp *adminpb.ListJobsResponse) {
 		list.Jobs = append(list.Jobs, job)
 		rows = append(rows, plannerJobRow(job, resp.Nodes))
 	}
-	c.out.json(list)
-	c.out.table([]string{"KIND", "NODE", "NAME", "STATE", "PROGRESS", "ID", "DETAIL"}, rows)
+	e.out.json(list)
+	e.out.table([]string{"KIND", "NODE", "NAME", "STATE", "PROGRESS", "ID", "DETAIL"}, rows)
 }
 
 func plannerJobRow(j jobJSON, names map[uint64]string) []string {
@@ -109,24 +101,14 @@ func plannerJobRow(j jobJSON, names map[uint64]string) []string {
 	return []string{j.Kind, nodeName(j.NodeID, nil), orDash(j.NodeName), j.State, progress, orDash(j.ID), orDash(strings.Join(detail, " "))}
 }
 
-// jobCancel is `job cancel`.
-type jobCancel struct {
-	env
-	id string
-}
-
-func (c *jobCancel) parse(_ *pflag.FlagSet, args []string) error {
-	if c.id = withoutQuotes(args[0]); c.id == "" || c.id != printable(c.id) {
-		return failf(exitUsage, "%q is not a job ID: see \"hawser job list\"", c.id)
+// cancelJob is `job cancel`.
+func (e env) cancelJob(cmd *cobra.Command, args []string) error {
+	id := withoutQuotes(args[0])
+	if id == "" || id != printable(id) {
+		return failf(exitUsage, "%q is not a job ID: see \"hawser job list\"", id)
 	}
-	return nil
-}
-
-func (c *jobCancel) fetch(ctx context.Context, srv *admin) (*adminpb.CancelJobResponse, error) {
-	return call(ctx, srv, srv.CancelJob, &adminpb.CancelJobRequest{Id: c.id})
-}
-
-func (c *jobCancel) print(*adminpb.CancelJobResponse) {
-	c.out.json(cancelJSON{ID: c.id, Cancelled: true})
-	c.out.line("Cancelled job %s.", c.id)
+	return show(cmd.Context(), e, (*admin).CancelJob, &adminpb.CancelJobRequest{Id: id}, func(*adminpb.CancelJobResponse) {
+		e.out.json(cancelJSON{ID: id, Cancelled: true})
+		e.out.line("Cancelled job %s.", id)
+	})
 }

@@ -1,21 +1,19 @@
 package main
 
 import (
-	"context"
 	"slices"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 func limitCommand(a *app) *cobra.Command {
 	cmd := group("limit", "Bound the requests, watchers and leases of users", "")
-	list, none := limitList{a.newEnv(cmd)}, new(int64)
-	setting := &limitSet{limitList: list}
-	removal := &limitSet{limitList: list, limit: adminpb.Limit{RequestsPerSecond: none, BytesPerSecond: none, Watchers: none, Leases: none}}
+	e, none := a.newEnv(cmd), new(int64)
+	setting := &limitSet{env: e}
+	removal := &limitSet{env: e, limit: adminpb.Limit{RequestsPerSecond: none, BytesPerSecond: none, Watchers: none, Leases: none}}
 	set := &cobra.Command{
 		Use:   "set USER",
 		Short: "Set or change the limits of a user",
@@ -23,13 +21,13 @@ func limitCommand(a *app) *cobra.Command {
 other bounds to each node and proxy. A bound that is not given keeps its value.`,
 		Example: "  hawser limit set alice --requests-per-second 500 --bytes-per-second 10MiB --watchers 1000 --leases 100",
 		Args:    cobra.ExactArgs(1),
-		RunE:    fetchAndPrint(setting),
+		RunE:    setting.run,
 	}
 	addLimitFlags(set, &setting.limit)
 	setting.names.addFlag(set)
-	remove := &cobra.Command{Use: "remove USER", Short: "Remove all limits of a user", Args: cobra.ExactArgs(1), RunE: fetchAndPrint(removal)}
+	remove := &cobra.Command{Use: "remove USER", Short: "Remove all limits of a user", Args: cobra.ExactArgs(1), RunE: removal.run}
 	removal.names.addFlag(remove)
-	a.addWithOutput(cmd, set, remove, &cobra.Command{Use: "list", Short: "List the limits of all users", Args: cobra.NoArgs, RunE: fetchAndPrint(list)})
+	a.addWithOutput(cmd, set, remove, &cobra.Command{Use: "list", Short: "List the limits of all users", Args: cobra.NoArgs, RunE: showing(e, (*admin).ListLimits, e.printLimits)})
 	return cmd
 }
 
@@ -49,37 +47,30 @@ type limitJSON struct {
 	Leases            int64  `json:"leases"`
 }
 
-// limitList is `limit list`.
-type limitList struct{ env }
-
-func (limitList) fetch(ctx context.Context, srv *admin) ([]limitJSON, error) {
-	resp, err := call(ctx, srv, srv.quotas().ListLimits, &adminpb.ListLimitsRequest{})
+// printLimits prints the answer of `limit list`.
+func (e env) printLimits(resp *adminpb.ListLimitsResponse) {
 	limits := []limitJSON{}
-	for _, u := range resp.GetLimits() {
-		limits = append(limits, limitJSON{u.User, u.GetRequestsPerSecond(), u.GetBytesPerSecond(), u.GetWatchers(), u.GetLeases()})
-	}
-	return limits, err
-}
-
-func (c limitList) print(limits []limitJSON) {
 	var rows [][]string
-	for _, j := range limits {
+	for _, u := range resp.Limits {
+		j := limitJSON{u.User, u.GetRequestsPerSecond(), u.GetBytesPerSecond(), u.GetWatchers(), u.GetLeases()}
+		limits = append(limits, j)
 		rows = append(rows, []string{
 			countBoundText(j.RequestsPerSecond), sizeBoundText(j.BytesPerSecond), countBoundText(j.Watchers), countBoundText(j.Leases), adminpb.KeyText([]byte(j.User)),
 		})
 	}
-	c.out.json(map[string]any{"limits": limits})
-	c.out.table([]string{"REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USER"}, rows)
+	e.out.json(map[string]any{"limits": limits})
+	e.out.table([]string{"REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USER"}, rows)
 }
 
 // limitSet is `limit set` and, with bounds of 0, `limit remove`. It shows its user's limits afterwards.
 type limitSet struct {
-	limitList
+	env
 	names keyFormat
 	limit adminpb.Limit
 }
 
-func (c *limitSet) parse(_ *pflag.FlagSet, args []string) error {
+// run changes the limits, and prints those that the user then has.
+func (c *limitSet) run(cmd *cobra.Command, args []string) error {
 	if r := &c.limit; r.RequestsPerSecond == nil && r.BytesPerSecond == nil && r.Watchers == nil && r.Leases == nil {
 		return failf(exitUsage, "give at least one of --requests-per-second, --bytes-per-second, --watchers and --leases")
 	}
@@ -87,21 +78,18 @@ func (c *limitSet) parse(_ *pflag.FlagSet, args []string) error {
 	if c.limit.User = string(user); !utf8.Valid(user) {
 		return failf(exitUsage, "the user's name %q is not valid UTF-8", user)
 	}
-	return err
-}
-
-func (c *limitSet) fetch(ctx context.Context, srv *admin) ([]limitJSON, error) {
-	if _, err := call(ctx, srv, srv.quotas().SetLimit, &adminpb.SetLimitRequest{Limit: &c.limit}); err != nil {
-		return nil, err
+	if err == nil {
+		_, err = ask(cmd.Context(), c.env, (*admin).SetLimit, &adminpb.SetLimitRequest{Limit: &c.limit})
 	}
-	limits, err := c.limitList.fetch(ctx, srv)
-	return slices.DeleteFunc(limits, func(l limitJSON) bool { return l.User != c.limit.User }), err
-}
-
-func (c *limitSet) print(limits []limitJSON) {
-	if c.out.isJSON() || len(limits) > 0 {
-		c.limitList.print(limits)
-	} else {
-		c.out.line("Removed the limits of %q.", c.limit.User)
+	if err != nil {
+		return err
 	}
+	return show(cmd.Context(), c.env, (*admin).ListLimits, &adminpb.ListLimitsRequest{}, func(resp *adminpb.ListLimitsResponse) {
+		resp.Limits = slices.DeleteFunc(resp.Limits, func(l *adminpb.Limit) bool { return l.User != c.limit.User })
+		if c.out.isJSON() || len(resp.Limits) > 0 {
+			c.printLimits(resp)
+		} else {
+			c.out.line("Removed the limits of %q.", c.limit.User)
+		}
+	})
 }

@@ -26,32 +26,30 @@ type (
 	}
 )
 
-// rangeMove is `range move`.
-type rangeMove struct{ job }
-
 func rangeMoveCommand(e env) *cobra.Command {
-	c := &rangeMove{job{env: e}}
-	return c.addFlags(&cobra.Command{
+	j := &job{env: e}
+	return j.addFlags(&cobra.Command{
 		Use:   "move ID FROM TO",
 		Short: "Move a replica of a range to another node",
 		Long: `Copies range ID to node TO, then removes its replica from node FROM. Nodes are names or IDs
 from "hawser node list". Unless the planner is off, it may move the replica again.`,
 		Args: cobra.ExactArgs(3),
-		RunE: startingJob(c.run),
+		RunE: startingJob(j.moveRange),
 	})
 }
 
-func (c *rangeMove) run(ctx context.Context, args []string) error {
+// moveRange is `range move`.
+func (j *job) moveRange(ctx context.Context, args []string) error {
 	id, err := parseRangeID(args[0])
 	if err != nil {
 		return err
 	}
-	nodes, err := c.nodes(ctx, args[1:]...)
+	nodes, err := j.nodes(ctx, args[1:]...)
 	if err != nil {
 		return err
 	}
 	requests := 0
-	return c.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
+	return j.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
 		request := &adminpb.MoveRangeRequest{RangeId: id, FromNodeId: nodes[0], ToNodeId: nodes[1], Poll: poll}
 		progress, err := srv.MoveRange(ctx, request)
 		// The move may be impossible because an earlier request, whose answer was lost, has made it.
@@ -60,31 +58,28 @@ func (c *rangeMove) run(ctx context.Context, args []string) error {
 			return srv.MoveRange(ctx, request)
 		}
 		return progress, err
-	}, moveJSON{&c.result, id, nodes[0], nodes[1]}, fmt.Sprintf("Moved range %d from %s to %s.", id, printable(args[1]), printable(args[2])))
+	}, moveJSON{&j.result, id, nodes[0], nodes[1]}, fmt.Sprintf("Moved range %d from %s to %s.", id, printable(args[1]), printable(args[2])))
 }
 
-// rangeMerge is `range merge`.
-type rangeMerge struct{ job }
-
 func rangeMergeCommand(e env) *cobra.Command {
-	c := &rangeMerge{job{env: e}}
-	return c.addFlags(&cobra.Command{
+	j := &job{env: e}
+	return j.addFlags(&cobra.Command{
 		Use:   "merge ID",
 		Short: "Merge a range with its right neighbour",
 		Long: `Range ID takes over the keys of the next range. If the two are on different nodes, replicas
 are moved first. Repeating a merge that has completed merges the following range too.`,
 		Args: cobra.ExactArgs(1),
-		RunE: startingJob(c.run),
+		RunE: startingJob(j.mergeRange),
 	})
 }
 
-// run fixes the neighbour first, so that no retry can merge a second one.
-func (c *rangeMerge) run(ctx context.Context, args []string) error {
+// mergeRange is `range merge`. It fixes the neighbour first, so that no retry can merge a second one.
+func (j *job) mergeRange(ctx context.Context, args []string) error {
 	id, err := parseRangeID(args[0])
 	if err != nil {
 		return err
 	}
-	left, err := lookUp(ctx, c.conn, (*admin).DescribeRange, &adminpb.DescribeRangeRequest{RangeId: id})
+	left, err := lookUp(ctx, j.conn, (*admin).DescribeRange, &adminpb.DescribeRangeRequest{RangeId: id})
 	if err != nil {
 		return err
 	}
@@ -92,7 +87,7 @@ func (c *rangeMerge) run(ctx context.Context, args []string) error {
 		return failf(exitPrecondition, "range %d is the last range and has no right neighbour; name the left one of the two ranges", id)
 	}
 	right := left.GetRightRangeId()
-	return c.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
+	return j.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
 		return srv.MergeRange(ctx, &adminpb.MergeRangeRequest{RangeId: id, RightRangeId: right, Poll: poll})
-	}, mergeJSON{&c.result, id, right}, fmt.Sprintf("Merged range %d into range %d.", right, id))
+	}, mergeJSON{&j.result, id, right}, fmt.Sprintf("Merged range %d into range %d.", right, id))
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"strconv"
 	"strings"
 
@@ -13,10 +12,10 @@ import (
 func nodeCommand(a *app) *cobra.Command {
 	cmd := group("node", "List and drain the nodes of a running cluster", "")
 	e := a.newEnv(cmd)
-	undrain := &nodeUndrain{job{env: e}}
+	undrain := &job{env: e}
 	a.addWithOutput(cmd,
-		&cobra.Command{Use: "list", Short: "List the nodes and their load", Args: cobra.NoArgs, RunE: fetchAndPrint(nodeList{e})},
-		&cobra.Command{Use: "undrain NODE", Short: "Let a drained node hold ranges again", Args: cobra.ExactArgs(1), RunE: startingJob(undrain.run)},
+		&cobra.Command{Use: "list", Short: "List the nodes and their load", Args: cobra.NoArgs, RunE: showing(e, (*admin).ListNodes, e.printNodes)},
+		&cobra.Command{Use: "undrain NODE", Short: "Let a drained node hold ranges again", Args: cobra.ExactArgs(1), RunE: startingJob(undrain.undrainNode)},
 		nodeDrainCommand(e))
 	return cmd
 }
@@ -47,14 +46,8 @@ type (
 	}
 )
 
-// nodeList is `node list`.
-type nodeList struct{ env }
-
-func (nodeList) fetch(ctx context.Context, srv *admin) (*adminpb.ListNodesResponse, error) {
-	return call(ctx, srv, srv.ListNodes, &adminpb.ListNodesRequest{})
-}
-
-func (c nodeList) print(resp *adminpb.ListNodesResponse) {
+// printNodes prints the answer of `node list`.
+func (e env) printNodes(resp *adminpb.ListNodesResponse) {
 	list := nodesJSON{Nodes: []nodeJSON{}}
 	var rows [][]string
 	for _, n := range resp.Nodes {
@@ -74,8 +67,8 @@ func (c nodeList) print(resp *adminpb.ListNodesResponse) {
 			orDash(j.Zone), nodeState(j.Role, j.Draining, j.Replicas),
 		))
 	}
-	c.out.json(list)
-	c.out.table([]string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS", "ZONE", "ROLE"}, rows)
+	e.out.json(list)
+	e.out.table([]string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS", "ZONE", "ROLE"}, rows)
 }
 
 // nodeName is the name of a node, or its id if the name says nothing. The id 0, which means no node, is a dash.

@@ -1,14 +1,12 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -31,7 +29,7 @@ separated by "/". Sizes are uncompressed, and include old versions until they ar
 The quotas and tenants that overlap PREFIX follow, the latter with their live data and history.
 Quotas count only live keys and their current values.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: fetchAndPrint(c),
+		RunE: c.run,
 	}
 	cmd.Flags().Uint32Var(&c.request.Depth, "depth", 1, "levels to list below PREFIX")
 	cmd.Flags().Uint32Var(&c.request.Limit, "limit", 100, "children to list of each prefix, besides its largest")
@@ -42,7 +40,8 @@ Quotas count only live keys and their current values.`,
 	return cmd
 }
 
-func (c *prefixUsage) parse(_ *pflag.FlagSet, args []string) (err error) {
+// run shows the usage under a prefix. It refuses an answer that ignores --from.
+func (c *prefixUsage) run(cmd *cobra.Command, args []string) (err error) {
 	if c.request.Limit == 0 {
 		return failf(exitUsage, "--limit must be at least 1")
 	}
@@ -51,8 +50,18 @@ func (c *prefixUsage) parse(_ *pflag.FlagSet, args []string) (err error) {
 			return err
 		}
 	}
-	c.request.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr)
-	return err
+	if c.request.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr); err != nil {
+		return err
+	}
+	resp, err := ask(cmd.Context(), c.env, (*admin).Usage, &c.request)
+	if err != nil {
+		return err
+	}
+	if len(resp.From) != len(c.request.From) {
+		return failf(exitUsage, "this server's release ignores --from; ask one that has been upgraded")
+	}
+	c.print(resp)
+	return nil
 }
 
 // The JSON of `usage`.
@@ -83,14 +92,6 @@ type (
 		Error string `json:"error,omitempty"`
 	}
 )
-
-func (c *prefixUsage) fetch(ctx context.Context, srv *admin) (*adminpb.UsageResponse, error) {
-	resp, err := call(ctx, srv, srv.Usage, &c.request)
-	if err == nil && len(resp.From) != len(c.request.From) {
-		return nil, failf(exitUsage, "this server's release ignores --from; ask one that has been upgraded")
-	}
-	return resp, err
-}
 
 func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
 	out := usageJSON{Revision: resp.Revision, MissingRanges: notNil(resp.MissingRanges), Servers: warnOfServers(c.stderr, resp.Servers)}

@@ -2,22 +2,19 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 func quotaCommand(a *app) *cobra.Command {
 	cmd := group("quota", "Bound the bytes and keys of prefixes", "")
-	q := &quotaList{env: a.newEnv(cmd)}
-	c := &quotaSet{quotaList: q}
+	c := &quotas{env: a.newEnv(cmd)}
 	set := &cobra.Command{
 		Use:   "set PREFIX",
 		Short: "Set or change the quota of a prefix",
@@ -25,15 +22,15 @@ func quotaCommand(a *app) *cobra.Command {
 Old versions do not count. A bound that is not given keeps its value. Quotas cannot overlap.`,
 		Example: "  hawser quota set /tenant-a/ --bytes 1GiB --keys 100000",
 		Args:    cobra.ExactArgs(1),
-		RunE:    fetchAndPrint(c),
+		RunE:    c.set,
 	}
 	addBoundFlag(set, &c.maxBytes, "bytes", true, "most bytes of keys and values, such as 1GiB")
 	addBoundFlag(set, &c.maxKeys, "keys", false, "most keys")
 	a.addWithOutput(cmd, set,
-		&cobra.Command{Use: "list [PREFIX]", Short: "List the quotas that overlap PREFIX, with their use", Args: cobra.MaximumNArgs(1), RunE: fetchAndPrint(q)},
-		&cobra.Command{Use: "remove PREFIX", Short: "Remove the quota of a prefix", Args: cobra.ExactArgs(1), RunE: fetchAndPrint(&quotaSet{q, new(int64), new(int64)})})
+		&cobra.Command{Use: "list [PREFIX]", Short: "List the quotas that overlap PREFIX, with their use", Args: cobra.MaximumNArgs(1), RunE: c.list},
+		&cobra.Command{Use: "remove PREFIX", Short: "Remove the quota of a prefix", Args: cobra.ExactArgs(1), RunE: c.remove})
 	for _, sub := range cmd.Commands() {
-		q.keys.addFlag(sub)
+		c.keys.addFlag(sub)
 	}
 	return cmd
 }
@@ -48,54 +45,54 @@ type quotaJSON struct {
 	Measured  bool   `json:"measured"`
 }
 
-// quotaList is `quota list`.
-type quotaList struct {
+// quotas is `quota`, of which one sub-command runs.
+type quotas struct {
 	env
-	keys   keyFormat
-	prefix []byte
+	keys keyFormat
+	// A nil bound keeps its value.
+	maxBytes, maxKeys *int64
 }
 
-func (c *quotaList) parse(_ *pflag.FlagSet, args []string) (err error) {
-	c.prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr)
-	return err
+// list prints the quotas that overlap a prefix, or all.
+func (c *quotas) list(cmd *cobra.Command, args []string) error {
+	prefix, err := c.keys.argument(strings.Join(args, ""), c.stderr)
+	if err != nil {
+		return err
+	}
+	return show(cmd.Context(), c.env, (*admin).ListQuotas, &adminpb.ListQuotasRequest{Prefix: prefix}, c.print)
 }
 
-func (c *quotaList) fetch(ctx context.Context, srv *admin) ([]quotaJSON, error) {
-	resp, err := call(ctx, srv, srv.quotas().ListQuotas, &adminpb.ListQuotasRequest{Prefix: c.prefix})
-	return quotasJSON(resp.GetQuotas()), err
-}
-
-func (c *quotaList) print(quotas []quotaJSON) {
+func (c *quotas) print(resp *adminpb.ListQuotasResponse) {
+	quotas := quotasJSON(resp.Quotas)
 	c.out.json(map[string]any{"quotas": quotas})
 	printQuotas(&c.out, quotas)
 }
 
-// quotaSet is `quota set` and, with bounds of 0, `quota remove`. A nil bound keeps its value.
-type quotaSet struct {
-	*quotaList
-	maxBytes, maxKeys *int64
+// remove is set with bounds of 0.
+func (c *quotas) remove(cmd *cobra.Command, args []string) error {
+	c.maxBytes, c.maxKeys = new(int64), new(int64)
+	return c.set(cmd, args)
 }
 
-func (c *quotaSet) parse(flags *pflag.FlagSet, args []string) error {
+// set changes the quota of a prefix, and prints what it is then.
+func (c *quotas) set(cmd *cobra.Command, args []string) error {
 	if c.maxBytes == nil && c.maxKeys == nil {
 		return failf(exitUsage, "give --bytes, --keys or both")
 	}
-	return c.quotaList.parse(flags, args)
-}
-
-func (c *quotaSet) fetch(ctx context.Context, srv *admin) ([]quotaJSON, error) {
-	if _, err := call(ctx, srv, srv.quotas().SetQuota, &adminpb.SetQuotaRequest{Prefix: c.prefix, Bytes: c.maxBytes, Keys: c.maxKeys}); err != nil {
-		return nil, err
+	prefix, err := c.keys.argument(args[0], c.stderr)
+	if err == nil {
+		_, err = ask(cmd.Context(), c.env, (*admin).SetQuota, &adminpb.SetQuotaRequest{Prefix: prefix, Bytes: c.maxBytes, Keys: c.maxKeys})
 	}
-	return c.quotaList.fetch(ctx, srv)
-}
-
-func (c *quotaSet) print(quotas []quotaJSON) {
-	if c.out.isJSON() || slices.ContainsFunc(quotas, func(q quotaJSON) bool { return bytes.Equal(q.Prefix, c.prefix) }) {
-		c.quotaList.print(quotas)
-	} else {
-		c.out.line("Removed the quota of %s.", adminpb.KeyText(c.prefix))
+	if err != nil {
+		return err
 	}
+	return show(cmd.Context(), c.env, (*admin).ListQuotas, &adminpb.ListQuotasRequest{Prefix: prefix}, func(resp *adminpb.ListQuotasResponse) {
+		if c.out.isJSON() || slices.ContainsFunc(resp.Quotas, func(q *adminpb.Quota) bool { return bytes.Equal(q.Prefix, prefix) }) {
+			c.print(resp)
+		} else {
+			c.out.line("Removed the quota of %s.", adminpb.KeyText(prefix))
+		}
+	})
 }
 
 func quotasJSON(quotas []*adminpb.Quota) []quotaJSON {

@@ -1,14 +1,12 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -17,29 +15,23 @@ func rangeCommand(a *app) *cobra.Command {
 	cmd := group("range", "Inspect, split, merge, move and check ranges", "")
 	e := a.newEnv(cmd)
 	a.addWithOutput(cmd,
-		&cobra.Command{Use: "list", Short: "List the ranges in key order", Args: cobra.NoArgs, RunE: fetchAndPrint(rangeList{e})},
-		&cobra.Command{Use: "describe ID", Short: "Show one range and the state of its replica", Args: cobra.ExactArgs(1), RunE: fetchAndPrint(&rangeDescribe{env: e})},
+		&cobra.Command{Use: "list", Short: "List the ranges in key order", Args: cobra.NoArgs, RunE: showing(e, (*admin).ListRanges, e.printRanges)},
+		&cobra.Command{Use: "describe ID", Short: "Show one range and the state of its replica", Args: cobra.ExactArgs(1), RunE: e.describeRange},
 		rangeSplitCommand(e), rangeMoveCommand(e), rangeMergeCommand(e), rangeCheckCommand(e))
 	cmd.AddCommand(transferLeaderCommand(e))
 	return cmd
 }
 
-// rangeList is `range list`.
-type rangeList struct{ env }
-
-func (rangeList) fetch(ctx context.Context, srv *admin) (*adminpb.ListRangesResponse, error) {
-	return call(ctx, srv, srv.ListRanges, &adminpb.ListRangesRequest{})
-}
-
-func (c rangeList) print(resp *adminpb.ListRangesResponse) {
+// printRanges prints the answer of `range list`.
+func (e env) printRanges(resp *adminpb.ListRangesResponse) {
 	list := listJSON{Revision: resp.Revision, Ranges: []rangeInfoJSON{}}
 	var rows [][]string
 	for _, info := range resp.Ranges {
 		r := rangeInfoOf(info)
 		list.Ranges, rows = append(list.Ranges, r), append(rows, rangeRow(r, resp.Nodes))
 	}
-	c.out.json(list)
-	c.out.table(rangeHeader, rows)
+	e.out.json(list)
+	e.out.table(rangeHeader, rows)
 }
 
 var rangeHeader = []string{"ID", "START", "END", "EPOCH", "ACTIVE", "KEYS", "BYTES", "RESOLVED", "LEADER", "REPLICAS", "SCRUBBED"}
@@ -68,22 +60,16 @@ func (r rangeJSON) replicasText(name func(replicaJSON) string) string {
 	return strings.Join(texts, ",")
 }
 
-// rangeDescribe is `range describe`.
-type rangeDescribe struct {
-	env
-	id uint64
+// describeRange is `range describe`.
+func (e env) describeRange(cmd *cobra.Command, args []string) error {
+	id, err := parseRangeID(args[0])
+	if err != nil {
+		return err
+	}
+	return show(cmd.Context(), e, (*admin).DescribeRange, &adminpb.DescribeRangeRequest{RangeId: id}, e.printRange)
 }
 
-func (c *rangeDescribe) parse(_ *pflag.FlagSet, args []string) (err error) {
-	c.id, err = parseRangeID(args[0])
-	return err
-}
-
-func (c *rangeDescribe) fetch(ctx context.Context, srv *admin) (*adminpb.DescribeRangeResponse, error) {
-	return call(ctx, srv, srv.DescribeRange, &adminpb.DescribeRangeRequest{RangeId: c.id})
-}
-
-func (c *rangeDescribe) print(resp *adminpb.DescribeRangeResponse) {
+func (e env) printRange(resp *adminpb.DescribeRangeResponse) {
 	d := describeJSON{Range: rangeInfoOf(resp.Range)}
 	rows := [][]string{
 		{"start", boundary(d.Range.Start)},
@@ -114,8 +100,8 @@ func (c *rangeDescribe) print(resp *adminpb.DescribeRangeResponse) {
 			cells("latches", r.Latches),
 		)
 	}
-	c.out.json(d)
-	c.out.table(cells("range", d.Range.ID), rows)
+	e.out.json(d)
+	e.out.table(cells("range", d.Range.ID), rows)
 }
 
 func parseRangeID(text string) (uint64, error) {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -69,7 +68,7 @@ func (c *connection) tryEach(ctx context.Context, send sendFunc) (unanswered boo
 }
 
 // lookUp is tryEach for a call of the admin service that changes nothing.
-func lookUp[Req, Resp any](ctx context.Context, c *connection, method func(*admin, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (resp Resp, err error) {
+func lookUp[Req, Resp any](ctx context.Context, c *connection, method adminCall[Req, Resp], req Req) (resp Resp, err error) {
 	_, err = c.tryEach(ctx, func(ctx context.Context, srv *admin) (err error) {
 		resp, err = method(srv, ctx, req)
 		return err

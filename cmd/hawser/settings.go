@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/clock"
@@ -93,58 +91,48 @@ func settingsOf(s *adminpb.ClusterSettings) settingsJSON {
 	return j
 }
 
-// clusterGet is `cluster get`.
-type clusterGet struct {
-	env
-	// names is empty for all settings.
-	names []string
-}
-
 func clusterGetCommand(e env) *cobra.Command {
 	return &cobra.Command{
 		Use:       "get [NAME...]",
 		Short:     "Show the cluster settings",
 		Long:      "Prints NAME=VALUE for the named settings, or for all. JSON always has all of them.",
 		ValidArgs: settingNames(),
-		RunE:      fetchAndPrint(&clusterGet{env: e}),
+		RunE:      e.getSettings,
 	}
 }
 
-func (c *clusterGet) parse(_ *pflag.FlagSet, names []string) error {
+// getSettings is `cluster get`.
+func (e env) getSettings(cmd *cobra.Command, names []string) error {
 	for _, name := range names {
 		if _, err := findSetting(name); err != nil {
 			return err
 		}
 	}
-	c.names = names
-	return nil
+	return show(cmd.Context(), e, (*admin).GetSettings, &adminpb.GetSettingsRequest{}, func(resp *adminpb.SettingsResponse) { e.printSettings(resp, names) })
 }
 
-func (*clusterGet) fetch(ctx context.Context, srv *admin) (*adminpb.SettingsResponse, error) {
-	return call(ctx, srv, srv.GetSettings, &adminpb.GetSettingsRequest{})
-}
-
-func (c *clusterGet) print(resp *adminpb.SettingsResponse) {
+// printSettings prints the named settings, or without names all.
+func (e env) printSettings(resp *adminpb.SettingsResponse, names []string) {
 	if resp.Stale {
-		fmt.Fprintln(c.stderr, "The sequencer does not answer. These are the last settings that this server has seen.")
+		fmt.Fprintln(e.stderr, "The sequencer does not answer. These are the last settings that this server has seen.")
 	}
-	c.out.json(settingsResponseJSON{settingsOf(resp.Settings), resp.Stale})
+	e.out.json(settingsResponseJSON{settingsOf(resp.Settings), resp.Stale})
 	for _, s := range clusterSettings {
-		if len(c.names) == 0 || slices.Contains(c.names, s.name) {
-			c.out.line("%s=%s", s.name, s.format(cmp.Or(resp.Settings, &adminpb.ClusterSettings{})))
+		if len(names) == 0 || slices.Contains(names, s.name) {
+			e.out.line("%s=%s", s.name, s.format(cmp.Or(resp.Settings, &adminpb.ClusterSettings{})))
 		}
 	}
 }
 
 // clusterSet is `cluster set`. It prints all settings afterwards.
 type clusterSet struct {
-	clusterGet
+	env
 	request adminpb.SetSettingsRequest
 	noWait  bool
 }
 
 func clusterSetCommand(e env) *cobra.Command {
-	c := &clusterSet{clusterGet: clusterGet{env: e}}
+	c := &clusterSet{env: e}
 	cmd := &cobra.Command{
 		Use:   "set NAME=VALUE...",
 		Short: "Change cluster settings, all or none",
@@ -160,27 +148,29 @@ func clusterSetCommand(e env) *cobra.Command {
   fast-ranges=on|off         off costs writes a round trip, and no range can delay a failover
 ` + backupSettingsHelp + tenantSettingsHelp,
 		Args: cobra.MinimumNArgs(1),
-		RunE: fetchAndPrint(c),
+		RunE: c.run,
 	}
 	cmd.Flags().BoolVar(&c.request.AllowSingleCopy, string(risk.AllowSingleCopy), false, "accept that replicas=1 deletes all but one copy of the data")
 	cmd.Flags().BoolVar(&c.noWait, "no-wait", false, "do not wait for new replicas")
 	return cmd
 }
 
-func (c *clusterSet) parse(_ *pflag.FlagSet, args []string) (err error) {
-	c.request.Settings, err = parseSettings(args)
-	return err
-}
-
-func (c *clusterSet) fetch(ctx context.Context, srv *admin) (*adminpb.SettingsResponse, error) {
-	resp, err := call(ctx, srv, srv.SetSettings, &c.request)
-	if exitCodeIs(err, exitNoAnswer) {
+// run changes the settings and, without --no-wait, waits for the replicas that they ask for.
+func (c *clusterSet) run(cmd *cobra.Command, args []string) (err error) {
+	if c.request.Settings, err = parseSettings(args); err != nil {
+		return err
+	}
+	resp, err := ask(cmd.Context(), c.env, (*admin).SetSettings, &c.request)
+	if c.conn.isOpen && exitCodeIs(err, exitNoAnswer) {
 		err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
 	}
 	if err == nil && c.request.Settings.Replicas != nil && !c.noWait {
-		err = finishReplicas(ctx, c.stderr, srv)
+		err = finishReplicas(cmd.Context(), c.stderr, c.conn.srv)
 	}
-	return resp, err
+	if err == nil {
+		c.printSettings(resp, nil)
+	}
+	return err
 }
 
 func settingNames() (names []string) {

@@ -53,31 +53,30 @@ func (s *standby) addRetryFlag(cmd *cobra.Command) {
 	durationVar(cmd.Flags(), &s.retryFor, "retry-for", time.Minute, "how long to keep waiting while no server answers, or while an error lasts")
 }
 
-// followStatus is `follow status`.
-type followStatus struct{ *standby }
-
 func followStatusCommand(s *standby) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the source, the lag and the last promotion",
 		Long:  `The command needs no quorum. It exits with 0 whenever a server answers; scripts read "state" in the JSON.`,
-		RunE:  fetchAndPrint(followStatus{s}),
+		RunE:  s.showStatus,
 	}
 }
 
-func (c followStatus) fetch(ctx context.Context, srv *admin) (*adminpb.FollowStatus, error) {
-	return call(ctx, srv, adminpb.NewFollowClient(c.through(srv)).GetFollowStatus, &adminpb.GetFollowStatusRequest{})
+// showStatus is `follow status`.
+func (s *standby) showStatus(cmd *cobra.Command, _ []string) error {
+	srv, err := s.connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	resp, err := call(cmd.Context(), srv, adminpb.NewFollowClient(s.through(srv)).GetFollowStatus, &adminpb.GetFollowStatusRequest{})
+	if err == nil {
+		st := followStatusOf(resp)
+		st.ofTenant = s.isTenant
+		s.out.json(st)
+		st.printText(&s.out)
+	}
+	return err
 }
-
-func (c followStatus) print(resp *adminpb.FollowStatus) {
-	st := followStatusOf(resp)
-	st.ofTenant = c.isTenant
-	c.out.json(st)
-	st.printText(&c.out)
-}
-
-// followStop is `follow stop`.
-type followStop struct{ *standby }
 
 func followStopCommand(s *standby) *cobra.Command {
 	return &cobra.Command{
@@ -85,15 +84,16 @@ func followStopCommand(s *standby) *cobra.Command {
 		Short: "Stop following, and keep a read-only copy",
 		Long: `Stop following, and erase the source's credentials. The copy stays read-only: "hawser follow start"
 resumes, and "hawser follow promote --force" makes it writable.`,
-		RunE: startingJob(followStop{s}.run),
+		RunE: startingJob(s.stopFollowing),
 	}
 }
 
-func (c followStop) run(ctx context.Context, _ []string) error {
-	if err := c.stop(ctx); err != nil {
+// stopFollowing is `follow stop`.
+func (s *standby) stopFollowing(ctx context.Context, _ []string) error {
+	if err := s.stop(ctx); err != nil {
 		return err
 	}
-	return c.finish(fmt.Sprintf("Stopped following at revision %d. This cluster is read-only.", c.status.Revision), nil)
+	return s.finish(fmt.Sprintf("Stopped following at revision %d. This cluster is read-only.", s.status.Revision), nil)
 }
 
 // stop ends following, and warns of a fence that remains.

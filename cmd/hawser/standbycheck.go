@@ -71,26 +71,32 @@ A finding that is a risk names the flag that the start or the promotion needs fo
 Before following, give the flags of "hawser follow start". The check changes nothing. The exit code is
 7 if it finds an error, and 0 if it finds only warnings. It sees the flags of the server that answers.`,
 		Example: "  hawser follow check --endpoints hawser1:2379 --source etcd1:2379,etcd2:2379,etcd3:2379 --forward",
-		RunE:    fetchAndPrint(c),
+		RunE:    c.run,
 	}
 	c.start.add(c.own, s.subject)
 	cmd.Flags().AddFlagSet(c.own)
 	return cmd
 }
 
-func (c *followCheck) parse(*pflag.FlagSet, []string) (err error) {
+// run checks the source that the flags name, or without any the one that is followed.
+func (c *followCheck) run(cmd *cobra.Command, _ []string) (err error) {
 	c.allowForSource()
 	given := false
 	c.own.VisitAll(func(f *pflag.Flag) { given = given || f.Changed })
 	if given {
-		c.request.Start, err = c.start.request(c.environ)
+		if c.request.Start, err = c.start.request(c.environ); err != nil {
+			return err
+		}
+	}
+	srv, err := c.connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	resp, err := call(cmd.Context(), srv, adminpb.NewPreflightClient(c.through(srv)).CheckFollowing, &c.request)
+	if err == nil {
+		c.print(findingsOf(resp))
 	}
 	return err
-}
-
-func (c *followCheck) fetch(ctx context.Context, srv *admin) ([]findingJSON, error) {
-	resp, err := call(ctx, srv, adminpb.NewPreflightClient(c.through(srv)).CheckFollowing, &c.request)
-	return findingsOf(resp), err
 }
 
 func (c *followCheck) print(findings []findingJSON) {

@@ -9,7 +9,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -17,7 +16,7 @@ import (
 func tenantCommand(a *app) *cobra.Command {
 	cmd := group("tenant", "Give users a private keyspace under a prefix", "")
 	e := a.newEnv(cmd)
-	list := &cobra.Command{Use: "list [NAME]", Short: "List the tenants", Args: cobra.MaximumNArgs(1), RunE: fetchAndPrint(&tenantList{env: e})}
+	list := &cobra.Command{Use: "list [NAME]", Short: "List the tenants", Args: cobra.MaximumNArgs(1), RunE: e.changingTenant(func(context.Context, *admin, string) error { return nil })}
 	a.addWithOutput(cmd, list, tenantSetCommand(e), tenantCompactCommand(e), tenantImportCommand(e), allowMoveCommand(e), unfenceCommand(e), tenantRemoveCommand(e))
 	a.addWithOutput(cmd, tenantMoveCommands(e)...)
 	for _, sub := range cmd.Commands() {
@@ -60,34 +59,32 @@ type tenantJSON struct {
 	Fenced      bool            `json:"fenced"`
 }
 
-// tenantList is `tenant list`, and a part of the commands that show a tenant after they have changed it.
-type tenantList struct {
-	env
-	// name is empty for all tenants.
-	name string
-}
-
-func (c *tenantList) parse(_ *pflag.FlagSet, args []string) error {
-	c.name = strings.Join(args, "")
-	return checkNames(c.name)
-}
-
-func (c *tenantList) fetch(ctx context.Context, srv *admin) ([]tenantJSON, error) {
-	resp, err := call(ctx, srv, srv.tenants().ListTenants, &adminpb.ListTenantsRequest{Name: c.name})
-	return tenantsJSON(resp.GetTenants()), err
-}
-
-// fetchAfter is fetch after a change, unless that has failed.
-func (c *tenantList) fetchAfter(ctx context.Context, srv *admin, failure error) ([]tenantJSON, error) {
-	if failure != nil {
-		return nil, failure
+// changingTenant returns a command that makes a change to the tenant which it is given, and then lists that
+// tenant. Without an argument, the name is empty and all are listed.
+func (e env) changingTenant(change func(ctx context.Context, srv *admin, name string) error) runFunc {
+	return func(cmd *cobra.Command, args []string) error {
+		name := strings.Join(args, "")
+		if err := checkNames(name); err != nil {
+			return err
+		}
+		srv, err := e.connect(cmd.Context())
+		if err == nil {
+			err = change(cmd.Context(), srv, name)
+		}
+		if err != nil {
+			return err
+		}
+		return e.showTenants(cmd.Context(), name)
 	}
-	return c.fetch(ctx, srv)
 }
 
-func (c *tenantList) print(tenants []tenantJSON) {
-	c.out.json(map[string]any{"tenants": tenants})
-	printTenants(&c.out, tenants)
+// showTenants prints the tenant with a name, or all if that is empty.
+func (e env) showTenants(ctx context.Context, name string) error {
+	return show(ctx, e, (*admin).ListTenants, &adminpb.ListTenantsRequest{Name: name}, func(resp *adminpb.ListTenantsResponse) {
+		tenants := tenantsJSON(resp.Tenants)
+		e.out.json(map[string]any{"tenants": tenants})
+		printTenants(&e.out, tenants)
+	})
 }
 
 func tenantsJSON(tenants []*adminpb.Tenant) []tenantJSON {
@@ -140,38 +137,34 @@ func tenantRemoveCommand(e env) *cobra.Command {
 		Long: `Release the tenant's users, end its watches, and revoke its leases. Its keys stay unless --delete-keys
 is given, so the command refuses if any of them has a lease. If the command is interrupted, run it again.`,
 		Args: cobra.ExactArgs(1),
-		RunE: fetchAndPrint(c),
+		RunE: c.run,
 	}
 	cmd.Flags().BoolVar(&c.request.DeleteKeys, "delete-keys", false, "also delete all keys under the tenant's prefix")
 	addTenantRiskFlags(cmd, &c.request.AllowExposedKeys, &c.request.AllowLostLeases)
 	return cmd
 }
 
-func (c *tenantRemove) parse(_ *pflag.FlagSet, args []string) error {
+// run repeats the request until the removal is done, and prints the sum of the answers.
+func (c *tenantRemove) run(cmd *cobra.Command, args []string) error {
+	if err := checkNames(args...); err != nil {
+		return err
+	}
 	c.request.Name = args[0]
-	return checkNames(args...)
-}
-
-// fetch repeats the request until the removal is done, and adds up the answers.
-func (c *tenantRemove) fetch(ctx context.Context, srv *admin) (*adminpb.RemoveTenantResponse, error) {
 	sum := new(adminpb.RemoveTenantResponse)
 	for !sum.Done {
-		resp, err := call(ctx, srv, srv.tenants().RemoveTenant, &c.request)
+		resp, err := ask(cmd.Context(), c.env, (*admin).RemoveTenant, &c.request)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		c.request.Id, sum.Done = resp.Id, resp.Done
 		sum.RevokedLeases += resp.RevokedLeases
 		sum.DeletedKeys += resp.DeletedKeys
 	}
-	return sum, nil
-}
-
-func (c *tenantRemove) print(sum *adminpb.RemoveTenantResponse) {
 	fate := "Its keys without a lease remain."
 	if c.request.DeleteKeys {
 		fate = fmt.Sprintf("Other keys deleted: %d.", sum.DeletedKeys)
 	}
 	c.out.json(map[string]any{"name": c.request.Name, "revoked_leases": sum.RevokedLeases, "deleted_keys": sum.DeletedKeys})
 	c.out.line("Removed tenant %s. Leases revoked: %d. %s", c.request.Name, sum.RevokedLeases, fate)
+	return nil
 }

@@ -8,33 +8,22 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// allowMove is `tenant allow-move`.
-type allowMove struct {
-	tenantList
-	revoke bool
-}
-
 func allowMoveCommand(e env) *cobra.Command {
-	c := &allowMove{tenantList: tenantList{env: e}}
+	var revoke bool
 	cmd := &cobra.Command{
 		Use:   "allow-move NAME",
 		Short: "Let a tenant move to another cluster",
 		Long: `Any user of a tenant can have another cluster follow it. To promote that cluster, the user must fence
 the tenant, which needs this consent. --revoke prevents new fences, and leaves one that is set.`,
 		Args: cobra.ExactArgs(1),
-		RunE: fetchAndPrint(c),
+		RunE: e.changingTenant(func(ctx context.Context, srv *admin, name string) error {
+			_, err := call(ctx, srv, adminpb.NewTenantDeparturesClient(srv.conn).AllowMove, &adminpb.AllowMoveRequest{Name: name, Revoke: revoke})
+			return err
+		}),
 	}
-	cmd.Flags().BoolVar(&c.revoke, "revoke", false, "take the consent back")
+	cmd.Flags().BoolVar(&revoke, "revoke", false, "take the consent back")
 	return cmd
 }
-
-func (c *allowMove) fetch(ctx context.Context, srv *admin) ([]tenantJSON, error) {
-	_, err := call(ctx, srv, adminpb.NewTenantDeparturesClient(srv.conn).AllowMove, &adminpb.AllowMoveRequest{Name: c.name, Revoke: c.revoke})
-	return c.fetchAfter(ctx, srv, err)
-}
-
-// unfence is `tenant unfence`.
-type unfence struct{ tenantList }
 
 func unfenceCommand(e env) *cobra.Command {
 	return &cobra.Command{
@@ -43,13 +32,11 @@ func unfenceCommand(e env) *cobra.Command {
 		Long: `Lift the fence that a move to another cluster has left on a tenant. If that cluster was promoted or
 still can be, BOTH then accept writes.`,
 		Args: cobra.ExactArgs(1),
-		RunE: fetchAndPrint(&unfence{tenantList{env: e}}),
+		RunE: e.changingTenant(func(ctx context.Context, srv *admin, name string) error {
+			_, err := call(ctx, srv, adminpb.NewTenantDeparturesClient(srv.conn).Unfence, &adminpb.UnfenceRequest{Name: name})
+			return err
+		}),
 	}
-}
-
-func (c *unfence) fetch(ctx context.Context, srv *admin) ([]tenantJSON, error) {
-	_, err := call(ctx, srv, adminpb.NewTenantDeparturesClient(srv.conn).Unfence, &adminpb.UnfenceRequest{Name: c.name})
-	return c.fetchAfter(ctx, srv, err)
 }
 
 // departureText is the note after a tenant's users.

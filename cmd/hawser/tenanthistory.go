@@ -6,19 +6,16 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// tenantCompact is `tenant compact`.
-type tenantCompact struct {
-	tenantList
-	all bool
-}
-
 func tenantCompactCommand(e env) *cobra.Command {
-	c := &tenantCompact{tenantList: tenantList{env: e}}
+	var all bool
+	compact := e.changingTenant(func(ctx context.Context, srv *admin, name string) error {
+		_, err := call(ctx, srv, adminpb.NewTenantHistoryClient(srv.conn).CompactTenants, &adminpb.CompactTenantsRequest{Name: name, All: all})
+		return err
+	})
 	cmd := &cobra.Command{
 		Use:   "compact (NAME | --all)",
 		Short: "Discard the history of a tenant",
@@ -26,22 +23,15 @@ func tenantCompactCommand(e env) *cobra.Command {
 watchers that are behind. The space returns within about a minute, or at once with "etcdctl defrag",
 unless a backup or a standby still holds that history.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: fetchAndPrint(c),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if all == (strings.Join(args, "") != "") {
+				return failf(exitUsage, "give the name of a tenant, or --all")
+			}
+			return compact(cmd, args)
+		},
 	}
-	cmd.Flags().BoolVar(&c.all, "all", false, "compact every tenant")
+	cmd.Flags().BoolVar(&all, "all", false, "compact every tenant")
 	return cmd
-}
-
-func (c *tenantCompact) parse(flags *pflag.FlagSet, args []string) error {
-	if c.all == (strings.Join(args, "") != "") {
-		return failf(exitUsage, "give the name of a tenant, or --all")
-	}
-	return c.tenantList.parse(flags, args)
-}
-
-func (c *tenantCompact) fetch(ctx context.Context, srv *admin) ([]tenantJSON, error) {
-	_, err := call(ctx, srv, adminpb.NewTenantHistoryClient(srv.conn).CompactTenants, &adminpb.CompactTenantsRequest{Name: c.name, All: c.all})
-	return c.fetchAfter(ctx, srv, err)
 }
 
 // historyAction names what happens above a history quota.

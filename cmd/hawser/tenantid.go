@@ -44,7 +44,7 @@ func tenantName(ctx context.Context, conn *connection, text string, deletes bool
 		return "", err
 	}
 	defer conn.close() // The command may connect with other timeouts.
-	list, err := call(ctx, srv, srv.tenants().ListTenants, &adminpb.ListTenantsRequest{})
+	list, err := call(ctx, srv, srv.ListTenants, &adminpb.ListTenantsRequest{})
 	if err != nil && marked {
 		return "", err
 	}

@@ -24,7 +24,7 @@ If you choose a --bump-revision for a restore, recovery or forced promotion from
 
 // tenantImport is `tenant import`.
 type tenantImport struct {
-	tenantList
+	env
 	path    string
 	abandon bool
 	target  online.ImportTarget
@@ -32,7 +32,7 @@ type tenantImport struct {
 }
 
 func tenantImportCommand(e env) *cobra.Command {
-	i := &tenantImport{tenantList: tenantList{env: e}}
+	i := &tenantImport{env: e}
 	cmd := &cobra.Command{
 		Use:   "import NAME",
 		Short: "Fill an empty tenant from a snapshot",
@@ -57,25 +57,25 @@ again, or with --abandon.`,
 	return cmd
 }
 
+// run imports a snapshot, or abandons an import and shows the tenant.
 func (i *tenantImport) run(ctx context.Context, args []string) error {
 	if i.abandon == (i.path != "") {
 		return failf(exitUsage, "give either --snapshot or --abandon")
-	} else if err := i.parse(nil, args); err != nil {
+	} else if err := checkNames(args...); err != nil {
 		return err
 	}
 	srv, err := i.connect(ctx)
 	if err != nil {
 		return err
 	}
-	i.target.Tenant, i.target.Conn, i.target.Timeout = i.name, srv.conn, srv.timeout
+	i.target.Tenant, i.target.Conn, i.target.Timeout = args[0], srv.conn, srv.timeout
 	if !i.abandon {
 		return i.load(ctx, srv)
 	}
-	tenants, err := i.fetchAfter(ctx, srv, srv.explain(i.target.Abandon(ctx)))
-	if err == nil {
-		i.print(tenants)
+	if err := i.target.Abandon(ctx); err != nil {
+		return srv.explain(err)
 	}
-	return err
+	return i.showTenants(ctx, args[0])
 }
 
 // load imports the snapshot, and prints what it had.
@@ -106,8 +106,8 @@ func (i *tenantImport) load(ctx context.Context, srv *admin) error {
 	case err != nil:
 		return fmt.Errorf("nothing was imported: %w", explain(err))
 	}
-	i.out.json(map[string]any{"name": i.name, "keys": source.Keys, "leases": len(source.Leases), "revision": done.Revision})
-	i.out.line("Imported the snapshot into tenant %s (keys: %d, leases: %d, revision: %d)", i.name, source.Keys, len(source.Leases), done.Revision)
+	i.out.json(map[string]any{"name": i.target.Tenant, "keys": source.Keys, "leases": len(source.Leases), "revision": done.Revision})
+	i.out.line("Imported the snapshot into tenant %s (keys: %d, leases: %d, revision: %d)", i.target.Tenant, source.Keys, len(source.Leases), done.Revision)
 	return nil
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -15,19 +14,19 @@ import (
 
 // tenantSet is `tenant set`. It shows the tenant afterwards.
 type tenantSet struct {
-	tenantList
+	env
 	request   adminpb.SetTenantRequest
 	retention time.Duration
 }
 
 func tenantSetCommand(e env) *cobra.Command {
-	c := &tenantSet{tenantList: tenantList{env: e}}
+	c := &tenantSet{env: e}
 	return c.addFlags(&cobra.Command{
 		Use:     "set NAME",
 		Short:   "Change the users, retention, history quota or limits of a tenant",
 		Example: "  hawser tenant set team-a --users alice,bob --retention 10m",
 		Args:    cobra.ExactArgs(1),
-		RunE:    fetchAndPrint(c),
+		RunE:    c.run,
 	})
 }
 
@@ -55,22 +54,23 @@ func (c *tenantSet) complete(flags *pflag.FlagSet, name string) error {
 		return failf(exitUsage, "--retention: must be whole seconds, and at least one")
 	}
 	r := &c.request
-	c.name, r.Name, r.RetentionSeconds = name, name, int64(c.retention/time.Second)
+	r.Name, r.RetentionSeconds = name, int64(c.retention/time.Second)
 	r.SetUsers, r.SetReadOnly = flags.Changed("users"), flags.Changed("read-only-users")
 	return checkNames(slices.Concat(r.Users, r.ReadOnlyUsers, []string{name})...)
 }
 
-func (c *tenantSet) parse(flags *pflag.FlagSet, args []string) error {
-	err := c.complete(flags, args[0])
-	if r := &c.request; err == nil && !r.SetUsers && !r.SetReadOnly && r.RetentionSeconds == 0 && proto.Size(r.Limit)+proto.Size(r.HistoryQuota) == 0 {
+// run makes the change. It refuses flags that ask for none.
+func (c *tenantSet) run(cmd *cobra.Command, args []string) error {
+	if err := c.complete(cmd.Flags(), args[0]); err != nil {
+		return err
+	}
+	if r := &c.request; !r.SetUsers && !r.SetReadOnly && r.RetentionSeconds == 0 && proto.Size(r.Limit)+proto.Size(r.HistoryQuota) == 0 {
 		return failf(exitUsage, "give --users, --read-only-users, --retention, --history-quota, --history-action or a limit")
 	}
-	return err
-}
-
-func (c *tenantSet) fetch(ctx context.Context, srv *admin) ([]tenantJSON, error) {
-	_, err := call(ctx, srv, srv.tenants().SetTenant, &c.request)
-	return c.fetchAfter(ctx, srv, err)
+	if _, err := ask(cmd.Context(), c.env, (*admin).SetTenant, &c.request); err != nil {
+		return err
+	}
+	return c.showTenants(cmd.Context(), args[0])
 }
 
 // tenantCreate is `tenant create`, which has the flags of `tenant set` too.
@@ -78,12 +78,11 @@ type tenantCreate struct {
 	tenantSet
 	keys       keyFormat
 	prefixText string
-	prefix     []byte
 	adoptKeys  bool
 }
 
 func tenantCreateCommand(e env) *cobra.Command {
-	c := &tenantCreate{tenantSet: tenantSet{tenantList: tenantList{env: e}}}
+	c := &tenantCreate{tenantSet: tenantSet{env: e}}
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a tenant",
@@ -92,7 +91,7 @@ enabled, and the users must exist. The command refuses a prefix that has keys or
 users cover, and users whose leases would expire.`,
 		Example: "  hawser tenant create team-a --prefix /tenants/a/ --users alice",
 		Args:    cobra.ExactArgs(1),
-		RunE:    fetchAndPrint(c),
+		RunE:    c.run,
 	}
 	cmd.Flags().StringVar(&c.prefixText, "prefix", "", "where the tenant's keys are stored; it cannot change")
 	cmd.Flags().BoolVar(&c.adoptKeys, string(risk.AdoptKeys), false, "accept that the keys under the prefix become the tenant's")
@@ -100,21 +99,23 @@ users cover, and users whose leases would expire.`,
 	return c.addFlags(cmd)
 }
 
-func (c *tenantCreate) parse(flags *pflag.FlagSet, args []string) (err error) {
-	if err := c.complete(flags, args[0]); err != nil {
+// run creates the tenant, and shows it.
+func (c *tenantCreate) run(cmd *cobra.Command, args []string) error {
+	if err := c.complete(cmd.Flags(), args[0]); err != nil {
 		return err
 	}
-	if c.prefix, err = c.keys.argument(c.prefixText, c.stderr); err == nil && len(c.prefix) == 0 {
+	prefix, err := c.keys.argument(c.prefixText, c.stderr)
+	if err != nil {
+		return err
+	} else if len(prefix) == 0 {
 		return failf(exitUsage, "give --prefix, such as /tenants/a/")
 	}
-	return err
-}
-
-func (c *tenantCreate) fetch(ctx context.Context, srv *admin) ([]tenantJSON, error) {
 	r := &c.request
-	_, err := call(ctx, srv, srv.tenants().CreateTenant, &adminpb.CreateTenantRequest{
-		Name: r.Name, Prefix: c.prefix, Users: r.Users, ReadOnlyUsers: r.ReadOnlyUsers, RetentionSeconds: r.RetentionSeconds, Limit: r.Limit, HistoryQuota: r.HistoryQuota,
+	if _, err := ask(cmd.Context(), c.env, (*admin).CreateTenant, &adminpb.CreateTenantRequest{
+		Name: r.Name, Prefix: prefix, Users: r.Users, ReadOnlyUsers: r.ReadOnlyUsers, RetentionSeconds: r.RetentionSeconds, Limit: r.Limit, HistoryQuota: r.HistoryQuota,
 		AdoptKeys: c.adoptKeys, AllowExposedKeys: r.AllowExposedKeys, AllowLostLeases: r.AllowLostLeases,
-	})
-	return c.fetchAfter(ctx, srv, err)
+	}); err != nil {
+		return err
+	}
+	return c.showTenants(cmd.Context(), args[0])
 }

@@ -1,13 +1,11 @@
 package main
 
 import (
-	"context"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -31,7 +29,7 @@ is the share of an estimate of the CPU time, which counts scanned keys even if t
 The other figures are per second. A last list says whose calls fail, and why. All are estimated
 from samples.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: fetchAndPrint(c),
+		RunE: c.run,
 	}
 	f := cmd.Flags()
 	f.Uint32Var(&c.request.Depth, "depth", 2, "levels below PREFIX by which keys are grouped")
@@ -45,8 +43,9 @@ from samples.`,
 	return cmd
 }
 
-func (c *top) parse(flags *pflag.FlagSet, args []string) (err error) {
-	if !flags.Changed("sort") && c.out.isJSON() {
+// run shows the traffic under a prefix, or all traffic.
+func (c *top) run(cmd *cobra.Command, args []string) (err error) {
+	if !cmd.Flags().Changed("sort") && c.out.isJSON() {
 		c.order = "total" // as scripts have always had it
 	}
 	r := &c.request
@@ -60,8 +59,10 @@ func (c *top) parse(flags *pflag.FlagSet, args []string) (err error) {
 		return failf(exitUsage, "--limit and --depth must be at least 1")
 	}
 	r.Order, r.WindowSeconds = adminpb.TopRequest_Order(value), uint32(c.window/time.Second)
-	r.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr)
-	return err
+	if r.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr); err != nil {
+		return err
+	}
+	return show(cmd.Context(), c.env, (*admin).Top, r, c.print)
 }
 
 // The JSON of `top`.
@@ -142,10 +143,6 @@ func (t trafficJSON) row(total trafficJSON, name string) []string {
 		work, rateText(t.ScannedKeys), rateText(t.LeaseCalls), rateText(t.Reads), rateText(t.Writes), rateText(t.WatchEvents),
 		size(t.ReadBytes), size(t.WriteBytes), size(t.WatchBytes), name,
 	}
-}
-
-func (c *top) fetch(ctx context.Context, srv *admin) (*adminpb.TopResponse, error) {
-	return call(ctx, srv, srv.Top, &c.request)
 }
 
 func (c *top) print(resp *adminpb.TopResponse) {

@@ -2,22 +2,13 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
-
-// transferLeader is `range transfer-leader`.
-type transferLeader struct {
-	env
-	id   uint64
-	node string
-}
 
 func transferLeaderCommand(e env) *cobra.Command {
 	return &cobra.Command{
@@ -26,30 +17,27 @@ func transferLeaderCommand(e env) *cobra.Command {
 		Long: `Transfers the leadership of range ID to NODE, a name or ID from "hawser node list".
 Clients see no errors. The cluster balances leaders automatically and may move this one again.`,
 		Args: cobra.ExactArgs(2),
-		RunE: fetchAndPrint(&transferLeader{env: e}),
+		RunE: e.transferLeader,
 	}
 }
 
-func (c *transferLeader) parse(_ *pflag.FlagSet, args []string) (err error) {
-	c.node = args[1]
-	c.id, err = parseRangeID(args[0])
-	return err
-}
-
-func (c *transferLeader) fetch(ctx context.Context, srv *admin) (*adminpb.TransferLeaderResponse, error) {
-	nodes, err := call(ctx, srv, srv.ListNodes, &adminpb.ListNodesRequest{})
+// transferLeader is `range transfer-leader`.
+func (e env) transferLeader(cmd *cobra.Command, args []string) error {
+	id, err := parseRangeID(args[0])
 	if err != nil {
-		return nil, err
+		return err
 	}
-	to, err := nodeOf(c.node, nodes.Nodes)
+	nodes, err := ask(cmd.Context(), e, (*admin).ListNodes, &adminpb.ListNodesRequest{})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return call(ctx, srv, srv.TransferLeader, &adminpb.TransferLeaderRequest{RangeId: c.id, NodeId: to})
-}
-
-func (c *transferLeader) print(*adminpb.TransferLeaderResponse) {
-	c.out.line("node %s leads range %d", printable(c.node), c.id)
+	to, err := nodeOf(args[1], nodes.Nodes)
+	if err != nil {
+		return err
+	}
+	return show(cmd.Context(), e, (*admin).TransferLeader, &adminpb.TransferLeaderRequest{RangeId: id, NodeId: to}, func(*adminpb.TransferLeaderResponse) {
+		e.out.line("node %s leads range %d", printable(args[1]), id)
+	})
 }
 
 // nodeOf finds a node by its name, or by its id: in hexadecimal, as tables have it, or else in decimal, as JSON does.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"strconv"
 
@@ -18,14 +17,14 @@ func upgradeCommand(a *app) *cobra.Command {
 		Short: "Show the cluster version and what each member supports",
 		Long:  `Ask a member that runs the new release. The command needs no quorum.`,
 		Args:  cobra.NoArgs,
-		RunE:  fetchAndPrint(upgradeStatus{e}),
+		RunE:  showing(e, (*admin).UpgradeStatus, e.printUpgradeStatus),
 	}, &cobra.Command{
 		Use:   "finish",
 		Short: "Raise the cluster version, which ends the option to roll back",
 		Long: `Every member must be running the new release. Afterwards earlier releases refuse
 the data directories. Repeating the command is safe.`,
 		Args: cobra.NoArgs,
-		RunE: fetchAndPrint(upgradeFinish{e}),
+		RunE: showing(e, (*admin).FinishUpgrade, e.printUpgrade),
 	})
 	return cmd
 }
@@ -53,14 +52,8 @@ type (
 	}
 )
 
-// upgradeStatus is `upgrade status`.
-type upgradeStatus struct{ env }
-
-func (upgradeStatus) fetch(ctx context.Context, srv *admin) (*adminpb.UpgradeStatusResponse, error) {
-	return call(ctx, srv, srv.UpgradeStatus, &adminpb.UpgradeStatusRequest{})
-}
-
-func (c upgradeStatus) print(resp *adminpb.UpgradeStatusResponse) {
+// printUpgradeStatus prints the answer of `upgrade status`.
+func (e env) printUpgradeStatus(resp *adminpb.UpgradeStatusResponse) {
 	pending := resp.ClusterVersion < resp.TargetVersion
 	st := upgradeStatusJSON{ClusterVersion: resp.ClusterVersion, TargetVersion: resp.TargetVersion, CanFinish: pending, Members: []memberVersionJSON{}}
 	var rows [][]string
@@ -75,29 +68,23 @@ func (c upgradeStatus) print(resp *adminpb.UpgradeStatusResponse) {
 		st.Members = append(st.Members, j)
 		rows = append(rows, []string{strconv.FormatUint(j.ID, 16), orDash(j.Name), orDash(j.Release), strconv.FormatBool(j.Alive), supports, data})
 	}
-	c.out.json(st)
-	c.out.table([]string{"ID", "NAME", "RELEASE", "ALIVE", "MAX VERSION", "DATA VERSION"}, rows)
+	e.out.json(st)
+	e.out.table([]string{"ID", "NAME", "RELEASE", "ALIVE", "MAX VERSION", "DATA VERSION"}, rows)
 	next := "There is nothing to finish."
 	if st.CanFinish {
 		next = fmt.Sprintf("Run 'hawser upgrade finish' to raise it to %d.", st.TargetVersion)
 	} else if pending {
 		next = fmt.Sprintf("To raise it, every member must be running and support version %d.", st.TargetVersion)
 	}
-	c.out.line("\nThe cluster version is %d. %s", st.ClusterVersion, next)
+	e.out.line("\nThe cluster version is %d. %s", st.ClusterVersion, next)
 }
 
-// upgradeFinish is `upgrade finish`.
-type upgradeFinish struct{ env }
-
-func (upgradeFinish) fetch(ctx context.Context, srv *admin) (*adminpb.FinishUpgradeResponse, error) {
-	return call(ctx, srv, srv.FinishUpgrade, &adminpb.FinishUpgradeRequest{})
-}
-
-func (c upgradeFinish) print(resp *adminpb.FinishUpgradeResponse) {
-	c.out.json(upgradeFinishJSON{PreviousVersion: resp.PreviousVersion, ClusterVersion: resp.ClusterVersion})
+// printUpgrade prints the answer of `upgrade finish`.
+func (e env) printUpgrade(resp *adminpb.FinishUpgradeResponse) {
+	e.out.json(upgradeFinishJSON{PreviousVersion: resp.PreviousVersion, ClusterVersion: resp.ClusterVersion})
 	if resp.PreviousVersion == resp.ClusterVersion {
-		c.out.line("The cluster version is already %d.", resp.ClusterVersion)
+		e.out.line("The cluster version is already %d.", resp.ClusterVersion)
 	} else {
-		c.out.line("Raised the cluster version from %d to %d.", resp.PreviousVersion, resp.ClusterVersion)
+		e.out.line("Raised the cluster version from %d to %d.", resp.PreviousVersion, resp.ClusterVersion)
 	}
 }

@@ -1,13 +1,11 @@
 package main
 
 import (
-	"context"
 	"slices"
 	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -31,27 +29,22 @@ needs no quorum. A client that is disconnected can come back, so first change th
 the certificate or delete the user.`,
 		Example: "  hawser user connections alice --disconnect",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := fetchAndPrint(c)(cmd, args); err != nil || !c.incomplete || !c.request.Disconnect {
-				return err
-			}
-			return failf(exitFailed, "the user may still be connected to the servers that are named above; repeat the command, or restart them")
-		},
+		RunE:    c.run,
 	}
 	connections.Flags().BoolVar(&c.request.Disconnect, "disconnect", false, "end the connections")
 	a.addWithOutput(cmd, connections)
 	return cmd
 }
 
-func (c *userConnections) parse(_ *pflag.FlagSet, args []string) error {
+// run lists or ends the connections. It fails if a server may have kept some that were to end.
+func (c *userConnections) run(cmd *cobra.Command, args []string) error {
 	if c.request.User = args[0]; args[0] == "" || !utf8.ValidString(args[0]) {
 		return failf(exitUsage, "USER must be a name in UTF-8")
 	}
-	return nil
-}
-
-func (c *userConnections) fetch(ctx context.Context, srv *admin) (*adminpb.UserConnectionsResponse, error) {
-	return call(ctx, srv, srv.UserConnections, &c.request)
+	if err := show(cmd.Context(), c.env, (*admin).UserConnections, &c.request, c.print); err != nil || !c.incomplete || !c.request.Disconnect {
+		return err
+	}
+	return failf(exitFailed, "the user may still be connected to the servers that are named above; repeat the command, or restart them")
 }
 
 type connectionJSON struct {
