@@ -228,13 +228,13 @@ func (e *Effect) appendSpan(dst []byte) []byte {
 // DecodeEffects decodes what AppendEffects made. Keys and values may alias b. Errors:
 // ErrCorruptEffects, *durable.NewerFormatError.
 func DecodeEffects(b []byte) ([]Effect, error) {
-	d := effectDecoder{rest: b, known: knownEffectFlags}
-	format := d.byte()
+	d := effectDecoder{Reader: wire.Reader{Rest: b}, known: knownEffectFlags}
+	format := d.Byte()
 	d.format = format
-	if !d.bad && format > sourceEffectsFormat {
+	if !d.Bad && format > sourceEffectsFormat {
 		return nil, &durable.NewerFormatError{What: "effects", Format: uint32(format), Known: uint32(sourceEffectsFormat)}
 	}
-	if d.bad || format < effectsFormatBefore {
+	if d.Bad || format < effectsFormatBefore {
 		return nil, fmt.Errorf("%w: format %d of %d bytes", ErrCorruptEffects, format, len(b))
 	}
 	switch b[0] {
@@ -247,18 +247,18 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 	case importEffectsFormat, sourceEffectsFormat:
 		d.known |= effectCompressed
 	}
-	n := d.uvarint()
-	if d.bad || n > uint64(len(d.rest)/minEffectBytes) {
+	n := d.Uvarint()
+	if d.Bad || n > uint64(len(d.Rest)/minEffectBytes) {
 		return nil, fmt.Errorf("%w: %d effects in %d bytes", ErrCorruptEffects, n, len(b))
 	}
 	effs := make([]Effect, n)
 	for i := range effs {
-		if d.effect(&effs[i]); d.bad {
+		if d.effect(&effs[i]); d.Bad {
 			return nil, fmt.Errorf("%w: effect %d of %d", ErrCorruptEffects, i, n)
 		}
 	}
-	if len(d.rest) != 0 {
-		return nil, fmt.Errorf("%w: %d bytes too many", ErrCorruptEffects, len(d.rest))
+	if len(d.Rest) != 0 {
+		return nil, fmt.Errorf("%w: %d bytes too many", ErrCorruptEffects, len(d.Rest))
 	}
 	return effs, nil
 }
@@ -266,11 +266,11 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 // EncodedWeight returns the EffectsWeight of encoded effects without decompressing a value. Of
 // effects that DecodeEffects rejects, it counts those before the fault.
 func EncodedWeight(b []byte) (weight int64) {
-	d := effectDecoder{rest: b, known: knownEffectFlags | effectCompressed, leaveCompressed: true}
-	d.format = d.byte()
-	for n := d.uvarint(); n > 0; n-- {
+	d := effectDecoder{Reader: wire.Reader{Rest: b}, known: knownEffectFlags | effectCompressed, leaveCompressed: true}
+	d.format = d.Byte()
+	for n := d.Uvarint(); n > 0; n-- {
 		var e Effect
-		if d.effect(&e); d.bad {
+		if d.effect(&e); d.Bad {
 			break
 		}
 		weight += e.weight()
@@ -281,57 +281,56 @@ func EncodedWeight(b []byte) (weight int64) {
 	return weight
 }
 
-// effectDecoder reads from rest; after the first fault bad stays set.
+// effectDecoder reads effects. An invalid one sets Bad too.
 type effectDecoder struct {
-	rest   []byte
+	wire.Reader
 	known  byte // flags of the format
-	bad    bool
 	format byte
 	// leaveCompressed leaves the compressed form in an effect's Value.
 	leaveCompressed bool
 }
 
 func (d *effectDecoder) effect(e *Effect) {
-	flags := d.byte()
-	sub := d.uvarint()
+	flags := d.Byte()
+	sub := d.Uvarint()
 	e.Sub = uint32(sub)
-	e.Key = d.bytes()
+	e.Key = d.Bytes()
 	e.Tombstone = flags&effectTombstone != 0
 	if flags&effectSpan != 0 {
 		d.span(e, flags)
-		d.bad = d.bad || flags&^d.known != 0 || len(e.Key) == 0
+		d.Bad = d.Bad || flags&^d.known != 0 || len(e.Key) == 0
 		return
 	}
 	if flags&effectOldCreate != 0 {
 		e.CreateRevision = d.nonZero()
-		d.bad = d.bad || e.Tombstone || e.CreateRevision < 0
+		d.Bad = d.Bad || e.Tombstone || e.CreateRevision < 0
 	}
 	if !e.Tombstone {
 		e.Version = d.nonZero()
 		if d.format >= importEffectsFormat {
-			e.Origin = wire.Origin(d.byte())
+			e.Origin = wire.Origin(d.Byte())
 		}
 		if d.format == sourceEffectsFormat {
-			e.SourceRevision = int64(d.uvarint())
-			d.bad = d.bad || e.SourceRevision < 0 || !e.Origin.AllowsSource(e.SourceRevision, e.CreateRevision, e.Version, math.MaxInt64)
+			e.SourceRevision = int64(d.Uvarint())
+			d.Bad = d.Bad || e.SourceRevision < 0 || !e.Origin.AllowsSource(e.SourceRevision, e.CreateRevision, e.Version, math.MaxInt64)
 		}
-		d.bad = d.bad || e.Version < 0 || e.Origin > wire.ImportReplaced
+		d.Bad = d.Bad || e.Version < 0 || e.Origin > wire.ImportReplaced
 	}
 	if flags&effectLease != 0 {
 		e.Lease = d.nonZero()
-		d.bad = d.bad || e.Tombstone
+		d.Bad = d.Bad || e.Tombstone
 	}
 	if flags&effectOldLease != 0 {
 		e.OldLease = d.nonZero()
 	}
 	if flags&effectPrior != 0 {
 		e.Prior.Revision = d.nonZero()
-		priorSub := d.uvarint()
+		priorSub := d.Uvarint()
 		e.Prior.Sub = uint32(priorSub)
-		d.bad = d.bad || e.creates() || e.Prior.Revision < 0 || e.Prior.Revision == ownRevision || priorSub > math.MaxUint32
+		d.Bad = d.Bad || e.creates() || e.Prior.Revision < 0 || e.Prior.Revision == ownRevision || priorSub > math.MaxUint32
 	}
 	if !e.Tombstone {
-		e.Value = d.bytes()
+		e.Value = d.Bytes()
 	}
 	if flags&effectCompressed != 0 {
 		e.compressed = e.Value
@@ -339,53 +338,22 @@ func (d *effectDecoder) effect(e *Effect) {
 	if flags&effectCompressed != 0 && !d.leaveCompressed {
 		var err error
 		e.Value, err = e.compressed.appendTo(nil)
-		d.bad = d.bad || err != nil || len(e.compressed) > len(e.Value)
+		d.Bad = d.Bad || err != nil || len(e.compressed) > len(e.Value)
 	}
-	d.bad = d.bad || flags&^d.known != 0 || flags&effectSpanEnd != 0 || sub > math.MaxUint32 || len(e.Key) == 0
+	d.Bad = d.Bad || flags&^d.known != 0 || flags&effectSpanEnd != 0 || sub > math.MaxUint32 || len(e.Key) == 0
 }
 
 func (d *effectDecoder) span(e *Effect, flags byte) {
 	e.Count = d.nonZero()
 	if flags&effectSpanEnd != 0 {
-		e.End = d.bytes()
+		e.End = d.Bytes()
 	}
-	d.bad = d.bad || flags&^spanEffectFlags != effectTombstone || e.Count < 0 || emptyInterval(e.Key, e.End) ||
+	d.Bad = d.Bad || flags&^spanEffectFlags != effectTombstone || e.Count < 0 || emptyInterval(e.Key, e.End) ||
 		e.Count > math.MaxUint32-int64(e.Sub)
 }
 
-func (d *effectDecoder) byte() byte {
-	if len(d.rest) == 0 {
-		d.bad = true
-		return 0
-	}
-	c := d.rest[0]
-	d.rest = d.rest[1:]
-	return c
-}
-
-func (d *effectDecoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 {
-		d.bad = true
-		return 0
-	}
-	d.rest = d.rest[n:]
-	return v
-}
-
 func (d *effectDecoder) nonZero() int64 {
-	v := int64(d.uvarint())
-	d.bad = d.bad || v == 0
+	v := int64(d.Uvarint())
+	d.Bad = d.Bad || v == 0
 	return v
-}
-
-func (d *effectDecoder) bytes() []byte {
-	n := d.uvarint()
-	if n > uint64(len(d.rest)) {
-		d.bad = true
-		return nil
-	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
-	return b
 }

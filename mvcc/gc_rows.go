@@ -3,7 +3,6 @@ package mvcc
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -26,14 +25,10 @@ const (
 
 // loadBaseThreshold returns the revision below which no key of an engine can be read.
 func loadBaseThreshold(r pebble.Reader) (base int64, err error) {
-	row, closer, err := r.Get(durable.MVCCMeta(baseName))
-	if errors.Is(err, pebble.ErrNotFound) {
-		return 0, nil
+	row, found, err := durable.GetRow(r, durable.MVCCMeta(baseName))
+	if !found || err != nil {
+		return 0, err
 	}
-	if err != nil {
-		return 0, fmt.Errorf("read the GC threshold: %w", err)
-	}
-	defer func() { err = errors.Join(err, closer.Close()) }()
 	if len(row) != 8 || row[0]&0x80 != 0 {
 		return 0, fmt.Errorf("%w: base %x", ErrMalformedThresholds, row)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc/counts"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // A deletion of very many keys is applied as one row, a *pending deletion*: every
@@ -132,15 +133,15 @@ func decodePending(rest, row []byte) (p pendingDeletion, err error) {
 		return bad()
 	}
 	p.rev, p.sub = int64(binary.BigEndian.Uint64(rest)), binary.BigEndian.Uint32(rest[8:])
-	d := effectDecoder{rest: row[1:]}
-	next, left, start := d.uvarint(), d.uvarint(), d.bytes()
-	if d.bad || p.rev <= 0 || next > math.MaxUint32 || uint32(next) < p.sub || left > math.MaxUint32 || len(start) == 0 {
+	d := wire.Reader{Rest: row[1:]}
+	next, left, start := d.Uvarint(), d.Uvarint(), d.Bytes()
+	if d.Bad || p.rev <= 0 || next > math.MaxUint32 || uint32(next) < p.sub || left > math.MaxUint32 || len(start) == 0 {
 		return bad()
 	}
 	p.next, p.left = uint32(next), int64(left)
 	if row[0] == pendingFormat {
-		p.end = bytes.Clone(d.rest)
-	} else if len(d.rest) > 0 {
+		p.end = bytes.Clone(d.Rest)
+	} else if len(d.Rest) > 0 {
 		return bad()
 	}
 	p.begin(start)

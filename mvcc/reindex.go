@@ -28,14 +28,10 @@ type Exciser interface {
 
 // CheckIndexComplete returns a corruption error if RebuildIndex was interrupted.
 func CheckIndexComplete(r pebble.Reader) error {
-	_, closer, err := r.Get(reindexKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
+	if _, found, err := durable.GetRow(r, reindexKey); !found || err != nil {
+		return err
 	}
-	if err != nil {
-		return fmt.Errorf("mvcc: read %x: %w", reindexKey, err)
-	}
-	return errors.Join(errIndexIncomplete, closer.Close())
+	return errIndexIncomplete
 }
 
 // CheckIndex reads the whole revision index, and returns the first error.

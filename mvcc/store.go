@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"sync/atomic"
 
@@ -197,13 +196,6 @@ func (s *Store) lastRevision() (rev int64, err error) {
 
 // metaRow returns a copy of a row, nil if there is none.
 func (s *Store) metaRow(key []byte) ([]byte, error) {
-	row, closer, err := s.db.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("mvcc: read %x: %w", key, err)
-	}
-	row = append([]byte(nil), row...)
-	return row, closer.Close()
+	row, _, err := durable.GetRow(s.db, key)
+	return row, err
 }

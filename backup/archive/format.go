@@ -257,14 +257,14 @@ func (s State) appendChanges(dst []byte, old State) []byte {
 
 // apply is the inverse of appendChanges. It reports whether the changes are valid.
 func (s *State) apply(changes []byte) bool {
-	d := decoder{rest: changes}
-	if auth := d.bytes(); len(auth) > 0 {
+	d := decoder{wire.Reader{Rest: changes}}
+	if auth := d.Bytes(); len(auth) > 0 {
 		s.Auth = bytes.Clone(auth)
 	}
 	if s.Leases == nil {
 		s.Leases = make(map[int64]int64)
 	}
-	for previous := int64(0); len(d.rest) > 0; {
+	for previous := int64(0); len(d.Rest) > 0; {
 		id, ttl := d.number(), d.number()
 		if delete(s.LeaseTenants, id); id == previous && ttl > 0 && s.Leases[id] > 0 {
 			if s.LeaseTenants == nil {
@@ -281,7 +281,7 @@ func (s *State) apply(changes []byte) bool {
 			s.Leases[id] = ttl
 		}
 	}
-	return !d.failed
+	return !d.Bad
 }
 
 // sourceFollows is the bit of a sub-revision that announces a source revision.
@@ -303,7 +303,7 @@ func appendVersion(dst []byte, v *mvcc.Version) []byte {
 
 // version decodes the next version and reports whether it is valid. v aliases the input.
 func (d *decoder) version(v *mvcc.Version) bool {
-	key, revision, sub := d.bytes(), d.number(), d.number()
+	key, revision, sub := d.Bytes(), d.number(), d.number()
 	var source int64
 	if sub&sourceFollows != 0 {
 		sub, source = sub&^sourceFollows, d.number()
@@ -311,11 +311,11 @@ func (d *decoder) version(v *mvcc.Version) bool {
 	number := d.number()
 	*v = mvcc.Version{Key: key, Place: mvcc.Place{Revision: revision, Sub: uint32(sub)}, Number: number, Tombstone: number == 0, SourceRevision: source}
 	if !v.Tombstone {
-		v.CreateRevision, v.Lease, v.Value = d.number(), d.number(), d.bytes()
+		v.CreateRevision, v.Lease, v.Value = d.number(), d.number(), d.Bytes()
 	}
 	var known bool
 	v.Origin, known = wire.DecodeOrigin(uint64(sub) >> 32)
-	return !d.failed && known && validVersion(v)
+	return !d.Bad && known && validVersion(v)
 }
 
 func validVersion(v *mvcc.Version) bool {
@@ -332,28 +332,7 @@ func appendNumbers(dst []byte, numbers ...int64) []byte {
 
 func appendBytes(dst, b []byte) []byte { return append(appendNumbers(dst, int64(len(b))), b...) }
 
-// decoder reads numbers and byte strings. After a failure it has no input left.
-type decoder struct {
-	rest   []byte
-	failed bool
-}
+// decoder reads numbers and byte strings.
+type decoder struct{ wire.Reader }
 
-func (d *decoder) number() int64 {
-	n, size := binary.Uvarint(d.rest)
-	if size <= 0 {
-		*d = decoder{failed: true}
-		return 0
-	}
-	d.rest = d.rest[size:]
-	return int64(n)
-}
-
-func (d *decoder) bytes() (b []byte) {
-	n := d.number()
-	if n < 0 || n > int64(len(d.rest)) {
-		*d = decoder{failed: true}
-		return nil
-	}
-	b, d.rest = d.rest[:n:n], d.rest[n:]
-	return b
-}
+func (d *decoder) number() int64 { return int64(d.Uvarint()) }

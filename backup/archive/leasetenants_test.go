@@ -3,6 +3,8 @@ package archive
 import (
 	"maps"
 	"testing"
+
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 func TestStateKeepsTheTenantsOfLeases(t *testing.T) {
@@ -14,8 +16,8 @@ func TestStateKeepsTheTenantsOfLeases(t *testing.T) {
 		{Leases: map[int64]int64{3: 8}, LeaseTenants: map[int64]uint64{3: 7}},
 	} {
 		changes := next.appendChanges(nil, old)
-		d := decoder{rest: changes}
-		for d.bytes(); len(d.rest) > 0; {
+		d := decoder{wire.Reader{Rest: changes}}
+		for d.Bytes(); len(d.Rest) > 0; {
 			id := d.number()
 			earlier[id] = d.number()
 		}

@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/fnv"
 
@@ -71,14 +70,10 @@ func (a *authMarker) nextRow() []byte {
 
 // readAuthMark returns the zero value if there is no usable row.
 func readAuthMark(r pebble.Reader) (m authMark, _ error) {
-	row, closer, err := r.Get(authMarkKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return m, nil
-	}
-	if err != nil {
+	row, found, err := durable.GetRow(r, authMarkKey)
+	if !found || err != nil {
 		return m, err
 	}
-	defer closer.Close()
 	payload, err := authMarkRows.Open("auth mark", authMarkKey, row)
 	if err == nil {
 		_, err = binary.Decode(payload, binary.BigEndian, &m)

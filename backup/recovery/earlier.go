@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -156,11 +157,15 @@ func readEarlier(r pebble.Reader) (map[uint64][]earlierMark, error) {
 	return all, errors.Join(damage, it.Close())
 }
 
+// decodeEarlier reads a row of earlier marks.
 func decodeEarlier(key, row []byte) (marks []earlierMark, _ error) {
-	var in varints
-	in.rest, in.err = earlierRows.Open("row of earlier marks", key, row)
-	for in.more() {
-		marks = append(marks, earlierMark{in.next(), quiet{int64(in.next()), int64(in.next())}, in.next() != 0})
+	payload, err := earlierRows.Open("row of earlier marks", key, row)
+	in := wire.Reader{Rest: payload}
+	for len(in.Rest) > 0 {
+		marks = append(marks, earlierMark{in.Uvarint(), quiet{int64(in.Uvarint()), int64(in.Uvarint())}, in.Uvarint() != 0})
 	}
-	return marks, in.err
+	if in.Bad {
+		err = errCutOff
+	}
+	return marks, err
 }

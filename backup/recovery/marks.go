@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // marksFormat is the version of the marks row: the cut's revision, then the fields of each mark, all
@@ -205,21 +207,17 @@ func (m *Marks) nextRow() (row []byte, ranges int) {
 
 // readMarks returns the stored cut. Its revision is 0 if there is none.
 func readMarks(r pebble.Reader) (revision int64, marks []mark, err error) {
-	row, closer, err := r.Get(marksKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return 0, nil, nil
-	}
-	if err != nil {
+	row, found, err := durable.GetRow(r, marksKey)
+	if !found || err != nil {
 		return 0, nil, err
 	}
-	defer closer.Close()
-	var in varints
-	in.rest, in.err = marksRows.Open("marks row", marksKey, row)
-	for revision = int64(in.next()); in.more(); {
-		marks = append(marks, mark{in.next(), in.next(), int64(in.next()), quiet{int64(in.next()), int64(in.next())}})
+	payload, err := marksRows.Open("marks row", marksKey, row)
+	in := wire.Reader{Rest: payload}
+	for revision = int64(in.Uvarint()); len(in.Rest) > 0; {
+		marks = append(marks, mark{in.Uvarint(), in.Uvarint(), int64(in.Uvarint()), quiet{int64(in.Uvarint()), int64(in.Uvarint())}})
 	}
-	if in.err != nil {
-		return 0, nil, fmt.Errorf("marks row: %w", in.err)
+	if in.Bad { // Also without a payload.
+		return 0, nil, fmt.Errorf("marks row: %w", cmp.Or(err, errCutOff))
 	}
 	return revision, marks, nil
 }
@@ -231,19 +229,4 @@ func appendVarints(dst []byte, numbers ...uint64) []byte {
 	return dst
 }
 
-// varints reads the numbers of a row, and keeps the first error.
-type varints struct {
-	rest []byte
-	err  error
-}
-
-func (v *varints) more() bool { return len(v.rest) > 0 && v.err == nil }
-
-func (v *varints) next() uint64 {
-	number, size := binary.Uvarint(v.rest)
-	if size <= 0 && v.err == nil {
-		v.err = errors.New("a number is cut off")
-	}
-	v.rest = v.rest[max(size, 0):]
-	return number
-}
+var errCutOff = errors.New("a number is cut off")

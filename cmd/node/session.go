@@ -123,15 +123,12 @@ var sessionKey = durable.NodeKey("session")
 // never used twice, over restarts too (R3).
 func (c *Core) nextSession() (uint64, error) {
 	var last uint64
-	switch v, closer, err := c.DB.Get(sessionKey); {
-	case errors.Is(err, pebble.ErrNotFound):
+	switch v, found, err := durable.GetRow(c.DB, sessionKey); {
 	case err != nil:
 		return 0, err
-	default:
-		defer closer.Close() // It was only read.
-		if len(v) != 8 {
-			return 0, fmt.Errorf("%w: %d bytes", pebble.ErrCorruption, len(v))
-		}
+	case found && len(v) != 8:
+		return 0, fmt.Errorf("%w: %d bytes", pebble.ErrCorruption, len(v))
+	case found:
 		last = binary.BigEndian.Uint64(v)
 	}
 	next := last + capacity.SessionsPerStart

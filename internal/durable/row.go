@@ -2,8 +2,11 @@ package durable
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // DamagedError is returned by Rows.Open for a row that is not what Seal made. Who
@@ -78,4 +81,17 @@ func (r Rows) Open(what string, key, row []byte) ([]byte, error) {
 
 func checksum(key, body []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, body)
+}
+
+// GetRow returns a copy of a row of the engine. One in an unreadable blob file is an error.
+func GetRow(r pebble.Reader, key []byte) (row []byte, found bool, err error) {
+	v, closer, err := r.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, false, nil
+	}
+	if err != nil {
+		return nil, false, fmt.Errorf("read row %x: %w", key, err)
+	}
+	row = append([]byte(nil), v...)
+	return row, true, closer.Close()
 }

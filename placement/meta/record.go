@@ -1,8 +1,6 @@
 package meta
 
 import (
-	"errors"
-
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
@@ -22,18 +20,15 @@ var (
 // ReadNodeRow passes the payload of one of the node's own rows to decode, which must not keep it. A row that cannot be
 // opened or decoded is a *CorruptError, or a *durable.NewerFormatError.
 func ReadNodeRow(r pebble.Reader, rows durable.Rows, what string, key []byte, decode func(payload []byte) error) (found bool, _ error) {
-	row, closer, err := r.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return false, nil
-	}
-	if err != nil {
+	row, found, err := durable.GetRow(r, key)
+	if !found || err != nil {
 		return false, err
 	}
 	payload, err := rows.Open(what, key, row)
 	if err == nil {
 		err = decode(payload)
 	}
-	if err = errors.Join(err, closer.Close()); err != nil && !durable.IsNewer(err) {
+	if err != nil && !durable.IsNewer(err) {
 		err = &CorruptError{What: "the stored row", Reason: err.Error()}
 	}
 	return true, err

@@ -84,8 +84,8 @@ func appendCreation(dst []byte, kv *mvccpb.KeyValue) []byte {
 
 // creation is the inverse of appendCreation.
 func (d *decoder) creation(kv *mvccpb.KeyValue) {
-	if len(d.rest) > 0 && d.rest[0] == 0 {
-		d.rest = d.rest[1:]
+	if len(d.Rest) > 0 && d.Rest[0] == 0 {
+		d.Rest = d.Rest[1:]
 		wire.SetSource(kv, d.positive())
 	}
 	kv.CreateRevision = d.positive()
@@ -93,15 +93,15 @@ func (d *decoder) creation(kv *mvccpb.KeyValue) {
 
 // DecodeRows decodes rows. Keys and values alias b.
 func DecodeRows(b []byte) ([]*mvccpb.KeyValue, error) {
-	d := decoder{rest: b}
+	d := decoder{wire.Reader{Rest: b}}
 	all := make([]mvccpb.KeyValue, 0, capacity(len(b), minRowBytes))
-	for len(d.rest) > 0 && !d.bad {
+	for len(d.Rest) > 0 && !d.Bad {
 		all = append(all, mvccpb.KeyValue{})
 		kv := &all[len(all)-1]
-		kv.Key = d.bytes()
+		kv.Key = d.Bytes()
 		d.version(kv)
 	}
-	if d.bad {
+	if d.Bad {
 		return nil, fmt.Errorf("%w: row %d", ErrMalformed, len(all))
 	}
 	rows := make([]*mvccpb.KeyValue, len(all))
@@ -115,11 +115,11 @@ func DecodeRows(b []byte) ([]*mvccpb.KeyValue, error) {
 func (d *decoder) version(kv *mvccpb.KeyValue) {
 	d.creation(kv)
 	kv.ModRevision, kv.Version = d.positive(), d.positive()
-	kv.Lease = int64(d.uvarint())
-	if kv.Value = d.bytes(); len(kv.Value) == 0 {
+	kv.Lease = int64(d.Uvarint())
+	if kv.Value = d.Bytes(); len(kv.Value) == 0 {
 		kv.Value = nil
 	}
-	d.bad = d.bad || len(kv.Key) == 0 || kv.CreateRevision > kv.ModRevision
+	d.Bad = d.Bad || len(kv.Key) == 0 || kv.CreateRevision > kv.ModRevision
 }
 
 // AppendEventWithPrevious appends an event and its previous version, which may be nil.
@@ -163,48 +163,48 @@ func AppendEvent(dst []byte, e *mvcc.Event) []byte {
 // DecodeEvents decodes events, which come in the order of (revision, sub). Keys and values
 // alias b.
 func DecodeEvents(b []byte) ([]mvcc.Event, error) {
-	d := decoder{rest: b}
+	d := decoder{wire.Reader{Rest: b}}
 	events := make([]mvcc.Event, 0, capacity(len(b), minEventBytes))
-	for len(d.rest) > 0 && !d.bad {
+	for len(d.Rest) > 0 && !d.Bad {
 		e := d.event()
-		if n := len(events); n > 0 && !d.bad {
+		if n := len(events); n > 0 && !d.Bad {
 			last := &events[n-1]
-			d.bad = e.Revision < last.Revision || e.Revision == last.Revision && e.Sub <= last.Sub
+			d.Bad = e.Revision < last.Revision || e.Revision == last.Revision && e.Sub <= last.Sub
 		}
 		events = append(events, e)
 	}
-	if d.bad {
+	if d.Bad {
 		return nil, fmt.Errorf("%w: event %d", ErrMalformed, len(events))
 	}
 	return events, nil
 }
 
 func (d *decoder) event() (e mvcc.Event) {
-	flags := d.byte()
+	flags := d.Byte()
 	e.Delete, e.Span = flags&eventDelete != 0, flags&eventSpan != 0
 	e.Revision, e.Sub = d.positive(), d.uint32()
-	kv := &mvccpb.KeyValue{Key: d.bytes(), ModRevision: e.Revision}
+	kv := &mvccpb.KeyValue{Key: d.Bytes(), ModRevision: e.Revision}
 	e.Kv, e.Origin = kv, wire.Origin(flags>>eventOriginShift)
 	e.Origin.Mark(kv)
-	d.bad = d.bad || e.Origin > wire.ImportReplaced || e.Delete && e.Origin != wire.Ordinary
+	d.Bad = d.Bad || e.Origin > wire.ImportReplaced || e.Delete && e.Origin != wire.Ordinary
 	if flags&eventSpanEnd != 0 {
-		e.SpanEnd = d.bytes()
-		d.bad = d.bad || string(e.SpanEnd) <= string(kv.Key)
+		e.SpanEnd = d.Bytes()
+		d.Bad = d.Bad || string(e.SpanEnd) <= string(kv.Key)
 	}
-	d.bad = d.bad || flags&^knownEventFlags != 0 || len(kv.Key) == 0 ||
+	d.Bad = d.Bad || flags&^knownEventFlags != 0 || len(kv.Key) == 0 ||
 		e.Span && !e.Delete || flags&eventSpanEnd != 0 && !e.Span
 	if !e.Delete {
 		d.creation(kv)
-		kv.Version, kv.Lease = d.positive(), int64(d.uvarint())
-		if kv.Value = d.bytes(); len(kv.Value) == 0 {
+		kv.Version, kv.Lease = d.positive(), int64(d.Uvarint())
+		if kv.Value = d.Bytes(); len(kv.Value) == 0 {
 			kv.Value = nil
 		}
-		d.bad = d.bad || kv.CreateRevision > e.Revision
+		d.Bad = d.Bad || kv.CreateRevision > e.Revision
 	}
 	if flags&eventPrevious != 0 {
 		e.PrevKv = &mvccpb.KeyValue{Key: kv.Key}
 		d.version(e.PrevKv)
-		d.bad = d.bad || e.Span || e.PrevKv.ModRevision >= e.Revision
+		d.Bad = d.Bad || e.Span || e.PrevKv.ModRevision >= e.Revision
 	}
 	return e
 }
@@ -227,11 +227,11 @@ func AppendHashEntry(dst []byte, e mvcc.HashEntry) []byte {
 
 // DecodeHashEntries calls add for each packed entry; after an error some were added.
 func DecodeHashEntries(b []byte, add func(mvcc.HashEntry)) error {
-	d := decoder{rest: b}
-	for len(d.rest) > 0 {
+	d := decoder{wire.Reader{Rest: b}}
+	for len(d.Rest) > 0 {
 		e := mvcc.HashEntry{Revision: d.positive(), Sub: d.uint32(), CRC: d.uint32(), Len: d.uint32()}
-		flags := d.byte()
-		if d.bad || flags&^knownEntryFlags != 0 {
+		flags := d.Byte()
+		if d.Bad || flags&^knownEntryFlags != 0 {
 			return fmt.Errorf("%w: entry of a hash", ErrMalformed)
 		}
 		e.Live, e.OnlyIfEmpty = flags&entryLive != 0, flags&entryOnlyIfEmpty != 0
@@ -247,54 +247,18 @@ func appendBytes(dst, b []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
 }
 
-// decoder reads from rest; after the first fault bad stays set.
-type decoder struct {
-	rest []byte
-	bad  bool
-}
-
-func (d *decoder) byte() byte {
-	if len(d.rest) == 0 {
-		d.bad = true
-		return 0
-	}
-	c := d.rest[0]
-	d.rest = d.rest[1:]
-	return c
-}
-
-func (d *decoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 {
-		d.bad = true
-		d.rest = nil
-		return 0
-	}
-	d.rest = d.rest[n:]
-	return v
-}
+// decoder reads packed rows and events. An invalid one sets Bad too.
+type decoder struct{ wire.Reader }
 
 // positive reads a revision or a version, which is above 0.
 func (d *decoder) positive() int64 {
-	v := d.uvarint()
-	d.bad = d.bad || v == 0 || v > math.MaxInt64
+	v := d.Uvarint()
+	d.Bad = d.Bad || v == 0 || v > math.MaxInt64
 	return int64(v)
 }
 
 func (d *decoder) uint32() uint32 {
-	v := d.uvarint()
-	d.bad = d.bad || v > math.MaxUint32
+	v := d.Uvarint()
+	d.Bad = d.Bad || v > math.MaxUint32
 	return uint32(v)
-}
-
-func (d *decoder) bytes() []byte {
-	n := d.uvarint()
-	if n > uint64(len(d.rest)) {
-		d.bad = true
-		d.rest = nil
-		return nil
-	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
-	return b
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/record"
+
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // checkManifest refuses an engine whose manifest is damaged. The engine takes a
@@ -78,23 +80,16 @@ func (d *dataDir) wholeManifest(name string, good int64, firstLog uint64) (bool,
 // numbers and what belongs to each; this one comes first, or after the comparer's name.
 func firstLogOf(edit []byte) uint64 {
 	const comparer, firstLog = 1, 2
-	tag, n := binary.Uvarint(edit)
-	if n > 0 && tag == comparer {
-		length, m := binary.Uvarint(edit[n:])
-		if m <= 0 || length > uint64(len(edit)-n-m) {
-			return 0
-		}
-		edit = edit[n+m+int(length):]
-		tag, n = binary.Uvarint(edit)
+	in := wire.Reader{Rest: edit}
+	tag := in.Uvarint()
+	if tag == comparer {
+		in.Bytes()
+		tag = in.Uvarint()
 	}
-	if n <= 0 || tag != firstLog {
+	if tag != firstLog {
 		return 0
 	}
-	number, n := binary.Uvarint(edit[n:])
-	if n <= 0 {
-		return 0
-	}
-	return number
+	return in.Uvarint()
 }
 
 // maxSearchBytes bounds how far behind an unreadable record others are looked

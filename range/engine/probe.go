@@ -1,12 +1,12 @@
 package engine
 
 import (
-	"errors"
 	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // FreeBytes returns the free space on the engine's disk. A file system that reports no size
@@ -58,12 +58,6 @@ func (e *Engine) ProbeRead(key []byte) error {
 	if err := e.Fault.Err(); err != nil {
 		return err
 	}
-	_, closer, err := e.DB.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return closer.Close()
+	_, _, err := durable.GetRow(e.DB, key)
+	return err
 }

@@ -34,7 +34,7 @@ func (l *Log) StageAbandoned(b *pebble.Batch, a Abandoned) error {
 // the replica has seen a later term, whose leader may have committed the entries.
 func (l *Log) ReadAbandoned(r pebble.Reader) (a Abandoned) {
 	key := abandonedKey(l.id)
-	row, found, err := GetRow(r, key)
+	row, found, err := durable.GetRow(r, key)
 	if err != nil || !found || decodeNumbers(key, row, &a.Term, &a.After) != nil || a.Term != l.hs.Term {
 		return Abandoned{}
 	}

@@ -26,7 +26,7 @@ func Load(db pebble.Reader, id uint64) (*Log, error) {
 
 func (l *Log) load() error {
 	csKey := durable.GroupKey(l.id, durable.KindConfState)
-	csRow, found, err := GetRow(l.db, csKey)
+	csRow, found, err := durable.GetRow(l.db, csKey)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (l *Log) Blank() bool { return l.trunc.index == 0 }
 // loadNothing tells a group that is not here from one that lost a row.
 func (l *Log) loadNothing() error {
 	for _, kind := range []byte{durable.KindTruncated, durable.KindApplied} {
-		_, found, err := GetRow(l.db, durable.GroupKey(l.id, kind))
+		_, found, err := durable.GetRow(l.db, durable.GroupKey(l.id, kind))
 		if err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func (l *Log) loadNothing() error {
 		}
 		// A split, on another goroutine, may have begun the group since the conf state was
 		// looked for. It writes all rows at once.
-		_, begun, err := GetRow(l.db, durable.GroupKey(l.id, durable.KindConfState))
+		_, begun, err := durable.GetRow(l.db, durable.GroupKey(l.id, durable.KindConfState))
 		if err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (l *Log) loadNothing() error {
 // mustRow returns a row that every group has.
 func mustRow(r pebble.Reader, id uint64, kind byte) (key, row []byte, err error) {
 	key = durable.GroupKey(id, kind)
-	row, found, err := GetRow(r, key)
+	row, found, err := durable.GetRow(r, key)
 	if err == nil && !found {
 		err = fmt.Errorf("no row of kind %c: %w", kind, ErrCorrupt)
 	}
@@ -136,7 +136,7 @@ func (l *Log) loadState() error {
 // loadHardState reads the term and vote, if they have a row.
 func (l *Log) loadHardState() error {
 	key := durable.GroupKey(l.id, durable.KindHardState)
-	row, found, err := GetRow(l.db, key)
+	row, found, err := durable.GetRow(l.db, key)
 	if err == nil && found {
 		l.hs, err = decodeHardState(key, row)
 	}

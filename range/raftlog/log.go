@@ -105,7 +105,7 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 		return fmt.Errorf("raftlog: group %d: voters %v", id, voters)
 	}
 	for _, kind := range []byte{durable.KindApplied, durable.KindConfState, durable.KindTruncated} {
-		switch _, found, err := GetRow(r, durable.GroupKey(id, kind)); {
+		switch _, found, err := durable.GetRow(r, durable.GroupKey(id, kind)); {
 		case err != nil:
 			return err
 		case found:
@@ -131,7 +131,7 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 // ErrNotFound. Safe for concurrent use.
 func ReadApplied(r pebble.Reader, id uint64) (Applied, error) {
 	key := durable.GroupKey(id, durable.KindApplied)
-	row, found, err := GetRow(r, key)
+	row, found, err := durable.GetRow(r, key)
 	if err != nil {
 		return Applied{}, err
 	}
@@ -139,19 +139,6 @@ func ReadApplied(r pebble.Reader, id uint64) (Applied, error) {
 		return Applied{}, fmt.Errorf("group %d: %w", id, ErrNotFound)
 	}
 	return DecodeApplied(key, row)
-}
-
-// GetRow returns a copy of a row of the engine. One in an unreadable blob file is an error.
-func GetRow(r pebble.Reader, key []byte) (row []byte, found bool, err error) {
-	v, closer, err := r.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, false, nil
-	}
-	if err != nil {
-		return nil, false, fmt.Errorf("read row %x: %w", key, err)
-	}
-	row = append([]byte(nil), v...)
-	return row, true, closer.Close()
 }
 
 // ID returns the group's id.

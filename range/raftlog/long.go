@@ -62,7 +62,7 @@ func (l *Log) findTerms(lo, hi position) error {
 
 func (l *Log) readPosition(index uint64) (_ position, rowBytes uint32, _ error) {
 	key := durable.LogEntryKey(l.id, index)
-	row, found, err := GetRow(l.db, key)
+	row, found, err := durable.GetRow(l.db, key)
 	if err != nil {
 		return position{}, 0, err
 	}

@@ -71,7 +71,7 @@ func TestLongLogLoadsWithoutBeingRead(t *testing.T) {
 		defer func() { rows = b.Count() }()
 		return l.Truncate(b, applied)
 	})
-	if _, found, _ := GetRow(db, durable.LogEntryKey(testGroup, applied)); found || rows > 2 {
+	if _, found, _ := durable.GetRow(db, durable.LogEntryKey(testGroup, applied)); found || rows > 2 {
 		t.Errorf("truncation wrote %d rows; last entry found: %t", rows, found)
 	}
 	if l, err = Load(db, testGroup); err != nil || len(l.sizes) != last-applied {

@@ -84,7 +84,7 @@ func TestRestoredLog(t *testing.T) {
 	stage(t, db, func(b *pebble.Batch) error {
 		must(t, b.DeleteRange(durable.GroupKey(testGroup, 0), durable.GroupKey(testGroup+1, 0), nil))
 		for _, kind := range []byte{durable.KindApplied, durable.KindConfState} {
-			row, _, err := GetRow(from, durable.GroupKey(testGroup, kind))
+			row, _, err := durable.GetRow(from, durable.GroupKey(testGroup, kind))
 			must(t, errors.Join(err, b.Set(durable.GroupKey(testGroup, kind), row, nil)))
 		}
 		for _, r := range RestoredRows(testGroup, 3, 4, hs) {

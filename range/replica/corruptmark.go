@@ -8,7 +8,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
 // A corruption mark keeps a replica stopped across restarts when no read would find the fault
@@ -29,7 +28,7 @@ func StageCorruptMark(b *pebble.Batch, rangeID, replicaID uint64) error {
 // CheckCorruptMark returns ErrCorrupt if the node's replica in d is marked.
 func CheckCorruptMark(r pebble.Reader, d *rangepb.RangeDescriptor, nodeID uint64) error {
 	key := durable.GroupKey(d.RangeId, durable.KindCorrupt)
-	row, found, err := raftlog.GetRow(r, key)
+	row, found, err := durable.GetRow(r, key)
 	if err != nil || !found {
 		return err
 	}

@@ -73,7 +73,7 @@ func List(r pebble.Reader) (ids []uint64, err error) {
 // Load returns the state of a replica without starting it, or ErrNoReplica.
 func Load(r pebble.Reader, rangeID uint64) (Saved, error) {
 	key := durable.GroupKey(rangeID, durable.KindDescriptor)
-	row, found, err := raftlog.GetRow(r, key)
+	row, found, err := durable.GetRow(r, key)
 	if err != nil {
 		return Saved{}, fmt.Errorf("replica: range %d: read descriptor: %w", rangeID, err)
 	}

@@ -60,7 +60,7 @@ func (t Tombstone) Row() raftlog.Row {
 // replica. Errors: ErrCorrupt, *durable.NewerFormatError, those of the engine.
 func ReadTombstone(r pebble.Reader, rangeID uint64) (Tombstone, error) {
 	key := durable.TombstoneKey(rangeID)
-	row, found, err := raftlog.GetRow(r, key)
+	row, found, err := durable.GetRow(r, key)
 	if err != nil || !found {
 		return Tombstone{RangeID: rangeID}, err
 	}

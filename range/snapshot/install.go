@@ -233,7 +233,7 @@ func finish(db *pebble.DB, group uint64, derive func() error) error {
 func Recover(db *pebble.DB, store *mvcc.Store, groups []uint64) (recovered []uint64, err error) {
 	for _, id := range groups {
 		key := durable.GroupKey(id, durable.KindRestored)
-		row, found, err := raftlog.GetRow(db, key)
+		row, found, err := durable.GetRow(db, key)
 		if err != nil {
 			return recovered, fmt.Errorf("snapshot: range %d: %w", id, err)
 		}
