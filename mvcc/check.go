@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/google/btree"
@@ -22,9 +23,7 @@ type Limits struct {
 // said without looking at any data: etcd/R1, etcd/R2, etcd/P1, etcd/P2, etcd/T1, etcd/T2, etcd/T3. It checks in
 // etcd's order, so a request with several faults gets etcd's error.
 func CheckRequest(r *Request, limits Limits) error {
-	if limits.MaxTxnOps == 0 {
-		limits.MaxTxnOps = DefaultMaxTxnOps
-	}
+	limits.MaxTxnOps = cmp.Or(limits.MaxTxnOps, DefaultMaxTxnOps)
 	switch {
 	case r.Put != nil:
 		return checkPut(r.Put)

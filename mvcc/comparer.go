@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/cockroachdb/crlib/crbytes"
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
@@ -60,10 +61,7 @@ func abbreviatedKey(k []byte) uint64 {
 // the prefixes, and anything that starts with that byte of a plus one, if b's
 // is larger still, will do; the terminator byte at its end keeps Split right.
 func separator(dst, a, b []byte) []byte {
-	i := 0
-	for i < len(a) && i < len(b) && a[i] == b[i] {
-		i++
-	}
+	i := crbytes.CommonPrefix(a, b)
 	if i >= len(a) || i >= len(b) || i >= splitKey(a) || i >= splitKey(b) {
 		return append(dst, a...)
 	}

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"slices"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -163,15 +164,6 @@ func isRange(op *pb.RequestOp) bool {
 }
 
 func allOps(txn *pb.TxnRequest, ok func(*pb.RequestOp) bool) bool {
-	for _, op := range txn.GetSuccess() {
-		if !ok(op) {
-			return false
-		}
-	}
-	for _, op := range txn.GetFailure() {
-		if !ok(op) {
-			return false
-		}
-	}
-	return true
+	fails := func(op *pb.RequestOp) bool { return !ok(op) }
+	return !slices.ContainsFunc(txn.GetSuccess(), fails) && !slices.ContainsFunc(txn.GetFailure(), fails)
 }

@@ -1,6 +1,10 @@
 package mvcc
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/cockroachdb/crlib/crbytes"
+)
 
 // halfSamples bounds what HalfKey keeps in memory while it reads a span.
 const halfSamples = 4096
@@ -45,11 +49,7 @@ func (s *sizes) add(key []byte, size int) {
 // left: the beginning of right that is no beginning of left. Any shorter one that is
 // not above right is not above left either.
 func boundaryBetween(left, right []byte) []byte {
-	n := 0
-	for n < len(left) && left[n] == right[n] {
-		n++
-	}
-	return bytes.Clone(right[:n+1])
+	return bytes.Clone(right[:crbytes.CommonPrefix(left, right)+1])
 }
 
 // half returns the boundary of the sample nearest to the middle, nil without any.

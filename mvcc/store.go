@@ -99,9 +99,7 @@ type Store struct {
 // Open opens the MVCC data of an engine made with EngineOptions, also a new one. Data
 // that a newer release wrote is a *durable.NewerFormatError.
 func Open(db *pebble.DB, host Host, opts Options) (*Store, error) {
-	if opts.RecentBytes == 0 {
-		opts.RecentBytes = DefaultRecentBytes
-	}
+	opts.RecentBytes = cmp.Or(opts.RecentBytes, DefaultRecentBytes)
 	s := &Store{db: db, pending: &pendings{}, recent: newRecent(opts.RecentBytes), onMismatch: host.OnMismatch}
 	s.recent.fixed = opts.FixedHash
 	s.damaged.Store(opts.DamagedForTesting)

@@ -2,6 +2,7 @@ package etcdfile
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -141,9 +142,7 @@ func (w *walSummary) addEntry(kind, term, index uint64, data []byte) bool {
 	if index == 0 {
 		return false
 	}
-	if w.firstIndex == 0 {
-		w.firstIndex = index
-	}
+	w.firstIndex = cmp.Or(w.firstIndex, index)
 	w.lastWrite = min(w.lastWrite, index-1) // An entry replaces those at and above its index.
 	switch kind {
 	case normalEntry:

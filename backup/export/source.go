@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/internal/access"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -100,9 +101,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 		if pinned.Store(false); attempt == pinAttempts {
 			return nil, refuse(risk.Refused(later.Err("the users are newer than the keys", "try again, use 'hawser backup create'"))...)
 		}
-		select {
-		case <-time.After(pinPause):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, pinPause) {
 			return nil, ctx.Err()
 		}
 	}
@@ -137,9 +136,7 @@ func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
 	opts := recovery.Options{Consent: s.consent(ctx), CheckFirst: true}
 	source, newest, err := s.planLocal(ctx, opts)
 	if risk.Needs(err, risk.AllowLostWrites) {
-		select {
-		case <-time.After(s.cfg.ElectionTimeout):
-		case <-ctx.Done():
+		if !background.Sleep(ctx, s.cfg.ElectionTimeout) {
 			return nil, ctx.Err()
 		}
 		opts.Due = newest

@@ -138,9 +138,7 @@ func (s *Source) resolve(ctx context.Context, m Moment, bounds func(time.Time) (
 	if earliest == 0 && len(s.cluster.Marks) == 0 {
 		return Resolved{}, fmt.Errorf("%w: no revision is known for %s, so give a revision", ErrNotKept, m.text)
 	}
-	if latest == 0 {
-		latest = present
-	}
+	latest = cmp.Or(latest, present)
 	return Resolved{Revision: min(max(earliest, 1), present), Latest: min(latest, present), Time: at, Undated: earliest == 0}, nil
 }
 

@@ -141,10 +141,5 @@ func (all pieces) usableWrites(s *survivor) (revisions []int64) {
 
 // haveResolved reports whether every piece that overlaps span has resolved a revision or is lost.
 func (all pieces) haveResolved(span rangepb.Span, revision int64) bool {
-	for _, p := range all.over(span) {
-		if p.source != nil && p.resolved < revision {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(all.over(span), func(p *piece) bool { return p.source != nil && p.resolved < revision })
 }

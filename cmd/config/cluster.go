@@ -153,12 +153,7 @@ func (c *Config) checkAdvertised(own []url.URL) error {
 		return nil
 	}
 	missing := func(of, from []string) string {
-		var list []string
-		for _, u := range of {
-			if !slices.Contains(from, u) {
-				list = append(list, u)
-			}
-		}
+		list := slices.DeleteFunc(slices.Clone(of), func(u string) bool { return slices.Contains(from, u) })
 		return strings.Join(list, ","+c.Name+"=")
 	}
 	if m := missing(named, advertised); m != "" {

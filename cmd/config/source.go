@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -87,10 +88,7 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 			env[name] = value
 		}
 	}
-	path := s.configFile
-	if path == "" {
-		path = env[variableOf("config-file")]
-	}
+	path := cmp.Or(s.configFile, env[variableOf("config-file")])
 	l := &loader{config: s.Base}
 	if path != "" {
 		s.loadFile(l, path, env)

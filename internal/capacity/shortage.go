@@ -3,6 +3,7 @@ package capacity
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 )
 
@@ -21,15 +22,7 @@ var all = []error{
 
 // IsShortage reports whether err has a shortage in its chain.
 func IsShortage(err error) bool {
-	if err == nil {
-		return false
-	}
-	for _, kind := range all {
-		if errors.Is(err, kind) {
-			return true
-		}
-	}
-	return false
+	return err != nil && slices.ContainsFunc(all, func(kind error) bool { return errors.Is(err, kind) })
 }
 
 // ShortageOrDamage returns err with damage in its chain, an error that says what cannot be

@@ -1,6 +1,7 @@
 package logging
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -131,10 +132,7 @@ func (f *file) isFull(size int64, more int) bool {
 	if size < f.failedAt { // somebody has truncated it
 		f.failedAt = 0
 	}
-	maxMiB := int64(f.cfg.Rotation.MaxSize)
-	if maxMiB == 0 {
-		maxMiB = defaultMaxMiB
-	}
+	maxMiB := cmp.Or(int64(f.cfg.Rotation.MaxSize), defaultMaxMiB)
 	return size > f.failedAt && (size-f.failedAt+int64(more)-1)>>20 >= maxMiB
 }
 

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"slices"
+
+	"github.com/cockroachdb/crlib/crbytes"
 )
 
 const (
@@ -71,7 +73,7 @@ func (b *batch) abbreviate(entries []entry) bool {
 	common := first
 	for _, e := range entries {
 		for key := b.key(e); !bytes.HasPrefix(key, common); {
-			common = common[:commonPrefix(key, common)]
+			common = common[:crbytes.CommonPrefix(key, common)]
 		}
 	}
 	var base [digitWindow]byte
@@ -102,13 +104,6 @@ func (b *batch) abbreviate(entries []entry) bool {
 		entries[i].digits = digits << (64 - 8*len(positions))
 	}
 	return len(positions) > 0
-}
-
-func commonPrefix(a, b []byte) (n int) {
-	for n < len(a) && n < len(b) && a[n] == b[n] {
-		n++
-	}
-	return n
 }
 
 // sortDigits sorts entries whose digits differ only in their lowest bits.

@@ -1,6 +1,7 @@
 package placementpb
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
@@ -120,10 +121,7 @@ func (s *BackupState) Of(url string) *BackupState {
 // Age returns the time since the last success or, without one, since the location was first used. If the
 // date was set back beyond that, the age is unknown. It counts as the distance, since 0 would hide a stale backup.
 func (s *BackupState) Age(now time.Time) time.Duration {
-	since := s.GetSuccessUnixMs()
-	if since == 0 {
-		since = s.GetSinceUnixMs()
-	}
+	since := cmp.Or(s.GetSuccessUnixMs(), s.GetSinceUnixMs())
 	return now.Sub(time.UnixMilli(since)).Abs()
 }
 

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"embed"
 	"encoding/json"
@@ -133,10 +134,7 @@ func NewConsole(cfg ConsoleConfig) http.Handler {
 }
 
 func serveFile(w http.ResponseWriter, r *http.Request) {
-	name := strings.TrimPrefix(r.URL.Path, ConsolePrefix)
-	if name == "" {
-		name = "index.html"
-	}
+	name := cmp.Or(strings.TrimPrefix(r.URL.Path, ConsolePrefix), "index.html")
 	content, err := fs.ReadFile(static, "static/"+name)
 	if err != nil {
 		http.NotFound(w, r)

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -114,12 +115,7 @@ func (s *tenantService) ListTenants(ctx context.Context, r *adminpb.ListTenantsR
 		return nil, err
 	}
 	s.catchUp(ctx)
-	resp := &adminpb.ListTenantsResponse{}
-	for _, t := range s.Tenants.Describe(nil) {
-		if r.Name == "" || r.Name == t.Name {
-			resp.Tenants = append(resp.Tenants, t)
-		}
-	}
+	resp := &adminpb.ListTenantsResponse{Tenants: slices.DeleteFunc(slices.Clone(s.Tenants.Describe(nil)), func(t *adminpb.Tenant) bool { return r.Name != "" && r.Name != t.Name })}
 	if r.Name != "" && len(resp.Tenants) == 0 {
 		return nil, noTenant(r.Name)
 	}

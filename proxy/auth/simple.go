@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"sync"
@@ -182,11 +183,7 @@ func (s *simple) keep(token string, t *simpleToken, now time.Time) {
 	shard.tokens[token] = t
 	if now.Sub(shard.swept) > s.ttl/16 {
 		shard.swept = now
-		for token, t := range shard.tokens {
-			if s.over(t, now) {
-				delete(shard.tokens, token)
-			}
-		}
+		maps.DeleteFunc(shard.tokens, func(_ string, t *simpleToken) bool { return s.over(t, now) })
 	}
 }
 
@@ -265,11 +262,7 @@ func (s *simple) End(user string, all bool) {
 	for i := range s.shards {
 		shard := &s.shards[i]
 		shard.Lock()
-		for token, t := range shard.tokens {
-			if all || t.user == user {
-				delete(shard.tokens, token)
-			}
-		}
+		maps.DeleteFunc(shard.tokens, func(_ string, t *simpleToken) bool { return all || t.user == user })
 		shard.Unlock()
 	}
 }

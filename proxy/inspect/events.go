@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -182,8 +183,5 @@ func (l *EventLog) recent(t time.Time) bool {
 
 // nameOf returns a member's name, or its id if it has none.
 func nameOf(members *placementpb.NodeList, node uint64) string {
-	if name := members.Get(node).GetName(); name != "" {
-		return name
-	}
-	return fmt.Sprintf("%x", node)
+	return cmp.Or(members.Get(node).GetName(), fmt.Sprintf("%x", node))
 }

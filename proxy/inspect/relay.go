@@ -73,12 +73,10 @@ func (p *proxies) polled(ctx context.Context, r *adminpb.PollRequest) (*adminpb.
 	}
 	p.Unlock()
 
-	idle := time.NewTimer(pollTimeout)
-	defer idle.Stop()
 	select {
 	case request := <-one.requests:
 		return request, nil
-	case <-idle.C:
+	case <-time.After(pollTimeout):
 		return &adminpb.PollResponse{}, nil
 	case <-ctx.Done():
 		p.Lock()

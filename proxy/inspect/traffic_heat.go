@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cockroachdb/crlib/crbytes"
+
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -208,10 +210,7 @@ func rowStarts(prefix []byte, keys []string, limit int) (starts [][]byte) {
 	}
 	var gaps []gap
 	for i, key := range keys[1:] {
-		n := 0
-		for n < len(keys[i]) && keys[i][n] == key[n] {
-			n++
-		}
+		n := crbytes.CommonPrefix([]byte(keys[i]), []byte(key))
 		g := gap{key, strings.Count(key[:n], "/"), n}
 		if slash := strings.IndexByte(key[n:], '/'); slash >= 0 {
 			g.start = key[:n+slash+1]

@@ -6,6 +6,7 @@
 package compactor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -113,12 +114,8 @@ func New(cfg Config) *Compactor {
 	if cfg.BatchLimit <= 0 {
 		cfg.BatchLimit = 1000
 	}
-	if cfg.Pause == 0 {
-		cfg.Pause = defaultPause
-	}
-	if cfg.Spread == 0 {
-		cfg.Spread = time.Minute
-	}
+	cfg.Pause = cmp.Or(cfg.Pause, defaultPause)
+	cfg.Spread = cmp.Or(cfg.Spread, time.Minute)
 	return &Compactor{cfg: cfg}
 }
 

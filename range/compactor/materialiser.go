@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"cmp"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -61,9 +62,7 @@ func NewMaterialiser(cfg MaterialiserConfig) *Materialiser {
 	if cfg.StepKeys <= 0 {
 		cfg.StepKeys = 500
 	}
-	if cfg.Pause == 0 {
-		cfg.Pause = time.Millisecond
-	}
+	cfg.Pause = cmp.Or(cfg.Pause, time.Millisecond)
 	return &Materialiser{cfg: cfg}
 }
 

@@ -98,14 +98,7 @@ func (s *logScan) trailer(b []byte) bool {
 	return b[6] == firstLogType && binary.LittleEndian.Uint32(b[7:]) == s.number+1 && allZero(b[:6])
 }
 
-func allZero(b []byte) bool {
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
-}
+func allZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
 
 // chunk takes a chunk behind what is unreadable.
 func (s *logScan) chunk(position byte, payload []byte) {

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"runtime"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
@@ -45,12 +46,8 @@ func (c Config) machine() capacity.Machine {
 func memoryFor(c Config) memory {
 	m := memory{cache: c.CacheBytes, memTable: c.MemTableBytes}
 	if c.MemoryLimit <= 0 {
-		if m.cache == 0 {
-			m.cache = DefaultCacheBytes
-		}
-		if m.memTable == 0 {
-			m.memTable = DefaultMemTableBytes
-		}
+		m.cache = cmp.Or(m.cache, DefaultCacheBytes)
+		m.memTable = cmp.Or(m.memTable, DefaultMemTableBytes)
 		return m
 	}
 	if m.autoCache = m.cache == 0; m.autoCache {

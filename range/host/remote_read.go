@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -29,10 +30,7 @@ func (s *Server) Read(ctx context.Context, m *rangepb.ReadRequest) (*rangepb.Rea
 		return nil, err
 	}
 	defer s.endReading()
-	rev := m.GetRevision()
-	if rev == 0 {
-		rev = newest
-	}
+	rev := cmp.Or(m.GetRevision(), newest)
 	pieces := []rangepb.Piece{piece}
 	fail := func(err error) (*rangepb.ReadResponse, error) {
 		if ctx.Err() != nil {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"math"
 
+	"github.com/cockroachdb/crlib/crbytes"
+
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -46,7 +48,7 @@ const (
 
 // add takes the next key, and reports whether a later one could be better.
 func (c *chooser) add(key []byte, weight int64) (more bool) {
-	if n := commonPrefix(c.previous, key); n < len(key) && c.previous != nil {
+	if n := crbytes.CommonPrefix(c.previous, key); n < len(key) && c.previous != nil {
 		if slash := bytes.IndexByte(key[n:], '/'); slash >= 0 && !c.nearest && n+slash < maxBoundaryBytes {
 			c.consider(key[:n+slash+1], bytes.Count(key[:n], []byte{'/'}))
 		} else {

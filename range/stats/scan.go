@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/cockroachdb/crlib/crbytes"
+
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -79,7 +81,7 @@ func (s *sizes) read(start, end []byte) (found []*bucket, stop []byte, err error
 	var previous []byte
 	err = s.data.ScanFootprints(start, end, func(key []byte, f mvcc.Footprint) bool {
 		if b.versions > 0 && b.cost()+f.Bytes+versionCost*f.Versions > s.target {
-			if n := commonPrefix(previous, key) + 1; int64(n) <= freeStartBytes+b.bytes/startShare {
+			if n := crbytes.CommonPrefix(previous, key) + 1; int64(n) <= freeStartBytes+b.bytes/startShare {
 				if len(found) == bucketsPerScan {
 					stop = bytes.Clone(key[:n])
 					return false
@@ -97,12 +99,4 @@ func (s *sizes) read(start, end []byte) (found []*bucket, stop []byte, err error
 		return true
 	})
 	return found, stop, err
-}
-
-func commonPrefix(a, b []byte) int {
-	n := 0
-	for n < len(a) && n < len(b) && a[n] == b[n] {
-		n++
-	}
-	return n
 }
