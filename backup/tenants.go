@@ -42,14 +42,12 @@ func tenantOfReaders(r *authpb.Role) uint64 {
 func exportTenants(s *auth.State) map[uint64]*authpb.Role {
 	roles, taken := map[uint64]*authpb.Role{}, map[string]bool{}
 	for _, t := range s.Tenants().All() {
-		name, end := "tenant:"+t.Name, t.End()
+		name := "tenant:" + t.Name
 		for s.Role(name) != nil || taken[name] {
 			name += "_"
 		}
-		if taken[name] = true; end == nil {
-			end = []byte{0}
-		}
-		role := &authpb.Role{Name: []byte(name), KeyPermission: []*authpb.Permission{{PermType: authpb.Permission_READWRITE, Key: t.Prefix, RangeEnd: end}}}
+		taken[name] = true
+		role := &authpb.Role{Name: []byte(name), KeyPermission: []*authpb.Permission{{PermType: authpb.Permission_READWRITE, Key: t.Prefix, RangeEnd: t.RangeEnd()}}}
 		record, _ := proto.MarshalOptions{Deterministic: true}.Marshal(t) // its name is ASCII
 		role.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, tenantField, protowire.BytesType), record))
 		roles[t.Id] = role

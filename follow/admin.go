@@ -39,11 +39,6 @@ func NewAdmin(cfg Config) *Admin {
 	return a
 }
 
-// LocalStatus returns the status as this node knows it.
-func (a *Admin) LocalStatus(now time.Time) *adminpb.FollowStatus {
-	return StatusOf(a.cfg.Cluster.State(), a.cfg.Revision(), now)
-}
-
 // Status is linearizable.
 func (a *Admin) Status(t *background.Task) (*adminpb.FollowStatus, error) {
 	return a.update(t, func(*draft) error { return errUnchanged })

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
@@ -87,7 +88,8 @@ func (c *clusterCopy) apply(t *background.Task, witnessed bool) error {
 	}
 	c.poll(t, jobAuth, c.newAuthPoll(t.Now()).step)
 	if c.identity.Host != 0 && forwards {
-		c.spawn(t, c.paceProgress)
+		// Linearizable reads wait for the source's revision, and those of a tenant's neighbours have no event that would bring them.
+		c.every(t, progressInterval, func(*background.Task) { c.requestProgress() })
 	}
 	return c.applyStream(t, c.stream, from, witnessed, func(batch standby.SourceChanges, arrived time.Time) error {
 		if err := c.awaitUsers(t, batch.Events); err != nil {
@@ -152,7 +154,7 @@ func isContradicted(record *adminpb.FollowRecord) bool {
 // can undo with later ones.
 func (*clusterCopy) explainHalt(d *draft, cause error) {
 	d.record.Halted, d.record.KeysAtRisk = storable(cause.Error()), 0
-	if errors.Is(cause, ErrLostWrites) || errors.Is(cause, ErrTooLarge) { // They name their own way out.
+	if errors.Is(cause, ErrLostWrites) || errors.Is(cause, mvcc.ErrTooLarge) { // They name their own way out.
 		return
 	}
 	d.record.Diverged = true

@@ -41,8 +41,6 @@ type Config struct {
 	Cluster           *Cluster
 	// Leads reports whether this node is the sequencer's.
 	Leads func() bool
-	// Revision returns the newest revision that this node knows of.
-	Revision func() int64
 	// Range reads this cluster's keys.
 	Range func(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// Changed reports whether this cluster has, or may have had, an event above after, up to through.

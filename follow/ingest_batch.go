@@ -91,9 +91,6 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 	return nil
 }
 
-// ErrTooLarge matches the error of a revision that exceeds the limit of a write.
-var ErrTooLarge = mvcc.ErrTooLarge
-
 // tooLargeError matches mvcc.ErrTooLarge. It also matches ErrDiverged, because no retry can get past it.
 type tooLargeError struct{ revision int64 }
 
@@ -141,21 +138,19 @@ func (b *batch) readHeads(t *background.Task, versions []mvcc.Version) error {
 	for i, key := range keys {
 		points[i] = mvcc.Access{Start: key, End: successor(key)}
 	}
-	heads, err := readApplied(t, b.w, points, func(v mvcc.View) ([]head, error) { return headsOf(v, keys) })
+	heads, err := readApplied(t, b.w, points, func(v mvcc.View) ([]head, error) {
+		heads := make([]head, 0, len(keys))
+		err := mvcc.VisitNumbers(v, keys, func(createRevision, version, lease int64) {
+			heads = append(heads, head{createRevision, version, lease})
+		})
+		return heads, err
+	})
 	for i, h := range heads {
 		if h.number != 0 {
 			b.heads[string(keys[i])] = h
 		}
 	}
 	return err
-}
-
-func headsOf(v mvcc.View, keys [][]byte) (heads []head, err error) {
-	heads = make([]head, 0, len(keys))
-	err = mvcc.VisitNumbers(v, keys, func(createRevision, version, lease int64) {
-		heads = append(heads, head{createRevision, version, lease})
-	})
-	return heads, err
 }
 
 // commit makes the effects part of the history, which is then complete up to through.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -63,9 +62,7 @@ type Cluster struct {
 	state atomic.Pointer[placementpb.FollowState]
 	// maxWeight is mvcc.MaxEffectsBytes, except in tests.
 	maxWeight int64
-
-	mu      sync.Mutex
-	signals []*background.Signal
+	waiters   waiters
 }
 
 // ClusterStatus is the cluster's state at one moment. State is nil if it never followed and was never fenced.
@@ -86,22 +83,14 @@ func (c *Cluster) Cut(cut *placementpb.Cut) {
 		return
 	}
 	c.state.Store(cut.Follow)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, s := range c.signals {
-		s.Notify()
-	}
+	c.waiters.notify()
 }
 
 // State returns this node's copy of the state, which may be nil. It is immutable.
 func (c *Cluster) State() *placementpb.FollowState { return c.state.Load() }
 
 // Notify has the signal notified after each change of the copy.
-func (c *Cluster) Notify(s *background.Signal) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.signals = append(c.signals, s)
-}
+func (c *Cluster) Notify(s *background.Signal) { c.waiters.add(s) }
 
 // Read returns the current status. It is linearizable.
 func (c *Cluster) Read(t *background.Task) (ClusterStatus, error) {

@@ -185,10 +185,3 @@ func (s *session) report(t *background.Task) error {
 		return nil
 	})
 }
-
-func (s *session) keepReporting(t *background.Task) error {
-	for s.pause(t, reportInterval) {
-		_ = s.report(t) // A missing report shows in the status, and the next one replaces it.
-	}
-	return nil
-}

@@ -76,7 +76,7 @@ func (s *session) run(t *background.Task) (err error) {
 		return err
 	}
 	s.spawn(t, s.copyChanges)
-	s.spawn(t, s.keepReporting)
+	s.every(t, reportInterval, func(t *background.Task) { _ = s.report(t) }) // A missing report shows in the status, and the next one replaces it.
 	s.supervise(t)
 	s.end(nil)
 	s.source.Close()
@@ -148,6 +148,16 @@ func (s *session) spawn(t *background.Task, run func(*background.Task) error) {
 		}
 		s.tasks.Add(-1)
 		s.wake.Notify()
+	})
+}
+
+// every starts a task that calls f after each interval, until the session ends.
+func (s *session) every(t *background.Task, interval time.Duration, f func(*background.Task)) {
+	s.spawn(t, func(t *background.Task) error {
+		for s.pause(t, interval) {
+			f(t)
+		}
+		return nil
 	})
 }
 
@@ -223,12 +233,16 @@ type waiters struct {
 	signals []*background.Signal
 }
 
+func (w *waiters) add(s *background.Signal) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.signals = append(w.signals, s)
+}
+
 // wait returns when done holds, the timeout passes or the group stops.
 func (w *waiters) wait(t *background.Task, timeout time.Duration, done func() bool) {
 	signal := new(background.Signal)
-	w.mu.Lock()
-	w.signals = append(w.signals, signal)
-	w.mu.Unlock()
+	w.add(signal)
 	for left := t.Countdown(timeout); !done() && left() > 0 && t.Wait(signal, left()); {
 	}
 	w.mu.Lock()

@@ -45,7 +45,7 @@ func (c *tenantCopy) load(t *background.Task) (witnessed bool, err error) {
 	if err := c.keys.Open(t, c.source); err != nil {
 		return false, err
 	}
-	c.spawn(t, c.keepTrimming)
+	c.every(t, reportInterval, func(t *background.Task) { _ = c.keys.Trim(t) }) // The next round tries again.
 	if witnessed, err = c.prepare(t, c.compareKeys, c.loadSnapshot); err != nil {
 		return false, err
 	}
@@ -54,13 +54,6 @@ func (c *tenantCopy) load(t *background.Task) (witnessed bool, err error) {
 		return witnessed, nil
 	}
 	return c.replayBacklog(t, witnessed, c.replay)
-}
-
-func (c *tenantCopy) keepTrimming(t *background.Task) error {
-	for c.pause(t, reportInterval) {
-		_ = c.keys.Trim(t) // The next round tries again.
-	}
-	return nil
 }
 
 func (c *tenantCopy) compareKeys(t *background.Task) error {
@@ -158,7 +151,7 @@ func (c *tenantCopy) apply(t *background.Task, witnessed bool) error {
 	})
 }
 
-// checkFloors takes the place of a compaction, which is left to keepTrimming. Floors show that the source has got tenants.
+// checkFloors takes the place of a compaction, which is left to tenantWriter.Trim. Floors show that the source has got tenants.
 func (c *tenantCopy) checkFloors(t *background.Task, compacted int64) (int64, error) {
 	revision, held, err := c.sourceCompacted(t, max(compacted, 0))
 	if err != nil {

@@ -126,7 +126,7 @@ func (n *CopyNode) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) er
 	if tenant.Import.GetLoading() {
 		return nil
 	}
-	found, err := n.run(t, &mvcc.Request{Range: &pb.RangeRequest{Key: tenant.Prefix, RangeEnd: endOf(tenant), KeysOnly: true, Limit: 1}, Permit: placementpb.Unchecked})
+	found, err := n.run(t, &mvcc.Request{Range: &pb.RangeRequest{Key: tenant.Prefix, RangeEnd: tenant.RangeEnd(), KeysOnly: true, Limit: 1}, Permit: placementpb.Unchecked})
 	if err != nil {
 		return err
 	}
@@ -135,14 +135,6 @@ func (n *CopyNode) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) er
 		return unfit("tenant %q is not empty (keys: %d, leases: %d); move into a new tenant", tenant.Name, keys, len(listed.LeaseIds))
 	}
 	return err
-}
-
-// endOf returns the end of a tenant's keys, as etcd names it.
-func endOf(tenant *placementpb.Tenant) []byte {
-	if end := tenant.End(); end != nil {
-		return end
-	}
-	return []byte{0}
 }
 
 func (n *CopyNode) run(t *background.Task, req *mvcc.Request) (*mvcc.Result, error) {

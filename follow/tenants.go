@@ -169,7 +169,6 @@ func (m *Tenants) configOf(tenant *placementpb.Tenant) Config {
 	cfg := m.cfg
 	cfg.Cluster, cfg.Logger = m.node.State(tenant.Id), m.cfg.Logger.With(zap.String("tenant", tenant.Name))
 	cfg.Leads = func() bool { return m.cfg.Leads() && !m.cfg.Cluster.State().ReadOnly() }
-	cfg.Revision = func() int64 { return m.State(tenant.Id).GetCopied() }
 	return cfg
 }
 

@@ -48,12 +48,3 @@ func (a *attempt) checkOwnLeases(t *background.Task, leased map[int64][]byte) er
 	}
 	return nil
 }
-
-// paceProgress keeps the copy at the source's revision, for which linearizable reads wait. The revisions of a
-// tenant's neighbours have no event that would bring them.
-func (c *clusterCopy) paceProgress(t *background.Task) error {
-	for c.pause(t, progressInterval) {
-		c.requestProgress()
-	}
-	return nil
-}

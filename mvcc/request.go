@@ -158,6 +158,17 @@ func (r *Request) IsSerializable() bool {
 	return allOps(r.Txn, func(op *pb.RequestOp) bool { return isRange(op) && op.GetRequestRange().GetSerializable() })
 }
 
+// HasPut reports whether the request has a put, in any branch.
+func (r *Request) HasPut() bool {
+	return r.Put != nil || AnyOp(r.Txn, func(op *pb.RequestOp) bool { return op.GetRequestPut() != nil })
+}
+
+// AnyOp visits the operations of a transaction, which may be nil, in both branches and in nested transactions, until f
+// returns true.
+func AnyOp(txn *pb.TxnRequest, f func(*pb.RequestOp) bool) bool {
+	return txn != nil && !allOps(txn, func(op *pb.RequestOp) bool { return !f(op) && !AnyOp(op.GetRequestTxn(), f) })
+}
+
 func isRange(op *pb.RequestOp) bool {
 	_, ok := op.GetRequest().(*pb.RequestOp_RequestRange)
 	return ok

@@ -81,23 +81,6 @@ func txnPutBytes(t *pb.TxnRequest) (most int64) {
 	return most
 }
 
-// putsSomething reports whether the request has a put in any branch: that is
-// what a full store refuses (etcd/X12).
-func putsSomething(req *mvcc.Request) bool {
-	return req.Put != nil || txnPuts(req.Txn)
-}
-
-func txnPuts(t *pb.TxnRequest) bool {
-	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
-		for _, op := range ops {
-			if op.GetRequestPut() != nil || txnPuts(op.GetRequestTxn()) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // Alarm lists, raises or disarms alarms (etcd/MA1). What is no alarm that is raised,
 // but what this node finds, cannot be disarmed: it ends when what it tells of ends.
 func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {

@@ -10,7 +10,7 @@ import (
 // QuotaCharge reports whether a request is subject to the quota and to NOSPACE, and how many bytes
 // it counts for.
 func QuotaCharge(req *mvcc.Request) (bytes int64, charged bool) {
-	if !putsSomething(req) {
+	if !req.HasPut() { // A full store refuses only puts (etcd/X12).
 		return 0, false
 	}
 	return putBytes(req), true
@@ -31,7 +31,7 @@ type Policy interface {
 // write that waits here takes no place in a window; only its memory counts. A caller without
 // permission neither spends a quota nor learns of it. Nor does a local write for an unavailable range.
 func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request, local bool) (done func(ambiguous bool), err error) {
-	if !s.Policy.HasQuotas() || !putsSomething(req) {
+	if !s.Policy.HasQuotas() || !req.HasPut() {
 		return nil, nil
 	}
 	for {

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -39,12 +37,4 @@ func (f *Frontend) call(ctx context.Context, node uint64, method string, in, out
 	answered := make(chan error, 1)
 	defer context.AfterFunc(ctx, f.Keyspace.Ranges.Call(node, method, in, out, timeout, func(err error) { answered <- err }))()
 	return <-answered
-}
-
-// checkCluster returns the status for a request that is meant for another cluster, or nil.
-func (s *session) checkCluster(id uint64) error {
-	if id != s.ClusterID {
-		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", s.ClusterID, id)
-	}
-	return nil
 }

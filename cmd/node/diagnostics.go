@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // collectTimeout is how long another member may take, apart from its CPU profile.
@@ -43,7 +44,7 @@ type diagnosticsServer struct {
 
 // Collect implements adminpb.DiagnosticsServer.
 func (s diagnosticsServer) Collect(ctx context.Context, r *adminpb.CollectRequest) (*adminpb.DiagnoseResponse, error) {
-	if err := s.n.core.checkCluster(r.ClusterId); err != nil {
+	if err := placementpb.CheckCluster(s.n.core.ClusterID, r.ClusterId); err != nil {
 		return nil, err
 	}
 	return s.n.collectDiagnostics(ctx, min(r.CpuSeconds, adminpb.MaxProfileSeconds)), nil

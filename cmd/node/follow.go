@@ -28,7 +28,6 @@ func (f *Frontend) followConfig() follow.Config {
 	return follow.Config{
 		Options: f.cfg.Follow, ClusterID: f.ClusterID, NodeID: f.NodeID, Cluster: f.Follow, Date: f.clock.Date, Logger: f.log,
 		Leads:       f.leads,
-		Revision:    f.Router.LocalRevision,
 		Changed:     f.changedBetween,
 		RaiseFloors: f.raiseCopiedFloors,
 		ClientURLs: func() (urls []string) {
@@ -77,7 +76,7 @@ func startFollower(c *Core, g *background.Group) {
 
 // FollowStatus returns the status as this node knows it. It does not block.
 func (f *Frontend) FollowStatus() *adminpb.FollowStatus {
-	return f.FollowAdmin.LocalStatus(f.clock.Now())
+	return follow.StatusOf(f.Follow.State(), f.Router.LocalRevision(), f.clock.Now())
 }
 
 // followCalls implements admin.Follower. followcheck.go has the calls that survey the source.

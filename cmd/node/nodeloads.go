@@ -29,7 +29,7 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 
 // Load implements placementpb.NodesServer.
 func (s nodesServer) Load(_ context.Context, r *placementpb.LoadRequest) (*placementpb.NodeLoad, error) {
-	if err := s.core.checkCluster(r.ClusterId); err != nil {
+	if err := placementpb.CheckCluster(s.core.ClusterID, r.ClusterId); err != nil {
 		return nil, err
 	}
 	return s.core.NodeLoad(), nil

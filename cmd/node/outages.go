@@ -119,7 +119,7 @@ func (f *Frontend) Stalled() error {
 
 // AnswerOutages serves placementpb.AvailabilityServer's Outages. Its error is a gRPC status.
 func (f *Frontend) AnswerOutages(r *placementpb.OutagesRequest) (*placementpb.OutagesResponse, error) {
-	if err := f.checkCluster(r.ClusterId); err != nil {
+	if err := placementpb.CheckCluster(f.ClusterID, r.ClusterId); err != nil {
 		return nil, err
 	}
 	if resp := f.Outages.Answer(r.NodeId); resp != nil {

@@ -4,6 +4,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // Votes reports whether the replicas of a member with this role should get votes.
@@ -82,4 +85,12 @@ func (l *NodeList) MetaNode(replicaID uint64) uint64 {
 		}
 	}
 	return 0
+}
+
+// CheckCluster returns the status for a request that is meant for another cluster than a node's own, or nil.
+func CheckCluster(own, meant uint64) error {
+	if meant != own {
+		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", own, meant)
+	}
+	return nil
 }

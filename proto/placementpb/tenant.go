@@ -46,6 +46,14 @@ func (t *Tenant) LeaseBase() int64 { return tenantLeaseMark | int64(t.Id)<<tenan
 // End returns the first key after the tenant's prefix, or nil if there is none.
 func (t *Tenant) End() []byte { return rangepb.PrefixSpan(t.Prefix).End }
 
+// RangeEnd returns End as etcd's requests name it.
+func (t *Tenant) RangeEnd() []byte {
+	if end := t.End(); end != nil {
+		return end
+	}
+	return []byte{0}
+}
+
 // Covers reports whether an interval, as etcd names it, has no key outside the tenant's prefix.
 func (t *Tenant) Covers(key, rangeEnd []byte) bool {
 	if !bytes.HasPrefix(key, t.Prefix) {

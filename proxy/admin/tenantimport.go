@@ -128,7 +128,7 @@ func (s *tenantService) contents(ctx context.Context, t *placementpb.Tenant) (ke
 
 // countKeys counts the keys under a tenant's prefix.
 func (s *tenantService) countKeys(ctx context.Context, t *placementpb.Tenant) (int64, error) {
-	first := &pb.RangeRequest{Key: t.Prefix, RangeEnd: rangeEndOf(t), KeysOnly: true, Limit: 1}
+	first := &pb.RangeRequest{Key: t.Prefix, RangeEnd: t.RangeEnd(), KeysOnly: true, Limit: 1}
 	res, err := s.Router.Do(ctx, &mvcc.Request{Range: first, Permit: placementpb.Unchecked})
 	if err != nil {
 		return 0, err

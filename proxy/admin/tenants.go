@@ -177,18 +177,10 @@ func (s *tenantService) empty(ctx context.Context, t *placementpb.Tenant, permit
 	if !keys {
 		return true, nil
 	}
-	res, err := s.Router.Do(ctx, &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: t.Prefix, RangeEnd: rangeEndOf(t)}, Permit: permit})
+	res, err := s.Router.Do(ctx, &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: t.Prefix, RangeEnd: t.RangeEnd()}, Permit: permit})
 	if err != nil {
 		return false, err
 	}
 	resp.DeletedKeys = res.DeleteRange.Deleted
 	return true, nil
-}
-
-// rangeEndOf returns the end of a tenant's keys as etcd's requests name it.
-func rangeEndOf(t *placementpb.Tenant) []byte {
-	if end := t.End(); end != nil {
-		return end
-	}
-	return []byte{0}
 }

@@ -36,14 +36,10 @@ func ignoresValues(req *mvcc.Request) bool {
 
 // eachOp calls f for the operations of a transaction, in both branches and in nested transactions.
 func eachOp(t *pb.TxnRequest, f func(*pb.RequestOp)) {
-	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
-		for _, op := range ops {
-			f(op)
-			if nested := op.GetRequestTxn(); nested != nil {
-				eachOp(nested, f)
-			}
-		}
-	}
+	mvcc.AnyOp(t, func(op *pb.RequestOp) bool {
+		f(op)
+		return false
+	})
 }
 
 // readsValues reports whether any branch of a transaction may look at a stored value.

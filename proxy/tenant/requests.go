@@ -168,12 +168,5 @@ func AboveFloors(r *mvcc.Request, floor func(start, end []byte) int64) (*mvcc.Re
 
 // anyRange visits the ranges in all branches of a transaction, until f returns true.
 func anyRange(t *pb.TxnRequest, f func(*pb.RangeRequest) bool) bool {
-	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
-		for _, op := range ops {
-			if r := op.GetRequestRange(); r != nil && f(r) || op.GetRequestTxn() != nil && anyRange(op.GetRequestTxn(), f) {
-				return true
-			}
-		}
-	}
-	return false
+	return mvcc.AnyOp(t, func(op *pb.RequestOp) bool { return op.GetRequestRange() != nil && f(op.GetRequestRange()) })
 }

@@ -193,7 +193,7 @@ func (c *Compactions) Hash(ctx context.Context, rev, compacted int64) (*mvcc.Com
 
 // ServeHash is Hash for another node.
 func (c *Compactions) ServeHash(ctx context.Context, r *placementpb.CompactionHashRequest) (*placementpb.CompactionHashResponse, error) {
-	if err := c.cfg.checkCluster(r.ClusterId); err != nil {
+	if err := placementpb.CheckCluster(c.cfg.ClusterID, r.ClusterId); err != nil {
 		return nil, err
 	}
 	h, err := c.Hash(ctx, r.Revision, r.Compacted)

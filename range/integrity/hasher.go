@@ -30,7 +30,7 @@ type Hasher struct {
 
 // Hash hashes a local replica at a revision and checks its derived state, or records a verdict.
 func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
-	if err := h.cfg.checkCluster(r.ClusterId); err != nil {
+	if err := placementpb.CheckCluster(h.cfg.ClusterID, r.ClusterId); err != nil {
 		return nil, err
 	}
 	p := rangepb.Piece{RangeID: r.RangeId, Epoch: r.Epoch, Start: r.Start, End: r.End, Resolve: r.Resolve}
@@ -143,18 +143,11 @@ func (h *Hasher) MarkCorrupt(r *placementpb.MarkCorruptRequest) error {
 }
 
 func (h *Hasher) admit(clusterID uint64) error {
-	if err := h.cfg.checkCluster(clusterID); err != nil {
+	if err := placementpb.CheckCluster(h.cfg.ClusterID, clusterID); err != nil {
 		return err
 	}
 	if !h.cfg.HasCut() {
 		return status.Error(codes.Aborted, "the node has not reached the sequencer yet")
-	}
-	return nil
-}
-
-func (c *Config) checkCluster(clusterID uint64) error {
-	if clusterID != c.ClusterID {
-		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", c.ClusterID, clusterID)
 	}
 	return nil
 }

@@ -222,7 +222,7 @@ func (l *leader) handleWrite(w *Write) {
 		w.Refuse(err)
 		return
 	}
-	if l.disk.lowSpace && addsData(w.Req) {
+	if l.disk.lowSpace && w.Req.HasPut() { // Deletes go on (etcd/X12).
 		w.Refuse(ErrNoSpace)
 		return
 	}

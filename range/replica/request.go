@@ -1,8 +1,6 @@
 package replica
 
 import (
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -119,21 +117,4 @@ func (q *request) epoch() uint64 {
 		return q.latch.Epoch
 	}
 	return q.write.Epoch
-}
-
-// addsData reports that the request has a put somewhere, which a full disk
-// refuses while deletes go on (etcd/X12).
-func addsData(r *mvcc.Request) bool {
-	return r.Put != nil || r.Txn != nil && txnAddsData(r.Txn)
-}
-
-func txnAddsData(txn *pb.TxnRequest) bool {
-	for _, ops := range [2][]*pb.RequestOp{txn.Success, txn.Failure} {
-		for _, op := range ops {
-			if op.GetRequestPut() != nil || op.GetRequestTxn() != nil && txnAddsData(op.GetRequestTxn()) {
-				return true
-			}
-		}
-	}
-	return false
 }
