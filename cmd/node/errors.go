@@ -15,8 +15,7 @@ import (
 // isDamage reports whether err says that what is on the disk is not what was
 // written. Every package has its own error for that, with which it marks no shortage.
 func isDamage(err error) bool {
-	var corrupt *meta.CorruptError
-	return host.IsDamage(err) || errors.As(err, &corrupt)
+	return host.IsDamage(err) || errors.As(err, new(*meta.CorruptError))
 }
 
 // explain adds to an error of reading a part of the data directory which

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/logging"
 )
 
@@ -106,12 +107,7 @@ func (l *journal) add(r *record) {
 	}
 }
 
-func (l *journal) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
+func (l *journal) signal() { background.Wake(l.wake) }
 
 // take exchanges the pending records for an empty buffer. last says that no more will come.
 func (l *journal) take(empty []byte) (lines []byte, last bool) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // block runs a request on the caller's goroutine. Its task ends with ctx, the request timeout or the router.
@@ -79,12 +81,7 @@ func (c *caller) park() error {
 	}
 }
 
-func (c *caller) wake() {
-	select {
-	case c.woken <- struct{}{}:
-	default:
-	}
-}
+func (c *caller) wake() { background.Wake(c.woken) }
 
 func (c *caller) leaveWorker() {}
 

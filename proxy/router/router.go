@@ -19,6 +19,8 @@ import (
 	"container/list"
 	"sync"
 	"sync/atomic"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // Router routes requests. All methods are safe for concurrent use.
@@ -90,14 +92,7 @@ func (r *Router) Stop() {
 	})
 }
 
-func (r *Router) isStopped() bool {
-	select {
-	case <-r.stopped[0]:
-		return true
-	default:
-		return false
-	}
-}
+func (r *Router) isStopped() bool { return background.Closed(r.stopped[0]) }
 
 // Responses returns the bound of what large responses hold.
 func (r *Router) Responses() *Responses { return r.cfg.Responses }

@@ -59,14 +59,7 @@ func (h *moveHistory) startBackfill(ctx context.Context, watchers []*watcher) *b
 	return b
 }
 
-func (b *backfill) finished() bool {
-	select {
-	case <-b.done:
-		return true
-	default:
-		return false
-	}
-}
+func (b *backfill) finished() bool { return background.Closed(b.done) }
 
 // until returns a context that ends with another, or with the backfill. It ends the one that it has returned before.
 func (b *backfill) until(other context.Context) context.Context {

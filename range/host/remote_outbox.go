@@ -22,12 +22,7 @@ func startOutbox[T any](ctx context.Context, pacer *capacity.Pacer, send func([]
 	ctx, cancel := context.WithCancel(ctx)
 	var sending sync.WaitGroup
 	sending.Go(func() {
-		for loop := pacer.NewLoop(); ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-q.wake:
-			}
+		for loop := pacer.NewLoop(); background.WaitFor(ctx, q.wake); {
 			loop.AwaitTurn()
 			q.mu.Lock()
 			list := q.list
