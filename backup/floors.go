@@ -11,7 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // outsideFloors is what a point knows about the keys outside its tenants, besides the one floor that each file
@@ -95,9 +94,6 @@ func (o outsideFloors) prefixOf(id uint64) []byte {
 
 // Keys are those from Start up to End. An empty End is that of the keyspace.
 type Keys struct{ Start, End []byte }
-
-// KeysWithPrefix returns the keys that have a prefix.
-func KeysWithPrefix(prefix []byte) Keys { return Keys(rangepb.PrefixSpan(prefix)) }
 
 // FirstRevision implements archive.Keys. It is the highest of their floors (R17).
 func (k Keys) FirstRevision(full *archive.File) (int64, error) {

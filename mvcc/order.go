@@ -34,13 +34,9 @@ func orderOf(r query) rowOrder {
 		ascending = func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) }
 	}
 	if r.GetSortOrder() == pb.RangeRequest_DESCEND {
-		return rowOrder(ascending).reversed()
+		return func(a, b *mvccpb.KeyValue) int { return ascending(b, a) }
 	}
 	return ascending
-}
-
-func (o rowOrder) reversed() rowOrder {
-	return func(a, b *mvccpb.KeyValue) int { return o(b, a) }
 }
 
 // thenByKey breaks the ties of an order.

@@ -125,11 +125,6 @@ func (f *boltFile) each(b boltBucket, visit func(key, value []byte) error) error
 	return f.walk(b, &treeWalk{}, visit)
 }
 
-// last visits the last row of a bucket, if it has one.
-func (f *boltFile) last(b boltBucket, visit func(key, value []byte) error) error {
-	return f.walk(b, &treeWalk{onlyLast: true}, visit)
-}
-
 func (f *boltFile) walk(b boltBucket, w *treeWalk, visit func(key, value []byte) error) error {
 	w.f, w.visit = f, func(flags uint32, key, value []byte) error {
 		if flags&bucketElement != 0 {

@@ -171,7 +171,7 @@ func (r *Reader) revisions() (current, compacted int64, err error) {
 	}
 	current = max(compacted, 1)
 	keys, _ := r.bucket(keyBucket)
-	err = r.bolt.last(keys, func(key, _ []byte) error {
+	err = r.bolt.walk(keys, &treeWalk{onlyLast: true}, func(key, _ []byte) error {
 		place, _, err := decodePlace(key)
 		current = max(current, place.Revision)
 		return err

@@ -140,7 +140,7 @@ func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) 
 			p.Warnings = warnings
 			return p, nil
 		}
-		if !isReadError(err) || capacity.IsShortage(err) {
+		if !errors.As(err, new(readError)) || capacity.IsShortage(err) {
 			return nil, err
 		}
 		s := failed.source.on

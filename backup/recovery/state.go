@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -112,5 +111,3 @@ func eachStored(ctx context.Context, p *piece, visit func(*mvcc.Version) error) 
 	}
 	return nil
 }
-
-func isReadError(err error) bool { return errors.As(err, new(readError)) }

@@ -44,7 +44,11 @@ func (l *auditLogs) given() bool { return len(l.paths) > 0 }
 func (l *auditLogs) read(stderr io.Writer, after, upTo int64) error {
 	r := logReader{index: &l.authors, after: after, upTo: upTo, stderr: stderr}
 	for _, path := range l.paths {
-		if err := r.readGiven(path); err != nil {
+		info, err := os.Stat(path)
+		if err == nil {
+			err = r.read(path, info, true)
+		}
+		if err != nil {
 			return failf(exitUsage, "--audit-log: %w", err)
 		}
 	}
@@ -78,15 +82,7 @@ func (r *logReader) warnf(format string, args ...any) {
 	warn(r.stderr, visibleText(fmt.Sprintf(format, args...)))
 }
 
-// readGiven reads a path of the command line, which may also be a pipe.
-func (r *logReader) readGiven(path string) error {
-	info, err := os.Stat(path)
-	if err != nil {
-		return err
-	}
-	return r.read(path, info, true)
-}
-
+// read reads a file or a directory. given means that the command line names it, so it may also be a pipe.
 func (r *logReader) read(path string, info os.FileInfo, given bool) error {
 	if slices.ContainsFunc(r.seen, func(seen os.FileInfo) bool { return os.SameFile(seen, info) }) {
 		return nil

@@ -55,7 +55,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 
 // finish prints the result, or says what a failure has left and how to go on or back.
 func (r *prefixRestore) finish(ctx context.Context, done online.PrefixResult, err error) error {
-	report, keys := &r.report, prefixSelection(done.Prefix)
+	report, keys := &r.report, &selection{selectors: []selector{{kind: byPrefix, key: done.Prefix}}}
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
 	if err != nil {
 		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)

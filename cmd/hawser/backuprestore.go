@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // backupRestore is `backup restore`.
@@ -86,7 +87,7 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 		restore := r.restoreMember
 		if flags.Changed("prefix") {
 			restore = r.restorePrefix
-			r.selector.Keys = backup.KeysWithPrefix([]byte(r.prefix))
+			r.selector.Keys = backup.Keys(rangepb.PrefixSpan([]byte(r.prefix)))
 		}
 		return withBackupExitCode(unchangedIfInterrupted(r.run(cmd.Context(), restore)))
 	}

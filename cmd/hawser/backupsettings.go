@@ -111,14 +111,6 @@ type backupStatusJSON struct {
 	NodeID      uint64  `json:"node_id"`
 }
 
-// backupStatusOf returns nil if backups are off.
-func backupStatusOf(b *adminpb.BackupStatus) *backupStatusJSON {
-	if b == nil {
-		return nil
-	}
-	return &backupStatusJSON{b.Url, float64(b.AgeMs) / 1000, unixMsText(b.SuccessUnixMs), b.Revision, b.File, b.Error, b.NodeId}
-}
-
 func (b backupStatusJSON) text() string {
 	text := "none yet"
 	if b.LastSuccess != nil {

@@ -131,8 +131,8 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		Health: r.Health, ClusterID: r.ClusterId, ClusterVersion: r.ClusterVersion, Quorum: r.Quorum, SequencerNodeID: r.SequencerNodeId,
 		Ranges: r.Ranges, UnavailableRanges: r.UnavailableRanges, UnderReplicatedRanges: r.UnderReplicatedRanges,
 		FailuresSurvived: r.FailuresSurvived, Bytes: r.Bytes, Imbalance: r.Imbalance, Jobs: r.Jobs, Settings: settingsOf(r.Settings),
-		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: notNil(r.Unknown), Backup: backupStatusOf(r.Backup),
-		Follow: clusterFollowOf(r.Follow), MetaVoters: r.MetaVoters, Scrub: scrubStatusOf(r.Scrub),
+		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: notNil(r.Unknown),
+		MetaVoters:           r.MetaVoters,
 		MetaFailuresSurvived: r.GetMetaFailuresSurvived(), RangeFailuresSurvived: r.GetRangeFailuresSurvived(), FailuresWanted: r.FailuresWanted,
 	}
 	for _, n := range r.Nodes {
@@ -153,6 +153,15 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		for _, f := range s.Files {
 			st.TLSFiles = append(st.TLSFiles, tlsFileJSON{s.Server.GetId(), s.Server.GetName(), s.Server.GetProxy(), f.Flag, f.Path, f.Fingerprints, f.ExpiresUnixMs, f.Rejected, f.Fault})
 		}
+	}
+	if r.Follow != nil {
+		st.Follow = new(followStatusOf(r.Follow))
+	}
+	if s := r.Scrub; s != nil {
+		st.Scrub = &scrubStatusJSON{unixMsText(s.OldestUnixMs), s.PendingReplicas}
+	}
+	if b := r.Backup; b != nil {
+		st.Backup = &backupStatusJSON{b.Url, float64(b.AgeMs) / 1000, unixMsText(b.SuccessUnixMs), b.Revision, b.File, b.Error, b.NodeId}
 	}
 	if b := r.Bottleneck; b != nil {
 		st.Bottleneck = &bottleneckJSON{b.NodeId, b.Resource, b.Percent, b.Cause, b.RangeId, b.Advice}

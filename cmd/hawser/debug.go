@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -125,18 +124,10 @@ func (b *debugBundle) addJSON(name string, m proto.Message, err error) {
 	b.add(name, content, err)
 }
 
-// adminMethod is a unary call of an admin service.
-type adminMethod[Req any, Resp proto.Message] = func(context.Context, *Req, ...grpc.CallOption) (Resp, error)
-
-// addAnswer is addAnswerTo for an empty request.
-func addAnswer[Req any, Resp proto.Message](ctx context.Context, b *debugBundle, name string, method adminMethod[Req, Resp]) {
-	addAnswerTo(ctx, b, name, method, new(Req))
-}
-
-// addAnswerTo starts an admin call whose answer becomes a file.
-func addAnswerTo[Req any, Resp proto.Message](ctx context.Context, b *debugBundle, name string, method adminMethod[Req, Resp], req *Req) {
+// addAnswer starts an admin call whose answer becomes a file.
+func addAnswer[Req any, Resp proto.Message](ctx context.Context, b *debugBundle, name string, method adminCall[Req, Resp], req Req) {
 	b.calls.Go(func() {
-		resp, err := call(ctx, b.srv, method, req)
+		resp, err := ask(ctx, b.env, method, req)
 		b.addJSON(name, resp, err)
 	})
 }
@@ -144,14 +135,14 @@ func addAnswerTo[Req any, Resp proto.Message](ctx context.Context, b *debugBundl
 // collect asks all servers at once, so that their profiles cover the same seconds.
 func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesResponse) {
 	b.addJSON("nodes.json", nodes, nil)
-	addAnswer(ctx, b, "status.json", b.srv.ClusterStatus)
-	addAnswer(ctx, b, "settings.json", b.srv.GetSettings)
-	addAnswer(ctx, b, "ranges.json", b.srv.ListRanges)
-	addAnswer(ctx, b, "range-map.json", b.srv.RangeMap)
-	addAnswer(ctx, b, "jobs.json", b.srv.ListJobs)
-	addAnswer(ctx, b, "upgrade.json", b.srv.UpgradeStatus)
-	addAnswerTo(ctx, b, "events.json", b.srv.ListEvents, &adminpb.ListEventsRequest{Limit: inspect.MaxListedEvents})
-	addAnswerTo(ctx, b, "top.json", b.srv.Top, &adminpb.TopRequest{Order: adminpb.TopRequest_ORDER_WORK, Limit: 100, WindowSeconds: 60})
+	addAnswer(ctx, b, "status.json", (*admin).ClusterStatus, &adminpb.ClusterStatusRequest{})
+	addAnswer(ctx, b, "settings.json", (*admin).GetSettings, &adminpb.GetSettingsRequest{})
+	addAnswer(ctx, b, "ranges.json", (*admin).ListRanges, &adminpb.ListRangesRequest{})
+	addAnswer(ctx, b, "range-map.json", (*admin).RangeMap, &adminpb.RangeMapRequest{})
+	addAnswer(ctx, b, "jobs.json", (*admin).ListJobs, &adminpb.ListJobsRequest{})
+	addAnswer(ctx, b, "upgrade.json", (*admin).UpgradeStatus, &adminpb.UpgradeStatusRequest{})
+	addAnswer(ctx, b, "events.json", (*admin).ListEvents, &adminpb.ListEventsRequest{Limit: inspect.MaxListedEvents})
+	addAnswer(ctx, b, "top.json", (*admin).Top, &adminpb.TopRequest{Order: adminpb.TopRequest_ORDER_WORK, Limit: 100, WindowSeconds: 60})
 	for _, n := range nodes.Nodes {
 		b.calls.Go(func() { b.addServer(ctx, fmt.Sprintf("nodes/%s-%x", fileName(n.Name), n.NodeId), n.NodeId) })
 	}
@@ -160,7 +151,7 @@ func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesRespo
 	}
 	b.calls.Wait()
 	// Measuring the usage is work, which must not show in the profiles.
-	addAnswerTo(ctx, b, "usage.json", b.srv.Usage, &adminpb.UsageRequest{Depth: 3})
+	addAnswer(ctx, b, "usage.json", (*admin).Usage, &adminpb.UsageRequest{Depth: 3})
 	b.calls.Wait()
 	slices.Sort(b.missing)
 	if len(b.missing) > 0 {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/base64"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -54,7 +55,11 @@ func (f keyFormat) decode(text string) ([]byte, error) {
 	case keysQuoted:
 		return decodeQuotedKey(text)
 	case keysInHex:
-		return decodeHexKey([]byte(text))
+		key, err := hex.DecodeString(text)
+		if err != nil {
+			return nil, fmt.Errorf("key %s is not hexadecimal: %w", adminpb.KeyText([]byte(text)), err)
+		}
+		return key, nil
 	case keysInBase64:
 		key, err := base64.StdEncoding.DecodeString(withoutQuotes(text))
 		if err != nil {

@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
@@ -93,11 +92,3 @@ func parseKeyLine(line []byte, format keyFormat) ([]byte, error) {
 }
 
 func isInvisible(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
-
-func decodeHexKey(text []byte) ([]byte, error) {
-	key, err := hex.DecodeString(string(text))
-	if err != nil {
-		return nil, fmt.Errorf("key %s is not hexadecimal: %w", adminpb.KeyText(text), err)
-	}
-	return key, nil
-}

@@ -1,22 +1,12 @@
 package main
 
-import (
-	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/proto/adminpb"
-)
+import "github.com/hawser-kv/hawser/internal/risk"
 
 // scrubStatusJSON covers the replicas of the nodes that answer.
 type scrubStatusJSON struct {
 	// OldestPass is null until a replica has passed.
 	OldestPass      *string `json:"oldest_pass"`
 	PendingReplicas uint64  `json:"pending_replicas"`
-}
-
-func scrubStatusOf(s *adminpb.ScrubStatus) *scrubStatusJSON {
-	if s == nil {
-		return nil
-	}
-	return &scrubStatusJSON{unixMsText(s.OldestUnixMs), s.PendingReplicas}
 }
 
 func (s scrubStatusJSON) text() string {

@@ -67,10 +67,6 @@ type selection struct {
 	namespace past.Namespace
 }
 
-func prefixSelection(prefix []byte) *selection {
-	return &selection{selectors: []selector{{kind: byPrefix, key: prefix}}}
-}
-
 // namespaceName matches those that Kubernetes allows.
 var namespaceName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
 

@@ -56,14 +56,6 @@ type (
 	}
 )
 
-// clusterFollowOf returns nil for a cluster that neither follows nor is fenced.
-func clusterFollowOf(s *adminpb.FollowStatus) *followStatusJSON {
-	if s == nil {
-		return nil
-	}
-	return new(followStatusOf(s))
-}
-
 func followStatusOf(s *adminpb.FollowStatus) followStatusJSON {
 	st := followStatusJSON{
 		State: enumWord(s.Phase, "FOLLOW_PHASE_"), Source: notNil(s.Endpoints), SourceClusterID: s.SourceClusterId, SourceVersion: s.SourceVersion,

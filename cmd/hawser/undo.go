@@ -64,21 +64,14 @@ out a key, such as one that is written after the preview, or whose lease has end
 	return cmd
 }
 
-// plan works out which changes are meant, and what undoes them.
-func (u *keyUndo) plan(ctx context.Context) (*past.Undo, error) {
+// run plans the undo, shows the plan, and writes it if the user agrees.
+func (u *keyUndo) run(ctx context.Context) error {
 	if err := u.selectChanges(ctx); err != nil {
-		return nil, err
+		return u.beforeWriting(ctx, err)
 	}
 	u.opts.NamesAll = u.preview.listAll
 	plan, err := u.source.PlanUndo(ctx, u.opts)
-	u.bar.end(err == nil)
-	return plan, err
-}
-
-// run plans the undo, shows the plan, and writes it if the user agrees.
-func (u *keyUndo) run(ctx context.Context) error {
-	plan, err := u.plan(ctx)
-	if err != nil {
+	if u.bar.end(err == nil); err != nil {
 		return u.beforeWriting(ctx, err)
 	}
 	defer plan.Close()

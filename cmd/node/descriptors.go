@@ -96,10 +96,6 @@ type limitedListener struct {
 	once   sync.Once
 }
 
-func newLimitedListener(l net.Listener, places *places) *limitedListener {
-	return &limitedListener{Listener: l, places: places, closed: make(chan struct{})}
-}
-
 func (l *limitedListener) Accept() (net.Conn, error) {
 	if !l.places.take(l.closed) {
 		return nil, net.ErrClosed

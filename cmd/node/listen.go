@@ -52,7 +52,7 @@ func (n *process) listen() error {
 				return fmt.Errorf("listen for %s on %s: %w", group.what, u.String(), err)
 			}
 			if connections > 0 {
-				l = newLimitedListener(l, group.places)
+				l = &limitedListener{Listener: l, places: group.places, closed: make(chan struct{})}
 			}
 			if config.IsSecure(u) {
 				l = newSecureListener(l, n.clientTLS.Server, handshakeTimeout, refused.tell)

@@ -68,15 +68,11 @@ func (s *source) Fences(t *background.Task) (tokens []uint64, err error) {
 }
 
 func (s *source) alarm(t *background.Task, action pb.AlarmRequest_AlarmAction, token uint64) (*pb.AlarmResponse, error) {
-	return call(t, s.member, callTimeout, func(ctx context.Context) (*pb.AlarmResponse, error) {
-		return pb.NewMaintenanceClient(s.conn).Alarm(ctx, &pb.AlarmRequest{Action: action, Alarm: pb.AlarmType_CORRUPT, MemberID: token})
-	})
+	return send(t, s.member, callTimeout, pb.NewMaintenanceClient(s.conn).Alarm, &pb.AlarmRequest{Action: action, Alarm: pb.AlarmType_CORRUPT, MemberID: token})
 }
 
 func (s *source) fenceHawser(t *background.Task, r *adminpb.FenceRequest) error {
-	_, err := call(t, s.member, callTimeout, func(ctx context.Context) (*adminpb.FollowStatus, error) {
-		return adminpb.NewFollowClient(s.conn).Fence(ctx, r)
-	})
+	_, err := send(t, s.member, callTimeout, adminpb.NewFollowClient(s.conn).Fence, r)
 	return err
 }
 

@@ -39,9 +39,7 @@ func (s *source) Leases(t *background.Task) ([]int64, error) {
 func (s *source) TTLs(t *background.Task, ids []int64) ([]follow.Lease, error) {
 	leases, client := make([]follow.Lease, len(ids)), pb.NewLeaseClient(s.conn)
 	if err := inRounds(len(ids), time.Duration(s.roundTrip.Load()), func(i int) error {
-		resp, err := call(t, s.member, 2*callTimeout, func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
-			return client.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: ids[i]})
-		})
+		resp, err := send(t, s.member, 2*callTimeout, client.LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: ids[i]})
 		leases[i] = follow.Lease{ID: ids[i], TTL: resp.GetGrantedTTL(), Tenant: tenancy.LeaseIn(resp)}
 		return err
 	}); err != nil {

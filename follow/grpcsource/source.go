@@ -123,6 +123,11 @@ func call[T any](t *background.Task, m *member, timeout time.Duration, f func(co
 	return result, m.explain(err)
 }
 
+// send is call for one method of a client.
+func send[Req, Resp any](t *background.Task, m *member, timeout time.Duration, method func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
+	return call(t, m, timeout, func(ctx context.Context) (Resp, error) { return method(ctx, req) })
+}
+
 // explain names the endpoint, and turns a gRPC status into text, so that no caller takes the
 // source's error for this cluster's.
 func (m *member) explain(err error) error {
@@ -206,9 +211,7 @@ func (s *source) Size(t *background.Task) (follow.Size, error) {
 }
 
 func (s *source) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return call(t, s.member, bulkTimeout, func(ctx context.Context) (*pb.RangeResponse, error) {
-		return pb.NewKVClient(s.conn).Range(ctx, r)
-	})
+	return send(t, s.member, bulkTimeout, pb.NewKVClient(s.conn).Range, r)
 }
 
 func (s *source) Auth(t *background.Task) (follow.AuthStatus, error) {
@@ -229,9 +232,7 @@ func (s *source) Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.Hold
 	if !s.hawser || s.isTenant() {
 		return nil, nil
 	}
-	return call(t, s.member, callTimeout, func(ctx context.Context) (*adminpb.HoldResponse, error) {
-		return adminpb.NewHoldsClient(s.conn).Hold(ctx, r)
-	})
+	return send(t, s.member, callTimeout, adminpb.NewHoldsClient(s.conn).Hold, r)
 }
 
 // Snapshot may take any time, as long as its parts keep arriving.

@@ -72,9 +72,7 @@ func (s *source) MayFence(t *background.Task) error {
 	if !s.isTenant() {
 		return nil
 	}
-	st, err := call(t, s.member, callTimeout, func(ctx context.Context) (*adminpb.FollowStatus, error) {
-		return adminpb.NewFollowClient(s.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
-	})
+	st, err := send(t, s.member, callTimeout, adminpb.NewFollowClient(s.conn).GetFollowStatus, &adminpb.GetFollowStatusRequest{})
 	if obstacle := st.GetFenceObstacle(); obstacle != "" {
 		return errors.New(obstacle)
 	}

@@ -22,10 +22,6 @@ type journal struct {
 	logged map[Reason]string
 }
 
-func newJournal(log *zap.Logger) *journal {
-	return &journal{log: log, limit: logging.Limiter{Interval: logInterval}, logged: map[Reason]string{}}
-}
-
 // update takes the outages of a survey that could have found those of the given reasons, and
 // returns the ones that the previous survey found too. A single sighting may be an election.
 func (j *journal) update(now time.Time, outages []Outage, examined []Reason) (lasting []Outage) {

@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -65,7 +66,7 @@ type Monitor struct {
 
 // NewMonitor returns a monitor that knows of no outage.
 func NewMonitor(cfg MonitorConfig) *Monitor {
-	m := &Monitor{cfg: cfg, journal: newJournal(cfg.Logger)}
+	m := &Monitor{cfg: cfg, journal: &journal{log: cfg.Logger, limit: logging.Limiter{Interval: logInterval}, logged: map[Reason]string{}}}
 	m.mu.unavailable = map[uint64]time.Time{}
 	return m
 }

@@ -9,6 +9,8 @@ import (
 	"reflect"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // The first bytes of each form of a stored object.
@@ -63,7 +65,7 @@ func Recognize(value []byte) (Object, bool) {
 // Recognize accepts, and not encrypted.
 func Body(value []byte) (body []byte, isProtobuf bool) {
 	if envelope, ok := bytes.CutPrefix(value, protobufPrefix); ok {
-		return envelopeBody(envelope), true
+		return wire.FindField(envelope, unknownRaw), true
 	}
 	if item, ok := bytes.CutPrefix(value, cborPrefix); ok {
 		return cborToJSON(item), false

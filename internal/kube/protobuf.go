@@ -28,9 +28,6 @@ const (
 	entryManager = 1
 )
 
-// envelopeBody returns the message in a runtime.Unknown, or nil.
-func envelopeBody(envelope []byte) []byte { return wire.FindField(envelope, unknownRaw) }
-
 func recognizeProtobuf(value, body []byte) (Object, bool) {
 	typeMeta := wire.FindField(value[len(protobufPrefix):], unknownTypeMeta)
 	o := Object{APIVersion: text(typeMeta, typeAPIVersion), Kind: text(typeMeta, typeKind)}

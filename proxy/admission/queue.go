@@ -1,8 +1,6 @@
 package admission
 
-import (
-	"container/list"
-)
+import "container/list"
 
 // queue orders waiting tickets by self-clocked fair queueing, on two levels: between senders,
 // and between the flows of a sender. A flow is first in, first out.
@@ -25,10 +23,6 @@ type flowKey struct {
 	connection uint64
 	large      bool
 	spared     bool
-}
-
-func (t *Ticket) flowKey() flowKey {
-	return flowKey{t.sender(), t.Client.Connection, t.large, t.Spared}
 }
 
 // branch is the root, a sender or a flow. Only those with waiting tickets exist. The value of a flow has its tickets.
@@ -62,7 +56,7 @@ func (q *queue) first(mayGo func(sender) bool) *Ticket {
 
 // push adds a ticket to its flow.
 func (q *queue) push(t *Ticket) {
-	t.flow = q.root.Child(flowKey{sender: t.sender()}).Child(t.flowKey())
+	t.flow = q.root.Child(flowKey{sender: t.sender()}).Child(flowKey{t.sender(), t.Client.Connection, t.large, t.Spared})
 	if t.resumed {
 		t.inFlow = t.flow.Value.PushFront(t)
 	} else {
