@@ -92,24 +92,17 @@ func DeleteRow(b *pebble.Batch, rangeID uint64, o Owner) error {
 }
 
 // Load reads the stored deposits of a range. The error of a damaged row wraps ErrMalformed.
-func Load(r pebble.Reader, rangeID uint64) (s Set, err error) {
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: durable.GroupKey(rangeID, durable.KindState), UpperBound: durable.GroupKey(rangeID, durable.KindState+1)})
-	if err != nil {
+func Load(r pebble.Reader, rangeID uint64) (s Set, _ error) {
+	if err := durable.VisitRows(r, durable.GroupKey(rangeID, durable.KindState), durable.GroupKey(rangeID, durable.KindState+1), func(key, row []byte) error {
+		d, err := decodeRow(key, row)
+		if err == nil {
+			s.Add(d)
+		}
+		return err
+	}); err != nil {
 		return Set{}, err
 	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return Set{}, err
-		}
-		d, err := decodeRow(it.Key(), row)
-		if err != nil {
-			return Set{}, err
-		}
-		s.Add(d)
-	}
-	return s, it.Error()
+	return s, nil
 }
 
 func decodeRow(key, row []byte) (Deposit, error) {

@@ -95,3 +95,22 @@ func GetRow(r pebble.Reader, key []byte) (row []byte, found bool, err error) {
 	row = append([]byte(nil), v...)
 	return row, true, closer.Close()
 }
+
+// VisitRows calls visit for the rows in [lower, upper), until it fails. Key and row are valid only during the call.
+func VisitRows(r pebble.Reader, lower, upper []byte, visit func(key, row []byte) error) error {
+	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return err
+	}
+	defer it.Close() // Its error is that of it.Error.
+	for ok := it.First(); ok; ok = it.Next() {
+		row, err := it.ValueAndErr()
+		if err != nil {
+			return err
+		}
+		if err := visit(it.Key(), row); err != nil {
+			return err
+		}
+	}
+	return it.Error()
+}

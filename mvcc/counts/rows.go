@@ -2,7 +2,6 @@ package counts
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -146,22 +145,8 @@ func (x *Index) stageCountLocked(b *pebble.Batch, p *page, r *run) (err error) {
 
 // VisitRows calls fn for all rows whose key begins with prefix, with the rest of the
 // key. Both slices are valid only during the call.
-func VisitRows(engine pebble.Reader, prefix []byte, fn func(rest, row []byte) error) (err error) {
-	it, err := engine.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for it.First(); it.Valid(); it.Next() {
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return err
-		}
-		if err := fn(it.Key()[len(prefix):], row); err != nil {
-			return err
-		}
-	}
-	return it.Error()
+func VisitRows(engine pebble.Reader, prefix []byte, fn func(rest, row []byte) error) error {
+	return durable.VisitRows(engine, prefix, prefixEnd(prefix), func(key, row []byte) error { return fn(key[len(prefix):], row) })
 }
 
 // salvage is VisitRows for rows among which a block may be corrupt. It reads up to the corruption from both

@@ -21,18 +21,12 @@ import (
 func Load(r pebble.Reader) (*State, error) {
 	upper := slices.Clone(rowPrefix)
 	upper[len(upper)-1]++
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: rowPrefix, UpperBound: upper})
-	if err != nil {
-		return nil, fmt.Errorf("meta state: %w", err)
-	}
-	l, empty := loader{New(), &placementpb.AuthSnapshot{}}, !it.First()
-	for ok := !empty; ok && err == nil; ok = it.Next() {
-		var v []byte
-		if v, err = it.ValueAndErr(); err == nil {
-			err = l.take(row{it.Key(), v})
-		}
-	}
-	if err = cmp.Or(err, it.Close()); err == nil && !empty {
+	l, empty := loader{New(), &placementpb.AuthSnapshot{}}, true
+	err := durable.VisitRows(r, rowPrefix, upper, func(key, value []byte) error {
+		empty = false
+		return l.take(row{key, value})
+	})
+	if err == nil && !empty {
 		err = l.finish()
 	}
 	if err != nil {

@@ -210,36 +210,16 @@ func (l *Log) check() error {
 
 // scan visits the rows of entries [lo, hi); hi 0 means to the end. key and row
 // are valid during the call.
-func (l *Log) scan(lo, hi uint64, fn func(index uint64, key, row []byte) error) (err error) {
-	opts := &pebble.IterOptions{
-		LowerBound: durable.LogEntryKey(l.id, lo),
-		UpperBound: durable.GroupKey(l.id, durable.KindLog+1),
-	}
+func (l *Log) scan(lo, hi uint64, fn func(index uint64, key, row []byte) error) error {
+	upper := durable.GroupKey(l.id, durable.KindLog+1)
 	if hi > 0 {
-		opts.UpperBound = durable.LogEntryKey(l.id, hi)
+		upper = durable.LogEntryKey(l.id, hi)
 	}
-	it, err := l.db.NewIter(opts)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if cerr := it.Close(); err == nil {
-			err = cerr
-		}
-	}()
-	const prefix = 1 + 8 + 1 // durable.GroupKey
-	for valid := it.First(); valid; valid = it.Next() {
-		key := it.Key()
+	return durable.VisitRows(l.db, durable.LogEntryKey(l.id, lo), upper, func(key, row []byte) error {
+		const prefix = 1 + 8 + 1 // durable.GroupKey
 		if len(key) != prefix+8 {
 			return fmt.Errorf("key %x: %w", key, ErrCorrupt)
 		}
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return err
-		}
-		if err := fn(binary.BigEndian.Uint64(key[prefix:]), key, row); err != nil {
-			return err
-		}
-	}
-	return it.Error()
+		return fn(binary.BigEndian.Uint64(key[prefix:]), key, row)
+	})
 }

@@ -3,7 +3,6 @@ package replica
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 
@@ -68,23 +67,14 @@ func ReadTombstone(r pebble.Reader, rangeID uint64) (Tombstone, error) {
 }
 
 // Tombstones returns all tombstones of the node. Errors are those of ReadTombstone.
-func Tombstones(r pebble.Reader) (all []Tombstone, err error) {
+func Tombstones(r pebble.Reader) (all []Tombstone, _ error) {
 	lower, upper := durable.TombstoneKeys()
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return nil, err
-		}
-		t, err := decodeTombstone(it.Key(), row)
-		if err != nil {
-			return nil, err
-		}
+	if err := durable.VisitRows(r, lower, upper, func(key, row []byte) error {
+		t, err := decodeTombstone(key, row)
 		all = append(all, t)
+		return err
+	}); err != nil {
+		return nil, err
 	}
 	return all, nil
 }
