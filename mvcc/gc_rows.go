@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
@@ -25,7 +26,7 @@ const (
 
 // loadBaseThreshold returns the revision below which no key of an engine can be read.
 func loadBaseThreshold(r pebble.Reader) (base int64, err error) {
-	row, found, err := durable.GetRow(r, durable.MVCCMeta(baseName))
+	row, found, err := pebblerow.Get(r, durable.MVCCMeta(baseName))
 	if !found || err != nil {
 		return 0, err
 	}

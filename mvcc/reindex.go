@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // This file rebuilds the revision index from the versions, in an engine that has no open Store.
@@ -28,7 +29,7 @@ type Exciser interface {
 
 // CheckIndexComplete returns a corruption error if RebuildIndex was interrupted.
 func CheckIndexComplete(r pebble.Reader) error {
-	if _, found, err := durable.GetRow(r, reindexKey); !found || err != nil {
+	if _, found, err := pebblerow.Get(r, reindexKey); !found || err != nil {
 		return err
 	}
 	return errIndexIncomplete

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
@@ -194,6 +195,6 @@ func (s *Store) lastRevision() (rev int64, err error) {
 
 // metaRow returns a copy of a row, nil if there is none.
 func (s *Store) metaRow(key []byte) ([]byte, error) {
-	row, _, err := durable.GetRow(s.db, key)
+	row, _, err := pebblerow.Get(s.db, key)
 	return row, err
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/placement/auth"
 )
 
@@ -70,7 +71,7 @@ func (a *authMarker) nextRow() []byte {
 
 // readAuthMark returns the zero value if there is no usable row.
 func readAuthMark(r pebble.Reader) (m authMark, _ error) {
-	row, found, err := durable.GetRow(r, authMarkKey)
+	row, found, err := pebblerow.Get(r, authMarkKey)
 	if !found || err != nil {
 		return m, err
 	}

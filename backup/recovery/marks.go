@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
@@ -207,7 +208,7 @@ func (m *Marks) nextRow() (row []byte, ranges int) {
 
 // readMarks returns the stored cut. Its revision is 0 if there is none.
 func readMarks(r pebble.Reader) (revision int64, marks []mark, err error) {
-	row, found, err := durable.GetRow(r, marksKey)
+	row, found, err := pebblerow.Get(r, marksKey)
 	if !found || err != nil {
 		return 0, nil, err
 	}

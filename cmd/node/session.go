@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/client"
@@ -123,7 +124,7 @@ var sessionKey = durable.NodeKey("session")
 // never used twice, over restarts too (R3).
 func (c *Core) nextSession() (uint64, error) {
 	var last uint64
-	switch v, found, err := durable.GetRow(c.DB, sessionKey); {
+	switch v, found, err := pebblerow.Get(c.DB, sessionKey); {
 	case err != nil:
 		return 0, err
 	case found && len(v) != 8:

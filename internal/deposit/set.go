@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // Set has the deposits of one range. The zero value is empty.
@@ -93,7 +94,7 @@ func DeleteRow(b *pebble.Batch, rangeID uint64, o Owner) error {
 
 // Load reads the stored deposits of a range. The error of a damaged row wraps ErrMalformed.
 func Load(r pebble.Reader, rangeID uint64) (s Set, _ error) {
-	if err := durable.VisitRows(r, durable.GroupKey(rangeID, durable.KindState), durable.GroupKey(rangeID, durable.KindState+1), func(key, row []byte) error {
+	if err := pebblerow.Visit(r, durable.GroupKey(rangeID, durable.KindState), durable.GroupKey(rangeID, durable.KindState+1), func(key, row []byte) error {
 		d, err := decodeRow(key, row)
 		if err == nil {
 			s.Add(d)

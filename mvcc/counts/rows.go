@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // The rows of this package, under durable.MVCCMetaPrefix. Numbers without a size are uvarints.
@@ -146,7 +147,7 @@ func (x *Index) stageCountLocked(b *pebble.Batch, p *page, r *run) (err error) {
 // VisitRows calls fn for all rows whose key begins with prefix, with the rest of the
 // key. Both slices are valid only during the call.
 func VisitRows(engine pebble.Reader, prefix []byte, fn func(rest, row []byte) error) error {
-	return durable.VisitRows(engine, prefix, prefixEnd(prefix), func(key, row []byte) error { return fn(key[len(prefix):], row) })
+	return pebblerow.Visit(engine, prefix, prefixEnd(prefix), func(key, row []byte) error { return fn(key[len(prefix):], row) })
 }
 
 // salvage is VisitRows for rows among which a block may be corrupt. It reads up to the corruption from both

@@ -71,7 +71,7 @@ func (s SRV) lookup(ctx context.Context) (string, error) {
 	isOwn := func(u url.URL) bool { return slices.Contains(s.PeerURLs, u) }
 	if !slices.ContainsFunc(urls, isOwn) {
 		isOwn = func(u url.URL) bool {
-			return slices.ContainsFunc(s.PeerURLs, func(own url.URL) bool { return SameEndpoint(ctx, s.Resolver.LookupNetIP, own, u) })
+			return slices.ContainsFunc(s.PeerURLs, func(own url.URL) bool { return s.sameEndpoint(ctx, own, u) })
 		}
 	}
 	var entries []string
@@ -126,23 +126,19 @@ func (s SRV) targets(ctx context.Context) (urls []url.URL, err error) {
 	return slices.Compact(urls), nil
 }
 
-// lookupFunc is net.Resolver.LookupNetIP.
-type lookupFunc = func(ctx context.Context, network, host string) ([]netip.Addr, error)
-
-// SameEndpoint reports whether two URLs have the same scheme and port, and their hosts share an address.
-func SameEndpoint(ctx context.Context, lookup lookupFunc, a, b url.URL) bool {
+func (s SRV) sameEndpoint(ctx context.Context, a, b url.URL) bool {
 	if a.Scheme != b.Scheme || a.Port() != b.Port() {
 		return false
 	}
-	others := addresses(ctx, lookup, b.Hostname())
-	return slices.ContainsFunc(addresses(ctx, lookup, a.Hostname()), func(addr netip.Addr) bool { return slices.Contains(others, addr) })
+	others := s.addresses(ctx, b.Hostname())
+	return slices.ContainsFunc(s.addresses(ctx, a.Hostname()), func(addr netip.Addr) bool { return slices.Contains(others, addr) })
 }
 
-func addresses(ctx context.Context, lookup lookupFunc, host string) (addrs []netip.Addr) {
+func (s SRV) addresses(ctx context.Context, host string) (addrs []netip.Addr) {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{addr.Unmap()}
 	}
-	found, _ := lookup(ctx, "ip", host) // A name without addresses matches nothing.
+	found, _ := s.Resolver.LookupNetIP(ctx, "ip", host) // A name without addresses matches nothing.
 	for _, addr := range found {
 		addrs = append(addrs, addr.Unmap())
 	}

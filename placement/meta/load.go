@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -22,7 +23,7 @@ func Load(r pebble.Reader) (*State, error) {
 	upper := slices.Clone(rowPrefix)
 	upper[len(upper)-1]++
 	l, empty := loader{New(), &placementpb.AuthSnapshot{}}, true
-	err := durable.VisitRows(r, rowPrefix, upper, func(key, value []byte) error {
+	err := pebblerow.Visit(r, rowPrefix, upper, func(key, value []byte) error {
 		empty = false
 		return l.take(row{key, value})
 	})

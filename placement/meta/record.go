@@ -5,6 +5,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -20,7 +21,7 @@ var (
 // ReadNodeRow passes the payload of one of the node's own rows to decode, which must not keep it. A row that cannot be
 // opened or decoded is a *CorruptError, or a *durable.NewerFormatError.
 func ReadNodeRow(r pebble.Reader, rows durable.Rows, what string, key []byte, decode func(payload []byte) error) (found bool, _ error) {
-	row, found, err := durable.GetRow(r, key)
+	row, found, err := pebblerow.Get(r, key)
 	if !found || err != nil {
 		return false, err
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
-	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // FreeBytes returns the free space on the engine's disk. A file system that reports no size
@@ -58,6 +58,6 @@ func (e *Engine) ProbeRead(key []byte) error {
 	if err := e.Fault.Err(); err != nil {
 		return err
 	}
-	_, _, err := durable.GetRow(e.DB, key)
+	_, _, err := pebblerow.Get(e.DB, key)
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // Abandoned says that this replica led a term, and stepped down while its entries after an index were not
@@ -34,7 +35,7 @@ func (l *Log) StageAbandoned(b *pebble.Batch, a Abandoned) error {
 // the replica has seen a later term, whose leader may have committed the entries.
 func (l *Log) ReadAbandoned(r pebble.Reader) (a Abandoned) {
 	key := abandonedKey(l.id)
-	row, found, err := durable.GetRow(r, key)
+	row, found, err := pebblerow.Get(r, key)
 	if err != nil || !found || decodeNumbers(key, row, &a.Term, &a.After) != nil || a.Term != l.hs.Term {
 		return Abandoned{}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // Load reads a group's log and Raft state. It checks the rows, except most applied
@@ -26,7 +27,7 @@ func Load(db pebble.Reader, id uint64) (*Log, error) {
 
 func (l *Log) load() error {
 	csKey := durable.GroupKey(l.id, durable.KindConfState)
-	csRow, found, err := durable.GetRow(l.db, csKey)
+	csRow, found, err := pebblerow.Get(l.db, csKey)
 	if err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func (l *Log) Blank() bool { return l.trunc.index == 0 }
 // loadNothing tells a group that is not here from one that lost a row.
 func (l *Log) loadNothing() error {
 	for _, kind := range []byte{durable.KindTruncated, durable.KindApplied} {
-		_, found, err := durable.GetRow(l.db, durable.GroupKey(l.id, kind))
+		_, found, err := pebblerow.Get(l.db, durable.GroupKey(l.id, kind))
 		if err != nil {
 			return err
 		}
@@ -83,7 +84,7 @@ func (l *Log) loadNothing() error {
 		}
 		// A split, on another goroutine, may have begun the group since the conf state was
 		// looked for. It writes all rows at once.
-		_, begun, err := durable.GetRow(l.db, durable.GroupKey(l.id, durable.KindConfState))
+		_, begun, err := pebblerow.Get(l.db, durable.GroupKey(l.id, durable.KindConfState))
 		if err != nil {
 			return err
 		}
@@ -97,7 +98,7 @@ func (l *Log) loadNothing() error {
 // mustRow returns a row that every group has.
 func mustRow(r pebble.Reader, id uint64, kind byte) (key, row []byte, err error) {
 	key = durable.GroupKey(id, kind)
-	row, found, err := durable.GetRow(r, key)
+	row, found, err := pebblerow.Get(r, key)
 	if err == nil && !found {
 		err = fmt.Errorf("no row of kind %c: %w", kind, ErrCorrupt)
 	}
@@ -136,7 +137,7 @@ func (l *Log) loadState() error {
 // loadHardState reads the term and vote, if they have a row.
 func (l *Log) loadHardState() error {
 	key := durable.GroupKey(l.id, durable.KindHardState)
-	row, found, err := durable.GetRow(l.db, key)
+	row, found, err := pebblerow.Get(l.db, key)
 	if err == nil && found {
 		l.hs, err = decodeHardState(key, row)
 	}
@@ -215,7 +216,7 @@ func (l *Log) scan(lo, hi uint64, fn func(index uint64, key, row []byte) error) 
 	if hi > 0 {
 		upper = durable.LogEntryKey(l.id, hi)
 	}
-	return durable.VisitRows(l.db, durable.LogEntryKey(l.id, lo), upper, func(key, row []byte) error {
+	return pebblerow.Visit(l.db, durable.LogEntryKey(l.id, lo), upper, func(key, row []byte) error {
 		const prefix = 1 + 8 + 1 // durable.GroupKey
 		if len(key) != prefix+8 {
 			return fmt.Errorf("key %x: %w", key, ErrCorrupt)

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // InitialIndex and InitialTerm are the place in its log at which a group
@@ -105,7 +106,7 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 		return fmt.Errorf("raftlog: group %d: voters %v", id, voters)
 	}
 	for _, kind := range []byte{durable.KindApplied, durable.KindConfState, durable.KindTruncated} {
-		switch _, found, err := durable.GetRow(r, durable.GroupKey(id, kind)); {
+		switch _, found, err := pebblerow.Get(r, durable.GroupKey(id, kind)); {
 		case err != nil:
 			return err
 		case found:
@@ -131,7 +132,7 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 // ErrNotFound. Safe for concurrent use.
 func ReadApplied(r pebble.Reader, id uint64) (Applied, error) {
 	key := durable.GroupKey(id, durable.KindApplied)
-	row, found, err := durable.GetRow(r, key)
+	row, found, err := pebblerow.Get(r, key)
 	if err != nil {
 		return Applied{}, err
 	}

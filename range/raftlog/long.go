@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 const (
@@ -62,7 +63,7 @@ func (l *Log) findTerms(lo, hi position) error {
 
 func (l *Log) readPosition(index uint64) (_ position, rowBytes uint32, _ error) {
 	key := durable.LogEntryKey(l.id, index)
-	row, found, err := durable.GetRow(l.db, key)
+	row, found, err := pebblerow.Get(l.db, key)
 	if err != nil {
 		return position{}, 0, err
 	}

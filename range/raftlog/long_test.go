@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // Load skips most of a long log, which still has every term and entry.
@@ -71,7 +72,7 @@ func TestLongLogLoadsWithoutBeingRead(t *testing.T) {
 		defer func() { rows = b.Count() }()
 		return l.Truncate(b, applied)
 	})
-	if _, found, _ := durable.GetRow(db, durable.LogEntryKey(testGroup, applied)); found || rows > 2 {
+	if _, found, _ := pebblerow.Get(db, durable.LogEntryKey(testGroup, applied)); found || rows > 2 {
 		t.Errorf("truncation wrote %d rows; last entry found: %t", rows, found)
 	}
 	if l, err = Load(db, testGroup); err != nil || len(l.sizes) != last-applied {

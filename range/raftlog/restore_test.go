@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // A replica that knows nothing of its group has a log that raft takes; it keeps its
@@ -84,7 +85,7 @@ func TestRestoredLog(t *testing.T) {
 	stage(t, db, func(b *pebble.Batch) error {
 		must(t, b.DeleteRange(durable.GroupKey(testGroup, 0), durable.GroupKey(testGroup+1, 0), nil))
 		for _, kind := range []byte{durable.KindApplied, durable.KindConfState} {
-			row, _, err := durable.GetRow(from, durable.GroupKey(testGroup, kind))
+			row, _, err := pebblerow.Get(from, durable.GroupKey(testGroup, kind))
 			must(t, errors.Join(err, b.Set(durable.GroupKey(testGroup, kind), row, nil)))
 		}
 		for _, r := range RestoredRows(testGroup, 3, 4, hs) {

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -28,7 +29,7 @@ func StageCorruptMark(b *pebble.Batch, rangeID, replicaID uint64) error {
 // CheckCorruptMark returns ErrCorrupt if the node's replica in d is marked.
 func CheckCorruptMark(r pebble.Reader, d *rangepb.RangeDescriptor, nodeID uint64) error {
 	key := durable.GroupKey(d.RangeId, durable.KindCorrupt)
-	row, found, err := durable.GetRow(r, key)
+	row, found, err := pebblerow.Get(r, key)
 	if err != nil || !found {
 		return err
 	}

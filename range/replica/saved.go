@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
@@ -73,7 +74,7 @@ func List(r pebble.Reader) (ids []uint64, err error) {
 // Load returns the state of a replica without starting it, or ErrNoReplica.
 func Load(r pebble.Reader, rangeID uint64) (Saved, error) {
 	key := durable.GroupKey(rangeID, durable.KindDescriptor)
-	row, found, err := durable.GetRow(r, key)
+	row, found, err := pebblerow.Get(r, key)
 	if err != nil {
 		return Saved{}, fmt.Errorf("replica: range %d: read descriptor: %w", rangeID, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
@@ -59,7 +60,7 @@ func (t Tombstone) Row() raftlog.Row {
 // replica. Errors: ErrCorrupt, *durable.NewerFormatError, those of the engine.
 func ReadTombstone(r pebble.Reader, rangeID uint64) (Tombstone, error) {
 	key := durable.TombstoneKey(rangeID)
-	row, found, err := durable.GetRow(r, key)
+	row, found, err := pebblerow.Get(r, key)
 	if err != nil || !found {
 		return Tombstone{RangeID: rangeID}, err
 	}
@@ -69,7 +70,7 @@ func ReadTombstone(r pebble.Reader, rangeID uint64) (Tombstone, error) {
 // Tombstones returns all tombstones of the node. Errors are those of ReadTombstone.
 func Tombstones(r pebble.Reader) (all []Tombstone, _ error) {
 	lower, upper := durable.TombstoneKeys()
-	if err := durable.VisitRows(r, lower, upper, func(key, row []byte) error {
+	if err := pebblerow.Visit(r, lower, upper, func(key, row []byte) error {
 		t, err := decodeTombstone(key, row)
 		all = append(all, t)
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -233,7 +234,7 @@ func finish(db *pebble.DB, group uint64, derive func() error) error {
 func Recover(db *pebble.DB, store *mvcc.Store, groups []uint64) (recovered []uint64, err error) {
 	for _, id := range groups {
 		key := durable.GroupKey(id, durable.KindRestored)
-		row, found, err := durable.GetRow(db, key)
+		row, found, err := pebblerow.Get(db, key)
 		if err != nil {
 			return recovered, fmt.Errorf("snapshot: range %d: %w", id, err)
 		}
