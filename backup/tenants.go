@@ -33,11 +33,6 @@ func readerRole(s *auth.State, id uint64, own *authpb.Role) *authpb.Role {
 	return role
 }
 
-// tenantOfReaders returns the id of the tenant whose read-only users have a role, or 0.
-func tenantOfReaders(r *authpb.Role) uint64 {
-	return wire.UnknownNumber(r, readerField)
-}
-
 // exportTenants returns the role of each tenant by id. Their names differ from those of other roles.
 func exportTenants(s *auth.State) map[uint64]*authpb.Role {
 	roles, taken := map[uint64]*authpb.Role{}, map[string]bool{}

@@ -40,15 +40,6 @@ func (a Auth) current(ctx context.Context) (*auth.State, error) {
 	}
 }
 
-// Snapshot returns a state that has every change acknowledged before the call.
-func (a Auth) Snapshot(ctx context.Context) (*placementpb.AuthSnapshot, error) {
-	state, err := a.current(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return state.Snapshot(), nil
-}
-
 // BackupState reads what a backup keeps besides keys and leases.
 type BackupState struct {
 	Auth Auth

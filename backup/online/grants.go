@@ -57,24 +57,12 @@ func (c Cluster) grants(ctx context.Context) (all []access.Grant, err error) {
 					return nil, err
 				}
 			}
-			all = append(all, readGrants(user, roles[role].Perm)...)
+			for _, p := range roles[role].Perm {
+				if keys := rangepb.SpanOf(p.Key, p.RangeEnd); p.PermType != authpb.Permission_WRITE {
+					all = append(all, access.Grant{User: user, Start: keys.Start, End: keys.End})
+				}
+			}
 		}
 	}
 	return all, nil
-}
-
-func readGrants(user string, permissions []*authpb.Permission) (all []access.Grant) {
-	for _, p := range permissions {
-		g := access.Grant{User: user, Start: p.Key, End: p.RangeEnd}
-		switch string(p.RangeEnd) {
-		case "":
-			g.End = append(slices.Clip(p.Key), 0)
-		case "\x00":
-			g.End = nil
-		}
-		if p.PermType != authpb.Permission_WRITE {
-			all = append(all, g)
-		}
-	}
-	return all
 }

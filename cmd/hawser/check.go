@@ -124,10 +124,10 @@ func (r *rangeCheck) receive(ctx context.Context, srv *admin, req *adminpb.Check
 }
 
 func (r *rangeCheck) add(c *adminpb.RangeCheck) {
-	out := rangeCheckJSON{RangeID: c.RangeId, Outcome: enumWord(c.Outcome, "OUTCOME_"), Revision: c.Revision}
+	out := rangeCheckJSON{RangeID: c.RangeId, Outcome: adminpb.EnumWord(c.Outcome, "OUTCOME_"), Revision: c.Revision}
 	for _, x := range c.Replicas {
 		out.Replicas = append(out.Replicas, replicaCheckJSON{
-			NodeID: x.NodeId, NodeName: r.names[x.NodeId], ReplicaID: x.ReplicaId, State: enumWord(x.State, "STATE_"),
+			NodeID: x.NodeId, NodeName: r.names[x.NodeId], ReplicaID: x.ReplicaId, State: adminpb.EnumWord(x.State, "STATE_"),
 			Hash: hex.EncodeToString(x.Hash), Versions: x.Versions, Bytes: x.Bytes, Error: x.Error,
 			Rebuilt: x.Rebuilt, DerivedChecked: x.DerivedChecked,
 		})

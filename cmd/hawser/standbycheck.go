@@ -33,7 +33,7 @@ func (f findingJSON) isError() bool { return f.Severity == "error" }
 func findingsOf(resp *adminpb.CheckFollowingResponse) []findingJSON {
 	findings := []findingJSON{}
 	for _, f := range resp.GetFindings() {
-		findings = append(findings, findingJSON{f.Id, enumWord(f.Severity, "SEVERITY_"), f.Message, f.Remedy, f.Flag})
+		findings = append(findings, findingJSON{f.Id, adminpb.EnumWord(f.Severity, "SEVERITY_"), f.Message, f.Remedy, f.Flag})
 	}
 	return findings
 }

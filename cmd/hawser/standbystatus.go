@@ -58,7 +58,7 @@ type (
 
 func followStatusOf(s *adminpb.FollowStatus) followStatusJSON {
 	st := followStatusJSON{
-		State: enumWord(s.Phase, "FOLLOW_PHASE_"), Source: notNil(s.Endpoints), SourceClusterID: s.SourceClusterId, SourceVersion: s.SourceVersion,
+		State: adminpb.EnumWord(s.Phase, "FOLLOW_PHASE_"), Source: notNil(s.Endpoints), SourceClusterID: s.SourceClusterId, SourceVersion: s.SourceVersion,
 		Forward: s.Forward, Revision: s.Revision, SourceRevision: s.SourceRevision, Error: s.Error, NodeID: s.NodeId,
 		FenceToken: tokenText(s.FenceToken), Stale: s.Stale,
 	}
@@ -76,17 +76,13 @@ func followStatusOf(s *adminpb.FollowStatus) followStatusJSON {
 	}
 	if p := s.Promotion; p != nil {
 		st.Promotion = &promotionJSON{
-			Attempt: p.Attempt, Step: enumWord(p.Step, "STEP_"), Forced: p.Forced, Error: p.Error, FenceRemains: p.FenceRemains,
+			Attempt: p.Attempt, Step: adminpb.EnumWord(p.Step, "STEP_"), Forced: p.Forced, Error: p.Error, FenceRemains: p.FenceRemains,
 			FenceToken: tokenText(p.FenceToken), ComparedKeys: p.ComparedKeys, SourceClusterID: p.SourceClusterId, Revision: p.Revision,
 			PauseMs: p.PauseMs, EndedAt: unixMsText(p.EndedUnixMs), BumpedTo: p.BumpedTo, SourceRevision: p.SourceRevision,
 			CompleteAt: unixMsText(p.CompleteUnixMs),
 		}
 	}
 	return st
-}
-
-func enumWord(value fmt.Stringer, prefix string) string {
-	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(value.String(), prefix)), "_", "-")
 }
 
 // tokenText is decimal, as in the server's errors and in etcdctl's list of alarms.

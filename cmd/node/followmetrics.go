@@ -1,10 +1,6 @@
 package node
 
-import (
-	"strings"
-
-	"github.com/hawser-kv/hawser/proto/adminpb"
-)
+import "github.com/hawser-kv/hawser/proto/adminpb"
 
 // collectFollow exports a server's copy of the status, so the lag keeps growing without a quorum.
 func (f *Frontend) collectFollow(s samples) {
@@ -12,7 +8,7 @@ func (f *Frontend) collectFollow(s samples) {
 	if st.GetPhase() == adminpb.FollowPhase_FOLLOW_PHASE_NONE {
 		return
 	}
-	s.gauge("hawser_follow_state", "1 for the current state of a follower or a fenced cluster.", 1, "state", phaseLabel(st.Phase))
+	s.gauge("hawser_follow_state", "1 for the current state of a follower or a fenced cluster.", 1, "state", adminpb.EnumWord(st.Phase, "FOLLOW_PHASE_"))
 	if st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FENCED {
 		return
 	}
@@ -21,8 +17,4 @@ func (f *Frontend) collectFollow(s samples) {
 		s.gauge("hawser_follow_lag_revisions", "Revisions that the source is known to have and this copy lacks.", float64(st.LagRevisions))
 		s.gauge("hawser_follow_lag_seconds", "Time since this copy last had all of the source's changes.", float64(st.LagMs)/1000)
 	}
-}
-
-func phaseLabel(phase adminpb.FollowPhase) string {
-	return strings.ToLower(strings.TrimPrefix(phase.String(), "FOLLOW_PHASE_"))
 }

@@ -96,7 +96,7 @@ func (f *Frontend) collectMoves(s samples) {
 	}
 	for t, st := range f.OpenMoves() {
 		id := strconv.FormatUint(t.Id, 10)
-		s.gauge("hawser_tenant_move_state", "1 for the current state of a tenant that follows a source.", 1, "tenant", id, "state", phaseLabel(st.Phase))
+		s.gauge("hawser_tenant_move_state", "1 for the current state of a tenant that follows a source.", 1, "tenant", id, "state", adminpb.EnumWord(st.Phase, "FOLLOW_PHASE_"))
 		s.flag("hawser_tenant_move_failing", "1 if following the tenant's source fails or has halted.", st.Error != "", "tenant", id)
 		if st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING {
 			s.gauge("hawser_tenant_move_lag_seconds", "Time since the tenant last had all of its source's changes.", float64(st.LagMs)/1000, "tenant", id)

@@ -3,6 +3,7 @@ package adminpb
 import (
 	"fmt"
 	"strconv"
+	"strings"
 )
 
 // What KeyText shows, in bytes of the key. Keys that people make up are whole.
@@ -25,4 +26,9 @@ func KeyText(key []byte) string {
 		return strconv.Quote(string(key))
 	}
 	return fmt.Sprintf("%q...%q (%d bytes)", key[:keyHead], key[len(key)-keyTail:], len(key))
+}
+
+// EnumWord returns an enum's value as people see it: MOVE_REASON_NODE_DOWN without its prefix is node-down.
+func EnumWord(value fmt.Stringer, prefix string) string {
+	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(value.String(), prefix)), "_", "-")
 }

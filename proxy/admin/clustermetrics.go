@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -132,8 +133,8 @@ func (v *clusterView) metrics() (all []prometheus.Metric) {
 				jobs, bytes = jobs+1, bytes+float64(j.RemainingBytes)
 			}
 		}
-		gauge(descJobs, jobs, enumWord(kind, "KIND_"))
-		gauge(descJobBytes, bytes, enumWord(kind, "KIND_"))
+		gauge(descJobs, jobs, adminpb.EnumWord(kind, "KIND_"))
+		gauge(descJobBytes, bytes, adminpb.EnumWord(kind, "KIND_"))
 	}
 	blocked := slices.DeleteFunc(slices.Clone(v.planner.GetJobs()), func(j *placementpb.PlacementJob) bool { return j.Blocked == "" })
 	gauge(descJobsBlocked, float64(len(blocked)))

@@ -33,7 +33,7 @@ func jobList(result *placementpb.MemberResult, planner *placementpb.PlacementSta
 	resp := &adminpb.ListJobsResponse{Nodes: nodeNames(result.Nodes)}
 	for _, j := range result.Jobs {
 		resp.Jobs = append(resp.Jobs, &adminpb.JobInfo{
-			Kind:   enumWord(j.Kind, "KIND_"),
+			Kind:   adminpb.EnumWord(j.Kind, "KIND_"),
 			NodeId: j.NodeId, NodeName: result.Nodes.Get(j.NodeId).GetName(),
 			State: jobState(j), GroupsDone: j.Total - j.Remaining, GroupsTotal: j.Total,
 		})

@@ -3,8 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -251,18 +249,13 @@ func clusterSettings(replicas uint32, stored *placementpb.Settings) *adminpb.Clu
 
 func plannerJob(j *placementpb.PlacementJob) *adminpb.PlannerJob {
 	job := &adminpb.PlannerJob{
-		Id: j.GetId(), Kind: enumWord(j.GetKind(), "KIND_"), RangeId: j.GetRangeId(), NodeId: j.GetNodeId(), TargetNodeId: j.GetTargetNodeId(),
+		Id: j.GetId(), Kind: adminpb.EnumWord(j.GetKind(), "KIND_"), RangeId: j.GetRangeId(), NodeId: j.GetNodeId(), TargetNodeId: j.GetTargetNodeId(),
 		RemainingBytes: j.GetRemainingBytes(), RemainingRanges: j.GetRemainingRanges(), Blocked: j.GetBlocked(),
 	}
 	if j.GetReason() != rangepb.MoveReason_MOVE_REASON_UNSPECIFIED {
-		job.Reason = enumWord(j.GetReason(), "MOVE_REASON_")
+		job.Reason = adminpb.EnumWord(j.GetReason(), "MOVE_REASON_")
 	}
 	return job
-}
-
-// enumWord turns MOVE_REASON_NODE_DOWN into node-down.
-func enumWord(value fmt.Stringer, prefix string) string {
-	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(value.String(), prefix)), "_", "-")
 }
 
 func nodeNames(list *placementpb.NodeList) map[uint64]string {

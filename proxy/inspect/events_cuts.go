@@ -3,7 +3,6 @@ package inspect
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -211,7 +210,7 @@ func (s *clusterState) noteReplicas(note note, before, after *rangepb.RangeDescr
 			continue
 		}
 		to := all[i]
-		reason := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(to.Reason.String(), "MOVE_REASON_")), "_", "-")
+		reason := adminpb.EnumWord(to.Reason, "MOVE_REASON_")
 		note(move, to.NodeId, "Range %d moved from %s to %s (%s).", after.RangeId, from, nameOf(s.members, to.NodeId), reason)
 	}
 }
