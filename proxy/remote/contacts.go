@@ -35,6 +35,8 @@ type contacts struct {
 	// all are the contacts in the order in which they began. It only grows.
 	all  []*contact
 	roll rollCall
+	// fromSequencer is Config.Received of the roll call's sequencer at the last tick. Only tick uses it.
+	fromSequencer uint64
 }
 
 // get returns the contact of a node.
@@ -69,10 +71,14 @@ func (cs *contacts) tickLater() {
 func (cs *contacts) tick() {
 	cs.mu.Lock()
 	all, roll, closed := cs.all, cs.roll, cs.closed
+	small := cs.smallLocked()
 	cs.roll.age++
 	cs.mu.Unlock()
 	if closed {
 		return
+	}
+	if small && roll.taken && !cs.hears(roll.sequencer) {
+		roll = rollCall{}
 	}
 	for _, c := range all {
 		c.tick(roll.vouchesFor(c.node))
@@ -90,6 +96,9 @@ func (cs *contacts) setMembers(nodes []*placementpb.Node) {
 	cs.mu.Lock()
 	before := cs.members
 	cs.members = ids
+	if cs.smallLocked() {
+		cs.roll = rollCall{} // A session begins with the member list, and may have missed news.
+	}
 	cs.mu.Unlock()
 	for _, id := range before {
 		if !slices.Contains(ids, id) {

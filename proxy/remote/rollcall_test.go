@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -112,5 +113,47 @@ func TestOnlyCalledNodesAreTrackedWithoutHeartbeats(t *testing.T) {
 	r.RollCall(called, nil)
 	if !r.Tracks(idle) {
 		t.Error("a heartbeat does not speak for an idle node")
+	}
+}
+
+// A small cluster's heartbeats bring only news. None comes from a sequencer that has failed or is of
+// release 0.8, and a node misses what is said between its sessions.
+func TestASmallClusterPingsWhileItCanMissNews(t *testing.T) {
+	const sequencer, other = 2, 3
+	for name, tt := range map[string]struct {
+		members          uint64
+		lost, newSession bool
+		pinged           bool
+	}{
+		"all is well":                         {members: 3},
+		"the sequencer is lost":               {members: 3, lost: true, pinged: true},
+		"a session begins":                    {members: 3, newSession: true, pinged: true},
+		"a large cluster loses its sequencer": {members: 9, lost: true, newSession: true},
+	} {
+		peers := map[uint64]*pingCounter{sequencer: {}, other: {}}
+		received := map[uint64]uint64{}
+		r := newWithDefaults(Config{
+			NodeID: 1, SilentAfter: time.Second, Dial: func(node uint64) Peer { return peers[node] },
+			After: func(time.Duration, func()) func() { return nothing }, Received: func(node uint64) uint64 { return received[node] },
+		})
+		var members []*placementpb.Node
+		for i := range tt.members {
+			members = append(members, &placementpb.Node{NodeId: i + 1})
+		}
+		r.contacts.setMembers(members)
+		r.Silent(other)
+		r.RollCall(sequencer, nil)
+		received[sequencer]++
+		r.contacts.tick()
+		if tt.newSession {
+			r.contacts.setMembers(members)
+		}
+		if !tt.lost {
+			received[sequencer]++
+		}
+		r.contacts.tick()
+		if pinged := peers[other].pings > 0; pinged != tt.pinged {
+			t.Errorf("%s: the other member is pinged: %v", name, pinged)
+		}
 	}
 }
