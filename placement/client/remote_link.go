@@ -265,7 +265,7 @@ func (l *GRPCLink) converse(ctx context.Context, node uint64) (open bool, err er
 		return false, fmt.Errorf("node %x of cluster %x answers, in version %d of the conversation", hello.NodeId, hello.ClusterId, hello.Version)
 	}
 	s := &outgoing{queue: newQueue(l.cfg.MaxQueuedBytes), cancel: cancel, id: id, arrivals: arrivals{
-		early: map[uint64][]byte{}, deliver: func(messages []*placementpb.FromSequencer) { l.inbox.take(node, messages) },
+		deliver: func(messages []*placementpb.FromSequencer) { l.inbox.take(node, messages) },
 	}}
 	l.mu.Lock()
 	l.mu.streams[node] = s

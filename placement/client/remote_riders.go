@@ -32,12 +32,12 @@ func (s *Server) TakeRiders(node uint64, add func(conversation, position uint64,
 	}
 }
 
-// Rider takes a rider from a node's frame.
+// Rider takes a rider from a node's frame. It does not wait for the stream, whose message may be large.
 func (l *GRPCLink) Rider(node, conversation, position uint64, data []byte) {
 	l.mu.RLock()
 	s := l.mu.streams[node]
 	l.mu.RUnlock()
-	if s != nil && s.id == conversation && s.arrivals.take(position, data) != nil {
+	if s != nil && s.id == conversation && s.arrivals.ride(position, data) != nil {
 		s.cancel()
 	}
 }
@@ -46,52 +46,102 @@ func (l *GRPCLink) Rider(node, conversation, position uint64, data []byte) {
 type arrivals struct {
 	deliver func([]*placementpb.FromSequencer)
 
-	mu sync.Mutex
-	// next is the position of the first message that is not delivered, and early has riders beyond it.
-	next     uint64
-	early    map[uint64][]byte
-	messages []*placementpb.FromSequencer
-	over     bool
+	// turn is held while messages are decoded and delivered. Its lock comes before mu.
+	turn struct {
+		sync.Mutex
+		messages []*placementpb.FromSequencer
+	}
+	mu struct {
+		sync.Mutex
+		// next is the position of the first message that no turn has taken, and early has the riders from there on.
+		next  uint64
+		early map[uint64][]byte
+		over  bool
+	}
 }
 
-// take takes encoded messages that begin at a position.
+// take delivers the stream's next messages, which begin at a position.
 func (a *arrivals) take(position uint64, encoded ...[]byte) error {
+	a.turn.Lock()
+	if err := a.deliverAndUnlock(position, encoded); err != nil {
+		return err
+	}
+	return a.deliverRiders()
+}
+
+// ride takes a rider.
+func (a *arrivals) ride(position uint64, data []byte) error {
+	a.mu.Lock()
+	if position == a.mu.next || position > a.mu.next && len(a.mu.early) < maxEarly {
+		if a.mu.early == nil {
+			a.mu.early = map[uint64][]byte{}
+		}
+		a.mu.early[position] = data
+	}
+	a.mu.Unlock()
+	return a.deliverRiders()
+}
+
+// deliverRiders delivers those that are next, unless somebody has the turn. Everybody calls it after a turn.
+func (a *arrivals) deliverRiders() error {
+	for a.riderIsNext() && a.turn.TryLock() {
+		if err := a.deliverAndUnlock(0, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *arrivals) riderIsNext() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.over {
-		return nil
-	}
-	if position > a.next {
-		if len(a.early) < maxEarly {
-			a.early[position] = encoded[0]
-		}
-		return nil
-	}
-	for {
-		data, ok := a.early[a.next]
-		delete(a.early, a.next)
-		if i := a.next - position; i < uint64(len(encoded)) {
-			data = encoded[i]
-		} else if !ok {
-			break
-		}
+	_, ok := a.mu.early[a.mu.next]
+	return ok && !a.mu.over
+}
+
+// deliverAndUnlock delivers what is new of the stream's messages, and the riders that follow them. It ends the turn.
+func (a *arrivals) deliverAndUnlock(position uint64, encoded [][]byte) error {
+	defer a.turn.Unlock()
+	messages := a.turn.messages
+	for data, ok := a.pop(position, encoded); ok; data, ok = a.pop(position, encoded) {
 		m := new(placementpb.FromSequencer)
 		if err := proto.Unmarshal(data, m); err != nil {
-			a.over = true
+			a.refuse()
 			return fmt.Errorf("a message of the sequencer: %w", err)
 		}
-		a.messages = append(a.messages, m)
-		a.next++
+		messages = append(messages, m)
 	}
-	a.deliver(a.messages)
-	clear(a.messages)
-	a.messages = a.messages[:0]
+	a.deliver(messages)
+	clear(messages)
+	a.turn.messages = messages[:0]
 	return nil
+}
+
+// pop takes the next message from those of the stream, or else from the riders.
+func (a *arrivals) pop(position uint64, encoded [][]byte) (data []byte, ok bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	data, ok = a.mu.early[a.mu.next]
+	if i := a.mu.next - position; i < uint64(len(encoded)) {
+		data, ok = encoded[i], true
+	}
+	if !ok || a.mu.over {
+		return nil, false
+	}
+	delete(a.mu.early, a.mu.next)
+	a.mu.next++
+	return data, true
+}
+
+func (a *arrivals) refuse() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.over = true
 }
 
 // end returns when nothing more is delivered.
 func (a *arrivals) end() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.over = true
+	a.turn.Lock()
+	defer a.turn.Unlock()
+	a.refuse()
 }

@@ -2,8 +2,10 @@ package client
 
 import (
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -72,24 +74,75 @@ func TestArrivalsEqualTheStream(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var got []int64
-		a := arrivals{early: map[uint64][]byte{}, deliver: func(messages []*placementpb.FromSequencer) {
+		a := arrivals{deliver: func(messages []*placementpb.FromSequencer) {
 			for _, m := range messages {
 				got = append(got, m.GetCut().Revision)
 			}
 		}}
 		for streamed := 0; streamed < count; {
-			from := min(max(streamed-3+rng.IntN(10), 0), count-1)
-			to := from + 1
-			if rng.IntN(4) == 0 {
-				from, streamed = streamed, min(streamed+rng.IntN(6), count)
-				to = streamed
+			var err error
+			if from := streamed; rng.IntN(4) == 0 {
+				streamed = min(streamed+rng.IntN(6), count)
+				err = a.take(uint64(from), encoded[from:streamed]...)
+			} else {
+				at := min(max(streamed-3+rng.IntN(10), 0), count-1)
+				err = a.ride(uint64(at), encoded[at])
 			}
-			if err := a.take(uint64(from), encoded[from:to]...); err != nil || len(got) < streamed {
+			if err != nil || len(got) < streamed {
 				t.Fatalf("seed %d: %d of the stream's %d messages were delivered: %v", seed, len(got), streamed, err)
 			}
 		}
-		if !slices.Equal(got, want) || len(a.early) > 0 {
-			t.Fatalf("seed %d: delivered %v, and kept %d", seed, got, len(a.early))
+		if !slices.Equal(got, want) || len(a.mu.early) > 0 {
+			t.Fatalf("seed %d: delivered %v, and kept %d", seed, got, len(a.mu.early))
 		}
 	}
+}
+
+// promptly fails the test if f waits for something that the test holds.
+func promptly(t *testing.T, what string, f func()) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() { f(); close(done) }()
+	select {
+	case <-done:
+	case <-time.After(10 * time.Second):
+		t.Fatalf("%s waits, and so do the Raft messages behind it", what)
+	}
+}
+
+func TestARiderDoesNotWaitForTheStream(t *testing.T) {
+	delivering, resume := make(chan *placementpb.FromSequencer, 2), make(chan struct{})
+	l := NewGRPCLink(LinkConfig{})
+	s := &outgoing{id: 7, arrivals: arrivals{deliver: func(messages []*placementpb.FromSequencer) {
+		delivering <- messages[0]
+		<-resume
+	}}}
+	l.mu.streams[2] = s
+	cut := func(revision int64) []byte {
+		data, _ := proto.Marshal(cutWithAppend(revision))
+		return data
+	}
+	go func() { _ = s.arrivals.take(0, cut(1)) }()
+	<-delivering
+	promptly(t, "a rider", func() { l.Rider(2, 7, 1, cut(2)) })
+	close(resume)
+	if got := (<-delivering).GetCut().GetRevision(); got != 2 {
+		t.Errorf("the cut at %d follows that at 1", got)
+	}
+}
+
+func TestAFrameDoesNotWaitForAConversationToEnd(t *testing.T) {
+	s := NewServer(ServerConfig{})
+	old := &conversation{node: 1, queue: newQueue(defaultMaxQueued), end: func(error) {}}
+	next := &conversation{node: 1, queue: newQueue(defaultMaxQueued)}
+	next.add(cutWithAppend(1), false)
+	s.begin(old)
+	old.mu.Lock() // The service is busy with its message.
+	defer old.mu.Unlock()
+	go s.begin(next)
+	promptly(t, "a frame", func() {
+		for taken := false; !taken; runtime.Gosched() {
+			s.TakeRiders(1, func(uint64, uint64, []byte) { taken = true })
+		}
+	})
 }

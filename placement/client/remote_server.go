@@ -55,6 +55,8 @@ type Server struct {
 	placementpb.UnimplementedSequencerServer
 	cfg      ServerConfig
 	warnings logging.Limiter
+	// beginning admits one begin at a time. That waits for the service, which mu must not: every Raft frame takes it.
+	beginning sync.Mutex
 
 	mu struct {
 		sync.Mutex
@@ -223,13 +225,16 @@ func (c *conversation) close() {
 
 // begin makes the conversation that of its node. All before it are over when it returns.
 func (s *Server) begin(c *conversation) {
+	s.beginning.Lock()
+	defer s.beginning.Unlock()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if old := s.mu.conversations[c.node]; old != nil {
+	old := s.mu.conversations[c.node]
+	s.mu.conversations[c.node] = c
+	s.mu.Unlock()
+	if old != nil {
 		old.close()
 		old.end(errReplaced)
 	}
-	s.mu.conversations[c.node] = c
 }
 
 func (s *Server) forget(c *conversation) {
