@@ -65,7 +65,7 @@ func (h *heartbeats) record(sends []outgoing) {
 	}
 }
 
-// age forgets the older half. The worker calls it when it takes ticks.
+// age forgets the older half. The worker calls it when it takes ticks, and Tick for one that gets none.
 func (h *heartbeats) age() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

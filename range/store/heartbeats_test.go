@@ -234,3 +234,30 @@ func TestTheHeartbeatsOfAllWorkersLeaveTogether(t *testing.T) {
 		})
 	}
 }
+
+// An empty worker gets no ticks, and must not be left with what a tick would have ended.
+func TestAnEmptyWorkerNeitherRepeatsNorHoldsHeartbeats(t *testing.T) {
+	db := openDB(t, vfs.NewMem())
+	defer func() { must(t, db.Close()) }()
+	var flushed flushedBatches
+	s, err := open(Config{DB: db, Shards: 1, MetaShard: true, Transport: &flushed,
+		Loader: func(uint64) (Member, error) { return &beating{kind: raftpb.MsgHup}, nil }})
+	must(t, err)
+	heartbeat := []*raftpb.Message{{Type: raftpb.MsgHeartbeat.Enum()}}
+	// Its last range has said good night, and was unloaded in the middle of a tick.
+	empty := s.shards[0]
+	empty.heartbeats.record([]outgoing{{group: 1, msgs: heartbeat}})
+	empty.expected.Store(true)
+	empty.parked.Store(true)
+	s.Tick()
+	s.Tick()
+	if empty.heartbeats.repeat(&flushed, 0); flushed.batches[0] > 0 {
+		t.Error("a large entry would wake the followers of a range that is not loaded")
+	}
+	s.Post(metaGroup, heartbeat)
+	_, err = s.RunRound(1)
+	must(t, err)
+	if flushed.waiting > 0 {
+		t.Error("a heartbeat waits for a worker that has no round to do")
+	}
+}

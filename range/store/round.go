@@ -37,7 +37,10 @@ func (s *Store) Tick() {
 	}
 	for _, sh := range s.shards {
 		if sh.counters.loaded.Load() == 0 && sh.workload.Load() == 0 && sh.parked.Load() {
-			continue // it has nothing to tick
+			// It has nothing to tick, and no round will end what its last member has left.
+			sh.heartbeats.age()
+			sh.expected.Store(false)
+			continue
 		}
 		sh.mu.Lock()
 		late := sh.mu.ticks > 0
