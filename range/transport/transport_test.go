@@ -214,7 +214,6 @@ func TestMessagesOfAllGroupsTravelTogether(t *testing.T) {
 	}
 }
 
-// A replica that nobody has told of yet is answered where it spoke from.
 func TestAFrameTakesRidersAlong(t *testing.T) {
 	got := make(chan string, 1)
 	a := newHost(t, testCluster, 1, func(c *Config) {
@@ -234,6 +233,7 @@ func TestAFrameTakesRidersAlong(t *testing.T) {
 	}
 }
 
+// A replica that nobody has told of yet is answered where it spoke from.
 func TestReplicaIsAnsweredWhereItSpoke(t *testing.T) {
 	a, b := newHost(t, testCluster, 1, nil), newHost(t, testCluster, 2, nil)
 	knows(t, a, b)
