@@ -188,8 +188,8 @@ func TestPreviousValuesOfALargeRevisionAreBounded(t *testing.T) {
 		t.Errorf("%d bytes were read for a response that is refused, %d may be", got, router.MinResponseBytes)
 	}
 
-	call, ended, cancel := begin("l", true)
 	before := read.Load()
+	call, ended, cancel := begin("l", true)
 	for keys := 0; keys < n; {
 		r := receive(t, call.watchCall, ended)
 		keys = next(keys, r)

@@ -86,6 +86,9 @@ type Message struct {
 // joinOverhead is the most that JSON adds to an event, beside the third that base64 adds to everything.
 const joinOverhead = 256
 
+// fragmentedBytes of one revision make it a message of its own, if the watcher takes fragments. Its rest is then encoded while those are sent.
+const fragmentedBytes = 1 << 20
+
 // Cut removes the next message from a response. It has whole revisions, and several only within the encoder's limit. Its
 // header names its last revision, because some clients resume from there. Only a batch of history that etcd cuts too
 // names the current one, as etcd's does (etcd/W10). The error may be an *OvertakenError.
@@ -102,7 +105,7 @@ func (r *Response) Cut(c *Encoder) (Message, error) {
 	whole, revisions, bytes, batch := 0, 0, 0, false
 	for i, e := range r.events {
 		previous := r.wantsPrevious(e)
-		if bytes >= limit || e.run != nil && previous {
+		if bytes >= limit || e.run != nil && previous || r.Fragment && whole == 0 && bytes >= fragmentedBytes {
 			break
 		}
 		encoded, err := c.encode(e, previous)
