@@ -88,7 +88,7 @@ func (cs *contacts) tick() {
 
 // setMembers ends the contacts of the nodes that have left the member list. They stay as
 // tombstones, because a descriptor may name such a node for a while, and its id never returns.
-func (cs *contacts) setMembers(nodes []*placementpb.Node) {
+func (cs *contacts) setMembers(nodes []*placementpb.Node, newSession bool) {
 	ids := make([]uint64, len(nodes))
 	for i, n := range nodes {
 		ids[i] = n.NodeId
@@ -96,8 +96,8 @@ func (cs *contacts) setMembers(nodes []*placementpb.Node) {
 	cs.mu.Lock()
 	before := cs.members
 	cs.members = ids
-	if cs.smallLocked() {
-		cs.roll = rollCall{} // A session begins with the member list, and may have missed news.
+	if newSession && cs.smallLocked() {
+		cs.roll = rollCall{} // It may have missed news, and is owed a heartbeat.
 	}
 	cs.mu.Unlock()
 	for _, id := range before {

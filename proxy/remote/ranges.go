@@ -170,7 +170,7 @@ func New(cfg Config) *Ranges {
 func (r *Ranges) Cut(c *placementpb.Cut) {
 	r.places.cut(c)
 	if c.Nodes != nil {
-		r.contacts.setMembers(c.Nodes.Nodes)
+		r.contacts.setMembers(c.Nodes.Nodes, c.First)
 	}
 }
 

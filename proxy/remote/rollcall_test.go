@@ -140,14 +140,12 @@ func TestASmallClusterPingsWhileItCanMissNews(t *testing.T) {
 		for i := range tt.members {
 			members = append(members, &placementpb.Node{NodeId: i + 1})
 		}
-		r.contacts.setMembers(members)
+		r.contacts.setMembers(members, true)
 		r.Silent(other)
 		r.RollCall(sequencer, nil)
 		received[sequencer]++
 		r.contacts.tick()
-		if tt.newSession {
-			r.contacts.setMembers(members)
-		}
+		r.contacts.setMembers(members, tt.newSession)
 		if !tt.lost {
 			received[sequencer]++
 		}
