@@ -21,7 +21,7 @@ type changes struct {
 	urgent uint64
 	// now: the next Ready brings every node's cut up to date.
 	now bool
-	// appending is the fast range whose grant has set now, or nil. appendCuts counts those since the last tick.
+	// appending is the range, led on this node, whose grant has set now, or nil. appendCuts counts those since the last tick.
 	appending  *ledger
 	appendCuts int
 	// last: it does so although a planned transfer has begun.
@@ -88,7 +88,7 @@ func (c *changes) oweLastCuts(serving bool, nodes []*node) {
 // maxAppendCuts bounds the cuts of a tick that leave with their grants. A busier sequencer gathers grants into fewer cuts.
 const maxAppendCuts = 64
 
-// cutWithAppend has the next Ready send the cuts for a fast range's grant, so that they can travel with its appends.
+// cutWithAppend has the next Ready send the cuts for an unconfirmed grant to this node, so that they can travel with its appends.
 func (c *changes) cutWithAppend(x *ledger) {
 	if c.appendCuts < maxAppendCuts {
 		c.appendCuts++

@@ -48,7 +48,8 @@ func (s *Sequencer) grant(n *node, raw *placementpb.ToSequencer, g *placementpb.
 	}
 	if g.FollowersBehind || len(grant.Refusals) > 0 || !s.fast.covers(x) {
 		round = s.speech.confirmation(n, m)
-	} else {
+	}
+	if round == 0 && n.id == s.speech.voters.self {
 		s.changes.cutWithAppend(x)
 	}
 	s.speech.say(&x.outbox, n, m, round)
