@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -21,11 +22,11 @@ import (
 const quiescedAfter = 75 * time.Second
 
 type options struct {
-	dir        string
-	flags      []string
-	rates      []int
-	turns      int
-	turn, idle time.Duration
+	dir           string
+	flags         []string
+	rates         []int
+	turns, atOnce int
+	turn, idle    time.Duration
 }
 
 func main() { harness.Main("steady", run) }
@@ -36,7 +37,8 @@ func run(ctx context.Context, args []string) error {
 	binaries := flags.String("hawser", filepath.Join("bin", "hawser"), "binaries of hawser, separated by commas")
 	flags.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data; what is made there is removed")
 	flags.Func("rates", "updates per second (default 300,100,10)", harness.Numbers(&o.rates))
-	flags.IntVar(&o.turns, "turns", 8, "turns of each cluster at each rate")
+	flags.IntVar(&o.turns, "turns", 15, "turns of each cluster at each rate")
+	flags.IntVar(&o.atOnce, "at-once", 100*runtime.NumCPU(), "the most updates per second of all clusters together at which they run at once")
 	flags.DurationVar(&o.turn, "turn", 4*time.Second, "length of a turn")
 	flags.DurationVar(&o.idle, "idle", 20*time.Second, "length of each of the two idle measurements")
 	quiesced := flags.Bool("quiesced", true, "also measure an idle cluster whose ranges have quiesced")
@@ -60,7 +62,7 @@ func run(ctx context.Context, args []string) error {
 	defer table.Flush()
 	fmt.Fprintln(table, "work\tserver\tCPU µs\tof etcd's\tsleeps\treads and writes\tpackets\tsyncs\tdisk bytes\tget p50 ms\tput p50 ms\tp99\tevent p50 ms")
 	for _, rate := range o.rates {
-		used, err := o.inTurns(ctx, rivals, rate)
+		used, err := o.measureRate(ctx, rivals, rate)
 		if err != nil {
 			return err
 		}
@@ -75,22 +77,33 @@ func run(ctx context.Context, args []string) error {
 	return o.measureIdle(ctx, table, "an idle second, quiesced", rivals)
 }
 
-// inTurns returns what each rival uses for an update at a rate. The others idle during its turns.
+// measureRate returns what each rival uses for an update at a rate. They run at once if the machine has room for that,
+// because a member that idles between its turns returns memory and must take it again. Otherwise they take turns.
 // Syncs are counted around all turns, because a scrape leaves garbage behind.
-func (o options) inTurns(ctx context.Context, rivals []*rival, rate int) ([]usage, error) {
-	used, updates := make([]usage, len(rivals)), make([]int, len(rivals))
+func (o options) measureRate(ctx context.Context, rivals []*rival, rate int) ([]usage, error) {
+	used, updates, together := make([]usage, len(rivals)), make([]int, len(rivals)), 1
+	if rate*len(rivals) <= o.atOnce {
+		together = len(rivals)
+	}
 	synced, err := meter(ctx, rivals, func() error {
-		for turn := range o.turns * len(rivals) {
-			i := turn % len(rivals)
-			u, err := meter(ctx, rivals[i:i+1], func() error {
-				n, err := rivals[i].load(ctx, rate, o.turn)
-				updates[i] += n
-				return err
+		for turn := 0; turn < o.turns*len(rivals); turn += together {
+			first := turn % len(rivals)
+			group := rivals[first : first+together]
+			u, err := meter(ctx, group, func() error {
+				return harness.Together(ctx, together, func(ctx context.Context, i int) error {
+					// The rivals' requests alternate.
+					err := harness.Pause(ctx, time.Second*time.Duration(i)/time.Duration(rate*together))
+					n, failed := group[i].load(ctx, rate, o.turn)
+					updates[first+i] += n
+					return errors.Join(err, failed)
+				})
 			}, (*rival).readPackets, (*rival).readProcesses)
 			if err != nil {
-				return fmt.Errorf("%s: %w", rivals[i].name, err)
+				return err
 			}
-			used[i] = used[i].plus(u[0], 1)
+			for i := range u {
+				used[first+i] = used[first+i].plus(u[i], 1)
+			}
 		}
 		return nil
 	}, (*rival).readSyncs)
