@@ -119,7 +119,7 @@ func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 		free += c.Ranges.Snapshots.BorrowedBytes() // or each snapshot would have its range split
 	}
 	report := &placementpb.StoreReport{
-		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, DiskReserve: c.engine.ReserveBytes(), Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
+		DiskUsed: uint64(c.engine.TotalBytes()), DiskFree: free, DiskReserve: c.engine.ReserveBytes(), Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
 		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), Utilization: utilizationOf(c),
 	}
 	report.StuckSnapshots, report.DeliveredSnapshots = c.Ranges.Snapshots.Findings()

@@ -16,7 +16,7 @@ const (
 	// probeInterval separates two probes of the CPU. It drifts against the node's periodic work.
 	probeInterval = 97 * time.Millisecond
 	// A node that uses less than quietShare of its CPU and does not wait for it is probed once in a tick.
-	quietShare = 0.02
+	quietShare = 0.15
 )
 
 // MonitorSources is what a Monitor reads once in a tick. Its functions must not block.

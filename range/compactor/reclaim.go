@@ -90,13 +90,13 @@ func (d *DiskReclaimer) step(t *background.Task, policy *engine.Reclaimer) error
 			return err
 		}
 	}
-	urgent := d.Urgent()
-	if removed := d.cfg.Removed(); policy.WantsFlush(e.Size(), removed, urgent) {
+	urgent, size := d.Urgent(), e.Size()
+	if removed := d.cfg.Removed(); policy.WantsFlush(size, removed, urgent) {
 		if err := d.flush(t, policy, removed); err != nil {
 			return err
 		}
+		size = e.Size()
 	}
-	size := e.Size()
 	if policy.WantsTrim(size) {
 		err := e.Trim(ctx)
 		after := e.Size()

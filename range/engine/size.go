@@ -31,6 +31,9 @@ func (e *Engine) Size() Size {
 	return s
 }
 
+// TotalBytes is Size.Total, for which no table is read.
+func (e *Engine) TotalBytes() int64 { return sizeOf(e.DB.Metrics(), e.logs.bytes()).Total }
+
 func sizeOf(m *pebble.Metrics, logs int64) Size {
 	live := m.Table.Local.LiveSize + m.BlobFiles.LiveSize
 	cut, cutOff := cutTables(m)
