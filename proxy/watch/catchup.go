@@ -139,7 +139,7 @@ func (h *Hub) TaskDone(t *Task, res TaskResult) {
 	slices.SortStableFunc(here, func(a, b *watcher) int { return cmp.Compare(a.stream.number, b.stream.number) })
 	for i, w := range here {
 		s, ridden := w.stream, w.ride
-		w.ride, w.density = ride{}, 0
+		w.ride, w.density, s.scanned = ride{}, 0, true
 		if w.failures++; !later {
 			w.failures = 0
 			w.density = float64(res.bytes) / float64(max(res.done-t.After, 1))

@@ -74,6 +74,8 @@ type Hub struct {
 	emissions uint64
 	watchers  int
 	slow      int
+	// borrower is the stream that keeps its whole limit although the queues are crowded, or nil.
+	borrower *Stream
 	// heldBack counts the watchers that wait for the events of a deletion of a span.
 	heldBack int
 	// queued is the sum of the streams' bytes, and excesses the part of it that principals have beyond theirs.

@@ -51,6 +51,27 @@ func (h *Hub) crowded(p *principal) bool {
 	return h.excess(p) > 0 || h.queued-h.excesses > h.limits.QueuedBytes
 }
 
+// maybeBorrow lets a stream that has just sent what a scan brought keep its whole limit while it catches up, unless
+// another one does. Otherwise clients that do not read could make the scans too small to gain on the writes.
+func (s *Stream) maybeBorrow() {
+	h := s.hub
+	if b := h.borrower; b != nil && (b.closed || b.bytes == 0 && !b.readsHistory()) {
+		h.borrower = nil
+	}
+	if h.borrower == nil && h.crowded(s.principal) && s.readsHistory() {
+		h.borrower = s
+	}
+}
+
+func (s *Stream) readsHistory() bool {
+	for _, w := range s.watchers { // in any order
+		if w.group != nil && w.needsHistory() {
+			return true
+		}
+	}
+	return false
+}
+
 // waitedLonger reports whether a watcher's turn comes before another's: by principal, then by arrival.
 func (w *watcher) waitedLonger(other *watcher) bool {
 	if a, b := w.stream.principal.served, other.stream.principal.served; a != b {

@@ -45,3 +45,36 @@ func TestPrincipalsTakeTurnsAtHistory(t *testing.T) {
 		h.TaskDone(task, task.Run(history))
 	}
 }
+
+// Scans as small as a short queue would never gain on the writes over a long link.
+func TestAStreamThatReadsCatchesUpAtFullSpeedBesideFrozenOnes(t *testing.T) {
+	const last = 400
+	reads := func(frozen int) (n [2]int64) {
+		h, history := oneRange(Limits{BufferBytes: 1000, StreamBytes: 32_000, QueuedBytes: 64_000}, putsOf(1000, 2, last))
+		open := func() *Stream {
+			s := h.NewStream(func() {})
+			s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: last})
+			runTasks(h, history)
+			return s
+		}
+		for range frozen {
+			open()
+		}
+		for i := range n {
+			before, got := h.reads, 0
+			for s := open(); len(s.out) > 0; runTasks(h, history) {
+				for _, r := range s.Take() {
+					got += r.NumEvents()
+				}
+				s.Drained()
+			}
+			if n[i] = h.reads - before; got != last-1 {
+				t.Fatalf("a stream got %d events, want %d", got, last-1)
+			}
+		}
+		return n
+	}
+	if alone, beside := reads(0), reads(3); max(beside[0], beside[1]) > alone[0]+2 {
+		t.Errorf("two streams in turn take %v scans alone, and %v beside frozen ones", alone, beside)
+	}
+}

@@ -13,7 +13,7 @@ const responseOverhead = 128
 // limit returns the bytes above which the stream is full.
 func (s *Stream) limit() int {
 	most := s.hub.limits.StreamBytes
-	if s.hub.crowded(s.principal) {
+	if s.hub.crowded(s.principal) && s != s.hub.borrower {
 		most = min(most/16, s.hub.limits.QueuedBytes/128)
 	}
 	if s.rationed() {
@@ -145,6 +145,10 @@ func (s *Stream) Drained() {
 	}
 	s.setBytes(n)
 	s.hub.relieve()
+	if s.scanned {
+		s.scanned = false
+		s.maybeBorrow()
+	}
 	if !s.full() {
 		waiting := s.waiting
 		s.waiting = nil

@@ -44,6 +44,8 @@ type Stream struct {
 	ready, waiting, starved []*watcher
 	// read numbers the last read of history in which a watcher of the stream has ridden.
 	read int64
+	// scanned: such a read has ended since the stream was last drained.
+	scanned bool
 	// wanted are the revisions that progress requests wait for, ascending.
 	wanted []int64
 	// listed: the stream is in hub.progress.
