@@ -97,7 +97,7 @@ func TestAStopWaitsForEveryReaderOfTheEngine(t *testing.T) {
 		"console": {"(*Meter).MeasureUsage", "", func(c longCall) error {
 			return discardBody(http.Post("http://"+c.Endpoints()[0]+"/ui/api/Usage", "application/json", strings.NewReader(`{"prefix":"azA="}`)))
 		}},
-		"gateway": {handler, "", func(c longCall) error {
+		"gateway": {"internal/inprocess", "", func(c longCall) error {
 			return discardBody(http.Post("http://"+c.Endpoints()[0]+"/v3/kv/range", "application/json", strings.NewReader(`{"key":"AA==","range_end":"AA=="}`)))
 		}},
 		"defragment": {"(*DB).compact", "", func(c longCall) error {

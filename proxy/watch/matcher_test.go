@@ -119,10 +119,6 @@ func watcherOf(id int, start, end []byte) *watcher {
 	return &watcher{id: int64(id), start: start, end: end}
 }
 
-func (w *watcher) holds(key []byte) bool {
-	return bytes.Compare(w.start, key) <= 0 && (len(w.end) == 0 || bytes.Compare(key, w.end) < 0)
-}
-
 // keysOverFewLetters makes keys of up to most bytes that are often equal, neighbours,
 // or prefixes of each other, at the ends of the keyspace, too.
 func keysOverFewLetters(rng *rand.Rand, most int) []byte {
