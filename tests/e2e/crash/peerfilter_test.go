@@ -134,7 +134,7 @@ func (f *peerFilter) filterFrame(c *metaCut, frame []byte) []byte {
 	const header, trailer, numberFields, contextField, entriesField = 25, 4, 0xff, 1 << 9, 1 << 10
 	concernsNode := binary.BigEndian.Uint64(frame[9:]) == c.node || binary.BigEndian.Uint64(frame[17:]) == c.node
 	kept, rest := bytes.Clone(frame[:header]), frame[header:len(frame)-trailer]
-	number := func() uint64 { // a type is one byte below 128, and so reads as a varint
+	number := func() uint64 { // an entry's type is one byte below 128, and so reads as a varint
 		v, n := binary.Uvarint(rest)
 		rest = rest[n:]
 		return v
@@ -145,7 +145,10 @@ func (f *peerFilter) filterFrame(c *metaCut, frame []byte) []byte {
 	}
 	for len(rest) > 0 {
 		message := rest
-		group, kind, fields := number(), raftpb.MessageType(number()), number()
+		group := number()
+		kind := raftpb.MessageType(rest[0])
+		rest = rest[1:]
+		fields := number()
 		for range bits.OnesCount64(fields & numberFields) {
 			number()
 		}
