@@ -1,33 +1,21 @@
 package proxy
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
-var (
-	descLaneWindow    = desc("hawser_admission_window_bytes", "Limit on the estimated cost of the requests in flight.", "lane")
-	descLaneInFlight  = desc("hawser_admission_in_flight_bytes", "Estimated cost of the requests in flight.", "lane")
-	descLaneWaiting   = desc("hawser_admission_waiting", "Requests that wait for admission.", "lane")
-	descLaneAdmitted  = desc("hawser_admission_admitted_total", "Requests that were admitted.", "lane")
-	descLaneDelayed   = desc("hawser_admission_delayed_total", "Requests that had to wait for admission.", "lane")
-	descLaneRejected  = desc("hawser_admission_rejected_total", "Requests that admission rejected.", "lane")
-	descLaneWaited    = desc("hawser_admission_wait_seconds_total", "Time that admitted requests have waited.", "lane")
-	descAdmissionHeld = desc("hawser_admission_held_bytes", "Memory of waiting and running requests.")
-)
-
-func (c *collector) collectAdmission(out scrape) {
-	lanes, held := c.cfg.Admission.Stats()
+func (c *Config) collectAdmission(out scrape.Samples) {
+	lanes, held := c.Admission.Stats()
 	for i, s := range lanes {
 		lane := admission.Lane(i).String()
-		out.gauge(descLaneWindow, float64(s.Window), lane)
-		out.gauge(descLaneInFlight, float64(s.InFlight), lane)
-		out.gauge(descLaneWaiting, float64(s.Waiting), lane)
-		out.counter(descLaneAdmitted, s.Admitted, lane)
-		out.counter(descLaneDelayed, s.Delayed, lane)
-		out.counter(descLaneRejected, s.Rejected, lane)
-		out <- prometheus.MustNewConstMetric(descLaneWaited, prometheus.CounterValue, s.Waited.Seconds(), lane)
+		out.Gauge("hawser_admission_window_bytes", "Limit on the estimated cost of the requests in flight.", float64(s.Window), "lane", lane)
+		out.Gauge("hawser_admission_in_flight_bytes", "Estimated cost of the requests in flight.", float64(s.InFlight), "lane", lane)
+		out.Gauge("hawser_admission_waiting", "Requests that wait for admission.", float64(s.Waiting), "lane", lane)
+		out.Counter("hawser_admission_admitted_total", "Requests that were admitted.", float64(s.Admitted), "lane", lane)
+		out.Counter("hawser_admission_delayed_total", "Requests that had to wait for admission.", float64(s.Delayed), "lane", lane)
+		out.Counter("hawser_admission_rejected_total", "Requests that admission rejected.", float64(s.Rejected), "lane", lane)
+		out.Counter("hawser_admission_wait_seconds_total", "Time that admitted requests have waited.", s.Waited.Seconds(), "lane", lane)
 	}
-	out.gauge(descAdmissionHeld, float64(held))
+	out.Gauge("hawser_admission_held_bytes", "Memory of waiting and running requests.", float64(held))
 }

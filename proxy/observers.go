@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proxy/audit"
 )
 
@@ -23,7 +24,7 @@ func (o *observers) open(cfg *Config) (err error) {
 		if o.audit, err = audit.Open(cfg.Audit, audit.Server{Node: cfg.MemberID, Cluster: cfg.ClusterID, Incarnation: cfg.ClusterVersion.Incarnation}, cfg.Guard.auditCaller, cfg.Logger); err != nil {
 			return err
 		}
-		cfg.Metrics.registry.MustRegister(o.audit.Collectors()...)
+		cfg.Metrics.registry.MustRegister(scrape.Collector(o.audit.Collect))
 	}
 	if cfg.Tracing.Address != "" {
 		if o.tracer, err = newTracer(cfg.Tracing, cfg.MemberID, cfg.Logger); err != nil {

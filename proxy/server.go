@@ -21,6 +21,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -104,7 +105,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	}))
 	s.refusals = newRefusalLog(&s.cfg)
 	cfg.Metrics.describe(cfg.MemberID, cfg.Version)
-	cfg.Metrics.registry.MustRegister(&collector{cfg: &s.cfg})
+	cfg.Metrics.registry.MustRegister(scrape.Collector(s.cfg.collect))
 
 	if err := s.observers.open(&s.cfg); err != nil {
 		return nil, err
@@ -188,7 +189,7 @@ func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
 	c.Router.Responses().Identify = admit.identify
 	c.Router.Responses().Sending = stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch
 	kv := &kvServer{service: base, tenants: &tenantMetrics{Config: c}}
-	c.Metrics.registry.MustRegister(kv.tenants)
+	c.Metrics.registry.MustRegister(scrape.Collector(kv.tenants.collect))
 	lease := gatedLeases{&leaseServer{service: base, renewals: renewals{slots: admission.NewSlots(overlappingRenewals), patience: renewalPatience, stopping: s.draining}}}
 	s.admin = admin.New(s.adminConfig())
 	adminpb.RegisterAdminServer(servers, s.admin)

@@ -5,13 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/prometheus/client_golang/prometheus"
-)
-
-var (
-	descTenants         = prometheus.NewDesc("hawser_tenants", "Tenants in the cluster.", nil, nil)
-	descTenantRequests  = prometheus.NewDesc("hawser_tenant_requests_total", "Gets, puts, deletes and transactions of a tenant on this server.", []string{"tenant_id"}, nil)
-	descTenantCompacted = prometheus.NewDesc("hawser_tenant_compacted_revision", "A tenant's compacted revision. Only the sequencer's node exports it.", []string{"tenant_id"}, nil)
+	"github.com/hawser-kv/hawser/internal/scrape"
 )
 
 // tenantMetrics exports at most two series for each existing tenant. It labels them by id, because
@@ -45,21 +39,17 @@ func (m *tenantMetrics) forgetRemoved() {
 	})
 }
 
-// Describe sends nothing, because the series come and go with the tenants.
-func (*tenantMetrics) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (m *tenantMetrics) Collect(ch chan<- prometheus.Metric) {
+func (m *tenantMetrics) collect(out scrape.Samples) {
 	tenants := m.Guard.auth.View().Tenants()
-	scrape(ch).gauge(descTenants, float64(tenants.Len()))
+	out.Gauge("hawser_tenants", "Tenants in the cluster.", float64(tenants.Len()))
 	reports := m.Meta.Leader() == m.MemberID
 	for _, t := range tenants.All() {
 		id := strconv.FormatUint(t.Id, 10)
 		if n, ok := m.requests.Load(t.Id); ok {
-			scrape(ch).counter(descTenantRequests, n.(*atomic.Uint64).Load(), id)
+			out.Counter("hawser_tenant_requests_total", "Gets, puts, deletes and transactions of a tenant on this server.", float64(n.(*atomic.Uint64).Load()), "tenant_id", id)
 		}
 		if reports {
-			scrape(ch).gauge(descTenantCompacted, float64(m.compactedOf(tenants, t)), id)
+			out.Gauge("hawser_tenant_compacted_revision", "A tenant's compacted revision. Only the sequencer's node exports it.", float64(m.compactedOf(tenants, t)), "tenant_id", id)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -128,16 +129,16 @@ func (c *backupCollector) state(url string) *placementpb.BackupState {
 	return c.unattempted
 }
 
-func (c *backupCollector) collect(s samples) {
+func (c *backupCollector) collect(s scrape.Samples) {
 	policy := c.front.backupPolicy()
 	state := c.state(policy.URL)
 	if state == nil {
 		return
 	}
-	s.gauge("hawser_backup_age_seconds", "Time since the last successful scheduled backup began. Without one, time since the first attempt or, before that, the first scrape.",
+	s.Gauge("hawser_backup_age_seconds", "Time since the last successful scheduled backup began. Without one, time since the first attempt or, before that, the first scrape.",
 		state.Age(c.front.clock.Now()).Seconds())
-	s.gauge("hawser_backup_interval_seconds", "Value of the cluster setting backup-interval.", policy.Interval.Seconds())
-	s.gauge("hawser_backup_last_success_timestamp_seconds", "Unix time at which the last successful scheduled backup began, or 0.", float64(state.SuccessUnixMs)/1000)
-	s.gauge("hawser_backup_revision", "Revision of the last successful scheduled backup, or 0.", float64(state.Revision))
-	s.flag("hawser_backup_failing", "1 if the last scheduled backup or its pruning failed.", state.Error != "")
+	s.Gauge("hawser_backup_interval_seconds", "Value of the cluster setting backup-interval.", policy.Interval.Seconds())
+	s.Gauge("hawser_backup_last_success_timestamp_seconds", "Unix time at which the last successful scheduled backup began, or 0.", float64(state.SuccessUnixMs)/1000)
+	s.Gauge("hawser_backup_revision", "Revision of the last successful scheduled backup, or 0.", float64(state.Revision))
+	s.Flag("hawser_backup_failing", "1 if the last scheduled backup or its pruning failed.", state.Error != "")
 }

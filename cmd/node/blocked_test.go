@@ -136,7 +136,7 @@ func TestDamageUnderALargeDeletionStopsItsRangeOnly(t *testing.T) {
 		if _, err := pb.NewMaintenanceClient(dialGRPC(t, n)).HashKV(ctx, &pb.HashKVRequest{}); !isCorrupt(err) {
 			t.Errorf("hash: %v", err)
 		}
-		m := scrape(t, n)
+		m := gatherAll(t, n)
 		for name, want := range map[string]float64{
 			"hawser_pending_deletions": 1, "hawser_pending_deletions_blocked": 1, "hawser_pending_deletion_keys": 5,
 			"hawser_pending_deletions_oldest_revision": float64(blocked), "hawser_ranges_damaged": 1,

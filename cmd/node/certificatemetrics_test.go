@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
@@ -40,7 +41,7 @@ func TestCertificateExpiryFollowsTheFiles(t *testing.T) {
 
 	var port securedPort
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector(func(out samples) { collectTLSFiles(port.report(time.Now()), out) }))
+	registry.MustRegister(scrape.Collector(func(out scrape.Samples) { collectTLSFiles(port.report(time.Now()), out) }))
 	if err := port.open("peer", transport.TLSInfo{CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File}, peerRole{}, zap.NewNop()); err != nil {
 		t.Fatal(err)
 	}

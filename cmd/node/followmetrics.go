@@ -1,20 +1,23 @@
 package node
 
-import "github.com/hawser-kv/hawser/proto/adminpb"
+import (
+	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
 
 // collectFollow exports a server's copy of the status, so the lag keeps growing without a quorum.
-func (f *Frontend) collectFollow(s samples) {
+func (f *Frontend) collectFollow(s scrape.Samples) {
 	st := f.FollowStatus()
 	if st.GetPhase() == adminpb.FollowPhase_FOLLOW_PHASE_NONE {
 		return
 	}
-	s.gauge("hawser_follow_state", "1 for the current state of a follower or a fenced cluster.", 1, "state", adminpb.EnumWord(st.Phase, "FOLLOW_PHASE_"))
+	s.Gauge("hawser_follow_state", "1 for the current state of a follower or a fenced cluster.", 1, "state", adminpb.EnumWord(st.Phase, "FOLLOW_PHASE_"))
 	if st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FENCED {
 		return
 	}
-	s.flag("hawser_follow_failing", "1 if following the source fails or has halted.", st.Error != "")
+	s.Flag("hawser_follow_failing", "1 if following the source fails or has halted.", st.Error != "")
 	if st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING {
-		s.gauge("hawser_follow_lag_revisions", "Revisions that the source is known to have and this copy lacks.", float64(st.LagRevisions))
-		s.gauge("hawser_follow_lag_seconds", "Time since this copy last had all of the source's changes.", float64(st.LagMs)/1000)
+		s.Gauge("hawser_follow_lag_revisions", "Revisions that the source is known to have and this copy lacks.", float64(st.LagRevisions))
+		s.Gauge("hawser_follow_lag_seconds", "Time since this copy last had all of the source's changes.", float64(st.LagMs)/1000)
 	}
 }

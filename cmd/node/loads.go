@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/scrape"
 )
 
 // busiestRanges is how many ranges have metrics of their own: the metrics of
@@ -152,10 +154,10 @@ func (s *loads) busiestIDs() []uint64 {
 }
 
 // collect exports the loads of the busiest ranges.
-func (s *loads) collect(out samples) {
+func (s *loads) collect(out scrape.Samples) {
 	for _, l := range s.busiest() {
 		counter := func(name, help string, value float64) {
-			out.counter(name, help+" Busiest ranges only.", value, "range", strconv.FormatUint(l.id, 10))
+			out.Counter(name, help+" Busiest ranges only.", value, "range", strconv.FormatUint(l.id, 10))
 		}
 		counter("hawser_range_writes_total", "Completed writes that involved only this range.", float64(l.writes.Load()))
 		counter("hawser_range_write_seconds_total", "Time that single-range writes took, from entering the range's queue until applied.", time.Duration(l.writeNanoseconds.Load()).Seconds())

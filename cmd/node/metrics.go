@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -67,7 +68,7 @@ func newMeasures() *measures {
 	for kind, name := range writeKindNames {
 		m.apply[kind] = [2]prometheus.Observer{apply.WithLabelValues("v3", name, "false"), apply.WithLabelValues("v3", name, "true")}
 	}
-	m.all = append(all, apply, m.slowRounds, m.lastCompaction, collector(m.loads.collect))
+	m.all = append(all, apply, m.slowRounds, m.lastCompaction, scrape.Collector(m.loads.collect))
 	return m
 }
 
@@ -75,7 +76,7 @@ func newMeasures() *measures {
 func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	reg.MustRegister(c.measures.all...)
 	backups := &backupCollector{front: c.Frontend}
-	reg.MustRegister(collector(c.collectEngine), collector(c.collectLoad), collector(c.collectScrub), collector(c.collectSequencer), collector(backups.collect))
+	reg.MustRegister(scrape.Collector(c.collectEngine), scrape.Collector(c.collectLoad), scrape.Collector(c.collectScrub), scrape.Collector(c.collectSequencer), scrape.Collector(backups.collect))
 }
 
 // timings takes the store's times, and passes those of its syncs to the monitor of the load.

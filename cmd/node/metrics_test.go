@@ -10,12 +10,13 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
-// scrape returns the node's metrics by name.
-func scrape(t *testing.T, n *Node) map[string]*dto.MetricFamily {
+// gatherAll returns the node's metrics by name.
+func gatherAll(t *testing.T, n *Node) map[string]*dto.MetricFamily {
 	t.Helper()
 	return gather(t, n.metrics.Registry())
 }
@@ -101,9 +102,9 @@ func TestMetricsCountWhatWasDone(t *testing.T) {
 	}
 
 	// A compaction is counted after its waiters are told.
-	m := scrape(t, n)
+	m := gatherAll(t, n)
 	for end := time.Now().Add(time.Minute); value(m, "etcd_debugging_mvcc_db_compaction_last") == 0 ||
-		value(m, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds") == 0; m = scrape(t, n) {
+		value(m, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds") == 0; m = gatherAll(t, n) {
 		if time.Now().After(end) {
 			t.Fatal("the compaction is not counted")
 		}
@@ -157,7 +158,7 @@ func TestMetricsCountWhatWasDone(t *testing.T) {
 		if t.Context().Err() != nil {
 			t.Fatal("the events that were sent are not counted")
 		}
-		m = scrape(t, n)
+		m = gatherAll(t, n)
 	}
 	// Without a quota the disk is the bound.
 	quota, size := value(m, "etcd_server_quota_backend_bytes"), value(m, "etcd_mvcc_db_total_size_in_bytes")
@@ -182,7 +183,7 @@ func TestOnlyTheBusiestRangesHaveMetrics(t *testing.T) {
 		s.of(id).read(time.Microsecond)
 	}
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector(s.collect))
+	registry.MustRegister(scrape.Collector(s.collect))
 	series := 0
 	for _, f := range gather(t, registry) {
 		series += len(f.Metric)

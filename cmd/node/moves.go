@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -90,16 +91,16 @@ func (f *Frontend) OpenMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowSta
 }
 
 // collectMoves exports the open moves, on the sequencer's node. It labels them by id, because metrics need no login.
-func (f *Frontend) collectMoves(s samples) {
+func (f *Frontend) collectMoves(s scrape.Samples) {
 	if !f.leads() {
 		return
 	}
 	for t, st := range f.OpenMoves() {
 		id := strconv.FormatUint(t.Id, 10)
-		s.gauge("hawser_tenant_move_state", "1 for the current state of a tenant that follows a source.", 1, "tenant", id, "state", adminpb.EnumWord(st.Phase, "FOLLOW_PHASE_"))
-		s.flag("hawser_tenant_move_failing", "1 if following the tenant's source fails or has halted.", st.Error != "", "tenant", id)
+		s.Gauge("hawser_tenant_move_state", "1 for the current state of a tenant that follows a source.", 1, "tenant", id, "state", adminpb.EnumWord(st.Phase, "FOLLOW_PHASE_"))
+		s.Flag("hawser_tenant_move_failing", "1 if following the tenant's source fails or has halted.", st.Error != "", "tenant", id)
 		if st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING {
-			s.gauge("hawser_tenant_move_lag_seconds", "Time since the tenant last had all of its source's changes.", float64(st.LagMs)/1000, "tenant", id)
+			s.Gauge("hawser_tenant_move_lag_seconds", "Time since the tenant last had all of its source's changes.", float64(st.LagMs)/1000, "tenant", id)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/availability"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -142,15 +143,15 @@ func (s availabilityServer) Outages(_ context.Context, r *placementpb.OutagesReq
 const outageRangeSeries = 10
 
 // collectOutages exports the outages that a server has found. It needs no sequencer.
-func (f *Frontend) collectOutages(s samples) {
+func (f *Frontend) collectOutages(s scrape.Samples) {
 	active := make(map[availability.Reason]bool)
 	for _, o := range f.Outages.Outages() {
 		active[o.Reason] = true
 		for _, id := range o.Ranges[:min(len(o.Ranges), outageRangeSeries)] {
-			s.gauge("hawser_outage_range", "1 for each range that an outage affects, for at most ten ranges.", 1, "reason", string(o.Reason), "range", strconv.FormatUint(id, 10))
+			s.Gauge("hawser_outage_range", "1 for each range that an outage affects, for at most ten ranges.", 1, "reason", string(o.Reason), "range", strconv.FormatUint(id, 10))
 		}
 	}
 	for _, reason := range availability.Reasons() {
-		s.flag("hawser_outage", "1 while this server finds the cluster, or some ranges, unavailable for the reason.", active[reason], "reason", string(reason))
+		s.Flag("hawser_outage", "1 while this server finds the cluster, or some ranges, unavailable for the reason.", active[reason], "reason", string(reason))
 	}
 }

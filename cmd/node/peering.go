@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -238,7 +239,7 @@ func (p *peering) begin(ctx context.Context) error {
 		Proxy:  c.Members.AdmitProxy,
 	})
 	p.conversations.Register(p.server)
-	p.n.metrics.Registry().MustRegister(collector(p.collect))
+	p.n.metrics.Registry().MustRegister(scrape.Collector(p.collect))
 	c.Members.Observe(p.followMembers)
 	if err := p.introduce(ctx); err != nil {
 		return err

@@ -3,14 +3,15 @@ package node
 import (
 	"strconv"
 
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // collect exports the use of quotas, and rejections. It names no users or prefixes, because
 // metrics need no login.
-func (p *policy) collect(out samples) {
+func (p *policy) collect(out scrape.Samples) {
 	for kind := range admission.LimitKinds {
-		out.counter("hawser_user_limit_rejected_total", "Requests that this server rejected for a user's limit.", float64(p.Limiter.Rejected(kind)), "limit", kind.String())
+		out.Counter("hawser_user_limit_rejected_total", "Requests that this server rejected for a user's limit.", float64(p.Limiter.Rejected(kind)), "limit", kind.String())
 	}
 	reports := p.front.leads() // Only the sequencer's node exports the use.
 	tenantIDs := make(map[string]uint64)
@@ -27,14 +28,14 @@ func (p *policy) collect(out samples) {
 			prefix = "quota-" + strconv.Itoa(others)
 		}
 		if s.Rejected > 0 {
-			out.counter("hawser_prefix_quota_rejected_total", "Requests that this server rejected for a prefix's quota.", float64(s.Rejected), "prefix", prefix)
+			out.Counter("hawser_prefix_quota_rejected_total", "Requests that this server rejected for a prefix's quota.", float64(s.Rejected), "prefix", prefix)
 		}
 		resource := func(name string, limit, used int64) {
 			if limit > 0 {
-				out.gauge("hawser_prefix_quota_limit", "A prefix's quota of bytes or keys.", float64(limit), "prefix", prefix, "resource", name)
+				out.Gauge("hawser_prefix_quota_limit", "A prefix's quota of bytes or keys.", float64(limit), "prefix", prefix, "resource", name)
 			}
 			if s.Measured {
-				out.gauge("hawser_prefix_quota_used", "Live bytes or keys of a prefix that has a quota.", float64(used), "prefix", prefix, "resource", name)
+				out.Gauge("hawser_prefix_quota_used", "Live bytes or keys of a prefix that has a quota.", float64(used), "prefix", prefix, "resource", name)
 			}
 		}
 		if reports {

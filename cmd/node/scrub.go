@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admin"
 )
@@ -26,16 +27,16 @@ func startScrubGovernor(g *background.Group, c *Core) {
 }
 
 // collectScrub exports the progress of the scrub, and what it and the reads have found.
-func (c *Core) collectScrub(s samples) {
+func (c *Core) collectScrub(s scrape.Samples) {
 	m := c.Integrity
 	for _, kind := range mvcc.MismatchKinds() {
-		s.counter("hawser_derived_mismatches_total", "Times that derived state differed from the versions.", float64(m.Mismatches.Count(kind)), "kind", string(kind))
+		s.Counter("hawser_derived_mismatches_total", "Times that derived state differed from the versions.", float64(m.Mismatches.Count(kind)), "kind", string(kind))
 	}
-	s.counter("hawser_scrub_bytes_total", "Bytes of keys and values that the scrub has checked on this node.", float64(m.Scrub.Bytes.Load()))
-	s.counter("hawser_scrub_busy_seconds_total", "Time that the scrub has worked on this node.", m.Scrub.Budget.Spent().Seconds())
+	s.Counter("hawser_scrub_bytes_total", "Bytes of keys and values that the scrub has checked on this node.", float64(m.Scrub.Bytes.Load()))
+	s.Counter("hawser_scrub_busy_seconds_total", "Time that the scrub has worked on this node.", m.Scrub.Budget.Spent().Seconds())
 	var passed float64
 	if sum := m.Scrub.Summary.Load(); sum.GetPendingReplicas() == 0 {
 		passed = float64(sum.GetOldestUnixMs()) / 1000
 	}
-	s.gauge("hawser_scrub_passed_timestamp_seconds", "Time since which every local replica has passed the scrub, or 0 if one never has.", passed)
+	s.Gauge("hawser_scrub_passed_timestamp_seconds", "Time since which every local replica has passed the scrub, or 0 if one never has.", passed)
 }

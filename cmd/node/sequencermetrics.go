@@ -1,12 +1,14 @@
 package node
 
+import "github.com/hawser-kv/hawser/internal/scrape"
+
 // collectSequencer exports the sequencer's state while it runs on this node.
-func (c *Core) collectSequencer(s samples) {
+func (c *Core) collectSequencer(s scrape.Samples) {
 	st := c.Placement.Stats()
 	if st.Revision == 0 {
 		return
 	}
-	gauge := func(name, help string, value float64) { s.gauge(name, help+" Only on the sequencer's node.", value) }
+	gauge := func(name, help string, value float64) { s.Gauge(name, help+" Only on the sequencer's node.", value) }
 	gauge("hawser_sequencer_revision", "The newest granted revision.", float64(st.Revision))
 	gauge("hawser_sequencer_active_ranges", "Ranges that were written recently.", float64(st.Active))
 	gauge("hawser_sequencer_sessions", "Nodes and proxies connected to the sequencer.", float64(st.Nodes))

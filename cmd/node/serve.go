@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy"
@@ -89,7 +90,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		return err
 	}
 	n.server = server
-	n.metrics.Registry().MustRegister(collector(c.Policy.collect), collector(c.collectFollow), collector(c.collectMoves), collector(c.collectOutages), clockSkewGauge(c.clock))
+	n.metrics.Registry().MustRegister(scrape.Collector(c.Policy.collect), scrape.Collector(c.collectFollow), scrape.Collector(c.collectMoves), scrape.Collector(c.collectOutages), clockSkewGauge(c.clock))
 	clients := server.Serve
 	if len(n.webListeners) > 0 {
 		clients = server.ServeGRPC

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -77,12 +78,12 @@ func (n *process) tlsFiles() []*adminpb.TLSFile {
 }
 
 // collectTLSFiles exports when the certificates in use expire, and which files are rejected.
-func collectTLSFiles(files []*adminpb.TLSFile, out samples) {
+func collectTLSFiles(files []*adminpb.TLSFile, out scrape.Samples) {
 	for _, f := range files {
 		if f.ExpiresUnixMs != 0 {
-			out.gauge("hawser_certificate_expiration_timestamp_seconds", "Unix time at which the certificate in the file of each flag expires.", float64(f.ExpiresUnixMs/1000), "flag", f.Flag)
+			out.Gauge("hawser_certificate_expiration_timestamp_seconds", "Unix time at which the certificate in the file of each flag expires.", float64(f.ExpiresUnixMs/1000), "flag", f.Flag)
 		}
-		out.gauge("hawser_tls_file_rejected", "1 while the server keeps an earlier content of the file of each flag.", float64(min(len(f.Rejected), 1)), "flag", f.Flag)
+		out.Gauge("hawser_tls_file_rejected", "1 while the server keeps an earlier content of the file of each flag.", float64(min(len(f.Rejected), 1)), "flag", f.Flag)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/range/stats"
 )
 
@@ -23,14 +24,14 @@ func cpuTime() time.Duration {
 }
 
 // collectLoad exports the measure of this node's load, the cycle of its batches and the pressure of its feeds.
-func (c *Core) collectLoad(s samples) {
-	s.gauge("hawser_node_batch_cycle_seconds", "How long this node's workers and senders may wait for fuller batches. It is 0 unless the node is short of CPU.",
+func (c *Core) collectLoad(s scrape.Samples) {
+	s.Gauge("hawser_node_batch_cycle_seconds", "How long this node's workers and senders may wait for fuller batches. It is 0 unless the node is short of CPU.",
 		c.cfg.pacer.CycleLength().Seconds())
 	_, pressure := c.Remote.FeedLag()
-	s.gauge("hawser_watch_write_pressure", "How far another member or a proxy is behind with the watch events that this node sends it, from 0 to 8. Each step halves the write rate of the ranges that it watches.", float64(pressure))
+	s.Gauge("hawser_watch_write_pressure", "How far another member or a proxy is behind with the watch events that this node sends it, from 0 to 8. Each step halves the write rate of the ranges that it watches.", float64(pressure))
 	u := c.Statistics.Gauge.Utilization()
 	for resource, percent := range map[capacity.Resource]uint32{capacity.CPU: u.Cpu, capacity.Worker: u.Worker, capacity.Disk: u.Disk, capacity.Link: u.Link} {
-		s.gauge("hawser_node_utilization_ratio", "How busy a resource of this node was in the last ten seconds: cpu, worker, disk or link. From 0.85 it is saturated.",
+		s.Gauge("hawser_node_utilization_ratio", "How busy a resource of this node was in the last ten seconds: cpu, worker, disk or link. From 0.85 it is saturated.",
 			float64(percent)/100, "resource", string(resource))
 	}
 }

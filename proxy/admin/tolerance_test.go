@@ -9,6 +9,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -92,10 +95,12 @@ func TestStatusComparesToleranceWithTheSettings(t *testing.T) {
 		if got := summaryOf(st); got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}
-		metrics := tc.view.metrics()
+		registry := prometheus.NewRegistry()
+		registry.MustRegister(scrape.Collector(func(out scrape.Samples) { tc.view.collect(out, st) }))
+		families, err := registry.Gather()
 		for _, want := range []string{"hawser_cluster_failures_wanted", "hawser_cluster_members"} {
-			if !slices.ContainsFunc(metrics, func(m prometheus.Metric) bool { return strings.Contains(m.Desc().String(), want) }) {
-				t.Errorf("%s: no metric %s", name, want)
+			if !slices.ContainsFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == want }) {
+				t.Errorf("%s: no metric %s: %v", name, want, err)
 			}
 		}
 	}

@@ -9,12 +9,13 @@ import (
 	"io"
 	"strings"
 
-	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/scrape"
 )
 
 // Config says where the log goes and what it holds.
@@ -68,20 +69,13 @@ func Open(cfg Config, server Server, identify func(context.Context) Caller, logg
 // Close writes the buffered records, or gives up on them after two seconds. It may be called again.
 func (l *Log) Close() { l.journal.close() }
 
-// Collectors returns the log's metrics.
-func (l *Log) Collectors() []prometheus.Collector {
+// Collect exports the log's metrics.
+func (l *Log) Collect(out scrape.Samples) {
 	j := l.journal
-	counter := func(name, help string, load func() uint64) prometheus.Collector {
-		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(load()) })
-	}
-	return []prometheus.Collector{
-		counter("hawser_audit_records_total", "Records written to the audit log.", j.written.Load),
-		counter("hawser_audit_dropped_records_total", "Audit records dropped because the buffer was full.", j.dropped.Load),
-		counter("hawser_audit_write_failures_total", "Failed writes to the audit log. Each is retried.", j.failures.Load),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "hawser_audit_blocked_seconds", Help: "How long the current write to the audit log has been stalled or failing.",
-		}, func() float64 { return j.blocked().Seconds() }),
-	}
+	out.Counter("hawser_audit_records_total", "Records written to the audit log.", float64(j.written.Load()))
+	out.Counter("hawser_audit_dropped_records_total", "Audit records dropped because the buffer was full.", float64(j.dropped.Load()))
+	out.Counter("hawser_audit_write_failures_total", "Failed writes to the audit log. Each is retried.", float64(j.failures.Load()))
+	out.Gauge("hawser_audit_blocked_seconds", "How long the current write to the audit log has been stalled or failing.", j.blocked().Seconds())
 }
 
 // call is a call that may be recorded.
