@@ -7,8 +7,8 @@ import (
 	"sort"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/mvcc/spans"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // conflicts orders the requests of a range that touch the same keys.
@@ -42,24 +42,10 @@ type conflicts struct {
 	plain plainConflicts
 }
 
-// keyAccess is one span that a request touches: [start, end), end empty meaning the
-// end of the keyspace.
-type keyAccess struct {
-	start, end []byte
-	write      bool
-}
-
-// pointAccess is the access of one key.
-func pointAccess(key []byte, write bool) keyAccess {
-	end := make([]byte, len(key)+1)
-	copy(end, key)
-	return keyAccess{start: key, end: end, write: write}
-}
-
 // ticket is the place of one request in the table.
 type ticket struct {
 	owner    *request
-	accesses []keyAccess
+	accesses []mvcc.Access
 	// place grows with each request that enters.
 	place uint64
 	// blocker is who the request waits for, in whose list of waiters it is then.
@@ -69,8 +55,6 @@ type ticket struct {
 	left                   bool
 	// sorted: it is in conflicts.sorted, and not in the trees.
 	sorted bool
-	// inline keeps the accesses of the usual request without an allocation.
-	inline [1]keyAccess
 }
 
 // enter adds a request behind all that are there. It reports whether it is
@@ -90,7 +74,7 @@ func (c *conflicts) enter(t *ticket) bool {
 	}
 	for i := range t.accesses {
 		a := &t.accesses[i]
-		c.nodes += c.treeOf(a).Set(a.start, a.end, t.place, t)
+		c.nodes += c.treeOf(a).Set(a.Start, a.End, t.place, t)
 	}
 	return t.blocker == nil
 }
@@ -110,7 +94,7 @@ func (c *conflicts) leave(t *ticket) {
 	} else {
 		for i := range t.accesses {
 			a := &t.accesses[i]
-			c.nodes += c.treeOf(a).Delete(a.start, a.end, t.place)
+			c.nodes += c.treeOf(a).Delete(a.Start, a.End, t.place)
 		}
 	}
 	t.stopWaiting()
@@ -138,8 +122,8 @@ func (c *conflicts) leave(t *ticket) {
 // there is none.
 func (c *conflicts) blockerOf(t *ticket) (blocker *ticket) {
 	var latest uint64
-	look := func(in *spans.Tree[*ticket], a *keyAccess) {
-		found, place, ok, nodes := in.Latest(a.start, a.end, latest, t.place)
+	look := func(in *spans.Tree[*ticket], a *mvcc.Access) {
+		found, place, ok, nodes := in.Latest(a.Start, a.End, latest, t.place)
 		c.nodes += nodes
 		if ok {
 			blocker, latest = found, place
@@ -148,7 +132,7 @@ func (c *conflicts) blockerOf(t *ticket) (blocker *ticket) {
 	for i := range t.accesses {
 		a := &t.accesses[i]
 		look(&c.writes, a)
-		if a.write {
+		if a.Write {
 			look(&c.reads, a)
 		}
 	}
@@ -164,36 +148,37 @@ func (c *conflicts) blockerOf(t *ticket) (blocker *ticket) {
 const minSortedSpans, maxSortedRequests = 32, 16
 
 // ascendingWrites reports whether each span is written, and ends before the next begins.
-func ascendingWrites(spans []keyAccess) bool {
+func ascendingWrites(spans []mvcc.Access) bool {
 	for i := range spans {
-		if !spans[i].write || spans[i].before(&spans[i]) || i > 0 && !spans[i-1].before(&spans[i]) {
+		if !spans[i].Write || endsBefore(&spans[i], &spans[i]) || i > 0 && !endsBefore(&spans[i-1], &spans[i]) {
 			return false
 		}
 	}
 	return true
 }
 
-func (a *keyAccess) before(b *keyAccess) bool {
-	return len(a.end) > 0 && bytes.Compare(a.end, b.start) <= 0
+// endsBefore reports whether a ends at or before the start of b.
+func endsBefore(a, b *mvcc.Access) bool {
+	return len(a.End) > 0 && bytes.Compare(a.End, b.Start) <= 0
 }
 
 // conflictsWith reports whether t, which is sorted, conflicts with another request.
 func (t *ticket) conflictsWith(other *ticket) bool {
 	own, theirs := t.accesses, other.accesses
-	if other.sorted && (own[len(own)-1].before(&theirs[0]) || theirs[len(theirs)-1].before(&own[0])) {
+	if other.sorted && (endsBefore(&own[len(own)-1], &theirs[0]) || endsBefore(&theirs[len(theirs)-1], &own[0])) {
 		return false
 	}
 	for i := range theirs {
 		a := &theirs[i]
-		if at := sort.Search(len(own), func(j int) bool { return !own[j].before(a) }); at < len(own) && !a.before(&own[at]) {
+		if at := sort.Search(len(own), func(j int) bool { return !endsBefore(&own[j], a) }); at < len(own) && !endsBefore(a, &own[at]) {
 			return true
 		}
 	}
 	return false
 }
 
-func (c *conflicts) treeOf(a *keyAccess) *spans.Tree[*ticket] {
-	if a.write {
+func (c *conflicts) treeOf(a *mvcc.Access) *spans.Tree[*ticket] {
+	if a.Write {
 		return &c.writes
 	}
 	return &c.reads
@@ -226,5 +211,3 @@ func (t *ticket) stopWaiting() {
 	}
 	t.blocker, t.prevWaiter, t.nextWaiter = nil, nil, nil
 }
-
-func (a *keyAccess) span() rangepb.Span { return rangepb.Span{Start: a.start, End: a.end} }

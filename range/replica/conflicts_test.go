@@ -7,6 +7,8 @@ import (
 	"math/rand"
 	"slices"
 	"testing"
+
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // naiveConflicts is the definition: a request is free when no earlier one that
@@ -19,7 +21,7 @@ func conflicting(a, b *ticket) bool {
 	for i := range a.accesses {
 		for j := range b.accesses {
 			x, y := &a.accesses[i], &b.accesses[j]
-			if (x.write || y.write) && overlap(x, y) {
+			if (x.Write || y.Write) && overlap(x, y) {
 				return true
 			}
 		}
@@ -27,8 +29,13 @@ func conflicting(a, b *ticket) bool {
 	return false
 }
 
-func overlap(x, y *keyAccess) bool {
-	return (len(y.end) == 0 || bytes.Compare(x.start, y.end) < 0) && (len(x.end) == 0 || bytes.Compare(y.start, x.end) < 0)
+// pointAccess is the access of one key.
+func pointAccess(key []byte, write bool) mvcc.Access {
+	return mvcc.Access{Start: key, End: append(bytes.Clone(key), 0), Write: write}
+}
+
+func overlap(x, y *mvcc.Access) bool {
+	return (len(y.End) == 0 || bytes.Compare(x.Start, y.End) < 0) && (len(x.End) == 0 || bytes.Compare(y.Start, x.End) < 0)
 }
 
 func (n *naiveConflicts) free(t *ticket) bool {
@@ -113,7 +120,7 @@ func TestRequestsAreFreeExactlyWhenNoEarlierConflictIsLeft(t *testing.T) {
 }
 
 // ascendingPuts may interleave with others, or share only their first or last key.
-func ascendingPuts(rng *rand.Rand) (puts []keyAccess) {
+func ascendingPuts(rng *rand.Rand) (puts []mvcc.Access) {
 	prefix, first := byte('a'+rng.Intn(6)), rng.Intn(2)+2*(minSortedSpans-1)*rng.Intn(3)
 	for i := range minSortedSpans {
 		puts = append(puts, pointAccess([]byte{prefix, byte(first + 2*i)}, true))
@@ -121,15 +128,15 @@ func ascendingPuts(rng *rand.Rand) (puts []keyAccess) {
 	return puts
 }
 
-func randomAccess(rng *rand.Rand) keyAccess {
+func randomAccess(rng *rand.Rand) mvcc.Access {
 	key := []byte{byte('a' + rng.Intn(6))}
 	a := pointAccess(key, rng.Intn(2) == 0)
 	switch rng.Intn(4) {
 	case 0:
-		a.end = []byte{key[0] + byte(1+rng.Intn(4))}
+		a.End = []byte{key[0] + byte(1+rng.Intn(4))}
 	case 1:
 		if rng.Intn(3) == 0 {
-			a.end = nil
+			a.End = nil
 		}
 	}
 	return a
@@ -139,10 +146,10 @@ func (t *ticket) String() string {
 	s := ""
 	for _, a := range t.accesses {
 		mode := "r"
-		if a.write {
+		if a.Write {
 			mode = "w"
 		}
-		s += fmt.Sprintf("%d:[%q,%q)%s ", t.place, a.start, a.end, mode)
+		s += fmt.Sprintf("%d:[%q,%q)%s ", t.place, a.Start, a.End, mode)
 	}
 	return s
 }
@@ -155,60 +162,60 @@ func TestConflictTableLooksAtFewNodes(t *testing.T) {
 		t.Skip("make test-long runs it")
 	}
 	key := func(format string, args ...any) []byte { return fmt.Appendf(nil, format, args...) }
-	read := func(start, end []byte) keyAccess { return keyAccess{start: start, end: end} }
+	read := func(start, end []byte) mvcc.Access { return mvcc.Access{Start: start, End: end} }
 	for _, tc := range []struct {
 		name string
 		// spansOf are the spans of the i-th of n requests.
-		spansOf func(i, n int) []keyAccess
+		spansOf func(i, n int) []mvcc.Access
 		spans   int // of a request
 	}{
-		{"a put and 100 small reads each, in no conflict", func(i, _ int) (all []keyAccess) {
+		{"a put and 100 small reads each, in no conflict", func(i, _ int) (all []mvcc.Access) {
 			all = append(all, pointAccess(key("put/%06d", i), true))
 			for j := range 100 {
 				all = append(all, read(key("r/%06d/%03d", i, j), key("r/%06d/%03d~", i, j)))
 			}
 			return all
 		}, 101},
-		{"the same, reading the same spans", func(i, _ int) (all []keyAccess) {
+		{"the same, reading the same spans", func(i, _ int) (all []mvcc.Access) {
 			all = append(all, pointAccess(key("put/%06d", i), true))
 			for j := range 100 {
 				all = append(all, read(key("r/%03d", j), key("r/%03d~", j)))
 			}
 			return all
 		}, 101},
-		{"a hot key", func(int, int) []keyAccess { return []keyAccess{pointAccess(key("hot"), true)} }, 1},
-		{"a compare and a put on a hot key", func(int, int) []keyAccess {
-			return []keyAccess{pointAccess(key("hot"), false), pointAccess(key("hot"), true)}
+		{"a hot key", func(int, int) []mvcc.Access { return []mvcc.Access{pointAccess(key("hot"), true)} }, 1},
+		{"a compare and a put on a hot key", func(int, int) []mvcc.Access {
+			return []mvcc.Access{pointAccess(key("hot"), false), pointAccess(key("hot"), true)}
 		}, 2},
-		{"puts of different keys", func(i, _ int) []keyAccess { return []keyAccess{pointAccess(key("k%06d", i*7919%100003), true)} }, 1},
-		{"deletes of one prefix", func(int, int) []keyAccess { return []keyAccess{{start: key("p/"), end: key("p0"), write: true}} }, 1},
-		{"puts below a prefix that others read", func(i, _ int) []keyAccess {
+		{"puts of different keys", func(i, _ int) []mvcc.Access { return []mvcc.Access{pointAccess(key("k%06d", i*7919%100003), true)} }, 1},
+		{"deletes of one prefix", func(int, int) []mvcc.Access { return []mvcc.Access{{Start: key("p/"), End: key("p0"), Write: true}} }, 1},
+		{"puts below a prefix that others read", func(i, _ int) []mvcc.Access {
 			if i%2 == 0 {
-				return []keyAccess{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
+				return []mvcc.Access{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
 			}
-			return []keyAccess{pointAccess(key("p/%06d", i*7919%100003), true)}
+			return []mvcc.Access{pointAccess(key("p/%06d", i*7919%100003), true)}
 		}, 2},
-		{"reads of a prefix, then puts below it", func(i, n int) []keyAccess {
+		{"reads of a prefix, then puts below it", func(i, n int) []mvcc.Access {
 			if i < n/2 {
-				return []keyAccess{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
+				return []mvcc.Access{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
 			}
-			return []keyAccess{pointAccess(key("p/%06d", i*7919%100003), true)}
+			return []mvcc.Access{pointAccess(key("p/%06d", i*7919%100003), true)}
 		}, 2},
-		{"puts below a prefix, then reads of it", func(i, n int) []keyAccess {
+		{"puts below a prefix, then reads of it", func(i, n int) []mvcc.Access {
 			if i < n/2 {
-				return []keyAccess{pointAccess(key("p/%06d", i*7919%100003), true)}
+				return []mvcc.Access{pointAccess(key("p/%06d", i*7919%100003), true)}
 			}
-			return []keyAccess{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
+			return []mvcc.Access{read(key("p/"), key("p0")), pointAccess(key("q/%06d", i), true)}
 		}, 2},
-		{"nested reads around a key that is then put", func(i, n int) []keyAccess {
+		{"nested reads around a key that is then put", func(i, n int) []mvcc.Access {
 			if i < n-1 {
-				return []keyAccess{read(key("a%06d", i), key("z%06d", n-i)), pointAccess(key("zz/%06d", i), true)}
+				return []mvcc.Access{read(key("a%06d", i), key("z%06d", n-i)), pointAccess(key("zz/%06d", i), true)}
 			}
-			return []keyAccess{pointAccess(key("m"), true)}
+			return []mvcc.Access{pointAccess(key("m"), true)}
 		}, 2},
-		{"a latch over many keys, then puts of them", func(i, n int) (all []keyAccess) {
+		{"a latch over many keys, then puts of them", func(i, n int) (all []mvcc.Access) {
 			if i > 0 {
-				return []keyAccess{pointAccess(key("k%06d", i), true)}
+				return []mvcc.Access{pointAccess(key("k%06d", i), true)}
 			}
 			for j := range n {
 				all = append(all, pointAccess(key("k%06d", j), j%2 == 0))
@@ -256,7 +263,7 @@ func TestGivingUpFreesAtOnce(t *testing.T) {
 	c := conflicts{unblocked: func(x *ticket) { free = append(free, x) }}
 	var all []*ticket
 	for i := range 1000 {
-		x := &ticket{accesses: []keyAccess{pointAccess([]byte("hot"), true)}}
+		x := &ticket{accesses: []mvcc.Access{pointAccess([]byte("hot"), true)}}
 		if got := c.enter(x); got != (i == 0) {
 			t.Fatalf("request %d is free: %v", i, got)
 		}

@@ -52,11 +52,11 @@ func (p plainConflicts) verifyBlocker(t *ticket) {
 	}
 }
 
-func anyPairConflicts(some, others []keyAccess) bool {
-	endsAfter := func(a, b *keyAccess) bool { return len(a.end) == 0 || bytes.Compare(b.start, a.end) < 0 }
+func anyPairConflicts(some, others []mvcc.Access) bool {
+	endsAfter := func(a, b *mvcc.Access) bool { return len(a.End) == 0 || bytes.Compare(b.Start, a.End) < 0 }
 	for i := range some {
 		for j := range others {
-			if a, b := &some[i], &others[j]; (a.write || b.write) && endsAfter(a, b) && endsAfter(b, a) {
+			if a, b := &some[i], &others[j]; (a.Write || b.Write) && endsAfter(a, b) && endsAfter(b, a) {
 				return true
 			}
 		}

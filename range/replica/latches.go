@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -48,7 +49,7 @@ func (l *leader) settle(q *request) {
 	if len(q.accesses) == 0 {
 		q.afterSeq = l.proposals.nextSeq - 1 // A deposit raises no revision.
 	}
-	if len(q.accesses) == 0 || slices.ContainsFunc(q.accesses, func(a keyAccess) bool { return l.proposals.overlay.Touches(a.start, a.end) }) {
+	if len(q.accesses) == 0 || slices.ContainsFunc(q.accesses, func(a mvcc.Access) bool { return l.proposals.overlay.Touches(a.Start, a.End) }) {
 		q.after = l.proposals.revision
 	}
 	l.settling = append(l.settling, q)

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"slices"
+
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -69,22 +71,14 @@ const (
 func newWriteRequest(w *Write) *request {
 	q := &request{write: w, bytes: requestOverhead + int(w.Req.Class().Bytes)}
 	q.ticket.owner = q
-	q.accesses = q.inline[:0]
-	switch {
-	case w.Req.Put != nil:
-		q.accesses = append(q.accesses, pointAccess(w.Req.Put.Key, true))
-	case w.Req.DeleteRange != nil && len(w.Req.DeleteRange.RangeEnd) == 0:
-		q.accesses = append(q.accesses, pointAccess(w.Req.DeleteRange.Key, true))
-	default:
-		q.setAccesses(w.Req.Spans())
-	}
+	q.accesses = w.Req.Spans()
 	return q
 }
 
 func newLatchRequest(l *Latch) *request {
 	q := &request{latch: l, owner: deposit.OwnerOf(l.Owner), bytes: requestOverhead}
 	q.ticket.owner = q
-	q.setAccesses(l.Spans)
+	q.accesses = slices.Clone(l.Spans) // A given latch outlives its call.
 	for i := range l.Spans {
 		q.bytes += len(l.Spans[i].Start) + len(l.Spans[i].End)
 	}
@@ -94,21 +88,9 @@ func newLatchRequest(l *Latch) *request {
 // requestOverhead is what a request costs in memory beyond its bytes.
 const requestOverhead = 256
 
-func (q *request) setAccesses(spans []mvcc.Access) {
-	q.accesses = make([]keyAccess, len(spans))
-	for i, s := range spans {
-		q.accesses[i] = keyAccess{start: s.Start, end: s.End, write: s.Write}
-	}
-}
-
 // within reports that everything the request touches lies in the span.
 func (q *request) within(s rangepb.Span) bool {
-	for i := range q.accesses {
-		if !s.Covers(q.accesses[i].span()) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(q.accesses, func(a mvcc.Access) bool { return !s.Covers(rangepb.Span{Start: a.Start, End: a.End}) })
 }
 
 // epoch is the epoch that the sender of the request named.

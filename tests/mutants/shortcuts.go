@@ -107,7 +107,7 @@ var shortcutMutants = []mutant{
 	{
 		name: "sorted-requests-touch", rule: shortcutRule,
 		change: "Two sorted requests that share only their outermost key do not conflict.",
-		edits:  []edit{{"range/replica/conflicts.go", "own[len(own)-1].before", "own[len(own)-2].before"}},
+		edits:  []edit{{"range/replica/conflicts.go", "&own[len(own)-1], ", "&own[len(own)-2], "}},
 		test:   &unitTest{"./range/replica", "TestRequestsAreFreeExactlyWhenNoEarlierConflictIsLeft"},
 	},
 	{
