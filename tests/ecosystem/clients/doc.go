@@ -1,3 +1,3 @@
 // Package clients tests programs that keep their data in etcd against the shipped binary, on loopback.
-// `make seaweedfs coredns python-clients reverse-proxies limits` runs them.
+// `make seaweedfs coredns python-clients reverse-proxies limits test-long` runs them.
 package clients
