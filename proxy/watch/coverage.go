@@ -43,15 +43,8 @@ func newCoverage() (c coverage) {
 
 // holding returns the segment that has the key.
 func (c *coverage) holding(key []byte) *spans.Node[segment] {
-	var last *spans.Node[segment]
-	for n := c.segments.Root(); n != nil; {
-		if bytes.Compare(n.Item.span.Start, key) <= 0 {
-			last, n = n, n.Right
-		} else {
-			n = n.Left
-		}
-	}
-	return last
+	n, _ := divide(c.segments.Root(), func(s *segment) bool { return bytes.Compare(s.span.Start, key) <= 0 })
+	return n
 }
 
 // exact returns the segment that is the span, nil if there is none.
@@ -108,22 +101,20 @@ func (c *coverage) remove(n *spans.Node[segment]) {
 	c.segments.Remove(n)
 }
 
-// take takes a chunk and returns those of its events that are new. Of keys of which
-// less was taken than the chunk begins with it takes nothing: complete is false then.
-func (c *coverage) take(chunk *rangepb.FeedChunk, events []mvcc.Event) (fresh []mvcc.Event, complete bool) {
+// take takes a chunk and returns those of its events that are new. Of some keys less may have been taken than the chunk
+// begins with: skipped then says that what lies between is left to history.
+func (c *coverage) take(chunk *rangepb.FeedChunk, events []mvcc.Event) (fresh []mvcc.Event, skipped bool) {
 	all := c.cut(chunk.Span)
-	fresh, complete = events, !slices.ContainsFunc(all, func(n *spans.Node[segment]) bool { return n.Item.upTo < chunk.After })
-	if !complete || len(all) > 1 || all[0].Item.upTo > chunk.After {
+	if fresh = events; len(all) > 1 || all[0].Item.upTo > chunk.After {
 		fresh = nil
 		for i := range events {
-			fresh = appendFresh(fresh, all, chunk.After, &events[i])
+			fresh = appendFresh(fresh, all, &events[i])
 		}
 	}
 	same := true
 	for _, n := range all {
-		if n.Item.upTo >= chunk.After {
-			n.Item.upTo = max(n.Item.upTo, chunk.UpTo)
-		}
+		skipped = skipped || n.Item.upTo < chunk.After
+		n.Item.upTo = max(n.Item.upTo, chunk.After, chunk.UpTo)
 		same = same && n.Item.upTo == all[0].Item.upTo
 	}
 	if same && len(all) > 1 {
@@ -133,26 +124,25 @@ func (c *coverage) take(chunk *rangepb.FeedChunk, events []mvcc.Event) (fresh []
 		}
 		c.segments.Insert(whole)
 	}
-	return fresh, complete
+	return fresh, skipped
 }
 
 // appendFresh appends what is new of an event of a chunk over the segments: all of it or
 // nothing, but for the deletion of a span, of which parts may be.
-func appendFresh(fresh []mvcc.Event, all []*spans.Node[segment], after int64, e *mvcc.Event) []mvcc.Event {
-	takes := func(n *spans.Node[segment]) bool { return after <= n.Item.upTo && n.Item.upTo < e.Revision }
+func appendFresh(fresh []mvcc.Event, all []*spans.Node[segment], e *mvcc.Event) []mvcc.Event {
 	if !e.Span {
 		i, found := slices.BinarySearchFunc(all, e.Kv.Key, func(n *spans.Node[segment], key []byte) int { return bytes.Compare(n.Item.span.Start, key) })
 		if !found {
 			i--
 		}
-		if takes(all[i]) {
+		if all[i].Item.upTo < e.Revision {
 			fresh = append(fresh, *e)
 		}
 		return fresh
 	}
 	for _, n := range all {
 		part := n.Item.span.Clip(rangepb.Span{Start: e.Kv.Key, End: e.SpanEnd})
-		if part.IsEmpty() || !takes(n) {
+		if part.IsEmpty() || n.Item.upTo >= e.Revision {
 			continue
 		}
 		if len(part.End) == 0 {
@@ -163,15 +153,4 @@ func appendFresh(fresh []mvcc.Event, all []*spans.Node[segment], after int64, e 
 		fresh = append(fresh, clipped)
 	}
 	return fresh
-}
-
-// skip says that what was not taken of a span up to a revision is in the history. It
-// returns whether there was something.
-func (c *coverage) skip(s rangepb.Span, upTo int64) (skipped bool) {
-	for _, n := range c.cut(s) {
-		if n.Item.upTo < upTo {
-			n.Item.upTo, skipped = upTo, true
-		}
-	}
-	return skipped
 }

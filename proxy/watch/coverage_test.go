@@ -32,7 +32,7 @@ func deletionOf(start, end string, revision int64) mvcc.Event {
 }
 
 // What is new of a chunk is taken once, key by key, however chunks overlap in revisions
-// and in keys; of keys of which an earlier part is missing nothing is taken.
+// and in keys; an earlier part that is missing is skipped.
 func TestCoverageTakesWhatIsNew(t *testing.T) {
 	c := newCoverage()
 	for _, step := range []struct {
@@ -49,12 +49,13 @@ func TestCoverageTakesWhatIsNew(t *testing.T) {
 		{"more of it", spanOf("", ""), 4, 6, []mvcc.Event{putOf("x", 5), putOf("y", 6)}, "y@6", true, `["", end)=6`},
 		{"a part", spanOf("m", ""), 6, 9, []mvcc.Event{putOf("x", 8)}, "x@8", true, `["", "m")=6 ["m", end)=9`},
 		{"what the part has", spanOf("", ""), 6, 8, []mvcc.Event{putOf("a", 7), putOf("x", 8)}, "a@7", true, `["", "m")=8 ["m", end)=9`},
-		{"a gap in a part", spanOf("", ""), 9, 10, []mvcc.Event{putOf("a", 10), putOf("x", 10)}, "x@10", false, `["", "m")=8 ["m", end)=10`},
-		{"deletions of spans", spanOf("", ""), 8, 11, []mvcc.Event{deletionOf("b", "y", 9), deletionOf("c", "", 11)}, "b-m@9 c-m@11 m-@11", true, `["", end)=11`},
-		{"in the middle", spanOf("f", "h"), 11, 12, nil, "", true, `["", "f")=11 ["f", "h")=12 ["h", end)=11`},
-		{"over all", spanOf("", ""), 11, 13, []mvcc.Event{putOf("f", 12), putOf("h", 12), putOf("g", 13)}, "h@12 g@13", true, `["", end)=13`},
+		{"a gap in a part", spanOf("", ""), 9, 10, []mvcc.Event{putOf("a", 10), putOf("x", 10)}, "a@10 x@10", false, `["", end)=10`},
+		{"another part", spanOf("m", ""), 10, 11, nil, "", true, `["", "m")=10 ["m", end)=11`},
+		{"deletions of spans", spanOf("", ""), 10, 12, []mvcc.Event{deletionOf("b", "y", 11), deletionOf("c", "", 12)}, "b-m@11 c-m@12 m-@12", true, `["", end)=12`},
+		{"in the middle", spanOf("f", "h"), 12, 13, nil, "", true, `["", "f")=12 ["f", "h")=13 ["h", end)=12`},
+		{"over all", spanOf("", ""), 12, 14, []mvcc.Event{putOf("f", 13), putOf("h", 13), putOf("g", 14)}, "h@13 g@14", true, `["", end)=14`},
 	} {
-		fresh, complete := c.take(&rangepb.FeedChunk{Span: step.span, After: step.after, UpTo: step.upTo}, step.events)
+		fresh, skipped := c.take(&rangepb.FeedChunk{Span: step.span, After: step.after, UpTo: step.upTo}, step.events)
 		var texts, covered []string
 		for _, e := range fresh {
 			text := fmt.Sprintf("%s@%d", e.Kv.Key, e.Revision)
@@ -64,8 +65,8 @@ func TestCoverageTakesWhatIsNew(t *testing.T) {
 			texts = append(texts, text)
 		}
 		c.segments.Each(func(s *segment) { covered = append(covered, fmt.Sprintf("%s=%d", s.span, s.upTo)) })
-		if got := fmt.Sprint(texts); got != "["+step.fresh+"]" || complete != step.complete {
-			t.Errorf("%s: new are %s, complete %v; want [%s], %v", step.what, got, complete, step.fresh, step.complete)
+		if got := fmt.Sprint(texts); got != "["+step.fresh+"]" || skipped == step.complete {
+			t.Errorf("%s: new are %s, complete %v; want [%s], %v", step.what, got, !skipped, step.fresh, step.complete)
 		}
 		if got := fmt.Sprint(covered); got != "["+step.covered+"]" {
 			t.Errorf("%s: covered is %s, want [%s]", step.what, got, step.covered)

@@ -48,11 +48,6 @@ type markOrder struct{}
 func (markOrder) Compare(a, b **mark) int    { return bytes.Compare((*a).start, (*b).start) }
 func (markOrder) Refresh(*spans.Node[*mark]) {}
 
-func (d *demand) reset() {
-	d.unfollowed = spans.Balanced[*mark, markOrder]{}
-	d.followed = make(map[uint64]*mark)
-}
-
 func (d *demand) unfollow(x *mark) {
 	delete(d.followed, x.id)
 	x.unfollowed, x.watchedBy = d.unfollowed.Insert(x), nil
@@ -67,18 +62,12 @@ func (d *demand) remove(x *mark) {
 }
 
 // firstUnfollowed returns the first unfollowed range that overlaps a span, or nil.
-func (d *demand) firstUnfollowed(s rangepb.Span) (first *mark) {
-	for n := d.unfollowed.Root(); n != nil; {
-		if endsAfter(n.Item.end, s.Start) {
-			first, n = n.Item, n.Left
-		} else {
-			n = n.Right
-		}
-	}
-	if first == nil || !endsAfter(s.End, first.start) {
+func (d *demand) firstUnfollowed(s rangepb.Span) *mark {
+	_, first := divide(d.unfollowed.Root(), func(x **mark) bool { return !endsAfter((*x).end, s.Start) })
+	if first == nil || !endsAfter(s.End, first.Item.start) {
 		return nil
 	}
-	return first
+	return first.Item
 }
 
 // raising notes that a range's m is about to rise. before is the R of the previous cut.
@@ -142,7 +131,7 @@ func (f *Frontier) skipUnfollowedLocked(x *mark) {
 	if n := f.segmentLocked(x); n != nil {
 		n.Item.upTo = max(n.Item.upTo, x.m)
 	} else {
-		f.mu.covered.skip(x.span(), x.m)
+		f.mu.covered.take(&rangepb.FeedChunk{Span: x.span(), After: x.m, UpTo: x.m}, nil)
 	}
 	f.mu.demand.skipped = max(f.mu.demand.skipped, x.m)
 }

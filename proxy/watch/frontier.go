@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -46,8 +45,9 @@ type Frontier struct {
 		pending map[uint64]*mark
 		// tiles has what the pending ones have.
 		tiles tiling
-		// news is what the hub was not told yet.
-		news frontierNews
+		// inbox has the events that the hub was not told of yet, and news the ranges that have come, gone or moved since.
+		inbox inbox
+		news  []*mark
 		// demand has the ranges that need no feed.
 		demand demand
 	}
@@ -58,7 +58,9 @@ type mark struct {
 	id         uint64
 	start, end []byte // end empty: to the end of the keyspace
 	tile       *spans.Node[tile]
-	told       bool // it is among the news
+	// told: it is among the news. known: the hub has heard of it. viewed is its tile in the hub's view, which only that uses.
+	told, known bool
+	viewed      *spans.Node[tile]
 	// segment is that of the range's span, if there is one and it is not gone.
 	segment *spans.Node[segment]
 	// m of the newest cut.
@@ -81,7 +83,7 @@ func NewFrontier() *Frontier {
 	f.mu.byID = make(map[uint64]*mark)
 	f.mu.covered = newCoverage()
 	f.mu.pending = make(map[uint64]*mark)
-	f.mu.demand.reset()
+	f.mu.demand.followed = make(map[uint64]*mark)
 	return f
 }
 
@@ -137,7 +139,7 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before *horizon) {
 	for i, d := range c.Descriptors {
 		x := &mark{id: d.RangeId, start: d.Start, end: d.End}
 		// The keys of the span stay complete up to where they were.
-		x.complete = f.completeLocked(x.start, x.end, before.of(x.start, x.end))
+		x.complete = f.mu.tiles.complete(x.start, x.end, before.of(x.start, x.end))
 		if prior := f.mu.byID[x.id]; prior != nil && !c.First {
 			x.m = prior.m
 		}
@@ -155,11 +157,9 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before *horizon) {
 		named[i] = x
 	}
 	if c.First {
-		f.mu.byID = make(map[uint64]*mark, len(named))
-		f.mu.pending = make(map[uint64]*mark)
-		f.mu.tiles = tiling{}
-		f.mu.news.reset()
-		f.mu.demand.reset()
+		for _, id := range slices.Sorted(maps.Keys(f.mu.byID)) {
+			f.removeLocked(id)
+		}
 	}
 	for _, d := range c.Descriptors {
 		f.removeLocked(d.RangeId)
@@ -176,26 +176,13 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before *horizon) {
 		}
 		x.tile = f.mu.tiles.add(x.id, x.start, x.end)
 		f.mu.byID[x.id] = x
-		f.mu.news.layout = append(f.mu.news.layout, layoutNews{id: x.id, start: x.start, end: x.end})
+		f.tellLocked(x)
 		f.waitLocked(x)
 		f.settleLocked(x, x.complete)
 	}
-	if len(f.mu.news.layout) > 2*len(f.mu.byID)+1024 {
-		// The hub has not asked for long: to name the whole keyspace takes less room than
-		// all the news.
-		f.mu.news.reset()
-		f.mu.tiles.tiles.Each(func(t *tile) {
-			f.mu.news.layout = append(f.mu.news.layout, layoutNews{id: t.id, start: t.start, end: t.end})
-		})
-		for _, x := range f.mu.byID {
-			x.told = false
-		}
-		f.mu.news.moved = nil
-		for _, x := range f.mu.pending {
-			x.told = true
-			f.mu.news.moved = append(f.mu.news.moved, x)
-		}
-		slices.SortFunc(f.mu.news.moved, func(x, y *mark) int { return cmp.Compare(x.id, y.id) })
+	if len(f.mu.news) > 2*len(f.mu.byID)+1024 {
+		// The hub has not asked for long. It need not hear of ranges that have come and gone meanwhile.
+		f.mu.news = slices.DeleteFunc(f.mu.news, func(x *mark) bool { return !x.known && f.mu.byID[x.id] != x })
 	}
 }
 
@@ -208,7 +195,7 @@ func (f *Frontier) removeLocked(id uint64) {
 	f.mu.demand.remove(x)
 	delete(f.mu.byID, id)
 	delete(f.mu.pending, id)
-	f.mu.news.layout = append(f.mu.news.layout, layoutNews{id: id, gone: true})
+	f.tellLocked(x)
 }
 
 // segmentLocked returns the segment that is the span of a range, nil if it has several,
@@ -260,14 +247,11 @@ func (f *Frontier) waitLocked(x *mark) {
 	f.setLocked(x, x.complete)
 }
 
+// setLocked says up to which revision a range is complete: see tile.
 func (f *Frontier) setLocked(x *mark, complete int64) {
-	if x.tile.Item.complete == complete {
-		return
-	}
-	f.mu.tiles.set(x.tile, complete)
-	if !x.told {
-		x.told = true
-		f.mu.news.moved = append(f.mu.news.moved, x)
+	if x.tile.Item.complete != complete {
+		f.mu.tiles.set(x.tile, complete)
+		f.tellLocked(x)
 	}
 }
 
@@ -278,42 +262,26 @@ func (f *Frontier) Taken(s rangepb.Span) int64 {
 	return f.mu.covered.upTo(s)
 }
 
-// take takes a chunk of a feed, and gives put those of its events that are new before
-// anything counts as complete by it. moved says whether some range became complete
-// further than before. Of keys of which less was taken than the chunk begins with it takes
-// nothing, and gap says so.
-func (f *Frontier) take(c *rangepb.FeedChunk, events []mvcc.Event, put func([]mvcc.Event)) (moved, gap bool) {
+// take takes a chunk of a feed, and puts what it brings into the inbox: its events that are new, which it also
+// returns, and the gap before them, if there is one. moved says whether the hub has something else to learn.
+func (f *Frontier) take(c *rangepb.FeedChunk, events []mvcc.Event, remote bool) (fresh []mvcc.Event, moved bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	x := f.mu.byID[c.RangeID]
-	if x != nil {
+	if x := f.mu.byID[c.RangeID]; x != nil {
 		// This is the usual case: the chunk follows on the one before it of the same
 		// range.
 		if n := f.segmentLocked(x); n != nil && n.Item.upTo == c.After && n.Item.span.Equal(c.Span) {
-			if len(events) > 0 {
-				put(events)
-			}
+			f.mu.inbox.add(events, remote)
 			n.Item.upTo = max(c.UpTo, c.After)
-			return f.coveredLocked(x), false
+			return events, f.coveredLocked(x)
 		}
 	}
-	fresh, complete := f.mu.covered.take(c, events)
-	if len(fresh) > 0 {
-		put(fresh)
+	fresh, skipped := f.mu.covered.take(c, events)
+	if skipped {
+		f.mu.inbox.missing.widen(c.Span, c.After)
 	}
-	return f.spanCoveredLocked(c.Span), !complete
-}
-
-// skip says that what was not taken of a span up to a revision is in the history. It
-// calls left before anything counts as complete by it, if there is something.
-func (f *Frontier) skip(s rangepb.Span, upTo int64, left func()) (moved bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.mu.covered.skip(s, upTo) {
-		return false
-	}
-	left()
-	return f.spanCoveredLocked(s)
+	f.mu.inbox.add(fresh, remote)
+	return fresh, f.spanCoveredLocked(c.Span) || skipped
 }
 
 // spanCoveredLocked settles the ranges that touch a span of which more was taken.
@@ -346,7 +314,7 @@ func (f *Frontier) coveredLocked(x *mark) (moved bool) {
 func (f *Frontier) Complete(start, end []byte) int64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.completeLocked(start, end, f.mu.horizon.of(start, end))
+	return f.mu.tiles.complete(start, end, f.mu.horizon.of(start, end))
 }
 
 // CompleteFor returns the revision up to which a replica with this span is complete, if it has
@@ -360,24 +328,11 @@ func (f *Frontier) CompleteFor(rangeID uint64, span rangepb.Span, resolved int64
 	return resolved
 }
 
-// completeLocked is the minimum of what the pending ranges of a span have and
-// of revision, which the others have.
-func (f *Frontier) completeLocked(start, end []byte, revision int64) int64 {
-	return f.mu.tiles.complete(start, end, revision)
-}
-
 // Revision returns the R of the newest cut, and the compacted revision.
 func (f *Frontier) Revision() (revision, compacted int64) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.mu.horizon.revision, f.mu.compacted
-}
-
-// Compacted tells of a compaction that the node learned of before its cut.
-func (f *Frontier) Compacted(revision int64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.mu.compacted = max(f.mu.compacted, revision)
 }
 
 // Lagging returns the ids of the ranges that keep the frontier back, in

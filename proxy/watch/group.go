@@ -195,7 +195,7 @@ func (h *Hub) block(g *group) {
 	case h.view.horizon.of(g.start, g.end) < threshold:
 		g.blocked = &h.view.unscoped
 	default:
-		g.blocked = &h.view.tiles.least(g.start, g.end).Item.blocked
+		g.blocked = &leastOf(h.view.tiles.tiles.Root(), g.start, g.end).Item.blocked
 	}
 	heap.Push(g.blocked, g)
 }

@@ -147,7 +147,7 @@ func TestFrontierRemembersNoMoreThanTheDirectory(t *testing.T) {
 		h.frontier.Cut(&placementpb.Cut{Revision: 2, Descriptors: []*rangepb.RangeDescriptor{whole}, Removed: []uint64{id}})
 		id++
 	}
-	if n := len(h.frontier.mu.news.layout) + len(h.frontier.mu.news.moved); n > 2000 {
+	if n := len(h.frontier.mu.news); n > 2000 {
 		t.Errorf("after 10,000 changes of a directory of 4 ranges %d are remembered", n)
 	}
 	h.Step()

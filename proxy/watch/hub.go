@@ -3,7 +3,6 @@ package watch
 import (
 	"bytes"
 	"math"
-	"sync"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -30,7 +29,6 @@ import (
 type Hub struct {
 	frontier *Frontier
 	limits   Limits
-	inbox    inbox
 	buffer   buffer
 	// view is the frontier as of the last step: everything that it calls complete
 	// is in the tails of the groups.
@@ -137,12 +135,10 @@ func (l *Limits) ensureDefaults() {
 	set(&l.SearchedEvents, 4096)
 }
 
-// inbox takes the events that feeds bring, from any goroutine. It is
-// bounded, like the buffer: writers never wait for the hub.
+// inbox takes the events that feeds bring. It is bounded, like the buffer: writers never wait for the hub.
 type inbox struct {
-	sync.Mutex
-	events []arrival
-	bytes  int
+	events       []arrival
+	bytes, limit int
 	// missing covers what was skipped, or dropped for lack of room.
 	missing gap
 }
@@ -172,8 +168,9 @@ func (g *gap) widen(s rangepb.Span, upTo int64) {
 // NewHub returns a hub without watchers.
 func NewHub(f *Frontier, limits Limits) *Hub {
 	limits.ensureDefaults()
+	f.mu.inbox.limit = limits.BufferBytes
 	return &Hub{
-		frontier: f, limits: limits, view: newView(), match: newMatcher[*group](), streams: make(map[int64]*Stream),
+		frontier: f, limits: limits, match: newMatcher[*group](), streams: make(map[int64]*Stream),
 		principals:     make(map[string]*principal),
 		lagging:        make(map[*Stream]int64),
 		stopped:        make(map[*Stream]bool),
@@ -183,40 +180,13 @@ func NewHub(f *Frontier, limits Limits) *Hub {
 	}
 }
 
-// Take takes a chunk of a range's feed, which may be another node's: what it has of the chunk already it leaves out.
-// moved says whether there is something for a Step to do. gap says that less was taken of
-// some keys than the chunk begins with: of those it takes nothing, and the feed has to be
-// asked for what is missing, or Skip is called. Take and Skip are the methods that need
-// not be called under the driver's lock.
-func (h *Hub) Take(c *rangepb.FeedChunk, events []mvcc.Event, remote bool) (moved, gap bool) {
-	moved, gap = h.frontier.take(c, events, func(fresh []mvcc.Event) { h.applied(fresh, remote) })
-	return moved || len(events) > 0, gap
-}
-
-// Skip says that what was not taken of a span up to a revision, all of which History has,
-// will not be: a replica's state came from the disk, or from a snapshot. It is history for
-// the watchers of the span. moved is as Take's.
-func (h *Hub) Skip(s rangepb.Span, upTo int64) (moved bool) {
-	h.frontier.skip(s, upTo, func() {
-		h.inbox.Lock()
-		h.inbox.missing.widen(s, upTo)
-		h.inbox.Unlock()
-		moved = true
-	})
-	return moved
-}
-
-// applied puts events into the inbox. The caller tells the frontier afterwards that they
-// are complete.
-func (h *Hub) applied(events []mvcc.Event, remote bool) {
-	in := &h.inbox
-	in.Lock()
-	defer in.Unlock()
+// add takes events. If there is no room, it leaves all that it has to history.
+func (in *inbox) add(events []mvcc.Event, remote bool) {
 	for i := range events {
 		in.bytes += sizeOf(&events[i])
 		in.events = append(in.events, arrival{events[i], remote})
 	}
-	if in.bytes <= h.limits.BufferBytes {
+	if in.bytes <= in.limit {
 		return
 	}
 	for i := range in.events {
@@ -226,18 +196,13 @@ func (h *Hub) applied(events []mvcc.Event, remote bool) {
 }
 
 // drain moves what was applied into the buffer and into the groups that want it.
-func (h *Hub) drain() {
-	in := &h.inbox
-	in.Lock()
-	events, missing := in.events, in.missing
-	in.events, in.bytes, in.missing = nil, 0, gap{}
-	in.Unlock()
-	if missing.upTo > 0 {
-		h.lose(missing)
+func (h *Hub) drain(in *inbox) {
+	if in.missing.upTo > 0 {
+		h.lose(in.missing)
 	}
-	for i := range events {
-		e := newEvent(&events[i].Event)
-		e.remote = events[i].remote
+	for i := range in.events {
+		e := newEvent(&in.events[i].Event)
+		e.remote = in.events[i].remote
 		switch {
 		case !h.buffer.add(e):
 		case e.span: // rare
@@ -266,15 +231,13 @@ func (h *Hub) Buffered() int {
 
 // Step adds everything that the frontier allows to the tails, and wakes the streams that want it.
 func (h *Hub) Step() {
-	// The step asks the frontier first and drains the inbox then: the events of whatever
-	// the frontier calls complete were put into the inbox before. What the inbox sheds
-	// meanwhile is measured by what was dispatched, so by the view as it was.
+	// What the inbox has shed is measured by what was dispatched, so by the view as it was.
 	news := h.frontier.takeNews()
-	h.drain()
+	h.drain(&news.inbox)
 	if invariants.Enabled {
 		h.verifyGroups()
 	}
-	h.view.learn(news, h.visit)
+	h.view.learn(&news, h.visit)
 	for _, g := range h.visits {
 		g.visiting = false
 		h.dispatch(g)

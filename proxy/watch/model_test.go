@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sort"
@@ -242,18 +243,18 @@ func (w *world) deliver() bool {
 	return true
 }
 
-// take is Hub.Take, and sees what the hub is given.
+// take gives the frontier a chunk, and sees what the hub is given.
 func (w *world) take(c rangepb.FeedChunk, events []mvcc.Event) {
-	w.f.take(&c, events, func(fresh []mvcc.Event) {
-		for i := range fresh {
-			id := eventID(&fresh[i])
-			if _, ok := w.missing[id]; !ok {
-				w.t.Fatalf("the hub is given %s again, with (%d, %d] of %v", id, c.After, c.UpTo, c.Span)
-			}
-			delete(w.missing, id)
+	fresh, _ := w.f.take(&c, events, w.pulled)
+	for i := range fresh {
+		id := eventID(&fresh[i])
+		if _, ok := w.missing[id]; !ok {
+			w.t.Fatalf("the hub is given %s again, with (%d, %d] of %v", id, c.After, c.UpTo, c.Span)
 		}
-		w.h.applied(fresh, w.pulled)
-	})
+		delete(w.missing, id)
+	}
+	// A replica that has not applied a split may begin above what was taken of the right half. That is history then.
+	maps.DeleteFunc(w.missing, func(_ string, e mvcc.Event) bool { return c.Span.Contains(e.Kv.Key) && e.Revision <= c.After })
 }
 
 func (w *world) deliverCut() bool {

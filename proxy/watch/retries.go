@@ -39,14 +39,7 @@ func (h *Hub) cohortOf(w *watcher) cohort {
 	if first == nil {
 		return cohort{}
 	}
-	last := first
-	for n := h.view.tiles.tiles.Root(); n != nil; {
-		if endsAfter(w.end, n.Item.start) {
-			last, n = n, n.Right
-		} else {
-			n = n.Left
-		}
-	}
+	last, _ := divide(h.view.tiles.tiles.Root(), func(t *tile) bool { return endsAfter(w.end, t.start) })
 	return cohort{first.Item.id, last.Item.id}
 }
 

@@ -90,13 +90,7 @@ func (s *Service) Applied(c rangepb.FeedChunk, events []mvcc.Event) { s.take(&c,
 func (s *Service) Received(c rangepb.FeedChunk, events []mvcc.Event) { s.take(&c, events, true) }
 
 func (s *Service) take(c *rangepb.FeedChunk, events []mvcc.Event, remote bool) {
-	moved, gap := s.hub.Take(c, events, remote)
-	if gap {
-		s.hub.Skip(c.Span, c.After)
-		s.hub.Take(c, events, remote)
-		moved = true
-	}
-	if moved {
+	if fresh, moved := s.frontier.take(c, events, remote); moved || len(fresh) > 0 {
 		s.wake()
 	}
 }
@@ -108,9 +102,7 @@ func (s *Service) Taken(span rangepb.Span) int64 { return s.frontier.Taken(span)
 // Loaded takes what a replica of this node had resolved when its state was
 // found on disk: to be called for each before the first cut.
 func (s *Service) Loaded(span rangepb.Span, resolved int64) {
-	if s.hub.Skip(span, resolved) {
-		s.wake()
-	}
+	s.take(&rangepb.FeedChunk{Span: span, After: resolved, UpTo: resolved}, nil, false)
 }
 
 // Damaged says that the keys of [start, end) are not served here any more: their

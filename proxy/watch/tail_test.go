@@ -192,7 +192,7 @@ func TestRemoteEventsWithoutPreviousVersionsAreReadAgain(t *testing.T) {
 	}
 	events := putsOf(1, 3, 5)
 	events[0].Kv.CreateRevision = 3
-	h.applied(events, true)
+	h.frontier.mu.inbox.add(events, true)
 	h.completeUpTo(5)
 	if got := taken(s); len(got[0]) != 3 || !slices.Equal(got[1], []string{"3 k3"}) {
 		t.Errorf("from the tail: %v", got)

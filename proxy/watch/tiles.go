@@ -31,20 +31,15 @@ type tileOrder struct{}
 func (tileOrder) Compare(a, b *tile) int { return bytes.Compare(a.start, b.start) }
 
 func (tileOrder) Refresh(n *spans.Node[tile]) {
-	least := n
-	if n.Left != nil {
-		least = lesser(least, n.Left.Item.least)
-	}
-	if n.Right != nil {
-		least = lesser(least, n.Right.Item.least)
-	}
+	least := lesser(lesser(n, leastOf(n.Left, nil, nil)), leastOf(n.Right, nil, nil))
 	if least != n.Item.least {
 		n.Item.least = least // mostly it stays: the collector likes that
 	}
 }
 
+// lesser returns the tile with the lower revision. b may be nil.
 func lesser(a, b *spans.Node[tile]) *spans.Node[tile] {
-	if b.Item.complete < a.Item.complete {
+	if b != nil && b.Item.complete < a.Item.complete {
 		return b
 	}
 	return a
@@ -57,83 +52,48 @@ func (t *tiling) add(id uint64, start, end []byte) *spans.Node[tile] {
 
 // set gives a tile another revision.
 func (t *tiling) set(n *spans.Node[tile], complete int64) {
-	if n.Item.complete == complete {
-		return
-	}
 	n.Item.complete = complete
 	t.tiles.Refreshed(n)
 }
 
-// holding returns the tile that holds key, the first one if all start after it; nil
-// if there are no tiles.
+// holding returns the tile that holds key; nil if there are no tiles.
 func (t *tiling) holding(key []byte) *spans.Node[tile] {
-	var last *spans.Node[tile]
-	for n := t.tiles.Root(); n != nil; {
-		switch {
-		case bytes.Compare(n.Item.start, key) <= 0:
-			last, n = n, n.Right
-		case n.Left == nil && last == nil:
-			return n
-		default:
-			n = n.Left
-		}
-	}
-	return last
+	n, _ := divide(t.tiles.Root(), func(x *tile) bool { return bytes.Compare(x.start, key) <= 0 })
+	return n
 }
 
-// least returns the tile that has the least of those that touch [start, end), which
-// is not empty; nil if there are no tiles.
-func (t *tiling) least(start, end []byte) *spans.Node[tile] {
-	first := t.holding(start)
-	if first == nil || len(first.Item.end) == 0 || len(end) != 0 && bytes.Compare(end, first.Item.end) <= 0 {
-		return first
-	}
-	// The others start after it, and before end. The topmost of them has those that
-	// are not below it, if any, on neither side.
-	least, after := first, first.Item.start
-	n := t.tiles.Root()
+// divide returns the last item of a tree for which before is true, and the first for which it is not. Either may be nil.
+func divide[V any](n *spans.Node[V], before func(*V) bool) (last, next *spans.Node[V]) {
 	for n != nil {
-		if bytes.Compare(n.Item.start, after) <= 0 {
-			n = n.Right
-		} else if !endsAfter(end, n.Item.start) {
-			n = n.Left
+		if before(&n.Item) {
+			last, n = n, n.Right
 		} else {
-			break
+			next, n = n, n.Left
 		}
 	}
-	if n == nil {
-		return least
+	return last, next
+}
+
+// leastOf returns the tile that has the least of those in a subtree that touch [start, end), or nil.
+func leastOf(n *spans.Node[tile], start, end []byte) *spans.Node[tile] {
+	switch {
+	case n == nil:
+		return nil
+	case len(start) == 0 && len(end) == 0:
+		return n.Item.least
+	case !endsAfter(n.Item.end, start):
+		return leastOf(n.Right, start, end)
+	case !endsAfter(end, n.Item.start):
+		return leastOf(n.Left, start, end)
 	}
-	least = lesser(least, n)
-	for l := n.Left; l != nil; {
-		if bytes.Compare(l.Item.start, after) <= 0 {
-			l = l.Right
-			continue
-		}
-		least = lesser(least, l)
-		if l.Right != nil {
-			least = lesser(least, l.Right.Item.least)
-		}
-		l = l.Left
-	}
-	for r := n.Right; r != nil; {
-		if !endsAfter(end, r.Item.start) {
-			r = r.Left
-			continue
-		}
-		least = lesser(least, r)
-		if r.Left != nil {
-			least = lesser(least, r.Left.Item.least)
-		}
-		r = r.Right
-	}
-	return least
+	// The span has keys of this tile, so only one of its bounds matters on each side.
+	return lesser(lesser(n, leastOf(n.Left, start, nil)), leastOf(n.Right, nil, end))
 }
 
 // complete is the least of what the tiles that touch [start, end) have, and of
 // revision.
 func (t *tiling) complete(start, end []byte, revision int64) int64 {
-	if n := t.least(start, end); n != nil {
+	if n := leastOf(t.tiles.Root(), start, end); n != nil {
 		return min(revision, n.Item.complete)
 	}
 	return revision

@@ -6,7 +6,15 @@ import (
 )
 
 // Applied gives the hub events of which Resolved is told afterwards.
-func (h *Hub) Applied(events []mvcc.Event) { h.applied(events, false) }
+func (h *Hub) Applied(events []mvcc.Event) { h.frontier.mu.inbox.add(events, false) }
+
+// Skip leaves the events of a span up to a revision to history.
+func (h *Hub) Skip(s rangepb.Span, upTo int64) {
+	h.frontier.take(&rangepb.FeedChunk{Span: s, After: upTo, UpTo: upTo}, nil, false)
+}
+
+// Compacted tells of a compaction before its cut.
+func (f *Frontier) Compacted(revision int64) { f.mu.compacted = max(f.mu.compacted, revision) }
 
 // Resolved takes a chunk without events that follows on what was taken of a range's span
 // as the directory has it, of all keys if it has none.
@@ -15,5 +23,5 @@ func (f *Frontier) Resolved(id uint64, revision int64) {
 	if x := f.mu.byID[id]; x != nil {
 		c.Span, c.After = x.span(), f.takenLocked(x)
 	}
-	f.take(&c, nil, nil)
+	f.take(&c, nil, false)
 }

@@ -40,7 +40,7 @@ var slipMutants = []mutant{
 	{
 		name: "layout-forgets-lag", rule: "R6",
 		change: "A range that a cut describes anew counts as complete up to the cut before, although its keys lagged.",
-		edits:  []edit{{"proxy/watch/frontier.go", "x.complete = f.completeLocked(x.start, x.end, before.of(x.start, x.end))", "x.complete = before.of(x.start, x.end)"}},
+		edits:  []edit{{"proxy/watch/frontier.go", "x.complete = f.mu.tiles.complete(x.start, x.end, before.of(x.start, x.end))", "x.complete = before.of(x.start, x.end)"}},
 	},
 	{
 		name: "revoke-ends-without-commit", rule: "R8",
