@@ -23,10 +23,8 @@ func putAt(revision int64, sub uint32) *event {
 // revision and sub.
 func held(b *buffer, from, to int64) [][2]int64 {
 	out := [][2]int64{}
-	for events := range b.between(from, to) {
-		for _, e := range events {
-			out = append(out, [2]int64{e.revision, int64(e.sub)})
-		}
+	for e := range b.between(from, to) {
+		out = append(out, [2]int64{e.revision, int64(e.sub)})
 	}
 	return out
 }
