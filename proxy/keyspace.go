@@ -74,7 +74,7 @@ type Keyspace struct {
 	Feeds     *remote.Feeds
 	History   *remote.History
 	Frontier  *watch.Frontier
-	Watch     *watch.Service
+	Watch     *watch.Hub
 
 	nodeID      uint64
 	local       LocalData
@@ -107,7 +107,7 @@ func NewKeyspace(cfg KeyspaceConfig) *Keyspace {
 	k.scope.frontier, k.scope.possible, k.scope.send = k.Frontier, cfg.CanScopeCuts, cfg.ScopeCuts
 	k.scope.after = cfg.Router.After
 	k.pace.send, cfg.Watch.Opened = cfg.PaceCuts, k.pace.need
-	k.Watch = watch.NewService(k.Frontier, cfg.Watch)
+	k.Watch = watch.NewHub(k.Frontier, cfg.Watch)
 	k.Feeds = remote.NewFeeds(k.Ranges, k.Watch, k.Frontier.Follows, cfg.Logger)
 	k.History.Feeds = k.Feeds
 	k.Frontier.OnDemand(k.Ranges.IsRemote)

@@ -65,7 +65,7 @@ func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) b
 
 // watchConfig has the parts of a Watch service that tests choose. All are optional.
 type watchConfig struct {
-	Service   *watch.Service
+	Service   *watch.Hub
 	Current   func(context.Context, uint64) (revision, compacted int64, err error)
 	Known     func() (int64, bool)
 	Versions  watch.Versions
@@ -189,10 +189,20 @@ func (off) TenantOf(string) *placementpb.Tenant      { return nil }
 func (off) PermissionsOf(string) ([]*placementpb.AuthPermission, bool) { return nil, false }
 
 // newWatchService is NewService with stand-ins for the neighbours that cfg lacks.
-func newWatchService(f *watch.Frontier, cfg watch.Config) *watch.Service {
+func newWatchService(f *watch.Frontier, cfg watch.Config) *watch.Hub {
 	if cfg.EventsComplete == nil {
 		cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
 	}
 	cfg.Floors, cfg.Opened, cfg.Logger = func() mvcc.Thresholds { return mvcc.Thresholds{} }, func() {}, zap.NewNop()
-	return watch.NewService(f, cfg)
+	return watch.NewHub(f, cfg)
+}
+
+// startWatch runs the tasks of a hub until stop, which waits for them.
+func startWatch(h *watch.Hub) (stop func()) {
+	tasks := background.NewGroup(background.System{})
+	h.StartTasks(tasks)
+	return func() {
+		tasks.Stop()
+		tasks.Wait()
+	}
 }

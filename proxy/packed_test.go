@@ -74,8 +74,7 @@ func TestALargeRevisionIsSentAsItIsEncoded(t *testing.T) {
 	f := watch.NewFrontier()
 	s := newWatchService(f, watch.Config{History: history})
 	s.Loaded(rangepb.Span{}, 2)
-	s.Start()
-	defer s.Stop()
+	defer startWatch(s)()
 	s.Cut(&placementpb.Cut{Revision: 2, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	responses := router.NewResponses(router.MinResponseBytes)
 	server := newWatchServer(watchConfig{
@@ -136,8 +135,7 @@ func TestPreviousValuesOfALargeRevisionAreBounded(t *testing.T) {
 	f := watch.NewFrontier()
 	s := newWatchService(f, watch.Config{History: history})
 	s.Loaded(rangepb.Span{}, 3)
-	s.Start()
-	defer s.Stop()
+	defer startWatch(s)()
 	s.Cut(&placementpb.Cut{Revision: 3, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	responses := router.NewResponses(router.MinResponseBytes)
 	var read atomic.Int64 // bytes of previous values

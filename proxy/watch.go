@@ -17,7 +17,7 @@ import (
 
 // WatchSource is where the Watch service gets its events and revisions.
 type WatchSource struct {
-	Service *watch.Service
+	Service *watch.Hub
 	// Current returns a linearizable current revision and the compacted one, under a
 	// permit (R9); router.ErrStalePermit. Without contact with the sequencer it returns
 	// what this node knows.
@@ -30,7 +30,7 @@ type WatchSource struct {
 }
 
 // watchServer is etcd's Watch service: it turns requests into calls of
-// watch.Service and what that queues into etcd's responses.
+// watch.Hub and what that queues into etcd's responses.
 type watchServer struct {
 	pb.UnimplementedWatchServer
 	*Config

@@ -61,8 +61,7 @@ func (c *watchCall) Send(r *pb.WatchResponse) error {
 func TestWatchGoesOnWhenTheClientHasNothingMoreToAsk(t *testing.T) {
 	f := watch.NewFrontier()
 	s := newWatchService(f, watch.Config{})
-	s.Start()
-	defer s.Stop()
+	defer startWatch(s)()
 	s.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 
 	ctx, cancel := context.WithCancel(t.Context())

@@ -107,8 +107,7 @@ func (c watchCase) run(t *testing.T, open watchOpener) []*pb.WatchResponse {
 	}
 	service := newWatchService(watch.NewFrontier(), watch.Config{History: c.events})
 	service.Loaded(rangepb.Span{}, current)
-	service.Start()
-	t.Cleanup(service.Stop)
+	t.Cleanup(startWatch(service))
 	service.Cut(&placementpb.Cut{Revision: current, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	responses := router.NewResponses(router.MinResponseBytes)
 	previous := make([]byte, c.previousBytes)

@@ -35,8 +35,7 @@ func openLimitedStream(t *testing.T, requests int, limits watch.Limits) *queried
 		answers:   make(chan int64),
 	}
 	service := newWatchService(watch.NewFrontier(), watch.Config{Limits: limits})
-	service.Start()
-	t.Cleanup(service.Stop)
+	t.Cleanup(startWatch(service))
 	service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	server := newWatchServer(watchConfig{
 		Service: service,

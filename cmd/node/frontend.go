@@ -38,7 +38,7 @@ type Frontend struct {
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.
 	Keyspace *proxy.Keyspace
 	Frontier *watch.Frontier
-	Watch    *watch.Service
+	Watch    *watch.Hub
 	Router   *router.Router
 	// Outages finds out what is unavailable.
 	Outages *availability.Monitor

@@ -18,7 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
-// Watch takes what feeds bring: proxy/watch.Service, and the frontier below it. No method
+// Watch takes what feeds bring: proxy/watch.Hub, and the frontier below it. No method
 // blocks.
 type Watch interface {
 	// Taken returns up to which revision the events of a span were taken.

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -187,7 +188,7 @@ type feedWorld struct {
 	rev      int64
 	last     map[uint64]int64
 	frontier *watch.Frontier
-	service  *watch.Service
+	service  *watch.Hub
 	feeds    *Feeds
 }
 
@@ -229,10 +230,12 @@ func newFeedWorld(t *testing.T, seed int64) *feedWorld {
 	})
 	w.feeds = newFeeds(r, w.service)
 	h.Feeds = w.feeds
-	w.service.Start()
+	tasks := background.NewGroup(background.System{})
+	w.service.StartTasks(tasks)
 	t.Cleanup(func() {
 		r.Close()
-		w.service.Stop()
+		tasks.Stop()
+		tasks.Wait()
 	})
 	w.cut(true, w.l.ranges...)
 	return w

@@ -31,7 +31,7 @@ func must(t *testing.T, err error) {
 
 // watchOver returns the watch service of a node without replicas. It reads the history of two
 // ranges, which meet at "m" and are complete up to last, from n.
-func watchOver(t *testing.T, n *node, last int64) (*watch.Service, *Feeds) {
+func watchOver(t *testing.T, n *node, last int64) (*watch.Hub, *Feeds) {
 	cfg := newLayout([]string{"", "m"}, []uint64{2, 3}).config(fakeWire{2: n, 3: n})
 	h := &History{LaterPause: -1}
 	s := newWatchService(watch.NewFrontier(), watch.Config{
@@ -50,7 +50,7 @@ func watchOver(t *testing.T, n *node, last int64) (*watch.Service, *Feeds) {
 }
 
 // catchUp does more reads of history than a few watchers need.
-func catchUp(s *watch.Service) {
+func catchUp(s *watch.Hub) {
 	for range 5 {
 		s.Step()
 		s.ReadHistory()
@@ -232,10 +232,10 @@ func TestPreviousVersionsOfALargeRevisionAreReadInPages(t *testing.T) {
 }
 
 // newWatchService is NewService with stand-ins for the neighbours that cfg lacks.
-func newWatchService(f *watch.Frontier, cfg watch.Config) *watch.Service {
+func newWatchService(f *watch.Frontier, cfg watch.Config) *watch.Hub {
 	if cfg.EventsComplete == nil {
 		cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
 	}
 	cfg.Floors, cfg.Opened, cfg.Logger = func() mvcc.Thresholds { return mvcc.Thresholds{} }, func() {}, zap.NewNop()
-	return watch.NewService(f, cfg)
+	return watch.NewHub(f, cfg)
 }

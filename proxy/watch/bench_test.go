@@ -27,7 +27,7 @@ func benchHub(ranges, watchers int) (f *Frontier, h *Hub, s *Stream, start func(
 	}
 	key = func(i int) []byte { return fmt.Appendf(nil, "k%06d/%06d", i%ranges, i) }
 	f = NewFrontier()
-	h = NewHub(f, Limits{})
+	h = testHub(f, Limits{})
 	first := &placementpb.Cut{Revision: 1, First: true}
 	for i := range ranges {
 		first.Descriptors = append(first.Descriptors, &rangepb.RangeDescriptor{RangeId: uint64(i + 1), Start: start(i), End: start(i + 1)})
@@ -37,7 +37,7 @@ func benchHub(ranges, watchers int) (f *Frontier, h *Hub, s *Stream, start func(
 		h.Skip(d.Span(), 1)
 	}
 	h.Step()
-	s = h.NewStream(func() {})
+	s = h.newStream(func() {})
 	for i := range watchers {
 		s.Create(CreateRequest{Start: key(i), Current: 1})
 	}
@@ -63,7 +63,7 @@ func BenchmarkEvent(b *testing.B) {
 				revision++
 				id := uint64(i%size.ranges + 1)
 				f.Cut(&placementpb.Cut{Revision: revision, Marks: []*placementpb.Mark{{RangeId: id, Revision: revision}}})
-				h.Applied([]mvcc.Event{{Revision: revision, Kv: &mvccpb.KeyValue{Key: key(i), ModRevision: revision}}})
+				h.arrive([]mvcc.Event{{Revision: revision, Kv: &mvccpb.KeyValue{Key: key(i), ModRevision: revision}}})
 				f.Resolved(id, revision)
 				h.Step()
 				got += len(s.Take())
@@ -108,7 +108,7 @@ func BenchmarkStep(b *testing.B) {
 	for _, inFlight := range []int{0, 100, 900} {
 		b.Run(fmt.Sprintf("inflight=%d", inFlight), func(b *testing.B) {
 			f := NewFrontier()
-			h := NewHub(f, Limits{})
+			h := testHub(f, Limits{})
 			start := func(i int) []byte { return fmt.Appendf(nil, "k%04d", i) }
 			first := &placementpb.Cut{Revision: 1, First: true}
 			for i := range ranges {
@@ -126,7 +126,7 @@ func BenchmarkStep(b *testing.B) {
 				h.Skip(d.Span(), 1)
 			}
 			h.Step()
-			s := h.NewStream(func() {})
+			s := h.newStream(func() {})
 			for i := range groups {
 				s.Create(CreateRequest{Start: start(10 * i), End: start(10*i + 10), Current: 1})
 			}
@@ -151,7 +151,7 @@ func BenchmarkStep(b *testing.B) {
 				flights = append(flights, flight{i, revision})
 				fl := flights[0]
 				flights = flights[1:]
-				h.Applied([]mvcc.Event{{Revision: fl.revision, Kv: &mvccpb.KeyValue{Key: start(fl.at), ModRevision: fl.revision}}})
+				h.arrive([]mvcc.Event{{Revision: fl.revision, Kv: &mvccpb.KeyValue{Key: start(fl.at), ModRevision: fl.revision}}})
 				f.Resolved(uint64(fl.at+1), fl.revision)
 				h.Step()
 				s.Take()

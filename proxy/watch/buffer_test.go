@@ -100,22 +100,22 @@ func TestGapInRevisionsCostsNothing(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		func() {
 			f := NewFrontier()
-			h := NewHub(f, Limits{})
+			h := testHub(f, Limits{})
 			f.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
-			s := h.NewStream(func() {})
+			s := h.newStream(func() {})
 			s.Create(CreateRequest{Start: []byte("k"), Current: 1})
 			h.Step()
 			at := int64(1)
 			for range 4 {
 				events := putsOf(10, int(at)+1, int(at)+3)
 				at += 3 + gap
-				h.Applied(append(events, putsOf(10, int(at), int(at))...))
+				h.arrive(append(events, putsOf(10, int(at), int(at))...))
 				// What waits, what is dispatched and what is shed.
 				h.Step()
 				f.Cut(&placementpb.Cut{Revision: at, Marks: []*placementpb.Mark{{RangeId: 1, Revision: at}}})
 				f.Resolved(1, at)
 				h.Step()
-				h.Applied(putsOf(10, int(at+gap), int(at+gap)))
+				h.arrive(putsOf(10, int(at+gap), int(at+gap)))
 				h.Step()
 				h.lose(lost(at + gap))
 				h.trim(at + gap + 1)

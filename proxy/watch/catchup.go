@@ -37,13 +37,13 @@ type Task struct {
 	retry bool
 }
 
-// NextTask returns the next read of history to carry out, if there is one.
+// nextTask returns the next read of history to carry out, if there is one.
 //
 // By turns it begins with the watcher that is farthest behind, so that it comes
 // to where others are and they go on as one, and with the one that has waited
 // longest of the principal whose turn it is, so that none waits for long whatever
 // others come behind it.
-func (h *Hub) NextTask() (*Task, bool) {
+func (h *Hub) nextTask() (*Task, bool) {
 	if len(h.tasks) == 0 {
 		return nil, false
 	}
@@ -60,7 +60,7 @@ func (h *Hub) NextTask() (*Task, bool) {
 		}
 		w.ride = ride{upTo: h.complete(w.group), share: w.stream.limit() / 2}
 		if !w.noDelete {
-			w.ride.upTo = min(w.ride.upTo, h.eventsComplete(w.start, w.end, w.pos))
+			w.ride.upTo = min(w.ride.upTo, h.cfg.EventsComplete(w.start, w.end, w.pos))
 		}
 		if w.pos >= w.ride.upTo {
 			h.park(w)
@@ -71,7 +71,7 @@ func (h *Hub) NextTask() (*Task, bool) {
 			return false
 		}
 		// A live watcher reads only its gap, while the tail has room to wait for it. A backlog is not cut there, since etcd's is not.
-		if w.pos >= max(w.created, w.hole) && h.Buffered() < h.limits.BufferBytes/2 {
+		if w.pos >= max(w.created, w.hole) && h.buffered() < h.cfg.Limits.BufferBytes/2 {
 			w.ride.upTo = min(w.ride.upTo, w.group.floor)
 		}
 		switch {
@@ -88,13 +88,13 @@ func (h *Hub) NextTask() (*Task, bool) {
 	if h.reads++; !farthest {
 		first.stream.principal.served = h.reads
 	}
-	t := &Task{After: first.pos, limits: h.limits, floors: h.floors(), retry: first.failures > 1}
+	t := &Task{After: first.pos, limits: h.cfg.Limits, floors: h.cfg.Floors(), retry: first.failures > 1}
 	h.retries.running = h.retries.running || t.retry
 	cohort := h.cohortOf(first)
 	h.sift(func(w *watcher) bool {
 		// The task would not reach watchers that are far ahead, and they could ride in
 		// another.
-		if w.pos < t.After || w.pos-t.After > int64(h.limits.ReadRows) || w.pos >= w.ride.upTo || h.cohortOf(w) != cohort {
+		if w.pos < t.After || w.pos-t.After > int64(h.cfg.Limits.ReadRows) || w.pos >= w.ride.upTo || h.cohortOf(w) != cohort {
 			return true
 		}
 		if w.pos > t.After && t.floors.Hides(t.After+1, w.start, w.end) {
@@ -104,7 +104,7 @@ func (h *Hub) NextTask() (*Task, bool) {
 		t.UpTo = max(t.UpTo, w.ride.upTo)
 		if w.stream.read != h.reads {
 			w.stream.read = h.reads
-			t.budget = min(t.budget+w.ride.share, h.limits.ReadBytes)
+			t.budget = min(t.budget+w.ride.share, h.cfg.Limits.ReadBytes)
 		}
 		return false
 	})
@@ -117,9 +117,9 @@ func (h *Hub) sift(keep func(*watcher) bool) {
 	h.tasks = slices.DeleteFunc(h.tasks, func(w *watcher) bool { return !keep(w) })
 }
 
-// TaskDone takes what a task found. A fault of the engine ends the streams of the
+// taskDone takes what a task found. A fault of the engine ends the streams of the
 // watchers that it concerns with that error.
-func (h *Hub) TaskDone(t *Task, res TaskResult) {
+func (h *Hub) taskDone(t *Task, res TaskResult) {
 	h.running--
 	h.readRows += int64(res.rows)
 	h.retries.running = h.retries.running && !t.retry
@@ -181,7 +181,7 @@ const maxBlindRetries = 10
 // above the revision after.
 func (h *Hub) compactedUnder(t *Task, ws []*watcher) {
 	_, compacted := h.frontier.Revision()
-	floors, first := h.floors(), t.riders[0]
+	floors, first := h.cfg.Floors(), t.riders[0]
 	known := compacted > t.After+1 || slices.ContainsFunc(t.riders, func(w *watcher) bool { return floors.Hides(t.After+1, w.start, w.end) })
 	// Another node may have removed it before the cut that says so is here. With floors, the error
 	// does not tell whose keys those are.

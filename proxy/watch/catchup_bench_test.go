@@ -44,13 +44,13 @@ func BenchmarkCatchUp(b *testing.B) {
 				start := cpuTime(b)
 				for b.Loop() {
 					f := NewFrontier()
-					h := NewHub(f, Limits{})
+					h := testHub(f, Limits{})
 					h.Skip(rangepb.Span{}, revisions+1)
 					f.Cut(first)
 					h.Step()
 					var open []*Stream
 					for range streams {
-						open = append(open, h.NewStream(func() {}))
+						open = append(open, h.newStream(func() {}))
 					}
 					for i := range of.single {
 						open[i%streams].Create(CreateRequest{Start: key(i % (prefixes * keysOfEach)), StartRevision: 2, Current: revisions + 1})
@@ -61,11 +61,11 @@ func BenchmarkCatchUp(b *testing.B) {
 					}
 					got := 0
 					for {
-						task, ok := h.NextTask()
+						task, ok := h.nextTask()
 						if !ok {
 							break
 						}
-						h.TaskDone(task, task.Run(storedHistory{store}))
+						h.taskDone(task, task.Run(storedHistory{store}))
 						for _, s := range open {
 							for _, r := range s.Take() {
 								got += r.NumEvents()

@@ -33,7 +33,7 @@ func TestWatchersThatAreBehindShareReads(t *testing.T) {
 	h, history := oneRange(Limits{BufferBytes: 1000, ReadRows: 500}, putsOf(1, 2, last))
 	var open []*Stream
 	for range streams {
-		open = append(open, h.NewStream(func() {}))
+		open = append(open, h.newStream(func() {}))
 	}
 	want := map[*Stream]map[int64]int{}
 	for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(watchers) {
@@ -52,11 +52,11 @@ func TestWatchersThatAreBehindShareReads(t *testing.T) {
 	}
 	got := map[*Stream]map[int64]int{}
 	for {
-		task, ok := h.NextTask()
+		task, ok := h.nextTask()
 		if !ok {
 			break
 		}
-		h.TaskDone(task, task.Run(history))
+		h.taskDone(task, task.Run(history))
 		countTaken(got, open...)
 	}
 	for i, s := range open {
@@ -79,9 +79,9 @@ func TestWatchersThatAreBehindShareReads(t *testing.T) {
 func TestWatchersThatKeepComingStarveNobody(t *testing.T) {
 	const last, from, rows = 300, 150, 10
 	h, history := oneRange(Limits{BufferBytes: 1000, ReadRows: rows}, putsOf(1, 2, last))
-	ahead := h.NewStream(func() {})
+	ahead := h.newStream(func() {})
 	ahead.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: from, Current: last})
-	others := h.NewStream(func() {})
+	others := h.newStream(func() {})
 	// It waits for each group of watchers between two of its reads, at most.
 	const groups = last / rows
 	for n := 0; !ahead.watchers[0].idle; n++ {
@@ -89,11 +89,11 @@ func TestWatchersThatKeepComingStarveNobody(t *testing.T) {
 			t.Fatalf("after %d reads the watcher is at %d of %d", n, ahead.watchers[0].pos, last)
 		}
 		others.Create(CreateRequest{Start: []byte("other"), StartRevision: 2, Current: last})
-		task, ok := h.NextTask()
+		task, ok := h.nextTask()
 		if !ok {
 			t.Fatal("no read of history is wanted")
 		}
-		h.TaskDone(task, task.Run(history))
+		h.taskDone(task, task.Run(history))
 		others.Take()
 		others.Drained()
 	}
@@ -105,17 +105,17 @@ func TestWatchersThatKeepComingStarveNobody(t *testing.T) {
 func TestSlowStreamLeavesTheOthers(t *testing.T) {
 	const last, valueBytes = 2001, 100
 	h, history := oneRange(Limits{BufferBytes: 1000, StreamBytes: 20_000, ReadBytes: 10_000}, putsOf(valueBytes, 2, last))
-	slow, fast := h.NewStream(func() {}), h.NewStream(func() {})
+	slow, fast := h.newStream(func() {}), h.newStream(func() {})
 	for _, s := range []*Stream{slow, fast} {
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: last})
 	}
 	got := map[*Stream]map[int64]int{}
 	for {
-		task, ok := h.NextTask()
+		task, ok := h.nextTask()
 		if !ok {
 			break
 		}
-		h.TaskDone(task, task.Run(history))
+		h.taskDone(task, task.Run(history))
 		countTaken(got, fast)
 	}
 	if got[fast][0] != last-1 {
@@ -139,17 +139,17 @@ func TestOneReadIsBoundedForAllItsWatchers(t *testing.T) {
 	const last, watchers = 2001, 1000
 	limits := Limits{BufferBytes: 1000, ReadBytes: 100_000}
 	h, history := oneRange(limits, putsOf(1, 2, last))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	for range watchers {
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: last})
 	}
 	s.Take()
 	s.Drained()
-	task, ok := h.NextTask()
+	task, ok := h.nextTask()
 	if !ok {
 		t.Fatal("no read of history is wanted")
 	}
-	h.TaskDone(task, task.Run(history))
+	h.taskDone(task, task.Run(history))
 	// One event more than what is enough.
 	if most := limits.ReadBytes + watchers*(responseOverhead+eventReference) + 2*eventOverhead; s.bytes > most {
 		t.Errorf("one read brings %d bytes, want at most %d", s.bytes, most)
@@ -165,7 +165,7 @@ func TestStreamBytesBoundWhatOneReadBrings(t *testing.T) {
 	const last, valueBytes = 501, 1000
 	limits := Limits{BufferBytes: 1000, StreamBytes: 30_000, CatchUpBytes: 2 * valueBytes}
 	h, history := oneRange(limits, putsOf(valueBytes, 2, last))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	for rev := 2; rev <= last; rev++ {
 		s.Create(CreateRequest{Start: fmt.Appendf(nil, "k%d", rev), StartRevision: 2, Current: last})
 		s.Take()
@@ -218,7 +218,7 @@ func TestDamageConcernsThoseWhoWantTheEvent(t *testing.T) {
 	}
 	h, whole := oneRange(Limits{BufferBytes: 100}, events)
 	history := &brokenHistory{*whole, "b"}
-	hurt, well := h.NewStream(func() {}), h.NewStream(func() {})
+	hurt, well := h.newStream(func() {}), h.newStream(func() {})
 	hurt.Create(CreateRequest{Start: []byte("b"), StartRevision: 2, Current: 10})
 	for _, key := range []string{"a", "c"} {
 		well.Create(CreateRequest{Start: []byte(key), StartRevision: 2, Current: 10})
@@ -242,7 +242,7 @@ func TestDamageConcernsThoseWhoWantTheEvent(t *testing.T) {
 func TestCompactionEndsThoseBelowIt(t *testing.T) {
 	const last, compacted = 100, 40
 	h, whole := oneRange(Limits{BufferBytes: 1000}, putsOf(1, 2, last))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	for _, from := range []int64{compacted - 1, compacted, compacted + 1, 2} {
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: from, Current: last})
 	}

@@ -26,6 +26,8 @@ const reasonDamaged = "etcdserver: corrupt cluster"
 // would be gentler, but etcd's client closes the channel of a watcher that the server
 // cancels and tells no reason. Its other watchers come again on a new stream.
 func (h *Hub) Damaged(start, end []byte) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	d := rangepb.Span{Start: start, End: end}
 	h.damaged = append(h.damaged, d)
 	for _, number := range slices.Sorted(maps.Keys(h.streams)) {

@@ -20,10 +20,10 @@ func TestWatchersOfADamagedRange(t *testing.T) {
 	}, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 4}, {RangeId: 2, Revision: 5}, {RangeId: 3, Revision: 3}}})
 	f.Resolved(1, 4)
 	f.Resolved(3, 3) // 2 never resolves what it was granted
-	h := NewHub(f, Limits{})
+	h := testHub(f, Limits{})
 	h.Step()
 	open := func(spans ...string) *Stream {
-		s := h.NewStream(func() {})
+		s := h.newStream(func() {})
 		for i := 0; i < len(spans); i += 2 {
 			s.Create(CreateRequest{Start: []byte(spans[i]), End: []byte(spans[i+1]), Current: 5, Compacted: -1})
 		}

@@ -156,13 +156,13 @@ func (f *Frontier) follow(s rangepb.Span) (ids []uint64, skipped int64) {
 // Release unfollows the remote ranges that no watcher overlaps, except those for which keep is
 // true. Each followed range remembers one group, so the groups are searched only after that one
 // has ended.
-func (s *Service) Release(keep func(rangeID uint64) bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	marks := slices.DeleteFunc(s.frontier.followedRemote(), func(x *mark) bool {
+func (h *Hub) Release(keep func(rangeID uint64) bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	marks := slices.DeleteFunc(h.frontier.followedRemote(), func(x *mark) bool {
 		return x.watchedBy != nil && x.watchedBy.members > 0 || keep(x.id)
 	})
-	for _, g := range s.hub.groups {
+	for _, g := range h.groups {
 		if len(marks) == 0 {
 			return
 		}
@@ -173,25 +173,25 @@ func (s *Service) Release(keep func(rangeID uint64) bool) {
 		}
 		marks = slices.Delete(marks, from, to)
 	}
-	if ids := s.frontier.release(marks); len(ids) > 0 {
-		s.hub.demandChanged(ids)
-		s.wake()
+	if ids := h.frontier.release(marks); len(ids) > 0 {
+		h.cfg.DemandChanged(ids)
+		h.wake()
 	}
 }
 
 // Follow starts the feeds of a span without a watcher. They last until the next Release that
 // does not keep them.
-func (s *Service) Follow(span rangepb.Span) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.hub.follow(span)
+func (h *Hub) Follow(span rangepb.Span) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.follow(span)
 }
 
 // follow is Frontier.follow, and asks for the feeds.
 func (h *Hub) follow(s rangepb.Span) (skipped int64) {
 	ids, skipped := h.frontier.follow(s)
 	if len(ids) > 0 {
-		h.demandChanged(ids)
+		h.cfg.DemandChanged(ids)
 	}
 	return skipped
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-func remoteRanges() (*Frontier, *Service, *[]uint64) {
+func remoteRanges() (*Frontier, *Hub, *[]uint64) {
 	f, changed := NewFrontier(), new([]uint64)
 	f.OnDemand(func(d *rangepb.RangeDescriptor) bool { return d.RangeId != 1 })
 	s := newService(f, Config{DemandChanged: func(ids []uint64) { *changed = append(*changed, ids...) }})
@@ -19,7 +19,7 @@ func remoteRanges() (*Frontier, *Service, *[]uint64) {
 	return f, s, changed
 }
 
-func writeCut(s *Service, rangeID uint64, rev int64) {
+func writeCut(s *Hub, rangeID uint64, rev int64) {
 	s.Cut(&placementpb.Cut{Revision: rev, Marks: []*placementpb.Mark{{RangeId: rangeID, Revision: rev}}})
 }
 

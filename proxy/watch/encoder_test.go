@@ -114,7 +114,7 @@ func TestALargeRevisionIsHeldAsItIsSent(t *testing.T) {
 	for _, e := range history.events {
 		wire += proto.Size(&pb.WatchResponse{Events: []*mvccpb.Event{{Type: mvccpb.Event_DELETE, Kv: e.Kv}}})
 	}
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	want := map[int64]int{}
 	for i := range watchers {
 		from := i / 2 * 1000 // two of each span
@@ -175,7 +175,7 @@ func TestEncodedEventsAreTheEvents(t *testing.T) {
 	}
 	for _, space := range []prefixSpace{0, 1} {
 		h, history := oneRange(Limits{CatchUpBytes: 100_000}, events)
-		s := h.NewStream(func() {})
+		s := h.newStream(func() {})
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: 2})
 		r := takeAll(h, history, s)[1]
 		if first, last := r.events[0], r.events[len(r.events)-1]; first.run != nil || last.run == nil {
@@ -197,7 +197,7 @@ func TestAnEventIsEncodedOnceForEachLook(t *testing.T) {
 	h, _ := oneRange(Limits{}, putsOf(1, 2, 2))
 	var streams []*Stream
 	for i := range 12 {
-		streams = append(streams, h.NewStream(func() {}))
+		streams = append(streams, h.newStream(func() {}))
 		streams[i].Create(CreateRequest{Start: []byte("k"), End: []byte("l"), Current: 2, PrevKV: i%2 == 0})
 		streams[i].Take()
 	}
@@ -213,12 +213,12 @@ func TestAnEventIsEncodedOnceForEachLook(t *testing.T) {
 	if len(encodings) != 4 || versions.reads != 2 {
 		t.Errorf("%d encodings and %d reads, want 4 and 2", len(encodings), versions.reads)
 	}
-	if h.Buffered() < 2*versions.valueBytes {
-		t.Errorf("the hub counts %d bytes", h.Buffered())
+	if h.buffered() < 2*versions.valueBytes {
+		t.Errorf("the hub counts %d bytes", h.buffered())
 	}
 	e := h.groups[0].tail[0]
-	if h.trim(4); h.Buffered() != 0 {
-		t.Errorf("the hub counts %d bytes without an event", h.Buffered())
+	if h.trim(4); h.buffered() != 0 {
+		t.Errorf("the hub counts %d bytes without an event", h.buffered())
 	}
 	// A slow stream may still hold the event, and counts only that.
 	if _, err := (&Encoder{Space: prefixSpace(0), Versions: versions}).encode(e, true); err != nil || len(e.mu.forms) > 0 {

@@ -34,8 +34,8 @@ func FuzzCreate(f *testing.F) {
 		fr.Cut(&placementpb.Cut{Revision: 5, First: true, Compacted: 2, Descriptors: []*rangepb.RangeDescriptor{
 			{RangeId: 1, End: []byte("m")}, {RangeId: 2, Start: []byte("m")},
 		}})
-		h := NewHub(fr, Limits{})
-		s := h.NewStream(func() {})
+		h := testHub(fr, Limits{})
+		s := h.newStream(func() {})
 		for range 2 {
 			s.Create(CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,

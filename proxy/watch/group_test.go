@@ -15,7 +15,7 @@ import (
 // have ids from 1 on, all complete up to revision 1.
 func manyRanges(ranges int, limits Limits) *Hub {
 	f := NewFrontier()
-	h := NewHub(f, limits)
+	h := testHub(f, limits)
 	first := &placementpb.Cut{Revision: 1, First: true}
 	for i := range ranges {
 		first.Descriptors = append(first.Descriptors, &rangepb.RangeDescriptor{RangeId: uint64(i + 1), Start: startOf(i), End: startOf((i + 1) % ranges)})
@@ -40,7 +40,7 @@ func (h *Hub) put(i int, revision int64, done bool) {
 		return
 	}
 	key := append(fmt.Appendf(nil, "r%05d", i), '/')
-	h.Applied([]mvcc.Event{{Revision: revision, Kv: &mvccpb.KeyValue{Key: key, ModRevision: revision}}})
+	h.arrive([]mvcc.Event{{Revision: revision, Kv: &mvccpb.KeyValue{Key: key, ModRevision: revision}}})
 	h.frontier.Resolved(uint64(i+1), revision)
 }
 
@@ -49,7 +49,7 @@ func (h *Hub) put(i int, revision int64, done bool) {
 func TestStepLooksAtGroupsThatGetSomething(t *testing.T) {
 	const ranges = 200
 	h := manyRanges(ranges, Limits{})
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	for i := range ranges {
 		// Each from its range to the end: all of them wait for the last range.
 		s.Create(CreateRequest{Start: append(fmt.Appendf(nil, "r%05d", i), '/'), End: []byte{0}, Current: 1})
@@ -83,7 +83,7 @@ func TestStepLooksAtGroupsThatGetSomething(t *testing.T) {
 		t.Errorf("100 cuts without events have the steps look at groups %d times", looked)
 	}
 	s.Take()
-	h.Applied([]mvcc.Event{{Revision: 2, Kv: &mvccpb.KeyValue{Key: []byte("r00199/"), ModRevision: 2}}})
+	h.arrive([]mvcc.Event{{Revision: 2, Kv: &mvccpb.KeyValue{Key: []byte("r00199/"), ModRevision: 2}}})
 	h.frontier.Resolved(ranges, 2)
 	h.Step()
 	got := map[int64]int{}
@@ -100,7 +100,7 @@ func TestStepLooksAtGroupsThatGetSomething(t *testing.T) {
 func TestSplitConcernsThoseThatWait(t *testing.T) {
 	const ranges = 200
 	h := manyRanges(ranges, Limits{})
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	for i := range ranges {
 		s.Create(CreateRequest{Start: append(fmt.Appendf(nil, "r%05d", i), '/'), Current: 1})
 	}
@@ -136,7 +136,7 @@ func TestSplitConcernsThoseThatWait(t *testing.T) {
 // frontier does not remember every change for it.
 func TestFrontierRemembersNoMoreThanTheDirectory(t *testing.T) {
 	h := manyRanges(4, Limits{})
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("r"), End: []byte("s"), Current: 1})
 	h.put(3, 2, false)
 	id := uint64(10)
@@ -167,7 +167,7 @@ func TestFrontierRemembersNoMoreThanTheDirectory(t *testing.T) {
 func TestGroupsHoldNoMoreThanTheBuffer(t *testing.T) {
 	const ranges, limit = 50, 20_000
 	h := manyRanges(ranges, Limits{BufferBytes: limit})
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	for i := range ranges - 1 {
 		s.Create(CreateRequest{Start: append(fmt.Appendf(nil, "r%05d", i), '/'), End: []byte{0}, Current: 1})
 	}
@@ -179,9 +179,9 @@ func TestGroupsHoldNoMoreThanTheBuffer(t *testing.T) {
 		for _, g := range h.groups {
 			held += len(g.waiting) + len(g.tail)
 		}
-		if held != h.references || held > h.buffer.n*len(h.groups) || h.Buffered() > limit {
+		if held != h.references || held > h.buffer.n*len(h.groups) || h.buffered() > limit {
 			t.Fatalf("at %d: %d events in the buffer, %d in %d groups and %d counted, %d bytes; want at most %d bytes",
-				revision, h.buffer.n, held, len(h.groups), h.references, h.Buffered(), limit)
+				revision, h.buffer.n, held, len(h.groups), h.references, h.buffered(), limit)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func TestACutResponseClaimsOnlyWhatItDelivers(t *testing.T) {
 		"live in etcd":      {Limits{CatchUpRevisions: 10}, CreateRequest{Current: 1}, []int64{last}},
 	} {
 		h, history := oneRange(c.limits, putsOf(6000, 2, last))
-		s := h.NewStream(func() {})
+		s := h.newStream(func() {})
 		c.request.Start = []byte("k")
 		if c.request.End == nil {
 			c.request.End = []byte("l")
@@ -50,7 +50,7 @@ func TestReadsThatEndEarlyLoseNoEvent(t *testing.T) {
 	for round := range 500 {
 		limits := Limits{CatchUpBytes: 1 + random.IntN(3000), ReadBytes: 1 + random.IntN(6000), StreamBytes: 1 + random.IntN(20_000), CatchUpRevisions: 1 + random.IntN(last), ReadRows: 1 + random.IntN(last)}
 		h, rows := oneRange(limits, putsOf(100, 10, last))
-		s := h.NewStream(func() {})
+		s := h.newStream(func() {})
 		var next, end [4]int
 		for i := range next {
 			next[i] = 10 + random.IntN(last-10)

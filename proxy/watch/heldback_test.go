@@ -31,13 +31,13 @@ func taken(s *Stream) map[int64][]string {
 func TestADeletionOfASpanHoldsItsWatchersBack(t *testing.T) {
 	h, history := oneRange(Limits{}, putsOf(1, 2, 2))
 	complete := int64(math.MaxInt64)
-	h.eventsComplete = func(start, end []byte, after int64) int64 {
+	h.cfg.EventsComplete = func(start, end []byte, after int64) int64 {
 		if after < 3 && string(start) < "m" { // the span is [a, m)
 			return complete
 		}
 		return math.MaxInt64
 	}
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	const all, other, puts, late = 0, 1, 2, 3
 	s.Create(CreateRequest{Start: []byte{0}, End: []byte{0}, Current: 2})
 	s.Create(CreateRequest{Start: []byte("x"), End: []byte("z"), Current: 2})
@@ -50,7 +50,7 @@ func TestADeletionOfASpanHoldsItsWatchersBack(t *testing.T) {
 	put := func(revision int64, sub uint32, key string) mvcc.Event {
 		return mvcc.Event{Revision: revision, Sub: sub, Kv: &mvccpb.KeyValue{Key: []byte(key), ModRevision: revision, CreateRevision: revision}}
 	}
-	h.Applied([]mvcc.Event{
+	h.arrive([]mvcc.Event{
 		{Revision: 3, Delete: true, Span: true, SpanEnd: []byte("m"), Kv: &mvccpb.KeyValue{Key: []byte("a"), ModRevision: 3}},
 		put(3, 2, "x"), put(4, 0, "b"),
 	})
@@ -106,19 +106,19 @@ func TestADeletionOfASpanHoldsItsWatchersBack(t *testing.T) {
 func TestAHeldBackWatcherLooksAgain(t *testing.T) {
 	h, history := oneRange(Limits{}, putsOf(1, 2, 3))
 	complete := int64(1)
-	h.eventsComplete = func(_, _ []byte, _ int64) int64 { return complete }
-	s := h.NewStream(func() {})
+	h.cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return complete }
+	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte{0}, End: []byte{0}, StartRevision: 2, Current: 3})
 	runTasks(h, history)
-	if got := taken(s); len(got) != 0 || !h.tickRetries() {
+	if got := taken(s); len(got) != 0 || !h.TickRetries() {
 		t.Fatalf("while the deletion is pending there came %v, or the ticks end", got)
 	}
 	complete = math.MaxInt64
 	for range 1 << maxRetryDoublings {
-		h.tickRetries()
+		h.TickRetries()
 	}
 	runTasks(h, history)
-	if got := taken(s); len(got[0]) != 2 || h.tickRetries() {
+	if got := taken(s); len(got[0]) != 2 || h.TickRetries() {
 		t.Errorf("after the deletion there came %v, or the ticks go on", got)
 	}
 }

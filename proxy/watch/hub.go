@@ -2,8 +2,11 @@ package watch
 
 import (
 	"bytes"
-	"math"
+	"cmp"
+	"sync"
+	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -17,19 +20,26 @@ import (
 //
 // Watchers of the same span form a group, which lists the events of its span. A
 // watcher is a position in them, from which its stream's sender takes (Stream.Take).
-// Watchers that are behind that list share reads of history, which the driver carries
-// out (NextTask, TaskDone).
+// Watchers that are behind that list share reads of history (ReadHistory).
 //
 // The work of a step follows the events, the ranges that have moved and the groups
 // that get something; neither all groups nor all ranges are looked at, and a change
 // of the directory concerns no group but those that wait for the ranges it changes.
 //
-// A Hub does no I/O, starts no goroutine and reads no clock; its driver calls
-// it under one lock (see Service). Only its Frontier has a lock of its own.
+// Writers never wait for watchers: what they bring goes to the Frontier, which has a lock of its
+// own, and everything else happens in the hub's tasks (tasks.go).
 type Hub struct {
+	cfg      Config
 	frontier *Frontier
-	limits   Limits
-	buffer   buffer
+	// kick wakes the dispatcher, each of work a reader of history, and rest the task that ends the
+	// pauses of watchers whose history has failed.
+	kick, rest background.Signal
+	work       []background.Signal
+
+	// mu guards the rest, with all streams, groups and watchers. The exported methods take it. Nothing
+	// does I/O or reads a clock under it.
+	mu     sync.Mutex
+	buffer buffer
 	// view is the frontier as of the last step: everything that it calls complete
 	// is in the tails of the groups.
 	view view
@@ -82,13 +92,7 @@ type Hub struct {
 	principals map[string]*principal
 	// starving are those with starved streams.
 	starving []*principal
-	// eventsComplete is Config.EventsComplete.
-	eventsComplete func(start, end []byte, after int64) int64
-	// floors is Config.Floors.
-	floors func() mvcc.Thresholds
-	// demandChanged is Config.DemandChanged.
-	demandChanged func(rangeIDs []uint64)
-	previous      PreviousDemand
+	previous PreviousDemand
 }
 
 // Limits bound what the hub holds in memory. Zero means the default.
@@ -119,20 +123,18 @@ type Limits struct {
 	SearchedEvents int
 }
 
-func (l *Limits) ensureDefaults() {
-	set := func(v *int, d int) {
-		if *v <= 0 {
-			*v = d
-		}
-	}
-	set(&l.BufferBytes, 64<<20)
-	set(&l.StreamBytes, 16<<20)
-	set(&l.QueuedBytes, 256<<20)
-	set(&l.CatchUpRevisions, 1000)
-	set(&l.CatchUpBytes, 1<<20)
-	set(&l.ReadBytes, 32<<20)
-	set(&l.ReadRows, 1<<16)
-	set(&l.SearchedEvents, 4096)
+func (c *Config) ensureDefaults() {
+	c.ProgressInterval = cmp.Or(max(c.ProgressInterval, 0), 10*time.Minute)
+	c.Readers = cmp.Or(c.Readers, 2)
+	l := &c.Limits
+	l.BufferBytes = cmp.Or(l.BufferBytes, 64<<20)
+	l.StreamBytes = cmp.Or(l.StreamBytes, 16<<20)
+	l.QueuedBytes = cmp.Or(l.QueuedBytes, 256<<20)
+	l.CatchUpRevisions = cmp.Or(l.CatchUpRevisions, 1000)
+	l.CatchUpBytes = cmp.Or(l.CatchUpBytes, 1<<20)
+	l.ReadBytes = cmp.Or(l.ReadBytes, 32<<20)
+	l.ReadRows = cmp.Or(l.ReadRows, 1<<16)
+	l.SearchedEvents = cmp.Or(l.SearchedEvents, 4096)
 }
 
 // inbox takes the events that feeds bring. It is bounded, like the buffer: writers never wait for the hub.
@@ -165,18 +167,17 @@ func (g *gap) widen(s rangepb.Span, upTo int64) {
 	g.upTo = max(g.upTo, upTo)
 }
 
-// NewHub returns a hub without watchers.
-func NewHub(f *Frontier, limits Limits) *Hub {
-	limits.ensureDefaults()
-	f.mu.inbox.limit = limits.BufferBytes
+// NewHub returns a hub over a frontier that nobody uses yet. It has no watchers, and does not run before StartTasks.
+func NewHub(f *Frontier, cfg Config) *Hub {
+	cfg.ensureDefaults()
+	f.mu.inbox.limit = cfg.Limits.BufferBytes
 	return &Hub{
-		frontier: f, limits: limits, match: newMatcher[*group](), streams: make(map[int64]*Stream),
-		principals:     make(map[string]*principal),
-		lagging:        make(map[*Stream]int64),
-		stopped:        make(map[*Stream]bool),
-		buffer:         buffer{forms: ledger{limit: int64(limits.BufferBytes / 4 * 3)}},
-		eventsComplete: func(_, _ []byte, _ int64) int64 { return math.MaxInt64 },
-		floors:         func() mvcc.Thresholds { return mvcc.Thresholds{} },
+		cfg: cfg, frontier: f, match: newMatcher[*group](), streams: make(map[int64]*Stream),
+		work:       make([]background.Signal, cfg.Readers),
+		principals: make(map[string]*principal),
+		lagging:    make(map[*Stream]int64),
+		stopped:    make(map[*Stream]bool),
+		buffer:     buffer{forms: ledger{limit: int64(cfg.Limits.BufferBytes / 4 * 3)}},
 	}
 }
 
@@ -217,20 +218,25 @@ func (h *Hub) drain(in *inbox) {
 	}
 }
 
-// Watchers returns the number of watchers, and of those that are behind.
-func (h *Hub) Watchers() (all, behind int) { return h.watchers, h.slow }
-
 // AwaitsHistory says whether a watcher waits for HistoryGrew.
-func (h *Hub) AwaitsHistory() bool { return h.heldBack > 0 }
+func (h *Hub) AwaitsHistory() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.heldBack > 0
+}
 
-// Buffered returns the number of bytes held for watchers: of events, their encodings, and the
+// buffered returns the number of bytes held for watchers: of events, their encodings, and the
 // places they have in groups.
-func (h *Hub) Buffered() int {
+func (h *Hub) buffered() int {
 	return h.buffer.bytes + int(h.buffer.forms.bytes.Load()) + eventReference*h.references
 }
 
-// Step adds everything that the frontier allows to the tails, and wakes the streams that want it.
+// Step adds everything that the frontier allows to the tails, and wakes the streams that want it. A task does
+// it whenever there is news.
 func (h *Hub) Step() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	defer h.wakeReadersLocked()
 	// What the inbox has shed is measured by what was dispatched, so by the view as it was.
 	news := h.frontier.takeNews()
 	h.drain(&news.inbox)
@@ -253,9 +259,16 @@ func (h *Hub) Step() {
 	}
 }
 
-// HistoryGrew says that the events of a deletion of a span are in the revision index
-// now: watchers that wait for them go on.
+// HistoryGrew says that Config.EventsComplete may have grown: the watchers that wait for
+// the events of a deletion of a span look again.
 func (h *Hub) HistoryGrew() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.unparkAll()
+	h.wakeReadersLocked()
+}
+
+func (h *Hub) unparkAll() {
 	for _, g := range h.groups {
 		h.unpark(g)
 	}

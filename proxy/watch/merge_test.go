@@ -16,15 +16,15 @@ func TestMergeWithALaggingRangeTakesNoWatcherBack(t *testing.T) {
 	events := []mvcc.Event{putOf("a", 2), putOf("x", 3), putOf("y", 4)}
 	watch := CreateRequest{Start: []byte("x"), End: []byte("z"), StartRevision: 2, Current: 1}
 	for name, c := range map[string]struct {
-		afterMerge func(*Service, *Client)
+		afterMerge func(*Hub, *Client)
 		want       map[int64][]string
 	}{
 		"a watcher falls back to history": {
-			func(s *Service, _ *Client) { s.Loaded(left, 2) },
+			func(s *Hub, _ *Client) { s.Loaded(left, 2) },
 			map[int64][]string{0: {"3 x", "4 y"}},
 		},
 		"another watcher joins": {
-			func(s *Service, c *Client) {
+			func(s *Hub, c *Client) {
 				c.Create(watch, AdmitAll)
 				s.Applied(rangepb.FeedChunk{RangeID: 1, Span: left, After: 1, UpTo: 2}, events[:1])
 			},

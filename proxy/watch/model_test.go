@@ -78,7 +78,7 @@ type worldChunk struct {
 
 func newWorld(t testing.TB, seed uint64, limits Limits) *world {
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), f: NewFrontier(), revision: 1, nextID: 2, missing: map[string]mvcc.Event{}}
-	w.h = NewHub(w.f, limits)
+	w.h = testHub(w.f, limits)
 	w.ranges = []*worldRange{{desc: &rangepb.RangeDescriptor{RangeId: 1, Epoch: 1}}}
 	for range 3 {
 		w.nodes = append(w.nodes, &worldNode{replicas: map[uint64]*worldReplica{1: {desc: w.ranges[0].desc}}})
@@ -443,7 +443,7 @@ func TestWatchersGetExactlyTheHistory(t *testing.T) {
 		w := newWorld(t, seed, limits)
 		w.gaps, w.pulled = seed%2 == 1, seed%5 < 2
 		if seed%4 == 1 {
-			w.h.limits.SearchedEvents = 3
+			w.h.cfg.Limits.SearchedEvents = 3
 		}
 		w.deliverCut()
 		run := &watchRun{t: t, seed: seed, w: w}
@@ -525,7 +525,7 @@ type watchModel struct {
 
 func (r *watchRun) open() {
 	c := &watchClient{watchers: map[int64]*watchModel{}}
-	c.s = r.w.h.NewStream(func() {})
+	c.s = r.w.h.newStream(func() {})
 	r.clients = append(r.clients, c)
 }
 
@@ -611,14 +611,14 @@ func (r *watchRun) create(c *watchClient) {
 // between, and they may end in any order.
 func (r *watchRun) read() {
 	if len(r.reads) < 2 && r.w.rng.IntN(2) == 0 {
-		if t, ok := r.w.h.NextTask(); ok {
+		if t, ok := r.w.h.nextTask(); ok {
 			r.reads = append(r.reads, watchRead{t, t.Run(r.w)})
 		}
 		return
 	}
 	if n := len(r.reads); n > 0 {
 		i := r.w.rng.IntN(n)
-		r.w.h.TaskDone(r.reads[i].task, r.reads[i].res)
+		r.w.h.taskDone(r.reads[i].task, r.reads[i].res)
 		r.reads = slices.Delete(r.reads, i, i+1)
 	}
 }
@@ -697,17 +697,17 @@ func (r *watchRun) take(c *watchClient) {
 
 func (r *watchRun) finish() {
 	for _, x := range r.reads {
-		r.w.h.TaskDone(x.task, x.res)
+		r.w.h.taskDone(x.task, x.res)
 	}
 	for more := true; more; {
 		more = false
 		r.w.h.Step()
 		for {
-			t, ok := r.w.h.NextTask()
+			t, ok := r.w.h.nextTask()
 			if !ok {
 				break
 			}
-			r.w.h.TaskDone(t, t.Run(r.w))
+			r.w.h.taskDone(t, t.Run(r.w))
 			more = true
 		}
 		for _, c := range r.clients {

@@ -24,16 +24,16 @@ func (e *OvertakenError) Unwrap() error { return mvcc.ErrCompacted }
 // CancelOvertaken ends the watcher of a response that has failed with cause. It returns the cancellation, which
 // must be sent in place of r. The watcher's later responses are Void.
 func (c *Client) CancelOvertaken(r *Response, cause *OvertakenError) *Response {
-	c.s.mu.Lock()
-	defer c.s.mu.Unlock()
-	hub, w := c.s.hub, r.watcher
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
+	hub, w := c.hub, r.watcher
 	w.overtaken = true
 	if !c.stream.closed && c.stream.watchers[w.id] == w {
 		c.stream.compacted[w.id] = true
 		hub.drop(w)
 	}
 	_, compacted := hub.frontier.Revision()
-	compacted = max(compacted, hub.floors().Highest(w.start, w.end), cause.Revision)
+	compacted = max(compacted, hub.cfg.Floors().Highest(w.start, w.end), cause.Revision)
 	return &Response{WatchID: w.id, Canceled: true, CompactRevision: compacted}
 }
 

@@ -17,8 +17,8 @@ type PreviousDemand struct {
 	version  uint64
 }
 
-// PreviousDemand returns the spans that the service's watchers want previous versions of.
-func (s *Service) PreviousDemand() *PreviousDemand { return &s.hub.previous }
+// PreviousDemand returns the spans that the hub's watchers want previous versions of.
+func (h *Hub) PreviousDemand() *PreviousDemand { return &h.previous }
 
 // Overlaps reports whether a watcher wants the previous versions of a key in a span.
 func (d *PreviousDemand) Overlaps(s rangepb.Span) bool {

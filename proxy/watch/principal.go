@@ -43,12 +43,12 @@ func (s *Stream) leavePrincipal() {
 }
 
 // excess returns what a principal has queued beyond its part, which is three quarters of the limit.
-func (h *Hub) excess(p *principal) int { return max(p.queued-h.limits.QueuedBytes/4*3, 0) }
+func (h *Hub) excess(p *principal) int { return max(p.queued-h.cfg.Limits.QueuedBytes/4*3, 0) }
 
 // crowded reports whether a principal's streams must make do with short queues. The excess of others
 // does not count against it.
 func (h *Hub) crowded(p *principal) bool {
-	return h.excess(p) > 0 || h.queued-h.excesses > h.limits.QueuedBytes
+	return h.excess(p) > 0 || h.queued-h.excesses > h.cfg.Limits.QueuedBytes
 }
 
 // maybeBorrow lets a stream that has just sent what a scan brought keep its whole limit while it catches up, unless

@@ -8,7 +8,7 @@ func TestFrozenStreamsShortenOnlyTheirPrincipalsQueues(t *testing.T) {
 	const last = 200
 	h, history := oneRange(Limits{StreamBytes: 32_000, QueuedBytes: 128_000, CatchUpBytes: 4000}, putsOf(1000, 2, last))
 	open := func(principal string) *Stream {
-		s := h.NewStream(func() {})
+		s := h.newStream(func() {})
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: last, Principal: principal})
 		runTasks(h, history)
 		return s
@@ -32,17 +32,17 @@ func TestFrozenStreamsShortenOnlyTheirPrincipalsQueues(t *testing.T) {
 func TestPrincipalsTakeTurnsAtHistory(t *testing.T) {
 	const last, rows = 2000, 10
 	h, history := oneRange(Limits{BufferBytes: 1000, ReadRows: rows}, putsOf(1, 2, last))
-	many, quiet := h.NewStream(func() {}), h.NewStream(func() {})
+	many, quiet := h.newStream(func() {}), h.newStream(func() {})
 	for from := int64(2); from < last/2; from += 2 * rows {
 		many.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: from, Current: last, Principal: "many"})
 	}
 	quiet.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: last - 2*rows, Current: last, Principal: "quiet"})
 	for reads := 0; !quiet.watchers[0].idle; reads++ {
-		task, ok := h.NextTask()
+		task, ok := h.nextTask()
 		if !ok || reads > 12 {
 			t.Fatalf("after %d reads the quiet watcher is at %d of %d", reads, quiet.watchers[0].pos, last)
 		}
-		h.TaskDone(task, task.Run(history))
+		h.taskDone(task, task.Run(history))
 	}
 }
 
@@ -52,7 +52,7 @@ func TestAStreamThatReadsCatchesUpAtFullSpeedBesideFrozenOnes(t *testing.T) {
 	reads := func(frozen int) (n [2]int64) {
 		h, history := oneRange(Limits{BufferBytes: 1000, StreamBytes: 32_000, QueuedBytes: 64_000}, putsOf(1000, 2, last))
 		open := func() *Stream {
-			s := h.NewStream(func() {})
+			s := h.newStream(func() {})
 			s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: last})
 			runTasks(h, history)
 			return s

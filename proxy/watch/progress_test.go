@@ -16,7 +16,7 @@ func TestANewWatcherDoesNotTurnProgressBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, _ := oneRange(Limits{}, putsOf(1, 2, frontier))
-			s := h.NewStream(func() {})
+			s := h.newStream(func() {})
 			s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), Progress: true, Current: frontier})
 			s.Take()
 			promise(s)
@@ -40,7 +40,7 @@ func TestANewWatcherDoesNotTurnProgressBack(t *testing.T) {
 func TestNotificationsDoNotStarveAProgressRequest(t *testing.T) {
 	const wanted = 12
 	h, history := oneRange(Limits{ReadRows: 1, StreamBytes: 1000}, putsOf(1, 2, wanted))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	quiet := CreateRequest{Start: []byte("a"), End: []byte("b"), Progress: true, Current: wanted}
 	behind := CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: wanted}
 	const behindID = 1
@@ -52,13 +52,13 @@ func TestNotificationsDoNotStarveAProgressRequest(t *testing.T) {
 	for revision := wanted + 1; revision < 200; revision++ {
 		events := putsOf(1, revision, revision)
 		history.events = append(history.events, events...)
-		h.Applied(events)
+		h.arrive(events)
 		h.frontier.Cut(&placementpb.Cut{Revision: int64(revision), Marks: []*placementpb.Mark{{RangeId: 1, Revision: int64(revision)}}})
 		h.frontier.Resolved(1, int64(revision))
 		h.Step()
 		s.ProgressTick()
-		if task, ok := h.NextTask(); ok {
-			h.TaskDone(task, task.Run(history))
+		if task, ok := h.nextTask(); ok {
+			h.taskDone(task, task.Run(history))
 		}
 		for _, r := range s.Take() {
 			if r.WatchID == InvalidWatchID {

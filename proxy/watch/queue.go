@@ -12,9 +12,9 @@ const responseOverhead = 128
 
 // limit returns the bytes above which the stream is full.
 func (s *Stream) limit() int {
-	most := s.hub.limits.StreamBytes
+	most := s.hub.cfg.Limits.StreamBytes
 	if s.hub.crowded(s.principal) && s != s.hub.borrower {
-		most = min(most/16, s.hub.limits.QueuedBytes/128)
+		most = min(most/16, s.hub.cfg.Limits.QueuedBytes/128)
 	}
 	if s.rationed() {
 		most = min(most, s.hub.ration())
@@ -158,11 +158,11 @@ func (s *Stream) Drained() {
 }
 
 // PendingEvents returns how many events wait for the senders of streams, apart from those in history.
-func (s *Service) PendingEvents() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (h *Hub) PendingEvents() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	n := 0
-	for _, stream := range s.hub.streams {
+	for _, stream := range h.streams {
 		for _, r := range stream.out {
 			n += r.NumEvents()
 		}

@@ -10,12 +10,12 @@ import (
 // responses, and a watcher whose next revision is larger waits until the tenant's queues have shrunk.
 
 // ration is the most bytes of events in a response for a rationed stream.
-func (h *Hub) ration() int { return h.limits.CatchUpBytes / 32 }
+func (h *Hub) ration() int { return h.cfg.Limits.CatchUpBytes / 32 }
 
 // exhausted reports whether a principal has queued more than is left of twice the limit, and more than
 // one stream may. So others alone never exhaust it.
 func (h *Hub) exhausted(p *principal) bool {
-	return p.queued > max(2*h.limits.QueuedBytes-h.queued, h.limits.StreamBytes)
+	return p.queued > max(2*h.cfg.Limits.QueuedBytes-h.queued, h.cfg.Limits.StreamBytes)
 }
 
 func (s *Stream) rationed() bool { return s.tenant && s.hub.exhausted(s.principal) }

@@ -10,7 +10,7 @@ func TestFrozenStreamsOfATenantHoldBoundedMemory(t *testing.T) {
 	limits := Limits{StreamBytes: 32_000, QueuedBytes: 128_000, CatchUpBytes: 32_000}
 	h, history := oneRange(limits, slices.Concat(putsOf(100, 2, lastSmall), putsOf(large, lastSmall+1, last)))
 	open := func(tenant string, from int64) *Stream {
-		s := h.NewStream(func() {})
+		s := h.newStream(func() {})
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: from, Current: last, Principal: tenant, Tenant: true})
 		runTasks(h, history)
 		return s

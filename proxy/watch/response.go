@@ -121,7 +121,7 @@ func (r *Response) Cut(c *Encoder) (Message, error) {
 		}
 		whole = i + 1
 		revisions++
-		if batch = r.history && revisions == r.watcher.stream.hub.limits.CatchUpRevisions; batch {
+		if batch = r.history && revisions == r.watcher.stream.hub.cfg.Limits.CatchUpRevisions; batch {
 			break
 		}
 	}
@@ -133,7 +133,7 @@ func (r *Response) Cut(c *Encoder) (Message, error) {
 	m.NumEvents = count(r.events[:whole])
 	if whole < len(r.events) {
 		last, w := r.events[whole-1].revision, r.watcher
-		if r.aligned = r.aligned && batch && bytes < w.stream.hub.limits.CatchUpBytes && last < w.created; !r.aligned {
+		if r.aligned = r.aligned && batch && bytes < w.stream.hub.cfg.Limits.CatchUpBytes && last < w.created; !r.aligned {
 			m.Frame.Header.Revision = last
 		}
 	}

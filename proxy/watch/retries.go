@@ -57,14 +57,17 @@ func (r *retries) rest(failed []*watcher) []*watcher {
 	})
 }
 
-// tickRetries passes one retryTick, and reports whether watchers still pause or are held back.
+// TickRetries passes one retryTick, and reports whether watchers still pause or are held back.
 // The latter look again at the longest pause: a pending deletion also ends without HistoryGrew, when
 // its range is merged away or leaves the node.
-func (h *Hub) tickRetries() (more bool) {
+func (h *Hub) TickRetries() (more bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	defer h.wakeReadersLocked()
 	r := &h.retries
 	r.ticks++
-	if h.AwaitsHistory() && r.ticks%(1<<maxRetryDoublings) == 0 {
-		h.HistoryGrew()
+	if h.heldBack > 0 && r.ticks%(1<<maxRetryDoublings) == 0 {
+		h.unparkAll()
 	}
 	r.resting = slices.DeleteFunc(r.resting, func(x resting) bool {
 		if x.until <= r.ticks && x.w.group != nil {
@@ -72,5 +75,5 @@ func (h *Hub) tickRetries() (more bool) {
 		}
 		return x.until <= r.ticks
 	})
-	return len(r.resting) > 0 || h.AwaitsHistory()
+	return len(r.resting) > 0 || h.heldBack > 0
 }

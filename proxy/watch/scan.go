@@ -41,8 +41,8 @@ func (s *Scan) Walk(row mvcc.EventRow) (want, more bool) {
 	return s.Pick(row), true
 }
 
-// ride is the part of a watcher in the task it rides in. From NextTask until
-// TaskDone it belongs to the task, and so does the watcher's pos, which stays as it is.
+// ride is the part of a watcher in the task it rides in. From nextTask until
+// taskDone it belongs to the task, and so does the watcher's pos, which stays as it is.
 type ride struct {
 	// upTo is the last revision that the watcher may take here: what is newer is not
 	// complete for it, or not in history yet.

@@ -28,8 +28,8 @@ import (
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		f := NewFrontier()
-		h := NewHub(f, Limits{})
-		s := h.NewStream(func() {})
+		h := testHub(f, Limits{})
+		s := h.newStream(func() {})
 		history := &fakeHistory{}
 		bound := func(k string) []byte {
 			if k == "-" {
@@ -84,7 +84,7 @@ func TestScenarios(t *testing.T) {
 				if d.Cmd == "loaded" {
 					h.Skip(rangepb.Span{}, arg("resolved"))
 				} else {
-					h.Applied(events)
+					h.arrive(events)
 				}
 				f.Resolved(uint64(arg("range")), arg("resolved"))
 				h.Step()
@@ -124,11 +124,11 @@ func TestScenarios(t *testing.T) {
 				s.Cancel(arg("id"), arg("current"))
 				return show(s.Take())
 			case "read":
-				task, ok := h.NextTask()
+				task, ok := h.nextTask()
 				if !ok {
 					return "nothing to read\n"
 				}
-				h.TaskDone(task, task.Run(history))
+				h.taskDone(task, task.Run(history))
 				return fmt.Sprintf("read (%d, %d]\n", task.After, task.UpTo)
 			case "take":
 				out := show(s.Take())

@@ -3,7 +3,6 @@ package watch
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -14,25 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// Service drives a Hub: it is what the node's cuts and applied events go to
-// and what the Watch calls take from. Writers never wait for watchers: what
-// they bring is put into the hub's inbox, and everything else happens on the
-// service's own goroutines.
-type Service struct {
-	cfg      Config
-	frontier *Frontier
-	hub      *Hub
-	// kick wakes the dispatcher, each of work a reader of history, and rest the task that ends the
-	// pauses of watchers whose history has failed.
-	kick, rest background.Signal
-	work       []background.Signal
-	// own is the group of Start.
-	own *background.Group
-	// mu guards hub.
-	mu sync.Mutex
-}
-
-// Config says how a Service runs.
+// Config says how a Hub runs.
 type Config struct {
 	// History is where watchers that are behind read.
 	History History
@@ -43,7 +24,7 @@ type Config struct {
 	// Floors returns revisions that no GC threshold is above, apart from the compacted revision.
 	Floors func() mvcc.Thresholds
 	// DemandChanged is told for which ranges Frontier.Follows has changed, other than by a cut. It
-	// must not block or call the service. Required with Frontier.OnDemand.
+	// must not block or call the hub. Required with Frontier.OnDemand.
 	DemandChanged func(rangeIDs []uint64)
 	// Opened is called when a stream opens, without a lock.
 	Opened func()
@@ -57,118 +38,69 @@ type Config struct {
 	Logger  *zap.Logger
 }
 
-// NewService returns a service over frontier that is not running yet.
-func NewService(frontier *Frontier, cfg Config) *Service {
-	if cfg.ProgressInterval <= 0 {
-		cfg.ProgressInterval = 10 * time.Minute
-	}
-	if cfg.Readers <= 0 {
-		cfg.Readers = 2
-	}
-	s := &Service{
-		cfg:      cfg,
-		frontier: frontier,
-		hub:      NewHub(frontier, cfg.Limits),
-		work:     make([]background.Signal, cfg.Readers),
-	}
-	s.hub.eventsComplete, s.hub.floors, s.hub.demandChanged = cfg.EventsComplete, cfg.Floors, cfg.DemandChanged
-	return s
-}
-
 // Cut takes a cut of the sequencer. It does not block.
-func (s *Service) Cut(c *placementpb.Cut) {
-	s.frontier.Cut(c)
-	s.wake()
+func (h *Hub) Cut(c *placementpb.Cut) {
+	h.frontier.Cut(c)
+	h.wake()
 }
 
 // Applied takes a chunk of the feed of a range that has a replica on this node, whose
 // history is at hand: what is missing before the chunk, as after a snapshot of Raft, is
 // read there. The batch must be visible in the engine. It does not block.
-func (s *Service) Applied(c rangepb.FeedChunk, events []mvcc.Event) { s.take(&c, events, false) }
+func (h *Hub) Applied(c rangepb.FeedChunk, events []mvcc.Event) { h.take(&c, events, false) }
 
 // Received is Applied for a feed from another node.
-func (s *Service) Received(c rangepb.FeedChunk, events []mvcc.Event) { s.take(&c, events, true) }
+func (h *Hub) Received(c rangepb.FeedChunk, events []mvcc.Event) { h.take(&c, events, true) }
 
-func (s *Service) take(c *rangepb.FeedChunk, events []mvcc.Event, remote bool) {
-	if fresh, moved := s.frontier.take(c, events, remote); moved || len(fresh) > 0 {
-		s.wake()
+func (h *Hub) take(c *rangepb.FeedChunk, events []mvcc.Event, remote bool) {
+	if fresh, moved := h.frontier.take(c, events, remote); moved || len(fresh) > 0 {
+		h.wake()
 	}
 }
 
 // Taken returns up to which revision the events of a span were taken: where a feed of it
 // begins.
-func (s *Service) Taken(span rangepb.Span) int64 { return s.frontier.Taken(span) }
+func (h *Hub) Taken(span rangepb.Span) int64 { return h.frontier.Taken(span) }
 
 // Loaded takes what a replica of this node had resolved when its state was
 // found on disk: to be called for each before the first cut.
-func (s *Service) Loaded(span rangepb.Span, resolved int64) {
-	s.take(&rangepb.FeedChunk{Span: span, After: resolved, UpTo: resolved}, nil, false)
+func (h *Hub) Loaded(span rangepb.Span, resolved int64) {
+	h.take(&rangepb.FeedChunk{Span: span, After: resolved, UpTo: resolved}, nil, false)
 }
 
-// Damaged says that the keys of [start, end) are not served here any more: their
-// watchers end, and so do those that are created later.
-func (s *Service) Damaged(start, end []byte) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.hub.Damaged(start, end)
-}
+func (h *Hub) wake() { h.kick.Notify() }
 
-// HistoryGrew says that EventsComplete may have grown.
-func (s *Service) HistoryGrew() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.hub.HistoryGrew()
-	s.wakeReadersLocked()
-}
-
-// AwaitsHistory says whether a watcher waits for EventsComplete to grow.
-func (s *Service) AwaitsHistory() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.hub.AwaitsHistory()
-}
-
-func (s *Service) wake() { s.kick.Notify() }
-
-// Step emits what the frontier allows. A task does it whenever there is news.
-func (s *Service) Step() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.hub.Step()
-	s.wakeReadersLocked()
-}
-
-func (s *Service) wakeReadersLocked() {
-	if len(s.hub.tasks) == 0 {
+func (h *Hub) wakeReadersLocked() {
+	if len(h.tasks) == 0 {
 		return
 	}
-	for i := range s.work {
-		s.work[i].Notify()
+	for i := range h.work {
+		h.work[i].Notify()
 	}
 }
 
 // ReadHistory carries out one read of history for watchers that are behind and
 // reports whether there was one. The tasks of the readers do it.
-func (s *Service) ReadHistory() bool {
-	s.mu.Lock()
-	task, ok := s.hub.NextTask()
-	if s.hub.AwaitsHistory() {
-		s.rest.Notify()
+func (h *Hub) ReadHistory() bool {
+	h.mu.Lock()
+	task, ok := h.nextTask()
+	if h.heldBack > 0 {
+		h.rest.Notify()
 	}
-	s.mu.Unlock()
+	h.mu.Unlock()
 	if !ok {
 		return false
 	}
-	res := task.Run(s.cfg.History)
+	res := task.Run(h.cfg.History)
 	if res.err != nil && !errors.Is(res.err, mvcc.ErrCompacted) && !errors.Is(res.err, ErrLater) { // the first is for the clients
-		s.cfg.Logger.Warn("failed to read history for watchers", zap.Error(res.err), zap.Int("watchers", len(task.riders)))
+		h.cfg.Logger.Warn("failed to read history for watchers", zap.Error(res.err), zap.Int("watchers", len(task.riders)))
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.hub.TaskDone(task, res)
-	s.wakeReadersLocked() // this reader pauses
-	if len(s.hub.retries.resting) > 0 {
-		s.rest.Notify()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.taskDone(task, res)
+	h.wakeReadersLocked() // this reader pauses
+	if len(h.retries.resting) > 0 {
+		h.rest.Notify()
 	}
 	return true
 }
@@ -186,14 +118,13 @@ type Stats struct {
 	Reads, ReadRows int64
 }
 
-// Stats returns the service's figures of this moment.
-func (s *Service) Stats() Stats {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all, behind := s.hub.Watchers()
+// Stats returns the hub's figures of this moment.
+func (h *Hub) Stats() Stats {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	return Stats{
-		Streams: len(s.hub.streams), Stopped: len(s.hub.stopped), Watchers: all, Behind: behind, BufferedBytes: s.hub.Buffered(), QueuedBytes: s.hub.queued,
-		Reads: s.hub.reads, ReadRows: s.hub.readRows,
+		Streams: len(h.streams), Stopped: len(h.stopped), Watchers: h.watchers, Behind: h.slow, BufferedBytes: h.buffered(), QueuedBytes: h.queued,
+		Reads: h.reads, ReadRows: h.readRows,
 	}
 }
 
@@ -201,7 +132,7 @@ func (s *Service) Stats() Stats {
 // one at a time. While the stream's queue is full, because its client does not
 // read, requests wait: their answers would come on top of it.
 type Client struct {
-	s      *Service
+	hub    *Hub
 	stream *Stream
 	ready  chan struct{}
 	// room tells that the queue was drained, closed that the call has ended.
@@ -211,12 +142,12 @@ type Client struct {
 }
 
 // Open opens a stream. The caller closes it.
-func (s *Service) Open() *Client {
-	s.cfg.Opened()
-	c := &Client{s: s, ready: make(chan struct{}, 1), room: make(chan struct{}, 1), closed: make(chan struct{})}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	c.stream = s.hub.NewStream(func() { background.Wake(c.ready) })
+func (h *Hub) Open() *Client {
+	h.cfg.Opened()
+	c := &Client{hub: h, ready: make(chan struct{}, 1), room: make(chan struct{}, 1), closed: make(chan struct{})}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c.stream = h.newStream(func() { background.Wake(c.ready) })
 	return c
 }
 
@@ -228,10 +159,10 @@ func (c *Client) Cancel(id, current int64) { c.do(func() { c.stream.Cancel(id, c
 
 // Compact cancels a watcher as compacted at a revision. It does not wait for room in the stream.
 func (c *Client) Compact(id, revision int64) {
-	c.s.mu.Lock()
-	defer c.s.mu.Unlock()
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
 	if w := c.stream.watchers[id]; w != nil && !c.stream.closed {
-		c.s.hub.cancelCompacted(w, revision)
+		c.hub.cancelCompacted(w, revision)
 	}
 }
 
@@ -239,31 +170,31 @@ func (c *Client) Compact(id, revision int64) {
 func (c *Client) RequestProgress(current int64) { c.do(func() { c.stream.RequestProgress(current) }) }
 
 func (c *Client) do(fn func()) {
-	c.s.mu.Lock()
-	defer c.s.mu.Unlock()
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
 	for !c.stream.closed && c.stream.full() {
-		c.s.mu.Unlock()
+		c.hub.mu.Unlock()
 		select {
 		case <-c.room:
 		case <-c.closed:
 		}
-		c.s.mu.Lock()
+		c.hub.mu.Lock()
 		if !c.stream.full() {
 			background.Wake(c.room) // others may wait, too
 		}
 	}
 	fn()
-	c.s.wakeReadersLocked()
-	if len(c.s.hub.progress) > 0 {
-		c.s.wake()
+	c.hub.wakeReadersLocked()
+	if len(c.hub.progress) > 0 {
+		c.hub.wake()
 	}
 }
 
 // Full reports whether a request would wait now. A simulation asks first: what
 // drives it must never wait.
 func (c *Client) Full() bool {
-	c.s.mu.Lock()
-	defer c.s.mu.Unlock()
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
 	return !c.stream.closed && c.stream.full()
 }
 
@@ -272,7 +203,7 @@ func (c *Client) Full() bool {
 // ended the stream.
 func (c *Client) Next(ctx context.Context) ([]*Response, error) {
 	for {
-		c.s.mu.Lock()
+		c.hub.mu.Lock()
 		if c.taken {
 			c.taken = false
 			c.stream.Drained()
@@ -280,8 +211,8 @@ func (c *Client) Next(ctx context.Context) ([]*Response, error) {
 		}
 		out, err := c.stream.Take(), c.stream.Err()
 		c.taken = len(out) > 0
-		c.s.wakeReadersLocked()
-		c.s.mu.Unlock()
+		c.hub.wakeReadersLocked()
+		c.hub.mu.Unlock()
 		switch {
 		case len(out) > 0:
 			return out, nil
@@ -298,11 +229,11 @@ func (c *Client) Next(ctx context.Context) ([]*Response, error) {
 
 // Close ends the stream and its watchers.
 func (c *Client) Close() {
-	c.s.mu.Lock()
-	defer c.s.mu.Unlock()
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
 	if !c.stream.closed {
 		close(c.closed)
 	}
 	c.stream.Close()
-	c.s.wakeReadersLocked()
+	c.hub.wakeReadersLocked()
 }

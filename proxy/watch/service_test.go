@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -84,8 +85,10 @@ func TestReadersRestSoThatWatchersGather(t *testing.T) {
 		f := NewFrontier()
 		f.Cut(&placementpb.Cut{Revision: 5, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 		s := newService(f, Config{History: slowHistory{takes}, Readers: 1})
-		s.Start()
-		defer s.Stop()
+		tasks := background.NewGroup(background.System{})
+		defer tasks.Wait()
+		defer tasks.Stop()
+		s.StartTasks(tasks)
 		s.Step()
 		c := s.Open()
 		defer c.Close()
@@ -105,11 +108,11 @@ func TestReadersRestSoThatWatchersGather(t *testing.T) {
 	})
 }
 
-// newService is NewService with stand-ins for the neighbours that cfg lacks.
-func newService(f *Frontier, cfg Config) *Service {
+// newService is NewHub with stand-ins for the neighbours that cfg lacks.
+func newService(f *Frontier, cfg Config) *Hub {
 	if cfg.EventsComplete == nil {
 		cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
 	}
 	cfg.Floors, cfg.Opened, cfg.Logger = func() mvcc.Thresholds { return mvcc.Thresholds{} }, func() {}, zap.NewNop()
-	return NewService(f, cfg)
+	return NewHub(f, cfg)
 }

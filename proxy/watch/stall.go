@@ -28,17 +28,17 @@ func (f *Frontier) Stalled(ticks int) (spans []rangepb.Span) {
 
 // RequireLeader makes the stream subject to EndStalled.
 func (c *Client) RequireLeader() {
-	c.s.mu.Lock()
-	defer c.s.mu.Unlock()
+	c.hub.mu.Lock()
+	defer c.hub.mu.Unlock()
 	c.stream.requiresLeader = true
 }
 
 // EndStalled ends the streams that require a leader and watch a key in one of the spans, which
 // are disjoint and in key order. Nothing is remembered: later streams are not affected.
-func (s *Service) EndStalled(spans []rangepb.Span) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, stream := range s.hub.streams {
+func (h *Hub) EndStalled(spans []rangepb.Span) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, stream := range h.streams {
 		if !stream.requiresLeader || stream.err != nil {
 			continue
 		}

@@ -10,7 +10,7 @@ import (
 // remoteRun is a tailRun whose only range is on another node.
 type remoteRun struct {
 	*tailRun
-	service *Service
+	service *Hub
 }
 
 var stoppedLimits = Limits{StreamBytes: 20_000, SearchedEvents: 20, BufferBytes: 1 << 20}
@@ -24,7 +24,7 @@ func newRemoteRun(t *testing.T) remoteRun {
 	s := newService(f, Config{Limits: stoppedLimits, DemandChanged: func([]uint64) {}})
 	s.Cut(&placementpb.Cut{First: true, Revision: 1, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	s.Step()
-	return remoteRun{&tailRun{Hub: s.hub, t: t, history: &fakeHistory{}, last: 1}, s}
+	return remoteRun{&tailRun{Hub: s, t: t, history: &fakeHistory{}, last: 1}, s}
 }
 
 // feed makes n writes, of which the readers take each, and returns how many the feed has carried.
@@ -56,8 +56,8 @@ func TestAStoppedStreamHoldsNoFeed(t *testing.T) {
 		s.RequestProgress(int64(r.last))
 		asked := int64(r.last)
 		s.ProgressTick()
-		if carried := r.feed(200); carried > 0 || r.Buffered() > 0 {
-			t.Fatalf("the feed carries %d events for a stopped client, and %d bytes are kept", carried, r.Buffered())
+		if carried := r.feed(200); carried > 0 || r.buffered() > 0 {
+			t.Fatalf("the feed carries %d events for a stopped client, and %d bytes are kept", carried, r.buffered())
 		}
 		for s.next <= asked {
 			if s.progress > round || r.last > int(asked)+300 {

@@ -24,7 +24,7 @@ const autoWatchID = 0
 const InvalidWatchID = -1
 
 // Stream is one client's Watch call: its watchers and the queue of what is to
-// be sent. All methods are called under the driver's lock.
+// be sent. All methods are called under the hub's lock.
 type Stream struct {
 	hub       *Hub
 	number    int64 // in hub.streams
@@ -59,15 +59,15 @@ type Stream struct {
 	slowest *watcher
 	closed  bool
 	err     error
-	// requiresLeader: see Service.EndStalled.
+	// requiresLeader: see Hub.EndStalled.
 	requiresLeader bool
 	// tenant: its principal is one.
 	tenant bool
 }
 
-// NewStream opens a stream. wake is called, under the driver's lock, when
+// newStream opens a stream. wake is called, under the hub's lock, when
 // there is something to take; it must not block.
-func (h *Hub) NewStream(wake func()) *Stream {
+func (h *Hub) newStream(wake func()) *Stream {
 	h.opened++
 	s := &Stream{hub: h, number: h.opened, watchers: make(map[int64]*watcher), compacted: make(map[int64]bool), wake: wake}
 	h.streams[s.number] = s

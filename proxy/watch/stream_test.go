@@ -15,9 +15,9 @@ import (
 // history.
 func oneRange(limits Limits, events []mvcc.Event) (*Hub, *fakeHistory) {
 	f := NewFrontier()
-	h := NewHub(f, limits)
+	h := testHub(f, limits)
 	last := events[len(events)-1].Revision
-	h.Applied(events)
+	h.arrive(events)
 	f.Cut(&placementpb.Cut{Revision: last, First: true,
 		Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}},
 		Marks:       []*placementpb.Mark{{RangeId: 1, Revision: last}}})
@@ -41,15 +41,15 @@ func TestStreamBytesBoundCatchingUpBesideNewerEvents(t *testing.T) {
 	const valueBytes, revisions = 1000, 200
 	limits := Limits{StreamBytes: 5 * valueBytes, CatchUpBytes: valueBytes}
 	h, history := oneRange(limits, putsOf(valueBytes, 2, revisions))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: revisions, Current: revisions})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: revisions})
 	for {
-		task, ok := h.NextTask()
+		task, ok := h.nextTask()
 		if !ok {
 			break
 		}
-		h.TaskDone(task, task.Run(history))
+		h.taskDone(task, task.Run(history))
 	}
 	held := 0
 	for _, r := range s.out {
@@ -72,11 +72,11 @@ func TestStreamBytesBoundCatchingUpBesideNewerEvents(t *testing.T) {
 			}
 		}
 		s.Drained()
-		task, ok := h.NextTask()
+		task, ok := h.nextTask()
 		if !ok {
 			break
 		}
-		h.TaskDone(task, task.Run(history))
+		h.taskDone(task, task.Run(history))
 	}
 	if len(got) != revisions-1 || got[0] != 2 || got[len(got)-1] != revisions {
 		t.Fatalf("the watcher from revision 2 got %d revisions, want %d: %v", len(got), revisions-1, got)
@@ -87,7 +87,7 @@ func TestStreamBytesBoundCatchingUpBesideNewerEvents(t *testing.T) {
 // would ever take the watcher away again.
 func TestCreateOnAClosedStreamMakesNoWatcher(t *testing.T) {
 	h, _ := oneRange(Limits{}, putsOf(1, 2, 3))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	s.Close()
 	s.Create(CreateRequest{Start: []byte("k"), Current: 3})
 	s.RequestProgress(3)
@@ -112,11 +112,11 @@ func heldBy(streams ...*Stream) int {
 // runTasks carries out all reads of history there are.
 func runTasks(h *Hub, history History) {
 	for {
-		task, ok := h.NextTask()
+		task, ok := h.nextTask()
 		if !ok {
 			return
 		}
-		h.TaskDone(task, task.Run(history))
+		h.taskDone(task, task.Run(history))
 	}
 }
 
@@ -126,7 +126,7 @@ func TestStreamBytesBoundManyWatchersThatCatchUp(t *testing.T) {
 	const revisions, watchers, valueBytes = 20, 100, 1000
 	limits := Limits{StreamBytes: 5 * valueBytes, CatchUpBytes: valueBytes}
 	h, history := oneRange(limits, putsOf(valueBytes, 2, revisions))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	for range watchers {
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: revisions})
 	}
@@ -158,7 +158,7 @@ func TestQueuedBytesBoundManySlowStreams(t *testing.T) {
 	h, history := oneRange(limits, putsOf(valueBytes, 2, revisions))
 	var all []*Stream
 	for range streams {
-		s := h.NewStream(func() {})
+		s := h.newStream(func() {})
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: revisions})
 		all = append(all, s)
 	}
@@ -197,13 +197,13 @@ func TestQueuedBytesBoundManySlowStreams(t *testing.T) {
 func TestWatchersBeforeTheFirstCut(t *testing.T) {
 	const watchers = 1000
 	f := NewFrontier()
-	h := NewHub(f, Limits{})
-	s := h.NewStream(func() {})
+	h := testHub(f, Limits{})
+	s := h.newStream(func() {})
 	for range watchers {
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), Current: 5})
 	}
 	h.Step()
-	h.Applied(putsOf(1, 5, 6))
+	h.arrive(putsOf(1, 5, 6))
 	f.Cut(&placementpb.Cut{Revision: 6, First: true,
 		Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}},
 		Marks:       []*placementpb.Mark{{RangeId: 1, Revision: 6}}})
@@ -229,18 +229,18 @@ func TestWatchersBeforeTheFirstCut(t *testing.T) {
 // while history was read.
 func TestHeaderOfHistoryIsNotAheadOfWhatWasSent(t *testing.T) {
 	h, history := oneRange(Limits{}, putsOf(1, 2, 10))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: 10})
-	task, ok := h.NextTask()
+	task, ok := h.nextTask()
 	if !ok {
 		t.Fatal("no read of history is wanted")
 	}
 	res := task.Run(history)
 	history.events = append(history.events, putsOf(1, 11, 20)...)
-	h.Applied(putsOf(1, 11, 20))
+	h.arrive(putsOf(1, 11, 20))
 	h.frontier.Cut(&placementpb.Cut{Revision: 20, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 20}}})
 	h.frontier.Resolved(1, 20)
-	h.TaskDone(task, res)
+	h.taskDone(task, res)
 	h.Step()
 	runTasks(h, history)
 	sent := int64(0)
@@ -262,7 +262,7 @@ func TestHeaderOfHistoryIsNotAheadOfWhatWasSent(t *testing.T) {
 // when it was made.
 func TestProgressIsNotBelowTheCreatedRevision(t *testing.T) {
 	h, _ := oneRange(Limits{}, putsOf(1, 2, 10))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), Progress: true, Current: 12})
 	s.Take()
 	s.ProgressTick()
@@ -281,7 +281,7 @@ func TestProgressIsNotBelowTheCreatedRevision(t *testing.T) {
 func TestProgressTicksAreBoundedByTheStream(t *testing.T) {
 	limits := Limits{StreamBytes: 1000}
 	h, _ := oneRange(limits, putsOf(1, 2, 10))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), Progress: true, Current: 10})
 	for range 1000 {
 		s.ProgressTick()
@@ -317,15 +317,15 @@ func TestStreamBytesCountEventsOfEveryWatcher(t *testing.T) {
 
 	f := NewFrontier()
 	limits := Limits{StreamBytes: 10 * rounds * valueBytes}
-	h := NewHub(f, limits)
+	h := testHub(f, limits)
 	f.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	h.Step()
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("first"), Current: 1})
 	for k := range keys {
 		s.Create(CreateRequest{Start: fmt.Append(nil, "k", k), Current: 1})
 	}
-	h.Applied(events)
+	h.arrive(events)
 	last := events[len(events)-1].Revision
 	f.Cut(&placementpb.Cut{Revision: last, Marks: []*placementpb.Mark{{RangeId: 1, Revision: last}}})
 	f.Resolved(1, last)
@@ -339,16 +339,16 @@ func TestStreamBytesCountEventsOfEveryWatcher(t *testing.T) {
 func TestStreamBytesCountSharedEventsOnce(t *testing.T) {
 	const watchers, valueBytes = 50, 1000
 	f := NewFrontier()
-	h := NewHub(f, Limits{})
+	h := testHub(f, Limits{})
 	f.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	h.Step()
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	for range watchers {
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), Current: 1})
 	}
 	s.Take()
 	s.Drained()
-	h.Applied(putsOf(valueBytes, 2, 11))
+	h.arrive(putsOf(valueBytes, 2, 11))
 	f.Cut(&placementpb.Cut{Revision: 11, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 11}}})
 	f.Resolved(1, 11)
 	h.Step()
@@ -361,14 +361,14 @@ func TestStreamBytesCountSharedEventsOnce(t *testing.T) {
 // have not been sent comes from history.
 func TestLoadedReplicaLosesNothingForWatchers(t *testing.T) {
 	f := NewFrontier()
-	h := NewHub(f, Limits{})
+	h := testHub(f, Limits{})
 	f.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{
 		{RangeId: 1, End: []byte("m")}, {RangeId: 2, Start: []byte("m")}}})
 	h.Step()
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("z"), Current: 1})
 	history := &fakeHistory{events: putsOf(1, 2, 5)}
-	h.Applied(history.events)
+	h.arrive(history.events)
 	f.Cut(&placementpb.Cut{Revision: 9, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 5}, {RangeId: 2, Revision: 9}}})
 	f.Resolved(1, 5)
 	h.Step()

@@ -22,7 +22,7 @@ func (s *Stream) lag() {
 // only once for many events.
 func (h *Hub) trimTail() {
 	b := &h.buffer
-	keptBytes, kept := h.limits.BufferBytes/32, h.limits.SearchedEvents/2
+	keptBytes, kept := h.cfg.Limits.BufferBytes/32, h.cfg.Limits.SearchedEvents/2
 	if len(h.groups) == 0 {
 		keptBytes, kept = 0, 0
 	}
@@ -31,7 +31,7 @@ func (h *Hub) trimTail() {
 		h.trimmedAt = b.arrived
 		h.trim(b.below(keptBytes, kept, h.needed()+1))
 	}
-	for h.Buffered() > h.limits.BufferBytes && b.n > 0 {
+	for h.buffered() > h.cfg.Limits.BufferBytes && b.n > 0 {
 		base := b.below(b.bytes/4*3, b.n, math.MaxInt64)
 		h.lose(gap{upTo: base - 1})
 		h.trim(base)
@@ -50,12 +50,12 @@ func (h *Hub) needed() int64 {
 	}
 	for _, s := range slices.SortedFunc(maps.Keys(h.lagging), func(a, b *Stream) int { return cmp.Compare(a.number, b.number) }) {
 		arrived := h.buffer.arrived - h.lagging[s]
-		stopped := h.stopped[s] || arrived > stoppedAfter*int64(h.limits.StreamBytes)
+		stopped := h.stopped[s] || arrived > stoppedAfter*int64(h.cfg.Limits.StreamBytes)
 		for _, w := range slices.Concat(s.ready, s.waiting) {
 			if w.group != nil && !stopped {
 				needed = min(needed, w.pos)
 			}
-			if w.group != nil && (stopped || arrived > int64(h.limits.StreamBytes/2)) {
+			if w.group != nil && (stopped || arrived > int64(h.cfg.Limits.StreamBytes/2)) {
 				h.setBehind(w, true)
 			}
 		}
@@ -126,7 +126,7 @@ func (h *Hub) extendTo(g *group, floor int64) bool {
 	if floor >= g.floor {
 		return true
 	}
-	if !h.buffer.hasAtMost(h.limits.SearchedEvents, floor+1, g.floor) {
+	if !h.buffer.hasAtMost(h.cfg.Limits.SearchedEvents, floor+1, g.floor) {
 		return false
 	}
 	var older []*event

@@ -11,7 +11,7 @@ import (
 
 // write gives the hub of oneRange some events, and makes them complete.
 func (h *Hub) write(events []mvcc.Event) {
-	h.Applied(events)
+	h.arrive(events)
 	h.completeUpTo(events[len(events)-1].Revision)
 }
 
@@ -51,7 +51,7 @@ type reader struct {
 }
 
 func (r *tailRun) watch(from int) *reader {
-	s := r.NewStream(func() {})
+	s := r.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: int64(from), Current: int64(r.last)})
 	return &reader{Stream: s, t: r.t, next: int64(from)}
 }
@@ -80,7 +80,7 @@ func TestAWatcherRejoinsWhileWritesGoOn(t *testing.T) {
 		live := r.watch(r.last + 1)
 		late := r.watch(r.last + 1 - back)
 		for reads := 0; ; reads++ {
-			task, ok := r.NextTask()
+			task, ok := r.nextTask()
 			if !ok {
 				break
 			}
@@ -88,7 +88,7 @@ func TestAWatcherRejoinsWhileWritesGoOn(t *testing.T) {
 				t.Fatalf("after %d reads the watcher is at %d of %d", reads, late.next, r.last)
 			}
 			r.put(150)
-			r.TaskDone(task, task.Run(r.history))
+			r.taskDone(task, task.Run(r.history))
 			live.read()
 			live.read()
 			late.read()
@@ -125,7 +125,7 @@ func TestABurstSendsNoReaderToHistory(t *testing.T) {
 
 func TestARecentStartNeedsNoHistory(t *testing.T) {
 	r := newTailRun(t, Limits{}, 1)
-	r.NewStream(func() {}).Create(CreateRequest{Start: []byte("other"), Current: int64(r.last)})
+	r.newStream(func() {}).Create(CreateRequest{Start: []byte("other"), Current: int64(r.last)})
 	r.put(100)
 	for _, back := range []int{10, 50, 20} {
 		s := r.watch(r.last - back)
@@ -140,8 +140,8 @@ func TestTheTailStopsWaitingForAStoppedStream(t *testing.T) {
 	r := newTailRun(t, limits, 1)
 	stopped := r.watch(r.last + 1)
 	for range 500 {
-		if r.put(10); r.Buffered() > (stoppedAfter+1)*limits.StreamBytes {
-			t.Fatalf("at %d the hub keeps %d bytes", r.last, r.Buffered())
+		if r.put(10); r.buffered() > (stoppedAfter+1)*limits.StreamBytes {
+			t.Fatalf("at %d the hub keeps %d bytes", r.last, r.buffered())
 		}
 	}
 	if _, behind := r.Watchers(); behind != 1 || stopped.bytes > responseOverhead || r.buffer.n > 20 {
@@ -158,7 +158,7 @@ func TestTheTailStopsWaitingForAStoppedStream(t *testing.T) {
 
 func TestAGapConcernsOnlyItsSpan(t *testing.T) {
 	h := manyRanges(2, Limits{})
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("r00000/"), Current: 1})
 	s.Create(CreateRequest{Start: []byte("r00001/"), Current: 1})
 	h.put(0, 2, true)
@@ -186,7 +186,7 @@ func TestALiveWatcherReadsOnlyItsGap(t *testing.T) {
 // A previous version that another node did not send would take a round trip. History brings all at once.
 func TestRemoteEventsWithoutPreviousVersionsAreReadAgain(t *testing.T) {
 	h, _ := oneRange(Limits{}, putsOf(1, 2, 2))
-	s := h.NewStream(func() {})
+	s := h.newStream(func() {})
 	for _, prevKV := range []bool{false, true} {
 		s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), Current: 2, PrevKV: prevKV})
 	}
@@ -205,7 +205,7 @@ func TestRemoteEventsWithoutPreviousVersionsAreReadAgain(t *testing.T) {
 
 func TestALiveWatcherGoesOnBesideOneThatFillsTheStream(t *testing.T) {
 	r := newTailRun(t, Limits{StreamBytes: 20_000}, 1000)
-	s := r.NewStream(func() {})
+	s := r.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: int64(r.last)})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), Current: int64(r.last)})
 	for range 10 {
@@ -220,15 +220,15 @@ func TestALiveWatcherGoesOnBesideOneThatFillsTheStream(t *testing.T) {
 // Another stream's watcher extends the tail while this one waits for a read, which it then does not need.
 func TestProgressIsAnsweredWhenAWatcherNeedsNoHistoryAfterAll(t *testing.T) {
 	r := newTailRun(t, Limits{SearchedEvents: 8}, 1)
-	r.NewStream(func() {}).Create(CreateRequest{Start: []byte("other"), Current: int64(r.last)})
+	r.newStream(func() {}).Create(CreateRequest{Start: []byte("other"), Current: int64(r.last)})
 	r.put(4)
-	r.limits.SearchedEvents = 1
+	r.cfg.Limits.SearchedEvents = 1
 	quiet := CreateRequest{Start: []byte("quiet"), StartRevision: 4, Current: int64(r.last)}
-	s := r.NewStream(func() {})
+	s := r.newStream(func() {})
 	s.Create(quiet)
 	s.RequestProgress(int64(r.last))
-	r.limits.SearchedEvents = 8
-	r.NewStream(func() {}).Create(quiet)
+	r.cfg.Limits.SearchedEvents = 8
+	r.newStream(func() {}).Create(quiet)
 	runTasks(r.Hub, r.history)
 	if out := s.Take(); len(out) != 2 || out[1].Revision != int64(r.last) || r.reads > 0 {
 		t.Errorf("after %d reads: %s", r.reads, show(out))

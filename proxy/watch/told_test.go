@@ -5,8 +5,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// Applied gives the hub events of which Resolved is told afterwards.
-func (h *Hub) Applied(events []mvcc.Event) { h.frontier.mu.inbox.add(events, false) }
+// arrive gives the hub events of which Resolved is told afterwards.
+func (h *Hub) arrive(events []mvcc.Event) { h.frontier.mu.inbox.add(events, false) }
 
 // Skip leaves the events of a span up to a revision to history.
 func (h *Hub) Skip(s rangepb.Span, upTo int64) {
@@ -25,3 +25,9 @@ func (f *Frontier) Resolved(id uint64, revision int64) {
 	}
 	f.take(&c, nil, false)
 }
+
+// testHub returns a hub that its test drives.
+func testHub(f *Frontier, limits Limits) *Hub { return newService(f, Config{Limits: limits}) }
+
+// Watchers returns the number of watchers, and of those that are behind.
+func (h *Hub) Watchers() (all, behind int) { return h.watchers, h.slow }

@@ -77,7 +77,7 @@ var availabilityMutants = []mutant{
 	{
 		name: "deletion-holds-watcher", rule: "promise 1",
 		change: "A watcher keeps waiting for the events of a large delete whose range has gone.",
-		edits:  []edit{{"proxy/watch/retries.go", "h.HistoryGrew()", ""}},
+		edits:  []edit{{"proxy/watch/retries.go", "h.unparkAll()", ""}},
 	},
 	{
 		name: "promotion-waits-for-lost-range", rule: "promise 1",

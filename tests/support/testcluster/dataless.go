@@ -46,6 +46,7 @@ type Dataless struct {
 	stop     context.CancelFunc
 	conn     *grpc.ClientConn
 	running  sync.WaitGroup
+	watching *background.Group
 	closed   sync.Once
 }
 
@@ -159,7 +160,8 @@ func (p *Dataless) current(ctx context.Context, permit uint64) (revision, compac
 }
 
 func (p *Dataless) serve() {
-	p.Watch.Start()
+	p.watching = background.NewGroup(background.System{})
+	p.Watch.StartTasks(p.watching)
 	p.detach = p.core.Placement.Attach(datalessID, p.client.Deliver)
 	p.client.Start()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -193,7 +195,8 @@ func (p *Dataless) close() {
 	p.Ranges.Close()
 	p.detach()
 	p.client.Stop()
-	p.Watch.Stop()
+	p.watching.Stop()
+	p.watching.Wait()
 	if err := p.conn.Close(); err != nil {
 		p.tb.Error(err)
 	}
