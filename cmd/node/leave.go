@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/hawser-kv/hawser/internal/background"
 )
@@ -10,10 +11,9 @@ import (
 // gives up when too few nodes are left for a sequencer, because none can lead then.
 func (n *Node) leave(ctx context.Context) {
 	c := n.core
-	if c.Members.Alone() || n.peering.others.few() || c.Err() != nil || c.Members.WasRemoved() {
+	if c.Members.Alone() || n.cutOff() || c.Err() != nil || c.Members.WasRemoved() {
 		return
 	}
-	few := n.peering.others.becomeFew()
 	left := make(chan struct{})
 	g := background.NewGroup(background.System{})
 	defer g.Wait()
@@ -22,12 +22,35 @@ func (n *Node) leave(ctx context.Context) {
 		defer close(left)
 		c.Leaders.Leave(t)
 	})
-	select {
-	case <-left:
-	case <-few:
-	case <-ctx.Done():
-	case <-c.Store.Failed():
+	n.awaitOthers(ctx, left)
+}
+
+// cutOff reports whether Raft messages reach too few of the meta group's voters for a sequencer.
+func (n *Node) cutOff() bool {
+	return areFew(n.core.NodeID, *n.peering.voters.Load(), n.peering.Linked)
+}
+
+// areFew reports whether a node and those that it is linked with are no majority of the voters.
+func areFew(self uint64, voters []uint64, linked func(node uint64) bool) bool {
+	reached := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return id != self && !linked(id) })
+	return len(reached) <= len(voters)/2
+}
+
+// awaitOthers waits for work that needs other nodes. It gives up when this one is cut off or its store
+// fails, and reports whether ctx has ended the wait.
+func (n *Node) awaitOthers(ctx context.Context, done <-chan struct{}) (late bool) {
+	for !n.cutOff() {
+		select {
+		case <-n.peering.relinked:
+		case <-done:
+			return false
+		case <-n.core.Store.Failed():
+			return false
+		case <-ctx.Done():
+			return true
+		}
 	}
+	return false
 }
 
 // awaitForwardedWrites waits until other nodes have forwarded no write for a heartbeat interval, but

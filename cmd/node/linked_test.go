@@ -14,8 +14,8 @@ func TestLinkedNodesAreFew(t *testing.T) {
 		{"five", 1, []uint64{1, 2, 3, 4, 5}, 2},
 		{"no voter itself", 9, []uint64{1, 2, 3}, 2},
 	} {
-		l := newLinkedNodes(tc.self, tc.voters)
-		l.set(77, true) // has no replica of the meta group
+		linked := map[uint64]bool{77: true} // has no replica of the meta group
+		few := func() bool { return areFew(tc.self, tc.voters, func(id uint64) bool { return linked[id] }) }
 		var others []uint64
 		for _, id := range tc.voters {
 			if id != tc.self {
@@ -23,25 +23,16 @@ func TestLinkedNodesAreFew(t *testing.T) {
 			}
 		}
 		for i, id := range others {
-			if got, want := l.few(), i < tc.needed; got != want {
+			if got, want := few(), i < tc.needed; got != want {
 				t.Errorf("%s: with %d others few is %v", tc.name, i, got)
 			}
-			l.set(id, true)
-			l.set(id, true)
+			linked[id] = true
 		}
-		few := l.becomeFew()
 		for i, id := range others {
-			l.set(id, false)
-			closed := false
-			select {
-			case <-few:
-				closed = true
-			default:
-			}
-			if left := len(others) - i - 1; closed != (left < tc.needed) || l.few() != closed {
-				t.Errorf("%s: with %d others left they became few: %v, are: %v", tc.name, left, closed, l.few())
+			linked[id] = false
+			if left := len(others) - i - 1; few() != (left < tc.needed) {
+				t.Errorf("%s: with %d others left few is %v", tc.name, left, few())
 			}
 		}
-		<-l.becomeFew()
 	}
 }

@@ -151,7 +151,7 @@ func (n *Node) begin(ctx context.Context) error {
 	c.Store.Start(context.WithoutCancel(ctx))
 	c.StartTasks(n.tasks, n.fail)
 	n.background(n.watchStore)
-	n.tasks.Go(func(t *background.Task) { n.peering.successor.run(t.Context(), n.process, c) })
+	n.tasks.Go(n.peering.watchForSuccessor)
 	// Probes are answered before anything that waits for other nodes.
 	ready := make(chan struct{})
 	if err := n.serve(n.services(), ready); err != nil {

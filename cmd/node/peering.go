@@ -6,12 +6,14 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/placement/client"
@@ -36,9 +38,12 @@ type peering struct {
 	server    *grpc.Server
 	// conversations is set before the transport has a peer.
 	conversations *client.Server
-	others        *linkedNodes
-	successor     *successorCheck
-	listening     struct {
+	// voters are the nodes that vote in the meta group. relinked has a token once they or their links have changed.
+	voters   atomic.Pointer[[]uint64]
+	relinked chan struct{}
+	// suspects are peers at whose address another cluster has answered.
+	suspects  chan uint64
+	listening struct {
 		sync.Mutex
 		done bool
 	}
@@ -64,7 +69,8 @@ func (n *Node) connect(c *Core) (Peers, error) {
 	if err := n.claimData(self.nodeID, self.members.List()); err != nil {
 		return nil, err
 	}
-	p := &peering{n: n, core: c, others: newLinkedNodes(self.nodeID, c.founding.MetaVoters()), successor: newSuccessorCheck()}
+	p := &peering{n: n, core: c, relinked: make(chan struct{}, 1), suspects: make(chan uint64, maxSuspects)}
+	p.voters.Store(new(c.founding.MetaVoters()))
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.link = client.NewGRPCLink(client.LinkConfig{
@@ -79,7 +85,7 @@ func (n *Node) connect(c *Core) (Peers, error) {
 		Locate:         c.Locate,
 		Snapshots:      p.takeSnapshot,
 		Link:           p.linked,
-		OtherCluster:   p.successor.suspect,
+		OtherCluster:   p.suspect,
 		SnapshotRate:   n.cfg.SnapshotRateBytes,
 		Background:     n.budget,
 		MaxQueuedBytes: int(n.memory.PeerQueue),
@@ -99,8 +105,12 @@ func (p *peering) Congested() bool                           { return p.n.monito
 func (p *peering) Send(group uint64, msgs []*raftpb.Message) { p.transport.Send(group, msgs) }
 func (p *peering) Flush()                                    { p.transport.Flush() }
 func (p *peering) Background(f func())                       { p.snapshots.Go(f) }
-func (p *peering) Linked(node uint64) bool                   { return p.others.has(node) }
 func (p *peering) Forget(rangeID uint64)                     { p.transport.Addresses.Forget(rangeID) }
+
+func (p *peering) Linked(node uint64) bool {
+	stats, _ := p.transport.Stats(node)
+	return stats.Up
+}
 
 func (p *peering) SendDelay(node uint64) time.Duration {
 	stats, _ := p.transport.Stats(node)
@@ -197,7 +207,7 @@ func (s *sink) Abort(error) {
 // linked hears that Raft messages reach another node again, or no more: a process that
 // dies is seen here first.
 func (p *peering) linked(node uint64, up bool, _ error) {
-	p.others.set(node, up)
+	background.Wake(p.relinked)
 	if up {
 		p.core.Ranges.NodeBack(node)
 	} else {

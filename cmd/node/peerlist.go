@@ -3,6 +3,7 @@ package node
 import (
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
@@ -81,7 +82,8 @@ func (p *peering) followMembers(l *placementpb.NodeList) {
 		p.n.fail(err)
 		return
 	}
-	p.others.setVoters(voters)
+	p.voters.Store(&voters)
+	background.Wake(p.relinked)
 	p.link.SetOthers(sequencers)
 }
 

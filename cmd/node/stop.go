@@ -102,16 +102,11 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 		n.awaitForwardedWrites(ctx)
 		n.leave(ctx) // something may have come back meanwhile
 	}
-	if handOver && c.Err() == nil && !n.peering.others.few() {
-		few := n.peering.others.becomeFew()
+	if handOver && c.Err() == nil && !n.cutOff() {
 		done := make(chan struct{})
 		c.Placement.HandOver(func() { close(done) })
-		select {
-		case <-done:
-		case <-few:
-		case <-ctx.Done():
+		if n.awaitOthers(ctx, done) {
 			n.log.Warn("stopping without a clean sequencer shutdown; some revision numbers will be skipped")
-		case <-c.Store.Failed():
 		}
 	}
 	close(n.stopping)
