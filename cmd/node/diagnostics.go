@@ -36,15 +36,9 @@ func (p placementAdmin) Diagnose(ctx context.Context, r *adminpb.DiagnoseRequest
 	return resp, nil
 }
 
-// diagnosticsServer gives other servers this member's files.
-type diagnosticsServer struct {
-	adminpb.UnimplementedDiagnosticsServer
-	n *Node
-}
-
 // Collect implements adminpb.DiagnosticsServer.
-func (s diagnosticsServer) Collect(ctx context.Context, r *adminpb.CollectRequest) (*adminpb.DiagnoseResponse, error) {
-	if err := placementpb.CheckCluster(s.n.core.ClusterID, r.ClusterId); err != nil {
+func (s peerServer) Collect(ctx context.Context, r *adminpb.CollectRequest) (*adminpb.DiagnoseResponse, error) {
+	if err := placementpb.CheckCluster(s.core.ClusterID, r.ClusterId); err != nil {
 		return nil, err
 	}
 	return s.n.collectDiagnostics(ctx, min(r.CpuSeconds, adminpb.MaxProfileSeconds)), nil

@@ -29,7 +29,7 @@ import (
 const askRetries = 2
 
 // Discover implements placementpb.NodesServer.
-func (s nodesServer) Discover(_ context.Context, r *placementpb.DiscoverRequest) (*placementpb.MemberDescription, error) {
+func (s peerServer) Discover(_ context.Context, r *placementpb.DiscoverRequest) (*placementpb.MemberDescription, error) {
 	c := s.core
 	if err := checkCallersRelease(c.Version.Current(), r); err != nil {
 		return nil, err

@@ -88,18 +88,18 @@ func periodicCheckOf(c *Core) admin.PeriodicCheck {
 func (p placementAdmin) Checker() *admin.Checker { return checkClientOf(p.Frontend).Checker(p.log) }
 
 // HashReplica implements placementpb.NodesServer.
-func (s nodesServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {
+func (s peerServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {
 	background.Run(ctx, func(t *background.Task) { resp, err = s.core.Integrity.Hasher.Hash(t, r) })
 	return resp, err
 }
 
 // MarkCorrupt implements placementpb.NodesServer.
-func (s nodesServer) MarkCorrupt(_ context.Context, r *placementpb.MarkCorruptRequest) (*placementpb.MarkCorruptResponse, error) {
+func (s peerServer) MarkCorrupt(_ context.Context, r *placementpb.MarkCorruptRequest) (*placementpb.MarkCorruptResponse, error) {
 	return &placementpb.MarkCorruptResponse{}, s.core.Integrity.Hasher.MarkCorrupt(r)
 }
 
 // CompactionHash implements placementpb.NodesServer.
-func (s nodesServer) CompactionHash(ctx context.Context, r *placementpb.CompactionHashRequest) (*placementpb.CompactionHashResponse, error) {
+func (s peerServer) CompactionHash(ctx context.Context, r *placementpb.CompactionHashRequest) (*placementpb.CompactionHashResponse, error) {
 	return s.core.Integrity.Compactions.ServeHash(ctx, r)
 }
 

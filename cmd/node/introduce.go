@@ -21,46 +21,24 @@ import (
 
 // This file carries the introductions of Admission over gRPC.
 
-// nodesServer answers what other nodes ask of this one.
-type nodesServer struct {
-	placementpb.UnimplementedNodesServer
-	core *Core
-}
-
 // Introduce implements placementpb.NodesServer.
-func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceRequest) (*placementpb.IntroduceResponse, error) {
+func (s peerServer) Introduce(_ context.Context, r *placementpb.IntroduceRequest) (*placementpb.IntroduceResponse, error) {
 	return s.core.Admission.Answer(r)
 }
 
-// awaitAdmitted keeps other nodes from all services but Nodes and Joins until this one takes part.
-func (p *peering) awaitAdmitted(ctx context.Context, method string) error {
-	if strings.HasPrefix(method, "/"+placementpb.Nodes_ServiceDesc.ServiceName+"/") || strings.HasPrefix(method, "/"+placementpb.Joins_ServiceDesc.ServiceName+"/") ||
-		method == placementpb.Availability_Outages_FullMethodName {
-		return nil
-	}
-	select {
-	case <-p.core.Admission.WhenAdmitted():
-		return nil
-	case <-ctx.Done():
+// admit keeps other nodes from all services but Nodes and Joins until this one takes part, and then
+// passes a standalone proxy through the gate.
+func (s peerServer) admit(ctx context.Context, method string) error {
+	open := isOf(&placementpb.Nodes_ServiceDesc, method) || isOf(&placementpb.Joins_ServiceDesc, method) || method == placementpb.Availability_Outages_FullMethodName
+	if !open && !background.WaitFor(ctx, s.core.Admission.WhenAdmitted()) {
 		return status.FromContextError(ctx.Err()).Err()
 	}
+	return s.gate.admit(ctx, method)
 }
 
-func (p *peering) admissionOptions() []grpc.ServerOption {
-	return []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			if err := p.awaitAdmitted(ctx, info.FullMethod); err != nil {
-				return nil, err
-			}
-			return handler(ctx, req)
-		}),
-		grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			if err := p.awaitAdmitted(s.Context(), info.FullMethod); err != nil {
-				return err
-			}
-			return handler(srv, s)
-		}),
-	}
+// isOf reports whether a method belongs to a service.
+func isOf(service *grpc.ServiceDesc, method string) bool {
+	return strings.HasPrefix(method, "/"+service.ServiceName+"/")
 }
 
 // Who opens a stream to another node says in its metadata who it is.
@@ -95,17 +73,17 @@ func (p *peering) greet(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.C
 		desc, conn, method, opts...)
 }
 
-// greeted refuses the streams of a node that was removed, or has another data directory than before.
-func (p *peering) greeted(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	md, _ := metadata.FromIncomingContext(s.Context())
+// checkCaller refuses the streams of a node that was removed, or has another data directory than before.
+func (s peerServer) checkCaller(ctx context.Context) error {
+	md, _ := metadata.FromIncomingContext(ctx)
 	if names, incarnations := md.Get(callerNode), md.Get(callerIncarnation); len(names) == 1 && len(incarnations) == 1 {
 		if node, err := strconv.ParseUint(names[0], 16, 64); err == nil {
-			if err := p.core.Admission.CheckCaller(node, []byte(incarnations[0])); err != nil {
+			if err := s.core.Admission.CheckCaller(node, []byte(incarnations[0])); err != nil {
 				return status.Error(codes.FailedPrecondition, err.Error())
 			}
 		}
 	}
-	return handler(srv, s)
+	return nil
 }
 
 // introduceTo introduces this node to another, and returns nil if the two may talk.

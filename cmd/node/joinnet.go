@@ -72,17 +72,13 @@ func callJoins[Response any](j joinNetwork, urls []string, dials int,
 	return cancel
 }
 
-// doorServer serves a member's door.
-type doorServer struct {
-	placementpb.UnimplementedJoinsServer
-	door *membership.Door
-}
-
-func (s doorServer) Probe(_ context.Context, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
+// Probe implements placementpb.JoinsServer.
+func (s peerServer) Probe(_ context.Context, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
 	return s.door.Answer(r), nil
 }
 
-func (s doorServer) Join(ctx context.Context, r *placementpb.JoinRequest) (resp *placementpb.JoinResponse, err error) {
+// Join implements placementpb.JoinsServer.
+func (s peerServer) Join(ctx context.Context, r *placementpb.JoinRequest) (resp *placementpb.JoinResponse, err error) {
 	err = runTask(ctx, func(t *background.Task) error {
 		resp = s.door.Join(t, r)
 		return nil

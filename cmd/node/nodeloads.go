@@ -28,7 +28,7 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 }
 
 // Load implements placementpb.NodesServer.
-func (s nodesServer) Load(_ context.Context, r *placementpb.LoadRequest) (*placementpb.NodeLoad, error) {
+func (s peerServer) Load(_ context.Context, r *placementpb.LoadRequest) (*placementpb.NodeLoad, error) {
 	if err := placementpb.CheckCluster(s.core.ClusterID, r.ClusterId); err != nil {
 		return nil, err
 	}

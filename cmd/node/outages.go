@@ -129,13 +129,8 @@ func (f *Frontend) AnswerOutages(r *placementpb.OutagesRequest) (*placementpb.Ou
 	return nil, status.Error(codes.Unavailable, "this node has no recent survey of the members")
 }
 
-type availabilityServer struct {
-	placementpb.UnimplementedAvailabilityServer
-	core *Core
-}
-
 // Outages implements placementpb.AvailabilityServer.
-func (s availabilityServer) Outages(_ context.Context, r *placementpb.OutagesRequest) (*placementpb.OutagesResponse, error) {
+func (s peerServer) Outages(_ context.Context, r *placementpb.OutagesRequest) (*placementpb.OutagesResponse, error) {
 	return s.core.AnswerOutages(r)
 }
 

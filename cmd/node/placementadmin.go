@@ -44,7 +44,7 @@ func (p placementAdmin) ReplicaFigures(ctx context.Context, node uint64, rangeID
 }
 
 // ReplicaFigures implements placementpb.NodesServer.
-func (s nodesServer) ReplicaFigures(ctx context.Context, r *placementpb.ReplicaFiguresRequest) (*placementpb.ReplicaFiguresResponse, error) {
+func (s peerServer) ReplicaFigures(ctx context.Context, r *placementpb.ReplicaFiguresRequest) (*placementpb.ReplicaFiguresResponse, error) {
 	c := s.core
 	if err := placementpb.CheckCluster(c.ClusterID, r.ClusterId); err != nil {
 		return nil, err

@@ -12,18 +12,10 @@ import (
 	"github.com/hawser-kv/hawser/proxy"
 )
 
-// proxiesServer answers what standalone proxies ask of this member.
-type proxiesServer struct {
-	placementpb.UnimplementedProxiesServer
-	core *Core
-	// demandsCertificates says that this member's clients need one.
-	demandsCertificates bool
-}
-
 // Describe implements placementpb.ProxiesServer.
-func (s proxiesServer) Describe(context.Context, *placementpb.DescribeMemberRequest) (*placementpb.MemberDescription, error) {
+func (s peerServer) Describe(context.Context, *placementpb.DescribeMemberRequest) (*placementpb.MemberDescription, error) {
 	d := s.core.Describe()
-	d.DemandsClientCertificates = s.demandsCertificates
+	d.DemandsClientCertificates = demandsClientCertificates(&s.n.cfg.Config)
 	return d, nil
 }
 
@@ -41,7 +33,7 @@ func (c *Core) Describe() *placementpb.MemberDescription {
 const proxySnapshotChunkBytes = 1 << 20
 
 // Snapshot implements placementpb.ProxiesServer.
-func (s proxiesServer) Snapshot(r *placementpb.ProxySnapshotRequest, stream grpc.ServerStreamingServer[placementpb.ProxySnapshotChunk]) error {
+func (s peerServer) Snapshot(r *placementpb.ProxySnapshotRequest, stream grpc.ServerStreamingServer[placementpb.ProxySnapshotChunk]) error {
 	if r.ClusterId != s.core.ClusterID {
 		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x; if the cluster was restored or forced anew, restart the proxy", s.core.ClusterID, r.ClusterId)
 	}

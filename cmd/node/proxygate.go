@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -34,47 +33,24 @@ type proxyGate struct {
 	warnings logging.Limiter
 }
 
-// proxyGateOptions returns the interceptors of the peer port's gate, or none if it would admit every proxy.
-func (p *peering) proxyGateOptions() []grpc.ServerOption {
-	cfg := &p.n.cfg.Config
-	g := &proxyGate{
+// newProxyGate returns the gate of a member's peer port.
+func newProxyGate(n *Node) *proxyGate {
+	cfg := &n.cfg.Config
+	return &proxyGate{
 		withoutLogins: risk.Check(proxyRisks(cfg, false)...),
 		withLogins:    risk.Check(proxyRisks(cfg, true)...),
-		auth:          p.core.Auth,
+		auth:          n.core.Auth,
 		patience:      answerTimeout(cfg.ElectionTimeout),
-		log:           p.n.log,
+		log:           n.log,
 		warnings:      logging.Limiter{Interval: time.Minute},
 	}
-	if g.withLogins == nil {
-		return nil
-	}
-	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(g.unary), grpc.ChainStreamInterceptor(g.stream)}
 }
 
-func (g *proxyGate) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if isOfProxy(ctx, info.FullMethod) {
-		if err := g.admit(ctx, info.FullMethod); err != nil {
-			return nil, err
-		}
-	}
-	return handler(ctx, req)
-}
-
-func (g *proxyGate) stream(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if !isOfProxy(s.Context(), info.FullMethod) {
-		return handler(srv, s)
-	}
-	if err := g.admit(s.Context(), info.FullMethod); err != nil {
-		return err
-	}
-	return handler(srv, gatedStream{s, g})
-}
-
-// isOfProxy reports whether a call comes from a standalone proxy. One that still looks for its cluster
+// covers reports whether a call comes from a standalone proxy that the gate might refuse. One that still looks for its cluster
 // has a plain connection, on which it calls only the service Proxies. A node that calls Discover
 // names no ID either, but it is about to join or to force a new cluster, and learns only the members.
-func isOfProxy(ctx context.Context, method string) bool {
-	if method == placementpb.Nodes_Discover_FullMethodName {
+func (g *proxyGate) covers(ctx context.Context, method string) bool {
+	if g.withLogins == nil || method == placementpb.Nodes_Discover_FullMethodName {
 		return false
 	}
 	if caller, ok := peer.FromContext(ctx); ok {
@@ -82,12 +58,15 @@ func isOfProxy(ctx context.Context, method string) bool {
 			return true
 		}
 	}
-	return strings.HasPrefix(method, "/"+placementpb.Proxies_ServiceDesc.ServiceName+"/")
+	return isOf(&placementpb.Proxies_ServiceDesc, method)
 }
 
-// admit returns why a proxy's call is refused, or nil. Until this member knows whether authentication
-// is on, it answers only the calls that reveal no data.
+// admit returns why a call is refused, or nil. Until this member knows whether authentication
+// is on, it answers only those calls of a proxy that reveal no data.
 func (g *proxyGate) admit(ctx context.Context, method string) error {
+	if !g.covers(ctx, method) {
+		return nil
+	}
 	switch method {
 	case placementpb.Proxies_Describe_FullMethodName, placementpb.Nodes_Introduce_FullMethodName, placementpb.Availability_Outages_FullMethodName:
 		return g.check()
