@@ -47,12 +47,9 @@ func (l *rangeLoad) read(took time.Duration) {
 	l.readNanoseconds.Add(int64(took))
 }
 
-// loads has the load of each range of this node.
-// Ids of ranges are small numbers, given one after the other, so it is
-// a table in pages: who counts takes no lock and allocates nothing.
+// loads has the load of each range of this node. Who counts takes no lock and allocates nothing.
 type loads struct {
-	pages atomic.Pointer[[]*loadPage]
-	grow  sync.Mutex
+	byRange sync.Map // of *rangeLoad
 
 	scrape struct {
 		sync.Mutex
@@ -61,43 +58,13 @@ type loads struct {
 	}
 }
 
-type loadPage [256]atomic.Pointer[rangeLoad]
-
-// maxLoads bounds the table. Ranges behind it have no load.
-const maxLoads = 1 << 22
-
 // of returns the load of a range. Safe for concurrent use.
 func (s *loads) of(rangeID uint64) *rangeLoad {
-	if pages := s.pages.Load(); pages != nil && rangeID/256 < uint64(len(*pages)) {
-		if l := (*pages)[rangeID/256][rangeID%256].Load(); l != nil {
-			return l
-		}
+	l, ok := s.byRange.Load(rangeID)
+	if !ok {
+		l, _ = s.byRange.LoadOrStore(rangeID, new(rangeLoad))
 	}
-	return s.add(rangeID)
-}
-
-func (s *loads) add(rangeID uint64) *rangeLoad {
-	if rangeID >= maxLoads {
-		return new(rangeLoad)
-	}
-	s.grow.Lock()
-	defer s.grow.Unlock()
-	var pages []*loadPage
-	if p := s.pages.Load(); p != nil {
-		pages = *p
-	}
-	if rangeID/256 >= uint64(len(pages)) {
-		pages = slices.Clone(pages)
-		for rangeID/256 >= uint64(len(pages)) {
-			pages = append(pages, new(loadPage))
-		}
-		s.pages.Store(&pages)
-	}
-	slot := &pages[rangeID/256][rangeID%256]
-	if slot.Load() == nil {
-		slot.Store(new(rangeLoad))
-	}
-	return slot.Load()
+	return l.(*rangeLoad)
 }
 
 type rankedLoad struct {
@@ -121,22 +88,13 @@ func (s *loads) busiest() []rankedLoad {
 
 // rank ranks the ranges and begins a new interval. The caller holds scrape.
 func (s *loads) rank(n int) []rankedLoad {
-	pages := s.pages.Load()
-	if pages == nil {
-		return nil
-	}
 	var all []rankedLoad
-	for i, page := range *pages {
-		for j := range page {
-			l := page[j].Load()
-			if l == nil {
-				continue
-			}
-			done := l.writes.Load() + l.versions.Load() + l.reads.Load()
-			l.score = l.score/2 + float64(done-l.seen)
-			l.seen = done
-			all = append(all, rankedLoad{uint64(i*256 + j), l})
-		}
+	for id, value := range s.byRange.Range {
+		l := value.(*rangeLoad)
+		done := l.writes.Load() + l.versions.Load() + l.reads.Load()
+		l.score = l.score/2 + float64(done-l.seen)
+		l.seen = done
+		all = append(all, rankedLoad{id.(uint64), l})
 	}
 	slices.SortFunc(all, func(a, b rankedLoad) int {
 		return cmp.Or(cmp.Compare(b.score, a.score), cmp.Compare(a.id, b.id))

@@ -212,9 +212,8 @@ func TestOnlyTheBusiestRangesHaveMetrics(t *testing.T) {
 	if got := s.rank(1)[0].id; got != 3 {
 		t.Errorf("the busiest now is %d, want 3", got)
 	}
-	s.of(maxLoads+1).applied(1, 1) // is not counted, and takes no memory
-	if pages := len(*s.pages.Load()); pages > ranges/256+1 {
-		t.Errorf("%d pages", pages)
+	if allocs := testing.AllocsPerRun(10, func() { s.of(ids[0]).applied(1, 1) }); allocs > 0 {
+		t.Errorf("counting allocates %v times", allocs)
 	}
 }
 
