@@ -27,38 +27,34 @@ func (s *session) probe(done func(answered bool)) {
 	s.Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) { done(err == nil && !a.Refused) })
 }
 
-// currentUnless asks the sequencer for the current revision and the compacted one, under a permit
+// currentOrLocal asks the sequencer for the current revision and the compacted one, under a permit
 // (R9), and retries while none serves. It returns router.ErrStalePermit for an old permit, and
-// errContactLost when lost is closed.
-func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan struct{}) (revision, compacted int64, err error) {
+// answers with what this node knows while it has no contact with the sequencer.
+func (c *Frontend) currentOrLocal(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
 	type answer struct {
-		a   *placementpb.QueryAnswer
+		*placementpb.QueryAnswer
 		err error
 	}
-	for {
-		if background.Closed(lost) {
-			return 0, 0, errContactLost
-		}
+	for lost := c.Meta.contact.WhenLost().Done(); !background.Closed(lost); {
 		got := make(chan answer, 1)
 		withdraw := c.Client.Query(permit, nil, func(a *placementpb.QueryAnswer, err error) { got <- answer{a, err} })
 		select {
 		case a := <-got:
-			if errors.Is(a.err, client.ErrOverloaded) {
-				break // ask again
-			}
-			if a.err != nil {
+			switch {
+			case errors.Is(a.err, client.ErrOverloaded): // ask again
+			case a.err != nil:
 				return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, a.err)
-			}
-			if !a.a.Refused {
-				c.Router.Saw(a.a.Revision) // it goes into a header of a watch
-				return a.a.Revision, a.a.Compacted, nil
-			}
-			if a.a.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
+			case !a.Refused:
+				c.Router.Saw(a.Revision) // it goes into a header of a watch
+				return a.Revision, a.Compacted, nil
+			case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
 				return 0, 0, router.ErrStalePermit
+			}
+			if !background.Sleep(ctx, client.RetryPause) {
+				return 0, 0, ctx.Err()
 			}
 		case <-lost:
 			withdraw()
-			return 0, 0, errContactLost
 		case <-ctx.Done():
 			withdraw()
 			return 0, 0, ctx.Err()
@@ -66,24 +62,9 @@ func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan
 			withdraw()
 			return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, c.local.err())
 		}
-		if !background.Sleep(ctx, client.RetryPause) {
-			return 0, 0, ctx.Err()
-		}
 	}
-}
-
-// errContactLost interrupts a request that can be answered locally.
-var errContactLost = errors.New("no contact with the sequencer")
-
-// currentOrLocal is currentUnless, but answers with what this node knows while it has no contact
-// with the sequencer.
-func (c *Frontend) currentOrLocal(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
-	revision, compacted, err = c.currentUnless(ctx, permit, c.Meta.contact.WhenLost().Done())
-	if errors.Is(err, errContactLost) {
-		_, compacted = c.Frontier.Revision()
-		return c.Router.LocalRevision(), compacted, nil
-	}
-	return revision, compacted, err
+	_, compacted = c.Frontier.Revision()
+	return c.Router.LocalRevision(), compacted, nil
 }
 
 // knownRevision implements proxy.WatchSource.Known. Partial cuts may bring a revision a tick late.

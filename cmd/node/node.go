@@ -108,7 +108,7 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 	served := n.core.Admission.OnRecord()
 	n.force.Disarm()
 	n.use(n.core.Frontend)
-	if err := n.run(ctx); err != nil {
+	if err := n.run(ctx, n.begin); err != nil {
 		// A node that is asked to end while it starts hands its revisions over, too, and
 		// leaves no gap.
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), giveUpTimeout)
@@ -135,17 +135,7 @@ func (n *Node) mayHaveTakenPart() bool {
 	return n.peering.listening.done // It connects to others only once it listens.
 }
 
-// run starts everything and returns when the node serves, or has a fault.
-func (n *Node) run(ctx context.Context) error {
-	ctx, n.giveUp = context.WithCancel(ctx)
-	defer n.giveUp()
-	err := n.begin(ctx)
-	if fault := n.fault.Load(); err != nil && fault != nil {
-		return *fault // and err what came of it
-	}
-	return err
-}
-
+// begin starts everything, and returns when the node has joined its cluster.
 func (n *Node) begin(ctx context.Context) error {
 	c := n.core
 	c.Store.Start(context.WithoutCancel(ctx))
@@ -153,8 +143,7 @@ func (n *Node) begin(ctx context.Context) error {
 	n.background(n.watchStore)
 	n.tasks.Go(n.peering.watchForSuccessor)
 	// Probes are answered before anything that waits for other nodes.
-	ready := make(chan struct{})
-	if err := n.serve(n.services(), ready); err != nil {
+	if err := n.serve(n.services()); err != nil {
 		return err
 	}
 	if err := n.peering.begin(ctx); err != nil {
@@ -165,15 +154,7 @@ func (n *Node) begin(ctx context.Context) error {
 		return err
 	}
 	c.StartMemberTasks(n.tasks)
-	if err := n.setInitialRecipients(ctx); err != nil {
-		return err
-	}
-	if err := n.requireLogins(ctx); err != nil {
-		return err
-	}
-	close(ready)
-	n.inspector.Started()
-	return nil
+	return n.setInitialRecipients(ctx)
 }
 
 func (n *Node) watchStore() {

@@ -57,8 +57,8 @@ type process struct {
 	// serving ends when the server begins to drain, and with it the calls about following.
 	serving    context.Context
 	endServing context.CancelFunc
-	// stopping ends the background work.
-	stopping chan struct{}
+	// ready is closed when clients are served, and stopping ends the background work.
+	ready, stopping chan struct{}
 	// giveUp ends the start, if it still goes on.
 	giveUp    context.CancelFunc
 	failed    chan error
@@ -79,7 +79,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 	}
 	n := &process{
 		cfg: cfg, Resources: NewResources(cfg.ElectionTimeout), log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
-		stopping: make(chan struct{}), failed: make(chan error, 1),
+		ready: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
 	n.serving, n.endServing = context.WithCancel(context.Background())
 	n.machine, n.cpuQuota, n.cpuTime, n.hasMemory = machineOf(&cfg), capacity.CgroupCores(os.DirFS("/")), cpuTimePerCore, n.hasMemoryForFiles
@@ -98,6 +98,23 @@ func newProcess(cfg Config) (_ *process, err error) {
 		return nil, err
 	}
 	return n, nil
+}
+
+// run calls begin, and then lets clients in. A fault ends it early.
+func (n *process) run(ctx context.Context, begin func(context.Context) error) error {
+	ctx, n.giveUp = context.WithCancel(ctx)
+	defer n.giveUp()
+	err := begin(ctx)
+	if err == nil {
+		err = n.requireLogins(ctx)
+	}
+	if err == nil {
+		close(n.ready)
+		n.inspector.Started()
+	} else if fault := n.fault.Load(); fault != nil {
+		return *fault // and err is what came of it
+	}
+	return err
 }
 
 // use makes f the frontend. Call it before the first cut.

@@ -38,19 +38,15 @@ func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err
 		return nil, err
 	}
 	p.divideMemory(false)
-	ctx, p.giveUp = context.WithCancel(ctx)
-	defer p.giveUp()
-	if err = p.start(ctx, seeds); err != nil {
-		if fault := p.fault.Load(); fault != nil {
-			err = *fault
-		}
+	if err = p.run(ctx, func(ctx context.Context) error { return p.begin(ctx, seeds) }); err != nil {
 		p.stop()
 		return nil, err
 	}
 	return p, nil
 }
 
-func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
+// begin starts everything, and returns when the sequencer has answered.
+func (p *Proxy) begin(ctx context.Context, seeds []url.URL) error {
 	if err := p.listenForClients(); err != nil {
 		return err
 	}
@@ -61,22 +57,13 @@ func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
 	f := p.front
 	p.log.Info("joining the cluster as a proxy",
 		zap.Stringer("cluster-id", placementpb.NodeID(f.ClusterID)), zap.Stringer("proxy-id", placementpb.NodeID(f.NodeID)))
-	ready := make(chan struct{})
-	if err := p.serve(p.services(), ready); err != nil {
+	if err := p.serve(p.services()); err != nil {
 		return err
 	}
 	f.Members.Observe(p.followMembers)
 	p.link.Begin(f.Client)
 	StartProxyTasks(p.tasks, f, p.cluster, p.fail)
-	if err := runTask(ctx, f.AwaitSequencer); err != nil {
-		return err
-	}
-	if err := p.requireLogins(ctx); err != nil {
-		return err
-	}
-	close(ready)
-	p.inspector.Started()
-	return nil
+	return runTask(ctx, f.AwaitSequencer)
 }
 
 // listenForClients loads the certificates and opens the client ports.

@@ -48,8 +48,8 @@ func (n *Node) services() ownServices {
 	}
 }
 
-// serve starts answering probes and metrics. Clients are served once ready is closed.
-func (n *process) serve(own ownServices, ready <-chan struct{}) error {
+// serve starts answering probes and metrics. Clients are served once n.ready is closed.
+func (n *process) serve(own ownServices) error {
 	c := n.front
 	keepaliveInterval, keepaliveTimeout := n.cfg.ServerKeepalive()
 	debug := http.NotFoundHandler()
@@ -69,7 +69,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		},
 		Meta: own.Meta, Storage: own.Storage, Inspector: own.Inspector, Alarms: c.Alarms, Backups: c.BackupSource(),
 		Cluster: placementAdmin{c, n}, Follower: followCalls{process: n},
-		Metrics: n.metrics, Logger: n.log, Ready: ready, Debug: debug, Embedded: n.endpoint,
+		Metrics: n.metrics, Logger: n.log, Ready: n.ready, Debug: debug, Embedded: n.endpoint,
 		Settings: proxy.Settings{
 			QuotaBytes: own.QuotaBytes, Scratch: own.Scratch,
 			MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps, MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
