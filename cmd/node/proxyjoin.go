@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -89,9 +88,6 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 	var slow error
 	var d *placementpb.MemberDescription
 	err = c.proxy.conns.Verify(c.node, func() error {
-		if err := c.introduce(ctx); err != nil {
-			return err
-		}
 		if d, slow = c.proxy.describe(ctx, c.ClientConnInterface); slow == nil && !c.proxy.cluster.Owns(c.proxy.front.Members.List(), d) {
 			return errors.New("the node belongs to another cluster")
 		}
@@ -109,17 +105,4 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 		return nil, err
 	}
 	return stream, nil
-}
-
-// introduce fails unless the other end has the member's IDs. Every release answers it at once,
-// even during its start.
-func (c ownClusterConn) introduce(ctx context.Context) error {
-	const timeout = 10 * time.Second
-	ofMember, _ := c.proxy.introductions.LoadOrStore(c.node, new(background.Patience))
-	ctx, cancel := ofMember.(*background.Patience).LimitGreeting(ctx, timeout)
-	defer cancel()
-	front := c.proxy.front
-	_, err := placementpb.NewNodesClient(c.ClientConnInterface).Introduce(ctx,
-		&placementpb.IntroduceRequest{ClusterId: front.ClusterID, NodeId: front.NodeID, To: c.node})
-	return err
 }
