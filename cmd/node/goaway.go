@@ -12,7 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy"
 )
 
-// goAwayListener wraps a secureListener, and asks an HTTP/2 client to reconnect when its authority is no longer trusted.
+// goAwayListener wraps a result of newSecureListener, and asks an HTTP/2 client to reconnect when its authority is no longer trusted.
 // A client that has a new certificate then loses no call. gRPC's server can only ask all its clients at once.
 type goAwayListener struct{ net.Listener }
 

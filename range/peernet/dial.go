@@ -51,58 +51,78 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *b
 	if err != nil {
 		return nil, endpoint{}, err
 	}
+	handshaking := make([]sync.Map, len(attempts)) // sets of remote addresses
+	var repeated atomic.Bool
+	try := func(ctx context.Context, i int) (net.Conn, error) {
+		conn, err := n.dialOne(ctx, attempts[i])
+		if err != nil || !attempts[i].secure {
+			return conn, err
+		}
+		remote := fmt.Sprint(conn.RemoteAddr())
+		if _, busy := handshaking[i].LoadOrStore(remote, nil); busy {
+			if n.knock(ctx, conn) && !repeated.Swap(true) {
+				handshaking[i].Delete(remote)
+			}
+			return nil, errHandshaking
+		}
+		patience.Handshakes.Add(1)
+		conn, err = n.secure(ctx, conn, attempts[i].endpoint)
+		if ctx.Err() == nil {
+			handshaking[i].Delete(remote)
+		}
+		return conn, err
+	}
+	conn, winner, failures := race(ctx, len(attempts), n.tick, n.cfg.ElectionTimeout/2, try)
+	if conn != nil {
+		return conn, attempts[winner].endpoint, nil
+	}
+	for i, err := range failures {
+		if err != nil {
+			failures[i] = fmt.Errorf("%s: %w", attempts[i].url, err)
+		}
+	}
+	return nil, endpoint{}, errors.Join(failures...)
+}
+
+// race returns the first connection that one of so many ways gives, and that way; or the last failure of each.
+// A way is tried when the previous one has failed or has had a head start. After that, they are tried again in
+// turn, repeatAfter apart, for as long as an attempt hangs.
+func race(ctx context.Context, ways int, headStart, repeatAfter time.Duration, try func(ctx context.Context, way int) (net.Conn, error)) (_ net.Conn, way int, failures []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
-		conn    net.Conn
-		attempt int
-		err     error
+		conn net.Conn
+		way  int
+		err  error
 	}
 	results, returned := make(chan result), make(chan struct{})
 	defer close(returned)
-	failures := make([]error, len(attempts))
-	handshaking := make([]sync.Map, len(attempts)) // sets of remote addresses
-	var repeated atomic.Bool
-	try := func(i int) {
-		conn, err := n.dialOne(ctx, attempts[i])
-		if err == nil && attempts[i].secure {
-			remote := fmt.Sprint(conn.RemoteAddr())
-			if _, busy := handshaking[i].LoadOrStore(remote, nil); busy {
-				err = errHandshaking
-				if n.knock(ctx, conn) && !repeated.Swap(true) {
-					handshaking[i].Delete(remote)
-				}
-			} else {
-				patience.Handshakes.Add(1)
-				conn, err = n.secure(ctx, conn, attempts[i].endpoint)
-				if ctx.Err() == nil {
-					handshaking[i].Delete(remote)
-				}
-			}
-		}
-		select {
-		case results <- result{conn, i, err}:
-		case <-returned:
-			if err == nil {
-				_ = conn.Close() // another attempt won
-			}
-		}
-	}
 	// No timer is set to zero: several that expire at once crash Go 1.26's race detector under synctest.
-	next := time.NewTimer(n.tick)
+	next := time.NewTimer(repeatAfter)
 	defer next.Stop()
 	started, pending := 0, 0
 	startNext := func() {
-		go try(started % len(attempts))
+		way := started % ways
+		go func() {
+			conn, err := try(ctx, way)
+			select {
+			case results <- result{conn, way, err}:
+			case <-returned:
+				if err == nil {
+					_ = conn.Close() // another attempt won
+				}
+			}
+		}()
 		started++
 		pending++
-		if started < len(attempts) {
-			next.Reset(n.tick)
+		if started < ways {
+			next.Reset(headStart)
 		} else {
-			next.Reset(n.cfg.ElectionTimeout / 2)
+			next.Reset(repeatAfter)
 		}
 	}
-	if len(attempts) > 0 {
+	failures = make([]error, ways)
+	if ways > 0 {
 		startNext()
 	}
 	for pending > 0 {
@@ -110,20 +130,19 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *b
 		case <-next.C:
 			startNext()
 		case r := <-results:
-			e := attempts[r.attempt].endpoint
 			if r.err == nil {
-				return r.conn, e, nil
+				return r.conn, r.way, nil
 			}
 			pending--
 			if !errors.Is(r.err, errHandshaking) {
-				failures[r.attempt] = fmt.Errorf("%s: %w", e.url, r.err)
+				failures[r.way] = r.err
 			}
-			if started < len(attempts) {
+			if started < ways {
 				startNext()
 			}
 		}
 	}
-	return nil, endpoint{}, errors.Join(failures...)
+	return nil, 0, failures
 }
 
 // knock closes a connection that has carried nothing, and reports whether the peer soon closes its end.

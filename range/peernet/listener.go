@@ -23,13 +23,11 @@ const (
 	acceptLogInterval              = time.Minute
 )
 
-// listener yields the streams that peers open. It serves probes and relaying by itself.
-type listener struct {
+// patientListener logs and retries the failures of another listener, until that is closed.
+type patientListener struct {
 	net.Listener
-	n       *Network
-	streams chan net.Conn
-	ctx     context.Context
-	cancel  context.CancelFunc
+	log      *zap.Logger
+	warnings logging.Limiter
 }
 
 // ProxyAddr is the remote address of a stream that a standalone proxy has opened.
@@ -39,74 +37,38 @@ type ProxyAddr struct{ net.Addr }
 // returned listener yields their streams, and plain HTTP/2 connections. Errors of inner, such as a
 // lack of file descriptors, are logged and retried until it is closed.
 func (n *Network) Listen(inner net.Listener) net.Listener {
-	l := &listener{Listener: inner, n: n, streams: make(chan net.Conn)}
-	l.ctx, l.cancel = context.WithCancel(context.Background())
-	go l.acceptAll()
-	return l
+	return &patientListener{Listener: Prepared(inner, n.serve), log: n.cfg.Logger, warnings: logging.Limiter{Interval: acceptLogInterval}}
 }
 
-func (l *listener) Accept() (net.Conn, error) {
-	select {
-	case conn := <-l.streams:
-		return conn, nil
-	case <-l.ctx.Done():
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *listener) Close() error {
-	l.cancel()
-	return l.Listener.Close()
-}
-
-func (l *listener) acceptAll() {
-	defer l.cancel()
-	warnings := logging.Limiter{Interval: acceptLogInterval}
-	for pause := minAcceptPause; ; {
+func (l *patientListener) Accept() (net.Conn, error) {
+	for pause := minAcceptPause; ; pause = background.NextPause(pause, minAcceptPause, maxAcceptPause) {
 		conn, err := l.Listener.Accept()
-		if err == nil {
-			pause = minAcceptPause
-			go l.serve(conn)
-			continue
+		if err == nil || errors.Is(err, net.ErrClosed) {
+			return conn, err
 		}
-		if errors.Is(err, net.ErrClosed) || l.ctx.Err() != nil {
-			return
-		}
-		if warnings.Allow("accept", time.Now()) {
-			l.n.cfg.Logger.Warn("cannot accept connections from peers, retrying; check the limit on open files",
+		if l.warnings.Allow("accept", time.Now()) {
+			l.log.Warn("cannot accept connections from peers, retrying; check the limit on open files",
 				zap.Stringer("address", l.Addr()), zap.Error(err))
 		}
-		select {
-		case <-time.After(pause):
-		case <-l.ctx.Done():
-		}
-		pause = background.NextPause(pause, minAcceptPause, maxAcceptPause)
+		time.Sleep(pause)
 	}
 }
 
-// serve handles one connection. The dialling side reports failures.
-func (l *listener) serve(conn net.Conn) {
-	stop := closeWith(l.ctx, conn)
-	stream, err := l.dispatch(conn, 0)
-	stop()
+// serve handles one connection, and returns the stream that it opens, or nil. It serves probes and relaying
+// by itself. The dialling side reports failures.
+func (n *Network) serve(ctx context.Context, conn net.Conn) net.Conn {
+	defer closeWith(ctx, conn)()
+	stream, err := n.dispatch(conn, 0)
 	if err != nil {
 		_ = conn.Close() // it is of no more use
-		return
+		return nil
 	}
-	if stream == nil {
-		return
-	}
-	select {
-	case l.streams <- stream:
-	case <-l.ctx.Done():
-		_ = stream.Close() // nobody takes it
-	}
+	return stream
 }
 
 // dispatch reads the hello and acts on it. It returns a new stream; or neither a stream nor an
 // error if a session has taken conn. via is the relay that has brought conn, or 0.
-func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
-	n := l.n
+func (n *Network) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 	h, plain, err := readHello(conn)
 	switch {
 	case err != nil:
@@ -145,13 +107,13 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 		}
 		if _, secure := conn.(*tls.Conn); secure {
 			conn = n.cfg.TLS.Server(conn)
-			stream, err := l.dispatch(conn, from.id)
+			stream, err := n.dispatch(conn, from.id)
 			if err != nil {
 				_ = conn.Close() // the caller knows only the outer connection
 			}
 			return stream, err
 		}
-		return l.dispatch(conn, from.id)
+		return n.dispatch(conn, from.id)
 	}
 	return nil, reply(conn, refusedPurpose)
 }

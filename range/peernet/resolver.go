@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -65,41 +67,10 @@ func (r *PatientResolver) Dial(ctx context.Context, network, address string) (ne
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type result struct {
-		conn net.Conn
-		err  error
-	}
-	results, returned := make(chan result), make(chan struct{})
-	defer close(returned)
-	var failures []error
-	for started := 0; len(failures) < len(addrs); {
-		var next <-chan time.Time
-		if started < len(addrs) {
-			target := net.JoinHostPort(addrs[started].Unmap().String(), port)
-			started, next = started+1, time.After(addressHeadStart)
-			go func() {
-				conn, err := dialer.DialContext(ctx, network, target)
-				select {
-				case results <- result{conn, err}:
-				case <-returned:
-					if err == nil {
-						_ = conn.Close() // another address won
-					}
-				}
-			}()
-		}
-		select {
-		case <-next:
-		case r := <-results:
-			if r.err == nil {
-				return r.conn, nil
-			}
-			failures = append(failures, r.err)
-		}
-	}
-	return nil, errors.Join(failures...)
+	conn, _, failures := race(ctx, len(addrs), addressHeadStart, background.Forever, func(ctx context.Context, i int) (net.Conn, error) {
+		return dialer.DialContext(ctx, network, net.JoinHostPort(addrs[i].Unmap().String(), port))
+	})
+	return conn, errors.Join(failures...)
 }
 
 // lookups has the newest lookup of each name. The zero value is ready for use.
