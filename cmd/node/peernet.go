@@ -54,12 +54,7 @@ func (n *process) bindForPeers(u url.URL, refused *refusals) (net.Listener, erro
 	if n.peerTLS.info.Empty() {
 		return nil, errors.New("give --peer-cert-file and --peer-key-file, or --peer-auto-tls")
 	}
-	secure := n.peerTLS.Server
-	if !n.peerTLS.info.SkipClientSANVerify {
-		secure = func(raw net.Conn) *tls.Conn {
-			return n.peerTLS.accept(raw, func(c *tls.Config) *tls.Config { return peernet.RequireCallerAddress(c, peernet.DNS) })
-		}
-	}
+	secure := func(raw net.Conn) *tls.Conn { return n.peerTLS.accept(raw, !n.peerTLS.info.SkipClientSANVerify) }
 	l, err := n.bind(u)
 	if err != nil {
 		return nil, err

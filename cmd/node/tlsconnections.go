@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // retireGrace is how long a connection lasts after its authority has left the trusted file. Its client may have
@@ -21,12 +23,10 @@ import (
 const retireGrace = 5 * time.Second
 
 // Server returns the server's side of a TLS connection, before its handshake.
-func (p *securedPort) Server(raw net.Conn) *tls.Conn {
-	return p.accept(raw, func(c *tls.Config) *tls.Config { return c })
-}
+func (p *securedPort) Server(raw net.Conn) *tls.Conn { return p.accept(raw, false) }
 
-// accept is Server. adjust may add to the settings.
-func (p *securedPort) accept(raw net.Conn, adjust func(*tls.Config) *tls.Config) *tls.Conn {
+// accept is Server. With byAddress, a certificate must also pass peernet.CheckCaller.
+func (p *securedPort) accept(raw net.Conn, byAddress bool) *tls.Conn {
 	c := p.connections.wrap(raw)
 	return tls.Server(c, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		set := p.reload()
@@ -43,8 +43,19 @@ func (p *securedPort) accept(raw net.Conn, adjust func(*tls.Config) *tls.Config)
 		if set[trustedFile] != nil {
 			config.ClientCAs = set[trustedFile].pool
 		}
-		if config = adjust(config); config.GetConfigForClient != nil {
-			return config.GetConfigForClient(hello)
+		if !byAddress {
+			return config, nil
+		}
+		caller, ok := raw.RemoteAddr().(*net.TCPAddr)
+		if !ok {
+			return nil, fmt.Errorf("the caller %q has no IP address", raw.RemoteAddr())
+		}
+		verify := config.VerifyConnection
+		config.VerifyConnection = func(state tls.ConnectionState) error {
+			if err := verify(state); err != nil || len(state.PeerCertificates) == 0 {
+				return err
+			}
+			return peernet.CheckCaller(hello.Context(), peernet.DNS, state.PeerCertificates[0], caller.IP)
 		}
 		return config, nil
 	}})

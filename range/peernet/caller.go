@@ -2,7 +2,6 @@ package peernet
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -12,39 +11,15 @@ import (
 	"strings"
 )
 
-// Resolver is the part of net.Resolver that RequireCallerAddress uses.
+// Resolver is the part of net.Resolver that CheckCaller uses.
 type Resolver interface {
 	LookupAddr(ctx context.Context, address string) ([]string, error)
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// RequireCallerAddress returns server settings that also apply etcd's rule for peers: a client
-// certificate that lists addresses or DNS names must list the address that the client calls from.
-func RequireCallerAddress(base *tls.Config, resolver Resolver) *tls.Config {
-	config := base.Clone()
-	config.GetConfigForClient = func(client *tls.ClientHelloInfo) (*tls.Config, error) {
-		caller, ok := client.Conn.RemoteAddr().(*net.TCPAddr)
-		if !ok {
-			return nil, fmt.Errorf("the caller %q has no IP address", client.Conn.RemoteAddr())
-		}
-		one := base.Clone()
-		one.VerifyConnection = func(state tls.ConnectionState) error {
-			if base.VerifyConnection != nil {
-				if err := base.VerifyConnection(state); err != nil {
-					return err
-				}
-			}
-			if len(state.PeerCertificates) == 0 {
-				return nil
-			}
-			return checkCaller(client.Context(), resolver, state.PeerCertificates[0], caller.IP)
-		}
-		return one, nil
-	}
-	return config
-}
-
-func checkCaller(ctx context.Context, resolver Resolver, cert *x509.Certificate, caller net.IP) error {
+// CheckCaller applies etcd's rule for peers: a client certificate that lists addresses or DNS names must list
+// the address that the client calls from.
+func CheckCaller(ctx context.Context, resolver Resolver, cert *x509.Certificate, caller net.IP) error {
 	if len(cert.IPAddresses)+len(cert.DNSNames) == 0 || slices.ContainsFunc(cert.IPAddresses, caller.Equal) {
 		return nil
 	}

@@ -218,7 +218,7 @@ func TestCertificateMustListTheCaller(t *testing.T) {
 		{names: []string{"*.peers.test"}, ok: true},
 		{names: []string{"*.eers.test", "peers.test"}},
 	} {
-		err := checkCaller(t.Context(), fakeDNS{}, &x509.Certificate{IPAddresses: tc.ips, DNSNames: tc.names}, caller)
+		err := CheckCaller(t.Context(), fakeDNS{}, &x509.Certificate{IPAddresses: tc.ips, DNSNames: tc.names}, caller)
 		if (err == nil) != tc.ok {
 			t.Errorf("%v %v: %v", tc.ips, tc.names, err)
 		}
