@@ -207,7 +207,7 @@ func (s *sink) Abort(error) {
 
 // linked hears that Raft messages reach another node again, or no more: a process that
 // dies is seen here first.
-func (p *peering) linked(node uint64, up bool, _ error) {
+func (p *peering) linked(node uint64, up bool) {
 	background.Wake(p.relinked)
 	if up {
 		p.core.Ranges.NodeBack(node)

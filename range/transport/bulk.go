@@ -8,6 +8,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // An append larger than Config.targetFrameBytes is a bulk message. It travels on the snapshot
@@ -107,10 +109,7 @@ func (p *peer) sendBulk(ctx context.Context) {
 		msgs := slices.Clone(p.mu.bulk.waiting[:n])
 		p.mu.Unlock()
 		if n == 0 {
-			select {
-			case <-ctx.Done():
-			case <-p.wakeBulk:
-			}
+			background.WaitFor(ctx, p.wakeBulk)
 			continue
 		}
 		if err := p.sendBulkFrame(ctx, msgs); err != nil {
@@ -134,7 +133,7 @@ func (p *peer) sendBulk(ctx context.Context) {
 func (p *peer) sendBulkFrame(ctx context.Context, msgs []outgoing) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := open(ctx, p.snapshots)
+	s, err := open(ctx, p.snapshots, serviceName)
 	if err != nil {
 		return err
 	}

@@ -101,7 +101,7 @@ func TestSecondURLIsFoundBehindAnImpostor(t *testing.T) {
 					}
 					ctx, cancel := context.WithCancel(t.Context())
 					defer cancel()
-					s, err := open(ctx, proxy.conns[2])
+					s, err := open(ctx, proxy.conns[2], serviceName)
 					if err != nil {
 						return err
 					}

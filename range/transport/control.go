@@ -93,10 +93,8 @@ func (p *peer) sendControl(ctx context.Context) {
 			closeSocket() // whoever is there has not proved to be the node
 		}
 		p.report(p.control.take(nil, false))
-		select {
-		case <-ctx.Done():
+		if !background.Sleep(ctx, p.t.cfg.pauses.max) {
 			return
-		case <-time.After(p.t.cfg.pauses.max):
 		}
 	}
 }
@@ -124,9 +122,7 @@ func (p *peer) streamControl(ctx context.Context) (opened bool) {
 		if taken = taken[:0]; cap(taken) > maxSpare {
 			taken = nil
 		}
-		select {
-		case <-p.control.wake:
-		case <-ctx.Done():
+		if !background.WaitFor(ctx, p.control.wake) {
 			return true
 		}
 	}

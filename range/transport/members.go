@@ -90,7 +90,7 @@ func (t *Transport) addPeerLocked(node uint64) error {
 	t.running.Go(func() {
 		p.run()
 		if p.up.Swap(false) && t.removed(node) {
-			t.cfg.Link(node, false, errRemoved)
+			t.cfg.Link(node, false)
 		}
 	})
 	return nil
@@ -104,8 +104,6 @@ func keepaliveAmong(peers int) keepalive.ClientParameters {
 	extra := keepaliveTime * time.Duration(max(peers-keepalivePeers, 0)) / keepalivePeers
 	return keepalive.ClientParameters{Time: keepaliveTime + extra, Timeout: keepaliveTimeout + extra, PermitWithoutStream: true}
 }
-
-var errRemoved = errors.New("the node was removed from the cluster")
 
 // removed reports whether a running Transport no longer has the peer.
 func (t *Transport) removed(node uint64) bool {

@@ -121,7 +121,7 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelFunc, conn *m
 	// An interceptor may call the other end first, and a stranger need not answer.
 	limit, end := p.greetings.LimitGreeting(ctx, max(handshakeTimeout, 2*p.t.network.DialTimeout()))
 	disarm := context.AfterFunc(limit, cancel)
-	s, err := open(ctx, conn)
+	s, err := open(ctx, conn, serviceName)
 	disarm()
 	end()
 	if err != nil {
@@ -169,7 +169,7 @@ func (p *peer) arrived() {
 	p.log.Info("connected to peer", p.address())
 	// Start scripts for etcd, such as Bitnami's, wait for these words.
 	p.log.Info("established TCP streaming connection with remote peer", p.address())
-	p.t.cfg.Link(p.node, true, nil)
+	p.t.cfg.Link(p.node, true)
 }
 
 // down notes that the node takes no frames, and why.
@@ -178,6 +178,6 @@ func (p *peer) down(why error) {
 		p.log.Warn("peer is unreachable", p.address(), zap.Error(why))
 	}
 	if p.up.Swap(false) {
-		p.t.cfg.Link(p.node, false, why)
+		p.t.cfg.Link(p.node, false)
 	}
 }

@@ -91,13 +91,16 @@ func (t *Transport) frameOf(node uint64, msgs []outgoing) (*message, error) {
 	return &message{mem.NewBuffer(room, pool)}, nil
 }
 
-var serviceDesc = grpc.ServiceDesc{
-	ServiceName: serviceName,
-	HandlerType: (*any)(nil),
-	Streams: []grpc.StreamDesc{{
-		StreamName: streamName, ClientStreams: true, ServerStreams: true,
-		Handler: func(srv any, s grpc.ServerStream) error { return srv.(*Transport).frames(s) },
-	}},
+// describe returns a service whose only method is a stream of frames.
+func describe(service string, serve func(grpc.ServerStream) error) *grpc.ServiceDesc {
+	return &grpc.ServiceDesc{
+		ServiceName: service,
+		HandlerType: (*any)(nil),
+		Streams: []grpc.StreamDesc{{
+			StreamName: streamName, ClientStreams: true, ServerStreams: true,
+			Handler: func(_ any, s grpc.ServerStream) error { return serve(s) },
+		}},
+	}
 }
 
 // ServerOptions are what the gRPC server of a node's peers needs for frames.
@@ -129,8 +132,8 @@ const (
 // Register adds the services that take frames and snapshots of other nodes to a gRPC
 // server with ServerOptions. The server is stopped before the Transport.
 func (t *Transport) Register(s *grpc.Server) {
-	s.RegisterService(&serviceDesc, t)
-	s.RegisterService(&snapshotDesc, t)
+	s.RegisterService(describe(serviceName, t.frames), t)
+	s.RegisterService(describe(snapshotService, t.takeSnapshot), t)
 }
 
 // frames takes the frames of one node until its stream ends.

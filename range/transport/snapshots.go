@@ -66,15 +66,6 @@ func (e sendError) Unconnected() bool { return status.Code(e.error) == codes.Una
 // errReceiverBusy refuses a snapshot while all slots are taken.
 var errReceiverBusy = status.Error(codes.ResourceExhausted, "transport: too many snapshots are being received")
 
-var snapshotDesc = grpc.ServiceDesc{
-	ServiceName: snapshotService,
-	HandlerType: (*any)(nil),
-	Streams: []grpc.StreamDesc{{
-		StreamName: streamName, ClientStreams: true, ServerStreams: true,
-		Handler: func(srv any, s grpc.ServerStream) error { return srv.(*Transport).takeSnapshot(s) },
-	}},
-}
-
 // SendSnapshot sends a snapshot to a node: the chunks that next appends to dst, until it
 // says that one was the last. It waits for a slot, for the pace, and for the receiver's
 // answer: nil says that the receiver has installed it, or had no use for it.
@@ -99,7 +90,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, u Urgency, ne
 			err = sendError{err}
 		}
 	}()
-	s, err := p.snapshots.NewStream(ctx, &snapshotDesc.Streams[0], "/"+snapshotService+"/"+streamName, callOptions()...)
+	s, err := open(ctx, p.snapshots, snapshotService)
 	if err != nil {
 		return err
 	}

@@ -46,9 +46,9 @@ type Config struct {
 	// for a replica that is not known yet, and returns nothing if it does not know either.
 	// It must not block.
 	Locate func(group uint64) (replicas, nodes []uint64)
-	// Link says that frames reach a node again, or no more, and why. A
+	// Link says that frames reach a node again, or no more. A
 	// process that dies is seen here before any timeout. It must not block.
-	Link func(node uint64, up bool, why error)
+	Link func(node uint64, up bool)
 	// OtherCluster says that a member of another cluster has answered at a node's
 	// address. It must not block.
 	OtherCluster func(node uint64)
@@ -215,12 +215,8 @@ func (t *Transport) Stats(node uint64) (s Stats, ok bool) {
 	return p.stats(), true
 }
 
-// callOptions of the stream of frames.
-func callOptions() []grpc.CallOption {
-	return []grpc.CallOption{grpc.ForceCodecV2(frameCodec{}), grpc.CallContentSubtype(codecName)}
-}
-
-// open begins a stream of frames.
-func open(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ClientStream, error) {
-	return conn.NewStream(ctx, &serviceDesc.Streams[0], "/"+serviceName+"/"+streamName, callOptions()...)
+// open begins the stream of frames of a service.
+func open(ctx context.Context, conn grpc.ClientConnInterface, service string) (grpc.ClientStream, error) {
+	desc := &grpc.StreamDesc{StreamName: streamName, ClientStreams: true, ServerStreams: true}
+	return conn.NewStream(ctx, desc, "/"+service+"/"+streamName, grpc.ForceCodecV2(frameCodec{}), grpc.CallContentSubtype(codecName))
 }

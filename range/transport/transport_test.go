@@ -79,7 +79,7 @@ func newHost(t testing.TB, cluster, id uint64, change func(*Config)) *host {
 			h.mu.unreachable[fmt.Sprintf("%d/%d", group, replica)]++
 			h.mu.Unlock()
 		},
-		Link: func(node uint64, up bool, _ error) {
+		Link: func(node uint64, up bool) {
 			h.mu.Lock()
 			h.mu.links = append(h.mu.links, fmt.Sprintf("%d up=%v", node, up))
 			h.mu.Unlock()
@@ -399,7 +399,7 @@ func raw(t *testing.T, b *host, frames ...[]byte) error {
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	s, err := open(ctx, conn)
+	s, err := open(ctx, conn, serviceName)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,25 +64,15 @@ func (p *precedence) giveWay(ctx context.Context, enough <-chan struct{}) error 
 // sendSlot waits for a slot to send a snapshot in. Urgent slots are per peer, so that one peer
 // cannot take those of another. The returned function gives it back, and may be called repeatedly.
 func (t *Transport) sendSlot(ctx context.Context, p *peer, u Urgency) (release func(), err error) {
-	slots := t.sending
-	select {
-	case slots <- struct{}{}:
-	case <-u.Begun:
-		slots = p.sendingUrgent
+	// Each level of urgency has its slots, and a channel that is closed when the snapshot rises to the next.
+	slots, rises := []chan struct{}{t.sending, p.sendingUrgent, p.sendingDemanded}, []<-chan struct{}{u.Begun, u.Demanded, nil}
+	for level := 0; ; level++ {
 		select {
-		case slots <- struct{}{}:
-		case <-u.Demanded:
-			slots = p.sendingDemanded
-			select {
-			case slots <- struct{}{}:
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
+		case slots[level] <- struct{}{}:
+			return sync.OnceFunc(func() { <-slots[level] }), nil
+		case <-rises[level]:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-	case <-ctx.Done():
-		return nil, ctx.Err()
 	}
-	return sync.OnceFunc(func() { <-slots }), nil
 }
