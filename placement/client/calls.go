@@ -21,7 +21,11 @@ const (
 // call is one request that waits for its answer.
 type call struct {
 	id uint64
-	exchange
+	// body returns the request under an id, anew for each sending. done gets the answer, or an error.
+	body func(id uint64) placementpb.ToSequencerBody
+	done func(*placementpb.FromSequencer, error)
+	// owner is that of a commit, and otherwise zero.
+	owner owner
 	// sent in the current session.
 	sent bool
 	// again: may be sent once more in the next session.
@@ -32,34 +36,10 @@ type call struct {
 	recall func() bool
 }
 
-// exchange is the content of a call.
-type exchange interface {
-	// message returns a new message to send. Its session is filled in at each sending.
-	message(id uint64) *placementpb.ToSequencer
-	// done gets the answer, or an error.
-	done(*placementpb.FromSequencer, error)
-}
-
-// request is a call whose answer is a T.
-type request[T any] struct {
-	call     call
-	body     func(id uint64) placementpb.ToSequencerBody
-	result   func(*placementpb.FromSequencer) T
-	answered func(T, error)
-}
-
-func (r *request[T]) message(id uint64) *placementpb.ToSequencer {
-	return &placementpb.ToSequencer{Body: r.body(id)}
-}
-
-func (r *request[T]) done(m *placementpb.FromSequencer, err error) { r.answered(r.result(m), err) }
-
 // ask makes a request: now, or when a session is established. body returns it under the call's id, and result
 // takes what done gets out of the answer.
 func ask[T any](c *Client, again bool, result func(*placementpb.FromSequencer) T, done func(T, error), body func(id uint64) placementpb.ToSequencerBody) (withdraw func()) {
-	r := &request[T]{body: body, result: result, answered: done}
-	r.call = call{exchange: r, again: again}
-	return c.begin(&r.call)
+	return c.begin(&call{body: body, again: again, done: func(m *placementpb.FromSequencer, err error) { done(result(m), err) }})
 }
 
 // begin numbers a call, and sends it if a session is established.
@@ -77,9 +57,10 @@ func (c *Client) begin(k *call) (withdraw func()) {
 	c.mu.lastID++
 	id := c.mu.lastID
 	k.id, c.mu.calls[id] = id, k
-	m := k.message(k.id)
+	m := &placementpb.ToSequencer{Body: k.body(id)}
 	if txn := m.GetTxnCommit(); txn != nil {
-		c.mu.txns[ownerOf(txn.Owner)] = id
+		k.owner = ownerOf(txn.Owner)
+		c.mu.txns[k.owner] = id
 	}
 	withdraw = func() { c.withdraw(k) }
 	if !c.mu.established {

@@ -232,10 +232,8 @@ func (l *GRPCLink) keep(ctx context.Context, node uint64) {
 			l.cfg.Logger.Warn("sequencer stream to peer failed", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
 			told = why
 		}
-		select {
-		case <-ctx.Done():
+		if !background.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 		pause = background.NextPause(pause, l.cfg.MinBackoff, l.cfg.MaxBackoff)
 	}

@@ -128,7 +128,7 @@ func (c *Client) establish(first *placementpb.FromSequencer) {
 	}
 	messages := make([]*placementpb.ToSequencer, len(waiting))
 	for i, k := range waiting {
-		messages[i] = k.message(k.id)
+		messages[i] = &placementpb.ToSequencer{Body: k.body(k.id)}
 		c.markSentLocked(k, messages[i])
 	}
 	c.mu.Unlock()

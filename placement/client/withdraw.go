@@ -37,9 +37,7 @@ func (c *Client) withdraw(k *call) {
 		return
 	}
 	delete(c.mu.calls, k.id)
-	if txn := k.message(k.id).GetTxnCommit(); txn != nil {
-		delete(c.mu.txns, ownerOf(txn.Owner))
-	}
+	delete(c.mu.txns, k.owner)
 	c.mu.Unlock()
 	k.done(nil, ErrWithdrawn)
 }
