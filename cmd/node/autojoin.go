@@ -17,7 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/peernet"
-	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
 // This file wires --join and --accept-joins.
@@ -36,10 +35,6 @@ func (n *process) joinNode(id uint64) membership.JoinNode {
 func (c *Core) Door(self membership.JoinNode, accept bool) *membership.Door {
 	return &membership.Door{JoinNode: self, Accept: accept, Logger: c.log, Cluster: membership.JoinCluster{
 		ID: c.ClusterID, Founding: c.founding.Founding, Members: c.Members.View, Version: c.Version.Version,
-		Begun: func() bool {
-			term := c.Meta.Term() // 0 until the replica is loaded
-			return term > raftlog.InitialTerm || term == 0 && c.founding.BootstrapsMeta(c.NodeID)
-		},
 		Change: func(r *placementpb.MemberRequest, done func(*placementpb.MemberResult, error)) func() {
 			if err := c.Members.Prepare(r, c.cfg.MemberPolicy, c.peers.CanListen); err != nil {
 				done(nil, err)

@@ -52,9 +52,9 @@ func (h hosts) candidate(i int, id uint64) *Candidate {
 }
 
 // member puts a founder at a seed.
-func (h hosts) member(i int, f *placementpb.Founding, begun bool) *Door {
+func (h hosts) member(i int, f *placementpb.Founding) *Door {
 	d := &Door{JoinNode: h.node(i, f.Members[i].NodeId), Cluster: JoinCluster{
-		ID: f.Agreement.ClusterId, Founding: f, Begun: func() bool { return begun },
+		ID: f.Agreement.ClusterId, Founding: f,
 		Members: NewView(f.Members[i].NodeId, nil, Founding{Founding: f}.List()),
 	}}
 	h.serve(seeds[i], d.Answer)
@@ -126,11 +126,11 @@ func TestWhatPreventsFounding(t *testing.T) {
 			})
 		}, "has restarted"},
 		"stale name of a cluster with the same token": {func(h hosts, _ *Candidate) {
-			h.member(2, agreed(9, "http://x.test:1", "http://y.test:1", "http://z.test:1"), true).Seeds = nil
+			h.member(2, agreed(9, "http://x.test:1", "http://y.test:1", "http://z.test:1")).Seeds = nil
 		}, "cluster 9 answers, which does not know this URL"},
 		"two clusters": {func(h hosts, _ *Candidate) {
-			h.member(1, agreed(8, seeds...), true)
-			h.member(2, agreed(9, seeds...), true)
+			h.member(1, agreed(8, seeds...))
+			h.member(2, agreed(9, seeds...))
 		}, "two clusters"},
 		"old release": {func(h hosts, _ *Candidate) {
 			h[seeds[2]] = func(*placementpb.JoinProbe) (*placementpb.JoinStatus, error) { return nil, ErrOldRelease }
@@ -155,8 +155,8 @@ func TestOnlyTheNodeThatAgreedTakesAFoundersSeat(t *testing.T) {
 	for id, seats := range map[uint64]bool{3: true, 4: false} {
 		bubble.Test(t, func(t *testing.T) {
 			h, f := hosts{}, agreed(9, seeds...)
-			h.member(0, f, false)
-			h.member(1, f, false)
+			h.member(0, f)
+			h.member(1, f)
 			c := h.candidate(2, id)
 			c.witnesses.validFor = time.Hour
 			c.DialledBy(9, 1)
@@ -172,8 +172,8 @@ func TestOnlyTheNodeThatAgreedTakesAFoundersSeat(t *testing.T) {
 func TestConfirmationVoidsAnAgreementInFlight(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		h := hosts{}
-		c, lost := h.candidate(1, 2), h.member(0, agreed(9, seeds...), false)
-		next, reborn := hosts{}.member(0, agreed(10, seeds...), false), h.node(0, 5)
+		c, lost := h.candidate(1, 2), h.member(0, agreed(9, seeds...))
+		next, reborn := hosts{}.member(0, agreed(10, seeds...)), h.node(0, 5)
 		h.serve(seeds[0], func(r *placementpb.JoinProbe) *placementpb.JoinStatus {
 			answer := lost.Answer(r)
 			if lost != next {

@@ -21,8 +21,6 @@ type JoinCluster struct {
 	Founding *placementpb.Founding
 	Members  *View
 	Version  *Version
-	// Begun reports whether the meta group may have held an election.
-	Begun func() bool
 	// Change sends a request to the sequencer, with the member's policy.
 	Change func(*placementpb.MemberRequest, func(*placementpb.MemberResult, error)) (withdraw func())
 }
@@ -42,7 +40,8 @@ func (d *Door) Answer(r *placementpb.JoinProbe) *placementpb.JoinStatus {
 		return &placementpb.JoinStatus{}
 	}
 	s := d.status(r.Caller)
-	s.ClusterId, s.Members, s.Begun = d.Cluster.ID, d.Cluster.Members.List(), d.Cluster.Begun()
+	s.ClusterId, s.Members = d.Cluster.ID, d.Cluster.Members.List()
+	s.Begun = true // or a node of release 0.4.0 might take a founder's seat
 	if d.Cluster.Founding.GetAgreement() != nil {
 		s.Agreed = d.Cluster.Founding
 	}
