@@ -5,6 +5,7 @@ import (
 	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -158,7 +159,7 @@ func AnswerOf(m *rangepb.WriteResponse, r *mvcc.Request) (*mvcc.Result, rangepb.
 	default:
 		res.Txn = &pb.TxnResponse{}
 	}
-	err := wire.Unmarshal(m.GetResult(), res.Response())
+	err := proto.Unmarshal(m.GetResult(), res.Response())
 	if header := res.Response().GetHeader(); err == nil && header.GetRevision() != rev {
 		err = fmt.Errorf("header of revision %d, answer of %d", header.GetRevision(), rev)
 	}

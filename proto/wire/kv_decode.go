@@ -9,7 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
-// Unmarshal is proto.Unmarshal, except that equal keys in m may share memory. It leaves malformed
+// Unmarshal is proto.Unmarshal, except that equal keys in m may share memory. It leaves responses, malformed
 // input, unknown fields, nested transactions and rare options to protobuf.
 func Unmarshal(b []byte, m proto.Message) error { return unmarshal(b, m, len(b)) }
 
@@ -50,12 +50,6 @@ func (d *decoder) message(b []byte, m proto.Message) {
 		d.delete(b, m)
 	case *pb.TxnRequest:
 		d.txn(b, m)
-	case *pb.PutResponse:
-		d.putResponse(b, m, new(pb.ResponseHeader))
-	case *pb.RangeResponse:
-		d.rangeResponse(b, m)
-	case *pb.TxnResponse:
-		d.txnResponse(b, m)
 	default:
 		d.declined = true
 	}

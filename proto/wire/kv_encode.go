@@ -11,7 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
-// The code in kv*.go encodes and decodes the messages of etcd's Put, Range, DeleteRange and Txn without
+// The code in kv*.go encodes the messages of etcd's Put, Range, DeleteRange and Txn, and decodes their requests, without
 // reflection. protobuf reflects on each oneof whenever it sizes, encodes or decodes a transaction, and
 // allocates every wrapper and every copy of a key. Other messages are left to protobuf.
 

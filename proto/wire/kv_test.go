@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// samples has each message of the package. All but the last two must be decoded directly.
+// samples has each message of the package. The first five must be decoded directly.
 var samples = []proto.Message{
 	parse(&pb.TxnRequest{}, `compare {key: "k" target: MOD mod_revision: 300}
 		success {request_put {key: "k" value: "v" lease: -7 prev_kv: true}} failure {request_range {key: "k"}}`),
@@ -120,7 +120,7 @@ func FuzzCodec(f *testing.F) {
 }
 
 func TestCommonMessagesAreDecodedDirectly(t *testing.T) {
-	for _, m := range samples[:len(samples)-2] {
+	for _, m := range samples[:5] {
 		var d decoder
 		if d.message(encode(t, m), m.ProtoReflect().New().Interface()); d.declined {
 			t.Errorf("%v is left to protobuf", m)
