@@ -33,6 +33,7 @@ type connection struct {
 	address string
 
 	conn net.Conn
+	in   *bufio.Reader
 	// open ends when the connection is closed.
 	open   context.Context
 	closed context.CancelFunc
@@ -97,37 +98,25 @@ func (c *connection) awaitTurn(ctx context.Context) (hasTurn bool, err error) {
 // readBufferBytes is the size of gRPC's own read buffer by default.
 const readBufferBytes = 32 << 10
 
-// numbered gives each connection that may carry gRPC its state, and a read buffer.
-type numbered struct {
-	credentials.TransportCredentials
-	last *atomic.Uint64
-}
-
-func (n numbered) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := n.TransportCredentials.ServerHandshake(raw)
-	if err != nil {
-		return nil, nil, err
-	}
-	c := &connection{Addr: conn.RemoteAddr(), conn: conn, id: n.last.Add(1), receiving: make(chan struct{}, maxReceiving)}
+// establish gives a connection that may carry gRPC its state, and a read buffer. It tells gRPC who the client is, by the
+// certificate of the listener's handshake (etcd/A5).
+func (s *Server) establish(conn net.Conn) (_ net.Conn, info credentials.AuthInfo) {
+	c := &connection{Addr: conn.RemoteAddr(), conn: conn, id: s.lastConnection.Add(1), receiving: make(chan struct{}, maxReceiving)}
+	c.in = bufio.NewReaderSize(conn, readBufferBytes)
 	c.open, c.closed = context.WithCancel(context.Background())
 	if c.Addr == nil {
 		c.Addr = conn.LocalAddr()
 	}
 	c.address = c.Addr.String()
+	var err error
 	if c.host, _, err = net.SplitHostPort(c.address); err != nil {
 		c.host = c.Network()
 	}
-	return addressed{buffered{conn, bufio.NewReaderSize(conn, readBufferBytes)}, c}, info, nil
+	if state := tlsState(conn); state != nil {
+		info = credentials.TLSInfo{State: *state, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
+	}
+	return addressed{conn, c}, info
 }
-
-func (n numbered) Clone() credentials.TransportCredentials { return n }
-
-type buffered struct {
-	net.Conn
-	in *bufio.Reader
-}
-
-func (c buffered) Read(b []byte) (int, error) { return c.in.Read(b) }
 
 type addressed struct {
 	net.Conn
@@ -142,7 +131,7 @@ func (a addressed) Close() error {
 }
 
 func (a addressed) Read(b []byte) (int, error) {
-	n, err := a.Conn.Read(b)
+	n, err := a.state.in.Read(b)
 	a.state.read.Add(uint64(n))
 	return n, err
 }

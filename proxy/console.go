@@ -19,9 +19,9 @@ import (
 // consoleCall makes and audits a call of the console. Of those that fail it samples only logins, because a page finds out
 // by failing whether it needs one.
 func (s *Server) consoleCall(ctx context.Context, method string, req any, call grpc.UnaryHandler) (any, error) {
-	resp, err := s.observers.audited(ctx, method, req, call)
+	resp, err := s.calls.audited(ctx, method, req, call)
 	if err != nil && method == pb.Auth_Authenticate_FullMethodName {
-		s.refusals.failed(ctx, method, req, err)
+		s.calls.refusals.failed(ctx, method, req, err)
 	}
 	return resp, err
 }
@@ -32,7 +32,7 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	if !s.isReady() {
 		return nil, status.Error(codes.Unavailable, errNotReady.Error())
 	}
-	if err := (withholding{s.cfg.Standby, s.cfg.Guard}).refusal(); err != nil && gateway.LacksCertificate(r) {
+	if err := s.cfg.withheld(); err != nil && gateway.ClientOf(r).LacksCertificate {
 		return nil, err
 	}
 	ctx := withHTTPClient(r)
@@ -41,7 +41,7 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 			ctx, token = context.WithValue(ctx, sessionKey{}, session.ID), session.Token
 		}
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, token))
-		freshTokens{s.cfg.Guard, s.cfg.Router}.await(ctx)
+		s.cfg.awaitToken(ctx)
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		ctx = context.WithValue(ctx, certNameKey{}, r.TLS.VerifiedChains[0][0].Subject.CommonName)

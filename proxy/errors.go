@@ -20,16 +20,8 @@ import (
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
-// Errors of the services themselves.
-var (
-	// errRequestTooLarge: the request as etcd would log it exceeds
-	// max-request-bytes (etcd/X7).
-	errRequestTooLarge = errors.New("proxy: request is too large")
-	// errNoLeader: this node knows no leader of the meta group (etcd/X1).
-	errNoLeader = errors.New("proxy: no leader")
-	// errClientAPIVersion: the client's version is not valid UTF-8 (etcd/X2).
-	errClientAPIVersion = errors.New("proxy: invalid client api version")
-)
+// errRequestTooLarge: the request as etcd would log it exceeds max-request-bytes (etcd/X7).
+var errRequestTooLarge = errors.New("proxy: request is too large")
 
 // errTooManyRequests is Unknown on the wire: etcd maps it to an error without a
 // code (etcd/E3).
@@ -58,15 +50,12 @@ var errorTable = []struct{ ours, etcd error }{
 	{mvcc.ErrFutureRev, rpctypes.ErrGRPCFutureRev},
 	{mvcc.ErrTooLarge, rpctypes.ErrGRPCRequestTooLarge},
 
-	{errLeaseTTLTooLarge, rpctypes.ErrGRPCLeaseTTLTooLarge},
 	{router.ErrLeaseExists, rpctypes.ErrGRPCLeaseExist},
 
 	{errRequestTooLarge, rpctypes.ErrGRPCRequestTooLarge},
-	{errNoLeader, rpctypes.ErrGRPCNoLeader},
 	{ErrNotLeader, rpctypes.ErrGRPCNotLeader},
 	{ErrBadTransferee, rpctypes.ErrGRPCBadLeaderTransferee},
 	{ErrTransferTooLong, errTransferTooLong},
-	{errClientAPIVersion, rpctypes.ErrGRPCInvalidClientAPIVersion},
 
 	{router.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
 	{router.ErrReadOnly, placementpb.ErrGRPCReadOnly},

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -35,8 +37,8 @@ func TestErrorsAreEtcdsOnTheWire(t *testing.T) {
 		{mvcc.ErrCompacted, codes.OutOfRange, "etcdserver: mvcc: required revision has been compacted"},
 		{mvcc.ErrFutureRev, codes.OutOfRange, "etcdserver: mvcc: required revision is a future revision"},
 		{errRequestTooLarge, codes.InvalidArgument, "etcdserver: request is too large"},
-		{errNoLeader, codes.Unavailable, "etcdserver: no leader"},
-		{errClientAPIVersion, codes.InvalidArgument, "etcdserver: invalid client api version"},
+		{rpctypes.ErrGRPCNoLeader, codes.Unavailable, "etcdserver: no leader"},
+		{rpctypes.ErrGRPCInvalidClientAPIVersion, codes.InvalidArgument, "etcdserver: invalid client api version"},
 		{router.ErrNoSpace, codes.ResourceExhausted, "etcdserver: mvcc: database space exceeded"},
 		{router.ErrTooManyRequests, codes.Unknown, "etcdserver: too many requests"}, // etcd/E3
 		{router.ErrTimeout, codes.Unavailable, "etcdserver: request timed out"},

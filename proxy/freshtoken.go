@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -26,31 +24,12 @@ func (g *Guard) catchUp(ctx context.Context, r *router.Router) {
 	}
 }
 
-// freshTokens holds a call whose simple token is newer than this node's auth state, which may lack
+// awaitToken holds a call whose simple token is newer than this node's auth state, which may lack
 // the password hash that verifies it. It asks the sequencer, so a forged revision costs one round trip.
-type freshTokens struct {
-	guard  *Guard
-	router *router.Router
-}
-
-func (f freshTokens) await(ctx context.Context) {
-	if view := f.guard.auth.View(); view.Enabled() {
+func (c *Config) awaitToken(ctx context.Context) {
+	if view := c.Guard.auth.View(); view.Enabled() {
 		if token, ok := bearerToken(ctx); ok && auth.ClaimedRevision(standby.LocalToken(token)) > view.Revision() {
-			f.guard.catchUp(ctx, f.router)
+			c.Guard.catchUp(ctx, c.Router)
 		}
-	}
-}
-
-func (f freshTokens) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		f.await(ctx)
-		return next(ctx, req, info, handler)
-	}
-}
-
-func (f freshTokens) stream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
-	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-		f.await(ss.Context())
-		return next(srv, ss, info, handler)
 	}
 }

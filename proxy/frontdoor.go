@@ -33,10 +33,9 @@ func (d frontDoor) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo
 	_ = c.SetDeadline(time.Time{}) // If that fails, so does the next read.
 	if protocol == http1 {
 		serveConn(s.http, c)
-	} else if c, _, err := d.TransportCredentials.ServerHandshake(c); err == nil {
-		serveConn(s.sharedHTTP, c)
 	} else {
-		return nil, nil, err
+		shared, _ := s.establish(c)
+		serveConn(s.sharedHTTP, shared)
 	}
 	return nil, nil, credentials.ErrConnDispatched
 }

@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
@@ -16,7 +15,6 @@ import (
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/gateway"
-	"github.com/hawser-kv/hawser/proxy/router"
 )
 
 // jsonGateway is etcd's JSON gateway, and the gRPC server that it calls in this process:
@@ -26,27 +24,25 @@ import (
 type jsonGateway struct {
 	*gateway.Gateway
 	ownServer
-	responses *router.Responses
-	// sent counts the bytes of the responses that the codec does not see.
-	sent prometheus.Counter
+	calls *calls
 }
 
-// newJSONGateway returns a gateway to the services, which has a server with the given options and interceptors.
-func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOption, codec encoding.CodecV2, unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) (_ *jsonGateway, err error) {
-	g := &jsonGateway{responses: s.cfg.Router.Responses(), sent: s.cfg.Metrics.sentBytes}
-	direct := inprocess.Server{Codec: codec, Interceptor: g.unary(unary), MaxRequestBytes: s.cfg.MaxRequestBytes}
-	if s.observers.tracer != nil {
+// newJSONGateway returns a gateway to the services, which has a server with the given options.
+func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOption, codec encoding.CodecV2) (_ *jsonGateway, err error) {
+	g := &jsonGateway{calls: s.calls}
+	direct := inprocess.Server{Codec: codec, Interceptor: g.unary, MaxRequestBytes: s.cfg.MaxRequestBytes}
+	if s.calls.tracer != nil {
 		direct.MaxRequestBytes = -1 // gRPC begins the spans, so no call may bypass it.
 	}
-	register := func(on grpc.ServiceRegistrar) { services.register(kvHandlers{on, s.refusals}) }
-	g.ownServer, err = serveOwn(gatewayNetwork, direct, register, append(options, grpc.StreamInterceptor(g.stream(stream)))...)
+	register := func(on grpc.ServiceRegistrar) { services.register(kvHandlers{on, s.calls.refusals}) }
+	g.ownServer, err = serveOwn(gatewayNetwork, direct, register, append(options, grpc.StreamInterceptor(g.stream))...)
 	if err != nil {
 		return nil, err
 	}
 	g.Gateway, err = gateway.New(g.conn, gateway.Config{
 		MaxMessageBytes: s.cfg.MaxRequestBytes + grpcOverheadBytes, Patience: answerTimeouts * s.cfg.HeaderTimeout,
 		Reserve:  s.reserveBody,
-		TooLarge: func(r *http.Request, err error) { s.refusals.received(withHTTPClient(r), r.URL.Path, err) },
+		TooLarge: func(r *http.Request, err error) { s.calls.refusals.received(withHTTPClient(r), r.URL.Path, err) },
 	})
 	return g, err
 }
@@ -59,7 +55,7 @@ func (s *Server) reserveBody(r *http.Request, before, more int64) (release func(
 	client := mvcc.Client{Principal: cmp.Or(sender.CommonName, host, sender.Address)}
 	release, err := s.cfg.Admission.Reserve(admission.ForBody(client, before, more))
 	if err = toGRPC(err); err != nil {
-		s.refusals.failed(withHTTPClient(r), r.URL.Path, nil, err)
+		s.calls.refusals.failed(withHTTPClient(r), r.URL.Path, nil, err)
 	}
 	return release, err
 }

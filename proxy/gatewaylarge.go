@@ -14,36 +14,33 @@ import (
 
 // The gateway's calls pass large responses by reference, with the memory or the file that they hold. So a response
 // needs no more of either than over gRPC. These interceptors must be the outermost: the others must see the real response.
+// They count the bytes that the codec does not see.
 
 // copiesResponses reports whether the caller is within the process, and would get a second copy of a large response.
 func copiesResponses(ctx context.Context) bool {
 	return connectionOf(ctx) == nil && networkOf(ctx) != gatewayNetwork
 }
 
-func (g *jsonGateway) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		resp, err := next(ctx, req, info, handler)
-		if err != nil {
-			return nil, err
-		}
-		m := resp.(proto.Message)
-		size := proto.Size(m)
-		share := g.responses.Attached(resp)
-		if share == nil && size < spill.MinJSONBytes {
-			return resp, nil
-		}
-		g.sent.Add(float64(size + spill.Bytes(resp)))
-		if share == nil {
-			return spill.PassJSON(ctx, m, nil, func() {}), nil
-		}
-		return spill.PassJSON(ctx, m, share.File(), share.Release), nil
+func (g *jsonGateway) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	resp, err := g.calls.unary(ctx, req, info, handler)
+	if err != nil {
+		return nil, err
 	}
+	m := resp.(proto.Message)
+	size := proto.Size(m)
+	share := g.calls.Router.Responses().Attached(resp)
+	if share == nil && size < spill.MinJSONBytes {
+		return resp, nil
+	}
+	g.calls.Metrics.sentBytes.Add(float64(size + spill.Bytes(resp)))
+	if share == nil {
+		return spill.PassJSON(ctx, m, nil, func() {}), nil
+	}
+	return spill.PassJSON(ctx, m, share.File(), share.Release), nil
 }
 
-func (g *jsonGateway) stream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
-	return func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-		return next(srv, gatewayStream{stream, g}, info, handler)
-	}
+func (g *jsonGateway) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	return g.calls.stream(srv, gatewayStream{stream, g}, info, handler)
 }
 
 type gatewayStream struct {
@@ -56,12 +53,12 @@ func (s gatewayStream) SendMsg(m any) error {
 		return s.sendPacked(p)
 	}
 	size := proto.Size(m.(proto.Message))
-	if share := s.gateway.responses.Attached(m); share != nil {
+	if share := s.gateway.calls.Router.Responses().Attached(m); share != nil {
 		defer share.Release()
 	} else if size < spill.MinJSONBytes {
 		return s.ServerStream.SendMsg(m)
 	}
-	s.gateway.sent.Add(float64(size))
+	s.gateway.calls.Metrics.sentBytes.Add(float64(size))
 	return spill.SendJSON(s.ServerStream, m.(proto.Message), nil)
 }
 
@@ -76,7 +73,7 @@ func (s gatewayStream) sendPacked(p *packedResponse) error {
 	if err := proto.Unmarshal(p.frame, frame); err != nil {
 		return err
 	}
-	s.gateway.sent.Add(float64(size))
+	s.gateway.calls.Metrics.sentBytes.Add(float64(size))
 	return spill.SendJSON(s.ServerStream, frame, func() io.Reader {
 		if p.file != nil {
 			return io.NewSectionReader(p.file, 0, p.fileBytes)

@@ -11,30 +11,31 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/proxy/audit"
 )
 
 // calls is what happens around every RPC: one interceptor for unary ones and
 // one for streams, each with counters bound beforehand.
 type calls struct {
 	*Config
-	refusals    *refusalLog
-	withholding withholding
-	// inner runs between unaryInterceptor and the handler.
-	inner grpc.UnaryServerInterceptor
+	refusals *refusalLog
+	// audit and tracer are nil when they are off.
+	audit  *audit.Log
+	tracer *tracer
 
-	methods       map[string]*methodMetrics
-	unary, stream versions
+	methods                       map[string]*methodMetrics
+	unaryVersions, streamVersions versions
 
-	// leaderStreams are the streams that require a leader, to be cancelled
-	// when there is none for long (etcd/X1).
-	leaderStreams struct {
-		sync.Mutex
-		cancels map[*leaderStream]struct{}
-	}
+	// leaderStreams has, as its keys, the *countedStream that require a leader. They are cancelled when there is none for long (etcd/X1).
+	leaderStreams sync.Map
 }
 
 // methodMetrics are the counters of one method, with the names and labels of
@@ -141,33 +142,54 @@ func (v *versions) count(version string) {
 	c.Inc()
 }
 
-// newCalls returns the interceptors' state. The caller binds the methods.
-func newCalls(cfg *Config, refusals *refusalLog, inner grpc.UnaryServerInterceptor) *calls {
-	c := &calls{
-		Config: cfg, refusals: refusals, withholding: withholding{cfg.Standby, cfg.Guard},
-		inner: inner, methods: make(map[string]*methodMetrics),
+// newCalls returns the interceptors' state, and opens the audit log and the tracer. The caller binds the methods.
+func newCalls(cfg *Config) (_ *calls, err error) {
+	c := &calls{Config: cfg, refusals: newRefusalLog(cfg), methods: make(map[string]*methodMetrics)}
+	c.unaryVersions = versions{vec: cfg.Metrics.clientRequests, kind: "unary", bound: make(map[string]prometheus.Counter)}
+	c.streamVersions = versions{vec: cfg.Metrics.clientRequests, kind: "stream", bound: make(map[string]prometheus.Counter)}
+	if cfg.Audit.Open != nil {
+		if c.audit, err = audit.Open(cfg.Audit, audit.Server{Node: cfg.MemberID, Cluster: cfg.ClusterID, Incarnation: cfg.ClusterVersion.Incarnation}, cfg.Guard.auditCaller, cfg.Logger); err != nil {
+			return nil, err
+		}
+		cfg.Metrics.registry.MustRegister(scrape.Collector(c.audit.Collect))
 	}
-	c.unary = versions{vec: cfg.Metrics.clientRequests, kind: "unary", bound: make(map[string]prometheus.Counter)}
-	c.stream = versions{vec: cfg.Metrics.clientRequests, kind: "stream", bound: make(map[string]prometheus.Counter)}
-	c.leaderStreams.cancels = make(map[*leaderStream]struct{})
-	return c
+	if cfg.Tracing.Address != "" {
+		if c.tracer, err = newTracer(cfg); err != nil {
+			cfg.Logger.Warn("tracing is off because the collector's address is invalid", zap.Error(err))
+		}
+	}
+	return c, nil
 }
 
-// admit looks at the client's metadata (etcd/X1, etcd/X2). needsLeader: the
-// stream is to end when there is no leader.
-func (c *calls) admit(ctx context.Context, v *versions) (needsLeader bool, err error) {
+// close must follow the end of all calls. It may be called again.
+func (c *calls) close() {
+	if c.audit != nil {
+		c.audit.Close()
+	}
+	if c.tracer != nil {
+		c.tracer.Close()
+	}
+}
+
+// screen counts the client's version (etcd/X2), and returns why this server takes no such call now. req is nil for a stream.
+func (c *calls) screen(ctx context.Context, method string, req any, v *versions) error {
 	version := "unknown"
 	if vs := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(vs) > 0 {
 		version = vs[0]
-		if !utf8.ValidString(version) {
-			return false, toGRPC(errClientAPIVersion)
-		}
 	}
-	v.count(version)
-	if needsLeader = requiresLeader(ctx); needsLeader && c.Meta.Leader() == 0 {
-		return false, toGRPC(errNoLeader)
+	valid := utf8.ValidString(version)
+	if valid {
+		v.count(version)
 	}
-	return needsLeader, nil
+	switch {
+	case c.Members.IsLearner() && !learnerServes(method, req):
+		return rpctypes.ErrGRPCNotSupportedForLearner
+	case !valid:
+		return rpctypes.ErrGRPCInvalidClientAPIVersion
+	case requiresLeader(ctx) && c.Meta.Leader() == 0: // etcd/X1
+		return rpctypes.ErrGRPCNoLeader
+	}
+	return c.checkWithheld(ctx, method)
 }
 
 // requiresLeader reports whether the client wants an error while there is no leader.
@@ -176,69 +198,96 @@ func requiresLeader(ctx context.Context) bool {
 	return len(vs) > 0 && vs[0] == rpctypes.MetadataHasLeader
 }
 
-// unaryInterceptor admits and counts a call, and logs it if it is refused, ambiguous or slow.
-func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	m := c.methods[info.FullMethod]
+// unary is the interceptor of unary calls. It awaits a fresh token first, so that the audit log can name its user. The
+// stage record, the spans and the audit record then include what the checks delay or reject.
+func (c *calls) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	c.awaitToken(ctx)
+	ctx, record := background.WithStopwatch(ctx, background.Uptime)
+	if c.tracer != nil && isTraced(ctx) {
+		record.KeepIntervals()
+		defer c.tracer.AddStages(ctx, record)
+	}
+	return c.audited(ctx, info.FullMethod, req, func(ctx context.Context, req any) (any, error) {
+		return c.checkedUnary(ctx, info.FullMethod, req, handler)
+	})
+}
+
+// audited makes a unary call, and records it if there is an audit log.
+func (c *calls) audited(ctx context.Context, method string, req any, call grpc.UnaryHandler) (any, error) {
+	if c.audit == nil {
+		return call(ctx, req)
+	}
+	return c.audit.Unary(ctx, method, req, call)
+}
+
+// checkedUnary checks, limits and counts a call, and logs it if it is refused, ambiguous or slow.
+func (c *calls) checkedUnary(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (resp any, err error) {
+	m := c.methods[method]
 	m.started.Inc()
 	m.received.Inc()
 	start := time.Now()
-	_, err := c.admit(ctx, &c.unary)
-	if c.Members.IsLearner() && !learnerServes(info.FullMethod, req) {
-		err = rpctypes.ErrGRPCNotSupportedForLearner
-	}
-	var resp any
+	err = c.screen(ctx, method, req, &c.unaryVersions)
 	if err == nil {
-		err = c.withholding.check(ctx, info.FullMethod)
+		err = c.Guard.checkTenantMethod(ctx, method)
 	}
 	if err == nil {
-		resp, err = c.inner(ctx, req, info, handler)
+		err = c.checkDeparture(ctx)
+	}
+	if err == nil {
+		resp, err = c.limitUnary(ctx, method, req, handler)
 	}
 	m.sent.Inc()
 	m.done(start, err)
 	if err != nil {
-		c.refusals.failed(ctx, info.FullMethod, req, err)
+		c.refusals.failed(ctx, method, req, err)
 	}
 	took := time.Since(start)
 	countCall(c.Inspector.Sampler, req, took, err)
 	if took > c.SlowRequest {
-		c.logSlow(ctx, info.FullMethod, took, req, resp, err)
+		c.logSlow(ctx, method, took, req, resp, err)
 	}
 	return resp, err
 }
 
-func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+// stream is the interceptor of streams. Its steps are in the order of unary's.
+func (c *calls) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	c.awaitToken(ss.Context())
+	if c.audit == nil {
+		return c.checkedStream(srv, ss, info, handler)
+	}
+	return c.audit.Stream(ss, info, func(ss grpc.ServerStream) error { return c.checkedStream(srv, ss, info, handler) })
+}
+
+// checkedStream traces, checks, limits and counts a stream, and logs it if it is refused.
+func (c *calls) checkedStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	m := c.methods[info.FullMethod]
+	s := &countedStream{ServerStream: ss, ctx: ss.Context(), calls: c, m: m, method: info.FullMethod}
+	// A stream of many requests has no one sequence of stages.
+	if c.tracer != nil && !info.IsClientStream && isTraced(s.ctx) {
+		var record *background.Stopwatch
+		s.ctx, record = background.WithStopwatch(s.ctx, background.Uptime)
+		record.KeepIntervals()
+		defer c.tracer.AddStages(s.ctx, record)
+	}
 	m.started.Inc()
 	start := time.Now()
-	needsLeader, err := c.admit(ss.Context(), &c.stream)
-	if c.Members.IsLearner() && !learnerServes(info.FullMethod, nil) {
-		err = rpctypes.ErrGRPCNotSupportedForLearner
-	}
-	if err == nil {
-		err = c.withholding.check(ss.Context(), info.FullMethod)
-	}
-	if err != nil {
+	if err := c.screen(s.ctx, info.FullMethod, nil, &c.streamVersions); err != nil {
 		m.done(start, err)
-		c.refusals.failed(ss.Context(), info.FullMethod, nil, err)
+		c.refusals.failed(s.ctx, info.FullMethod, nil, err)
 		return err
 	}
-	counted := &countedStream{ServerStream: ss, m: m, method: info.FullMethod, withholding: c.withholding, refusals: c.refusals}
-	if needsLeader {
-		l := &leaderStream{countedStream: counted}
-		l.ctx, l.cancel = context.WithCancelCause(ss.Context())
-		c.leaderStreams.Lock()
-		c.leaderStreams.cancels[l] = struct{}{}
-		c.leaderStreams.Unlock()
-		err = handler(srv, l)
-		c.leaderStreams.Lock()
-		delete(c.leaderStreams.cancels, l)
-		c.leaderStreams.Unlock()
-		if errors.Is(context.Cause(l.ctx), errNoLeader) {
-			err = toGRPC(errNoLeader)
-		}
-		l.cancel(nil)
-	} else {
-		err = handler(srv, counted)
+	if requiresLeader(s.ctx) {
+		s.ctx, s.cancel = context.WithCancelCause(s.ctx)
+		defer s.cancel(nil)
+		c.leaderStreams.Store(s, nil)
+		defer c.leaderStreams.Delete(s)
+	}
+	err := c.Guard.checkTenantMethod(s.ctx, info.FullMethod)
+	if err == nil {
+		err = c.Guard.guardStream(s, info, func(ss grpc.ServerStream) error { return c.limitStream(srv, ss, info.FullMethod, handler) })
+	}
+	if errors.Is(context.Cause(s.ctx), rpctypes.ErrGRPCNoLeader) {
+		err = rpctypes.ErrGRPCNoLeader
 	}
 	m.done(start, err)
 	if info.FullMethod == pb.KV_RangeStream_FullMethodName {
@@ -259,11 +308,15 @@ func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Stre
 // countedStream counts the messages of a stream, and sends none once the copy is withheld from its client.
 type countedStream struct {
 	grpc.ServerStream
-	m           *methodMetrics
-	method      string
-	withholding withholding
-	refusals    *refusalLog
+	ctx context.Context
+	// cancel is nil unless the stream requires a leader.
+	cancel context.CancelCauseFunc
+	calls  *calls
+	m      *methodMetrics
+	method string
 }
+
+func (s *countedStream) Context() context.Context { return s.ctx }
 
 func (s *countedStream) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(m)
@@ -274,11 +327,11 @@ func (s *countedStream) RecvMsg(m any) error {
 }
 
 func (s *countedStream) SendMsg(m any) error {
-	if err := s.withholding.check(s.Context(), s.method); err != nil {
+	if err := s.calls.checkWithheld(s.ctx, s.method); err != nil {
 		return err
 	}
 	if r, ok := m.(*pb.WatchResponse); ok && r.Canceled {
-		s.refusals.sampleWatcher(s.Context(), r)
+		s.calls.refusals.sampleWatcher(s.ctx, r)
 	}
 	err := s.ServerStream.SendMsg(m)
 	if err == nil {
@@ -286,15 +339,6 @@ func (s *countedStream) SendMsg(m any) error {
 	}
 	return err
 }
-
-// leaderStream is a stream that ends when there is no leader.
-type leaderStream struct {
-	*countedStream
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-}
-
-func (s *leaderStream) Context() context.Context { return s.ctx }
 
 // noLeaderTimeouts is the number of election timeouts without a leader after
 // which streams that require one are cancelled; ending them costs clients more
@@ -325,11 +369,8 @@ func (c *calls) watchLeader(stop <-chan struct{}) {
 		if missing < noLeaderTimeouts {
 			continue
 		}
-		c.leaderStreams.Lock()
-		for l := range c.leaderStreams.cancels {
-			l.cancel(errNoLeader)
+		for s := range c.leaderStreams.Range {
+			s.(*countedStream).cancel(rpctypes.ErrGRPCNoLeader)
 		}
-		clear(c.leaderStreams.cancels)
-		c.leaderStreams.Unlock()
 	}
 }

@@ -22,9 +22,6 @@ import (
 // maxLeaseTTL is the largest TTL that can be asked for, in seconds (etcd/L2).
 const maxLeaseTTL = 9_000_000_000
 
-// errLeaseTTLTooLarge: the TTL is above maxLeaseTTL.
-var errLeaseTTLTooLarge = errors.New("proxy: too large lease TTL")
-
 // leaseServer is etcd's Lease service.
 type leaseServer struct {
 	pb.UnsafeLeaseServer
@@ -44,7 +41,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	case s.lacksSpace(ctx, 0):
 		return nil, toGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))
 	case r.TTL > maxLeaseTTL:
-		return nil, toGRPC(errLeaseTTLTooLarge)
+		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
 	}
 	for {
 		c, err := s.Guard.authenticated(ctx)

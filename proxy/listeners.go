@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // ServeGRPC serves gRPC alone on l, for when HTTP has listeners of its own
@@ -32,13 +34,11 @@ func (s *Server) ServeMetrics(l net.Listener) error {
 	return s.serveOn(l, s.metricsHTTP.Serve)
 }
 
-// serveOn runs serve, unless the server has stopped.
+// serveOn runs serve, and closes its listener when the server begins to stop.
 func (s *Server) serveOn(l net.Listener, serve func(net.Listener) error) error {
-	if !s.track(l) {
-		return ErrServerStopped
-	}
+	defer when(s.draining, func() { _ = l.Close() })() // serve may have closed it.
 	err := serve(l)
-	if s.isStopped() {
+	if background.Closed(s.draining) {
 		return ErrServerStopped
 	}
 	return fmt.Errorf("proxy: listener %s: %w", l.Addr(), err)
@@ -61,24 +61,14 @@ func (s *Server) newHTTPServer(h http.Handler) *http.Server {
 func (s *Server) awaitedByStop(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, "/v3") {
-			if !s.beginHTTP() {
+			if background.Closed(s.draining) || !s.requests.enter() {
 				http.Error(w, "the server is stopping", http.StatusServiceUnavailable)
 				return
 			}
-			defer s.running.Done()
+			defer s.requests.leave()
 		}
 		h.ServeHTTP(w, r)
 	})
-}
-
-// beginHTTP counts a request as running, unless the server is stopping.
-func (s *Server) beginHTTP() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.mu.stopped {
-		s.running.Add(1)
-	}
-	return !s.mu.stopped
 }
 
 // answerTimeouts is how many header timeouts a client may take to read an
@@ -116,7 +106,7 @@ func (s *Server) shutdownHTTP(ctx context.Context) error {
 	var all sync.WaitGroup
 	for i, h := range servers {
 		all.Go(func() {
-			// The listeners are closed already, by Drain and by gRPC.
+			// serveOn may have closed a listener already.
 			if err := h.Shutdown(ctx); !errors.Is(err, net.ErrClosed) {
 				errs[i] = err
 			}

@@ -31,8 +31,8 @@ func TestOnlyAJSONStreamEndsWhenItsTwinIsCompacted(t *testing.T) {
 		metadata metadata.MD
 		ends     bool
 	}{
-		"JSON over TCP":           {metadata.MD{gatewayClient: {"127.0.0.1:1", ""}, "x-forwarded-for": {"127.0.0.1"}}, true},
-		"JSON over a Unix socket": {metadata.MD{gatewayClient: {"unix", ""}}, true},
+		"JSON over TCP":           {metadata.MD{gatewayClient: {"127.0.0.1:1", "", "true"}, "x-forwarded-for": {"127.0.0.1"}}, true},
+		"JSON over a Unix socket": {metadata.MD{gatewayClient: {"unix", "", "false"}}, true},
 		"gRPC":                    {metadata.MD{}, false},
 		"gRPC behind a proxy":     {metadata.MD{"x-forwarded-for": {"127.0.0.1"}}, false},
 	} {

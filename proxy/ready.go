@@ -7,20 +7,15 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // errNotReady is the state of a node that has not joined its cluster since it started.
 var errNotReady = errors.New("the node has not joined the cluster yet: check that a majority of the members is running and reachable")
 
 // isReady reports whether the server may serve etcd's API (Config.Ready).
-func (s *Server) isReady() bool {
-	select {
-	case <-s.cfg.Ready:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Server) isReady() bool { return background.Closed(s.cfg.Ready) }
 
 // awaitReady waits at most limit for the server to be ready, or returns errNotReady.
 func (s *Server) awaitReady(ctx context.Context, limit time.Duration) error {
@@ -46,5 +41,6 @@ func (d frontDoor) handshakeWhenReady(c net.Conn) (net.Conn, credentials.AuthInf
 		return nil, nil, err
 	}
 	_ = c.SetDeadline(time.Now().Add(timeout)) // for the rest of gRPC's handshake, which fails if this does
-	return d.TransportCredentials.ServerHandshake(c)
+	shown, info := d.server.establish(c)
+	return shown, info, nil
 }

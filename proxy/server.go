@@ -21,6 +21,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
+	"google.golang.org/grpc/credentials/insecure"
+
 	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
@@ -69,23 +71,21 @@ type Server struct {
 	inProcess   *inProcess
 	admin       *admin.Service
 	auth        pb.AuthServer
-	observers   observers
+	calls       *calls
 	// gateway is nil if there is none.
 	gateway *jsonGateway
+	// lastConnection is the id of the newest connection.
+	lastConnection atomic.Uint64
 	// httpLog is for lines that anybody can cause with an HTTP request.
-	httpLog  *zap.Logger
-	refusals *refusalLog
+	httpLog *zap.Logger
 
-	stop chan struct{}
-	// draining is closed when Drain or Stop begins: streams end.
-	draining chan struct{}
+	// draining is closed when Drain or Stop begins: the listeners close, and streams end. stopped is closed by Stop.
+	draining, stopped     chan struct{}
+	beginDrain, beginStop func()
+
+	// Stop waits for the server's goroutines, and for the HTTP requests that may read the engine.
 	running  sync.WaitGroup
-
-	mu struct {
-		sync.Mutex
-		stopped   bool
-		listeners []net.Listener
-	}
+	requests inFlight
 }
 
 // NewServer returns a server that is not serving yet.
@@ -99,77 +99,74 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	if cfg.MaxRequestBytes < 0 || cfg.MaxRequestBytes > math.MaxInt32-grpcOverheadBytes {
 		return nil, errors.New("proxy: MaxRequestBytes is out of range")
 	}
-	s := &Server{cfg: cfg, stop: make(chan struct{}), draining: make(chan struct{})}
+	s := &Server{cfg: cfg, draining: make(chan struct{}), stopped: make(chan struct{})}
+	s.beginDrain = sync.OnceFunc(func() { close(s.draining) })
+	s.beginStop = sync.OnceFunc(func() { close(s.stopped) })
 	s.httpLog = cfg.Logger.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(c, time.Minute, httpLinesPerMinute, 0)
 	}))
-	s.refusals = newRefusalLog(&s.cfg)
 	cfg.Metrics.describe(cfg.MemberID, cfg.Version)
 	cfg.Metrics.registry.MustRegister(scrape.Collector(s.cfg.collect))
 
-	if err := s.observers.open(&s.cfg); err != nil {
+	if s.calls, err = newCalls(&s.cfg); err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err != nil {
-			s.observers.close()
+			s.calls.close()
 		}
 	}()
 
-	limits, fresh := userRates{cfg.Limiter, cfg.Guard}, freshTokens{cfg.Guard, cfg.Router}
-	codec, lastConnection := newCountingCodec(cfg.Metrics, cfg.Router.Responses()), new(atomic.Uint64)
-	around := newCalls(&s.cfg, s.refusals, cfg.Guard.confineUnary(cfg.Guard.sameTenant(cfg.ClusterID, limits.unary)))
-	// A fresh token is awaited first, so that the audit log can name its user.
-	unary := fresh.unary(s.observers.unary(around.unaryInterceptor))
-	stream := fresh.stream(s.observers.stream(around.streamInterceptor))
+	codec := newCountingCodec(cfg.Metrics, cfg.Router.Responses())
 	workers := uint32(streamWorkers)
 	if cfg.Embedded != nil {
 		workers = embeddedStreamWorkers
 	}
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(codec),
-		s.observers.serverOption(),
-		grpc.ChainStreamInterceptor(cfg.Guard.confineStream(cfg.Guard.guardStream(limits.stream))),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		// Who stops a server closes the engine next, that handlers may still read.
 		grpc.WaitForHandlers(true),
 	}
-	spilled := spilledSender{codec}
-	remote := append(slices.Clip(calls), grpc.UnaryInterceptor(spilled.unary(unary)), grpc.StreamInterceptor(spilled.stream(stream)))
+	if s.calls.tracer != nil {
+		calls = append(calls, s.calls.tracer.ServerOption())
+	}
+	spilled := spilledSender{s.calls, codec}
+	remote := append(slices.Clip(calls), grpc.UnaryInterceptor(spilled.unary), grpc.StreamInterceptor(spilled.stream))
 	s.sharedGRPC = grpc.NewServer(append(slices.Clip(remote), grpc.InTapHandle(beginSharedCall))...)
 	s.grpc = grpc.NewServer(append(remote,
-		grpc.Creds(frontDoor{numbered{newSecured(), lastConnection}, s}),
+		grpc.Creds(frontDoor{insecure.NewCredentials(), s}),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
 		grpc.ConnectionTimeout(cfg.HeaderTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.KeepaliveMinTime, PermitWithoutStream: false}),
 		grpc.NumStreamWorkers(workers),
-		grpc.ReadBufferSize(0), // numbered buffers the connections.
+		grpc.ReadBufferSize(0), // A connection has its own buffer.
 		grpc.InitialWindowSize(streamWindow), grpc.InitialConnWindowSize(connWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout}),
 	)...)
-	services, err := s.register(watch(&watchServer{Config: &s.cfg, refusals: s.refusals, stopping: s.draining}))
+	services, err := s.register(watch(&watchServer{Config: &s.cfg, refusals: s.calls.refusals, stopping: s.draining}))
 	if err != nil {
 		return nil, err
 	}
 	cfg.Metrics.registry.MustRegister(s.admin.Collector(s.isReady))
 	if !cfg.NoGateway {
-		if s.gateway, err = s.newJSONGateway(services, calls, codec, unary, stream); err != nil {
+		if s.gateway, err = s.newJSONGateway(services, calls, codec); err != nil {
 			return nil, fmt.Errorf("proxy: JSON gateway: %w", err)
 		}
 	}
-	around.bindMethods(s.grpc)
+	s.calls.bindMethods(s.grpc)
 
 	handler := s.newHandler()
 	s.http = s.newHTTPServer(handler)
 	s.sharedHTTP = s.newSharedServer(handler)
 	s.metricsHTTP = s.newHTTPServer(s.newMetricsHandler())
 	if cfg.Embedded != nil {
-		s.serveEmbedded(services.kv, codec, unary, lastConnection.Add(1))
+		s.serveEmbedded(services.kv, codec)
 	}
-	s.running.Go(func() { cfg.Guard.followAuth(s.stop) })
-	s.running.Go(func() { around.watchLeader(s.stop) })
+	s.running.Go(func() { cfg.Guard.followAuth(s.stopped) })
+	s.running.Go(func() { s.calls.watchLeader(s.stopped) })
 	return s, nil
 }
 
@@ -218,7 +215,7 @@ func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
 		auth: &authServer{service: base}, cluster: &clusterServer{service: base}, maintenance: &maintenanceServer{service: base},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
 	}
-	services.register(kvHandlers{servers, s.refusals})
+	services.register(kvHandlers{servers, s.calls.refusals})
 	s.auth = services.auth
 	return services, nil
 }
@@ -236,29 +233,11 @@ func (s *Server) Serve(l net.Listener) error {
 	return s.serveOn(mixedListener{l}, s.grpc.Serve)
 }
 
-// track takes a listener in, or closes it if the server has stopped.
-func (s *Server) track(l net.Listener) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.stopped {
-		l.Close()
-		return false
-	}
-	s.mu.listeners = append(s.mu.listeners, l)
-	return true
-}
-
-func (s *Server) isStopped() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.stopped
-}
-
 // Drain makes health checks fail and stops taking connections and requests; it
 // returns when those under way have ended, or with ctx.
 func (s *Server) Drain(ctx context.Context) error {
 	s.health.Shutdown()
-	s.closeListeners()
+	s.beginDrain()
 	done := make(chan struct{})
 	go func() {
 		s.grpc.GracefulStop()
@@ -280,12 +259,8 @@ func (s *Server) Drain(ctx context.Context) error {
 
 // Stop ends everything at once. Call Drain first for a clean end.
 func (s *Server) Stop() {
-	s.closeListeners()
-	select {
-	case <-s.stop:
-	default:
-		close(s.stop)
-	}
+	s.beginDrain()
+	s.beginStop()
 	s.stopShared()
 	s.grpc.Stop()
 	s.cfg.Embedded.Stop()
@@ -295,20 +270,7 @@ func (s *Server) Stop() {
 	s.inProcess.stop()
 	s.http.Close()
 	s.metricsHTTP.Close()
+	s.requests.close()
 	s.running.Wait()
-	s.observers.close()
-}
-
-// closeListeners stops taking connections, and ends the streams that the services of this package serve.
-func (s *Server) closeListeners() {
-	s.mu.Lock()
-	if !s.mu.stopped {
-		close(s.draining)
-	}
-	listeners := s.mu.listeners
-	s.mu.stopped, s.mu.listeners = true, nil
-	s.mu.Unlock()
-	for _, l := range listeners {
-		l.Close()
-	}
+	s.calls.close()
 }

@@ -13,7 +13,10 @@ import (
 
 // spilledSender sends the responses that are in scratch files on the goroutines of their calls, so that no other
 // call waits for the disk. Its interceptors must be the outermost, because they take the place of gRPC's sending.
-type spilledSender struct{ codec encoding.CodecV2 }
+type spilledSender struct {
+	calls *calls
+	codec encoding.CodecV2
+}
 
 // sentError ends a unary call whose response has been sent. gRPC adds no message after an error, and sends its status.
 type sentError struct{}
@@ -21,27 +24,23 @@ type sentError struct{}
 func (sentError) Error() string              { return "proxy: the response has been sent" }
 func (sentError) GRPCStatus() *status.Status { return status.New(codes.OK, "") }
 
-func (s spilledSender) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		resp, err := next(ctx, req, info, handler)
-		if err != nil || spill.Bytes(resp) == 0 {
-			return resp, err
-		}
-		sender, found := spill.SenderOf(ctx)
-		if !found {
-			return resp, nil
-		}
-		if err := s.send(sender, resp); err != nil {
-			return nil, err
-		}
-		return nil, sentError{}
+func (s spilledSender) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	resp, err := s.calls.unary(ctx, req, info, handler)
+	if err != nil || spill.Bytes(resp) == 0 {
+		return resp, err
 	}
+	sender, found := spill.SenderOf(ctx)
+	if !found {
+		return resp, nil
+	}
+	if err := s.send(sender, resp); err != nil {
+		return nil, err
+	}
+	return nil, sentError{}
 }
 
-func (s spilledSender) stream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
-	return func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-		return next(srv, spilledStream{stream, s}, info, handler)
-	}
+func (s spilledSender) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	return s.calls.stream(srv, spilledStream{stream, s}, info, handler)
 }
 
 func (s spilledSender) send(sender spill.Sender, response any) error {

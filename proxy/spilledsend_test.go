@@ -3,6 +3,7 @@ package proxy
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -104,9 +105,12 @@ func TestALostScratchFileBreaksOffTheGatewaysAnswer(t *testing.T) {
 		}
 		return nil
 	})
-	server.mu.Lock()
-	addr := server.mu.listeners[0].Addr().String()
-	server.mu.Unlock()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go server.Serve(l) // It ends with the server.
+	addr := l.Addr().String()
 	const path = "/v3/kv/range"
 	body := protojson.Format(list)
 	readAll := func(resp *http.Response, err error) error {

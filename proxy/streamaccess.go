@@ -80,31 +80,29 @@ type guardedStream struct {
 	ended   error
 }
 
-// guardStream puts a guardedStream before an interceptor.
-func (g *Guard) guardStream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
-	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-		if info.FullMethod == healthpb.Health_Watch_FullMethodName { // It needs no login.
-			return next(srv, ss, info, handler)
-		}
-		c, _ := g.who(ss.Context()) // the handler reports a bad token
-		s := &guardedStream{
-			ServerStream: ss, guard: g, login: loginOf(ss.Context(), c.view, c.User), tenant: c.space.ID(),
-			since: time.Now(), oneRequest: !info.IsClientStream,
-		}
-		s.ctx, s.cancel = context.WithCancelCause(ss.Context())
-		defer s.cancel(nil)
-		g.streams.Store(s, nil)
-		defer g.streams.Delete(s)
-		if err := s.check(false); err != nil { // followAuth may have missed it.
-			return err
-		}
-		err := next(srv, s, info, handler)
-		// A handler that reads through the in-process client may have been cut off first, and then returns no error.
-		if ended := s.check(false); ended != nil && (err != nil || info.FullMethod == epb.Election_Observe_FullMethodName) {
-			return ended
-		}
+// guardStream has serve handle a stream as a guardedStream.
+func (g *Guard) guardStream(ss grpc.ServerStream, info *grpc.StreamServerInfo, serve func(grpc.ServerStream) error) error {
+	if info.FullMethod == healthpb.Health_Watch_FullMethodName { // It needs no login.
+		return serve(ss)
+	}
+	c, _ := g.who(ss.Context()) // the handler reports a bad token
+	s := &guardedStream{
+		ServerStream: ss, guard: g, login: loginOf(ss.Context(), c.view, c.User), tenant: c.space.ID(),
+		since: time.Now(), oneRequest: !info.IsClientStream,
+	}
+	s.ctx, s.cancel = context.WithCancelCause(ss.Context())
+	defer s.cancel(nil)
+	g.streams.Store(s, nil)
+	defer g.streams.Delete(s)
+	if err := s.check(false); err != nil { // followAuth may have missed it.
 		return err
 	}
+	err := serve(s)
+	// A handler that reads through the in-process client may have been cut off first, and then returns no error.
+	if ended := s.check(false); ended != nil && (err != nil || info.FullMethod == epb.Election_Observe_FullMethodName) {
+		return ended
+	}
+	return err
 }
 
 // followAuth checks all streams after each change of the auth state, until stop is closed.

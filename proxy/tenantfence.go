@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -65,15 +64,13 @@ func requireUnshared(ctx context.Context, c caller) (caller, error) {
 	return c, nil
 }
 
-// sameTenant puts the check of tenancy.DepartureHeader before an interceptor.
-func (g *Guard) sameTenant(clusterID uint64, next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		if named := metadata.ValueFromIncomingContext(ctx, tenancy.DepartureHeader); len(named) > 0 {
-			// The handler reports a missing or bad token.
-			if c, _ := g.who(ctx); (c.User != "" || !c.view.Enabled()) && named[0] != strconv.FormatUint(tenancy.DepartureClusterID(clusterID, c.space.Tenant()), 16) {
-				return nil, errOtherTenant
-			}
+// checkDeparture rejects a call whose tenancy.DepartureHeader names another tenant than the caller's.
+func (cfg *Config) checkDeparture(ctx context.Context) error {
+	if named := metadata.ValueFromIncomingContext(ctx, tenancy.DepartureHeader); len(named) > 0 {
+		// The handler reports a missing or bad token.
+		if c, _ := cfg.Guard.who(ctx); (c.User != "" || !c.view.Enabled()) && named[0] != strconv.FormatUint(tenancy.DepartureClusterID(cfg.ClusterID, c.space.Tenant()), 16) {
+			return errOtherTenant
 		}
-		return next(ctx, req, info, handler)
 	}
+	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
@@ -192,23 +191,4 @@ func (g *Guard) checkTenantMethod(ctx context.Context, method string) error {
 		return toGRPC(g.count(errPermissionDenied))
 	}
 	return nil
-}
-
-// confineUnary and confineStream put checkTenantMethod before an interceptor.
-func (g *Guard) confineUnary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		if err := g.checkTenantMethod(ctx, info.FullMethod); err != nil {
-			return nil, err
-		}
-		return next(ctx, req, info, handler)
-	}
-}
-
-func (g *Guard) confineStream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
-	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-		if err := g.checkTenantMethod(ss.Context(), info.FullMethod); err != nil {
-			return err
-		}
-		return next(srv, ss, info, handler)
-	}
 }

@@ -6,9 +6,6 @@ import (
 	"net"
 	"net/http"
 
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
-
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
@@ -33,27 +30,6 @@ func tlsState(c net.Conn) *tls.ConnectionState {
 type SecureConn interface{ ConnectionState() tls.ConnectionState }
 
 var _ SecureConn = (*tls.Conn)(nil)
-
-// secured tells gRPC who the client is, by the certificate of the connection (etcd/A5).
-// The rest is that of connections without TLS: the listener did the handshake.
-type secured struct {
-	credentials.TransportCredentials
-}
-
-func newSecured() credentials.TransportCredentials { return secured{insecure.NewCredentials()} }
-
-func (secured) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	state := tlsState(c)
-	if state == nil {
-		return c, nil, nil
-	}
-	return c, credentials.TLSInfo{
-		State:          *state,
-		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
-	}, nil
-}
-
-func (s secured) Clone() credentials.TransportCredentials { return s }
 
 // tlsKey is of the connection's state in the context of its HTTP requests.
 type tlsKey struct{}

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
@@ -15,7 +14,6 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -56,7 +54,8 @@ type tracer struct {
 }
 
 // newTracer returns a tracer. It connects to the collector when it has spans to send.
-func newTracer(cfg TracingConfig, node uint64, logger *zap.Logger) (*tracer, error) {
+func newTracer(server *Config) (*tracer, error) {
+	cfg := server.Tracing
 	otlp, err := otlptracegrpc.New(context.Background(), otlptracegrpc.WithInsecure(), otlptracegrpc.WithEndpoint(cfg.Address),
 		otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: false}))
 	if err != nil {
@@ -66,7 +65,7 @@ func newTracer(cfg TracingConfig, node uint64, logger *zap.Logger) (*tracer, err
 	if cfg.InstanceID != "" {
 		service = append(service, attribute.String("service.instance.id", cfg.InstanceID))
 	}
-	t := &tracer{node: node, exporter: newExporter(otlp, logger)}
+	t := &tracer{node: server.MemberID, exporter: newExporter(otlp, server.Metrics, server.Logger)}
 	t.provider = sdk.NewTracerProvider(
 		sdk.WithBatcher(t.exporter),
 		sdk.WithResource(resource.NewSchemaless(service...)),
@@ -83,9 +82,6 @@ func (t *tracer) ServerOption() grpc.ServerOption {
 		otelgrpc.WithPropagators(propagation.TraceContext{}), otelgrpc.WithSpanAttributes(nodeAttribute(nodeKey, t.node)),
 	))
 }
-
-// Collector returns the tracer's metric.
-func (t *tracer) Collector() prometheus.Collector { return t.exporter.failed }
 
 // isTraced reports whether the call of a context is traced.
 func isTraced(ctx context.Context) bool { return trace.SpanFromContext(ctx).IsRecording() }

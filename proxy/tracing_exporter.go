@@ -23,11 +23,9 @@ type exporter struct {
 	abandon   context.CancelFunc
 }
 
-func newExporter(to sdk.SpanExporter, logger *zap.Logger) *exporter {
+func newExporter(to sdk.SpanExporter, m *Metrics, logger *zap.Logger) *exporter {
 	e := &exporter{SpanExporter: to, logger: logger, warnings: logging.Limiter{Interval: time.Minute}}
-	e.failed = prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "hawser_tracing_failed_spans_total", Help: "Spans whose export to the collector failed.",
-	})
+	e.failed = m.counter("hawser_tracing_failed_spans_total", "Spans whose export to the collector failed.")
 	e.abandoned, e.abandon = context.WithCancel(context.Background())
 	return e
 }

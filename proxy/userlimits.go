@@ -22,12 +22,6 @@ import (
 
 var errUserRate = fmt.Errorf("%w: the user's rate limit is reached", router.ErrTooManyRequests)
 
-// userRates applies the users' rate limits to calls.
-type userRates struct {
-	limiter *admission.UserLimiter
-	guard   *Guard
-}
-
 // rateLimited reports whether a method counts against a rate limit. Administration does not, so
 // that a limit can always be lifted, nor do keep-alives and health checks. Watchers count when
 // they are created.
@@ -78,16 +72,16 @@ func (rs rates) with(l *admission.UserLimiter, c *caller) rates {
 	return rs
 }
 
-// of returns the caller's rate limits, or nil. The handler rejects a token that is invalid.
-func (u userRates) of(ctx context.Context, method string) rates {
-	if !u.limiter.LimitsRates() || !rateLimited(method) && !limitedForTenants[method] {
+// ratesFor returns the caller's rate limits, or nil. The handler rejects a token that is invalid.
+func (s *calls) ratesFor(ctx context.Context, method string) rates {
+	if !s.Limiter.LimitsRates() || !rateLimited(method) && !limitedForTenants[method] {
 		return nil
 	}
-	c, _ := u.guard.who(ctx)
+	c, _ := s.Guard.who(ctx)
 	if limitedForTenants[method] && c.space.ID() == 0 {
 		return nil
 	}
-	return ratesOf(u.limiter, &c)
+	return ratesOf(s.Limiter, &c)
 }
 
 func (rs rates) size(message any) int {
@@ -151,9 +145,9 @@ func (rs rates) pace(ctx context.Context, l *admission.UserLimiter, c *caller, p
 	}
 }
 
-// unary limits a call. The response of a health check is charged too, because its key may hold anything.
-func (u userRates) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	rate := u.of(ctx, info.FullMethod)
+// limitUnary limits a call. The response of a health check is charged too, because its key may hold anything.
+func (s *calls) limitUnary(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
+	rate := s.ratesFor(ctx, method)
 	if rate == nil {
 		return handler(ctx, req)
 	}
@@ -167,18 +161,18 @@ func (u userRates) unary(ctx context.Context, req any, info *grpc.UnaryServerInf
 	return resp, err
 }
 
-// stream limits a streaming call. A snapshot or a backup is paced, because its debt would lock the tenant out for long.
-func (u userRates) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	rate := u.of(ss.Context(), info.FullMethod)
+// limitStream limits a streaming call. A snapshot or a backup is paced, because its debt would lock the tenant out for long.
+func (s *calls) limitStream(srv any, ss grpc.ServerStream, method string, handler grpc.StreamHandler) error {
+	rate := s.ratesFor(ss.Context(), method)
 	if rate == nil {
 		return handler(srv, ss)
 	}
 	if !rate.admit(nil) {
 		return toGRPC(errUserRate)
 	}
-	charged := &chargedStream{ServerStream: ss, rate: rate, limiter: u.limiter}
-	if info.FullMethod == pb.Maintenance_Snapshot_FullMethodName || info.FullMethod == adminpb.Admin_Backup_FullMethodName {
-		c, _ := u.guard.who(ss.Context())
+	charged := &chargedStream{ServerStream: ss, rate: rate, limiter: s.Limiter}
+	if method == pb.Maintenance_Snapshot_FullMethodName || method == adminpb.Admin_Backup_FullMethodName {
+		c, _ := s.Guard.who(ss.Context())
 		charged.paced = &c
 	}
 	return handler(srv, charged)

@@ -29,16 +29,10 @@ var openMethods = map[string]bool{
 	healthpb.Health_Check_FullMethodName: true, healthpb.Health_Watch_FullMethodName: true,
 }
 
-// withholding refuses the calls of anonymous clients while the gate says so.
-type withholding struct {
-	standby *standby.Gate
-	guard   *Guard
-}
-
-// refusal returns the error for a client without a certificate, or nil. With authentication on, the guard decides.
-func (w withholding) refusal() error {
-	switch state := w.standby.State(); {
-	case !state.RefuseAnonymous || w.guard.auth.View().Enabled():
+// withheld returns the error for a client without a certificate, or nil. With authentication on, the guard decides.
+func (c *Config) withheld() error {
+	switch state := c.Standby.State(); {
+	case !state.RefuseAnonymous || c.Guard.auth.View().Enabled():
 		return nil
 	case state.Mode == standby.Loading: // The source's users may be on their way.
 		return standby.ErrLoading
@@ -46,9 +40,9 @@ func (w withholding) refusal() error {
 	return errWithheld
 }
 
-// check returns the refusal if it applies to a call.
-func (w withholding) check(ctx context.Context, method string) error {
-	if err := w.refusal(); err != nil && !openMethods[method] && lacksCertificate(ctx) {
+// checkWithheld returns that error if it applies to a call.
+func (c *Config) checkWithheld(ctx context.Context, method string) error {
+	if err := c.withheld(); err != nil && !openMethods[method] && lacksCertificate(ctx) {
 		return err
 	}
 	return nil
@@ -58,7 +52,7 @@ func (w withholding) check(ctx context.Context, method string) error {
 // protection of its file.
 func lacksCertificate(ctx context.Context) bool {
 	if network := networkOf(ctx); network != "tcp" {
-		return network == gatewayNetwork && gateway.CallLacksCertificate(ctx)
+		return network == gatewayNetwork && gateway.ClientOfCall(ctx).LacksCertificate
 	}
 	p, _ := peer.FromContext(ctx)
 	_, verified := certificateName(p)
