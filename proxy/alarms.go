@@ -102,7 +102,7 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	resp := &pb.AlarmResponse{Header: &pb.ResponseHeader{}}
+	resp := &pb.AlarmResponse{Header: s.headerAt(0)}
 	switch {
 	case r.Action == pb.AlarmRequest_GET:
 		for _, a := range s.withOwnAlarms(raised) {
@@ -113,6 +113,5 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	case action == pb.AlarmRequest_ACTIVATE, action == pb.AlarmRequest_DEACTIVATE && changed:
 		resp.Alarms = append(resp.Alarms, alarm)
 	}
-	s.fillHeader(resp.Header)
 	return resp, nil
 }

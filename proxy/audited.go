@@ -15,26 +15,9 @@ import (
 // auditCaller says who makes a call and from where, by what the server has verified or seen
 // itself. Unlike who, it counts no refusal.
 func (g *Guard) auditCaller(ctx context.Context) audit.Caller {
-	c := origin(ctx)
-	view := g.auth.View()
-	if !view.Enabled() {
-		return c
-	}
-	if token, ok := bearerToken(ctx); ok {
-		if id, ok := g.identify(ctx, token, view.Revision()); ok {
-			c = withUser(c, view, id.User)
-		}
-		return c
-	}
-	if name, ok := commonName(ctx); ok && g.certNames {
-		c = withUser(c, view, name)
-	}
-	return c
-}
-
-func withUser(c audit.Caller, view AuthView, user string) audit.Caller {
-	tenant := spaceOf(view, user).Tenant()
-	c.User, c.Tenant, c.Prefix, c.Moving = user, tenant.GetName(), string(tenant.GetPrefix()), tenant.GetImport() != nil
+	known, _, _ := g.recognize(ctx) // A bad token names nobody.
+	c, tenant := origin(ctx), known.space.Tenant()
+	c.User, c.Tenant, c.Prefix, c.Moving = known.User, tenant.GetName(), string(tenant.GetPrefix()), known.closed()
 	return c
 }
 

@@ -29,8 +29,7 @@ type authServer struct {
 var errUsersAwaitPromotion = status.Error(codes.FailedPrecondition, "hawser: this cluster follows a tenant; change users and roles after `hawser follow promote`")
 
 // change makes a change as the caller and returns the header of its answer.
-func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange) (*pb.ResponseHeader, error) {
-	h := &pb.ResponseHeader{}
+func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange) (h *pb.ResponseHeader, _ error) {
 	err := s.Standby.Write(ctx, s.gate.reserveCall(ctx, admission.Write), func(ctx context.Context, source *standby.Source) error {
 		if source != nil && source.OwnLogin {
 			return errUsersAwaitPromotion
@@ -42,38 +41,32 @@ func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange)
 			return toGRPC(err)
 		}
 		res, err := s.Router.ChangeAuth(ctx, c.User, change)
-		if err != nil {
-			if _, refused := errors.AsType[*placementpb.AuthError](err); refused {
-				s.Guard.count(err)
-			}
-			return toGRPC(err)
+		if err == nil {
+			h = s.headerAt(res.Revision)
+		} else if _, refused := errors.AsType[*placementpb.AuthError](err); refused {
+			s.Guard.count(err)
 		}
-		h.Revision = res.Revision
-		return nil
+		return toGRPC(err)
 	})
-	if err != nil {
-		return nil, toGRPC(err)
-	}
-	s.fillHeader(h)
-	return h, nil
+	return h, toGRPC(err)
 }
 
-// newest returns a state that is not older than S's was when it was asked: what etcd
-// reads through its log.
-func (s *authServer) newest(ctx context.Context) (AuthView, int64, error) {
+// awaitNewest waits until this node's state is not older than S's was when it was asked, which is what etcd
+// reads through its log. It returns the cluster's revision.
+func (s *authServer) awaitNewest(ctx context.Context) (int64, error) {
 	res, err := s.Router.ChangeAuth(ctx, "", nil)
 	if err != nil {
-		return nil, 0, err
+		return 0, err
 	}
 	for {
 		v := s.Guard.auth.View()
 		if v.Revision() > res.AuthRevision || v.Revision() == res.AuthRevision && v.Enabled() == res.Enabled {
-			return v, res.Revision, nil
+			return res.Revision, nil
 		}
 		select {
 		case <-s.Guard.auth.Changed(v):
 		case <-ctx.Done():
-			return nil, 0, ctx.Err()
+			return 0, ctx.Err()
 		}
 	}
 }
@@ -86,7 +79,7 @@ func (s *authServer) ask(ctx context.Context, read func(c *caller) error) (*pb.R
 	if _, err := s.Guard.who(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
-	_, revision, err := s.newest(ctx)
+	revision, err := s.awaitNewest(ctx)
 	if err == nil {
 		var c caller
 		if c, err = s.Guard.who(ctx); err == nil { // on that state, or on one after it
@@ -99,15 +92,12 @@ func (s *authServer) ask(ctx context.Context, read func(c *caller) error) (*pb.R
 		}
 		return nil, toGRPC(err)
 	}
-	h := &pb.ResponseHeader{Revision: revision}
-	s.fillHeader(h)
-	return h, nil
+	return s.headerAt(revision), nil
 }
 
 // AuthStatus says whether authentication is on (etcd/A2). It needs no token.
-func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
+func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (_ *pb.AuthStatusResponse, err error) {
 	resp := &pb.AuthStatusResponse{}
-	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
 		resp.Enabled, resp.AuthRevision = c.view.Enabled(), c.view.Revision()
 		return nil
@@ -134,7 +124,7 @@ func authRefusal(why placementpb.AuthRefusal) error { return &placementpb.AuthEr
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	password := r.Password
 	r.Password = "" // nothing that logs or measures requests sees it
-	_, revision, err := s.newest(ctx)
+	revision, err := s.awaitNewest(ctx)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -145,9 +135,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	resp := &pb.AuthenticateResponse{Header: &pb.ResponseHeader{Revision: revision}, Token: token}
-	s.fillHeader(resp.Header)
-	return resp, nil
+	return &pb.AuthenticateResponse{Header: s.headerAt(revision), Token: token}, nil
 }
 
 // authenticate returns a token. A change that leaves the user's password alone does not repeat the comparison.
@@ -242,9 +230,8 @@ func (s *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest
 }
 
 // UserGet returns the roles of a user: to root, and to the user (etcd/A12).
-func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
+func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (_ *pb.AuthUserGetResponse, err error) {
 	resp := &pb.AuthUserGetResponse{}
-	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
 		if err := c.view.Admin(c.User); err != nil && r.Name != c.User {
 			return s.Guard.count(err)
@@ -260,9 +247,8 @@ func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb
 }
 
 // UserList returns all users.
-func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {
+func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (_ *pb.AuthUserListResponse, err error) {
 	resp := &pb.AuthUserListResponse{}
-	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
 		if err := c.view.Admin(c.User); err != nil {
 			return s.Guard.count(err)
@@ -300,9 +286,8 @@ func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 }
 
 // RoleGet returns the permissions of a role: to root, and to who has it (etcd/A12).
-func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error) {
+func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (_ *pb.AuthRoleGetResponse, err error) {
 	resp := &pb.AuthRoleGetResponse{}
-	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
 		if err := c.view.Admin(c.User); err != nil {
 			if own, _ := c.view.RolesOf(c.User); !slices.Contains(own, r.Role) {
@@ -328,9 +313,8 @@ func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb
 }
 
 // RoleList returns all roles.
-func (s *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error) {
+func (s *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (_ *pb.AuthRoleListResponse, err error) {
 	resp := &pb.AuthRoleListResponse{}
-	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
 		if err := c.view.Admin(c.User); err != nil {
 			return s.Guard.count(err)

@@ -95,8 +95,7 @@ func executeCompaction(ctx context.Context, k keyCall) keyOutcome {
 		revision, err := s.Router.Compact(ctx, s.Guard.permit(&c, true), c.space.ID(), call.request.Revision)
 		if err == nil {
 			call.by = c
-			call.response.Header = &pb.ResponseHeader{Revision: revision}
-			s.fillHeader(call.response.Header)
+			call.response.Header = s.headerAt(revision)
 		}
 		if !s.Guard.again(ctx, &c, err) {
 			return keyOutcome{err: err}

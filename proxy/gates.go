@@ -172,18 +172,6 @@ func translate(ctx context.Context, k keyCall) keyOutcome {
 	return k.next(ctx)
 }
 
-// passPrefixQuota charges puts to the quotas of their prefixes and of their tenant's history.
-func passPrefixQuota(ctx context.Context, k keyCall) (out keyOutcome) {
-	leave, err := k.s.enterQuotas(ctx, &k.caller, k.stored, k.source == nil)
-	if err != nil {
-		return keyOutcome{err: err}
-	}
-	if leave != nil {
-		defer func() { leave(out.ambiguous) }()
-	}
-	return k.next(ctx)
-}
-
 // passAdmission waits for the fair turn of a call that runs in this cluster, and charges its work to the caller.
 func passAdmission(ctx context.Context, k keyCall) (out keyOutcome) {
 	if k.source != nil {

@@ -124,28 +124,36 @@ var (
 // who returns the caller; while authentication is off that is nobody, whatever token
 // comes. The error is that of a token that is not good, or that of requireUnshared.
 func (g *Guard) who(ctx context.Context) (caller, error) {
-	c := caller{view: g.auth.View()}
-	if !c.view.Enabled() {
-		return c, nil
+	c, named, err := g.recognize(ctx)
+	if err != nil || !c.view.Enabled() {
+		return c, g.count(err)
 	}
-	token, ok := bearerToken(ctx)
-	if !ok {
-		if name, ok := commonName(ctx); ok && g.certNames {
-			c.User, c.Revision, c.space = name, c.view.Revision(), spaceOf(c.view, name)
-			c.shutOut = shutOut(ctx, c.space)
-			g.noteConnection(ctx, name)
-		}
-		return requireUnshared(ctx, c)
+	if named {
+		c.shutOut = shutOut(ctx, c.space)
+		g.noteConnection(ctx, c.User)
 	}
-	id, ok := g.identify(ctx, token, c.view.Revision())
-	if !ok {
-		g.denied.Add(1)
-		return c, errInvalidToken
-	}
-	c.Identity, c.space = id, spaceOf(c.view, id.User)
-	c.shutOut = shutOut(ctx, c.space)
-	g.noteConnection(ctx, id.User)
 	return requireUnshared(ctx, c)
+}
+
+// recognize finds the caller in the newest state, by its token or else by its certificate, and reports whether it has
+// either. Unlike who, it checks and counts nothing more.
+func (g *Guard) recognize(ctx context.Context) (c caller, named bool, _ error) {
+	if c.view = g.auth.View(); !c.view.Enabled() {
+		return c, false, nil
+	}
+	if token, ok := bearerToken(ctx); ok {
+		id, valid := g.identify(ctx, token, c.view.Revision())
+		if !valid {
+			return c, false, errInvalidToken
+		}
+		c.Identity = id
+	} else if name, ok := commonName(ctx); ok && g.certNames {
+		c.User, c.Revision = name, c.view.Revision()
+	} else {
+		return c, false, nil
+	}
+	c.space = spaceOf(c.view, c.User)
+	return c, true, nil
 }
 
 // bearerToken returns a call's token, if it has one.

@@ -51,11 +51,22 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	return res.Range, s.attach(ctx, res.Range, share)
 }
 
-// outdated asks S whether there is a newer state of authentication than that on which the
-// caller was refused, and waits for it: what was granted, and acknowledged, holds on all nodes.
-func (s *kvServer) outdated(ctx context.Context, c *caller) bool {
-	_, err := s.Router.Confirm(ctx, c.view.Permit())
-	return s.Guard.again(ctx, c, err)
+// authorize checks a stored request, which was translated for space. Before it denies one that is not serializable, it
+// asks S for a newer state of authentication, and renews c: what was granted, and acknowledged, holds on all nodes.
+func (s *kvServer) authorize(ctx context.Context, c *caller, space tenant.Space, req *mvcc.Request, reads bool) (err error) {
+	for sameSpace(c.space, space) {
+		denied := s.Guard.allow(c, req, reads)
+		if denied == nil || req.IsSerializable() {
+			return denied
+		}
+		if _, err := s.Router.Confirm(ctx, c.view.Permit()); !s.Guard.again(ctx, c, err) {
+			return denied
+		}
+		if *c, err = s.Guard.who(ctx); err != nil {
+			return err
+		}
+	}
+	return errTenantChanged
 }
 
 // run runs a stored request, which has passed mvcc.CheckRequest, if the caller may. space is the
@@ -63,17 +74,8 @@ func (s *kvServer) outdated(ctx context.Context, c *caller) bool {
 func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *mvcc.Request, scanner *admission.Scanner) (*mvcc.Result, *router.Share, error) {
 	reads := req.IsReadOnly()
 	for {
-		if !sameSpace(c.space, space) {
-			return nil, nil, errTenantChanged
-		}
-		if err := s.Guard.allow(&c, req, reads); err != nil {
-			if req.IsSerializable() || !s.outdated(ctx, &c) {
-				return nil, nil, err
-			}
-			if c, err = s.Guard.who(ctx); err != nil {
-				return nil, nil, err
-			}
-			continue
+		if err := s.authorize(ctx, &c, space, req, reads); err != nil {
+			return nil, nil, err
 		}
 		var leases []int64
 		if view := c.view; view.Enabled() {
@@ -116,8 +118,7 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 			return nil, nil, err
 		}
 		// The router may still hold the request as it was.
-		again := *req
-		req = &again
+		req = new(*req)
 	}
 }
 

@@ -82,9 +82,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 			return nil, toGRPC(err)
 		}
 		s.Metrics.leaseTTLs.Observe(float64(ttl))
-		resp := &pb.LeaseGrantResponse{Header: &pb.ResponseHeader{Revision: revision}, ID: id, TTL: ttl}
-		s.fillHeader(resp.Header)
-		return resp, nil
+		return &pb.LeaseGrantResponse{Header: s.headerAt(revision), ID: id, TTL: ttl}, nil
 	}
 }
 
@@ -137,9 +135,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	if revoked.DeletedKeys {
 		audit.RevokedKeys(ctx)
 	}
-	resp := &pb.LeaseRevokeResponse{Header: &pb.ResponseHeader{Revision: revoked.Revision}}
-	s.fillHeader(resp.Header)
-	return resp, nil
+	return &pb.LeaseRevokeResponse{Header: s.headerAt(revoked.Revision)}, nil
 }
 
 // LeaseTimeToLive says how long a lease lives (etcd/L6). Root also learns the tenant that it records.
@@ -173,8 +169,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	resp := &pb.LeaseTimeToLiveResponse{Header: &pb.ResponseHeader{}, ID: r.ID, TTL: l.Remaining, GrantedTTL: l.Granted, Keys: l.Keys}
-	s.fillHeader(resp.Header)
+	resp := &pb.LeaseTimeToLiveResponse{Header: s.headerAt(0), ID: r.ID, TTL: l.Remaining, GrantedTTL: l.Granted, Keys: l.Keys}
 	return tenancy.WithLeaseOwner(resp, l.Tenant), nil
 }
 
@@ -224,12 +219,11 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		return nil, toGRPC(err)
 	}
 	statuses := make([]pb.LeaseStatus, len(ids))
-	resp := &pb.LeaseLeasesResponse{Header: &pb.ResponseHeader{}, Leases: make([]*pb.LeaseStatus, len(ids))}
+	resp := &pb.LeaseLeasesResponse{Header: s.headerAt(0), Leases: make([]*pb.LeaseStatus, len(ids))}
 	for i, id := range ids {
 		statuses[i].ID = id
 		resp.Leases[i] = &statuses[i]
 	}
-	s.fillHeader(resp.Header)
 	return resp, nil
 }
 
@@ -270,8 +264,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 func (s *leaseServer) renew(ctx context.Context, id int64) (_ *pb.LeaseKeepAliveResponse, err error) {
 	// The header is of before the renewal: a client that sees the lease revoked at
 	// a revision does not see it kept alive at a later one.
-	resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{}, ID: id}
-	s.fillHeader(resp.Header)
+	resp := &pb.LeaseKeepAliveResponse{Header: s.headerAt(0), ID: id}
 	c, err := s.Guard.authenticated(ctx)
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 )
@@ -25,23 +26,20 @@ type sessions struct {
 	stopping <-chan struct{}
 }
 
-// begin returns a session under a lease, 0: under one that is made for it, which nobody
-// renews; and a context for what it waits for, which also ends when the server stops.
-func (s *sessions) begin(ctx context.Context, lease int64) (*concurrency.Session, context.Context, context.CancelFunc, error) {
+// run calls f with a session under a lease, 0: under one that is made for it, which nobody
+// renews; and with a context for what it waits for, which also ends when the server stops.
+func (s *sessions) run(ctx context.Context, lease int64, f func(context.Context, *concurrency.Session) error) error {
 	ctx, cancel := context.WithCancel(asCaller(ctx))
-	go func() {
-		select {
-		case <-s.stopping:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
+	defer cancel()
+	defer when(s.stopping, cancel)()
 	session, err := concurrency.NewSession(s.clientOf(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
-	if err != nil {
-		cancel()
-		return nil, nil, nil, s.explain(err)
+	if err == nil {
+		err = f(ctx, session)
 	}
-	return session, ctx, cancel, nil
+	if err != nil {
+		return s.explain(err)
+	}
+	return nil
 }
 
 // clientOf returns the client for one call; it needs no Close. When a caller leaves, etcd's
@@ -66,12 +64,10 @@ func (unrenewed) KeepAlive(context.Context, clientv3.LeaseID) (<-chan *clientv3.
 
 // explain says why a call has ended: the server stops, or err.
 func (s *sessions) explain(err error) error {
-	select {
-	case <-s.stopping:
+	if background.Closed(s.stopping) {
 		return rpctypes.ErrGRPCStopped
-	default:
-		return err
 	}
+	return err
 }
 
 // lockServer is etcd's Lock service (etcd/K1).
@@ -81,17 +77,16 @@ type lockServer struct {
 }
 
 // Lock waits for the lock. A waiter that leaves takes its key along.
-func (s *lockServer) Lock(ctx context.Context, r *lpb.LockRequest) (*lpb.LockResponse, error) {
-	session, ctx, cancel, err := s.begin(ctx, r.Lease)
-	if err != nil {
-		return nil, err
-	}
-	defer cancel()
-	m := concurrency.NewMutex(session, string(r.Name))
-	if err := m.Lock(ctx); err != nil {
-		return nil, s.explain(err)
-	}
-	return &lpb.LockResponse{Header: lockHeader(m.Header()), Key: []byte(m.Key())}, nil
+func (s *lockServer) Lock(ctx context.Context, r *lpb.LockRequest) (resp *lpb.LockResponse, err error) {
+	err = s.run(ctx, r.Lease, func(ctx context.Context, session *concurrency.Session) error {
+		m := concurrency.NewMutex(session, string(r.Name))
+		if err := m.Lock(ctx); err != nil {
+			return err
+		}
+		resp = &lpb.LockResponse{Header: lockHeader(m.Header()), Key: []byte(m.Key())}
+		return nil
+	})
+	return resp, err
 }
 
 // Unlock deletes the key of a lock.
@@ -116,58 +111,43 @@ type electionServer struct {
 var errMissingLeaderKey = errors.New(`"leader" field must be provided`)
 
 // Campaign waits until the caller is elected. A waiter that leaves takes its key along.
-func (s *electionServer) Campaign(ctx context.Context, r *epb.CampaignRequest) (*epb.CampaignResponse, error) {
-	session, ctx, cancel, err := s.begin(ctx, r.Lease)
-	if err != nil {
-		return nil, err
-	}
-	defer cancel()
-	e := concurrency.NewElection(session, string(r.Name))
-	if err := e.Campaign(ctx, string(r.Value)); err != nil {
-		return nil, s.explain(err)
-	}
-	return &epb.CampaignResponse{
-		Header: electionHeader(e.Header()),
-		Leader: &epb.LeaderKey{Name: r.Name, Key: []byte(e.Key()), Rev: e.Rev(), Lease: int64(session.Lease())},
-	}, nil
+func (s *electionServer) Campaign(ctx context.Context, r *epb.CampaignRequest) (resp *epb.CampaignResponse, err error) {
+	err = s.run(ctx, r.Lease, func(ctx context.Context, session *concurrency.Session) error {
+		e := concurrency.NewElection(session, string(r.Name))
+		if err := e.Campaign(ctx, string(r.Value)); err != nil {
+			return err
+		}
+		leader := &epb.LeaderKey{Name: r.Name, Key: []byte(e.Key()), Rev: e.Rev(), Lease: int64(session.Lease())}
+		resp = &epb.CampaignResponse{Header: electionHeader(e.Header()), Leader: leader}
+		return nil
+	})
+	return resp, err
 }
 
-// resume returns the election of a leader.
-func (s *electionServer) resume(ctx context.Context, l *epb.LeaderKey) (*concurrency.Election, context.Context, context.CancelFunc, error) {
+// asLeader makes a change in the election of a leader, and returns the header of its answer.
+func (s *electionServer) asLeader(ctx context.Context, l *epb.LeaderKey, change func(*concurrency.Election, context.Context) error) (header *epb.Header, err error) {
 	if l == nil {
-		return nil, nil, nil, errMissingLeaderKey
+		return nil, errMissingLeaderKey
 	}
-	session, ctx, cancel, err := s.begin(ctx, l.Lease)
-	if err != nil {
-		return nil, nil, nil, err
-	}
-	return concurrency.ResumeElection(session, string(l.Name), string(l.Key), l.Rev), ctx, cancel, nil
+	err = s.run(ctx, l.Lease, func(ctx context.Context, session *concurrency.Session) error {
+		e := concurrency.ResumeElection(session, string(l.Name), string(l.Key), l.Rev)
+		err := change(e, ctx)
+		header = electionHeader(e.Header())
+		return err
+	})
+	return header, err
 }
 
 // Proclaim gives the leader another value.
 func (s *electionServer) Proclaim(ctx context.Context, r *epb.ProclaimRequest) (*epb.ProclaimResponse, error) {
-	e, ctx, cancel, err := s.resume(ctx, r.Leader)
-	if err != nil {
-		return nil, err
-	}
-	defer cancel()
-	if err := e.Proclaim(ctx, string(r.Value)); err != nil {
-		return nil, s.explain(err)
-	}
-	return &epb.ProclaimResponse{Header: electionHeader(e.Header())}, nil
+	header, err := s.asLeader(ctx, r.Leader, func(e *concurrency.Election, ctx context.Context) error { return e.Proclaim(ctx, string(r.Value)) })
+	return &epb.ProclaimResponse{Header: header}, err
 }
 
 // Resign ends the leadership, if it is that of the request.
 func (s *electionServer) Resign(ctx context.Context, r *epb.ResignRequest) (*epb.ResignResponse, error) {
-	e, ctx, cancel, err := s.resume(ctx, r.Leader)
-	if err != nil {
-		return nil, err
-	}
-	defer cancel()
-	if err := e.Resign(ctx); err != nil {
-		return nil, s.explain(err)
-	}
-	return &epb.ResignResponse{Header: electionHeader(e.Header())}, nil
+	header, err := s.asLeader(ctx, r.Leader, (*concurrency.Election).Resign)
+	return &epb.ResignResponse{Header: header}, err
 }
 
 // Leader says who is elected.
@@ -185,17 +165,14 @@ func (s *electionServer) Leader(ctx context.Context, r *epb.LeaderRequest) (*epb
 // Observe says who is elected, and each change.
 func (s *electionServer) Observe(r *epb.LeaderRequest, stream epb.Election_ObserveServer) error {
 	const noLease = -1 // For 0, one would be granted.
-	session, ctx, cancel, err := s.begin(stream.Context(), noLease)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	for resp := range concurrency.NewElection(session, string(r.Name)).Observe(ctx) { // The channel closes with ctx.
-		if err := stream.Send(leaderResponse(resp)); err != nil {
-			return err
+	return s.run(stream.Context(), noLease, func(ctx context.Context, session *concurrency.Session) error {
+		for resp := range concurrency.NewElection(session, string(r.Name)).Observe(ctx) { // The channel closes with ctx.
+			if err := stream.Send(leaderResponse(resp)); err != nil {
+				return err
+			}
 		}
-	}
-	return s.explain(ctx.Err())
+		return s.explain(ctx.Err())
+	})
 }
 
 func leaderResponse(resp *clientv3.GetResponse) *epb.LeaderResponse {

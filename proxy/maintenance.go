@@ -32,7 +32,6 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	}
 	size, inUse := s.Storage.Size()
 	resp := &pb.StatusResponse{
-		Header:         &pb.ResponseHeader{},
 		Version:        EtcdVersion,
 		StorageVersion: StorageVersion,
 		DbSize:         size,
@@ -48,8 +47,12 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 			return nil, err
 		}
 	}
-	s.fillHeader(resp.Header)
-	s.fillIndexes(ctx, resp)
+	resp.Header = s.headerAt(0)
+	// The Raft indexes include the revision, because restore procedures derive the size of a revision bump from them.
+	var behind bool
+	if resp.RaftIndex, resp.RaftAppliedIndex, behind = s.Storage.Status(ctx, resp.Header.Revision); behind {
+		resp.Errors = append(resp.Errors, status.Convert(ErrCatchingUp).Message())
+	}
 	if move := s.Guard.moveOf(&c); move != nil && c.closed() { // A client may watch or compact at this revision.
 		if resp.Header.Revision, err = move.SourceRevision(ctx); err != nil {
 			resp.Errors = append(resp.Errors, "hawser: this server cannot reach the tenant's source")
@@ -74,12 +77,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	if h, err = s.preferCompactionHash(ctx, r.Revision, h, err); err != nil {
 		return nil, toGRPC(err)
 	}
-	resp := &pb.HashKVResponse{
-		Header: &pb.ResponseHeader{Revision: h.Revision},
-		Hash:   h.Hash, CompactRevision: h.Compacted, HashRevision: h.HashRevision,
-	}
-	s.fillHeader(resp.Header)
-	return resp, nil
+	return &pb.HashKVResponse{Header: s.headerAt(h.Revision), Hash: h.Hash, CompactRevision: h.Compacted, HashRevision: h.HashRevision}, nil
 }
 
 // hashKV needs no quorum.
@@ -102,9 +100,7 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	resp := &pb.HashResponse{Header: &pb.ResponseHeader{Revision: h.Revision}, Hash: h.Hash}
-	s.fillHeader(resp.Header)
-	return resp, nil
+	return &pb.HashResponse{Header: s.headerAt(h.Revision), Hash: h.Hash}, nil
 }
 
 // Defragment compacts the engine's key space; unlike etcd's it stalls nobody.
@@ -143,11 +139,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	if err != nil {
 		return toGRPC(err)
 	}
-	save := s.Storage.SaveSnapshot
-	if c.space.ID() != 0 {
-		save = tenantSnapshots{s.Storage, &s.snapshotTurns, s.Guard, c}.SaveSnapshot
-	}
-	return toGRPC(serveSnapshot(save, stream, newBulkPacer(s.Admission), s.Logger))
+	return toGRPC(s.serveSnapshot(&c, stream))
 }
 
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {

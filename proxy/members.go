@@ -168,30 +168,23 @@ func (s *clusterServer) learnerPatience(ctx context.Context) time.Duration {
 	return patience
 }
 
-// ask sends a request once. A pending removal is only being awaited, so the caller is not
+// ask sends a request once, for root (etcd/M6). A pending removal is only being awaited, so the caller is not
 // authenticated again: the removal itself replaces the secret that signed the caller's token.
-func (s *clusterServer) ask(ctx context.Context, r *placementpb.MemberRequest, pending bool) (*placementpb.MemberResult, error) {
-	if !pending || r.Action != placementpb.MemberRequest_ACTION_REMOVE {
-		return s.askMembers(ctx, r)
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
-	defer cancel()
-	r.Permit = placementpb.Unchecked
-	result, err := s.Members.Change(ctx, r)
-	return result, toGRPC(err)
-}
-
-// askMembers sends one request for root (etcd/M6). Its error is a gRPC status.
-func (c *Config) askMembers(ctx context.Context, r *placementpb.MemberRequest) (result *placementpb.MemberResult, _ error) {
-	err := adminAccess{c.Guard}.AsRoot(ctx, func(permit uint64) (err error) {
-		asking, cancel := context.WithTimeout(ctx, c.RequestTimeout)
+func (s *clusterServer) ask(ctx context.Context, r *placementpb.MemberRequest, pending bool) (result *placementpb.MemberResult, err error) {
+	send := func(permit uint64) (err error) {
+		asking, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 		defer cancel()
 		r.Permit = permit
-		if result, err = c.Members.Change(asking, r); err == nil && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
+		if result, err = s.Members.Change(asking, r); err == nil && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
 			return router.ErrStalePermit
 		}
 		return err
-	})
+	}
+	if pending && r.Action == placementpb.MemberRequest_ACTION_REMOVE {
+		err = send(placementpb.Unchecked)
+	} else {
+		err = adminAccess{s.Guard}.AsRoot(ctx, send)
+	}
 	return result, toGRPC(err)
 }
 

@@ -27,31 +27,27 @@ type Policy interface {
 	Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error)
 }
 
-// enterQuotas admits a write to the quotas of its prefixes. It comes before admission, so that a
-// write that waits here takes no place in a window; only its memory counts. A caller without
-// permission neither spends a quota nor learns of it. Nor does a local write for an unavailable range.
-func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request, local bool) (done func(ambiguous bool), err error) {
+// passPrefixQuota charges puts to the quotas of their prefixes and of their tenant's history. It comes before admission, so
+// that a write that waits here takes no place in a window; only its memory counts. A caller without permission neither
+// spends a quota nor learns of it. Nor does a local write for an unavailable range.
+func passPrefixQuota(ctx context.Context, k keyCall) (out keyOutcome) {
+	s, req := k.s, k.stored
 	if !s.Policy.HasQuotas() || !req.HasPut() {
-		return nil, nil
+		return k.next(ctx)
 	}
-	for {
-		if err = s.Guard.allow(c, req, false); err == nil {
-			if err := s.Router.CheckAvailable(req); err != nil && local {
-				return nil, err
-			}
-			user := c.principal()
-			return s.Policy.Admit(ctx, req, func() (func(), error) {
-				return s.gate.reserveKeys(ctx, user, req)
-			})
-		}
-		if !s.outdated(ctx, c) {
-			return nil, err
-		}
-		tenant := c.space.ID()
-		if *c, err = s.Guard.who(ctx); err != nil {
-			return nil, err
-		} else if c.space.ID() != tenant {
-			return nil, errTenantChanged
-		}
+	if err := s.authorize(ctx, &k.caller, k.space, req, false); err != nil {
+		return keyOutcome{err: err}
 	}
+	if err := s.Router.CheckAvailable(req); err != nil && k.source == nil {
+		return keyOutcome{err: err}
+	}
+	user := k.caller.principal()
+	leave, err := s.Policy.Admit(ctx, req, func() (func(), error) { return s.gate.reserveKeys(ctx, user, req) })
+	if err != nil {
+		return keyOutcome{err: err}
+	}
+	if leave != nil {
+		defer func() { leave(out.ambiguous) }()
+	}
+	return k.next(ctx)
 }

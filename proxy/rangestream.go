@@ -63,17 +63,13 @@ func executeStream(ctx context.Context, k keyCall) keyOutcome {
 		return keyOutcome{err: err}
 	}
 	for {
-		if !sameSpace(k.caller.space, k.space) {
-			return keyOutcome{err: errTenantChanged}
-		}
-		if err := k.s.Guard.allow(&k.caller, k.stored, true); err != nil {
-			if r.Serializable || !k.s.outdated(ctx, &k.caller) {
-				return keyOutcome{err: err}
-			}
-		} else if sent, err := k.sendChunks(ctx); sent || !k.s.Guard.again(ctx, &k.caller, err) {
+		if err := k.s.authorize(ctx, &k.caller, k.space, k.stored, true); err != nil {
 			return keyOutcome{err: err}
 		}
-		var err error
+		sent, err := k.sendChunks(ctx)
+		if sent || !k.s.Guard.again(ctx, &k.caller, err) {
+			return keyOutcome{err: err}
+		}
 		if k.caller, err = k.s.Guard.who(ctx); err != nil {
 			return keyOutcome{err: err}
 		}

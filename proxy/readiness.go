@@ -52,12 +52,3 @@ func awaitProbe(ctx context.Context, r Readiness, revision int64) error {
 	}
 	return err
 }
-
-// fillIndexes sets the Raft indexes of a response that has its header. They include the revision,
-// because restore procedures derive the size of a revision bump from them.
-func (s *maintenanceServer) fillIndexes(ctx context.Context, resp *pb.StatusResponse) {
-	var behind bool
-	if resp.RaftIndex, resp.RaftAppliedIndex, behind = s.Storage.Status(ctx, resp.Header.Revision); behind {
-		resp.Errors = append(resp.Errors, status.Convert(ErrCatchingUp).Message())
-	}
-}

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -12,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
@@ -27,24 +25,44 @@ type SnapshotFile interface {
 // for every message above 32 KiB, so blobs of etcd's size are the slowest choice.
 const snapshotChunkBytes = 256 << 10
 
-// serveSnapshot builds a snapshot and sends it, followed by its SHA-256 (etcd/MA5).
-func serveSnapshot(save func(ctx context.Context, pause func()) (SnapshotFile, error), stream pb.Maintenance_SnapshotServer, pace *background.Pacer, logger *zap.Logger) error {
-	start := time.Now()
-	file, err := save(stream.Context(), pace.Rest)
-	if err == nil {
-		defer file.Close()
-		logger.Info("sending database snapshot to client", zap.Int64("total-bytes", file.Size()))
-		err = sendSnapshot(file, stream, pace)
+// serveSnapshot builds a snapshot of the cluster or of the caller's tenant, and sends it, followed by its SHA-256 (etcd/MA5).
+// A tenant has one at a time on a server: a file takes disk space until it is read, and each one that waits to be built
+// delays everybody's.
+func (s *maintenanceServer) serveSnapshot(c *caller, stream pb.Maintenance_SnapshotServer) error {
+	if tenant := c.space.ID(); tenant != 0 {
+		end, err := s.snapshotTurns.take(stream.Context(), tenant)
+		if err != nil {
+			return err
+		}
+		defer end()
 	}
-	if err != nil {
-		logger.Warn("failed to send a database snapshot", zap.Error(err))
+	start := time.Now()
+	if err := s.sendSnapshot(c, stream); err != nil {
+		s.Logger.Warn("failed to send a database snapshot", zap.Error(err))
 		return err
 	}
-	logger.Info("successfully sent database snapshot to client", zap.Duration("took", time.Since(start)))
+	s.Logger.Info("successfully sent database snapshot to client", zap.Duration("took", time.Since(start)))
 	return nil
 }
 
-func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer, pace *background.Pacer) error {
+// sendSnapshot fails if a tenant's user has left while the file was built, because that may have later writes.
+func (s *maintenanceServer) sendSnapshot(c *caller, stream pb.Maintenance_SnapshotServer) (err error) {
+	var file SnapshotFile
+	pace, tenant := newBulkPacer(s.Admission), c.space.ID()
+	if tenant == 0 {
+		file, err = s.Storage.SaveSnapshot(stream.Context(), pace.Rest)
+	} else {
+		file, err = s.Storage.SaveTenantSnapshot(stream.Context(), tenant, pace.Rest)
+	}
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if tenant != 0 && s.Guard.moved(c) {
+		return errLeftTenant
+	}
+	s.Logger.Info("sending database snapshot to client", zap.Int64("total-bytes", file.Size()))
+
 	// Send has encoded a message when it returns, so all blobs share one buffer.
 	sum, buffer := sha256.New(), make([]byte, snapshotChunkBytes)
 	for sent, size := int64(0), file.Size(); sent < size; {

@@ -3,11 +3,17 @@ package proxy
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -67,7 +73,7 @@ type snapshotAfter struct {
 
 type closingFile struct {
 	SnapshotFile
-	closed bool
+	closed atomic.Bool
 }
 
 func (s *snapshotAfter) SaveTenantSnapshot(context.Context, uint64, func()) (SnapshotFile, error) {
@@ -75,16 +81,38 @@ func (s *snapshotAfter) SaveTenantSnapshot(context.Context, uint64, func()) (Sna
 	return &s.file, nil
 }
 
-func (f *closingFile) Close() error { f.closed = true; return nil }
+func (*closingFile) Size() int64 { return 0 }
+
+// snapshotClient takes a snapshot's messages once reads is closed, or at once if that is nil.
+type snapshotClient struct {
+	pb.Maintenance_SnapshotServer
+	ctx   context.Context
+	reads chan struct{}
+}
+
+func (c snapshotClient) Context() context.Context { return c.ctx }
+
+func (c snapshotClient) Send(*pb.SnapshotResponse) error {
+	if c.reads != nil {
+		<-c.reads
+	}
+	return nil
+}
+
+func newSnapshotServer(storage Storage, state *states) *maintenanceServer {
+	return &maintenanceServer{service: service{Config: &Config{Storage: storage, Guard: NewGuard(state, nil, false), Logger: zap.NewNop()}}}
+}
+
+func (f *closingFile) Close() error { f.closed.Store(true); return nil }
 
 // A snapshot may wait long for its turn, and then has the writes of that later time.
 func TestUserWhoLeavesGetsNoSnapshot(t *testing.T) {
 	for member, want := range map[string]error{"a": nil, "successor": errLeftTenant} {
 		state := &states{view: &tenancyView{tenant: someTenant, member: "a"}}
 		storage := &snapshotAfter{during: func() { state.view = &tenancyView{tenant: someTenant, member: member} }}
-		_, err := tenantSnapshots{storage, &tenantTurns{}, NewGuard(state, nil, false), state.caller("a")}.SaveSnapshot(t.Context(), nil)
-		if !errors.Is(err, want) || storage.file.closed != (want != nil) {
-			t.Errorf("the tenant's user becomes %s: %v, file closed: %v", member, err, storage.file.closed)
+		err := newSnapshotServer(storage, state).serveSnapshot(new(state.caller("a")), snapshotClient{ctx: t.Context()})
+		if !errors.Is(err, want) || !storage.file.closed.Load() {
+			t.Errorf("the tenant's user becomes %s: %v, file closed: %v", member, err, storage.file.closed.Load())
 		}
 	}
 }
@@ -92,24 +120,26 @@ func TestUserWhoLeavesGetsNoSnapshot(t *testing.T) {
 // A file takes disk space until its client has read it, which may be never.
 func TestTenantHoldsOneSnapshotAtATime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var turns tenantTurns
-		built := 0
-		save := func(ctx context.Context, tenant uint64) (SnapshotFile, error) {
-			state := &states{view: &tenancyView{tenant: &placementpb.Tenant{Id: tenant}, member: "a"}}
-			return tenantSnapshots{&snapshotAfter{during: func() { built++ }}, &turns, NewGuard(state, nil, false), state.caller("a")}.SaveSnapshot(ctx, nil)
+		var built atomic.Int32
+		view := &tenancyView{tenant: someTenant, member: "a"}
+		server := newSnapshotServer(&snapshotAfter{during: func() { built.Add(1) }}, &states{view: view})
+		save := func(ctx context.Context, id uint64, reads chan struct{}) error {
+			return server.serveSnapshot(&caller{view: view, space: tenant.Of(&placementpb.Tenant{Id: id})}, snapshotClient{ctx: ctx, reads: reads})
 		}
-		unread, err := save(t.Context(), 1)
-		if _, neighbour := save(t.Context(), 2); errors.Join(err, neighbour) != nil {
-			t.Fatal(err, neighbour)
+		reads := make(chan struct{})
+		go save(t.Context(), 1, reads)
+		synctest.Wait()
+		if err := save(t.Context(), 2, nil); err != nil {
+			t.Fatal(err)
 		}
 		impatient, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := save(impatient, 1); !errors.Is(err, context.DeadlineExceeded) || built != 2 {
-			t.Fatalf("beside an unread snapshot: %v, and %d files for two tenants", err, built)
+		if err := save(impatient, 1, nil); !errors.Is(err, context.DeadlineExceeded) || built.Load() != 2 {
+			t.Fatalf("beside an unread snapshot: %v, and %d files for two tenants", err, built.Load())
 		}
-		time.AfterFunc(time.Minute, func() { unread.Close() })
-		if _, err := save(t.Context(), 1); err != nil {
-			t.Errorf("after the first was closed: %v", err)
+		time.AfterFunc(time.Minute, func() { close(reads) })
+		if err := save(t.Context(), 1, nil); err != nil {
+			t.Errorf("after the first was read: %v", err)
 		}
 	})
 }

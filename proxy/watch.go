@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -99,7 +100,7 @@ func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *
 			return // a client that has nothing more to ask is still sent its events
 		case err != nil:
 			fail(err)
-		case known(req): // an unknown or empty request is ignored (etcd/W1)
+		case req.GetCreateRequest() != nil, req.GetCancelRequest() != nil, req.GetProgressRequest() != nil: // an unknown or empty request is ignored (etcd/W1)
 			queue.add(req)
 		}
 	}
@@ -113,7 +114,14 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		answered := req.GetProgressRequest() != nil && s.requestKnownProgress(client)
+		// A member of etcd answers a progress request from its own revision. So does this node, if it can.
+		answered := false
+		if req.GetProgressRequest() != nil {
+			var known int64
+			if known, answered = s.Watches.Known(); answered {
+				client.RequestProgress(known)
+			}
+		}
 		revision, compacted, c, denied, err := s.admit(ctx, &query, req.GetCreateRequest())
 		if err == nil && req.GetCreateRequest() != nil && denied == "" && checkWatchStart(s.Standby, &c, revision) != nil {
 			s.Standby.Expect(ctx, c.grantedAt())
@@ -151,14 +159,8 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 				}
 				s.Guard.confineWatcher(ctx, &c, &create)
 			}
-			for _, f := range r.Filters {
-				switch f {
-				case pb.WatchCreateRequest_NOPUT:
-					create.NoPut = true
-				case pb.WatchCreateRequest_NODELETE:
-					create.NoDelete = true
-				}
-			}
+			create.NoPut = slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT)
+			create.NoDelete = slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE)
 			stream.access.expect(ctx, &c, r, denied)
 			client.Create(create, admit)
 		case *pb.WatchRequest_CancelRequest:
@@ -170,16 +172,6 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		}
 	}
 	return nil
-}
-
-// requestKnownProgress asks for progress up to the node's own revision, as a member of etcd does. It
-// reports false if the sequencer must be asked instead.
-func (s *watchServer) requestKnownProgress(client *watch.Client) bool {
-	revision, ok := s.Watches.Known()
-	if ok {
-		client.RequestProgress(revision)
-	}
-	return ok
 }
 
 // admit returns the current revision, and says why the client may not watch what it
@@ -206,19 +198,6 @@ func (s *watchServer) admit(ctx context.Context, query *batchQuery, create *pb.W
 			return revision, compacted, c, denied, err
 		}
 	}
-}
-
-// known says whether a request asks for something.
-func known(req *pb.WatchRequest) bool {
-	switch u := req.RequestUnion.(type) {
-	case *pb.WatchRequest_CreateRequest:
-		return u.CreateRequest != nil
-	case *pb.WatchRequest_CancelRequest:
-		return u.CancelRequest != nil
-	case *pb.WatchRequest_ProgressRequest:
-		return u.ProgressRequest != nil
-	}
-	return false
 }
 
 // send sends what the service queues for the stream, until served ends.
