@@ -52,11 +52,8 @@ type Backups interface {
 	Pacer() (pause func())
 }
 
-// backupService streams backups.
-type backupService struct{ *cluster }
-
 // Backup streams all versions, or the changes after a revision: of the cluster, or of the caller's tenant.
-func (s *backupService) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupServer) error {
+func (s *Service) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupServer) error {
 	backups, tenantClusterID, err := s.Backups(stream.Context())
 	switch {
 	case err != nil:

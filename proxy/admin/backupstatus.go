@@ -12,18 +12,18 @@ import (
 const staleBackupMargin = 10 * time.Minute
 
 // backupStatus returns nil if backups are off.
-func (c *cluster) backupStatus() *adminpb.BackupStatus {
-	url := c.Members.List().GetHeader().GetSettings().GetBackupUrl()
+func (s *Service) backupStatus() *adminpb.BackupStatus {
+	url := s.Members.List().GetHeader().GetSettings().GetBackupUrl()
 	if url == "" {
 		return nil
 	}
-	s := c.Cluster.BackupState().Of(url)
-	if s == nil {
+	b := s.Cluster.BackupState().Of(url)
+	if b == nil {
 		return &adminpb.BackupStatus{Url: url}
 	}
 	return &adminpb.BackupStatus{
-		Url: url, AgeMs: uint64(s.Age(c.Cluster.Now()).Milliseconds()), SuccessUnixMs: s.SuccessUnixMs, Revision: s.Revision, File: s.File,
-		Error: s.Error, NodeId: s.NodeId,
+		Url: url, AgeMs: uint64(b.Age(s.Cluster.Now()).Milliseconds()), SuccessUnixMs: b.SuccessUnixMs, Revision: b.Revision, File: b.File,
+		Error: b.Error, NodeId: b.NodeId,
 	}
 }
 
@@ -34,7 +34,7 @@ func (v *clusterView) backupProblems() []*adminpb.Problem {
 	case b.GetError() != "":
 		return []*adminpb.Problem{{
 			Kind: "backup-failing", NodeId: b.NodeId, Command: "hawser cluster get backup-url",
-			Message: fmt.Sprintf("The scheduled backup has failed on node %s: %s", v.nodeLabel(b.NodeId), b.Error),
+			Message: fmt.Sprintf("The scheduled backup has failed on node %s: %s", v.nodes.Label(b.NodeId), b.Error),
 		}}
 	case age > 3*v.nodes.GetHeader().GetSettings().BackupPolicy().Interval+staleBackupMargin:
 		return []*adminpb.Problem{{

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -135,46 +134,37 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *sco
 		return nil, false, fmt.Errorf("%w (range %d: %s)", errRefused, d.RangeId, at.Reason)
 	}
 	result = &adminpb.RangeCheck{RangeId: d.RangeId, Revision: at.Revision}
-	errs, floors := make([]error, len(replicas)), c.floors(s.span(d), at.Revision, last)
-	var (
-		ended   atomic.Int64
-		changed background.Signal
-	)
-	for i, voter := range replicas {
-		r := &adminpb.ReplicaCheck{NodeId: voter.NodeId, ReplicaId: voter.ReplicaId}
-		result.Replicas = append(result.Replicas, r)
-		t.Group().Go(func(t *background.Task) {
-			defer changed.Notify()
-			defer ended.Add(1)
-			var h *placementpb.HashReplicaResponse
-			request := s.request(d, voter, at)
-			request.Floors = floors
-			h, errs[i] = c.Nodes.Hash(t, r.NodeId, request)
-			switch {
-			case status.Code(errs[i]) == codes.DataLoss:
-				r.State, r.Error = adminpb.ReplicaCheck_STATE_CORRUPT, status.Convert(errs[i]).Message()
-			case errs[i] != nil:
-				r.State, r.Error = adminpb.ReplicaCheck_STATE_UNAVAILABLE, status.Convert(errs[i]).Message()
-			default:
-				r.Hash, r.Versions, r.Bytes = h.Hash, h.Versions, h.Bytes
-				r.DerivedChecked, r.Rebuilt = h.DerivedChecked, h.Rebuilt
-				if h.DerivedError != "" {
-					r.Error = "its derived state was not checked: " + h.DerivedError
-				}
-				if h.DerivedRetry {
-					errs[i] = status.Error(codes.Aborted, h.DerivedError)
-				}
-			}
-		})
-	}
-	for ended.Load() < int64(len(errs)) {
-		if !t.Wait(&changed, background.Forever) {
-			return nil, false, t.Context().Err()
-		}
+	again, floors := make([]bool, len(replicas)), c.floors(s.span(d), at.Revision, last)
+	result.Replicas = make([]*adminpb.ReplicaCheck, len(replicas))
+	if !t.Parallel(len(replicas), func(t *background.Task, i int) {
+		request := s.request(d, replicas[i], at)
+		request.Floors = floors
+		result.Replicas[i], again[i] = c.hash(t, replicas[i], request)
+	}) {
+		return nil, false, t.Context().Err()
 	}
 	s.note(result)
 	judge(result)
-	return result, slices.ContainsFunc(errs, func(err error) bool { return status.Code(err) == codes.Aborted }), t.Context().Err()
+	return result, slices.Contains(again, true), nil
+}
+
+// hash asks one replica. again says that another attempt may get more from it.
+func (c *Checker) hash(t *background.Task, of *rangepb.Replica, request *placementpb.HashReplicaRequest) (_ *adminpb.ReplicaCheck, again bool) {
+	r := &adminpb.ReplicaCheck{NodeId: of.NodeId, ReplicaId: of.ReplicaId}
+	h, err := c.Nodes.Hash(t, r.NodeId, request)
+	if err != nil {
+		r.State, r.Error = adminpb.ReplicaCheck_STATE_UNAVAILABLE, status.Convert(err).Message()
+		if status.Code(err) == codes.DataLoss {
+			r.State = adminpb.ReplicaCheck_STATE_CORRUPT
+		}
+		return r, status.Code(err) == codes.Aborted
+	}
+	r.Hash, r.Versions, r.Bytes = h.Hash, h.Versions, h.Bytes
+	r.DerivedChecked, r.Rebuilt = h.DerivedChecked, h.Rebuilt
+	if h.DerivedError != "" {
+		r.Error = "its derived state was not checked: " + h.DerivedError
+	}
+	return r, h.DerivedRetry
 }
 
 // floors returns the encoded floors of a span for a comparison at a revision, or nil if the cluster

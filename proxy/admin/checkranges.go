@@ -14,11 +14,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// checkService compares replicas.
-type checkService struct{ *cluster }
-
 // CheckRanges compares the replicas of ranges, and streams the results.
-func (s *checkService) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb.Admin_CheckRangesServer) error {
+func (s *Service) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb.Admin_CheckRangesServer) error {
 	ctx, cancel := s.whileServing(stream.Context(), status.Error(codes.Unavailable, "hawser: the server is stopping; repeat the check on another one"))
 	defer cancel(nil)
 	if err := s.Access.CheckRoot(ctx); err != nil {
@@ -47,7 +44,7 @@ func (s *checkService) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb
 }
 
 // spansToCheck returns the spans of some ranges, or of all, in key order.
-func (s *checkService) spansToCheck(ctx context.Context, ids []uint64) (spans []rangepb.Span, _ error) {
+func (s *Service) spansToCheck(ctx context.Context, ids []uint64) (spans []rangepb.Span, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 	defer cancel()
 	if _, err := s.Router.Confirm(ctx, placementpb.Unchecked); err != nil {

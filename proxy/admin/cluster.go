@@ -11,10 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// cluster is this server's way to the rest of the cluster, which the services share.
-type cluster struct{ Config }
-
-func (s *cluster) directory() (*router.Directory, error) {
+func (s *Service) directory() (*router.Directory, error) {
 	if d := s.Router.Directory(); d != nil {
 		return d, nil
 	}
@@ -26,14 +23,14 @@ const answerTimeout = 2 * time.Second
 
 // loads asks all nodes how busy they are. One that hangs is waited for half of the time that
 // the caller has.
-func (s *cluster) loads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
+func (s *Service) loads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
 	ctx, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	return s.Cluster.NodeLoads(ctx)
 }
 
 // whileServing returns a context that also ends, with a cause, when the server begins to stop.
-func (s *cluster) whileServing(ctx context.Context, cause error) (context.Context, context.CancelCauseFunc) {
+func (s *Service) whileServing(ctx context.Context, cause error) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		select {
@@ -46,7 +43,7 @@ func (s *cluster) whileServing(ctx context.Context, cause error) (context.Contex
 }
 
 // catchUp gives this server's copies every acknowledged change. Without a quorum, they stay the best there is.
-func (s *cluster) catchUp(ctx context.Context) {
+func (s *Service) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout/2)
 	defer cancel()
 	_, _ = s.Router.Confirm(ctx, placementpb.Unchecked)

@@ -20,7 +20,7 @@ const (
 
 // Collector returns the collector of the cluster's status. Only the sequencer's node exports that, so that each
 // series has one source. It is silent while ready returns false.
-func (s *statusService) Collector(ready func() bool) scrape.Collector {
+func (s *Service) Collector(ready func() bool) scrape.Collector {
 	var (
 		mu       sync.Mutex
 		surveyed time.Time

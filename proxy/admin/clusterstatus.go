@@ -40,12 +40,9 @@ type clusterView struct {
 	tls []*adminpb.ServerTLS
 }
 
-// statusService surveys the cluster, for its status, range map and metrics.
-type statusService struct{ *cluster }
-
 // ClusterStatus summarizes the cluster. It needs no quorum: it asks the sequencer and all nodes
 // at once, and reports what it knows when half of the caller's time has passed.
-func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
+func (s *Service) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
 	hideKeys, err := s.checkViewer(ctx)
 	if err != nil {
 		return nil, err
@@ -73,7 +70,7 @@ func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterSta
 
 // survey collects a view of the cluster, for a caller who is already authorized. withRanges adds
 // the planner's figures of every range.
-func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterView, error) {
+func (s *Service) survey(ctx context.Context, withRanges bool) (*clusterView, error) {
 	asking, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	asking, cancel = context.WithTimeout(asking, s.RequestTimeout)
@@ -90,12 +87,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 			v.memberJobs = result
 		}
 	})
-	calls.Go(func() {
-		result, err := s.Cluster.Ask(asking, &placementpb.PlacementRequest{Permit: placementpb.Unchecked, WithRanges: withRanges})
-		if err == nil && s.placementError(result) == nil {
-			v.planner = result.Status
-		}
-	})
+	calls.Go(func() { v.planner, _ = s.readPlanner(asking, withRanges) }) // What fails stays unknown.
 	calls.Wait()
 	d, err := s.directory()
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // Diagnose returns the flags, metrics and profiles of one server.
-func (s *nodeService) Diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
+func (s *Service) Diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}

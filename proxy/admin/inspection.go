@@ -11,14 +11,8 @@ import (
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
-// inspectService reports usage, traffic, events and connections.
-type inspectService struct {
-	adminpb.UnsafeEventsServer
-	*cluster
-}
-
 // Usage returns the keys and bytes under a prefix, and the quotas and tenants that overlap it.
-func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
+func (s *Service) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
@@ -34,7 +28,7 @@ func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*a
 }
 
 // Top returns the busiest prefixes, keys and clients.
-func (s *inspectService) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
+func (s *Service) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
 	hideKeys, err := s.checkViewer(ctx)
 	if err != nil {
 		return nil, err
@@ -50,7 +44,7 @@ func (s *inspectService) Top(ctx context.Context, r *adminpb.TopRequest) (*admin
 }
 
 // HeatMap returns the traffic by key span and time.
-func (s *inspectService) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
+func (s *Service) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
@@ -58,7 +52,7 @@ func (s *inspectService) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest)
 }
 
 // ListEvents returns the last events of the cluster.
-func (s *inspectService) ListEvents(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
+func (s *Service) ListEvents(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
 	hideKeys, err := s.checkViewer(ctx)
 	if err != nil {
 		return nil, err
@@ -71,7 +65,7 @@ func (s *inspectService) ListEvents(ctx context.Context, r *adminpb.ListEventsRe
 }
 
 // UserConnections lists a user's connections to all servers, and ends them if that is asked for.
-func (s *inspectService) UserConnections(ctx context.Context, r *adminpb.UserConnectionsRequest) (*adminpb.UserConnectionsResponse, error) {
+func (s *Service) UserConnections(ctx context.Context, r *adminpb.UserConnectionsRequest) (*adminpb.UserConnectionsResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // ListJobs returns the changes of members and the planner's work that are in progress.
-func (s *plannerService) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*adminpb.ListJobsResponse, error) {
+func (s *Service) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*adminpb.ListJobsResponse, error) {
 	if _, err := s.checkViewer(ctx); err != nil {
 		return nil, err
 	}
@@ -21,11 +21,11 @@ func (s *plannerService) ListJobs(ctx context.Context, _ *adminpb.ListJobsReques
 	if result.Refused {
 		return nil, s.Members.Refusal(result)
 	}
-	planned, err := s.readPlanner(ctx)
+	planner, err := s.readPlanner(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	return jobList(result, planned.Status), nil
+	return jobList(result, planner), nil
 }
 
 // jobList describes the members' jobs and the planner's. planner may be nil.

@@ -6,12 +6,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// nodeService describes nodes.
-type nodeService struct{ *cluster }
-
 // ListNodes returns the nodes of the cluster. It asks no sequencer: it is for finding out
 // why there is none, too.
-func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest) (*adminpb.ListNodesResponse, error) {
+func (s *Service) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest) (*adminpb.ListNodesResponse, error) {
 	if _, err := s.checkViewer(ctx); err != nil {
 		return nil, err
 	}
@@ -35,7 +32,7 @@ func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest
 }
 
 // ServerInfo says what the server is. A tenant's user learns only what its backups record.
-func (s *nodeService) ServerInfo(ctx context.Context, _ *adminpb.ServerInfoRequest) (_ *adminpb.ServerInfoResponse, err error) {
+func (s *Service) ServerInfo(ctx context.Context, _ *adminpb.ServerInfoRequest) (_ *adminpb.ServerInfoResponse, err error) {
 	var tenantClusterID uint64
 	if !s.Access.IsOperator(ctx) {
 		if _, tenantClusterID, err = s.Backups(ctx); err != nil {

@@ -21,7 +21,7 @@ const (
 )
 
 // checkViewer admits root and operators, and reports whether the caller must see no key.
-func (s *cluster) checkViewer(ctx context.Context) (hideKeys bool, _ error) {
+func (s *Service) checkViewer(ctx context.Context) (hideKeys bool, _ error) {
 	if s.Access.IsOperator(ctx) {
 		return true, nil
 	}

@@ -23,52 +23,43 @@ var outcomeCodes = map[placementpb.PlacementOutcome]codes.Code{
 	placementpb.PlacementOutcome_PLACEMENT_OUTCOME_IMPOSSIBLE: codes.FailedPrecondition,
 }
 
-// plannerService starts and lists the planner's jobs, and changes its settings.
-type plannerService struct{ *cluster }
-
 // askPlanner sends one request for root. Its error is a gRPC status, and includes every outcome
 // that rejects the request.
-func (s *plannerService) askPlanner(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
-	var result *placementpb.PlacementResult
-	err := s.Access.AsRoot(ctx, func(permit uint64) (err error) {
+func (s *Service) askPlanner(ctx context.Context, r *placementpb.PlacementRequest) (result *placementpb.PlacementResult, err error) {
+	err = s.Access.AsRoot(ctx, func(permit uint64) (err error) {
 		r.Permit = permit
-		asking, cancel := context.WithTimeout(ctx, s.RequestTimeout)
-		defer cancel()
-		result, err = s.Cluster.Ask(asking, r)
-		if err == nil && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
-			return router.ErrStalePermit
-		}
+		result, err = s.sendPlanner(ctx, r)
 		return err
 	})
-	if err != nil {
-		return nil, s.Access.Status(err)
-	}
-	return result, s.placementError(result)
+	return result, s.Access.Status(err)
 }
 
 // readPlanner is askPlanner for its status, and for a caller who is already authorized.
-func (s *plannerService) readPlanner(ctx context.Context) (*placementpb.PlacementResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
-	defer cancel()
-	result, err := s.Cluster.Ask(ctx, &placementpb.PlacementRequest{Permit: placementpb.Unchecked})
-	if err != nil {
-		return nil, s.Access.Status(err)
-	}
-	return result, s.placementError(result)
+func (s *Service) readPlanner(ctx context.Context, withRanges bool) (*placementpb.PlacementStatus, error) {
+	result, err := s.sendPlanner(ctx, &placementpb.PlacementRequest{Permit: placementpb.Unchecked, WithRanges: withRanges})
+	return result.GetStatus(), s.Access.Status(err)
 }
 
-func (s *cluster) placementError(result *placementpb.PlacementResult) error {
-	if result.Refused {
-		return s.Members.Refusal(&placementpb.MemberResult{Reason: result.Reason})
+// sendPlanner sends a request under its permit. A rejection is an error.
+func (s *Service) sendPlanner(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
+	defer cancel()
+	result, err := s.Cluster.Ask(ctx, r)
+	switch code, rejected := outcomeCodes[result.GetOutcome()]; {
+	case err != nil:
+		return nil, err
+	case result.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
+		return nil, router.ErrStalePermit
+	case result.Refused:
+		return nil, s.Members.Refusal(&placementpb.MemberResult{Reason: result.Reason})
+	case rejected:
+		return nil, status.Error(code, "hawser: "+result.Message)
 	}
-	if code, rejected := outcomeCodes[result.Outcome]; rejected {
-		return status.Error(code, "hawser: "+result.Message)
-	}
-	return nil
+	return result, nil
 }
 
 // progress starts or polls a job. If a new sequencer has lost the job, it is started again.
-func (s *plannerService) progress(ctx context.Context, r *placementpb.PlacementRequest) (*adminpb.JobProgress, error) {
+func (s *Service) progress(ctx context.Context, r *placementpb.PlacementRequest) (*adminpb.JobProgress, error) {
 	result, err := s.askPlanner(ctx, r)
 	if err == nil && result.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_UNKNOWN {
 		r.Poll = false
@@ -89,14 +80,14 @@ func (s *plannerService) progress(ctx context.Context, r *placementpb.PlacementR
 }
 
 // MoveRange moves one replica of a range to another node.
-func (s *plannerService) MoveRange(ctx context.Context, r *adminpb.MoveRangeRequest) (*adminpb.JobProgress, error) {
+func (s *Service) MoveRange(ctx context.Context, r *adminpb.MoveRangeRequest) (*adminpb.JobProgress, error) {
 	return s.progress(ctx, &placementpb.PlacementRequest{
 		Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: r.RangeId, NodeId: r.FromNodeId, TargetNodeId: r.ToNodeId, Poll: r.Poll,
 	})
 }
 
 // MergeRange merges a range with its right neighbour.
-func (s *plannerService) MergeRange(ctx context.Context, r *adminpb.MergeRangeRequest) (*adminpb.JobProgress, error) {
+func (s *Service) MergeRange(ctx context.Context, r *adminpb.MergeRangeRequest) (*adminpb.JobProgress, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
@@ -109,33 +100,29 @@ func (s *plannerService) MergeRange(ctx context.Context, r *adminpb.MergeRangeRe
 }
 
 // DrainNode moves all replicas of ranges off a node.
-func (s *plannerService) DrainNode(ctx context.Context, r *adminpb.DrainNodeRequest) (*adminpb.JobProgress, error) {
+func (s *Service) DrainNode(ctx context.Context, r *adminpb.DrainNodeRequest) (*adminpb.JobProgress, error) {
 	return s.progress(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_DRAIN, NodeId: r.NodeId, Poll: r.Poll})
 }
 
 // Rebalance runs the planner until it has nothing to do.
-func (s *plannerService) Rebalance(ctx context.Context, r *adminpb.RebalanceRequest) (*adminpb.JobProgress, error) {
+func (s *Service) Rebalance(ctx context.Context, r *adminpb.RebalanceRequest) (*adminpb.JobProgress, error) {
 	return s.progress(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE, Poll: r.Poll})
 }
 
 // UndrainNode lets a node hold replicas again.
-func (s *plannerService) UndrainNode(ctx context.Context, r *adminpb.UndrainNodeRequest) (*adminpb.UndrainNodeResponse, error) {
-	if _, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_UNDRAIN, NodeId: r.NodeId}); err != nil {
-		return nil, err
-	}
-	return &adminpb.UndrainNodeResponse{}, nil
+func (s *Service) UndrainNode(ctx context.Context, r *adminpb.UndrainNodeRequest) (*adminpb.UndrainNodeResponse, error) {
+	_, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_UNDRAIN, NodeId: r.NodeId})
+	return &adminpb.UndrainNodeResponse{}, err
 }
 
 // CancelJob cancels a job of the planner.
-func (s *plannerService) CancelJob(ctx context.Context, r *adminpb.CancelJobRequest) (*adminpb.CancelJobResponse, error) {
-	if _, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_CANCEL, JobId: r.Id}); err != nil {
-		return nil, err
-	}
-	return &adminpb.CancelJobResponse{}, nil
+func (s *Service) CancelJob(ctx context.Context, r *adminpb.CancelJobRequest) (*adminpb.CancelJobResponse, error) {
+	_, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_CANCEL, JobId: r.Id})
+	return &adminpb.CancelJobResponse{}, err
 }
 
 // PlanRebalance returns what Rebalance would do.
-func (s *plannerService) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebalanceRequest) (*adminpb.PlanRebalanceResponse, error) {
+func (s *Service) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebalanceRequest) (*adminpb.PlanRebalanceResponse, error) {
 	result, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_PLAN})
 	if err != nil {
 		return nil, err
@@ -148,16 +135,16 @@ func (s *plannerService) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebal
 }
 
 // GetSettings returns the cluster settings. Without a sequencer it returns the last known.
-func (s *plannerService) GetSettings(ctx context.Context, _ *adminpb.GetSettingsRequest) (*adminpb.SettingsResponse, error) {
+func (s *Service) GetSettings(ctx context.Context, _ *adminpb.GetSettingsRequest) (*adminpb.SettingsResponse, error) {
 	if _, err := s.checkViewer(ctx); err != nil {
 		return nil, err
 	}
 	asking, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
-	result, err := s.readPlanner(asking)
+	planner, err := s.readPlanner(asking, false)
 	switch status.Code(err) {
 	case codes.OK:
-		return &adminpb.SettingsResponse{Settings: clusterSettings(result.Status.GetReplicas(), result.Status.GetSettings())}, nil
+		return &adminpb.SettingsResponse{Settings: clusterSettings(planner.GetReplicas(), planner.GetSettings())}, nil
 	case codes.Unavailable, codes.DeadlineExceeded:
 		return &adminpb.SettingsResponse{Settings: lastKnownSettings(s.Members.List()), Stale: true}, nil
 	}
@@ -165,7 +152,7 @@ func (s *plannerService) GetSettings(ctx context.Context, _ *adminpb.GetSettings
 }
 
 // SetSettings changes all the given settings, or none.
-func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettingsRequest) (*adminpb.SettingsResponse, error) {
+func (s *Service) SetSettings(ctx context.Context, r *adminpb.SetSettingsRequest) (*adminpb.SettingsResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}

@@ -19,25 +19,19 @@ type Policy interface {
 	Quotas(ctx context.Context, prefix []byte) []*adminpb.Quota
 }
 
-// policyService changes and lists quotas and limits.
-type policyService struct {
-	adminpb.UnsafeQuotasServer
-	*plannerService
-}
-
-func (s *policyService) change(ctx context.Context, c *placementpb.PolicyChange) error {
+func (s *Service) changePolicy(ctx context.Context, c *placementpb.PolicyChange) error {
 	_, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET_POLICY, Policy: c})
 	return err
 }
 
 // SetQuota sets, changes or removes the quota of a prefix.
-func (s *policyService) SetQuota(ctx context.Context, r *adminpb.SetQuotaRequest) (*adminpb.SetQuotaResponse, error) {
+func (s *Service) SetQuota(ctx context.Context, r *adminpb.SetQuotaRequest) (*adminpb.SetQuotaResponse, error) {
 	quota := &placementpb.PrefixQuota{Prefix: r.Prefix, Bytes: r.Bytes, Keys: r.Keys}
-	return &adminpb.SetQuotaResponse{}, s.change(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Quota{Quota: quota}})
+	return &adminpb.SetQuotaResponse{}, s.changePolicy(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Quota{Quota: quota}})
 }
 
 // ListQuotas returns quotas with their use.
-func (s *policyService) ListQuotas(ctx context.Context, r *adminpb.ListQuotasRequest) (*adminpb.ListQuotasResponse, error) {
+func (s *Service) ListQuotas(ctx context.Context, r *adminpb.ListQuotasRequest) (*adminpb.ListQuotasResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
@@ -46,23 +40,23 @@ func (s *policyService) ListQuotas(ctx context.Context, r *adminpb.ListQuotasReq
 }
 
 // measuredQuotas returns the quotas that overlap a prefix.
-func (s *cluster) measuredQuotas(ctx context.Context, prefix []byte) []*adminpb.Quota {
+func (s *Service) measuredQuotas(ctx context.Context, prefix []byte) []*adminpb.Quota {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	return s.Policy.Quotas(ctx, prefix)
 }
 
 // SetLimit sets, changes or removes the limits of a user.
-func (s *policyService) SetLimit(ctx context.Context, r *adminpb.SetLimitRequest) (*adminpb.SetLimitResponse, error) {
+func (s *Service) SetLimit(ctx context.Context, r *adminpb.SetLimitRequest) (*adminpb.SetLimitResponse, error) {
 	limit := &placementpb.UserLimit{}
 	if l := r.Limit; l != nil {
 		limit = &placementpb.UserLimit{User: l.User, RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
 	}
-	return &adminpb.SetLimitResponse{}, s.change(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Limit{Limit: limit}})
+	return &adminpb.SetLimitResponse{}, s.changePolicy(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Limit{Limit: limit}})
 }
 
 // ListLimits returns the limits of all users.
-func (s *policyService) ListLimits(ctx context.Context, _ *adminpb.ListLimitsRequest) (*adminpb.ListLimitsResponse, error) {
+func (s *Service) ListLimits(ctx context.Context, _ *adminpb.ListLimitsRequest) (*adminpb.ListLimitsResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}

@@ -82,7 +82,7 @@ func (v *clusterView) feedProblems() (found []*adminpb.Problem) {
 	for _, name := range slices.Compact(names) {
 		p, who := &adminpb.Problem{Kind: "feed-lagging", Command: "hawser cluster status"}, "The proxy at "+name
 		if id, err := strconv.ParseUint(name, 16, 64); err == nil {
-			p.NodeId, who = id, "Node "+v.nodeLabel(id)
+			p.NodeId, who = id, "Node "+v.nodes.Label(id)
 		}
 		p.Message = who + " is behind with its watch events, which can slow the writes to the ranges that it watches. Check its link and CPU, or move its watchers."
 		found = append(found, p)
@@ -120,17 +120,14 @@ func outageProblem(o availability.Outage) *adminpb.Problem {
 
 func firstRanges(ids []uint64) []uint64 { return ids[:min(len(ids), listedRanges)] }
 
-// nodeLabel names a node in a sentence.
-func (v *clusterView) nodeLabel(id uint64) string { return v.nodes.Label(id) }
-
 func (v *clusterView) alarmProblem(alarm *pb.AlarmMember) *adminpb.Problem {
 	p := &adminpb.Problem{NodeId: alarm.MemberID, Command: "etcdctl alarm disarm"}
 	if alarm.Alarm == pb.AlarmType_NOSPACE {
 		p.Kind, p.Critical = "alarm-nospace", true
-		p.Message = fmt.Sprintf("Node %s has the NOSPACE alarm, so puts fail. Free space first; see docs/troubleshooting.md.", v.nodeLabel(alarm.MemberID))
+		p.Message = fmt.Sprintf("Node %s has the NOSPACE alarm, so puts fail. Free space first; see docs/troubleshooting.md.", v.nodes.Label(alarm.MemberID))
 	} else {
 		p.Kind, p.Command = "alarm-corrupt", "etcdctl alarm list"
-		p.Message = fmt.Sprintf("Node %s has the CORRUPT alarm; see docs/troubleshooting.md.", v.nodeLabel(alarm.MemberID))
+		p.Message = fmt.Sprintf("Node %s has the CORRUPT alarm; see docs/troubleshooting.md.", v.nodes.Label(alarm.MemberID))
 	}
 	return p
 }
@@ -138,7 +135,7 @@ func (v *clusterView) alarmProblem(alarm *pb.AlarmMember) *adminpb.Problem {
 // nodeProblems returns the problems of one node. lost is a range that prevents its removal, or 0.
 func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.ClusterSettings, lost uint64) (found []*adminpb.Problem) {
 	add := func(kind, command, format string, args ...any) *adminpb.Problem {
-		p := &adminpb.Problem{Kind: kind, NodeId: n.NodeId, Command: command, Message: "Node " + v.nodeLabel(n.NodeId) + " " + fmt.Sprintf(format, args...)}
+		p := &adminpb.Problem{Kind: kind, NodeId: n.NodeId, Command: command, Message: "Node " + v.nodes.Label(n.NodeId) + " " + fmt.Sprintf(format, args...)}
 		found = append(found, p)
 		return p
 	}

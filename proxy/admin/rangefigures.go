@@ -14,7 +14,7 @@ import (
 // addRemoteFigures fills in the figures of ranges that have no voter on this node, with one call
 // to each of the other nodes. loads are the nodes that answer. A range stays as it is if the
 // call fails.
-func (s *rangeService) addRemoteFigures(ctx context.Context, ranges []*adminpb.RangeInfo, loads map[uint64]*placementpb.NodeLoad) {
+func (s *Service) addRemoteFigures(ctx context.Context, ranges []*adminpb.RangeInfo, loads map[uint64]*placementpb.NodeLoad) {
 	byNode := make(map[uint64]map[uint64]*adminpb.RangeInfo)
 	for _, r := range ranges {
 		voters := r.Desc.Voters()

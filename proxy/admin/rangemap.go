@@ -18,7 +18,7 @@ const (
 )
 
 // RangeMap summarizes which nodes hold which ranges. Like ClusterStatus, it needs no quorum.
-func (s *statusService) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) (*adminpb.RangeMapResponse, error) {
+func (s *Service) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) (*adminpb.RangeMapResponse, error) {
 	v, columns, err := s.surveyForMap(ctx, r)
 	if err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func (s *statusService) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest
 }
 
 // surveyForMap checks the caller and the request, and collects what a map is drawn from.
-func (s *statusService) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
+func (s *Service) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
 	hideKeys, err := s.checkViewer(ctx)
 	if err != nil {
 		return nil, 0, err
@@ -110,7 +110,7 @@ func rangeLeaders(loads map[uint64]*placementpb.NodeLoad) map[uint64]uint64 {
 }
 
 // Overview answers ClusterStatus, RangeMap and ListJobs from one survey.
-func (s *statusService) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (*ConsoleOverview, error) {
+func (s *Service) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (*ConsoleOverview, error) {
 	v, columns, err := s.surveyForMap(ctx, r)
 	if err != nil {
 		return nil, err

@@ -18,10 +18,7 @@ import (
 // ranges, which must fit into a message. A prefix splits as well as a long key.
 const MaxBoundaryBytes = 4 << 10
 
-// rangeService lists and splits ranges, and transfers their leadership.
-type rangeService struct{ *cluster }
-
-func (s *rangeService) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
+func (s *Service) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
 	info := &adminpb.RangeInfo{Desc: d}
 	if d.ReplicaOn(s.MemberID) != nil {
 		s.Replicas.Info(d.RangeId, info)
@@ -31,7 +28,7 @@ func (s *rangeService) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
 }
 
 // ListRanges returns the directory in key order, with the leaders and figures of the ranges.
-func (s *rangeService) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
+func (s *Service) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
 	hideKeys, err := s.checkViewer(ctx)
 	if err != nil {
 		return nil, err
@@ -67,7 +64,7 @@ func unknownRange(id uint64) error {
 }
 
 // DescribeRange returns one range.
-func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeRequest) (*adminpb.DescribeRangeResponse, error) {
+func (s *Service) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeRequest) (*adminpb.DescribeRangeResponse, error) {
 	hideKeys, err := s.checkViewer(ctx)
 	if err != nil {
 		return nil, err
@@ -94,7 +91,7 @@ func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRan
 }
 
 // SplitRange splits at a key, or halves a range by size.
-func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequest) (*adminpb.SplitRangeResponse, error) {
+func (s *Service) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequest) (*adminpb.SplitRangeResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
@@ -138,7 +135,7 @@ func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequ
 }
 
 // TransferLeader has a node lead a range.
-func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLeaderRequest) (*adminpb.TransferLeaderResponse, error) {
+func (s *Service) TransferLeader(ctx context.Context, r *adminpb.TransferLeaderRequest) (*adminpb.TransferLeaderResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}

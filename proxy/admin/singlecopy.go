@@ -11,7 +11,7 @@ import (
 const emptyRevision = 1
 
 // checkReplicaTarget refuses a target that deletes all but one copy of the data, unless that is accepted.
-func (s *plannerService) checkReplicaTarget(ctx context.Context, replicas uint32, accepted bool) error {
+func (s *Service) checkReplicaTarget(ctx context.Context, replicas uint32, accepted bool) error {
 	if replicas != 1 || accepted {
 		return nil
 	}

@@ -25,12 +25,12 @@ func (v *clusterView) snapshotProblem(nodeID uint64) *adminpb.Problem {
 	return &adminpb.Problem{
 		Kind: "snapshot-too-large", NodeId: nodeID, Command: "hawser node list",
 		Message: fmt.Sprintf("Node %s cannot catch up: %s. The planner splits the range while it has a quorum. "+
-			"If this lasts, start the nodes that are down, or free space on that disk.", v.nodeLabel(nodeID), v.store(nodeID).GetUnfit()),
+			"If this lasts, start the nodes that are down, or free space on that disk.", v.nodes.Label(nodeID), v.store(nodeID).GetUnfit()),
 	}
 }
 
 // spaceProblems names what holds the space, given the other problems.
-func (s *statusService) spaceProblems(ctx context.Context, others []*adminpb.Problem) []*adminpb.Problem {
+func (s *Service) spaceProblems(ctx context.Context, others []*adminpb.Problem) []*adminpb.Problem {
 	found := rangeProblems(others)
 	if s.History.Tenants().Len() == 0 {
 		return found

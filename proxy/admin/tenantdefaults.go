@@ -38,8 +38,8 @@ func tenantDefaults(stored *placementpb.TenantDefaults) *adminpb.TenantDefaults 
 }
 
 // withDefaults returns a copy of a request with the defaults for what it leaves out, and the quota for its prefix or nil.
-func (s *tenantService) withDefaults(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantRequest, *placementpb.PrefixQuota, error) {
-	current, err := s.quotas.askPlanner(ctx, &placementpb.PlacementRequest{})
+func (s *Service) withDefaults(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantRequest, *placementpb.PrefixQuota, error) {
+	current, err := s.askPlanner(ctx, &placementpb.PlacementRequest{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -61,13 +61,13 @@ func (s *tenantService) withDefaults(ctx context.Context, r *adminpb.CreateTenan
 
 // setDefaultQuota gives a new tenant's prefix its quota, unless a quota overlaps it. That comes after the
 // creation, which may be rejected because the prefix is another tenant's.
-func (s *tenantService) setDefaultQuota(ctx context.Context, name string, quota *placementpb.PrefixQuota) error {
+func (s *Service) setDefaultQuota(ctx context.Context, name string, quota *placementpb.PrefixQuota) error {
 	if quota == nil || slices.ContainsFunc(s.Policy.Current().GetQuotas(), func(q *placementpb.PrefixQuota) bool {
 		return bytes.HasPrefix(q.Prefix, quota.Prefix) || bytes.HasPrefix(quota.Prefix, q.Prefix)
 	}) {
 		return nil
 	}
-	err := s.quotas.change(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Quota{Quota: quota}})
+	err := s.changePolicy(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Quota{Quota: quota}})
 	if err != nil {
 		return status.Errorf(codes.FailedPrecondition, "hawser: tenant %q was created, but may lack its quota; use `hawser quota set`: %s", name, status.Convert(err).Message())
 	}

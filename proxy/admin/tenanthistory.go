@@ -53,7 +53,7 @@ func addSizes(ctx context.Context, h *usage.Cluster, described []*adminpb.Tenant
 const retryPause = 50 * time.Millisecond
 
 // CompactTenants compacts one tenant, or all. If a range does not answer, it compacts what it can and fails.
-func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTenantsRequest) (*adminpb.CompactTenantsResponse, error) {
+func (s *Service) CompactTenants(ctx context.Context, r *adminpb.CompactTenantsRequest) (*adminpb.CompactTenantsResponse, error) {
 	switch err := s.Access.CheckRoot(ctx); {
 	case err != nil:
 		return nil, err
@@ -91,7 +91,7 @@ func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTe
 // newestFloors returns the floors that discard all history of tenants. These are their last changes, so that
 // an idle tenant's watch still resumes.
 // incomplete names the tenants whose last change may be later.
-func (s *tenantService) newestFloors(t *background.Task, tenants []*placementpb.Tenant, newest int64) (floors []*placementpb.Floor, incomplete []string, err error) {
+func (s *Service) newestFloors(t *background.Task, tenants []*placementpb.Tenant, newest int64) (floors []*placementpb.Floor, incomplete []string, err error) {
 	cutoffs := make([]usage.Cutoff, len(tenants))
 	for i, tenant := range tenants {
 		cutoffs[i] = usage.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}

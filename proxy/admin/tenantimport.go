@@ -26,7 +26,7 @@ func checkJump(r *adminpb.StepImportRequest, revision int64) error {
 }
 
 // StepImport takes one step of a tenant's import (R18). The sequencer judges the attempt, and this server the contents.
-func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
+func (s *Service) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportReq
 }
 
 // stepImport takes a step for a tenant as it is under a permit.
-func (s *tenantService) stepImport(ctx context.Context, t *placementpb.Tenant, permit uint64, r *adminpb.StepImportRequest) (done bool, err error) {
+func (s *Service) stepImport(ctx context.Context, t *placementpb.Tenant, permit uint64, r *adminpb.StepImportRequest) (done bool, err error) {
 	c := &placementpb.TenantChange{
 		Tenant:      &placementpb.Tenant{Name: t.Name, Id: t.Id, Import: &placementpb.TenantImport{Attempt: r.Attempt}},
 		NextAttempt: r.NextAttempt, SourceRevision: r.SourceRevision,
@@ -99,7 +99,7 @@ func (s *tenantService) stepImport(ctx context.Context, t *placementpb.Tenant, p
 	return true, s.Tenants.Change(ctx, c)
 }
 
-func (s *tenantService) checkEmpty(ctx context.Context, t *placementpb.Tenant) error {
+func (s *Service) checkEmpty(ctx context.Context, t *placementpb.Tenant) error {
 	keys, leases, err := s.contents(ctx, t)
 	if err == nil && keys+leases > 0 {
 		return status.Errorf(codes.FailedPrecondition, "hawser: tenant %q is not empty (keys: %d, leases: %d); import into a new tenant", t.Name, keys, leases)
@@ -108,7 +108,7 @@ func (s *tenantService) checkEmpty(ctx context.Context, t *placementpb.Tenant) e
 }
 
 // checkWhole allows more leases than expected, because a late grant of an earlier attempt can add one without keys.
-func (s *tenantService) checkWhole(ctx context.Context, t *placementpb.Tenant, r *adminpb.StepImportRequest) error {
+func (s *Service) checkWhole(ctx context.Context, t *placementpb.Tenant, r *adminpb.StepImportRequest) error {
 	keys, leases, err := s.contents(ctx, t)
 	if err == nil && (keys != r.Keys || leases < r.Leases) {
 		return status.Errorf(codes.FailedPrecondition, "hawser: somebody else has changed tenant %q during the import: it has %d of %d keys, and %d of %d leases",
@@ -118,7 +118,7 @@ func (s *tenantService) checkWhole(ctx context.Context, t *placementpb.Tenant, r
 }
 
 // contents counts the keys under a tenant's prefix, and its leases.
-func (s *tenantService) contents(ctx context.Context, t *placementpb.Tenant) (keys, leases int64, err error) {
+func (s *Service) contents(ctx context.Context, t *placementpb.Tenant) (keys, leases int64, err error) {
 	if keys, err = s.countKeys(ctx, t); err != nil {
 		return 0, 0, err
 	}
@@ -127,7 +127,7 @@ func (s *tenantService) contents(ctx context.Context, t *placementpb.Tenant) (ke
 }
 
 // countKeys counts the keys under a tenant's prefix.
-func (s *tenantService) countKeys(ctx context.Context, t *placementpb.Tenant) (int64, error) {
+func (s *Service) countKeys(ctx context.Context, t *placementpb.Tenant) (int64, error) {
 	first := &pb.RangeRequest{Key: t.Prefix, RangeEnd: t.RangeEnd(), KeysOnly: true, Limit: 1}
 	res, err := s.Router.Do(ctx, &mvcc.Request{Range: first, Permit: placementpb.Unchecked})
 	if err != nil {

@@ -44,7 +44,7 @@ func (u User) reaches(tenants *placementpb.TenantSet) bool {
 }
 
 // currentTenants returns the tenants after every acknowledged change, to root.
-func (s *tenantService) currentTenants(ctx context.Context) (*placementpb.TenantSet, error) {
+func (s *Service) currentTenants(ctx context.Context) (*placementpb.TenantSet, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (s *tenantService) currentTenants(ctx context.Context) (*placementpb.Tenant
 }
 
 // checkCreation refuses the risks of a new tenant. unused reports that its prefix has no keys and no history.
-func (s *tenantService) checkCreation(ctx context.Context, r *adminpb.CreateTenantRequest) (unused bool, _ error) {
+func (s *Service) checkCreation(ctx context.Context, r *adminpb.CreateTenantRequest) (unused bool, _ error) {
 	tenants, err := s.currentTenants(ctx)
 	if err != nil || len(r.Prefix) == 0 { // The sequencer rejects that prefix.
 		return false, err
@@ -100,7 +100,7 @@ func (s *tenantService) checkCreation(ctx context.Context, r *adminpb.CreateTena
 }
 
 // isUnused reports whether a tenant's prefix is known to have no keys and no history.
-func (s *tenantService) isUnused(ctx context.Context, t *placementpb.Tenant) bool {
+func (s *Service) isUnused(ctx context.Context, t *placementpb.Tenant) bool {
 	ctx, cancel := halfDeadline(ctx, maxScan)
 	defer cancel()
 	unused, err := s.Tenants.Unused(ctx, t)
@@ -108,7 +108,7 @@ func (s *tenantService) isUnused(ctx context.Context, t *placementpb.Tenant) boo
 }
 
 // checkMembers refuses the risks of a change of a tenant's users.
-func (s *tenantService) checkMembers(ctx context.Context, r *adminpb.SetTenantRequest) error {
+func (s *Service) checkMembers(ctx context.Context, r *adminpb.SetTenantRequest) error {
 	if !r.SetUsers && !r.SetReadOnly {
 		return nil
 	}
@@ -158,7 +158,7 @@ func (s *tenantService) checkMembers(ctx context.Context, r *adminpb.SetTenantRe
 }
 
 // checkRemoval refuses the risks of a removal that has not begun.
-func (s *tenantService) checkRemoval(ctx context.Context, r *adminpb.RemoveTenantRequest) error {
+func (s *Service) checkRemoval(ctx context.Context, r *adminpb.RemoveTenantRequest) error {
 	tenants, err := s.currentTenants(ctx)
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func (s *tenantService) checkRemoval(ctx context.Context, r *adminpb.RemoveTenan
 
 // leasedKeysRisk returns the risk, not accepted, that the keys with a lease under a tenant's prefix meet a fate.
 // A scan that fails or takes too long cannot rule it out.
-func (s *tenantService) leasedKeysRisk(ctx context.Context, t *placementpb.Tenant, fate string) []risk.Risk {
+func (s *Service) leasedKeysRisk(ctx context.Context, t *placementpb.Tenant, fate string) []risk.Risk {
 	ctx, cancel := halfDeadline(ctx, maxScan)
 	defer cancel()
 	var leased int64

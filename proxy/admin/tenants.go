@@ -39,16 +39,7 @@ type Tenants interface {
 // removalStep is how long one call of RemoveTenant goes on revoking leases.
 const removalStep = time.Second
 
-// tenantService creates, changes, lists and removes tenants.
-type tenantService struct {
-	adminpb.UnsafeTenantsServer
-	adminpb.UnsafeTenantHistoryServer
-	adminpb.UnsafeTenantImportsServer
-	*cluster
-	quotas *policyService
-}
-
-func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantChange) error {
+func (s *Service) changeTenant(ctx context.Context, c *placementpb.TenantChange) error {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return err
 	}
@@ -64,7 +55,7 @@ func tenantLimit(l *adminpb.Limit) *placementpb.UserLimit {
 }
 
 // CreateTenant creates a tenant with the defaults of the cluster settings, unless that has risks.
-func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantResponse, error) {
+func (s *Service) CreateTenant(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantResponse, error) {
 	r, quota, err := s.withDefaults(ctx, r)
 	if err != nil {
 		return nil, err
@@ -87,7 +78,7 @@ func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenan
 }
 
 // SetTenant changes a tenant's users, retention, limits or history quota, or returns its lease secret.
-func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
+func (s *Service) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
 	if r.NeedLeaseSecret {
 		return s.leaseSecret(ctx, r.Name)
 	}
@@ -101,7 +92,7 @@ func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantReque
 }
 
 // leaseSecret gives a tenant a secret, unless it has one, and returns it.
-func (s *tenantService) leaseSecret(ctx context.Context, name string) (*adminpb.SetTenantResponse, error) {
+func (s *Service) leaseSecret(ctx context.Context, name string) (*adminpb.SetTenantResponse, error) {
 	if err := s.changeTenant(ctx, tenancy.AddLeaseSecret(&placementpb.Tenant{Name: name})); err != nil {
 		return nil, err
 	}
@@ -110,7 +101,7 @@ func (s *tenantService) leaseSecret(ctx context.Context, name string) (*adminpb.
 }
 
 // ListTenants returns the tenants with their sizes. With a quorum, it shows every acknowledged change.
-func (s *tenantService) ListTenants(ctx context.Context, r *adminpb.ListTenantsRequest) (*adminpb.ListTenantsResponse, error) {
+func (s *Service) ListTenants(ctx context.Context, r *adminpb.ListTenantsRequest) (*adminpb.ListTenantsResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
@@ -129,7 +120,7 @@ func noTenant(name string) error {
 
 // RemoveTenant releases a tenant's users, revokes its leases, deletes its keys if asked, and drops it.
 // Until then its prefix stays taken. Any call continues what an earlier one began.
-func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenantRequest) (*adminpb.RemoveTenantResponse, error) {
+func (s *Service) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenantRequest) (*adminpb.RemoveTenantResponse, error) {
 	if err := s.checkRemoval(ctx, r); err != nil {
 		return nil, err
 	}
@@ -160,7 +151,7 @@ func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenan
 }
 
 // empty ends some leases of a tenant and, after the last, deletes its keys. It adds both to resp.
-func (s *tenantService) empty(ctx context.Context, t *placementpb.Tenant, permit uint64, keys bool, resp *adminpb.RemoveTenantResponse) (done bool, _ error) {
+func (s *Service) empty(ctx context.Context, t *placementpb.Tenant, permit uint64, keys bool, resp *adminpb.RemoveTenantResponse) (done bool, _ error) {
 	leases, err := s.Tenants.Listed(ctx)
 	if err != nil {
 		return false, err

@@ -13,7 +13,7 @@ const expiryNotice = 30 * 24 * time.Hour
 // tlsProblems returns the TLS files that are rejected or fail connections, and warnings of those that expire soon.
 func (v *clusterView) tlsProblems(now time.Time) (problems, warnings []*adminpb.Problem) {
 	for _, s := range v.tls {
-		who, node := "Node "+v.nodeLabel(s.Server.Id), s.Server.Id
+		who, node := "Node "+v.nodes.Label(s.Server.Id), s.Server.Id
 		if s.Server.Proxy {
 			who, node = fmt.Sprintf("Proxy %q (%x)", s.Server.Name, s.Server.Id), 0
 		}

@@ -85,13 +85,13 @@ func (v *clusterView) tooFewVoters(t tolerance) *adminpb.Problem {
 		p.Message += fmt.Sprintf("Add a member and promote it, or accept this size with 'hawser cluster set replicas=%d'.", t.voters)
 		p.Command = "etcdctl member add NAME --learner --peer-urls=URL"
 	case v.loads[learner.NodeId] == nil:
-		p.Message += fmt.Sprintf("Node %s is a learner that does not answer. Start it and promote it, or remove it and add another.", v.nodeLabel(learner.NodeId))
+		p.Message += fmt.Sprintf("Node %s is a learner that does not answer. Start it and promote it, or remove it and add another.", v.nodes.Label(learner.NodeId))
 		p.NodeId, p.Command = learner.NodeId, "hawser node list"
 	case learner.AutoPromote:
-		p.Message += fmt.Sprintf("Node %s is joining, and will vote once it has caught up.", v.nodeLabel(learner.NodeId))
+		p.Message += fmt.Sprintf("Node %s is joining, and will vote once it has caught up.", v.nodes.Label(learner.NodeId))
 		p.NodeId, p.Command = learner.NodeId, "hawser job list"
 	default:
-		p.Message += fmt.Sprintf("Node %s is a learner, and has no vote until you promote it.", v.nodeLabel(learner.NodeId))
+		p.Message += fmt.Sprintf("Node %s is a learner, and has no vote until you promote it.", v.nodes.Label(learner.NodeId))
 		p.NodeId, p.Command = learner.NodeId, fmt.Sprintf("etcdctl member promote %x", learner.NodeId)
 	}
 	return p

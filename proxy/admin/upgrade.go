@@ -12,11 +12,8 @@ import (
 
 var errVersionUnknown = status.Error(codes.Unavailable, "hawser: the cluster version is not known yet; try again when the cluster has a leader")
 
-// upgradeService shows and raises the cluster version.
-type upgradeService struct{ *cluster }
-
 // UpgradeStatus returns the cluster version and what each member supports. It needs no quorum.
-func (s *upgradeService) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusRequest) (*adminpb.UpgradeStatusResponse, error) {
+func (s *Service) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusRequest) (*adminpb.UpgradeStatusResponse, error) {
 	if _, err := s.checkViewer(ctx); err != nil {
 		return nil, err
 	}
@@ -40,7 +37,7 @@ func (s *upgradeService) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeSt
 }
 
 // FinishUpgrade raises the cluster version to the highest that this node supports.
-func (s *upgradeService) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgradeRequest) (*adminpb.FinishUpgradeResponse, error) {
+func (s *Service) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgradeRequest) (*adminpb.FinishUpgradeResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
