@@ -6,12 +6,12 @@ import (
 )
 
 func TestPacedStreamKeepsTheRateAndLeavesRoomForRequests(t *testing.T) {
-	b, began := NewBuckets(0, 1000), time.Unix(1, 0)
+	b, began := new(UserLimiter).newRate(0, 1000), time.Unix(1, 0)
 	now := began
 	for range 100 {
 		now = now.Add(b.Pause(now))
 		b.Spend(now, 0, 100)
-		if _, over := b.Take(now, 0); over {
+		if !b.Admit(now, 0) {
 			t.Fatalf("a request is rejected after %v", now.Sub(began))
 		}
 	}
@@ -21,7 +21,7 @@ func TestPacedStreamKeepsTheRateAndLeavesRoomForRequests(t *testing.T) {
 }
 
 func TestProbesAreFreeUpToTheirRate(t *testing.T) {
-	b, now := NewBuckets(1, 1), time.Unix(1, 0)
+	b, now := new(UserLimiter).newRate(1, 1), time.Unix(1, 0)
 	b.Spend(now, 1000, 1000)
 	for range 2 {
 		free := 0
@@ -36,12 +36,12 @@ func TestProbesAreFreeUpToTheirRate(t *testing.T) {
 }
 
 func TestEventsAndRequestsDoNotPayForEachOther(t *testing.T) {
-	listed, watched, now := NewBuckets(0, 1000), NewBuckets(0, 1000), time.Unix(1, 0)
+	listed, watched, now := new(UserLimiter).newRate(0, 1000), new(UserLimiter).newRate(0, 1000), time.Unix(1, 0)
 	if listed.Spend(now, 0, 60_000); listed.PauseEvents(now) != 0 {
 		t.Error("events wait after a list")
 	}
 	watched.SpendEvents(now, 1500)
-	if _, over := watched.Take(now, 1); over {
+	if !watched.Admit(now, 1) {
 		t.Error("a request is rejected after events")
 	}
 	if pause := watched.PauseEvents(now); pause != time.Second/2 {

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -46,10 +45,10 @@ func (l *UserLimiter) Set(p *placementpb.Policy) {
 	rates := map[string]*UserRate{}
 	for _, limit := range p.GetLimits() {
 		requests, bytes := limit.GetRequestsPerSecond(), limit.GetBytesPerSecond()
-		if old := l.Rate(limit.User); old.has(requests, bytes) {
+		if old := l.Rate(limit.User); old != nil && old.requests.perSecond == float64(requests) && old.bytes.perSecond == float64(bytes) {
 			rates[limit.User] = old
 		} else if requests > 0 || bytes > 0 {
-			rates[limit.User] = &UserRate{NewBuckets(requests, bytes), l}
+			rates[limit.User] = l.newRate(requests, bytes)
 		}
 	}
 	if len(rates) == 0 {
@@ -108,29 +107,3 @@ func (l *UserLimiter) AddWatcher(user string) (remove func(), ok bool) {
 		l.watchers.Add(user, -1)
 	}, true
 }
-
-// UserRate is the token buckets of one user. Each holds one second's worth.
-type UserRate struct {
-	*Buckets
-	limiter *UserLimiter
-}
-
-// has reports whether a rate, which may be nil, has these limits.
-func (r *UserRate) has(requests, bytes int64) bool {
-	return r != nil && r.requests.perSecond == float64(requests) && r.bytes.perSecond == float64(bytes)
-}
-
-// Admit charges a request of so many bytes, unless the user is over a limit. Its size does not
-// decide, so a request above the limit passes too, and later ones wait until it is paid off.
-func (r *UserRate) Admit(now time.Time, bytes int) bool {
-	overRequests, overBytes := r.Take(now, int64(bytes))
-	if overRequests {
-		r.limiter.CountRejection(LimitRequests)
-	} else if overBytes {
-		r.limiter.CountRejection(LimitBytes)
-	}
-	return !overRequests && !overBytes
-}
-
-// CountsBytes reports whether sizes matter.
-func (r *UserRate) CountsBytes() bool { return r.bytes.perSecond > 0 }
