@@ -8,7 +8,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"maps"
 	"strconv"
 	"strings"
 	"sync"
@@ -31,8 +30,11 @@ type simple struct {
 	users  Users
 	ended  ended
 	secret atomic.Pointer[secret]
-	// shards by the first byte of the token: every request looks one up.
-	shards [16]simpleShard
+	// tokens has a *simpleToken for the text of each, and count is their number. Every request looks one up.
+	tokens sync.Map
+	count  atomic.Int64
+	// swept is when those that are over were last removed, or nil.
+	swept atomic.Pointer[time.Time]
 }
 
 // ended are the auth revisions at which tokens were voided. Older ones that are not kept
@@ -62,12 +64,6 @@ func (e *ended) has(c claim) bool {
 	return c.revision < max(e.all, e.users[c.user])
 }
 
-type simpleShard struct {
-	sync.RWMutex
-	tokens map[string]*simpleToken
-	swept  time.Time
-}
-
 type simpleToken struct {
 	user string
 	// hash is that of the password which it was given for.
@@ -88,9 +84,6 @@ func (t *simpleToken) idle(now time.Time) time.Duration {
 func newSimple(ttl time.Duration, clocks Clocks) *simple {
 	s := &simple{ttl: ttl, clocks: clocks, ended: ended{users: map[string]uint64{}}}
 	s.secret.Store(&secret{})
-	for i := range s.shards {
-		s.shards[i].tokens = map[string]*simpleToken{}
-	}
 	return s
 }
 
@@ -136,13 +129,6 @@ func sign(key []byte, claim string) string {
 	return string(signature)
 }
 
-func (s *simple) shard(token string) *simpleShard {
-	if token == "" {
-		return &s.shards[0]
-	}
-	return &s.shards[token[0]%byte(len(s.shards))]
-}
-
 // Share lets other nodes' tokens be known.
 func (s *simple) Share(users Users) { s.users = users }
 
@@ -174,16 +160,23 @@ func (s *simple) Assign(user string, revision uint64) (string, error) {
 	return token, nil
 }
 
-// keep remembers a token, and forgets some that are over.
+// keep remembers a token, and now and then forgets those that are over.
 func (s *simple) keep(token string, t *simpleToken, now time.Time) {
 	t.kept = now
-	shard := s.shard(token)
-	shard.Lock()
-	defer shard.Unlock()
-	shard.tokens[token] = t
-	if now.Sub(shard.swept) > s.ttl/16 {
-		shard.swept = now
-		maps.DeleteFunc(shard.tokens, func(_ string, t *simpleToken) bool { return s.over(t, now) })
+	if _, known := s.tokens.Swap(token, t); !known {
+		s.count.Add(1)
+	}
+	if last := s.swept.Load(); (last == nil || now.Sub(*last) > s.ttl/16) && s.swept.CompareAndSwap(last, &now) {
+		s.forget(func(t *simpleToken) bool { return s.over(t, now) })
+	}
+}
+
+// forget removes the tokens that match.
+func (s *simple) forget(match func(*simpleToken) bool) {
+	for token, t := range s.tokens.Range {
+		if match(t.(*simpleToken)) {
+			s.EndToken(token.(string))
+		}
 	}
 }
 
@@ -229,18 +222,15 @@ func (s *simple) Identify(token string, revision uint64) (Identity, bool) {
 }
 
 func (s *simple) identify(token string, revision uint64, onStream bool) (Identity, bool) {
-	shard := s.shard(token)
-	shard.RLock()
-	t := shard.tokens[token]
-	shard.RUnlock()
-	if t == nil {
+	kept, ok := s.tokens.Load(token)
+	if !ok {
 		user, ok := s.recognize(token)
 		if !ok {
 			return Identity{}, false
 		}
 		return Identity{User: user, Revision: revision}, true
 	}
-	now := s.clocks.Now()
+	t, now := kept.(*simpleToken), s.clocks.Now()
 	if s.over(t, now) || !onStream && s.retired(t) {
 		return Identity{}, false
 	}
@@ -259,28 +249,15 @@ func (s *simple) identify(token string, revision uint64, onStream bool) (Identit
 func (s *simple) End(user string, all bool) {
 	_, revision := s.users(user)
 	s.ended.add(user, all, revision)
-	for i := range s.shards {
-		shard := &s.shards[i]
-		shard.Lock()
-		maps.DeleteFunc(shard.tokens, func(_ string, t *simpleToken) bool { return all || t.user == user })
-		shard.Unlock()
-	}
+	s.forget(func(t *simpleToken) bool { return all || t.user == user })
 }
 
 // EndToken voids one token.
 func (s *simple) EndToken(token string) {
-	shard := s.shard(token)
-	shard.Lock()
-	defer shard.Unlock()
-	delete(shard.tokens, token)
+	if _, known := s.tokens.LoadAndDelete(token); known {
+		s.count.Add(-1)
+	}
 }
 
 // Len counts what is kept, what is over and not removed yet included.
-func (s *simple) Len() (n int) {
-	for i := range s.shards {
-		s.shards[i].RLock()
-		n += len(s.shards[i].tokens)
-		s.shards[i].RUnlock()
-	}
-	return n
-}
+func (s *simple) Len() int { return int(s.count.Load()) }
