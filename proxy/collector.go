@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"syscall"
@@ -15,8 +16,17 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
+// clusterMinor is the label of etcd_cluster_version: etcd gives major.minor.
+const clusterMinor = "3.7"
+
 // collect reads what is known at the moment of a scrape. Only the busiest loaded replicas have metrics of their own.
 func (c *Config) collect(out scrape.Samples) {
+	out.Gauge("etcd_server_version", "Which version is running. 1 for 'server_version' label with current version.", 1, "server_version", EtcdVersion)
+	out.Gauge("etcd_cluster_version", "Which version is running. 1 for 'cluster_version' label with current cluster version", 1, "cluster_version", clusterMinor)
+	out.Gauge("etcd_server_go_version", "Which Go version server is running with. 1 for 'server_go_version' label with current version.", 1, "server_go_version", runtime.Version())
+	out.Gauge("etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.", 1, "server_id", strconv.FormatUint(c.MemberID, 16))
+	out.Gauge("hawser_build_info", "Always 1. The label is the version of Hawser.", 1, "version", c.Version)
+
 	leader := c.Meta.Leader()
 	committed, applied := c.Meta.Indexes()
 	out.Flag("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not.", leader != 0)

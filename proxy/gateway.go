@@ -5,14 +5,11 @@ import (
 	"net"
 	"net/http"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 
 	"github.com/hawser-kv/hawser/internal/inprocess"
 	"github.com/hawser-kv/hawser/mvcc"
-	epb "github.com/hawser-kv/hawser/proto/electionpb"
-	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/gateway"
 )
@@ -27,15 +24,14 @@ type jsonGateway struct {
 	calls *calls
 }
 
-// newJSONGateway returns a gateway to the services, which has a server with the given options.
-func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOption, codec encoding.CodecV2) (_ *jsonGateway, err error) {
+// newJSONGateway returns a gateway to the services of etcd's API, which has a server with the given options.
+func (s *Server) newJSONGateway(services func(grpc.ServiceRegistrar), options []grpc.ServerOption, codec encoding.CodecV2) (_ *jsonGateway, err error) {
 	g := &jsonGateway{calls: s.calls}
 	direct := inprocess.Server{Codec: codec, Interceptor: g.unary, MaxRequestBytes: s.cfg.MaxRequestBytes}
 	if s.calls.tracer != nil {
 		direct.MaxRequestBytes = -1 // gRPC begins the spans, so no call may bypass it.
 	}
-	register := func(on grpc.ServiceRegistrar) { services.register(kvHandlers{on, s.calls.refusals}) }
-	g.ownServer, err = serveOwn(gatewayNetwork, direct, register, append(options, grpc.StreamInterceptor(g.stream))...)
+	g.ownServer, err = serveOwn(gatewayNetwork, direct, services, append(options, grpc.StreamInterceptor(g.stream))...)
 	if err != nil {
 		return nil, err
 	}
@@ -72,28 +68,4 @@ func (s *Server) serveGateway(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.gateway.ServeHTTP(w, r)
-}
-
-// etcdServices are the services of etcd's API, which are the same for every server that
-// they are registered on.
-type etcdServices struct {
-	kv          pb.KVServer
-	watch       pb.WatchServer
-	lease       pb.LeaseServer
-	auth        pb.AuthServer
-	cluster     pb.ClusterServer
-	maintenance pb.MaintenanceServer
-	lock        lpb.LockServer
-	election    epb.ElectionServer
-}
-
-func (e *etcdServices) register(on grpc.ServiceRegistrar) {
-	pb.RegisterKVServer(on, e.kv)
-	pb.RegisterWatchServer(on, e.watch)
-	pb.RegisterLeaseServer(on, e.lease)
-	pb.RegisterAuthServer(on, e.auth)
-	pb.RegisterClusterServer(on, e.cluster)
-	pb.RegisterMaintenanceServer(on, e.maintenance)
-	lpb.RegisterLockServer(on, e.lock)
-	epb.RegisterElectionServer(on, e.election)
 }

@@ -1,8 +1,6 @@
 package proxy
 
 import (
-	"runtime"
-	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -203,18 +201,3 @@ func (n *txnCount) add(r *pb.TxnRequest, resp *pb.TxnResponse) {
 		}
 	}
 }
-
-// describe sets what stays the same while the server lives.
-func (m *Metrics) describe(memberID uint64, version string) {
-	one := func(name, help, label, value string) {
-		m.factory.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, []string{label}).WithLabelValues(value).Set(1)
-	}
-	one("etcd_server_version", "Which version is running. 1 for 'server_version' label with current version.", "server_version", EtcdVersion)
-	one("etcd_cluster_version", "Which version is running. 1 for 'cluster_version' label with current cluster version", "cluster_version", clusterMinor)
-	one("etcd_server_go_version", "Which Go version server is running with. 1 for 'server_go_version' label with current version.", "server_go_version", runtime.Version())
-	one("etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.", "server_id", strconv.FormatUint(memberID, 16))
-	one("hawser_build_info", "Always 1. The label is the version of Hawser.", "version", version)
-}
-
-// clusterMinor is the label of etcd_cluster_version: etcd gives major.minor.
-const clusterMinor = "3.7"

@@ -25,6 +25,8 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	epb "github.com/hawser-kv/hawser/proto/electionpb"
+	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
@@ -105,7 +107,6 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	s.httpLog = cfg.Logger.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(c, time.Minute, httpLinesPerMinute, 0)
 	}))
-	cfg.Metrics.describe(cfg.MemberID, cfg.Version)
 	cfg.Metrics.registry.MustRegister(scrape.Collector(s.cfg.collect))
 
 	if s.calls, err = newCalls(&s.cfg); err != nil {
@@ -146,7 +147,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 		grpc.InitialWindowSize(streamWindow), grpc.InitialConnWindowSize(connWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout}),
 	)...)
-	services, err := s.register(watch(&watchServer{Config: &s.cfg, refusals: s.calls.refusals, stopping: s.draining}))
+	kv, services, err := s.register(watch(&watchServer{Config: &s.cfg, refusals: s.calls.refusals, stopping: s.draining}))
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +164,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	s.sharedHTTP = s.newSharedServer(handler)
 	s.metricsHTTP = s.newHTTPServer(s.newMetricsHandler())
 	if cfg.Embedded != nil {
-		s.serveEmbedded(services.kv, codec)
+		s.serveEmbedded(kv, codec)
 	}
 	s.running.Go(func() { cfg.Guard.followAuth(s.stopped) })
 	s.running.Go(func() { s.calls.watchLeader(s.stopped) })
@@ -177,8 +178,9 @@ type service struct {
 	forward forwarder
 }
 
-// register registers all services for clients, and returns those of etcd's API.
-func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
+// register registers all services for clients, and returns the KV service and the way to register all those of etcd's API
+// with another server.
+func (s *Server) register(watch pb.WatchServer) (_ pb.KVServer, registerEtcd func(grpc.ServiceRegistrar), err error) {
 	c, servers := &s.cfg, registrars{s.grpc, s.sharedGRPC}
 	admit := gate{Config: c, probes: new(atomic.Int32)}
 	base := service{Config: c, gate: admit, forward: forwarder{Config: c, gate: admit, tokens: &certificateTokens{}}}
@@ -205,19 +207,24 @@ func (s *Server) register(watch pb.WatchServer) (*etcdServices, error) {
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(servers, s.health)
 
-	var err error
 	if s.inProcess, err = newInProcess(kv, lease, watch, uncountedCodec(c.Router.Responses()), c.Logger); err != nil {
-		return nil, fmt.Errorf("proxy: client of its own services: %w", err)
+		return nil, nil, fmt.Errorf("proxy: client of its own services: %w", err)
 	}
 	own := sessions{s.inProcess.client, s.draining}
-	services := &etcdServices{
-		kv: kv, watch: watch, lease: lease,
-		auth: &authServer{service: base}, cluster: &clusterServer{service: base}, maintenance: &maintenanceServer{service: base},
-		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
+	s.auth = &authServer{service: base}
+	maintenance := &maintenanceServer{service: base}
+	registerEtcd = func(on grpc.ServiceRegistrar) {
+		pb.RegisterKVServer(kvHandlers{on, s.calls.refusals}, kv)
+		pb.RegisterWatchServer(on, watch)
+		pb.RegisterLeaseServer(on, lease)
+		pb.RegisterAuthServer(on, s.auth)
+		pb.RegisterClusterServer(on, &clusterServer{service: base})
+		pb.RegisterMaintenanceServer(on, maintenance)
+		lpb.RegisterLockServer(on, &lockServer{sessions: own})
+		epb.RegisterElectionServer(on, &electionServer{sessions: own})
 	}
-	services.register(kvHandlers{servers, s.calls.refusals})
-	s.auth = services.auth
-	return services, nil
+	registerEtcd(servers)
+	return kv, registerEtcd, nil
 }
 
 // RequestTimeout returns the time that the server allows a request.
