@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -46,19 +47,12 @@ type Outage struct {
 	What, Why, Action string
 }
 
-// Fence is a new sequencer that does not serve yet.
-type Fence struct {
-	Sequencer, Predecessor uint64
-	// Ranges are those that it waits for, ascending.
-	Ranges []uint64
-}
-
 // Report is the diagnosis of a survey.
 type Report struct {
 	// Outages has at most one entry for each reason. That of the whole cluster comes first.
 	Outages []Outage
-	// Fence is nil unless that outage has the reason Fenced.
-	Fence *Fence
+	// Fence is nil unless that outage has the reason Fenced. It has the new sequencer, and the ranges that it waits for, ascending.
+	Fence *adminpb.FenceStatus
 	// CatchingUp is true for the nodes that are known to be catching up.
 	CatchingUp map[uint64]bool
 
@@ -128,26 +122,26 @@ func (s Survey) sequencerOutage() Outage {
 }
 
 // fenceOutage explains the fence that a node reports. The fence is nil if none does.
-func (s Survey) fenceOutage() (Outage, *Fence) {
+func (s Survey) fenceOutage() (Outage, *adminpb.FenceStatus) {
 	for _, node := range slices.Sorted(maps.Keys(s.Loads)) {
 		reported := s.Loads[node].Fence
 		if len(reported.GetRanges()) == 0 {
 			continue
 		}
-		f := &Fence{Sequencer: node, Predecessor: reported.Predecessor}
+		f := &adminpb.FenceStatus{SequencerNodeId: node, PredecessorNodeId: reported.Predecessor}
 		open := slices.Collect(s.statesOf(reported.Ranges))
 		for _, x := range open {
-			f.Ranges = append(f.Ranges, x.Desc.RangeId)
+			f.RangeIds = append(f.RangeIds, x.Desc.RangeId)
 		}
 		// The ranges that have a quorum are about to elect a leader.
 		if lost := slices.DeleteFunc(slices.Clone(open), func(x RangeState) bool { return x.Reason() == "" }); len(lost) > 0 {
 			open = lost
 		}
-		o, predecessor := s.outageOf(Fenced, open), s.Members.Label(f.Predecessor)
+		o, predecessor := s.outageOf(Fenced, open), s.Members.Label(f.PredecessorNodeId)
 		o.What = fmt.Sprintf("Nothing is served: the new sequencer on %s waits for its predecessor on %s, or for a new leader in %s.",
 			s.Members.Label(node), predecessor, rangeList(open))
 		o.Action += " To keep one range from stopping the others again, run 'hawser cluster set fast-ranges=off' afterwards."
-		if !slices.Contains(o.Nodes, f.Predecessor) {
+		if !slices.Contains(o.Nodes, f.PredecessorNodeId) {
 			o.Action = fmt.Sprintf("Check that %s reaches the new sequencer. %s", predecessor, o.Action)
 		}
 		return o, f

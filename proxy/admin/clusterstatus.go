@@ -132,9 +132,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	}
 	resp.FailuresSurvived, resp.MetaFailuresSurvived, resp.RangeFailuresSurvived = min(meta, ranges), &meta, &ranges
 	resp.FailuresWanted = r.tolerance.failuresWanted()
-	if f := r.report.Fence; f != nil {
-		resp.Fence = &adminpb.FenceStatus{SequencerNodeId: f.Sequencer, PredecessorNodeId: f.Predecessor, RangeIds: f.Ranges}
-	}
+	resp.Fence = r.report.Fence
 	resp.Problems = v.problems(resp, r)
 	if len(resp.Problems) > 0 {
 		resp.Health = "degraded"
@@ -273,19 +271,10 @@ type replication struct {
 // replicas is unknown, each range's own voters are its target.
 func (v *clusterView) replication() replication {
 	settings := v.settings()
-	var voting []uint64
-	for _, n := range v.nodes.GetNodes() {
-		if !n.Role.IsLearner() {
-			voting = append(voting, n.NodeId)
-		}
-	}
+	voting := placementpb.NonLearners(v.nodes.GetNodes())
 	survey := availability.Survey{Members: v.nodes, MetaVoters: v.metaVoters, Ranges: v.ranges, Loads: v.loads, Serving: v.quorum}
 	r := replication{target: min(int(settings.GetReplicas()), len(voting)), rangeMargin: len(voting), lostOn: map[uint64]uint64{}, report: survey.Diagnose()}
 	r.tolerance = toleranceOf(v.nodes, settings)
-	var fenced []uint64
-	if r.report.Fence != nil {
-		fenced = r.report.Fence.Ranges
-	}
 	for x := range survey.RangeStates() {
 		r.rangeMargin = min(r.rangeMargin, x.CaughtUp-x.Majority())
 		if reason := x.Reason(); reason == availability.NodesDown || reason == availability.ReplicaCorrupt {
@@ -294,7 +283,7 @@ func (v *clusterView) replication() replication {
 			}
 		}
 		switch id := x.Desc.RangeId; {
-		case x.Reason() != "" || slices.Contains(fenced, id):
+		case x.Reason() != "" || slices.Contains(r.report.Fence.GetRangeIds(), id):
 			r.unavailable = append(r.unavailable, id)
 		case x.Working < cmp.Or(r.target, x.Voters):
 			r.underReplicated = append(r.underReplicated, id)

@@ -14,12 +14,9 @@ import (
 // single zone does not try to survive its loss, and has no such problem.
 func (v *clusterView) zoneProblems() (found []*adminpb.Problem) {
 	zoneOf := make(map[uint64]string)
-	var voting []uint64
+	voting := placementpb.NonLearners(v.nodes.GetNodes())
 	for _, n := range v.nodes.GetNodes() {
 		zoneOf[n.NodeId] = n.Zone
-		if !n.Role.IsLearner() {
-			voting = append(voting, n.NodeId)
-		}
 	}
 	if !slices.ContainsFunc(voting, func(node uint64) bool { return zoneOf[node] != zoneOf[voting[0]] }) {
 		return nil
