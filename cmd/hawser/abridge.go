@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 const (
@@ -16,15 +17,15 @@ const (
 
 // abridged returns the nodes and problems of a large cluster that an operator should see first, and
 // a sentence about the rest. A small cluster is returned whole.
-func (st clusterStatusJSON) abridged() (nodes []nodeStatusJSON, problems []problemJSON, note string) {
+func (st clusterStatus) abridged() (nodes []*adminpb.NodeStatus, problems []*adminpb.Problem, note string) {
 	if len(st.Nodes) <= listedNodes {
 		return st.Nodes, st.Problems, ""
 	}
-	rank := func(n nodeStatusJSON) int {
-		troubled := slices.ContainsFunc(st.Problems, func(p problemJSON) bool { return p.NodeID == n.ID })
-		return slices.Index([]bool{n.ID == st.SequencerNodeID, !n.Alive, troubled, n.Draining || n.Role != "voter", true}, true)
+	rank := func(n *adminpb.NodeStatus) int {
+		troubled := slices.ContainsFunc(st.Problems, func(p *adminpb.Problem) bool { return p.NodeId == n.NodeId })
+		return slices.Index([]bool{n.NodeId == st.SequencerNodeId, !n.Alive, troubled, n.Draining || n.Role != "voter", true}, true)
 	}
-	nodes = slices.SortedStableFunc(slices.Values(st.Nodes), func(a, b nodeStatusJSON) int { return rank(a) - rank(b) })[:listedNodes]
+	nodes = slices.SortedStableFunc(slices.Values(st.Nodes), func(a, b *adminpb.NodeStatus) int { return rank(a) - rank(b) })[:listedNodes]
 	ofKind := map[string]int{}
 	for _, p := range st.Problems {
 		if ofKind[p.Kind]++; p.Critical || ofKind[p.Kind] <= listedProblems {

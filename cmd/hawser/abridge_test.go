@@ -4,17 +4,19 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 func TestStatusOfAHundredNodesFitsAScreen(t *testing.T) {
-	st := clusterStatusJSON{Quorum: true, SequencerNodeID: 50, MetaVoters: []uint64{7, 31, 50, 62, 88}}
+	st := clusterStatus{&adminpb.ClusterStatusResponse{Quorum: true, SequencerNodeId: 50, MetaVoters: []uint64{7, 31, 50, 62, 88}}}
 	for id := uint64(1); id <= 100; id++ {
-		st.Nodes = append(st.Nodes, nodeStatusJSON{ID: id, Name: fmt.Sprint("n", id), Role: "voter", Alive: id <= 90})
+		st.Nodes = append(st.Nodes, &adminpb.NodeStatus{NodeId: id, Name: fmt.Sprint("n", id), Role: "voter", Alive: id <= 90})
 		if id > 90 {
-			st.Problems = append(st.Problems, problemJSON{Kind: "node-down", NodeID: id})
+			st.Problems = append(st.Problems, &adminpb.Problem{Kind: "node-down", NodeId: id})
 		}
 	}
-	st.Problems = append(st.Problems, problemJSON{Kind: "disk-low", NodeID: 70, Message: "low on space"})
+	st.Problems = append(st.Problems, &adminpb.Problem{Kind: "disk-low", NodeId: 70, Message: "low on space"})
 	text := func(all bool) string {
 		var b strings.Builder
 		st.printText(&output{w: &b}, all)
@@ -36,7 +38,7 @@ func TestStatusExplainsWhyIdleRangesHaveNoLeader(t *testing.T) {
 		leaders, unavailable uint64
 		quorum, idle         bool
 	}{{0, 0, true, true}, {2, 0, true, false}, {1, 1, true, false}, {0, 0, false, false}} {
-		st := clusterStatusJSON{Quorum: c.quorum, Ranges: 2, UnavailableRanges: c.unavailable, Nodes: []nodeStatusJSON{{Leaders: &c.leaders}, {}}}
+		st := clusterStatus{&adminpb.ClusterStatusResponse{Quorum: c.quorum, Ranges: 2, UnavailableRanges: c.unavailable, Nodes: []*adminpb.NodeStatus{{Leaders: &c.leaders}, {}}}}
 		var b strings.Builder
 		if st.printText(&output{w: &b}, false); strings.Contains(b.String(), "idle range") != c.idle {
 			t.Errorf("%+v:\n%s", c, &b)

@@ -94,20 +94,6 @@ type unreachableError struct{ error }
 
 func (e unreachableError) Unwrap() []error { return []error{e.error, online.ErrUnreachable} }
 
-// backupFileJSON is one line of `backup create -o json`.
-type backupFileJSON struct {
-	// Kind is "full", "incremental" or "unchanged". The last describes an existing file.
-	Kind      string        `json:"kind"`
-	Reason    online.Reason `json:"reason,omitempty"`
-	Backup    string        `json:"backup"`
-	File      string        `json:"file"`
-	ClusterID uint64        `json:"cluster_id"`
-	Revision  int64         `json:"revision"`
-	Time      string        `json:"time"`
-	Versions  int64         `json:"versions"`
-	Bytes     int64         `json:"bytes"`
-}
-
 func (c *backupCreate) StartingFull(why string) {
 	fmt.Fprintf(c.stderr, "Starting a full backup: %s.\n", config.PlainText(why))
 }
@@ -148,11 +134,12 @@ func (c *backupCreate) Unchanged(f *archive.File) {
 	}
 }
 
+// print reports a file, in JSON on one line. kind is "full", "incremental" or, for an existing file, "unchanged".
 func (c *backupCreate) print(f *archive.File, kind string, reason online.Reason, text string) {
 	c.printed = true
 	c.out.line("%s", text)
-	c.out.jsonLine(backupFileJSON{
-		Kind: kind, Reason: reason, Backup: f.Backup, File: f.Name(), ClusterID: f.ClusterID,
-		Revision: f.Revision, Time: timeText(f.Time), Versions: f.Versions, Bytes: f.Size,
-	})
+	c.out.jsonLine(append(object{{"kind", kind}}.withNonZero("reason", reason), object{
+		{"backup", f.Backup}, {"file", f.Name()}, {"cluster_id", f.ClusterID},
+		{"revision", f.Revision}, {"time", timeText(f.Time)}, {"versions", f.Versions}, {"bytes", f.Size},
+	}...))
 }

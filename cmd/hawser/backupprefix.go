@@ -18,8 +18,10 @@ import (
 // prefixRestore is `backup restore --prefix` once its point is found. It implements online.Operator.
 type prefixRestore struct {
 	*backupRestore
-	bar    *stageMeter
-	report restoredPrefixJSON
+	bar   *stageMeter
+	point *archive.Point
+	// plan is what was to be done.
+	plan tallyJSON
 	// replaces means that the plan changes or deletes keys.
 	replaces bool
 }
@@ -34,7 +36,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	if err != nil {
 		return err
 	}
-	p := &prefixRestore{backupRestore: r, bar: newStageMeter(r.stderr), report: restoredPrefixJSON{pointJSON: pointOf(point), DryRun: r.preview.dryRun}}
+	p := &prefixRestore{backupRestore: r, bar: newStageMeter(r.stderr), point: point}
 	fallbacks := []string{"."}
 	if !archive.IsURL(r.dir) {
 		fallbacks = append(fallbacks, r.dir)
@@ -45,7 +47,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 		AllowExposedKeys: r.member.AllowExposedKeys, AllowEncryptedObjects: r.preview.allowEncrypted, Yes: r.preview.yes, NamesAll: r.preview.listAll,
 	}, p)
 	if errors.Is(err, errDryRun) {
-		r.out.json(p.report)
+		r.out.json(p.json(done).with("dry_run", true))
 		return nil
 	}
 	p.bar.end(err == nil)
@@ -55,7 +57,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 
 // finish prints the result, or says what a failure has left and how to go on or back.
 func (r *prefixRestore) finish(ctx context.Context, done online.PrefixResult, err error) error {
-	report, keys := &r.report, &selection{selectors: []selector{{kind: byPrefix, key: done.Prefix}}}
+	keys := &selection{selectors: []selector{{kind: byPrefix, key: done.Prefix}}}
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
 	if err != nil {
 		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)
@@ -74,20 +76,26 @@ func (r *prefixRestore) finish(ctx context.Context, done online.PrefixResult, er
 		}
 		return err
 	}
-	report.Written, report.Kept, report.Deleted = done.Written, done.Kept, done.Deleted
-	report.LeasesGranted, report.UnknownLeases = done.LeasesGranted, len(done.UnknownLeases)
+	var undo string
 	if done.First != 0 {
-		report.UndoCommand = undoCommandLine(r.conn, keys, done.First-1, done.Last)
+		undo = undoCommandLine(r.conn, keys, done.First-1, done.Last)
 	}
-	r.out.json(report)
-	r.out.line("Restored prefix %q from %s (%s)", r.prefix, r.report.text(), counts)
+	r.out.json(r.json(done).withNonZero("undo_command", undo))
+	r.out.line("Restored prefix %q from %s (%s)", r.prefix, pointText(r.point), counts)
 	if done.Deleted > 0 {
 		r.out.line("Keys deleted because the backup lacks them: %d", done.Deleted)
 	}
-	if r.replaces && report.UndoCommand != "" {
-		r.out.line("To undo this: %s", report.UndoCommand)
+	if r.replaces && undo != "" {
+		r.out.line("To undo this: %s", undo)
 	}
 	return nil
+}
+
+func (r *prefixRestore) json(done online.PrefixResult) object {
+	return pointJSON(r.point, object{
+		{"written", done.Written}, {"kept", done.Kept}, {"deleted", done.Deleted},
+		{"leases_granted", done.LeasesGranted}, {"unknown_leases", len(done.UnknownLeases)}, {"plan", r.plan},
+	})
 }
 
 func (r *prefixRestore) Progress(stage backup.Stage, fraction float64) { r.bar.update(stage, fraction) }
@@ -99,10 +107,10 @@ func (r *prefixRestore) Warn(text string) { r.bar.warn(text) }
 func (r *prefixRestore) Review(ctx context.Context, plan *online.Rewrite, refusal error) error {
 	r.bar.end(true)
 	t := &plan.Tally
-	r.report.Plan, r.replaces = tallyOf(t), t[online.ActionChange].Count+t[online.ActionDelete].Count > 0
+	r.plan, r.replaces = tallyOf(t), t[online.ActionChange].Count+t[online.ActionDelete].Count > 0
 	if t[online.ActionCreate].Count+t[online.ActionChange].Count+t[online.ActionKeep].Count == 0 {
 		warn(r.stderr, fmt.Sprintf("The backup has no key with prefix %q at revision %d. If the keys were deleted before that, "+
-			"choose an earlier --time or --revision, or use `hawser undo`.", r.prefix, r.report.BackupRevision))
+			"choose an earlier --time or --revision, or use `hawser undo`.", r.prefix, r.point.Revision))
 	}
 	asks := refusal != nil && !r.preview.dryRun && r.interactive
 	if asks || r.preview.dryRun && !r.out.isJSON() {
@@ -110,7 +118,7 @@ func (r *prefixRestore) Review(ctx context.Context, plan *online.Rewrite, refusa
 		if asks {
 			out = r.stderr
 		}
-		fmt.Fprintf(out, "Restoring prefix %q from %s:\n", r.prefix, r.report.text())
+		fmt.Fprintf(out, "Restoring prefix %q from %s:\n", r.prefix, pointText(r.point))
 		if err := r.preview.show(out, plan, nil); err != nil {
 			return err
 		}

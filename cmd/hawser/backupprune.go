@@ -10,11 +10,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 )
 
-// prunedJSON is the output of `backup prune -o json`.
-type prunedJSON struct {
-	Removed []string `json:"removed"`
-}
-
 // backupPrune is `backup prune`.
 type backupPrune struct {
 	*app
@@ -36,7 +31,7 @@ func (c *backupPrune) run(cmd *cobra.Command, args []string) error {
 	if err = withBackupExitCode(err); err != nil && len(removed) == 0 {
 		return unchangedIfInterrupted(err)
 	}
-	c.out.json(prunedJSON{notNil(removed)})
+	c.out.json(object{{"removed", notNil(removed)}})
 	for _, id := range removed {
 		c.out.line("Removed backup %s", id)
 	}

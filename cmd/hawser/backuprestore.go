@@ -180,47 +180,13 @@ func (r *backupRestore) decodePrefixes() error {
 	return nil
 }
 
-// The JSON of `backup restore`.
-type (
-	pointJSON struct {
-		Backup string `json:"backup"`
-		// BackupRevision was current at or before Time.
-		BackupRevision int64  `json:"backup_revision"`
-		Time           string `json:"time"`
-	}
-	restoredMemberJSON struct {
-		pointJSON
-		// Revision is a lower bound if the cluster bumps it at its first start.
-		Revision  int64  `json:"revision"`
-		DataDir   string `json:"data_dir"`
-		ClusterID uint64 `json:"cluster_id"`
-		MemberID  uint64 `json:"member_id"`
-		Keys      int64  `json:"keys"`
-		Leases    int    `json:"leases"`
-		Ranges    int    `json:"ranges"`
-		// UnknownLeases counts those that got --unknown-lease-ttl.
-		UnknownLeases int `json:"unknown_leases"`
-	}
-	restoredPrefixJSON struct {
-		pointJSON
-		Written       int64 `json:"written"`
-		Kept          int64 `json:"kept"`
-		Deleted       int64 `json:"deleted"`
-		LeasesGranted int64 `json:"leases_granted"`
-		UnknownLeases int   `json:"unknown_leases"`
-		// Plan is what was to be done. With DryRun, nothing was.
-		Plan        tallyJSON `json:"plan"`
-		DryRun      bool      `json:"dry_run,omitempty"`
-		UndoCommand string    `json:"undo_command,omitempty"`
-	}
-)
-
-func pointOf(p *archive.Point) pointJSON {
-	return pointJSON{Backup: p.File().Backup, BackupRevision: p.Revision, Time: timeText(p.File().Time)}
+// pointJSON is the JSON of `backup restore`: the point, and then the rest. The revision was current at or before the time.
+func pointJSON(p *archive.Point, rest object) object {
+	return append(object{{"backup", p.File().Backup}, {"backup_revision", p.Revision}, {"time", timeText(p.File().Time)}}, rest...)
 }
 
-func (p pointJSON) text() string {
-	return fmt.Sprintf("revision %d of backup %s (saved at %s)", p.BackupRevision, p.Backup, p.Time)
+func pointText(p *archive.Point) string {
+	return fmt.Sprintf("revision %d of backup %s (saved at %s)", p.Revision, p.File().Backup, timeText(p.File().Time))
 }
 
 func (r *backupRestore) warnOfUnknownLeases(ids []int64) {
@@ -228,10 +194,7 @@ func (r *backupRestore) warnOfUnknownLeases(ids []int64) {
 	if len(ids) == 0 {
 		return
 	}
-	var names []string
-	for _, id := range ids[:min(len(ids), listed)] {
-		names = append(names, fmt.Sprintf("%016x", id))
-	}
+	names := each(ids[:min(len(ids), listed)], func(id int64) string { return fmt.Sprintf("%016x", id) })
 	if len(ids) > listed {
 		names = append(names, fmt.Sprintf("and %d more", len(ids)-listed))
 	}
@@ -249,15 +212,16 @@ func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point)
 		return err
 	}
 	r.warnOfUnknownLeases(done.UnknownLeases)
-	r.out.json(restoredMemberJSON{
-		pointJSON: pointOf(point), Revision: done.Revision, DataDir: cfg.DataDir, ClusterID: done.ClusterID, MemberID: done.NodeID,
-		Keys: done.Keys, Leases: done.Leases, Ranges: done.Ranges, UnknownLeases: len(done.UnknownLeases),
-	})
+	// The revision is a lower bound if the cluster bumps it at its first start.
+	r.out.json(pointJSON(point, object{
+		{"revision", done.Revision}, {"data_dir", cfg.DataDir}, {"cluster_id", done.ClusterID}, {"member_id", done.NodeID},
+		{"keys", done.Keys}, {"leases", done.Leases}, {"ranges", done.Ranges}, {"unknown_leases", len(done.UnknownLeases)},
+	}))
 	revision := strconv.FormatInt(done.Revision, 10)
 	if cfg.BumpAtStart {
 		revision = "bumped at the first start"
 	}
 	r.out.line("Restored %s into %s (revision: %s, keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)",
-		pointOf(point).text(), config.PlainText(cfg.DataDir), revision, done.Keys, done.Leases, done.Ranges, done.ClusterID, done.NodeID)
+		pointText(point), config.PlainText(cfg.DataDir), revision, done.Keys, done.Leases, done.Ranges, done.ClusterID, done.NodeID)
 	return nil
 }

@@ -22,22 +22,6 @@ const backupSettingsHelp = `
 
 const dayMs = uint64(24 * time.Hour / time.Millisecond)
 
-// backupSettingsJSON is a part of settingsJSON. An empty text and a zero duration stand for off.
-type backupSettingsJSON struct {
-	BackupURL            string `json:"backup_url"`
-	BackupIntervalMs     uint64 `json:"backup_interval_ms"`
-	BackupFullIntervalMs uint64 `json:"backup_full_interval_ms"`
-	BackupRetentionMs    uint64 `json:"backup_retention_ms"`
-	BackupHoldMs         uint64 `json:"backup_hold_ms"`
-	BackupRecipients     string `json:"backup_recipients"`
-}
-
-func backupSettingsOf(s *adminpb.ClusterSettings) backupSettingsJSON {
-	return backupSettingsJSON{
-		s.GetBackupUrl(), s.GetBackupIntervalMs(), s.GetBackupFullIntervalMs(), s.GetBackupRetentionMs(), s.GetBackupHoldMs(), s.GetBackupRecipients(),
-	}
-}
-
 var backupSettings = []setting{
 	fieldSetting("backup-url", func(s *adminpb.ClusterSettings) **string { return &s.BackupUrl }, parseBackupURL,
 		func(url string) string { return printable(cmp.Or(url, "off")) }),
@@ -99,25 +83,25 @@ func (d setting) ofBackupPolicy() setting {
 	}, d.format}
 }
 
-// backupStatusJSON is a part of `cluster status`.
-type backupStatusJSON struct {
-	URL        string  `json:"url"`
-	AgeSeconds float64 `json:"age_seconds"`
-	// LastSuccess is null until a backup has finished. The age then counts from the first attempt.
-	LastSuccess *string `json:"last_success"`
-	Revision    int64   `json:"revision"`
-	File        string  `json:"file"`
-	Error       string  `json:"error"`
-	NodeID      uint64  `json:"node_id"`
+// backupStatusJSON is a part of `cluster status`. The last success is null until a backup has finished. The age then
+// counts from the first attempt.
+func backupStatusJSON(b *adminpb.BackupStatus) object {
+	return fields(b, "url").
+		with("age_seconds", float64(b.GetAgeMs())/1000).
+		with("last_success", unixMsText(b.GetSuccessUnixMs())).
+		and(b, "revision", "file", "error", "node_id")
 }
 
-func (b backupStatusJSON) text() string {
+func backupStatusText(b *adminpb.BackupStatus) string {
+	if b == nil {
+		return "off"
+	}
 	text := "none yet"
-	if b.LastSuccess != nil {
-		text = fmt.Sprintf("%v ago at revision %d", time.Duration(b.AgeSeconds)*time.Second, b.Revision)
+	if b.SuccessUnixMs != 0 {
+		text = fmt.Sprintf("%v ago at revision %d", time.Duration(b.AgeMs/1000)*time.Second, b.Revision)
 	}
 	if b.Error != "" {
 		text += ", failing"
 	}
-	return text + ", to " + printable(b.URL)
+	return text + ", to " + printable(b.Url)
 }

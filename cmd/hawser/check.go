@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -21,14 +22,14 @@ const exitCorrupt = 9
 // rangeCheck is `range check`. It collects the results as they arrive.
 type rangeCheck struct {
 	env
-	checkJSON
-	started  bool
-	names    map[uint64]string
-	outcomes map[adminpb.RangeCheck_Outcome]uint64
+	// finished is false if the check ended before the last range.
+	started, finished bool
+	names             map[uint64]string
+	results           []*adminpb.RangeCheck
 }
 
 func rangeCheckCommand(e env) *cobra.Command {
-	r := &rangeCheck{env: e, checkJSON: checkJSON{Ranges: []rangeCheckJSON{}}, outcomes: map[adminpb.RangeCheck_Outcome]uint64{}}
+	r := &rangeCheck{env: e}
 	return &cobra.Command{
 		Use:   "check [ID...]",
 		Short: "Compare the replicas of ranges, and replace those that are corrupt",
@@ -41,34 +42,6 @@ Exit codes: 9 if it found corruption, 7 if some replicas could not be compared.`
 		RunE: r.run,
 	}
 }
-
-// The JSON of `range check`.
-type (
-	checkJSON struct {
-		// Finished is false if the check ended before the last range.
-		Finished bool             `json:"finished"`
-		Ranges   []rangeCheckJSON `json:"ranges"`
-	}
-	rangeCheckJSON struct {
-		RangeID  uint64             `json:"range_id"`
-		Outcome  string             `json:"outcome"`
-		Revision int64              `json:"revision"`
-		Replicas []replicaCheckJSON `json:"replicas"`
-	}
-	replicaCheckJSON struct {
-		NodeID    uint64 `json:"node_id"`
-		NodeName  string `json:"node_name"`
-		ReplicaID uint64 `json:"replica_id"`
-		State     string `json:"state"`
-		Hash      string `json:"hash"`
-		Versions  uint64 `json:"versions"`
-		Bytes     uint64 `json:"bytes"`
-		Error     string `json:"error,omitempty"`
-		// Rebuilt counts the mismatches of derived state that the check repaired.
-		Rebuilt        uint64 `json:"rebuilt"`
-		DerivedChecked bool   `json:"derived_checked"`
-	}
-)
 
 func (r *rangeCheck) run(cmd *cobra.Command, args []string) error {
 	req := &adminpb.CheckRangesRequest{}
@@ -113,51 +86,59 @@ func (r *rangeCheck) receive(ctx context.Context, srv *admin, req *adminpb.Check
 			late.Stop()
 			r.started, r.names = true, resp.Nodes
 		} else {
-			r.add(resp.Result)
+			r.results = append(r.results, resp.Result)
 		}
 		meter.update(time.Now(), &adminpb.PlannerJob{Id: "check", RemainingRanges: resp.RemainingRanges})
 	}
-	if r.Finished = err == io.EOF; r.Finished {
+	if r.finished = err == io.EOF; r.finished {
 		return nil
 	}
 	return err
 }
 
-func (r *rangeCheck) add(c *adminpb.RangeCheck) {
-	out := rangeCheckJSON{RangeID: c.RangeId, Outcome: adminpb.EnumWord(c.Outcome, "OUTCOME_"), Revision: c.Revision}
-	for _, x := range c.Replicas {
-		out.Replicas = append(out.Replicas, replicaCheckJSON{
-			NodeID: x.NodeId, NodeName: r.names[x.NodeId], ReplicaID: x.ReplicaId, State: adminpb.EnumWord(x.State, "STATE_"),
-			Hash: hex.EncodeToString(x.Hash), Versions: x.Versions, Bytes: x.Bytes, Error: x.Error,
-			Rebuilt: x.Rebuilt, DerivedChecked: x.DerivedChecked,
-		})
-	}
-	r.Ranges = append(r.Ranges, out)
-	r.outcomes[c.Outcome]++
+// count returns the number of ranges with an outcome.
+func (r *rangeCheck) count(outcome adminpb.RangeCheck_Outcome) int {
+	return len(slices.DeleteFunc(slices.Clone(r.results), func(c *adminpb.RangeCheck) bool { return c.Outcome != outcome }))
+}
+
+func (r *rangeCheck) resultJSON(c *adminpb.RangeCheck) object {
+	replicas := each(c.Replicas, func(x *adminpb.ReplicaCheck) object {
+		return fields(x, "node_id").
+			with("node_name", r.names[x.NodeId]).
+			and(x, "replica_id").
+			with("state", adminpb.EnumWord(x.State, "STATE_")).
+			with("hash", hex.EncodeToString(x.Hash)).
+			and(x, "versions", "bytes", "error,omitempty", "rebuilt", "derived_checked")
+	})
+	return fields(c, "range_id").
+		with("outcome", adminpb.EnumWord(c.Outcome, "OUTCOME_")).
+		and(c, "revision").
+		with("replicas", nullUnless(len(replicas) > 0, replicas))
 }
 
 // print lists the replicas of the ranges that are not consistent or were repaired, and then the totals.
 func (r *rangeCheck) print() {
-	r.out.json(r.checkJSON)
+	r.out.json(object{{"finished", r.finished}, {"ranges", each(r.results, r.resultJSON)}})
 	var rows [][]string
 	var rebuilt uint64
-	for _, c := range r.Ranges {
-		if c.Outcome == "consistent" && !slices.ContainsFunc(c.Replicas, func(x replicaCheckJSON) bool { return x.Rebuilt > 0 }) {
+	for _, c := range r.results {
+		if c.Outcome == adminpb.RangeCheck_OUTCOME_CONSISTENT && !slices.ContainsFunc(c.Replicas, func(x *adminpb.ReplicaCheck) bool { return x.Rebuilt > 0 }) {
 			continue
 		}
 		for _, x := range c.Replicas {
+			detail := x.Error
 			if x.Rebuilt > 0 {
 				rebuilt++
-				x.Error = strings.TrimSuffix("its derived state was wrong, and is rebuilt; "+x.Error, "; ")
+				detail = strings.TrimSuffix("its derived state was wrong, and is rebuilt; "+detail, "; ")
 			}
-			rows = append(rows, cells(c.RangeID, c.Revision, printable(nodeName(x.NodeID, r.names)), x.State,
-				orDash(x.Hash[:min(len(x.Hash), 12)]), x.Versions, orDash(printable(x.Error))))
+			rows = append(rows, cells(c.RangeId, c.Revision, printable(nodeName(x.NodeId, r.names)), adminpb.EnumWord(x.State, "STATE_"),
+				orDash(fmt.Sprintf("%.6x", x.Hash)), x.Versions, orDash(printable(detail))))
 		}
 	}
 	if len(rows) > 0 {
 		r.out.table([]string{"RANGE", "REVISION", "NODE", "STATE", "HASH", "VERSIONS", "DETAIL"}, rows)
 	}
-	r.out.line("Checked %s: %d consistent.", risk.Amount(len(r.Ranges), "range"), r.outcomes[adminpb.RangeCheck_OUTCOME_CONSISTENT])
+	r.out.line("Checked %s: %d consistent.", risk.Amount(len(r.results), "range"), r.count(adminpb.RangeCheck_OUTCOME_CONSISTENT))
 	if rebuilt > 0 {
 		r.out.line("Rebuilt the derived state of %s.", risk.Amount(rebuilt, "replica"))
 	}
@@ -165,13 +146,13 @@ func (r *rangeCheck) print() {
 
 // verdict returns the error for the worst outcome.
 func (r *rangeCheck) verdict() error {
-	if n := r.outcomes[adminpb.RangeCheck_OUTCOME_NO_MAJORITY]; n > 0 {
+	if n := r.count(adminpb.RangeCheck_OUTCOME_NO_MAJORITY); n > 0 {
 		return failf(exitCorrupt, "replicas differ without a majority in %s, so the CORRUPT alarm is raised: start any stopped nodes and check again, or restore a backup", risk.Amount(n, "range"))
 	}
-	if n := r.outcomes[adminpb.RangeCheck_OUTCOME_CORRUPT]; n > 0 {
+	if n := r.count(adminpb.RangeCheck_OUTCOME_CORRUPT); n > 0 {
 		return failf(exitCorrupt, `found corrupt replicas in %s; they are stopped, and the planner replaces them if it is on and good copies remain: see "hawser job list"`, risk.Amount(n, "range"))
 	}
-	if n := r.outcomes[adminpb.RangeCheck_OUTCOME_INCOMPLETE]; n > 0 && r.Finished {
+	if n := r.count(adminpb.RangeCheck_OUTCOME_INCOMPLETE); n > 0 && r.finished {
 		return failf(exitPrecondition, "some replicas of %s could not be compared; check again when their nodes are up", risk.Amount(n, "range"))
 	}
 	return nil

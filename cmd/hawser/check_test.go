@@ -58,8 +58,8 @@ func TestRangeCheckExitCodes(t *testing.T) {
 
 func TestRangeCheckNamesRebuiltReplicas(t *testing.T) {
 	var out strings.Builder
-	r := rangeCheck{env: env{app: &app{out: output{w: &out}}}, names: map[uint64]string{1: "n1"}, outcomes: map[adminpb.RangeCheck_Outcome]uint64{}}
-	r.add(&adminpb.RangeCheck{Outcome: adminpb.RangeCheck_OUTCOME_CONSISTENT, Replicas: []*adminpb.ReplicaCheck{{NodeId: 1, Rebuilt: 2}}})
+	r := rangeCheck{env: env{app: &app{out: output{w: &out}}}, names: map[uint64]string{1: "n1"}}
+	r.results = append(r.results, &adminpb.RangeCheck{Outcome: adminpb.RangeCheck_OUTCOME_CONSISTENT, Replicas: []*adminpb.ReplicaCheck{{NodeId: 1, Rebuilt: 2}}})
 	if r.print(); r.verdict() != nil || !strings.Contains(out.String(), "n1") || !strings.Contains(out.String(), "derived state of 1 replica.") {
 		t.Errorf("%v:\n%s", r.verdict(), &out)
 	}

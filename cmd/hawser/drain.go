@@ -9,12 +9,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// drainJSON is the JSON of `node drain` and `node undrain`.
-type drainJSON struct {
-	*jobResultJSON
-	NodeID uint64 `json:"node_id"`
-}
-
 func nodeDrainCommand(e env) *cobra.Command {
 	j := &job{env: e}
 	return j.addFlags(&cobra.Command{
@@ -37,7 +31,7 @@ func (j *job) drainNode(ctx context.Context, args []string) error {
 	}
 	return j.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
 		return srv.DrainNode(ctx, &adminpb.DrainNodeRequest{NodeId: nodes[0], Poll: poll})
-	}, drainJSON{&j.result, nodes[0]}, fmt.Sprintf("Node %s holds no ranges.", printable(args[0])))
+	}, object{{"node_id", nodes[0]}}, fmt.Sprintf("Node %s holds no ranges.", printable(args[0])))
 }
 
 // undrainNode is `node undrain`, a job that is done at once.
@@ -49,5 +43,5 @@ func (j *job) undrainNode(ctx context.Context, args []string) error {
 	return j.follow(ctx, func(ctx context.Context, srv *admin, _ bool) (*adminpb.JobProgress, error) {
 		_, err := srv.UndrainNode(ctx, &adminpb.UndrainNodeRequest{NodeId: nodes[0]})
 		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_DONE}, err
-	}, drainJSON{&j.result, nodes[0]}, fmt.Sprintf("Node %s can hold ranges again.", printable(args[0])))
+	}, object{{"node_id", nodes[0]}}, fmt.Sprintf("Node %s can hold ranges again.", printable(args[0])))
 }

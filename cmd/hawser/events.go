@@ -47,38 +47,24 @@ func (c *clusterEvents) run(cmd *cobra.Command, kinds []string) error {
 	return show(cmd.Context(), c.env, (*admin).ListEvents, &c.request, c.print)
 }
 
-// The JSON of `cluster events`.
-type (
-	eventsJSON struct {
-		Events  []eventJSON  `json:"events"`
-		Servers []serverJSON `json:"servers"`
-	}
-	eventJSON struct {
-		UnixMs    int64    `json:"unix_ms"`
-		Late      bool     `json:"late"`
-		Kind      string   `json:"kind"`
-		Message   string   `json:"message"`
-		NodeID    uint64   `json:"node_id"`
-		Observers []uint64 `json:"observers"`
-	}
-)
-
 func (c *clusterEvents) print(resp *adminpb.ListEventsResponse) {
-	out := eventsJSON{Events: []eventJSON{}, Servers: warnOfServers(c.stderr, resp.Servers)}
+	event := func(e *adminpb.ClusterEvent) object {
+		return fields(e, "unix_ms", "late", "kind", "message", "node_id", "observers,null")
+	}
+	servers := warnOfServers(c.stderr, resp.Servers)
+	c.out.json(object{{"events", each(resp.Events, event)}, {"servers", servers}})
 	names := map[uint64]string{}
 	for _, s := range resp.Servers {
 		names[s.GetId()] = s.GetName()
 	}
 	var rows [][]string
 	for _, e := range resp.Events {
-		out.Events = append(out.Events, eventJSON{e.UnixMs, e.Late, e.Kind, e.Message, e.NodeId, e.Observers})
 		at := time.UnixMilli(e.UnixMs).UTC().Format(time.RFC3339)
 		if e.Late {
 			at += " or earlier"
 		}
 		rows = append(rows, []string{at, e.Kind, observersText(e.Observers, names), e.Message})
 	}
-	c.out.json(out)
 	if len(rows) == 0 {
 		c.out.line("No such events.")
 	} else {
@@ -91,10 +77,7 @@ func observersText(ids []uint64, names map[uint64]string) string {
 	if len(ids) > 3 {
 		return fmt.Sprintf("%d members", len(ids))
 	}
-	var list []string
-	for _, id := range ids {
-		list = append(list, cmp.Or(names[id], fmt.Sprintf("%x", id)))
-	}
+	list := each(ids, func(id uint64) string { return cmp.Or(names[id], fmt.Sprintf("%x", id)) })
 	slices.Sort(list)
 	return strings.Join(list, ",")
 }

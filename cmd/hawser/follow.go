@@ -23,7 +23,10 @@ type job struct {
 	env
 	noWait   bool
 	retryFor time.Duration
-	result   jobResultJSON
+	// state is empty until a server has answered, and then "done", "running", "cancelled" or, for a dry run, "planned".
+	state string
+	// id is empty if the work was complete at once.
+	id string
 }
 
 func (j *job) addFlags(cmd *cobra.Command) *cobra.Command {
@@ -35,12 +38,9 @@ func (j *job) addFlags(cmd *cobra.Command) *cobra.Command {
 // jobCall starts a job or, with poll, asks for its progress.
 type jobCall func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error)
 
-// jobResultJSON is the part that the JSON of all such commands has in common.
-type jobResultJSON struct {
-	// State is "done", "running", "cancelled" or, for a dry run, "planned".
-	State string `json:"state"`
-	// JobID is empty if the work was complete at once.
-	JobID string `json:"job_id"`
+// printJSON prints what the JSON of all such commands has in common, and the details of one.
+func (j *job) printJSON(details object) {
+	j.out.json(append(object{{"state", j.state}, {"job_id", j.id}}, details...))
 }
 
 // startingJob runs a command that explains an interruption itself from the request for its job on.
@@ -68,36 +68,35 @@ func (j *job) nodes(ctx context.Context, texts ...string) ([]uint64, error) {
 	return ids, err
 }
 
-// follow starts a job and waits for its end. It then prints asJSON, which must point to j.result,
-// or the sentence done.
-func (j *job) follow(ctx context.Context, request jobCall, asJSON any, done string) error {
+// follow starts a job and waits for its end. It then prints its JSON with some details, or the sentence done.
+func (j *job) follow(ctx context.Context, request jobCall, details object, done string) error {
 	err := j.wait(ctx, request)
-	if j.result.State != "" {
-		j.out.json(asJSON)
+	if j.state != "" {
+		j.printJSON(details)
 	}
-	if j.result.State == "done" {
+	if j.state == "done" {
 		j.out.line("%s", done)
 	} else if err == nil {
-		j.out.line(`Started job %s. Follow it with "hawser job list".`, printable(j.result.JobID))
+		j.out.line(`Started job %s. Follow it with "hawser job list".`, printable(j.id))
 	}
 	return err
 }
 
-// wait starts a job and, without --no-wait, polls it until it ends. It keeps j.result current.
+// wait starts a job and, without --no-wait, polls it until it ends. It keeps j.state current.
 func (j *job) wait(ctx context.Context, request jobCall) error {
 	meter := newJobMeter(j.stderr)
 	defer meter.erase()
 	var message string
 	send := func(ctx context.Context, srv *admin) error {
-		progress, err := request(ctx, srv, j.result.State != "")
+		progress, err := request(ctx, srv, j.state != "")
 		switch message = progress.GetMessage(); {
 		case err != nil:
 		case progress.State == adminpb.JobProgress_STATE_DONE:
-			j.result.State = "done"
+			j.state = "done"
 		case progress.State == adminpb.JobProgress_STATE_CANCELLED:
-			j.result.State = "cancelled"
+			j.state = "cancelled"
 		default:
-			if j.result = (jobResultJSON{State: "running", JobID: progress.Job.GetId()}); !j.noWait {
+			if j.state, j.id = "running", progress.Job.GetId(); !j.noWait {
 				meter.update(time.Now(), progress.Job)
 			}
 		}
@@ -106,15 +105,15 @@ func (j *job) wait(ctx context.Context, request jobCall) error {
 	if err := j.conn.change(ctx, send, `the job may have started; check with "hawser job list"`); err != nil {
 		return err
 	}
-	unanswered, err := j.conn.poll(ctx, j.retryFor, meter, send, func() bool { return j.noWait || j.result.State != "running" })
-	switch id := printable(j.result.JobID); {
+	unanswered, err := j.conn.poll(ctx, j.retryFor, meter, send, func() bool { return j.noWait || j.state != "running" })
+	switch id := printable(j.id); {
 	case errors.Is(err, context.Canceled):
 		return failf(exitInterrupted, "interrupted; job %[1]s keeps running: repeat the command to follow it, or run \"hawser job cancel %[1]s\"", id)
 	case unanswered:
 		return fmt.Errorf("%w; job %s continues when the cluster has a quorum; repeat the command to follow it", err, id)
-	case j.result.State == "cancelled":
+	case j.state == "cancelled":
 		return failf(exitCancelled, "%s; what it had completed stays", printable(cmp.Or(message, "the job was cancelled")))
-	case j.result.State == "done" && message != "":
+	case j.state == "done" && message != "":
 		meter.notify("Note: " + printable(message) + ".")
 	}
 	return err

@@ -155,7 +155,13 @@ move   7      n1    "\x1b[2J"  64 MiB   zone
 		t.Errorf("code %d:\n%s", code, stdout)
 	}
 	_, stdout, _ := execute(t, "", "rebalance", "--dry-run", "-o", "json", "--endpoints", addr)
-	out := rebalanceJSON{jobResultJSON: &jobResultJSON{}}
+	var out struct {
+		State     string
+		PlanBytes uint64 `json:"plan_bytes"`
+		Plan      []struct {
+			ToNodeID uint64 `json:"to_node_id"`
+		}
+	}
 	if err := json.Unmarshal([]byte(stdout), &out); err != nil || out.State != "planned" || out.PlanBytes != 64<<20 || out.Plan[1].ToNodeID != 0xdef {
 		t.Errorf("%v: %s", err, stdout)
 	}

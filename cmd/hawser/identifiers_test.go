@@ -110,7 +110,7 @@ func TestCommandsAcceptWhatOthersPrint(t *testing.T) {
 	run(`limit remove "alice"`, exitNotFound, `user "\"alice\"" does not exist`)
 	run(`limit remove --key-format quoted "alice"`, 0, `Removed the limits of "alice"`)
 
-	var file backupFileJSON
+	var file struct{ Backup, File string }
 	location := filepath.Join(t.TempDir(), "backups")
 	decode(run("backup create -o json "+location, 0, ""), &file)
 	run(`tenant create a --key-format quoted --prefix "/t\x00/" --users "alice"`, 0, `1 a "/t\x00/"`)

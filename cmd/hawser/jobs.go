@@ -27,69 +27,36 @@ similar work again, unless you run "hawser cluster set planner=off".`,
 	return cmd
 }
 
-// The JSON of `job list`.
-type (
-	jobsJSON struct {
-		Jobs []jobJSON `json:"jobs"`
-	}
-	jobJSON struct {
-		Kind        string `json:"kind"`
-		NodeID      uint64 `json:"node_id"`
-		NodeName    string `json:"node_name"`
-		State       string `json:"state"`
-		GroupsDone  uint64 `json:"groups_done"`
-		GroupsTotal uint64 `json:"groups_total"`
-		// The remaining fields are for the planner's jobs. A change of members has no ID.
-		ID              string `json:"id,omitempty"`
-		RangeID         uint64 `json:"range_id,omitempty"`
-		TargetNodeID    uint64 `json:"target_node_id,omitempty"`
-		Reason          string `json:"reason,omitempty"`
-		RemainingBytes  uint64 `json:"remaining_bytes,omitempty"`
-		RemainingRanges uint64 `json:"remaining_ranges,omitempty"`
-		Blocked         string `json:"blocked,omitempty"`
-	}
-	cancelJSON struct {
-		ID        string `json:"id"`
-		Cancelled bool   `json:"cancelled"`
-	}
-)
-
-// printJobs prints the answer of `job list`.
+// printJobs prints the answer of `job list`. A change of members has no ID.
 func (e env) printJobs(resp *adminpb.ListJobsResponse) {
-	list := jobsJSON{Jobs: []jobJSON{}}
+	jobs := []object{}
 	var rows [][]string
-	for _, j := range resp.GetJobs() {
-		list.Jobs = append(list.Jobs, jobJSON{
-			Kind: j.GetKind(), NodeID: j.GetNodeId(), NodeName: j.GetNodeName(), State: j.GetState(),
-			GroupsDone: j.GetGroupsDone(), GroupsTotal: j.GetGroupsTotal(),
-		})
-		rows = append(rows, []string{
-			j.GetKind(), strconv.FormatUint(j.GetNodeId(), 16), orDash(j.GetNodeName()), j.GetState(),
-			fmt.Sprintf("%d/%d", j.GetGroupsDone(), j.GetGroupsTotal()), "-", "-",
-		})
+	for _, j := range resp.Jobs {
+		jobs = append(jobs, fields(j, "kind", "node_id", "node_name", "state", "groups_done", "groups_total"))
+		rows = append(rows, []string{j.Kind, strconv.FormatUint(j.NodeId, 16), orDash(j.NodeName), j.State, fmt.Sprintf("%d/%d", j.GroupsDone, j.GroupsTotal), "-", "-"})
 	}
-	for _, j := range resp.GetPlannerJobs() {
-		job := jobJSON{
-			Kind: j.Kind, NodeID: j.NodeId, NodeName: resp.Nodes[j.NodeId], State: "running", ID: j.Id, RangeID: j.RangeId, TargetNodeID: j.TargetNodeId,
-			Reason: j.Reason, RemainingBytes: j.RemainingBytes, RemainingRanges: j.RemainingRanges, Blocked: j.Blocked,
-		}
+	for _, j := range resp.PlannerJobs {
+		state := "running"
 		if j.Blocked != "" {
-			job.State = "blocked"
+			state = "blocked"
 		}
-		list.Jobs = append(list.Jobs, job)
-		rows = append(rows, plannerJobRow(job, resp.Nodes))
+		jobs = append(jobs, fields(j, "kind", "node_id").
+			with("node_name", resp.Nodes[j.NodeId]).with("state", state).with("groups_done", 0).with("groups_total", 0).
+			and(j, "id,omitempty", "range_id,omitempty", "target_node_id,omitempty", "reason,omitempty",
+				"remaining_bytes,omitempty", "remaining_ranges,omitempty", "blocked,omitempty"))
+		rows = append(rows, plannerJobRow(j, state, resp.Nodes))
 	}
-	e.out.json(list)
+	e.out.json(object{{"jobs", jobs}})
 	e.out.table([]string{"KIND", "NODE", "NAME", "STATE", "PROGRESS", "ID", "DETAIL"}, rows)
 }
 
-func plannerJobRow(j jobJSON, names map[uint64]string) []string {
+func plannerJobRow(j *adminpb.PlannerJob, state string, names map[uint64]string) []string {
 	var detail []string
-	if j.RangeID != 0 {
-		detail = append(detail, fmt.Sprint("range ", j.RangeID))
+	if j.RangeId != 0 {
+		detail = append(detail, fmt.Sprint("range ", j.RangeId))
 	}
-	if j.TargetNodeID != 0 {
-		detail = append(detail, "to "+nodeName(j.TargetNodeID, names))
+	if j.TargetNodeId != 0 {
+		detail = append(detail, "to "+nodeName(j.TargetNodeId, names))
 	}
 	if j.Reason != "" {
 		detail = append(detail, "("+j.Reason+")")
@@ -98,7 +65,7 @@ func plannerJobRow(j jobJSON, names map[uint64]string) []string {
 		detail = append(detail, j.Blocked)
 	}
 	progress := fmt.Sprintf("%s, %s left", risk.Amount(j.RemainingRanges, "range"), sizeText(j.RemainingBytes))
-	return []string{j.Kind, nodeName(j.NodeID, nil), orDash(j.NodeName), j.State, progress, orDash(j.ID), orDash(strings.Join(detail, " "))}
+	return []string{j.Kind, nodeName(j.NodeId, nil), orDash(names[j.NodeId]), state, progress, orDash(j.Id), orDash(strings.Join(detail, " "))}
 }
 
 // cancelJob is `job cancel`.
@@ -108,7 +75,7 @@ func (e env) cancelJob(cmd *cobra.Command, args []string) error {
 		return failf(exitUsage, "%q is not a job ID: see \"hawser job list\"", id)
 	}
 	return show(cmd.Context(), e, (*admin).CancelJob, &adminpb.CancelJobRequest{Id: id}, func(*adminpb.CancelJobResponse) {
-		e.out.json(cancelJSON{ID: id, Cancelled: true})
+		e.out.json(object{{"id", id}, {"cancelled", true}})
 		e.out.line("Cancelled job %s.", id)
 	})
 }

@@ -38,28 +38,20 @@ func addLimitFlags(cmd *cobra.Command, r *adminpb.Limit) {
 	addBoundFlag(cmd, &r.Leases, "leases", false, "most leases in the cluster")
 }
 
-// limitJSON has 0 for no bound.
-type limitJSON struct {
-	User              string `json:"user"`
-	RequestsPerSecond int64  `json:"requests_per_second"`
-	BytesPerSecond    int64  `json:"bytes_per_second"`
-	Watchers          int64  `json:"watchers"`
-	Leases            int64  `json:"leases"`
+// limitFields are the bounds of a limit in JSON, which has 0 for none.
+var limitFields = []string{"requests_per_second", "bytes_per_second", "watchers", "leases"}
+
+// limitCells are those bounds in a table.
+func limitCells(l *adminpb.Limit) []string {
+	return []string{countBoundText(l.GetRequestsPerSecond()), sizeBoundText(l.GetBytesPerSecond()), countBoundText(l.GetWatchers()), countBoundText(l.GetLeases())}
 }
 
 // printLimits prints the answer of `limit list`.
 func (e env) printLimits(resp *adminpb.ListLimitsResponse) {
-	limits := []limitJSON{}
-	var rows [][]string
-	for _, u := range resp.Limits {
-		j := limitJSON{u.User, u.GetRequestsPerSecond(), u.GetBytesPerSecond(), u.GetWatchers(), u.GetLeases()}
-		limits = append(limits, j)
-		rows = append(rows, []string{
-			countBoundText(j.RequestsPerSecond), sizeBoundText(j.BytesPerSecond), countBoundText(j.Watchers), countBoundText(j.Leases), adminpb.KeyText([]byte(j.User)),
-		})
-	}
-	e.out.json(map[string]any{"limits": limits})
-	e.out.table([]string{"REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USER"}, rows)
+	e.out.json(object{{"limits", each(resp.Limits, func(l *adminpb.Limit) object { return fields(l, "user").and(l, limitFields...) })}})
+	e.out.table([]string{"REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USER"}, each(resp.Limits, func(l *adminpb.Limit) []string {
+		return append(limitCells(l), adminpb.KeyText([]byte(l.User)))
+	}))
 }
 
 // limitSet is `limit set` and, with bounds of 0, `limit remove`. It shows its user's limits afterwards.

@@ -11,21 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// The JSON of `range move` and `range merge`.
-type (
-	moveJSON struct {
-		*jobResultJSON
-		RangeID    uint64 `json:"range_id"`
-		FromNodeID uint64 `json:"from_node_id"`
-		ToNodeID   uint64 `json:"to_node_id"`
-	}
-	mergeJSON struct {
-		*jobResultJSON
-		RangeID      uint64 `json:"range_id"`
-		RightRangeID uint64 `json:"right_range_id"`
-	}
-)
-
 func rangeMoveCommand(e env) *cobra.Command {
 	j := &job{env: e}
 	return j.addFlags(&cobra.Command{
@@ -58,7 +43,8 @@ func (j *job) moveRange(ctx context.Context, args []string) error {
 			return srv.MoveRange(ctx, request)
 		}
 		return progress, err
-	}, moveJSON{&j.result, id, nodes[0], nodes[1]}, fmt.Sprintf("Moved range %d from %s to %s.", id, printable(args[1]), printable(args[2])))
+	}, object{{"range_id", id}, {"from_node_id", nodes[0]}, {"to_node_id", nodes[1]}},
+		fmt.Sprintf("Moved range %d from %s to %s.", id, printable(args[1]), printable(args[2])))
 }
 
 func rangeMergeCommand(e env) *cobra.Command {
@@ -89,5 +75,5 @@ func (j *job) mergeRange(ctx context.Context, args []string) error {
 	right := left.GetRightRangeId()
 	return j.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
 		return srv.MergeRange(ctx, &adminpb.MergeRangeRequest{RangeId: id, RightRangeId: right, Poll: poll})
-	}, mergeJSON{&j.result, id, right}, fmt.Sprintf("Merged range %d into range %d.", right, id))
+	}, object{{"range_id", id}, {"right_range_id", right}}, fmt.Sprintf("Merged range %d into range %d.", right, id))
 }

@@ -20,55 +20,28 @@ func nodeCommand(a *app) *cobra.Command {
 	return cmd
 }
 
-// The JSON of `node list`.
-type (
-	nodesJSON struct {
-		Nodes []nodeJSON `json:"nodes"`
-	}
-	nodeJSON struct {
-		ID         uint64   `json:"id"`
-		Name       string   `json:"name"`
-		PeerURLs   []string `json:"peer_urls"`
-		ClientURLs []string `json:"client_urls"`
-		Version    string   `json:"version"`
-		Alive      bool     `json:"alive"`
-		Replicas   uint64   `json:"replicas"`
-		Zone       string   `json:"zone"`
-		Role       string   `json:"role"`
-		Draining   bool     `json:"draining"`
-		// Load is null if the node does not answer.
-		Load *nodeLoadJSON `json:"load"`
-	}
-	nodeLoadJSON struct {
-		Leaders       uint64 `json:"leaders"`
-		DiskUsedBytes uint64 `json:"disk_used_bytes"`
-		DiskFreeBytes uint64 `json:"disk_free_bytes"`
-	}
-)
-
 // printNodes prints the answer of `node list`.
 func (e env) printNodes(resp *adminpb.ListNodesResponse) {
-	list := nodesJSON{Nodes: []nodeJSON{}}
-	var rows [][]string
-	for _, n := range resp.Nodes {
-		j := nodeJSON{
-			ID: n.NodeId, Name: n.Name, PeerURLs: notNil(n.PeerUrls), ClientURLs: notNil(n.ClientUrls),
-			Version: n.Version, Alive: n.Alive, Replicas: n.Replicas, Zone: n.Zone, Role: n.Role, Draining: n.Draining,
-		}
-		leaders, used, free := "-", "-", "-"
-		if n.Alive {
-			j.Load = &nodeLoadJSON{Leaders: n.Leaders, DiskUsedBytes: n.DiskUsed, DiskFreeBytes: n.DiskFree}
-			leaders, used, free = decimal(n.Leaders), sizeText(n.DiskUsed), sizeText(n.DiskFree)
-		}
-		list.Nodes = append(list.Nodes, j)
-		rows = append(rows, cells(
-			strconv.FormatUint(j.ID, 16), orDash(j.Name), j.Alive, j.Replicas, leaders, used, free,
-			orDash(j.Version), orDash(strings.Join(j.PeerURLs, ",")), orDash(strings.Join(j.ClientURLs, ",")),
-			orDash(j.Zone), nodeState(j.Role, j.Draining, j.Replicas),
-		))
+	e.out.json(object{{"nodes", each(resp.Nodes, nodeJSON)}})
+	e.out.table([]string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS", "ZONE", "ROLE"}, each(resp.Nodes, nodeRow))
+}
+
+// nodeJSON has no load for a node that does not answer.
+func nodeJSON(n *adminpb.NodeInfo) object {
+	return fields(n, "id=node_id", "name", "peer_urls", "client_urls", "version", "alive", "replicas", "zone", "role", "draining").
+		with("load", nullUnless(n.Alive, fields(n, "leaders", "disk_used_bytes=disk_used", "disk_free_bytes=disk_free")))
+}
+
+func nodeRow(n *adminpb.NodeInfo) []string {
+	leaders, used, free := "-", "-", "-"
+	if n.Alive {
+		leaders, used, free = decimal(n.Leaders), sizeText(n.DiskUsed), sizeText(n.DiskFree)
 	}
-	e.out.json(list)
-	e.out.table([]string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS", "ZONE", "ROLE"}, rows)
+	return cells(
+		strconv.FormatUint(n.NodeId, 16), orDash(n.Name), n.Alive, n.Replicas, leaders, used, free,
+		orDash(n.Version), orDash(strings.Join(n.PeerUrls, ",")), orDash(strings.Join(n.ClientUrls, ",")),
+		orDash(n.Zone), nodeState(n.Role, n.Draining, n.Replicas),
+	)
 }
 
 // nodeName is the name of a node, or its id if the name says nothing. The id 0, which means no node, is a dash.

@@ -6,8 +6,20 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
+
+// nodesJSON is a part of the output of `node list`.
+type nodesJSON struct {
+	Nodes []struct {
+		ID         uint64
+		ClientURLs []string `json:"client_urls"`
+		Load       *struct {
+			DiskFreeBytes uint64 `json:"disk_free_bytes"`
+		}
+	}
+}
 
 func TestNodeList(t *testing.T) {
 	addr := listenAdmin(t, newFakeAdmin())
@@ -56,8 +68,8 @@ func TestTransferLeaderFindsTheNode(t *testing.T) {
 // TestRangeOfOtherNodesHasNoFigures: the node that is asked knows none, and 0 would be a
 // lie. Names that say nothing are left out.
 func TestRangeOfOtherNodesHasNoFigures(t *testing.T) {
-	r := rangeInfoJSON{rangeJSON: rangeOf(&rangepb.RangeDescriptor{RangeId: 1, Epoch: 1, Replicas: []*rangepb.Replica{
-		{NodeId: 0xb, ReplicaId: 1}, {NodeId: 0xc, ReplicaId: 2}, {NodeId: 0xd, ReplicaId: 3}, {NodeId: 0xe, ReplicaId: 4}}}), LeaderNodeID: 0xc}
+	r := &adminpb.RangeInfo{Desc: &rangepb.RangeDescriptor{RangeId: 1, Epoch: 1, Replicas: []*rangepb.Replica{
+		{NodeId: 0xb, ReplicaId: 1}, {NodeId: 0xc, ReplicaId: 2}, {NodeId: 0xd, ReplicaId: 3}, {NodeId: 0xe, ReplicaId: 4}}}, LeaderNodeId: 0xc}
 	got := rangeRow(r, map[uint64]string{0xa: "default", 0xb: "b", 0xc: "default", 0xd: ""})
 	want := []string{"1", "-", "-", "1", "-", "-", "-", "-", "c", "b,c,d,e"}
 	for i := range want {

@@ -64,43 +64,14 @@ func (c *prefixUsage) run(cmd *cobra.Command, args []string) (err error) {
 	return nil
 }
 
-// The JSON of `usage`.
-type (
-	usageJSON struct {
-		// Revision is 0 if there was no quorum.
-		Revision      int64            `json:"revision"`
-		Entries       []usageEntryJSON `json:"entries"`
-		MissingRanges []uint64         `json:"missing_ranges"`
-		Servers       []serverJSON     `json:"servers"`
-		Quotas        []quotaJSON      `json:"quotas"`
-		Tenants       []tenantJSON     `json:"tenants,omitempty"`
-	}
-	usageEntryJSON struct {
-		Prefix       []byte `json:"prefix"`
-		Depth        int    `json:"depth"`
-		IsKey        bool   `json:"is_key"`
-		Keys         int64  `json:"keys"`
-		Bytes        int64  `json:"bytes"`
-		OmittedKeys  int64  `json:"omitted_keys"`
-		OmittedBytes int64  `json:"omitted_bytes"`
-		Next         []byte `json:"next,omitempty"`
-	}
-	serverJSON struct {
-		ID    uint64 `json:"id"`
-		Name  string `json:"name"`
-		Proxy bool   `json:"proxy"`
-		Error string `json:"error,omitempty"`
-	}
-)
-
 func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
-	out := usageJSON{Revision: resp.Revision, MissingRanges: notNil(resp.MissingRanges), Servers: warnOfServers(c.stderr, resp.Servers)}
-	out.Quotas, out.Tenants = quotasJSON(resp.Quotas), tenantsJSON(resp.Tenants)
+	servers := warnOfServers(c.stderr, resp.Servers)
+	var entries []object
 	var rows [][]string
 	cutOff := false
 	var add func(e *adminpb.UsageEntry, depth int)
 	add = func(e *adminpb.UsageEntry, depth int) {
-		out.Entries = append(out.Entries, usageEntryJSON{notNil(e.GetPrefix()), depth, e.GetIsKey(), e.GetKeys(), e.GetBytes(), e.GetOmittedKeys(), e.GetOmittedBytes(), e.GetNext()})
+		entries = append(entries, fields(e, "prefix").with("depth", depth).and(e, "is_key", "keys", "bytes", "omitted_keys", "omitted_bytes", "next,omitempty"))
 		indent, name := strings.Repeat("  ", depth), adminpb.KeyText(e.GetPrefix())
 		if e.GetIsKey() {
 			name += " (key)"
@@ -115,6 +86,10 @@ func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
 		}
 	}
 	add(resp.Root, 0)
+	out := fields(resp, "revision").with("entries", entries).and(resp, "missing_ranges").with("servers", servers).with("quotas", each(resp.Quotas, quotaJSON))
+	if len(resp.Tenants) > 0 {
+		out = out.with("tenants", each(resp.Tenants, tenantJSON))
+	}
 	c.out.json(out)
 	c.out.table([]string{"KEYS", "SIZE", "PREFIX"}, rows)
 	if next := resp.Root.GetNext(); len(next) > 0 {
@@ -122,13 +97,13 @@ func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
 	} else if cutOff {
 		c.out.line("The list is cut off. Name a longer prefix, or raise --limit.")
 	}
-	if len(out.Quotas) > 0 {
+	if len(resp.Quotas) > 0 {
 		c.out.line("")
-		printQuotas(&c.out, out.Quotas)
+		printQuotas(&c.out, resp.Quotas)
 	}
-	if len(out.Tenants) > 0 {
+	if len(resp.Tenants) > 0 {
 		c.out.line("")
-		printTenants(&c.out, out.Tenants)
+		printTenants(&c.out, resp.Tenants)
 	}
 	if resp.Revision == 0 {
 		warn(c.stderr, "the sequencer does not answer, so the counts may lack recent writes.")
@@ -139,10 +114,10 @@ func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
 }
 
 // warnOfServers names the servers that did not answer, and returns all of them for the JSON.
-func warnOfServers(stderr io.Writer, servers []*adminpb.ServerAnswer) []serverJSON {
-	all := []serverJSON{}
+func warnOfServers(stderr io.Writer, servers []*adminpb.ServerAnswer) []object {
+	all := []object{}
 	for _, s := range servers {
-		all = append(all, serverJSON{s.GetId(), s.GetName(), s.GetProxy(), s.GetError()})
+		all = append(all, fields(s, "id", "name", "proxy", "error,omitempty"))
 		if s.GetError() == "" {
 			continue
 		}

@@ -35,16 +35,6 @@ Old versions do not count. A bound that is not given keeps its value. Quotas can
 	return cmd
 }
 
-// quotaJSON has 0 for no bound.
-type quotaJSON struct {
-	Prefix    []byte `json:"prefix"`
-	Bytes     int64  `json:"bytes"`
-	Keys      int64  `json:"keys"`
-	UsedBytes int64  `json:"used_bytes"`
-	UsedKeys  int64  `json:"used_keys"`
-	Measured  bool   `json:"measured"`
-}
-
 // quotas is `quota`, of which one sub-command runs.
 type quotas struct {
 	env
@@ -63,9 +53,8 @@ func (c *quotas) list(cmd *cobra.Command, args []string) error {
 }
 
 func (c *quotas) print(resp *adminpb.ListQuotasResponse) {
-	quotas := quotasJSON(resp.Quotas)
-	c.out.json(map[string]any{"quotas": quotas})
-	printQuotas(&c.out, quotas)
+	c.out.json(object{{"quotas", each(resp.Quotas, quotaJSON)}})
+	printQuotas(&c.out, resp.Quotas)
 }
 
 // remove is set with bounds of 0.
@@ -95,15 +84,12 @@ func (c *quotas) set(cmd *cobra.Command, args []string) error {
 	})
 }
 
-func quotasJSON(quotas []*adminpb.Quota) []quotaJSON {
-	all := []quotaJSON{}
-	for _, q := range quotas {
-		all = append(all, quotaJSON{notNil(q.Prefix), q.Bytes, q.Keys, q.UsedBytes, q.UsedKeys, q.Measured})
-	}
-	return all
+// quotaJSON has 0 for no bound.
+func quotaJSON(q *adminpb.Quota) object {
+	return fields(q, "prefix", "bytes", "keys", "used_bytes", "used_keys", "measured")
 }
 
-func printQuotas(out *output, quotas []quotaJSON) {
+func printQuotas(out *output, quotas []*adminpb.Quota) {
 	var rows [][]string
 	for _, q := range quotas {
 		size, keys, used := "?", "?", "?"

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 func rangeCommand(a *app) *cobra.Command {
@@ -24,40 +25,34 @@ func rangeCommand(a *app) *cobra.Command {
 
 // printRanges prints the answer of `range list`.
 func (e env) printRanges(resp *adminpb.ListRangesResponse) {
-	list := listJSON{Revision: resp.Revision, Ranges: []rangeInfoJSON{}}
-	var rows [][]string
-	for _, info := range resp.Ranges {
-		r := rangeInfoOf(info)
-		list.Ranges, rows = append(list.Ranges, r), append(rows, rangeRow(r, resp.Nodes))
-	}
-	e.out.json(list)
-	e.out.table(rangeHeader, rows)
+	e.out.json(fields(resp, "revision").with("ranges", each(resp.Ranges, rangeInfoJSON)))
+	e.out.table(rangeHeader, each(resp.Ranges, func(r *adminpb.RangeInfo) []string { return rangeRow(r, resp.Nodes) }))
 }
 
 var rangeHeader = []string{"ID", "START", "END", "EPOCH", "ACTIVE", "KEYS", "BYTES", "RESOLVED", "LEADER", "REPLICAS", "SCRUBBED"}
 
 // rangeRow has no figures if no node supplied any.
-func rangeRow(r rangeInfoJSON, names map[uint64]string) []string {
+func rangeRow(r *adminpb.RangeInfo, names map[uint64]string) []string {
 	figures := cells(r.Active, r.LiveKeys, r.ApproximateBytes, r.Resolved)
-	if r.FiguresNodeID == 0 {
+	if r.FiguresNodeId == 0 {
 		figures = []string{"-", "-", "-", "-"}
 	}
 	if r.Damaged {
 		figures[0] = "damaged"
 	}
-	replicas := r.replicasText(func(replica replicaJSON) string { return nodeName(replica.NodeID, names) })
-	return slices.Concat(cells(r.ID, boundary(r.Start), boundary(r.End), r.Epoch), figures, cells(nodeName(r.LeaderNodeID, names), replicas, r.scrubbedText()))
+	d := r.Desc
+	replicas := replicaList(d, func(replica *rangepb.Replica) string { return nodeName(replica.NodeId, names) })
+	return slices.Concat(cells(d.GetRangeId(), boundary(d.GetStart()), boundary(d.GetEnd()), d.GetEpoch()), figures, cells(nodeName(r.LeaderNodeId, names), replicas, scrubbedText(r)))
 }
 
-// replicasText lists the replicas by some name, and marks the learners.
-func (r rangeJSON) replicasText(name func(replicaJSON) string) string {
-	texts := make([]string, len(r.Replicas))
-	for i, replica := range r.Replicas {
-		if texts[i] = name(replica); replica.Learner {
-			texts[i] += "(learner)"
+// replicaList lists the replicas by some name, and marks the learners.
+func replicaList(d *rangepb.RangeDescriptor, name func(*rangepb.Replica) string) string {
+	return strings.Join(each(d.GetReplicas(), func(r *rangepb.Replica) string {
+		if r.Learner {
+			return name(r) + "(learner)"
 		}
-	}
-	return strings.Join(texts, ",")
+		return name(r)
+	}), ",")
 }
 
 // describeRange is `range describe`.
@@ -70,26 +65,25 @@ func (e env) describeRange(cmd *cobra.Command, args []string) error {
 }
 
 func (e env) printRange(resp *adminpb.DescribeRangeResponse) {
-	d := describeJSON{Range: rangeInfoOf(resp.Range)}
+	info, d := resp.Range, resp.Range.GetDesc()
 	rows := [][]string{
-		{"start", boundary(d.Range.Start)},
-		{"end", boundary(d.Range.End)},
-		cells("epoch", d.Range.Epoch),
-		{"replicas", d.Range.replicasText(func(r replicaJSON) string { return fmt.Sprintf("%d@%x", r.ReplicaID, r.NodeID) })},
-		cells("replica set version", d.Range.ReplicaSetVersion),
-		cells("active", d.Range.Active),
-		cells("live keys", d.Range.LiveKeys),
-		cells("approximate bytes", d.Range.ApproximateBytes),
-		cells("resolved revision", d.Range.Resolved),
-		{"scrubbed", d.Range.scrubbedText()},
+		{"start", boundary(d.GetStart())},
+		{"end", boundary(d.GetEnd())},
+		cells("epoch", d.GetEpoch()),
+		{"replicas", replicaList(d, func(r *rangepb.Replica) string { return fmt.Sprintf("%d@%x", r.ReplicaId, r.NodeId) })},
+		cells("replica set version", d.GetReplicaSetVersion()),
+		cells("active", info.GetActive()),
+		cells("live keys", info.GetLiveKeys()),
+		cells("approximate bytes", info.GetApproximateBytes()),
+		cells("resolved revision", info.GetResolved()),
+		{"scrubbed", scrubbedText(info)},
 	}
-	if d.Range.Damaged {
+	if info.GetDamaged() {
 		rows = append(rows, []string{"damaged", "true"})
 	}
 	if r := resp.Raft; r == nil {
 		rows = append(rows, []string{"raft", "not loaded"})
 	} else {
-		d.Raft = &raftJSON{r.Term, r.LeaderReplicaId, r.CommitIndex, r.AppliedIndex, r.FirstIndex, r.LastIndex, r.Queued, r.Latches}
 		rows = append(rows,
 			cells("raft term", r.Term),
 			cells("raft leader replica", r.LeaderReplicaId),
@@ -100,8 +94,8 @@ func (e env) printRange(resp *adminpb.DescribeRangeResponse) {
 			cells("latches", r.Latches),
 		)
 	}
-	e.out.json(d)
-	e.out.table(cells("range", d.Range.ID), rows)
+	e.out.json(describedRangeJSON(resp))
+	e.out.table(cells("range", d.GetRangeId()), rows)
 }
 
 func parseRangeID(text string) (uint64, error) {

@@ -150,6 +150,26 @@ func execute(t *testing.T, stdin string, args ...string) (code int, stdout, stde
 	return code, out.String(), errs.String()
 }
 
+// Parts of the JSON of the `range` commands.
+type (
+	printedRange struct {
+		Start []byte
+		Epoch uint64
+	}
+	listJSON struct {
+		Revision int64
+		Ranges   []printedRange
+	}
+	describeJSON struct {
+		Range printedRange
+		Raft  any
+	}
+	splitsJSON struct {
+		Splits   []struct{ Right printedRange }
+		Existing [][]byte
+	}
+)
+
 func TestRangeListShowsTheDirectoryInKeyOrder(t *testing.T) {
 	f := newFakeAdmin()
 	addr := listenAdmin(t, f)

@@ -9,23 +9,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// The JSON of `rebalance`.
-type (
-	rebalanceJSON struct {
-		*jobResultJSON
-		Plan      []stepJSON `json:"plan"`
-		PlanBytes uint64     `json:"plan_bytes"`
-	}
-	stepJSON struct {
-		Kind       string `json:"kind"`
-		RangeID    uint64 `json:"range_id"`
-		FromNodeID uint64 `json:"from_node_id"`
-		ToNodeID   uint64 `json:"to_node_id"`
-		Bytes      uint64 `json:"bytes"`
-		Reason     string `json:"reason"`
-	}
-)
-
 // rebalance is `rebalance`.
 type rebalance struct {
 	job
@@ -56,32 +39,34 @@ func (c *rebalance) run(ctx context.Context, _ []string) error {
 	if err != nil {
 		return err
 	}
-	out := rebalanceJSON{jobResultJSON: &c.result, Plan: []stepJSON{}}
-	for _, s := range plan.GetSteps() {
-		out.Plan = append(out.Plan, stepJSON{s.Kind, s.RangeId, s.NodeId, s.TargetNodeId, s.RemainingBytes, s.Reason})
+	var bytes uint64
+	for _, s := range plan.Steps {
 		if s.Kind == "move" || s.TargetNodeId != 0 {
-			out.PlanBytes += s.RemainingBytes
+			bytes += s.RemainingBytes
 		}
 	}
-	if c.printPlan(out, plan.Nodes); c.dryRun || c.out.err != nil { // A plan that could not be shown is not run.
-		c.result.State = "planned"
-		c.out.json(out)
+	steps := each(plan.Steps, func(s *adminpb.PlannerJob) object {
+		return fields(s, "kind", "range_id", "from_node_id=node_id", "to_node_id=target_node_id", "bytes=remaining_bytes", "reason")
+	})
+	details := object{{"plan", steps}, {"plan_bytes", bytes}}
+	if c.printPlan(plan, bytes); c.dryRun || c.out.err != nil { // A plan that could not be shown is not run.
+		c.state = "planned"
+		c.printJSON(details)
 		return nil
 	}
 	return c.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
 		return srv.Rebalance(ctx, &adminpb.RebalanceRequest{Poll: poll})
-	}, out, "The cluster is balanced.")
+	}, details, "The cluster is balanced.")
 }
 
-func (c *rebalance) printPlan(plan rebalanceJSON, names map[uint64]string) {
-	if len(plan.Plan) == 0 {
+// printPlan prints the steps, and how many bytes they copy.
+func (c *rebalance) printPlan(plan *adminpb.PlanRebalanceResponse, bytes uint64) {
+	if len(plan.Steps) == 0 {
 		c.out.line("The plan is empty.")
 		return
 	}
-	var rows [][]string
-	for _, s := range plan.Plan {
-		rows = append(rows, cells(s.Kind, s.RangeID, nodeName(s.FromNodeID, names), nodeName(s.ToNodeID, names), sizeText(s.Bytes), orDash(s.Reason)))
-	}
-	c.out.table([]string{"STEP", "RANGE", "FROM", "TO", "BYTES", "REASON"}, rows)
-	c.out.line("\n%s, %s to copy.", risk.Amount(len(rows), "step"), sizeText(plan.PlanBytes))
+	c.out.table([]string{"STEP", "RANGE", "FROM", "TO", "BYTES", "REASON"}, each(plan.Steps, func(s *adminpb.PlannerJob) []string {
+		return cells(s.Kind, s.RangeId, nodeName(s.NodeId, plan.Nodes), nodeName(s.TargetNodeId, plan.Nodes), sizeText(s.RemainingBytes), orDash(s.Reason))
+	}))
+	c.out.line("\n%s, %s to copy.", risk.Amount(len(plan.Steps), "step"), sizeText(bytes))
 }

@@ -51,7 +51,7 @@ func addExposureFlag(cmd *cobra.Command, allow *bool) {
 }
 
 func (c *recoverPlan) run(cmd *cobra.Command, dirs []string) error {
-	return c.withPlan(cmd.Context(), dirs, func(r *datadir.Recovery, _ *recoveryJSON) error {
+	return c.withPlan(cmd.Context(), dirs, func(r *datadir.Recovery, _ *object) error {
 		if r.Check() != nil { // This is no refusal, since there is nothing to ask about.
 			return failf(exitNeedsConsent, "'hawser recover apply' would refuse this plan because of its risks")
 		}
@@ -60,13 +60,13 @@ func (c *recoverPlan) run(cmd *cobra.Command, dirs []string) error {
 }
 
 // withPlan prints the plan's text, calls then, and prints the JSON, to which then may add.
-func (c *recoverPlan) withPlan(ctx context.Context, dirs []string, then func(*datadir.Recovery, *recoveryJSON) error) error {
+func (c *recoverPlan) withPlan(ctx context.Context, dirs []string, then func(*datadir.Recovery, *object) error) error {
 	r, err := datadir.PlanRecovery(ctx, dirs, c.opts)
 	if err != nil {
 		return unchangedIfInterrupted(err)
 	}
 	defer r.Close() // The directories were only read.
-	report := recoveryOf(r.Plan)
+	report := recoveryJSON(r.Plan)
 	if printRecoveryPlan(&c.out, r.Plan); c.out.err == nil {
 		err = then(r, &report)
 	}
@@ -107,7 +107,7 @@ func (c *recoverApply) run(cmd *cobra.Command, dirs []string) error {
 	if err := m.parse(); err != nil {
 		return failf(exitUsage, "%w", err)
 	}
-	return c.withPlan(cmd.Context(), dirs, func(r *datadir.Recovery, report *recoveryJSON) error {
+	return c.withPlan(cmd.Context(), dirs, func(r *datadir.Recovery, report *object) error {
 		if err := r.Check(); err != nil {
 			return err
 		}
@@ -115,7 +115,9 @@ func (c *recoverApply) run(cmd *cobra.Command, dirs []string) error {
 		if err != nil {
 			return err
 		}
-		report.Created = &createdJSON{m.DataDir, done.ClusterID, done.NodeID, done.Revision, done.Ranges}
+		*report = report.with("created", object{
+			{"data_dir", m.DataDir}, {"cluster_id", done.ClusterID}, {"member_id", done.NodeID}, {"revision", done.Revision}, {"ranges", done.Ranges},
+		})
 		revision := fmt.Sprint("revision ", done.Revision)
 		if m.BumpAtStart {
 			revision = "a revision that is bumped at the first start"

@@ -5,76 +5,31 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
-// The JSON of 'hawser recover'.
-type (
-	recoveryJSON struct {
-		ClusterID          uint64             `json:"cluster_id"`
-		Ready              bool               `json:"ready"`
-		Revision           int64              `json:"revision"`
-		ProvenRevision     int64              `json:"proven_revision"`
-		ConsistentRevision int64              `json:"consistent_revision"`
-		NewestRevision     int64              `json:"newest_revision"`
-		CompactedRevision  int64              `json:"compacted_revision"`
-		DroppedChanges     int64              `json:"dropped_changes"`
-		Keys               int64              `json:"keys"`
-		Bytes              int64              `json:"bytes"`
-		Leases             int                `json:"leases"`
-		UnknownLeases      int                `json:"unknown_leases"`
-		MetaDir            string             `json:"meta_dir"`
-		MetaCurrent        bool               `json:"meta_current"`
-		AbsentMembers      []absentMemberJSON `json:"absent_members"`
-		Spans              []recoverySpanJSON `json:"spans"`
-		ExposedUsers       []string           `json:"exposed_users"`
-		Risks              []riskJSON         `json:"risks"`
-		Warnings           []string           `json:"warnings"`
-		Created            *createdJSON       `json:"created,omitempty"`
-	}
-	riskJSON struct {
-		Flag     string `json:"flag"`
-		Message  string `json:"message"`
-		Accepted bool   `json:"accepted"`
-	}
-	absentMemberJSON struct {
-		ID   uint64 `json:"id"`
-		Name string `json:"name"`
-	}
-	recoverySpanJSON struct {
-		Start    []byte `json:"start"`
-		End      []byte `json:"end"`
-		Lost     bool   `json:"lost"`
-		Dir      string `json:"dir"`
-		RangeID  uint64 `json:"range_id"`
-		Resolved int64  `json:"resolved"`
-		Limiting bool   `json:"limiting"`
-	}
-	createdJSON struct {
-		DataDir   string `json:"data_dir"`
-		ClusterID uint64 `json:"cluster_id"`
-		MemberID  uint64 `json:"member_id"`
-		Revision  int64  `json:"revision"`
-		Ranges    int    `json:"ranges"`
-	}
-)
-
-func recoveryOf(p *recovery.Plan) recoveryJSON {
-	out := recoveryJSON{
-		ClusterID: p.ClusterID, Ready: p.Check() == nil, Revision: p.Revision, ProvenRevision: p.Proven,
-		ConsistentRevision: p.Consistent, NewestRevision: p.Newest, CompactedRevision: p.Compacted, DroppedChanges: p.Dropped,
-		Keys: p.Keys, Bytes: p.Bytes, Leases: p.Leases, UnknownLeases: p.UnknownLeases, MetaDir: p.MetaDir, MetaCurrent: p.MetaCurrent,
-		Risks: []riskJSON{}, AbsentMembers: []absentMemberJSON{}, Warnings: notNil(p.Warnings), ExposedUsers: notNil(p.ExposedUsers),
-	}
-	for _, r := range p.Risks() {
-		out.Risks = append(out.Risks, riskJSON{string(r.Flag), r.Message, r.Accepted})
-	}
+// recoveryJSON is the JSON of 'hawser recover'.
+func recoveryJSON(p *recovery.Plan) object {
+	absent := []object{}
 	for _, m := range p.Absent {
-		out.AbsentMembers = append(out.AbsentMembers, absentMemberJSON{m.NodeId, m.Name})
+		absent = append(absent, fields(m, "id=node_id", "name"))
 	}
+	var spans []object
 	for _, s := range p.Spans {
-		out.Spans = append(out.Spans, recoverySpanJSON{notNil(s.Start), notNil(s.End), s.Dir == "", s.Dir, s.RangeID, s.Resolved, s.Limiting})
+		spans = append(spans, object{
+			{"start", notNil(s.Start)}, {"end", notNil(s.End)}, {"lost", s.Dir == ""}, {"dir", s.Dir},
+			{"range_id", s.RangeID}, {"resolved", s.Resolved}, {"limiting", s.Limiting},
+		})
 	}
-	return out
+	risks := each(p.Risks(), func(r risk.Risk) object {
+		return object{{"flag", r.Flag}, {"message", r.Message}, {"accepted", r.Accepted}}
+	})
+	return object{
+		{"cluster_id", p.ClusterID}, {"ready", p.Check() == nil}, {"revision", p.Revision}, {"proven_revision", p.Proven},
+		{"consistent_revision", p.Consistent}, {"newest_revision", p.Newest}, {"compacted_revision", p.Compacted}, {"dropped_changes", p.Dropped},
+		{"keys", p.Keys}, {"bytes", p.Bytes}, {"leases", p.Leases}, {"unknown_leases", p.UnknownLeases}, {"meta_dir", p.MetaDir}, {"meta_current", p.MetaCurrent},
+		{"absent_members", absent}, {"spans", spans}, {"exposed_users", notNil(p.ExposedUsers)}, {"risks", risks}, {"warnings", notNil(p.Warnings)},
+	}
 }
 
 // printRecoveryPlan prints the spans, and then what is kept, lost and at risk.

@@ -1,24 +1,28 @@
 package main
 
-import "github.com/hawser-kv/hawser/internal/risk"
+import (
+	"strings"
 
-// scrubStatusJSON covers the replicas of the nodes that answer.
-type scrubStatusJSON struct {
-	// OldestPass is null until a replica has passed.
-	OldestPass      *string `json:"oldest_pass"`
-	PendingReplicas uint64  `json:"pending_replicas"`
+	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// scrubStatusJSON covers the replicas of the nodes that answer. The oldest pass is null until a replica has passed.
+func scrubStatusJSON(s *adminpb.ScrubStatus) object {
+	return object{{"oldest_pass", unixMsText(s.GetOldestUnixMs())}}.and(s, "pending_replicas")
 }
 
-func (s scrubStatusJSON) text() string {
+func scrubStatusText(s *adminpb.ScrubStatus) string {
+	oldest := unixMsText(s.OldestUnixMs)
 	switch {
-	case s.OldestPass == nil:
+	case oldest == nil:
 		return "no range has passed yet"
 	case s.PendingReplicas == 0:
-		return "every range has passed since " + *s.OldestPass
+		return "every range has passed since " + *oldest
 	}
-	return risk.Amount(s.PendingReplicas, "replica") + " pending; the others have passed since " + *s.OldestPass
+	return risk.Amount(s.PendingReplicas, "replica") + " pending; the others have passed since " + *oldest
 }
 
-func (r rangeInfoJSON) scrubbedText() string {
-	return known(r.Scrubbed, "-", func(at string) string { return at })
+func scrubbedText(r *adminpb.RangeInfo) string {
+	return known(unixMsText(r.GetScrubbedUnixMs()), "-", strings.Clone)
 }

@@ -37,7 +37,7 @@ func fieldSetting[T any](name string, field func(*adminpb.ClusterSettings) **T, 
 var clusterSettings = slices.Concat(placementSettings, backupSettings, tenantSettings)
 
 var placementSettings = []setting{
-	{"replicas", parseReplicas, func(s *adminpb.ClusterSettings) string { return settingsOf(s).replicasText() }},
+	{"replicas", parseReplicas, replicasText},
 	fieldSetting("range-max-bytes", func(s *adminpb.ClusterSettings) **uint64 { return &s.RangeMaxBytes }, parseByteSize, exactSizeText),
 	fieldSetting("merge-after", func(s *adminpb.ClusterSettings) **uint64 { return &s.MergeAfterMs }, parseDelay, delayText),
 	fieldSetting("repair-after", func(s *adminpb.ClusterSettings) **uint64 { return &s.RepairAfterMs }, parseDelay, delayText),
@@ -59,36 +59,15 @@ func switchText(on bool) string {
 	return "off"
 }
 
-// The JSON of `cluster get` and `cluster set`.
-type (
-	settingsJSON struct {
-		// Replicas is null if it is unknown.
-		Replicas      *uint32 `json:"replicas"`
-		ReplicasAuto  bool    `json:"replicas_auto"`
-		RangeMaxBytes uint64  `json:"range_max_bytes"`
-		MergeAfterMs  uint64  `json:"merge_after_ms"`
-		RepairAfterMs uint64  `json:"repair_after_ms"`
-		Planner       bool    `json:"planner"`
-		FastRanges    bool    `json:"fast_ranges"`
-		backupSettingsJSON
-		tenantSettingsJSON
-	}
-	settingsResponseJSON struct {
-		settingsJSON
-		Stale bool `json:"stale"`
-	}
-)
-
-func settingsOf(s *adminpb.ClusterSettings) settingsJSON {
-	j := settingsJSON{RangeMaxBytes: s.GetRangeMaxBytes(), MergeAfterMs: s.GetMergeAfterMs(), RepairAfterMs: s.GetRepairAfterMs(), Planner: s.GetPlanner()}
-	j.FastRanges = s.GetFastRanges()
-	j.backupSettingsJSON = backupSettingsOf(s)
-	j.tenantSettingsJSON = tenantSettingsOf(s.GetTenantDefaults())
-	if s.GetReplicas() != 0 {
-		j.Replicas = s.Replicas
-		j.ReplicasAuto = s.GetReplicasAuto()
-	}
-	return j
+// settingsJSON has null for replicas if that is unknown. An empty text and a zero stand for off, and for no bound.
+func settingsJSON(s *adminpb.ClusterSettings) object {
+	known := s.GetReplicas() != 0
+	return object{{"replicas", nullUnless(known, s.GetReplicas())}, {"replicas_auto", known && s.GetReplicasAuto()}}.
+		and(s, "range_max_bytes", "merge_after_ms", "repair_after_ms", "planner", "fast_ranges").
+		and(s, "backup_url", "backup_interval_ms", "backup_full_interval_ms", "backup_retention_ms", "backup_hold_ms", "backup_recipients").
+		and(s.GetTenantDefaults(), "tenant_quota_bytes=quota_bytes", "tenant_quota_keys=quota_keys",
+			"tenant_requests_per_second=requests_per_second", "tenant_bytes_per_second=bytes_per_second", "tenant_watchers=watchers",
+			"tenant_leases=leases", "tenant_history_quota=history_bytes", "tenant_retention_seconds=retention_seconds")
 }
 
 func clusterGetCommand(e env) *cobra.Command {
@@ -116,7 +95,7 @@ func (e env) printSettings(resp *adminpb.SettingsResponse, names []string) {
 	if resp.Stale {
 		fmt.Fprintln(e.stderr, "The sequencer does not answer. These are the last settings that this server has seen.")
 	}
-	e.out.json(settingsResponseJSON{settingsOf(resp.Settings), resp.Stale})
+	e.out.json(settingsJSON(resp.Settings).and(resp, "stale"))
 	for _, s := range clusterSettings {
 		if len(names) == 0 || slices.Contains(names, s.name) {
 			e.out.line("%s=%s", s.name, s.format(cmp.Or(resp.Settings, &adminpb.ClusterSettings{})))
@@ -173,11 +152,8 @@ func (c *clusterSet) run(cmd *cobra.Command, args []string) (err error) {
 	return err
 }
 
-func settingNames() (names []string) {
-	for _, s := range clusterSettings {
-		names = append(names, s.name)
-	}
-	return names
+func settingNames() []string {
+	return each(clusterSettings, func(s setting) string { return s.name })
 }
 
 func findSetting(name string) (setting, error) {
@@ -223,11 +199,11 @@ func parseReplicas(text string, s *adminpb.ClusterSettings) error {
 }
 
 // replicasText returns the setting replicas as `cluster set` takes it.
-func (s settingsJSON) replicasText() string {
+func replicasText(s *adminpb.ClusterSettings) string {
 	switch {
-	case s.Replicas == nil:
+	case s.GetReplicas() == 0:
 		return "unknown"
-	case s.ReplicasAuto:
+	case s.GetReplicasAuto():
 		return "auto"
 	}
 	return decimal(uint64(*s.Replicas))

@@ -67,24 +67,10 @@ func (c *rangeSplit) run(cmd *cobra.Command, args []string) error {
 	}
 	s := &splits{srv: srv, skipExisting: c.skipExisting}
 	stop := s.tellProgress(c.stderr, len(requests), time.Tick(progressEvery))
-	done, err := s.run(cmd.Context(), byHalves(requests))
+	err = s.run(cmd.Context(), byHalves(requests))
 	stop()
-	c.print(done) // What was done stays done, also after a failure.
+	s.print(&c.out) // What was done stays done, also after a failure.
 	return err
-}
-
-func (c *rangeSplit) print(done splitsJSON) {
-	c.out.json(done)
-	for _, key := range done.Existing {
-		c.out.line("%s is a boundary already", boundary(key))
-	}
-	var rows [][]string
-	for _, s := range done.Splits {
-		rows = append(rows, cells(boundary(s.Right.Start), s.Left.ID, s.Right.ID))
-	}
-	if len(rows) > 0 {
-		c.out.table([]string{"SPLIT AT", "LEFT", "RIGHT"}, rows)
-	}
 }
 
 // requests checks everything that can be checked before the first split.
@@ -173,12 +159,13 @@ type splits struct {
 	skipExisting bool
 
 	mu   sync.Mutex
-	done splitsJSON
+	done []*adminpb.SplitRangeResponse
+	// existing are the keys that were boundaries already.
+	existing [][]byte
 }
 
-// run asks for the splits and returns what was done, in the order of keys, and the
-// first failure. Nothing is asked for after that.
-func (s *splits) run(ctx context.Context, requests []*adminpb.SplitRangeRequest) (splitsJSON, error) {
+// run asks for the splits and returns the first failure. Nothing is asked for after that.
+func (s *splits) run(ctx context.Context, requests []*adminpb.SplitRangeRequest) error {
 	calls, failed := errgroup.WithContext(context.Background()) // A failure lets the calls in flight finish.
 	if calls.SetLimit(splitsAtOnce); len(requests) <= oneByOne {
 		calls.SetLimit(1)
@@ -192,12 +179,24 @@ func (s *splits) run(ctx context.Context, requests []*adminpb.SplitRangeRequest)
 			return s.put(r, resp, err)
 		})
 	}
-	err := calls.Wait()
-	slices.SortFunc(s.done.Splits, func(a, b splitJSON) int {
-		return cmp.Or(bytes.Compare(a.Right.Start, b.Right.Start), cmp.Compare(a.Right.ID, b.Right.ID))
+	return calls.Wait()
+}
+
+// print prints what was done, in the order of keys.
+func (s *splits) print(out *output) {
+	slices.SortFunc(s.done, func(a, b *adminpb.SplitRangeResponse) int {
+		return cmp.Or(bytes.Compare(a.Right.GetStart(), b.Right.GetStart()), cmp.Compare(a.Right.GetRangeId(), b.Right.GetRangeId()))
 	})
-	slices.SortFunc(s.done.Existing, bytes.Compare)
-	return splitsJSON{notNil(s.done.Splits), notNil(s.done.Existing)}, err
+	slices.SortFunc(s.existing, bytes.Compare)
+	out.json(object{{"splits", each(s.done, splitJSON)}, {"existing", notNil(s.existing)}})
+	for _, key := range s.existing {
+		out.line("%s is a boundary already", boundary(key))
+	}
+	if len(s.done) > 0 {
+		out.table([]string{"SPLIT AT", "LEFT", "RIGHT"}, each(s.done, func(r *adminpb.SplitRangeResponse) []string {
+			return cells(boundary(r.Right.GetStart()), r.Left.GetRangeId(), r.Right.GetRangeId())
+		}))
+	}
 }
 
 // put records the result of a split, and returns its failure.
@@ -206,11 +205,11 @@ func (s *splits) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeRespo
 	defer s.mu.Unlock()
 	switch {
 	case exitCodeIs(err, exitBoundary) && s.skipExisting:
-		s.done.Existing = append(s.done.Existing, r.GetKey())
+		s.existing = append(s.existing, r.GetKey())
 	case err != nil:
 		return describeSplitFailure(err, r)
 	default:
-		s.done.Splits = append(s.done.Splits, splitJSON{Left: rangeOf(resp.GetLeft()), Right: rangeOf(resp.GetRight())})
+		s.done = append(s.done, resp)
 	}
 	return nil
 }
@@ -235,7 +234,7 @@ func describeSplitFailure(err error, req *adminpb.SplitRangeRequest) error {
 func (s *splits) made() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.done.Splits) + len(s.done.Existing)
+	return len(s.done) + len(s.existing)
 }
 
 // tellProgress says on standard error how far the splits are, at each tick until

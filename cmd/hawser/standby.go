@@ -31,9 +31,9 @@ type standby struct {
 	subject
 	retryFor time.Duration
 	// status is the newest answer.
-	status *adminpb.FollowStatus
+	status followStatus
 	// findings is nil if no check has preceded the change.
-	findings []findingJSON
+	findings []*adminpb.FollowFinding
 }
 
 func followCommand(a *app) *cobra.Command {
@@ -70,10 +70,9 @@ func (s *standby) showStatus(cmd *cobra.Command, _ []string) error {
 	}
 	resp, err := call(cmd.Context(), srv, adminpb.NewFollowClient(s.through(srv)).GetFollowStatus, &adminpb.GetFollowStatusRequest{})
 	if err == nil {
-		st := followStatusOf(resp)
-		st.ofTenant = s.isTenant
-		s.out.json(st)
-		st.printText(&s.out)
+		st := followStatus{resp}
+		s.out.json(st.json())
+		st.printText(&s.out, s.isTenant)
 	}
 	return err
 }
@@ -100,7 +99,7 @@ func (s *standby) stopFollowing(ctx context.Context, _ []string) error {
 func (s *standby) stop(ctx context.Context) error {
 	err := changeStandby(ctx, s, adminpb.FollowClient.StopFollowing, &adminpb.StopFollowingRequest{})
 	if err == nil && s.status.Promotion.GetFenceRemains() {
-		fmt.Fprintln(s.stderr, "Warning:", fenceAdvice(followStatusOf(s.status)))
+		fmt.Fprintln(s.stderr, "Warning:", fenceAdvice(s.status))
 	}
 	return err
 }
@@ -163,7 +162,7 @@ func changeStandby[Req any](ctx context.Context, s *standby,
 		return err
 	}
 	return s.conn.change(ctx, func(ctx context.Context, srv *admin) (err error) {
-		s.status, err = method(adminpb.NewFollowClient(s.through(srv)), ctx, req)
+		s.status.FollowStatus, err = method(adminpb.NewFollowClient(s.through(srv)), ctx, req)
 		// A refusal may quote the source.
 		if refusal := status.Convert(err); err != nil && risk.Refused(err) == nil {
 			return status.Error(refusal.Code(), printable(refusal.Message()))
@@ -174,14 +173,14 @@ func changeStandby[Req any](ctx context.Context, s *standby,
 
 // finish prints the result of a change that was made: the last status as JSON, or the sentences unless there is an error.
 func (s *standby) finish(text string, err error) error {
-	if s.out.json(followStatusOf(s.status)); err == nil {
+	if s.out.json(s.status.json()); err == nil {
 		s.out.line("%s", text)
 	}
 	return err
 }
 
 // await polls until done accepts the status. what names the work, which does not need the command.
-func (s *standby) await(ctx context.Context, what string, done func(*adminpb.FollowStatus) bool) error {
+func (s *standby) await(ctx context.Context, what string, done func(followStatus) bool) error {
 	meter := newJobMeter(s.stderr)
 	defer meter.erase()
 	_, err := s.conn.poll(ctx, s.retryFor, meter, func(ctx context.Context, srv *admin) error {
@@ -212,6 +211,6 @@ func (s *standby) poll(ctx context.Context, srv *admin) error {
 	case st.Stale:
 		return status.Error(codes.Unavailable, "its status is out of date")
 	}
-	s.status = st
+	s.status = followStatus{st}
 	return nil
 }

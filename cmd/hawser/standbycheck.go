@@ -18,29 +18,20 @@ import (
 // preflightTimeout bounds the check before a start or a promotion, which goes ahead without its result.
 const preflightTimeout = 15 * time.Second
 
-// findingJSON is one finding of `follow check`.
-type findingJSON struct {
-	ID       string `json:"id"`
-	Severity string `json:"severity"`
-	Message  string `json:"message"`
-	Remedy   string `json:"remedy"`
-	// Flag accepts the finding as a risk. It is empty for other findings.
-	Flag string `json:"flag"`
+func severityOf(f *adminpb.FollowFinding) string { return adminpb.EnumWord(f.Severity, "SEVERITY_") }
+
+func isError(f *adminpb.FollowFinding) bool {
+	return f.Severity == adminpb.FollowFinding_SEVERITY_ERROR
 }
 
-func (f findingJSON) isError() bool { return f.Severity == "error" }
-
-func findingsOf(resp *adminpb.CheckFollowingResponse) []findingJSON {
-	findings := []findingJSON{}
-	for _, f := range resp.GetFindings() {
-		findings = append(findings, findingJSON{f.Id, adminpb.EnumWord(f.Severity, "SEVERITY_"), f.Message, f.Remedy, f.Flag})
-	}
-	return findings
+func findingJSON(f *adminpb.FollowFinding) object {
+	return fields(f, "id").with("severity", severityOf(f)).and(f, "message", "remedy", "flag")
 }
 
-// text is a finding's lines, without the last line break.
-func (f findingJSON) text() string {
-	text := fmt.Sprintf("%s (%s): %s", strings.ToUpper(f.Severity[:1])+f.Severity[1:], printable(f.ID), printable(f.Message))
+// findingText is a finding's lines, without the last line break.
+func findingText(f *adminpb.FollowFinding) string {
+	severity := severityOf(f)
+	text := fmt.Sprintf("%s (%s): %s", strings.ToUpper(severity[:1])+severity[1:], printable(f.Id), printable(f.Message))
 	if f.Remedy != "" {
 		text += "\n  " + printable(f.Remedy)
 	}
@@ -94,20 +85,20 @@ func (c *followCheck) run(cmd *cobra.Command, _ []string) (err error) {
 	}
 	resp, err := call(cmd.Context(), srv, adminpb.NewPreflightClient(c.through(srv)).CheckFollowing, &c.request)
 	if err == nil {
-		c.print(findingsOf(resp))
+		c.print(resp.Findings)
 	}
 	return err
 }
 
-func (c *followCheck) print(findings []findingJSON) {
-	c.out.json(map[string]any{"findings": findings})
+func (c *followCheck) print(findings []*adminpb.FollowFinding) {
+	c.out.json(object{{"findings", each(findings, findingJSON)}})
 	if len(findings) == 0 {
 		c.out.line("The check found nothing.")
 	}
 	for _, f := range findings {
-		c.out.line("%s", f.text())
+		c.out.line("%s", findingText(f))
 	}
-	if slices.ContainsFunc(findings, findingJSON.isError) {
+	if slices.ContainsFunc(findings, isError) {
 		c.out.fail(failf(exitPrecondition, "the check has found an error"))
 	}
 }
@@ -130,12 +121,12 @@ func (s *standby) preflight(ctx context.Context, start *adminpb.StartFollowingRe
 	case code == codes.DeadlineExceeded, code == codes.Unavailable:
 		fmt.Fprintln(s.stderr, "Warning:", s.command("check"), "got no answer:", printable(status.Convert(err).Message()))
 	case err == nil:
-		s.findings = findingsOf(resp)
+		s.findings = notNil(resp.Findings)
 	}
 	for _, f := range s.findings {
 		// The server's answer has the errors, and the risks of a promotion.
-		if !f.isError() && (f.Flag == "" || start != nil) {
-			fmt.Fprintln(s.stderr, f.text())
+		if !isError(f) && (f.Flag == "" || start != nil) {
+			fmt.Fprintln(s.stderr, findingText(f))
 		}
 	}
 	return nil

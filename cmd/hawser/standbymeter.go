@@ -3,15 +3,12 @@ package main
 import (
 	"fmt"
 	"time"
-
-	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // updateStandby shows the progress of a load or a promotion: a bar on a terminal if the total is
 // known, and otherwise a line now and then.
-func (m *jobMeter) updateStandby(now time.Time, s *adminpb.FollowStatus) {
-	st := followStatusOf(s)
-	if st.Error != "" && st.State != "halted" {
+func (m *jobMeter) updateStandby(now time.Time, st followStatus) {
+	if st.Error != "" && st.state() != "halted" {
 		m.notify("retrying: " + printable(st.Error))
 	} else {
 		m.notice = ""
@@ -19,12 +16,12 @@ func (m *jobMeter) updateStandby(now time.Time, s *adminpb.FollowStatus) {
 	var line string
 	switch l, p := st.Load, st.Promotion; {
 	case l != nil && l.TotalBytes > 0 && m.terminal:
-		m.draw(fmt.Sprintf("%-9s ", printable(l.Stage)), meterBarWidth, l.percent(), " "+l.figures())
+		m.draw(fmt.Sprintf("%-9s ", printable(l.Stage)), meterBarWidth, loadPercent(l), " "+loadFigures(l))
 	case l != nil:
-		line = l.text()
-	case p != nil && p.Step == "comparing" && p.ComparedKeys > 0:
-		line = p.text()
-	case st.State == "following" && s.LagMs >= caughtUp.Milliseconds() && st.Error == "":
+		line = loadText(l)
+	case stepOf(p) == "comparing" && p.ComparedKeys > 0:
+		line = promotionText(p)
+	case st.state() == "following" && st.LagMs >= caughtUp.Milliseconds() && st.Error == "":
 		line = "catching up: " + st.lagText()
 	}
 	if line != "" && now.Sub(m.printed) >= meterLineEvery {

@@ -92,7 +92,7 @@ func (c *promote) run(ctx context.Context, _ []string) error {
 // assumes that the source has authentication on.
 func (s *standby) fenceSuspendsAuth() bool {
 	found := func(id string) bool {
-		return slices.ContainsFunc(s.findings, func(f findingJSON) bool { return f.ID == id })
+		return slices.ContainsFunc(s.findings, func(f *adminpb.FollowFinding) bool { return f.Id == id })
 	}
 	if s.findings != nil && !found("refused") && !found("unchecked") {
 		return found("fence-suspends-auth")
@@ -111,7 +111,7 @@ func suspendedAuthAdvice(p *adminpb.FollowPromotion) string {
 func (s *standby) awaitPromotion(ctx context.Context) (string, error) {
 	attempt := s.status.Promotion.GetAttempt()
 	var failed time.Time
-	err := s.await(ctx, "the promotion", func(st *adminpb.FollowStatus) bool {
+	err := s.await(ctx, "the promotion", func(st followStatus) bool {
 		switch p := st.Promotion; {
 		case p.GetAttempt() != attempt:
 			return true
@@ -124,17 +124,16 @@ func (s *standby) awaitPromotion(ctx context.Context) (string, error) {
 			return p.GetStep() != adminpb.FollowPromotion_STEP_COMPARING && p.GetStep() != adminpb.FollowPromotion_STEP_SWITCHING
 		}
 	})
-	st := followStatusOf(s.status)
-	switch p := st.Promotion; {
-	case p != nil && p.Step == "done" && s.isTenant:
+	switch p := s.status.Promotion; {
+	case stepOf(p) == "done" && s.isTenant:
 		return tenantPromotedText(p), nil
-	case p != nil && p.Step == "done":
-		return promotedText(st), nil
-	case p != nil && p.Step == "failed" && p.FenceRemains:
-		return "", failf(exitPrecondition, "the promotion failed: %s\n%s", printable(p.Error), fenceAdvice(st))
-	case p != nil && p.Step == "failed" && s.isTenant:
+	case stepOf(p) == "done":
+		return promotedText(p), nil
+	case stepOf(p) == "failed" && p.FenceRemains:
+		return "", failf(exitPrecondition, "the promotion failed: %s\n%s", printable(p.Error), fenceAdvice(s.status))
+	case stepOf(p) == "failed" && s.isTenant:
 		return "", failf(exitPrecondition, "the promotion failed: %s\nThe attempt left no fence on the source.", printable(p.Error))
-	case p != nil && p.Step == "failed":
+	case stepOf(p) == "failed":
 		return "", failf(exitPrecondition, "the promotion failed: %s\nThis cluster accepts no writes of its own, and the attempt left no fence on the source.", printable(p.Error))
 	case err != nil:
 		return "", err
@@ -142,8 +141,7 @@ func (s *standby) awaitPromotion(ctx context.Context) (string, error) {
 	return "", failf(exitCancelled, `another command has replaced this promotion; check with %s`, s.command("status"))
 }
 
-func promotedText(st followStatusJSON) string {
-	p := st.Promotion
+func promotedText(p *adminpb.FollowPromotion) string {
 	if !p.Forced {
 		return fmt.Sprintf("Promoted at revision %d, after comparing %s. Requests were held for %d ms.\n"+
 			"The source is fenced. If it is etcd, stop it soon; a Hawser can follow this cluster.",
@@ -155,12 +153,12 @@ func promotedText(st followStatusJSON) string {
 }
 
 // lossLines say what a forced promotion has lost.
-func lossLines(p *promotionJSON) (lines []string) {
+func lossLines(p *adminpb.FollowPromotion) (lines []string) {
 	if lost := p.SourceRevision - p.Revision; lost > 0 {
 		lines = append(lines, fmt.Sprintf("Lost: the source had reached revision %d, %d more than this copy.", p.SourceRevision, lost))
 	}
-	if p.CompleteAt != nil {
-		lines = append(lines, fmt.Sprintf("May be lost: whatever the source accepted after %s.", *p.CompleteAt))
+	if complete := unixMsText(p.CompleteUnixMs); complete != nil {
+		lines = append(lines, fmt.Sprintf("May be lost: whatever the source accepted after %s.", *complete))
 	} else {
 		lines = append(lines, fmt.Sprintf("May be lost: whatever another cluster accepted after revision %d.", p.Revision))
 	}
@@ -168,11 +166,11 @@ func lossLines(p *promotionJSON) (lines []string) {
 }
 
 // fenceAdvice says how to lift a fence that a failed promotion may have left.
-func fenceAdvice(st followStatusJSON) string {
+func fenceAdvice(st followStatus) string {
 	const advice = "The source may still be fenced, so that neither cluster accepts writes. A follower that is not stopped " +
 		"releases it once it can reach it. To do that by hand, run %q against the source%s."
-	token := st.Promotion.FenceToken
-	if st.SourceKind == "hawser" {
+	token := tokenText(st.Promotion.FenceToken)
+	if st.SourceIsHawser {
 		return fmt.Sprintf(advice, "hawser follow fence --release "+token, "")
 	}
 	// A disarm lifts every alarm, also the fence of another follower.

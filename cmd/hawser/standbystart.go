@@ -139,7 +139,7 @@ func (c *followStart) run(ctx context.Context, _ []string) error {
 			return c.finish("", err)
 		}
 	}
-	return c.finish(c.startedText(followStatusOf(c.status)))
+	return c.finish(c.startedText(c.status))
 }
 
 // awaitCatchUp also waits while the phase is FOLLOWING, because a follower that resumes may yet find
@@ -153,7 +153,7 @@ func (s *standby) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource
 	target := s.status.SourceRevision
 	var failing time.Time
 	var lasting error
-	done := func(st *adminpb.FollowStatus) bool {
+	done := func(st followStatus) bool {
 		// A load that is repeated hides the error for a while, and one under way may cure it.
 		retrying := st.Error != "" && (st.Load == nil || st.Load.Stage == "waiting") &&
 			(st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING || st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_LOADING)
@@ -180,14 +180,14 @@ func (s *standby) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource
 	return cmp.Or(err, lasting)
 }
 
-func (s subject) startedText(st followStatusJSON) (string, error) {
-	switch st.State {
+func (s subject) startedText(st followStatus) (string, error) {
+	switch st.state() {
 	case "loading":
 		return fmt.Sprintf("Loading a snapshot of %s. Watch it with %s.", st.sourceText(), s.command("status")), nil
 	case "following", "promoting":
-		return fmt.Sprintf("Following %s, at revision %d. %s.", st.sourceText(), st.Revision, st.writesText()), nil
+		return fmt.Sprintf("Following %s, at revision %d. %s.", st.sourceText(), st.Revision, st.writesText(s.isTenant)), nil
 	case "halted":
 		return "", failf(exitPrecondition, "following has halted: %s", printable(st.Error))
 	}
-	return "", failf(exitCancelled, "another command has ended following; the state is now %q", st.State)
+	return "", failf(exitCancelled, "another command has ended following; the state is now %q", st.state())
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -10,79 +11,54 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// The JSON of the `follow` commands, which is also a part of `cluster status`. What does not apply
-// is null or empty.
-type (
-	followStatusJSON struct {
-		State           string          `json:"state"`
-		Source          []string        `json:"source"`
-		SourceClusterID uint64          `json:"source_cluster_id"`
-		SourceKind      string          `json:"source_kind"`
-		SourceVersion   string          `json:"source_version"`
-		Forward         bool            `json:"forward"`
-		Revision        int64           `json:"revision"`
-		SourceRevision  int64           `json:"source_revision"`
-		LagRevisions    *int64          `json:"lag_revisions"`
-		LagSeconds      *float64        `json:"lag_seconds"`
-		Load            *followLoadJSON `json:"load"`
-		Error           string          `json:"error"`
-		NodeID          uint64          `json:"node_id"`
-		Promotion       *promotionJSON  `json:"promotion"`
-		FenceToken      string          `json:"fence_token"`
-		Stale           bool            `json:"stale"`
-		// ofTenant is set for a move, which also forwards while it loads or has halted.
-		ofTenant bool
-	}
-	followLoadJSON struct {
-		Stage      string `json:"stage"`
-		DoneBytes  int64  `json:"done_bytes"`
-		TotalBytes int64  `json:"total_bytes"`
-	}
-	promotionJSON struct {
-		Attempt         uint64  `json:"attempt"`
-		Step            string  `json:"step"`
-		Forced          bool    `json:"forced"`
-		Error           string  `json:"error"`
-		FenceRemains    bool    `json:"fence_remains"`
-		FenceToken      string  `json:"fence_token"`
-		ComparedKeys    int64   `json:"compared_keys"`
-		SourceClusterID uint64  `json:"source_cluster_id"`
-		Revision        int64   `json:"revision"`
-		PauseMs         int64   `json:"pause_ms"`
-		EndedAt         *string `json:"ended_at"`
-		BumpedTo        int64   `json:"bumped_to"`
-		SourceRevision  int64   `json:"source_revision"`
-		CompleteAt      *string `json:"complete_at"`
-	}
-)
+// followStatus is the answer of the `follow` commands, which is also a part of `cluster status`.
+type followStatus struct{ *adminpb.FollowStatus }
 
-func followStatusOf(s *adminpb.FollowStatus) followStatusJSON {
-	st := followStatusJSON{
-		State: adminpb.EnumWord(s.Phase, "FOLLOW_PHASE_"), Source: notNil(s.Endpoints), SourceClusterID: s.SourceClusterId, SourceVersion: s.SourceVersion,
-		Forward: s.Forward, Revision: s.Revision, SourceRevision: s.SourceRevision, Error: s.Error, NodeID: s.NodeId,
-		FenceToken: tokenText(s.FenceToken), Stale: s.Stale,
+// state is the phase as users see it.
+func (st followStatus) state() string { return adminpb.EnumWord(st.GetPhase(), "FOLLOW_PHASE_") }
+
+func (st followStatus) hasLag() bool {
+	return slices.Contains([]string{"following", "promoting", "halted", "stopped"}, st.state())
+}
+
+// sourceKind is empty while no source is known.
+func (st followStatus) sourceKind() string {
+	switch {
+	case st.GetSourceIsHawser():
+		return "hawser"
+	case st.GetSourceClusterId() != 0:
+		return "etcd"
 	}
-	if s.SourceIsHawser {
-		st.SourceKind = "hawser"
-	} else if s.SourceClusterId != 0 {
-		st.SourceKind = "etcd"
-	}
-	switch st.State {
-	case "following", "promoting", "halted", "stopped":
-		st.LagRevisions, st.LagSeconds = &s.LagRevisions, new(float64(s.LagMs)/1000)
-	}
-	if l := s.Load; l != nil {
-		st.Load = &followLoadJSON{l.Stage, l.DoneBytes, l.TotalBytes}
-	}
-	if p := s.Promotion; p != nil {
-		st.Promotion = &promotionJSON{
-			Attempt: p.Attempt, Step: adminpb.EnumWord(p.Step, "STEP_"), Forced: p.Forced, Error: p.Error, FenceRemains: p.FenceRemains,
-			FenceToken: tokenText(p.FenceToken), ComparedKeys: p.ComparedKeys, SourceClusterID: p.SourceClusterId, Revision: p.Revision,
-			PauseMs: p.PauseMs, EndedAt: unixMsText(p.EndedUnixMs), BumpedTo: p.BumpedTo, SourceRevision: p.SourceRevision,
-			CompleteAt: unixMsText(p.CompleteUnixMs),
-		}
-	}
-	return st
+	return ""
+}
+
+// json has null or an empty value for what does not apply.
+func (st followStatus) json() object {
+	return object{{"state", st.state()}}.
+		and(st, "source=endpoints", "source_cluster_id").
+		with("source_kind", st.sourceKind()).
+		and(st, "source_version", "forward", "revision", "source_revision").
+		with("lag_revisions", nullUnless(st.hasLag(), st.GetLagRevisions())).
+		with("lag_seconds", nullUnless(st.hasLag(), float64(st.GetLagMs())/1000)).
+		with("load", nullUnless(st.GetLoad() != nil, fields(st.GetLoad(), "stage", "done_bytes", "total_bytes"))).
+		and(st, "error", "node_id").
+		with("promotion", nullUnless(st.GetPromotion() != nil, promotionJSON(st.GetPromotion()))).
+		with("fence_token", tokenText(st.GetFenceToken())).
+		and(st, "stale")
+}
+
+// stepOf returns the step of a promotion as users see it. There may be none.
+func stepOf(p *adminpb.FollowPromotion) string { return adminpb.EnumWord(p.GetStep(), "STEP_") }
+
+func promotionJSON(p *adminpb.FollowPromotion) object {
+	return fields(p, "attempt").
+		with("step", stepOf(p)).
+		and(p, "forced", "error", "fence_remains").
+		with("fence_token", tokenText(p.GetFenceToken())).
+		and(p, "compared_keys", "source_cluster_id", "revision", "pause_ms").
+		with("ended_at", unixMsText(p.GetEndedUnixMs())).
+		and(p, "bumped_to", "source_revision").
+		with("complete_at", unixMsText(p.GetCompleteUnixMs()))
 }
 
 // tokenText is decimal, as in the server's errors and in etcdctl's list of alarms.
@@ -101,50 +77,51 @@ func unixMsText(ms int64) *string {
 	return new(timeText(time.UnixMilli(ms)))
 }
 
-func (st followStatusJSON) sourceText() string {
+func (st followStatus) sourceText() string {
 	kind := "etcd "
-	if st.SourceKind == "hawser" {
+	if st.SourceIsHawser {
 		kind = "Hawser "
 	}
-	return fmt.Sprintf("%s cluster %x", strings.TrimSpace(kind+printable(st.SourceVersion)), st.SourceClusterID)
+	return fmt.Sprintf("%s cluster %x", strings.TrimSpace(kind+printable(st.SourceVersion)), st.SourceClusterId)
 }
 
-func (st followStatusJSON) writesText() string {
+// writesText says what becomes of writes. A tenant's move also forwards them while it loads or has halted.
+func (st followStatus) writesText(ofTenant bool) string {
 	switch {
-	case st.State == "none":
+	case st.state() == "none":
 		return "Writes are accepted"
-	case st.State == "promoting":
+	case st.state() == "promoting":
 		return "Writes are held"
-	case st.Forward && (st.State == "following" || st.ofTenant && st.State != "stopped"):
+	case st.Forward && (st.state() == "following" || ofTenant && st.state() != "stopped"):
 		return "Writes are forwarded"
 	}
 	return "Writes are rejected"
 }
 
-func (st followStatusJSON) lagText() string {
-	return fmt.Sprintf("%s, %.1f s", risk.Amount(max(0, *st.LagRevisions), "revision"), *st.LagSeconds)
+func (st followStatus) lagText() string {
+	return fmt.Sprintf("%s, %.1f s", risk.Amount(max(0, st.LagRevisions), "revision"), float64(st.LagMs)/1000)
 }
 
 // text is the line in `cluster status`.
-func (st followStatusJSON) text() string {
-	if st.State == "fenced" {
+func (st followStatus) text() string {
+	if st.state() == "fenced" {
 		return fmt.Sprintf("fenced at revision %d", st.Revision)
 	}
-	text := st.State + "; source " + st.sourceText()
+	text := st.state() + "; source " + st.sourceText()
 	if st.Load != nil {
-		return text + "; " + st.Load.text()
+		return text + "; " + loadText(st.Load)
 	}
-	if st.LagRevisions != nil {
+	if st.hasLag() {
 		text += "; lag " + st.lagText()
 	}
 	return text
 }
 
-func (l *followLoadJSON) percent() float64 {
+func loadPercent(l *adminpb.FollowLoad) float64 {
 	return min(max(100*float64(l.DoneBytes)/float64(max(l.TotalBytes, 1)), 0), 100)
 }
 
-func (l *followLoadJSON) figures() string {
+func loadFigures(l *adminpb.FollowLoad) string {
 	done := sizeText(uint64(max(l.DoneBytes, 0)))
 	if l.TotalBytes <= 0 {
 		return done
@@ -152,51 +129,51 @@ func (l *followLoadJSON) figures() string {
 	return done + " of " + sizeText(uint64(l.TotalBytes))
 }
 
-func (l *followLoadJSON) text() string {
+func loadText(l *adminpb.FollowLoad) string {
 	if l.TotalBytes <= 0 {
-		return printable(l.Stage) + ": " + l.figures()
+		return printable(l.Stage) + ": " + loadFigures(l)
 	}
-	return fmt.Sprintf("%s: %.0f%%, %s", printable(l.Stage), l.percent(), l.figures())
+	return fmt.Sprintf("%s: %.0f%%, %s", printable(l.Stage), loadPercent(l), loadFigures(l))
 }
 
-func (p *promotionJSON) text() string {
-	at := known(p.EndedAt, "", func(t string) string { return " at " + t })
+func promotionText(p *adminpb.FollowPromotion) string {
+	at := known(unixMsText(p.EndedUnixMs), "", func(t string) string { return " at " + t })
 	switch {
-	case p.Step == "failed":
+	case stepOf(p) == "failed":
 		return "failed" + at + ": " + printable(p.Error)
-	case p.Step == "done" && p.Forced:
+	case stepOf(p) == "done" && p.Forced:
 		return fmt.Sprintf("forced%s, from revision %d to %d", at, p.Revision, p.BumpedTo)
-	case p.Step == "done":
+	case stepOf(p) == "done":
 		return fmt.Sprintf("done%s, at revision %d, with a pause of %d ms", at, p.Revision, p.PauseMs)
 	}
-	return fmt.Sprintf("%s: %s compared", p.Step, risk.Amount(p.ComparedKeys, "key"))
+	return fmt.Sprintf("%s: %s compared", stepOf(p), risk.Amount(p.ComparedKeys, "key"))
 }
 
-func (st followStatusJSON) printText(out *output) {
+func (st followStatus) printText(out *output, ofTenant bool) {
 	var rows [][]string
 	add := func(name, text string) { rows = append(rows, []string{name, text}) }
-	if st.State != "none" && st.State != "fenced" && (!st.ofTenant || st.SourceKind != "") {
-		add("Source", st.sourceText()+" at "+printable(strings.Join(st.Source, ",")))
+	if st.state() != "none" && st.state() != "fenced" && (!ofTenant || st.sourceKind() != "") {
+		add("Source", st.sourceText()+" at "+printable(strings.Join(st.Endpoints, ",")))
 	}
-	add("Writes", strings.TrimPrefix(st.writesText(), "Writes are "))
+	add("Writes", strings.TrimPrefix(st.writesText(ofTenant), "Writes are "))
 	add("Revision", strconv.FormatInt(st.Revision, 10))
-	if st.LagRevisions != nil && (!st.ofTenant || st.State != "stopped") {
+	if st.hasLag() && (!ofTenant || st.state() != "stopped") {
 		add("Lag", st.lagText())
 	}
 	if st.Load != nil {
-		add("Load", st.Load.text())
+		add("Load", loadText(st.Load))
 	}
-	if st.FenceToken != "" {
-		add("Fence", "set by a promotion, with token "+st.FenceToken)
+	if st.FenceToken != 0 {
+		add("Fence", "set by a promotion, with token "+tokenText(st.FenceToken))
 	}
 	if st.Promotion != nil {
-		add("Promotion", st.Promotion.text())
+		add("Promotion", promotionText(st.Promotion))
 	}
 	if st.Error != "" {
 		add("Error", printable(st.Error))
 	}
-	out.table([]string{"State", st.State}, rows)
-	if st.Promotion != nil && st.Promotion.FenceRemains {
+	out.table([]string{"State", st.state()}, rows)
+	if st.Promotion.GetFenceRemains() {
 		out.line("\n%s", fenceAdvice(st))
 	}
 	if st.Stale {

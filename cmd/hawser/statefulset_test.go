@@ -33,9 +33,9 @@ func TestOnlyTheStatefulSetsPodsHaveAnOrdinal(t *testing.T) {
 // podsOf has a letter for each pod: v is a working voter, x one that is down, c one that is catching up,
 // d one that is draining, e one that is drained, and l a learner. The surplus pods follow a slash.
 func podsOf(letters string, replicas, survives uint32) (p podMembers) {
-	p.status.Settings.Replicas, p.status.FailuresSurvived = &replicas, survives
+	p.status = &adminpb.ClusterStatusResponse{Settings: &adminpb.ClusterSettings{Replicas: &replicas}, FailuresSurvived: survives}
 	for i, letter := range strings.Replace(letters, "/", "", 1) {
-		n := nodeStatusJSON{Name: fmt.Sprint(i), Role: "voter", Alive: letter != 'x', CatchingUp: letter == 'c', Draining: letter == 'd' || letter == 'e'}
+		n := &adminpb.NodeStatus{Name: fmt.Sprint(i), Role: "voter", Alive: letter != 'x', CatchingUp: letter == 'c', Draining: letter == 'd' || letter == 'e'}
 		if letter == 'l' {
 			n.Role = "learner"
 		}
@@ -131,7 +131,7 @@ func TestLeftoverHookUndoesNoLaterChange(t *testing.T) {
 		p := podsOf(letters, 3, 1)
 		for _, members := range [][]podMember{p.staying, p.surplus} {
 			for i := range members {
-				members[i].ID = uint64(members[i].ordinal + 1)
+				members[i].NodeId = uint64(members[i].ordinal + 1)
 			}
 		}
 		return p

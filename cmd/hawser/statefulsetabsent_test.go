@@ -1,9 +1,13 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
 
 func TestNoWorkingMemberIsRemovedInFavourOfAnAbsentPod(t *testing.T) {
-	p := podMembers{absent: 1, surplus: []podMember{{nodeStatusJSON{Role: "voter", Alive: true}, 3}}}
+	p := podMembers{absent: 1, surplus: []podMember{{&adminpb.NodeStatus{Role: "voter", Alive: true}, 3}}}
 	if p.checkRemoval() == nil {
 		t.Error("a working member may be removed")
 	}

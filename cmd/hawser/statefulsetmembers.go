@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -38,7 +39,7 @@ func (s statefulSet) ordinal(peerURLs []string) (int, bool) {
 
 // podMember is the member of a pod.
 type podMember struct {
-	nodeStatusJSON
+	*adminpb.NodeStatus
 	ordinal int
 }
 
@@ -49,7 +50,7 @@ func (m podMember) voter() bool   { return m.Role == "voter" }
 type podMembers struct {
 	// absent is how many staying pods have no member.
 	absent int
-	status clusterStatusJSON
+	status *adminpb.ClusterStatusResponse
 	// staying and surplus are sorted by ordinal. Name is that of the pod.
 	staying, surplus []podMember
 }
@@ -66,9 +67,9 @@ func (s statefulSet) read(ctx context.Context, srv *admin) (podMembers, error) {
 	if err != nil {
 		return podMembers{}, err
 	}
-	p := podMembers{status: clusterStatusOf(status)}
+	p := podMembers{status: status}
 	for _, n := range list.Nodes {
-		i := slices.IndexFunc(p.status.Nodes, func(j nodeStatusJSON) bool { return j.ID == n.NodeId })
+		i := slices.IndexFunc(p.status.Nodes, func(j *adminpb.NodeStatus) bool { return j.NodeId == n.NodeId })
 		if i < 0 {
 			return podMembers{}, pending("the members are changing")
 		}
@@ -128,11 +129,11 @@ func (p podMembers) nextRemoval() (m podMember, drain, remove bool) {
 		}
 	}
 	// With no more members than replicas, a removal lowers the number of copies and moves nothing.
-	replicas := p.status.Settings.Replicas
+	replicas := p.status.Settings.GetReplicas()
 	if i := slices.IndexFunc(surplus, func(m podMember) bool { return !m.Alive || !m.voter() }); i >= 0 {
 		return surplus[i], false, true
 	}
-	if i := slices.IndexFunc(surplus, func(m podMember) bool { return !m.Draining }); i >= 0 && replicas != nil && receivers > *replicas {
+	if i := slices.IndexFunc(surplus, func(m podMember) bool { return !m.Draining }); i >= 0 && replicas != 0 && receivers > replicas {
 		return surplus[i], true, false
 	}
 	if i := slices.IndexFunc(surplus, func(m podMember) bool { return m.Draining && m.Replicas > 0 }); i >= 0 {
@@ -148,14 +149,14 @@ func (h *hook) removeNext(ctx context.Context, p podMembers) error {
 	}
 	m, drain, remove := p.nextRemoval()
 	if drain {
-		if _, err := call(ctx, h.srv, h.srv.DrainNode, &adminpb.DrainNodeRequest{NodeId: m.ID}); err != nil {
+		if _, err := call(ctx, h.srv, h.srv.DrainNode, &adminpb.DrainNodeRequest{NodeId: m.NodeId}); err != nil {
 			return fmt.Errorf("draining %s: %w", m.Name, err)
 		}
 	}
 	if !remove {
 		return pending("draining " + m.Name)
 	}
-	if _, err := call(ctx, h.srv, pb.NewClusterClient(h.srv.conn).MemberRemove, &pb.MemberRemoveRequest{ID: m.ID}); err != nil {
+	if _, err := call(ctx, h.srv, pb.NewClusterClient(h.srv.conn).MemberRemove, &pb.MemberRemoveRequest{ID: m.NodeId}); err != nil {
 		return fmt.Errorf("removing %s: %w", m.Name, err)
 	}
 	h.conn.close()
@@ -166,11 +167,12 @@ func (h *hook) removeNext(ctx context.Context, p podMembers) error {
 // change of the StatefulSet, which a hook that was left running must not undo.
 func (p podMembers) since(first podMembers) podMembers {
 	p.surplus = slices.DeleteFunc(slices.Clone(p.surplus), func(m podMember) bool {
-		return !slices.ContainsFunc(first.surplus, func(was podMember) bool { return was.ID == m.ID })
+		return !slices.ContainsFunc(first.surplus, func(was podMember) bool { return was.NodeId == m.NodeId })
 	})
 	p.staying = slices.Clone(p.staying)
 	for i, m := range p.staying {
-		p.staying[i].Draining = m.Draining && slices.ContainsFunc(first.staying, func(was podMember) bool { return was.ID == m.ID && was.Draining })
+		p.staying[i].NodeStatus = proto.CloneOf(m.NodeStatus) // The status still counts the drain.
+		p.staying[i].Draining = m.Draining && slices.ContainsFunc(first.staying, func(was podMember) bool { return was.NodeId == m.NodeId && was.Draining })
 	}
 	return p
 }
@@ -187,7 +189,7 @@ func (h *hook) settleMembers(ctx context.Context) error {
 	p = p.since(*h.first)
 	for _, m := range p.staying {
 		if m.Draining && m.voter() {
-			if _, err := call(ctx, h.srv, h.srv.UndrainNode, &adminpb.UndrainNodeRequest{NodeId: m.ID}); err != nil {
+			if _, err := call(ctx, h.srv, h.srv.UndrainNode, &adminpb.UndrainNodeRequest{NodeId: m.NodeId}); err != nil {
 				return fmt.Errorf("undraining %s: %w", m.Name, err)
 			}
 		}

@@ -3,7 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -36,29 +36,6 @@ func checkNames(names ...string) error {
 	return nil
 }
 
-// tenantJSON has 0 for no bound.
-type tenantJSON struct {
-	Name              string   `json:"name"`
-	Prefix            []byte   `json:"prefix"`
-	Users             []string `json:"users"`
-	RetentionSeconds  int64    `json:"retention_seconds"`
-	CompactedRevision int64    `json:"compacted_revision"`
-	Removing          bool     `json:"removing"`
-	ID                uint64   `json:"id"`
-	RequestsPerSecond int64    `json:"requests_per_second"`
-	BytesPerSecond    int64    `json:"bytes_per_second"`
-	Watchers          int64    `json:"watchers"`
-	Leases            int64    `json:"leases"`
-	ReadOnlyUsers     []string `json:"read_only_users"`
-	HistoryQuotaBytes int64    `json:"history_quota_bytes"`
-	HistoryAction     string   `json:"history_action"`
-	// Size is null if the server does not measure it.
-	Size        *tenantSizeJSON `json:"size"`
-	Importing   bool            `json:"importing"`
-	MoveAllowed bool            `json:"move_allowed"`
-	Fenced      bool            `json:"fenced"`
-}
-
 // changingTenant returns a command that makes a change to the tenant which it is given, and then lists that
 // tenant. Without an argument, the name is empty and all are listed.
 func (e env) changingTenant(change func(ctx context.Context, srv *admin, name string) error) runFunc {
@@ -81,27 +58,23 @@ func (e env) changingTenant(change func(ctx context.Context, srv *admin, name st
 // showTenants prints the tenant with a name, or all if that is empty.
 func (e env) showTenants(ctx context.Context, name string) error {
 	return show(ctx, e, (*admin).ListTenants, &adminpb.ListTenantsRequest{Name: name}, func(resp *adminpb.ListTenantsResponse) {
-		tenants := tenantsJSON(resp.Tenants)
-		e.out.json(map[string]any{"tenants": tenants})
-		printTenants(&e.out, tenants)
+		e.out.json(object{{"tenants", each(resp.Tenants, tenantJSON)}})
+		printTenants(&e.out, resp.Tenants)
 	})
 }
 
-func tenantsJSON(tenants []*adminpb.Tenant) []tenantJSON {
-	all := []tenantJSON{}
-	for _, t := range tenants {
-		all = append(all, tenantJSON{
-			t.Name, t.Prefix, notNil(t.Users), t.RetentionSeconds, t.Compacted, t.Removing, t.Id,
-			t.Limit.GetRequestsPerSecond(), t.Limit.GetBytesPerSecond(), t.Limit.GetWatchers(), t.Limit.GetLeases(),
-			notNil(t.ReadOnlyUsers),
-			t.HistoryQuota.GetBytes(), historyAction(t.HistoryQuota.GetRefuse()), tenantSizeOf(t.Size), t.Importing,
-			t.MoveAllowed, t.Fenced,
-		})
-	}
-	return all
+// tenantJSON has 0 for no bound. The size is null if the server does not measure it.
+func tenantJSON(t *adminpb.Tenant) object {
+	return fields(t, "name", "prefix,null", "users", "retention_seconds", "compacted_revision=compacted", "removing", "id").
+		and(t.Limit, limitFields...).
+		and(t, "read_only_users").
+		and(t.HistoryQuota, "history_quota_bytes=bytes").
+		with("history_action", historyAction(t.HistoryQuota.GetRefuse())).
+		with("size", nullUnless(t.Size != nil, fields(t.Size, "live_bytes", "history_bytes", "unfreed_bytes", "incomplete"))).
+		and(t, "importing", "move_allowed", "fenced")
 }
 
-func printTenants(out *output, tenants []tenantJSON) {
+func printTenants(out *output, tenants []*adminpb.Tenant) {
 	var rows [][]string
 	for _, t := range tenants {
 		users := adminpb.KeyText([]byte(strings.Join(t.Users, ",")))
@@ -115,10 +88,8 @@ func printTenants(out *output, tenants []tenantJSON) {
 		case len(t.ReadOnlyUsers) > 0:
 			users += " (read-only: " + adminpb.KeyText([]byte(strings.Join(t.ReadOnlyUsers, ","))) + ")"
 		}
-		rows = append(rows, append([]string{
-			strconv.FormatUint(t.ID, 10), t.Name, adminpb.KeyText(t.Prefix), (time.Duration(t.RetentionSeconds) * time.Second).String(), strconv.FormatInt(t.CompactedRevision, 10),
-			countBoundText(t.RequestsPerSecond), sizeBoundText(t.BytesPerSecond), countBoundText(t.Watchers), countBoundText(t.Leases), users + t.departureText(),
-		}, t.historyCells()...))
+		identity := cells(t.Id, t.Name, adminpb.KeyText(t.Prefix), time.Duration(t.RetentionSeconds)*time.Second, t.Compacted)
+		rows = append(rows, slices.Concat(identity, limitCells(t.Limit), cells(users+departureText(t)), historyCells(t)))
 	}
 	out.table([]string{"ID", "TENANT", "PREFIX", "RETENTION", "COMPACTED", "REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USERS", "LIVE", "HISTORY", "UNFREED", "HISTORY QUOTA"}, rows)
 }

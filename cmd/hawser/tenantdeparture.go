@@ -40,7 +40,7 @@ still can be, BOTH then accept writes.`,
 }
 
 // departureText is the note after a tenant's users.
-func (t tenantJSON) departureText() string {
+func departureText(t *adminpb.Tenant) string {
 	switch {
 	case t.Fenced:
 		return " (fenced)"

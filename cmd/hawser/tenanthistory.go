@@ -63,25 +63,11 @@ func (f historyActionFlag) Set(text string) error {
 	return nil
 }
 
-type tenantSizeJSON struct {
-	LiveBytes    int64 `json:"live_bytes"`
-	HistoryBytes int64 `json:"history_bytes"`
-	UnfreedBytes int64 `json:"unfreed_bytes"`
-	Incomplete   bool  `json:"incomplete"`
-}
-
-func tenantSizeOf(s *adminpb.TenantSize) *tenantSizeJSON {
-	if s == nil {
-		return nil
-	}
-	return &tenantSizeJSON{s.LiveBytes, s.HistoryBytes, s.UnfreedBytes, s.Incomplete}
-}
-
 // historyCells returns the sizes and the history quota for a table. An incomplete size ends in "+".
-func (t *tenantJSON) historyCells() []string {
-	quota := sizeBoundText(t.HistoryQuotaBytes)
-	if t.HistoryQuotaBytes > 0 {
-		quota += " (" + t.HistoryAction + ")"
+func historyCells(t *adminpb.Tenant) []string {
+	quota := sizeBoundText(t.HistoryQuota.GetBytes())
+	if t.HistoryQuota.GetBytes() > 0 {
+		quota += " (" + historyAction(t.HistoryQuota.GetRefuse()) + ")"
 	}
 	if t.Size == nil {
 		return []string{"?", "?", "?", quota}

@@ -149,7 +149,7 @@ func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts
 	return c.ClientConnInterface.Invoke(ctx, method, move, resp, opts...)
 }
 
-func tenantPromotedText(p *promotionJSON) string {
+func tenantPromotedText(p *adminpb.FollowPromotion) string {
 	if p.Forced {
 		lines := []string{fmt.Sprintf("Promoted by force at the source's revision %d. The tenant continues at revision %d, and watchers must list again.", p.Revision, p.BumpedTo)}
 		if lines = append(lines, lossLines(p)...); p.Error != "" {

@@ -58,21 +58,3 @@ func tenantDefaultsIn(s *adminpb.ClusterSettings) *adminpb.TenantDefaults {
 	s.TenantDefaults = cmp.Or(s.TenantDefaults, &adminpb.TenantDefaults{})
 	return s.TenantDefaults
 }
-
-// tenantSettingsJSON has 0 for no bound.
-type tenantSettingsJSON struct {
-	TenantQuotaBytes        int64 `json:"tenant_quota_bytes"`
-	TenantQuotaKeys         int64 `json:"tenant_quota_keys"`
-	TenantRequestsPerSecond int64 `json:"tenant_requests_per_second"`
-	TenantBytesPerSecond    int64 `json:"tenant_bytes_per_second"`
-	TenantWatchers          int64 `json:"tenant_watchers"`
-	TenantLeases            int64 `json:"tenant_leases"`
-	TenantHistoryQuota      int64 `json:"tenant_history_quota"`
-	TenantRetentionSeconds  int64 `json:"tenant_retention_seconds"`
-}
-
-func tenantSettingsOf(d *adminpb.TenantDefaults) tenantSettingsJSON {
-	return tenantSettingsJSON{
-		d.GetQuotaBytes(), d.GetQuotaKeys(), d.GetRequestsPerSecond(), d.GetBytesPerSecond(), d.GetWatchers(), d.GetLeases(), d.GetHistoryBytes(), d.GetRetentionSeconds(),
-	}
-}

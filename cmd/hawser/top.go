@@ -65,57 +65,16 @@ func (c *top) run(cmd *cobra.Command, args []string) (err error) {
 	return show(cmd.Context(), c.env, (*admin).Top, r, c.print)
 }
 
-// The JSON of `top`.
-type (
-	topJSON struct {
-		WindowSeconds uint32          `json:"window_seconds"`
-		Total         trafficJSON     `json:"total"`
-		Prefixes      []topPrefixJSON `json:"prefixes"`
-		Keys          []topKeyJSON    `json:"keys"`
-		Clients       []topClientJSON `json:"clients"`
-		Failures      []failureJSON   `json:"failures"`
-		Servers       []serverJSON    `json:"servers"`
-	}
-	failureJSON struct {
-		Address   string  `json:"address"`
-		User      string  `json:"user"`
-		Method    string  `json:"method"`
-		Reason    string  `json:"reason"`
-		PerSecond float32 `json:"per_second"`
-	}
-	trafficJSON struct {
-		Reads       float32 `json:"reads_per_second"`
-		ReadBytes   float32 `json:"read_bytes_per_second"`
-		Writes      float32 `json:"writes_per_second"`
-		WriteBytes  float32 `json:"write_bytes_per_second"`
-		WatchEvents float32 `json:"watch_events_per_second"`
-		WatchBytes  float32 `json:"watch_bytes_per_second"`
-		Work        float32 `json:"work_per_second"`
-		ScannedKeys float32 `json:"scanned_keys_per_second"`
-		LeaseCalls  float32 `json:"lease_calls_per_second"`
-	}
-	topPrefixJSON struct {
-		Prefix []byte `json:"prefix"`
-		trafficJSON
-	}
-	topKeyJSON struct {
-		Key       []byte `json:"key"`
-		Truncated bool   `json:"truncated"`
-		IsRange   bool   `json:"is_range"`
-		trafficJSON
-	}
-	topClientJSON struct {
-		Address string `json:"address"`
-		User    string `json:"user"`
-		trafficJSON
-	}
-)
+// trafficFields are the rates of an entry in JSON.
+var trafficFields = []string{
+	"reads_per_second=reads", "read_bytes_per_second=read_bytes", "writes_per_second=writes", "write_bytes_per_second=write_bytes",
+	"watch_events_per_second=watch_events", "watch_bytes_per_second=watch_bytes", "work_per_second=work",
+	"scanned_keys_per_second=scanned_keys", "lease_calls_per_second=lease_calls",
+}
 
-func trafficOf(t *adminpb.Traffic) trafficJSON {
-	return trafficJSON{
-		t.GetReads(), t.GetReadBytes(), t.GetWrites(), t.GetWriteBytes(), t.GetWatchEvents(), t.GetWatchBytes(),
-		t.GetWork(), t.GetScannedKeys(), t.GetLeaseCalls(),
-	}
+// entriesJSON returns some fields of each entry, and its rates.
+func entriesJSON(entries []*adminpb.TopEntry, specs ...string) []object {
+	return each(entries, func(e *adminpb.TopEntry) object { return fields(e, specs...).and(e.Traffic, trafficFields...) })
 }
 
 func rateText(r float32) string {
@@ -132,61 +91,58 @@ func clientText(address, user string) string {
 	return address + " user " + strconv.Quote(user)
 }
 
-// row returns the columns of an entry. Its work is a share of total's.
-func (t trafficJSON) row(total trafficJSON, name string) []string {
+// trafficRow returns the columns of an entry. Its work is a share of total's.
+func trafficRow(t, total *adminpb.Traffic, name string) []string {
 	size := func(r float32) string { return sizeText(uint64(r + 0.5)) }
 	work := "-"
-	if total.Work > 0 {
-		work = strconv.FormatFloat(float64(100*t.Work/total.Work), 'f', 0, 32) + "%"
+	if total.GetWork() > 0 {
+		work = strconv.FormatFloat(float64(100*t.GetWork()/total.Work), 'f', 0, 32) + "%"
 	}
 	return []string{
-		work, rateText(t.ScannedKeys), rateText(t.LeaseCalls), rateText(t.Reads), rateText(t.Writes), rateText(t.WatchEvents),
-		size(t.ReadBytes), size(t.WriteBytes), size(t.WatchBytes), name,
+		work, rateText(t.GetScannedKeys()), rateText(t.GetLeaseCalls()), rateText(t.GetReads()), rateText(t.GetWrites()), rateText(t.GetWatchEvents()),
+		size(t.GetReadBytes()), size(t.GetWriteBytes()), size(t.GetWatchBytes()), name,
 	}
 }
 
+func topKeyText(e *adminpb.TopEntry) string {
+	name := adminpb.KeyText(e.Key)
+	if e.Truncated {
+		name += " (truncated)"
+	}
+	if e.IsRange {
+		name += " (range)"
+	}
+	return name
+}
+
 func (c *top) print(resp *adminpb.TopResponse) {
-	out := topJSON{
-		WindowSeconds: c.request.WindowSeconds, Total: trafficOf(resp.Total), Servers: warnOfServers(c.stderr, resp.Servers),
-		Prefixes: []topPrefixJSON{}, Keys: []topKeyJSON{}, Clients: []topClientJSON{}, Failures: []failureJSON{},
-	}
-	prefixes := [][]string{out.Total.row(out.Total, "(total)")}
-	var keys, clients, failures [][]string
-	for _, e := range resp.Prefixes {
-		t := trafficOf(e.Traffic)
-		out.Prefixes, prefixes = append(out.Prefixes, topPrefixJSON{notNil(e.Key), t}), append(prefixes, t.row(out.Total, adminpb.KeyText(e.Key)))
-	}
-	for _, e := range resp.Keys {
-		t, name := trafficOf(e.Traffic), adminpb.KeyText(e.Key)
-		if e.Truncated {
-			name += " (truncated)"
+	servers := warnOfServers(c.stderr, resp.Servers)
+	c.out.json(fields(&c.request, "window_seconds").
+		with("total", fields(resp.Total, trafficFields...)).
+		with("prefixes", entriesJSON(resp.Prefixes, "prefix=key")).
+		with("keys", entriesJSON(resp.Keys, "key", "truncated", "is_range")).
+		with("clients", entriesJSON(resp.Clients, "address", "user")).
+		with("failures", each(resp.Failures, func(f *adminpb.Failure) object { return fields(f, "address", "user", "method", "reason", "per_second") })).
+		with("servers", servers))
+	table := func(title string, entries []*adminpb.TopEntry, name func(*adminpb.TopEntry) string, rows ...[]string) {
+		for _, e := range entries {
+			rows = append(rows, trafficRow(e.Traffic, resp.Total, name(e)))
 		}
-		if e.IsRange {
-			name += " (range)"
-		}
-		out.Keys, keys = append(out.Keys, topKeyJSON{notNil(e.Key), e.Truncated, e.IsRange, t}), append(keys, t.row(out.Total, name))
+		c.out.table([]string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", title}, rows)
 	}
-	for _, e := range resp.Clients {
-		t := trafficOf(e.Traffic)
-		out.Clients, clients = append(out.Clients, topClientJSON{e.Address, e.User, t}), append(clients, t.row(out.Total, clientText(e.Address, e.User)))
-	}
-	for _, f := range resp.Failures {
-		out.Failures = append(out.Failures, failureJSON{f.Address, f.User, f.Method, f.Reason, f.PerSecond})
-		failures = append(failures, []string{rateText(f.PerSecond), clientText(f.Address, f.User), f.Method, f.Reason})
-	}
-	c.out.json(out)
-	if len(prefixes) > 1 || len(clients) > 0 {
-		for i, rows := range [][][]string{prefixes, keys, clients} {
-			if i > 0 {
-				c.out.line("")
-			}
-			c.out.table([]string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", []string{"PREFIX", "KEY", "CLIENT"}[i]}, rows)
-		}
-	} else {
-		c.out.line("No such traffic in the last %d s.", out.WindowSeconds)
-	}
-	if len(failures) > 0 {
+	if len(resp.Prefixes)+len(resp.Clients) > 0 {
+		table("PREFIX", resp.Prefixes, func(e *adminpb.TopEntry) string { return adminpb.KeyText(e.Key) }, trafficRow(resp.Total, resp.Total, "(total)"))
 		c.out.line("")
-		c.out.table([]string{"FAILED/S", "CLIENT", "METHOD", "REASON"}, failures)
+		table("KEY", resp.Keys, topKeyText)
+		c.out.line("")
+		table("CLIENT", resp.Clients, func(e *adminpb.TopEntry) string { return clientText(e.Address, e.User) })
+	} else {
+		c.out.line("No such traffic in the last %d s.", c.request.WindowSeconds)
+	}
+	if len(resp.Failures) > 0 {
+		c.out.line("")
+		c.out.table([]string{"FAILED/S", "CLIENT", "METHOD", "REASON"}, each(resp.Failures, func(f *adminpb.Failure) []string {
+			return []string{rateText(f.PerSecond), clientText(f.Address, f.User), f.Method, f.Reason}
+		}))
 	}
 }

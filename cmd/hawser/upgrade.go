@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 
@@ -29,59 +30,32 @@ the data directories. Repeating the command is safe.`,
 	return cmd
 }
 
-// The JSON of `upgrade status` and `upgrade finish`.
-type (
-	upgradeStatusJSON struct {
-		ClusterVersion uint32              `json:"cluster_version"`
-		TargetVersion  uint32              `json:"target_version"`
-		CanFinish      bool                `json:"can_finish"`
-		Members        []memberVersionJSON `json:"members"`
-	}
-	memberVersionJSON struct {
-		ID      uint64 `json:"id"`
-		Name    string `json:"name"`
-		Release string `json:"release"`
-		Alive   bool   `json:"alive"`
-		// MaxVersion and DataVersion are null if the member does not answer.
-		MaxVersion  *uint32 `json:"max_version"`
-		DataVersion *uint32 `json:"data_version"`
-	}
-	upgradeFinishJSON struct {
-		PreviousVersion uint32 `json:"previous_version"`
-		ClusterVersion  uint32 `json:"cluster_version"`
-	}
-)
-
 // printUpgradeStatus prints the answer of `upgrade status`.
 func (e env) printUpgradeStatus(resp *adminpb.UpgradeStatusResponse) {
 	pending := resp.ClusterVersion < resp.TargetVersion
-	st := upgradeStatusJSON{ClusterVersion: resp.ClusterVersion, TargetVersion: resp.TargetVersion, CanFinish: pending, Members: []memberVersionJSON{}}
+	canFinish := pending
+	members := []object{}
 	var rows [][]string
 	for _, m := range resp.Members {
-		j := memberVersionJSON{ID: m.NodeId, Name: m.Name, Release: m.Release, Alive: m.Alive}
-		supports, data := "-", "-"
-		if m.Alive {
-			j.MaxVersion, j.DataVersion = &m.MaxVersion, &m.StoredVersion
-			supports, data = fmt.Sprint(m.MaxVersion), fmt.Sprint(m.StoredVersion)
-		}
-		st.CanFinish = st.CanFinish && m.MaxVersion >= resp.TargetVersion
-		st.Members = append(st.Members, j)
-		rows = append(rows, []string{strconv.FormatUint(j.ID, 16), orDash(j.Name), orDash(j.Release), strconv.FormatBool(j.Alive), supports, data})
+		supports, data := nullUnless(m.Alive, m.MaxVersion), nullUnless(m.Alive, m.StoredVersion)
+		canFinish = canFinish && m.MaxVersion >= resp.TargetVersion
+		members = append(members, fields(m, "id=node_id", "name", "release", "alive").with("max_version", supports).with("data_version", data))
+		rows = append(rows, cells(strconv.FormatUint(m.NodeId, 16), orDash(m.Name), orDash(m.Release), m.Alive, cmp.Or(supports, "-"), cmp.Or(data, "-")))
 	}
-	e.out.json(st)
+	e.out.json(fields(resp, "cluster_version", "target_version").with("can_finish", canFinish).with("members", members))
 	e.out.table([]string{"ID", "NAME", "RELEASE", "ALIVE", "MAX VERSION", "DATA VERSION"}, rows)
 	next := "There is nothing to finish."
-	if st.CanFinish {
-		next = fmt.Sprintf("Run 'hawser upgrade finish' to raise it to %d.", st.TargetVersion)
+	if canFinish {
+		next = fmt.Sprintf("Run 'hawser upgrade finish' to raise it to %d.", resp.TargetVersion)
 	} else if pending {
-		next = fmt.Sprintf("To raise it, every member must be running and support version %d.", st.TargetVersion)
+		next = fmt.Sprintf("To raise it, every member must be running and support version %d.", resp.TargetVersion)
 	}
-	e.out.line("\nThe cluster version is %d. %s", st.ClusterVersion, next)
+	e.out.line("\nThe cluster version is %d. %s", resp.ClusterVersion, next)
 }
 
 // printUpgrade prints the answer of `upgrade finish`.
 func (e env) printUpgrade(resp *adminpb.FinishUpgradeResponse) {
-	e.out.json(upgradeFinishJSON{PreviousVersion: resp.PreviousVersion, ClusterVersion: resp.ClusterVersion})
+	e.out.json(fields(resp, "previous_version", "cluster_version"))
 	if resp.PreviousVersion == resp.ClusterVersion {
 		e.out.line("The cluster version is already %d.", resp.ClusterVersion)
 	} else {

@@ -18,7 +18,15 @@ func TestUpgradeCommands(t *testing.T) {
 		}
 		return stdout
 	}
-	var st upgradeStatusJSON
+	var st struct {
+		ClusterVersion uint32 `json:"cluster_version"`
+		TargetVersion  uint32 `json:"target_version"`
+		CanFinish      bool   `json:"can_finish"`
+		Members        []struct {
+			MaxVersion  *uint32 `json:"max_version"`
+			DataVersion *uint32 `json:"data_version"`
+		}
+	}
 	if err := json.Unmarshal([]byte(run("status", "-o", "json")), &st); err != nil {
 		t.Fatal(err)
 	}

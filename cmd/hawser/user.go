@@ -47,27 +47,19 @@ func (c *userConnections) run(cmd *cobra.Command, args []string) error {
 	return failf(exitFailed, "the user may still be connected to the servers that are named above; repeat the command, or restart them")
 }
 
-type connectionJSON struct {
-	ServerID    uint64 `json:"server_id"`
-	Address     string `json:"address"`
-	Protocol    string `json:"protocol"`
-	SinceUnixMs int64  `json:"since_unix_ms"`
-	Streams     uint32 `json:"streams"`
-}
-
 func (c *userConnections) print(resp *adminpb.UserConnectionsResponse) {
-	list, omitted := []connectionJSON{}, uint64(0)
+	list, omitted := []object{}, uint64(0)
 	var answers []*adminpb.ServerAnswer
 	var rows [][]string
 	for _, s := range resp.Servers {
 		answers, omitted = append(answers, s.Server), omitted+s.Omitted
 		for _, conn := range s.Connections {
-			list = append(list, connectionJSON{s.Server.GetId(), conn.Address, conn.Protocol, conn.SinceUnixMs, conn.Streams})
+			list = append(list, fields(s.Server, "server_id=id").and(conn, "address", "protocol", "since_unix_ms", "streams"))
 			rows = append(rows, cells(s.Server.GetName(), conn.Address, conn.Protocol, time.UnixMilli(conn.SinceUnixMs).UTC().Format(time.RFC3339), conn.Streams))
 		}
 	}
 	servers := warnOfServers(c.stderr, answers)
-	c.incomplete = slices.ContainsFunc(servers, func(s serverJSON) bool { return s.Error != "" })
+	c.incomplete = slices.ContainsFunc(answers, func(s *adminpb.ServerAnswer) bool { return s.GetError() != "" })
 	c.out.json(map[string]any{"connections": list, "omitted": omitted, "servers": servers})
 	if len(rows) == 0 {
 		c.out.line("No connections.")
