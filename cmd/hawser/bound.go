@@ -13,68 +13,51 @@ import (
 // noBound is how flags and tables say that a quota or limit does not apply.
 const noBound = "none"
 
-// boundFlag is a flag of a quota or limit. It sets *value, to 0 for noBound.
-type boundFlag struct {
-	value  **int64
-	isSize bool
+// boundKind is what a quota or limit bounds, as the help names it. A bound of 0 is noBound.
+type boundKind string
+
+const (
+	countBound boundKind = "count"
+	sizeBound  boundKind = "size"
+)
+
+// addBoundFlag adds a flag that leaves *value nil unless it is given.
+func addBoundFlag(cmd *cobra.Command, value **int64, name string, kind boundKind, usage string) {
+	format := func(n *int64) string { return known(n, "", func(n int64) string { return strconv.FormatInt(n, 10) }) }
+	cmd.Flags().Var(flagValue[*int64]{value, string(kind), kind.parse, format}, name, usage+`, or "none"`)
 }
 
-func addBoundFlag(cmd *cobra.Command, value **int64, name string, isSize bool, usage string) {
-	cmd.Flags().Var(boundFlag{value, isSize}, name, usage+`, or "none"`)
-}
-
-func (f boundFlag) Type() string {
-	if f.isSize {
-		return "size"
-	}
-	return "count"
-}
-
-func (f boundFlag) String() string {
-	if *f.value == nil {
-		return ""
-	}
-	return strconv.FormatInt(**f.value, 10)
-}
-
-func (f boundFlag) Set(text string) error {
-	if text == noBound {
-		*f.value = new(int64)
-		return nil
-	}
-	if strings.HasPrefix(text, "-") {
-		return errors.New("must not be negative")
-	}
+func (k boundKind) parse(text string) (*int64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
-	if f.isSize {
+	switch {
+	case text == noBound:
+		return new(int64), nil
+	case strings.HasPrefix(text, "-"):
+		return nil, errors.New("must not be negative")
+	case k == sizeBound:
 		size, err := parseByteSize(text)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		n = *size
-	} else if err != nil {
-		return errors.New(`must be a whole number, or "none"`)
+	case err != nil:
+		return nil, errors.New(`must be a whole number, or "none"`)
 	}
 	switch {
 	case n == 0:
-		return errors.New(`must be at least 1; "none" removes the bound`)
+		return nil, errors.New(`must be at least 1; "none" removes the bound`)
 	case n > placementpb.MaxPolicyValue:
-		return errors.New("is too large")
+		return nil, errors.New("is too large")
 	}
-	*f.value = new(int64(n))
-	return nil
+	return new(int64(n)), nil
 }
 
-func countBoundText(n int64) string {
-	if n == 0 {
+func (k boundKind) text(n int64) string {
+	switch {
+	case n == 0:
 		return noBound
+	case k == sizeBound:
+		return exactSizeText(uint64(n))
 	}
 	return strconv.FormatInt(n, 10)
-}
-
-func sizeBoundText(n int64) string {
-	if n == 0 {
-		return noBound
-	}
-	return exactSizeText(uint64(n))
 }

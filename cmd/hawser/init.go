@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/cmd/pki"
+	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // initializer is `hawser init`.
@@ -54,23 +55,19 @@ func addCAFlags(cmd *cobra.Command, cas *[2]pki.CAFiles) {
 	}
 }
 
-// validityValue is a duration that is long enough for a certificate.
-type validityValue struct{ *durationValue }
-
-func (v validityValue) Set(text string) error {
-	if err := v.durationValue.Set(text); err != nil || time.Duration(*v.durationValue) < time.Minute {
-		return errors.New("must be a duration of at least a minute, such as 90d")
+// parseValidity reads a duration that is long enough for a certificate.
+func parseValidity(text string) (time.Duration, error) {
+	d, err := clock.ParseDuration(text)
+	if err != nil || d < time.Minute {
+		return 0, errors.New("must be a duration of at least a minute, such as 90d")
 	}
-	return nil
-}
-
-func (v validityValue) String() string {
-	return daysText(uint64(time.Duration(*v.durationValue).Milliseconds()))
+	return d, nil
 }
 
 func addValidityFlag(cmd *cobra.Command, validity *time.Duration) {
 	*validity = pki.DefaultValidity
-	cmd.Flags().Var(validityValue{(*durationValue)(validity)}, "validity", "lifetime of new certificates, at most that of their CA")
+	format := func(d time.Duration) string { return daysText(uint64(d.Milliseconds())) }
+	cmd.Flags().Var(flagValue[time.Duration]{validity, "duration", parseValidity, format}, "validity", "lifetime of new certificates, at most that of their CA")
 }
 
 func (c *initializer) run(_ *cobra.Command, args []string) error {

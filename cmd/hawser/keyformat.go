@@ -28,19 +28,8 @@ const (
 	keysInBase64 keyFormat = "base64"
 )
 
-func (f *keyFormat) String() string { return string(*f) }
-func (f *keyFormat) Type() string   { return "raw|quoted|hex|base64" }
-func (f *keyFormat) Set(s string) error {
-	switch v := keyFormat(s); v {
-	case keysRaw, keysQuoted, keysInHex, keysInBase64:
-		*f = v
-		return nil
-	}
-	return errors.New("must be raw, quoted, hex or base64")
-}
-
 func (f *keyFormat) addFlag(cmd *cobra.Command) {
-	cmd.Flags().Var(f, "key-format", "form of keys, prefixes or a user: quoted as in tables, base64 as in JSON (default: raw)")
+	cmd.Flags().Var(choice(f, keysRaw, keysQuoted, keysInHex, keysInBase64), "key-format", "form of keys, prefixes or a user: quoted as in tables, base64 as in JSON (default: raw)")
 }
 
 // isEncoded reports whether white space around a key cannot be part of it.

@@ -32,10 +32,10 @@ other bounds to each node and proxy. A bound that is not given keeps its value.`
 }
 
 func addLimitFlags(cmd *cobra.Command, r *adminpb.Limit) {
-	addBoundFlag(cmd, &r.RequestsPerSecond, "requests-per-second", false, "most requests per second on each server")
-	addBoundFlag(cmd, &r.BytesPerSecond, "bytes-per-second", true, "most bytes of requests and responses per second on each server")
-	addBoundFlag(cmd, &r.Watchers, "watchers", false, "most watchers on each server")
-	addBoundFlag(cmd, &r.Leases, "leases", false, "most leases in the cluster")
+	addBoundFlag(cmd, &r.RequestsPerSecond, "requests-per-second", countBound, "most requests per second on each server")
+	addBoundFlag(cmd, &r.BytesPerSecond, "bytes-per-second", sizeBound, "most bytes of requests and responses per second on each server")
+	addBoundFlag(cmd, &r.Watchers, "watchers", countBound, "most watchers on each server")
+	addBoundFlag(cmd, &r.Leases, "leases", countBound, "most leases in the cluster")
 }
 
 // limitFields are the bounds of a limit in JSON, which has 0 for none.
@@ -43,7 +43,7 @@ var limitFields = []string{"requests_per_second", "bytes_per_second", "watchers"
 
 // limitCells are those bounds in a table.
 func limitCells(l *adminpb.Limit) []string {
-	return []string{countBoundText(l.GetRequestsPerSecond()), sizeBoundText(l.GetBytesPerSecond()), countBoundText(l.GetWatchers()), countBoundText(l.GetLeases())}
+	return []string{countBound.text(l.GetRequestsPerSecond()), sizeBound.text(l.GetBytesPerSecond()), countBound.text(l.GetWatchers()), countBound.text(l.GetLeases())}
 }
 
 // printLimits prints the answer of `limit list`.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -18,24 +17,13 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// outputFormat is --output. It checks itself when the flag is parsed.
+// outputFormat is --output.
 type outputFormat string
 
 const (
 	outputTable outputFormat = "table"
 	outputJSON  outputFormat = "json"
 )
-
-func (f *outputFormat) String() string { return string(*f) }
-func (f *outputFormat) Type() string   { return "table|json" }
-func (f *outputFormat) Set(s string) error {
-	switch v := outputFormat(s); v {
-	case outputTable, outputJSON:
-		*f = v
-		return nil
-	}
-	return fmt.Errorf("must be table or json")
-}
 
 // output prints the result of a command. The command gives both its JSON and its text, and --output selects one.
 type output struct {
@@ -46,7 +34,7 @@ type output struct {
 }
 
 func (o *output) addFlag(cmd *cobra.Command) {
-	cmd.Flags().VarP(&o.format, "output", "o", "output format")
+	cmd.Flags().VarP(choice(&o.format, outputTable, outputJSON), "output", "o", "output format")
 }
 
 func (o *output) isJSON() bool { return o.format == outputJSON }
@@ -77,11 +65,7 @@ func (o *output) table(header []string, rows [][]string) {
 	var text strings.Builder
 	t := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	for _, row := range append([][]string{header}, rows...) {
-		row = slices.Clone(row)
-		for i, cell := range row {
-			row[i] = printable(cell) // Members choose their own names and URLs.
-		}
-		fmt.Fprintln(t, strings.Join(row, "\t"))
+		fmt.Fprintln(t, strings.Join(each(row, printable), "\t")) // Members choose their own names and URLs.
 	}
 	_ = t.Flush() // A strings.Builder does not fail.
 	o.line("%s", strings.TrimSuffix(text.String(), "\n"))
@@ -92,11 +76,7 @@ func (o *output) fail(err error) { o.err = errors.Join(o.err, err) }
 
 // cells returns a row of a table.
 func cells(values ...any) []string {
-	row := make([]string, len(values))
-	for i, v := range values {
-		row[i] = fmt.Sprint(v)
-	}
-	return row
+	return each(values, func(v any) string { return fmt.Sprint(v) })
 }
 
 // notNil makes an empty key "" and an empty list [] in JSON, not null.

@@ -24,8 +24,8 @@ Old versions do not count. A bound that is not given keeps its value. Quotas can
 		Args:    cobra.ExactArgs(1),
 		RunE:    c.set,
 	}
-	addBoundFlag(set, &c.maxBytes, "bytes", true, "most bytes of keys and values, such as 1GiB")
-	addBoundFlag(set, &c.maxKeys, "keys", false, "most keys")
+	addBoundFlag(set, &c.maxBytes, "bytes", sizeBound, "most bytes of keys and values, such as 1GiB")
+	addBoundFlag(set, &c.maxKeys, "keys", countBound, "most keys")
 	a.addWithOutput(cmd, set,
 		&cobra.Command{Use: "list [PREFIX]", Short: "List the quotas that overlap PREFIX, with their use", Args: cobra.MaximumNArgs(1), RunE: c.list},
 		&cobra.Command{Use: "remove PREFIX", Short: "Remove the quota of a prefix", Args: cobra.ExactArgs(1), RunE: c.remove})
@@ -97,7 +97,7 @@ func printQuotas(out *output, quotas []*adminpb.Quota) {
 			size, keys = sizeText(uint64(q.UsedBytes)), strconv.FormatInt(q.UsedKeys, 10)
 			used = fmt.Sprintf("%d%%", max(percentOf(q.UsedBytes, q.Bytes), percentOf(q.UsedKeys, q.Keys)))
 		}
-		rows = append(rows, []string{used, size, sizeBoundText(q.Bytes), keys, countBoundText(q.Keys), adminpb.KeyText(q.Prefix)})
+		rows = append(rows, []string{used, size, sizeBound.text(q.Bytes), keys, countBound.text(q.Keys), adminpb.KeyText(q.Prefix)})
 	}
 	out.table([]string{"USED", "LIVE-SIZE", "MAX-SIZE", "KEYS", "MAX-KEYS", "QUOTA"}, rows)
 }

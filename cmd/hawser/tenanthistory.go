@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -42,30 +41,9 @@ func historyAction(refuse bool) string {
 	return "compact"
 }
 
-// historyActionFlag is --history-action.
-type historyActionFlag struct{ refuse **bool }
-
-func (historyActionFlag) Type() string { return "compact|refuse" }
-
-func (f historyActionFlag) String() string {
-	if *f.refuse == nil {
-		return ""
-	}
-	return historyAction(**f.refuse)
-}
-
-func (f historyActionFlag) Set(text string) error {
-	refuse := text == historyAction(true)
-	if text != historyAction(refuse) {
-		return errors.New("must be compact or refuse")
-	}
-	*f.refuse = &refuse
-	return nil
-}
-
 // historyCells returns the sizes and the history quota for a table. An incomplete size ends in "+".
 func historyCells(t *adminpb.Tenant) []string {
-	quota := sizeBoundText(t.HistoryQuota.GetBytes())
+	quota := sizeBound.text(t.HistoryQuota.GetBytes())
 	if t.HistoryQuota.GetBytes() > 0 {
 		quota += " (" + historyAction(t.HistoryQuota.GetRefuse()) + ")"
 	}

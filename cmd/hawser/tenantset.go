@@ -15,8 +15,9 @@ import (
 // tenantSet is `tenant set`. It shows the tenant afterwards.
 type tenantSet struct {
 	env
-	request   adminpb.SetTenantRequest
-	retention time.Duration
+	request       adminpb.SetTenantRequest
+	retention     time.Duration
+	historyAction string
 }
 
 func tenantSetCommand(e env) *cobra.Command {
@@ -36,8 +37,8 @@ func (c *tenantSet) addFlags(cmd *cobra.Command) *cobra.Command {
 	flags.StringSliceVar(&r.Users, "users", nil, "all users of the tenant")
 	flags.StringSliceVar(&r.ReadOnlyUsers, "read-only-users", nil, "all users of the tenant who may only read; they need not be in --users")
 	durationVar(flags, &c.retention, "retention", 0, "age at which the tenant's history is compacted (for a new tenant, the setting tenant-retention)")
-	addBoundFlag(cmd, &r.HistoryQuota.Bytes, "history-quota", true, "most bytes of old versions that the tenant may keep")
-	flags.Var(historyActionFlag{&r.HistoryQuota.Refuse}, "history-action", "above the history quota, compact the tenant early or refuse its puts (compact for a new tenant)")
+	addBoundFlag(cmd, &r.HistoryQuota.Bytes, "history-quota", sizeBound, "most bytes of old versions that the tenant may keep")
+	flags.Var(choice(&c.historyAction, historyAction(false), historyAction(true)), "history-action", "above the history quota, compact the tenant early or refuse its puts (compact for a new tenant)")
 	addLimitFlags(cmd, r.Limit)
 	addTenantRiskFlags(cmd, &r.AllowExposedKeys, &r.AllowLostLeases)
 	return cmd
@@ -56,6 +57,9 @@ func (c *tenantSet) complete(flags *pflag.FlagSet, name string) error {
 	r := &c.request
 	r.Name, r.RetentionSeconds = name, int64(c.retention/time.Second)
 	r.SetUsers, r.SetReadOnly = flags.Changed("users"), flags.Changed("read-only-users")
+	if c.historyAction != "" {
+		r.HistoryQuota.Refuse = new(c.historyAction == historyAction(true))
+	}
 	return checkNames(slices.Concat(r.Users, r.ReadOnlyUsers, []string{name})...)
 }
 

@@ -23,13 +23,13 @@ These are what "tenant create" gives a new tenant, unless its flags say otherwis
   tenant-retention=DURATION          the age at which its history is compacted`
 
 var tenantSettings = []setting{
-	tenantBound("tenant-quota-bytes", true, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaBytes }),
-	tenantBound("tenant-quota-keys", false, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaKeys }),
-	tenantBound("tenant-requests-per-second", false, func(d *adminpb.TenantDefaults) **int64 { return &d.RequestsPerSecond }),
-	tenantBound("tenant-bytes-per-second", true, func(d *adminpb.TenantDefaults) **int64 { return &d.BytesPerSecond }),
-	tenantBound("tenant-watchers", false, func(d *adminpb.TenantDefaults) **int64 { return &d.Watchers }),
-	tenantBound("tenant-leases", false, func(d *adminpb.TenantDefaults) **int64 { return &d.Leases }),
-	tenantBound("tenant-history-quota", true, func(d *adminpb.TenantDefaults) **int64 { return &d.HistoryBytes }),
+	tenantBound("tenant-quota-bytes", sizeBound, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaBytes }),
+	tenantBound("tenant-quota-keys", countBound, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaKeys }),
+	tenantBound("tenant-requests-per-second", countBound, func(d *adminpb.TenantDefaults) **int64 { return &d.RequestsPerSecond }),
+	tenantBound("tenant-bytes-per-second", sizeBound, func(d *adminpb.TenantDefaults) **int64 { return &d.BytesPerSecond }),
+	tenantBound("tenant-watchers", countBound, func(d *adminpb.TenantDefaults) **int64 { return &d.Watchers }),
+	tenantBound("tenant-leases", countBound, func(d *adminpb.TenantDefaults) **int64 { return &d.Leases }),
+	tenantBound("tenant-history-quota", sizeBound, func(d *adminpb.TenantDefaults) **int64 { return &d.HistoryBytes }),
 	fieldSetting("tenant-retention", func(s *adminpb.ClusterSettings) **int64 { return &tenantDefaultsIn(s).RetentionSeconds }, parseRetention,
 		func(seconds int64) string { return delayText(1000 * uint64(seconds)) }),
 }
@@ -42,16 +42,8 @@ func parseRetention(text string) (*int64, error) {
 	return new(int64(d / time.Second)), nil
 }
 
-func tenantBound(name string, isSize bool, field func(*adminpb.TenantDefaults) **int64) setting {
-	text := countBoundText
-	if isSize {
-		text = sizeBoundText
-	}
-	parse := func(given string) (bound *int64, _ error) {
-		err := boundFlag{&bound, isSize}.Set(given)
-		return bound, err
-	}
-	return fieldSetting(name, func(s *adminpb.ClusterSettings) **int64 { return field(tenantDefaultsIn(s)) }, parse, text)
+func tenantBound(name string, kind boundKind, field func(*adminpb.TenantDefaults) **int64) setting {
+	return fieldSetting(name, func(s *adminpb.ClusterSettings) **int64 { return field(tenantDefaultsIn(s)) }, kind.parse, kind.text)
 }
 
 func tenantDefaultsIn(s *adminpb.ClusterSettings) *adminpb.TenantDefaults {
