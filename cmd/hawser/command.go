@@ -8,7 +8,7 @@ import (
 )
 
 // env is what the sub-commands that talk to a server share: the program's output and consent, and a connection.
-// A command with flags of its own is a type that embeds it.
+// A command whose flags several functions need is a type that embeds it.
 type env struct {
 	*app
 	conn *connection

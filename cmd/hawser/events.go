@@ -13,63 +13,50 @@ import (
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
-// clusterEvents is `cluster events`.
-type clusterEvents struct {
-	env
-	request adminpb.ListEventsRequest
-}
-
 func clusterEventsCommand(e env) *cobra.Command {
-	c := &clusterEvents{env: e}
 	cmd := &cobra.Command{
 		Use:   "events [KIND...]",
 		Short: "Show the last restarts, elections, lost members, splits, moves, alarms and changed settings",
 		Long: `Show the last events of the cluster, the newest first. The command needs no quorum. The kinds are:
 ` + strings.Join(inspect.EventKinds, ", ") + ".",
 		ValidArgs: inspect.EventKinds,
-		RunE:      c.run,
 	}
-	cmd.Flags().Uint32Var(&c.request.Limit, "limit", 50, "number of events")
+	limit := cmd.Flags().Uint32("limit", 50, "number of events")
+	cmd.RunE = func(cmd *cobra.Command, kinds []string) error {
+		if *limit == 0 || *limit > inspect.MaxListedEvents {
+			return failf(exitUsage, "--limit must be between 1 and %d", inspect.MaxListedEvents)
+		}
+		for _, kind := range kinds {
+			if !slices.Contains(inspect.EventKinds, kind) {
+				return failf(exitUsage, "unknown kind of event %q; use %s", kind, strings.Join(inspect.EventKinds, ", "))
+			}
+		}
+		return show(cmd.Context(), e, (*admin).ListEvents, &adminpb.ListEventsRequest{Limit: *limit, Kinds: kinds}, e.printEvents)
+	}
 	return cmd
 }
 
-// run lists the events of some kinds, or of all.
-func (c *clusterEvents) run(cmd *cobra.Command, kinds []string) error {
-	if c.request.Limit == 0 || c.request.Limit > inspect.MaxListedEvents {
-		return failf(exitUsage, "--limit must be between 1 and %d", inspect.MaxListedEvents)
+// printEvents prints the answer of `cluster events`.
+func (e env) printEvents(resp *adminpb.ListEventsResponse) {
+	events := each(resp.Events, func(x *adminpb.ClusterEvent) object {
+		return fields(x, "unix_ms", "late", "kind", "message", "node_id", "observers,null")
+	})
+	e.out.json(object{{"events", events}, {"servers", warnOfServers(e.stderr, resp.Servers)}})
+	if len(events) == 0 {
+		e.out.line("No such events.")
+		return
 	}
-	for _, kind := range kinds {
-		if !slices.Contains(inspect.EventKinds, kind) {
-			return failf(exitUsage, "unknown kind of event %q; use %s", kind, strings.Join(inspect.EventKinds, ", "))
-		}
-	}
-	c.request.Kinds = kinds
-	return show(cmd.Context(), c.env, (*admin).ListEvents, &c.request, c.print)
-}
-
-func (c *clusterEvents) print(resp *adminpb.ListEventsResponse) {
-	event := func(e *adminpb.ClusterEvent) object {
-		return fields(e, "unix_ms", "late", "kind", "message", "node_id", "observers,null")
-	}
-	servers := warnOfServers(c.stderr, resp.Servers)
-	c.out.json(object{{"events", each(resp.Events, event)}, {"servers", servers}})
 	names := map[uint64]string{}
 	for _, s := range resp.Servers {
 		names[s.GetId()] = s.GetName()
 	}
-	var rows [][]string
-	for _, e := range resp.Events {
-		at := time.UnixMilli(e.UnixMs).UTC().Format(time.RFC3339)
-		if e.Late {
+	e.out.table([]string{"TIME", "KIND", "NOTICED BY", "EVENT"}, each(resp.Events, func(x *adminpb.ClusterEvent) []string {
+		at := time.UnixMilli(x.UnixMs).UTC().Format(time.RFC3339)
+		if x.Late {
 			at += " or earlier"
 		}
-		rows = append(rows, []string{at, e.Kind, observersText(e.Observers, names), e.Message})
-	}
-	if len(rows) == 0 {
-		c.out.line("No such events.")
-	} else {
-		c.out.table([]string{"TIME", "KIND", "NOTICED BY", "EVENT"}, rows)
-	}
+		return []string{at, x.Kind, observersText(x.Observers, names), x.Message}
+	}))
 }
 
 // observersText names a few members, and counts more.

@@ -59,8 +59,8 @@ func beforeJob(ctx context.Context, err error) error {
 }
 
 // nodes resolves names or IDs of nodes.
-func (j *job) nodes(ctx context.Context, texts ...string) ([]uint64, error) {
-	list, err := lookUp(ctx, j.conn, (*admin).ListNodes, &adminpb.ListNodesRequest{})
+func (e env) nodes(ctx context.Context, texts ...string) ([]uint64, error) {
+	list, err := lookUp(ctx, e.conn, (*admin).ListNodes, &adminpb.ListNodesRequest{})
 	ids := make([]uint64, len(texts))
 	for i := 0; i < len(texts) && err == nil; i++ {
 		ids[i], err = nodeOf(texts[i], list.Nodes)

@@ -9,14 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// rebalance is `rebalance`.
-type rebalance struct {
-	job
-	dryRun bool
-}
-
 func rebalanceCommand(a *app) *cobra.Command {
-	c := &rebalance{}
 	cmd := &cobra.Command{
 		Use:   "rebalance",
 		Short: "Show the planner's plan, run it, and wait until the cluster is balanced",
@@ -26,16 +19,17 @@ and waits for the result. It also works while the planner is off.
 The first rebalance of a cluster from release 0.4.0 or earlier turns copysets on for good, which
 may copy about half of all replicas. Use --dry-run to see the plan first.`,
 		Args: cobra.NoArgs,
-		RunE: startingJob(c.run),
 	}
-	c.env = a.newEnv(cmd)
+	j := &job{env: a.newEnv(cmd)}
 	a.out.addFlag(cmd)
-	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "print the plan and change nothing")
-	return c.addFlags(cmd)
+	dryRun := cmd.Flags().Bool("dry-run", false, "print the plan and change nothing")
+	cmd.RunE = startingJob(func(ctx context.Context, _ []string) error { return j.rebalance(ctx, *dryRun) })
+	return j.addFlags(cmd)
 }
 
-func (c *rebalance) run(ctx context.Context, _ []string) error {
-	plan, err := lookUp(ctx, c.conn, (*admin).PlanRebalance, &adminpb.PlanRebalanceRequest{})
+// rebalance is `rebalance`.
+func (j *job) rebalance(ctx context.Context, dryRun bool) error {
+	plan, err := lookUp(ctx, j.conn, (*admin).PlanRebalance, &adminpb.PlanRebalanceRequest{})
 	if err != nil {
 		return err
 	}
@@ -49,24 +43,24 @@ func (c *rebalance) run(ctx context.Context, _ []string) error {
 		return fields(s, "kind", "range_id", "from_node_id=node_id", "to_node_id=target_node_id", "bytes=remaining_bytes", "reason")
 	})
 	details := object{{"plan", steps}, {"plan_bytes", bytes}}
-	if c.printPlan(plan, bytes); c.dryRun || c.out.err != nil { // A plan that could not be shown is not run.
-		c.state = "planned"
-		c.printJSON(details)
+	if j.printPlan(plan, bytes); dryRun || j.out.err != nil { // A plan that could not be shown is not run.
+		j.state = "planned"
+		j.printJSON(details)
 		return nil
 	}
-	return c.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
+	return j.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
 		return srv.Rebalance(ctx, &adminpb.RebalanceRequest{Poll: poll})
 	}, details, "The cluster is balanced.")
 }
 
 // printPlan prints the steps, and how many bytes they copy.
-func (c *rebalance) printPlan(plan *adminpb.PlanRebalanceResponse, bytes uint64) {
+func (j *job) printPlan(plan *adminpb.PlanRebalanceResponse, bytes uint64) {
 	if len(plan.Steps) == 0 {
-		c.out.line("The plan is empty.")
+		j.out.line("The plan is empty.")
 		return
 	}
-	c.out.table([]string{"STEP", "RANGE", "FROM", "TO", "BYTES", "REASON"}, each(plan.Steps, func(s *adminpb.PlannerJob) []string {
+	j.out.table([]string{"STEP", "RANGE", "FROM", "TO", "BYTES", "REASON"}, each(plan.Steps, func(s *adminpb.PlannerJob) []string {
 		return cells(s.Kind, s.RangeId, nodeName(s.NodeId, plan.Nodes), nodeName(s.TargetNodeId, plan.Nodes), sizeText(s.RemainingBytes), orDash(s.Reason))
 	}))
-	c.out.line("\n%s, %s to copy.", risk.Amount(len(plan.Steps), "step"), sizeText(bytes))
+	j.out.line("\n%s, %s to copy.", risk.Amount(len(plan.Steps), "step"), sizeText(bytes))
 }

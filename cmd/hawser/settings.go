@@ -103,15 +103,9 @@ func (e env) printSettings(resp *adminpb.SettingsResponse, names []string) {
 	}
 }
 
-// clusterSet is `cluster set`. It prints all settings afterwards.
-type clusterSet struct {
-	env
-	request adminpb.SetSettingsRequest
-	noWait  bool
-}
-
+// clusterSetCommand changes the settings, waits for the replicas that they ask for, and prints all settings.
 func clusterSetCommand(e env) *cobra.Command {
-	c := &clusterSet{env: e}
+	var request adminpb.SetSettingsRequest
 	cmd := &cobra.Command{
 		Use:   "set NAME=VALUE...",
 		Short: "Change cluster settings, all or none",
@@ -127,29 +121,26 @@ func clusterSetCommand(e env) *cobra.Command {
   fast-ranges=on|off         off costs writes a round trip, and no range can delay a failover
 ` + backupSettingsHelp + tenantSettingsHelp,
 		Args: cobra.MinimumNArgs(1),
-		RunE: c.run,
 	}
-	cmd.Flags().BoolVar(&c.request.AllowSingleCopy, string(risk.AllowSingleCopy), false, "accept that replicas=1 deletes all but one copy of the data")
-	cmd.Flags().BoolVar(&c.noWait, "no-wait", false, "do not wait for new replicas")
-	return cmd
-}
-
-// run changes the settings and, without --no-wait, waits for the replicas that they ask for.
-func (c *clusterSet) run(cmd *cobra.Command, args []string) (err error) {
-	if c.request.Settings, err = parseSettings(args); err != nil {
+	cmd.Flags().BoolVar(&request.AllowSingleCopy, string(risk.AllowSingleCopy), false, "accept that replicas=1 deletes all but one copy of the data")
+	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for new replicas")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if request.Settings, err = parseSettings(args); err != nil {
+			return err
+		}
+		resp, err := ask(cmd.Context(), e, (*admin).SetSettings, &request)
+		if e.conn.isOpen && exitCodeIs(err, exitNoAnswer) {
+			err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
+		}
+		if err == nil && request.Settings.Replicas != nil && !*noWait {
+			err = finishReplicas(cmd.Context(), e.stderr, e.conn.srv)
+		}
+		if err == nil {
+			e.printSettings(resp, nil)
+		}
 		return err
 	}
-	resp, err := ask(cmd.Context(), c.env, (*admin).SetSettings, &c.request)
-	if c.conn.isOpen && exitCodeIs(err, exitNoAnswer) {
-		err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
-	}
-	if err == nil && c.request.Settings.Replicas != nil && !c.noWait {
-		err = finishReplicas(cmd.Context(), c.stderr, c.conn.srv)
-	}
-	if err == nil {
-		c.printSettings(resp, nil)
-	}
-	return err
+	return cmd
 }
 
 func settingNames() []string {

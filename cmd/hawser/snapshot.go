@@ -31,45 +31,37 @@ func snapshotCommand(a *app) *cobra.Command {
 
 const skipVersionCheckUsage = "read a snapshot of a later etcd 3 than this release knows, as if the schema had not changed"
 
-// snapshotStatus is `snapshot status`.
-type snapshotStatus struct {
-	*app
-	format string
-	opts   etcdfile.ReadOptions
-}
-
 func snapshotStatusCommand(a *app) *cobra.Command {
-	c := &snapshotStatus{app: a}
-	cmd := &cobra.Command{Use: "status FILE", Short: "Verify a snapshot and print its hash, revision, keys and size", Args: cobra.ExactArgs(1), RunE: c.run}
-	cmd.Flags().StringVarP(&c.format, "write-out", "w", "simple", "output format: simple, table, json or fields")
-	cmd.Flags().BoolVar(&c.opts.SkipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
+	var opts etcdfile.ReadOptions
+	cmd := &cobra.Command{Use: "status FILE", Short: "Verify a snapshot and print its hash, revision, keys and size", Args: cobra.ExactArgs(1)}
+	format := cmd.Flags().StringP("write-out", "w", "simple", "output format: simple, table, json or fields")
+	cmd.Flags().BoolVar(&opts.SkipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !slices.Contains([]string{"simple", "table", "json", "fields"}, *format) {
+			return failf(exitUsage, "--write-out must be simple, table, json or fields")
+		}
+		status, err := a.readSnapshotStatus(cmd.Context(), args[0], opts)
+		if err == nil {
+			printSnapshotStatus(&a.out, status, *format)
+		}
+		return unchangedIfInterrupted(err)
+	}
 	return cmd
 }
 
-func (c *snapshotStatus) run(cmd *cobra.Command, args []string) error {
-	if !slices.Contains([]string{"simple", "table", "json", "fields"}, c.format) {
-		return failf(exitUsage, "--write-out must be simple, table, json or fields")
-	}
-	status, err := c.read(cmd.Context(), args[0])
-	if err == nil {
-		c.print(status)
-	}
-	return unchangedIfInterrupted(err)
-}
-
-func (c *snapshotStatus) read(ctx context.Context, path string) (status etcdfile.Status, err error) {
+func (a *app) readSnapshotStatus(ctx context.Context, path string, opts etcdfile.ReadOptions) (status etcdfile.Status, err error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return status, err
 	}
 	defer file.Close()
 	interrupted := func(int) error { return ctx.Err() }
-	snapshot, err := c.opts.ReadFile(file)
+	snapshot, err := opts.ReadFile(file)
 	if err == nil {
 		err = snapshot.VerifyChecksum(interrupted)
 	}
 	if errors.Is(err, etcdfile.ErrNoChecksum) {
-		warn(c.stderr, "the file has no checksum, so only its structure is checked.")
+		warn(a.stderr, "the file has no checksum, so only its structure is checked.")
 		err = nil
 	}
 	if err == nil {
@@ -81,19 +73,19 @@ func (c *snapshotStatus) read(ctx context.Context, path string) (status etcdfile
 	return status, nil
 }
 
-func (c *snapshotStatus) print(s etcdfile.Status) {
+func printSnapshotStatus(out *output, s etcdfile.Status, format string) {
 	version := config.PlainText(s.Version)
 	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), version}
-	switch c.format {
+	switch format {
 	case "json":
-		c.out.format = outputJSON
-		c.out.json(s)
+		out.format = outputJSON
+		out.json(s)
 	case "table":
-		c.out.table([]string{"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, [][]string{row})
+		out.table([]string{"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, [][]string{row})
 	case "fields":
-		c.out.line("\"Hash\" : %d\n\"Revision\" : %d\n\"Keys\" : %d\n\"Size\" : %d\n\"Version\" : %s", s.Hash, s.Revision, s.TotalKey, s.TotalSize, version)
+		out.line("\"Hash\" : %d\n\"Revision\" : %d\n\"Keys\" : %d\n\"Size\" : %d\n\"Version\" : %s", s.Hash, s.Revision, s.TotalKey, s.TotalSize, version)
 	default:
-		c.out.line("%s", strings.Join(row, ", "))
+		out.line("%s", strings.Join(row, ", "))
 	}
 }
 
@@ -104,23 +96,15 @@ type restoreFlags struct {
 	markCompacted      bool
 }
 
-// snapshotRestore is `snapshot restore`.
-type snapshotRestore struct {
-	*app
-	member restoreFlags
-}
-
 func snapshotRestoreCommand(a *app) *cobra.Command {
-	c := &snapshotRestore{app: a}
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Create a member's data directory from a snapshot",
 		Long: `Run this on every member of the new cluster, with the same file and the same
 flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 		Args: cobra.ExactArgs(1),
-		RunE: c.run,
 	}
-	f, flags := &c.member, cmd.Flags()
+	f, flags := new(restoreFlags), cmd.Flags()
 	flags.SortFlags = false
 	f.addMemberFlags(flags)
 	flags.BoolVar(&f.SkipHashCheck, "skip-hash-check", false, "do not verify the checksum; needed for a file from an etcd data directory")
@@ -128,29 +112,28 @@ flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 	addCorruptionFlag(cmd, &f.RestoreOptions.AllowCorruptData)
 	flags.String("wal-dir", "", "no effect: the WAL is kept in the data directory")
 	flags.Uint64("initial-memory-map-size", 0, "no effect")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := f.parse(); err != nil {
+			return failf(exitUsage, "%w", err)
+		}
+		path := args[0]
+		if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 { // Opening it could take for ever.
+			return fmt.Errorf("%s is a pipe; save the snapshot in a file first", path)
+		}
+		r, err := f.create(a, func(target datadir.Target) (datadir.Restored, error) {
+			return datadir.Restore(cmd.Context(), path, target)
+		})
+		if err != nil {
+			return err
+		}
+		if r.UnleasedKeys > 0 {
+			fmt.Fprintf(a.stderr, "Warning: %d keys have a lease that is not in the snapshot. As in etcd, they do not expire.\n", r.UnleasedKeys)
+		}
+		a.out.line("Restored revision %d into %s (keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)",
+			r.Revision, config.PlainText(f.DataDir), r.Keys, r.Leases, r.Ranges, r.ClusterID, r.NodeID)
+		return nil
+	}
 	return cmd
-}
-
-func (c *snapshotRestore) run(cmd *cobra.Command, args []string) error {
-	if err := c.member.parse(); err != nil {
-		return failf(exitUsage, "%w", err)
-	}
-	path := args[0]
-	if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 { // Opening it could take for ever.
-		return fmt.Errorf("%s is a pipe; save the snapshot in a file first", path)
-	}
-	r, err := c.member.create(c.app, func(target datadir.Target) (datadir.Restored, error) {
-		return datadir.Restore(cmd.Context(), path, target)
-	})
-	if err != nil {
-		return err
-	}
-	if r.UnleasedKeys > 0 {
-		fmt.Fprintf(c.stderr, "Warning: %d keys have a lease that is not in the snapshot. As in etcd, they do not expire.\n", r.UnleasedKeys)
-	}
-	c.out.line("Restored revision %d into %s (keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)",
-		r.Revision, config.PlainText(c.member.DataDir), r.Keys, r.Leases, r.Ranges, r.ClusterID, r.NodeID)
-	return nil
 }
 
 func addCorruptionFlag(cmd *cobra.Command, allow *bool) {

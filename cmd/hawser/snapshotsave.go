@@ -16,40 +16,32 @@ import (
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
-// snapshotSave is `snapshot save`.
-type snapshotSave struct {
-	env
-	accepted risk.Consent
-}
-
 func snapshotSaveCommand(a *app) *cobra.Command {
-	c := &snapshotSave{}
+	var accepted risk.Consent
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Take a snapshot, with flags that accept its risks",
 		Long:  "This writes the same file as 'etcdctl snapshot save'. Use it if the server refuses that, as it may without a quorum.",
 		Args:  cobra.ExactArgs(1),
-		RunE:  c.run,
 	}
-	c.env = a.newEnv(cmd)
-	addRecoveryFlags(cmd, &c.accepted)
+	e := a.newEnv(cmd)
+	addRecoveryFlags(cmd, &accepted)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		srv, err := e.connect(cmd.Context())
+		if err != nil {
+			return err
+		}
+		defer e.writingFiles()()
+		err = saveSnapshot(export.WithConsent(cmd.Context(), accepted), online.Cluster{Conn: srv.conn}, args[0])
+		if _, fromServer := status.FromError(err); fromServer {
+			err = srv.explain(err)
+		}
+		if err == nil {
+			e.out.line("Snapshot saved at %s", config.PlainText(args[0]))
+		}
+		return unchangedIfInterrupted(err)
+	}
 	return cmd
-}
-
-func (c *snapshotSave) run(cmd *cobra.Command, args []string) error {
-	srv, err := c.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	defer c.writingFiles()()
-	err = saveSnapshot(export.WithConsent(cmd.Context(), c.accepted), online.Cluster{Conn: srv.conn}, args[0])
-	if _, fromServer := status.FromError(err); fromServer {
-		err = srv.explain(err)
-	}
-	if err == nil {
-		c.out.line("Snapshot saved at %s", config.PlainText(args[0]))
-	}
-	return unchangedIfInterrupted(err)
 }
 
 // saveSnapshot replaces the file at path only with a snapshot that is verified and durable.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -104,15 +103,7 @@ func (s *standby) stop(ctx context.Context) error {
 	return err
 }
 
-// fence is `follow fence`.
-type fence struct {
-	*standby
-	flags   *pflag.FlagSet
-	release string
-}
-
 func fenceCommand(s *standby) *cobra.Command {
-	c := &fence{standby: s}
 	cmd := &cobra.Command{
 		Use:   "fence",
 		Short: "Take this cluster out of service, after another was promoted by force",
@@ -123,27 +114,24 @@ promotion, which --force does not lift.
 
 --release lifts the fence of a promotion instead. If that promotion has succeeded or still can,
 BOTH clusters then accept writes.`,
-		RunE: startingJob(c.run),
 	}
-	c.flags = cmd.Flags()
-	c.flags.StringVar(&c.release, "release", "", "lift the fence that has this `token`")
+	release := cmd.Flags().String("release", "", "lift the fence that has this `token`")
+	cmd.RunE = startingJob(func(ctx context.Context, _ []string) (err error) {
+		r := &adminpb.FenceRequest{Release: cmd.Flags().Changed("release")}
+		if r.Token, err = strconv.ParseUint(*release, 10, 64); r.Release && (err != nil || r.Token == 0) {
+			return failf(exitUsage, `--release: must be the token that "hawser follow status" shows`)
+		}
+		switch err := changeStandby(ctx, s, adminpb.FollowClient.Fence, r); {
+		case err != nil:
+			return err
+		case !r.Release:
+			return s.finish(fmt.Sprintf("Fenced at revision %d. This cluster no longer accepts writes.", s.status.Revision), nil)
+		case s.status.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FENCED:
+			return s.finish("", failf(exitPrecondition, `the cluster is still fenced, and not with this token; see "hawser follow status"`))
+		}
+		return s.finish("This cluster is not fenced.", nil)
+	})
 	return cmd
-}
-
-func (c *fence) run(ctx context.Context, _ []string) (err error) {
-	r := &adminpb.FenceRequest{Release: c.flags.Changed("release")}
-	if r.Token, err = strconv.ParseUint(c.release, 10, 64); r.Release && (err != nil || r.Token == 0) {
-		return failf(exitUsage, `--release: must be the token that "hawser follow status" shows`)
-	}
-	switch err := changeStandby(ctx, c.standby, adminpb.FollowClient.Fence, r); {
-	case err != nil:
-		return err
-	case !r.Release:
-		return c.finish(fmt.Sprintf("Fenced at revision %d. This cluster no longer accepts writes.", c.status.Revision), nil)
-	case c.status.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FENCED:
-		return c.finish("", failf(exitPrecondition, `the cluster is still fenced, and not with this token; see "hawser follow status"`))
-	}
-	return c.finish("This cluster is not fenced.", nil)
 }
 
 // allowForSource raises the default timeout, for a call that may wait for the source.

@@ -41,17 +41,8 @@ func findingText(f *adminpb.FollowFinding) string {
 	return text
 }
 
-// followCheck is `follow check`.
-type followCheck struct {
-	*standby
-	// own are the flags of start.
-	start   startFlags
-	own     *pflag.FlagSet
-	request adminpb.CheckFollowingRequest
-}
-
+// followCheckCommand checks the source that the flags of a start name, or without any the one that is followed.
 func followCheckCommand(s *standby) *cobra.Command {
-	c := &followCheck{standby: s, own: pflag.NewFlagSet("", pflag.ContinueOnError)}
 	cmd := &cobra.Command{
 		Use:   "check [--source ENDPOINTS]",
 		Short: "Report what will break when clients move to this cluster",
@@ -62,44 +53,43 @@ A finding that is a risk names the flag that the start or the promotion needs fo
 Before following, give the flags of "hawser follow start". The check changes nothing. The exit code is
 7 if it finds an error, and 0 if it finds only warnings. It sees the flags of the server that answers.`,
 		Example: "  hawser follow check --endpoints hawser1:2379 --source etcd1:2379,etcd2:2379,etcd3:2379 --forward",
-		RunE:    c.run,
 	}
-	c.start.add(c.own, s.subject)
-	cmd.Flags().AddFlagSet(c.own)
+	var start startFlags
+	ofStart := pflag.NewFlagSet("", pflag.ContinueOnError)
+	start.add(ofStart, s.subject)
+	cmd.Flags().AddFlagSet(ofStart)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		s.allowForSource()
+		request, given := new(adminpb.CheckFollowingRequest), false
+		ofStart.VisitAll(func(f *pflag.Flag) { given = given || f.Changed })
+		if given {
+			if request.Start, err = start.request(s.environ); err != nil {
+				return err
+			}
+		}
+		srv, err := s.connect(cmd.Context())
+		if err != nil {
+			return err
+		}
+		resp, err := call(cmd.Context(), srv, adminpb.NewPreflightClient(s.through(srv)).CheckFollowing, request)
+		if err == nil {
+			s.printFindings(resp.Findings)
+		}
+		return err
+	}
 	return cmd
 }
 
-// run checks the source that the flags name, or without any the one that is followed.
-func (c *followCheck) run(cmd *cobra.Command, _ []string) (err error) {
-	c.allowForSource()
-	given := false
-	c.own.VisitAll(func(f *pflag.Flag) { given = given || f.Changed })
-	if given {
-		if c.request.Start, err = c.start.request(c.environ); err != nil {
-			return err
-		}
-	}
-	srv, err := c.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	resp, err := call(cmd.Context(), srv, adminpb.NewPreflightClient(c.through(srv)).CheckFollowing, &c.request)
-	if err == nil {
-		c.print(resp.Findings)
-	}
-	return err
-}
-
-func (c *followCheck) print(findings []*adminpb.FollowFinding) {
-	c.out.json(object{{"findings", each(findings, findingJSON)}})
+func (s *standby) printFindings(findings []*adminpb.FollowFinding) {
+	s.out.json(object{{"findings", each(findings, findingJSON)}})
 	if len(findings) == 0 {
-		c.out.line("The check found nothing.")
+		s.out.line("The check found nothing.")
 	}
 	for _, f := range findings {
-		c.out.line("%s", findingText(f))
+		s.out.line("%s", findingText(f))
 	}
 	if slices.ContainsFunc(findings, isError) {
-		c.out.fail(failf(exitPrecondition, "the check has found an error"))
+		s.out.fail(failf(exitPrecondition, "the check has found an error"))
 	}
 }
 

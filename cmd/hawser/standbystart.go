@@ -97,15 +97,8 @@ func (s *startFlags) readFiles(source *adminpb.FollowSource) error {
 	return nil
 }
 
-// followStart is `follow start`.
-type followStart struct {
-	*standby
-	flags startFlags
-	wait  bool
-}
-
 func followStartCommand(s *standby) *cobra.Command {
-	c := &followStart{standby: s}
+	var flags startFlags
 	cmd := &cobra.Command{
 		Use:   "start --source ENDPOINTS",
 		Short: "Make an empty or fenced cluster a follower",
@@ -115,31 +108,29 @@ changes. The source is etcd 3.4 to 3.7, or Hawser. Its users and roles replace t
 The cluster stores the login and the content of the TLS files until it is stopped or promoted.
 Repeat the command, with all its flags, to change them or --forward, or to resume.`,
 		Example: "  hawser follow start --endpoints hawser1:2379 --source etcd1:2379,etcd2:2379,etcd3:2379 --forward --wait",
-		RunE:    startingJob(c.run),
 	}
-	c.flags.add(cmd.Flags(), c.subject)
-	cmd.Flags().BoolVar(&c.wait, "wait", false, "return when the copy is loaded and has caught up, or has kept failing for --retry-for")
-	c.addRetryFlag(cmd)
-	return cmd
-}
-
-func (c *followStart) run(ctx context.Context, _ []string) error {
-	r, err := c.flags.request(c.environ)
-	if err != nil {
-		return err
-	}
-	if err := c.preflight(ctx, r); err != nil {
-		return err
-	}
-	if err := changeStandby(ctx, c.standby, adminpb.FollowClient.StartFollowing, r); err != nil {
-		return err
-	}
-	if c.wait {
-		if err := c.awaitCatchUp(ctx, r.Source); err != nil {
-			return c.finish("", err)
+	flags.add(cmd.Flags(), s.subject)
+	wait := cmd.Flags().Bool("wait", false, "return when the copy is loaded and has caught up, or has kept failing for --retry-for")
+	s.addRetryFlag(cmd)
+	cmd.RunE = startingJob(func(ctx context.Context, _ []string) error {
+		r, err := flags.request(s.environ)
+		if err != nil {
+			return err
 		}
-	}
-	return c.finish(c.startedText(c.status))
+		if err := s.preflight(ctx, r); err != nil {
+			return err
+		}
+		if err := changeStandby(ctx, s, adminpb.FollowClient.StartFollowing, r); err != nil {
+			return err
+		}
+		if *wait {
+			if err := s.awaitCatchUp(ctx, r.Source); err != nil {
+				return s.finish("", err)
+			}
+		}
+		return s.finish(s.startedText(s.status))
+	})
+	return cmd
 }
 
 // awaitCatchUp also waits while the phase is FOLLOWING, because a follower that resumes may yet find

@@ -94,48 +94,40 @@ func printTenants(out *output, tenants []*adminpb.Tenant) {
 	out.table([]string{"ID", "TENANT", "PREFIX", "RETENTION", "COMPACTED", "REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USERS", "LIVE", "HISTORY", "UNFREED", "HISTORY QUOTA"}, rows)
 }
 
-// tenantRemove is `tenant remove`.
-type tenantRemove struct {
-	env
-	request adminpb.RemoveTenantRequest
-}
-
+// tenantRemoveCommand repeats its request until the removal is done, and prints the sum of the answers.
 func tenantRemoveCommand(e env) *cobra.Command {
-	c := &tenantRemove{env: e}
+	var request adminpb.RemoveTenantRequest
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove a tenant",
 		Long: `Release the tenant's users, end its watches, and revoke its leases. Its keys stay unless --delete-keys
 is given, so the command refuses if any of them has a lease. If the command is interrupted, run it again.`,
 		Args: cobra.ExactArgs(1),
-		RunE: c.run,
 	}
-	cmd.Flags().BoolVar(&c.request.DeleteKeys, "delete-keys", false, "also delete all keys under the tenant's prefix")
-	addTenantRiskFlags(cmd, &c.request.AllowExposedKeys, &c.request.AllowLostLeases)
-	return cmd
-}
-
-// run repeats the request until the removal is done, and prints the sum of the answers.
-func (c *tenantRemove) run(cmd *cobra.Command, args []string) error {
-	if err := checkNames(args...); err != nil {
-		return err
-	}
-	c.request.Name = args[0]
-	sum := new(adminpb.RemoveTenantResponse)
-	for !sum.Done {
-		resp, err := ask(cmd.Context(), c.env, (*admin).RemoveTenant, &c.request)
-		if err != nil {
+	cmd.Flags().BoolVar(&request.DeleteKeys, "delete-keys", false, "also delete all keys under the tenant's prefix")
+	addTenantRiskFlags(cmd, &request.AllowExposedKeys, &request.AllowLostLeases)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkNames(args...); err != nil {
 			return err
 		}
-		c.request.Id, sum.Done = resp.Id, resp.Done
-		sum.RevokedLeases += resp.RevokedLeases
-		sum.DeletedKeys += resp.DeletedKeys
+		request.Name = args[0]
+		sum := new(adminpb.RemoveTenantResponse)
+		for !sum.Done {
+			resp, err := ask(cmd.Context(), e, (*admin).RemoveTenant, &request)
+			if err != nil {
+				return err
+			}
+			request.Id, sum.Done = resp.Id, resp.Done
+			sum.RevokedLeases += resp.RevokedLeases
+			sum.DeletedKeys += resp.DeletedKeys
+		}
+		fate := "Its keys without a lease remain."
+		if request.DeleteKeys {
+			fate = fmt.Sprintf("Other keys deleted: %d.", sum.DeletedKeys)
+		}
+		e.out.json(map[string]any{"name": request.Name, "revoked_leases": sum.RevokedLeases, "deleted_keys": sum.DeletedKeys})
+		e.out.line("Removed tenant %s. Leases revoked: %d. %s", request.Name, sum.RevokedLeases, fate)
+		return nil
 	}
-	fate := "Its keys without a lease remain."
-	if c.request.DeleteKeys {
-		fate = fmt.Sprintf("Other keys deleted: %d.", sum.DeletedKeys)
-	}
-	c.out.json(map[string]any{"name": c.request.Name, "revoked_leases": sum.RevokedLeases, "deleted_keys": sum.DeletedKeys})
-	c.out.line("Removed tenant %s. Leases revoked: %d. %s", c.request.Name, sum.RevokedLeases, fate)
-	return nil
+	return cmd
 }

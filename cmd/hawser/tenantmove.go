@@ -57,14 +57,7 @@ nothing fences the source. "hawser tenant status" shows how far behind the copy 
 	return all
 }
 
-// abandon is `tenant abandon`.
-type abandon struct {
-	*standby
-	open bool
-}
-
 func abandonCommand(s *standby) *cobra.Command {
-	c := &abandon{standby: s}
 	cmd := &cobra.Command{
 		Use:   "abandon NAME",
 		Short: "End a tenant's move, and delete what it has copied",
@@ -74,30 +67,28 @@ history, the tenant may have the only copy, and the command needs --discard.
 
 After --forward the tenant stays closed, because a client that still comes here would take it for an
 empty etcd. "hawser tenant follow" can fill it again, and --open opens it.`,
-		RunE: startingJob(c.run),
 	}
-	cmd.Flags().BoolVar(&c.open, "open", false, "open the empty tenant although it has forwarded")
-	cmd.Flags().BoolVar(&c.discard, string(risk.Discard), false, "delete the copy although the source may have lost its keys")
+	open := cmd.Flags().Bool("open", false, "open the empty tenant although it has forwarded")
+	cmd.Flags().BoolVar(&s.discard, string(risk.Discard), false, "delete the copy although the source may have lost its keys")
+	cmd.RunE = startingJob(func(ctx context.Context, _ []string) error {
+		if err := s.stop(ctx); err != nil {
+			return err
+		}
+		srv := s.conn.srv
+		target := online.ImportTarget{Tenant: s.tenant, Conn: srv.conn, Timeout: srv.timeout}
+		switch {
+		case s.status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_STOPPED:
+			return s.finish("The move was abandoned before.", nil)
+		case s.status.Forward && !*open:
+			return s.finish("Abandoned the move. The tenant is empty and closed. Once no client of the source comes here, repeat this with --open.", srv.explain(target.Clear(ctx)))
+		}
+		err := target.Abandon(ctx)
+		if err == nil {
+			err = s.poll(ctx, srv)
+		}
+		return s.finish("Abandoned the move. The tenant is empty and open.", srv.explain(err))
+	})
 	return cmd
-}
-
-func (c *abandon) run(ctx context.Context, _ []string) error {
-	if err := c.stop(ctx); err != nil {
-		return err
-	}
-	srv := c.conn.srv
-	target := online.ImportTarget{Tenant: c.tenant, Conn: srv.conn, Timeout: srv.timeout}
-	switch {
-	case c.status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_STOPPED:
-		return c.finish("The move was abandoned before.", nil)
-	case c.status.Forward && !c.open:
-		return c.finish("Abandoned the move. The tenant is empty and closed. Once no client of the source comes here, repeat this with --open.", srv.explain(target.Clear(ctx)))
-	}
-	err := target.Abandon(ctx)
-	if err == nil {
-		err = c.poll(ctx, srv)
-	}
-	return c.finish("Abandoned the move. The tenant is empty and open.", srv.explain(err))
 }
 
 // subject is what follows a source: the cluster, or one tenant.

@@ -27,15 +27,11 @@ func (e env) transferLeader(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	nodes, err := ask(cmd.Context(), e, (*admin).ListNodes, &adminpb.ListNodesRequest{})
+	to, err := e.nodes(cmd.Context(), args[1])
 	if err != nil {
 		return err
 	}
-	to, err := nodeOf(args[1], nodes.Nodes)
-	if err != nil {
-		return err
-	}
-	return show(cmd.Context(), e, (*admin).TransferLeader, &adminpb.TransferLeaderRequest{RangeId: id, NodeId: to}, func(*adminpb.TransferLeaderResponse) {
+	return show(cmd.Context(), e, (*admin).TransferLeader, &adminpb.TransferLeaderRequest{RangeId: id, NodeId: to[0]}, func(*adminpb.TransferLeaderResponse) {
 		e.out.line("node %s leads range %d", printable(args[1]), id)
 	})
 }

@@ -10,17 +10,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// userConnections is `user connections`.
-type userConnections struct {
-	env
-	request adminpb.UserConnectionsRequest
-	// incomplete says that a server has not answered.
-	incomplete bool
-}
-
 func userCommand(a *app) *cobra.Command {
 	cmd := group("user", "List and end the connections of a user", "")
-	c := &userConnections{env: a.newEnv(cmd)}
+	e := a.newEnv(cmd)
 	connections := &cobra.Command{
 		Use:   "connections USER",
 		Short: "List a user's connections to all members and proxies, or end them",
@@ -29,25 +21,21 @@ needs no quorum. A client that is disconnected can come back, so first change th
 the certificate or delete the user.`,
 		Example: "  hawser user connections alice --disconnect",
 		Args:    cobra.ExactArgs(1),
-		RunE:    c.run,
 	}
-	connections.Flags().BoolVar(&c.request.Disconnect, "disconnect", false, "end the connections")
+	disconnect := connections.Flags().Bool("disconnect", false, "end the connections")
+	connections.RunE = func(cmd *cobra.Command, args []string) error {
+		if args[0] == "" || !utf8.ValidString(args[0]) {
+			return failf(exitUsage, "USER must be a name in UTF-8")
+		}
+		request := &adminpb.UserConnectionsRequest{User: args[0], Disconnect: *disconnect}
+		return show(cmd.Context(), e, (*admin).UserConnections, request, func(resp *adminpb.UserConnectionsResponse) { e.printConnections(resp, *disconnect) })
+	}
 	a.addWithOutput(cmd, connections)
 	return cmd
 }
 
-// run lists or ends the connections. It fails if a server may have kept some that were to end.
-func (c *userConnections) run(cmd *cobra.Command, args []string) error {
-	if c.request.User = args[0]; args[0] == "" || !utf8.ValidString(args[0]) {
-		return failf(exitUsage, "USER must be a name in UTF-8")
-	}
-	if err := show(cmd.Context(), c.env, (*admin).UserConnections, &c.request, c.print); err != nil || !c.incomplete || !c.request.Disconnect {
-		return err
-	}
-	return failf(exitFailed, "the user may still be connected to the servers that are named above; repeat the command, or restart them")
-}
-
-func (c *userConnections) print(resp *adminpb.UserConnectionsResponse) {
+// printConnections prints the answer of `user connections`. The command fails if a server may have kept some that were to end.
+func (e env) printConnections(resp *adminpb.UserConnectionsResponse, disconnect bool) {
 	list, omitted := []object{}, uint64(0)
 	var answers []*adminpb.ServerAnswer
 	var rows [][]string
@@ -58,18 +46,20 @@ func (c *userConnections) print(resp *adminpb.UserConnectionsResponse) {
 			rows = append(rows, cells(s.Server.GetName(), conn.Address, conn.Protocol, time.UnixMilli(conn.SinceUnixMs).UTC().Format(time.RFC3339), conn.Streams))
 		}
 	}
-	servers := warnOfServers(c.stderr, answers)
-	c.incomplete = slices.ContainsFunc(answers, func(s *adminpb.ServerAnswer) bool { return s.GetError() != "" })
-	c.out.json(map[string]any{"connections": list, "omitted": omitted, "servers": servers})
+	e.out.json(map[string]any{"connections": list, "omitted": omitted, "servers": warnOfServers(e.stderr, answers)})
+	incomplete := slices.ContainsFunc(answers, func(s *adminpb.ServerAnswer) bool { return s.GetError() != "" })
+	if disconnect && incomplete {
+		e.out.fail(failf(exitFailed, "the user may still be connected to the servers that are named above; repeat the command, or restart them"))
+	}
 	if len(rows) == 0 {
-		c.out.line("No connections.")
+		e.out.line("No connections.")
 		return
 	}
-	c.out.table([]string{"SERVER", "ADDRESS", "PROTOCOL", "SINCE", "STREAMS"}, rows)
+	e.out.table([]string{"SERVER", "ADDRESS", "PROTOCOL", "SINCE", "STREAMS"}, rows)
 	if omitted > 0 {
-		c.out.line("There are %d more.", omitted)
+		e.out.line("There are %d more.", omitted)
 	}
-	if c.request.Disconnect && !c.incomplete {
-		c.out.line("All were ended.")
+	if disconnect && !incomplete {
+		e.out.line("All were ended.")
 	}
 }
