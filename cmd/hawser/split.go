@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 	"time"
@@ -61,15 +60,12 @@ func (c *rangeSplit) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	srv, err := c.connect(cmd.Context())
-	if err != nil {
+	if _, err := c.connect(cmd.Context()); err != nil {
 		return err
 	}
-	s := &splits{srv: srv, skipExisting: c.skipExisting}
-	stop := s.tellProgress(c.stderr, len(requests), time.Tick(progressEvery))
+	s := &splits{env: c.env, skipExisting: c.skipExisting, total: len(requests), told: time.Now()}
 	err = s.run(cmd.Context(), byHalves(requests))
-	stop()
-	s.print(&c.out) // What was done stays done, also after a failure.
+	s.print() // What was done stays done, also after a failure.
 	return err
 }
 
@@ -138,30 +134,27 @@ func byHalves(requests []*adminpb.SplitRangeRequest) []*adminpb.SplitRangeReques
 		distinct = append(distinct, r)
 	}
 	ordered := make([]*adminpb.SplitRangeRequest, 0, len(requests))
-	for level := [][]*adminpb.SplitRangeRequest{distinct}; len(level) > 0; {
-		var next [][]*adminpb.SplitRangeRequest
-		for _, part := range level {
-			if len(part) == 0 {
-				continue
-			}
-			middle := len(part) / 2
+	for parts := [][]*adminpb.SplitRangeRequest{distinct}; len(parts) > 0; parts = parts[1:] {
+		if part, middle := parts[0], len(parts[0])/2; len(part) > 0 {
 			ordered = append(ordered, part[middle])
-			next = append(next, part[:middle], part[middle+1:])
+			parts = append(parts, part[:middle], part[middle+1:])
 		}
-		level = next
 	}
 	return append(ordered, again...)
 }
 
 // splits asks for many splits.
 type splits struct {
-	srv          *admin
+	env
 	skipExisting bool
+	total        int
 
 	mu   sync.Mutex
 	done []*adminpb.SplitRangeResponse
 	// existing are the keys that were boundaries already.
 	existing [][]byte
+	// told is when the progress was last printed, or the splits began.
+	told time.Time
 }
 
 // run asks for the splits and returns the first failure. Nothing is asked for after that.
@@ -175,7 +168,7 @@ func (s *splits) run(ctx context.Context, requests []*adminpb.SplitRangeRequest)
 			if failed.Err() != nil {
 				return nil
 			}
-			resp, err := call(ctx, s.srv, s.srv.SplitRange, r)
+			resp, err := ask(ctx, s.env, (*admin).SplitRange, r)
 			return s.put(r, resp, err)
 		})
 	}
@@ -183,23 +176,23 @@ func (s *splits) run(ctx context.Context, requests []*adminpb.SplitRangeRequest)
 }
 
 // print prints what was done, in the order of keys.
-func (s *splits) print(out *output) {
+func (s *splits) print() {
 	slices.SortFunc(s.done, func(a, b *adminpb.SplitRangeResponse) int {
 		return cmp.Or(bytes.Compare(a.Right.GetStart(), b.Right.GetStart()), cmp.Compare(a.Right.GetRangeId(), b.Right.GetRangeId()))
 	})
 	slices.SortFunc(s.existing, bytes.Compare)
-	out.json(object{{"splits", each(s.done, splitJSON)}, {"existing", notNil(s.existing)}})
+	s.out.json(object{{"splits", each(s.done, splitJSON)}, {"existing", notNil(s.existing)}})
 	for _, key := range s.existing {
-		out.line("%s is a boundary already", boundary(key))
+		s.out.line("%s is a boundary already", boundary(key))
 	}
 	if len(s.done) > 0 {
-		out.table([]string{"SPLIT AT", "LEFT", "RIGHT"}, each(s.done, func(r *adminpb.SplitRangeResponse) []string {
+		s.out.table([]string{"SPLIT AT", "LEFT", "RIGHT"}, each(s.done, func(r *adminpb.SplitRangeResponse) []string {
 			return cells(boundary(r.Right.GetStart()), r.Left.GetRangeId(), r.Right.GetRangeId())
 		}))
 	}
 }
 
-// put records the result of a split, and returns its failure.
+// put records the result of a split and tells the progress now and then, or returns its failure.
 func (s *splits) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeResponse, err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -210,6 +203,10 @@ func (s *splits) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeRespo
 		return describeSplitFailure(err, r)
 	default:
 		s.done = append(s.done, resp)
+	}
+	if time.Since(s.told) >= progressEvery {
+		s.told = time.Now()
+		fmt.Fprintf(s.stderr, "%d of %d splits are done\n", len(s.done)+len(s.existing), s.total)
 	}
 	return nil
 }
@@ -228,32 +225,4 @@ func describeSplitFailure(err error, req *adminpb.SplitRangeRequest) error {
 		return fmt.Errorf("%s: %w; use --skip-existing to ignore such keys", what, err)
 	}
 	return fmt.Errorf("%s: %w", what, err)
-}
-
-// made is the number of keys that are dealt with.
-func (s *splits) made() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.done) + len(s.existing)
-}
-
-// tellProgress says on standard error how far the splits are, at each tick until
-// the function that it returns is called.
-func (s *splits) tellProgress(stderr io.Writer, total int, tick <-chan time.Time) (stop func()) {
-	end, ended := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(ended)
-		for {
-			select {
-			case <-tick:
-				fmt.Fprintf(stderr, "%d of %d splits are done\n", s.made(), total)
-			case <-end:
-				return
-			}
-		}
-	}()
-	return func() {
-		close(end)
-		<-ended
-	}
 }

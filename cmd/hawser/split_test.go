@@ -7,10 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // The range that holds a key is cut about log2(n) times by n boundaries, in whatever
@@ -71,29 +70,17 @@ func TestAKeyGivenTwiceComesLast(t *testing.T) {
 	}
 }
 
-// watched says that something was written.
-type watched struct {
-	bytes.Buffer
-	wrote chan struct{}
-}
-
-func (w *watched) Write(p []byte) (int, error) {
-	defer func() { w.wrote <- struct{}{} }()
-	return w.Buffer.Write(p)
-}
-
 func TestProgressOfManySplits(t *testing.T) {
-	errs := &watched{wrote: make(chan struct{}, 10)}
-	s := &splits{}
-	if err := s.put(&adminpb.SplitRangeRequest{}, &adminpb.SplitRangeResponse{}, nil); err != nil {
-		t.Fatal(err)
-	}
-	tick := make(chan time.Time)
-	stop := s.tellProgress(errs, 3, tick)
-	tick <- time.Time{}
-	deadline.Receive(t, errs.wrote)
-	stop()
-	if got := errs.String(); got != "1 of 3 splits are done\n" {
-		t.Errorf("progress %q", got)
-	}
+	bubble.Test(t, func(t *testing.T) {
+		var errs strings.Builder
+		s := &splits{env: env{app: &app{stderr: &errs}}, total: 3}
+		for range 2 {
+			if err := s.put(&adminpb.SplitRangeRequest{}, &adminpb.SplitRangeResponse{}, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := errs.String(); got != "1 of 3 splits are done\n" {
+			t.Errorf("progress %q", got)
+		}
+	})
 }
