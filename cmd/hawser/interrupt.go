@@ -10,14 +10,20 @@ import (
 // errInterrupted is in the chain of an error that says what a signal has left behind.
 var errInterrupted = errors.New("interrupted")
 
+// begin runs a function in the background, which its caller may abandon.
+func begin(work func() error) <-chan error {
+	done := make(chan error, 1)
+	go func() { done <- work() }()
+	return done
+}
+
 // interruptibly runs a command under a context that a signal cancels. A command that does not return then waits
 // for something that has no context, such as a pipe, and is abandoned after a.abandonAfter. One that has
 // files to remove is abandoned only at a second signal.
 func (a *app) interruptibly(command func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- command(ctx) }()
+	done := begin(func() error { return command(ctx) })
 	select {
 	case err := <-done:
 		return err

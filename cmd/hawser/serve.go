@@ -72,20 +72,7 @@ func serve(ctx context.Context, a *app, source configSource, start startFunc) er
 
 	defer holdBallast(a.environ)()
 
-	s := service{a, c, lg}
-	srv, signalled, err := s.startUnlessSignalled(ctx, start)
-	switch {
-	case errors.Is(err, errImpatient):
-		return failf(exitFailed, "%w", err)
-	case signalled && err != nil:
-		return nil // it was asked to end, and has
-	case signalled:
-		return s.stop(ctx, srv)
-	case err != nil:
-		lg.Error("failed to start", zap.Error(err))
-		return failf(exitFailed, "cannot start: %w", err)
-	}
-	return s.serveUntilEnd(ctx, srv)
+	return service{a, c, lg}.run(ctx, start)
 }
 
 // hasTerminal reports whether the process has a controlling terminal.
@@ -97,35 +84,45 @@ func hasTerminal() bool {
 	return err == nil
 }
 
-// errImpatient: another signal came before the start had ended.
-var errImpatient = errors.New("second signal received during startup; exiting now")
-
-// startUnlessSignalled starts the node. A signal ends the start; if it came too late for
-// that, the node has started all the same. Another signal ends the waiting: errImpatient.
-func (s service) startUnlessSignalled(ctx context.Context, start startFunc) (srv server, signalled bool, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type started struct {
-		srv server
-		err error
+// run starts the node, and serves. A signal ends the start; if it came too late for that, the node has started all the
+// same, and is stopped. Another signal ends the waiting.
+func (s service) run(ctx context.Context, start startFunc) error {
+	starting, cancel := context.WithCancel(ctx)
+	var srv server
+	started := begin(func() (err error) {
+		defer cancel()
+		srv, err = start(starting, s.cfg, s.lg)
+		return err
+	})
+	select {
+	case err := <-started:
+		if err != nil {
+			s.lg.Error("failed to start", zap.Error(err))
+			return failf(exitFailed, "cannot start: %w", err)
+		}
+		return s.serveUntilEnd(ctx, srv)
+	case sig := <-s.signals:
+		s.lg.Info("received signal during start; stopping", zap.Stringer("signal", sig))
+		cancel()
 	}
-	done := make(chan started, 1)
-	go func() {
-		srv, err := start(ctx, s.cfg, s.lg)
-		done <- started{srv, err}
-	}()
-	var first time.Time
-	for {
+	switch second, err := s.awaitOrSignal(started); {
+	case second != nil:
+		return failf(exitFailed, "second signal received during startup; exiting now")
+	case err != nil:
+		return nil // it was asked to end, and has
+	}
+	return s.stop(ctx, srv)
+}
+
+// awaitOrSignal returns the result of some work, or a signal that comes first and is no part of the one just received.
+func (s service) awaitOrSignal(done <-chan error) (os.Signal, error) {
+	for first := time.Now(); ; {
 		select {
-		case result := <-done:
-			return result.srv, signalled, result.err
+		case err := <-done:
+			return nil, err
 		case sig := <-s.signals:
-			if !signalled {
-				s.lg.Info("received signal during start; stopping", zap.Stringer("signal", sig))
-				signalled, first = true, time.Now()
-				cancel()
-			} else if time.Since(first) >= s.sameSignal {
-				return nil, true, errImpatient
+			if time.Since(first) >= s.sameSignal {
+				return sig, nil
 			}
 		}
 	}
@@ -169,22 +166,13 @@ func (s service) stop(ctx context.Context, srv server) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	begun := time.Now()
-	done := make(chan error, 1)
-	go func() { done <- srv.Close(ctx) }()
-	for {
-		select {
-		case err := <-done:
-			if err != nil && !node.WasRemoved(err) {
-				s.lg.Error("failed to stop cleanly", zap.Error(err))
-				return failf(exitFailed, "stop: %w", err)
-			}
-			s.lg.Info("stopped")
-			return nil
-		case sig := <-s.signals:
-			if time.Since(begun) >= s.sameSignal {
-				return failf(exitFailed, "second signal (%s) received during shutdown; exiting without waiting for in-flight requests", sig)
-			}
-		}
+	switch second, err := s.awaitOrSignal(begin(func() error { return srv.Close(ctx) })); {
+	case second != nil:
+		return failf(exitFailed, "second signal (%s) received during shutdown; exiting without waiting for in-flight requests", second)
+	case err != nil && !node.WasRemoved(err):
+		s.lg.Error("failed to stop cleanly", zap.Error(err))
+		return failf(exitFailed, "stop: %w", err)
 	}
+	s.lg.Info("stopped")
+	return nil
 }
