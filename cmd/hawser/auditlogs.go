@@ -13,14 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/backup/past"
 )
 
-type authorJSON struct {
-	User    string `json:"user"`
-	Tenant  string `json:"tenant,omitempty"`
-	Address string `json:"address"`
-}
-
 // name returns the user as a table shows it.
-func (a *authorJSON) name() string {
+func (a *Author) name() string {
 	name := cmp.Or(a.User, "(anonymous)")
 	if a.Tenant != "" {
 		name += " of " + a.Tenant
@@ -56,7 +50,7 @@ func (l *auditLogs) read(stderr io.Writer, after, upTo int64) error {
 }
 
 // authorOf returns nil unless the logs prove who made a change.
-func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *authorJSON {
+func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *Author {
 	cluster := source.Provenance()
 	if !l.given() || cluster == nil && source.OfTenant() { // The stored key is unknown.
 		return nil
@@ -67,7 +61,7 @@ func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *authorJSON {
 	if !found {
 		return nil
 	}
-	return &authorJSON{User: a.User, Tenant: a.Tenant, Address: a.Address}
+	return &a
 }
 
 // logReader reads files and directories of audit logs, each once.

@@ -14,9 +14,10 @@ import (
 
 // Author is who made a call.
 type Author struct {
-	User, Tenant string
+	User   string `json:"user"`
+	Tenant string `json:"tenant,omitempty"`
 	// Address is escaped as in the log. It is empty if the records of the call disagree on it.
-	Address string
+	Address string `json:"address"`
 }
 
 // origin is what many records share.

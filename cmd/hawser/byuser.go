@@ -38,7 +38,7 @@ func (f *userFilter) check(logs *auditLogs) error {
 }
 
 // judge returns Mistaken for a change that is proven to be one of the users'. author is nil if no log has it.
-func (f *userFilter) judge(author *authorJSON) past.Verdict {
+func (f *userFilter) judge(author *Author) past.Verdict {
 	switch {
 	case author == nil:
 		f.unknown++

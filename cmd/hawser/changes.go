@@ -99,24 +99,17 @@ func (c *prefixChanges) eachChange(ctx context.Context, opts past.ChangesOptions
 	})
 }
 
-// The JSON of `changes --summary`.
-type (
-	changeSummaryJSON struct {
-		Prefixes      []*summedPrefixJSON `json:"prefixes"`
-		SinceRevision int64               `json:"since_revision"`
-		UntilRevision int64               `json:"until_revision"`
-	}
-	summedPrefixJSON struct {
-		Prefix        []byte       `json:"prefix"`
-		Puts          int64        `json:"puts"`
-		Deletes       int64        `json:"deletes"`
-		FirstRevision int64        `json:"first_revision"`
-		LastRevision  int64        `json:"last_revision"`
-		LastTime      *string      `json:"last_time"`
-		Authors       []authorJSON `json:"authors,omitempty"`
-		MoreAuthors   bool         `json:"more_authors,omitempty"`
-	}
-)
+// summedPrefixJSON is a prefix in the JSON of `changes --summary`.
+type summedPrefixJSON struct {
+	Prefix        []byte   `json:"prefix"`
+	Puts          int64    `json:"puts"`
+	Deletes       int64    `json:"deletes"`
+	FirstRevision int64    `json:"first_revision"`
+	LastRevision  int64    `json:"last_revision"`
+	LastTime      *string  `json:"last_time"`
+	Authors       []Author `json:"authors,omitempty"`
+	MoreAuthors   bool     `json:"more_authors,omitempty"`
+}
 
 // levelOf returns a key's prefix with up to depth more levels than the one of length n.
 func levelOf(key []byte, n int, depth uint32) []byte {
@@ -154,7 +147,7 @@ func (c *prefixChanges) summarize(ctx context.Context, opts past.ChangesOptions)
 	if c.bar.keep(); overflowed {
 		c.note("There are more than %d prefixes; the changes of the others count under the prefix that you gave.", maxSummedPrefixes)
 	}
-	summary := changeSummaryJSON{Prefixes: []*summedPrefixJSON{}, SinceRevision: opts.After, UntilRevision: opts.UpTo}
+	prefixes := []*summedPrefixJSON{}
 	header := []string{"PREFIX", "PUTS", "DELETES", "FIRST", "LAST", "LAST TIME"}
 	if c.auditLogs.given() {
 		header = append(header, "BY")
@@ -164,15 +157,15 @@ func (c *prefixChanges) summarize(ctx context.Context, opts past.ChangesOptions)
 		sum := sums[level]
 		date := c.source.DateOf(sum.LastRevision)
 		sum.LastTime, _ = dateJSON(date)
-		summary.Prefixes = append(summary.Prefixes, sum)
+		prefixes = append(prefixes, sum)
 		rows = append(rows, sum.row(date)[:len(header)])
 	}
-	c.out.json(summary)
+	c.out.json(object{{"prefixes", prefixes}, {"since_revision", opts.After}, {"until_revision", opts.UpTo}})
 	c.out.table(header, rows)
 	return nil
 }
 
-func (s *summedPrefixJSON) add(change *past.Change, author *authorJSON) {
+func (s *summedPrefixJSON) add(change *past.Change, author *Author) {
 	s.LastRevision = change.Revision
 	if change.IsDelete() {
 		s.Deletes++
@@ -195,10 +188,7 @@ func (s *summedPrefixJSON) add(change *past.Change, author *authorJSON) {
 }
 
 func (s *summedPrefixJSON) row(last past.Date) []string {
-	var names []string
-	for _, a := range s.Authors {
-		names = append(names, a.name()+" at "+a.Address)
-	}
+	names := each(s.Authors, func(a Author) string { return a.name() + " at " + a.Address })
 	if s.MoreAuthors {
 		names = append(names, "and others")
 	} else if len(names) == 0 {

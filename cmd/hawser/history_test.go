@@ -274,7 +274,7 @@ func TestAuditLogsNameWhoDeletedAKey(t *testing.T) {
 	})
 	changes := root.changes("changes", "/app/", "--since", 1, "--audit-log", filepath.Dir(log))
 	for _, c := range changes {
-		want := authorJSON{User: map[string]string{"put": "app", "delete": "root"}[c.Operation]}
+		want := Author{User: map[string]string{"put": "app", "delete": "root"}[c.Operation]}
 		if c.Author == nil || c.Author.User != want.User || !strings.HasPrefix(c.Author.Address, "127.") {
 			t.Errorf("the %s at revision %d is by %+v, want %+v", c.Operation, c.Revision, c.Author, want)
 		}

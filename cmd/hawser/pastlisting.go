@@ -39,7 +39,7 @@ type changeJSON struct {
 	ValueHidden bool    `json:"value_hidden,omitempty"`
 	Diff        *string `json:"diff,omitempty"`
 	// Author is absent unless an audit log has the change.
-	Author *authorJSON `json:"author,omitempty"`
+	Author *Author `json:"author,omitempty"`
 }
 
 // changeListing prints the changes of `history` and `changes` as they are read.
