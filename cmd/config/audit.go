@@ -25,7 +25,7 @@ type Audit struct {
 
 func (c *Config) auditOptions() []option {
 	return []option{
-		protective(optional(pathOption("audit-log-path", "file for an audit log of writes and administration, in JSON lines; - for stdout", &c.Audit.Path))),
+		protective(pathOption("audit-log-path", "file for an audit log of writes and administration, in JSON lines; - for stdout", &c.Audit.Path)),
 		protective(boolOption("audit-log-reads", "add reads and watches to the audit log", &c.Audit.Reads)),
 		textOption("audit-log-rotation-config-json", "rotation of the audit log; maxsize is in MiB, maxage in days",
 			&c.Audit.RotationJSON, func(text string) error {

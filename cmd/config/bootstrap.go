@@ -28,19 +28,19 @@ func (d *Discovery) Enabled() bool { return d.SRV != "" || len(d.Endpoints) > 0 
 
 func (c *Config) joinOptions() []option {
 	return []option{
-		optional(urlsOption("join", "peer URLs to ask at a start without data: join their cluster, or bootstrap one if none of them has one",
-			&c.Join, canAdvertise)),
+		urlsOption("join", "peer URLs to ask at a start without data: join their cluster, or bootstrap one if none of them has one",
+			&c.Join, canAdvertise),
 		boolOption("accept-joins", "let nodes with --join and the same --initial-cluster-token add or replace themselves", &c.AcceptJoins),
 		discoveryText("srv", "domain whose DNS SRV records list the initial members", &c.Discovery.SRV),
 		discoveryText("srv-name", "suffix of the SRV service names", &c.Discovery.SRVName),
-		optional(listOption("discovery-endpoints", "client endpoints of an etcd or Hawser cluster at which the initial members register",
-			&c.Discovery.Endpoints, anyList)),
+		listOption("discovery-endpoints", "client endpoints of an etcd or Hawser cluster at which the initial members register",
+			&c.Discovery.Endpoints, anyList),
 		discoveryText("token", "name of the new cluster at the discovery service", &c.Discovery.Token),
 		discoveryTimeout("dial-timeout", "timeout for connecting to the discovery service", &c.Discovery.DialTimeout, 2*time.Second),
 		discoveryTimeout("request-timeout", "timeout of a request to the discovery service", &c.Discovery.RequestTimeout, 5*time.Second),
 		discoveryTimeout("keepalive-time", "idle time before the discovery service is pinged", &c.Discovery.KeepAliveTime, 2*time.Second),
 		discoveryTimeout("keepalive-timeout", "time to wait for the reply to that ping", &c.Discovery.KeepAliveTimeout, 6*time.Second),
-		inverted(boolOption("discovery-insecure-transport", "allow a connection to the discovery service without TLS", &c.Discovery.SecureTransport)),
+		invertedOption("discovery-insecure-transport", "allow a connection to the discovery service without TLS", &c.Discovery.SecureTransport),
 		boolOption("discovery-insecure-skip-tls-verify", "do not verify the certificate of the discovery service", &c.Discovery.SkipTLSVerify),
 		discoveryText("cert", "client certificate file for the discovery service", &c.Discovery.Cert),
 		discoveryText("key", "key file of that certificate", &c.Discovery.Key),
@@ -51,7 +51,7 @@ func (c *Config) joinOptions() []option {
 }
 
 func discoveryText(name, usage string, field *string) option {
-	return optional(textOption("discovery-"+name, usage, field, anyValue))
+	return textOption("discovery-"+name, usage, field, anyValue)
 }
 
 func discoveryTimeout(name, usage string, field *time.Duration, byDefault time.Duration) option {

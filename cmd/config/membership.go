@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -22,22 +21,7 @@ func (c *Config) LearnerLimit() int { return max(c.MaxLearners, 0) }
 func (c *Config) replicasOption() option {
 	o := integerOption("replicas", "replicas per range in a new cluster: auto (one per member, at most 5) or a number", &c.Replicas, 1, maxReplicas)
 	o.kind = numberOrText
-	get, set := o.get, o.set
-	o.get = func() string {
-		if c.Replicas == ReplicasAuto {
-			return "auto"
-		}
-		return get()
-	}
-	o.set = func(text string) error {
-		if text == "auto" {
-			c.Replicas = ReplicasAuto
-		} else if err := set(text); err != nil {
-			return fmt.Errorf("%w, or auto", err)
-		}
-		return nil
-	}
-	return o
+	return orSpecial(o, &c.Replicas, ReplicasAuto, "auto", ", or auto")
 }
 
 // maxZoneBytes keeps the member list small.
@@ -52,14 +36,5 @@ func checkZone(zone string) error {
 
 func (c *Config) maxLearnersOption() option {
 	o := integerOption("max-learners", "maximum number of learner members", &c.MaxLearners, 0, math.MaxInt)
-	set := o.set
-	o.get = func() string { return strconv.Itoa(c.LearnerLimit()) }
-	o.set = func(text string) error {
-		err := set(text)
-		if err == nil && c.MaxLearners == 0 {
-			c.MaxLearners = NoLearners
-		}
-		return err
-	}
-	return o
+	return orSpecial(o, &c.MaxLearners, NoLearners, "0", "")
 }

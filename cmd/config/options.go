@@ -60,7 +60,7 @@ func (c *Config) memberOptions() []option {
 			&c.ListenClientURLs, canListen).byDefault(DefaultClientURL)),
 		urlsOption("advertise-client-urls", "client URLs to publish in the member list (default: --listen-client-urls)",
 			&c.AdvertiseClientURLs, canAdvertise),
-		optional(urlsOption("listen-client-http-urls", "URLs to serve HTTP on; the client URLs then serve only gRPC", &c.ListenClientHTTPURLs, canListen)),
+		urlsOption("listen-client-http-urls", "URLs to serve HTTP on; the client URLs then serve only gRPC", &c.ListenClientHTTPURLs, canListen),
 		urlsOption("listen-peer-urls", "URLs to listen on for other members", &c.ListenPeerURLs, canListen).byDefault(DefaultPeerURL),
 		boolOption("accept-proxies", "admit proxies that have no peer certificate, and open the peer port of a single node", &c.AcceptProxies),
 		boolOption("socket-reuse-port", "set SO_REUSEPORT on listeners", &c.SocketOpts.ReusePort),
@@ -79,7 +79,7 @@ func (c *Config) clusterOptions() []option {
 			&c.InitialClusterToken, checkNotBlank).byDefault(DefaultClusterToken),
 		c.replicasOption(),
 		textOption("zone", "failure domain of this member; the replicas of a range are spread over zones", &c.Zone, checkZone),
-		inverted(boolOption("strict-reconfig-check", "reject membership changes that would lose quorum", &c.NoStrictReconfigCheck)),
+		invertedOption("strict-reconfig-check", "reject membership changes that would lose quorum", &c.NoStrictReconfigCheck),
 		c.maxLearnersOption().byDefault(1),
 		millisecondsOption("heartbeat-interval", "Raft heartbeat interval in milliseconds",
 			&c.HeartbeatInterval, time.Millisecond, 10*time.Second).byDefault(100),
@@ -134,7 +134,7 @@ func (c *Config) requestOptions() []option {
 			&c.WatchProgressNotifyInterval, 10*time.Millisecond, maxInterval).byDefault(10 * time.Minute)),
 		clamped(switchableDurationOption("corrupt-check-time", "pause between two full-speed checks of all replicas, beside the scrub; 0 for none",
 			&c.CorruptCheckTime, time.Millisecond, maxInterval)),
-		inverted(boolOption("enable-grpc-gateway", "serve the API as JSON over HTTP under /v3/", &c.NoGRPCGateway)),
+		invertedOption("enable-grpc-gateway", "serve the API as JSON over HTTP under /v3/", &c.NoGRPCGateway),
 	}
 }
 
@@ -142,15 +142,15 @@ func (c *Config) accessOptions() []option {
 	return []option{
 		textOption("auth-token", "token type: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION",
 			&c.AuthToken, checkAuthToken).byDefault("simple"),
-		protective(optional(textOption("initial-root-password", "if authentication is off at a start, give root this password and enable it before serving; prefer the variable",
-			&c.InitialRootPassword, anyValue))),
+		protective(textOption("initial-root-password", "if authentication is off at a start, give root this password and enable it before serving; prefer the variable",
+			&c.InitialRootPassword, anyValue)),
 		clamped(integerOption("auth-token-ttl", "seconds after which an unused simple token expires",
 			&c.AuthTokenTTLSeconds, 1, int64(maxInterval/time.Second)).byDefault(300)),
 		substituting(integerOption("bcrypt-cost", "bcrypt cost of password hashes; each step doubles the time",
 			&c.BcryptCost, 4, 31).byDefault(DefaultBcryptCost), defaultBcryptCost),
-		protective(optional(listOption("cors", "origins allowed to make cross-origin HTTP requests; * for any", &c.CORS, checkOrigins).byDefault("*"))),
-		protective(optional(listOption("host-whitelist", "Host headers allowed in HTTP requests without TLS; * for any",
-			&c.HostWhitelist, anyList).byDefault("*"))),
+		protective(listOption("cors", "origins allowed to make cross-origin HTTP requests; * for any", &c.CORS, checkOrigins).byDefault("*")),
+		protective(listOption("host-whitelist", "Host headers allowed in HTTP requests without TLS; * for any",
+			&c.HostWhitelist, anyList).byDefault("*")),
 	}
 }
 
@@ -161,14 +161,14 @@ func (c *Config) monitoringOptions() []option {
 		substituting(listOption("log-outputs", "default (stderr), stdout, stderr, or file paths",
 			&c.LogOutputs, checkLogOutputs).byDefault("default"), journalAsStderr),
 		boolOption("enable-log-rotation", "rotate the files in --log-outputs", &c.EnableLogRotation),
-		optional(textOption("log-rotation-config-json", "rotation settings; maxsize is in MiB, maxage in days",
-			&c.LogRotationJSON, anyValue).byDefault(defaultLogRotation)),
+		textOption("log-rotation-config-json", "rotation settings; maxsize is in MiB, maxage in days",
+			&c.LogRotationJSON, anyValue).byDefault(defaultLogRotation),
 		clamped(durationOption("warning-unary-request-duration", "log requests that take longer than this",
 			&c.WarningUnaryRequestDuration, time.Nanosecond, maxInterval).byDefault(300 * time.Millisecond)),
-		optional(urlsOption("listen-metrics-urls", "additional URLs that serve metrics and health checks", &c.ListenMetricsURLs, canListen)),
+		urlsOption("listen-metrics-urls", "additional URLs that serve metrics and health checks", &c.ListenMetricsURLs, canListen),
 		substituting(textOption("metrics", "basic, or extensive to add gRPC latency histograms", &c.Metrics,
 			oneOf("basic", "extensive")).byDefault("basic"), func(string) string { return "basic" }),
-		inverted(boolOption("enable-ui", "serve the read-only web console at /ui", &c.NoConsole)),
+		invertedOption("enable-ui", "serve the read-only web console at /ui", &c.NoConsole),
 		boolOption("enable-pprof", "serve profiles at /debug/pprof", &c.EnablePprof),
 	}
 }

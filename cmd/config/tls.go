@@ -26,9 +26,9 @@ func (c *Config) tlsOptions() []option {
 			allowListOption("peer-cert-allowed-hostname", "host names allowed in peer certificates", &c.PeerTLS.AllowedHostnames),
 			boolOption("peer-skip-client-san-verification", "do not check a peer's address against its certificate", &c.PeerTLS.SkipClientSANVerify),
 
-			protective(optional(listOption("cipher-suites", "cipher suites allowed with TLS 1.2 (default: Go's)", &c.CipherSuites, checkCipherSuites))),
-			protective(optional(textOption("tls-min-version", "TLS1.2 or TLS1.3", &c.TLSMinVersion, checkTLSVersion).byDefault("TLS1.2"))),
-			optional(textOption("tls-max-version", "TLS1.2 or TLS1.3 (default: the newest)", &c.TLSMaxVersion, checkTLSVersion)),
+			protective(listOption("cipher-suites", "cipher suites allowed with TLS 1.2 (default: Go's)", &c.CipherSuites, checkCipherSuites)),
+			protective(textOption("tls-min-version", "TLS1.2 or TLS1.3", &c.TLSMinVersion, checkTLSVersion).byDefault("TLS1.2")),
+			textOption("tls-max-version", "TLS1.2 or TLS1.3 (default: the newest)", &c.TLSMaxVersion, checkTLSVersion),
 			clamped(integerOption("self-signed-cert-validity", "validity of generated certificates in years",
 				&c.SelfSignedCertYears, 1, maxCertYears).byDefault(1)),
 		},
@@ -53,11 +53,11 @@ func portTLSOptions(prefix, who string, info *transport.TLSInfo, auto *bool) []o
 }
 
 func fileOption(name, usage string, field *string) option {
-	return protective(optional(pathOption(name, usage, field)))
+	return protective(pathOption(name, usage, field))
 }
 
 func allowListOption(name, usage string, field *[]string) option {
-	return protective(optional(listOption(name, usage, field, anyList)))
+	return protective(listOption(name, usage, field, anyList))
 }
 
 func checkCipherSuites(names []string) error {

@@ -21,7 +21,7 @@ func (c *Config) tracingOptions() []option {
 		boolOption("enable-distributed-tracing", "export OpenTelemetry spans of client calls", &c.Tracing.Enabled),
 		textOption("distributed-tracing-address", "HOST:PORT of the OTLP/gRPC collector", &c.Tracing.Address, anyValue).byDefault("localhost:4317"),
 		textOption("distributed-tracing-service-name", "service.name of the spans", &c.Tracing.ServiceName, anyValue).byDefault("etcd"),
-		optional(textOption("distributed-tracing-instance-id", "service.instance.id of the spans; unique for each server", &c.Tracing.InstanceID, anyValue)),
+		textOption("distributed-tracing-instance-id", "service.instance.id of the spans; unique for each server", &c.Tracing.InstanceID, anyValue),
 		substituting(integerOption("distributed-tracing-sampling-rate", "calls to trace per million, beside those whose client traces them",
 			&c.Tracing.SamplesPerMillion, 0, maxSamplesPerMillion), nearestSamplingRate),
 	}

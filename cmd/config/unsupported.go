@@ -149,11 +149,8 @@ func (o foreignOption) isDefault(value string) (bool, error) {
 func (k kind) normal(value string) (string, error) {
 	switch k {
 	case boolean:
-		b, err := strconv.ParseBool(value)
-		if err != nil {
-			return "", errors.New("must be true or false")
-		}
-		return strconv.FormatBool(b), nil
+		b, err := parseBool(value)
+		return strconv.FormatBool(b), err
 	case number:
 		n, ok := parseInteger(value)
 		if !ok {

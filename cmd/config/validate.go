@@ -17,7 +17,7 @@ func (c *Config) Validate() error {
 	scratch := (&Config{AutoCompactionMode: c.AutoCompactionMode}).options()
 	for i, o := range c.options() {
 		text := o.get()
-		if text == "" && (o.optional || o.name == "advertise-client-urls") {
+		if text == "" && o.fallback == "" { // It is not set, and has no default.
 			continue
 		}
 		if err := scratch[i].set(text); err != nil {

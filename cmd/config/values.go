@@ -34,8 +34,6 @@ type option struct {
 	required bool
 	// protective: ignoring it would leave the server less protected.
 	protective bool
-	// optional: it has no value by default, and an empty one means none.
-	optional bool
 	// switchable: 0 switches it off.
 	switchable bool
 }
@@ -43,11 +41,6 @@ type option struct {
 // byDefault gives the option a default.
 func (o option) byDefault(value any) option {
 	o.fallback = fmt.Sprint(value)
-	return o
-}
-
-func optional(o option) option {
-	o.optional = true
 	return o
 }
 
@@ -148,28 +141,43 @@ func textOption(name, usage string, field *string, check func(string) error) opt
 }
 
 func boolOption(name, usage string, field *bool) option {
-	return fieldOption(name, usage, boolean, field, strconv.FormatBool, func(text string) (bool, error) {
-		v, err := strconv.ParseBool(text)
-		if err != nil {
-			return false, errors.New("must be true or false")
-		}
-		return v, nil
-	})
+	return fieldOption(name, usage, boolean, field, strconv.FormatBool, parseBool)
 }
 
-// inverted is a bool option that is on by default: its field says that it is off.
-func inverted(o option) option {
-	get, set := o.get, o.set
-	not := func(text string) string {
-		v, err := strconv.ParseBool(text)
-		if err != nil {
-			return text
-		}
-		return strconv.FormatBool(!v)
+func parseBool(text string) (bool, error) {
+	v, err := strconv.ParseBool(text)
+	if err != nil {
+		return false, errors.New("must be true or false")
 	}
-	o.get = func() string { return not(get()) }
-	o.set = func(text string) error { return set(not(text)) }
+	return v, nil
+}
+
+// orSpecial lets an option take a word for a value outside its range. hint ends the error of any other text.
+func orSpecial[T comparable](o option, field *T, value T, word, hint string) option {
+	get, set := o.get, o.set
+	o.get = func() string {
+		if *field == value {
+			return word
+		}
+		return get()
+	}
+	o.set = func(text string) error {
+		if normal, err := o.kind.normal(text); err == nil && normal == word {
+			*field = value
+		} else if err := set(text); err != nil {
+			return fmt.Errorf("%w%s", err, hint)
+		}
+		return nil
+	}
 	return o
+}
+
+// invertedOption is a bool option that is on by default: its field says that it is off.
+func invertedOption(name, usage string, off *bool) option {
+	return fieldOption(name, usage, boolean, off, func(off bool) string { return strconv.FormatBool(!off) }, func(text string) (bool, error) {
+		on, err := parseBool(text)
+		return !on, err
+	})
 }
 
 func integerOption[T integer](name, usage string, field *T, lowest, highest int64) option {
@@ -186,14 +194,7 @@ func integerOption[T integer](name, usage string, field *T, lowest, highest int6
 
 // automaticOption is a size that the node chooses while it is 0. Only leaving the option out does that.
 func automaticOption(name, usage string, field *int64, lowest, highest int64) option {
-	o := optional(integerOption(name, usage, field, lowest, highest))
-	o.get = func() string {
-		if *field == 0 {
-			return ""
-		}
-		return fmt.Sprint(*field)
-	}
-	return o
+	return orSpecial(integerOption(name, usage, field, lowest, highest), field, 0, "", "")
 }
 
 // millisecondsOption is a duration that the command line gives as a plain
@@ -222,25 +223,8 @@ func durationOption(name, usage string, field *time.Duration, lowest, highest ti
 
 // switchableDurationOption is a duration that 0 switches off.
 func switchableDurationOption(name, usage string, field *time.Duration, lowest, highest time.Duration) option {
-	o := durationOption(name, usage, field, lowest, highest)
-	get, set := o.get, o.set
+	o := orSpecial(durationOption(name, usage, field, lowest, highest), field, Disabled, "0s", ", or 0 to switch it off")
 	o.switchable = true
-	o.get = func() string {
-		if *field == Disabled {
-			return "0s"
-		}
-		return get()
-	}
-	o.set = func(text string) error {
-		if v, err := clock.ParseDuration(text); err == nil && v == 0 {
-			*field = Disabled
-			return nil
-		}
-		if err := set(text); err != nil {
-			return fmt.Errorf("%w, or 0 to switch it off", err)
-		}
-		return nil
-	}
 	return o
 }
 
