@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -165,16 +166,8 @@ func (c *Config) checkAdvertised(own []url.URL) error {
 }
 
 func hasDuplicate(urls map[string][]url.URL) bool {
-	seen := make(map[string]bool)
-	for _, list := range urls { // in any order
-		for _, u := range list {
-			if seen[u.String()] {
-				return true
-			}
-			seen[u.String()] = true
-		}
-	}
-	return false
+	all := SortedURLStrings(slices.Concat(slices.Collect(maps.Values(urls))...))
+	return len(slices.Compact(all)) < len(all)
 }
 
 // formatMembers writes a cluster as etcd does in its errors.

@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,11 +39,7 @@ func appliesToProxy(name string) bool {
 }
 
 // ProxySource reads the configuration of a standalone proxy from flags and ETCD_* variables.
-type ProxySource struct {
-	source *Source
-	// Join holds the URLs of --join after Load.
-	Join []url.URL
-}
+type ProxySource struct{ source *Source }
 
 // NewProxySource declares a proxy's options in fs. Those of members are hidden, and Load rejects them.
 func NewProxySource(fs *pflag.FlagSet) *ProxySource {
@@ -86,9 +81,6 @@ func (p *ProxySource) Load(environ []string) (Config, []string, error) {
 	if slices.Sort(ignored); len(ignored) > 0 {
 		l.warnf("ignored by a proxy: %s", strings.Join(ignored, ", "))
 	}
-	if err := p.loadJoin(env); err != nil {
-		l.problems = append(l.problems, err)
-	}
 	if err := p.loadAllowAnonymous(&l.config, env); err != nil {
 		l.problems = append(l.problems, err)
 	}
@@ -96,11 +88,15 @@ func (p *ProxySource) Load(environ []string) (Config, []string, error) {
 		return l.result()
 	}
 	s.loadFlagsAndEnvironment(l, env)
-	c := &l.config
+	c, join := &l.config, l.config.Join
+	if len(join) == 0 && len(l.problems) == 0 {
+		l.problems = append(l.problems, errors.New("--join is required: give the peer URLs of one or more members, such as http://10.0.0.1:2380"))
+	}
+	c.Join = nil                                                       // Validate would take it for that of a member, with a peer port.
 	c.AdvertiseClientURLs = slices.Clone(defaults.AdvertiseClientURLs) // never published, but Validate wants some
 	c.EnsureDefaults()
 	l.problems = append(l.problems, c.Validate())
-	c.Name, c.DataDir = "proxy", ""
+	c.Name, c.DataDir, c.Join = "proxy", "", join
 	l.warnings = append(l.warnings, c.Warnings()...)
 	return l.result()
 }
@@ -115,30 +111,6 @@ func (p *ProxySource) loadAllowAnonymous(c *Config, env map[string]string) (err 
 	}
 	if c.AllowAnonymous, err = strconv.ParseBool(text); err != nil {
 		return fmt.Errorf("%s=%q: must be true or false", variable, text)
-	}
-	return nil
-}
-
-// loadJoin takes --join, or its variable out of env.
-func (p *ProxySource) loadJoin(env map[string]string) (err error) {
-	variable := variableOf("join")
-	join, inEnv := env[variable]
-	delete(env, variable)
-	if p.source.fs.Changed("join") {
-		if inEnv {
-			return fmt.Errorf("%s and --join are both set; remove one of them", variable)
-		}
-		join = *p.source.text["join"]
-	}
-	if join == "" {
-		return errors.New("--join is required: give the peer URLs of one or more members, such as http://10.0.0.1:2380")
-	}
-	p.Join, err = parseURLs(join)
-	for _, u := range p.Join {
-		err = errors.Join(err, canAdvertise(u))
-	}
-	if err != nil {
-		return fmt.Errorf("--join=%s: %w", join, err)
 	}
 	return nil
 }

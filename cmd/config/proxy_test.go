@@ -26,10 +26,10 @@ func TestProxySource(t *testing.T) {
 		if err := fs.Parse(strings.Fields(c.args)); err != nil {
 			t.Fatal(err)
 		}
-		_, warnings, err := source.Load(strings.Fields(c.env))
+		loaded, warnings, err := source.Load(strings.Fields(c.env))
 		if (err == nil) != (c.problem == "") || !strings.Contains(fmt.Sprint(err), c.problem) ||
-			(len(warnings) == 0) != (c.warning == "") || !strings.Contains(fmt.Sprint(warnings), c.warning) || err == nil && len(source.Join) != 2 {
-			t.Errorf("%+v: joins %v with the warnings %v and the error %v", c, source.Join, warnings, err)
+			(len(warnings) == 0) != (c.warning == "") || !strings.Contains(fmt.Sprint(warnings), c.warning) || err == nil && len(loaded.Join) != 2 {
+			t.Errorf("%+v: joins %v with the warnings %v and the error %v", c, loaded.Join, warnings, err)
 		}
 	}
 }
