@@ -177,23 +177,32 @@ func (b *backups) coverage() string {
 // minMeteredBytes is the size below which files are read too quickly for a progress bar.
 const minMeteredBytes = 16 << 20
 
-// meter reports the reading of files whose total size is known.
+// meter reports the progress of a stage, if its total is at least some amount.
 type meter struct {
-	s           *Source
-	done, total int64
+	progress           func(backup.Stage, float64)
+	stage              backup.Stage
+	least, done, total int64
 }
 
-// read visits the versions of the source's keys in one file, up to a revision and in no order. They may be used
+// advance counts finished work. A nil meter ignores it.
+func (m *meter) advance(n int64) {
+	if m == nil {
+		return
+	}
+	if m.done += n; m.total >= m.least {
+		m.progress(m.stage, min(float64(m.done)/float64(m.total), 1))
+	}
+}
+
+// readFile visits the versions of the source's keys in one file, up to a revision and in no order. They may be used
 // only if it returns nil.
-func (m *meter) read(ctx context.Context, f *archive.File, upTo int64, visit func(*mvcc.Version) error) error {
+func (s *Source) readFile(ctx context.Context, f *archive.File, upTo int64, m *meter, visit func(*mvcc.Version) error) error {
 	point := archive.Point{Revision: upTo, Files: []*archive.File{f}}
 	return point.Versions(func(bytes int) error {
-		if m.done += int64(bytes); m.total >= minMeteredBytes {
-			m.s.cfg.Progress(backup.Reading, min(float64(m.done)/float64(m.total), 1))
-		}
+		m.advance(int64(bytes))
 		return ctx.Err()
 	}, func(v *mvcc.Version) error {
-		if !m.s.cfg.Keys.Includes(v.Key) {
+		if !s.cfg.Keys.Includes(v.Key) {
 			return nil
 		}
 		return visit(v)

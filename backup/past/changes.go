@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -53,7 +54,7 @@ func (s *Source) savedChanges(ctx context.Context, opts ChangesOptions, visit fu
 		return err
 	}
 	var parts []part
-	m := meter{s: s}
+	m := &meter{progress: s.cfg.Progress, stage: backup.Reading, least: minMeteredBytes}
 	for upTo := opts.UpTo; upTo > opts.After; {
 		p, covers := b.at(upTo)
 		if !covers && p.file == nil {
@@ -69,7 +70,7 @@ func (s *Source) savedChanges(ctx context.Context, opts ChangesOptions, visit fu
 	defer sorted.sorter.Close()
 	upTo := opts.UpTo
 	for _, p := range parts {
-		err := m.read(ctx, p.file, upTo, func(v *mvcc.Version) error {
+		err := s.readFile(ctx, p.file, upTo, m, func(v *mvcc.Version) error {
 			if v.Revision <= max(p.after, opts.After) || opts.DeletesOnly && !v.Tombstone || opts.putsOnly && v.Tombstone {
 				return nil
 			}
@@ -138,7 +139,7 @@ func (s *Source) watchOnce(ctx context.Context, keys span, opts ChangesOptions, 
 		return err
 	}
 	create := &pb.WatchCreateRequest{StartRevision: opts.After + 1, Fragment: true}
-	create.Key, create.RangeEnd = keys.interval()
+	create.Key, create.RangeEnd = interval(keys)
 	if opts.DeletesOnly {
 		create.Filters = []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT}
 	} else if opts.putsOnly {

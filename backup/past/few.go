@@ -55,7 +55,7 @@ func (s *Source) changedIfFew(ctx context.Context, after, upTo int64) (keys [][]
 func (s *Source) stateOf(ctx context.Context, keys [][]byte, revision int64) scan {
 	return func(visit func(*mvccpb.KeyValue) error) error {
 		for _, key := range keys {
-			found, err := call(ctx, s, pb.NewKVClient(s.cfg.Conn).Range, &pb.RangeRequest{Key: key, Revision: revision})
+			found, err := s.Range(ctx, &pb.RangeRequest{Key: key, Revision: revision})
 			if err == nil && len(found.Kvs) > 0 {
 				err = visit(found.Kvs[0])
 			}

@@ -28,26 +28,21 @@ type Selector interface {
 	spans() (_ []span, exact bool)
 }
 
-// span has the keys from start up to end. A nil end is that of the keyspace.
-type span struct{ start, end []byte }
+type span = rangepb.Span
 
 func successor(key []byte) []byte { return slices.Concat(key, []byte{0}) }
 
-func prefixSpan(prefix []byte) span { return span{prefix, rangepb.PrefixSpan(prefix).End} }
-
-func (s span) endsAfter(key []byte) bool { return s.end == nil || bytes.Compare(key, s.end) < 0 }
-
-// next implements Selector for the span's keys.
-func (s span) next(from []byte) ([]byte, bool) {
-	if bytes.Compare(from, s.start) < 0 {
-		return s.start, true
+// nextIn implements Selector's next for the keys of a span.
+func nextIn(s span, from []byte) ([]byte, bool) {
+	if bytes.Compare(from, s.Start) < 0 {
+		return s.Start, true
 	}
-	return from, s.endsAfter(from)
+	return from, s.Contains(from)
 }
 
 // interval returns the key and the range end of a request.
-func (s span) interval() (key, end []byte) {
-	if key, end = s.start, s.end; len(key) == 0 {
+func interval(s span) (key, end []byte) {
+	if key, end = s.Start, s.End; len(key) == 0 {
 		key = []byte{0}
 	}
 	if end == nil {
@@ -62,8 +57,8 @@ func (s span) interval() (key, end []byte) {
 type Prefix []byte
 
 func (p Prefix) includes(key []byte) bool        { return bytes.HasPrefix(key, p) }
-func (p Prefix) next(from []byte) ([]byte, bool) { return prefixSpan(p).next(from) }
-func (p Prefix) spans() ([]span, bool)           { return []span{prefixSpan(p)}, true }
+func (p Prefix) next(from []byte) ([]byte, bool) { return nextIn(rangepb.PrefixSpan(p), from) }
+func (p Prefix) spans() ([]span, bool)           { return []span{rangepb.PrefixSpan(p)}, true }
 
 // keyList ascends.
 type keyList [][]byte
@@ -88,7 +83,7 @@ func (l keyList) next(from []byte) ([]byte, bool) {
 
 func (l keyList) spans() (all []span, _ bool) {
 	for _, key := range l {
-		all = append(all, span{key, successor(key)})
+		all = append(all, rangepb.SpanOf(key, nil))
 	}
 	return all, true
 }
@@ -118,9 +113,11 @@ func NewPattern(text []byte) Pattern {
 	return Pattern{parts, below}
 }
 
-func (p Pattern) includes(key []byte) bool        { return matches(p.parts, key) || matches(p.below, key) }
-func (p Pattern) next(from []byte) ([]byte, bool) { return prefixSpan(p.parts[0]).next(from) }
-func (p Pattern) spans() ([]span, bool)           { return []span{prefixSpan(p.parts[0])}, false }
+func (p Pattern) includes(key []byte) bool { return matches(p.parts, key) || matches(p.below, key) }
+func (p Pattern) next(from []byte) ([]byte, bool) {
+	return nextIn(rangepb.PrefixSpan(p.parts[0]), from)
+}
+func (p Pattern) spans() ([]span, bool) { return []span{rangepb.PrefixSpan(p.parts[0])}, false }
 
 // matches reports whether a key consists of the parts, with any bytes between them.
 func matches(parts [][]byte, key []byte) bool {
@@ -147,33 +144,28 @@ func (n Namespace) key() []byte { return n.Root.Namespace(n.Name) }
 // within returns the keys of the namespace in a resource's directory.
 func (n Namespace) within(directory []byte) span {
 	if own := n.key(); bytes.Equal(directory, n.Root.Directory(own)) {
-		return span{own, successor(own)}
+		return rangepb.SpanOf(own, nil)
 	}
-	return prefixSpan(slices.Concat(directory, []byte(n.Name+"/")))
+	return rangepb.PrefixSpan(slices.Concat(directory, []byte(n.Name+"/")))
 }
 
 func (n Namespace) includes(key []byte) bool {
 	directory := n.Root.Directory(key)
-	if directory == nil {
-		return false
-	}
-	first, ok := n.within(directory).next(key)
-	return ok && bytes.Equal(first, key)
+	return directory != nil && n.within(directory).Contains(key)
 }
 
 // next skips the other namespaces of each resource.
 func (n Namespace) next(from []byte) ([]byte, bool) {
-	all := prefixSpan([]byte(n.Root))
 	if directory := n.Root.Directory(from); directory != nil {
-		if first, ok := n.within(directory).next(from); ok {
+		if first, ok := nextIn(n.within(directory), from); ok {
 			return first, true
 		}
-		from = prefixSpan(directory).end
+		from = rangepb.PrefixSpan(directory).End
 	}
-	return all.next(from)
+	return nextIn(rangepb.PrefixSpan([]byte(n.Root)), from)
 }
 
-func (n Namespace) spans() ([]span, bool) { return []span{prefixSpan([]byte(n.Root))}, false }
+func (n Namespace) spans() ([]span, bool) { return []span{rangepb.PrefixSpan([]byte(n.Root))}, false }
 
 // Includes reports whether a key is among the keys.
 func (k Keys) Includes(key []byte) bool {
@@ -223,34 +215,27 @@ func (k Keys) cover() cover {
 		spans, isExact := s.spans()
 		all, exact = append(all, spans...), exact && isExact
 	}
-	slices.SortFunc(all, func(a, b span) int { return bytes.Compare(a.start, b.start) })
-	all = joined(all, func(a span, i int) bool { return a.endsAfter(all[i].start) || bytes.Equal(a.end, all[i].start) })
-	if len(all) <= maxSpans {
+	if all = rangepb.Union(all); len(all) <= maxSpans {
 		return cover{all, exact}
 	}
 	shared := make([]int, len(all)) // with the span before
 	for i := 1; i < len(all); i++ {
-		a, b := all[i-1].start, all[i].start
+		a, b := all[i-1].Start, all[i].Start
 		shared[i] = sort.Search(min(len(a), len(b)), func(n int) bool { return !bytes.Equal(a[:n+1], b[:n+1]) })
 	}
 	least := slices.Sorted(slices.Values(shared[1:]))[maxSpans-1]
-	return cover{spans: joined(all, func(_ span, i int) bool { return shared[i] >= least })}
-}
-
-// joined returns spans of which each is joined with the one before it, if joins says so for its index.
-func joined(all []span, joins func(before span, i int) bool) (kept []span) {
-	for i, s := range all {
-		last := len(kept) - 1
-		if last < 0 || !joins(kept[last], i) {
-			kept = append(kept, s)
-		} else if kept[last].end != nil && s.endsAfter(kept[last].end) {
-			kept[last].end = s.end
+	joined := []span{all[0]}
+	for i := 1; i < len(all); i++ {
+		if shared[i] >= least {
+			joined[len(joined)-1].End = all[i].End
+		} else {
+			joined = append(joined, all[i])
 		}
 	}
-	return kept
+	return cover{spans: joined}
 }
 
 // inBackup returns keys that include the cover's, for a search among backups.
 func (c cover) inBackup() backup.Keys {
-	return backup.Keys{Start: c.spans[0].start, End: c.spans[len(c.spans)-1].end}
+	return backup.Keys{Start: c.spans[0].Start, End: c.spans[len(c.spans)-1].End}
 }

@@ -65,7 +65,7 @@ func TestShortcutsKeepEverySelectedKey(t *testing.T) {
 			k, from := key(), key()
 			spans := 0
 			for _, s := range cover.spans {
-				if bytes.Compare(s.start, k) <= 0 && s.endsAfter(k) {
+				if s.Contains(k) {
 					spans++
 				}
 			}

@@ -97,12 +97,12 @@ func (m *merge) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	meter := &stateMeter{progress: s.cfg.Progress}
+	scanned := &meter{progress: s.cfg.Progress, stage: comparing, least: minMeteredKeys}
 	keysAt := func(revision int64, checkReaders bool) *keyCursor {
 		if few {
 			return newCursor(s.stateOf(ctx, changed, revision))
 		}
-		return newCursor(s.state(ctx, revision, meter, checkReaders))
+		return newCursor(s.state(ctx, revision, scanned, checkReaders))
 	}
 	if began := opts.Deletion.Began; began != 0 {
 		m.beforeDeletion = keysAt(began-1, !opts.AllowExposedKeys)

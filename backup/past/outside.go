@@ -37,9 +37,9 @@ func (o outside) add(key, value []byte) {
 // orphans are about the objects that cannot exist without it.
 func (u *Undo) Outside(ctx context.Context) (notes, orphans []string, _ error) {
 	for _, root := range slices.Sorted(maps.Keys(u.outside)) {
-		more, err := u.outside[root].Notes(ctx, patientKV{u.s})
+		more, err := u.outside[root].Notes(ctx, u.s)
 		if notes = append(notes, more...); err == nil {
-			more, err = u.outside[root].Orphans(ctx, patientKV{u.s})
+			more, err = u.outside[root].Orphans(ctx, u.s)
 		}
 		if err != nil {
 			return nil, nil, err
@@ -98,9 +98,7 @@ func (u *Undo) stranded(ctx context.Context) (sentences []string, _ error) {
 	return sentences, nil
 }
 
-// patientKV reads with the source's timeout and retries.
-type patientKV struct{ s *Source }
-
-func (kv patientKV) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
-	return call(ctx, kv.s, pb.NewKVClient(kv.s.cfg.Conn).Range, r)
+// Range implements kubeobject.Reader, with the source's timeout and retries.
+func (s *Source) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
+	return call(ctx, s, pb.NewKVClient(s.cfg.Conn).Range, r)
 }

@@ -86,7 +86,7 @@ func Open(ctx context.Context, cfg Config) (*Source, error) {
 // describe asks for the present revision, the marks from a revision on, and the history that all spans have.
 func (s *Source) describe(ctx context.Context, firstDated int64) (cluster *adminpb.DescribePastResponse, _ clock.Marks, _ error) {
 	for _, span := range s.cover.spans {
-		key, end := span.interval()
+		key, end := interval(span)
 		one, err := call(ctx, s, adminpb.NewPastClient(s.cfg.Conn).DescribePast, &adminpb.DescribePastRequest{Key: key, RangeEnd: end, FirstDated: firstDated, Provenance: cluster == nil})
 		switch {
 		case err != nil:

@@ -30,24 +30,8 @@ const maxPageBytes = 4 << 20
 // scan visits keys in ascending order. A key-value is valid during the call.
 type scan = func(visit func(*mvccpb.KeyValue) error) error
 
-// stateMeter reports the progress of the scans of one comparison.
-type stateMeter struct {
-	progress    func(backup.Stage, float64)
-	done, total int64
-}
-
-// advance counts keys that were read. A nil meter ignores them.
-func (m *stateMeter) advance(keys int64) {
-	if m == nil {
-		return
-	}
-	if m.done += keys; m.total >= minMeteredKeys {
-		m.progress(comparing, min(float64(m.done)/float64(m.total), 1))
-	}
-}
-
 // state returns the keys at a revision. checkReaders applies to keys that come from a backup.
-func (s *Source) state(ctx context.Context, revision int64, m *stateMeter, checkReaders bool) scan {
+func (s *Source) state(ctx context.Context, revision int64, m *meter, checkReaders bool) scan {
 	if revision < s.cluster.OldestState {
 		return func(visit func(*mvccpb.KeyValue) error) error {
 			return s.withSaved(ctx, revision, checkReaders, func(sorted *backup.Restore) error {
@@ -80,8 +64,8 @@ func (s *Source) state(ctx context.Context, revision int64, m *stateMeter, check
 }
 
 // list visits all keys of a span at a revision that the cluster has. m may be nil.
-func (s *Source) list(ctx context.Context, keys span, revision int64, m *stateMeter, visit func(*mvccpb.KeyValue) error) error {
-	first, end := keys.interval()
+func (s *Source) list(ctx context.Context, keys span, revision int64, m *meter, visit func(*mvccpb.KeyValue) error) error {
+	first, end := interval(keys)
 	_, err := tenancy.NewListing(first, func(from []byte, limit int64) (*pb.RangeResponse, error) {
 		page, err := call(ctx, s, s.readPage, &pb.RangeRequest{Key: from, RangeEnd: end, Revision: revision, Limit: limit})
 		m.advance(int64(len(page.GetKvs())))
@@ -92,10 +76,10 @@ func (s *Source) list(ctx context.Context, keys span, revision int64, m *stateMe
 
 // listSelected is list for a span that has other keys too. It looks at a page of keys without their values, reads
 // the part of it that has selected keys, and skips what the selectors rule out.
-func (s *Source) listSelected(ctx context.Context, keys span, revision int64, m *stateMeter, visit func(*mvccpb.KeyValue) error) error {
+func (s *Source) listSelected(ctx context.Context, keys span, revision int64, m *meter, visit func(*mvccpb.KeyValue) error) error {
 	isSelected := func(kv *mvccpb.KeyValue) bool { return s.cfg.Keys.Includes(kv.Key) }
-	for from, ok := s.cfg.Keys.next(keys.start); ok && keys.endsAfter(from); from, ok = s.cfg.Keys.next(from) {
-		key, end := span{from, keys.end}.interval()
+	for from, ok := s.cfg.Keys.next(keys.Start); ok && keys.Contains(from); from, ok = s.cfg.Keys.next(from) {
+		key, end := interval(span{Start: from, End: keys.End})
 		page, err := call(ctx, s, s.readPage, &pb.RangeRequest{Key: key, RangeEnd: end, Revision: revision, Limit: keysPerGet, KeysOnly: true})
 		if err != nil || len(page.Kvs) == 0 {
 			return err
@@ -103,7 +87,7 @@ func (s *Source) listSelected(ctx context.Context, keys span, revision int64, m 
 		m.advance(int64(len(page.Kvs)))
 		from = successor(page.Kvs[len(page.Kvs)-1].Key)
 		if selected := slices.DeleteFunc(page.Kvs, func(kv *mvccpb.KeyValue) bool { return !isSelected(kv) }); len(selected) > 0 {
-			err = s.list(ctx, span{selected[0].Key, successor(selected[len(selected)-1].Key)}, revision, nil, func(kv *mvccpb.KeyValue) error {
+			err = s.list(ctx, span{Start: selected[0].Key, End: successor(selected[len(selected)-1].Key)}, revision, nil, func(kv *mvccpb.KeyValue) error {
 				if !isSelected(kv) {
 					return nil
 				}
@@ -120,8 +104,8 @@ func (s *Source) listSelected(ctx context.Context, keys span, revision int64, m 
 // count returns the number of keys in the spans, at a revision that the cluster has.
 func (s *Source) count(ctx context.Context, revision int64) (count int64, _ error) {
 	for _, keys := range s.cover.spans {
-		key, end := keys.interval()
-		found, err := call(ctx, s, pb.NewKVClient(s.cfg.Conn).Range, &pb.RangeRequest{Key: key, RangeEnd: end, Revision: revision, CountOnly: true})
+		key, end := interval(keys)
+		found, err := s.Range(ctx, &pb.RangeRequest{Key: key, RangeEnd: end, Revision: revision, CountOnly: true})
 		if err != nil {
 			return 0, err
 		}

@@ -72,7 +72,7 @@ func (u *Undo) ValueBefore(ctx context.Context, step *online.Step) ([]byte, erro
 	if step.Seen == 0 {
 		return nil, nil
 	}
-	found, err := patientKV{u.s}.Range(ctx, &pb.RangeRequest{Key: step.Key, Revision: u.s.Revision()})
+	found, err := u.s.Range(ctx, &pb.RangeRequest{Key: step.Key, Revision: u.s.Revision()})
 	return append(found.GetKvs(), nil)[0].GetValue(), err
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -181,8 +182,8 @@ func (w *versionWalk) unlessUnasked(ctx context.Context, err error) error {
 func (w *versionWalk) inFile(ctx context.Context, p part) error {
 	sorted := sortedChanges{sorter: w.newSorter(), newestFirst: true, values: w.Values}
 	defer sorted.sorter.Close()
-	m := meter{s: w.Source, total: p.file.Size}
-	err := m.read(ctx, p.file, w.UpTo, func(v *mvcc.Version) error {
+	m := &meter{progress: w.cfg.Progress, stage: backup.Reading, least: minMeteredBytes, total: p.file.Size}
+	err := w.readFile(ctx, p.file, w.UpTo, m, func(v *mvcc.Version) error {
 		if !bytes.Equal(v.Key, w.Key) {
 			return nil
 		}
