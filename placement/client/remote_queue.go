@@ -44,12 +44,9 @@ type queue struct {
 		// due says that the sender was woken for them. Until then, the first ridden have left as riders.
 		due    bool
 		ridden int
-	}
-	// probing has the highest probe that was queued, and its position. Its lock comes before mu.
-	probing struct {
-		sync.Mutex
+		// highest is the highest probe so far, and probe its encoding until that is taken.
 		highest uint64
-		at      position
+		probe   []byte
 	}
 }
 
@@ -109,37 +106,20 @@ func (q *queue) add(m proto.Message, due bool) (at position, ok bool) {
 	return at, true
 }
 
-// addProbe queues a probe. A later probe answers for all earlier ones, so only the highest of those
-// that wait is kept, however slow the receiver is.
+// addProbe has a probe leave behind the messages that wait. A later probe answers for all earlier ones,
+// so only the highest is kept, however slow the receiver is.
 func (q *queue) addProbe(m *placementpb.ToSequencer) {
-	p := &q.probing
-	p.Lock()
-	defer p.Unlock()
-	if m.Probe <= p.highest {
-		return
-	}
-	if p.highest == 0 || !q.replace(p.at, m) {
-		at, ok := q.add(m, true)
-		if !ok {
-			return
-		}
-		p.at = at
-	}
-	p.highest = m.Probe
-}
-
-// replace puts a probe in the place of the previous one, if that still waits.
-func (q *queue) replace(at position, m proto.Message) bool {
+	data, _ := proto.Marshal(m) // it has no text that could be invalid
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if at-q.mu.taken >= position(len(q.mu.waiting)) {
-		return false
+	if m.Probe <= q.mu.highest {
+		return
 	}
-	data, err := proto.Marshal(m)
-	if err == nil {
-		q.mu.waiting[at-q.mu.taken].data = data
+	q.mu.highest, q.mu.probe = m.Probe, data
+	if !q.mu.due {
+		q.mu.due = true
+		background.Wake(q.wake)
 	}
-	return err == nil
 }
 
 // recall removes a message that still waits, and reports whether it did. The empty entry
@@ -173,7 +153,10 @@ func (q *queue) take(room []queued) []queued {
 	taken := q.mu.waiting
 	q.mu.waiting = room[:0]
 	q.mu.taken += position(len(taken))
-	q.mu.due, q.mu.ridden = false, 0
+	if q.mu.probe != nil {
+		taken = append(taken, queued{data: q.mu.probe})
+	}
+	q.mu.due, q.mu.ridden, q.mu.probe = false, 0, nil
 	return taken
 }
 

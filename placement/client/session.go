@@ -6,24 +6,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// step is what a message of S means for the session.
-type step uint8
-
-const (
-	// drop: it is of an older epoch or session, or the session is not established.
-	drop step = iota
-	// refused: S gives the node no session.
-	refused
-	// unmigrated: it is a first cut of a cluster version that this release does not serve.
-	unmigrated
-	// establish: it is the first cut of the session.
-	establish
-	// resubscribe: the session is over.
-	resubscribe
-	// dispatch: it belongs to the session.
-	dispatch
-)
-
 // handle takes a message of S that needs no more witnesses, in the order in which S sent them.
 func (c *Client) handle(m *placementpb.FromSequencer) {
 	if c.failsTermCheck(m) {
@@ -32,61 +14,44 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 		return
 	}
 	c.mu.Lock()
-	next := c.stepLocked(m)
-	if next == resubscribe {
-		c.unlockAndSubscribe()
-		return
-	}
-	var answered *call
-	if next == dispatch {
-		answered = c.takeAnsweredLocked(m)
-	}
-	c.mu.Unlock()
-	switch next {
-	case refused:
-		c.cfg.Refused(m.GetNode().Reason)
-	case unmigrated:
-		c.cfg.Unmigrated(m.GetCut().ClusterVersion.Number())
-	case establish:
-		c.establish(m)
-	case dispatch:
-		c.dispatch(m, answered)
-	}
-}
-
-// stepLocked applies a message to the epoch and the session, and returns what is left to do.
-func (c *Client) stepLocked(m *placementpb.FromSequencer) step {
 	if c.mu.stopped || m.Epoch < c.mu.epoch {
-		return drop
+		c.mu.Unlock()
+		return
 	}
 	newer, current := m.Epoch > c.mu.epoch, m.Session == c.mu.session
 	c.mu.epoch = m.Epoch
-	cut, isRefusal := m.GetCut(), m.GetNode() != nil && m.GetNode().Id == 0
+	cut := m.GetCut()
 	switch {
-	case isRefusal && current:
-		return refused
-	case isRefusal:
-		return drop
+	case m.GetNode() != nil && m.GetNode().Id == 0: // S gives the node no session
+		c.mu.Unlock()
+		if current {
+			c.cfg.Refused(m.GetNode().Reason)
+		}
 	case cut.GetFirst() && current && cut.ClusterVersion != nil && cut.ClusterVersion.Number() < placementpb.MinVersion:
-		return unmigrated
+		c.mu.Unlock()
+		c.cfg.Unmigrated(cut.ClusterVersion.Number())
 	case cut.GetFirst() && current:
 		c.mu.established = true
-		return establish
+		c.mu.Unlock()
+		c.establish(m)
 	case m.Dismissed && current && !newer:
 		// S has answered all that had an effect.
 		c.mu.dismissed = m.Session
 		for _, k := range c.mu.calls {
 			k.sent = false
 		}
-		return resubscribe
+		c.unlockAndSubscribe()
 	case newer, m.Body == nil && (current || !c.mu.established):
-		return resubscribe // another S, or this one does not know the session
+		c.unlockAndSubscribe() // another S, or this one does not know the session
 	case current && !c.mu.established && cut.GetClusterVersion().Number() >= placementpb.MinVersion:
-		return resubscribe // the version has risen since the first cut, which was dropped
+		c.unlockAndSubscribe() // the version has risen since the first cut, which was dropped
 	case current && (c.mu.established || m.GetFencePoll() != nil):
-		return dispatch
+		answered := c.takeAnsweredLocked(m)
+		c.mu.Unlock()
+		c.dispatch(m, answered)
+	default: // It is of an older session, or the session is not established.
+		c.mu.Unlock()
 	}
-	return drop
 }
 
 // dispatch passes a message of the session to the call that it answers, if not nil, or to the part of the
