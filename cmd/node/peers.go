@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -46,21 +47,14 @@ type Peers interface {
 	Forget(rangeID uint64)
 }
 
-// Locate says where the replicas of a group are.
-func (c *Core) Locate(group uint64) (replicas, nodes []uint64) {
-	if group == durable.MetaGroupID {
-		list := c.Members.List()
-		for _, m := range list.Nodes {
-			replicas, nodes = append(replicas, list.MetaReplica(m.NodeId)), append(nodes, m.NodeId)
-		}
-		return replicas, nodes
+// Locate says where the replicas of a group are. The result is immutable.
+func (c *Core) Locate(group uint64) (replicas []*rangepb.Replica) {
+	if group != durable.MetaGroupID {
+		return c.Ranges.Readers.Descriptor(group).GetReplicas()
 	}
-	d := c.Ranges.Readers.Descriptor(group)
-	if d == nil {
-		return nil, nil
+	list := c.Members.List()
+	for _, m := range list.Nodes {
+		replicas = append(replicas, &rangepb.Replica{ReplicaId: list.MetaReplica(m.NodeId), NodeId: m.NodeId})
 	}
-	for _, r := range d.Replicas {
-		replicas, nodes = append(replicas, r.ReplicaId), append(nodes, r.NodeId)
-	}
-	return replicas, nodes
+	return replicas
 }

@@ -1,6 +1,10 @@
 package transport
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
 
 // Addresses say on which node each replica of a group is: from the descriptors that
 // this node has applied, or as it was heard from the replica itself, which a blank
@@ -8,22 +12,19 @@ import "sync"
 type Addresses struct {
 	// locate says where the replicas of a group are of which nothing, or not all, is known
 	// here.
-	locate func(group uint64) (replicas, nodes []uint64)
+	locate func(group uint64) []*rangepb.Replica
 
 	mu     sync.RWMutex
-	groups map[uint64][]address
+	groups map[uint64][]*rangepb.Replica
 }
-
-// address of a replica. A group has few replicas.
-type address struct{ replica, node uint64 }
 
 // maxHeard bounds what is kept of a group beside its descriptor.
 const maxHeard = 16
 
 // NewAddresses returns an empty directory, which asks locate (Config.Locate) for what it
 // lacks.
-func NewAddresses(locate func(group uint64) (replicas, nodes []uint64)) *Addresses {
-	return &Addresses{locate: locate, groups: make(map[uint64][]address)}
+func NewAddresses(locate func(group uint64) []*rangepb.Replica) *Addresses {
+	return &Addresses{locate: locate, groups: make(map[uint64][]*rangepb.Replica)}
 }
 
 // Node returns the node of a replica, 0 if it is not known.
@@ -31,11 +32,11 @@ func (a *Addresses) Node(group, replica uint64) uint64 {
 	if node := a.find(group, replica); node != 0 {
 		return node
 	}
-	replicas, nodes := a.locate(group)
+	replicas := a.locate(group)
 	if len(replicas) == 0 {
 		return 0
 	}
-	a.Set(group, replicas, nodes)
+	a.Set(group, replicas)
 	return a.find(group, replica)
 }
 
@@ -43,23 +44,18 @@ func (a *Addresses) find(group, replica uint64) uint64 {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	for _, at := range a.groups[group] {
-		if at.replica == replica {
-			return at.node
+		if at.ReplicaId == replica {
+			return at.NodeId
 		}
 	}
 	return 0
 }
 
-// Set says where the replicas of a group are: nodes[i] has replicas[i]. Nothing else is
-// known of the group then.
-func (a *Addresses) Set(group uint64, replicas, nodes []uint64) {
-	list := make([]address, len(replicas))
-	for i := range replicas {
-		list[i] = address{replicas[i], nodes[i]}
-	}
+// Set says where the replicas of a group are. Nothing else is known of the group then. Nobody may change the list.
+func (a *Addresses) Set(group uint64, replicas []*rangepb.Replica) {
 	a.mu.Lock()
-	a.groups[group] = list
-	a.mu.Unlock()
+	defer a.mu.Unlock()
+	a.groups[group] = replicas
 }
 
 // Forget drops a group.
@@ -79,7 +75,7 @@ func (a *Addresses) Heard(group, replica, node uint64) bool {
 	defer a.mu.Unlock()
 	list := a.groups[group]
 	if len(list) < maxHeard {
-		a.groups[group] = append(list[:len(list):len(list)], address{replica, node})
+		a.groups[group] = append(list[:len(list):len(list)], &rangepb.Replica{ReplicaId: replica, NodeId: node})
 	}
 	return true
 }

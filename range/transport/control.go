@@ -101,18 +101,12 @@ func (p *peer) sendControl(ctx context.Context) {
 
 // streamControl sends on one stream until it breaks, and reports whether the node accepted it.
 func (p *peer) streamControl(ctx context.Context) (opened bool) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	s, err := p.handshake(ctx, cancel, p.control.conn)
 	if err != nil {
 		return false
 	}
-	p.t.running.Go(func() {
-		defer cancel()
-		var m message
-		_ = s.RecvMsg(&m) // any answer ends the stream
-		m.free()
-	})
 	for taken := p.control.take(nil, true); ; taken = p.control.take(taken, true) {
 		if len(taken) > 0 && p.sendFrame(s, taken) != nil {
 			p.report(taken)

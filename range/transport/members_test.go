@@ -19,8 +19,8 @@ func setPeers(t *testing.T, h *host, urls map[uint64][]string) {
 
 func TestSetPeersAddsChangesAndRemoves(t *testing.T) {
 	a, b := newHost(t, testCluster, 1, nil), newHost(t, testCluster, 2, nil)
-	a.Addresses.Set(1, []uint64{1, 2}, []uint64{1, 2})
-	b.Addresses.Set(1, []uint64{1, 2}, []uint64{1, 2})
+	a.Addresses.Set(1, located([]uint64{1, 2}, []uint64{1, 2}))
+	b.Addresses.Set(1, located([]uint64{1, 2}, []uint64{1, 2}))
 	all := map[uint64][]string{1: {"http://" + a.addr}, 2: {"http://" + ports.Loopback(t), "http://" + b.addr}}
 	setPeers(t, b, all)
 	setPeers(t, a, all)

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -74,8 +75,8 @@ func (p *peer) heardFrom() {
 
 // stream opens a stream and sends on it until it breaks.
 func (p *peer) stream() error {
-	ctx, cancel := context.WithCancel(p.ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(p.ctx)
+	defer cancel(nil)
 	s, err := p.handshake(ctx, cancel, p.conn)
 	if err != nil {
 		return err
@@ -85,42 +86,24 @@ func (p *peer) stream() error {
 	others.Go(func() { p.sendBulk(ctx) })
 	others.Go(func() { p.sendControl(ctx) })
 	defer func() {
-		cancel()
+		cancel(nil)
 		others.Wait()
 	}()
-	broken := make(chan error, 1)
-	p.t.running.Go(func() {
-		var m message
-		err := s.RecvMsg(&m)
-		if err == nil {
-			m.free()
-			err = fmt.Errorf("node %x answers a frame", p.node)
-		}
-		broken <- err
-		cancel()
-	})
-	for {
-		select {
-		case err := <-broken:
-			return err
-		case <-p.wake:
-		}
+	for background.WaitFor(ctx, p.wake) {
 		if err := p.sendAll(s); err != nil {
-			select {
-			case why := <-broken: // says more than that the stream is over
-				return why
-			case <-time.After(time.Second):
-				return err
-			}
+			background.Sleep(ctx, time.Second) // for the receiver's reason, which says more
+			return cmp.Or(context.Cause(ctx), err)
 		}
 	}
+	return context.Cause(ctx)
 }
 
-// handshake opens a stream of frames, which the node has accepted. cancel ends ctx.
-func (p *peer) handshake(ctx context.Context, cancel context.CancelFunc, conn *memberConn) (grpc.ClientStream, error) {
+// handshake opens a stream of frames, which the node has accepted. It ends ctx through cancel, with the reason,
+// when the stream breaks.
+func (p *peer) handshake(ctx context.Context, cancel context.CancelCauseFunc, conn *memberConn) (grpc.ClientStream, error) {
 	// An interceptor may call the other end first, and a stranger need not answer.
 	limit, end := p.greetings.LimitGreeting(ctx, max(handshakeTimeout, 2*p.t.network.DialTimeout()))
-	disarm := context.AfterFunc(limit, cancel)
+	disarm := context.AfterFunc(limit, func() { cancel(nil) })
 	s, err := open(ctx, conn, serviceName)
 	disarm()
 	end()
@@ -136,9 +119,13 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelFunc, conn *m
 	if err := s.RecvMsg(&ready); err != nil {
 		return nil, err
 	}
-	err = p.isNode(&ready)
-	ready.free()
-	return s, err
+	defer ready.free()
+	p.t.running.Go(func() {
+		var m message
+		defer m.free()
+		cancel(cmp.Or(s.RecvMsg(&m), fmt.Errorf("node %x answers a frame", p.node)))
+	})
+	return s, p.isNode(&ready)
 }
 
 // isNode checks that the process at the address is the node.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
@@ -42,10 +43,10 @@ type Config struct {
 	// or takes less than it gets. It must not block. Called once for each replica
 	// of what is dropped together.
 	Unreachable func(group, replica uint64)
-	// Locate says where the replicas of a group are: nodes[i] has replicas[i]. It is asked
+	// Locate says where the replicas of a group are, in a list that never changes. It is asked
 	// for a replica that is not known yet, and returns nothing if it does not know either.
 	// It must not block.
-	Locate func(group uint64) (replicas, nodes []uint64)
+	Locate func(group uint64) []*rangepb.Replica
 	// Link says that frames reach a node again, or no more. A
 	// process that dies is seen here before any timeout. It must not block.
 	Link func(node uint64, up bool)

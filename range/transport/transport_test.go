@@ -29,6 +29,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 	"github.com/hawser-kv/hawser/tests/support/ports"
@@ -138,7 +139,7 @@ func knows(t testing.TB, hosts ...*host) {
 	}
 	for _, h := range hosts {
 		for group := range uint64(3) {
-			h.Addresses.Set(1+group, ids, ids)
+			h.Addresses.Set(1+group, located(ids, ids))
 		}
 		for _, other := range hosts {
 			if other != h {
@@ -237,7 +238,7 @@ func TestAFrameTakesRidersAlong(t *testing.T) {
 func TestReplicaIsAnsweredWhereItSpoke(t *testing.T) {
 	a, b := newHost(t, testCluster, 1, nil), newHost(t, testCluster, 2, nil)
 	knows(t, a, b)
-	a.Addresses.Set(77, []uint64{11, 12}, []uint64{1, 2})
+	a.Addresses.Set(77, located([]uint64{11, 12}, []uint64{1, 2}))
 	until(t, "streams", func() bool { return a.up(2) && b.up(1) })
 	a.Send(77, []*raftpb.Message{app(11, 12, 1, nil)})
 	a.Flush()
@@ -510,11 +511,11 @@ func TestPeersChange(t *testing.T) {
 
 func TestReplicasAreLocatedWhenTheyAreAskedFor(t *testing.T) {
 	asked := 0
-	a := NewAddresses(func(group uint64) (replicas, nodes []uint64) {
+	a := NewAddresses(func(group uint64) []*rangepb.Replica {
 		if asked++; group != 1 {
-			return nil, nil
+			return nil
 		}
-		return []uint64{1, 2}, []uint64{10, 20}
+		return located([]uint64{1, 2}, []uint64{10, 20})
 	})
 	if a.Node(1, 2) != 20 || a.Node(1, 1) != 10 || asked != 1 {
 		t.Errorf("%d after %d questions", a.Node(1, 2), asked)
@@ -538,7 +539,7 @@ func TestAddressesOfReplicas(t *testing.T) {
 	if len(a.groups[2]) != maxHeard {
 		t.Errorf("%d replicas were heard of", len(a.groups[2]))
 	}
-	a.Set(1, []uint64{6}, []uint64{60})
+	a.Set(1, located([]uint64{6}, []uint64{60}))
 	if a.Node(1, 5) != 0 || a.Node(1, 6) != 60 {
 		t.Error("a descriptor says all")
 	}
@@ -583,7 +584,7 @@ func withFakes(c Config) Config {
 	return c
 }
 
-func nowhere(uint64) (replicas, nodes []uint64) { return nil, nil }
+func nowhere(uint64) []*rangepb.Replica { return nil }
 
 // SetPeer adds or changes one peer, which is reached at addr without TLS.
 func (h *host) SetPeer(node uint64, addr string) error {
@@ -597,3 +598,11 @@ func (h *host) SetPeer(node uint64, addr string) error {
 
 // refusals counts the warnings about frames that the node has refused.
 func (h *host) refusals() int { return h.logs.FilterMessage("rejected Raft messages from peer").Len() }
+
+// located puts replicas[i] on nodes[i].
+func located(replicas, nodes []uint64) (all []*rangepb.Replica) {
+	for i := range replicas {
+		all = append(all, &rangepb.Replica{ReplicaId: replicas[i], NodeId: nodes[i]})
+	}
+	return all
+}
