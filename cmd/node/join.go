@@ -62,10 +62,8 @@ func (n *Node) configureJoin(ctx context.Context, cluster config.Cluster, cc *Co
 // memberAt returns the member with the peer URLs. As in etcd, a host name also matches the
 // addresses that it resolves to.
 func memberAt(ctx context.Context, l *placementpb.NodeList, sortedURLs []string) *placementpb.Node {
-	for _, m := range l.Nodes {
-		if slices.Equal(slices.Sorted(slices.Values(m.PeerUrls)), sortedURLs) {
-			return m
-		}
+	if m := membership.MemberAt(l, sortedURLs); m != nil {
+		return m
 	}
 	own := resolved(ctx, sortedURLs)
 	for _, m := range l.Nodes {

@@ -57,11 +57,8 @@ func (p *peering) watchForSuccessor(t *background.Task) {
 func largestOtherCluster(ctx context.Context, n *process, clusterID uint64, peers []*placementpb.Node) (largest []uint64) {
 	groups := make(map[uint64][]uint64)
 	for i, a := range n.askOnce(ctx, membership.URLsOf(peers)) {
-		sharesURL := func(m *placementpb.Node) bool {
-			return slices.ContainsFunc(m.PeerUrls, func(url string) bool { return slices.Contains(peers[i].PeerUrls, url) })
-		}
 		// A peer that is down proves nothing.
-		if a.MemberDescription != nil && a.ClusterId != clusterID && slices.ContainsFunc(a.Members.Nodes, sharesURL) {
+		if a.MemberDescription != nil && a.ClusterId != clusterID && membership.Advertises(a.MemberDescription, peers[i]) {
 			if groups[a.ClusterId] = append(groups[a.ClusterId], peers[i].NodeId); len(groups[a.ClusterId]) > len(largest) {
 				largest = groups[a.ClusterId]
 			}

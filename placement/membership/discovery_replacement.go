@@ -27,11 +27,11 @@ func (r *replacement) confirmed(known []*placementpb.Node, other *placementpb.Me
 	if r.since.IsZero() {
 		r.since = now
 	}
-	return slices.ContainsFunc(known, func(m *placementpb.Node) bool { return advertises(other, m) }) || now.Sub(r.since) >= staleAddressGrace
+	return slices.ContainsFunc(known, func(m *placementpb.Node) bool { return Advertises(other, m) }) || now.Sub(r.since) >= staleAddressGrace
 }
 
-// advertises reports whether a cluster has a member at a URL of a known one.
-func advertises(other *placementpb.MemberDescription, known *placementpb.Node) bool {
+// Advertises reports whether a cluster has a member at a URL of a known one.
+func Advertises(other *placementpb.MemberDescription, known *placementpb.Node) bool {
 	return slices.ContainsFunc(other.Members.Nodes, func(m *placementpb.Node) bool {
 		return slices.ContainsFunc(m.PeerUrls, func(url string) bool { return slices.Contains(known.PeerUrls, url) })
 	})
@@ -49,7 +49,7 @@ func (r *replacement) mayBeSplinter(known []*placementpb.Node, answers []Answer,
 	replaced, left := 0, 0
 	for i, m := range known {
 		switch {
-		case sameID && other.Members.Get(m.NodeId).Started(), !sameID && advertises(other, m):
+		case sameID && other.Members.Get(m.NodeId).Started(), !sameID && Advertises(other, m):
 			replaced++
 		case sameID || !isRefusal(answers[i].Err):
 			left++

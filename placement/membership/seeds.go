@@ -97,8 +97,8 @@ func sameURLs(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// memberAt returns the member that has exactly these peer URLs, or nil.
-func memberAt(l *placementpb.NodeList, urls []string) *placementpb.Node {
+// MemberAt returns the member that has exactly these peer URLs, or nil.
+func MemberAt(l *placementpb.NodeList, urls []string) *placementpb.Node {
 	for _, m := range l.GetNodes() {
 		if sameURLs(m.PeerUrls, urls) {
 			return m

@@ -68,7 +68,7 @@ func (d *Door) Join(t *background.Task, r *placementpb.JoinRequest) *placementpb
 	default:
 		var members *placementpb.NodeList
 		if members, err = d.admit(t, r.Caller.Node); err == nil {
-			id := memberAt(members, r.Caller.Node.PeerUrls).GetNodeId()
+			id := MemberAt(members, r.Caller.Node.PeerUrls).GetNodeId()
 			d.Logger.Info("accepted a joining node", zap.Stringer("member-id", placementpb.NodeID(id)), zap.Strings("peer-urls", r.Caller.Node.PeerUrls))
 			return &placementpb.JoinResponse{NodeId: id, Members: members, StoredVersion: d.Cluster.Version.Stored()}
 		}
@@ -87,7 +87,7 @@ func (d *Door) admit(t *background.Task, candidate *placementpb.FoundingMember) 
 	if !result.Refused {
 		return result.Nodes, nil
 	}
-	earlier := memberAt(result.Nodes, candidate.PeerUrls)
+	earlier := MemberAt(result.Nodes, candidate.PeerUrls)
 	if result.Reason != placementpb.RefusalReason_REFUSAL_REASON_PEER_URL_EXISTS || earlier == nil {
 		return nil, explain(result)
 	}

@@ -52,7 +52,7 @@ func (w *witnesses) has(member witness, now time.Time) bool {
 
 // check returns an error if a voter of the cluster has the URLs, and too few others are witnesses.
 func (w *witnesses) check(cluster *placementpb.JoinStatus, urls []string, now time.Time) error {
-	earlier := memberAt(cluster.Members, urls)
+	earlier := MemberAt(cluster.Members, urls)
 	if earlier == nil || !earlier.Role.Votes() {
 		return nil
 	}
