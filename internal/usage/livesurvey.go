@@ -35,7 +35,7 @@ func (c *Cluster) Live(t *background.Task, targets []Target) []*Use {
 	if len(targets) == 0 {
 		return results
 	}
-	plan, answer := c.Plan(t, queryTimeout, spans...)
+	parts, answer := c.Plan(t, queryTimeout, spans...)
 	if answer == nil {
 		return results
 	}
@@ -60,7 +60,7 @@ func (c *Cluster) Live(t *background.Task, targets []Target) []*Use {
 			return Next
 		}
 		return Behind
-	}).Run(t, plan.Parts)
+	}).Run(t, parts)
 	if err == nil {
 		// Every voter of a lost range is asked for whatever it has, also one that has failed: it may have scanned enough by now.
 		_, err = EachPart(ask, func(answer *placementpb.SpanUsage, p *Part) Verdict {
@@ -79,7 +79,7 @@ func (c *Cluster) Live(t *background.Task, targets []Target) []*Use {
 	for _, p := range lost {
 		used[p], results[p.Subject].Estimated = targets[p.Subject].Ranges.estimate(p.Range.RangeId, used[p]), true
 	}
-	for _, p := range plan.Parts {
+	for _, p := range parts {
 		results[p.Subject].Amount = results[p.Subject].Plus(used[p])
 	}
 	for _, p := range lost {

@@ -102,7 +102,7 @@ func (c *Cluster) plan(t *background.Task, subjects []Cutoff, timeout time.Durat
 	for _, s := range subjects {
 		spans = append(spans, spansOf(s.Tenant, c.Tenants()))
 	}
-	plan, answer := c.Plan(t, timeout, spans...)
+	parts, answer := c.Plan(t, timeout, spans...)
 	if answer == nil {
 		err = ErrNoAnswer
 	}
@@ -110,7 +110,7 @@ func (c *Cluster) plan(t *background.Task, subjects []Cutoff, timeout time.Durat
 	for _, s := range subjects {
 		subjectFloors = append(subjectFloors, max(floors.Of(s.Tenant), answer.GetCompacted(), 0))
 	}
-	return plan.Parts, subjectFloors, err
+	return parts, subjectFloors, err
 }
 
 // spansOf returns the keys of a tenant or, for nil, those outside all.

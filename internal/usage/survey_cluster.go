@@ -25,25 +25,6 @@ type Survey struct {
 	Silent func(node uint64) bool
 }
 
-// Plan divides the spans of each subject among their ranges. If the sequencer confirms the ranges in time, it returns
-// that answer too. Otherwise the parts ask for whatever a replica has.
-func (c *Survey) Plan(t *background.Task, timeout time.Duration, subjects ...[]rangepb.Span) (*Plan, *placementpb.QueryAnswer) {
-	p := &Plan{cluster: c, position: map[uint64]int{}}
-	for i, spans := range subjects {
-		for _, span := range spans {
-			p.add(i, span, c.Ranges(span))
-		}
-	}
-	if p.torn {
-		return p, nil
-	}
-	answer, err := background.Await(t, timeout, func(done func(*placementpb.QueryAnswer, error)) func() { return c.Query(p.epochs, done) })
-	if err != nil || !p.confirm(answer) {
-		return p, nil
-	}
-	return p, answer
-}
-
 // Reshaped reports whether a part's range was split or merged since the plan. Its voters may then refuse
 // although they are current, so the part needs a new plan.
 func (c *Survey) Reshaped(p *Part) bool {

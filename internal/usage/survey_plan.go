@@ -2,7 +2,9 @@ package usage
 
 import (
 	"slices"
+	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -26,44 +28,51 @@ type Part struct {
 	planned []uint64
 }
 
-// Plan divides spans among their ranges.
-type Plan struct {
-	// Parts are in the order of their subjects and spans.
-	Parts []*Part
-
-	cluster *Survey
-	// epochs is the query for the sequencer.
-	epochs []*placementpb.RangeEpoch
-	// position is each range's in epochs.
-	position map[uint64]int
-	// torn says that the directory was unknown, or has changed between two spans.
-	torn bool
-}
-
-// add adds a subject's span, with the ranges that overlap it.
-func (p *Plan) add(subject int, span rangepb.Span, ranges []*rangepb.RangeDescriptor) {
-	p.torn = p.torn || len(ranges) == 0
-	for _, d := range ranges {
-		if at, seen := p.position[d.RangeId]; !seen {
-			p.position[d.RangeId] = len(p.epochs)
-			p.epochs = append(p.epochs, &placementpb.RangeEpoch{RangeId: d.RangeId, Epoch: d.Epoch})
-		} else if p.epochs[at].Epoch != d.Epoch {
-			p.torn = true
+// Plan divides the spans of each subject among their ranges, in their order. If the sequencer confirms the ranges in time, it
+// returns that answer too, and the parts ask for all writes that were acknowledged before the query (R5). Otherwise they ask
+// for whatever a replica has.
+func (c *Survey) Plan(t *background.Task, timeout time.Duration, subjects ...[]rangepb.Span) (parts []*Part, _ *placementpb.QueryAnswer) {
+	var epochs []*placementpb.RangeEpoch
+	position := map[uint64]int{} // of each range in epochs
+	torn := false                // The directory was unknown, or has changed between two spans.
+	for subject, spans := range subjects {
+		for _, span := range spans {
+			ranges := c.Ranges(span)
+			torn = torn || len(ranges) == 0
+			for _, d := range ranges {
+				if at, seen := position[d.RangeId]; !seen {
+					position[d.RangeId] = len(epochs)
+					epochs = append(epochs, &placementpb.RangeEpoch{RangeId: d.RangeId, Epoch: d.Epoch})
+				} else if epochs[at].Epoch != d.Epoch {
+					torn = true
+				}
+				voters := c.voters(d)
+				parts = append(parts, &Part{Subject: subject, Span: d.Span().Clip(span), Range: d, voters: slices.Clone(voters), planned: voters})
+			}
 		}
-		voters := p.voters(d)
-		p.Parts = append(p.Parts, &Part{Subject: subject, Span: d.Span().Clip(span), Range: d, voters: slices.Clone(voters), planned: voters})
 	}
+	if torn {
+		return parts, nil
+	}
+	answer, err := background.Await(t, timeout, func(done func(*placementpb.QueryAnswer, error)) func() { return c.Query(epochs, done) })
+	if err != nil || answer.Refused || len(answer.Marks) != len(epochs) {
+		return parts, nil
+	}
+	for _, p := range parts {
+		p.Resolve = min(answer.Marks[position[p.Range.RangeId]], answer.Revision)
+	}
+	return parts, answer
 }
 
 // voters orders the voters of a range: this node first, and silent ones last. The order is stable, so that the member
 // that has a measurement in memory is asked again.
-func (p *Plan) voters(d *rangepb.RangeDescriptor) []uint64 {
+func (c *Survey) voters(d *rangepb.RangeDescriptor) []uint64 {
 	var own, others, silent []uint64
 	for _, r := range d.Voters() {
 		switch {
-		case r.NodeId == p.cluster.NodeID:
+		case r.NodeId == c.NodeID:
 			own = append(own, r.NodeId)
-		case p.cluster.Silent(r.NodeId):
+		case c.Silent(r.NodeId):
 			silent = append(silent, r.NodeId)
 		default:
 			others = append(others, r.NodeId)
@@ -73,30 +82,18 @@ func (p *Plan) voters(d *rangepb.RangeDescriptor) []uint64 {
 }
 
 // Concentrate makes each remote part begin with the voter that has most parts so far, so that few members are asked.
-func (p *Plan) Concentrate() {
+func (c *Survey) Concentrate(parts []*Part) {
 	shares := map[uint64]int{}
-	for _, part := range p.Parts {
+	for _, part := range parts {
 		voters := part.voters
-		if len(voters) == 0 || voters[0] == p.cluster.NodeID {
+		if len(voters) == 0 || voters[0] == c.NodeID {
 			continue
 		}
 		for i, node := range voters {
-			if shares[node] > shares[voters[0]] && !p.cluster.Silent(node) {
+			if shares[node] > shares[voters[0]] && !c.Silent(node) {
 				voters[0], voters[i] = node, voters[0]
 			}
 		}
 		shares[voters[0]]++
 	}
-}
-
-// confirm takes the sequencer's answer to epochs, and reports whether the plan is current. If so, its parts ask for
-// all writes that were acknowledged before the query (R5).
-func (p *Plan) confirm(answer *placementpb.QueryAnswer) bool {
-	if p.torn || answer.Refused || len(answer.Marks) != len(p.epochs) {
-		return false
-	}
-	for _, part := range p.Parts {
-		part.Resolve = min(answer.Marks[p.position[part.Range.RangeId]], answer.Revision)
-	}
-	return true
 }

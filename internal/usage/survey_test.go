@@ -3,6 +3,7 @@ package usage
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -11,17 +12,38 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
-// planOf returns node 3's plan for ranges with these voters. Node 1 is silent.
-func planOf(voters ...[]uint64) *Plan {
-	p := &Plan{cluster: &Survey{NodeID: 3, Silent: func(node uint64) bool { return node == 1 }}, position: map[uint64]int{}}
+// node3 is a survey by that node. Node 1 is silent.
+var node3 = Survey{NodeID: 3, Silent: func(node uint64) bool { return node == 1 }}
+
+// plan has node 3 plan a subject for each range. The sequencer has the revision 7, and the marks 5 and 9.
+func plan(t *testing.T, ranges ...*rangepb.RangeDescriptor) (parts []*Part, answer *placementpb.QueryAnswer) {
+	s := node3
+	s.Ranges = func(rangepb.Span) (next []*rangepb.RangeDescriptor) {
+		next, ranges = ranges[:1], ranges[1:]
+		return next
+	}
+	s.Query = func(_ []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
+		done(&placementpb.QueryAnswer{Revision: 7, Marks: []int64{5, 9}}, nil)
+		return func() {}
+	}
+	background.Run(t.Context(), func(task *background.Task) {
+		parts, answer = s.Plan(task, background.Forever, slices.Repeat([][]rangepb.Span{{{}}}, len(ranges))...)
+	})
+	return parts, answer
+}
+
+// partsOf returns node 3's parts for ranges with these voters.
+func partsOf(t *testing.T, voters ...[]uint64) []*Part {
+	var ranges []*rangepb.RangeDescriptor
 	for i, nodes := range voters {
 		d := &rangepb.RangeDescriptor{RangeId: uint64(i), Epoch: 1}
 		for _, node := range nodes {
 			d.Replicas = append(d.Replicas, &rangepb.Replica{NodeId: node})
 		}
-		p.add(i, rangepb.Span{}, []*rangepb.RangeDescriptor{d})
+		ranges = append(ranges, d)
 	}
-	return p
+	parts, _ := plan(t, ranges...)
+	return parts
 }
 
 // A node without a verdict fails. An unanswered part is run once more, for stale answers.
@@ -45,7 +67,7 @@ func TestOrderOfCalls(t *testing.T) {
 				Take: func(v Verdict, _ int, _ *Part) Verdict { return v },
 			}
 			background.Run(t.Context(), func(task *background.Task) {
-				left, err := rounds.Run(task, planOf([]uint64{1, 2, 3}).Parts)
+				left, err := rounds.Run(task, partsOf(t, []uint64{1, 2, 3}))
 				if len(left) > 0 {
 					got += " stale "
 					_, err = rounds.RunStale(task, left)
@@ -59,22 +81,21 @@ func TestOrderOfCalls(t *testing.T) {
 }
 
 func TestConcentratePrefersThisNodeAndThenBusyOnes(t *testing.T) {
-	p := planOf([]uint64{4}, []uint64{2, 4}, []uint64{4, 3}, []uint64{1}, []uint64{1, 5})
-	p.Concentrate()
+	parts := partsOf(t, []uint64{4}, []uint64{2, 4}, []uint64{4, 3}, []uint64{1}, []uint64{1, 5})
+	node3.Concentrate(parts)
 	for i, want := range []uint64{4, 4, 3, 1, 5} {
-		if got, _ := p.Parts[i].voter(nil); got != want {
+		if got, _ := parts[i].voter(nil); got != want {
 			t.Errorf("part %d begins with node %d, want %d", i, got, want)
 		}
 	}
 }
 
 func TestConfirmNeedsOneEpochOfEachRange(t *testing.T) {
-	p, answer := planOf(nil, nil), &placementpb.QueryAnswer{Revision: 7, Marks: []int64{5, 9}}
-	if !p.confirm(answer) || p.Parts[0].Resolve != 5 || p.Parts[1].Resolve != 7 {
-		t.Errorf("the parts need revisions %d and %d, want 5 and 7", p.Parts[0].Resolve, p.Parts[1].Resolve)
+	ranges := []*rangepb.RangeDescriptor{{RangeId: 0, Epoch: 1}, {RangeId: 1, Epoch: 1}, {RangeId: 1, Epoch: 2}}
+	if parts, answer := plan(t, ranges[:2]...); answer == nil || parts[0].Resolve != 5 || parts[1].Resolve != 7 {
+		t.Errorf("the parts need revisions %d and %d, want 5 and 7", parts[0].Resolve, parts[1].Resolve)
 	}
-	p.add(2, rangepb.Span{}, []*rangepb.RangeDescriptor{{RangeId: 1, Epoch: 2}})
-	if p.confirm(answer) {
+	if _, answer := plan(t, ranges...); answer != nil {
 		t.Error("a plan with two epochs of a range is confirmed")
 	}
 }

@@ -92,9 +92,9 @@ type measurement struct {
 // plan finds the ranges of a span, and what each must have resolved (R5). Without the sequencer, there is no revision.
 func (s *measurement) plan(t *background.Task, span rangepb.Span) {
 	for left := t.Countdown(queryTimeout); ; {
-		plan, answer := s.x.cfg.Meters.Plan(t, left(), []rangepb.Span{span})
-		plan.Concentrate()
-		s.parts, s.revision = plan.Parts, answer.GetRevision()
+		parts, answer := s.x.cfg.Meters.Plan(t, left(), []rangepb.Span{span})
+		s.x.cfg.Meters.Concentrate(parts)
+		s.parts, s.revision = parts, answer.GetRevision()
 		if answer != nil || !t.Sleep(10*time.Millisecond) || left() <= 0 { // The pause is for a newer directory.
 			return
 		}
