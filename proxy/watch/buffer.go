@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"iter"
 	"slices"
-	"sort"
 )
 
 // buffer holds the events that have come to this node, by revision.
@@ -32,10 +31,21 @@ type buffer struct {
 // event costs little, large enough that there are few pages to search and move.
 const pageSlots = 64
 
-// page holds the events of the revisions number*pageSlots and following, in order.
+// page holds the events of the revisions number*pageSlots and following.
 type page struct {
 	number int64
 	events []*event
+	// unsorted is set by an event that came out of order. Inserting it in its place could move all of a large revision.
+	unsorted bool
+}
+
+// inOrder returns the events by revision and sub-revision.
+func (p *page) inOrder() []*event {
+	if p.unsorted {
+		slices.SortFunc(p.events, compareEvents)
+		p.unsorted = false
+	}
+	return p.events
 }
 
 // find returns the place that the page of a revision has, or would have.
@@ -51,10 +61,13 @@ func (b *buffer) add(e *event) bool {
 	}
 	i, found := b.find(e.revision)
 	if !found {
-		b.pages = slices.Insert(b.pages, i, page{e.revision / pageSlots, make([]*event, 0, pageSlots)})
+		b.pages = slices.Insert(b.pages, i, page{number: e.revision / pageSlots, events: make([]*event, 0, pageSlots)})
 	}
 	p := &b.pages[i]
-	p.events = slices.Insert(p.events, sort.Search(len(p.events), func(i int) bool { return compareEvents(p.events[i], e) > 0 }), e)
+	if n := len(p.events); n > 0 && compareEvents(p.events[n-1], e) > 0 {
+		p.unsorted = true
+	}
+	p.events = append(p.events, e)
 	b.n++
 	b.bytes += e.size
 	b.arrived += int64(e.size)
@@ -67,8 +80,8 @@ func (b *buffer) add(e *event) bool {
 func (b *buffer) between(from, to int64) iter.Seq[*event] {
 	return func(yield func(*event) bool) {
 		first, _ := b.find(from)
-		for _, p := range b.pages[first:] {
-			for _, e := range after(p.events, from-1) {
+		for i := first; i < len(b.pages); i++ {
+			for _, e := range after(b.pages[i].inOrder(), from-1) {
 				if e.revision > to || !yield(e) {
 					return
 				}
@@ -107,7 +120,7 @@ func (b *buffer) trim(revision int64) {
 	b.base = max(b.base, revision)
 	for len(b.pages) > 0 {
 		p := &b.pages[0]
-		n := len(p.events) - len(after(p.events, revision-1))
+		n := len(p.events) - len(after(p.inOrder(), revision-1))
 		for _, e := range p.events[:n] {
 			b.bytes -= e.size
 			e.unbuffer()

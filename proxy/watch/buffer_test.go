@@ -136,3 +136,23 @@ func TestGapInRevisionsCostsNothing(t *testing.T) {
 		t.Errorf("%d allocations, %d bytes with gaps of %d revisions; %d, %d without gaps", wide, wideBytes, int64(gap), none, noneBytes)
 	}
 }
+
+// The upper of two ranges may apply its half of a large revision first. Inserting each event of the
+// other half in its place would move terabytes.
+func TestAMillionEventsOfOneRevisionArriveInAnyOrder(t *testing.T) {
+	const events = 1_000_000
+	var b buffer
+	for i := range uint32(events) {
+		b.add(putAt(7, (i+events/2)%events))
+	}
+	next := uint32(0)
+	for e := range b.between(7, 7) {
+		if e.sub != next {
+			t.Fatalf("event %d has the sub-revision %d", next, e.sub)
+		}
+		next++
+	}
+	if next != events {
+		t.Errorf("%d events are held, want %d", next, events)
+	}
+}
