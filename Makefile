@@ -36,7 +36,7 @@ CRASH_KEYS   ?= 100000
 MUTANTS      ?=
 MUTANT_CPU   ?= 10m
 NODES        ?= 3
-SCALEFLAGS   ?=
+BENCHCOUNT   ?= 6
 # A round-trip time between the members of test clusters, such as 2ms.
 PEER_DELAY   ?= $(HAWSER_PEER_DELAY)
 export HAWSER_PEER_DELAY := $(PEER_DELAY)
@@ -365,20 +365,38 @@ kube-churn: build ## Kubernetes' storage tests through `hawser proxy`, while the
 
 ##@ Benchmarks
 
-# The benchmarks are the subcommands of tests/bench/run, which calls make for what each one needs.
-bench-%: FORCE ## one benchmark, with BENCHFLAGS (-h lists them); `make bench-list` lists the benchmarks
-	@go build -o bin/benchmarks/run ./tests/bench/run
-	@bin/benchmarks/run $* $(if $(filter scale,$*),$(SCALEFLAGS)) $(BENCHFLAGS)
+# A run rewrites these files, and must find the same binary when it resumes.
+PUBLISHED := README.md docs/benchmarks docs/reference/benchmarks.md docs/internals/targets.md
+BENCH_COMMIT = $(shell git rev-parse --short=12 HEAD; git diff --quiet HEAD -- . $(addprefix :!,$(PUBLISHED)) || echo -dirty)
 
-# A pattern rule cannot be phony.
-.PHONY: FORCE bench failover
-bench: bench-page ## bin/hawser beside etcd; writes docs/reference/benchmarks.md (an hour, 25 GB of disk)
-failover: bench-failover
+# The binary of the packages, unless STATIC=0.
+.PHONY: bench-programs
+bench-programs:
+	$(MAKE) build STATIC=$(or $(STATIC),1) COMMIT=$(subst $() ,,$(BENCH_COMMIT))
+	go build -o bin/benchmarks/ ./tests/bench
 
-# Builds the latest release and prints its path.
-.PHONY: latest-release
-latest-release: bin/releases/$(RELEASE)/hawser
-	@echo $<
+.PHONY: bench bench-soak bench-large bench-quick bench-release bench-neighbour bench-micro
+bench: bench-programs ## measure and publish all figures but the next two; resumes if interrupted (about an hour; needs root and iproute2)
+	bin/benchmarks/bench $(BENCHFLAGS)
+
+bench-soak: bench-programs ## measure and publish 30 minutes of the Kubernetes workload on one node with 30 GB
+	bin/benchmarks/bench -run soak $(BENCHFLAGS)
+
+bench-large: bench-programs ## measure and publish a store of 100 million keys (half an hour)
+	bin/benchmarks/bench -run hundred-million $(BENCHFLAGS)
+
+bench-quick: bench-programs ## check those three with tiny sizes; writes to bin/bench-quick
+	bin/benchmarks/bench -quick -again -out bin/bench-quick -run all,soak,hundred-million $(BENCHFLAGS)
+
+bench-release: build bin/releases/$(RELEASE)/hawser ## the README's benchmarks at small sizes, in turn with the latest release (needs root and iproute2)
+	go build -o bin/benchmarks/ ./tests/bench
+	bin/benchmarks/bench -previous bin/releases/$(RELEASE)/hawser $(BENCHFLAGS)
+
+bench-neighbour: build ## check a quiet tenant beside one that misbehaves
+	go run ./tests/bench/tenants -parts neighbour $(BENCHFLAGS)
+
+bench-micro: $(TOOLS)/.bench ## the Go benchmarks, BENCHCOUNT times each
+	.ci/bench $(BENCHCOUNT)
 
 ##@ Checks and generated code
 

@@ -17,8 +17,9 @@ func TestAllocationBudget(t *testing.T) {
 	if testcluster.RaceDetector || invariants.Enabled {
 		t.Skip("this build allocates for its checks")
 	}
-	kv := pb.NewKVClient(testcluster.Start(t, testcluster.Options{}).Client().ActiveConnection())
-	ctx, key, value := t.Context(), keyOf(0), make([]byte, 256)
+	conn := testcluster.Start(t, testcluster.Options{}).Client().ActiveConnection()
+	kv := pb.NewKVClient(conn)
+	ctx, key, value := t.Context(), harness.Key(0), make([]byte, 256)
 	var revision int64
 	for _, tc := range []struct {
 		name    string
@@ -37,7 +38,10 @@ func TestAllocationBudget(t *testing.T) {
 			}
 			return err
 		}},
-		{"get", 199, func() error { return getKey(ctx, kv, key, false) }},
+		{"get", 199, func() error {
+			_, err := harness.Get(ctx, conn, key)
+			return err
+		}},
 	} {
 		lowest := math.Inf(1)
 		for range 40 {

@@ -1,171 +1,157 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"maps"
-	"math"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
-
-	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
+	"github.com/hawser-kv/hawser/tests/bench/report"
 )
 
-// Neighbours of the load are in different namespaces, and ranges end where a
-// namespace begins.
-func TestKeysOfTheLoad(t *testing.T) {
-	if got := string(keyOf(2042)); got != "/registry/pods/ns-0042/pod-000002042" {
-		t.Errorf("key %s", got)
+func TestThePlanLeavesRoomInTwoHours(t *testing.T) {
+	all, err := choose(sections, "all")
+	if err != nil || len(all) != len(sections)-2 {
+		t.Fatalf("all has %d of %d sections, and may lack only the soak and the 100 million keys: %v", len(all), len(sections), err)
 	}
-	for i := range 3 * namespaces {
-		key := keyOf(i)
-		if !bytes.HasPrefix(key, namespacePrefix(i%namespaces)) {
-			t.Fatalf("key %s is not in namespace %d", key, i%namespaces)
-		}
-		if bytes.Compare(key, []byte(keyPrefix)) < 0 || bytes.Compare(key, prefixEnd()) >= 0 {
-			t.Fatalf("key %s is outside of the prefix", key)
-		}
+	longest := slices.MaxFunc(all, func(a, b section) int { return int(a.planned() - b.planned()) })
+	if total := planned(all) + longest.planned(); total > budget || budget >= 2*time.Hour {
+		t.Errorf("the sections and one repetition of %s are planned for %v, and the budget is %v", longest.name, total, budget)
 	}
 }
 
-func TestEventsOfAWatchResponseAreCounted(t *testing.T) {
-	response := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: 9}, WatchId: 3, Created: true}
-	for i := range int64(5) {
-		response.Events = append(response.Events, &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), Value: []byte("v"), ModRevision: 4 + i}})
-	}
-	response.Events[2].Kv.Key = []byte("a")
-	response.Events[1].PrevKv = &mvccpb.KeyValue{ModRevision: 2}
-	b, err := proto.Marshal(response)
+func TestThePublishedResultsAreThoseOfTheSections(t *testing.T) {
+	records, err := report.Load("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var f frame
-	if err := f.parse(b); err != nil || f != (frame{watcher: 3, created: true, events: 5, previous: 1, first: 4, last: 8, lowKey: "a", highKey: "k"}) {
-		t.Errorf("%+v, %v", f, err)
+	if !slices.EqualFunc(records, sections, func(r harness.Record, s section) bool { return r.Section == s.name }) {
+		t.Error("results.json must have each section once, in their order")
 	}
-	if err := new(frame).parse(b[:len(b)-1]); err == nil {
-		t.Error("a response that is cut off is taken")
-	}
-	if err := new(frame).parse(append(b, b...)); err == nil {
-		t.Error("repeated events are taken")
-	}
-}
-
-func TestEachWatchedKeyHasOneNarrowWatcher(t *testing.T) {
-	requests, each := delivery{watchers: watchedPrefixes, revisions: watchedKeys, narrow: true}.requests(watchedKeys + 70)
-	if each != 5 || requests[0].StartRevision != 71 {
-		t.Errorf("%d events from revision %d", each, requests[0].StartRevision)
-	}
-	for i := 0; i < watchedKeys; i += 37 {
-		key, watchers := watchedKey(i), 0
-		for _, r := range requests {
-			if bytes.Compare(r.Key, key) <= 0 && bytes.Compare(key, r.RangeEnd) < 0 {
-				watchers++
-			}
-		}
-		if watchers != 1 {
-			t.Errorf("%s has %d watchers", key, watchers)
+	for _, r := range records {
+		if r.Build == "" || r.Date == "" || r.Command == "" || r.Command == "make bench-quick" || r.Stolen > maxStolen {
+			t.Errorf("%s lacks its origin, or must not be published", r.Section)
 		}
 	}
-}
-
-func TestPercentChangeOfRatios(t *testing.T) {
-	change, standardError := percentChange([]float64{1.02 * 1.01, 1.02 / 1.01})
-	if math.Abs(change-2) > 0.01 || math.Abs(standardError-1) > 0.01 {
-		t.Errorf("%v%% with an error of %v%%", change, standardError)
+	if len(headlineSections()) != len(headlines) {
+		t.Error("a headline names no section")
 	}
 }
 
-func TestMediansAndRatiosOfRounds(t *testing.T) {
-	b := &bench{options: options{Works: []string{"put"}}, targets: []target{{name: "etcd"}, {name: "hawser-1", ranges: 1}}}
-	for round, ops := range [][2]float64{{100, 150}, {10, 20}, {1000, 1100}} {
-		for i, target := range b.targets {
-			b.results = append(b.results, &result{Work: "put", Target: target.name, Round: round + 1, Operations: ops[i], Seconds: 1})
-		}
-	}
-	var out strings.Builder
-	b.report(&out)
-	// The median of 150, 20, 1100, and that of the ratios 1.5, 2, 1.1.
-	if !strings.Contains(out.String(), "150 (1.50x)") {
-		t.Errorf("got\n%s", out.String())
-	}
-}
-
-func TestOptionsAreChecked(t *testing.T) {
-	b, err := parse([]string{"-short", "-keys", "7", "-targets", "hawser-3,etcd"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if b.Keys != 7 || b.Rounds != 1 || len(b.targets) != 2 || b.targets[0].ranges != 3 || b.targets[1].ranges != 0 {
-		t.Errorf("%+v", b)
-	}
-	for _, bad := range [][]string{
-		{"-targets", "hawser"}, {"-targets", "hawser-0"}, {"-targets", "hawser-x"}, {"-targets", "zookeeper"}, {"-targets", "etcd+proxy"},
-		{"-works", "put,nothing"}, {"-rounds", "0"}, {"-clients", "-1"},
+func TestRunsThatMustNotBePublishedAreRefused(t *testing.T) {
+	for args, want := range map[string]string{
+		"-quick":                 "another directory",
+		"-rounds 1":              "another directory",
+		"-hawser /proc/self/exe": "not built as in the packages",
+		"-run nothing":           "no section",
+		"kubernetes":             "only flags",
 	} {
-		if _, err := parse(bad); err == nil {
-			t.Errorf("%q is taken", bad)
+		if err := run(t.Context(), strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", args, err, want)
 		}
 	}
 }
 
-// A load ends with its first error, after its last operation, or with its limit.
-func TestLoadsEnd(t *testing.T) {
-	p := pool{nil} // it is never used
-	nothing := func(context.Context, pb.KVClient, int) error { return nil }
-	if m, err := closedLoop(t.Context(), p, 4, 100, time.Minute, nothing); err != nil || len(m.latencies) != 100 {
-		t.Errorf("%v, %v", m, err)
-	}
-	broken := errors.New("broken")
-	_, err := closedLoop(t.Context(), p, 4, 1<<30, time.Minute, func(_ context.Context, _ pb.KVClient, i int) error {
-		if i == 50 {
-			return broken
+// standIns is a session whose sections only count their runs.
+type standIns struct {
+	*session
+	ran []string
+	// stolen has the host's part of the CPU in the next runs, and failure is the outcome of the section "b".
+	stolen  []float64
+	failure error
+}
+
+func newStandIns(t *testing.T) *standIns {
+	t.Chdir("../..") // for the README
+	s := &standIns{session: &session{options: &options{dir: t.TempDir(), out: filepath.Join(t.TempDir(), "out")}, deadline: time.Now().Add(budget)}}
+	s.stolenDuring = func(work func() error) (stolen float64, _ error) {
+		if len(s.stolen) > 0 {
+			stolen, s.stolen = s.stolen[0], s.stolen[1:]
 		}
-		return nil
-	})
-	if !errors.Is(err, broken) {
-		t.Errorf("got %v", err)
+		return stolen, work()
 	}
-	bubble.Test(t, func(t *testing.T) {
-		m, err := closedLoop(t.Context(), p, 4, 1<<30, 10*time.Second, func(context.Context, pb.KVClient, int) error {
-			<-time.After(4 * time.Second)
+	return s
+}
+
+// expect runs the sections a, b and c, and checks which of them ran and which have results.
+func (s *standIns) expect(t *testing.T, ran, saved string) {
+	t.Helper()
+	var all []section
+	for _, name := range []string{"a", "b", "c"} {
+		all = append(all, section{name: name, plan: func(harness.Sizes) time.Duration { return minute }, run: func(context.Context, *harness.Run) error {
+			if s.ran = append(s.ran, name); name == "b" {
+				return s.failure
+			}
 			return nil
-		})
-		if err != nil || len(m.latencies) != 4*3 { // each client begins at 0, 4 and 8 s
-			t.Errorf("%v, %v", m, err)
-		}
-	})
-	stop := make(chan struct{})
-	_, err = openLoop(t.Context(), p, 2, 100_000, stop, func(_ context.Context, _ pb.KVClient, i int) error {
-		if i == 20 {
-			close(stop)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Error(err)
+		}})
+	}
+	s.ran = nil
+	failure := s.measure(t.Context(), all)
+	records, err := report.Load(s.out)
+	var names string
+	for _, r := range records {
+		names += r.Section
+	}
+	if got := strings.Join(s.ran, ""); got != ran || names != saved || err != nil || (failure == nil) != (len(saved) == len(all)) {
+		t.Errorf("ran %q and saved %q (%v, %v), want %q and %q", got, names, failure, err, ran, saved)
 	}
 }
 
-func TestCountsAreSummedOverLinesAndDividedByOperations(t *testing.T) {
-	c := counts{}
-	err := errors.Join(c.add(`# HELP go_memstats_mallocs_total Objects.
-go_memstats_mallocs_total 1.5e+03
+func TestARunContinuesWithWhatItsBinaryLacks(t *testing.T) {
+	s := newStandIns(t)
+	s.failure = errors.New("broken")
+	s.expect(t, "abc", "ac")
+	s.failure = nil
+	s.expect(t, "b", "acb")
+	s.expect(t, "", "acb")
+	s.binaryDigest[0]++
+	s.expect(t, "abc", "acb")
+	s.again = true
+	s.expect(t, "abc", "acb")
+}
 
-hawser_peer_sent_raft_messages_total{peer="a"} 30
-hawser_peer_sent_raft_messages_total{peer="b"} 40
-`, countedMetrics), c.add("voluntary_ctxt_switches:\t20\nnonvoluntary_ctxt_switches:\t9\n", countedStatus))
-	got, want := c.per(counts{"allocations": 500}, 10), counts{"allocations": 100, "Raft messages": 7, "wake-ups": 2}
-	if err != nil || !maps.Equal(got, want) {
-		t.Errorf("got %v, %v; want %v", got, err, want)
+func TestADisturbedSectionIsRepeatedOnceAndThenRefused(t *testing.T) {
+	s := newStandIns(t)
+	s.stolen = []float64{0.06, 0.05, 0.06, 0.06}
+	s.expect(t, "aabbc", "ac")
+}
+
+func TestADisturbedSectionIsNotRepeatedBeyondTheBudget(t *testing.T) {
+	s := newStandIns(t)
+	s.stolen = []float64{0.06}
+	s.deadline = time.Now().Add(2 * minute)
+	s.expect(t, "abc", "bc")
+}
+
+func TestOnlyADifferenceBeyondTheSpreadCounts(t *testing.T) {
+	for _, tc := range []struct {
+		unit harness.Unit
+		now  []float64
+		want string
+	}{
+		{harness.PerSecond, []float64{12, 20, 30}, "| 10.0/s (9.00–12.0) | 20.0/s (12.0–30.0) | 2.00 | tie |"},
+		{harness.PerSecond, []float64{13, 20, 30}, "| 2.00 | better |"},
+		{harness.Millis, []float64{13, 20, 30}, "| 2.00 | WORSE |"},
+		{harness.PerSecond, []float64{8, 5, 4}, "| 0.50 | WORSE |"},
+		{harness.Millis, []float64{8, 5, 4}, "| 0.50 | better |"},
+		{harness.Millis, []float64{5}, "| 5.00 ms | 0.50 | one round |"},
+	} {
+		c := comparison{unit: tc.unit, rounds: [builds][]float64{previous: {12, 9, 10}, current: tc.now}}
+		if got := table([]comparison{c}); !strings.Contains(got, tc.want) {
+			t.Errorf("want %q in:\n%s", tc.want, got)
+		}
 	}
-	if err := c.add("syscr: many", countedIO); err == nil {
-		t.Error("a word is accepted as a count")
+}
+
+func TestAComparisonWithoutItsFigureFails(t *testing.T) {
+	s := headlineSections()[0]
+	s.run = func(context.Context, *harness.Run) error { return nil }
+	o := options{dir: t.TempDir()}
+	if _, err := o.compare(t.Context(), s, [builds]string{}); err == nil || !strings.Contains(err.Error(), "lacks the figure") {
+		t.Errorf("got %v", err)
 	}
 }

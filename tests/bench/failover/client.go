@@ -1,21 +1,21 @@
-package main
+package failover
 
 import (
 	"context"
 	"fmt"
-	"maps"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // client puts one key at one member, again and again, with one put under way.
 type client struct {
-	key, member int
-	done        chan struct{}
+	member int
+	done   chan struct{}
 
 	mu sync.Mutex
 	// waiting is when the first put was sent that was not answered well since; zero if there is none.
@@ -24,37 +24,24 @@ type client struct {
 	well time.Time
 	// longest is the longest time from such a first put to the next good answer.
 	longest time.Duration
-	errors  map[string]int
 }
 
-// maxRetryWait bounds the wait after a failed put, which counts as part of the pause.
-const maxRetryWait = 100 * time.Millisecond
+// every is the wait between an answer and the next put. After a failed put, it counts as part of the pause.
+const every = 100 * time.Millisecond
 
 // newClient starts a client, whose first put waits for offset.
-func newClient(ctx context.Context, conn *grpc.ClientConn, key, member int, offset, every time.Duration) *client {
-	c := &client{key: key, member: member, done: make(chan struct{}), well: time.Now(), errors: make(map[string]int)}
+func newClient(ctx context.Context, conn *grpc.ClientConn, key, member int, offset time.Duration) *client {
+	c := &client{member: member, done: make(chan struct{}), well: time.Now()}
 	kv := pb.NewKVClient(conn)
 	go func() {
 		defer close(c.done)
-		select {
-		case <-time.After(offset):
-		case <-ctx.Done():
-		}
-		for n := 0; ctx.Err() == nil; n++ {
+		for n, wait := 0, offset; harness.Pause(ctx, wait) == nil; n, wait = n+1, every {
 			c.sent()
 			_, err := kv.Put(ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "%sm%d", keyOf(key), member), Value: fmt.Append(nil, n)}, grpc.WaitForReady(true))
 			if ctx.Err() != nil {
 				return
 			}
 			c.answered(err)
-			wait := every
-			if err != nil {
-				wait = min(every, maxRetryWait)
-			}
-			select {
-			case <-time.After(wait):
-			case <-ctx.Done():
-			}
 		}
 	}()
 	return c
@@ -72,8 +59,6 @@ func (c *client) answered(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil {
-		st := status.Convert(err)
-		c.errors[st.Code().String()+": "+st.Message()]++
 		return
 	}
 	now := time.Now()
@@ -105,12 +90,11 @@ func (c *client) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.longest = 0
-	clear(c.errors)
 }
 
-// noticed is the longest pause since reset, and the errors by their texts.
-func (c *client) noticed() (time.Duration, map[string]int) {
+// noticed is the longest pause since reset.
+func (c *client) noticed() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.longest, maps.Clone(c.errors)
+	return c.longest
 }

@@ -1,7 +1,6 @@
 package harness
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -21,10 +20,10 @@ import (
 // startLimit bounds the start of a cluster.
 const startLimit = 2 * time.Minute
 
-// Binary returns the absolute path of a system's server. system is "etcd", which is built if
-// necessary, or "hawser", whose binary the caller names.
+// Binary returns the absolute path of a system's server. For Etcd, that is built if necessary.
+// For any other name, it is the given binary of Hawser.
 func Binary(system, hawser string) (string, error) {
-	if system == "etcd" {
+	if system == Etcd {
 		return etcdtools.Server.Build()
 	}
 	path, err := exec.LookPath(hawser)
@@ -42,13 +41,23 @@ type Cluster struct {
 	Keep bool
 	// Conns has a connection to each of the first members.
 	Conns []*grpc.ClientConn
+	// Network is nil if the members listen on loopback. Otherwise their addresses mean nothing outside it, so
+	// reach them only through the cluster's connections, and never give them to another program.
+	Network *processes.Network
+	// Name and Pool are set by Run.Start. Pool has the connections for the load.
+	Name string
+	Pool Pool
 
-	binary string
 	opened []*grpc.ClientConn
 }
 
-// Start starts a cluster in a new directory below opt.Dir.
+// Start starts a cluster in a new directory below opt.Dir. It takes over opt.Network.
 func Start(ctx context.Context, opt processes.Options) (_ *Cluster, err error) {
+	defer func() {
+		if err != nil && opt.Network != nil {
+			opt.Network.Close()
+		}
+	}()
 	if err := os.MkdirAll(opt.Dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -59,7 +68,7 @@ func Start(ctx context.Context, opt processes.Options) (_ *Cluster, err error) {
 	opt.Flags = append([]string{"--warning-unary-request-duration", "1h"}, opt.Flags...)
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	c := &Cluster{Dir: opt.Dir, binary: opt.Binary}
+	c := &Cluster{Dir: opt.Dir, Network: opt.Network}
 	if c.Cluster, err = processes.Start(ctx, opt); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(c.Dir))
 	}
@@ -91,6 +100,9 @@ func (c *Cluster) Stop() {
 		_ = conn.Close() // its server is killed next
 	}
 	c.Close()
+	if c.Network != nil {
+		c.Network.Close()
+	}
 	if c.Keep {
 		return
 	}
@@ -116,54 +128,54 @@ func (c *Cluster) Admin() adminpb.AdminClient { return adminpb.NewAdminClient(c.
 func (c *Cluster) AwaitVersion(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	for {
+	return Retry(ctx, 50*time.Millisecond, func() error {
 		st, err := c.Admin().UpgradeStatus(ctx, &adminpb.UpgradeStatusRequest{})
-		if err == nil && st.ClusterVersion == st.TargetVersion {
-			return nil
+		if err == nil && st.ClusterVersion != st.TargetVersion {
+			err = fmt.Errorf("the cluster has version %d, and not %d", st.ClusterVersion, st.TargetVersion)
 		}
-		if stop := Pause(ctx, 50*time.Millisecond); stop != nil {
-			return fmt.Errorf("waiting for the cluster version: %w", errors.Join(stop, err))
-		}
-	}
+		return err
+	})
 }
 
-// Split runs `hawser range split` with a file of keys.
+// Split makes each key the start of a range.
 func (c *Cluster) Split(ctx context.Context, keys [][]byte) error {
-	if len(keys) == 0 {
-		return nil
-	}
-	cmd := exec.CommandContext(ctx, c.binary, "range", "split", "--endpoints", c.Members[0].Client, "--keys-file", "-", "--command-timeout", "60s")
-	cmd.Stdin = bytes.NewReader(append(bytes.Join(keys, []byte{'\n'}), '\n'))
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("split at %d keys: %w\n%s", len(keys), err, out[max(0, len(out)-2048):])
+	for _, key := range keys {
+		if _, err := c.Admin().SplitRange(ctx, &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: key}}); err != nil {
+			return fmt.Errorf("split at %s: %w", key, err)
+		}
 	}
 	return nil
 }
 
-// Processes returns the members, and then the proxies.
-func (c *Cluster) Processes() []*processes.Member { return slices.Concat(c.Members, c.Proxies) }
-
-// Entries returns the processes that clients use: the proxies if there are any, or else the members.
-func (c *Cluster) Entries() []*processes.Member {
-	if len(c.Proxies) > 0 {
-		return c.Proxies
-	}
-	return c.Members
-}
-
-// Usages has an element for each of a cluster's Processes.
+// Usages has an element for each member of a cluster, and then for each proxy.
 type Usages []processes.Usage
 
-// Usages returns what the processes have used. That of a killed one is zero.
+// Usages returns what the processes have used, with the exact CPU time. That of a killed one is zero.
 func (c *Cluster) Usages() (Usages, error) {
-	measured := c.Processes()
-	all, errs := make(Usages, len(measured)), make([]error, len(measured))
+	measured := slices.Concat(c.Members, c.Proxies)
+	all := make(Usages, len(measured))
 	for i, m := range measured {
-		if m.Running() {
-			all[i], errs[i] = m.Usage()
+		if !m.Running() {
+			continue
+		}
+		var err error
+		if all[i], err = m.Usage(); err == nil {
+			all[i].CPU, err = processes.CPUTime(m.Pid())
+		}
+		if err != nil {
+			return all, errors.Join(err, c.Ended())
 		}
 	}
-	return all, errors.Join(append(errs, c.Ended())...)
+	return all, c.Ended()
+}
+
+// PeakMiB returns the largest resident memory that one of the processes has had.
+func (all Usages) PeakMiB() float64 {
+	var peak int64
+	for _, u := range all {
+		peak = max(peak, u.PeakBytes)
+	}
+	return float64(peak) / (1 << 20)
 }
 
 // Sum adds up the processes.
@@ -172,6 +184,7 @@ func (all Usages) Sum() (sum processes.Usage) {
 		sum.CPU += u.CPU
 		sum.PeakBytes += u.PeakBytes
 		sum.WrittenBytes += u.WrittenBytes
+		sum.ReadBytes += u.ReadBytes
 		sum.ResidentBytes += u.ResidentBytes
 		sum.AnonymousBytes += u.AnonymousBytes
 	}

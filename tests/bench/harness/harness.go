@@ -1,18 +1,14 @@
-// Package harness is what the benchmark programs share: clusters on loopback, concurrent loads,
-// percentiles, and the description of the machine. It needs Linux.
+// Package harness is what the benchmarks share: clusters, loads, percentiles, the counters of processes
+// and of the machine, and the format of results. It needs Linux.
 package harness
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 )
 
@@ -27,29 +23,5 @@ func Main(name string, run func(ctx context.Context, args []string) error) {
 	}
 }
 
-// Numbers parses a flag with a list of positive numbers.
-func Numbers(into *[]int) func(string) error {
-	return func(list string) error {
-		*into = nil
-		for text := range strings.SplitSeq(list, ",") {
-			n, err := strconv.Atoi(text)
-			if err != nil || n < 1 {
-				return fmt.Errorf("%q is not a positive number", text)
-			}
-			*into = append(*into, n)
-		}
-		return nil
-	}
-}
-
-// WriteJSON writes a value to a file, and makes the file's directory.
-func WriteJSON(name string, value any) error {
-	text, err := json.MarshalIndent(value, "", "\t")
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
-		return err
-	}
-	return os.WriteFile(name, append(text, '\n'), 0o644)
-}
+// Say prints a line of progress.
+func Say(format string, args ...any) { fmt.Printf("  "+format+"\n", args...) }

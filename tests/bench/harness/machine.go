@@ -7,26 +7,42 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
-// OwnCPU is the CPU time of this process.
-func OwnCPU() time.Duration {
-	var r syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
-		return 0
+// Ticks are the CPU seconds of the whole machine, by their use.
+type Ticks struct{ all, idle, stolen float64 }
+
+// ReadTicks returns the ticks since the machine started.
+func ReadTicks() (Ticks, error) {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return Ticks{}, err
 	}
-	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
+	stat, err := proc.Stat()
+	t := stat.CPUTotal
+	return Ticks{t.User + t.Nice + t.System + t.Idle + t.Iowait + t.IRQ + t.SoftIRQ + t.Steal, t.Idle + t.Iowait, t.Steal}, err
+}
+
+// Since returns the parts of the CPU that were idle, and that the host of a virtual machine took, since an earlier reading.
+func (t Ticks) Since(before Ticks) (idle, stolen float64) {
+	all := t.all - before.all
+	if all == 0 {
+		return 0, 0
+	}
+	return (t.idle - before.idle) / all, (t.stolen - before.stolen) / all
 }
 
 // Machine describes where the figures were measured.
 type Machine struct {
-	CPU, Kernel, FileSystem, Go string
+	CPU, Kernel, FileSystem, Go string `json:",omitempty"`
 	Cores                       int
 	MemoryGiB                   float64
 	// SyncMillis is the median time of one 4 KiB write with fdatasync.
-	SyncMillis float64
+	SyncMillis float64 `json:",omitempty"`
 	// Load is the load average at the start: other work on the machine.
-	Load string
+	Load string `json:",omitempty"`
 }
 
 // fileSystems names those that are likely; from linux/magic.h.

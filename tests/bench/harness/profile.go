@@ -6,24 +6,23 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"time"
-
-	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
-// SaveProfile saves /debug/pprof/query of a member that has --enable-pprof. Collecting it takes d.
-func SaveProfile(ctx context.Context, m *processes.Member, query string, d time.Duration, file string) error {
-	ctx, cancel := context.WithTimeout(ctx, d+30*time.Second)
-	defer cancel()
-	status, profile, err := m.Get(ctx, "/debug/pprof/"+query)
-	if err != nil {
-		return err
+// profile saves CPU profiles of five seconds from each member, until that member stops for the first time.
+func (c *Cluster) profile(ctx context.Context, dir string) {
+	for _, m := range c.Members {
+		go func() {
+			for n := 1; ; n++ {
+				status, profile, err := m.Get(ctx, "/debug/pprof/profile?seconds=5")
+				if err != nil || status != http.StatusOK {
+					return
+				}
+				name := fmt.Sprintf("%s-%s-%03d.pb.gz", filepath.Base(c.Dir), m.Name, n)
+				if err := os.WriteFile(filepath.Join(dir, name), []byte(profile), 0o644); err != nil {
+					Say("%v", err)
+					return
+				}
+			}
+		}()
 	}
-	if status != http.StatusOK {
-		return fmt.Errorf("profile of %s: status %d", m.Name, status)
-	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return err
-	}
-	return os.WriteFile(file, []byte(profile), 0o644)
 }

@@ -55,15 +55,8 @@ func (s *Samples) Take() Latencies {
 	return Sorted(all)
 }
 
-// Median returns the median of a value of the items, or 0 if there are none.
-func Median[T any](items []T, value func(T) float64) float64 {
-	if len(items) == 0 {
-		return 0
-	}
-	var values []float64
-	for _, item := range items {
-		values = append(values, value(item))
-	}
-	slices.Sort(values)
-	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+// Median returns the median of one or more values.
+func Median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }

@@ -1,11 +1,9 @@
-package main
+package isolation
 
 import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -20,11 +18,13 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/child"
 )
 
-// The quiet client is this program in a process of its own, so that the neighbours' goroutines and
-// garbage collection do not delay it. It writes a quietPeriod when it has its leases, one for each
-// line of its input, and a last one when its input has ended and its puts have returned.
+// QuietCommand is the first argument with which the benchmark's program must call RunQuiet. The quiet client has a
+// process of its own, so that the neighbours' goroutines and garbage collection do not delay it.
+const QuietCommand = "quiet-client"
+
 const (
-	quietCommand = "quiet-client"
+	quietRate    = 100
+	quietLeases  = 8
 	leaseSeconds = 5
 	// quietPatience ends the retries of a put.
 	quietPatience = 15 * time.Second
@@ -33,26 +33,15 @@ const (
 // quietPeriod is what the quiet client saw since its last report.
 type quietPeriod struct {
 	// Latencies count from when a put was due until it succeeded or was given up.
-	Latencies  []time.Duration
-	Counts     counts
+	Latencies  harness.Latencies
+	Counts     harness.Counts
 	LeasesLost int
 }
 
-func (p *quietPeriod) add(other quietPeriod) {
-	p.Latencies, p.LeasesLost = append(p.Latencies, other.Latencies...), p.LeasesLost+other.LeasesLost
-	p.Counts.add(other.Counts)
-}
-
-func runQuiet(ctx context.Context, args []string) error {
-	f := flag.NewFlagSet(quietCommand, flag.ContinueOnError)
-	endpoint, rate, leases := f.String("endpoint", "", "member"), f.Int("rate", 0, "puts per second"), f.Int("leases", 0, "leases")
-	if err := f.Parse(args); err != nil {
-		return err
-	}
-	if *endpoint == "" || *rate < 1 {
-		return errors.New("-endpoint and a positive -rate are required")
-	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{*endpoint}, Logger: zap.NewNop()})
+// RunQuiet is the quiet client. It writes a quietPeriod when it has its leases, one for each line of its input,
+// and a last one when its input has ended and its puts have returned.
+func RunQuiet(ctx context.Context, endpoint string) error {
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()})
 	if err != nil {
 		return err
 	}
@@ -61,10 +50,10 @@ func runQuiet(ctx context.Context, args []string) error {
 	defer cancel()
 	var (
 		latencies harness.Samples
-		calls     tally
+		calls     harness.Tally
 		lost      atomic.Int64
 	)
-	for range *leases {
+	for range quietLeases {
 		renewals, err := holdLease(ctx, client)
 		if err != nil {
 			return err
@@ -79,7 +68,7 @@ func runQuiet(ctx context.Context, args []string) error {
 					if renewals, err = holdLease(ctx, client); err == nil {
 						break
 					}
-					calls.fail(ctx, err)
+					calls.Fail(ctx, err)
 				}
 			}
 		}()
@@ -90,7 +79,7 @@ func runQuiet(ctx context.Context, args []string) error {
 	go func() {
 		defer close(drained)
 		value := string(make([]byte, smallValueBytes))
-		harness.AtRate(sending, *rate, func(i int, due time.Time) {
+		harness.AtRate(sending, quietRate, func(i int, due time.Time) {
 			put, cancel := context.WithTimeout(ctx, quietPatience)
 			defer cancel()
 			for put.Err() == nil {
@@ -98,13 +87,13 @@ func runQuiet(ctx context.Context, args []string) error {
 				if err == nil {
 					break
 				}
-				calls.fail(ctx, err)
+				calls.Fail(ctx, err)
 			}
 			latencies.Add(time.Since(due))
 		})
 	}()
 	out := json.NewEncoder(os.Stdout)
-	report := func() error { return out.Encode(quietPeriod{latencies.Take(), calls.take(), int(lost.Swap(0))}) }
+	report := func() error { return out.Encode(quietPeriod{latencies.Take(), calls.Take(), int(lost.Swap(0))}) }
 	for in, more := bufio.NewScanner(os.Stdin), true; more; more = in.Scan() {
 		if err := report(); err != nil {
 			return err
@@ -135,9 +124,9 @@ type quietProcess struct {
 }
 
 // startQuiet returns when the client has its leases. The caller must call kill.
-func startQuiet(ctx context.Context, o *options, endpoint string) (*quietProcess, error) {
+func startQuiet(ctx context.Context, endpoint string) (*quietProcess, error) {
 	// This path still works after a build has replaced the program.
-	q := &quietProcess{cmd: exec.CommandContext(ctx, "/proc/self/exe", quietCommand, "-endpoint", endpoint, "-rate", fmt.Sprint(o.QuietRate), "-leases", fmt.Sprint(o.Leases))}
+	q := &quietProcess{cmd: exec.CommandContext(ctx, "/proc/self/exe", QuietCommand, endpoint)}
 	q.cmd.Stderr = os.Stderr
 	out, err := q.cmd.StdoutPipe()
 	if err != nil {

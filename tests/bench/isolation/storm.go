@@ -1,4 +1,4 @@
-package main
+package isolation
 
 import (
 	"context"
@@ -28,8 +28,7 @@ const (
 func reconnectStorm(watchers, conns int) load {
 	conns = min(conns, watchers)
 	data := dataset{stormPrefix, min(stormSpans, watchers) * stormSpanKeys, stormValueBytes}
-	once := func(ctx context.Context, c *harness.Cluster, t *tally) {
-		entries := c.Entries()
+	once := func(ctx context.Context, c *harness.Cluster, t *harness.Tally) {
 		storm, drop := context.WithCancel(ctx)
 		var watching, connected sync.WaitGroup
 		watching.Add(conns)
@@ -38,7 +37,7 @@ func reconnectStorm(watchers, conns int) load {
 				ready := sync.OnceFunc(watching.Done)
 				defer ready()
 				for storm.Err() == nil {
-					t.fail(storm, listAndWatch(storm, entries[i%len(entries)], i*watchers/conns, (i+1)*watchers/conns, t, ready))
+					t.Fail(storm, listAndWatch(storm, c.Members[i%len(c.Members)], i*watchers/conns, (i+1)*watchers/conns, t, ready))
 				}
 			})
 		}
@@ -47,7 +46,7 @@ func reconnectStorm(watchers, conns int) load {
 		drop()
 		connected.Wait()
 	}
-	return load{name: "storm", data: data, clients: 1, once: once, run: func(ctx context.Context, c *harness.Cluster, _ *grpc.ClientConn, _ int, t *tally) {
+	return load{data: data, clients: 1, run: func(ctx context.Context, c *harness.Cluster, _ *grpc.ClientConn, _ int, t *harness.Tally) {
 		for ctx.Err() == nil {
 			once(ctx, c, t)
 		}
@@ -56,7 +55,7 @@ func reconnectStorm(watchers, conns int) load {
 
 // listAndWatch runs the watchers from first up to end on a new connection, where they share a stream
 // as in etcd's client. It calls ready when all are created, and returns the error that ends the stream.
-func listAndWatch(ctx context.Context, m *processes.Member, first, end int, t *tally, ready func()) error {
+func listAndWatch(ctx context.Context, m *processes.Member, first, end int, t *harness.Tally, ready func()) error {
 	conn, err := m.Conn()
 	if err != nil {
 		return err
@@ -76,10 +75,10 @@ func listAndWatch(ctx context.Context, m *processes.Member, first, end int, t *t
 			from := i % stormSpans * stormSpanKeys
 			list := &pb.RangeRequest{Key: numberedKey(stormPrefix, from), RangeEnd: numberedKey(stormPrefix, from+stormSpanKeys)}
 			r := reply{header: &pb.ResponseHeader{}}
-			if !t.call(ctx, conn, pb.KV_Range_FullMethodName, list, &r) {
+			if !call(ctx, t, conn, pb.KV_Range_FullMethodName, list, &r) {
 				return
 			}
-			t.add(counts{Bytes: r.bytes})
+			t.Add(harness.Counts{Bytes: r.bytes})
 			create := &pb.WatchCreateRequest{Key: list.Key, RangeEnd: list.RangeEnd, StartRevision: r.header.Revision + 1}
 			sending.Lock()
 			defer sending.Unlock()
@@ -96,7 +95,7 @@ func listAndWatch(ctx context.Context, m *processes.Member, first, end int, t *t
 		case response.Canceled:
 			return errors.New("watch canceled: " + response.CancelReason)
 		case response.Created:
-			t.add(counts{Operations: 1})
+			t.Add(harness.Counts{Operations: 1})
 			if missing--; missing == 0 {
 				ready()
 			}

@@ -1,16 +1,17 @@
-package main
+package isolation
 
 import (
-	"crypto/rand"
+	"context"
 	"errors"
-	mathrand "math/rand/v2"
-	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // raw is the call option of rawCodec.
@@ -57,15 +58,21 @@ func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return errors.New("the response has no header")
 }
 
-// noise is large, so that values in one block, or successive values of a key, rarely overlap.
-var noise = sync.OnceValue(func() []byte {
-	b := make([]byte, 32<<20)
-	_, _ = rand.Read(b) // It never fails.
-	return b
-})
+// callTimeout ends an attempt that the server does not answer.
+const callTimeout = 30 * time.Second
 
-func randomValue(size int) []byte {
-	return noise()[mathrand.IntN(len(noise())-size):][:size]
+// call repeats a request until it succeeds, and reports false if ctx ends first.
+func call(ctx context.Context, t *harness.Tally, conn *grpc.ClientConn, method string, request any, into *reply) bool {
+	for ctx.Err() == nil {
+		attempt, cancel := context.WithTimeout(ctx, callTimeout)
+		err := conn.Invoke(attempt, method, request, into, raw)
+		cancel()
+		if err == nil {
+			return true
+		}
+		t.Fail(ctx, err)
+	}
+	return false
 }
 
 // batch is an encoded transaction of puts without its values.
@@ -93,7 +100,7 @@ func newBatch(keys [][]byte, valueBytes int) batch {
 func (b batch) request() mem.BufferSlice {
 	parts := make(mem.BufferSlice, 0, 2*len(b.heads))
 	for _, head := range b.heads {
-		parts = append(parts, head, mem.SliceBuffer(randomValue(b.valueBytes)))
+		parts = append(parts, head, mem.SliceBuffer(harness.Value(b.valueBytes)))
 	}
 	return parts
 }

@@ -1,4 +1,4 @@
-package main
+package kube
 
 import (
 	"context"
@@ -43,7 +43,7 @@ func fill(ctx context.Context, conns []*grpc.ClientConn, p *population, seed uin
 			batch[j].stored = version{revision, checksum(values[j])}
 		}
 		if done := i + 1; done%10_000 == 0 {
-			say("  filled %d%%", 100*done/len(batches))
+			harness.Say("filled %d%%", 100*done/len(batches))
 		}
 		return nil
 	})
@@ -62,7 +62,7 @@ func create(ctx context.Context, conn *grpc.ClientConn, req *pb.TxnRequest) (int
 			if harness.Pause(ctx, time.Second) != nil {
 				return 0, err
 			}
-			say("  retrying a write of the fill: %v", err)
+			harness.Say("retrying a write of the fill: %v", err)
 		case resp.Succeeded:
 			return resp.Header.Revision, nil
 		case retried:

@@ -1,10 +1,8 @@
-package main
+package kube
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -32,18 +30,6 @@ func listPages(ctx context.Context, kv pb.KVClient, prefix string) error {
 		remaining -= pageKeys
 		req.Key = append(page.Kvs[pageKeys-1].Key, 0)
 	}
-}
-
-// listStream lists a prefix as a stream.
-func listStream(ctx context.Context, kv pb.KVClient, prefix string) error {
-	stream, err := kv.RangeStream(ctx, &pb.RangeRequest{Key: []byte(prefix), RangeEnd: end(prefix)})
-	for err == nil {
-		_, err = stream.Recv()
-	}
-	if errors.Is(err, io.EOF) {
-		return nil
-	}
-	return err
 }
 
 // count returns the number of keys with a prefix, and the current revision.

@@ -1,4 +1,4 @@
-package main
+package kube
 
 import (
 	"context"
@@ -16,10 +16,13 @@ import (
 // patience bounds every call, and the wait for a backlog.
 const patience = 2 * time.Minute
 
+// sustainedP99 bounds the p99 of writes and of event delivery at a rate that is sustained.
+const sustainedP99 = time.Second
+
 // load is the workload on one filled cluster.
 type load struct {
 	o       *options
-	cluster *cluster
+	cluster *harness.Cluster
 	writer  *writer
 	checker *checker
 	// abort ends the run with an error.
@@ -37,6 +40,10 @@ type load struct {
 
 // watch starts the apiservers' watches, and returns a function that stops them.
 func (l *load) watch(ctx context.Context) (stop func(), err error) {
+	conns, err := l.cluster.Connect(l.cluster.Members, apiservers)
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	stop = func() {
@@ -49,7 +56,7 @@ func (l *load) watch(ctx context.Context) (stop func(), err error) {
 		return nil, err
 	}
 	l.writer.revision.Store(revision)
-	for i, conn := range l.cluster.watchers {
+	for i, conn := range conns {
 		all.Go(func() {
 			if err := watch(ctx, conn, i, revision, l.checker); ctx.Err() == nil {
 				l.abort(fmt.Errorf("watch of apiserver %d: %w", i, err))
@@ -73,19 +80,18 @@ func (l *load) countEvents(ctx context.Context) (keys, revision int64, err error
 
 // step is the outcome of a period at one rate. Latencies count from the scheduled time.
 type step struct {
-	Rate    int     `json:"rate"`
-	Seconds float64 `json:"seconds"`
+	Rate    int
+	Seconds float64
 	// Writes succeeded. Unsent writes were dropped because the backlog had grown too long.
-	Writes int `json:"writes"`
-	Unsent int `json:"unsent"`
+	Writes int
+	Unsent int
 	// Errors counts failed writes, lists and compactions.
-	Errors         int64   `json:"errors"`
-	WriteP50Millis float64 `json:"writeP50Millis"`
-	WriteP99Millis float64 `json:"writeP99Millis"`
-	EventP99Millis float64 `json:"eventP99Millis"`
-	Lists          int     `json:"lists"`
-	ListP50Millis  float64 `json:"listP50Millis"`
-	Sustained      bool    `json:"sustained"`
+	Errors         int64
+	WriteP50Millis float64
+	WriteP99Millis float64
+	EventP99Millis float64
+	ListP50Millis  float64
+	Sustained      bool
 }
 
 func (s step) String() string {
@@ -102,9 +108,9 @@ func (l *load) take(rate int, took time.Duration, unsent int) step {
 	s := step{
 		Rate: rate, Seconds: took.Seconds(), Writes: len(writes), Unsent: unsent, Errors: l.errors.Swap(0),
 		WriteP50Millis: writes.Millis(0.5), WriteP99Millis: writes.Millis(0.99),
-		EventP99Millis: events.Millis(0.99), Lists: len(lists), ListP50Millis: lists.Millis(0.5),
+		EventP99Millis: events.Millis(0.99), ListP50Millis: lists.Millis(0.5),
 	}
-	s.Sustained = s.Writes > 0 && unsent == 0 && s.Errors == 0 && max(s.WriteP99Millis, s.EventP99Millis) < l.o.P99.Seconds()*1000
+	s.Sustained = s.Writes > 0 && unsent == 0 && s.Errors == 0 && max(s.WriteP99Millis, s.EventP99Millis) < sustainedP99.Seconds()*1000
 	return s
 }
 
@@ -146,7 +152,7 @@ func (l *load) try(ctx context.Context, do func(context.Context) error) (ok bool
 	case errors.Is(err, errWrongResult):
 		l.abort(err)
 	case ctx.Err() == nil && l.errors.Add(1) == 1:
-		say("  first error: %v", err)
+		harness.Say("first error: %v", err)
 	}
 	return false
 }
@@ -165,12 +171,9 @@ func (l *load) compact(ctx context.Context) error {
 
 // list lists the pods of the next namespace on the next member.
 func (l *load) list(ctx context.Context) error {
-	list, begin := listPages, time.Now()
-	if l.o.StreamLists {
-		list = listStream
-	}
+	begin := time.Now()
 	l.listed++
-	err := list(ctx, pb.NewKVClient(l.cluster.Conns[l.listed%len(l.cluster.Conns)]), namespace(podPrefix, l.listed%l.writer.objects.namespaces()))
+	err := listPages(ctx, pb.NewKVClient(l.cluster.Conns[l.listed%len(l.cluster.Conns)]), namespace(podPrefix, l.listed%l.writer.objects.namespaces()))
 	if err == nil {
 		l.lists.Add(time.Since(begin))
 	}

@@ -1,81 +1,88 @@
-package main
+package kube
 
 import (
-	"slices"
+	"errors"
 	"time"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
-// cost is what a period of the workload has used. Figures are sums over the members unless they
-// say otherwise.
+const sampleEvery = 2 * time.Second
+
+// cost is what a period of the workload has used, summed over the members.
 type cost struct {
-	MicrosPerWrite float64 `json:"microsPerWrite"`
-	// MemberMicrosPerWrite has the CPU time of each member, per write of the cluster.
-	MemberMicrosPerWrite  []float64 `json:"memberMicrosPerWrite"`
-	BusiestMicrosPerWrite float64   `json:"busiestMicrosPerWrite"`
-	// GeneratorMicrosPerWrite is this process's CPU time, which includes the delay between members.
-	GeneratorMicrosPerWrite float64 `json:"generatorMicrosPerWrite"`
-	WrittenBytesPerWrite    float64 `json:"writtenBytesPerWrite"`
-	// ReadBytesPerWrite shows whether the page cache held the store.
-	ReadBytesPerWrite float64 `json:"readBytesPerWrite"`
-	// These are means over the period. Resident memory includes mapped files; anonymous memory does not.
-	DiskBytes      int64 `json:"diskBytes"`
-	ResidentBytes  int64 `json:"residentBytes"`
-	AnonymousBytes int64 `json:"anonymousBytes"`
-	// PeakResidentBytes is the largest sample.
-	PeakResidentBytes int64 `json:"peakResidentBytes"`
+	// These are per write. busiestMicros is the CPU time of one member, and readBytes shows whether the page cache held the store.
+	micros, busiestMicros, writtenBytes, readBytes float64
+	// These are means over the period. Resident memory includes mapped files, and anonymous memory does not.
+	diskMB, residentMiB, anonymousMiB float64
+	// peakMiB is the largest sample of resident memory.
+	peakMiB float64
 }
 
 // meter measures a cost from samples.
 type meter struct {
-	members                   []*processes.Member
-	first, last               []processes.Usage
-	ownFirst, ownLast         time.Duration
-	samples, peak             int64
-	disk, resident, anonymous int64
-	err                       error
+	cluster     *harness.Cluster
+	first, last harness.Usages
+	samples     float64
+	// sum has the sums of the samples in place of their means.
+	sum cost
+	err error
 }
 
-func startMeter(members []*processes.Member) *meter {
-	m := &meter{members: members}
+func startMeter(c *harness.Cluster) *meter {
+	m := &meter{cluster: c}
 	m.sample()
-	m.first, m.ownFirst = m.last, m.ownLast
+	m.first = m.last
 	return m
 }
 
 func (m *meter) sample() {
-	m.last, m.ownLast = nil, harness.OwnCPU()
-	var resident int64
-	for _, member := range m.members {
-		u, err := member.Usage()
-		if err != nil {
-			m.err = err
-		}
-		m.last = append(m.last, u)
-		resident += u.ResidentBytes
-		m.anonymous += u.AnonymousBytes
-		m.disk += member.DiskBytes()
+	used, err := m.cluster.Usages()
+	m.last = used
+	m.err = errors.Join(m.err, err)
+	resident := float64(used.Sum().ResidentBytes) / (1 << 20)
+	m.samples++
+	m.sum.residentMiB += resident
+	m.sum.peakMiB = max(m.sum.peakMiB, resident)
+	m.sum.anonymousMiB += float64(used.Sum().AnonymousBytes) / (1 << 20)
+	for _, member := range m.cluster.Members {
+		m.sum.diskMB += float64(member.DiskBytes()) / 1e6
 	}
-	m.samples, m.resident, m.peak = m.samples+1, m.resident+resident, max(m.peak, resident)
 }
 
 // finish takes a last sample.
 func (m *meter) finish(writes int) (cost, error) {
 	m.sample()
+	c := m.sum
+	c.diskMB /= m.samples
+	c.residentMiB /= m.samples
+	c.anonymousMiB /= m.samples
 	n := float64(max(1, writes))
-	c := cost{
-		GeneratorMicrosPerWrite: float64((m.ownLast - m.ownFirst).Microseconds()) / n,
-		DiskBytes:               m.disk / m.samples, ResidentBytes: m.resident / m.samples, AnonymousBytes: m.anonymous / m.samples, PeakResidentBytes: m.peak,
-	}
 	for i, u := range m.last {
 		micros := float64((u.CPU - m.first[i].CPU).Microseconds()) / n
-		c.MemberMicrosPerWrite = append(c.MemberMicrosPerWrite, micros)
-		c.MicrosPerWrite += micros
-		c.WrittenBytesPerWrite += float64(u.WrittenBytes-m.first[i].WrittenBytes) / n
-		c.ReadBytesPerWrite += float64(u.ReadBytes-m.first[i].ReadBytes) / n
+		c.micros += micros
+		c.busiestMicros = max(c.busiestMicros, micros)
+		c.writtenBytes += float64(u.WrittenBytes-m.first[i].WrittenBytes) / n
+		c.readBytes += float64(u.ReadBytes-m.first[i].ReadBytes) / n
 	}
-	c.BusiestMicrosPerWrite = slices.Max(c.MemberMicrosPerWrite)
 	return c, m.err
+}
+
+// sampling calls sample regularly while work runs.
+func sampling(sample, work func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		work()
+	}()
+	tick := time.NewTicker(sampleEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			sample()
+		case <-done:
+			return
+		}
+	}
 }

@@ -1,4 +1,4 @@
-package main
+package kube
 
 import "math"
 
@@ -56,15 +56,4 @@ func recovering(rate int, sustained bool, try func(rate int) (bool, error)) func
 		}
 		return sustained, err
 	}
-}
-
-// climb tries ascending rates, and returns the last one before the first failure, or 0.
-func climb(rates []int, try func(rate int) (bool, error)) (highest int, err error) {
-	for _, rate := range rates {
-		if sustained, err := try(rate); err != nil || !sustained {
-			return highest, err
-		}
-		highest = rate
-	}
-	return highest, nil
 }

@@ -1,4 +1,4 @@
-package main
+package kube
 
 import (
 	"errors"
@@ -30,12 +30,6 @@ func TestSearchStopsAtAnError(t *testing.T) {
 	broken := errors.New("broken")
 	if got, err := search(500, true, func(int) (bool, error) { return true, broken }); got != 500 || !errors.Is(err, broken) {
 		t.Errorf("got %d, %v; want 500 and the error", got, err)
-	}
-}
-
-func TestClimbStopsAtTheFirstFailure(t *testing.T) {
-	if got, err := climb([]int{1, 2, 3, 4}, func(rate int) (bool, error) { return rate != 3, nil }); got != 2 || err != nil {
-		t.Errorf("got %d, %v; want 2", got, err)
 	}
 }
 

@@ -1,4 +1,4 @@
-package main
+package kube
 
 import (
 	"context"
@@ -6,69 +6,95 @@ import (
 	"fmt"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
-// soak runs the fixed rate without a pause, and prints a line for each period.
-func soak(ctx context.Context, l *load, r *result) error {
-	o := l.o
-	begin, m := time.Now(), startMeter(l.cluster.Members)
+// MiddleThird is the base of Soak.
+const MiddleThird = "Middle third"
+
+// period is a time at the fixed rate, and its cost.
+type period struct {
+	step
+	cost
+}
+
+// Soak runs the fixed rate on one node without a pause, and judges each Sizes.Step of it.
+func Soak(ctx context.Context, r *harness.Run) error {
+	return r.Alone(ctx, []harness.Spec{{Name: harness.Hawser, Members: 1}}, func(c *harness.Cluster) error {
+		var periods []period
+		err := withLoad(ctx, r, c, func(ctx context.Context, l *load) (err error) {
+			periods, err = l.soak(ctx, r)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if err := recordSoak(r, periods); err != nil {
+			return err
+		}
+		took, err := restart(ctx, c)
+		r.Show(c.Name, "Restart", took.Seconds(), harness.Seconds)
+		return err
+	})
+}
+
+func (l *load) soak(ctx context.Context, r *harness.Run) (periods []period, err error) {
+	begin, m := time.Now(), startMeter(l.cluster)
 	from := begin
 	var meterErr error
-	record := func(s step) {
-		c, err := m.finish(s.Writes)
+	endPeriod := func(s step) {
+		used, err := m.finish(s.Writes)
 		meterErr = errors.Join(meterErr, err)
-		now := time.Now()
-		s.Seconds, from, m = now.Sub(from).Seconds(), now, startMeter(l.cluster.Members)
-		r.Soak, r.Errors = append(r.Soak, period{s, c}), r.Errors+s.Errors
-		fmt.Printf("%s %7v: %5.0f writes/s, p99 %6.1f ms, events p99 %6.1f ms, memory %5d MiB (peak %d), disk %6.0f MB, %d errors\n",
-			r.Target, now.Sub(begin).Round(time.Second), float64(s.Writes)/s.Seconds, s.WriteP99Millis, s.EventP99Millis,
-			c.ResidentBytes>>20, c.PeakResidentBytes>>20, float64(c.DiskBytes)/1e6, s.Errors)
+		s.Seconds = time.Since(from).Seconds()
+		from, m = time.Now(), startMeter(l.cluster)
+		periods = append(periods, period{s, used})
+		harness.Say("%v at %v; %.0f MiB of memory, %.0f MB on disk", from.Sub(begin).Round(time.Second), s, used.residentMiB, used.diskMB)
 	}
 	var last step
-	var err error
 	sampling(func() {
 		// The last period ends with the drain.
-		if due := time.Duration(len(r.Soak)+1) * o.ReportEvery; due < o.Soak && time.Since(begin) >= due {
-			record(l.take(o.Common, 0, 0))
+		if due := time.Duration(len(periods)+1) * r.Step; due < r.Time && time.Since(begin) >= due {
+			endPeriod(l.take(r.Rate, 0, 0))
 		} else {
 			m.sample()
 		}
-	}, func() { last, err = l.run(ctx, o.Common, o.Soak, patience) })
-	record(last)
+	}, func() { last, err = l.run(ctx, r.Rate, r.Time, patience) })
+	endPeriod(last)
 	if err == nil && last.Unsent > 0 {
-		err = fmt.Errorf("writes fell %v behind; lower -common", patience)
+		err = fmt.Errorf("writes fell %v behind", patience)
 	}
-	return errors.Join(err, meterErr)
+	return periods, errors.Join(err, meterErr)
 }
 
-// restart stops the first member, and times its start up to the first linearizable read.
-func restart(ctx context.Context, c *cluster, r *result) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*patience)
-	defer cancel()
-	m, kv := c.Members[0], pb.NewKVClient(c.Conns[0])
-	before, _, err := count(ctx, kv, podPrefix)
-	if err != nil {
-		return err
+// recordSoak records the failures of all periods, and the medians of what must level off.
+func recordSoak(r *harness.Run, periods []period) error {
+	n := len(periods)
+	if n < 3 {
+		return fmt.Errorf("the soak has %d periods, and needs three", n)
 	}
-	begin := time.Now()
-	if err := m.Terminate(ctx); err != nil {
-		return err
+	var failed, unsustained int
+	var peak float64
+	for _, p := range periods {
+		failed += int(p.Errors)
+		peak = max(peak, p.peakMiB)
+		if !p.Sustained {
+			unsustained++
+		}
 	}
-	stopped := time.Now()
-	took, err := c.Restart(ctx, m)
-	if err != nil {
-		return err
+	r.Count(harness.Hawser, "Errors", failed)
+	r.Count(harness.Hawser, "Periods not sustained", unsustained)
+	r.Show(harness.Hawser, "Peak memory", peak, harness.MiB)
+	drift := func(name string, unit harness.Unit, figure func(period) float64) {
+		var values []float64
+		for _, p := range periods {
+			values = append(values, figure(p))
+		}
+		r.Compare(MiddleThird, name, harness.Median(values[n/3:2*n/3]), unit)
+		r.Compare("Last third", name, harness.Median(values[2*n/3:]), unit)
 	}
-	r.StopSeconds, r.RestartSeconds = stopped.Sub(begin).Seconds(), took.Seconds()
-	conn, err := m.Conn()
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }() // no call is in flight
-	after, _, err := count(ctx, pb.NewKVClient(conn), podPrefix)
-	if err == nil && after != before {
-		err = fmt.Errorf("%w: %d pods before the restart, and %d after it", errWrongResult, before, after)
-	}
-	return err
+	drift("Write rate", harness.PerSecond, func(p period) float64 { return float64(p.Writes) / p.Seconds })
+	drift("p99 of writes", harness.Millis, func(p period) float64 { return p.WriteP99Millis })
+	drift("Resident memory", harness.MiB, func(p period) float64 { return p.residentMiB })
+	drift("Disk space", harness.MB, func(p period) float64 { return p.diskMB })
+	return nil
 }

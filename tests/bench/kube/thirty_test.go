@@ -1,4 +1,4 @@
-package main
+package kube
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -82,10 +83,12 @@ type elastic struct {
 func startElastic(t *testing.T) *elastic {
 	ctx, abort := context.WithCancelCause(t.Context())
 	e := &elastic{t: t, ctx: ctx, began: time.Now(), conns: map[*processes.Member]*grpc.ClientConn{}}
-	o, err := parse([]string{"-hawser", os.Getenv("HAWSER_BINARY"), "-dir", os.TempDir(), "-replicas", "3", "-delay", "0", "-hawser-flags", slowTimers,
-		"-size", "6MB", "-range-max", "256KiB", "-clients", "50", "-event-ttl", "20s", "-list-every", lap.String(), "-compact-every", "1h"})
-	e.check(err)
-	c, err := startCluster(ctx, o, o.targets[0])
+	o := newOptions(6, time.Hour)
+	o.Clients = 50
+	o.EventTTL = 20 * time.Second
+	o.ListEvery = lap
+	run := harness.Run{Hawser: os.Getenv("HAWSER_BINARY"), Dir: os.TempDir()}
+	c, err := run.Start(ctx, harness.Spec{Name: harness.Hawser, HawserFlags: strings.Fields("--replicas 3 " + slowTimers)})
 	e.check(err)
 	var watching sync.WaitGroup
 	t.Cleanup(func() {
@@ -96,6 +99,7 @@ func startElastic(t *testing.T) *elastic {
 		}
 		c.Stop()
 	})
+	e.check(limitRanges(ctx, c, 256<<10))
 	e.load, e.first, e.admin = &load{o: o, cluster: c, checker: newChecker(), abort: abort}, c.Conns[0], c.Admin()
 	objects := newPopulation(newShapes(o.Seed), o.Pods, o.Nodes)
 	_, err = fill(ctx, c.Conns, objects, o.Seed)

@@ -1,20 +1,16 @@
-package main
+package large
 
 import (
 	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -26,17 +22,12 @@ import (
 // The keys are in directories at random places. One transaction creates each.
 const (
 	dataPrefix    = "/data/"
-	dataEnd       = "/data0"
 	directoryKeys = 100
 	valueBytes    = 100
 	loadClients   = 16
-	// The load's rate is measured in loadParts parts. The old revision is that after oldParts of them.
+	// The rate of the load is measured in loadParts parts.
 	loadParts = 10
-	oldParts  = 7
 )
-
-// moment is a revision with the number of keys that it has.
-type moment struct{ revision, keys int64 }
 
 func keyOf(n int) []byte   { return appendKey(make([]byte, 0, 32), n) }
 func valueOf(n int) []byte { return appendValue(make([]byte, 0, valueBytes), n) }
@@ -73,22 +64,21 @@ func isLoaded(kv *mvccpb.KeyValue, keys int) bool {
 	return n < uint64(keys) && bytes.Equal(kv.Key, keyOf(int(n))) && bytes.Equal(kv.Value, valueOf(int(n)))
 }
 
-func (s *store) load(ctx context.Context) (string, error) {
-	partKeys := s.keys / loadParts
-	var parts []string
+// load stores all keys, and records the rate of the first and of the last part, and the size of the store.
+func (s *store) load(ctx context.Context) error {
+	partKeys := s.Keys / loadParts
+	var rates []float64
 	for part := range loadParts {
-		elapsed, cpu, err := s.timed(func() error { return s.loadKeys(ctx, part*partKeys, partKeys) })
-		if err != nil {
-			return "", err
+		began := time.Now()
+		if err := s.loadKeys(ctx, part*partKeys, partKeys); err != nil {
+			return err
 		}
-		parts = append(parts, fmt.Sprintf("%.0f keys/s at %v of CPU", float64(partKeys)/elapsed.Seconds(), cpu/time.Duration(partKeys)))
-		fmt.Fprintf(os.Stderr, "loaded %d keys: %s\n", (part+1)*partKeys, parts[part])
-		if part+1 == oldParts {
-			s.old = moment{revision: s.newestRevision, keys: int64(oldParts * partKeys)}
-		}
+		rates = append(rates, float64(partKeys)/time.Since(began).Seconds())
 	}
-	return fmt.Sprintf("First tenth %s; last %s; %d rejected; %d MB on disk",
-		parts[0], parts[loadParts-1], s.rejections.Load(), s.first.DiskBytes()/1e6), nil
+	s.compare("Keys loaded, in the first tenth", rates[0], harness.PerSecond)
+	s.compare("Keys loaded, in the last tenth", rates[loadParts-1], harness.PerSecond)
+	s.compare("Disk space", float64(s.cluster.Members[0].DiskBytes())/1e6, harness.MB)
+	return nil
 }
 
 // loadCodec leaves the CPU to the server: protobuf's reflection would take a quarter of it.
@@ -110,7 +100,6 @@ func (loadCodec) Unmarshal(b []byte, v any) error {
 }
 
 func (s *store) loadKeys(ctx context.Context, from, keys int) error {
-	var mu sync.Mutex
 	var reused [loadClients][directoryKeys]*pb.RequestOp
 	return harness.Each(ctx, loadClients, keys/directoryKeys, func(ctx context.Context, client, directory int) error {
 		puts := reused[client][:]
@@ -123,36 +112,19 @@ func (s *store) loadKeys(ctx context.Context, from, keys int) error {
 			put.Key = appendKey(put.Key[:0], n)
 			put.Value = appendValue(put.Value[:0], n)
 		}
-		response, err := s.commit(ctx, &pb.TxnRequest{Success: puts})
-		mu.Lock()
-		defer mu.Unlock()
-		s.newestRevision = max(s.newestRevision, response.GetHeader().GetRevision())
+		_, err := harness.Commit(ctx, s.cluster.Conns[0], &pb.TxnRequest{Success: puts}, grpc.ForceCodec(loadCodec{}))
 		return err
 	})
 }
 
-// commit repeats a transaction of the load while the member rejects it for overload.
-func (s *store) commit(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
-	for {
-		response, err := s.kv.Txn(ctx, txn, grpc.ForceCodec(loadCodec{}))
-		if !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
-			return response, err
-		}
-		s.rejections.Add(1)
-		if err := harness.Pause(ctx, 100*time.Millisecond); err != nil {
-			return nil, err
-		}
-	}
-}
-
 // verify checks that the newest member has exactly the loaded keys and values. It reads 256 prefixes,
 // because etcd counts the rest of the interval for each page.
-func (s *store) verify(ctx context.Context) (string, error) {
+func (s *store) verify(ctx context.Context) error {
 	const readers = 3
 	members := s.cluster.Members
 	conns, err := s.cluster.Connect(members[len(members)-1:], 1)
 	if err != nil {
-		return "", err
+		return err
 	}
 	var found [256]int
 	err = harness.Each(ctx, readers, len(found), func(ctx context.Context, _, i int) (err error) {
@@ -163,10 +135,10 @@ func (s *store) verify(ctx context.Context) (string, error) {
 	for _, keys := range found {
 		total += keys
 	}
-	if err == nil && total != s.keys {
-		err = fmt.Errorf("found %d of %d keys", total, s.keys)
+	if err == nil && total != s.Keys {
+		err = fmt.Errorf("found %d of %d keys", total, s.Keys)
 	}
-	return fmt.Sprintf("All %d keys are right", total), err
+	return err
 }
 
 func (s *store) verifyPrefix(ctx context.Context, kv pb.KVClient, prefix string) (keys int, _ error) {
@@ -177,7 +149,7 @@ func (s *store) verifyPrefix(ctx context.Context, kv pb.KVClient, prefix string)
 			return keys, err
 		}
 		for _, pair := range page.Kvs {
-			if bytes.Compare(pair.Key, previous) <= 0 || !isLoaded(pair, s.keys) {
+			if bytes.Compare(pair.Key, previous) <= 0 || !isLoaded(pair, s.Keys) {
 				return keys, fmt.Errorf("after %q comes %q with the value %x", previous, pair.Key, pair.Value)
 			}
 			previous = pair.Key

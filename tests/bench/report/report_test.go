@@ -1,146 +1,107 @@
-package main
+package report
 
 import (
 	"os"
-	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
-const docs = "../../../docs"
-
 func TestGeneratedFilesAreCurrent(t *testing.T) {
-	var all results
-	if err := readJSON(filepath.Join(docs, resultsFile), &all); err != nil {
+	t.Chdir("../../..")
+	records, err := Load(".")
+	if err != nil {
 		t.Fatal(err)
 	}
-	files, err := generate(docs, all)
+	readme, err := os.ReadFile(readmeFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := generate(records, string(readme))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range files {
-		if got, err := os.ReadFile(filepath.Join(docs, name)); err != nil || string(got) != want {
-			t.Errorf("%s is out of date (read error: %v): run go run ./tests/bench/report", filepath.Join("docs", name), err)
+		if got, err := os.ReadFile(name); err != nil || string(got) != want {
+			t.Errorf("%s is out of date (read error: %v): run go run ./tests/bench -generate", name, err)
 		}
 	}
-}
-
-// render extracts a section from measurements, and returns the page, the targets and the README.
-func render(t *testing.T, id string, measured ...measurement) string {
-	t.Helper()
-	s, r, out := sectionNamed(id), record{ID: id}, output{Results: measured}
-	out.Options.Members = s.members
-	r.Failed = s.extract(out, &r) != nil
-	files, err := generate(docs, results{r})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return files[pageFile] + files[targetsFile] + files[readmeFile]
 }
 
 func expect(t *testing.T, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
-			t.Errorf("the generated text lacks %q", part)
+			t.Errorf("%q is not in:\n%s", part, text)
 		}
 	}
 }
 
-func TestLossesAndGapsAreMarked(t *testing.T) {
-	var measured []measurement
-	// The ratios are 0.5, 0.9 and 2, which is a tie; the ratio of the medians would be 1.8.
+func summed(r *harness.Recorder) (s section) {
+	s.Figures, s.Notes = r.Summary(harness.Etcd)
+	return s
+}
+
+func TestTablesMarkLossesAndTiesAndHideNoFailure(t *testing.T) {
+	var r harness.Recorder
+	// The ratios are 0.5, 0.9 and 2, which is a tie. The ratio of the medians would be 1.8.
 	for round, rates := range [][2]float64{{8000, 4000}, {2000, 1800}, {1800, 3600}} {
-		measured = append(measured,
-			measurement{Work: "obj-put", Target: "etcd", Round: round, Operations: rates[0], Seconds: 1, ServerMicros: 100, P99Millis: 20, WrittenBytes: 100},
-			measurement{Work: "obj-put", Target: "hawser-1", Round: round, Operations: rates[1], Seconds: 1, ServerMicros: 60, P99Millis: 21, WrittenBytes: 105})
+		r.Compare(harness.Etcd, "Puts", rates[0], harness.PerSecond)
+		r.Compare(harness.Hawser, "Puts", rates[1], harness.PerSecond)
+		r.Compare(harness.Etcd, "CPU", 100, harness.Micros)
+		r.Compare(harness.Hawser, "CPU", 105, harness.Micros)
+		r.Compare(harness.Etcd, "Highest", 500, harness.PerSecond)
+		r.Compare(harness.Hawser, "Highest", 0, harness.PerSecond)
+		r.Show(harness.Etcd, "Pause", 0.02, harness.Seconds)
+		r.Show(harness.Hawser, "Pause", float64(1+round), harness.Seconds)
+		r.Count(harness.Hawser, "Lost", round/2)
+		r.Note("It was cold.")
 	}
-	expect(t, render(t, "large-values", measured...),
-		"| 4 KB put | 2,000/s | 3,600/s | 0.90x (0.50–2.00, tie) | 0.60x (0.60–0.60) | **1.05x** (1.05–1.05) | **1.05x** (1.05–1.05) |\n",
-		"disk space | ≤ 0.5x | not measured |",
-		"| 4 KB get | - | - | not measured | not measured | not measured |  |\n", "The run failed",
-		"`kubernetes` was not run, `large-values` failed")
+	expect(t, summed(&r).Table(harness.Etcd, harness.Hawser),
+		"| Puts | 2,000/s | 3,600/s | 0.90x (0.50–2.00, tie) |\n",
+		"| CPU | 100 µs | 105 µs | **1.05x** (1.05–1.05) |\n",
+		"| Highest | 500/s | 0.00/s | **0.00x** (0.00–0.00) |\n",
+		"| Pause | 0.02 s (0.02–0.02) | **2.00 s (1.00–3.00)** |  |\n",
+		"| Lost | - | 1 |  |\n\nIt was cold.")
 }
 
-func TestAnUnsustainedFixedRateIsNoted(t *testing.T) {
-	expect(t, render(t, "kubernetes", measurement{Target: "etcd", Fixed: period{Seconds: 1}}), "etcd did not sustain the fixed rate")
+func TestTargetsAreJudged(t *testing.T) {
+	c := cell{Cell: harness.Cell{Value: harness.Spread{Median: "1"}, Ratio: harness.Spread{Median: "1.5"}}}
+	got := strings.Join([]string{c.AtLeast(1.5), c.AtLeast(2), c.AtMost(1), c.UpTo(0), c.UpTo(1), cell{}.AtMost(1)}, "; ")
+	expect(t, got, "≥ 1.5x | met; ≥ 2x | missed; ≤ 1x | missed; ≤ 0 | missed; ≤ 1 | met; ≤ 1x | not measured")
 }
 
-func TestAHighestRateOfZeroIsALoss(t *testing.T) {
-	etcd, hawser := measurement{Work: "kube", Target: "etcd", HighestRate: 500}, measurement{Work: "kube", Target: "hawser", Steps: []period{{}}}
-	expect(t, render(t, "kubernetes", etcd, hawser), "| 500/s | 0.0/s | **0x** |", "≥ 1.5x | missed |")
-	hawser.HighestRate, etcd.Failure = 1000, "broken"
-	expect(t, render(t, "kubernetes", etcd, hawser), "The search on etcd ended early")
-}
-
-func TestTheREADMEMarksALoss(t *testing.T) {
-	etcd := measurement{Work: "txn2", Target: "etcd", Operations: 2000, Seconds: 1}
-	hawser := measurement{Work: "txn2", Target: "hawser-8", Operations: 1000, Seconds: 1}
-	expect(t, render(t, "meta-log", etcd, hawser), "in different ranges | 2,000/s | 1,000/s | **0.50x** |")
-}
-
-func TestAFailedRerunWithFewerFiguresIsNotKept(t *testing.T) {
-	empty, partial := record{ID: "history", Failed: true}, record{ID: "history", Failed: true, Figures: map[string]figure{"a": {}}}
-	if got := (results{empty}).with(partial).with(empty).of("history"); len(got.Figures) != 1 {
-		t.Errorf("got %+v", got)
-	}
-}
-
-func TestASoakShowsItsDriftAndMissesItsTarget(t *testing.T) {
-	m := measurement{Target: "hawser", RestartSeconds: 0.5}
-	for _, mib := range []float64{100, 800, 1200} {
-		m.Soak = append(m.Soak, period{Sustained: mib < 1000, Writes: 500, Seconds: 1, WriteP99Millis: 9, DiskBytes: 1e9 + mib*1e5, ResidentBytes: mib * mebibyte, PeakResidentBytes: mib * mebibyte})
-	}
-	expect(t, render(t, soakID, m), "| 0 | 1 | 1,200 MiB | 0.50 s |", "| memory | 800 MiB | 1,200 MiB | **1.50x** |",
-		"not sustained | 0 | missed |")
-}
-
-// enterTree changes to a new directory with the given executable files.
-func enterTree(t *testing.T, files map[string]string) {
-	dir := t.TempDir()
-	t.Chdir(dir)
-	if _, err := harness.DescribeMachine(dir); err != nil {
-		t.Skip(err)
-	}
-	for name, text := range files {
-		if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(name, []byte(text), 0o700); err != nil {
-			t.Fatal(err)
-		}
+func TestARenamedFigureIsNotPublished(t *testing.T) {
+	t.Chdir("../../..")
+	out := t.TempDir()
+	err := Publish(out, harness.Record{Section: "kubernetes", Figures: []harness.Figure{{Name: "Another"}}})
+	if written, _ := os.ReadDir(out); err == nil || len(written) > 0 {
+		t.Errorf("got %v and the files %v", err, written)
 	}
 }
 
-func TestAFailedSectionLosesNothingAndTheOthersRun(t *testing.T) {
-	const trips = `{"results": [{"work": "put", "target": "etcd, 3", "value": 20}, {"work": "put", "target": "3x8", "value": 21}]}`
-	enterTree(t, map[string]string{
-		"README.md":                      readmeBegin + readmeEnd,
-		"docs/" + resultsFile:            `[{"id": "history", "version": "old"}]`,
-		"bin/hawser":                     "#!/bin/sh\necho '{\"version\": \"new\"}'",
-		"bin/benchmarks/bench":           "#!/bin/sh\nexit 1",
-		"bin/bench-results/history.json": "{}",
-		// The last argument is the file for the results.
-		"bin/benchmarks/roundtrips": "#!/bin/sh\nfor last; do :; done; mkdir -p bin/bench-results; echo '" + trips + "' > $last",
-	})
-	if err := run(t.Context(), []string{"-run", "history,round-trips"}); err == nil || !strings.Contains(err.Error(), "-run history") {
-		t.Errorf("got %v, want the failed sections", err)
+func TestWinsPointRightAndCarryTheirBase(t *testing.T) {
+	var r harness.Recorder
+	add := func(name string, etcd, hawser float64, unit harness.Unit) {
+		r.Compare(harness.Etcd, name, etcd, unit)
+		r.Compare(harness.Hawser, name, hawser, unit)
 	}
-	if kept, _ := filepath.Glob("bin/bench-results/history-*.json"); len(kept) != 1 {
-		t.Errorf("the earlier output is kept as %v", kept)
+	add("Rate", 1000, 2000, harness.PerSecond)
+	add("CPU", 100, 200, harness.Micros)
+	add("Disk", 800, 400, harness.MB)
+	svg := chart(summed(&r))
+	expect(t, svg, "2.00x etcd&#39;s 1,000/s", "0.50x etcd&#39;s 800 MB")
+	axis := strconv.Itoa(plotLeft + plotWidth/2)
+	bars := regexp.MustCompile(`<rect x="(\d+)".* fill="(.*)"`).FindAllStringSubmatch(svg, -1)
+	if len(bars) != 3 {
+		t.Fatalf("got %d bars, want 3", len(bars))
 	}
-	var all results
-	if err := readJSON("docs/"+resultsFile, &all); err != nil {
-		t.Fatal(err)
-	}
-	if trips := all.of("round-trips"); all.of("history").Version != "old" || trips.Version != "new" || trips.Figures["put: latency"].Ratio != 1.05 {
-		t.Errorf("got %+v", all)
-	}
-	for _, bad := range []string{"-run nothing", "-set history", "-set nothing -from x", "-set history -from bin/bench-results/round-trips.json", "history"} {
-		if run(t.Context(), strings.Fields(bad)) == nil {
-			t.Errorf("%q is accepted", bad)
+	for i, bar := range bars {
+		if wins := i != 1; (bar[1] == axis) != wins || (bar[2] == winColor) != wins {
+			t.Errorf("this bar points the wrong way, or has the wrong color: %s", bar[0])
 		}
 	}
 }

@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
+	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -38,12 +38,6 @@ func (c client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method str
 
 func key(i int) []byte { return fmt.Appendf(nil, "/registry/%07d", i) }
 
-func randomValue(size int) []byte {
-	value := make([]byte, size)
-	_, _ = rand.Read(value) // never fails
-	return value
-}
-
 // fill gives each client its keys, and checks that it sees just as many.
 func fill(ctx context.Context, clients []client, keys, valueBytes int) error {
 	const writers, perTxn = 8, 125
@@ -51,7 +45,7 @@ func fill(ctx context.Context, clients []client, keys, valueBytes int) error {
 	err := harness.Each(ctx, writers, len(clients)*txns, func(ctx context.Context, _, i int) error {
 		txn, first := &pb.TxnRequest{}, i%txns*perTxn
 		for k := first; k < min(first+perTxn, keys); k++ {
-			txn.Success = append(txn.Success, harness.PutOp(key(k), randomValue(valueBytes)))
+			txn.Success = append(txn.Success, harness.PutOp(key(k), harness.Value(valueBytes)))
 		}
 		_, err := pb.NewKVClient(clients[i/txns]).Txn(ctx, txn)
 		return err
@@ -66,4 +60,28 @@ func fill(ctx context.Context, clients []client, keys, valueBytes int) error {
 		}
 		return err
 	})
+}
+
+var watchedKey = []byte("/watched")
+
+func openWatch(ctx context.Context, c client) (pb.Watch_WatchClient, error) {
+	watch, err := pb.NewWatchClient(c).Watch(ctx)
+	if err != nil {
+		return nil, err
+	}
+	_ = watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: watchedKey}}}) // Recv has the reason
+	resp, err := watch.Recv()
+	if resp.GetCanceled() {
+		err = fmt.Errorf("watch: %s", resp.CancelReason)
+	}
+	return watch, err
+}
+
+func renew(stream pb.Lease_LeaseKeepAliveClient, lease int64) error {
+	_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: lease}) // Recv has the reason
+	resp, err := stream.Recv()
+	if err == nil && resp.TTL <= 0 {
+		err = errors.New("the lease has expired")
+	}
+	return err
 }

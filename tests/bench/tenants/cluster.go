@@ -14,15 +14,6 @@ import (
 
 const password = "bench"
 
-// start starts three members of "etcd" or "hawser".
-func start(ctx context.Context, o options, system string, flags ...string) (*harness.Cluster, error) {
-	binary, err := harness.Binary(system, o.hawser)
-	if err != nil {
-		return nil, err
-	}
-	return harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Members: 3, Flags: flags})
-}
-
 // sharedCluster is a Hawser cluster with tenants.
 type sharedCluster struct {
 	*harness.Cluster
@@ -33,10 +24,14 @@ type sharedCluster struct {
 // startShared starts a cluster with empty tenants. The keys outside them have a short retention, so
 // that the tenants' compactions make the nodes remove old versions.
 func startShared(ctx context.Context, o options) (_ *sharedCluster, err error) {
-	c := &sharedCluster{}
-	c.Cluster, err = start(ctx, o, "hawser", append([]string{"--bcrypt-cost", "4", "--auth-token-ttl", "86400", "--enable-pprof",
-		"--auto-compaction-mode", "periodic", "--auto-compaction-retention", (o.period / 2).String()}, o.serverFlags...)...)
+	binary, err := harness.Binary(harness.Hawser, o.hawser)
 	if err != nil {
+		return nil, err
+	}
+	flags := append([]string{"--bcrypt-cost", "4", "--auth-token-ttl", "86400",
+		"--auto-compaction-mode", "periodic", "--auto-compaction-retention", (o.period / 2).String()}, o.serverFlags...)
+	c := &sharedCluster{}
+	if c.Cluster, err = harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Flags: flags}); err != nil {
 		return nil, err
 	}
 	defer func() {

@@ -53,13 +53,13 @@ const fanOutKeys = 10
 const unreadStreams = 5
 
 func putSmall(ctx context.Context, o *offender, c client, i int) error {
-	_, err := pb.NewKVClient(c).Put(ctx, &pb.PutRequest{Key: key(i % o.many), Value: randomValue(o.valueBytes)})
+	_, err := pb.NewKVClient(c).Put(ctx, &pb.PutRequest{Key: key(i % o.many), Value: harness.Value(o.valueBytes)})
 	return err
 }
 
 func (o *offender) putLarge(ctx context.Context, name func(i int) []byte) error {
 	for i := range o.megabytes {
-		if _, err := pb.NewKVClient(o.clients[0]).Put(ctx, &pb.PutRequest{Key: name(i), Value: randomValue(1 << 20)}); err != nil {
+		if _, err := pb.NewKVClient(o.clients[0]).Put(ctx, &pb.PutRequest{Key: name(i), Value: harness.Value(1 << 20)}); err != nil {
 			return err
 		}
 	}
@@ -151,7 +151,7 @@ func listLeases(ctx context.Context, _ *offender, c client, _ int) error {
 
 // widestTransaction has the most operations and nearly the most bytes that a server takes by default.
 func widestTransaction(ctx context.Context, _ *offender, c client, _ int) error {
-	txn, value := &pb.TxnRequest{}, randomValue(11<<10)
+	txn, value := &pb.TxnRequest{}, harness.Value(11<<10)
 	for k := range 128 {
 		txn.Success = append(txn.Success, harness.PutOp(key(k), value))
 	}

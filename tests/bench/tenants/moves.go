@@ -101,7 +101,7 @@ func startMovers(ctx context.Context, o options, c *sharedCluster) (movers []*mo
 			}
 		}
 	}
-	binary, err := harness.Binary("etcd", o.hawser)
+	binary, err := harness.Binary(harness.Etcd, o.hawser)
 	if err != nil {
 		return nil, stop, err
 	}
@@ -133,13 +133,9 @@ func (q *quietTenant) during(ctx context.Context, c *sharedCluster, name string,
 	stop()
 	sender.Wait()
 	after, usageErr := c.Usages()
-	var peak int64
-	for _, u := range after {
-		peak = max(peak, u.PeakBytes)
-	}
 	took := q.samples.Take()
-	fmt.Printf("%-6s %5.1f s, %5.1f s of CPU, peak memory of a member %d of %d MiB; the quiet tenant: %s\n", name, time.Since(began).Seconds(),
-		(after.Sum().CPU - before.Sum().CPU).Seconds(), peak>>20, moveMemoryLimit>>20, took.Summary())
+	fmt.Printf("%-6s %5.1f s, %5.1f s of CPU, peak memory of a member %.0f of %d MiB; the quiet tenant: %s\n", name, time.Since(began).Seconds(),
+		(after.Sum().CPU - before.Sum().CPU).Seconds(), after.PeakMiB(), moveMemoryLimit>>20, took.Summary())
 	return took.Millis(0.99), errors.Join(err, usageErr)
 }
 
@@ -148,7 +144,7 @@ func (m *mover) write(ctx context.Context, o options) (err error) {
 	for pause := rand.N(moverInterval); err == nil; pause = moverInterval {
 		if err = harness.Pause(ctx, pause); err == nil {
 			m.turn.Lock()
-			_, err = pb.NewKVClient(m.target).Put(ctx, &pb.PutRequest{Key: key(0), Value: randomValue(o.valueBytes)})
+			_, err = pb.NewKVClient(m.target).Put(ctx, &pb.PutRequest{Key: key(0), Value: harness.Value(o.valueBytes)})
 			m.puts++
 			m.turn.Unlock()
 		}

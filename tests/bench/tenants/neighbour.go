@@ -158,7 +158,7 @@ func startQuiet(ctx context.Context, c client, running *sync.WaitGroup) (*quietT
 			q.mu.Unlock()
 		}
 	})
-	_, err = pb.NewKVClient(c).Put(ctx, &pb.PutRequest{Key: key(0), Value: randomValue(quietValueBytes)})
+	_, err = pb.NewKVClient(c).Put(ctx, &pb.PutRequest{Key: key(0), Value: harness.Value(quietValueBytes)})
 	return q, err
 }
 
@@ -180,7 +180,7 @@ func (q *quietTenant) request(ctx context.Context, i int, due time.Time) {
 }
 
 func (q *quietTenant) putAndAwait(ctx context.Context) error {
-	put, err := pb.NewKVClient(q).Put(ctx, &pb.PutRequest{Key: watchedKey, Value: randomValue(2 * quietValueBytes)})
+	put, err := pb.NewKVClient(q).Put(ctx, &pb.PutRequest{Key: watchedKey, Value: harness.Value(2 * quietValueBytes)})
 	for err == nil {
 		q.mu.Lock()
 		seen, changed := q.seen, q.changed

@@ -1,10 +1,11 @@
-package main
+package traffic
 
 import (
 	"context"
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -25,7 +26,7 @@ func TestManyWatchersCostOneEventPerProxy(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), setupLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	c, err := harness.Start(ctx, processes.Options{Binary: os.Getenv("HAWSER_BINARY"), Dir: t.TempDir()})
 	check(err)
@@ -56,7 +57,7 @@ func TestManyWatchersCostOneEventPerProxy(t *testing.T) {
 	before, err := harness.ReadSockets(ctx, c.Members)
 	check(err)
 	for i := range keys {
-		put, err := pb.NewKVClient(c.Conns[0]).Put(ctx, &pb.PutRequest{Key: fmt.Append(nil, "written", i), Value: value()})
+		put, err := pb.NewKVClient(c.Conns[0]).Put(ctx, &pb.PutRequest{Key: fmt.Append(nil, "written", i), Value: harness.Value(valueBytes)})
 		check(err)
 		for _, stream := range streams[:3*clients] {
 			if resp, err := stream.Recv(); len(resp.GetEvents()) != 1 || resp.Events[0].Kv.ModRevision != put.Header.Revision {

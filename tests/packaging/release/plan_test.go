@@ -17,13 +17,7 @@ var elsewhere = map[string]string{
 
 func TestPlanHasEverySuite(t *testing.T) {
 	makefile := read(t, "../../../Makefile")
-	benchmarks := read(t, "../../bench/run/benchmarks.go")
-	isTarget := func(target string) bool {
-		if name, ok := strings.CutPrefix(target, "bench-"); ok {
-			return strings.Contains(benchmarks, `{name: "`+name+`"`)
-		}
-		return strings.Contains(makefile, "\n"+target+":")
-	}
+	isTarget := func(target string) bool { return strings.Contains(makefile, "\n"+target+":") }
 	entry := regexp.MustCompile(`^(?:first|shared|idle|alone) +(\S+)((?: \w+=\S+)*)\n`)
 	planned := map[string]bool{}
 	for line := range strings.Lines(read(t, "../../../.ci/release-plan")) {
