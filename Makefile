@@ -339,7 +339,7 @@ s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED 
 
 .PHONY: embed
 embed: ## the committed package embed in modules outside the checkout: without cgo, and beside Kubernetes and etcd's server
-	.ci/embed test -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+	.ci/embed -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
 .PHONY: helm
 helm: build ## the Helm chart on Kubernetes' control plane, with its pods as processes (needs user namespaces and iproute2)

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -133,25 +132,6 @@ func (n *Network) SlowLine(place, bitsPerSecond int) (grpc.DialOption, error) {
 
 func capDevice(namespace *os.File, device string, bitsPerSecond int) error {
 	return iproute(namespace, "tc", fmt.Sprintf("qdisc replace dev %s root tbf rate %dbit burst 64kb latency 100ms", device, bitsPerSecond))
-}
-
-// Sent returns the bytes that have left a member over its link.
-func (n *Network) Sent(place int) (sent uint64, err error) {
-	err = inside(n.places[place], func() error {
-		table, err := os.ReadFile("/proc/thread-self/net/dev")
-		if err != nil {
-			return err
-		}
-		const sentColumn = 8
-		_, row, _ := strings.Cut(string(table), "eth0:")
-		columns := strings.Fields(row)
-		if len(columns) <= sentColumn {
-			return fmt.Errorf("no counters of eth0 in %q", table)
-		}
-		sent, err = strconv.ParseUint(columns[sentColumn], 10, 64)
-		return err
-	})
-	return sent, err
 }
 
 // Close gives the network up. It lives on until the last process in it has ended.

@@ -20,26 +20,13 @@ func (c *Cluster) StartProxyAt(ctx context.Context, place int, flags ...string) 
 	for _, m := range c.Members {
 		seeds = append(seeds, m.PeerURL())
 	}
-	return c.startProxy(ctx, place, func(p *Member) []string {
-		return append([]string{"proxy", "--join", strings.Join(seeds, ","), "--listen-client-urls", p.ClientURL()}, flags...)
-	})
-}
-
-// StartEtcdProxy is StartProxy for a cluster of etcd. It starts `etcd grpc-proxy` before the first member.
-func (c *Cluster) StartEtcdProxy(ctx context.Context) (*Member, error) {
-	return c.startProxy(ctx, 0, func(p *Member) []string {
-		return []string{"grpc-proxy", "start", "--endpoints", c.Members[0].Client, "--listen-addr", p.Client, "--advertise-client-url", p.Client, "--data-dir", p.dataDir()}
-	})
-}
-
-func (c *Cluster) startProxy(ctx context.Context, place int, args func(*Member) []string) (*Member, error) {
 	r, err := c.opt.Network.reserve(place)
 	if err != nil {
 		return nil, err
 	}
 	c.reserved = append(c.reserved, r)
 	p := &Member{Name: fmt.Sprintf("proxy%d", len(c.Proxies)+1), Client: r.Address, cluster: c, place: place}
-	p.proxyArgs = args(p)
+	p.proxyArgs = append([]string{"proxy", "--join", strings.Join(seeds, ","), "--listen-client-urls", p.ClientURL()}, flags...)
 	c.Proxies = append(c.Proxies, p)
 	if err := p.Start(); err != nil {
 		return nil, err

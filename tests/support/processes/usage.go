@@ -26,10 +26,8 @@ type Usage struct {
 }
 
 // Usage reads the figures of a running member from /proc.
-func (m *Member) Usage() (Usage, error) { return UsageOf(m.Pid()) }
-
-// UsageOf is Usage for any process.
-func UsageOf(pid int) (Usage, error) {
+func (m *Member) Usage() (Usage, error) {
+	pid := m.Pid()
 	var errs []error
 	// field returns the nth word after the last occurrence of a marker in a file.
 	field := func(file, marker string, n int) int64 {
