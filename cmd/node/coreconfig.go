@@ -229,7 +229,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		ScrubInterval:        c.ScrubInterval,
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second),
-			Config: control.Config{TickMillis: c.HeartbeatInterval.Milliseconds(), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute)},
+			Config: control.Config{TickMillis: c.HeartbeatInterval.Milliseconds(), PromoteTicks: ticks(time.Minute)},
 			Leases: LeaseConfig(c.ElectionTimeout),
 		},
 		Limits: replica.Limits{

@@ -47,7 +47,6 @@ func TestTimesKeepTheirLengthWhateverTheTick(t *testing.T) {
 			{"SilentTicks", cc.Limits.SilentTicks - 1, max(5*time.Second, 4*tc.election)},
 			{"RetryTicks", cc.Limits.RetryTicks, 500 * time.Millisecond},
 			{"WaitTicks", cc.Limits.WaitTicks - 1, 10 * time.Second},
-			{"UpgradeTicks", cc.Sequencer.UpgradeTicks - 1, 3 * time.Second},
 			{"GraceTicks", cc.Compactor.GraceTicks - 1, 10 * time.Second},
 			{"awaitFor", ticksOf(awaitFor, tc.heartbeat), awaitFor},
 		} {

@@ -1,5 +1,5 @@
-// Package control manages a cluster's members, the placement of its replicas, its settings and
-// its version, for one term of the sequencer. It decides what should change. The sequencer makes
+// Package control manages a cluster's members, the placement of its replicas and its settings,
+// for one term of the sequencer. It decides what should change. The sequencer makes
 // the changes safe, behind the interfaces [Cluster] and [Ranges].
 //
 // Like the sequencer it is a pure state machine, and its methods run under the lock that every
@@ -19,9 +19,6 @@ type Config struct {
 	// ElectionTicks is the election timeout of the meta group. A member outside it counts as down after as long
 	// a silence. Default 10.
 	ElectionTicks int
-	// UpgradeTicks is how long members have for each step of raising the cluster
-	// version before they are named as blockers. Default 30.
-	UpgradeTicks int
 	// Replicas is the most voters that a range gets. The first change of members records it,
 	// and from then on the record counts. Default 5.
 	Replicas int
@@ -35,12 +32,8 @@ type Config struct {
 	MinRangeMaxBytes uint64
 }
 
-// Records are the members and the cluster version, with and without the entries that are only
-// proposed. The lists are immutable.
-type Records struct {
-	Proposed, Committed               *placementpb.NodeList
-	ProposedVersion, CommittedVersion placementpb.Version
-}
+// Records are the members, with and without the entries that are only proposed. The lists are immutable.
+type Records struct{ Proposed, Committed *placementpb.NodeList }
 
 // Cluster is the sequencer's side of the cluster-wide state.
 type Cluster interface {
@@ -49,15 +42,12 @@ type Cluster interface {
 	Serving() bool
 	// Permits reports whether a request was authorized under the committed auth revision.
 	Permits(permit uint64) bool
-	// Sessions returns the known nodes and proxies, by id.
-	Sessions() []Session
+	// EachSession visits the number of each member's newest session, which is 0 before its first.
+	EachSession(visit func(nodeID, session uint64))
 	ProposeMembers(next *placementpb.NodeList)
 	// ProposeRemoval proposes members that lack a node, and ends what that node has raised or
 	// may know.
 	ProposeRemoval(next *placementpb.NodeList, nodeID uint64)
-	ProposeVersion(placementpb.Version)
-	// AnnounceUpgrade sends Upgrade.Step to all nodes.
-	AnnounceUpgrade()
 }
 
 // Ranges is the sequencer's side of the proposed directory. Except in Absorbed, an id must be that
@@ -92,7 +82,6 @@ type Controller struct {
 	Directory *Directory
 	Members   *Members
 	Operator  *Operator
-	Upgrade   *Upgrade
 	Presence  *Presence
 	Tasks     *Tasks
 
@@ -109,12 +98,11 @@ func New(cfg Config, cluster Cluster, host Ranges) *Controller {
 	r := &reconciler{view: v, table: table, cluster: cluster, host: host, presence: presence, changed: true}
 	p := &scheduler{view: v, table: table, host: host, reconciler: r, tasks: tasks}
 	tasks.reconciler, tasks.scheduler = r, p
-	upgrade := &Upgrade{view: v, cluster: cluster}
 	return &Controller{
 		Directory: &Directory{view: v, table: table, reconciler: r},
 		Members:   &Members{view: v, cluster: cluster, reconciler: r, tasks: tasks, promotionAge: map[uint64]int{}},
 		Operator:  &Operator{view: v, table: table, cluster: cluster, host: host, reconciler: r, scheduler: p, tasks: tasks},
-		Upgrade:   upgrade, Presence: presence, Tasks: tasks, view: v, reconciler: r,
+		Presence:  presence, Tasks: tasks, view: v, reconciler: r,
 	}
 }
 
@@ -122,8 +110,7 @@ func New(cfg Config, cluster Cluster, host Ranges) *Controller {
 // promotions that nobody asks for any more.
 func (c *Controller) Tick() {
 	c.view.now += planner.Millis(c.view.cfg.TickMillis)
-	c.view.observeStarts(c.reconciler.cluster.Sessions())
-	c.Upgrade.tick()
+	c.reconciler.cluster.EachSession(c.view.observeStart)
 	c.reconciler.tick()
 	c.Members.tick()
 }

@@ -109,19 +109,17 @@ func (f *fitness) blame(now planner.Millis, reason, cause string) {
 // forgive ends the member's avoidance.
 func (f *fitness) forgive() { f.avoidance, f.until, f.unconnected = 0, 0, streak{} }
 
-// observeStarts finds the members that have restarted, even if they were back too soon to count as down.
-func (v *view) observeStarts(sessions []Session) {
-	for _, n := range sessions {
-		st, start := v.stores[n.NodeID], capacity.StartOf(n.Number)
-		if n.Proxy || start == st.start {
-			continue
-		}
-		if st.start != 0 {
-			st.restarted(v.now)
-		}
-		st.start = start
-		v.stores[n.NodeID] = st
+// observeStart notes a member's restart, even if it was back too soon to count as down.
+func (v *view) observeStart(nodeID, session uint64) {
+	st, start := v.stores[nodeID], capacity.StartOf(session)
+	if start == st.start {
+		return
 	}
+	if st.start != 0 {
+		st.restarted(v.now)
+	}
+	st.start = start
+	v.stores[nodeID] = st
 }
 
 // restarted ends the member's avoidance. Its voters still count as behind until their snapshots arrive.

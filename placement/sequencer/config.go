@@ -42,7 +42,7 @@ type Config struct {
 	// NewSecret returns a new token secret of placementpb.TokenSecretBytes random
 	// bytes.
 	NewSecret func() []byte
-	// minVersion is the cluster version that the sequencer commits before it serves. Tests of upgrades lower it.
+	// minVersion is the cluster version that the sequencer commits before it serves. Tests lower it.
 	minVersion placementpb.Version
 	// ProposeAtCut keeps proposals back until the Ready after a Cut. Requests can then share entries
 	// although the driver calls Ready after each of them.
@@ -62,7 +62,6 @@ func (c *Config) EnsureDefaults() {
 	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
 	c.WakeTicks = cmp.Or(c.WakeTicks, 10)
 	c.SplitTicks = cmp.Or(c.SplitTicks, 50)
-	c.UpgradeTicks = cmp.Or(c.UpgradeTicks, 30)
 	c.Replicas = cmp.Or(c.Replicas, placementpb.AutoReplicas)
 	c.PromoteTicks = cmp.Or(c.PromoteTicks, 600)
 	c.MinRangeMaxBytes = cmp.Or(c.MinRangeMaxBytes, placementpb.MinRangeMaxBytes)

@@ -8,14 +8,13 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// This file connects the controller, which decides on members, placement, settings and upgrades, to the
+// This file connects the controller, which decides on members, placement and settings, to the
 // subjects, the driver and the operators' requests.
 
 // controlledCluster implements control.Cluster.
 type controlledCluster struct {
 	*core
 	*membership
-	*clusterVersion
 }
 
 // controlledRanges implements control.Ranges.

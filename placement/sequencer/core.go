@@ -19,7 +19,7 @@ type core struct {
 	proposals proposals
 	speech    speech
 	changes   changes
-	// control decides on members, placement, settings and upgrades.
+	// control decides on members, placement and settings.
 	control *control.Controller
 }
 

@@ -69,7 +69,6 @@ func (m *membership) ProposeMembers(next *placementpb.NodeList) {
 		}
 		m.commit(next, &m.changes)
 		m.control.ReconcileSoon()
-		m.control.Upgrade.RaiseIfPrepared() // A removed founder that never started may have been in the way.
 	})
 }
 
@@ -82,16 +81,17 @@ func (m *membership) ProposeRemoval(next *placementpb.NodeList, nodeID uint64) {
 
 // Records implements control.Cluster.
 func (m *membership) Records() control.Records {
-	return control.Records{Proposed: m.proposed, Committed: m.committed, ProposedVersion: m.version.proposed.Number(), CommittedVersion: m.version.committed.Number()}
+	return control.Records{Proposed: m.proposed, Committed: m.committed}
 }
 
 // Permits implements control.Cluster.
 func (m *membership) Permits(permit uint64) bool { return m.users.permits(permit) }
 
-// Sessions implements control.Cluster.
-func (m *membership) Sessions() (sessions []control.Session) {
+// EachSession implements control.Cluster.
+func (m *membership) EachSession(visit func(nodeID, session uint64)) {
 	for _, n := range m.sessions.order {
-		sessions = append(sessions, control.Session{NodeID: n.id, Number: n.session, Proxy: m.isProxy(n), Ended: n.ended, Support: n.support})
+		if !m.isProxy(n) {
+			visit(n.id, n.session)
+		}
 	}
-	return sessions
 }

@@ -1,7 +1,6 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -99,8 +98,6 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.authChanges.asked(n, b.Auth)
 	case *placementpb.ToSequencer_Upgrade:
 		s.version.asked(n, b.Upgrade)
-	case *placementpb.ToSequencer_VersionReport:
-		s.version.reported(n, b.VersionReport)
 	case *placementpb.ToSequencer_Alarm:
 		s.alarms.asked(n, b.Alarm)
 	case *placementpb.ToSequencer_Node:
@@ -204,8 +201,7 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer, sub *placementpb.Subsc
 		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE)
 		return
 	}
-	support := control.Support{Max: placementpb.Version(sub.MaxVersion), Stored: placementpb.Version(sub.StoredVersion)}
-	if support.Max < s.version.committed.Number() {
+	if placementpb.Version(sub.MaxVersion) < s.version.committed.Number() {
 		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
 		return
 	}
@@ -218,9 +214,8 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer, sub *placementpb.Subsc
 		}
 		return
 	}
-	n.support, n.incarnation = support, incarnation
+	n.maxVersion, n.incarnation = placementpb.Version(sub.MaxVersion), incarnation
 	n.revokes, n.replica = sub.RevokesLeases, sub.MetaReplica
-	s.control.Upgrade.RaiseIfPrepared()
 	s.membership.heard(n)
 	s.sessionOver(n)
 	if s.phase == serving {

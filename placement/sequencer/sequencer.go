@@ -77,7 +77,7 @@ func (s *Sequencer) reset() {
 	}
 	s.directory.init()
 	s.changes.init()
-	s.control = control.New(s.cfg.Config, controlledCluster{&s.core, &s.membership, &s.version}, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
+	s.control = control.New(s.cfg.Config, controlledCluster{&s.core, &s.membership}, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
 	s.control.Tasks.SetRunner(s.wakeTaskRunner)
 	s.load(meta.New())
 }
@@ -132,7 +132,7 @@ func (s *Sequencer) bootstrap() {
 // restored or migrated cluster comes first, and then a pending bump.
 func (s *Sequencer) start() {
 	if s.version.proposed.Number() < s.cfg.minVersion {
-		s.version.ProposeVersion(s.cfg.minVersion)
+		s.version.raise(s.cfg.minVersion)
 	}
 	if s.bumpPending {
 		s.bump()
@@ -180,7 +180,6 @@ func (s *Sequencer) maybeServe() {
 	s.times.flush() // Before any grant, so that no new revision shares a predecessor's uncertain date.
 	// First cuts go before answers.
 	s.flushCuts()
-	s.control.Upgrade.RaiseIfPrepared()
 	s.release()
 	// A range that opens may be split at once, which changes the directory.
 	var ranges []*ledger

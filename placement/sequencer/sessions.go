@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -34,8 +33,8 @@ type node struct {
 	began bool
 	// revokes: it revokes leases when it is asked to.
 	revokes bool
-	// support is what it has said of cluster versions.
-	support control.Support
+	// maxVersion is the highest cluster version that it supports, 0 before its first session.
+	maxVersion placementpb.Version
 	// replica of the meta group that the node has and that looks at check_term, 0: none.
 	replica uint64
 	// probe is that of the message being judged, or 0. unconfirmed is the highest one that an

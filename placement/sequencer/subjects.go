@@ -83,7 +83,7 @@ func (s *Sequencer) fillCut(n *node, cut *placementpb.Cut) {
 		return
 	}
 	s.authentication.fill(cut, n.cut)
-	s.version.fill(cut, n.cut)
+	cut.ClusterVersion = s.version.forCut(cut, n.cut)
 	s.alarms.fill(cut, n.cut)
 	cut.Backup = s.backup.forCut(cut, n.cut)
 	cut.Holds = s.holds.forCut(cut, n.cut)

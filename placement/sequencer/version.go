@@ -14,8 +14,6 @@ type clusterVersion struct {
 	*core
 	replicated[*placementpb.ClusterVersion]
 	endSession func(n *node, session uint64)
-	// stepChanged numbers the newest step of an upgrade among all changes.
-	stepChanged uint64
 }
 
 // reached reports whether a version, or a higher one, is committed.
@@ -23,25 +21,22 @@ func (v *clusterVersion) reached(version placementpb.Version) bool {
 	return v.committed.Number() >= version
 }
 
-// fill puts the version and the step into a first cut, and into another if they changed after the number.
-func (v *clusterVersion) fill(cut *placementpb.Cut, after uint64) {
-	if cut.First || v.stepChanged > after {
-		cut.Upgrade = v.control.Upgrade.Step()
-	}
-	cut.ClusterVersion = v.forCut(cut, after)
-}
+// A sequencer that serves has committed the only version that this release supports. A release with two must first
+// learn to raise the version while it serves (docs/internals/formats.md), so this does not compile for one.
+const _ = placementpb.MinVersion - placementpb.MaxVersion
 
-// asked takes a request to upgrade. The answer follows the cut that tells the nodes of a new version.
+// asked answers a request to upgrade, for which nothing is left to do. The answer follows the cut with the version.
 func (v *clusterVersion) asked(n *node, r *placementpb.UpgradeRequest) {
-	v.speech.replyInOrder(n, v.speech.to(n, &placementpb.FromSequencer_Upgrade{Upgrade: v.control.Upgrade.Ask(r)}), 0)
+	result := &placementpb.UpgradeResult{Id: r.Id}
+	if !v.reached(placementpb.Version(r.Version)) {
+		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	}
+	v.speech.replyInOrder(n, v.speech.to(n, &placementpb.FromSequencer_Upgrade{Upgrade: result}), 0)
 }
 
-// AnnounceUpgrade implements control.Cluster.
-func (v *clusterVersion) AnnounceUpgrade() { v.stepChanged = v.changes.publish() }
-
-// ProposeVersion proposes a higher version. An existing token secret stays, and so do all logins. The first secret
+// raise proposes a higher version. An existing token secret stays, and so do all logins. The first secret
 // also gives the cluster its incarnation.
-func (v *clusterVersion) ProposeVersion(version placementpb.Version) {
+func (v *clusterVersion) raise(version placementpb.Version) {
 	secret, incarnation := v.proposed.GetTokenSecret(), v.proposed.GetIncarnation()
 	if secret == nil {
 		secret = v.cfg.NewSecret()
@@ -62,17 +57,10 @@ func (v *clusterVersion) propose(record *placementpb.ClusterVersion) {
 	v.proposed = record
 	v.proposals.propose(&placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}, func() {
 		for _, n := range v.sessions.order {
-			if !n.ended && n.support.Lacks(record.Number()) {
+			if !n.ended && n.maxVersion != 0 && n.maxVersion < record.Number() {
 				v.endSession(n, n.session)
 			}
 		}
 		v.commit(record, &v.changes)
 	})
-}
-
-// reported takes a node's answer to a step.
-func (v *clusterVersion) reported(n *node, r *placementpb.VersionReport) {
-	n.support.Attempt = r.Attempt
-	n.support.Stored = placementpb.Version(r.StoredVersion)
-	v.control.Upgrade.RaiseIfPrepared()
 }
