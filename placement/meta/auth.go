@@ -18,7 +18,7 @@ func (s *State) changeAuth(e *entry, c *placementpb.AuthChange) error {
 		return e.invalid("change of authentication: %v", err)
 	}
 	s.auth = next
-	s.dropLimits(e, PolicyAfterAuth(s.policy, c))
+	s.dropLimit(e, c.GetDeleteUser().GetName())
 	s.dropFloor(e, c)
 	switch tenant, move := s.Moves.Apply(c); {
 	case move != nil:
@@ -36,7 +36,11 @@ func (s *State) replaceAuth(e *entry, users *auth.State) {
 	e.dropAuth(s.auth.Snapshot())
 	authRows(users.Snapshot(), e.set)
 	s.auth = users
-	s.dropLimits(e, PolicyForUsers(s.policy, users))
+	for _, l := range s.policy.Limits {
+		if users.User(l.User) == nil {
+			s.dropLimit(e, l.User)
+		}
+	}
 }
 
 func (e *entry) dropAuth(rows *placementpb.AuthSnapshot) {

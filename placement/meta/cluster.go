@@ -39,21 +39,6 @@ func (e *entry) setHeader(h *Header) {
 	})
 }
 
-// bootstrap is the first command of a cluster.
-func (s *State) bootstrap(e *entry, b *placementpb.Bootstrap) error {
-	if wrong := checkNodes(b.Nodes); wrong != "" {
-		return e.invalid("bootstrap with %s", wrong)
-	}
-	if err := s.directory.bootstrap(e, b); err != nil {
-		return err
-	}
-	s.nodes = b.Nodes
-	for _, n := range b.Nodes {
-		e.setNode(n)
-	}
-	return nil
-}
-
 func (h *Header) raiseBound(e *entry, c *placementpb.RaiseBound) error {
 	if c.Bound <= h.Bound {
 		return e.invalid("raise of bound %d to %d", h.Bound, c.Bound)

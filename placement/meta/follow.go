@@ -11,16 +11,6 @@ import (
 // Follow returns the follow state, or nil. The result is immutable.
 func (s *State) Follow() *placementpb.FollowState { return s.follow }
 
-// PolicyForUsers returns the policy without the limits of users that do not exist. It returns p if
-// there are none.
-func PolicyForUsers(p *placementpb.Policy, users *auth.State) *placementpb.Policy {
-	gone := func(l *placementpb.UserLimit) bool { return users.User(l.User) == nil }
-	if !slices.ContainsFunc(p.GetLimits(), gone) {
-		return p
-	}
-	return &placementpb.Policy{Quotas: p.Quotas, Limits: slices.DeleteFunc(slices.Clone(p.Limits), gone)}
-}
-
 // applyFollow changes several parts of the state, so that a revision, its data and its leases commit together (R14).
 func (s *State) applyFollow(e *entry, c *placementpb.FollowCommand) error {
 	if err := s.checkFollow(e, c); err != nil {
@@ -38,7 +28,7 @@ func (s *State) applyFollow(e *entry, c *placementpb.FollowCommand) error {
 	}
 	if c.State != nil {
 		if !s.follow.ReadOnly() && c.State.ReadOnly() {
-			s.leases.forgetCheckpoints(e)
+			s.forgetCheckpoints(e)
 		}
 		s.follow = c.State
 		e.set(rowKey(followRow), c.State)
@@ -51,19 +41,19 @@ func (s *State) applyFollow(e *entry, c *placementpb.FollowCommand) error {
 	}
 	e.setHeader(&s.Header)
 	for _, l := range c.Leases {
-		if s.leases.all[l.Lease] == nil {
-			s.leases.all[l.Lease] = &Lease{}
+		if s.leases[l.Lease] == nil {
+			s.leases[l.Lease] = &Lease{}
 		}
-		s.leases.all[l.Lease].TTL, s.leases.all[l.Lease].Tenant = l.Ttl, l.Tenant
-		e.setLease(l.Lease, s.leases.all[l.Lease])
+		s.leases[l.Lease].TTL, s.leases[l.Lease].Tenant = l.Ttl, l.Tenant
+		e.setLease(l.Lease, s.leases[l.Lease])
 	}
 	if c.Transaction != nil {
-		if err := s.directory.transaction(e, c.Transaction); err != nil {
+		if err := s.transaction(e, c.Transaction); err != nil {
 			return err
 		}
 	}
 	for _, id := range c.DropLeases {
-		s.leases.revoke(e, id)
+		s.revokeLease(e, id)
 	}
 	return nil
 }
@@ -93,13 +83,13 @@ func (s *State) checkFollow(e *entry, c *placementpb.FollowCommand) error {
 		added[l.Lease] = true
 	}
 	for _, p := range c.Transaction.GetParticipants() {
-		unknown := func(id int64) bool { return s.leases.all[id] == nil && !added[id] }
+		unknown := func(id int64) bool { return s.leases[id] == nil && !added[id] }
 		if r := s.Range(p.RangeId); r == nil || !r.Active || r.Desc.Epoch != p.Epoch || slices.ContainsFunc(p.Leases, unknown) {
 			return e.invalid("ingest at %d: participant r%d epoch %d", c.Revision, p.RangeId, p.Epoch)
 		}
 	}
 	for i, id := range c.DropLeases {
-		if s.leases.all[id] == nil || i > 0 && id <= c.DropLeases[i-1] {
+		if s.leases[id] == nil || i > 0 && id <= c.DropLeases[i-1] {
 			return e.invalid("ingest drops lease %x", uint64(id))
 		}
 	}
@@ -107,18 +97,17 @@ func (s *State) checkFollow(e *entry, c *placementpb.FollowCommand) error {
 }
 
 // forgetCheckpoints gives all leases their whole TTL. No checkpoint is made while read-only.
-func (ls *leases) forgetCheckpoints(e *entry) {
-	all := ls.all
+func (s *State) forgetCheckpoints(e *entry) {
 	var noted []int64
 	// In any order: sorted below.
-	for id, l := range all {
+	for id, l := range s.leases {
 		if l.Remaining != 0 {
 			noted = append(noted, id)
 		}
 	}
 	slices.Sort(noted)
 	for _, id := range noted {
-		all[id].Remaining = 0
-		e.setLease(id, all[id])
+		s.leases[id].Remaining = 0
+		e.setLease(id, s.leases[id])
 	}
 }

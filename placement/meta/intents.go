@@ -20,13 +20,13 @@ func EndsIntent(before *rangepb.RangeDescriptor, in *placementpb.ReplicaIntent, 
 
 // changeReplicas ends and begins intents. A range with an intent is active, and is neither
 // split nor deactivated until the intent has ended.
-func (d *directory) changeReplicas(e *entry, c *placementpb.ChangeReplicas) error {
+func (s *State) changeReplicas(e *entry, c *placementpb.ChangeReplicas) error {
 	changed := map[uint64]*Range{}
 	var order []uint64
 	// edit returns a copy, so that an invalid command changes nothing.
 	edit := func(id uint64) *Range {
-		if changed[id] == nil && d.ranges[id] != nil {
-			changed[id], order = new(*d.ranges[id]), append(order, id)
+		if changed[id] == nil && s.ranges[id] != nil {
+			changed[id], order = new(*s.ranges[id]), append(order, id)
 		}
 		return changed[id]
 	}
@@ -48,8 +48,8 @@ func (d *directory) changeReplicas(e *entry, c *placementpb.ChangeReplicas) erro
 		r.Intent = in
 	}
 	for _, id := range order {
-		*d.ranges[id] = *changed[id]
-		e.setRange(d.ranges[id])
+		*s.ranges[id] = *changed[id]
+		e.setRange(s.ranges[id])
 	}
 	return nil
 }

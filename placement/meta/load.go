@@ -57,29 +57,29 @@ func (l loader) take(r row) error {
 		return decode(r, 0, l.loadHeader)
 	case rangeRow:
 		return decode(r, 1, func(m *placementpb.MetaRange) error {
-			return cmp.Or(r.has(m.Desc.GetRangeId()), l.directory.loadRange(m))
+			return cmp.Or(r.has(m.Desc.GetRangeId()), l.loadRange(m))
 		})
 	case decidedRow:
 		return decode(r, 2, func(m *placementpb.Decided) error {
-			of := l.directory.loading(m.RangeId)
+			of := l.loading(m.RangeId)
 			of.Decided = append(of.Decided, m)
 			return r.has(m.RangeId, m.MetaIndex)
 		})
 	case formerEndRow:
 		return decode(r, 2, func(m *placementpb.MetaFormerEnd) error {
-			of := l.directory.loading(m.RangeId)
+			of := l.loading(m.RangeId)
 			of.Ends = append(of.Ends, FormerEnd{m.Epoch, m.End})
 			return r.has(m.RangeId, m.Epoch)
 		})
 	case formerRangeRow:
 		return decode(r, 1, func(m *rangepb.RangeDescriptor) error {
-			return cmp.Or(r.has(m.RangeId), l.directory.loadFormerRange(m))
+			return cmp.Or(r.has(m.RangeId), l.loadFormerRange(m))
 		})
 	case leaseRow:
-		return decode(r, 1, func(m *placementpb.MetaLease) error { return cmp.Or(r.has(uint64(m.Lease)), l.leases.loadLease(m)) })
+		return decode(r, 1, func(m *placementpb.MetaLease) error { return cmp.Or(r.has(uint64(m.Lease)), l.loadLease(m)) })
 	case leasePairRow:
 		return decode(r, 2, func(m *placementpb.MetaLeasePair) error {
-			return cmp.Or(r.has(uint64(m.Lease), m.RangeId), l.leases.loadPair(m))
+			return cmp.Or(r.has(uint64(m.Lease), m.RangeId), l.loadPair(m))
 		})
 	case authRow:
 		return decodeInto(r, &l.users.Header)
@@ -108,7 +108,7 @@ func (l loader) take(r row) error {
 			return cmp.Or(r.has(uint64(uint32(m.Kind)), m.MemberId), l.loadAlarm(m))
 		})
 	case nodeRow:
-		return decode(r, 1, func(m *placementpb.Node) error { l.nodes = append(l.nodes, m); return r.has(m.NodeId) })
+		return decodeOnto(r, 1, &l.members.Nodes, func(m *placementpb.Node) error { return r.has(m.NodeId) })
 	case timeRow:
 		return decode(r, 1, func(m *placementpb.RevisionTimes) error { return l.loadMark(r, m) })
 	case versionRow:
@@ -116,7 +116,7 @@ func (l loader) take(r row) error {
 	case fastRow:
 		return decode(r, 0, func(m *placementpb.FastRanges) error { l.fast = m; return checkFastRanges(m) })
 	case membershipRow:
-		return decodeInto(r, &l.membership)
+		return decodeInto(r, &l.members.Header)
 	case followRow:
 		return decodeInto(r, &l.follow)
 	case backupRow:
@@ -182,8 +182,8 @@ func (l loader) finish() (err error) {
 	if l.auth, err = auth.FromSnapshot(l.users); err != nil {
 		return corruptState("authentication: %v", err)
 	}
-	if err := l.directory.check(); err != nil {
+	if err := l.checkDirectory(); err != nil {
 		return err
 	}
-	return cmp.Or(l.leases.check(), l.checkMembers(), l.sortPolicy(), l.checkFloors())
+	return cmp.Or(l.checkLeases(), l.checkMembers(), l.sortPolicy(), l.checkFloors())
 }

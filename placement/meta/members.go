@@ -9,9 +9,7 @@ import (
 )
 
 // Members returns the members with their generation. The result is immutable.
-func (s *State) Members() *placementpb.NodeList {
-	return &placementpb.NodeList{Nodes: s.nodes, Header: s.membership}
-}
+func (s *State) Members() *placementpb.NodeList { return s.members }
 
 // changeMembers adds, changes and removes members. Generations follow each other without a gap, a removed id never
 // returns, and no two members ever have the same meta replica id.
@@ -38,7 +36,7 @@ func (s *State) changeMembers(e *entry, next *placementpb.NodeList) error {
 			e.setNode(n)
 		}
 	}
-	s.nodes, s.membership = next.Nodes, next.Header
+	s.members = next
 	e.set(rowKey(membershipRow), next.Header)
 	return nil
 }
@@ -67,8 +65,8 @@ func CheckMembers(l *placementpb.NodeList) string {
 
 // checkMembers verifies the loaded members. Before their first change, only a restore with settings gives them a header.
 func (s *State) checkMembers() error {
-	wrong := checkNodes(s.nodes)
-	if h := s.membership; h != nil && (h.Settings == nil || !proto.Equal(h, &placementpb.MembershipHeader{Settings: h.Settings})) {
+	wrong := checkNodes(s.members.Nodes)
+	if h := s.members.Header; h != nil && (h.Settings == nil || !proto.Equal(h, &placementpb.MembershipHeader{Settings: h.Settings})) {
 		wrong = CheckMembers(s.Members())
 	}
 	if wrong != "" {

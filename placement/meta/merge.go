@@ -15,13 +15,13 @@ import (
 // FormerRanges returns the ranges that were merged away and that lease pairs still name, by id. They are kept
 // so that a merge rewrites no pairs. Only Desc and Ends are set. The caller must not modify them.
 func (s *State) FormerRanges() []*Range {
-	return slices.SortedFunc(maps.Values(s.directory.former), func(a, b *Range) int { return cmp.Compare(a.Desc.RangeId, b.Desc.RangeId) })
+	return slices.SortedFunc(maps.Values(s.former), func(a, b *Range) int { return cmp.Compare(a.Desc.RangeId, b.Desc.RangeId) })
 }
 
 // merge extends a range over its right neighbour; its leader gets the entry (R11). The right
 // range's decided entries go with it: all of its replicas have applied them.
-func (d *directory) merge(e *entry, m *placementpb.Merge) error {
-	left, right := d.ranges[m.Merged.GetRangeId()], d.ranges[m.Right.GetRangeId()]
+func (s *State) merge(e *entry, m *placementpb.Merge) error {
+	left, right := s.ranges[m.Merged.GetRangeId()], s.ranges[m.Right.GetRangeId()]
 	switch {
 	case left == nil || right == nil || !left.Active:
 		return e.invalid("merge of r%d and r%d: one is unknown, or the first is inactive", m.Merged.GetRangeId(), m.Right.GetRangeId())
@@ -29,35 +29,33 @@ func (d *directory) merge(e *entry, m *placementpb.Merge) error {
 		return e.invalid("merge of r%d and r%d, whose replicas are changing", m.Merged.RangeId, m.Right.RangeId)
 	case !proto.Equal(right.Desc, m.Right) || !m.Extends(left.Desc):
 		return e.invalid("merge of %v and %v into %v", left.Desc, right.Desc, m)
-	case m.Revision > d.header.Bound:
-		return e.invalid("merge of r%d at %d over the bound %d", m.Merged.RangeId, m.Revision, d.header.Bound)
+	case m.Revision > s.Bound:
+		return e.invalid("merge of r%d at %d over the bound %d", m.Merged.RangeId, m.Revision, s.Bound)
 	}
-	decided := m.Decided()
-	decided.MetaIndex = e.index
-	d.keepEnd(e, left)
-	left.Desc, left.Decided = m.Merged, append(left.Decided, decided)
+	s.keepEnd(e, left)
+	left.Desc = m.Merged
 	e.setRange(left)
-	e.setDecided(decided)
+	e.decide(left, m.Decided())
 
 	id := right.Desc.RangeId
-	delete(d.ranges, id)
+	delete(s.ranges, id)
 	e.drop(rowKey(rangeRow, id))
 	for _, entry := range right.Decided {
 		e.drop(rowKey(decidedRow, id, entry.MetaIndex))
 	}
-	if d.leases.pairs[id] == 0 {
+	if s.pairs[id] == 0 {
 		dropEnds(e, right)
 		return nil
 	}
-	d.former[id] = &Range{Desc: right.Desc, Ends: right.Ends}
+	s.former[id] = &Range{Desc: right.Desc, Ends: right.Ends}
 	e.set(rowKey(formerRangeRow, id), right.Desc)
 	return nil
 }
 
 // unnamed says that no lease pair names a range any more.
-func (d *directory) unnamed(e *entry, id uint64) {
-	if r := d.former[id]; r != nil {
-		delete(d.former, id)
+func (s *State) unnamed(e *entry, id uint64) {
+	if r := s.former[id]; r != nil {
+		delete(s.former, id)
 		e.drop(rowKey(formerRangeRow, id))
 		dropEnds(e, r)
 	}
@@ -70,20 +68,20 @@ func dropEnds(e *entry, r *Range) {
 }
 
 // loadFormerRange runs after the range's former ends are loaded.
-func (d *directory) loadFormerRange(desc *rangepb.RangeDescriptor) error {
-	of := d.loading(desc.RangeId)
+func (s *State) loadFormerRange(desc *rangepb.RangeDescriptor) error {
+	of := s.loading(desc.RangeId)
 	if len(of.Decided) > 0 {
 		return fmt.Errorf("former range r%d with %d decided entries", desc.RangeId, len(of.Decided))
 	}
-	delete(d.ranges, desc.RangeId)
-	of.Desc, d.former[desc.RangeId] = desc, of
+	delete(s.ranges, desc.RangeId)
+	of.Desc, s.former[desc.RangeId] = desc, of
 	return nil
 }
 
-func (d *directory) checkFormer() error {
+func (s *State) checkFormer() error {
 	// In any order: it only decides which of several faults is named.
-	for id := range d.former {
-		if d.ranges[id] != nil || id >= d.header.NextRangeID || d.leases.pairs[id] == 0 {
+	for id := range s.former {
+		if s.ranges[id] != nil || id >= s.NextRangeID || s.pairs[id] == 0 {
 			return corruptState("former range r%d is in the directory, was never in it, or has no lease", id)
 		}
 	}

@@ -30,7 +30,7 @@ func (m *machine) wantSpans(lease int64, want ...string) {
 	for _, p := range m.state.Lease(lease).Pairs {
 		r := m.state.Range(p.RangeID)
 		if r == nil {
-			r = m.state.directory.former[p.RangeID]
+			r = m.state.former[p.RangeID]
 		}
 		span := SpanAt(r.Desc, r.Ends, p.Epoch)
 		got = append(got, string(span.Start)+"-"+string(span.End))

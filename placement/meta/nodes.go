@@ -94,7 +94,7 @@ func checkNode(n *placementpb.Node) string {
 }
 
 // Nodes returns the members of the cluster.
-func (s *State) Nodes() Nodes { return s.nodes }
+func (s *State) Nodes() Nodes { return s.members.Nodes }
 
 // checkNodes says whether they are a list by id.
 func checkNodes(all []*placementpb.Node) string {
@@ -110,11 +110,11 @@ func checkNodes(all []*placementpb.Node) string {
 }
 
 func (s *State) registerNode(e *entry, n *placementpb.Node) error {
-	next, record, refusal := s.nodes.Register(n)
+	next, record, refusal := s.Nodes().Register(n)
 	if record == nil {
 		return e.invalid("registration of node %x, refused for %s", n.GetNodeId(), refusal)
 	}
-	s.nodes = next
+	s.members = &placementpb.NodeList{Nodes: next, Header: s.members.Header}
 	e.setNode(record)
 	return nil
 }

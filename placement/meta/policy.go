@@ -36,16 +36,6 @@ func ChangePolicy(p *placementpb.Policy, c *placementpb.PolicyChange, users *aut
 	return next, nil
 }
 
-// PolicyAfterAuth returns the policy without the limit of a user that the change deletes. It
-// returns p if there is none.
-func PolicyAfterAuth(p *placementpb.Policy, c *placementpb.AuthChange) *placementpb.Policy {
-	at, found := p.FindLimit(c.GetDeleteUser().GetName())
-	if !found {
-		return p
-	}
-	return &placementpb.Policy{Quotas: p.Quotas, Limits: replaced(p.Limits, at, true)}
-}
-
 // replaced returns a copy of list with items at a position, instead of what was found there.
 func replaced[T any](list []T, at int, found bool, items ...T) []T {
 	if found {
@@ -185,17 +175,12 @@ func (s *State) changePolicy(e *entry, c *placementpb.PolicyChange) error {
 	return nil
 }
 
-// dropLimits takes the policy after users were deleted.
-func (s *State) dropLimits(e *entry, next *placementpb.Policy) {
-	if next == s.policy {
-		return
+// dropLimit drops the limit of a deleted user. If it had none, the policy stays the same value.
+func (s *State) dropLimit(e *entry, user string) {
+	if at, found := s.policy.FindLimit(user); found {
+		s.policy = &placementpb.Policy{Quotas: s.policy.Quotas, Limits: replaced(s.policy.Limits, at, true)}
+		e.drop(namedRow(limitRow, []byte(user)))
 	}
-	for _, l := range s.policy.Limits {
-		if next.LimitOf(l.User) == nil {
-			e.drop(namedRow(limitRow, []byte(l.User)))
-		}
-	}
-	s.policy = next
 }
 
 func (e *entry) setPolicy(p *placementpb.Policy) {

@@ -9,6 +9,8 @@ package meta
 
 import (
 	"fmt"
+	"maps"
+	"math"
 
 	"google.golang.org/protobuf/proto"
 
@@ -36,30 +38,41 @@ type State struct {
 	// Moves are the follow states of tenants (R19).
 	Moves tenancy.MoveStates
 
-	directory directory
-	leases    leases
-	auth      *auth.State
-	floors    placementpb.Floors
-	policy    *placementpb.Policy
-	alarms    Alarms
-	nodes     Nodes
+	// The spans of ranges tile the keyspace once the cluster is bootstrapped, and all ids are below the next one.
+	// former are the ranges that were merged away, while lease pairs name them.
+	ranges, former map[uint64]*Range
+	// A lease has at most one pair of each range, current or former. pairs counts those that name a range.
+	leases map[int64]*Lease
+	pairs  map[uint64]int
+
+	auth    *auth.State
+	floors  placementpb.Floors
+	policy  *placementpb.Policy
+	alarms  Alarms
+	members *placementpb.NodeList
 	// These are nil until their first command.
-	membership *placementpb.MembershipHeader
-	version    *placementpb.ClusterVersion
-	fast       *placementpb.FastRanges
-	backup     *placementpb.BackupState
-	follow     *placementpb.FollowState
+	version *placementpb.ClusterVersion
+	fast    *placementpb.FastRanges
+	backup  *placementpb.BackupState
+	follow  *placementpb.FollowState
 }
 
 // New returns the state before Bootstrap.
 func New() *State {
-	s := &State{
+	return &State{
 		Header: Header{Compacted: NeverCompacted, NextRangeID: 1},
-		Moves:  tenancy.MoveStates{}, auth: auth.New(), floors: placementpb.Floors{}, policy: &placementpb.Policy{},
+		ranges: map[uint64]*Range{}, former: map[uint64]*Range{}, leases: map[int64]*Lease{}, pairs: map[uint64]int{},
+		Moves: tenancy.MoveStates{}, auth: auth.New(), floors: placementpb.Floors{}, policy: &placementpb.Policy{}, members: &placementpb.NodeList{},
 	}
-	s.directory = directory{header: &s.Header, ranges: map[uint64]*Range{}, former: map[uint64]*Range{}, leases: &s.leases}
-	s.leases = leases{directory: &s.directory, all: map[int64]*Lease{}, pairs: map[uint64]int{}}
-	return s
+}
+
+// Draft returns a copy that has no ranges, leases, dates or bound. The commands that need none of those apply to
+// it as they will to s, so the sequencer learns from it what its proposals lead to (R0).
+func (s *State) Draft() *State {
+	d := *s
+	d.ranges, d.former, d.leases, d.pairs, d.Times, d.Bound = nil, nil, nil, nil, nil, math.MaxInt64
+	d.floors, d.Moves = maps.Clone(s.floors), maps.Clone(s.Moves)
+	return &d
 }
 
 // Backup returns the progress of scheduled backups, or nil. The result is immutable.
@@ -132,27 +145,27 @@ func (s *State) apply(e *entry, cmd placementpb.Command) error {
 	case *placementpb.MetaCommand_RaiseFloors:
 		return s.raiseFloors(e, c.RaiseFloors)
 	case *placementpb.MetaCommand_Activate:
-		return s.directory.activate(e, c.Activate)
+		return s.activate(e, c.Activate)
 	case *placementpb.MetaCommand_Deactivate:
-		return s.directory.deactivate(e, c.Deactivate)
+		return s.deactivate(e, c.Deactivate)
 	case *placementpb.MetaCommand_Transaction:
-		return s.directory.transaction(e, c.Transaction)
+		return s.transaction(e, c.Transaction)
 	case *placementpb.MetaCommand_Reported:
-		return s.directory.reported(e, c.Reported)
+		return s.reported(e, c.Reported)
 	case *placementpb.MetaCommand_Split:
-		return s.directory.split(e, c.Split)
+		return s.split(e, c.Split)
 	case *placementpb.MetaCommand_PinBoundary:
-		return s.directory.pinBoundary(e, c.PinBoundary)
+		return s.pinBoundary(e, c.PinBoundary)
 	case *placementpb.MetaCommand_Merge:
-		return s.directory.merge(e, c.Merge)
+		return s.merge(e, c.Merge)
 	case *placementpb.MetaCommand_ChangeReplicas:
-		return s.directory.changeReplicas(e, c.ChangeReplicas)
+		return s.changeReplicas(e, c.ChangeReplicas)
 	case *placementpb.MetaCommand_GrantLeases:
-		return s.leases.grant(e, c.GrantLeases)
+		return s.grantLeases(e, c.GrantLeases)
 	case *placementpb.MetaCommand_RecordLeases:
-		return s.leases.record(e, c.RecordLeases)
+		return s.recordLeases(e, c.RecordLeases)
 	case *placementpb.MetaCommand_CheckpointLeases:
-		return s.leases.checkpoint(e, c.CheckpointLeases)
+		return s.checkpointLeases(e, c.CheckpointLeases)
 	case *placementpb.MetaCommand_Auth:
 		return s.changeAuth(e, c.Auth)
 	case *placementpb.MetaCommand_Policy:

@@ -14,16 +14,12 @@ import (
 // before it, and no refusal rests on what may never be committed (I6).
 type alarms struct {
 	*core
-	replicated[meta.Alarms]
-	// noSpace: NOSPACE is among the committed ones, for whatever member.
-	noSpace bool
+	// barrier is the number of the newest proposal that changes them.
+	barrier uint64
 }
 
-func (a *alarms) fill(cut *placementpb.Cut, after uint64) {
-	if a.belongsIn(cut, after) {
-		cut.Alarms = a.committed.List()
-	}
-}
+// noSpace reports whether NOSPACE is committed, for whatever member.
+func (a *alarms) noSpace() bool { return a.committed.Alarms().NoSpace() }
 
 // asked raises or disarms an alarm, or says which are raised (etcd/MA1). What needs no
 // change is answered in order with what is under way (I6), by an S that still leads.
@@ -31,9 +27,9 @@ func (a *alarms) asked(n *node, r *placementpb.AlarmRequest) {
 	disarm := r.Action == placementpb.AlarmAction_ALARM_ACTION_DISARM
 	result := &placementpb.AlarmResult{Id: r.Id}
 	answer := &placementpb.FromSequencer_Alarm{Alarm: result}
-	next, changes := a.proposed, false
+	next, changes := a.proposed.Alarms(), false
 	if disarm || r.Action == placementpb.AlarmAction_ALARM_ACTION_RAISE {
-		next, changes = a.proposed.Change(r.Alarm, disarm)
+		next, changes = a.proposed.Alarms().Change(r.Alarm, disarm)
 		switch {
 		case r.Alarm.GetKind() == 0:
 			result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_INVALID
@@ -43,13 +39,13 @@ func (a *alarms) asked(n *node, r *placementpb.AlarmRequest) {
 	}
 	if result.Refused || !changes {
 		if !result.Refused {
-			result.Alarms = a.proposed.List()
+			result.Alarms = a.proposed.Alarms().List()
 		}
 		a.speech.answer(n, answer, a.barrier)
 		return
 	}
 	by := askerOf(n, r.Id)
-	a.propose(&placementpb.AlarmChange{Alarm: r.Alarm, Disarm: disarm}, next, func() {
+	a.barrier = a.change(&placementpb.MetaCommand_Alarm{Alarm: &placementpb.AlarmChange{Alarm: r.Alarm, Disarm: disarm}}, func() {
 		result.Changed, result.Alarms = true, next.List()
 		a.speech.acknowledge(by, answer)
 	})
@@ -57,21 +53,11 @@ func (a *alarms) asked(n *node, r *placementpb.AlarmRequest) {
 
 // disarmMember proposes to disarm all alarms of a member.
 func (a *alarms) disarmMember(member uint64) {
-	for _, alarm := range a.proposed {
+	for _, alarm := range a.proposed.Alarms() {
 		if alarm.MemberId == member {
-			next, _ := a.proposed.Change(alarm, true)
-			a.propose(&placementpb.AlarmChange{Alarm: alarm, Disarm: true}, next, func() {})
+			a.barrier = a.change(&placementpb.MetaCommand_Alarm{Alarm: &placementpb.AlarmChange{Alarm: alarm, Disarm: true}})
 		}
 	}
-}
-
-// propose proposes the change that leads to next, and calls done when that is published.
-func (a *alarms) propose(c *placementpb.AlarmChange, next meta.Alarms, done func()) {
-	a.proposed = next
-	a.barrier = a.proposals.propose(&placementpb.MetaCommand_Alarm{Alarm: c}, func() {
-		a.commit(next, &a.changes)
-		a.noSpace = next.NoSpace()
-	}, done)
 }
 
 // withoutRoom refuses the writes of a request that put something.

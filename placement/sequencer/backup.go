@@ -7,10 +7,7 @@ import (
 )
 
 // backupProgress is the progress of scheduled backups.
-type backupProgress struct {
-	*core
-	replicated[*placementpb.BackupState]
-}
+type backupProgress struct{ *core }
 
 // reported proposes what a report changes. Only the sequencer's own node takes backups, so a report
 // of another node is a former sequencer's, and may be older than the state.
@@ -18,8 +15,7 @@ func (b *backupProgress) reported(n *node, r *placementpb.BackupReport) {
 	if n.id != b.speech.voters.self || placementpb.CheckBackupURL(r.GetUrl()) != nil {
 		return
 	}
-	if next := b.proposed.After(r, n.id); !proto.Equal(next, b.proposed) {
-		b.proposed = next
-		b.proposals.propose(&placementpb.MetaCommand_Backup{Backup: next}, func() { b.commit(next, &b.changes) })
+	if next := b.proposed.Backup().After(r, n.id); !proto.Equal(next, b.proposed.Backup()) {
+		b.change(&placementpb.MetaCommand_Backup{Backup: next})
 	}
 }

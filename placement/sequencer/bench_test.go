@@ -40,6 +40,14 @@ func benchmarkSequencer(b *testing.B, ranges int) *Sequencer {
 	return s
 }
 
+// applyAtOnce applies a proposal to the state with which s leads.
+func applyAtOnce(s *Sequencer, cmd *placementpb.MetaCommand) {
+	if _, err := s.committed.Apply(1, cmd.Epoch, cmd); err != nil {
+		panic(err)
+	}
+	s.Applied(1, cmd)
+}
+
 // benchmarkCommit applies all that S proposes at once.
 func benchmarkCommit(s *Sequencer) {
 	for {
@@ -48,7 +56,7 @@ func benchmarkCommit(s *Sequencer) {
 			return
 		}
 		for _, cmd := range append([]*placementpb.MetaCommand(nil), out.Proposals...) {
-			s.Applied(1, cmd)
+			applyAtOnce(s, cmd)
 		}
 	}
 }

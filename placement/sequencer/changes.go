@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -29,8 +30,10 @@ type changes struct {
 	// quietTicks counts the ticks since the change with the number ticked.
 	quietTicks int
 	ticked     uint64
-	// removals are the ranges that have left the directory and that some node has not heard of.
+	// These are the committed changes that some node has not heard of. removals are the ranges that have left the directory.
 	removals unsent[uint64]
+	auth     unsent[*placementpb.AuthChange]
+	floors   unsent[*placementpb.Floor]
 	round    recentChanges
 }
 
@@ -103,18 +106,19 @@ func (c *changes) tick() {
 	}
 }
 
-// forgetSent drops the removals that every node has been sent.
+// forgetSent drops the changes that every node has been sent.
 func (c *changes) forgetSent() {
 	c.told = max(c.told, c.sent)
 	c.removals.forget(c.sent)
+	c.auth.forget(c.sent)
+	c.floors.forget(c.sent)
 }
 
-// publish notes a committed change to anything but the ranges, and returns its number. The next Ready sends
+// publish notes a committed change to anything but the ranges, under the number newest. The next Ready sends
 // it to all nodes, ahead of the answers in speech.replyInOrder (R9, etcd/S8).
-func (c *changes) publish() uint64 {
+func (c *changes) publish() {
 	c.newest++
 	c.urgent, c.now = c.newest, true
-	return c.newest
 }
 
 // resume has the next Ready check whether a node's deferred cut is due.

@@ -8,12 +8,6 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 // other, but in a refusal that waits for the barrier.
 type compaction struct {
 	*core
-	users  *authentication
-	owners *leaseOwners
-	floors *floors
-	holds  *holds
-
-	proposed, committed int64
 	// barrier is the number of the newest proposal that compacts.
 	barrier uint64
 }
@@ -22,9 +16,9 @@ type compaction struct {
 // it is not; and the barrier on which the refusal rests (I6).
 func (c *compaction) judge(revision, newest int64) (reason placementpb.RefusalReason, barrier uint64) {
 	switch {
-	case revision <= c.committed:
+	case revision <= c.committed.Compacted:
 		return placementpb.RefusalReason_REFUSAL_REASON_COMPACTED, 0
-	case revision <= c.proposed:
+	case revision <= c.proposed.Compacted:
 		return placementpb.RefusalReason_REFUSAL_REASON_COMPACTED, c.barrier
 	case revision > newest:
 		return placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION, 0
@@ -35,7 +29,7 @@ func (c *compaction) judge(revision, newest int64) (reason placementpb.RefusalRe
 // asked raises the compacted revision (etcd/C1), or floors (R15). "Compacted" and "future"
 // are decided here only, so a refusal must come from an S that still leads.
 func (c *compaction) asked(n *node, r *placementpb.CompactRequest) {
-	if !c.users.permits(r.Permit) {
+	if !c.authentication.permits(r.Permit) {
 		c.speech.tell(n, compactRefusal(r, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, c.bound.revision()))
 		return
 	}
@@ -52,11 +46,7 @@ func (c *compaction) asked(n *node, r *placementpb.CompactRequest) {
 
 // propose proposes to compact the whole keyspace, and calls done when that is published.
 func (c *compaction) propose(revision int64, done func()) {
-	c.proposed = revision
-	c.barrier = c.proposals.propose(&placementpb.MetaCommand_Compact{Compact: &placementpb.Compact{Revision: revision}}, func() {
-		c.changes.publish()
-		c.committed = revision
-	}, done)
+	c.barrier = c.change(&placementpb.MetaCommand_Compact{Compact: &placementpb.Compact{Revision: revision}}, done)
 }
 
 // acknowledgement returns the function that answers a compaction once it is published.

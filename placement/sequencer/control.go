@@ -11,12 +11,6 @@ import (
 // This file connects the controller, which decides on members, placement and settings, to the
 // subjects, the driver and the operators' requests.
 
-// controlledCluster implements control.Cluster.
-type controlledCluster struct {
-	*core
-	*membership
-}
-
 // controlledRanges implements control.Ranges.
 type controlledRanges struct {
 	*directory
@@ -41,10 +35,10 @@ func (s *Sequencer) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) co
 		return control.MetaStep{}
 	}
 	step := s.control.Reconcile(progress, busy)
-	if len(s.membership.committed.Nodes) == 0 || len(progress) == 0 {
+	if len(s.committed.Members().Nodes) == 0 || len(progress) == 0 {
 		return step
 	}
-	s.speech.voters = metaVotersOf(s.membership.committed, progress)
+	s.speech.voters = metaVotersOf(s.committed.Members(), progress)
 	changesVotes := step.Change != nil && step.Change.Kind != rangepb.ReplicaChange_KIND_ADD_LEARNER
 	// A range's leader reports its followers only with writes, but a voter of an idle range may die too.
 	silent := slices.ContainsFunc(progress, func(p *rangepb.ReplicaProgress) bool { return p.Down && !p.Learner })
@@ -74,32 +68,27 @@ func (s *Sequencer) SetTaskRunner(wake func()) {
 	s.control.Tasks.SetRunner(wake)
 }
 
-// operator passes requests about members, settings and jobs to the controller, which may answer later.
-type operator struct {
-	*core
-	policy *policy
+// answerOperator answers a request about members, settings or jobs. That leaves once everything that is proposed by now is committed,
+// behind the cut that shows it.
+func (s *Sequencer) answerOperator(by asker, body placementpb.FromSequencerBody) {
+	s.speech.reply(by.node, s.speech.toSession(by.session, body), s.speech.rounds.needed(), s.proposals.newest)
 }
 
-// answer leaves once everything that is proposed by now is committed, behind the cut that shows it.
-func (o *operator) answer(by asker, body placementpb.FromSequencerBody) {
-	o.speech.reply(by.node, o.speech.toSession(by.session, body), o.speech.rounds.needed(), o.proposals.newest)
-}
-
-func (o *operator) askedForMembers(n *node, r *placementpb.MemberRequest) {
+func (s *Sequencer) askedForMembers(n *node, r *placementpb.MemberRequest) {
 	by := askerOf(n, r.Id)
-	o.control.Members.Ask(r, by.waits, func(result *placementpb.MemberResult) {
-		o.answer(by, &placementpb.FromSequencer_Member{Member: result})
+	s.control.Members.Ask(r, by.waits, func(result *placementpb.MemberResult) {
+		s.answerOperator(by, &placementpb.FromSequencer_Member{Member: result})
 	})
 }
 
-func (o *operator) askedForPlacement(n *node, r *placementpb.PlacementRequest) {
+func (s *Sequencer) askedForPlacement(n *node, r *placementpb.PlacementRequest) {
 	by := askerOf(n, r.Id)
 	reply := func(result *placementpb.PlacementResult) {
-		o.answer(by, &placementpb.FromSequencer_Placement{Placement: result})
+		s.answerOperator(by, &placementpb.FromSequencer_Placement{Placement: result})
 	}
 	if r.Action == placementpb.PlacementRequest_ACTION_SET_POLICY {
-		reply(o.policy.asked(r))
+		reply(s.policy.asked(r))
 	} else {
-		o.control.Operator.Ask(r, by.waits, reply)
+		s.control.Operator.Ask(r, by.waits, reply)
 	}
 }

@@ -2,9 +2,11 @@ package sequencer
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/hawser-kv/hawser/placement/control"
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -12,6 +14,11 @@ import (
 type core struct {
 	cfg   Config
 	phase phase
+
+	// committed is the driver's meta state, on which alone messages may depend (I6). proposed is a draft of it
+	// with this term's proposals applied, by which requests are judged (R0). Revisions, ranges and leases are not
+	// in the draft, but in bound, directory and leasing.
+	committed, proposed *meta.State
 
 	bound     bound
 	directory directory
@@ -21,6 +28,7 @@ type core struct {
 	changes   changes
 	// control decides on members, placement and settings.
 	control *control.Controller
+	subjects
 }
 
 // Serving says whether S grants and answers.
@@ -48,32 +56,18 @@ func (c *core) decide(x *ledger, entry *placementpb.Decided) {
 	}
 }
 
-// replicated is a part of the meta state that cuts carry whole. Requests are judged by the proposed
-// value (R0), and nodes are told only the committed one (I6). Values are immutable.
-type replicated[T any] struct {
-	proposed, committed T
-	// barrier is the number of the newest proposal that changes it.
-	barrier uint64
-	// changed numbers the newest committed change among all changes.
-	changed uint64
-}
-
-func stored[T any](value T) replicated[T] { return replicated[T]{proposed: value, committed: value} }
-
-// commit takes a committed value, which the next Ready sends to all nodes.
-func (r *replicated[T]) commit(value T, c *changes) { r.committed, r.changed = value, c.publish() }
-
-// belongsIn reports whether a cut must have the value. after is the newest change in the node's last cut.
-func (r *replicated[T]) belongsIn(cut *placementpb.Cut, after uint64) bool {
-	return cut.First || r.changed > after
-}
-
-// forCut returns the committed value if it belongs in a cut, and otherwise the zero value.
-func (r *replicated[T]) forCut(cut *placementpb.Cut, after uint64) (value T) {
-	if r.belongsIn(cut, after) {
-		value = r.committed
+// draft applies a command that has been judged to the proposed state.
+func (c *core) draft(cmd placementpb.Command) {
+	if _, err := c.proposed.Apply(0, 0, &placementpb.MetaCommand{Command: cmd}); err != nil {
+		panic(fmt.Sprintf("sequencer: %v", err))
 	}
-	return value
+}
+
+// change drafts and proposes a command, and returns its barrier. Once it is committed, cuts carry the change to all
+// nodes, ahead of the answers that then gives.
+func (c *core) change(cmd placementpb.Command, then ...func()) uint64 {
+	c.draft(cmd)
+	return c.proposals.propose(cmd, append([]func(){c.changes.publish}, then...)...)
 }
 
 // unsent are the committed changes of a subject that cuts carry one by one, while some node's newest cut may lack them.

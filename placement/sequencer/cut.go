@@ -34,8 +34,6 @@ func (s *Sequencer) flushCuts() {
 	default:
 		c.sent = c.newest
 	}
-	s.authentication.recent.forget(c.sent)
-	s.floors.recent.forget(c.sent)
 	c.forgetSent()
 }
 

@@ -30,7 +30,7 @@ func (a *authentication) recordFence(t *placementpb.Tenant, next *auth.State) {
 
 // fenced reports whether a tenant's fence is proposed, and its end is not.
 func (o *leaseOwners) fenced(tenant uint64) bool {
-	return tenancy.Fenced(o.users.proposed.Tenants().ByID(tenant))
+	return tenancy.Fenced(o.proposed.Auth().Tenants().ByID(tenant))
 }
 
 // spared reports whether a lease must not expire, because nobody can renew it.

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -19,15 +19,6 @@ import (
 // While either state is read-only, nothing is granted, and the committed bound is R.
 type following struct {
 	*core
-	replicated[*placementpb.FollowState]
-	registrations *registrations
-	leasing       *leasing
-	users         *authentication
-	policy        *policy
-	compaction    *compaction
-	floors        *floors
-	alarms        *alarms
-	endSession    func(n *node, session uint64)
 	// release judges the messages again that wait for the bound.
 	release func()
 
@@ -45,7 +36,9 @@ func (f *following) startAt(revision int64) {
 	f.revision, f.named, f.namedBefore = revision, map[int64]int64{}, revision
 }
 
-func (f *following) readOnly() bool { return f.proposed.ReadOnly() || f.committed.ReadOnly() }
+func (f *following) readOnly() bool {
+	return f.proposed.Follow().ReadOnly() || f.committed.Follow().ReadOnly()
+}
 
 // defersRaise reports whether the sequencer serves without raising the bound first. A raise would
 // move R at the next failover, past revisions that the source has yet to send.
@@ -63,7 +56,7 @@ func (f *following) rejects(m *placementpb.ToSequencer) placementpb.RefusalReaso
 	case *placementpb.ToSequencer_Grant, *placementpb.ToSequencer_TxnCommit, *placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseClose:
 	case *placementpb.ToSequencer_Compact:
 		// The writer copies floors (R17). A load ends with a compaction of its own.
-		if s := f.proposed; b.Compact.Writer != 0 && b.Compact.Writer == s.GetWriter() && s.Ingests() && s.IncompleteUntil == 0 {
+		if s := f.proposed.Follow(); b.Compact.Writer != 0 && b.Compact.Writer == s.GetWriter() && s.Ingests() && s.IncompleteUntil == 0 {
 			return 0
 		}
 	case *placementpb.ToSequencer_Auth:
@@ -73,7 +66,7 @@ func (f *following) rejects(m *placementpb.ToSequencer) placementpb.RefusalReaso
 	default:
 		return 0
 	}
-	if f.proposed.ReadOnly() != f.committed.ReadOnly() {
+	if f.proposed.Follow().ReadOnly() != f.committed.Follow().ReadOnly() {
 		return placementpb.RefusalReason_REFUSAL_REASON_BUSY
 	}
 	return placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY
@@ -82,10 +75,10 @@ func (f *following) rejects(m *placementpb.ToSequencer) placementpb.RefusalReaso
 // asked judges a request. None is judged while a change of the state is undecided.
 func (f *following) asked(n *node, r *placementpb.FollowRequest) {
 	switch {
-	case f.proposed != f.committed:
+	case !proto.Equal(f.proposed.Follow(), f.committed.Follow()):
 		f.speech.tell(n, followRefusal(r.Id, placementpb.RefusalReason_REFUSAL_REASON_BUSY))
 	case r.Change != nil:
-		f.change(n, r.Id, r.Change)
+		f.changeState(n, r.Id, r.Change)
 	case r.Ingest != nil:
 		f.ingest(n, r.Id, r.Ingest)
 	case r.ListLeases:
@@ -98,7 +91,7 @@ func (f *following) asked(n *node, r *placementpb.FollowRequest) {
 }
 
 func (f *following) status(id uint64) *placementpb.FollowResult {
-	return &placementpb.FollowResult{Id: id, State: f.committed, Revision: f.bound.revision(), Compacted: f.compaction.committed}
+	return &placementpb.FollowResult{Id: id, State: f.committed.Follow(), Revision: f.bound.revision(), Compacted: f.committed.Compacted}
 }
 
 // answer sends what needs no entry, once it is confirmed that this sequencer leads.
@@ -131,7 +124,7 @@ func (f *following) newest() int64 { return max(f.revision, f.bound.revision()) 
 
 // judgeChange returns the reason to reject a change, or 0.
 func (f *following) judgeChange(c *placementpb.FollowChange) placementpb.RefusalReason {
-	old, next := f.committed, c.State
+	old, next := f.committed.Follow(), c.State
 	_, known := placementpb.FollowMode_name[int32(next.GetMode())]
 	begins := !old.ReadOnly() && next.ReadOnly() && next.Mode != placementpb.FollowMode_FOLLOW_MODE_FENCED
 	switch {
@@ -153,9 +146,9 @@ func (f *following) judgeChange(c *placementpb.FollowChange) placementpb.Refusal
 	return 0
 }
 
-// change proposes the next state, if it replaces the current one.
-func (f *following) change(n *node, id uint64, c *placementpb.FollowChange) {
-	old := f.committed
+// changeState proposes the next state, if it replaces the current one.
+func (f *following) changeState(n *node, id uint64, c *placementpb.FollowChange) {
+	old := f.committed.Follow()
 	if by := c.State.GetChangeId(); len(by) > 0 && bytes.Equal(by, old.GetChangeId()) {
 		f.answer(n, f.status(id), 0) // a repeat
 		return
@@ -190,20 +183,19 @@ func (f *following) change(n *node, id uint64, c *placementpb.FollowChange) {
 	}
 }
 
-// propose adds an entry, whose request is answered when it is applied.
+// propose adds an entry, whose request is answered when it is applied. Leases and a transaction may still be added to it.
 func (f *following) propose(n *node, id uint64, cmd *placementpb.FollowCommand) {
-	by := askerOf(n, id)
-	barrier := f.proposals.propose(&placementpb.MetaCommand_Follow{Follow: cmd}, func() { f.applied(by, cmd) })
-	if cmd.State != nil {
-		f.proposed = cmd.State
-	}
+	by, wasReadOnly := askerOf(n, id), f.readOnly()
+	drafted := &placementpb.FollowCommand{State: cmd.State, Compact: cmd.Compact, Auth: cmd.Auth, FormerFloors: cmd.FormerFloors}
+	f.draft(&placementpb.MetaCommand_Follow{Follow: drafted})
+	barrier := f.proposals.propose(&placementpb.MetaCommand_Follow{Follow: cmd}, func() { f.applied(by, cmd, wasReadOnly) })
 	if cmd.Compact != 0 {
-		f.compaction.proposed, f.compaction.barrier = cmd.Compact, barrier
+		f.compaction.barrier = barrier
 	}
 }
 
 // applied takes a committed entry. Only now does R rise, so that it never falls at a failover.
-func (f *following) applied(by asker, cmd *placementpb.FollowCommand) {
+func (f *following) applied(by asker, cmd *placementpb.FollowCommand, wasReadOnly bool) {
 	if cmd.Revision != 0 {
 		f.bound.load(cmd.Revision)
 	}
@@ -212,21 +204,13 @@ func (f *following) applied(by asker, cmd *placementpb.FollowCommand) {
 		f.changes.publish()
 	}
 	f.changes.now = true
-	if cmd.Compact != 0 {
-		f.compaction.committed = cmd.Compact
-	}
 	if cmd.Auth != nil {
-		f.users.replace(cmd.Auth, f.changes.newest)
-		for _, left := range cmd.FormerFloors {
-			f.floors.authCommitted(tenancy.Removal(left), f.changes.newest)
-		}
-		f.policy.dropLimits(meta.PolicyForUsers(f.policy.committed, f.users.committed))
+		f.authentication.replaced, f.authentication.history = f.changes.newest, access.PermitSince(f.committed.Auth().Revision())
+		f.changes.floors.add(f.changes.newest, cmd.FormerFloors...)
 	}
 	result := &placementpb.FollowResult{Id: by.id}
 	if cmd.State != nil {
-		switched := cmd.State.ReadOnly() != f.committed.ReadOnly()
-		f.committed, f.changed = cmd.State, f.changes.newest
-		if switched {
+		if cmd.State.ReadOnly() != wasReadOnly {
 			f.restartLeases()
 		}
 		if !f.readOnly() && f.ingested {
@@ -241,7 +225,7 @@ func (f *following) applied(by asker, cmd *placementpb.FollowCommand) {
 // restartLeases gives all leases their whole TTL, and ends the revokes that have not committed.
 func (f *following) restartLeases() {
 	g := f.leasing
-	if f.committed.ReadOnly() {
+	if f.committed.Follow().ReadOnly() {
 		g.table.Reset()
 	} else {
 		g.table.Restart()

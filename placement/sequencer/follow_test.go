@@ -136,7 +136,10 @@ func TestRejectedWriteLeavesAClusterEmpty(t *testing.T) {
 	for _, reason := range []string{"LEASE_NOT_FOUND", "NO_SPACE"} {
 		t.Run(reason, func(t *testing.T) {
 			w := newFollowWorld(t)
-			w.seq.alarms.noSpace = reason == "NO_SPACE"
+			if reason == "NO_SPACE" {
+				alarm := &placementpb.Alarm{Kind: int32(placementpb.AlarmKind_ALARM_KIND_NOSPACE), MemberId: 1}
+				w.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Alarm{Alarm: &placementpb.AlarmRequest{Action: placementpb.AlarmAction_ALARM_ACTION_RAISE, Alarm: alarm}}})
+			}
 			w.wantReason("the write", w.grant(1, 7, 8).Refusals[0], reason)
 			w.failOver()
 			if res := w.ask(w.changeTo(modeFollowing)); res.Refused || res.Revision != 1 {

@@ -28,7 +28,7 @@ func (s *Sequencer) grant(n *node, raw *placementpb.ToSequencer, g *placementpb.
 	}
 	m, grant := s.speech.grantMessage(n, g)
 	// A request has the writes of many clients: each stands or falls by itself.
-	if s.alarms.noSpace {
+	if s.alarms.noSpace() {
 		grant.Refusals = withoutRoom(g)
 	} else {
 		grant.Refusals = s.leasing.judge(x, g)
@@ -82,7 +82,7 @@ func (s *Sequencer) awaitBound(n *node, m *placementpb.ToSequencer, count int64)
 
 // rejectsAll reports whether none of a request's writes would get a revision.
 func (s *Sequencer) rejectsAll(g *placementpb.GrantRequest) bool {
-	if s.alarms.noSpace {
+	if s.alarms.noSpace() {
 		return len(g.Frees) == 0
 	}
 	var write uint32 // all before it are rejected

@@ -8,20 +8,15 @@ import (
 // holds are the holds on history (R17).
 type holds struct {
 	*core
-	replicated[*placementpb.Holds]
-	users   *authentication
-	floors  *floors
-	members *membership
-
 	table tenancy.HoldTable
 }
 
 // boundMillis returns the time for which a hold outlives its owner's progress, or 0 if there can be none.
 func (h *holds) boundMillis() int64 {
-	if h.users.proposed.Tenants().Len() == 0 {
+	if h.proposed.Auth().Tenants().Len() == 0 {
 		return 0
 	}
-	return h.members.settings().BackupPolicy().Hold.Milliseconds()
+	return h.membership.settings().BackupPolicy().Hold.Milliseconds()
 }
 
 func (h *holds) asked(r *placementpb.HoldRequest) {
@@ -30,14 +25,13 @@ func (h *holds) asked(r *placementpb.HoldRequest) {
 
 func (h *holds) tick() {
 	h.propose(h.table.Tick(h.cfg.TickMillis, h.boundMillis(), func() int64 {
-		return max(h.floors.proposed.OfSpan(h.users.proposed.Tenants(), nil, nil), h.floors.former.Highest())
+		return max(h.proposed.Floors().OfSpan(h.proposed.Auth().Tenants(), nil, nil), h.committed.FormerFloors.Highest())
 	}))
 }
 
 func (h *holds) propose(next *placementpb.Holds) {
 	if next != nil {
-		h.proposed = next
-		h.proposals.propose(&placementpb.MetaCommand_Holds{Holds: next}, func() { h.commit(next, &h.changes) })
+		h.change(&placementpb.MetaCommand_Holds{Holds: next})
 	}
 }
 

@@ -29,7 +29,7 @@ func (b *bound) passSource(c *placementpb.TenantChange, proposals *proposals) bo
 
 // loading reports whether a lease is part of an import, so that nobody can renew it yet.
 func (o *leaseOwners) loading(id int64) bool {
-	return o.users.proposed.Tenants().ByID(o.tenantOf(id)).GetImport().GetLoading()
+	return o.proposed.Auth().Tenants().ByID(o.tenantOf(id)).GetImport().GetLoading()
 }
 
 // endImport gives a tenant's leases their whole TTL, if a valid change ends its import.
@@ -37,7 +37,7 @@ func (g *leasing) endImport(c *placementpb.TenantChange) {
 	if c.GetAction() != placementpb.TenantChange_ACTION_END_IMPORT {
 		return
 	}
-	tenant := g.owners.users.proposed.Tenants().ByName(c.Tenant.Name)
+	tenant := g.proposed.Auth().Tenants().ByName(c.Tenant.Name)
 	for _, id := range g.ofTenant(tenant.Id) {
 		if l := g.table.Get(id); !l.Expired() && g.table.Renew(l) {
 			g.note(LeaseNote{ID: id})

@@ -8,7 +8,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -19,7 +18,7 @@ const maxUnreported = 2
 // ingest proposes what the writer has taken from the source, as one entry (R14).
 func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	switch {
-	case in.Writer == 0 || in.Writer != f.committed.GetWriter() || !f.committed.Ingests():
+	case in.Writer == 0 || in.Writer != f.committed.Follow().GetWriter() || !f.committed.Follow().Ingests():
 		f.refuseForGood(n, id, placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT)
 		return
 	case in.Through != 0 && in.Through <= f.revision:
@@ -44,24 +43,20 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 
 	cmd := &placementpb.FollowCommand{Revision: in.Through}
 	f.revision = max(f.revision, in.Through)
-	if in.Compact > max(f.compaction.proposed, 0) {
+	if in.Compact > max(f.proposed.Compacted, 0) {
 		cmd.Compact = in.Compact
 	}
 	floored := len(in.Floors) > 0 && f.takeFloors(in.Floors, cmd)
 	cmd.State = f.loadState(in, floored)
 	if users != nil {
 		cmd.Auth = users.Snapshot()
-		cmd.FormerFloors = tenancy.Vanished(f.users.proposed.Tenants(), users.Tenants(), f.revision)
-		for _, left := range cmd.FormerFloors {
-			delete(f.floors.proposed, left.Tenant)
-		}
-		f.users.proposed, f.policy.proposed = users, meta.PolicyForUsers(f.policy.proposed, users)
+		cmd.FormerFloors = tenancy.Vanished(f.proposed.Auth().Tenants(), users.Tenants(), f.revision)
 	}
+	f.propose(n, id, cmd)
 	f.takeLeases(in, cmd)
 	if len(in.Participants) > 0 {
 		cmd.Transaction = &placementpb.Transaction{Revision: in.Through, Participants: in.Participants}
 	}
-	f.propose(n, id, cmd)
 	entry := f.proposals.open()
 	for _, p := range in.Participants {
 		x, part := f.directory.get(p.RangeId), cmd.Transaction.Decided(p)
@@ -74,7 +69,7 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 // loadState returns the state after an ingest that begins, extends or ends the placeholders of a load, and otherwise nil.
 // floored means that the ingest compacts every key at the floor of the load's snapshot.
 func (f *following) loadState(in *placementpb.Ingest, floored bool) *placementpb.FollowState {
-	old, compacted := f.committed, max(in.Compact, f.compaction.proposed, 0)
+	old, compacted := f.committed.Follow(), max(in.Compact, f.proposed.Compacted, 0)
 	until, loadedTo, flooredTo := max(old.IncompleteUntil, in.IncompleteUntil), old.LoadedTo, old.FlooredTo
 	switch {
 	case until <= compacted:
@@ -97,8 +92,8 @@ func (f *following) loadState(in *placementpb.Ingest, floored bool) *placementpb
 // takeFloors proposes the floors of a snapshot, adds those of removed tenants to the command that follows, and reports
 // whether it could take them all (R17).
 func (f *following) takeFloors(list []*placementpb.Floor, cmd *placementpb.FollowCommand) (all bool) {
-	users := f.users.proposed
-	set, known := tenancy.FloorsFromList(list, users.Tenants()), f.floors.former.ByKey()
+	users := f.proposed.Auth()
+	set, known := tenancy.FloorsFromList(list, users.Tenants()), f.committed.FormerFloors.ByKey()
 	var left []*placementpb.Floor
 	for _, floor := range set.Former {
 		if users.Tenants().ByID(floor.Tenant) != nil { // Its row would replace that tenant's floor.
@@ -108,11 +103,11 @@ func (f *following) takeFloors(list []*placementpb.Floor, cmd *placementpb.Follo
 			left = append(left, floor)
 		}
 	}
-	if set.Highest() > f.bound.revision() || !f.floors.former.HasRoom(len(left)) {
+	if set.Highest() > f.bound.revision() || !f.committed.FormerFloors.HasRoom(len(left)) {
 		return false
 	}
 	if risen := slices.DeleteFunc(set.Current.List(), func(floor *placementpb.Floor) bool { return f.compaction.judgeFloor(floor) != 0 }); len(risen) > 0 {
-		f.floors.proposed.Set(risen)
+		f.draft(&placementpb.MetaCommand_RaiseFloors{RaiseFloors: &placementpb.RaiseFloors{Floors: risen}})
 		f.compaction.proposeFloors(&placementpb.RaiseFloors{Floors: risen}, func() {})
 	}
 	if len(left) > 0 { // Members apply them only together with users.
@@ -140,11 +135,11 @@ func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReaso
 	badLease := func(l *placementpb.MetaLease) bool { return l.Lease == 0 || l.Ttl <= 0 || l.Ttl > MaxLeaseTTL }
 	switch {
 	case in.Through != 0 && in.After != f.revision, in.Through > math.MaxInt64/2, slices.ContainsFunc(in.Leases, badLease),
-		len(in.Floors) > 0 && in.Auth != nil, in.IncompleteUntil != 0 && f.committed.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING:
+		len(in.Floors) > 0 && in.Auth != nil, in.IncompleteUntil != 0 && f.committed.Follow().Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING:
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case in.Compact > max(f.revision, in.Through):
 		return placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION
-	case f.alarms.noSpace && len(in.Participants) > 0 && !in.Frees:
+	case f.alarms.noSpace() && len(in.Participants) > 0 && !in.Frees:
 		return placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE
 	}
 	seen := make(map[uint64]bool, len(in.Participants))
@@ -205,7 +200,7 @@ func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCo
 	}
 	var presumed tenancy.LeaseRecords
 	for _, u := range in.LeaseUses {
-		presumed.Set(u.Lease, tenancy.PresumedLeaseOwner(f.users.proposed.Tenants(), u.Lease, u.Prefix))
+		presumed.Set(u.Lease, tenancy.PresumedLeaseOwner(f.proposed.Auth().Tenants(), u.Lease, u.Prefix))
 	}
 	for _, p := range in.Participants {
 		for _, id := range p.Leases {

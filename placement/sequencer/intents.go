@@ -14,11 +14,7 @@ import (
 // Only a report of the next replica set version ends an intent, never a timeout.
 
 // intents carries out the changes of replicas that the controller chooses.
-type intents struct {
-	*core
-	registrations *registrations
-	fast          *fastRanges
-}
+type intents struct{ *core }
 
 // BeginIntent proposes a change of a range's replicas, and reports whether it did. An intent waits
 // for a leader, so that it does not block splits of an unavailable range.

@@ -76,8 +76,8 @@ func (g *leasing) judgeCommit(t *placementpb.TxnCommit) (reason placementpb.Refu
 	return 0, 0
 }
 
-// committed notes what a transaction with the number, just proposed, does to leases.
-func (g *leasing) committed(t *placementpb.TxnCommit, number uint64) {
+// decided notes what a transaction with the number, just proposed, does to leases.
+func (g *leasing) decided(t *placementpb.TxnCommit, number uint64) {
 	for _, p := range t.Participants {
 		for _, id := range p.Leases {
 			g.directory.get(p.RangeId).record(g.table.Get(id)) // The entry of the transaction puts it on record.

@@ -9,21 +9,20 @@ import (
 // leaseOwners knows the user and the tenant of each lease, from the proposal of the grant to that of the revoke.
 // Users are known by their ids, so a new user does not inherit the leases of a deleted namesake.
 type leaseOwners struct {
-	policy  *policy
-	users   *authentication
+	*core
 	owner   map[int64]uint64
 	records tenancy.LeaseRecords
 	// count and ofTenant count the leases that have a user, by user and by tenant.
 	count, ofTenant map[uint64]int64
 }
 
-func newLeaseOwners(p *policy, users *authentication) leaseOwners {
-	return leaseOwners{policy: p, users: users, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}}
+func newLeaseOwners(c *core) leaseOwners {
+	return leaseOwners{core: c, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}}
 }
 
 // judge returns the reason why a grant's id or tenant is not for its user, or 0 (R15).
 func (o *leaseOwners) judge(q *placementpb.LeaseGrant) placementpb.RefusalReason {
-	users := o.users.proposed
+	users := o.proposed.Auth()
 	switch t := users.Tenants().ByID(q.Tenant); {
 	case q.Tenant == 0 && !users.MayGrant(q.User, q.Lease), q.Tenant != 0 && (len(t.GetLeaseSecret()) == 0 || !grantsFor(users, q.User, t)):
 		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
@@ -44,14 +43,14 @@ func (o *leaseOwners) admit(name string) (id uint64, ok bool) {
 	if name == "" {
 		return 0, true
 	}
-	user := o.users.proposed.User(name)
+	user := o.proposed.Auth().User(name)
 	if user == nil {
 		return 0, true
 	}
-	if limit := o.users.proposed.Tenants().ByID(user.Tenant).GetLimit().GetLeases(); limit > 0 && o.ofTenant[user.Tenant] >= limit {
+	if limit := o.proposed.Auth().Tenants().ByID(user.Tenant).GetLimit().GetLeases(); limit > 0 && o.ofTenant[user.Tenant] >= limit {
 		return user.ID, false
 	}
-	limit := o.policy.committed.LimitOf(name).GetLeases()
+	limit := o.committed.Policy().LimitOf(name).GetLeases()
 	return user.ID, limit == 0 || o.count[user.ID] < limit
 }
 

@@ -5,23 +5,22 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/tenancy"
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 func TestLeaseSecretMakesItsUsersPermitsStale(t *testing.T) {
-	a := newAuthentication(auth.New())
+	a := newAuthWorld(t)
 	for _, line := range []string{"add-user root", "grant-role root root", "add-user u p000", "enable"} {
-		a.commit(authtext.MustParse(line), 0)
+		a.commit(authtext.MustParse(line))
 	}
 	change := func(c *placementpb.TenantChange) {
-		a.commit(&placementpb.AuthChange{Personal: true, Change: &placementpb.AuthChange_Tenant{Tenant: c}}, 0)
+		a.commit(&placementpb.AuthChange{Personal: true, Change: &placementpb.AuthChange_Tenant{Tenant: c}})
 	}
 	tenant := &placementpb.Tenant{Id: 1, Name: "t", Prefix: []byte("t"), Created: 1, RetentionSeconds: 1}
 	change(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_CREATE, Users: []string{"u"}, Tenant: tenant})
-	before, add := a.committed.Permit(), tenancy.AddLeaseSecret(tenant)
+	before, add := a.committed.Auth().Permit(), tenancy.AddLeaseSecret(tenant)
 	add.Tenant.LeaseSecret = make([]byte, wire.LeaseSecretBytes)
 	change(add)
 	if user, root := a.permits(access.PersonalPermit(before, "u", false)), a.permits(access.PersonalPermit(before, "root", false)); user || !root {

@@ -19,7 +19,6 @@ import (
 // of the owner's node, the lease is open, and the owner's commit is refused.
 type leasing struct {
 	*core
-	alarms *alarms
 	owners leaseOwners
 	table  *LeaseTable
 
@@ -81,12 +80,12 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_INVALID, 0)
 		return
 	}
-	if g.alarms.noSpace { // etcd/X12
+	if g.alarms.noSpace() { // etcd/X12
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE, 0)
 		return
 	}
 	if reason := g.owners.judge(q); reason != 0 {
-		g.refuse(n, q.Id, reason, g.owners.users.barrier)
+		g.refuse(n, q.Id, reason, g.authentication.barrier)
 		return
 	}
 	if l := g.table.Get(q.Lease); l != nil {

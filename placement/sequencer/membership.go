@@ -2,25 +2,23 @@ package sequencer
 
 import (
 	"github.com/hawser-kv/hawser/placement/control"
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // membership is who the nodes of the cluster are. The list's header also has the cluster's settings.
 //
 // A registration is judged by the proposed nodes: of two incarnations of a node that
-// register at a time one is refused.
+// register at a time one is refused. It implements control.Cluster.
 type membership struct {
 	*core
-	replicated[*placementpb.NodeList]
-	users      *authentication
-	alarms     *alarms
-	version    *clusterVersion
-	endSession func(n *node, session uint64)
+	// barrier is the number of the newest proposal that changes it.
+	barrier uint64
 }
 
 // settings returns the committed settings, or nil if none was ever set.
-func (m *membership) settings() *placementpb.Settings { return m.committed.Header.GetSettings() }
+func (m *membership) settings() *placementpb.Settings {
+	return m.committed.Members().Header.GetSettings()
+}
 
 // heard notes a sign of life, unless it is a standalone proxy's.
 func (m *membership) heard(n *node) {
@@ -35,11 +33,11 @@ func (m *membership) asked(n *node, r *placementpb.NodeRegister) {
 	result := &placementpb.NodeResult{Id: r.Id}
 	answer := &placementpb.FromSequencer_Node{Node: result}
 	if r.Node == nil {
-		result.Nodes = m.committed
+		result.Nodes = m.committed.Members()
 		m.speech.answer(n, answer, 0)
 		return
 	}
-	nodes, record, refusal := meta.Nodes(m.proposed.Nodes).Register(r.Node)
+	_, record, refusal := m.proposed.Nodes().Register(r.Node)
 	if r.Node.NodeId != n.id { // nobody speaks for another
 		record, refusal = nil, placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	}
@@ -48,10 +46,8 @@ func (m *membership) asked(n *node, r *placementpb.NodeRegister) {
 		m.speech.answer(n, answer, m.barrier)
 		return
 	}
-	next, by := &placementpb.NodeList{Nodes: nodes, Header: m.proposed.Header}, askerOf(n, r.Id)
-	m.proposed = next
-	m.barrier = m.proposals.propose(&placementpb.MetaCommand_RegisterNode{RegisterNode: record}, func() {
-		m.commit(next, &m.changes)
+	by := askerOf(n, r.Id)
+	m.barrier = m.change(&placementpb.MetaCommand_RegisterNode{RegisterNode: record}, func() {
 		m.speech.acknowledge(by, answer)
 		m.control.ReconcileSoon()
 	})
@@ -60,14 +56,13 @@ func (m *membership) asked(n *node, r *placementpb.NodeRegister) {
 // ProposeMembers proposes a change of the members or of the settings. Its commit ends the session of a
 // removed member.
 func (m *membership) ProposeMembers(next *placementpb.NodeList) {
-	m.proposed = next
-	m.barrier = m.proposals.propose(&placementpb.MetaCommand_ChangeMembers{ChangeMembers: next}, func() {
-		for _, before := range m.committed.Nodes {
+	members := m.proposed.Nodes()
+	m.barrier = m.change(&placementpb.MetaCommand_ChangeMembers{ChangeMembers: next}, func() {
+		for _, before := range members {
 			if n := m.sessions.get(before.NodeId); n != nil && next.Removed(n.id) {
 				m.endSession(n, n.session)
 			}
 		}
-		m.commit(next, &m.changes)
 		m.control.ReconcileSoon()
 	})
 }
@@ -81,11 +76,11 @@ func (m *membership) ProposeRemoval(next *placementpb.NodeList, nodeID uint64) {
 
 // Records implements control.Cluster.
 func (m *membership) Records() control.Records {
-	return control.Records{Proposed: m.proposed, Committed: m.committed}
+	return control.Records{Proposed: m.proposed.Members(), Committed: m.committed.Members()}
 }
 
 // Permits implements control.Cluster.
-func (m *membership) Permits(permit uint64) bool { return m.users.permits(permit) }
+func (m *membership) Permits(permit uint64) bool { return m.authentication.permits(permit) }
 
 // EachSession implements control.Cluster.
 func (m *membership) EachSession(visit func(nodeID, session uint64)) {

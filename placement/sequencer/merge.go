@@ -22,11 +22,6 @@ const mergeTicks = 20
 // merges carries out the merges that the controller starts.
 type merges struct {
 	*core
-	registrations *registrations
-	splits        *splits
-	leasing       *leasing
-	deferrals     *deferrals
-
 	// polling are those that still collect reports.
 	polling []*merge
 }

@@ -3,46 +3,27 @@ package sequencer
 import (
 	"bytes"
 	"fmt"
-	"maps"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // moves is the rules of tenants that follow a source (R19). A tenant has a follow state as a cluster does, and
 // its move is open in every mode but NONE. Each change of the state is a change of the tenant.
-type moves struct {
-	*core
-	users       *authentication
-	authChanges *authChanges
-	following   *following
-	leasing     *leasing
-
-	proposed, committed tenancy.MoveStates
-}
-
-// all returns the committed states, for a first cut.
-func (m *moves) all() (states []*placementpb.FollowState) {
-	for _, tenant := range slices.Sorted(maps.Keys(m.committed)) {
-		states = append(states, m.committed[tenant])
-	}
-	return states
-}
+type moves struct{ *core }
 
 // status has the source's revision, as far as the tenant is known to have it.
 func (m *moves) status(id, tenant uint64) *placementpb.FollowResult {
-	state := m.committed[tenant]
+	state := m.committed.Moves[tenant]
 	return &placementpb.FollowResult{Id: id, State: state, Revision: max(state.GetCopied(), 1)}
 }
 
 // asked judges a request that names a tenant. None is judged while a change of its state is undecided.
 func (m *moves) asked(n *node, r *placementpb.FollowRequest) {
-	old, result := m.committed[r.Tenant], m.status(r.Id, r.Tenant)
+	old, result := m.committed.Moves[r.Tenant], m.status(r.Id, r.Tenant)
 	switch by := r.Change.GetState().GetChangeId(); {
-	case m.proposed[r.Tenant] != old:
+	case !proto.Equal(m.proposed.Moves[r.Tenant], old):
 		m.speech.tell(n, followRefusal(r.Id, placementpb.RefusalReason_REFUSAL_REASON_BUSY))
 		return
 	case r.ListLeases:
@@ -51,7 +32,7 @@ func (m *moves) asked(n *node, r *placementpb.FollowRequest) {
 		m.following.answer(n, result, 0)
 		return
 	default:
-		if result.Reason = m.change(n, r); result.Reason == 0 {
+		if result.Reason = m.changeState(n, r); result.Reason == 0 {
 			return
 		}
 		result.Refused = true
@@ -59,11 +40,11 @@ func (m *moves) asked(n *node, r *placementpb.FollowRequest) {
 	m.following.answer(n, result, m.proposals.newest)
 }
 
-// change proposes the next state, or returns why not. The same entry begins the tenant's import at a start, and ends
+// changeState proposes the next state, or returns why not. The same entry begins the tenant's import at a start, and ends
 // it at a promotion.
-func (m *moves) change(n *node, r *placementpb.FollowRequest) placementpb.RefusalReason {
-	old, next := m.committed[r.Tenant], proto.CloneOf(r.Change.State)
-	t := m.users.proposed.Tenants().ByID(r.Tenant)
+func (m *moves) changeState(n *node, r *placementpb.FollowRequest) placementpb.RefusalReason {
+	old, next := m.committed.Moves[r.Tenant], proto.CloneOf(r.Change.State)
+	t := m.proposed.Auth().Tenants().ByID(r.Tenant)
 	switch {
 	case t == nil || next == nil || len(next.Detail) > placementpb.MaxFollowDetailBytes, m.following.readOnly():
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
@@ -85,18 +66,18 @@ func (m *moves) change(n *node, r *placementpb.FollowRequest) placementpb.Refusa
 		c.Action, c.Tenant.Import = placementpb.TenantChange_ACTION_END_IMPORT, &placementpb.TenantImport{Attempt: old.Writer}
 		next.BumpedTo = m.bound.revision()
 	}
-	change, users, err := m.authChanges.complete(&placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: c}})
+	change, err := m.authentication.complete(&placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: c}})
 	if err != nil {
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	}
-	m.authChanges.propose(askerOf(n, r.Id), change, users)
+	m.authentication.propose(askerOf(n, r.Id), change)
 	return 0
 }
 
 // allows keeps the import of an open move to the move's writer, and the tenant from being removed.
 func (m *moves) allows(c *placementpb.TenantChange) error {
-	t := m.users.proposed.Tenants().ByName(c.GetTenant().GetName())
-	state, attempt := m.proposed[t.GetId()], uint64(0)
+	t := m.proposed.Auth().Tenants().ByName(c.GetTenant().GetName())
+	state, attempt := m.proposed.Moves[t.GetId()], uint64(0)
 	switch c.GetAction() {
 	case placementpb.TenantChange_ACTION_BEGIN_IMPORT:
 		attempt = c.NextAttempt

@@ -4,10 +4,30 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/internal/access"
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
+
+// authWorld is the authentication of a sequencer that serves.
+type authWorld struct {
+	*authentication
+	cluster *upgradeCluster
+}
+
+func newAuthWorld(t *testing.T) authWorld {
+	c := newClusterServingAt(t, placementpb.MinVersion, current())
+	return authWorld{&c.seq.authentication, c}
+}
+
+// commit proposes and commits a change as it is.
+func (a authWorld) commit(change *placementpb.AuthChange) {
+	next, rows, err := a.proposed.Auth().Apply(change)
+	if err != nil {
+		a.cluster.t.Fatal(err)
+	}
+	a.propose(askerOf(a.sessions.get(1), 1), judgedChange{change, next, rows})
+	a.cluster.settle()
+}
 
 func TestWhichChangesMakeAPersonalPermitStale(t *testing.T) {
 	tenantOf := func(users ...string) *placementpb.AuthChange {
@@ -27,17 +47,17 @@ func TestWhichChangesMakeAPersonalPermitStale(t *testing.T) {
 		{text("delete-role r"), false, false}, {text("revoke r a z"), false, false}, {text("grant r read a z"), false, false},
 		{text("disable"), false, false},
 	} {
-		a := newAuthentication(auth.New())
+		a := newAuthWorld(t)
 		for _, line := range []string{
 			"add-user root", "grant-role root root", "add-role r", "add-role s", "add-user u p000", "add-user v p000",
 			"grant-role u r", "grant-role v s", "grant r readwrite a z", "enable",
 		} {
-			a.commit(text(line), 0)
+			a.commit(text(line))
 		}
-		plain := a.committed.Permit()
-		a.commit(tc.change, 0)
-		a.commit(text("enable"), 0)
-		batch := &placementpb.GrantRequest{Permit: a.committed.Permit(), OtherPermits: []uint64{access.PersonalPermit(plain, "u", false)}}
+		plain := a.committed.Auth().Permit()
+		a.commit(tc.change)
+		a.commit(text("enable"))
+		batch := &placementpb.GrantRequest{Permit: a.committed.Auth().Permit(), OtherPermits: []uint64{access.PersonalPermit(plain, "u", false)}}
 		if a.permits(plain) || a.permitsAll(batch) != tc.holds || a.permits(access.PersonalPermit(plain, "u", true)) != tc.withTenants {
 			t.Errorf("after %v: want the plain permit stale, the personal one to hold: %t, and with the tenants: %t", tc.change, tc.holds, tc.withTenants)
 		}

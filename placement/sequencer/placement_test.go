@@ -367,7 +367,7 @@ func TestBlockedRebalanceEndsWhenThePlannerIsOff(t *testing.T) {
 func TestSettingsAndDrainsWaitForARegisteredQuorum(t *testing.T) {
 	for _, r := range []*placementpb.PlacementRequest{{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: 1}, {Action: actionDrain, NodeId: 5}} {
 		m := newElasticModel(t, 1, 5, 3, 1)
-		for _, member := range m.seq.membership.proposed.Nodes[2:] {
+		for _, member := range m.seq.proposed.Members().Nodes[2:] {
 			member.Incarnation = nil
 		}
 		for range 50 {
@@ -376,9 +376,9 @@ func TestSettingsAndDrainsWaitForARegisteredQuorum(t *testing.T) {
 				t.Fatalf("%s with two of five members registered: %v", r.Action, result.GetOutcome())
 			}
 		}
-		m.seq.membership.proposed.Get(3).Incarnation = incarnationOf(3)
+		m.seq.proposed.Members().Get(3).Incarnation = incarnationOf(3)
 		m.askPlacement(r)
-		if m.seq.membership.proposed.Generation() == 0 {
+		if m.seq.proposed.Members().Generation() == 0 {
 			t.Errorf("%s has changed nothing", r.Action)
 		}
 	}
@@ -393,7 +393,7 @@ func TestMemberChangesWaitForARegisteredQuorum(t *testing.T) {
 	} {
 		r.PeerUrls = []string{"new"}
 		m := newElasticModel(t, 1, 5, 3, 1)
-		for _, member := range m.seq.membership.proposed.Nodes[2:] {
+		for _, member := range m.seq.proposed.Members().Nodes[2:] {
 			member.Incarnation = nil
 		}
 		ask := func() *placementpb.MemberResult {
@@ -406,7 +406,7 @@ func TestMemberChangesWaitForARegisteredQuorum(t *testing.T) {
 				break
 			}
 		}
-		m.seq.membership.proposed.Get(3).Incarnation = incarnationOf(3)
+		m.seq.proposed.Members().Get(3).Incarnation = incarnationOf(3)
 		if result := ask(); result.GetRefused() || result.GetNodes().Generation() == 0 {
 			t.Errorf("%s with three of five members registered: %v", r.Action, result)
 		}
@@ -416,7 +416,7 @@ func TestMemberChangesWaitForARegisteredQuorum(t *testing.T) {
 // Without the strict check, a removal may begin that would leave too few registered voters.
 func TestMetaGroupKeepsARegisteredQuorum(t *testing.T) {
 	m := newElasticModel(t, 1, 3, 3, 1)
-	m.seq.membership.proposed.Get(3).Incarnation = nil
+	m.seq.proposed.Members().Get(3).Incarnation = nil
 	remove := &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_REMOVE, NodeId: 2}
 	for range 50 {
 		m.tick()

@@ -15,7 +15,7 @@ import (
 // isProxy reports whether a session may belong to a standalone proxy. Members always offer to
 // revoke leases.
 func (m *membership) isProxy(n *node) bool {
-	return !n.revokes && m.proposed.Get(n.id) == nil && !m.proposed.Removed(n.id)
+	return !n.revokes && m.proposed.Members().Get(n.id) == nil && !m.proposed.Members().Removed(n.id)
 }
 
 // DropProxies ends the sessions of the proxies that are not connected, so that none of their

@@ -53,7 +53,7 @@ func (s *withProxy) settle() {
 			}
 		}
 		for _, cmd := range append([]*placementpb.MetaCommand(nil), out.Proposals...) {
-			s.Applied(1, cmd)
+			applyAtOnce(s.Sequencer, cmd)
 		}
 	}
 }

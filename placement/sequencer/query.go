@@ -30,7 +30,7 @@ func (s *Sequencer) query(n *node, q *placementpb.Query) {
 	s.changes.oweRevision(n)
 	missing, barrier := s.leasing.missing(q.Leases)
 	a.answer = placementpb.QueryAnswer{
-		Id: q.Id, Revision: s.bound.revision(), Compacted: s.compaction.committed, Marks: marks, Missing: missing,
+		Id: q.Id, Revision: s.bound.revision(), Compacted: s.committed.Compacted, Marks: marks, Missing: missing,
 	}
 	a.body.Query = &a.answer
 	s.speech.answerQuickly(n, &a.body, barrier)
@@ -50,5 +50,5 @@ func (s *Sequencer) QueryNow(nodeID, session, permit uint64, ranges []*placement
 	if !s.authentication.permits(permit) || s.directory.marks(ranges, marks) != 0 {
 		return 0, 0, false
 	}
-	return s.bound.revision(), s.compaction.committed, true
+	return s.bound.revision(), s.committed.Compacted, true
 }

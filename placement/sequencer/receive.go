@@ -1,7 +1,6 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -95,7 +94,7 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_Compact:
 		s.compaction.asked(n, b.Compact)
 	case *placementpb.ToSequencer_Auth:
-		s.authChanges.asked(n, b.Auth)
+		s.authentication.asked(n, b.Auth)
 	case *placementpb.ToSequencer_Upgrade:
 		s.version.asked(n, b.Upgrade)
 	case *placementpb.ToSequencer_Alarm:
@@ -103,13 +102,13 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_Node:
 		s.membership.asked(n, b.Node)
 	case *placementpb.ToSequencer_Member:
-		s.operator.askedForMembers(n, b.Member)
+		s.askedForMembers(n, b.Member)
 	case *placementpb.ToSequencer_ReplicaReport:
 		s.intents.reported(b.ReplicaReport)
 	case *placementpb.ToSequencer_MergeReport:
 		s.merges.reported(n, b.MergeReport)
 	case *placementpb.ToSequencer_Placement:
-		s.operator.askedForPlacement(n, b.Placement)
+		s.askedForPlacement(n, b.Placement)
 	case *placementpb.ToSequencer_StoreReport:
 		s.control.Directory.StoreReported(n.id, b.StoreReport)
 	case *placementpb.ToSequencer_Hold:
@@ -192,16 +191,16 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 
 // subscribe begins a session (R6). The newest session of a node wins.
 func (s *Sequencer) subscribe(m *placementpb.ToSequencer, sub *placementpb.Subscribe) {
-	if meta.Nodes(s.membership.committed.Nodes).IsOther(m.NodeId, sub.Incarnation) {
+	if s.committed.Nodes().IsOther(m.NodeId, sub.Incarnation) {
 		// Its sessions may begin anew, too, and be below those that S knows.
 		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION)
 		return
 	}
-	if s.membership.committed.Removed(m.NodeId) {
+	if s.committed.Members().Removed(m.NodeId) {
 		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE)
 		return
 	}
-	if placementpb.Version(sub.MaxVersion) < s.version.committed.Number() {
+	if placementpb.Version(sub.MaxVersion) < s.committed.Version() {
 		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
 		return
 	}
@@ -232,16 +231,16 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer, sub *placementpb.Subsc
 
 // endSession makes the node subscribe anew: messages of the session are not
 // judged any more.
-func (s *Sequencer) endSession(n *node, session uint64) {
-	s.sessions.end(n, session)
-	s.sessionOver(n)
-	s.speech.hello(n.id, session)
+func (c *core) endSession(n *node, session uint64) {
+	c.sessions.end(n, session)
+	c.sessionOver(n)
+	c.speech.hello(n.id, session)
 }
 
 // sessionOver gives up what a session of the node held: its ranges, and the leases that it was revoking.
-func (s *Sequencer) sessionOver(n *node) {
-	s.registrations.sessionOver(n)
-	s.leasing.sessionOver(n)
+func (c *core) sessionOver(n *node) {
+	c.registrations.sessionOver(n)
+	c.leasing.sessionOver(n)
 }
 
 // Hello returns the message that tells a node to subscribe, nil when S does not

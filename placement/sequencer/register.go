@@ -8,8 +8,6 @@ import (
 // registrations opens ranges for their leaders (R3), and keeps track of which ranges are active (R10).
 type registrations struct {
 	*core
-	splits *splits
-	fast   *fastRanges
 
 	wakes wakes
 	// opening are ranges with a registration, or a split, that waits for an entry to be

@@ -28,11 +28,10 @@ func (s *Sequencer) bump() {
 	if s.cfg.UnixMillis != nil {
 		nowUnixMs = s.cfg.UnixMillis()
 	}
-	revision := max(bumpedRevision(s.compaction.committed, nowUnixMs), s.bound.proposed+1)
+	revision := max(bumpedRevision(s.committed.Compacted, nowUnixMs), s.bound.proposed+1)
 	s.bound.proposed = revision
 	s.proposals.raise(revision)
 	s.compaction.propose(revision, func() {
-		s.bumpPending = false
 		s.bound.load(revision)
 		if s.phase == starting {
 			s.start()

@@ -24,17 +24,13 @@ import (
 // applied (R0); what a committed entry is needed for has "committed" in its name.
 type Sequencer struct {
 	core
-	subjects
 
 	epoch uint64 // e; 0: not leading
 	fence fence
-	// bumpPending is as in meta.Header. Nothing is served meanwhile.
-	bumpPending bool
 	// owners of transactions that are proposed and not applied.
 	owners map[ownerID]struct{}
 	// held messages wait for S to serve, or for the bound.
 	held           []*placementpb.ToSequencer
-	deferrals      deferrals
 	wakeTaskRunner func()
 
 	out Output
@@ -73,11 +69,11 @@ func New(cfg Config) *Sequencer {
 func (s *Sequencer) reset() {
 	*s = Sequencer{
 		core:   core{cfg: s.cfg, bound: newBound(&s.cfg), sessions: newSessions(s.cfg.MaxAborted), speech: speech{rounds: newRounds(s.speech.rounds.sole)}},
-		owners: map[ownerID]struct{}{}, deferrals: newDeferrals(s.cfg.ElectionTicks), wakeTaskRunner: s.wakeTaskRunner,
+		owners: map[ownerID]struct{}{}, wakeTaskRunner: s.wakeTaskRunner,
 	}
 	s.directory.init()
 	s.changes.init()
-	s.control = control.New(s.cfg.Config, controlledCluster{&s.core, &s.membership}, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
+	s.control = control.New(s.cfg.Config, &s.membership, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
 	s.control.Tasks.SetRunner(s.wakeTaskRunner)
 	s.load(meta.New())
 }
@@ -96,7 +92,8 @@ func (s *Sequencer) SetVoters(sole bool, partners []uint64) {
 
 // Lead makes S the sequencer of epoch term: this node was elected in it and has
 // applied the first entry of its own term, and all entries before it, to st.
-// S keeps nothing of st that changes. Must not be called twice for a term.
+// S reads st from then on, so the driver calls Applied right after each change of it.
+// Must not be called twice for a term.
 func (s *Sequencer) Lead(term uint64, st *meta.State) {
 	if term <= s.epoch || term == 0 {
 		panic(fmt.Sprintf("sequencer: lead in term %d after %d", term, s.epoch))
@@ -115,13 +112,8 @@ func (s *Sequencer) Lead(term uint64, st *meta.State) {
 
 // bootstrap proposes the first entry of a cluster, and starts with the state that it makes.
 func (s *Sequencer) bootstrap() {
-	cmd := &placementpb.MetaCommand_Bootstrap{Bootstrap: s.cfg.Bootstrap}
-	s.proposals.propose(cmd, func() {
-		st := meta.New()
-		if _, err := st.Apply(0, 0, &placementpb.MetaCommand{Command: cmd}); err != nil {
-			panic(fmt.Sprintf("sequencer: %v", err)) // It was applied a moment ago.
-		}
-		s.load(st)
+	s.proposals.propose(&placementpb.MetaCommand_Bootstrap{Bootstrap: s.cfg.Bootstrap}, func() {
+		s.load(s.committed)
 		if s.phase == starting {
 			s.start()
 		}
@@ -131,10 +123,10 @@ func (s *Sequencer) bootstrap() {
 // start proposes the first raise of the bound, or does without it (R14). The cluster version of a new,
 // restored or migrated cluster comes first, and then a pending bump.
 func (s *Sequencer) start() {
-	if s.version.proposed.Number() < s.cfg.minVersion {
+	if s.proposed.Version() < s.cfg.minVersion {
 		s.version.raise(s.cfg.minVersion)
 	}
-	if s.bumpPending {
+	if s.committed.BumpPending {
 		s.bump()
 		return
 	}
@@ -146,9 +138,12 @@ func (s *Sequencer) start() {
 }
 
 // Applied says that the command of the entry at index of the meta log is applied to the meta state. All applied
-// commands come here, in order; those of other terms are ignored. Whoever proposed the entry now applies it, and
+// commands come here, in order; one of a later term ends S. Whoever proposed the entry now takes its part, and
 // what waited for it may leave (R0 b).
 func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
+	if s.phase != idle && cmd.Epoch > s.epoch {
+		s.StepDown() // The committed state is no longer the one that S has proposed.
+	}
 	if s.phase == idle || cmd.Epoch != s.epoch {
 		return
 	}
@@ -173,7 +168,7 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 // maybeServe begins to grant and answer once the cluster version and the first raise of the bound are
 // applied (R2), the fence is lifted (R13) and no bump is pending.
 func (s *Sequencer) maybeServe() {
-	if s.phase != starting || !s.version.reached(s.cfg.minVersion) || s.bumpPending || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
+	if s.phase != starting || !s.version.reached(s.cfg.minVersion) || s.committed.BumpPending || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
 		return
 	}
 	s.phase = serving
@@ -213,7 +208,7 @@ func (s *Sequencer) Confirmed(round uint64) {
 func (s *Sequencer) HandOver() {
 	switch s.phase {
 	case starting, serving:
-		if s.speech.clusterID == 0 || s.bumpPending { // Nothing was granted, and the bound must not fall below the bump.
+		if s.speech.clusterID == 0 || s.committed.BumpPending { // Nothing was granted, and the bound must not fall below the bump.
 			s.phase = handedOver
 			return
 		}
@@ -246,7 +241,7 @@ func (s *Sequencer) HandedOver() bool { return s.phase == idle || s.phase == han
 func (s *Sequencer) Resume() {
 	if s.phase == handedOver {
 		s.phase = starting
-		if !s.bumpPending { // Otherwise its entries are still on their way.
+		if s.committed.ClusterID != 0 && !s.committed.BumpPending { // Otherwise those entries are still on their way.
 			s.start()
 		}
 	}

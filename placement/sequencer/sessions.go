@@ -44,6 +44,8 @@ type node struct {
 	cut   uint64
 	pace  cutPace
 	scope cutScope
+	// told has the newest values that the session's cuts have carried whole.
+	told *placementpb.Cut
 	// askedAt is when a proxy was last sent a heartbeat, and answeredAt when it last answered one,
 	// on the lease clock.
 	askedAt, answeredAt int64
@@ -105,7 +107,7 @@ func (t *sessions) begin(id, session uint64) (n *node, newer bool) {
 	}
 	n.session, n.ended, n.began, n.cut = session, false, false, 0
 	t.unbegun = true
-	n.pace, n.scope, n.unconfirmed = cutPace{}, cutScope{}, 0
+	n.pace, n.scope, n.told, n.unconfirmed = cutPace{}, cutScope{}, &placementpb.Cut{}, 0
 	n.forgetPast()
 	return n, true
 }

@@ -9,11 +9,6 @@ import (
 // splits divides ranges (R11).
 type splits struct {
 	*core
-	users         *authentication
-	registrations *registrations
-	merges        *merges
-	deferrals     *deferrals
-
 	waiting splitting
 }
 
@@ -48,7 +43,7 @@ func (s *splits) refuseAsBusy(requests ...*splitRequest) {
 // a sleeping one is made active and woken, and the request waits.
 func (s *splits) asked(n *node, q *placementpb.SplitRequest) {
 	r := &splitRequest{asker: askerOf(n, q.Id), key: q.Key, automatic: q.Automatic}
-	if !q.Automatic && !s.users.permits(q.Permit) {
+	if !q.Automatic && !s.authentication.permits(q.Permit) {
 		s.speech.refuseSplit(r.asker, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, 0)
 		return
 	}

@@ -1,11 +1,8 @@
 package sequencer
 
 import (
-	"maps"
-
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
 )
@@ -14,7 +11,7 @@ import (
 
 // completeTenantChange returns the change to propose. A new tenant gets the next id to which no lease or floor
 // belongs. Creating or dropping a tenant compacts its prefix at the newest revision, unless that is unused.
-func (a *authChanges) completeTenantChange(c *placementpb.TenantChange) *placementpb.TenantChange {
+func (a *authentication) completeTenantChange(c *placementpb.TenantChange) *placementpb.TenantChange {
 	c = proto.CloneOf(c)
 	c.Floor = nil
 	if c.Tenant != nil {
@@ -23,20 +20,20 @@ func (a *authChanges) completeTenantChange(c *placementpb.TenantChange) *placeme
 	if addsLeaseSecret(c) || isImportStep(c) {
 		c.Tenant.LeaseSecret, c.Tenant.Created = a.cfg.NewSecret()[:wire.LeaseSecretBytes], a.bound.revision() // each step takes what it needs
 	}
-	if t := a.users.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL {
+	if t := a.proposed.Auth().Tenants().ByID(c.Tenant.GetId()); t != nil && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL {
 		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: a.bound.revision()}
 		if c.Unused {
-			c.Floor.Revision = max(a.floors.proposed.Of(t), 1)
+			c.Floor.Revision = max(a.proposed.Floors().Of(t), 1)
 		}
 	}
 	if c.Action == placementpb.TenantChange_ACTION_CREATE && c.Tenant != nil {
 		used := map[uint64]bool{}
-		c.Tenant.Id, c.Tenant.Created = a.users.proposed.LastTenant()+1, a.bound.revision()
+		c.Tenant.Id, c.Tenant.Created = a.proposed.Auth().LastTenant()+1, a.bound.revision()
 		// While the removal of a predecessor is not committed, its floor is unknown.
-		if t := c.Tenant; c.Unused && len(a.users.committed.Tenants().Overlapping(t.Prefix, t.End())) == 0 {
-			t.Created = max(a.floors.outside(t.Prefix, t.End()), a.compaction.proposed, 1)
+		if t := c.Tenant; c.Unused && len(a.committed.Auth().Tenants().Overlapping(t.Prefix, t.End())) == 0 {
+			t.Created = max(a.proposed.Floors().Of(nil), a.committed.FormerFloors.Forgotten(), a.committed.FormerFloors.ByKey().Highest(t.Prefix, t.End()), a.proposed.Compacted, 1)
 		}
-		for _, left := range a.floors.former {
+		for _, left := range a.committed.FormerFloors {
 			used[left.Tenant] = true
 		}
 		for lease := range a.leasing.table.all { // in any order: it fills a set
@@ -55,47 +52,11 @@ func addsLeaseSecret(c *placementpb.TenantChange) bool {
 	return c.GetAction() == placementpb.TenantChange_ACTION_ADD_LEASE_SECRET && c.Tenant != nil
 }
 
-// floors are the compacted revisions of the tenants and of the keys outside them. Requests are
-// validated against the proposed ones, and nodes are told the committed ones.
-type floors struct {
-	proposed, committed placementpb.Floors
-	// former are the committed floors of removed tenants.
-	former tenancy.FormerFloors
-	recent unsent[*placementpb.Floor]
-}
-
-func newFloors(stored placementpb.Floors, former tenancy.FormerFloors) floors {
-	return floors{proposed: maps.Clone(stored), committed: maps.Clone(stored), former: former}
-}
-
-// outside returns the highest floor in a span that has no tenant.
-func (f *floors) outside(start, end []byte) int64 {
-	return max(f.proposed.Of(nil), f.former.Forgotten(), f.former.ByKey().Highest(start, end))
-}
-
-// authCommitted takes a committed change of the auth state, by its number among all changes.
-func (f *floors) authCommitted(c *placementpb.AuthChange, number uint64) {
-	f.committed.AuthChanged(c)
-	if left := c.GetTenant().GetFloor(); left != nil {
-		f.former, _ = f.former.With(left)
-		f.recent.add(number, left)
-	}
-}
-
-// fill puts all floors into a first cut, and into another those that rose after the number.
-func (f *floors) fill(cut *placementpb.Cut, after uint64) {
-	if cut.First {
-		cut.Floors = append(f.committed.List(), f.former...)
-		return
-	}
-	cut.Floors = f.recent.after(after)
-}
-
 // movesFloors reports whether a compaction is for a part of the keyspace. The last tenant may have
 // left the floor of the other keys above the cluster's compacted revision.
 func (c *compaction) movesFloors(r *placementpb.CompactRequest) bool {
-	return r.Tenant != 0 || r.Retention != nil || c.users.proposed.Tenants().Len() > 0 ||
-		c.floors.proposed.Of(nil) > c.proposed
+	return r.Tenant != 0 || r.Retention != nil || c.proposed.Auth().Tenants().Len() > 0 ||
+		c.proposed.Floors().Of(nil) > c.proposed.Compacted
 }
 
 // raiseFloors answers a compaction for which movesFloors holds. An answer without an entry may rest
@@ -104,7 +65,7 @@ func (c *compaction) raiseFloors(n *node, r *placementpb.CompactRequest) {
 	refuse := func(reason placementpb.RefusalReason) {
 		c.speech.answer(n, compactRefusal(r, reason, c.bound.revision()), c.proposals.newest)
 	}
-	if r.Retention == nil && c.owners.fenced(r.Tenant) { // its answer would have a revision from after the fence (R20)
+	if r.Retention == nil && c.leasing.owners.fenced(r.Tenant) { // its answer would have a revision from after the fence (R20)
 		refuse(placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT)
 		return
 	}
@@ -116,7 +77,7 @@ func (c *compaction) raiseFloors(n *node, r *placementpb.CompactRequest) {
 	for _, f := range asked {
 		switch reason := c.judgeFloor(f); {
 		case reason == 0:
-			c.floors.proposed[f.Tenant] = f.Revision
+			c.draft(&placementpb.MetaCommand_RaiseFloors{RaiseFloors: &placementpb.RaiseFloors{Floors: []*placementpb.Floor{f}}})
 			cmd.Floors = append(cmd.Floors, f)
 		case r.Retention == nil:
 			refuse(reason)
@@ -125,10 +86,10 @@ func (c *compaction) raiseFloors(n *node, r *placementpb.CompactRequest) {
 	}
 	// The cluster follows at the pace of the retention task: each of its compactions costs every node
 	// a checkpoint.
-	tenants := c.users.proposed.Tenants()
+	tenants := c.proposed.Auth().Tenants()
 	if r.Retention != nil || tenants.Len() == 0 {
-		if lowest := c.holds.restrain(c.floors.proposed.Lowest(tenants)); lowest > c.proposed {
-			c.proposed, cmd.Compacted = lowest, &lowest
+		if lowest := c.holds.restrain(c.proposed.Floors().Lowest(tenants)); lowest > c.proposed.Compacted {
+			c.proposed.Compacted, cmd.Compacted = lowest, &lowest
 		}
 	}
 	if len(cmd.Floors) == 0 && cmd.Compacted == nil {
@@ -141,20 +102,17 @@ func (c *compaction) raiseFloors(n *node, r *placementpb.CompactRequest) {
 // proposeFloors proposes floors that have risen in the proposed state, and calls done when they are published.
 func (c *compaction) proposeFloors(cmd *placementpb.RaiseFloors, done func()) {
 	c.barrier = c.proposals.propose(&placementpb.MetaCommand_RaiseFloors{RaiseFloors: cmd}, func() {
-		if cmd.Compacted != nil {
-			c.committed = *cmd.Compacted
-		}
-		c.floors.committed.Set(cmd.Floors)
-		c.floors.recent.add(c.changes.publish(), cmd.Floors...)
+		c.changes.publish()
+		c.changes.floors.add(c.changes.newest, cmd.Floors...)
 	}, done)
 }
 
 // judgeFloor returns the reason why a floor cannot rise to a revision, or 0.
 func (c *compaction) judgeFloor(f *placementpb.Floor) placementpb.RefusalReason {
-	switch t := c.users.proposed.Tenants().ByID(f.Tenant); {
+	switch t := c.proposed.Auth().Tenants().ByID(f.Tenant); {
 	case t == nil && f.Tenant != 0:
 		return placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT
-	case f.Revision <= max(c.floors.proposed.Of(t), c.proposed):
+	case f.Revision <= max(c.proposed.Floors().Of(t), c.proposed.Compacted):
 		return placementpb.RefusalReason_REFUSAL_REASON_COMPACTED
 	case f.Revision > c.bound.revision():
 		return placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION

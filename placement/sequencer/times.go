@@ -12,10 +12,8 @@ import (
 type revisionTimes struct {
 	*core
 	sampler clock.Sampler
-	// proposed are the stored marks and those on their way.
-	proposed clock.Marks
-	// timeline has the ages that an earlier release has stored, or is nil.
-	timeline *placementpb.Timeline
+	// marks are the stored ones and those on their way.
+	marks clock.Marks
 }
 
 // observe samples R. The result is zero without a clock.
@@ -43,7 +41,7 @@ func (t *revisionTimes) flush() {
 		return
 	}
 	for _, m := range marks {
-		t.proposed.Add(m, func(clock.Mark) {})
+		t.marks.Add(m, func(clock.Mark) {})
 	}
 	t.proposals.propose(&placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: marks.Encode()}})
 }
@@ -51,7 +49,7 @@ func (t *revisionTimes) flush() {
 // asked answers with the marks from a revision on. The last one is the present.
 func (t *revisionTimes) asked(n *node, r *placementpb.TimesRequest) {
 	now := t.observe()
-	marks := slices.Clone(t.proposed.Between(r.FirstRevision, math.MaxInt64))
+	marks := slices.Clone(t.marks.Between(r.FirstRevision, math.MaxInt64))
 	for _, m := range append(t.sampler.Pending(), now) {
 		if m.Revision >= max(r.FirstRevision, 1) {
 			marks.Add(m, func(clock.Mark) {})

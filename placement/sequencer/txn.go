@@ -63,7 +63,7 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 			s.toLeader(x, &placementpb.FromSequencer_Decided{Decided: entry})
 		}
 	}
-	s.leasing.committed(t, barrier)
+	s.leasing.decided(t, barrier)
 	s.control.Directory.Committed(t.Participants)
 }
 
@@ -80,7 +80,7 @@ func (s *Sequencer) judgeCommit(n *node, t *placementpb.TxnCommit) (reason place
 	if reason := s.directory.checkCommit(t); reason != 0 {
 		return reason, 0
 	}
-	if s.alarms.noSpace && !t.Frees {
+	if s.alarms.noSpace() && !t.Frees {
 		return placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE, 0
 	}
 	return s.leasing.judgeCommit(t)

@@ -10,15 +10,11 @@ import (
 
 // clusterVersion is the cluster version with the token secret. A new, restored or very old cluster has
 // none until its sequencer starts.
-type clusterVersion struct {
-	*core
-	replicated[*placementpb.ClusterVersion]
-	endSession func(n *node, session uint64)
-}
+type clusterVersion struct{ *core }
 
 // reached reports whether a version, or a higher one, is committed.
 func (v *clusterVersion) reached(version placementpb.Version) bool {
-	return v.committed.Number() >= version
+	return v.committed.Version() >= version
 }
 
 // A sequencer that serves has committed the only version that this release supports. A release with two must first
@@ -37,7 +33,7 @@ func (v *clusterVersion) asked(n *node, r *placementpb.UpgradeRequest) {
 // raise proposes a higher version. An existing token secret stays, and so do all logins. The first secret
 // also gives the cluster its incarnation.
 func (v *clusterVersion) raise(version placementpb.Version) {
-	secret, incarnation := v.proposed.GetTokenSecret(), v.proposed.GetIncarnation()
+	secret, incarnation := v.proposed.VersionRecord().GetTokenSecret(), v.proposed.VersionRecord().GetIncarnation()
 	if secret == nil {
 		secret = v.cfg.NewSecret()
 		sum := sha256.Sum256(slices.Concat([]byte("incarnation"), secret))
@@ -48,19 +44,18 @@ func (v *clusterVersion) raise(version placementpb.Version) {
 
 // rotateSecret proposes a new token secret. Every node with a session or a meta replica learns the new one.
 func (v *clusterVersion) rotateSecret() {
-	v.propose(&placementpb.ClusterVersion{Version: v.proposed.Version, TokenSecret: v.cfg.NewSecret(), Incarnation: v.proposed.Incarnation})
+	old := v.proposed.VersionRecord()
+	v.propose(&placementpb.ClusterVersion{Version: old.Version, TokenSecret: v.cfg.NewSecret(), Incarnation: old.Incarnation})
 }
 
 // propose proposes a record. Its commit ends the sessions that the version does not allow, such as that
 // of a proxy which connected during the raise. Their next Subscribe is refused.
 func (v *clusterVersion) propose(record *placementpb.ClusterVersion) {
-	v.proposed = record
-	v.proposals.propose(&placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}, func() {
+	v.change(&placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}, func() {
 		for _, n := range v.sessions.order {
 			if !n.ended && n.maxVersion != 0 && n.maxVersion < record.Number() {
 				v.endSession(n, n.session)
 			}
 		}
-		v.commit(record, &v.changes)
 	})
 }

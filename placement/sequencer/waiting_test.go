@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -101,7 +102,8 @@ func TestSplitsWaitInOrderAndNotForEver(t *testing.T) {
 
 func TestCompactionsAreJudgedByWhatIsProposed(t *testing.T) {
 	const compacted, future = placementpb.RefusalReason_REFUSAL_REASON_COMPACTED, placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION
-	c := compaction{committed: 5, proposed: 9, barrier: 12}
+	c := compaction{core: &core{committed: meta.New(), proposed: meta.New()}, barrier: 12}
+	c.committed.Compacted, c.proposed.Compacted = 5, 9
 	for _, s := range []struct {
 		revision int64
 		reason   placementpb.RefusalReason

@@ -9,7 +9,7 @@ var blindMutants = []mutant{
 	{
 		name: "split-forgets-former-end", rule: "R8",
 		change: "The meta state does not record a range's end before a split, so after a failover a revoke misses the lease's keys in the right half.",
-		edits:  []edit{{"placement/meta/directory.go", "\td.keepEnd(e, r)\n", ""}},
+		edits:  []edit{{"placement/meta/directory.go", "\ts.keepEnd(e, r)\n", ""}},
 	},
 	{
 		name: "vote-leaves-unsynced", rule: "R4",

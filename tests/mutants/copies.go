@@ -5,12 +5,12 @@ var copyMutants = []mutant{
 	{
 		name: "holds-wait-for-a-session", rule: "R17",
 		change: "A server learns of a change of the holds only when it subscribes again.",
-		edits:  []edit{{"placement/sequencer/subjects.go", "cut.Holds = s.holds.forCut(cut, n.cut)", "if cut.First { cut.Holds = s.holds.committed }"}},
+		edits:  []edit{{"placement/sequencer/subjects.go", "cut.Holds = ifNew(&n.told.Holds, st.Holds)", "if cut.First { cut.Holds = st.Holds }"}},
 	},
 	{
 		name: "first-cut-lacks-holds", rule: "R17", test: &unitTest{"./tests/simulation", "TestHoldKeepsHistoryUntilItsBound"},
 		change: "A server that subscribes again removes held history.",
-		edits:  []edit{{"placement/sequencer/subjects.go", "cut.Holds = s.holds.forCut(cut, n.cut)", "if !cut.First { cut.Holds = s.holds.forCut(cut, n.cut) }"}},
+		edits:  []edit{{"placement/sequencer/subjects.go", "cut.Holds = ifNew(&n.told.Holds, st.Holds)", "if cut.Holds = ifNew(&n.told.Holds, st.Holds); cut.First { cut.Holds = nil }"}},
 	},
 	{
 		name: "floors-ignore-holds", rule: "R17", test: &unitTest{"./tests/simulation", "TestHoldKeepsHistoryUntilItsBound"},

@@ -46,7 +46,7 @@ var historyMutants = []mutant{
 	{
 		name: "first-cut-lacks-former-floors", rule: "R15",
 		change: "A server that subscribes again forgets the floors of removed tenants.",
-		edits:  []edit{{"placement/sequencer/tenants.go", "f.former...)", "f.former[:0]...)"}},
+		edits:  []edit{{"placement/sequencer/subjects.go", "st.FormerFloors...)", "st.FormerFloors[:0]...)"}},
 		test:   &unitTest{"./tests/integration", "TestARemovedTenantLeavesNoHistory"},
 	},
 }

@@ -11,7 +11,7 @@ var tenantMutants = []mutant{
 		name: "cluster-passes-floor", rule: "R15",
 		change: "The cluster's compacted revision follows the floor of the keys outside, whatever those of the tenants.",
 		edits: []edit{
-			{"placement/sequencer/tenants.go", "c.floors.proposed.Lowest(tenants)", "c.floors.proposed.Of(nil)"},
+			{"placement/sequencer/tenants.go", "c.proposed.Floors().Lowest(tenants)", "c.proposed.Floors().Of(nil)"},
 			{"placement/meta/floors.go", "passed = passed || passes(t)", "_ = t"},
 		},
 	},
@@ -23,12 +23,12 @@ var tenantMutants = []mutant{
 	{
 		name: "first-cut-lacks-floors", rule: "R15",
 		change: "A server that subscribes again forgets the tenants' compactions.",
-		edits:  []edit{{"placement/sequencer/tenants.go", "append(f.committed.List(), ", "append([]*placementpb.Floor(nil), "}},
+		edits:  []edit{{"placement/sequencer/subjects.go", "append(st.Floors().List(), ", "append([]*placementpb.Floor(nil), "}},
 	},
 	{
 		name: "floors-wait-for-a-session", rule: "R15",
 		change: "A server learns of a tenant's compaction only when it subscribes again.",
-		edits:  []edit{{"placement/sequencer/tenants.go", "cut.Floors = f.recent.after(after)", ""}},
+		edits:  []edit{{"placement/sequencer/subjects.go", "cut.Floors = s.changes.floors.after(n.cut)", ""}},
 	},
 	{
 		name: "lease-block-is-open", rule: "R15",

@@ -54,7 +54,7 @@ var version4Mutants = []mutant{
 	{
 		name: "tenant-inherits-history", rule: "R15",
 		change: "A tenant's created revision is the compacted revision instead of R.",
-		edits:  []edit{{"placement/sequencer/tenants.go", "LastTenant()+1, a.bound.revision()", "LastTenant()+1, max(a.compaction.proposed, 1)"}},
+		edits:  []edit{{"placement/sequencer/tenants.go", "LastTenant()+1, a.bound.revision()", "LastTenant()+1, max(a.proposed.Compacted, 1)"}},
 	},
 	{
 		name: "tenant-inherits-lease", rule: "R15",
@@ -75,7 +75,7 @@ var version4Mutants = []mutant{
 		name: "floor-cut-is-deferred", rule: "R15",
 		change: "The cut with a tenant's compaction may be deferred or left out, like one with only R and m.",
 		edits: []edit{
-			{"placement/sequencer/tenants.go", "c.floors.recent.add(c.changes.publish(), cmd.Floors...)", "urgent := c.changes.urgent; c.floors.recent.add(c.changes.publish(), cmd.Floors...); if cmd.Compacted == nil { c.changes.urgent = urgent }"},
+			{"placement/sequencer/tenants.go", "c.changes.publish()", "urgent := c.changes.urgent; c.changes.publish(); if cmd.Compacted == nil { c.changes.urgent = urgent }"},
 			{"placement/sequencer/subjects.go", "if !cut.First && n.cut >= s.changes.urgent {", "if false {"},
 		},
 	},
