@@ -97,7 +97,7 @@ func (r *reconciler) removeSpareLearner() *rangepb.ReplicaChange {
 		return nil
 	}
 	for _, replica := range g.Desc.Replicas {
-		if heard, _ := r.presence.of(replica.NodeId); heard && replica.Learner && slices.Contains(g.CaughtUp, replica.NodeId) {
+		if heard, _ := r.Presence.of(replica.NodeId); heard && replica.Learner && slices.Contains(g.CaughtUp, replica.NodeId) {
 			return &rangepb.ReplicaChange{Kind: rangepb.ReplicaChange_KIND_REMOVE_LEARNER, NodeId: replica.NodeId}
 		}
 	}

@@ -76,41 +76,38 @@ type Ranges interface {
 	CancelMerge(id uint64)
 }
 
-// Controller wires the package's types. It keeps nothing durable: roles, descriptors and intents
+// Controller is the package's parts, each of which reaches the others through it. It keeps nothing durable: roles, descriptors and intents
 // are in the meta state, so any later sequencer derives the same jobs and finishes them.
 type Controller struct {
-	Directory *Directory
-	Members   *Members
-	Operator  *Operator
-	Presence  *Presence
-	Tasks     *Tasks
+	Directory Directory
+	Members   Members
+	Operator  Operator
+	Presence  Presence
+	Tasks     Tasks
 
+	cluster    Cluster
+	host       Ranges
 	view       *view
-	reconciler *reconciler
+	table      *rangeTable
+	reconciler reconciler
+	scheduler  scheduler
 }
 
 // New returns a controller that knows no range yet.
 func New(cfg Config, cluster Cluster, host Ranges) *Controller {
-	v := &view{cfg: cfg, records: cluster.Records, stores: map[uint64]store{}, rebalance: rebalance{outcome: outcomeUnknown}}
-	table := newRangeTable()
-	tasks := &Tasks{view: v, table: table, cluster: cluster, host: host}
-	presence := &Presence{view: v, last: map[uint64]sign{}}
-	r := &reconciler{view: v, table: table, cluster: cluster, host: host, presence: presence, changed: true}
-	p := &scheduler{view: v, table: table, host: host, reconciler: r, tasks: tasks}
-	tasks.reconciler, tasks.scheduler = r, p
-	return &Controller{
-		Directory: &Directory{view: v, table: table, reconciler: r},
-		Members:   &Members{view: v, cluster: cluster, reconciler: r, tasks: tasks, promotionAge: map[uint64]int{}},
-		Operator:  &Operator{view: v, table: table, cluster: cluster, host: host, reconciler: r, scheduler: p, tasks: tasks},
-		Presence:  presence, Tasks: tasks, view: v, reconciler: r,
-	}
+	c := &Controller{cluster: cluster, host: host, table: &rangeTable{byID: map[uint64]*rangeEntry{}}}
+	c.view = &view{cfg: cfg, records: cluster.Records, stores: map[uint64]store{}, rebalance: rebalance{outcome: outcomeUnknown}}
+	c.Directory, c.Operator, c.Tasks = Directory{c}, Operator{c}, Tasks{Controller: c}
+	c.Members, c.Presence = Members{c, map[uint64]int{}}, Presence{view: c.view, last: map[uint64]sign{}}
+	c.reconciler, c.scheduler = reconciler{Controller: c, changed: true}, scheduler{Controller: c}
+	return c
 }
 
 // Tick advances the clock, notes restarts, polls the ranges that are being reconfigured, and undoes
 // promotions that nobody asks for any more.
 func (c *Controller) Tick() {
 	c.view.now += planner.Millis(c.view.cfg.TickMillis)
-	c.reconciler.cluster.EachSession(c.view.observeStart)
+	c.cluster.EachSession(c.view.observeStart)
 	c.reconciler.tick()
 	c.Members.tick()
 }
@@ -139,13 +136,13 @@ func (c *Controller) ReconcileSoon() { c.reconciler.changed = true }
 // Reconcile takes the meta group's progress, works on the ranges, and returns the next step for
 // the meta group. busy says that an earlier step is not applied yet.
 func (c *Controller) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) MetaStep {
-	v, r := c.view, c.reconciler
+	v, r := c.view, &c.reconciler
 	r.changed = false
 	records := v.records()
 	if len(records.Committed.Nodes) == 0 || len(progress) == 0 {
 		return MetaStep{}
 	}
-	if v.observe(records.Committed, progress, c.Presence, busy) {
+	if v.observe(records.Committed, progress, &c.Presence, busy) {
 		r.restart()
 	}
 	c.Tasks.dispatch()

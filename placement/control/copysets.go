@@ -34,7 +34,7 @@ func planFor(s *snapshot, c *planner.Cluster) plan {
 
 // adoptCopysets proposes the setting, unless it is proposed already.
 func (p *scheduler) adoptCopysets() {
-	v, cluster := p.view, p.tasks.cluster
+	v, cluster := p.view, p.cluster
 	p.next = v.now + minPlanPause
 	if cluster.Serving() && !v.records().Proposed.GetHeader().GetSettings().GetCopysets() {
 		cluster.ProposeMembers(withSettings(v, &placementpb.Settings{Copysets: new(true)}))

@@ -18,11 +18,7 @@ const (
 )
 
 // Directory takes the changes of the sequencer's proposed directory, and the nodes' reports on it.
-type Directory struct {
-	view       *view
-	table      *rangeTable
-	reconciler *reconciler
-}
+type Directory struct{ *Controller }
 
 // Get returns a range as it was last reported, or the zero value.
 func (d *Directory) Get(id uint64) Range {
@@ -72,7 +68,6 @@ func (d *Directory) Split(left, right Range) {
 	}
 	x.Range, x.figures, x.splitOrders = left, x.figures.part(share, now), splitOrders{}
 	x.figures.splitByLoad, y.figures.splitByLoad = byLoad, byLoad
-	delete(d.table.overloadedOn, x.id())
 	d.reconciler.splitOff(d.table.insert(y))
 }
 
@@ -86,8 +81,7 @@ func (d *Directory) Committed(participants []*placementpb.Participant) {
 	if d.table.get(last).dividedAt == 0 { // the usual case needs no search for neighbours
 		return
 	}
-	ranges := d.reconciler.host
-	for id := ranges.Right(first); id != 0 && d.table.get(id).dividedAt != 0; id = ranges.Right(id) {
+	for id := d.host.Right(first); id != 0 && d.table.get(id).dividedAt != 0; id = d.host.Right(id) {
 		if id == last {
 			d.view.crossings++
 			return
@@ -100,7 +94,6 @@ func (d *Directory) Merged(merged Range, rightID uint64) {
 	x, y := d.table.edit(d.table.get(merged.Desc.RangeId)), d.table.get(rightID)
 	x.Range, x.figures, x.splitOrders = merged, x.figures.joined(y.figures, d.view.now), splitOrders{}
 	x.mergeWith, x.mergeBackoff = y.mergeWith, y.mergeBackoff
-	delete(d.table.overloadedOn, x.id())
 	d.reconciler.forget(y)
 	d.table.remove(y)
 }
@@ -115,7 +108,7 @@ func (d *Directory) Thawed(id uint64) {
 // Ready says that a range has opened, or that its intent is committed.
 func (d *Directory) Ready(id uint64) {
 	x := d.table.get(id)
-	if leader := d.reconciler.host.Leader(id); leader != 0 && leader != x.figures.leader {
+	if leader := d.host.Leader(id); leader != 0 && leader != x.figures.leader {
 		d.table.measure(x).leader = leader
 	}
 	d.reconciler.advance(x)
@@ -173,9 +166,9 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 			}
 		}
 		if st.Overloaded {
-			d.table.overloadedOn[st.RangeId] = nodeID
-		} else if d.table.overloadedOn[st.RangeId] == nodeID {
-			delete(d.table.overloadedOn, st.RangeId)
+			d.table.measure(x).overloadedOn = nodeID
+		} else if x.figures.overloadedOn == nodeID {
+			d.table.measure(x).overloadedOn = 0
 		}
 	}
 	st := d.view.stores[nodeID]

@@ -26,7 +26,7 @@ func TestOnlyATransactionThatOneRangeCouldServeIsACrossing(t *testing.T) {
 		{nil, 0}, {[]uint64{3}, 0}, {[]uint64{1, 2}, 0}, {[]uint64{1, 3}, 0}, {[]uint64{1, 2, 3}, 0}, {[]uint64{4, 6}, 0},
 		{[]uint64{2, 3}, 1}, {[]uint64{2, 4}, 1}, {[]uint64{2, 3, 4}, 1}, {[]uint64{5, 6}, 1},
 	} {
-		d := Directory{view: &view{}, table: newRangeTable(), reconciler: &reconciler{host: rangesInOrder{last: 6}}}
+		d := Directory{&Controller{view: &view{}, table: &rangeTable{byID: map[uint64]*rangeEntry{}}, host: rangesInOrder{last: 6}}}
 		for id := uint64(1); id <= 6; id++ {
 			d.table.insert(rangeState{Range: Range{Desc: &rangepb.RangeDescriptor{RangeId: id}}, dividedAt: dividedAt[id]})
 		}

@@ -83,8 +83,8 @@ type rangeFigures struct {
 	busyAt, asOf   planner.Millis
 	// splitByLoad is set for the halves of such a split.
 	splitByLoad bool
-	// leader is the node for which the range last opened.
-	leader uint64
+	// leader is the node for which the range last opened, and overloadedOn the one that finds it overloaded, or 0.
+	leader, overloadedOn uint64
 	// refusal is the last of a snapshot of the current span.
 	refusal snapshotRefusal
 	// indivisible is a node's finding about the current span.
@@ -135,7 +135,7 @@ func (f rangeFigures) joined(g rangeFigures, now planner.Millis) rangeFigures {
 	f, g = f.at(now), g.at(now)
 	return rangeFigures{
 		bytes: f.bytes + g.bytes, sized: f.sized && g.sized, writes: f.writes + g.writes, writeBytes: f.writeBytes + g.writeBytes,
-		load: f.load + g.load, readLoad: f.readLoad + g.readLoad, missed: f.missed + g.missed, busyAt: max(f.busyAt, g.busyAt), asOf: now,
+		load: f.load + g.load, readLoad: f.readLoad + g.readLoad, missed: f.missed + g.missed, leader: f.leader, busyAt: max(f.busyAt, g.busyAt), asOf: now,
 	}
 }
 

@@ -35,11 +35,7 @@ func refusal(reason placementpb.RefusalReason) verdict { return verdict{refusal:
 // Members validates requests to change the members. A request only changes a member's role; the
 // reconciler then changes replicas until they match it.
 type Members struct {
-	view       *view
-	cluster    Cluster
-	reconciler *reconciler
-	tasks      *Tasks
-
+	*Controller
 	// promotionAge is the ticks since the last request for each promotion.
 	promotionAge map[uint64]int
 }
@@ -50,7 +46,7 @@ func (c *Members) proposed() *placementpb.NodeList { return c.view.records().Pro
 // proposed by then. A request is dropped if its session is no longer live when its turn comes.
 func (c *Members) Ask(r *placementpb.MemberRequest, live func() bool, reply func(*placementpb.MemberResult)) {
 	c.decide(r, nil, live, reply)
-	c.tasks.dispatch()
+	c.Tasks.dispatch()
 }
 
 func (c *Members) decide(r *placementpb.MemberRequest, found *findings, live func() bool, reply func(*placementpb.MemberResult)) {
@@ -65,15 +61,15 @@ func (c *Members) decide(r *placementpb.MemberRequest, found *findings, live fun
 	v := c.validate(r, found)
 	listing := v.refusal == 0 && r.Action == placementpb.MemberRequest_ACTION_LIST_JOBS
 	switch {
-	case (listing || v.survey) && c.tasks.full():
+	case (listing || v.survey) && c.Tasks.full():
 		retry()
 	case listing:
-		c.tasks.add(work{abandon: retry, run: func(s *snapshot) func() {
+		c.Tasks.add(work{abandon: retry, run: func(s *snapshot) func() {
 			jobs, members := memberJobs(s), s.records().Proposed
 			return func() { reply(&placementpb.MemberResult{Id: r.Id, Jobs: jobs, Nodes: members}) }
 		}})
 	case v.survey:
-		c.tasks.survey(surveyRemoval(r.NodeId), live, func(found *findings) { c.decide(r, found, live, reply) }, retry)
+		c.Tasks.survey(surveyRemoval(r.NodeId), live, func(found *findings) { c.decide(r, found, live, reply) }, retry)
 	case v.member == nil:
 		answer(v)
 	case quorumRegistered(c.view.meta.Desc, c.proposed()):

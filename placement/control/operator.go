@@ -48,21 +48,13 @@ func rejection(outcome placementpb.PlacementOutcome, format string, args ...any)
 func pending(job *placementpb.PlacementJob) ruling { return ruling{outcome: outcomePending, job: job} }
 
 // Operator validates the requests of operators to the planner.
-type Operator struct {
-	view       *view
-	table      *rangeTable
-	cluster    Cluster
-	host       Ranges
-	reconciler *reconciler
-	scheduler  *scheduler
-	tasks      *Tasks
-}
+type Operator struct{ *Controller }
 
 // Ask calls reply at most once, now or when a task finishes. The result rests on everything that is
 // proposed by then. A request is dropped if its session is no longer live when its turn comes.
 func (o *Operator) Ask(r *placementpb.PlacementRequest, live func() bool, reply func(*placementpb.PlacementResult)) {
 	o.decide(r, nil, live, reply)
-	o.tasks.dispatch()
+	o.Tasks.dispatch()
 }
 
 func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live func() bool, reply func(*placementpb.PlacementResult)) {
@@ -79,12 +71,12 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live
 		return
 	}
 	v := o.rule(r, found)
-	if found == nil && (v.survey || v.report != nil) && o.tasks.full() {
+	if found == nil && (v.survey || v.report != nil) && o.Tasks.full() {
 		retry()
 		return
 	}
 	if v.survey {
-		o.tasks.survey(surveyFor(r), live, func(found *findings) { o.decide(r, found, live, reply) }, retry)
+		o.Tasks.survey(surveyFor(r), live, func(found *findings) { o.decide(r, found, live, reply) }, retry)
 		return
 	}
 	if v.apply != nil {
@@ -103,7 +95,7 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live
 		return
 	}
 	// Every action may be repeated, so a retry is safe even after apply.
-	o.tasks.add(work{abandon: retry, run: func(s *snapshot) func() {
+	o.Tasks.add(work{abandon: retry, run: func(s *snapshot) func() {
 		v.report(s, result)
 		return func() { reply(result) }
 	}})

@@ -21,11 +21,7 @@ const (
 // A scan (scan.go) finds the ranges that need work. Each step of a range is then chosen under the
 // lock, from the current state.
 type reconciler struct {
-	view     *view
-	table    *rangeTable
-	cluster  Cluster
-	host     Ranges
-	presence *Presence
+	*Controller
 
 	// changed asks the driver to call Reconcile.
 	changed bool

@@ -28,11 +28,7 @@ const (
 
 // scheduler has the planner run on snapshots, and starts what is still valid of each plan.
 type scheduler struct {
-	view       *view
-	table      *rangeTable
-	host       Ranges
-	reconciler *reconciler
-	tasks      *Tasks
+	*Controller
 
 	// last and next are the times of steps. urgent skips the pause.
 	last, next planner.Millis
@@ -92,7 +88,7 @@ func planOn(s *snapshot) plan {
 // finish discards the whole plan if the members or the settings have changed, and otherwise each
 // action whose own premises have.
 func (p *scheduler) finish(s *snapshot, result plan) {
-	v, r := p.view, p.reconciler
+	v, r := p.view, &p.reconciler
 	if !v.unchangedSince(s) {
 		p.urgent = true
 		return
@@ -192,7 +188,7 @@ func (p *scheduler) followRebalance(busy bool) {
 		v.setRebalance(rebalance{outcome: outcomeDone})
 	case !p.forecasting && (v.rebalance.remaining == nil || v.now-p.forecastAt >= 4*(v.now-p.last)):
 		p.forecasting, p.forecastAt = true, v.now
-		p.tasks.add(work{abandon: func() { p.forecasting = false }, run: func(s *snapshot) func() {
+		p.Tasks.add(work{abandon: func() { p.forecasting = false }, run: func(s *snapshot) func() {
 			left := s.forecast()
 			return func() {
 				if p.forecasting = false; v.unchangedSince(s) {

@@ -14,20 +14,14 @@ type snapshot struct {
 	view
 	// ranges are in key order after prepare.
 	ranges []*rangeState
-	// overloaded are the ranges whose leaders have reported so.
-	overloaded map[uint64]bool
 }
 
 // newSnapshot runs under the lock. It copies the members, and a pointer for each range.
-func newSnapshot(v *view, table *rangeTable, host Ranges) *snapshot {
-	s := &snapshot{view: *v, ranges: table.snapshot(), overloaded: map[uint64]bool{}}
+func newSnapshot(v *view, table *rangeTable) *snapshot {
+	s := &snapshot{view: *v, ranges: table.snapshot()}
 	records := v.records()
 	s.records = func() Records { return records }
 	s.members, s.stores, s.layout = slices.Clone(v.members), maps.Clone(v.stores), planner.Layout{}
-	// In any order: it fills a set.
-	for id, nodeID := range table.overloadedOn {
-		s.overloaded[id] = host.Leader(id) == nodeID
-	}
 	return s
 }
 
@@ -35,6 +29,12 @@ func newSnapshot(v *view, table *rangeTable, host Ranges) *snapshot {
 func (s *snapshot) prepare() {
 	s.layout = planner.RangeLayout(s.members, s.replicas).WithCopysets(s.copysets(false))
 	slices.SortFunc(s.ranges, func(x, y *rangeState) int { return bytes.Compare(x.Desc.Start, y.Desc.Start) })
+}
+
+// overloaded reports whether the live node that leads a range has reported so.
+func (s *snapshot) overloaded(x *rangeState) bool {
+	node := x.figures.overloadedOn
+	return node != 0 && node == x.figures.leader && !s.member(node).Down
 }
 
 // mergeRequested reports whether an operator wants the range at an index merged with the next.
@@ -74,7 +74,7 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, LoadAtMove: x.loadAtMove, Indivisible: x.indivisible(), Leader: f.leader,
 			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: limits.of(x, f), Refused: f.refused(s.now),
 			Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
-			Overloaded: s.overloaded[x.id()], SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
+			Overloaded: s.overloaded(x), SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
 			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goal(x),
 		}
 	}

@@ -72,7 +72,7 @@ func (s *snapshot) stats(x *rangeState) *placementpb.RangeStats {
 	f := &x.figures
 	st := &placementpb.RangeStats{
 		RangeId: x.id(), Epoch: x.Desc.Epoch, Bytes: uint64(f.bytes),
-		WritesPerSecond: f.writes, WriteBytesPerSecond: f.writeBytes, Overloaded: s.overloaded[x.id()], Indivisible: f.indivisible.reason,
+		WritesPerSecond: f.writes, WriteBytesPerSecond: f.writeBytes, Overloaded: s.overloaded(x), Indivisible: f.indivisible.reason,
 	}
 	for _, r := range f.reads {
 		if x.Desc.ReplicaOn(r.nodeID) != nil {

@@ -115,12 +115,6 @@ type rangeTable struct {
 	// rows are in no particular order.
 	rows      []*rangeState
 	snapshots uint64
-	// overloadedOn is the node that finds a range overloaded, for the few ranges that have one.
-	overloadedOn map[uint64]uint64
-}
-
-func newRangeTable() *rangeTable {
-	return &rangeTable{byID: map[uint64]*rangeEntry{}, overloadedOn: map[uint64]uint64{}}
 }
 
 // get returns a range, or nil.
@@ -139,7 +133,6 @@ func (t *rangeTable) remove(x *rangeEntry) {
 	moved.slot, t.rows[x.slot] = x.slot, moved.rangeState
 	t.rows = slices.Delete(t.rows, last, last+1)
 	delete(t.byID, x.id())
-	delete(t.overloadedOn, x.id())
 }
 
 // measure returns a range's figures for writing.

@@ -28,16 +28,9 @@ func (t *Task) Run() {
 }
 
 // Tasks hands out one task at a time: scans first, then planner steps, then requests in their order.
+// Scans and steps fall due by themselves, and each begins together with the taking of its snapshot.
 type Tasks struct {
-	view    *view
-	table   *rangeTable
-	cluster Cluster
-	host    Ranges
-
-	// Their scans and steps fall due by themselves. Each begins together with the taking of its snapshot.
-	reconciler *reconciler
-	scheduler  *scheduler
-
+	*Controller
 	queue   []work
 	running *Task
 	wake    func()
@@ -55,7 +48,7 @@ func (q *Tasks) Next() *Task {
 	if !q.due() {
 		return nil
 	}
-	t := &Task{snapshot: newSnapshot(q.view, q.table, q.host)}
+	t := &Task{snapshot: newSnapshot(q.view, q.table)}
 	switch {
 	case q.reconciler.due():
 		t.work = q.reconciler.begin()
