@@ -2,8 +2,6 @@ package placement
 
 import (
 	"errors"
-
-	"github.com/hawser-kv/hawser/placement/sequencer"
 )
 
 // ErrStays says that the sequencer was not handed over to another node: none could take it
@@ -24,7 +22,6 @@ type departure struct {
 	to, heir uint64
 	// ticks have passed since it began; dismissed is what they were when the sessions ended.
 	ticks, dismissed int
-	dismissal        *sequencer.Dismissal
 	done             []func(error)
 }
 
@@ -86,12 +83,11 @@ func (m *Member) departLocked() {
 		if heir, near, _ := m.group.Heir(d.to); near {
 			d.heir, d.phase = heir, stopping
 			seq.HandOver()
-			d.dismissal = sequencer.NewDismissal(seq)
 		}
-	case d.phase == stopping && d.dismissal.Send():
+	case d.phase == stopping && seq.Dismiss():
 		d.phase, d.dismissed = dismissing, d.ticks
 		m.departLocked() // there may be nobody to wait for
-	case d.phase == dismissing && (d.dismissal.HeardBy(m.s.nodesLocked()) || d.ticks >= d.dismissed+dismissTicks):
+	case d.phase == dismissing && (seq.DismissalHeardBy(m.s.nodesLocked()) || d.ticks >= d.dismissed+dismissTicks):
 		d.phase = offered
 		m.transferLocked(d.heir)
 	case d.phase == returning && seq.HandedOver():

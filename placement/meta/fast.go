@@ -4,11 +4,22 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // FastRanges returns the leaderships that may get grants without confirmation (R13), or nil. The result is
 // immutable. It may name ranges that have since been quiesced or merged away.
 func (s *State) FastRanges() *placementpb.FastRanges { return s.fast }
+
+// Marked returns the ranges of some marks, as far as they still exist.
+func (s *State) Marked(marks []*placementpb.RangeTerm) (ranges []*rangepb.RangeDescriptor) {
+	for _, mark := range marks {
+		if r := s.Range(mark.RangeId); r != nil {
+			ranges = append(ranges, r.Desc)
+		}
+	}
+	return ranges
+}
 
 // checkFastRanges accepts marks that have a node and terms, and ascend by range.
 func checkFastRanges(f *placementpb.FastRanges) error {

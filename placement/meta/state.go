@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -66,12 +67,12 @@ func New() *State {
 	}
 }
 
-// Draft returns a copy that has no ranges, leases, dates or bound. The commands that need none of those apply to
+// Draft returns a copy that has no ranges, leases or bound. The commands that need none of those apply to
 // it as they will to s, so the sequencer learns from it what its proposals lead to (R0).
 func (s *State) Draft() *State {
 	d := *s
-	d.ranges, d.former, d.leases, d.pairs, d.Times, d.Bound = nil, nil, nil, nil, nil, math.MaxInt64
-	d.floors, d.Moves = maps.Clone(s.floors), maps.Clone(s.Moves)
+	d.ranges, d.former, d.leases, d.pairs, d.Bound = nil, nil, nil, nil, math.MaxInt64
+	d.floors, d.Moves, d.Times = maps.Clone(s.floors), maps.Clone(s.Moves), slices.Clone(s.Times)
 	return &d
 }
 

@@ -49,7 +49,7 @@ func (c *core) unlatch(x *ledger, owner *placementpb.TxnID) {
 // committed, or with its next registration.
 func (c *core) decide(x *ledger, entry *placementpb.Decided) {
 	p := c.proposals.open()
-	p.ledgers, p.decided = append(p.ledgers, x), append(p.decided, entry)
+	p.decided = append(p.decided, entry)
 	x.decided, x.outbox.barrier = append(x.decided, decided{entry: entry}), c.proposals.newest
 	if x.open {
 		c.toLeader(x, &placementpb.FromSequencer_Decided{Decided: entry})

@@ -58,10 +58,10 @@ func (f *fence) poll(n *node, c *core) {
 	}
 }
 
-// Fenced returns the node and the ranges that keep a new sequencer from serving, if any do.
-func (s *Sequencer) Fenced() (nodeID uint64, ranges []uint64) {
-	for _, mark := range s.fence.open {
-		ranges = append(ranges, mark.RangeId)
+// Fence returns the node and the ranges that keep a new sequencer from serving, or nil.
+func (s *Sequencer) Fence() *placementpb.SequencerFence {
+	if s.fence.lifted() {
+		return nil
 	}
-	return s.fence.holder, ranges
+	return &placementpb.SequencerFence{Predecessor: s.fence.holder, Ranges: s.committed.Marked(s.fence.open)}
 }

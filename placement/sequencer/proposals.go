@@ -37,7 +37,7 @@ type proposal struct {
 	command *placementpb.MetaCommand
 	// then is what its proposers do when it is applied.
 	then []func()
-	// ledgers it concerns.
+	// ledgers are those whose reports it has.
 	ledgers []*ledger
 	// decided entries it makes; they get its index.
 	decided []*placementpb.Decided

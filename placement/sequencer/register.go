@@ -10,8 +10,7 @@ type registrations struct {
 	*core
 
 	wakes wakes
-	// opening are ranges with a registration, or a split, that waits for an entry to be
-	// applied which may be about something else.
+	// opening are ranges with a registration, or a split, that waits for an entry to be applied.
 	opening []*ledger
 }
 
@@ -83,14 +82,11 @@ func (g *registrations) maybeOpen(x *ledger) {
 	if x.asking == nil && len(x.splits) == 0 || g.phase != serving {
 		return
 	}
+	g.Activate(x.id)
 	if !g.speech.settled(x.outbox.barrier) {
 		if !x.opening {
 			x.opening, g.opening = true, append(g.opening, x)
 		}
-		return
-	}
-	if !x.active {
-		g.activate(x)
 		return
 	}
 	if x.asking == nil {
@@ -121,11 +117,8 @@ func (g *registrations) maybeOpen(x *ledger) {
 	g.control.Directory.Ready(x.id)
 }
 
-// applied continues the registrations that may have waited for an entry, which concerns the given ranges.
-func (g *registrations) applied(ranges []*ledger) {
-	for _, x := range ranges {
-		g.maybeOpen(x)
-	}
+// applied continues the registrations that may have waited for an entry.
+func (g *registrations) applied() {
 	opening := g.opening
 	g.opening = nil
 	for _, x := range opening {
@@ -182,7 +175,7 @@ func (g *registrations) activate(x *ledger) {
 	}
 	p := g.proposals.open()
 	a := p.command.GetActivate()
-	a.RangeIds, p.ledgers, p.then = append(a.RangeIds, x.id), append(p.ledgers, x), append(p.then, func() { g.wakeAll(x) })
+	a.RangeIds, p.then = append(a.RangeIds, x.id), append(p.then, func() { g.wakeAll(x) })
 	x.outbox.barrier, x.activation = g.proposals.newest, g.proposals.newest
 }
 
@@ -231,7 +224,6 @@ func (g *registrations) deactivate(n *node, d *placementpb.Deactivate) {
 		return
 	}
 	x.active, x.open = false, false
-	x.outbox.barrier = g.proposals.propose(&placementpb.MetaCommand_Deactivate{Deactivate: &placementpb.DeactivateRange{RangeId: x.id, Mark: x.last}},
-		func() { g.maybeOpen(x) })
+	x.outbox.barrier = g.proposals.propose(&placementpb.MetaCommand_Deactivate{Deactivate: &placementpb.DeactivateRange{RangeId: x.id, Mark: x.last}})
 	g.speech.deactivated(x, n, d, false)
 }

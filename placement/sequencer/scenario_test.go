@@ -59,8 +59,6 @@ type voter struct {
 	state   *meta.State
 	applied int
 	pending []*placementpb.MetaCommand
-	// dismissal is that of the last hand-over.
-	dismissal *Dismissal
 }
 
 func (w *world) voter(id int) *voter {
@@ -168,9 +166,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		}
 	case "handover":
 		v.seq.HandOver()
-		v.dismissal = NewDismissal(v.seq)
 	case "dismiss":
-		fmt.Fprintln(&out, "done:", v.dismissal.Send())
+		fmt.Fprintln(&out, "done:", v.seq.Dismiss())
 	case "resume":
 		v.seq.Resume()
 	case "ledger":

@@ -27,6 +27,8 @@ type Sequencer struct {
 
 	epoch uint64 // e; 0: not leading
 	fence fence
+	// lastRound is the round that the last answers before a dismissal wait for, 0 for none.
+	lastRound uint64
 	// owners of transactions that are proposed and not applied.
 	owners map[ownerID]struct{}
 	// held messages wait for S to serve, or for the bound.
@@ -162,7 +164,7 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	for _, a := range p.answers {
 		s.speech.emit(s.sessions.get(a.NodeID), a.Message)
 	}
-	s.registrations.applied(p.ledgers)
+	s.registrations.applied()
 }
 
 // maybeServe begins to grant and answer once the cluster version and the first raise of the bound are
@@ -206,6 +208,7 @@ func (s *Sequencer) Confirmed(round uint64) {
 // nothing, and the next Ready has its last cuts. Once HandedOver says so, the bound is the last
 // revision that was granted, and leadership may move or the process may end.
 func (s *Sequencer) HandOver() {
+	s.lastRound = 0
 	switch s.phase {
 	case starting, serving:
 		if s.speech.clusterID == 0 || s.committed.BumpPending { // Nothing was granted, and the bound must not fall below the bump.

@@ -92,8 +92,7 @@ func (s *splits) split(x *ledger, r *splitRequest) {
 		s.speech.emit(r.node, s.speech.toSession(r.session, &placementpb.FromSequencer_Split{Split: &placementpb.SplitResult{Id: r.id, Left: left, Right: right}}))
 	})
 	s.decide(x, cmd.Decided())
-	p := s.proposals.open()
-	p.ledgers, y.outbox.barrier = append(p.ledgers, y), s.directory.barrier
+	y.outbox.barrier = s.directory.barrier
 }
 
 // boundaryExists refuses a split at the start of x. If an operator asks for a boundary that the

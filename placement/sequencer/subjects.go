@@ -53,7 +53,7 @@ func (s *Sequencer) load(st *meta.State) {
 		policy:         policy{core: c},
 		compaction:     compaction{core: c},
 		holds:          holds{core: c, table: tenancy.NewHoldTable(st.Holds)},
-		times:          revisionTimes{core: c, marks: slices.Clone(st.Times)},
+		times:          revisionTimes{core: c},
 		alarms:         alarms{core: c},
 		backup:         backupProgress{core: c},
 		version:        clusterVersion{core: c},

@@ -12,8 +12,6 @@ import (
 type revisionTimes struct {
 	*core
 	sampler clock.Sampler
-	// marks are the stored ones and those on their way.
-	marks clock.Marks
 }
 
 // observe samples R. The result is zero without a clock.
@@ -40,16 +38,15 @@ func (t *revisionTimes) flush() {
 	if len(marks) == 0 {
 		return
 	}
-	for _, m := range marks {
-		t.marks.Add(m, func(clock.Mark) {})
-	}
-	t.proposals.propose(&placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: marks.Encode()}})
+	cmd := &placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: marks.Encode()}}
+	t.draft(cmd)
+	t.proposals.propose(cmd)
 }
 
 // asked answers with the marks from a revision on. The last one is the present.
 func (t *revisionTimes) asked(n *node, r *placementpb.TimesRequest) {
 	now := t.observe()
-	marks := slices.Clone(t.marks.Between(r.FirstRevision, math.MaxInt64))
+	marks := slices.Clone(t.proposed.Times.Between(r.FirstRevision, math.MaxInt64))
 	for _, m := range append(t.sampler.Pending(), now) {
 		if m.Revision >= max(r.FirstRevision, 1) {
 			marks.Add(m, func(clock.Mark) {})

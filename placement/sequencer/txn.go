@@ -47,7 +47,6 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 	for _, part := range t.Participants {
 		x := s.directory.get(part.RangeId)
 		x.outbox.barrier = barrier
-		p.ledgers = append(p.ledgers, x)
 		if !part.Writes() {
 			s.unlatch(x, t.Owner)
 			continue

@@ -115,7 +115,7 @@ var protocolMutants = []mutant{
 	{
 		name: "grant-before-activation", rule: "R10",
 		change: "An inactive range opens before its activation is committed.",
-		edits:  []edit{{"placement/sequencer/register.go", "g.activate(x)\n\t\treturn", "barrier := x.outbox.barrier; g.activate(x); x.outbox.barrier = barrier"}},
+		edits:  []edit{{"placement/sequencer/register.go", "g.Activate(x.id)", "barrier := x.outbox.barrier; g.Activate(x.id); x.outbox.barrier = barrier"}},
 	},
 	{
 		name: "commit-across-split", rule: "R11",
