@@ -118,16 +118,7 @@ func (s *State) addUser(c *placementpb.AuthAddUser) (*State, Rows, error) {
 	if s.User(c.Name) != nil {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_USER_EXISTS)
 	}
-	u := &User{Name: c.Name, NoPassword: c.NoPassword}
-	if !u.NoPassword {
-		var err error
-		if u.Password, err = base64.StdEncoding.DecodeString(c.Hash); err != nil {
-			return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_NO_PASSWORD)
-		}
-	}
-	n := s.next()
-	u.ID = n.revision
-	return n, n.setUser(u), nil
+	return s.putPassword(User{ID: s.revision + 1, Name: c.Name, NoPassword: c.NoPassword}, c.Hash)
 }
 
 func (s *State) deleteUser(name string) (*State, Rows, error) {
@@ -148,16 +139,18 @@ func (s *State) setPassword(c *placementpb.AuthSetPassword) (*State, Rows, error
 	if u == nil {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_USER_NOT_FOUND)
 	}
-	changed := *u
-	changed.Password = nil
-	if !u.NoPassword {
-		var err error
-		if changed.Password, err = base64.StdEncoding.DecodeString(c.Hash); err != nil {
+	return s.putPassword(*u, c.Hash)
+}
+
+// putPassword returns the next state, which has the user with a hash that is given in base64, if it may have one.
+func (s *State) putPassword(u User, hash string) (_ *State, _ Rows, err error) {
+	if u.Password = nil; !u.NoPassword {
+		if u.Password, err = base64.StdEncoding.DecodeString(hash); err != nil {
 			return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_NO_PASSWORD)
 		}
 	}
 	n := s.next()
-	return n, n.setUser(&changed), nil
+	return n, n.setUser(&u), nil
 }
 
 func (s *State) grantRole(user, role string, date int64) (*State, Rows, error) {
@@ -187,19 +180,13 @@ func (s *State) grantRole(user, role string, date int64) (*State, Rows, error) {
 		changed.since = date
 	}
 	at, _ := changed.find(role)
-	changed.held = slices.Insert(changed.held, at, heldRole{role, id})
+	changed.held = slices.Insert(changed.held, at, &placementpb.AuthHeldRole{Name: role, Id: id})
 	return n, n.setUser(&changed), nil
 }
 
 // current returns the roles that the user holds, but for one.
-func (s *State) current(u *User, but string) []heldRole {
-	var held []heldRole
-	for _, h := range u.held {
-		if s.holds(h) && h.name != but {
-			held = append(held, h)
-		}
-	}
-	return held
+func (s *State) current(u *User, but string) []*placementpb.AuthHeldRole {
+	return slices.DeleteFunc(slices.Clone(u.held), func(h *placementpb.AuthHeldRole) bool { return !s.holds(h) || h.Name == but })
 }
 
 func (s *State) revokeRole(user, role string) (*State, Rows, error) {

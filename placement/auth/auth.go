@@ -65,12 +65,7 @@ type User struct {
 	changed uint64
 	// held are the roles granted, by name. Those that are not the state's (by id) are
 	// of roles that were deleted: so to delete a role costs nothing for its users.
-	held []heldRole
-}
-
-type heldRole struct {
-	name string
-	id   uint64
+	held []*placementpb.AuthHeldRole
 }
 
 // Role is a role; immutable.
@@ -148,23 +143,23 @@ func (s *State) Len() (users, roles int) { return s.users.Len(), s.roles.Len() }
 func (s *State) RolesOf(u *User) []string {
 	var names []string
 	for _, h := range s.current(u, "") {
-		names = append(names, h.name)
+		names = append(names, h.Name)
 	}
 	return names
 }
 
 // holds says whether a role that was granted is still there.
-func (s *State) holds(h heldRole) bool {
-	if h.name == root {
-		return h.id == s.rootID
+func (s *State) holds(h *placementpb.AuthHeldRole) bool {
+	if h.Name == root {
+		return h.Id == s.rootID
 	}
-	r := s.Role(h.name)
-	return r != nil && r.ID == h.id
+	r := s.Role(h.Name)
+	return r != nil && r.ID == h.Id
 }
 
 // find returns the place of the role among those of the user.
 func (u *User) find(role string) (at int, ok bool) {
-	return slices.BinarySearchFunc(u.held, role, func(h heldRole, name string) int { return strings.Compare(h.name, name) })
+	return slices.BinarySearchFunc(u.held, role, func(h *placementpb.AuthHeldRole, name string) int { return strings.Compare(h.Name, name) })
 }
 
 // HasRole says whether the user holds the role.

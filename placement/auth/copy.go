@@ -50,11 +50,13 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 	s := old.State
 	var ended []string
 	all := false
-	if cut.First {
-		var err error
+	var err error
+	if cut.First || cut.Auth != nil {
 		if s, err = FromSnapshot(cut.Auth); err != nil {
-			return fmt.Errorf("auth: first cut: %w", err)
+			return fmt.Errorf("auth: whole state: %w", err)
 		}
+	}
+	if cut.First {
 		// A restore by a release up to 0.5.0 can leave dates in the future. Only a follower's can be true (R16).
 		if cut.Revision > 0 && (!cut.Follow.ReadOnly() || cut.Follow.Mode == placementpb.FollowMode_FOLLOW_MODE_FENCED) {
 			s = s.grantedBy(cut.Revision)
@@ -68,15 +70,10 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 			ended = replacedUsers(old.State, s) // a follower's source may be at the same revision
 		}
 	} else if cut.Auth != nil { // a follower has taken its source's
-		var err error
-		if s, err = FromSnapshot(cut.Auth); err != nil {
-			return fmt.Errorf("auth: replaced state: %w", err)
-		}
 		all = old.enabled && !s.enabled
 		ended = replacedUsers(old.State, s)
 	}
 	for _, change := range cut.AuthChanges {
-		var err error
 		if s, _, err = s.Apply(change); err != nil {
 			return fmt.Errorf("auth: change %T at %v: %w", change.GetChange(), s, err)
 		}

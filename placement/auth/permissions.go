@@ -82,7 +82,7 @@ func (p *permissions) of(s *State, u *User) bool {
 // heldRoles returns the roles of a user that exist. It may hold root without a role of that name.
 func (s *State) heldRoles(u *User) (roles []*Role) {
 	for _, h := range u.held {
-		if r := s.Role(h.name); r != nil && s.holds(h) {
+		if r := s.Role(h.Name); r != nil && s.holds(h) {
 			roles = append(roles, r)
 		}
 	}

@@ -21,10 +21,7 @@ func (s *State) Snapshot() *placementpb.AuthSnapshot {
 
 // row returns the durable row of a user.
 func (u *User) row() *placementpb.AuthUser {
-	row := &placementpb.AuthUser{Id: u.ID, Name: u.Name, Password: u.Password, NoPassword: u.NoPassword, Tenant: u.Tenant, Since: u.since, Changed: u.changed}
-	for _, h := range u.held {
-		row.Roles = append(row.Roles, &placementpb.AuthHeldRole{Name: h.name, Id: h.id})
-	}
+	row := &placementpb.AuthUser{Id: u.ID, Name: u.Name, Password: u.Password, NoPassword: u.NoPassword, Tenant: u.Tenant, Since: u.since, Changed: u.changed, Roles: u.held}
 	if u.ReadOnly {
 		row.ReadOnlyTenant, row.ReadOnlyRoles, row.Tenant, row.Roles = row.Tenant, row.Roles, 0, nil
 	}
@@ -79,16 +76,14 @@ func (s *State) loadRoles(roles []*placementpb.AuthRole, permissions []*placemen
 func (s *State) loadUsers(users []*placementpb.AuthUser) error {
 	ids := make(map[uint64]bool, len(users))
 	for _, row := range users {
-		u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant, since: row.Since, changed: row.Changed}
-		roles := row.Roles
+		u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant, since: row.Since, changed: row.Changed, held: row.Roles}
 		if row.ReadOnlyTenant != 0 {
-			u.ReadOnly, u.Tenant, roles = true, row.ReadOnlyTenant, row.ReadOnlyRoles
+			u.ReadOnly, u.Tenant, u.held = true, row.ReadOnlyTenant, row.ReadOnlyRoles
 		}
-		for i, h := range roles {
-			if i > 0 && roles[i-1].Name >= h.Name {
+		for i, h := range u.held {
+			if i > 0 && u.held[i-1].Name >= h.Name {
 				return fmt.Errorf("user %q with roles that do not ascend", u.Name)
 			}
-			u.held = append(u.held, heldRole{h.Name, h.Id})
 		}
 		if _, twice := s.users.ReplaceOrInsert(u); twice || ids[u.ID] || u.Name == "" {
 			return fmt.Errorf("user %q, id %d", u.Name, u.ID)

@@ -217,8 +217,7 @@ func (s *State) setMembers(rows *Rows, t *placementpb.Tenant, names []string, re
 		}
 	})
 	for _, u := range changed {
-		s.users.ReplaceOrInsert(u)
-		rows.Users = append(rows.Users, u.row())
+		rows.Users = append(rows.Users, s.setUser(u).Users...)
 	}
 	return nil
 }

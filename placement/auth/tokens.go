@@ -25,5 +25,5 @@ func (v *View) tokenHolds(user string, revision uint64) bool {
 		return false
 	}
 	p := v.subject(user)
-	return p != nil && revision >= p.changed
+	return p != nil && revision >= p.user.changed
 }

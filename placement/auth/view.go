@@ -11,33 +11,24 @@ import (
 // safe for concurrent use.
 type View struct {
 	*State
-	// before has what was merged for the view before: what still holds is taken over.
-	before *subjects
-	now    *subjects
+	// now has a *subject for each user that has asked, by name. before is that of the view before: what still holds
+	// is taken over.
+	before, now *sync.Map
 	// superseded is closed when its Copy has a newer one.
 	superseded chan struct{}
-}
-
-// subjects are the users that asked, with what they may do.
-type subjects struct {
-	sync.RWMutex
-	byName map[string]*subject
 }
 
 type subject struct {
 	root bool
 	// tenant, unless nil, replaces the permissions.
-	tenant   *placementpb.Tenant
-	readOnly bool
+	tenant *placementpb.Tenant
 	*permissions
 	grantedAt int64
-	// changed is that of the User.
-	changed uint64
 }
 
 // NewView returns a view of a state.
 func NewView(s *State) *View {
-	return &View{State: s, now: &subjects{byName: map[string]*subject{}}, superseded: make(chan struct{})}
+	return &View{State: s, before: new(sync.Map), now: new(sync.Map), superseded: make(chan struct{})}
 }
 
 // Allows says whether a user may read, or write, all keys of an interval as etcd
@@ -56,7 +47,7 @@ func (v *View) Allows(user string, revision uint64, key, rangeEnd []byte, write 
 	if p == nil {
 		return refusal(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_DENIED)
 	}
-	if p.root || p.tenant != nil && p.tenant.Covers(key, rangeEnd) && !(write && p.readOnly) {
+	if p.root || p.tenant != nil && p.tenant.Covers(key, rangeEnd) && !(write && p.user.ReadOnly) {
 		if p.tenant.GetImport() != nil {
 			return errImporting
 		}
@@ -96,31 +87,21 @@ func (v *View) GrantedAt(user string) int64 {
 
 // subject returns what a user may do, nil if there is no such user.
 func (v *View) subject(name string) *subject {
-	if p := v.now.get(name); p != nil {
-		return p
+	if p, ok := v.now.Load(name); ok {
+		return p.(*subject)
 	}
 	u := v.User(name)
 	if u == nil {
 		return nil
 	}
-	p := v.before.get(name)
-	if p == nil || !p.of(v.State, u) {
-		p = &subject{permissions: v.permissionsOf(u)}
+	p := &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), grantedAt: access.LastGranted(v.grantsOf(u))}
+	if old, ok := v.before.Load(name); ok && old.(*subject).of(v.State, u) {
+		p.permissions = old.(*subject).permissions
+	} else {
+		p.permissions = v.permissionsOf(u)
 	}
-	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions, grantedAt: access.LastGranted(v.grantsOf(u)), changed: u.changed, readOnly: u.ReadOnly}
-	v.now.Lock()
-	v.now.byName[name] = p
-	v.now.Unlock()
+	v.now.Store(u.Name, p)
 	return p
-}
-
-func (m *subjects) get(name string) *subject {
-	if m == nil {
-		return nil
-	}
-	m.RLock()
-	defer m.RUnlock()
-	return m.byName[name]
 }
 
 // Admin says whether a user may do what is for root alone (etcd/A12); it does not

@@ -69,7 +69,7 @@ var tenantMutants = []mutant{
 	{
 		name: "jwt-outlives-its-password", rule: "R15",
 		change: "While there are tenants, a change of a user leaves its JWTs good.",
-		edits:  []edit{{"placement/auth/tokens.go", "p != nil && revision >= p.changed", "p != nil"}},
+		edits:  []edit{{"placement/auth/tokens.go", "p != nil && revision >= p.user.changed", "p != nil"}},
 		test:   &unitTest{"./tests/integration", "TestJWTOutlivesTheChangesOfNeighbours"},
 	},
 	{
