@@ -133,16 +133,16 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *sco
 	if at.Refused || len(at.Marks) != 1 {
 		return nil, false, fmt.Errorf("%w (range %d: %s)", errRefused, d.RangeId, at.Reason)
 	}
-	result = &adminpb.RangeCheck{RangeId: d.RangeId, Revision: at.Revision}
 	again, floors := make([]bool, len(replicas)), c.floors(s.span(d), at.Revision, last)
-	result.Replicas = make([]*adminpb.ReplicaCheck, len(replicas))
+	checks := make([]*adminpb.ReplicaCheck, len(replicas)) // After a stop, the tasks outlive this call and its results.
 	if !t.Parallel(len(replicas), func(t *background.Task, i int) {
 		request := s.request(d, replicas[i], at)
 		request.Floors = floors
-		result.Replicas[i], again[i] = c.hash(t, replicas[i], request)
+		checks[i], again[i] = c.hash(t, replicas[i], request)
 	}) {
 		return nil, false, t.Context().Err()
 	}
+	result = &adminpb.RangeCheck{RangeId: d.RangeId, Revision: at.Revision, Replicas: checks}
 	s.note(result)
 	judge(result)
 	return result, slices.Contains(again, true), nil
