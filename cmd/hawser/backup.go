@@ -57,28 +57,19 @@ func withBackupExitCode(err error) error {
 	return err
 }
 
-// The JSON of `backup list` and `backup verify`.
-type (
-	backupsJSON struct {
-		Backups []backupJSON `json:"backups"`
-		Strays  []string     `json:"stray_files"`
-		// Newest is the ID of the backup that a restore takes. It is absent if that is ambiguous.
-		Newest string `json:"newest,omitempty"`
-	}
-	// backupJSON describes the files before the problem, if there is one.
-	backupJSON struct {
-		ID            string `json:"id"`
-		ClusterID     uint64 `json:"cluster_id"`
-		FirstRevision int64  `json:"first_revision"`
-		LastRevision  int64  `json:"last_revision"`
-		FirstTime     string `json:"first_time"`
-		LastTime      string `json:"last_time"`
-		Files         int    `json:"files"`
-		Bytes         int64  `json:"bytes"`
-		Encrypted     bool   `json:"encrypted"`
-		Problem       string `json:"problem,omitempty"`
-	}
-)
+// backupJSON is a backup in `backup list` and `backup verify`. It describes the files before the problem, if there is one.
+type backupJSON struct {
+	ID            string `json:"id"`
+	ClusterID     uint64 `json:"cluster_id"`
+	FirstRevision int64  `json:"first_revision"`
+	LastRevision  int64  `json:"last_revision"`
+	FirstTime     string `json:"first_time"`
+	LastTime      string `json:"last_time"`
+	Files         int    `json:"files"`
+	Bytes         int64  `json:"bytes"`
+	Encrypted     bool   `json:"encrypted"`
+	Problem       string `json:"problem,omitempty"`
+}
 
 // backupList is `backup list`, and `backup verify`.
 type backupList struct {
@@ -104,12 +95,13 @@ func (c *backupList) run(cmd *cobra.Command, args []string) error {
 
 // print prints a catalog, and returns its problems.
 func (c *backupList) print(catalog *archive.Catalog) error {
-	list := backupsJSON{Strays: notNil(catalog.Strays)}
+	var newestID string // that of the backup which a restore takes, unless that is ambiguous
 	if newest, err := catalog.Newest(); err != nil {
 		warn(c.stderr, err.Error()+".")
 	} else {
-		list.Newest = newest.ID
+		newestID = newest.ID
 	}
+	var backups []backupJSON
 	var rows [][]string
 	var problems []error
 	for _, b := range catalog.Backups {
@@ -126,12 +118,12 @@ func (c *backupList) print(catalog *archive.Catalog) error {
 		if b.Problem != nil {
 			j.Problem, row[len(row)-1], problems = b.Problem.Error(), "damaged", append(problems, b.Problem)
 		}
-		list.Backups, rows = append(list.Backups, j), append(rows, row)
+		backups, rows = append(backups, j), append(rows, row)
 	}
 	for _, name := range catalog.Strays {
 		problems = append(problems, fmt.Errorf("%w: %q does not have the name of a backup file; rename or remove it", archive.ErrDamaged, name))
 	}
-	c.out.json(list)
+	c.out.json(object{{"backups", backups}, {"stray_files", notNil(catalog.Strays)}}.withNonZero("newest", newestID))
 	c.out.table([]string{"BACKUP", "CLUSTER", "REVISIONS", "FIRST TIME", "LAST TIME", "FILES", "BYTES", "STATE"}, rows)
 	return errors.Join(problems...)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -74,19 +75,6 @@ func (c *certs) change(d *pki.Directory, write func() error, next string) error 
 
 const copyAndCheck = "Copy the files to the servers and clients that use them, and run `hawser cert check`."
 
-// certificateJSON is an element of `cert list`.
-type certificateJSON struct {
-	Name        string    `json:"name"`
-	File        string    `json:"file"`
-	Subject     string    `json:"subject"`
-	Issuer      string    `json:"issuer"`
-	Hosts       []string  `json:"hosts"`
-	CA          bool      `json:"ca"`
-	Expires     time.Time `json:"expires"`
-	Status      string    `json:"status"`
-	Fingerprint string    `json:"fingerprint"`
-}
-
 func certificateStatus(c pki.Certificate, now time.Time) string {
 	switch {
 	case c.Revoked:
@@ -108,15 +96,15 @@ func (c *certs) list(_ context.Context, d *pki.Directory, _ []string) error {
 	if err != nil {
 		return err
 	}
-	var listed []certificateJSON
+	var listed []object
 	var rows [][]string
 	for _, x := range all {
-		j := certificateJSON{x.Name, x.File, x.Subject.String(), x.Issuer.String(), notNil(x.DNSNames), x.IsCA, x.NotAfter, certificateStatus(x, time.Now()), adminpb.Fingerprint(x.Raw)}
-		for _, ip := range x.IPAddresses {
-			j.Hosts = append(j.Hosts, ip.String())
-		}
-		listed = append(listed, j)
-		rows = append(rows, cells(j.Name, j.File, j.Expires.Format(time.DateOnly), j.Status, j.Subject, j.Issuer, orDash(strings.Join(j.Hosts, ","))))
+		hosts, status := notNil(slices.Concat(x.DNSNames, each(x.IPAddresses, net.IP.String))), certificateStatus(x, time.Now())
+		listed = append(listed, object{
+			{"name", x.Name}, {"file", x.File}, {"subject", x.Subject.String()}, {"issuer", x.Issuer.String()}, {"hosts", hosts},
+			{"ca", x.IsCA}, {"expires", x.NotAfter}, {"status", status}, {"fingerprint", adminpb.Fingerprint(x.Raw)},
+		})
+		rows = append(rows, cells(x.Name, x.File, x.NotAfter.Format(time.DateOnly), status, x.Subject, x.Issuer, orDash(strings.Join(hosts, ","))))
 	}
 	c.out.json(listed)
 	c.out.table([]string{"NAME", "FILE", "EXPIRES", "STATUS", "SUBJECT", "ISSUER", "HOSTS"}, rows)
@@ -185,10 +173,7 @@ func (e env) checkCertificates(ctx context.Context, d *pki.Directory, before pki
 	if len(differences) > 0 {
 		return failf(exitPrecondition, "the directory's files are not in use everywhere; copy them, and try again:\n  %s", strings.Join(differences, "\n  "))
 	}
-	var names []string
-	for _, s := range status.Tls {
-		names = append(names, s.Server.GetName())
-	}
+	names := each(status.Tls, func(s *adminpb.ServerTLS) string { return s.Server.GetName() })
 	e.out.line("The directory's files are in use at %s.", config.PlainText(strings.Join(names, ", ")))
 	return nil
 }

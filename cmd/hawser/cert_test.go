@@ -80,7 +80,7 @@ func verifies(t *testing.T, path, bundle, host string, usage x509.ExtKeyUsage) b
 // statuses returns those of `cert list` by file.
 func statuses(t *testing.T, flags string) map[string]string {
 	t.Helper()
-	var listed []certificateJSON
+	var listed []struct{ File, Status string }
 	if err := json.Unmarshal([]byte(succeeds(t, "cert list -o json "+flags)), &listed); err != nil {
 		t.Fatal(err)
 	}

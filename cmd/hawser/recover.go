@@ -23,7 +23,7 @@ Stop all members, and copy their data directories to one machine. The directorie
 	return cmd
 }
 
-// recoverPlan is `recover plan`.
+// recoverPlan is `recover plan`, which `recover apply` begins with.
 type recoverPlan struct {
 	*app
 	opts recovery.Options
@@ -74,32 +74,26 @@ func (c *recoverPlan) withPlan(ctx context.Context, dirs []string, then func(*da
 	return err
 }
 
-// recoverApply is `recover apply`.
-type recoverApply struct {
-	recoverPlan
-	member restoreFlags
-}
-
 func recoverApplyCommand(a *app) *cobra.Command {
-	c := &recoverApply{recoverPlan: recoverPlan{app: a}}
+	c, m := &recoverPlan{app: a}, new(restoreFlags)
 	cmd := &cobra.Command{
 		Use:   "apply DIR...",
 		Short: "Create a member's data directory from the data of surviving members",
 		Long: `By default the new cluster has one member, and you add others to it. For a larger one, run this once
 for each member, with the same flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: c.run,
+		RunE: func(cmd *cobra.Command, dirs []string) error { return c.apply(cmd, dirs, m) },
 	}
 	flags := cmd.Flags()
 	c.addFlags(cmd)
-	c.member.addMemberFlags(flags)
+	m.addMemberFlags(flags)
 	flags.Lookup("bump-revision").Usage = "add exactly this to the highest known revision (default: a bump that never repeats a revision)"
 	flags.Lookup("mark-compacted").Hidden = true // A recovery always does that.
 	return cmd
 }
 
-func (c *recoverApply) run(cmd *cobra.Command, dirs []string) error {
-	m := &c.member
+// apply is `recover apply`, which creates the directory of a member.
+func (c *recoverPlan) apply(cmd *cobra.Command, dirs []string, m *restoreFlags) error {
 	m.BumpAtStart, m.markCompacted = !cmd.Flags().Changed("bump-revision"), m.BumpRevision > 0
 	if m.BumpRevision == 0 && !m.BumpAtStart {
 		return failf(exitUsage, "--bump-revision must be above 0, or lost revisions would be used again")
