@@ -132,22 +132,18 @@ func (h *hook) prepare(ctx context.Context) error {
 		return err
 	}
 	const maxFailures = 3
-	for failures := 0; ; {
-		switch err := h.try(ctx, step); {
-		case err == nil:
-			return nil
-		case shrinking || errors.As(err, new(pending)) || ctx.Err() != nil:
+	failures := 0
+	err := h.repeat(ctx, step, func(err error) bool {
+		if failures++; shrinking || errors.As(err, new(pending)) || ctx.Err() != nil {
 			failures = 0
-		default:
-			if failures++; failures == maxFailures {
-				h.say("cannot check the cluster's health; continuing")
-				return nil
-			}
 		}
-		if err := h.pause(ctx); err != nil {
-			return err
-		}
+		return failures == maxFailures
+	})
+	if failures == maxFailures {
+		h.say("cannot check the cluster's health; continuing")
+		return nil
 	}
+	return err
 }
 
 func (h *hook) reconcile(ctx context.Context) error {
@@ -174,7 +170,7 @@ func (h *hook) reconcile(ctx context.Context) error {
 		})
 	}
 	for _, step := range append(steps, h.settleMembers) {
-		if err := h.repeat(ctx, step); err != nil {
+		if err := h.repeat(ctx, step, isRejected); err != nil {
 			return err
 		}
 	}
@@ -187,17 +183,23 @@ type rejectedError struct{ error }
 
 func (e rejectedError) Unwrap() error { return e.error }
 
-// repeat runs a step until it succeeds.
-func (h *hook) repeat(ctx context.Context, step func(context.Context) error) error {
+func isRejected(err error) bool { return errors.As(err, new(rejectedError)) }
+
+// repeat runs a step until it succeeds, or isFinal accepts its error.
+func (h *hook) repeat(ctx context.Context, step func(context.Context) error, isFinal func(error) bool) error {
 	for {
-		err := h.try(ctx, step)
-		if err == nil || errors.As(err, new(rejectedError)) {
+		if err := h.try(ctx, step); err == nil || isFinal(err) {
 			return err
 		}
-		if err := h.pause(ctx); err != nil {
-			return err
+		if !background.Sleep(ctx, slowestPoll) {
+			break
 		}
 	}
+	state := cmp.Or(h.said, "no server answered")
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return failf(exitInterrupted, "interrupted: %s", state)
+	}
+	return failf(exitPrecondition, "not finished after %v: %s", h.timeout, state)
 }
 
 // try runs a step once. After a failure the next try has a new connection, because the server may be
@@ -209,24 +211,13 @@ func (h *hook) try(ctx context.Context, step func(context.Context) error) (err e
 	} else if time.Since(began) >= h.conn.dialTimeout && 2*h.conn.dialTimeout <= maxHookDialTimeout {
 		h.conn.dialTimeout *= 2 // A timeout may come from slow DNS, which the same timeout would never get past.
 	}
-	if err != nil && ctx.Err() == nil && !errors.As(err, new(rejectedError)) {
+	if err != nil && ctx.Err() == nil && !isRejected(err) {
 		h.say(err.Error())
 	}
 	if err != nil && !errors.As(err, new(pending)) {
 		h.conn.leave()
 	}
 	return err
-}
-
-func (h *hook) pause(ctx context.Context) error {
-	if background.Sleep(ctx, slowestPoll) {
-		return nil
-	}
-	state := cmp.Or(h.said, "no server answered")
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return failf(exitInterrupted, "interrupted: %s", state)
-	}
-	return failf(exitPrecondition, "not finished after %v: %s", h.timeout, state)
 }
 
 func (h *hook) say(line string) {
