@@ -116,6 +116,8 @@ type admin struct {
 	adminpb.EventsClient
 	adminpb.QuotasClient
 	adminpb.TenantsClient
+	adminpb.TenantHistoryClient
+	adminpb.TenantDeparturesClient
 	conn     *grpc.ClientConn
 	endpoint string
 	timeout  time.Duration
@@ -184,6 +186,7 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string) (*admin,
 		a := &admin{
 			AdminClient: adminpb.NewAdminClient(conn), EventsClient: adminpb.NewEventsClient(conn),
 			QuotasClient: adminpb.NewQuotasClient(conn), TenantsClient: adminpb.NewTenantsClient(conn),
+			TenantHistoryClient: adminpb.NewTenantHistoryClient(conn), TenantDeparturesClient: adminpb.NewTenantDeparturesClient(conn),
 			conn: conn, endpoint: endpoint, timeout: c.commandTimeout + c.serverWaits, anyUser: c.anyUser,
 		}
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)

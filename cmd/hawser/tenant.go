@@ -16,7 +16,12 @@ import (
 func tenantCommand(a *app) *cobra.Command {
 	cmd := group("tenant", "Give users a private keyspace under a prefix", "")
 	e := a.newEnv(cmd)
-	list := &cobra.Command{Use: "list [NAME]", Short: "List the tenants", Args: cobra.MaximumNArgs(1), RunE: e.changingTenant(func(context.Context, *admin, string) error { return nil })}
+	list := &cobra.Command{Use: "list [NAME]", Short: "List the tenants", Args: cobra.MaximumNArgs(1), RunE: func(cmd *cobra.Command, args []string) error {
+		if err := checkNames(args...); err != nil {
+			return err
+		}
+		return e.showTenants(cmd.Context(), strings.Join(args, ""))
+	}}
 	a.addWithOutput(cmd, list, tenantSetCommand(e), tenantCompactCommand(e), tenantImportCommand(e), allowMoveCommand(e), unfenceCommand(e), tenantRemoveCommand(e))
 	a.addWithOutput(cmd, tenantMoveCommands(e)...)
 	for _, sub := range cmd.Commands() {
@@ -36,23 +41,15 @@ func checkNames(names ...string) error {
 	return nil
 }
 
-// changingTenant returns a command that makes a change to the tenant which it is given, and then lists that
-// tenant. Without an argument, the name is empty and all are listed.
-func (e env) changingTenant(change func(ctx context.Context, srv *admin, name string) error) runFunc {
-	return func(cmd *cobra.Command, args []string) error {
-		name := strings.Join(args, "")
-		if err := checkNames(name); err != nil {
-			return err
-		}
-		srv, err := e.connect(cmd.Context())
-		if err == nil {
-			err = change(cmd.Context(), srv, name)
-		}
-		if err != nil {
-			return err
-		}
-		return e.showTenants(cmd.Context(), name)
+// changeTenant makes a call that changes the tenant with a name, or all if that is empty, and then shows the result.
+func changeTenant[Req, Resp any](ctx context.Context, e env, name string, method adminCall[Req, Resp], req Req) error {
+	if err := checkNames(name); err != nil {
+		return err
 	}
+	if _, err := ask(ctx, e, method, req); err != nil {
+		return err
+	}
+	return e.showTenants(ctx, name)
 }
 
 // showTenants prints the tenant with a name, or all if that is empty.

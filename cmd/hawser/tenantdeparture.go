@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -16,10 +14,9 @@ func allowMoveCommand(e env) *cobra.Command {
 		Long: `Any user of a tenant can have another cluster follow it. To promote that cluster, the user must fence
 the tenant, which needs this consent. --revoke prevents new fences, and leaves one that is set.`,
 		Args: cobra.ExactArgs(1),
-		RunE: e.changingTenant(func(ctx context.Context, srv *admin, name string) error {
-			_, err := call(ctx, srv, adminpb.NewTenantDeparturesClient(srv.conn).AllowMove, &adminpb.AllowMoveRequest{Name: name, Revoke: revoke})
-			return err
-		}),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return changeTenant(cmd.Context(), e, args[0], (*admin).AllowMove, &adminpb.AllowMoveRequest{Name: args[0], Revoke: revoke})
+		},
 	}
 	cmd.Flags().BoolVar(&revoke, "revoke", false, "take the consent back")
 	return cmd
@@ -32,10 +29,9 @@ func unfenceCommand(e env) *cobra.Command {
 		Long: `Lift the fence that a move to another cluster has left on a tenant. If that cluster was promoted or
 still can be, BOTH then accept writes.`,
 		Args: cobra.ExactArgs(1),
-		RunE: e.changingTenant(func(ctx context.Context, srv *admin, name string) error {
-			_, err := call(ctx, srv, adminpb.NewTenantDeparturesClient(srv.conn).Unfence, &adminpb.UnfenceRequest{Name: name})
-			return err
-		}),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return changeTenant(cmd.Context(), e, args[0], (*admin).Unfence, &adminpb.UnfenceRequest{Name: args[0]})
+		},
 	}
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,10 +10,6 @@ import (
 
 func tenantCompactCommand(e env) *cobra.Command {
 	var all bool
-	compact := e.changingTenant(func(ctx context.Context, srv *admin, name string) error {
-		_, err := call(ctx, srv, adminpb.NewTenantHistoryClient(srv.conn).CompactTenants, &adminpb.CompactTenantsRequest{Name: name, All: all})
-		return err
-	})
 	cmd := &cobra.Command{
 		Use:   "compact (NAME | --all)",
 		Short: "Discard the history of a tenant",
@@ -23,10 +18,11 @@ watchers that are behind. The space returns within about a minute, or at once wi
 unless a backup or a standby still holds that history.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if all == (strings.Join(args, "") != "") {
+			name := strings.Join(args, "")
+			if all == (name != "") {
 				return failf(exitUsage, "give the name of a tenant, or --all")
 			}
-			return compact(cmd, args)
+			return changeTenant(cmd.Context(), e, name, (*admin).CompactTenants, &adminpb.CompactTenantsRequest{Name: name, All: all})
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "compact every tenant")

@@ -71,10 +71,7 @@ func (c *tenantSet) run(cmd *cobra.Command, args []string) error {
 	if r := &c.request; !r.SetUsers && !r.SetReadOnly && r.RetentionSeconds == 0 && proto.Size(r.Limit)+proto.Size(r.HistoryQuota) == 0 {
 		return failf(exitUsage, "give --users, --read-only-users, --retention, --history-quota, --history-action or a limit")
 	}
-	if _, err := ask(cmd.Context(), c.env, (*admin).SetTenant, &c.request); err != nil {
-		return err
-	}
-	return c.showTenants(cmd.Context(), args[0])
+	return changeTenant(cmd.Context(), c.env, args[0], (*admin).SetTenant, &c.request)
 }
 
 // tenantCreate is `tenant create`, which has the flags of `tenant set` too.
@@ -115,11 +112,8 @@ func (c *tenantCreate) run(cmd *cobra.Command, args []string) error {
 		return failf(exitUsage, "give --prefix, such as /tenants/a/")
 	}
 	r := &c.request
-	if _, err := ask(cmd.Context(), c.env, (*admin).CreateTenant, &adminpb.CreateTenantRequest{
+	return changeTenant(cmd.Context(), c.env, r.Name, (*admin).CreateTenant, &adminpb.CreateTenantRequest{
 		Name: r.Name, Prefix: prefix, Users: r.Users, ReadOnlyUsers: r.ReadOnlyUsers, RetentionSeconds: r.RetentionSeconds, Limit: r.Limit, HistoryQuota: r.HistoryQuota,
 		AdoptKeys: c.adoptKeys, AllowExposedKeys: r.AllowExposedKeys, AllowLostLeases: r.AllowLostLeases,
-	}); err != nil {
-		return err
-	}
-	return c.showTenants(cmd.Context(), args[0])
+	})
 }
