@@ -32,15 +32,13 @@ type Source struct {
 	// defaults and checks each setting only by itself.
 	Partial bool
 
-	fs *pflag.FlagSet
-	// text is what each flag was given on the command line.
-	text       map[string]*string
+	fs         *pflag.FlagSet
 	configFile string
 }
 
 // NewSource declares the server's options in fs. Those without effect are hidden.
 func NewSource(fs *pflag.FlagSet) *Source {
-	s := &Source{HasData: func(string) bool { return false }, fs: fs, text: make(map[string]*string)}
+	s := &Source{HasData: func(string) bool { return false }, fs: fs}
 	fs.StringVar(&s.configFile, "config-file", "", configFileUsage)
 	for _, o := range options {
 		s.declare(o.name, o.usage, o.kind)
@@ -52,9 +50,7 @@ func NewSource(fs *pflag.FlagSet) *Source {
 }
 
 func (s *Source) declare(name, usage string, k kind) *pflag.Flag {
-	v := &textValue{kind: k}
-	s.text[name] = &v.text
-	f := s.fs.VarPF(v, name, "", usage)
+	f := s.fs.VarPF(&textValue{kind: k}, name, "", usage)
 	if k == boolean {
 		f.NoOptDefVal = "true"
 	}
@@ -133,7 +129,7 @@ func (s *Source) loadFlagsAndEnvironment(l *loader, env map[string]string) {
 		if inEnv && slices.Contains(currentNames(), name) {
 			l.problems = append(l.problems, fmt.Errorf("%s and --%s are both set; remove one of them", variable, name))
 		}
-		return setting{"--" + name, "=", *s.text[name]}, true
+		return setting{"--" + name, "=", s.fs.Lookup(name).Value.String()}, true
 	})
 	joinsByVariable := len(l.config.Join) > 0 && !s.fs.Changed("join") && len(s.Base.Join) == 0
 	if c := &l.config; joinsByVariable && c.InitialCluster != "" {
@@ -156,7 +152,7 @@ func (s *Source) loadFlagsAndEnvironment(l *loader, env map[string]string) {
 func (s *Source) loadFile(l *loader, path string, env map[string]string) {
 	var unused []string
 	s.fs.Visit(func(f *pflag.Flag) {
-		if _, ours := s.text[f.Name]; ours {
+		if _, ours := f.Value.(*textValue); ours {
 			unused = append(unused, "--"+f.Name)
 		}
 	})
