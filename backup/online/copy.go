@@ -100,46 +100,19 @@ func (in *increment) append(ctx context.Context, c Cluster, parent *archive.Head
 
 // catchUp collects the changes that are made while a full backup is copied. Without it, a copy that
 // outlasts the compaction interval could never be continued.
-type catchUp struct {
-	*increment
-	stop context.CancelFunc
-	// Closing finish ends the fetching once the current fetch has ended. Then done is closed.
-	finish, done chan struct{}
-	// complete is true if there was a fetch and none failed.
-	complete bool
-}
-
-func startCatchUp(ctx context.Context, c Cluster, in *increment, interval time.Duration) *catchUp {
-	u := &catchUp{increment: in, finish: make(chan struct{}), done: make(chan struct{})}
-	ctx, u.stop = context.WithCancel(ctx)
-	go func() {
-		defer close(u.done)
-		for {
-			select {
-			case <-time.After(interval):
-			case <-u.finish:
-				return
-			case <-ctx.Done():
-				return
-			}
-			if u.complete = in.fetch(ctx, c, func(*archive.Writer) {}) == nil; !u.complete {
-				return // The next increment finds out why.
-			}
-			c.hold(ctx, in.header.Revision)
+// It ends once copied is closed and the current fetch has ended, and reports whether there was a fetch and none failed.
+func (in *increment) catchUp(ctx context.Context, c Cluster, interval time.Duration, copied <-chan struct{}) (complete bool) {
+	for {
+		select {
+		case <-time.After(interval):
+		case <-copied:
+			return complete
+		case <-ctx.Done():
+			return complete
 		}
-	}()
-	return u
-}
-
-// wait reports whether the increment can be committed.
-func (u *catchUp) wait() bool {
-	close(u.finish)
-	<-u.done
-	return u.complete
-}
-
-func (u *catchUp) discard() {
-	u.stop()
-	<-u.done
-	u.Discard()
+		if complete = in.fetch(ctx, c, func(*archive.Writer) {}) == nil; !complete {
+			return false // The next increment finds out why.
+		}
+		c.hold(ctx, in.header.Revision)
+	}
 }

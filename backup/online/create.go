@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -281,20 +282,25 @@ func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
 		return err
 	}
 	var state archive.State
-	var later *catchUp
+	var later *increment
+	var caughtUp bool
+	var fetching sync.WaitGroup
+	copied := make(chan struct{})
+	fetchCtx, stop := context.WithCancel(ctx)
+	defer next.Discard()
+	defer fetching.Wait()
+	defer stop()
 	j.cluster.hold(ctx, 0)
 	err = j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
 		full.header, state.Auth = h, h.Auth
-		later = startCatchUp(ctx, j.cluster, newIncrement(next, h.ClusterId, h.Revision), j.Interval)
+		later = newIncrement(next, h.ClusterId, h.Revision)
+		fetching.Go(func() { caughtUp = later.catchUp(fetchCtx, j.cluster, j.Interval, copied) })
 		state.Leases, state.LeaseTenants, err = j.cluster.leases(ctx, archive.State{}, nil)
 		return err
 	}, func(v *adminpb.BackupVersion) error {
 		j.progress(full.Writer)
 		return full.add(v)
 	})
-	if later != nil {
-		defer later.discard()
-	}
 	if err != nil {
 		return err
 	}
@@ -312,8 +318,9 @@ func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
 	}
 	j.Full = false
 	j.Observer.Wrote(j.head.File, reason)
-	if later.wait() {
-		return j.commit(ctx, later.increment)
+	close(copied)
+	if fetching.Wait(); caughtUp {
+		return j.commit(ctx, later)
 	}
 	j.cluster.hold(ctx, j.head.File.Revision)
 	return nil
