@@ -125,7 +125,7 @@ const maxIdleStacks = 128
 // coroutines are those of one router. The zero value is ready for use.
 type coroutines struct {
 	mu sync.Mutex
-	// live has each *coroutine that has not returned, in the order of their start.
+	// live has the *task of each that has not returned, in the order of their start.
 	live    list.List
 	idle    []*stack
 	stopped bool
@@ -145,7 +145,7 @@ func (p *coroutines) newTask(exec Exec, request func(*task)) *task {
 	if p.stopped {
 		c.task.ended.Store(&ErrStopped)
 	}
-	c.stack.user, c.place = c, p.live.PushBack(c)
+	c.stack.user, c.place = c, p.live.PushBack(&c.task)
 	return &c.task
 }
 
@@ -163,19 +163,22 @@ func (p *coroutines) retire(c *coroutine) {
 	}
 }
 
+// tasks returns those that have not returned.
+func (p *coroutines) tasks() []*task {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return valuesOf[*task](&p.live)
+}
+
 // stop ends all tasks with ErrStopped, now and later, and frees the stacks.
 func (p *coroutines) stop() {
-	var tasks []*task
 	p.mu.Lock()
-	for e := p.live.Front(); e != nil; e = e.Next() {
-		tasks = append(tasks, &e.Value.(*coroutine).task)
-	}
 	for _, s := range p.idle {
 		s.free()
 	}
 	p.idle, p.stopped = nil, true
 	p.mu.Unlock()
-	for _, t := range tasks {
+	for _, t := range p.tasks() {
 		t.end(ErrStopped)
 	}
 }

@@ -32,9 +32,9 @@ func (r *Router) sendDeferral(d *placementpb.Deferral) {
 	r.cfg.Sequencer.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deferral{Deferral: d}})
 }
 
-// endTurn lets splits and merges go on that wait for the write.
-func (o *write) endTurn() {
-	o.r.turns.end(o.turn.remove())
+// endTurn lets splits and merges go on that wait for the write. next is nil if it may take another turn.
+func (o *write) endTurn(next *turn) {
+	o.r.turns.end(o.turn.Swap(next))
 	if c := &o.contention; c.deferral != 0 {
 		o.r.sendDeferral(&placementpb.Deferral{Id: c.deferral, Over: true})
 		c.deferral = 0

@@ -1,9 +1,9 @@
 package router
 
 import (
-	"container/list"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -30,12 +30,13 @@ const (
 type Delegated struct {
 	r *Router
 
+	// draining is set under mu.
+	draining atomic.Bool
+
 	mu sync.Mutex
-	// running counts the requests, and transactions has the *write of each that Drain can hand back.
-	running      int64
-	transactions list.List
-	draining     bool
-	drained      []func()
+	// running counts the requests, and drained waits for the end of the last.
+	running int64
+	drained []func()
 }
 
 // Delegated returns the router's side for other nodes.
@@ -63,31 +64,19 @@ func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.Write
 // transact runs a transaction, and hands it back before its commit if this node drains, or no longer leads
 // its ranges. The sender soon gives up on a node that has lost them, and its client would not learn the outcome.
 func (d *Delegated) transact(o *write) (*mvcc.Result, error) {
-	d.mu.Lock()
-	o.recalled.Store(d.draining)
-	place := d.transactions.PushBack(o)
-	d.mu.Unlock()
-	defer func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.transactions.Remove(place)
-	}()
+	var deposed atomic.Bool
+	o.recalled = func() bool { return deposed.Load() || d.draining.Load() }
 	var leadership repeater
 	leadership.set(d.r, nudgeAfter, func() time.Duration {
 		if d.fits(d.r.dir.Load(), o.req) {
 			return nudgeAfter
 		}
-		o.recall()
+		deposed.Store(true)
+		o.t.wake()
 		return 0
 	})
 	defer leadership.stop()
 	return o.repeat(o.attempt)
-}
-
-// recall hands a delegated write back to its sender, unless it has sent its commit.
-func (o *write) recall() {
-	o.recalled.Store(true)
-	o.t.wake()
 }
 
 func (d *Delegated) fits(dir *Directory, req *mvcc.Request) bool {
@@ -147,20 +136,14 @@ func (d *Delegated) newWrite(t *task, req *mvcc.Request, share *Share) *write {
 // Drain refuses further requests and hands back the transactions that have not sent their commit,
 // so that their senders run them. It calls done when the current requests have ended.
 func (d *Delegated) Drain(done func()) {
-	var writes []*write
 	d.mu.Lock()
-	d.draining = true
-	for e := d.transactions.Front(); e != nil; e = e.Next() {
-		writes = append(writes, e.Value.(*write))
-	}
+	d.draining.Store(true)
 	idle := d.running == 0
 	if !idle {
 		d.drained = append(d.drained, done)
 	}
 	d.mu.Unlock()
-	for _, o := range writes {
-		o.recall()
-	}
+	wakeAll(d.r.coroutines.tasks())
 	if idle {
 		done()
 	}
@@ -203,7 +186,7 @@ func (d *Delegated) start(done func(*mvcc.Result, rangepb.WriteAnswer), request 
 func (d *Delegated) enter() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.draining || d.r.isStopped() || d.running >= max(d.r.cfg.MaxHeldBytes/heldPerDelegated, minDelegated) {
+	if d.draining.Load() || d.r.isStopped() || d.running >= max(d.r.cfg.MaxHeldBytes/heldPerDelegated, minDelegated) {
 		return false
 	}
 	d.running++

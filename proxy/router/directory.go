@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/google/btree"
@@ -18,21 +19,15 @@ import (
 // change makes a new one, which shares with the old all that is the same, so it
 // costs what changes, times the logarithm of the number of ranges.
 type Directory struct {
-	byStart *btree.BTreeG[startEntry]
-	byID    *btree.BTreeG[idEntry]
+	byStart *btree.BTreeG[entry[[]byte]]
+	byID    *btree.BTreeG[entry[uint64]]
 }
 
-// startEntry is a range under its start key. Both trees are changed while they are
+// entry is a range under its start key, or under its id. Both trees are changed while they are
 // made and never after; a tree is cloned under the router's lock only, as btree
 // demands, and read by anybody.
-type startEntry struct {
-	start []byte
-	desc  *rangepb.RangeDescriptor
-}
-
-// idEntry is a range under its id.
-type idEntry struct {
-	id   uint64
+type entry[K any] struct {
+	key  K
 	desc *rangepb.RangeDescriptor
 }
 
@@ -46,8 +41,8 @@ func NewDirectory(ranges []*rangepb.RangeDescriptor) (*Directory, error) {
 		return nil, errors.New("directory is empty")
 	}
 	none := &Directory{
-		byStart: btree.NewG(directoryDegree, func(a, b startEntry) bool { return bytes.Compare(a.start, b.start) < 0 }),
-		byID:    btree.NewG(directoryDegree, func(a, b idEntry) bool { return a.id < b.id }),
+		byStart: btree.NewG(directoryDegree, func(a, b entry[[]byte]) bool { return bytes.Compare(a.key, b.key) < 0 }),
+		byID:    btree.NewG(directoryDegree, func(a, b entry[uint64]) bool { return a.key < b.key }),
 	}
 	d, err := none.with(ranges, nil)
 	if err == nil && d.Len() != len(ranges) {
@@ -59,41 +54,26 @@ func NewDirectory(ranges []*rangepb.RangeDescriptor) (*Directory, error) {
 // checkAt verifies that there is no hole and no overlap around key: the range at or
 // before it begins where the one before ends, and ends where the next begins.
 func (d *Directory) checkAt(key []byte) error {
-	r := d.Lookup(key)
-	if r == nil {
-		first, _ := d.byStart.Min()
-		return fmt.Errorf("directory starts at %q", first.start)
-	}
-	var before, next *rangepb.RangeDescriptor
-	d.byStart.DescendLessOrEqual(startEntry{start: r.Start}, func(e startEntry) bool {
-		before = e.desc
-		return before == r
+	var from []byte
+	before := 0
+	d.byStart.DescendLessOrEqual(entry[[]byte]{key: key}, func(e entry[[]byte]) bool {
+		from, before = e.key, before+1
+		return before < 2
 	})
-	d.from(r, func(x *rangepb.RangeDescriptor) bool {
-		next = x
-		return next == r
-	})
-	if before == r && len(r.Start) != 0 {
-		return fmt.Errorf("directory starts at %q (range %d)", r.Start, r.RangeId)
-	}
-	if before != r {
-		if err := checkNeighbours(before, r); err != nil {
-			return err
+	// The neighbours bound what is checked. Where there is none, the keyspace does.
+	var around []rangepb.Span
+	var whole rangepb.Span
+	for r := range d.from(from) {
+		if around = append(around, r.Span()); len(around) > before {
+			whole.End = r.End
+			break
 		}
 	}
-	if next != r {
-		return checkNeighbours(r, next)
+	if before == 2 {
+		whole.Start = from
 	}
-	if len(r.End) != 0 {
-		return fmt.Errorf("directory ends at %q (range %d)", r.End, r.RangeId)
-	}
-	return nil
-}
-
-func checkNeighbours(a, b *rangepb.RangeDescriptor) error {
-	if !a.Span().Meets(b.Span()) {
-		return fmt.Errorf("directory has a hole or an overlap: range %d ends at %q, range %d starts at %q",
-			a.RangeId, a.End, b.RangeId, b.Start)
+	if before == 0 || !whole.Tiles(around...) {
+		return fmt.Errorf("directory has a hole or an overlap at %q, among %v", key, around)
 	}
 	return nil
 }
@@ -152,8 +132,8 @@ func (d *Directory) with(changed []*rangepb.RangeDescriptor, removed []uint64) (
 	n := &Directory{byStart: d.byStart.Clone(), byID: d.byID.Clone()}
 	var touched [][]byte
 	take := func(id uint64) {
-		if old, ok := n.byID.Delete(idEntry{id: id}); ok {
-			n.byStart.Delete(startEntry{start: old.desc.Start})
+		if old, ok := n.byID.Delete(entry[uint64]{key: id}); ok {
+			n.byStart.Delete(entry[[]byte]{key: old.desc.Start})
 			touched = append(touched, old.desc.Start)
 		}
 	}
@@ -168,8 +148,8 @@ func (d *Directory) with(changed []*rangepb.RangeDescriptor, removed []uint64) (
 			continue
 		}
 		last[c.RangeId] = nil // once
-		n.byID.ReplaceOrInsert(idEntry{c.RangeId, c})
-		if old, ok := n.byStart.ReplaceOrInsert(startEntry{c.Start, c}); ok {
+		n.byID.ReplaceOrInsert(entry[uint64]{c.RangeId, c})
+		if old, ok := n.byStart.ReplaceOrInsert(entry[[]byte]{c.Start, c}); ok {
 			return nil, fmt.Errorf("directory has an overlap: ranges %d and %d start at %q", old.desc.RangeId, c.RangeId, c.Start)
 		}
 		touched = append(touched, c.Start)
@@ -187,28 +167,36 @@ func (d *Directory) Len() int { return d.byStart.Len() }
 
 // All returns the descriptors in key order, in a new slice.
 func (d *Directory) All() []*rangepb.RangeDescriptor {
-	all := make([]*rangepb.RangeDescriptor, 0, d.Len())
-	d.byStart.Ascend(func(e startEntry) bool {
-		all = append(all, e.desc)
-		return true
-	})
-	return all
+	return slices.AppendSeq(make([]*rangepb.RangeDescriptor, 0, d.Len()), d.from(nil))
 }
 
-// from visits r and the ranges after it, in key order, while f says so.
-func (d *Directory) from(r *rangepb.RangeDescriptor, f func(*rangepb.RangeDescriptor) bool) {
-	d.byStart.AscendGreaterOrEqual(startEntry{start: r.Start}, func(e startEntry) bool { return f(e.desc) })
+// from yields the ranges that start at or after a key, in key order.
+func (d *Directory) from(start []byte) iter.Seq[*rangepb.RangeDescriptor] {
+	return func(yield func(*rangepb.RangeDescriptor) bool) {
+		d.byStart.AscendGreaterOrEqual(entry[[]byte]{key: start}, func(e entry[[]byte]) bool { return yield(e.desc) })
+	}
+}
+
+// over yields the ranges that a span touches, in key order, each with its part of the span.
+func (d *Directory) over(s rangepb.Span) iter.Seq2[*rangepb.RangeDescriptor, rangepb.Span] {
+	return func(yield func(*rangepb.RangeDescriptor, rangepb.Span) bool) {
+		for r := range d.from(d.Lookup(s.Start).Start) {
+			if s.IsEmpty() || !s.Overlaps(r.Span()) || !yield(r, r.Span().Clip(s)) {
+				return
+			}
+		}
+	}
 }
 
 // ByID returns the range with the id, or nil.
 func (d *Directory) ByID(id uint64) *rangepb.RangeDescriptor {
-	e, _ := d.byID.Get(idEntry{id: id})
+	e, _ := d.byID.Get(entry[uint64]{key: id})
 	return e.desc
 }
 
 // Lookup returns the range that holds key.
 func (d *Directory) Lookup(key []byte) (r *rangepb.RangeDescriptor) {
-	d.byStart.DescendLessOrEqual(startEntry{start: key}, func(e startEntry) bool {
+	d.byStart.DescendLessOrEqual(entry[[]byte]{key: key}, func(e entry[[]byte]) bool {
 		r = e.desc
 		return false
 	})
@@ -218,27 +206,17 @@ func (d *Directory) Lookup(key []byte) (r *rangepb.RangeDescriptor) {
 // Pieces returns the ranges that the spans touch, in key order, each once, each
 // with the hull of what is touched in it. Together they cover the spans.
 func (d *Directory) Pieces(spans []mvcc.Access) []rangepb.Piece {
-	if len(spans) == 1 { // most requests
-		s := keysOf(spans[0])
-		if s.IsEmpty() {
-			return nil
-		}
-		first := d.Lookup(s.Start)
-		if first.Span().Covers(s) {
-			return []rangepb.Piece{{RangeID: first.RangeId, Epoch: first.Epoch, Start: s.Start, End: s.End}}
-		}
-		var out []rangepb.Piece
-		d.from(first, func(r *rangepb.RangeDescriptor) bool {
-			if !s.Overlaps(r.Span()) {
-				return false
-			}
-			c := r.Span().Clip(s)
-			out = append(out, rangepb.Piece{RangeID: r.RangeId, Epoch: r.Epoch, Start: c.Start, End: c.End})
-			return true
-		})
-		return out
+	if r, ok := d.within(spans); ok { // most requests
+		return []rangepb.Piece{pieceOf(r, spans)}
 	}
-	return piecesOf(d.cut(spans))
+	if len(spans) != 1 {
+		return piecesOf(d.divide(spans))
+	}
+	var out []rangepb.Piece
+	for r, part := range d.over(keysOf(spans[0])) {
+		out = append(out, rangepb.Piece{RangeID: r.RangeId, Epoch: r.Epoch, Start: part.Start, End: part.End})
+	}
+	return out
 }
 
 // piecesOf returns the hull of what is touched in each range.
@@ -295,15 +273,7 @@ func (d *Directory) divide(spans []mvcc.Access) []participant {
 	at := make(map[*rangepb.RangeDescriptor]int)
 	var parts []participant
 	for _, a := range spans {
-		s := keysOf(a)
-		if s.IsEmpty() {
-			continue // it touches nothing
-		}
-		d.from(d.Lookup(s.Start), func(r *rangepb.RangeDescriptor) bool {
-			if !s.Overlaps(r.Span()) {
-				return false
-			}
-			c := r.Span().Clip(s)
+		for r, c := range d.over(keysOf(a)) {
 			i, ok := at[r]
 			if !ok {
 				i = len(parts)
@@ -311,18 +281,8 @@ func (d *Directory) divide(spans []mvcc.Access) []participant {
 				parts = append(parts, participant{Range: r})
 			}
 			parts[i].Spans = append(parts[i].Spans, mvcc.Access{Start: c.Start, End: c.End, Write: a.Write})
-			return true
-		})
+		}
 	}
 	slices.SortFunc(parts, func(a, b participant) int { return bytes.Compare(a.Range.Start, b.Range.Start) })
 	return parts
-}
-
-// String prints the directory as one line a range, for tests and logs.
-func (d *Directory) String() string {
-	var b bytes.Buffer
-	for _, r := range d.All() {
-		fmt.Fprintf(&b, "r%d:{%q-%q} epoch=%d\n", r.RangeId, r.Start, r.End, r.Epoch)
-	}
-	return b.String()
 }

@@ -333,3 +333,12 @@ func BenchmarkDirectory(b *testing.B) {
 		})
 	}
 }
+
+// String prints the directory as one line a range.
+func (d *Directory) String() string {
+	var b strings.Builder
+	for _, r := range d.All() {
+		fmt.Fprintf(&b, "r%d:{%q-%q} epoch=%d\n", r.RangeId, r.Start, r.End, r.Epoch)
+	}
+	return b.String()
+}

@@ -157,7 +157,9 @@ func TestReadsOfAnUnavailableRangeLeaveRoomForSmallWrites(t *testing.T) {
 	fill := func(id serviceID) (waiting int) {
 		state := &serviceState{id: id, out: true, probing: true}
 		for full := false; !full; waiting++ {
-			w.router.outages.wait(&outage{state: state, bytes: 1000}, admission.Holder{Principal: "host"}, func(error) { full = true })
+			t.Cleanup(start(w.router, w.exec, func(t *task) (none struct{}, _ error) {
+				return none, w.router.outages.wait(t, &outage{state: state, bytes: 1000}, admission.Holder{Principal: "host"})
+			}, func(struct{}, error) { full = true }))
 		}
 		return waiting - 1
 	}

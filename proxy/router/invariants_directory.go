@@ -22,7 +22,7 @@ func verifyHinted(d, before *Directory) {
 		}
 	}
 	if !(rangepb.Span{}).Tiles(spans...) || d.byID.Len() != len(spans) {
-		invariants.Failf("hints: %d ranges do not tile the keyspace:\n%v", d.byID.Len(), d)
+		invariants.Failf("hints: %d ranges do not tile the keyspace: %v", d.byID.Len(), spans)
 	}
 	for _, old := range before.All() {
 		if r := d.ByID(old.RangeId); r == nil || r.Epoch < old.Epoch || r.Epoch == old.Epoch && r.ReplicaSetVersion < old.ReplicaSetVersion {

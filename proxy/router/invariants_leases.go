@@ -25,32 +25,6 @@ func (k *leaseLookup) verifyPage(keys [][]byte, next []byte) {
 	}
 }
 
-// leasePairs goes through every piece for every lease, as lookups without batches would.
-type leasePairs struct {
-	leases       []int64
-	pieces       []rangepb.Piece
-	lease, piece int
-}
-
-// verifyNext checks that a lookup is that of the next pair, and complete.
-func (p *leasePairs) verifyNext(k *leaseLookup) {
-	lease, piece := p.leases[p.lease], &p.pieces[p.piece]
-	if !k.done || k.lease != lease || k.piece.RangeID != piece.RangeID || !bytes.Equal(k.piece.End, piece.End) {
-		invariants.Failf("lease keys: the lookup of lease %d in range %d (complete: %t) stands for that of %d in %d", k.lease, k.piece.RangeID, k.done, lease, piece.RangeID)
-	}
-	p.piece++
-	if p.piece == len(p.pieces) {
-		p.piece = 0
-		p.lease++
-	}
-}
-
-func (p *leasePairs) verifyNoneLeft() {
-	if len(p.pieces) > 0 && p.lease < len(p.leases) {
-		invariants.Failf("lease keys: lease %d is not looked up in range %d", p.leases[p.lease], p.pieces[p.piece].RangeID)
-	}
-}
-
 // verifyOneLookup checks that a lookup from the first piece to the last has covered them all, and keeps
 // the keys that a lookup in each piece would find.
 func verifyOneLookup(lease int64, pieces []rangepb.Piece, keys [][]byte, next []byte, dropped func(key []byte) bool) {

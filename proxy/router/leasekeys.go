@@ -39,8 +39,7 @@ func (k *leaseLookup) fetch(ranges Ranges, limit int) error {
 // eachLeaseKeys calls f with the keys of each lease in the pieces, ordered by lease and then by key.
 // Lookups in remote ranges overlap, so that they do not cost a round trip each.
 func (r *Router) eachLeaseKeys(leases []int64, pieces []rangepb.Piece, f func(lease int64, keys [][]byte) error) error {
-	cfg := &r.cfg
-	remote := slices.ContainsFunc(pieces, func(p rangepb.Piece) bool { return cfg.Peers.Reader(p.RangeID) != 0 })
+	remote := slices.ContainsFunc(pieces, func(p rangepb.Piece) bool { return r.cfg.Peers.Reader(p.RangeID) != 0 })
 	if !remote {
 		if found, ok := r.localLeaseKeys(leases, pieces); ok {
 			for i, keys := range found {
@@ -51,35 +50,38 @@ func (r *Router) eachLeaseKeys(leases []int64, pieces []rangepb.Piece, f func(le
 			return nil
 		}
 	}
-	all := len(leases) * len(pieces)
-	pairs := leasePairs{leases: leases, pieces: pieces}
-	for from := 0; from < all; from += leaseLookupsAtOnce {
-		lookups := make([]leaseLookup, min(leaseLookupsAtOnce, all-from))
-		for i := range lookups {
-			lookups[i] = leaseLookup{lease: leases[(from+i)/len(pieces)], piece: pieces[(from+i)%len(pieces)]}
-		}
-		if remote {
-			if err := cfg.Peers.Overlap(len(lookups), func(i int) error { return lookups[i].fetch(cfg.Ranges, firstLeaseKeys) }); err != nil {
+	var lookups []leaseLookup
+	for i, lease := range leases {
+		for j, piece := range pieces {
+			lookups = append(lookups, leaseLookup{lease: lease, piece: piece})
+			if last := i == len(leases)-1 && j == len(pieces)-1; !last && len(lookups) < leaseLookupsAtOnce {
+				continue
+			}
+			if err := r.lookUp(lookups, remote, f); err != nil {
 				return err
 			}
-		}
-		for i := range lookups {
-			k := &lookups[i]
-			for !k.done {
-				if err := k.fetch(cfg.Ranges, leaseKeysAtOnce); err != nil {
-					return err
-				}
-			}
-			if invariants.Enabled {
-				pairs.verifyNext(k)
-			}
-			if err := f(k.lease, k.keys); err != nil {
-				return err
-			}
+			lookups = lookups[:0]
 		}
 	}
-	if invariants.Enabled {
-		pairs.verifyNoneLeft()
+	return nil
+}
+
+// lookUp completes lookups in order, and calls f with each. With overlap, it first fetches the first keys of all together.
+func (r *Router) lookUp(lookups []leaseLookup, overlap bool, f func(lease int64, keys [][]byte) error) error {
+	if overlap {
+		if err := r.cfg.Peers.Overlap(len(lookups), func(i int) error { return lookups[i].fetch(r.cfg.Ranges, firstLeaseKeys) }); err != nil {
+			return err
+		}
+	}
+	for _, k := range lookups {
+		for !k.done {
+			if err := k.fetch(r.cfg.Ranges, leaseKeysAtOnce); err != nil {
+				return err
+			}
+		}
+		if err := f(k.lease, k.keys); err != nil {
+			return err
+		}
 	}
 	return nil
 }

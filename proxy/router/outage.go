@@ -37,9 +37,8 @@ type outages struct {
 	mu      sync.Mutex
 	states  map[serviceID]*serviceState
 	ticking bool
-	// waitingBytes is the memory of the requests that wait for outages to end, and waitingOf the same by principal.
-	waitingBytes int64
-	waitingOf    admission.Ledger[string]
+	// waitingOf is the memory of the requests that wait for outages to end, by principal.
+	waitingOf admission.Ledger[string]
 }
 
 // serviceID names the writes and latches of a range, or its reads. They fail separately: a range
@@ -76,7 +75,8 @@ type serviceState struct {
 	// probe numbers the probes, and probing says that the newest is in flight or about to be repeated.
 	probe   int
 	probing bool
-	// waiting has a *waitingRequest for each request that waits for the end of the outage.
+	// recoveries counts the outages that have ended. waiting has the *task of each request that waits for that.
+	recoveries   atomic.Int64
 	waiting      list.List
 	waitingBytes int64
 }
@@ -141,14 +141,14 @@ func (t *outages) end(c leaderCall, err error) {
 	if c.latch != nil {
 		s.latches.Remove(c.latch)
 	}
-	var resumed []*waitingRequest
+	var resumed []*task
 	if unserved(err) {
 		s.wanted = true
 	} else {
 		resumed = t.servesLocked(s)
 	}
 	t.mu.Unlock()
-	resume(resumed)
+	wakeAll(resumed)
 }
 
 // unserved reports whether an error may come from a range that is unavailable. Any other is the
@@ -177,8 +177,8 @@ func (t *outages) awaits(p *rangepb.Piece, overdue bool) {
 	}
 }
 
-// servesLocked records a success, and returns the requests to resume.
-func (t *outages) servesLocked(s *serviceState) (resumed []*waitingRequest) {
+// servesLocked records a success, and returns the requests to wake.
+func (t *outages) servesLocked(s *serviceState) []*task {
 	s.silence, s.wanted, s.probing = 0, false, false
 	if !s.out {
 		return nil
@@ -186,12 +186,8 @@ func (t *outages) servesLocked(s *serviceState) (resumed []*waitingRequest) {
 	s.out = false
 	t.count.Add(-1)
 	t.armLocked()
-	for s.waiting.Len() > 0 {
-		w := s.waiting.Front().Value.(*waitingRequest)
-		t.removeLocked(w)
-		resumed = append(resumed, w)
-	}
-	return resumed
+	s.recoveries.Add(1)
+	return valuesOf[*task](&s.waiting)
 }
 
 // ofWrite returns an outage that a write to the spans would meet, or nil.
@@ -274,9 +270,7 @@ func (t *outages) ageLocked(s *serviceState, work []func()) []func() {
 	}
 	if s.out {
 		s.wanted = false
-		for e := s.latches.Front(); e != nil; e = e.Next() {
-			work = append(work, e.Value.(func()))
-		}
+		work = append(work, valuesOf[func()](&s.latches)...)
 		if s.id.reads && s.silence%outageTicks == 0 {
 			work = append(work, func() { t.r.cfg.Ranges.Nudge(s.id.rangeID) })
 		}

@@ -47,13 +47,13 @@ func (p *probe) answered(err error) {
 		t.r.cfg.After(backoff(p.attempt), p.repeat)
 		return
 	}
-	var resumed []*waitingRequest
+	var resumed []*task
 	t.mu.Lock()
 	if s.revision == p.revision {
 		resumed = t.servesLocked(s)
 	}
 	t.mu.Unlock()
-	resume(resumed)
+	wakeAll(resumed)
 }
 
 func (p *probe) repeat() {

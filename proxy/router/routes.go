@@ -57,14 +57,10 @@ func (r *Router) publish(next func(old *Directory) *Directory) {
 	var waiting []*task
 	r.mu.Lock()
 	if d := next(r.dir.Load()); r.dir.Swap(d) != d {
-		for e := r.mu.onDirectory.Front(); e != nil; e = e.Next() {
-			waiting = append(waiting, e.Value.(*task))
-		}
+		waiting = valuesOf[*task](&r.mu.onDirectory)
 	}
 	r.mu.Unlock()
-	for _, t := range waiting {
-		t.wake()
-	}
+	wakeAll(waiting)
 }
 
 // backOff waits until the directory is another than seen, or for the backoff of the attempt.

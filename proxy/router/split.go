@@ -99,12 +99,10 @@ func (r *Router) split(t *task, key []byte, request SplitRequester) (*placementp
 // up after splitPatience. After an error it holds no latch.
 func (r *Router) latchForSplit(t *task, d *rangepb.RangeDescriptor, owner *placementpb.TxnID) error {
 	return r.within(t, splitPatience, errSilent, func() error {
-		err := awaitErr(t, func(done func(error)) func() {
-			// What the split that made the range has sent back is known once the replica has applied that split.
-			r.cfg.Ranges.Await(d.RangeId, d.Epoch, 0, func(error) { r.turns.after(d, func() { done(nil) }) })
-			return nil
-		})
-		if err != nil {
+		passed := &inbox[struct{}]{t: t}
+		// What the split that made the range has sent back is known once the replica has applied that split.
+		r.cfg.Ranges.Await(d.RangeId, d.Epoch, 0, func(error) { r.turns.after(d, func() { passed.put(struct{}{}) }) })
+		if _, err := passed.only(); err != nil {
 			return err
 		}
 		answer := &inbox[error]{t: t}

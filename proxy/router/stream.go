@@ -264,21 +264,14 @@ func (s *stream) read(ctx context.Context, keys int64) (chunk, error) {
 
 // segmentEnd returns where the ranges of the next query end.
 func (s *stream) segmentEnd() []byte {
-	dir := s.r.dir.Load()
-	if dir == nil {
-		return s.end
+	if dir, n := s.r.dir.Load(), 0; dir != nil {
+		for _, part := range dir.over(rangepb.Span{Start: s.next, End: s.end}) {
+			if n++; n == segmentRanges {
+				return part.End
+			}
+		}
 	}
-	var end []byte
-	n := 0
-	dir.from(dir.Lookup(s.next), func(r *rangepb.RangeDescriptor) bool {
-		end = r.End
-		n++
-		return n < segmentRanges
-	})
-	if len(end) == 0 || s.end != nil && bytes.Compare(s.end, end) < 0 {
-		return s.end
-	}
-	return end
+	return s.end
 }
 
 // countRest counts what the limit cut off. The caller holds so many bytes of rows.

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"container/list"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -210,10 +211,16 @@ func await[T any](t *task, call func(done func(T, error)) (withdraw func())) (va
 	return value, err
 }
 
-// awaitErr is await for a call whose only result is an error.
-func awaitErr(t *task, call func(done func(error)) (withdraw func())) error {
-	_, err := await(t, func(done func(struct{}, error)) func() {
-		return call(func(err error) { done(struct{}{}, err) })
-	})
-	return err
+// valuesOf returns a copy of a list, for use after its lock is released.
+func valuesOf[T any](l *list.List) (values []T) {
+	for e := l.Front(); e != nil; e = e.Next() {
+		values = append(values, e.Value.(T))
+	}
+	return values
+}
+
+func wakeAll(tasks []*task) {
+	for _, t := range tasks {
+		t.wake()
+	}
 }

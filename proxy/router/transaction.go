@@ -76,7 +76,7 @@ func (x *transaction) calledOff() error {
 	switch {
 	case x.late.Load():
 		return errNoTimeLeft
-	case x.recalled.Load():
+	case x.recalled != nil && x.recalled():
 		return &rangepb.Error{Kind: rangepb.Dropped}
 	case x.unavailable.Load():
 		return retry{&rangepb.Error{Kind: rangepb.Dropped}}

@@ -89,37 +89,16 @@ func (t *turns) after(d *rangepb.RangeDescriptor, f func()) {
 	}
 }
 
-// writeTurn holds the turn of a write. The answer that sends the write back takes it, on the range's
-// worker, because the next split may begin before the write's task runs.
-type writeTurn struct {
-	mu   sync.Mutex
-	turn *turn
-	// closed: the write has ended, so a late answer takes no turn.
-	closed bool
-}
+// noMoreTurns is the turn of a write that has ended, so that a late answer takes none.
+var noMoreTurns = new(turn)
 
 // takeTurnAfter makes the splits to come wait until the write is done, if err says that one has sent it back.
+// The answer itself calls it, on the range's worker, because the next split may begin before the write's task runs.
 func (o *write) takeTurnAfter(err error, spans []mvcc.Access) {
-	if err == nil || !isSentBack(err) {
+	if err == nil || !isSentBack(err) || o.turn.Load() != nil {
 		return
 	}
-	o.turn.mu.Lock()
-	defer o.turn.mu.Unlock()
-	if o.turn.turn == nil && !o.turn.closed {
-		o.turn.turn = o.r.turns.take(spans)
+	if x := o.r.turns.take(spans); !o.turn.CompareAndSwap(nil, x) {
+		o.r.turns.end(x)
 	}
-}
-
-// remove returns the turn, or nil, for the caller to end.
-func (w *writeTurn) remove() (x *turn) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	x, w.turn = w.turn, nil
-	return x
-}
-
-func (w *writeTurn) close() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.closed = true
 }

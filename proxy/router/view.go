@@ -1,7 +1,6 @@
 package router
 
 import (
-	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -16,12 +15,7 @@ import (
 // thresholds of their keys. errAskAgain if the point itself has fallen below one.
 func evaluate(p Point, v mvcc.View, req *mvcc.Request, env mvcc.Env) (*mvcc.Result, error) {
 	env.Current, env.Compacted = p.Revision, p.Compacted
-	noting := &notingView{View: v}
-	res, err := mvcc.Evaluate(noting, req, env)
-	if noting.forgotten {
-		return nil, errAskAgain
-	}
-	return res, err
+	return mvcc.Evaluate(forgetfulView{v}, req, env)
 }
 
 // ignoresValues reports whether a write replaces values without reading them, as most transactions do.
@@ -59,42 +53,29 @@ func readsValues(t *pb.TxnRequest) bool {
 		slices.ContainsFunc(t.GetSuccess(), reads) || slices.ContainsFunc(t.GetFailure(), reads)
 }
 
-// notingView notes that a revision which S called readable was forgotten before
-// it was read.
-type notingView struct {
-	mvcc.View
-	forgotten bool
-}
+// forgetfulView fails with errAskAgain if a revision which S called readable was forgotten before
+// it was read. The views of explicit revisions fail as they are.
+type forgetfulView struct{ mvcc.View }
 
 // Get reads a key.
-func (n *notingView) Get(key []byte) (*mvccpb.KeyValue, error) {
-	kv, err := n.View.Get(key)
-	n.note(err)
-	return kv, err
+func (v forgetfulView) Get(key []byte) (*mvccpb.KeyValue, error) {
+	kv, err := v.View.Get(key)
+	return kv, forgotten(err)
 }
 
 // Head implements mvcc.View.
-func (n *notingView) Head(key []byte) (mvcc.Head, error) { return mvcc.HeadByGet(n, key) }
+func (v forgetfulView) Head(key []byte) (mvcc.Head, error) { return mvcc.HeadByGet(v, key) }
 
 // Batch implements mvcc.View.
-func (n *notingView) Batch() mvcc.BatchReader { return mvcc.OneByOne{View: n} }
+func (v forgetfulView) Batch() mvcc.BatchReader { return mvcc.OneByOne{View: v} }
 
 // Scan reads a span.
-func (n *notingView) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
-	err := n.View.Scan(start, end, opt, fn)
-	n.note(err)
-	return err
+func (v forgetfulView) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
+	return forgotten(v.View.Scan(start, end, opt, fn))
 }
 
 // Count counts the keys of a span.
-func (n *notingView) Count(start, end []byte) (int64, error) {
-	c, err := n.View.Count(start, end)
-	n.note(err)
-	return c, err
-}
-
-func (n *notingView) note(err error) {
-	if errors.Is(err, mvcc.ErrCompacted) {
-		n.forgotten = true
-	}
+func (v forgetfulView) Count(start, end []byte) (int64, error) {
+	n, err := v.View.Count(start, end)
+	return n, forgotten(err)
 }

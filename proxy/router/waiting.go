@@ -1,7 +1,6 @@
 package router
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +29,6 @@ type outage struct {
 	current bool
 }
 
-func (e *outage) isSmallWrite() bool { return !e.state.id.reads && e.bytes < waitingOverhead }
-
 func (e *outage) Error() string {
 	return fmt.Sprintf("router: range %d is unavailable", e.state.id.rangeID)
 }
@@ -47,80 +44,56 @@ func outageOf(err error) *outage {
 	return e
 }
 
-// waitingRequest waits for the end of an outage. It is guarded by outages.mu.
-type waitingRequest struct {
-	state     *serviceState
-	principal string
-	bytes     int64
-	done      func(error)
-	// place is nil once it has left the list.
-	place *list.Element
-}
-
-// wait calls done with nil when an outage is over, or at once with ErrTooManyRequests if too many
-// requests wait for it. A principal's own requests count again, so it leaves room for others of the range.
-// Small writes have a reserve beside reads and large writes. Requests of an embedded server's host always wait.
-func (t *outages) wait(e *outage, client admission.Holder, done func(error)) (cancel func()) {
-	s := e.state
-	principal := client.Principal
-	w := &waitingRequest{state: s, principal: principal, bytes: waitingOverhead + e.bytes, done: done}
+// wait returns when an outage is over, or at once with ErrTooManyRequests if too many requests wait for it.
+func (t *outages) wait(request *task, e *outage, client admission.Holder) error {
+	if err := request.err(); err != nil {
+		return err
+	}
 	t.r.counters.add(&t.r.counters.OutageWaits, 1)
+	s, bytes := e.state, waitingOverhead+e.bytes
 	t.mu.Lock()
-	free := t.r.cfg.MaxHeldBytes/2 - t.waitingBytes - w.bytes
-	if e.isSmallWrite() {
-		free += t.r.cfg.MaxHeldBytes / 4
+	defer t.mu.Unlock()
+	if !s.out {
+		return nil
 	}
-	weighed := s.waitingBytes
-	if principal != "" {
-		weighed += t.waitingOf.Of(principal)
+	if !t.hasRoomLocked(e, client) {
+		return fmt.Errorf("%w: too many wait for range %d, which is unavailable", ErrTooManyRequests, s.id.rangeID)
 	}
-	over, full := !s.out, !client.Host && t.waitingBytes > 0 && weighed > waitingWeight*free
-	if over || full {
-		t.mu.Unlock()
-		if over {
-			done(nil)
-		} else {
-			done(fmt.Errorf("%w: too many wait for range %d, which is unavailable", ErrTooManyRequests, s.id.rangeID))
-		}
-		return func() {}
-	}
-	w.place = s.waiting.PushBack(w)
-	s.waitingBytes, t.waitingBytes = s.waitingBytes+w.bytes, t.waitingBytes+w.bytes
-	t.waitingOf.Add(principal, w.bytes)
+	defer s.waiting.Remove(s.waiting.PushBack(request))
+	t.waitingOf.Add(client.Principal, bytes)
+	s.waitingBytes += bytes
 	t.armLocked()
-	var p *probe
+	recoveries, probe := s.recoveries.Load(), func() {}
 	if !s.probing {
-		p = t.newProbeLocked(s)
+		probe = t.newProbeLocked(s).send
 	}
 	t.mu.Unlock()
-	if p != nil {
-		p.send()
-	}
-	return func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.removeLocked(w)
-	}
+	probe()
+	err := request.wait(func() bool { return s.recoveries.Load() != recoveries })
+	t.mu.Lock()
+	t.waitingOf.Add(client.Principal, -bytes)
+	s.waitingBytes -= bytes
+	return err
 }
 
-func (t *outages) removeLocked(w *waitingRequest) {
-	if s := w.state; w.place != nil {
-		s.waiting.Remove(w.place)
-		t.waitingOf.Add(w.principal, -w.bytes)
-		w.place, s.waitingBytes, t.waitingBytes = nil, s.waitingBytes-w.bytes, t.waitingBytes-w.bytes
+// hasRoomLocked reports whether another request may wait. A principal's own requests count again, so it leaves room for
+// others of the range. Small writes have a reserve beside reads and large writes. Requests of an embedded server's host always wait.
+func (t *outages) hasRoomLocked(e *outage, client admission.Holder) bool {
+	free := t.r.cfg.MaxHeldBytes/2 - t.waitingOf.Total() - waitingOverhead - e.bytes
+	if !e.state.id.reads && e.bytes < waitingOverhead {
+		free += t.r.cfg.MaxHeldBytes / 4
 	}
-}
-
-func resume(all []*waitingRequest) {
-	for _, w := range all {
-		w.done(nil)
+	weighed := e.state.waitingBytes
+	if client.Principal != "" {
+		weighed += t.waitingOf.Of(client.Principal)
 	}
+	return client.Host || t.waitingOf.Total() == 0 || weighed <= waitingWeight*free
 }
 
 // suspend waits for the end of an outage, without the memory of the request's response.
 func (r *Router) suspend(t *task, e *outage, share *Share) error {
 	share.empty()
-	return awaitErr(t, func(done func(error)) func() { return r.outages.wait(e, admission.Holder{}, done) })
+	return r.outages.wait(t, e, admission.Holder{})
 }
 
 type gatedKey struct{}
@@ -172,7 +145,7 @@ func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, beg
 	bounded, cancel := context.WithTimeout(ctx, left)
 	defer cancel()
 	_, err := block(bounded, r, isWrite, func(t *task) (none struct{}, _ error) {
-		return none, awaitErr(t, func(done func(error)) func() { return r.outages.wait(e, r.cfg.Responses.Identify(ctx), done) })
+		return none, r.outages.wait(t, e, r.cfg.Responses.Identify(ctx))
 	})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return ErrTimeout

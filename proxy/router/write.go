@@ -42,12 +42,12 @@ type write struct {
 	// waited is how long it has waited for the deletions of spans before it.
 	waited     time.Duration
 	contention contention
-	turn       writeTurn
+	turn       atomic.Pointer[turn]
 	// stopDeadline is nil unless the write has a deadline, and late is set once that has passed.
 	stopDeadline func()
 	late         atomic.Bool
-	// recalled is set when a delegated write is to return to its sender.
-	recalled atomic.Bool
+	// recalled, unless nil, reports whether a delegated write is to return to its sender.
+	recalled func() bool
 }
 
 // origin says whose write it is.
@@ -124,7 +124,7 @@ func (o *write) pause(cause error, attempt int) error {
 	case errors.Is(cause, ErrManySpans):
 		return o.waitForSpans()
 	case e != nil:
-		o.endTurn()
+		o.endTurn(nil)
 		if o.origin.delegated || o.origin.gated {
 			return e
 		}
@@ -146,8 +146,7 @@ func (o *write) end() {
 	if o.stopDeadline != nil {
 		o.stopDeadline()
 	}
-	o.turn.close()
-	o.endTurn()
+	o.endTurn(noMoreTurns)
 }
 
 // attempt chooses the way of a write of keys, and takes it.
