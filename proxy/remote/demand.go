@@ -9,18 +9,8 @@ func (r *Ranges) IsRemote(d *rangepb.RangeDescriptor) bool {
 	return r.cfg.Local == nil || r.HasOthers(d) && d.ReplicaOn(r.cfg.NodeID) == nil
 }
 
-// resolved asks a replica on another node what it has resolved of a piece's range. It blocks.
-func (r *Ranges) resolved(p rangepb.Piece) (int64, error) {
-	p.Resolve = r.knownOf(p.RangeID).resolved // no replica that is behind the one that was read last
-	out, err := r.read(r.ctx, &p, newest, []*rangepb.ReadOp{{Span: pointOf(p.Start), KeysOnly: true}})
-	if err != nil {
-		return 0, err
-	}
-	return out.GetResolved(), nil
-}
-
-// ResolvedAll is resolved for the pieces that are not here, all at once. It sets their Resolve,
-// and then calls each for them.
+// ResolvedAll asks replicas on other nodes what they have resolved of the pieces that are not here, all at once.
+// It sets their Resolve, and then calls each for them. It blocks.
 func (r *Ranges) ResolvedAll(pieces []rangepb.Piece, each func(rangeID uint64, resolved int64)) error {
 	var there []*rangepb.Piece
 	for i := range pieces {
@@ -28,8 +18,11 @@ func (r *Ranges) ResolvedAll(pieces []rangepb.Piece, each func(rangeID uint64, r
 			there = append(there, &pieces[i])
 		}
 	}
-	err := r.parallel(len(there), aheadCounts, func(i int) (err error) {
-		there[i].Resolve, err = r.resolved(*there[i])
+	err := r.parallel(len(there), aheadCounts, func(i int) error {
+		p := there[i]
+		p.Resolve = r.knownOf(p.RangeID).resolved // no replica that is behind the one that was read last
+		out, err := r.read(r.ctx, p, newest, r.cfg.ChunkBytes, &rangepb.ReadOp{Span: pointOf(p.Start), KeysOnly: true})
+		p.Resolve = out.GetResolved()
 		return err
 	})
 	if err != nil {

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"bytes"
-	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -36,7 +35,7 @@ func (u *unreadKeys) verifyChunk(f *fetch, descending bool) {
 		}
 	}
 	u.span.End = bytes.Clone(u.span.End) // The rows pass to the reader.
-	u.none = !f.more
+	u.none = !f.result.GetMore()
 }
 
 func (u *unreadKeys) verifyNone() {
@@ -61,19 +60,11 @@ func (v *view) verifyPoints(batches []*pointBatch) {
 	}
 }
 
-// verifyVersions checks that each version, unless it is nil, is that of the key in its place.
-func verifyVersions(keys [][]byte, versions []*mvccpb.KeyValue) {
-	for i, kv := range versions {
-		if kv != nil && !bytes.Equal(kv.Key, keys[i]) {
-			invariants.Failf("chunks: a batch gives %q the version of %q", keys[i], kv.Key)
-		}
+// verifyVersion checks that a version, unless it is nil, is that of the key in whose place it stands.
+func verifyVersion(key []byte, kv *mvccpb.KeyValue) {
+	if kv != nil && !bytes.Equal(kv.Key, key) {
+		invariants.Failf("chunks: a batch gives %q the version of %q", key, kv.Key)
 	}
-}
-
-// answeredCounts has the last answer to each count that a view has sent. It is safe for concurrent use.
-type answeredCounts struct {
-	mu     sync.Mutex
-	counts map[countRequest]int64
 }
 
 type countRequest struct {
@@ -81,24 +72,10 @@ type countRequest struct {
 	start, end string
 }
 
-func (a *answeredCounts) note(revision int64, span rangepb.Span, keys int64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.counts == nil {
-		a.counts = map[countRequest]int64{}
-	}
-	a.counts[countRequest{revision, string(span.Start), string(span.End)}] = keys
-}
-
-// verifyCounts checks that a replica has given each remote count, for just these keys at this revision.
-// No read may be in flight.
-func (v *view) verifyCounts(parts []part, span rangepb.Span, counts []int64) {
-	for i, p := range parts {
-		clip := p.piece.Span().Clip(span)
-		want, asked := v.answered.counts[countRequest{v.rev, string(clip.Start), string(clip.End)}]
-		if !p.local && (!asked || counts[i] != want) {
-			invariants.Failf("chunks: %v is counted as %d at %d; a replica was asked: %t, and counted %d", clip, counts[i], v.rev, asked, want)
-		}
+// verifyCount checks that a replica has given a count, for just these keys at this revision.
+func (v *view) verifyCount(span rangepb.Span, keys int64) {
+	if want, _ := v.answered.Load(countRequest{v.rev, string(span.Start), string(span.End)}); want != keys {
+		invariants.Failf("chunks: %v is counted as %d at %d, and a replica's answer was %v", span, keys, v.rev, want)
 	}
 }
 

@@ -60,12 +60,15 @@ type places struct {
 		sync.RWMutex
 		// ranges has the shared ranges, and incoming those of them that are arriving or switching.
 		ranges, incoming map[uint64]*place
+		// suspects has the ticks since each was first reported (suspects.go).
+		suspects map[uint64]int
 	}
 }
 
 func (p *places) open(cfg *Config) {
 	p.cfg = cfg
 	p.mu.ranges, p.mu.incoming = make(map[uint64]*place), make(map[uint64]*place)
+	p.mu.suspects = make(map[uint64]int)
 	if cfg.Local == nil {
 		p.elsewhere.Store(1) // all of them
 		p.shared.Store(1)
@@ -278,17 +281,22 @@ func (p *places) admitChunk(rangeID uint64, upTo int64) bool {
 	return true
 }
 
+// shift gives a shared range another presence if may agrees. It then returns the range's descriptor, and otherwise nil.
+func (p *places) shift(rangeID uint64, to presence, may func(*place) bool) *rangepb.RangeDescriptor {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	x := p.mu.ranges[rangeID]
+	if x == nil || !may(x) {
+		return nil
+	}
+	p.moveLocked(x, to)
+	return x.desc
+}
+
 // stalled returns a switching range to its remote feed. It returns the range's descriptor, or
 // nil if the range was not switching.
 func (p *places) stalled(rangeID uint64) *rangepb.RangeDescriptor {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	x := p.mu.incoming[rangeID]
-	if x == nil || x.presence != switching {
-		return nil
-	}
-	p.moveLocked(x, arriving)
-	return x.desc
+	return p.shift(rangeID, arriving, func(x *place) bool { return x.presence == switching })
 }
 
 // Limits on the nudges for replicas that have not arrived.
@@ -357,13 +365,7 @@ func (p *places) advance(id uint64, from, to presence) *rangepb.RangeDescriptor 
 		p.cfg.Local.Check([]rangepb.Piece{{RangeID: id, Epoch: d.Epoch, Start: span.Start, End: span.End, Resolve: target}}) != nil {
 		return nil
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.incoming[id] != x { // every change of state replaces the entry
-		return nil
-	}
-	p.moveLocked(x, to)
-	return d
+	return p.shift(id, to, func(now *place) bool { return now == x }) // every change of state replaces the entry
 }
 
 // only reports whether this node has the only replica of a range.

@@ -28,17 +28,13 @@ const (
 
 // pointBatch is keys of one piece that are read at one revision, in one message.
 type pointBatch struct {
-	piece    rangepb.Piece
+	piece    *rangepb.Piece
 	revision int64
 	keysOnly bool
 	keys     [][]byte
 	keyBytes int
 	// versions are those of the first keys, nil for a key that has none.
 	versions []*mvccpb.KeyValue
-}
-
-func (b *pointBatch) add(key []byte) {
-	b.keys, b.keyBytes = append(b.keys, key), b.keyBytes+len(key)
 }
 
 // read asks for the keys that have no answer yet, and returns the bytes that came. If the values
@@ -48,7 +44,7 @@ func (b *pointBatch) read(ctx context.Context, r *Ranges) (size int, err error) 
 	for _, key := range b.keys[len(b.versions):] {
 		ops = append(ops, &rangepb.ReadOp{Span: pointOf(key), KeysOnly: b.keysOnly})
 	}
-	out, err := r.read(ctx, &b.piece, b.revision, ops)
+	out, err := r.read(ctx, b.piece, b.revision, r.cfg.ChunkBytes, ops...)
 	if err != nil {
 		return 0, err
 	}
@@ -62,29 +58,22 @@ func (b *pointBatch) read(ctx context.Context, r *Ranges) (size int, err error) 
 	return size, nil
 }
 
-// remotePart returns the part that has a key, or nil if that is local or there is none.
-func (v *view) remotePart(key []byte) *part {
-	point := pointOf(key)
-	if parts := v.over(rangepb.Span{Start: point.Start, End: point.End}); len(parts) > 0 && !parts[0].local {
-		return &parts[0]
-	}
-	return nil
-}
-
-// batchesOf returns at most so many batches for the first keys, which ascend. It stops at a key
-// that is not remote.
-func (v *view) batchesOf(keys [][]byte, most int) (batches []*pointBatch) {
+// batchesOf divides those of some keys, which ascend, that are remote and not prefetched into batches.
+func (v *view) batchesOf(keys [][]byte, keysOnly bool) (batches []*pointBatch) {
 	var b *pointBatch
 	for _, key := range keys {
+		if _, known := v.points[string(key)]; known {
+			continue
+		}
 		if b == nil || len(b.keys) == pointsAtOnce || b.keyBytes >= batchKeyBytes || !b.piece.Span().Contains(key) {
-			p := v.remotePart(key)
-			if p == nil || len(batches) == most {
-				break
+			p := v.partOf(key)
+			if p == nil || p.local {
+				continue
 			}
-			b = &pointBatch{piece: p.piece, revision: v.rev}
+			b = &pointBatch{piece: &p.piece, revision: v.rev, keysOnly: keysOnly}
 			batches = append(batches, b)
 		}
-		b.add(key)
+		b.keys, b.keyBytes = append(b.keys, key), b.keyBytes+len(key)
 	}
 	return batches
 }
@@ -102,26 +91,21 @@ func (r *Ranges) Prefetch(open mvcc.OpenView, spans []mvcc.Access, headsOnly boo
 // prefetch asks for the keys among the spans that are not known yet, all at once: one by one each would cost a
 // message and its answer.
 func (v *view) prefetch(spans []mvcc.Access) {
-	if len(spans) < 2 {
-		return
-	}
 	var keys [][]byte
 	for _, s := range spans {
-		if _, known := v.points[string(s.Start)]; !known && mvcc.IsOneKey(s.Start, s.End) && v.remotePart(s.Start) != nil {
+		if mvcc.IsOneKey(s.Start, s.End) {
 			keys = append(keys, s.Start)
 		}
 	}
-	if len(keys) < 2 {
+	slices.SortFunc(keys, bytes.Compare)
+	batches := v.batchesOf(slices.CompactFunc(keys, bytes.Equal), v.headsOnly)
+	if len(batches) == 0 || len(batches) == 1 && len(batches[0].keys) == 1 {
 		return
 	}
-	slices.SortFunc(keys, bytes.Compare)
-	keys = slices.CompactFunc(keys, bytes.Equal)
-	batches := v.batchesOf(keys, len(keys))
 	var held atomic.Int64
 	// Whoever needs a key that was not read asks again, and gets the error.
 	_ = v.r.parallel(len(batches), aheadCounts, func(i int) error {
-		b := batches[i]
-		for b.keysOnly = v.headsOnly; ; {
+		for b := batches[i]; ; {
 			size, err := b.read(v.ctx, v.r)
 			if held.Add(int64(size)) >= prefetchBytes || err != nil || len(b.versions) == len(b.keys) {
 				return err
@@ -157,34 +141,37 @@ func (v *view) useHeads() {
 	}
 }
 
-// scanKeys visits those of the keys, which ascend, that are live. Remote ones are read in batches.
+// scanKeys visits those of the keys, which ascend, that are live.
 func (v *view) scanKeys(keys [][]byte, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
-	remote := slices.DeleteFunc(slices.Clone(keys), func(key []byte) bool { return v.remotePart(key) == nil })
-	batches := v.batchesOf(remote, len(remote))
+	return v.eachVersion(keys, opt, valueReads, func(_ []byte, kv *mvccpb.KeyValue) (bool, error) {
+		if kv == nil {
+			return true, nil
+		}
+		if opt.KeysOnly {
+			kv.Value = nil
+		}
+		return fn(kv)
+	})
+}
+
+// eachVersion visits some keys, which ascend, with their versions, or nil for a key that is not live. Remote
+// ones are read in batches, of which width are in flight at once.
+func (v *view) eachVersion(keys [][]byte, opt mvcc.ScanOptions, width int, fn func(key []byte, kv *mvccpb.KeyValue) (bool, error)) (err error) {
+	batches := v.batchesOf(keys, opt.KeysOnly)
 	for _, key := range keys {
 		var kv *mvccpb.KeyValue
-		var err error
 		if len(batches) == 0 || !bytes.Equal(batches[0].keys[0], key) {
 			kv, err = v.Get(key)
-		} else {
-			kv, err = v.takeFirst(batches, opt.Pacer)
-			if len(batches[0].keys) == 0 {
-				batches = batches[1:]
-			}
+		} else if kv, err = v.takeFirst(batches[:min(len(batches), width)], opt.Pacer); len(batches[0].keys) == 0 {
+			batches = batches[1:]
 		}
 		if err != nil {
 			return err
 		}
 		if invariants.Enabled {
-			verifyVersions([][]byte{key}, []*mvccpb.KeyValue{kv})
+			verifyVersion(key, kv)
 		}
-		if kv == nil {
-			continue
-		}
-		if opt.KeysOnly {
-			kv.Value = nil
-		}
-		if more, err := fn(kv); err != nil || !more {
+		if more, err := fn(key, kv); err != nil || !more {
 			return err
 		}
 	}
@@ -192,14 +179,14 @@ func (v *view) scanKeys(keys [][]byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 }
 
 // takeFirst removes the first key from the first batch and returns its version. If that needs a read,
-// the next batches are read with it. pacer may be nil.
+// the other batches are read with it. pacer may be nil.
 func (v *view) takeFirst(batches []*pointBatch, pacer mvcc.Pacer) (*mvccpb.KeyValue, error) {
 	b := batches[0]
 	if len(b.versions) == 0 {
 		if pacer != nil {
 			pacer.Pause()
 		}
-		err := v.r.parallel(min(len(batches), valueReads), valueReads, func(i int) (err error) {
+		err := v.r.parallel(len(batches), len(batches), func(i int) (err error) {
 			if len(batches[i].versions) == 0 {
 				_, err = batches[i].read(v.ctx, v.r)
 			}
@@ -223,45 +210,8 @@ func (v *view) Batch() mvcc.BatchReader { return v }
 
 // Heads implements mvcc.BatchReader.
 func (v *view) Heads(keys [][]byte, visit func(key []byte, h mvcc.Head)) error {
-	for len(keys) > 0 {
-		kvs, err := v.firstHeads(keys)
-		if err != nil {
-			return err
-		}
-		for i, kv := range kvs {
-			visit(keys[i], mvcc.HeadOf(kv))
-		}
-		keys = keys[len(kvs):]
-	}
-	return nil
-}
-
-// firstHeads returns the key-values of the first keys, at least one, and nil for a key that is not
-// live. Values may be left out.
-func (v *view) firstHeads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
-	var batches []*pointBatch
-	if _, prefetched := v.points[string(keys[0])]; !prefetched {
-		batches = v.batchesOf(keys, headReads)
-	}
-	if len(batches) == 0 {
-		kv, err := v.Get(keys[0])
-		return []*mvccpb.KeyValue{kv}, err
-	}
-	err = v.r.parallel(len(batches), headReads, func(i int) (err error) {
-		b := batches[i]
-		for b.keysOnly = true; err == nil && len(b.versions) < len(b.keys); {
-			_, err = b.read(v.ctx, v.r)
-		}
-		return err
+	return v.eachVersion(keys, mvcc.ScanOptions{KeysOnly: true}, headReads, func(key []byte, kv *mvccpb.KeyValue) (bool, error) {
+		visit(key, mvcc.HeadOf(kv))
+		return true, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	for _, b := range batches {
-		heads = append(heads, b.versions...)
-	}
-	if invariants.Enabled {
-		verifyVersions(keys, heads)
-	}
-	return heads, nil
 }

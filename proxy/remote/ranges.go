@@ -116,8 +116,7 @@ type Ranges struct {
 	places
 	contacts contacts
 	// nudging has a nudgeID for each nudge that has no answer yet.
-	nudging  sync.Map
-	suspects suspects
+	nudging sync.Map
 	// ctx ends with Close.
 	ctx   context.Context
 	close context.CancelFunc

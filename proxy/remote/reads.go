@@ -60,13 +60,8 @@ func isStatus(err error) bool {
 	return ok
 }
 
-// read asks for a piece once.
-func (r *Ranges) read(ctx context.Context, piece *rangepb.Piece, rev int64, ops []*rangepb.ReadOp) (*rangepb.ReadResponse, error) {
-	return r.readAtMost(ctx, piece, rev, ops, r.cfg.ChunkBytes)
-}
-
-// readAtMost is read with another bound than Config.ChunkBytes.
-func (r *Ranges) readAtMost(ctx context.Context, piece *rangepb.Piece, rev int64, ops []*rangepb.ReadOp, maxBytes uint32) (*rangepb.ReadResponse, error) {
+// read asks for a piece once. maxBytes bounds the answer as Config.ChunkBytes does.
+func (r *Ranges) read(ctx context.Context, piece *rangepb.Piece, rev int64, maxBytes uint32, ops ...*rangepb.ReadOp) (*rangepb.ReadResponse, error) {
 	m := &rangepb.ReadRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(piece), Ops: ops, MaxBytes: maxBytes}
 	if rev != newest {
 		m.Revision = rev
@@ -104,8 +99,8 @@ func (r *Ranges) HashVersions(rev, compacted int64, pieces []rangepb.Piece, h *m
 		}
 		there = append(there, p)
 	}
-	shared := &sharedHasher{h: h}
-	err := r.parallel(len(there), hashReads, func(i int) error { return r.hashPiece(rev, compacted, there[i], shared) })
+	var mu sync.Mutex
+	err := r.parallel(len(there), hashReads, func(i int) error { return r.hashPiece(rev, compacted, there[i], h, &mu) })
 	if err != nil || len(here) == 0 {
 		return err
 	}
@@ -115,38 +110,20 @@ func (r *Ranges) HashVersions(rev, compacted int64, pieces []rangepb.Piece, h *m
 // hashReads are in flight at once. Each holds up to a few megabytes of entries.
 const hashReads = 16
 
-// sharedHasher lets several pieces add to a hasher. Its window only narrows during a walk, so an
-// answer to an older window has all that is needed.
-type sharedHasher struct {
-	mu sync.Mutex
-	h  *mvcc.Hasher
-}
-
-func (s *sharedHasher) window() (w mvcc.HashWindow, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.h.Pause != nil {
-		err = s.h.Pause()
-	}
-	return s.h.Window(), err
-}
-
-func (s *sharedHasher) add(entries []mvcc.HashEntry) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, e := range entries {
-		s.h.Add(e)
-	}
-}
-
-func (r *Ranges) hashPiece(rev, compacted int64, p rangepb.Piece, h *sharedHasher) error {
+// hashPiece gives h the versions of a remote piece. Several pieces share h under mu. Its window only narrows
+// during a walk, so an answer to an older window has all that is needed.
+func (r *Ranges) hashPiece(rev, compacted int64, p rangepb.Piece, h *mvcc.Hasher, mu *sync.Mutex) (err error) {
 	for {
-		window, err := h.window()
+		m := &rangepb.HashRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p), Revision: rev, Compacted: compacted}
+		mu.Lock()
+		if h.Pause != nil {
+			err = h.Pause()
+		}
+		rangewire.SetWindow(m, h.Window())
+		mu.Unlock()
 		if err != nil {
 			return err
 		}
-		m := &rangepb.HashRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p), Revision: rev, Compacted: compacted}
-		rangewire.SetWindow(m, window)
 		out := &rangepb.HashResponse{}
 		var entries []mvcc.HashEntry
 		err = r.atReplicas(r.ctx, p.RangeID, 10*r.cfg.ReadTimeout, rangepb.Ranges_Hash_FullMethodName, m, out, func(uint64) error {
@@ -162,7 +139,11 @@ func (r *Ranges) hashPiece(rev, compacted int64, p rangepb.Piece, h *sharedHashe
 		if err != nil {
 			return err
 		}
-		h.add(entries)
+		mu.Lock()
+		for _, e := range entries {
+			h.Add(e)
+		}
+		mu.Unlock()
 		if len(out.GetNext()) == 0 {
 			return nil
 		}

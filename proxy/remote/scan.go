@@ -1,12 +1,14 @@
 package remote
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -18,14 +20,10 @@ import (
 // is visited the next is under way, and the first ones of the next pieces if the scan may
 // come to them: so it holds a few chunks, however much it visits.
 func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
-	span := rangepb.Span{Start: start, End: end}
-	if span.IsEmpty() {
-		return nil
-	}
 	if opt.Select != nil && opt.Select.Keys != nil {
 		return v.scanKeys(opt.Select.KeysIn(start, end), opt, fn)
 	}
-	return v.scanParts(v.over(span), span, opt, fn)
+	return v.scanParts(v.over(rangepb.Span{Start: start, End: end}), opt, fn)
 }
 
 // ScanSpans is one Scan over disjoint spans, which are in key order and not empty. It reads ahead
@@ -33,32 +31,24 @@ func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 func (v *view) ScanSpans(spans []mvcc.Access, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	var parts []part
 	for _, s := range spans {
-		span := rangepb.Span{Start: s.Start, End: s.End}
-		for _, p := range v.over(span) {
-			clip := p.piece.Span().Clip(span)
-			p.piece.Start, p.piece.End = clip.Start, clip.End
-			parts = append(parts, p)
-		}
+		parts = append(parts, v.over(rangepb.Span{Start: s.Start, End: s.End})...)
 	}
-	return v.scanParts(parts, rangepb.Span{}, opt, fn)
+	return v.scanParts(parts, opt, fn)
 }
 
-// scanParts visits the rows that the parts have in a span.
-func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
+// scanParts visits the rows of the parts, whose order it may change.
+func (v *view) scanParts(parts []part, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	ctx, cancel := context.WithCancel(v.ctx)
-	s := &scan{v: v, ctx: ctx, span: span, opt: opt, left: opt.Limit, bounded: opt.Limit > 0}
+	s := &scan{v: v, ctx: ctx, parts: parts, first: make([]*fetch, len(parts)), opt: opt, left: opt.Limit, bounded: opt.Limit > 0}
 	s.pacer, _ = opt.Pacer.(*admission.Scanner)
 	defer s.fetches.Wait()
 	defer cancel()
 	if s.width = aheadParts; s.bounded {
 		s.width = 1 // most often the first part has enough
 	}
-	s.parts = parts
 	if opt.Descending {
-		s.parts = slices.Clone(parts)
-		slices.Reverse(s.parts)
+		slices.Reverse(parts)
 	}
-	s.first = make([]*fetch, len(s.parts))
 	for i := range s.parts {
 		more, err := s.visit(i, fn)
 		if err != nil || !more {
@@ -70,10 +60,9 @@ func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, 
 
 // scan is where a scan stands.
 type scan struct {
-	v    *view
-	ctx  context.Context
-	span rangepb.Span
-	opt  mvcc.ScanOptions
+	v   *view
+	ctx context.Context
+	opt mvcc.ScanOptions
 	// pacer, unless nil, limits the chunks in flight.
 	pacer *admission.Scanner
 	// left is how many rows the caller may still take, if that is bounded.
@@ -88,25 +77,44 @@ type scan struct {
 	fetches sync.WaitGroup
 }
 
-// fetch is a chunk that is under way.
+// fetch is a chunk that is under way: a replica's answer to one read of a scan.
 type fetch struct {
 	done chan struct{}
 	// span is what was asked for.
 	span rangepb.Span
-	scanChunk
-	err error
+	// rows are decoded from result.
+	result *rangepb.ReadResult
+	rows   []*mvccpb.KeyValue
+	err    error
 }
 
-// await returns when the chunk has come. pacer may be nil.
-func (f *fetch) await(pacer mvcc.Pacer) {
-	select {
-	case <-f.done:
-	default:
-		if pacer != nil {
-			pacer.Pause()
-		}
-		<-f.done
+// read reads the chunk, in the order that op asks for.
+func (f *fetch) read(s *scan, piece *rangepb.Piece, op *rangepb.ReadOp, maxBytes uint32) error {
+	out, err := s.v.r.read(s.ctx, piece, s.v.rev, maxBytes, op)
+	if err != nil {
+		return err
 	}
+	f.result = out.Results[0]
+	f.rows, err = rowsOf(f.result, f.span)
+	if f.result.GetMore() && len(f.rows) == 0 || f.result.GetDescending() != op.Descending {
+		err = rangewire.ErrMalformed
+	}
+	if err != nil {
+		return failed(rangepb.Unresolved, piece.RangeID, err)
+	}
+	return nil
+}
+
+// size returns the bytes that the replica has scanned, whether it has sent them or not.
+func (f *fetch) size() int { return len(f.result.GetRows()) + int(max(f.result.GetOmittedBytes(), 0)) }
+
+// rest returns the part of the span that follows the chunk's last row.
+func (f *fetch) rest() rangepb.Span {
+	last := bytes.Clone(f.rows[len(f.rows)-1].Key)
+	if f.result.GetDescending() {
+		return rangepb.Span{Start: f.span.Start, End: last}
+	}
+	return rangepb.Span{Start: append(last, 0), End: f.span.End}
 }
 
 // begin asks for the rows of a part in a span. The chunks of later parts are not paced, so that
@@ -122,8 +130,8 @@ func (s *scan) begin(p *part, span rangepb.Span, maxBytes uint32, paced bool) *f
 		op.Limit = s.left
 	}
 	read := func() int {
-		f.scanChunk, f.err = s.v.readChunk(s.ctx, &p.piece, op, maxBytes)
-		return f.size + int(f.omittedBytes)
+		f.err = f.read(s, &p.piece, op, maxBytes)
+		return f.size()
 	}
 	var inTurn func(context.Context, func() int) error
 	if paced && s.pacer != nil {
@@ -150,7 +158,7 @@ func (s *scan) ahead(i int) {
 			maxBytes = smallBytes
 		}
 		if p := &s.parts[j]; !p.local && s.first[j] == nil {
-			s.first[j] = s.begin(p, p.piece.Span().Clip(s.span), maxBytes, j == i)
+			s.first[j] = s.begin(p, p.piece.Span(), maxBytes, j == i)
 		}
 	}
 }
@@ -163,12 +171,12 @@ func (s *scan) widen(size int) {
 }
 
 // noteOmitted reports the rows that a replica has scanned and not sent.
-func (s *scan) noteOmitted(c *scanChunk) {
-	if c.omittedRows == 0 {
+func (s *scan) noteOmitted(res *rangepb.ReadResult) {
+	if res.GetOmittedRows() <= 0 {
 		return
 	}
 	if s.pacer != nil {
-		s.pacer.Omitted(c.omittedRows, c.omittedBytes)
+		s.pacer.Omitted(res.GetOmittedRows(), max(res.GetOmittedBytes(), 0))
 	}
 	if s.opt.Select != nil && s.opt.Select.Omitted != nil {
 		*s.opt.Select.Omitted = true
@@ -182,10 +190,9 @@ func (s *scan) visit(i int, fn func(*mvccpb.KeyValue) (bool, error)) (more bool,
 	}
 	s.ahead(i)
 	p := &s.parts[i]
-	clip := p.piece.Span().Clip(s.span)
 	if p.local {
 		more = true
-		err = s.v.here.Scan(clip.Start, clip.End, s.opt, func(kv *mvccpb.KeyValue) (bool, error) {
+		err = s.v.here.Scan(p.piece.Start, p.piece.End, s.opt, func(kv *mvccpb.KeyValue) (bool, error) {
 			s.left--
 			var err error
 			more, err = fn(kv)
@@ -196,32 +203,34 @@ func (s *scan) visit(i int, fn func(*mvccpb.KeyValue) (bool, error)) (more bool,
 	next := s.first[i]
 	s.first[i] = nil
 	size := 0
-	rest := unreadKeys{span: clip}
+	rest := unreadKeys{span: p.piece.Span()}
 	for next != nil {
 		f := next
 		next = nil
-		f.await(s.opt.Pacer)
-		if f.err != nil {
+		if s.opt.Pacer != nil && !background.Closed(f.done) {
+			s.opt.Pacer.Pause()
+		}
+		if <-f.done; f.err != nil {
 			return false, f.err
 		}
 		if invariants.Enabled {
 			rest.verifyChunk(f, s.opt.Descending)
 		}
-		s.noteOmitted(&f.scanChunk)
-		size += f.size + int(f.omittedBytes)
+		s.noteOmitted(f.result)
+		size += f.size()
 		s.left -= int64(len(f.rows))
-		if f.more && (!s.bounded || s.left > 0) {
-			next = s.begin(p, f.rest(clip), s.v.r.cfg.ChunkBytes, true)
+		if f.result.GetMore() && (!s.bounded || s.left > 0) {
+			next = s.begin(p, f.rest(), s.v.r.cfg.ChunkBytes, true)
 		}
 		for _, kv := range f.rows {
 			if more, err := fn(kv); err != nil || !more {
 				return false, err
 			}
 		}
-		if s.bounded && s.left <= 0 && f.more {
+		if s.bounded && s.left <= 0 && f.result.GetMore() {
 			// The caller has taken all that it said, and wants more.
 			s.bounded = false
-			next = s.begin(p, f.rest(clip), s.v.r.cfg.ChunkBytes, true)
+			next = s.begin(p, f.rest(), s.v.r.cfg.ChunkBytes, true)
 		}
 	}
 	if invariants.Enabled {

@@ -3,32 +3,20 @@ package remote
 import (
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// suspects are the local replicas that a reader has found unable to serve. The frontier does not
+// A suspect is a local replica that a reader has found unable to serve. The frontier does not
 // show all of these: a split, a merge or a snapshot may be pending with every revision resolved.
-type suspects struct {
-	mu sync.Mutex
-	// waited has the ticks since each range was first reported.
-	waited map[uint64]int
-}
 
 // suspect reports that a reader waits for the local replica of a range.
-func (r *Ranges) suspect(rangeID uint64) {
-	if r.Shared(rangeID) == nil || !r.IsHere(rangeID) {
-		return
-	}
-	s := &r.suspects
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.waited == nil {
-		s.waited = make(map[uint64]int)
-	}
-	if _, known := s.waited[rangeID]; !known {
-		s.waited[rangeID] = 0
+func (p *places) suspect(rangeID uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	_, known := p.mu.suspects[rangeID]
+	if x := p.mu.ranges[rangeID]; !known && x != nil && x.presence == here {
+		p.mu.suspects[rangeID] = 0
 	}
 }
 
@@ -40,23 +28,22 @@ func (p *places) serves(d *rangepb.RangeDescriptor) bool {
 
 // tickSuspects drops the suspects that serve again, and returns those that have not for patience
 // ticks. A reader that still waits reports them again.
-func (r *Ranges) tickSuspects(patience int) (overdue []*rangepb.RangeDescriptor) {
-	s := &r.suspects
-	s.mu.Lock()
-	ids := slices.Sorted(maps.Keys(s.waited))
-	s.mu.Unlock()
+func (p *places) tickSuspects(patience int) (overdue []*rangepb.RangeDescriptor) {
+	p.mu.Lock()
+	ids := slices.Sorted(maps.Keys(p.mu.suspects))
+	p.mu.Unlock()
 	for _, id := range ids {
-		d := r.Shared(id)
-		cleared := d == nil || !r.IsHere(id) || r.serves(d)
-		s.mu.Lock()
-		switch s.waited[id]++; {
+		d := p.Shared(id)
+		cleared := d == nil || !p.IsHere(id) || p.serves(d)
+		p.mu.Lock()
+		switch p.mu.suspects[id]++; {
 		case cleared:
-			delete(s.waited, id)
-		case s.waited[id] >= patience && len(overdue) < nudgesPerTick:
-			delete(s.waited, id)
+			delete(p.mu.suspects, id)
+		case p.mu.suspects[id] >= patience && len(overdue) < nudgesPerTick:
+			delete(p.mu.suspects, id)
 			overdue = append(overdue, d)
 		}
-		s.mu.Unlock()
+		p.mu.Unlock()
 	}
 	return overdue
 }

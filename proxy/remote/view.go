@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"sync"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -49,7 +50,7 @@ func (r *Ranges) view(rev int64, pieces []rangepb.Piece, isLocal func(*rangepb.P
 	if local == len(pieces) && r.cfg.Local != nil {
 		return r.cfg.Local.View(rev, pieces)
 	}
-	v := &view{r: r, rev: rev, parts: make([]part, len(pieces))}
+	v := &view{r: r, rev: rev, parts: make([]part, len(pieces)), counted: map[uint64]spanCount{}}
 	here := make([]rangepb.Piece, 0, local)
 	for i, p := range pieces {
 		if v.parts[i] = (part{piece: p, local: isLocal(&pieces[i])}); v.parts[i].local {
@@ -91,8 +92,8 @@ type view struct {
 	// counted has the last count of each range elsewhere. A wide delete counts its whole span and then
 	// each range again, which must not cost a round trip for each.
 	counted map[uint64]spanCount
-	// answered is kept only in the invariants build.
-	answered answeredCounts
+	// answered has the last answer to each countRequest. It is kept only in the invariants build.
+	answered sync.Map
 }
 
 type spanCount struct {
@@ -137,7 +138,7 @@ func (v *view) At(rev int64) (mvcc.View, error) {
 	if rev > v.rev {
 		panic(fmt.Sprintf("remote: state at %d from a view of %d", rev, v.rev))
 	}
-	at := &view{r: v.r, rev: rev, parts: v.parts, ctx: v.ctx, cancel: func() {}}
+	at := &view{r: v.r, rev: rev, parts: v.parts, ctx: v.ctx, cancel: func() {}, counted: map[uint64]spanCount{}}
 	if v.here != nil {
 		var err error
 		if at.here, err = v.here.At(rev); err != nil {
@@ -147,17 +148,33 @@ func (v *view) At(rev int64) (mvcc.View, error) {
 	return at, nil
 }
 
-// over returns the parts that have keys of a span.
-func (v *view) over(span rangepb.Span) []part {
-	from := sort.Search(len(v.parts), func(i int) bool {
+// from returns the parts that end after a key.
+func (v *view) from(key []byte) []part {
+	return v.parts[sort.Search(len(v.parts), func(i int) bool {
 		end := v.parts[i].piece.End
-		return len(end) == 0 || bytes.Compare(span.Start, end) < 0
-	})
-	to := from
-	for to < len(v.parts) && v.parts[to].piece.Span().Overlaps(span) {
-		to++
+		return len(end) == 0 || bytes.Compare(key, end) < 0
+	}):]
+}
+
+// partOf returns the part that has a key, or nil.
+func (v *view) partOf(key []byte) *part {
+	if parts := v.from(key); len(parts) > 0 && parts[0].piece.Span().Contains(key) {
+		return &parts[0]
 	}
-	return v.parts[from:to]
+	return nil
+}
+
+// over returns copies of the parts that have keys of a span, each cut down to those keys.
+func (v *view) over(span rangepb.Span) (parts []part) {
+	for _, p := range v.from(span.Start) {
+		if span.IsEmpty() || !p.piece.Span().Overlaps(span) {
+			break
+		}
+		clip := p.piece.Span().Clip(span)
+		p.piece.Start, p.piece.End = clip.Start, clip.End
+		parts = append(parts, p)
+	}
+	return parts
 }
 
 // Get implements mvcc.View.
@@ -165,26 +182,18 @@ func (v *view) Get(key []byte) (*mvccpb.KeyValue, error) {
 	if kv, ok := v.points[string(key)]; ok {
 		return copyOf(kv), nil
 	}
-	span := pointOf(key)
-	parts := v.over(rangepb.Span{Start: span.Start, End: span.End})
-	if len(parts) == 0 {
+	p := v.partOf(key)
+	if p == nil {
 		return nil, fmt.Errorf("remote: read of %q, which is in none of %d pieces", key, len(v.parts)) // a fault of the caller
 	}
-	if parts[0].local {
+	if p.local {
 		return v.here.Get(key)
 	}
-	out, err := v.r.read(v.ctx, &parts[0].piece, v.rev, []*rangepb.ReadOp{{Span: span, KeysOnly: v.headsOnly}})
-	if err != nil {
+	b := pointBatch{piece: &p.piece, revision: v.rev, keysOnly: v.headsOnly, keys: [][]byte{key}}
+	if _, err := b.read(v.ctx, v.r); err != nil {
 		return nil, err
 	}
-	rows, err := rowsOf(out.Results[0], rangepb.Span{Start: span.Start, End: span.End})
-	if err != nil {
-		return nil, failed(rangepb.Unresolved, parts[0].piece.RangeID, err)
-	}
-	if len(rows) == 0 {
-		return nil, nil
-	}
-	return rows[0], nil
+	return b.versions[0], nil
 }
 
 // copyOf: who gets a key-value may change its fields.
@@ -201,65 +210,53 @@ func copyOf(kv *mvccpb.KeyValue) *mvccpb.KeyValue {
 }
 
 // Count implements mvcc.View.
-func (v *view) Count(start, end []byte) (int64, error) {
-	span := rangepb.Span{Start: start, End: end}
-	if span.IsEmpty() {
-		return 0, nil
-	}
-	parts := v.over(span)
-	counts := make([]int64, len(parts))
-	for i, p := range parts { // the view of this node is for one goroutine
-		if p.local {
-			clip := p.piece.Span().Clip(span)
-			n, err := v.here.Count(clip.Start, clip.End)
-			if err != nil {
-				return 0, err
-			}
-			counts[i] = n
+func (v *view) Count(start, end []byte) (n int64, err error) {
+	var remote []rangepb.Piece
+	parts := v.over(rangepb.Span{Start: start, End: end})
+	for _, p := range parts {
+		if !p.local {
+			remote = append(remote, p.piece)
+			continue
 		}
-	}
-	err := v.r.parallel(len(parts), aheadCounts, func(i int) error {
-		p := &parts[i]
-		if p.local {
-			return nil
-		}
-		clip := p.piece.Span().Clip(span)
-		if c, ok := v.counted[p.piece.RangeID]; ok && c.span.Covers(clip) && clip.Covers(c.span) {
-			counts[i] = c.keys
-			return nil
-		}
-		out, err := v.r.read(v.ctx, &p.piece, v.rev, []*rangepb.ReadOp{{Span: &rangepb.KeySpan{Start: clip.Start, End: clip.End}, Count: true}})
+		keys, err := v.here.Count(p.piece.Start, p.piece.End)
 		if err != nil {
-			return err
+			return 0, err
 		}
-		counts[i] = max(out.Results[0].GetCount(), 0)
-		if invariants.Enabled {
-			v.answered.note(v.rev, clip, counts[i])
-		}
-		return nil
+		n += keys
+	}
+	counts := make([]int64, len(remote))
+	err = v.r.parallel(len(remote), aheadCounts, func(i int) (err error) {
+		counts[i], err = v.countRemote(&remote[i])
+		return err
 	})
 	if err != nil {
 		return 0, err
 	}
-	if invariants.Enabled {
-		v.verifyCounts(parts, span, counts)
-	}
-	var n int64
-	for i, c := range counts {
-		if n += c; len(parts) > 1 && !parts[i].local {
-			v.remember(&parts[i].piece, span, c)
+	for i, p := range remote {
+		if invariants.Enabled {
+			v.verifyCount(p.Span(), counts[i])
+		}
+		if n += counts[i]; len(parts) > 1 {
+			v.counted[p.RangeID] = spanCount{rangepb.Span{Start: bytes.Clone(p.Start), End: bytes.Clone(p.End)}, counts[i]}
 		}
 	}
 	return n, nil
 }
 
-// remember keeps the count of a piece's part of a span.
-func (v *view) remember(p *rangepb.Piece, span rangepb.Span, keys int64) {
-	if v.counted == nil {
-		v.counted = map[uint64]spanCount{}
+// countRemote returns the number of keys in a piece on another node.
+func (v *view) countRemote(p *rangepb.Piece) (int64, error) {
+	if c, ok := v.counted[p.RangeID]; ok && c.span.Equal(p.Span()) {
+		return c.keys, nil
 	}
-	clip := p.Span().Clip(span)
-	v.counted[p.RangeID] = spanCount{rangepb.Span{Start: bytes.Clone(clip.Start), End: bytes.Clone(clip.End)}, keys}
+	out, err := v.r.read(v.ctx, p, v.rev, v.r.cfg.ChunkBytes, &rangepb.ReadOp{Span: &rangepb.KeySpan{Start: p.Start, End: p.End}, Count: true})
+	if err != nil {
+		return 0, err
+	}
+	keys := max(out.Results[0].GetCount(), 0)
+	if invariants.Enabled {
+		v.answered.Store(countRequest{v.rev, string(p.Start), string(p.End)}, keys)
+	}
+	return keys, nil
 }
 
 // rowsOf returns the rows of a result: they are in its order and lie in the span, or it is malformed.

@@ -5,18 +5,9 @@ import "github.com/hawser-kv/hawser/proto/rangepb"
 // Withdraw says that the local data of a range is about to be erased, or has been. If the range
 // lists this node, other nodes serve it until the listed replica has caught up.
 func (f *Feeds) Withdraw(d *rangepb.RangeDescriptor) {
-	p := &f.r.places
-	p.mu.Lock()
-	x := p.mu.ranges[d.RangeId]
-	listed := x != nil && x.presence != absent
-	if listed {
-		d = x.desc
-		p.moveLocked(x, arriving)
-	}
-	p.mu.Unlock()
-	if listed {
+	if d := f.r.shift(d.RangeId, arriving, func(x *place) bool { return x.presence != absent }); d != nil {
 		f.Lost(d)
-		p.cfg.RetryReads(d.RangeId)
+		f.r.cfg.RetryReads(d.RangeId)
 	}
 }
 

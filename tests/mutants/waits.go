@@ -41,7 +41,7 @@ var waitMutants = []mutant{
 	{
 		name: "remembered-count-ignores-span", rule: shortcutRule,
 		change: "A view answers a count of a remote range with its last one, whatever keys that was of.",
-		edits:  []edit{{"proxy/remote/view.go", " && clip.Covers(c.span)", ""}},
+		edits:  []edit{{"proxy/remote/view.go", "c.span.Equal(p.Span())", "c.span.Covers(p.Span())"}},
 		test:   &unitTest{"./proxy/remote", "TestRoundTripsOfReads"},
 	},
 	{
