@@ -44,7 +44,7 @@ func (h *history) Scan(scan *watch.Scan) error {
 	// A walk is long and never waits: on a machine with few cores all requests
 	// would queue behind it.
 	rows := 0
-	err := h.core.Ranges.History.PickEvents(scan.Spans, scan.After, scan.UpTo, scan.Previous, func(row mvcc.EventRow) (want, more bool) {
+	err := h.core.Ranges.PickEvents(scan.Spans, scan.After, scan.UpTo, scan.Previous, func(row mvcc.EventRow) (want, more bool) {
 		if rows++; rows%rowsWithoutYield == 0 {
 			runtime.Gosched()
 		}
@@ -136,7 +136,7 @@ func isOfIndex(err error) bool {
 
 // Previous reads the version of a key at a revision.
 func (h *history) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-	kv, err := h.core.Ranges.History.Previous(key, rev)
+	kv, err := h.core.Ranges.Previous(key, rev)
 	return kv, integrity.ClientError(err)
 }
 

@@ -25,7 +25,7 @@ func (d memberData) ReadLatest(pieces []rangepb.Piece, read func(*mvcc.Latest) e
 func (c *Core) openMemberFrontend() *Frontend {
 	kc := proxy.KeyspaceConfig{
 		Ranges: remote.Config{
-			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposit: c.Deposits.Submit,
+			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposit: c.Ranges.Deposit,
 			ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,
 		},
 		Router: c.cfg.Router, History: &c.history.all, Local: memberData{c.MVCC, c},

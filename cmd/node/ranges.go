@@ -22,8 +22,6 @@ type localRanges struct {
 	Store  *store.Store
 	// Remote serves them to other nodes; who has connections registers it.
 	Remote *host.Server
-	// Deposits takes the effects of transactions to them. Remote registers it.
-	Deposits *deposit.Server
 	// Statistics measures them for the planner, and catchUp tells whether they are behind.
 	Statistics *statistics
 	catchUp    *tasks.CatchUp
@@ -54,9 +52,8 @@ func (c *Core) openRanges() (*localRanges, error) {
 	}
 	r.Store, r.history = r.Ranges.Store, newHistory(c)
 	c.cfg.slack.follow(r.Store, c.cfg.Tick)
-	r.Deposits = &deposit.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, d *deposit.Request) { r.Store.Post(rangeID, d) }}
 	r.Remote = host.NewServer(host.ServerConfig{
-		ClusterID: c.ClusterID, Ranges: r.Ranges, Transfer: r.Ranges.Leaders.Transfer, Deposits: r.Deposits, Clock: clock, Pacer: c.cfg.pacer,
+		ClusterID: c.ClusterID, Ranges: r.Ranges, Transfer: r.Ranges.Leaders.Transfer, Deposit: r.Ranges.Deposit, Clock: clock, Pacer: c.cfg.pacer,
 		FeedBytes: cmp.Or(c.cfg.FeedBytes, 64<<20), Caller: callerOf,
 	})
 	return r, nil

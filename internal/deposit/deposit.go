@@ -1,7 +1,6 @@
 // Package deposit lets the data of a transaction bypass the sequencer (revisions.md R7). The coordinator commits a
 // range's effects in that range's own log, without a revision. The decision then carries a reference in their place.
-// This package has the encodings of both, the deposits of a replica (set.go), and the service that receives them
-// (rpc.go). It must never decide when a deposit ends.
+// This package has the encodings of both, and the deposits of a replica (set.go). It must never decide when a deposit ends.
 package deposit
 
 import (

@@ -5,6 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -45,6 +46,14 @@ func (h *Host) Latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans []mv
 // Unlatch gives a latch back.
 func (h *Host) Unlatch(rangeID uint64, owner *placementpb.TxnID) {
 	h.Store.Post(rangeID, &replica.Unlatch{Owner: owner})
+}
+
+// Deposit posts a transaction's effects to the range's leader. done is deposit.Request.Done.
+func (h *Host) Deposit(m *rangepb.DepositRequest, done func(error)) {
+	h.Store.Post(m.RangeId, &deposit.Request{
+		Owner: deposit.Owner{Node: m.OwnerNode, Session: m.OwnerSession, Number: m.OwnerNumber},
+		Term:  m.Term, Session: m.Session, Effects: m.Effects, Done: done,
+	})
 }
 
 // Await waits for the local replica.

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -93,7 +92,7 @@ func (h *Host) MarkCorrupt(rangeID, replicaID, epoch uint64) error {
 	if d == nil || d.Epoch != epoch {
 		return ErrOtherEpoch
 	}
-	if err := h.commitCorruptMark(rangeID, replicaID); err != nil {
+	if err := h.commitMarks([]uint64{rangeID}, replicaID, commitSynced); err != nil {
 		return err
 	}
 	h.Leaders.Transfer(rangeID, 0, func(error) {
@@ -118,19 +117,10 @@ func (h *Host) stopSuccessors(diverged *rangepb.RangeDescriptor) {
 			continue
 		}
 		h.Snapshots.cfg.Background(func() {
-			if err := h.commitCorruptMark(id, own.ReplicaId); err != nil {
+			if err := h.commitMarks([]uint64{id}, own.ReplicaId, commitSynced); err != nil {
 				h.log.Warn("failed to mark a replica as corrupt; repeat the check after a restart", zap.Uint64("range", id), zap.Error(err))
 			}
 		})
 		h.damaged(id, ErrDiverged)
 	}
-}
-
-func (h *Host) commitCorruptMark(rangeID, replicaID uint64) (err error) {
-	b := h.cfg.DB.NewBatch()
-	defer func() { err = errors.Join(err, b.Close()) }()
-	if err := replica.StageCorruptMark(b, rangeID, replicaID); err != nil {
-		return err
-	}
-	return h.Snapshots.cfg.Engine.Fault.Write(func() error { return b.Commit(pebble.Sync) })
 }

@@ -32,7 +32,7 @@ func TestMarkNeedsTheEpochOfItsComparison(t *testing.T) {
 func TestSplitPassesTheMarkOn(t *testing.T) {
 	r := newReceiver(t, descriptor(1, "", ""))
 	r.votes(1, 2, 1, 2) // loads it
-	must(t, r.commitCorruptMark(1, 2))
+	must(t, r.commitMarks([]uint64{1}, 2, commitSynced))
 	r.postSplit()
 	if r.run(); !r.Damaged.Has(2) {
 		t.Error("the right half serves")
@@ -53,7 +53,7 @@ func TestSplitThatMissedTheMarkIsStoppedToo(t *testing.T) {
 
 func TestMergeDoesNotAbsorbAMarkedReplica(t *testing.T) {
 	r, left, right := mergeReceiver(t)
-	must(t, r.commitCorruptMark(2, 2))
+	must(t, r.commitMarks([]uint64{2}, 2, commitSynced))
 	r.postMerge(left, right, 5)
 	if r.run(); !r.Damaged.Has(1) || !r.crash().Damaged.Has(2) {
 		t.Errorf("the mark is lost; the left replica has %v", r.Readers.Descriptor(1))

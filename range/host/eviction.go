@@ -10,7 +10,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/snapshot"
-	"github.com/hawser-kv/hawser/range/store"
 )
 
 // errEvicted tells Snapshots.complete that a range was held for an eviction, not for a snapshot.
@@ -49,19 +48,12 @@ func (e *eviction) start() {
 
 // stop holds a range, and calls then in the background once its replica has left memory.
 func (e *eviction) stop(id uint64, then func()) {
-	h := e.h
-	if !h.Snapshots.tryHold(id) {
+	if !e.h.Snapshots.tryHold(id) {
 		e.end(errReplacing)
 		return
 	}
 	e.held = append(e.held, id)
-	h.Store.Post(id, replica.Stop{Heard: func(err error) {
-		if errors.Is(err, store.ErrStopped) {
-			e.done(err)
-			return
-		}
-		h.roster.whenUnloaded(id, func() { h.Snapshots.cfg.Background(then) })
-	}})
+	e.h.stopReplica(id, then, e.done)
 }
 
 // run judges the replica by its rows, because it may have advanced before it stopped.

@@ -3,8 +3,6 @@ package host
 import (
 	"fmt"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -35,11 +33,6 @@ func (h *Host) Replica(rangeID uint64) (span rangepb.Span, resolved int64, err e
 		return span, 0, &rangepb.Error{Kind: rangepb.Unresolved, RangeID: rangeID}
 	}
 	return d.Span(), resolved, h.errorOf(rangeID, h.Readers.Check(rangepb.Piece{RangeID: rangeID, Start: d.Start, End: d.Span().End}))
-}
-
-// Previous is History.Previous.
-func (h *Host) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-	return h.History.Previous(key, rev)
 }
 
 // PendingOf returns the deletions of keys of a range whose events the history does not

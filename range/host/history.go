@@ -11,17 +11,16 @@ import (
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
-// History is what was in the ranges of the node before, as those read it who do not ask
+// This file reads what was in the ranges of the node before, for those who do not ask
 // range by range: watchers. The engine alone would not tell them that a range is not here,
 // or not whole: a snapshot is being put in its place, or in that of the range which it was
 // split from.
-type History struct{ h *Host }
 
 // PickEvents is mvcc.Store.PickEventsOf. If some of them are not here now, it
 // is a *rangepb.Error that says Unresolved, and nothing was picked.
-func (x History) PickEvents(spans []rangepb.Span, after, upTo int64, previous func(revision int64) bool, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	replacements := x.h.Readers.Replacements()
-	if !x.h.Readers.Have(spans) {
+func (h *Host) PickEvents(spans []rangepb.Span, after, upTo int64, previous func(revision int64) bool, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
+	replacements := h.Readers.Replacements()
+	if !h.Readers.Have(spans) {
 		return errNotHere
 	}
 	// The walk has a view of the engine of its own, which does not change under it. It is
@@ -31,43 +30,42 @@ func (x History) PickEvents(spans []rangepb.Span, after, upTo int64, previous fu
 	for i, s := range spans {
 		needed[i] = mvcc.Access{Start: s.Start, End: s.End}
 	}
-	err := x.h.cfg.MVCC.PickEventsOf(needed, after, upTo, previous, func(row mvcc.EventRow) (want, more bool) {
+	err := h.cfg.MVCC.PickEventsOf(needed, after, upTo, previous, func(row mvcc.EventRow) (want, more bool) {
 		if !opened {
-			if opened, replaced = true, x.h.Readers.Replacements() != replacements; replaced {
+			if opened, replaced = true, h.Readers.Replacements() != replacements; replaced {
 				return false, false
 			}
 		}
 		return pick(row)
 	}, fn)
-	if replaced || !opened && x.h.Readers.Replacements() != replacements {
+	if replaced || !opened && h.Readers.Replacements() != replacements {
 		return errNotHere
 	}
 	if errors.Is(err, mvcc.ErrReindexing) {
 		return ErrorOf(0, err)
 	}
-	return x.failed(err)
+	return h.historyError(err)
 }
 
 // Previous returns the version of a key at a revision. Errors are as of PickEvents.
-func (x History) Previous(key []byte, rev int64) (kv *mvccpb.KeyValue, err error) {
+func (h *Host) Previous(key []byte, rev int64) (kv *mvccpb.KeyValue, err error) {
 	one := []rangepb.Span{{Start: key, End: append(key[:len(key):len(key)], 0)}}
-	err = x.h.Readers.Steady(nil, func() (err error) {
-		if !x.h.Readers.Have(one) {
+	err = h.Readers.Steady(nil, func() (err error) {
+		if !h.Readers.Have(one) {
 			return errNotHere
 		}
-		if kv, err = x.h.cfg.MVCC.PrevKV(key, rev+1); err != nil {
-			err = x.failed(&mvcc.KeyError{Key: key, Err: err})
+		if kv, err = h.cfg.MVCC.PrevKV(key, rev+1); err != nil {
+			err = h.historyError(&mvcc.KeyError{Key: key, Err: err})
 		}
 		return err
 	}, nil)
 	return kv, err
 }
 
-// failed is what becomes of an error of reading events. Damage of a key's data stops the
+// historyError is what becomes of an error of reading events. Damage of a key's data stops the
 // replica that has the key. Damage of the revision index belongs to no range: err is returned
 // as it is, as for a range that no other node has.
-func (x History) failed(err error) error {
-	h := x.h
+func (h *Host) historyError(err error) error {
 	var of *mvcc.KeyError
 	if err == nil || !engine.IsDamage(err) || !errors.As(err, &of) {
 		return err

@@ -65,8 +65,6 @@ type Host struct {
 	Readers *replica.Readers
 	// Store drives the replicas; nil before Open.
 	Store *store.Store
-	// History is what watchers read.
-	History History
 	// Snapshots are those of the replicas, to and from other nodes.
 	Snapshots *Snapshots
 	// Damaged are the ranges whose replica here is not served any more.
@@ -105,7 +103,6 @@ func New(cfg Config) *Host {
 	cfg.Limits.EnsureDefaults()
 	h := &Host{Damaged: newDamagedRanges(), cfg: cfg, log: cfg.Logger, roster: newRoster()}
 	h.Readers = replica.NewReaders(cfg.DB, cfg.MVCC, h.Damaged.add, h.failed)
-	h.History = History{h}
 	h.Leaders = Leaders{h}
 	h.merges = &merges{h: h, stopping: map[uint64]takeover{}}
 	h.mu.gone = slices.Clone(cfg.Others)

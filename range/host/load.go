@@ -20,7 +20,7 @@ func (h *Host) load(id uint64) (store.Member, error) {
 	if h.Snapshots.replaces(id) {
 		return nil, errReplacing
 	}
-	called, request := h.roster.takeCalled(id), h.roster.takeRequest(id)
+	called, request := h.roster.takeCalled(id)
 	if err := h.checkCorruptMark(id); err != nil {
 		return nil, notLoaded(h.Readers, id, err)
 	}

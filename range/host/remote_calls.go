@@ -2,10 +2,12 @@ package host
 
 import (
 	"context"
+	"errors"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 )
@@ -113,4 +115,24 @@ func (s *Server) StartTransfer(m *rangepb.TransferLeaderRequest, done func(*rang
 // TransferLeader has the replica here, if it leads a range, hand it over.
 func (s *Server) TransferLeader(ctx context.Context, m *rangepb.TransferLeaderRequest) (*rangepb.TransferLeaderResponse, error) {
 	return wait(ctx, s.StartTransfer, m)
+}
+
+// StartDeposit gives a deposit to its range.
+func (s *Server) StartDeposit(m *rangepb.DepositRequest, done func(*rangepb.DepositResponse)) error {
+	if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
+		return err
+	}
+	s.cfg.Deposit(m, func(err error) {
+		answer := &rangepb.DepositResponse{LinkFull: errors.Is(err, deposit.ErrLinkFull)}
+		if err != nil {
+			answer.Failure = "deposit failed: " + err.Error()
+		}
+		done(answer)
+	})
+	return nil
+}
+
+// Deposit gives a deposit to its range. It goes on if the caller leaves.
+func (s *Server) Deposit(ctx context.Context, m *rangepb.DepositRequest) (*rangepb.DepositResponse, error) {
+	return wait(ctx, s.StartDeposit, m)
 }

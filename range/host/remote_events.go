@@ -24,10 +24,7 @@ func (s *Server) Events(ctx context.Context, m *rangepb.EventsRequest) (*rangepb
 		return nil, err
 	}
 	defer s.endReading()
-	limit := mvcc.EventsLimit{Bytes: maxChunkBytes, Rows: maxWalkedRows, Previous: m.GetPrevious()}
-	if n := int(m.GetMaxBytes()); n > 0 {
-		limit.Bytes = min(limit.Bytes, n)
-	}
+	limit := mvcc.EventsLimit{Bytes: atMost(maxChunkBytes, m.GetMaxBytes()), Rows: maxWalkedRows, Previous: m.GetPrevious()}
 	from := mvcc.Place{Revision: m.GetFromRevision(), Sub: m.GetFromSub()}
 	part, err := s.cfg.Ranges.Events(pieces, from, m.GetUpTo(), limit, ctx.Err)
 	switch {

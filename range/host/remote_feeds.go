@@ -148,11 +148,11 @@ func (s *Server) HistoryGrew() {
 	}
 }
 
-// subscribe takes what a client wants. A feed that is asked for again keeps its position: what it has
+// Subscribe takes what a client wants. An error ends the stream. A feed that is asked for again keeps its position: what it has
 // sent is still on its way to the client.
-func (s *Server) subscribe(st *feedStream, m *rangepb.FeedsRequest) error {
-	id, all := m.GetRangeId(), &s.feeds
-	if err := s.check(m.GetClusterId(), id); err != nil {
+func (x FeedSession) Subscribe(m *rangepb.FeedsRequest) error {
+	id, st, all := m.GetRangeId(), x.st, &x.s.feeds
+	if err := x.s.check(m.GetClusterId(), id); err != nil {
 		return err
 	}
 	if m.GetAfter() < -1 {

@@ -40,9 +40,6 @@ func (x FeedSession) Close() {
 	all.mu.streams = slices.DeleteFunc(all.mu.streams, func(other *feedStream) bool { return other == x.st })
 }
 
-// Subscribe takes a request of the client. An error ends the stream.
-func (x FeedSession) Subscribe(m *rangepb.FeedsRequest) error { return x.s.subscribe(x.st, m) }
-
 // Next gives the feeds their turns until one has messages, and returns those. They are valid until the next
 // call. After it has returned none, the session calls ready when there are more. One goroutine calls it at a time.
 func (x FeedSession) Next() []*rangepb.FeedsResponse {

@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/range/snapshot"
 )
 
 const (
@@ -50,12 +51,10 @@ func singleKeys(spans []*rangepb.LatchSpan) (keys [][]byte, cover rangepb.Span, 
 		if size += len(span.Start); size > maxHeadKeyBytes || !mvcc.IsOneKey(span.Start, span.End) {
 			return nil, cover, false
 		}
-		if i == 0 || string(span.Start) < string(cover.Start) {
-			cover.Start = span.Start
+		if i == 0 {
+			cover = span
 		}
-		if string(span.End) > string(cover.End) {
-			cover.End = span.End
-		}
+		cover = snapshot.Hull(cover, span)
 		keys = append(keys, span.Start)
 	}
 	return keys, cover, true

@@ -18,77 +18,62 @@ import (
 // when it is pinned: then they hold in it, whatever becomes of the replica meanwhile. That
 // the revision is not forgotten the view finds itself.
 func (s *Server) Read(ctx context.Context, m *rangepb.ReadRequest) (*rangepb.ReadResponse, error) {
-	piece, err := s.piece(m.GetClusterId(), m.GetPiece())
-	if err != nil {
-		return nil, err
-	}
-	ops, err := readOps(m, piece)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.beginReading(ctx); err != nil {
-		return nil, err
-	}
-	defer s.endReading()
-	rev := cmp.Or(m.GetRevision(), newest)
-	pieces := []rangepb.Piece{piece}
-	fail := func(err error) (*rangepb.ReadResponse, error) {
-		if ctx.Err() != nil {
-			return nil, status.FromContextError(ctx.Err()).Err()
+	return readPiece(ctx, s, m, func(piece rangepb.Piece) (*rangepb.ReadResponse, error) {
+		if err := checkOps(m, piece); err != nil {
+			return nil, err
 		}
-		return &rangepb.ReadResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
-	}
-	view, err := s.cfg.Ranges.View(rev, pieces)
+		results, err := s.read(ctx, m, []rangepb.Piece{piece})
+		if err != nil {
+			return &rangepb.ReadResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
+		}
+		resolved, _ := s.cfg.Ranges.Resolved(piece.RangeID)
+		return &rangepb.ReadResponse{Results: results, Resolved: resolved}, nil
+	})
+}
+
+// read carries out as many of the operations as fit in a response, and at least one.
+func (s *Server) read(ctx context.Context, m *rangepb.ReadRequest, pieces []rangepb.Piece) (results []*rangepb.ReadResult, _ error) {
+	view, err := s.cfg.Ranges.View(cmp.Or(m.GetRevision(), newest), pieces)
 	if err != nil {
-		return fail(err)
+		return nil, err
 	}
 	defer view.Close() //nolint:errcheck // nothing was written, and what was read is checked by itself
-	r := reading{ctx: ctx, view: view, room: maxChunkBytes}
-	if n := int(m.GetMaxBytes()); n > 0 {
-		r.room = min(r.room, n)
-	}
-	out := &rangepb.ReadResponse{}
-	for _, op := range ops {
-		if len(out.Results) > 0 && r.room <= 0 {
-			break
-		}
+	r := reading{ctx: ctx, view: view, room: atMost(maxChunkBytes, m.GetMaxBytes())}
+	for _, op := range m.GetOps() {
 		res, err := r.do(op)
 		if err != nil {
-			return fail(err)
+			return nil, err
 		}
-		out.Results = append(out.Results, res)
-		if res.GetMore() && (op.GetLimit() == 0 || res.GetCount() < op.GetLimit()) {
+		results = append(results, res)
+		if r.room <= 0 || res.GetMore() && (op.GetLimit() == 0 || res.GetCount() < op.GetLimit()) {
 			break // it is full
 		}
 	}
-	if err := s.cfg.Ranges.Check(pieces); err != nil {
-		return fail(err)
-	}
-	out.Resolved, _ = s.cfg.Ranges.Resolved(piece.RangeID)
-	return out, nil
+	return results, s.cfg.Ranges.Check(pieces)
 }
 
 // newest as a revision means what the replica has applied.
 const newest = 1<<63 - 1
 
-func readOps(m *rangepb.ReadRequest, piece rangepb.Piece) ([]*rangepb.ReadOp, error) {
+// checkOps refuses a read whose operations are malformed, or leave its piece.
+func checkOps(m *rangepb.ReadRequest, piece rangepb.Piece) error {
 	ops := m.GetOps()
 	if len(ops) == 0 || len(ops) > rangewire.MaxReadOps {
-		return nil, status.Errorf(codes.InvalidArgument, "read of %d operations", len(ops))
+		return status.Errorf(codes.InvalidArgument, "read of %d operations", len(ops))
 	}
 	if m.GetRevision() < 0 {
-		return nil, status.Errorf(codes.InvalidArgument, "read at revision %d", m.GetRevision())
+		return status.Errorf(codes.InvalidArgument, "read at revision %d", m.GetRevision())
 	}
 	for _, op := range ops {
 		span, err := rangewire.SpanOf(op.GetSpan())
 		if err != nil {
-			return nil, malformed(err)
+			return malformed(err)
 		}
 		if !piece.Span().Covers(span) || op.GetLimit() < 0 {
-			return nil, status.Errorf(codes.InvalidArgument, "read of %v, limit %d, in a piece of %v", span, op.GetLimit(), piece.Span())
+			return status.Errorf(codes.InvalidArgument, "read of %v, limit %d, in a piece of %v", span, op.GetLimit(), piece.Span())
 		}
 	}
-	return ops, nil
+	return nil
 }
 
 // reading carries out the operations of one read.

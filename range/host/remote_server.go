@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -71,8 +72,8 @@ type ServerConfig struct {
 	Ranges    ServedRanges
 	// Transfer has this node's replica hand a range over: host.Leaders.Transfer.
 	Transfer func(rangeID, node uint64, done func(error))
-	// Deposits is served beside the ranges.
-	Deposits rangepb.DepositsServer
+	// Deposit is Host.Deposit.
+	Deposit func(m *rangepb.DepositRequest, done func(error))
 	// Clock times the stages of writes for their senders.
 	Clock background.StageClock
 	// Pacer gives the senders of answers and feeds their turns.
@@ -87,6 +88,7 @@ type ServerConfig struct {
 type Server struct {
 	rangepb.UnimplementedRangesServer
 	rangepb.UnimplementedLatchingServer
+	rangepb.UnimplementedDepositsServer
 	cfg ServerConfig
 	// reading has room for the reads under way.
 	reading chan struct{}
@@ -110,7 +112,7 @@ func NewServer(cfg ServerConfig) *Server {
 func (s *Server) Register(r grpc.ServiceRegistrar) {
 	rangepb.RegisterRangesServer(r, s)
 	rangepb.RegisterLatchingServer(r, s)
-	rangepb.RegisterDepositsServer(r, s.cfg.Deposits)
+	rangepb.RegisterDepositsServer(r, s)
 }
 
 // check refuses a request of another cluster, or without a range.
@@ -148,48 +150,31 @@ func (s *Server) Unlatch(_ context.Context, m *rangepb.UnlatchRequest) (*rangepb
 
 // HalfKey halves a piece.
 func (s *Server) HalfKey(ctx context.Context, m *rangepb.HalfKeyRequest) (*rangepb.HalfKeyResponse, error) {
-	piece, err := s.piece(m.GetClusterId(), m.GetPiece())
-	if err != nil {
-		return nil, err
-	}
-	if err := s.beginReading(ctx); err != nil {
-		return nil, err
-	}
-	defer s.endReading()
-	key, err := s.cfg.Ranges.HalfKey(piece)
-	if err != nil {
-		return &rangepb.HalfKeyResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
-	}
-	return &rangepb.HalfKeyResponse{Key: key}, nil
+	return readPiece(ctx, s, m, func(piece rangepb.Piece) (*rangepb.HalfKeyResponse, error) {
+		key, err := s.cfg.Ranges.HalfKey(piece)
+		return &rangepb.HalfKeyResponse{Key: key, Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
+	})
 }
 
 // LeaseKeys returns keys that are attached to a lease.
 func (s *Server) LeaseKeys(ctx context.Context, m *rangepb.LeaseKeysRequest) (*rangepb.LeaseKeysResponse, error) {
-	piece, err := s.piece(m.GetClusterId(), m.GetPiece())
-	if err != nil {
-		return nil, err
-	}
-	if err := s.beginReading(ctx); err != nil {
-		return nil, err
-	}
-	defer s.endReading()
-	limit := maxLeaseKeys
-	if n := m.GetLimit(); n > 0 && n < maxLeaseKeys {
-		limit = int(n)
-	}
-	keys, next, err := s.cfg.Ranges.LeaseKeys(m.GetLease(), piece, limit)
-	if err != nil {
-		return &rangepb.LeaseKeysResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
-	}
-	size := 0
-	for i, key := range keys {
-		if size += len(key); size > maxChunkBytes && i > 0 {
-			keys, next = keys[:i], key
-			break
+	return readPiece(ctx, s, m, func(piece rangepb.Piece) (*rangepb.LeaseKeysResponse, error) {
+		keys, next, err := s.cfg.Ranges.LeaseKeys(m.GetLease(), piece, atMost(maxLeaseKeys, m.GetLimit()))
+		if err != nil {
+			return &rangepb.LeaseKeysResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
 		}
-	}
-	return &rangepb.LeaseKeysResponse{Keys: keys, Next: next}, nil
+		size := 0
+		for i, key := range keys {
+			if size += len(key); size > maxChunkBytes && i > 0 {
+				return &rangepb.LeaseKeysResponse{Keys: keys[:i], Next: key}, nil
+			}
+		}
+		return &rangepb.LeaseKeysResponse{Keys: keys, Next: next}, nil
+	})
 }
+
+// atMost returns a bound of this node, or the lower one that a request asks for with a number above 0.
+func atMost(bound int, asked uint32) int { return min(bound, cmp.Or(int(asked), bound)) }
 
 // Ping answers at once.
 func (s *Server) Ping(context.Context, *rangepb.PingRequest) (*rangepb.PingResponse, error) {
@@ -218,29 +203,44 @@ func (s *Server) Prod(_ context.Context, m *rangepb.ProdRequest) (*rangepb.ProdR
 
 // Hash returns versions for a hash.
 func (s *Server) Hash(ctx context.Context, m *rangepb.HashRequest) (*rangepb.HashResponse, error) {
+	return readPiece(ctx, s, m, func(piece rangepb.Piece) (*rangepb.HashResponse, error) {
+		if m.GetRevision() <= 0 {
+			return nil, status.Errorf(codes.InvalidArgument, "hash at revision %d", m.GetRevision())
+		}
+		entries, next, err := s.cfg.Ranges.HashEntries(m.GetRevision(), m.GetCompacted(), piece, rangewire.WindowOf(m), maxHashEntries, ctx.Err)
+		if err != nil {
+			return &rangepb.HashResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
+		}
+		out := &rangepb.HashResponse{Next: next}
+		for _, e := range entries {
+			out.Entries = rangewire.AppendHashEntry(out.Entries, e)
+		}
+		return out, nil
+	})
+}
+
+// pieceRequest is a request that reads one piece.
+type pieceRequest interface {
+	GetClusterId() uint64
+	GetPiece() *rangepb.PieceRef
+}
+
+// readPiece checks the piece of a request, and calls read once there is room among the reads. If the caller
+// has left by the end, the error says so.
+func readPiece[Out any](ctx context.Context, s *Server, m pieceRequest, read func(rangepb.Piece) (*Out, error)) (*Out, error) {
 	piece, err := s.piece(m.GetClusterId(), m.GetPiece())
 	if err != nil {
 		return nil, err
-	}
-	if m.GetRevision() <= 0 {
-		return nil, status.Errorf(codes.InvalidArgument, "hash at revision %d", m.GetRevision())
 	}
 	if err := s.beginReading(ctx); err != nil {
 		return nil, err
 	}
 	defer s.endReading()
-	entries, next, err := s.cfg.Ranges.HashEntries(m.GetRevision(), m.GetCompacted(), piece, rangewire.WindowOf(m), maxHashEntries, ctx.Err)
-	switch {
-	case err != nil && ctx.Err() != nil:
+	out, err := read(piece)
+	if ctx.Err() != nil {
 		return nil, status.FromContextError(ctx.Err()).Err()
-	case err != nil:
-		return &rangepb.HashResponse{Failure: rangewire.FailureOf(piece.RangeID, err)}, nil
 	}
-	out := &rangepb.HashResponse{Next: next}
-	for _, e := range entries {
-		out.Entries = rangewire.AppendHashEntry(out.Entries, e)
-	}
-	return out, nil
+	return out, err
 }
 
 func (s *Server) piece(clusterID uint64, ref *rangepb.PieceRef) (rangepb.Piece, error) {

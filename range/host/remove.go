@@ -55,7 +55,7 @@ func (s *Snapshots) RemoveReplica(rangeID, replicaID uint64, start []byte, epoch
 		r.end(errReplacing)
 		return
 	}
-	h.Store.Post(rangeID, replica.Stop{Heard: r.stopping})
+	h.stopReplica(rangeID, r.run, r.end)
 }
 
 // removal is one call of RemoveReplica, while it has its reservation.
@@ -95,14 +95,16 @@ func (r *removal) needed() (bool, error) {
 	return true, nil
 }
 
-// stopping takes the answer to replica.Stop. A replica in memory is closed at the end of its
-// round, and only then is everything that it has staged in the engine.
-func (r *removal) stopping(err error) {
-	if errors.Is(err, store.ErrStopped) {
-		r.end(err)
-		return
-	}
-	r.h.roster.whenUnloaded(r.tombstone.RangeID, func() { r.h.Snapshots.cfg.Background(r.run) })
+// stopReplica stops the replica of a range that is held, and calls then in the background, or failed if the store has
+// stopped. A replica in memory is closed at the end of its round, and only then is everything that it has staged in the engine.
+func (h *Host) stopReplica(id uint64, then func(), failed func(error)) {
+	h.Store.Post(id, replica.Stop{Heard: func(err error) {
+		if errors.Is(err, store.ErrStopped) {
+			failed(err)
+			return
+		}
+		h.roster.whenUnloaded(id, func() { h.Snapshots.cfg.Background(then) })
+	}})
 }
 
 // run removes the replica, which is not in memory and cannot be loaded.
@@ -192,7 +194,7 @@ func (r *removal) span() (*rangepb.Span, error) {
 	// That may include the keys of others whose descriptors are unreadable.
 	damaged, _ := h.Damaged.List()
 	unknown := slices.DeleteFunc(damaged, func(id uint64) bool { return h.Readers.Known(id) != nil })
-	return &span, r.commitMarks(unknown, func(b *pebble.Batch) error { return b.Commit(pebble.Sync) })
+	return &span, h.commitMarks(unknown, replica.AnyReplica, commitSynced)
 }
 
 // disentangle reserves and returns the span to erase. Other replicas in it lose their versions, so
@@ -216,20 +218,22 @@ func (r *removal) disentangle(own rangepb.Span) (rangepb.Span, error) {
 	if h.Damaged.Has(id) {
 		marked = append(marked, id)
 	}
-	return e.span, r.commitMarks(marked, func(b *pebble.Batch) error { return h.cfg.MVCC.DropBlocked(b, e.span.Start, e.span.End) })
+	return e.span, h.commitMarks(marked, replica.AnyReplica, func(b *pebble.Batch) error { return h.cfg.MVCC.DropBlocked(b, e.span.Start, e.span.End) })
 }
 
-// commitMarks stages corruption marks for ranges, and has commit commit them.
-func (r *removal) commitMarks(ids []uint64, commit func(*pebble.Batch) error) (err error) {
-	b := r.h.cfg.DB.NewBatch()
+// commitMarks stages corruption marks for a replica of each of some ranges, and has commit commit them.
+func (h *Host) commitMarks(ids []uint64, replicaID uint64, commit func(*pebble.Batch) error) (err error) {
+	b := h.cfg.DB.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
 	for _, id := range ids {
-		if err := replica.StageCorruptMark(b, id, replica.AnyReplica); err != nil {
+		if err := replica.StageCorruptMark(b, id, replicaID); err != nil {
 			return err
 		}
 	}
-	return r.h.Snapshots.cfg.Engine.Fault.Write(func() error { return commit(b) })
+	return h.Snapshots.cfg.Engine.Fault.Write(func() error { return commit(b) })
 }
+
+func commitSynced(b *pebble.Batch) error { return b.Commit(pebble.Sync) }
 
 func (r *removal) end(err error) {
 	h, id := r.h, r.tombstone.RangeID

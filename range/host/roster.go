@@ -98,13 +98,13 @@ func (r *roster) call(group, replicaID uint64) {
 	}
 }
 
-// takeCalled returns the replica that others have spoken to, 0 if they have not.
-func (r *roster) takeCalled(group uint64) (replicaID uint64) {
+// takeCalled returns the replica that others have spoken to, 0 if they have not, and the message that was kept for it, or nil.
+func (r *roster) takeCalled(group uint64) (replicaID uint64, request *raftpb.Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	replicaID = r.mu.called[group]
-	delete(r.mu.called, group)
-	return replicaID
+	defer delete(r.mu.called, group)
+	defer delete(r.mu.requests, group)
+	return r.mu.called[group], r.mu.requests[group]
 }
 
 // keepRequest keeps a Raft message for the next load of a group.
@@ -112,15 +112,6 @@ func (r *roster) keepRequest(group uint64, m *raftpb.Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.requests[group] = m
-}
-
-// takeRequest returns the message that was kept for a group, or nil.
-func (r *roster) takeRequest(group uint64) *raftpb.Message {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	m := r.mu.requests[group]
-	delete(r.mu.requests, group)
-	return m
 }
 
 // await notes that somebody waits for a range that has no replica here yet.

@@ -434,7 +434,7 @@ func TestHistoryOfMissingKeysIsNotRead(t *testing.T) {
 	pick := func(mvcc.EventRow) (want, more bool) { return true, true }
 	take := func(mvcc.Event) error { return nil }
 	read := func(start, end string) error {
-		return r.History.PickEvents([]rangepb.Span{{Start: []byte(start), End: []byte(end)}}, 0, 1, mvcc.NoPrevious, pick, take)
+		return r.PickEvents([]rangepb.Span{{Start: []byte(start), End: []byte(end)}}, 0, 1, mvcc.NoPrevious, pick, take)
 	}
 	missing := func(err error) bool {
 		var re *rangepb.Error
@@ -446,7 +446,7 @@ func TestHistoryOfMissingKeysIsNotRead(t *testing.T) {
 	if err := read("a", "n"); !missing(err) {
 		t.Errorf("half of it is here: %v", err)
 	}
-	if _, err := r.History.Previous([]byte("p"), 1); !missing(err) {
+	if _, err := r.Previous([]byte("p"), 1); !missing(err) {
 		t.Errorf("previous version: %v", err)
 	}
 	must(t, r.Readers.Replacing(1))

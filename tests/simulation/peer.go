@@ -248,7 +248,7 @@ func (p *peer) Call(method string, in, out proto.Message, done func(error)) (can
 		case *rangepb.TransferLeaderRequest:
 			x.refuse(core.Remote.StartTransfer(m, func(r *rangepb.TransferLeaderResponse) { x.answer(out, r, nil) }))
 		case *rangepb.DepositRequest:
-			x.refuse(core.Deposits.Start(proto.CloneOf(m), func(r *rangepb.DepositResponse) {
+			x.refuse(core.Remote.StartDeposit(proto.CloneOf(m), func(r *rangepb.DepositResponse) {
 				p.to.w.sightings.count(failedDeposit, r.Failure != "")
 				x.answer(out, r, nil)
 			}))
