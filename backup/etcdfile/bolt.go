@@ -32,6 +32,8 @@ const (
 	bucketElement = 0x01
 
 	minPageBytes, maxPageBytes = 1 << 10, 64 << 10
+	// maxKeyBytes is the longest key that the library accepts.
+	maxKeyBytes = 32 << 10
 	// maxNodeBytes bounds a page with its overflow. etcd's largest values are some megabytes.
 	maxNodeBytes = 1 << 30
 	maxTreeDepth = 32

@@ -3,7 +3,11 @@ package etcdfile
 import (
 	"bufio"
 	"bytes"
+	"cmp"
+	"fmt"
 	"hash/fnv"
+	"maps"
+	"slices"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
 )
@@ -13,10 +17,12 @@ const (
 	freelistPage = 0x10
 
 	bulkWriteBytes = 256 << 10
+	// spaceCheckBytes is how much is written between two checks of the free space.
+	spaceCheckBytes = 2 << 20
 )
 
-// bulkLoader builds a bbolt database that has only the key bucket, bottom-up from sorted rows and
-// with sequential writes. The library would search its tree and allocate for each row.
+// bulkLoader builds a bbolt database one bucket at a time, bottom-up from sorted rows and with
+// sequential writes. The library would search its tree and allocate for each row.
 type bulkLoader struct {
 	file      *scratch.File
 	space     scratch.Space
@@ -24,7 +30,13 @@ type bulkLoader struct {
 	pageBytes int
 	// pages counts those that were written. The free space is checked again at page checkAt.
 	pages, checkAt uint64
+	// err is the first failure. Nothing is written after it.
+	err error
+	// buckets has the headers of the finished buckets, by name.
+	buckets map[string][]byte
 
+	// lastKey is that of the current bucket's last row.
+	lastKey []byte
 	// leaf has the rows of the next leaf, and data their keys and values.
 	leaf []leafRow
 	data []byte
@@ -41,21 +53,35 @@ type childPage struct {
 }
 
 func newBulkLoader(file *scratch.File, space scratch.Space, pageBytes int) *bulkLoader {
-	l := &bulkLoader{file: file, space: space, pageBytes: pageBytes, pages: 2, out: bufio.NewWriterSize(file, bulkWriteBytes)}
+	l := &bulkLoader{file: file, space: space, pageBytes: pageBytes, pages: 2, buckets: map[string][]byte{}}
+	l.out = bufio.NewWriterSize(file, bulkWriteBytes)
 	_, _ = l.out.Write(make([]byte, 2*pageBytes)) // The meta pages' place fits the buffer.
 	return l
 }
 
-// add appends a row. As in bbolt, a leaf takes overflow pages rather than fewer than two rows.
-func (l *bulkLoader) add(key, value []byte) error {
-	used := pageHeaderBytes + len(l.leaf)*elementBytes + len(l.data)
-	if len(l.leaf) >= 2 && elementBytes+len(key)+len(value) > l.padding(used) {
-		if err := l.endLeaf(); err != nil {
-			return err
-		}
+// add appends a row to the current bucket. Keys must ascend, and a row replaces one with the same key.
+// As in bbolt, a leaf takes overflow pages rather than fewer than two rows.
+func (l *bulkLoader) add(flags uint32, key, value []byte) {
+	switch order := bytes.Compare(key, l.lastKey); {
+	case order < 0 || len(key) == 0:
+		l.err = cmp.Or(l.err, fmt.Errorf("the row %.40q is out of order", key))
+		return
+	case order == 0:
+		l.dropLast()
 	}
-	l.appendRow(0, key, value)
-	return nil
+	if len(l.leaf) >= 2 && elementBytes+len(key)+len(value) > l.padding(l.leafBytes()) {
+		l.endLeaf()
+	}
+	l.lastKey = append(l.lastKey[:0], key...)
+	l.leaf = append(l.leaf, leafRow{flags, uint32(len(key)), uint32(len(value))})
+	l.data = append(append(l.data, key...), value...)
+}
+
+// addAll is add for rows in any order.
+func (l *bulkLoader) addAll(flags uint32, rows map[string][]byte) {
+	for _, key := range slices.Sorted(maps.Keys(rows)) {
+		l.add(flags, []byte(key), rows[key])
+	}
 }
 
 // dropLast removes the row that was just added.
@@ -68,25 +94,18 @@ func (l *bulkLoader) dropLast() {
 // padding returns the bytes from an offset to the next page boundary. The page size is a power of two.
 func (l *bulkLoader) padding(offset int) int { return -offset & (l.pageBytes - 1) }
 
-func (l *bulkLoader) appendRow(flags uint32, key, value []byte) {
-	l.leaf = append(l.leaf, leafRow{flags, uint32(len(key)), uint32(len(value))})
-	l.data = append(append(l.data, key...), value...)
+func (l *bulkLoader) leafBytes() int { return pageHeaderBytes + len(l.leaf)*elementBytes + len(l.data) }
+
+// endLeaf writes the next leaf, which has rows.
+func (l *bulkLoader) endLeaf() {
+	page := childPage{l.pages, bytes.Clone(l.data[:l.leaf[0].keyBytes])}
+	l.writePage(l.takeLeaf(l.buffer[:0], page.id))
+	l.adopt(0, page)
 }
 
-// endLeaf writes a leaf of the key bucket.
-func (l *bulkLoader) endLeaf() error {
-	page := childPage{id: l.pages}
-	if len(l.leaf) > 0 {
-		page.firstKey = bytes.Clone(l.data[:l.leaf[0].keyBytes])
-	}
-	if err := l.writeLeaf(); err != nil {
-		return err
-	}
-	return l.adopt(0, page)
-}
-
-func (l *bulkLoader) writeLeaf() error {
-	page := appendPageHeader(l.buffer[:0], l.pages, leafPage, len(l.leaf))
+// takeLeaf appends the next leaf to dst, as the page with an ID.
+func (l *bulkLoader) takeLeaf(dst []byte, id uint64) []byte {
+	page := appendPageHeader(dst, id, leafPage, len(l.leaf))
 	position := uint32(len(l.leaf) * elementBytes)
 	for _, row := range l.leaf {
 		page = le.AppendUint32(page, row.flags)
@@ -98,25 +117,25 @@ func (l *bulkLoader) writeLeaf() error {
 	page = append(page, l.data...)
 	l.leaf = l.leaf[:0]
 	l.data = l.data[:0]
-	return l.writePage(page)
+	return page
 }
 
 // adopt queues a page for its parent. Two pages always remain for the last parent, because bbolt
 // cannot delete below a branch with one child.
-func (l *bulkLoader) adopt(height int, page childPage) error {
+func (l *bulkLoader) adopt(height int, page childPage) {
 	if height == len(l.orphans) {
 		l.orphans = append(l.orphans, nil)
 	}
 	l.orphans[height] = append(l.orphans[height], page)
+	// So many keys of the key bucket fit in one page. Longer keys take overflow pages.
 	fanOut := (l.pageBytes - pageHeaderBytes) / (elementBytes + placeBytes + 1)
 	if n := len(l.orphans[height]); n > fanOut {
-		return l.writeBranch(height, n-2)
+		l.writeBranch(height, n-2)
 	}
-	return nil
 }
 
 // writeBranch writes the parent of the first n orphans of a height.
-func (l *bulkLoader) writeBranch(height, n int) error {
+func (l *bulkLoader) writeBranch(height, n int) {
 	children := l.orphans[height][:n]
 	l.orphans[height] = l.orphans[height][n:]
 	parent := childPage{l.pages, children[0].firstKey}
@@ -131,10 +150,8 @@ func (l *bulkLoader) writeBranch(height, n int) error {
 	for _, child := range children {
 		page = append(page, child.firstKey...)
 	}
-	if err := l.writePage(page); err != nil {
-		return err
-	}
-	return l.adopt(height+1, parent)
+	l.writePage(page)
+	l.adopt(height+1, parent)
 }
 
 func appendPageHeader(dst []byte, id uint64, kind uint16, elements int) []byte {
@@ -145,42 +162,48 @@ func appendPageHeader(dst []byte, id uint64, kind uint16, elements int) []byte {
 }
 
 // writePage pads a page, sets its overflow count and appends it to the file.
-func (l *bulkLoader) writePage(page []byte) error {
-	if l.pages >= l.checkAt {
-		if err := l.space.Require(int64(commitBytes + len(page))); err != nil {
-			return err
-		}
-		l.checkAt = l.pages + uint64(commitBytes/l.pageBytes)
+func (l *bulkLoader) writePage(page []byte) {
+	if l.err == nil && l.pages >= l.checkAt {
+		l.err = l.space.Require(int64(spaceCheckBytes + len(page)))
+		l.checkAt = l.pages + uint64(spaceCheckBytes/l.pageBytes)
 	}
 	l.buffer = append(page, make([]byte, l.padding(len(page)))...)
 	pages := len(l.buffer) / l.pageBytes
 	le.PutUint32(l.buffer[12:], uint32(pages-1))
 	l.pages += uint64(pages)
-	_, err := l.out.Write(l.buffer)
-	return err
+	if l.err == nil {
+		_, l.err = l.out.Write(l.buffer)
+	}
 }
 
-// finish completes the tree, and writes the root bucket, an empty freelist and the meta pages.
-func (l *bulkLoader) finish() error {
-	if err := l.endLeaf(); err != nil {
-		return err
-	}
+// endTree writes the rest of the current bucket, which has rows, and returns its root page.
+func (l *bulkLoader) endTree() (root uint64) {
+	l.endLeaf()
 	height := 0
 	for ; len(l.orphans[height]) > 1; height++ {
-		if err := l.writeBranch(height, len(l.orphans[height])); err != nil {
-			return err
-		}
+		l.writeBranch(height, len(l.orphans[height]))
 	}
-	root := l.pages
-	l.appendRow(bucketElement, []byte(keyBucket), appendBucketHeader(nil, l.orphans[height][0].id))
-	if err := l.writeLeaf(); err != nil {
-		return err
+	root, l.orphans = l.orphans[height][0].id, nil
+	return root
+}
+
+// endBucket names the current bucket, and begins another. As in bbolt, a small one stays inside its header.
+func (l *bulkLoader) endBucket(name string) {
+	if len(l.orphans) == 0 && l.leafBytes() <= l.pageBytes/4 {
+		l.buckets[name] = l.takeLeaf(appendBucketHeader(nil, 0), 0)
+	} else {
+		l.buckets[name] = appendBucketHeader(nil, l.endTree())
 	}
+	l.lastKey = nil
+}
+
+// finish follows the last endBucket. It writes the root bucket, an empty freelist and the meta pages.
+func (l *bulkLoader) finish() error {
+	l.addAll(bucketElement, l.buckets)
+	root := l.endTree()
 	freelist := l.pages
-	if err := l.writePage(appendPageHeader(nil, freelist, freelistPage, 0)); err != nil {
-		return err
-	}
-	if err := l.out.Flush(); err != nil {
+	l.writePage(appendPageHeader(nil, freelist, freelistPage, 0))
+	if err := cmp.Or(l.err, l.out.Flush()); err != nil {
 		return err
 	}
 	for id := range uint64(2) {

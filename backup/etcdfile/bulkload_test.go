@@ -2,14 +2,17 @@ package etcdfile
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/authpb"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -90,5 +93,51 @@ func TestWriterAllocatesPerPageAndRejectsDisorder(t *testing.T) {
 	}
 	if w.AddRow(bulkKey(0), nil) == nil {
 		t.Error("an earlier revision was accepted")
+	}
+}
+
+// Each bucket but that of the keys gets branches here, some with keys that are longer than a page.
+func TestBboltChecksAndReadsALargeState(t *testing.T) {
+	s := &State{Compacted: -1}
+	for i := range 3000 {
+		name := fmt.Append(nil, i, strings.Repeat("n", i%100/99*40_000+i%300))
+		s.Leases = append(s.Leases, Lease{ID: int64(2*i - 3001), TTL: 5})
+		s.Auth.Users = append(s.Auth.Users, &authpb.User{Name: name})
+		s.Auth.Roles = append(s.Auth.Roles, &authpb.Role{Name: name})
+	}
+	path := filepath.Join(t.TempDir(), "db")
+	w, err := NewWriter(scratch.Space{Dir: t.TempDir()}, 0)
+	if err := errors.Join(err, w.Finish(s)); err != nil {
+		t.Fatal(err)
+	}
+	file, err := io.ReadAll(io.NewSectionReader(w, 0, w.Size()))
+	if err := errors.Join(err, w.Close(), os.WriteFile(path, file, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	findAndDelete := func(tx *bbolt.Tx) (err error) {
+		for i, l := range s.Leases {
+			name := nameKey(s.Auth.Users[i].Name)
+			for bucket, key := range map[string][]byte{leaseBucket: binary.BigEndian.AppendUint64(nil, uint64(l.ID)), userBucket: name, roleBucket: name} {
+				if tx.Bucket([]byte(bucket)).Get(key) == nil {
+					return fmt.Errorf("bucket %s lacks row %d", bucket, i)
+				}
+				err = errors.Join(err, tx.Bucket([]byte(bucket)).Delete(key))
+			}
+		}
+		return errors.Join(err, tx.Bucket([]byte(memberBucket)).Put([]byte("member"), file[:5000]))
+	}
+	check := func(tx *bbolt.Tx) (err error) {
+		for problem := range tx.Check() {
+			err = errors.Join(err, problem)
+		}
+		return err
+	}
+	if err := errors.Join(db.View(check), db.Update(findAndDelete), db.View(check)); err != nil {
+		t.Error(err)
 	}
 }

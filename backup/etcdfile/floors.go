@@ -11,17 +11,6 @@ import (
 // The floors are in a row that etcd ignores and keeps. It names the compacted revision that it refines, because
 // any later compaction by etcd removes the history below that.
 
-func (w *Writer) putFloors(s *State) error {
-	if len(s.Floors) == 0 {
-		return nil
-	}
-	row, err := proto.Marshal(&placementpb.RaiseFloors{Floors: s.Floors, Compacted: &s.Compacted})
-	if err != nil {
-		return err
-	}
-	return w.put(metaBucket, []byte(floorsKey), row)
-}
-
 // floors returns those that refine the file's compacted revision, if any do.
 func (r *Reader) floors(compacted int64) ([]*placementpb.Floor, error) {
 	var row placementpb.RaiseFloors

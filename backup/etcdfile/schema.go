@@ -10,7 +10,6 @@ import (
 	"math"
 	"slices"
 
-	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -95,11 +94,11 @@ type Auth struct {
 // nameKey returns the key of a user's or a role's row. Only Hawser accepts a name that is too long
 // for a key. etcd lists such a row, and does not find it by its name.
 func nameKey(name []byte) []byte {
-	if len(name) <= bbolt.MaxKeySize {
+	if len(name) <= maxKeyBytes {
 		return name
 	}
 	sum := sha256.Sum256(name)
-	return slices.Concat(name[:bbolt.MaxKeySize-len(sum)], sum[:])
+	return slices.Concat(name[:maxKeyBytes-len(sum)], sum[:])
 }
 
 // A key of the key bucket is the revision, '_' and the sub-revision, with 't' appended for a

@@ -3,7 +3,6 @@ package scratch
 import (
 	"fmt"
 	"os"
-	"sync"
 	"sync/atomic"
 )
 
@@ -20,8 +19,6 @@ type File struct {
 	// revoked is set before the content is discarded, so a call that finds it unset afterwards was valid.
 	revoked  atomic.Bool
 	onRevoke atomic.Pointer[func()]
-	// pinned is held while the content must stay.
-	pinned sync.Mutex
 }
 
 // Open returns an empty File that has no name.
@@ -56,15 +53,10 @@ func (f *File) WriteAt(p []byte, offset int64) (int, error) {
 	}
 	n, err := f.file.WriteAt(p, offset)
 	if err == nil {
-		err = f.grown(offset + int64(n))
+		f.size.Store(max(f.size.Load(), offset+int64(n)))
+		err = f.writeback.Grown(f.size.Load())
 	}
 	return n, f.verdict(err)
-}
-
-func (f *File) grown(end int64) error {
-	size := max(f.size.Load(), end)
-	f.size.Store(size)
-	return f.writeback.Grown(size)
 }
 
 // ReadAt implements io.ReaderAt.
@@ -76,33 +68,17 @@ func (f *File) ReadAt(p []byte, offset int64) (int, error) {
 	return n, err
 }
 
-// Pin calls use with the system's file, which keeps its content meanwhile and so may be mapped into
-// memory. use must not wait for anything but the disk, and reports the file's size whenever that grows.
-func (f *File) Pin(use func(file *os.File, grown func(size int64) error) error) error {
-	f.pinned.Lock()
-	defer f.pinned.Unlock()
-	if f.revoked.Load() {
-		return errRevoked
-	}
-	return use(f.file, f.grown)
-}
-
-// revoke discards the content, unless the file is pinned. It reports whether it has.
-func (f *File) revoke() bool {
-	if !f.pinned.TryLock() {
-		return false
-	}
+// revoke discards the content.
+func (f *File) revoke() {
 	f.revoked.Store(true)
-	f.pinned.Unlock()
-	f.Discard()
+	f.discard()
 	if revoked := f.onRevoke.Load(); revoked != nil {
 		(*revoked)()
 	}
-	return true
 }
 
-// Discard frees the file's space and leaves it open. It is for a file that a user of Pin will close.
-func (f *File) Discard() {
+// discard frees the file's space and leaves it open.
+func (f *File) discard() {
 	Release(f.file)
 	_ = f.file.Truncate(0) // Closing the file frees what is left.
 	f.registry.remove(f)
@@ -110,6 +86,6 @@ func (f *File) Discard() {
 
 // Close frees the file's space.
 func (f *File) Close() error {
-	f.Discard()
+	f.discard()
 	return f.file.Close()
 }

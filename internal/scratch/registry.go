@@ -69,8 +69,7 @@ func (s Space) StartGivingWay(g *background.Group, discarded func(bytes int64, c
 	})
 }
 
-// giveWay discards files, the largest first, until there is space again. It stops at a pinned file, so that no smaller
-// one goes in its place. The pin ends soon, because the file cannot grow any more.
+// giveWay discards files, the largest first, until there is space again.
 func (s Space) giveWay(discarded func(bytes int64, cause error)) {
 	files := s.Registry.list()
 	sizes := make(map[*File]int64, len(files)) // The files grow meanwhile.
@@ -83,9 +82,7 @@ func (s Space) giveWay(discarded func(bytes int64, cause error)) {
 		if sizes[f] == 0 || !errors.Is(cause, ErrNoSpace) {
 			return
 		}
-		if !f.revoke() {
-			return
-		}
+		f.revoke()
 		discarded(sizes[f], cause)
 	}
 }

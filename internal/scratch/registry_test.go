@@ -2,7 +2,6 @@ package scratch
 
 import (
 	"errors"
-	"os"
 	"slices"
 	"testing"
 )
@@ -52,37 +51,6 @@ func TestTheLargestFilesGiveWay(t *testing.T) {
 		if _, err := small.ReadAt(make([]byte, 100), 0); err != nil {
 			t.Errorf("%s: the file that fits: %v", short, err)
 		}
-	}
-}
-
-func TestAPinnedFileGivesWayAfterwards(t *testing.T) {
-	space := Space{Dir: t.TempDir(), Registry: new(Registry), Free: func() (uint64, error) { return 0, nil }}
-	f := openWith(t, space, 10)
-	giveWay := func(*os.File, func(int64) error) error {
-		space.giveWay(func(int64, error) {})
-		return nil
-	}
-	if err := f.Pin(giveWay); err != nil || space.Registry.Bytes() != 10 {
-		t.Fatalf("while pinned: %d bytes, %v", space.Registry.Bytes(), err)
-	}
-	space.giveWay(func(int64, error) {})
-	if err := f.Pin(giveWay); !errors.Is(err, ErrNoSpace) || space.Registry.Bytes() != 0 {
-		t.Errorf("afterwards: %d bytes, %v", space.Registry.Bytes(), err)
-	}
-}
-
-func TestSmallerFilesWaitForAPinnedOneToGiveWay(t *testing.T) {
-	space := Space{Dir: t.TempDir(), Registry: new(Registry)}
-	space.Free = func() (uint64, error) { return uint64(max(300-space.Registry.Bytes(), 0)), nil }
-	small, large := openWith(t, space, 100), openWith(t, space, 500)
-	var discarded []int64
-	giveWay := func() { space.giveWay(func(bytes int64, _ error) { discarded = append(discarded, bytes) }) }
-	if err := large.Pin(func(*os.File, func(int64) error) error { giveWay(); return nil }); err != nil {
-		t.Fatal(err)
-	}
-	giveWay()
-	if _, err := small.ReadAt(make([]byte, 100), 0); err != nil || !slices.Equal(discarded, []int64{500}) {
-		t.Errorf("discarded %v, and the small file reads %v", discarded, err)
 	}
 }
 
