@@ -19,9 +19,12 @@ type Backup struct {
 	// Problem describes that file. It is nil if there is none.
 	Problem error
 
-	extent extent
-	// unread is nil unless Files is only an outline; see Location.Find.
-	unread *chain
+	location *Location
+	// objects are all files that have the backup's ID, sorted by name.
+	objects []Object
+	// outlined is set while Files has only the first and the last file, or none; see Location.Find.
+	outlined bool
+	extent
 }
 
 // Last returns the last of Files, which must not be empty.
@@ -67,90 +70,81 @@ type Catalog struct {
 
 // List reads the summaries of all files. Errors: ErrNotCovered if there is no backup.
 func (l Location) List() (*Catalog, error) {
-	chains, extents, strays, err := l.survey()
+	backups, strays, err := l.survey()
 	if err != nil {
 		return nil, err
 	}
-	c := &Catalog{Strays: strays, now: time.Now()}
-	for _, i := range rank(extents).order {
-		b, err := chains[i].load()
-		if err != nil {
+	c := &Catalog{Backups: rank(backups).order, Strays: strays, now: time.Now()}
+	for _, b := range c.Backups {
+		if err := b.complete(); err != nil {
 			return nil, err
 		}
-		b.extent, c.Backups = extents[i], append(c.Backups, b)
 	}
 	return c, nil
 }
 
 // Newest returns the newest backup, or a damaged one that may be the newest. Errors: ErrAmbiguous
 // if the content leaves that open, or if several clusters have written to the location.
-func (c *Catalog) Newest() (*Backup, error) {
-	extents := make([]extent, len(c.Backups))
-	for i, b := range c.Backups {
-		extents[i] = b.extent
-	}
-	i, err := newest(extents)
-	if err != nil {
-		return nil, err
-	}
-	return c.Backups[i], nil
-}
+func (c *Catalog) Newest() (*Backup, error) { return newest(c.Backups) }
 
-// chain holds the files of one backup, sorted by name.
-type chain struct {
-	location *Location
-	id       string
-	objects  []Object
-}
-
-func (l *Location) scan() (chains []chain, strays []string, _ error) {
+// scan returns the location's backups by ID, and reads no file. Errors: ErrNotCovered if there is none.
+func (l *Location) scan() (backups []*Backup, strays []string, _ error) {
 	objects, err := l.Store.List("")
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, o := range objects {
-		switch m, last := namePattern.FindStringSubmatch(o.Name), len(chains)-1; {
-		case m != nil && last >= 0 && chains[last].id == m[1]:
-			chains[last].objects = append(chains[last].objects, o)
+		switch m, last := namePattern.FindStringSubmatch(o.Name), len(backups)-1; {
+		case m != nil && last >= 0 && backups[last].ID == m[1]:
+			backups[last].objects = append(backups[last].objects, o)
 		case m != nil:
-			chains = append(chains, chain{l, m[1], []Object{o}})
+			backups = append(backups, &Backup{ID: m[1], location: l, objects: []Object{o}, outlined: true, extent: extent{number: numberOf(m[1])}})
 		case strings.HasSuffix(o.Name, suffix) && !strings.HasPrefix(o.Name, "."):
 			strays = append(strays, o.Name)
 		}
 	}
-	if len(chains) == 0 && len(strays) > 0 {
+	if len(backups) == 0 && len(strays) > 0 {
 		return nil, nil, fmt.Errorf("%w in %s: %q does not have the name of a backup file; rename or remove it", ErrNotCovered, l.Store, strays[0])
-	} else if len(chains) == 0 {
+	} else if len(backups) == 0 {
 		return nil, nil, fmt.Errorf("%w in %s; give a location that 'hawser backup create' wrote", ErrEmpty, l.Store)
 	}
-	return chains, strays, nil
+	return backups, strays, nil
 }
 
 // readWindow files are read before the first of them is checked.
 const readWindow = 64
 
-func (c chain) load() (*Backup, error) {
-	b := &Backup{ID: c.id}
+// complete replaces an outline by the summaries of all files. After an error the outline stays.
+func (b *Backup) complete() error {
+	if !b.outlined {
+		return nil
+	}
+	files, err := b.readChain()
+	if err != nil && !errors.Is(err, ErrDamaged) {
+		return err
+	}
+	b.Files, b.Problem, b.outlined = files, err, false
+	return nil
+}
+
+// readChain returns the files before the first that cannot be read or does not follow, and that one's error.
+func (b *Backup) readChain() (chain []*File, _ error) {
 	files, errs := make([]*File, readWindow), make([]error, readWindow)
-	for objects := range slices.Chunk(c.objects, readWindow) {
-		c.location.Store.Each(len(objects), func(i int) { files[i], errs[i] = c.location.readSummary(objects[i]) })
+	for objects := range slices.Chunk(b.objects, readWindow) {
+		b.location.Store.Each(len(objects), func(i int) { files[i], errs[i] = b.location.readSummary(objects[i]) })
 		for i, o := range objects {
-			f, err, sequence := files[i], errs[i], len(b.Files)
-			if want := fileName(c.id, sequence); o.Name != want {
-				err = damaged(want, "is missing; if the directory is being synced, wait until that has finished")
-			} else if err == nil && (f.Name() != o.Name || sequence > 0 && !f.follows(b.Last())) {
-				err = f.damaged("belongs to another backup, or does not follow the file before it")
+			switch f, sequence := files[i], len(chain); {
+			case o.Name != fileName(b.ID, sequence):
+				return chain, damaged(fileName(b.ID, sequence), "is missing; if the directory is being synced, wait until that has finished")
+			case errs[i] != nil:
+				return chain, errs[i]
+			case f.Name() != o.Name || sequence > 0 && !f.follows(chain[sequence-1]):
+				return chain, f.damaged("belongs to another backup, or does not follow the file before it")
 			}
-			if errors.Is(err, ErrDamaged) {
-				b.Problem = err
-				return b, nil
-			} else if err != nil {
-				return nil, err
-			}
-			b.Files = append(b.Files, f)
+			chain = append(chain, files[i])
 		}
 	}
-	return b, nil
+	return chain, nil
 }
 
 func (f *File) follows(parent *File) bool {

@@ -18,11 +18,7 @@ type timeline []*File
 // timelinesOf returns one timeline for the backups of one directory, and one for each lineage if they
 // were merged from several. It reads nothing, so an outline has only its ends there.
 func timelinesOf(backups []*Backup) (all []timeline) {
-	type history struct {
-		clusterID uint64
-		lineage   string
-	}
-	merged := slices.ContainsFunc(backups, func(b *Backup) bool { return b.extent.merged })
+	merged := slices.ContainsFunc(backups, func(b *Backup) bool { return b.merged })
 	positions := make(map[history]int)
 	for _, b := range backups {
 		if len(b.Files) == 0 {
@@ -30,7 +26,7 @@ func timelinesOf(backups []*Backup) (all []timeline) {
 		}
 		var h history
 		if merged {
-			h = history{b.Last().ClusterID, b.Last().Lineage}
+			h = b.Last().history()
 		}
 		if _, known := positions[h]; !known {
 			positions[h] = len(all)

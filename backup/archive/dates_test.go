@@ -21,7 +21,7 @@ func findAt(t *testing.T, bucket string, at int64) (revision int64, err error) {
 	catalog, err := List(bucket)
 	check(t, err)
 	var found []int64
-	for _, find := range []func(Selector) (*Point, error){catalog.Find, Location{Store: directory(bucket)}.Find} {
+	for _, find := range []func(Selector) (*Point, error){catalog.Find, inDirectory(bucket).Find} {
 		var p *Point
 		if p, err = find(Selector{Time: timeOf(at)}); err == nil {
 			found = append(found, p.Revision)
@@ -210,7 +210,7 @@ func TestTTLIsTakenFromTheNearestRevision(t *testing.T) {
 	}
 	write(write(nil, 2, 10, map[int64]int64{1: 10}), 3, 20, map[int64]int64{1: 11})
 	write(nil, 4, 10, nil)
-	p, err := Location{Store: directory(dir)}.Find(Selector{})
+	p, err := inDirectory(dir).Find(Selector{})
 	check(t, err)
 	if got, err := p.FindTTLs(t.Context(), []int64{1}); got[1] != 11 {
 		t.Errorf("got %v, %v", got, err)

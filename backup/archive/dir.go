@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -35,16 +36,13 @@ func (l Location) Lock() (*Dir, error) {
 // the summaries and states of the files, but does not read their versions, and decrypts nothing.
 // Errors: ErrNotCovered if there is no backup, ErrDamaged.
 func (d *Dir) Head() (*Head, error) {
-	chains, extents, _, err := d.location.survey()
+	backups, _, err := d.location.survey()
 	if err != nil {
 		return nil, err
 	}
-	b, err := chains[slices.Max(rank(extents).leading)].load()
-	if err != nil {
-		return nil, err
-	}
-	if b.Problem != nil {
-		return nil, b.Problem
+	b := slices.MaxFunc(rank(backups).leading, func(a, b *Backup) int { return cmp.Compare(a.ID, b.ID) })
+	if err := b.complete(); err != nil || b.Problem != nil {
+		return nil, cmp.Or(err, b.Problem)
 	}
 	var state State
 	for _, f := range b.Files {
@@ -81,22 +79,18 @@ func (d *Dir) SameRecipients(h *Head) bool {
 }
 
 func (d *Dir) newID() (string, error) {
-	chains, _, err := d.location.scan()
+	backups, _, err := d.location.scan()
 	if err != nil && !errors.Is(err, ErrNotCovered) {
 		return "", err
 	}
 	number := 0
-	if len(chains) > 0 {
-		number = numberOf(chains[len(chains)-1].id)
+	if len(backups) > 0 {
+		number = backups[len(backups)-1].number
 	}
 	if number == maxBackupNumber {
 		return "", fmt.Errorf("%s has no backup numbers left; use another directory", d.location.Store)
 	}
-	source := d.location.Random
-	if source == nil {
-		source = rand.Reader
-	}
 	var random [4]byte
-	_, err = io.ReadFull(source, random[:])
+	_, err = io.ReadFull(cmp.Or(d.location.Random, rand.Reader), random[:])
 	return fmt.Sprintf("%06d-%x", number+1, random), err
 }

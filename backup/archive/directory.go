@@ -13,33 +13,24 @@ import (
 	"strings"
 )
 
-// directory is a Store in the file system.
-type directory string
-
-// cancelable is a directory whose reads end with a context.
-type cancelable struct {
-	directory
-	ctx context.Context
+// directory is a Store in the file system. Its reads end with ctx.
+type directory struct {
+	ctx  context.Context
+	path string
 }
 
-func (c cancelable) Open(name string, offset, length int64) (io.ReadCloser, error) {
-	r, err := c.directory.Open(name, offset, length)
-	if err != nil {
-		return nil, err
-	}
-	return cancelableReader{r, c.ctx}, nil
+// section is a part of a directory's file.
+type section struct {
+	io.Closer
+	ctx  context.Context
+	part io.Reader
 }
 
-type cancelableReader struct {
-	io.ReadCloser
-	ctx context.Context
-}
-
-func (r cancelableReader) Read(b []byte) (int, error) {
-	if err := r.ctx.Err(); err != nil {
+func (s section) Read(b []byte) (int, error) {
+	if err := s.ctx.Err(); err != nil {
 		return 0, err
 	}
-	return r.ReadCloser.Read(b)
+	return s.part.Read(b)
 }
 
 // OpenDirectory is an Opener of paths.
@@ -49,10 +40,10 @@ func OpenDirectory(ctx context.Context, path string) (Store, error) {
 	} else if IsURL(path) {
 		return nil, errors.New("this program can keep backups only in directories")
 	}
-	return cancelable{directory(path), ctx}, nil
+	return directory{ctx, path}, nil
 }
 
-func (d directory) String() string { return string(d) }
+func (d directory) String() string { return d.path }
 
 func (d directory) Each(n int, read func(i int)) {
 	for i := range n {
@@ -61,10 +52,10 @@ func (d directory) Each(n int, read func(i int)) {
 }
 
 func (d directory) List(after string) (objects []Object, _ error) {
-	if info, err := os.Stat(string(d)); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
+	if info, err := os.Stat(d.path); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
 		return nil, fmt.Errorf("%w: %s is not a directory; give one that 'hawser backup create' wrote", ErrNotCovered, d)
 	}
-	entries, err := os.ReadDir(string(d))
+	entries, err := os.ReadDir(d.path)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +64,7 @@ func (d directory) List(after string) (objects []Object, _ error) {
 			continue
 		}
 		o := Object{Name: entry.Name(), Size: -1}
-		if info, err := os.Stat(filepath.Join(string(d), o.Name)); err == nil && info.Mode().IsRegular() {
+		if info, err := os.Stat(filepath.Join(d.path, o.Name)); err == nil && info.Mode().IsRegular() {
 			o.Size = info.Size()
 		} else if errors.Is(err, fs.ErrNotExist) && entry.Type().IsRegular() {
 			continue // It was deleted meanwhile.
@@ -86,14 +77,11 @@ func (d directory) List(after string) (objects []Object, _ error) {
 }
 
 func (d directory) Open(name string, offset, length int64) (io.ReadCloser, error) {
-	file, err := os.Open(filepath.Join(string(d), name))
+	file, err := os.Open(filepath.Join(d.path, name))
 	if err != nil {
 		return nil, err
 	}
-	return struct {
-		io.Reader
-		io.Closer
-	}{io.NewSectionReader(file, offset, length), file}, nil
+	return section{file, d.ctx, io.NewSectionReader(file, offset, length)}, nil
 }
 
 // lockedDirectory is the Session of a directory.
@@ -110,15 +98,15 @@ type lockedDirectory struct {
 
 // Lock creates the directory if needed.
 func (d directory) Lock() (Session, error) {
-	created := missingDirectories(string(d))
-	if err := os.MkdirAll(string(d), 0o700); err != nil {
+	created := missingDirectories(d.path)
+	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return nil, err
 	}
-	handle, err := os.Open(string(d))
+	handle, err := os.Open(d.path)
 	if err != nil {
 		return nil, err
 	}
-	l := &lockedDirectory{path: string(d), handle: handle, created: created}
+	l := &lockedDirectory{path: d.path, handle: handle, created: created}
 	locked, err := lockExclusive(handle)
 	if err == nil {
 		scope := rand.Text() // Without a lock, no other writer is known to have ended.
@@ -194,10 +182,7 @@ func (p *partialFile) Write(b []byte) (int, error) {
 }
 
 func (p *partialFile) Commit(name string) error {
-	if err := p.file.Sync(); err != nil {
-		return writeError(err)
-	}
-	if err := p.file.Close(); err != nil {
+	if err := cmp.Or(p.file.Sync(), p.file.Close()); err != nil {
 		return writeError(err)
 	}
 	return p.dir.publish(p.file.Name(), name)

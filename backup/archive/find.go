@@ -10,16 +10,15 @@ import (
 // in between only where the result depends on them, so its work does not grow with the retained
 // increments. Errors: ErrNotCovered, ErrDamaged, and ErrEmpty if Selector.Without leaves no backup.
 func (l Location) Find(s Selector) (*Point, error) {
-	chains, extents, _, err := l.survey()
+	backups, _, err := l.survey()
 	if err != nil {
 		return nil, err
 	}
 	c := &Catalog{now: time.Now()}
-	for _, i := range rank(extents).order {
-		if last := extents[i].last; s.Without != 0 && last != nil && last.ClusterID == s.Without {
+	for _, b := range rank(backups).order {
+		if s.Without != 0 && b.last != nil && b.last.ClusterID == s.Without {
 			continue
 		}
-		b := chains[i].outline(extents[i])
 		if len(b.Files) == 0 || !s.Time.IsZero() && !b.endsShowDates(s.Time, c.now.Add(dateSlack)) {
 			if err := b.complete(); err != nil {
 				return nil, err
@@ -36,7 +35,7 @@ func (l Location) Find(s Selector) (*Point, error) {
 			return nil, err
 		}
 		b := c.Backups[p.position()]
-		if b.unread == nil {
+		if !b.outlined {
 			return p, nil
 		}
 		// A corrupt file in it may change the result.
@@ -44,36 +43,6 @@ func (l Location) Find(s Selector) (*Point, error) {
 			return nil, err
 		}
 	}
-}
-
-// outline returns the backup with only its first and last file, or with none if the names or these
-// two files show a problem.
-func (c chain) outline(e extent) *Backup {
-	b, last := &Backup{ID: c.id, extent: e, unread: &c}, len(c.objects)-1
-	if e.last != nil && e.first.Sequence == 0 && e.last.Sequence == last && c.objects[last].Name == e.last.Name() {
-		b.Files = []*File{{Summary: *e.first}, {Summary: *e.last}}
-	}
-	return b
-}
-
-// full returns the first file. That of an outline is read for this, since it has only a summary.
-func (b *Backup) full() (*File, error) {
-	if b.unread == nil {
-		return b.Files[0], nil
-	}
-	return b.unread.location.readSummary(b.unread.objects[0])
-}
-
-// complete replaces an outline by the summaries of all files.
-func (b *Backup) complete() error {
-	if b.unread == nil {
-		return nil
-	}
-	whole, err := b.unread.load()
-	if err == nil {
-		b.Files, b.Problem, b.unread = whole.Files, whole.Problem, nil
-	}
-	return err
 }
 
 // position returns the index of the point's backup in its directory.
@@ -91,12 +60,12 @@ func (p *Point) Successor(keepsHistory bool) *Summary {
 	// A lineage whose number is above 1 has followed another.
 	inherited := keepsHistory && numberOf(own.Lineage) > 1 && p.Revision <= p.Files[0].Revision
 	for i, b := range p.directory {
-		switch last := b.extent.last; {
+		switch last := b.last; {
 		case last == nil:
 		case i < at:
-			inherited = inherited && (last.Lineage != own.Lineage || b.extent.first.Revision >= p.Revision)
+			inherited = inherited && (last.Lineage != own.Lineage || b.first.Revision >= p.Revision)
 		default:
-			newest, otherCluster = last, otherCluster || last.ClusterID != own.ClusterID || last.Forked && last.Lineage != own.Lineage
+			newest, otherCluster = &last.Summary, otherCluster || last.ClusterID != own.ClusterID || last.Forked && last.Lineage != own.Lineage
 		}
 	}
 	if otherCluster || inherited && newest != nil && newest.Revision > p.Revision {

@@ -193,8 +193,8 @@ type State struct {
 	// Auth is an encoded placementpb.AuthSnapshot.
 	Auth []byte
 
-	// authDigest is the SHA-256 of Auth if that was not decrypted.
-	authDigest []byte
+	// sealed takes the place of an Auth that was not decrypted. It begins with the SHA-256 of that.
+	sealed []byte
 }
 
 // Users decodes Auth. Errors: ErrDamaged.
@@ -207,15 +207,15 @@ func (s State) Users() (*placementpb.AuthSnapshot, error) {
 }
 
 func (s State) sameAuth(other State) bool {
-	if s.authDigest == nil && other.authDigest == nil {
+	if s.sealed == nil && other.sealed == nil {
 		return bytes.Equal(s.Auth, other.Auth)
 	}
 	return bytes.Equal(s.digest(), other.digest())
 }
 
 func (s State) digest() []byte {
-	if s.authDigest != nil {
-		return s.authDigest
+	if s.sealed != nil {
+		return s.sealed[:sha256.Size]
 	}
 	sum := sha256.Sum256(s.Auth)
 	return sum[:]
@@ -255,11 +255,17 @@ func (s State) appendChanges(dst []byte, old State) []byte {
 	return dst
 }
 
-// apply is the inverse of appendChanges. It reports whether the changes are valid.
-func (s *State) apply(changes []byte) bool {
+// apply is the inverse of appendChanges. It reports whether the changes are valid. Encrypted users stay sealed.
+func (s *State) apply(changes []byte, encrypted bool) bool {
 	d := decoder{wire.Reader{Rest: changes}}
-	if auth := d.Bytes(); len(auth) > 0 {
-		s.Auth = bytes.Clone(auth)
+	switch users := bytes.Clone(d.Bytes()); {
+	case len(users) == 0:
+	case !encrypted:
+		s.Auth = users
+	case len(users) <= sha256.Size:
+		return false
+	default:
+		s.Auth, s.sealed = nil, users
 	}
 	if s.Leases == nil {
 		s.Leases = make(map[int64]int64)

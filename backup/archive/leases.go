@@ -54,8 +54,7 @@ func (p *Point) otherFiles() (others []*File, _ error) {
 	at := p.position()
 	earlier := 0
 	for i, b := range p.directory {
-		e := b.extent
-		running := e.last != nil && e.first.Revision <= p.Revision && p.Revision <= e.last.Revision
+		running := b.last != nil && b.first.Revision <= p.Revision && p.Revision <= b.last.Revision
 		if !running && (i < at-1 || i > at+1) {
 			continue
 		}

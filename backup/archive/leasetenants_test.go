@@ -22,7 +22,7 @@ func TestStateKeepsTheTenantsOfLeases(t *testing.T) {
 			earlier[id] = d.number()
 		}
 		maps.DeleteFunc(earlier, func(_, ttl int64) bool { return ttl == 0 })
-		if ok := read.apply(changes); !ok || !read.Equal(next) || !maps.Equal(earlier, next.Leases) {
+		if ok := read.apply(changes, false); !ok || !read.Equal(next) || !maps.Equal(earlier, next.Leases) {
 			t.Fatalf("wrote %v, and read %v; an earlier release reads %v", next, read, earlier)
 		}
 		old = next

@@ -21,37 +21,39 @@ type Lineage struct {
 	Marks []byte
 }
 
-func sameLineage(a, b *Summary) bool { return a.ClusterID == b.ClusterID && a.Lineage == b.Lineage }
+// history identifies a lineage.
+type history struct {
+	clusterID uint64
+	lineage   string
+}
 
-// extents returns the backups of the location from the oldest to the newest, or none.
-func (d *Dir) extents() ([]extent, error) {
-	_, all, _, err := d.location.survey()
+func (s *Summary) history() history { return history{s.ClusterID, s.Lineage} }
+
+// ranked returns the outlines of the location's backups from the oldest to the newest, or none.
+func (d *Dir) ranked() ([]*Backup, error) {
+	all, _, err := d.location.survey()
 	if errors.Is(err, ErrNotCovered) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	var ordered []extent
-	for _, i := range rank(all).order {
-		ordered = append(ordered, all[i])
-	}
-	return ordered, nil
+	return rank(all).order, nil
 }
 
 // Lineages returns those that have a readable file, the newest first.
 func (d *Dir) Lineages() (lineages []Lineage, _ error) {
-	all, err := d.extents()
-	for _, e := range slices.Backward(all) {
-		if e.last == nil {
+	all, err := d.ranked()
+	for _, b := range slices.Backward(all) {
+		if b.last == nil {
 			continue
 		}
-		i := slices.IndexFunc(lineages, func(l Lineage) bool { return sameLineage(l.Last, e.last) })
+		i := slices.IndexFunc(lineages, func(l Lineage) bool { return l.Last.history() == b.last.history() })
 		if i < 0 {
 			i = len(lineages)
-			lineages = append(lineages, Lineage{Last: e.last})
+			lineages = append(lineages, Lineage{Last: &b.last.Summary})
 		}
-		if len(lineages[i].Marks) == 0 && e.first.Sequence == 0 {
-			lineages[i].Marks = e.first.Marks
+		if len(lineages[i].Marks) == 0 && b.first.Sequence == 0 {
+			lineages[i].Marks = b.first.Marks
 		}
 	}
 	return lineages, err
@@ -59,7 +61,7 @@ func (d *Dir) Lineages() (lineages []Lineage, _ error) {
 
 // Ambiguous reports whether a restore has to be told which backup to take.
 func (d *Dir) Ambiguous() (bool, error) {
-	all, err := d.extents()
+	all, err := d.ranked()
 	if len(all) == 0 {
 		return false, err
 	}
@@ -69,41 +71,40 @@ func (d *Dir) Ambiguous() (bool, error) {
 
 // rivalsOf returns the last backup of each other cluster or history, unless an operator has had the lineage
 // of latest take the location over from it. That a cluster wrote last does not show that it is the one that
-// matters: it may be a test copy.
-func rivalsOf(latest extent, all []extent) (rivals []extent) {
+// matters: it may be a test copy. all are from the oldest to the newest.
+func rivalsOf(latest *Backup, all []*Backup) (rivals []*Backup) {
 	start, forked, tookOver := latest.first, false, 0
-	for _, e := range all {
-		if e.last == nil || !sameLineage(e.last, latest.last) {
+	for _, b := range all {
+		if b.last == nil || b.last.history() != latest.last.history() {
 			continue
 		}
-		if e.first.Revision < start.Revision {
-			start = e.first
+		if b.first.Revision < start.Revision {
+			start = b.first
 		}
-		forked = forked || e.first.Forked
-		tookOver = max(tookOver, numberOf(e.first.TookOver))
+		forked = forked || b.first.Forked
+		tookOver = max(tookOver, numberOf(b.first.TookOver))
 	}
-	for _, i := range slices.Backward(rank(all).order) {
-		e := all[i]
-		if e.last == nil || sameLineage(e.last, latest.last) || e.number < tookOver {
+	for _, b := range slices.Backward(all) {
+		if b.last == nil || b.last.history() == latest.last.history() || b.number < tookOver {
 			continue
 		}
 		// One history has several lineages if it was saved to several directories. Releases up to 0.8.0 also
 		// began one after corruption, and marked no fork.
-		wentBack := start.Revision < e.last.Revision && start.Time.After(e.last.Time)
-		sameHistory := e.last.ClusterID == start.ClusterID && !forked && !e.first.Forked && !wentBack
-		if !sameHistory && !slices.ContainsFunc(rivals, func(r extent) bool { return sameLineage(r.last, e.last) }) {
-			rivals = append(rivals, e)
+		wentBack := start.Revision < b.last.Revision && start.Time.After(b.last.Time)
+		sameHistory := b.last.ClusterID == start.ClusterID && !forked && !b.first.Forked && !wentBack
+		if !sameHistory && !slices.ContainsFunc(rivals, func(r *Backup) bool { return r.last.history() == b.last.history() }) {
+			rivals = append(rivals, b)
 		}
 	}
 	return rivals
 }
 
 // ambiguous returns the ErrAmbiguous that offers some backups.
-func ambiguous(latest extent, rivals []extent) error {
+func ambiguous(latest *Backup, rivals []*Backup) error {
 	var names []string
-	for _, e := range rivals[:min(len(rivals), maxNamedRivals)] {
-		names = append(names, e.String())
+	for _, b := range rivals[:min(len(rivals), maxNamedRivals)] {
+		names = append(names, b.describe())
 	}
 	return fmt.Errorf("%w that is clearly the newest: %s and %s may be of different clusters or histories; choose one to restore with --backup",
-		ErrAmbiguous, latest, strings.Join(names, " and "))
+		ErrAmbiguous, latest.describe(), strings.Join(names, " and "))
 }

@@ -50,7 +50,7 @@ func (d *lockedDirectory) adoptDirectoryOwner() error {
 // CheckReadable fails if this process is denied a directory or one of its backup files, as after a backup by root.
 // It leaves any other failure to the writer.
 func CheckReadable(path string) error {
-	objects, err := directory(path).List("")
+	objects, err := directory{path: path}.List("")
 	for _, o := range objects {
 		if o.Size < 0 || !namePattern.MatchString(o.Name) {
 			continue

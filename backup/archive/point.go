@@ -116,7 +116,7 @@ func (c *Catalog) find(s Selector) (*Point, error) {
 	case !s.Time.IsZero():
 		return atTime(backups, s.Time, cmp.Or(c.now, time.Now()))
 	}
-	b, err := (&Catalog{Backups: backups}).Newest()
+	b, err := newest(backups)
 	switch {
 	case err != nil:
 		return nil, err
@@ -148,14 +148,11 @@ func (s Selector) atRevision(backups []*Backup) (*Point, error) {
 	}
 	first, oldest := make(map[*Backup]int64), int64(math.MaxInt64)
 	for _, b := range later {
-		full, err := b.full()
+		revision, err := s.Keys.FirstRevision(b.Files[0])
 		if err != nil {
 			return nil, err
 		}
-		if first[b], err = s.Keys.FirstRevision(full); err != nil {
-			return nil, err
-		}
-		oldest = min(oldest, first[b])
+		first[b], oldest = revision, min(oldest, revision)
 	}
 	p, err := choosePoint(backups, s.Revision, func(b *Backup) bool { return first[b] <= s.Revision })
 	if oldest > s.Revision && errors.Is(err, ErrNotCovered) {
@@ -228,7 +225,7 @@ func (b *Backup) asOf(t time.Time, files int) *Backup {
 	cut := *b
 	if files < len(b.Files) || files > 0 && b.Last().Time.Equal(t) {
 		cut.Files, cut.Problem = b.Files[:files], nil
-		cut.extent.last = &cut.Last().Summary
+		cut.last = cut.Last()
 	}
 	return &cut
 }

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,80 +20,68 @@ const pruneSlack = time.Hour
 // stays because the newer ones are corrupt, or the error of a file that could not be read, whose
 // backup stays.
 func (d *Dir) Prune(before, now time.Time, lineage string) (removed []string, _ error) {
-	chains, _, err := d.location.scan()
-	if errors.Is(err, ErrNotCovered) || err == nil && len(chains) == 1 {
+	all, _, err := d.location.scan()
+	if errors.Is(err, ErrNotCovered) || len(all) == 1 {
 		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	extents, err := extentsOf(chains)
-	if err != nil {
+	} else if err := cmp.Or(err, outlineAll(all)); err != nil {
 		return nil, err
 	}
 	var problem error
-	order := slices.DeleteFunc(rank(extents).order, func(i int) bool {
-		e := extents[i]
-		foreign := e.last != nil && lineage != "" && e.last.Lineage != lineage
-		if e.unread != nil && !foreign {
-			problem = fmt.Errorf("backup %s was not removed: %w", e.id, e.unread)
+	order := slices.DeleteFunc(rank(all).order, func(b *Backup) bool {
+		foreign := b.last != nil && lineage != "" && b.last.Lineage != lineage
+		if b.unread != nil && !foreign {
+			problem = fmt.Errorf("backup %s was not removed: %w", b.ID, b.unread)
 		}
-		return foreign || e.last == nil || e.unread != nil
+		return foreign || b.last == nil || b.unread != nil
 	})
 	present := now.Add(pruneSlack)
-	gone := make(map[int]bool)
+	gone := make(map[*Backup]bool)
 	var behind map[string]bool
-	for at := len(order) - 1; at > 0; at-- {
-		keeper := extents[order[at]]
-		older := slices.DeleteFunc(slices.Clone(order[:at]), func(i int) bool {
-			last := extents[i].last
-			return gone[i] || last.Lineage != keeper.last.Lineage || last.ClusterID != keeper.last.ClusterID ||
-				!keeper.supersedes(extents[i]) || last.Time.After(before) && !last.Time.After(present)
+	for at, keeper := range slices.Backward(order) {
+		older := slices.DeleteFunc(slices.Clone(order[:at]), func(b *Backup) bool {
+			return gone[b] || b.last.history() != keeper.last.history() ||
+				!keeper.supersedes(b.extent) || b.last.Time.After(before) && !b.last.Time.After(present)
 		})
-		if gone[order[at]] || keeper.first.Time.After(before) || len(older) == 0 {
+		if gone[keeper] || keeper.first.Time.After(before) || len(older) == 0 {
 			continue
 		}
 		if behind == nil {
-			if behind, err = begunBehind(chains, extents, present); err != nil {
+			if behind, err = begunBehind(all, present); err != nil {
 				return nil, err
 			}
 		}
-		if behind[keeper.id] {
+		if behind[keeper.ID] {
 			continue
 		}
-		if err := chains[order[at]].checkDigests(); errors.Is(err, ErrDamaged) {
-			problem = fmt.Errorf("the backup before %s was not removed: %w", keeper.id, err)
+		if err := keeper.checkDigests(); errors.Is(err, ErrDamaged) {
+			problem = fmt.Errorf("the backup before %s was not removed: %w", keeper.ID, err)
 			continue
 		} else if err != nil {
 			return removed, err
 		}
-		for _, i := range older {
+		for _, b := range older {
 			// The last file goes first, so that an interruption leaves a valid backup.
-			for _, o := range slices.Backward(chains[i].objects) {
+			for _, o := range slices.Backward(b.objects) {
 				if err := d.Delete(o.Name); err != nil {
 					return removed, err
 				}
 			}
-			gone[i], removed = true, append(removed, chains[i].id)
+			gone[b], removed = true, append(removed, b.ID)
 		}
 	}
 	return removed, problem
 }
 
 // begunBehind returns the IDs of the backups whose full backup is dated before a file that precedes it.
-func begunBehind(chains []chain, extents []extent, present time.Time) (map[string]bool, error) {
-	var backups []*Backup
-	for i, e := range extents {
-		if e.last == nil || e.unread != nil {
-			continue
-		}
-		b := chains[i].outline(e)
+func begunBehind(all []*Backup, present time.Time) (map[string]bool, error) {
+	backups := slices.DeleteFunc(slices.Clone(all), func(b *Backup) bool { return b.last == nil || b.unread != nil })
+	for _, b := range backups {
 		if !b.endsShowDates(present.Add(dateSlack)) {
 			// If a file cannot be read, the ends must do. Prune reports that only for a backup that it needs.
 			if err := b.complete(); errors.Is(err, ErrUnavailable) {
 				return nil, err
 			}
 		}
-		backups = append(backups, b)
 	}
 	behind := make(map[string]bool)
 	for _, files := range timelinesOf(backups) {
@@ -105,19 +94,17 @@ func begunBehind(chains []chain, extents []extent, present time.Time) (map[strin
 	return behind, nil
 }
 
-// checkDigests reads all files of the chain.
-func (c chain) checkDigests() error {
-	b, err := c.load()
+// checkDigests reads all files of the backup.
+func (b *Backup) checkDigests() error {
+	chain, err := b.readChain()
 	if err != nil {
 		return err
-	} else if b.Problem != nil {
-		return b.Problem
 	}
-	errs := make([]error, readWindow)
-	for files := range slices.Chunk(b.Files, readWindow) {
-		c.location.Store.Each(len(files), func(i int) { errs[i] = files[i].checkDigest() })
-		if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
-			return errs[i]
+	for files := range slices.Chunk(chain, readWindow) {
+		errs := make([]error, len(files))
+		b.location.Store.Each(len(files), func(i int) { errs[i] = files[i].checkDigest() })
+		if err := cmp.Or(errs...); err != nil {
+			return err
 		}
 	}
 	return nil

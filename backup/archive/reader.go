@@ -158,40 +158,21 @@ func (f *File) readEnds() error {
 
 // applyState applies the file's changes to the state of the preceding file.
 func (f *File) applyState(s *State) error {
-	sealed, err := f.applyChanges(s)
-	if err == nil && sealed != nil {
-		s.Auth, err = f.unseal(sealed)
+	err := f.applyPublicState(s)
+	if err == nil && s.sealed != nil {
+		s.Auth, err = f.unseal(s.sealed)
+		s.sealed = nil
 	}
 	return err
 }
 
-// applyPublicState is applyState without decryption. It leaves only the digest of encrypted users.
+// applyPublicState is applyState without decryption. It leaves encrypted users sealed.
 func (f *File) applyPublicState(s *State) error {
-	sealed, err := f.applyChanges(s)
-	if err == nil && sealed != nil {
-		s.Auth, s.authDigest = nil, sealed[:sha256.Size]
+	changes, err := f.block(f.stateAt, f.summaryAt)
+	if err == nil && !s.apply(changes, f.Encrypted()) {
+		return f.damaged("has invalid leases or users")
 	}
 	return err
-}
-
-// applyChanges returns encrypted users instead of applying them.
-func (f *File) applyChanges(s *State) (sealed []byte, _ error) {
-	changes, err := f.block(f.stateAt, f.summaryAt)
-	if err != nil {
-		return nil, err
-	}
-	old := s.Auth
-	if f.Encrypted() {
-		s.Auth = nil
-	}
-	ok := s.apply(changes)
-	if f.Encrypted() {
-		sealed, s.Auth = s.Auth, old
-	}
-	if !ok || sealed != nil && len(sealed) <= sha256.Size {
-		return nil, f.damaged("has invalid leases or users")
-	}
-	return sealed, nil
 }
 
 // readChecked gives use the section of the versions, and then checks the SHA-256 of the whole file.
