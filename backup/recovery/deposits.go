@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -16,22 +15,9 @@ type lostDeposit struct {
 	span     rangepb.Span
 }
 
-// deposits has those of each range's surviving replicas. An owner makes one deposit in a range, so any
-// copy will do, even one from the end of a log that was never committed.
-type deposits map[uint64][]*deposit.Set
-
-func depositsOf(survivors []*survivor) deposits {
-	all := make(deposits)
-	for _, s := range survivors {
-		for _, r := range s.replicas {
-			all[r.applied.RangeId] = append(all[r.applied.RangeId], &r.deposits)
-		}
-	}
-	return all
-}
-
-// effectsOf returns the encoded effects of a range's step, or else the deposit that has them.
-func (all deposits) effectsOf(rangeID uint64, step *placementpb.Step) ([]byte, *lostDeposit, error) {
+// effectsOf returns the encoded effects of a step, or else the deposit that has them. An owner makes one deposit
+// in a range, so any copy will do, even one from the end of a log that was never committed.
+func (e *evidence) effectsOf(step rangeStep) ([]byte, *lostDeposit, error) {
 	if !deposit.IsReference(step.Effects) {
 		return step.Effects, nil, nil
 	}
@@ -39,7 +25,7 @@ func (all deposits) effectsOf(rangeID uint64, step *placementpb.Step) ([]byte, *
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, set := range all[rangeID] {
+	for _, set := range e.deposits[step.rangeID] {
 		if d, ok := set.Get(reference.Owner); ok {
 			return d.Effects, nil, nil
 		}
@@ -49,8 +35,8 @@ func (all deposits) effectsOf(rangeID uint64, step *placementpb.Step) ([]byte, *
 
 // changedSpans returns spans that cover the keys of a range's step. Each lies within a piece, or
 // begins in the one that stands for it.
-func (e *evidence) changedSpans(rangeID uint64, step *placementpb.Step) (spans []rangepb.Span, err error) {
-	encoded, lost, err := e.deposits.effectsOf(rangeID, step)
+func (e *evidence) changedSpans(step rangeStep) (spans []rangepb.Span, err error) {
+	encoded, lost, err := e.effectsOf(step)
 	if err != nil {
 		return nil, err
 	}

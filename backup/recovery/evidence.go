@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -17,15 +18,17 @@ import (
 // evidence is what the survivors know together. See DESIGN.md.
 type evidence struct {
 	survivors []*survivor
-	meta      *metaGroup
-	pieces    pieces
+	// replicas are those of all survivors.
+	replicas []*heldReplica
+	meta     *metaGroup
+	pieces   pieces
 	// descriptors are all that were seen, by range and epoch.
 	descriptors map[rangeEpoch]*rangepb.RangeDescriptor
 
 	// decided has the effects of the transactions that the meta group knows.
 	decided changes
-	// deposits have the effects that transactions refer to, and lost are the others.
-	deposits deposits
+	// deposits are those of each range's replicas, and lost the others that transactions refer to.
+	deposits map[uint64][]*deposit.Set
 	lost     []lostDeposit
 	// torn are the revisions of which a source lacks a lost deposit.
 	torn map[int64]bool
@@ -46,7 +49,7 @@ type evidence struct {
 type rangeEpoch struct{ rangeID, epoch uint64 }
 
 func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err error) {
-	e = &evidence{survivors: survivors, deposits: depositsOf(survivors), unknownTxn: math.MaxInt64}
+	e = &evidence{survivors: survivors, deposits: map[uint64][]*deposit.Set{}, unknownTxn: math.MaxInt64}
 	if e.meta, err = newestMeta(survivors, warn); err != nil {
 		return nil, err
 	}
@@ -54,13 +57,14 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 		for _, d := range s.pending.spans {
 			e.partial = append(e.partial, d.Revision)
 		}
-		for _, r := range s.replicas {
-			if r.unreadable {
-				continue
-			}
-			for _, t := range r.txns {
-				e.partial = append(e.partial, t.revision)
-			}
+		e.replicas = append(e.replicas, s.replicas...)
+	}
+	for _, r := range e.replicas {
+		e.deposits[r.applied.RangeId] = append(e.deposits[r.applied.RangeId], &r.deposits)
+	}
+	for _, r := range e.readable() {
+		for _, t := range r.txns {
+			e.partial = append(e.partial, t.revision)
 		}
 	}
 	slices.Sort(e.partial)
@@ -69,9 +73,7 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 		return nil, err
 	}
 	e.tile() // The tail may have changed the directory.
-	for _, s := range survivors {
-		e.whole = append(e.whole, e.pieces.usableWrites(s)...)
-	}
+	e.readWrites()
 	if err := errors.Join(e.readFloors(), e.readTransactions()); err != nil {
 		return nil, err
 	}
@@ -84,17 +86,33 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 	return e, nil
 }
 
+// readable returns the replicas of which no read has failed.
+func (e *evidence) readable() []*heldReplica {
+	return slices.DeleteFunc(slices.Clone(e.replicas), func(r *heldReplica) bool { return r.unreadable })
+}
+
+// readWrites collects the revisions of the single-range writes that the sources of their keys have, unless those
+// are lost. Across a split or a merge, the log that has a write need not belong to that source.
+func (e *evidence) readWrites() {
+	for _, r := range e.readable() {
+		for _, w := range r.writes {
+			lacks := func(p *piece) bool { return p.source != nil && p.resolved < w.revision }
+			if !slices.ContainsFunc(e.pieces.over(w.span), lacks) {
+				e.whole = append(e.whole, w.revision)
+			}
+		}
+	}
+}
+
 // tile cuts the keyspace into pieces and chooses their sources.
 func (e *evidence) tile() {
 	var all []*rangepb.RangeDescriptor
 	for _, r := range e.meta.state.Ranges() {
 		all = append(all, r.Desc)
 	}
-	for _, s := range e.survivors {
-		for _, r := range s.replicas {
-			for _, st := range r.stages {
-				all = append(all, st.desc)
-			}
+	for _, r := range e.replicas {
+		for _, st := range r.stages {
+			all = append(all, st.desc)
 		}
 	}
 	e.pieces, e.descriptors = cutAt(all), make(map[rangeEpoch]*rangepb.RangeDescriptor, len(all))
@@ -131,25 +149,23 @@ func (e *evidence) readFloors() error {
 // isVoid reports whether a range has passed a transaction of which no range has a trace.
 func (e *evidence) isVoid(t *placementpb.Transaction) (bool, error) {
 	passed := false
-	for _, participant := range t.Participants {
-		for _, step := range stepsOf(t.Decided(participant)) {
-			if _, logged := slices.BinarySearch(e.partial, step.Revision); logged {
-				return false, nil
+	for _, step := range stepsIn(t) {
+		if _, logged := slices.BinarySearch(e.partial, step.Revision); logged {
+			return false, nil
+		}
+		spans, err := e.changedSpans(step)
+		if err != nil {
+			return false, err
+		}
+		for _, span := range spans {
+			p := e.pieces.at(span.Start)
+			if p.resolved < step.Revision {
+				continue
 			}
-			spans, err := e.changedSpans(participant.RangeId, step)
-			if err != nil {
+			if found, err := hasApplied(p.source, span, step.Revision); found || err != nil {
 				return false, err
 			}
-			for _, span := range spans {
-				p := e.pieces.at(span.Start)
-				if p.resolved < step.Revision {
-					continue
-				}
-				if found, err := hasApplied(p.source, span, step.Revision); found || err != nil {
-					return false, err
-				}
-				passed = true
-			}
+			passed = true
 		}
 	}
 	return passed, nil
@@ -181,51 +197,42 @@ func hasRevision(db pebble.Reader, revision int64) (bool, error) {
 // readTransactions collects the decided effects.
 func (e *evidence) readTransactions() error {
 	// Steps are recorded, not entries: a split or a merge shares its revision with the change before it.
-	type rangeStep struct {
+	type rangeRevision struct {
 		rangeID  uint64
 		revision int64
 	}
-	unreported := make(map[rangeStep]bool)
+	unreported := make(map[rangeRevision]bool)
 	for _, r := range e.meta.state.Ranges() {
-		for _, d := range r.Decided {
-			for _, step := range stepsOf(d) {
-				unreported[rangeStep{d.RangeId, step.Revision}] = true
-				if err := e.addDecided(d.RangeId, step); err != nil {
-					return err
-				}
-				e.newest = max(e.newest, step.Revision)
+		for _, step := range stepsOf(r.Decided...) {
+			unreported[rangeRevision{step.rangeID, step.Revision}] = true
+			if err := e.addDecided(step); err != nil {
+				return err
 			}
+			e.newest = max(e.newest, step.Revision)
 		}
 	}
 	var lastKnown int64
-	for _, t := range e.meta.txns {
-		for _, participant := range t.Participants {
-			d := t.Decided(participant)
-			for _, step := range stepsOf(d) {
-				e.whole, e.newest = append(e.whole, step.Revision), max(e.newest, step.Revision)
-				lastKnown = max(lastKnown, step.Revision)
-				if unreported[rangeStep{d.RangeId, step.Revision}] {
-					continue
-				}
-				if err := e.addReported(d.RangeId, step); err != nil {
-					return err
-				}
-			}
+	for _, step := range stepsIn(e.meta.txns...) {
+		e.whole, e.newest = append(e.whole, step.Revision), max(e.newest, step.Revision)
+		lastKnown = max(lastKnown, step.Revision)
+		if unreported[rangeRevision{step.rangeID, step.Revision}] {
+			continue
+		}
+		if err := e.addReported(step); err != nil {
+			return err
 		}
 	}
 	e.decided.sort()
 	slices.Sort(e.whole)
-	for _, s := range e.survivors {
-		for _, r := range s.replicas {
-			for i, t := range r.txns {
-				if t.metaIndex <= e.meta.lastIndex {
-					continue
-				}
-				e.unknownTxn = min(e.unknownTxn, t.revision)
-				if i == 0 && t.metaIndex > e.meta.lastIndex+1 {
-					// Earlier ones may have left this log, too, but they follow those in the meta log.
-					e.unknownTxn = min(e.unknownTxn, lastKnown+1)
-				}
+	for _, r := range e.replicas {
+		for i, t := range r.txns {
+			if t.metaIndex <= e.meta.lastIndex {
+				continue
+			}
+			e.unknownTxn = min(e.unknownTxn, t.revision)
+			if i == 0 && t.metaIndex > e.meta.lastIndex+1 {
+				// Earlier ones may have left this log, too, but they follow those in the meta log.
+				e.unknownTxn = min(e.unknownTxn, lastKnown+1)
 			}
 		}
 	}
@@ -253,11 +260,9 @@ func (e *evidence) doubtDeposedSources() {
 func (e *evidence) trustAppliedEntries() {
 	type rangeTerm struct{ rangeID, lastTerm uint64 }
 	committed := make(map[rangeTerm]int64)
-	for _, s := range e.survivors {
-		for _, r := range s.replicas {
-			log := rangeTerm{r.applied.RangeId, r.lastTerm}
-			committed[log] = max(committed[log], r.appliedResolved)
-		}
+	for _, r := range e.replicas {
+		log := rangeTerm{r.applied.RangeId, r.lastTerm}
+		committed[log] = max(committed[log], r.appliedResolved)
 	}
 	for _, p := range e.pieces {
 		if r := p.source; r != nil && r.doubtfulFrom > 0 {
@@ -267,8 +272,8 @@ func (e *evidence) trustAppliedEntries() {
 }
 
 // addDecided adds the effects of a range's step, or notes that their deposit is lost.
-func (e *evidence) addDecided(rangeID uint64, step *placementpb.Step) error {
-	effects, lost, err := e.deposits.effectsOf(rangeID, step)
+func (e *evidence) addDecided(step rangeStep) error {
+	effects, lost, err := e.effectsOf(step)
 	if err != nil {
 		return err
 	}
@@ -280,9 +285,9 @@ func (e *evidence) addDecided(rangeID uint64, step *placementpb.Step) error {
 }
 
 // addReported adds effects that their range has committed. A source that lacks them lags.
-func (e *evidence) addReported(rangeID uint64, step *placementpb.Step) error {
+func (e *evidence) addReported(step rangeStep) error {
 	first := len(e.decided.points)
-	err := e.addDecided(rangeID, step)
+	err := e.addDecided(step)
 	for _, v := range e.decided.points[first:] {
 		p := e.pieces.at(v.Key)
 		p.behind = max(p.behind, step.Revision)
@@ -337,20 +342,14 @@ func (e *evidence) readEarlierMarks(s *survivor) {
 // readAbandoned collects the revisions that their leaders gave up. One that a later leader's log has may
 // have reached readers, so it does not count.
 func (e *evidence) readAbandoned() {
-	for _, s := range e.survivors {
-		for _, r := range s.replicas {
-			if p := e.pieces.at(r.applied.Start); p.source != nil && p.rangeID == r.applied.RangeId && p.source.lastTerm == r.lastTerm {
-				e.unacknowledged = append(e.unacknowledged, r.abandoned...)
-			}
+	for _, r := range e.replicas {
+		if p := e.pieces.at(r.applied.Start); p.source != nil && p.rangeID == r.applied.RangeId && p.source.lastTerm == r.lastTerm {
+			e.unacknowledged = append(e.unacknowledged, r.abandoned...)
 		}
 	}
-	for _, t := range e.meta.abandoned {
-		for _, participant := range t.Participants {
-			for _, step := range stepsOf(t.Decided(participant)) {
-				if _, logged := slices.BinarySearch(e.partial, step.Revision); !logged {
-					e.unacknowledged = append(e.unacknowledged, step.Revision)
-				}
-			}
+	for _, step := range stepsIn(e.meta.abandoned...) {
+		if _, logged := slices.BinarySearch(e.partial, step.Revision); !logged {
+			e.unacknowledged = append(e.unacknowledged, step.Revision)
 		}
 	}
 	slices.Sort(e.unacknowledged)
@@ -365,12 +364,8 @@ func (e *evidence) countQuorums() {
 		return
 	}
 	replicas := make(map[uint64][]*heldReplica)
-	for _, s := range e.survivors {
-		for _, r := range s.replicas {
-			if !r.unreadable {
-				replicas[r.applied.RangeId] = append(replicas[r.applied.RangeId], r)
-			}
-		}
+	for _, r := range e.readable() {
+		replicas[r.applied.RangeId] = append(replicas[r.applied.RangeId], r)
 	}
 	parents := e.parentsOfHalves()
 	for _, r := range e.meta.state.Ranges() {

@@ -18,16 +18,14 @@ func (e *evidence) parentsOfHalves() map[uint64]*rangepb.RangeDescriptor {
 		position[r.Desc.RangeId] = i
 	}
 	parents := make(map[uint64]*rangepb.RangeDescriptor)
-	for _, s := range e.survivors {
-		for _, r := range s.replicas {
-			i, listed := position[r.applied.RangeId]
-			if r.unreadable || !listed || i+1 == len(directory) {
-				continue
-			}
-			left, right := directory[i].Desc, directory[i+1].Desc
-			if bytes.Equal(right.End, r.applied.End) && succeeds(left, r.applied) && succeeds(right, r.applied) {
-				parents[left.RangeId], parents[right.RangeId] = r.applied, r.applied
-			}
+	for _, r := range e.readable() {
+		i, listed := position[r.applied.RangeId]
+		if !listed || i+1 == len(directory) {
+			continue
+		}
+		left, right := directory[i].Desc, directory[i+1].Desc
+		if bytes.Equal(right.End, r.applied.End) && succeeds(left, r.applied) && succeeds(right, r.applied) {
+			parents[left.RangeId], parents[right.RangeId] = r.applied, r.applied
 		}
 	}
 	return parents

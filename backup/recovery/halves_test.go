@@ -82,7 +82,7 @@ func TestOnlyAWholeReplicaIsAParent(t *testing.T) {
 		s := survivors[0]
 		e, err := gather([]*survivor{s}, t.Errorf)
 		check(t, err)
-		s.replicas = []*heldReplica{{on: s, applied: parent, unreadable: c.unreadable}}
+		e.replicas = []*heldReplica{{on: s, applied: parent, unreadable: c.unreadable}}
 		if got := len(e.parentsOfHalves()); got != c.halves {
 			t.Errorf("a %s replica is the parent of %d ranges, want %d", name, got, c.halves)
 		}

@@ -128,11 +128,32 @@ func (g *metaGroup) replay(isVoid func(*placementpb.Transaction) (bool, error)) 
 	return nil
 }
 
-// stepsOf returns what a participant of a transaction writes, by revision.
-func stepsOf(d *placementpb.Decided) []*placementpb.Step {
-	t := d.GetTxn()
-	if len(t.GetEffects()) > 0 {
-		return []*placementpb.Step{{Revision: d.Revision, Effects: t.Effects}}
+// rangeStep is what a transaction writes in one range at one revision.
+type rangeStep struct {
+	rangeID uint64
+	*placementpb.Step
+}
+
+// stepsOf returns the steps of decided entries, in order.
+func stepsOf(entries ...*placementpb.Decided) (steps []rangeStep) {
+	for _, d := range entries {
+		if effects := d.GetTxn().GetEffects(); len(effects) > 0 {
+			steps = append(steps, rangeStep{d.RangeId, &placementpb.Step{Revision: d.Revision, Effects: effects}})
+			continue
+		}
+		for _, step := range d.GetTxn().GetSteps() {
+			steps = append(steps, rangeStep{d.RangeId, step})
+		}
 	}
-	return t.GetSteps()
+	return steps
+}
+
+// stepsIn returns the steps of all participants of transactions.
+func stepsIn(txns ...*placementpb.Transaction) (steps []rangeStep) {
+	for _, t := range txns {
+		for _, participant := range t.Participants {
+			steps = append(steps, stepsOf(t.Decided(participant))...)
+		}
+	}
+	return steps
 }

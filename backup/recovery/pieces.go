@@ -122,24 +122,3 @@ func (all pieces) heldBy(s *survivor) map[*piece]bool {
 	}
 	return held
 }
-
-// usableWrites returns the revisions of a survivor's single-range writes that the sources of their
-// keys have. Across a split or a merge, the log that has a write need not belong to that source.
-func (all pieces) usableWrites(s *survivor) (revisions []int64) {
-	for _, r := range s.replicas {
-		if r.unreadable {
-			continue
-		}
-		for _, w := range r.writes {
-			if all.haveResolved(w.span, w.revision) {
-				revisions = append(revisions, w.revision)
-			}
-		}
-	}
-	return revisions
-}
-
-// haveResolved reports whether every piece that overlaps span has resolved a revision or is lost.
-func (all pieces) haveResolved(span rangepb.Span, revision int64) bool {
-	return !slices.ContainsFunc(all.over(span), func(p *piece) bool { return p.source != nil && p.resolved < revision })
-}
