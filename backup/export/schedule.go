@@ -83,8 +83,6 @@ type scheduler struct {
 	cfg ScheduleConfig
 	// term is nil unless this node is the writer.
 	term *term
-	// attempt is nil unless one is running.
-	attempt *attempt
 }
 
 // term is a period in which this node writes to one location for the same recipients.
@@ -111,14 +109,6 @@ type term struct {
 	expiry   clock.Expiry
 }
 
-// attempt is a backup or a pruning, in a task of its own.
-type attempt struct {
-	term   *term
-	cancel context.CancelFunc
-	// finish is set when the task has ended. The scheduler's task calls it.
-	finish atomic.Pointer[func(now time.Time)]
-}
-
 // StartSchedule starts the scheduler's task.
 func StartSchedule(g *background.Group, cfg ScheduleConfig) {
 	s := &scheduler{cfg: cfg}
@@ -130,30 +120,15 @@ func StartSchedule(g *background.Group, cfg ScheduleConfig) {
 
 // step does what is due, and returns the longest time until the next step.
 func (s *scheduler) step(t *background.Task) time.Duration {
-	policy, now := s.cfg.Policy(), t.Now()
-	s.follow(policy, now)
-	if a := s.attempt; a != nil {
-		if finish := a.finish.Load(); finish != nil {
-			if s.attempt = nil; a.term == s.term {
-				(*finish)(now)
-			}
-		} else if a.term != s.term {
-			a.cancel()
-		}
-	}
-	m := s.term
-	s.tendHold(policy)
+	now := t.Now()
+	policy := s.tend(now)
 	switch {
 	case policy.URL == "":
 		return background.Forever
-	case m == nil:
+	case s.term == nil:
 		return poll
 	}
-	if state := s.cfg.Progress.State(); !proto.Equal(state.After(m.report, s.cfg.NodeID), state) {
-		s.cfg.Report(m.report)
-	}
-	switch wait := s.due(policy, now).Sub(now); {
-	case s.attempt != nil:
+	switch m, wait := s.term, s.due(policy, now).Sub(now); {
 	case m.prunable && policy.Retention > 0 && now.Sub(m.pruned) >= min(policy.Retention/4, maxPrunePause):
 		s.prune(t, policy)
 	case wait <= 0:
@@ -161,17 +136,24 @@ func (s *scheduler) step(t *background.Task) time.Duration {
 	default:
 		return min(wait+time.Millisecond, poll) // A timer that fires early must not make the task spin.
 	}
-	return poll
+	return 0
 }
 
-// tendHold renews the hold, which a cluster that has just got its first tenant lacks, or ends it.
-func (s *scheduler) tendHold(policy placementpb.BackupPolicy) {
+// tend returns the current policy, and brings the term in line with it. It repeats the term's report, and renews
+// the hold, which a cluster that has just got its first tenant lacks, or ends it.
+func (s *scheduler) tend(now time.Time) placementpb.BackupPolicy {
+	policy := s.cfg.Policy()
+	s.follow(policy, now)
 	switch holds := s.cfg.Holds; {
 	case policy.URL == "" && s.cfg.Leads():
 		holds.Release(holder)
 	case s.term != nil && s.term.revision > 0:
 		holds.Keep(holder, s.term.revision)
 	}
+	if state := s.cfg.Progress.State(); s.term != nil && !proto.Equal(state.After(s.term.report, s.cfg.NodeID), state) {
+		s.cfg.Report(s.term.report)
+	}
+	return policy
 }
 
 // due returns when the next backup begins. A jump of the date brings it forward. A floor beyond the last
@@ -232,64 +214,72 @@ func (m *term) due(policy placementpb.BackupPolicy, compacted int64) time.Time {
 	return m.began.Add(min(policy.Interval, cmp.Or(m.promised, policy.Interval)))
 }
 
-// start runs an attempt. run returns what to do with its result.
-func (s *scheduler) start(t *background.Task, run func(context.Context, *background.Task) (finish func(now time.Time))) {
+// attempt runs a backup or a pruning in a task of its own, and tends meanwhile. It reports whether the term has
+// lasted. If not, work was cancelled, and its results must not be read.
+func (s *scheduler) attempt(t *background.Task, work func(context.Context, *background.Task)) (lasted bool) {
 	ctx, cancel := context.WithCancel(t.Context())
-	a := &attempt{term: s.term, cancel: cancel}
-	s.attempt = a
+	defer cancel()
+	var done atomic.Bool
 	t.Group().Go(func(t *background.Task) {
-		defer cancel()
-		if finish := run(ctx, t); !t.Stopped() {
-			a.finish.Store(&finish)
-			s.cfg.Progress.changed.Notify()
-		}
+		work(ctx, t)
+		done.Store(true)
+		s.cfg.Progress.changed.Notify()
 	})
+	m := s.term
+	for !done.Load() && t.Wait(&s.cfg.Progress.changed, poll) {
+		if s.tend(t.Now()); s.term != m {
+			cancel()
+		}
+	}
+	return s.term == m && !t.Stopped()
 }
 
+// backUp adds a file, and makes the result the term's report.
 func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) {
-	m, began, own := s.term, t.Now(), s.term.file
-	m.began, m.prunable = began, false
-	date := s.cfg.Date(began)
-	m.beganDate = date
-	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
-		file, err := m.writer.backUp(ctx, t, policy, own, date)
-		return func(now time.Time) {
-			previous := m.report.Error
-			m.report = &placementpb.BackupReport{Url: policy.URL, UnixMs: date.UnixMilli()}
-			if policy.Retention == 0 {
-				m.pruneErr = ""
-			}
-			if err == nil {
-				m.revision, m.file, m.promised, m.pause, m.prunable = file.Revision, file.Name(), policy.Interval, 0, true
-				m.report.Revision, m.report.File, m.report.IntervalMs, m.report.Error = m.revision, m.file, m.promised.Milliseconds(), m.pruneErr
-				return
-			}
-			m.report.Error = errorText(err)
-			m.pause = background.NextPause(m.pause, minPause, policy.Interval)
-			if m.retry = now.Add(m.pause); m.report.Error != previous {
-				s.cfg.Logger.Warn("scheduled backup failed; retrying", zap.String("url", policy.URL), zap.Error(err))
-			}
-		}
-	})
+	m := s.term
+	m.began, m.prunable = t.Now(), false
+	m.beganDate = s.cfg.Date(m.began)
+	var file *archive.File
+	var err error
+	if !s.attempt(t, func(ctx context.Context, t *background.Task) {
+		file, err = m.writer.backUp(ctx, t, policy, m.file, m.beganDate)
+	}) {
+		return
+	}
+	previous := m.report.Error
+	m.report = &placementpb.BackupReport{Url: policy.URL, UnixMs: m.beganDate.UnixMilli()}
+	if policy.Retention == 0 {
+		m.pruneErr = ""
+	}
+	if err == nil {
+		m.revision, m.file, m.promised, m.pause, m.prunable = file.Revision, file.Name(), policy.Interval, 0, true
+		m.report.Revision, m.report.File, m.report.IntervalMs, m.report.Error = m.revision, m.file, m.promised.Milliseconds(), m.pruneErr
+		return
+	}
+	m.report.Error = errorText(err)
+	m.pause = background.NextPause(m.pause, minPause, policy.Interval)
+	if m.retry = t.Now().Add(m.pause); m.report.Error != previous {
+		s.cfg.Logger.Warn("scheduled backup failed; retrying", zap.String("url", policy.URL), zap.Error(err))
+	}
 }
 
+// prune removes the expired backups, and adds a failure to the term's report.
 func (s *scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
-	m, began := s.term, t.Now()
-	m.pruned, m.prunable = began, false
-	date := s.cfg.Date(began)
-	before := m.expiry.Cutoff(date, began, policy.Retention)
-	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
-		err := m.writer.prune(ctx, t, before, date)
-		return func(time.Time) {
-			if m.pruneErr = ""; err != nil {
-				m.pruneErr = "cannot remove expired backups: " + errorText(err)
-				s.cfg.Logger.Warn("failed to remove expired backups", zap.String("url", policy.URL), zap.Error(err))
-			}
-			if err != nil && !errors.Is(err, archive.ErrDamaged) {
-				m.pruned = time.Time{} // Try again after the next backup.
-			}
-			m.report = proto.CloneOf(m.report) // The old one may still be on its way.
-			m.report.Error = m.pruneErr
-		}
-	})
+	m := s.term
+	m.pruned, m.prunable = t.Now(), false
+	date := s.cfg.Date(m.pruned)
+	before := m.expiry.Cutoff(date, m.pruned, policy.Retention)
+	var err error
+	if !s.attempt(t, func(ctx context.Context, t *background.Task) { err = m.writer.prune(ctx, t, before, date) }) {
+		return
+	}
+	if m.pruneErr = ""; err != nil {
+		m.pruneErr = "cannot remove expired backups: " + errorText(err)
+		s.cfg.Logger.Warn("failed to remove expired backups", zap.String("url", policy.URL), zap.Error(err))
+	}
+	if err != nil && !errors.Is(err, archive.ErrDamaged) {
+		m.pruned = time.Time{} // Try again after the next backup.
+	}
+	m.report = proto.CloneOf(m.report) // The old one may still be on its way.
+	m.report.Error = m.pruneErr
 }

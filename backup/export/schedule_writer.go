@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -28,9 +27,6 @@ const (
 	// catchUpInterval is how often the changes are collected while a full backup is copied.
 	catchUpInterval = time.Minute
 )
-
-// filePattern matches the name of a backup's file, and captures the backup's ID.
-var filePattern = regexp.MustCompile(`^([0-9]+-[0-9a-f]+)-[0-9]+\.hbk$`)
 
 // writer writes to one location. It locks the location only during an attempt, so that its successor
 // seldom waits for the lock to expire. One attempt runs at a time.
@@ -114,7 +110,7 @@ func (w *writer) awaitOther(store archive.Store, now time.Time) error {
 	switch {
 	case err != nil:
 		return err
-	case backupOf(o.last) != backupOf(seen.last):
+	case archive.IDOf(o.last) != archive.IDOf(seen.last):
 		w.other = nil // A new backup may be one of this cluster that an operator took.
 		return nil
 	case o.last != seen.last:
@@ -136,20 +132,20 @@ type tail struct {
 // tailOf skips the backups before that of a known file, which may be "". So its work does not grow
 // with the retention.
 func tailOf(store archive.Store, known string) (t tail, _ error) {
-	objects, err := store.List(backupOf(known))
+	objects, err := store.List(archive.IDOf(known))
 	if errors.Is(err, archive.ErrNotCovered) {
 		return t, nil
 	}
 	backup := ""
 	for _, o := range objects {
-		if m := filePattern.FindStringSubmatch(o.Name); m != nil {
-			if m[1] != backup {
-				backup, t.files = m[1], 0
+		if id := archive.IDOf(o.Name); id != o.Name {
+			if id != backup {
+				backup, t.files = id, 0
 			}
 			t.last, t.files = o.Name, t.files+1
 		}
 	}
-	if err == nil && t.last == "" && backupOf(known) != "" {
+	if err == nil && t.last == "" && known != "" {
 		return tailOf(store, "")
 	}
 	return t, err
@@ -206,7 +202,7 @@ func (u update) startOver(ctx context.Context, reason online.Reason, seen tail, 
 		return err
 	}
 	other := s.Other
-	isOwn := func(name string) bool { return backupOf(name) == backupOf(seen.last) }
+	isOwn := func(name string) bool { return archive.IDOf(name) == archive.IDOf(seen.last) }
 	if other == nil && s.Previous == nil && seen.last != "" && !slices.ContainsFunc(written, isOwn) {
 		other = &archive.Summary{} // That no file can be read does not make them this cluster's.
 	}
@@ -252,14 +248,6 @@ func (u update) findParent(ctx context.Context, seen tail, own string) (*archive
 		return nil, reason, nil
 	}
 	return head, "", err
-}
-
-// backupOf returns the ID of the backup that a file belongs to, or "".
-func backupOf(file string) string {
-	if m := filePattern.FindStringSubmatch(file); m != nil {
-		return m[1]
-	}
-	return ""
 }
 
 // prune removes this cluster's backups that no restore of a time from before on needs. It follows a
