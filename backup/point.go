@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -31,11 +28,8 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, includes func
 	if err != nil {
 		return err
 	}
-	var leases []etcdfile.Lease
-	for _, id := range slices.Sorted(maps.Keys(state.Leases)) {
-		leases = append(leases, etcdfile.Lease{ID: id, TTL: state.Leases[id], Tenant: state.LeaseTenants[id]})
-	}
-	if err := r.adopt(p.Revision, min(max(p.File().Compacted, p.Files[0].Compacted), p.Revision), leases); err != nil {
+	compacted := min(max(p.File().Compacted, p.Files[0].Compacted), p.Revision)
+	if err := r.adopt(p.Revision, compacted, leaseList(state.Leases, state.LeaseTenants)); err != nil {
 		return err
 	}
 	if r.Meta.Auth = auth.New(); withAuth {
@@ -43,18 +37,18 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, includes func
 			return err
 		}
 	}
-	recorded := r.Meta.Auth.Tenants()
+	saved := r.Meta.Auth
 	var later []string
-	if r.Meta.Auth, later = r.Meta.Auth.WithoutTenantsAfter(p.Revision); len(later) > 0 {
+	if r.Meta.Auth, later = saved.WithoutTenantsAfter(p.Revision); len(later) > 0 {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("Tenants that were created after revision %d were left out: %s", p.Revision, strings.Join(later, ", ")))
 	}
-	if err := r.adoptFloorsOfPoint(p, state, recorded); err != nil {
+	if err := r.adoptFloorsOfPoint(p, state, saved.Tenants()); err != nil {
 		return err
 	}
 	if err := r.sortPoint(ctx, p, includes, state); err != nil {
 		return err
 	}
-	return r.checkAccess(ctx, p)
+	return r.checkAccess(ctx, p, saved)
 }
 
 // sortPoint sorts the versions of the included keys, and completes the leases of the point's state.

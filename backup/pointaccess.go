@@ -75,17 +75,13 @@ func (a pointAccess) date(grants []access.Grant) []access.Grant {
 }
 
 // checkAccess fails without consent if a restored user may never have been able to read a restored key.
-// It warns of all users who may have got their access after the point.
-func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
+// It warns of all users who may have got their access after the point. saved are those of its last file.
+func (r *Restore) checkAccess(ctx context.Context, p *archive.Point, saved *auth.State) error {
 	grants := r.Meta.Auth.Grants()
 	if !slices.ContainsFunc(grants, func(g access.Grant) bool {
 		return g.Since > p.Revision || g.Undated && p.Revision < p.File().Revision
 	}) {
 		return nil
-	}
-	saved, err := usersOf(p)
-	if err != nil {
-		return err
 	}
 	a, err := newPointAccess(p, saved)
 	if err != nil {

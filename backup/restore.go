@@ -90,6 +90,17 @@ func NewRestore(ctx context.Context, file *etcdfile.Reader, space scratch.Space,
 	return newRestore(space, opts, func(r *Restore) error { return r.read(ctx, file) })
 }
 
+// NewSourceRestore is NewRestore for a source that has only live keys, and is compacted at its revision.
+func NewSourceRestore(ctx context.Context, s *Source, space scratch.Space, opts RestoreOptions) (*Restore, error) {
+	return newRestore(space, opts, func(r *Restore) error {
+		r.Meta.Auth, r.Meta.Configuration = s.Auth, s.Configuration
+		if err := r.adopt(s.Revision, s.Compacted, leaseList(s.Leases, s.LeaseTenants)); err != nil {
+			return err
+		}
+		return r.sortVersions(r.stage(ctx, Reading, s.Bytes), s.Each)
+	})
+}
+
 // newRestore returns a restore that read has filled.
 func newRestore(space scratch.Space, opts RestoreOptions, read func(*Restore) error) (*Restore, error) {
 	opts.RangeBytes = cmp.Or(opts.RangeBytes, DefaultRangeBytes)
@@ -209,14 +220,9 @@ func (r *Restore) fingerprint() error {
 
 // stage returns a function that reports progress in bytes and notices cancellation.
 func (r *Restore) stage(ctx context.Context, stage Stage, total int64) func(bytes int) error {
-	var done, reported int64
-	return func(bytes int) error {
-		if done += int64(bytes); done-reported < yieldBytes && done < total {
-			return nil
-		}
-		if reported = done; r.opts.Progress != nil {
+	return steps(ctx, total, func(done int64) {
+		if r.opts.Progress != nil {
 			r.opts.Progress(stage, min(float64(done)/float64(total), 1))
 		}
-		return ctx.Err()
-	}
+	})
 }

@@ -42,7 +42,9 @@ func saveAndLoad(t *testing.T, versions versionList, compacted int64) (*Restore,
 		}
 	}
 	space := scratch.Space{Dir: t.TempDir()}
-	file, err := Save(t.Context(), &Source{Compacted: compacted, Versions: Decoded{versions}, Leases: map[int64]int64{}, Auth: auth.New()}, space, func() {})
+	source := PinnedSource(0, compacted, versions)
+	source.Leases, source.Auth = map[int64]int64{}, auth.New()
+	file, err := Save(t.Context(), source, space, func() {})
 	must(err)
 	defer file.Close()
 	reader, err := etcdfile.ReadOptions{}.NewReader(file, file.Size())

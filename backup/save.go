@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
@@ -21,38 +22,35 @@ type Source struct {
 	Revision, Compacted int64
 	// Floors are as in etcdfile.State.
 	Floors []*placementpb.Floor
-	// Versions are pinned at Revision.
-	Versions Versions
-	// Leases maps lease IDs to their TTLs, and Auth is the state of authentication. Both were read
-	// after the versions were pinned.
+	// Leases maps lease IDs to their TTLs, and Auth is the state of authentication. Neither is older than Revision.
 	Leases map[int64]int64
 	Auth   *auth.State
 	// LeaseTenants has the tenants that leases record (R15).
 	LeaseTenants map[int64]uint64
-}
+	// Configuration may be nil. A snapshot has no place for it.
+	Configuration *placementpb.Configuration
 
-// Versions are those of a Source.
-type Versions interface {
-	// DiskBytes estimates their compressed size.
-	DiskBytes() int64
+	// Bytes estimates the size of the versions.
+	Bytes int64
 	// Each visits them once, with a key's newest version before its others. A version is valid during the call.
-	// Until it returns, it may add to the source's Leases, and lower its Compacted.
-	Each(visit func(*mvcc.Version) error) error
-	Close() error
+	// Until it returns, it may add to Leases, and lower Compacted.
+	Each func(visit func(*mvcc.Version) error) error
+	// Close releases what Each reads.
+	Close func() error
 }
 
-// Decoded is the Versions of pinned rows.
-type Decoded struct{ mvcc.PinnedVersions }
-
-// Each implements Versions.
-func (d Decoded) Each(visit func(*mvcc.Version) error) error {
-	var v mvcc.Version
-	return d.PinnedVersions.Each(func(key, row []byte) error {
-		if err := v.DecodeRow(key, row); err != nil {
-			return err
-		}
-		return visit(&v)
-	})
+// PinnedSource returns a source that has the versions of a pin, and nothing else yet.
+func PinnedSource(revision, compacted int64, pinned mvcc.PinnedVersions) *Source {
+	each := func(visit func(*mvcc.Version) error) error {
+		var v mvcc.Version
+		return pinned.Each(func(key, row []byte) error {
+			if err := v.DecodeRow(key, row); err != nil {
+				return err
+			}
+			return visit(&v)
+		})
+	}
+	return &Source{Revision: revision, Compacted: compacted, Bytes: pinned.DiskBytes(), Each: each, Close: pinned.Close}
 }
 
 const (
@@ -67,16 +65,16 @@ const (
 	yieldBytes, rowWeight = 64 << 10, 256
 )
 
-// Save builds an etcd database from source in scratch space. It closes source.Versions as soon as
-// it has read them. It calls pause between short steps. The caller closes the result.
+// Save builds an etcd database from source in scratch space. It closes source as soon as
+// it has read the versions. It calls pause between short steps. The caller closes the result.
 func Save(ctx context.Context, source *Source, space scratch.Space, pause func()) (_ *etcdfile.Writer, err error) {
 	sorter := scratch.NewSorter(space, scratch.DefaultSortBytes)
 	defer sorter.Close()
-	pace := pacer{ctx: ctx, pause: pause}
-	if err = space.Require(scratchFactor * source.Versions.DiskBytes()); err == nil {
-		err = sortByRevision(source, sorter, &pace)
+	step := steps(ctx, math.MaxInt64, func(int64) { pause() })
+	if err = space.Require(scratchFactor * source.Bytes); err == nil {
+		err = sortByRevision(source, sorter, step)
 	}
-	if err = errors.Join(err, source.Versions.Close()); err != nil {
+	if err = errors.Join(err, source.Close()); err != nil {
 		return nil, err
 	}
 	w, err := etcdfile.NewWriter(space, sorter.MeanBytes())
@@ -84,10 +82,13 @@ func Save(ctx context.Context, source *Source, space scratch.Space, pause func()
 		return nil, err
 	}
 	err = sorter.Each(func(key, value []byte) error {
-		return cmp.Or(pace.step(len(key)+len(value)), w.AddRow(key, value))
+		return cmp.Or(step(len(key)+len(value)+rowWeight), w.AddRow(key, value))
 	})
 	if err == nil {
-		err = w.Finish(source.state())
+		err = w.Finish(&etcdfile.State{
+			Revision: source.Revision, Compacted: source.Compacted, Floors: source.Floors,
+			Leases: leaseList(source.Leases, source.LeaseTenants), Auth: exportAuth(source.Auth),
+		})
 	}
 	if err != nil {
 		return nil, errors.Join(err, w.Close())
@@ -96,10 +97,10 @@ func Save(ctx context.Context, source *Source, space scratch.Space, pause func()
 }
 
 // sortByRevision feeds the versions to sorter, and adds the leases that live keys lack.
-func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
+func sortByRevision(source *Source, sorter *scratch.Sorter, step func(bytes int) error) error {
 	var encoder etcdfile.RowEncoder
 	var lastKey []byte
-	return source.Versions.Each(func(v *mvcc.Version) error {
+	return source.Each(func(v *mvcc.Version) error {
 		if newest := string(v.Key) != string(lastKey); newest {
 			lastKey = append(lastKey[:0], v.Key...)
 			if v.Lease != 0 && source.Leases[v.Lease] == 0 {
@@ -110,32 +111,29 @@ func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
 		if err != nil {
 			return err
 		}
-		return cmp.Or(pace.step(len(key)+len(value)), sorter.Add(key, value))
+		return cmp.Or(step(len(key)+len(value)+rowWeight), sorter.Add(key, value))
 	})
 }
 
-// state leaves out the remaining time of leases: an etcd without lease checkpoints would renew a
+// leaseList returns leases by ID. They have no remaining time: an etcd without lease checkpoints would renew a
 // lease to that time for ever.
-func (s *Source) state() *etcdfile.State {
-	state := &etcdfile.State{Revision: s.Revision, Compacted: s.Compacted, Floors: s.Floors, Auth: exportAuth(s.Auth)}
-	for _, id := range slices.Sorted(maps.Keys(s.Leases)) {
-		state.Leases = append(state.Leases, etcdfile.Lease{ID: id, TTL: s.Leases[id], Tenant: s.LeaseTenants[id]})
+func leaseList(ttls map[int64]int64, tenants map[int64]uint64) (leases []etcdfile.Lease) {
+	for _, id := range slices.Sorted(maps.Keys(ttls)) {
+		leases = append(leases, etcdfile.Lease{ID: id, TTL: ttls[id], Tenant: tenants[id]})
 	}
-	return state
+	return leases
 }
 
-// pacer makes a long loop pause and notice cancellation.
-type pacer struct {
-	ctx   context.Context
-	pause func()
-	bytes int
-}
-
-func (p *pacer) step(bytes int) error {
-	if p.bytes += bytes + rowWeight; p.bytes < yieldBytes {
-		return nil
+// steps returns the function that a long loop tells the size of each row. Once per yieldBytes, and from total on,
+// it passes their sum to yield and notices cancellation.
+func steps(ctx context.Context, total int64, yield func(done int64)) func(bytes int) error {
+	var done, reported int64
+	return func(bytes int) error {
+		if done += int64(bytes); done-reported < yieldBytes && done < total {
+			return nil
+		}
+		reported = done
+		yield(done)
+		return ctx.Err()
 	}
-	p.bytes = 0
-	p.pause()
-	return p.ctx.Err()
 }

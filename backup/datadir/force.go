@@ -125,7 +125,7 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 	f.Logger.Warn("building a new cluster from this member's data; writes that only other members have are lost",
 		zap.Int64("last-kept-revision", plan.Revision), zap.Int64("proven-revision", plan.Proven), zap.Int64("newest-revision", plan.Newest),
 		zap.Int64("dropped-changes", plan.Dropped), zap.Int64("keys", plan.Keys), zap.Strings("warnings", plan.Warnings))
-	job := newJob(Target{Founder: Founder{NodeID: stopped.Identity.NodeID}, RestoreOptions: backup.RestoreOptions{BumpAtStart: true}}, backup.NewStateRestore, &state)
+	job := newJob(Target{Founder: Founder{NodeID: stopped.Identity.NodeID}, RestoreOptions: backup.RestoreOptions{BumpAtStart: true}}, backup.NewSourceRestore, state)
 	var restored Restored
 	kept, err := stopped.Replace(func(dir string) (err error) {
 		restored, err = job.build(ctx, dir)

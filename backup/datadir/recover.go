@@ -60,5 +60,5 @@ func (r *Recovery) Apply(ctx context.Context, target Target) (Restored, error) {
 	if err != nil {
 		return Restored{}, err
 	}
-	return newJob(target, backup.NewStateRestore, &state).create(ctx, "the surviving data")
+	return newJob(target, backup.NewSourceRestore, state).create(ctx, "the surviving data")
 }

@@ -74,27 +74,13 @@ type Leases struct {
 	TTL func(ctx context.Context, id int64) (int64, error)
 }
 
-// all returns the granted TTL of every lease, and the tenants that they record.
-func (l Leases) all(ctx context.Context) (map[int64]int64, tenancy.LeaseRecords, error) {
+// read returns the granted TTL of each lease whose tenant is wanted, and the tenants that leases record.
+func (l Leases) read(ctx context.Context, wanted func(tenant uint64) bool) (map[int64]int64, tenancy.LeaseRecords, error) {
 	listed, err := l.Listed(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	ttls, err := l.ttls(ctx, listed.Leases)
-	return ttls, tenancy.LeaseOwnersFromColumn(listed.Leases, listed.Tenants), err
-}
-
-// of returns the granted TTLs of a tenant's leases.
-func (l Leases) of(ctx context.Context, tenant uint64) (map[int64]int64, error) {
-	listed, err := l.Listed(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return l.ttls(ctx, tenancy.SelectLeases(listed, func(owner uint64) bool { return owner == tenant }))
-}
-
-// ttls returns the granted TTLs of those leases that still exist.
-func (l Leases) ttls(ctx context.Context, ids []int64) (map[int64]int64, error) {
+	ids := tenancy.SelectLeases(listed, wanted)
 	ttls := make([]int64, len(ids))
 	readers, reading := errgroup.WithContext(ctx)
 	readers.SetLimit(leaseReaders)
@@ -106,12 +92,12 @@ func (l Leases) ttls(ctx context.Context, ids []int64) (map[int64]int64, error) 
 			return err
 		})
 	}
-	err := readers.Wait()
+	err = readers.Wait()
 	leases := make(map[int64]int64, len(ids))
 	for i, id := range ids {
 		if ttls[i] > 0 {
 			leases[id] = ttls[i]
 		}
 	}
-	return leases, cmp.Or(context.Cause(ctx), err)
+	return leases, tenancy.LeaseOwnersFromColumn(listed.Leases, listed.Tenants), cmp.Or(context.Cause(ctx), err)
 }

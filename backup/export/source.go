@@ -59,7 +59,7 @@ func (s *Saver) openCurrent(ctx context.Context) (*backup.Source, error) {
 		return source, err
 	}
 	if err == nil {
-		_ = source.Versions.Close() // Its streams have been cancelled.
+		_ = source.Close() // Its streams have been cancelled.
 	}
 	return nil, errNoQuorum
 }
@@ -80,7 +80,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 		}
 		pinned.Store(true)
 		if source.Auth, err = s.cfg.Auth.current(ctx); err != nil {
-			return nil, errors.Join(err, source.Versions.Close())
+			return nil, errors.Join(err, source.Close())
 		}
 		later := access.ExposureReport{}
 		for _, g := range source.Auth.Grants() {
@@ -92,12 +92,12 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 			if len(later) > 0 {
 				s.cfg.Logger.Warn("saving a snapshot whose users are newer than its keys", zap.Stringer("users", later))
 			}
-			if source.Leases, source.LeaseTenants, err = s.cfg.Leases.all(ctx); err != nil {
-				return nil, errors.Join(err, source.Versions.Close())
+			if source.Leases, source.LeaseTenants, err = s.cfg.Leases.read(ctx, func(uint64) bool { return true }); err != nil {
+				return nil, errors.Join(err, source.Close())
 			}
 			return source, nil
 		}
-		_ = source.Versions.Close() // It only reads.
+		_ = source.Close() // It only reads.
 		if pinned.Store(false); attempt == pinAttempts {
 			return nil, refuse(risk.Refused(later.Err("the users are newer than the keys", "try again, use 'hawser backup create'"))...)
 		}
@@ -189,7 +189,8 @@ func (s *Saver) planLocal(ctx context.Context, opts recovery.Options) (_ *backup
 	s.cfg.Logger.Warn("saving a snapshot from this member's data without a quorum; it has no history, and lacks writes that only other members have",
 		zap.Int64("last-kept-revision", plan.Revision), zap.Int64("proven-revision", plan.Proven), zap.Int64("newest-revision", plan.Newest),
 		zap.Int64("dropped-changes", plan.Dropped), zap.Int64("snapshot-revision", state.Revision), zap.Strings("warnings", plan.Warnings))
-	return state.Source(view.Close), plan.Newest, nil
+	state.Close = view.Close
+	return state, plan.Newest, nil
 }
 
 // NeedsRecovery returns the error of a snapshot that no member can give. It is not Unavailable,

@@ -47,29 +47,30 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 	if err != nil {
 		return nil, err
 	}
-	source := &backup.Source{Auth: auth.New(), Leases: map[int64]int64{}}
-	var pinned backup.Decoded
-	if source.Revision, source.Compacted, pinned.PinnedVersions, err = of.Pin(ctx, t); err != nil {
+	revision, compacted, pinned, err := of.Pin(ctx, t)
+	if err != nil {
 		return nil, err
 	}
-	ttls, err := s.cfg.Leases.of(ctx, t.Id)
+	own, _, err := s.cfg.Leases.read(ctx, func(owner uint64) bool { return owner == t.Id })
 	if err == nil {
 		t, err = lookUp() // otherwise the pinned keys may be a successor's, or need a new lease secret
 	}
 	if err != nil {
 		return nil, errors.Join(err, pinned.Close())
 	}
+	source := backup.PinnedSource(revision, compacted, pinned)
+	source.Auth, source.Leases = auth.New(), map[int64]int64{}
 	// In any order: they go into a map.
-	for id, ttl := range ttls {
+	for id, ttl := range own {
 		source.Leases[of.Lease(t, id)] = ttl
 	}
-	source.Versions = &tenantVersions{Decoded: pinned, ctx: ctx, of: of, tenant: t, source: source, leases: s.cfg.Leases, own: ttls}
+	source.Each = (&tenantVersions{stored: source.Each, ctx: ctx, of: of, tenant: t, source: source, leases: s.cfg.Leases, own: own}).each
 	return source, nil
 }
 
 // tenantVersions are a tenant's versions as its users see them.
 type tenantVersions struct {
-	backup.Decoded
+	stored func(visit func(*mvcc.Version) error) error
 	ctx    context.Context
 	of     Tenant
 	tenant *placementpb.Tenant
@@ -79,13 +80,13 @@ type tenantVersions struct {
 	own map[int64]int64
 }
 
-// Each ends with the deletions of an import's last change. It also gives the source the leases that keys have from
+// each ends with the deletions of an import's last change. It also gives the source the leases that keys have from
 // root or from before the tenant. Only the newest version of a key counts, since the others may name any number of
 // ended leases.
-func (t *tenantVersions) Each(visit func(*mvcc.Version) error) error {
+func (t *tenantVersions) each(visit func(*mvcc.Version) error) error {
 	asked, imported := map[int64]bool{0: true}, newImportedState(t.tenant)
 	var lastKey []byte
-	err := t.Decoded.Each(func(v *mvcc.Version) error {
+	err := t.stored(func(v *mvcc.Version) error {
 		stored, newest := v.Lease, !bytes.Equal(v.Key, lastKey)
 		lastKey = append(lastKey[:0], v.Key...)
 		if imported.place(v); !t.of.Version(t.tenant, v) {

@@ -7,12 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 
 	"github.com/hawser-kv/hawser/backup"
-	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -72,8 +70,9 @@ type Plan struct {
 	lastKept int64
 	// exposed users need consent, and assumed ones get a warning.
 	exposed, assumed access.ExposureReport
-	// leases are by ID.
-	leases map[int64]etcdfile.Lease
+	// ttls and leaseTenants are by the IDs of leases.
+	ttls         map[int64]int64
+	leaseTenants map[int64]uint64
 }
 
 // Span is a part of the keyspace and its source.
@@ -184,8 +183,9 @@ func (p *Plan) chooseRevision() (err error) {
 
 // measure reads the state once, and finds who may read it. After an error it returns the piece that it was reading.
 func (p *Plan) measure(ctx context.Context) (*piece, error) {
-	p.leases = make(map[int64]etcdfile.Lease)
-	p.evidence.meta.state.EachLease(func(id int64, l *meta.Lease) { p.leases[id] = etcdfile.Lease{ID: id, TTL: l.TTL, Tenant: l.Tenant} })
+	p.ttls, p.leaseTenants = map[int64]int64{}, map[int64]uint64{}
+	state := p.evidence.meta.state
+	state.EachLease(func(id int64, l *meta.Lease) { p.ttls[id], p.leaseTenants[id] = l.TTL, l.Tenant })
 	unknown := tenancy.UsesLease{}
 	audit := newAccessAudit(p)
 	for _, piece := range p.evidence.pieces {
@@ -194,7 +194,7 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 			audit.visit(v)
 			p.Keys++
 			p.Bytes += int64(len(v.Key) + len(v.Value))
-			if _, known := p.leases[v.Lease]; !known && v.Lease != 0 {
+			if _, known := p.ttls[v.Lease]; !known && v.Lease != 0 {
 				unknown.Add(v.Lease, v.Key)
 			}
 			return nil
@@ -209,10 +209,10 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 	}
 	// In any order: they go into a map.
 	for id, prefix := range unknown {
-		p.leases[id] = etcdfile.Lease{ID: id, TTL: UnknownLeaseTTL, Tenant: tenancy.PresumedLeaseOwner(p.evidence.meta.state.Auth().Tenants(), id, prefix)}
+		p.ttls[id], p.leaseTenants[id] = UnknownLeaseTTL, tenancy.PresumedLeaseOwner(state.Auth().Tenants(), id, prefix)
 	}
 	p.UnknownLeases = len(unknown)
-	p.Leases, p.exposed, p.assumed = len(p.leases), audit.exposed, audit.assumed
+	p.Leases, p.exposed, p.assumed = len(p.ttls), audit.exposed, audit.assumed
 	p.ExposedUsers = p.exposed.Users()
 	return nil, nil
 }
@@ -233,19 +233,20 @@ func (p *Plan) Lost() []Span {
 	return slices.DeleteFunc(slices.Clone(p.Spans), func(s Span) bool { return s.Dir != "" })
 }
 
-// State returns the recovered state, at a revision that no survivor knows to have been exceeded.
-func (p *Plan) State(ctx context.Context) (backup.State, error) {
+// State returns the recovered state, at a revision that no survivor knows to have been exceeded. It has no history,
+// and its Close does nothing.
+func (p *Plan) State(ctx context.Context) (*backup.Source, error) {
 	if err := p.Check(); err != nil {
-		return backup.State{}, err
+		return nil, err
 	}
 	e := p.evidence
-	s := backup.State{Revision: max(p.Newest, e.meta.state.Bound), Auth: e.meta.state.Auth(), Bytes: p.Bytes}
-	s.Configuration = backup.NewConfiguration(e.meta.state.Members(), e.meta.state.Policy())
+	revision := max(p.Newest, e.meta.state.Bound)
 	for _, survivor := range e.survivors {
-		s.Revision = max(s.Revision, survivor.cut)
+		revision = max(revision, survivor.cut)
 	}
-	for _, id := range slices.Sorted(maps.Keys(p.leases)) {
-		s.Leases = append(s.Leases, p.leases[id])
+	s := &backup.Source{
+		Revision: revision, Compacted: revision, Leases: p.ttls, LeaseTenants: p.leaseTenants, Bytes: p.Bytes, Close: func() error { return nil },
+		Auth: e.meta.state.Auth(), Configuration: backup.NewConfiguration(e.meta.state.Members(), e.meta.state.Policy()),
 	}
 	s.Each = func(visit func(*mvcc.Version) error) error {
 		for _, piece := range e.pieces {

@@ -52,7 +52,7 @@ func pinSnapshot(ctx context.Context, c *Core, local export.PinFunc) (*backup.So
 	if err != nil {
 		return nil, err
 	}
-	source := &backup.Source{Revision: at.Revision, Compacted: used.Highest(), Versions: backup.Decoded{PinnedVersions: pinned}}
+	source := backup.PinnedSource(at.Revision, used.Highest(), pinned)
 	if used.Current.Lowest(tenants) < source.Compacted {
 		source.Floors = used.List(tenants)
 	}
