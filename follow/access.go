@@ -123,7 +123,7 @@ func (a clusterRules) checkExposure(t *background.Task, record *adminpb.FollowRe
 		}
 		if answers { // Only one probe waits for a range that is unavailable.
 			found, err := background.Await(t, probeTimeout, func(done func(*pb.RangeResponse, error)) func() {
-				t.Group().Go(func(t *background.Task) { done(a.cfg.Range(t, probe)) })
+				t.Group().Go(func(t *background.Task) { done(a.cfg.Cluster.readRange(t, probe)) })
 				return nil
 			})
 			if answers = err == nil; answers && len(found.Kvs) == 0 && found.Header.GetRevision() >= revision {

@@ -1,7 +1,6 @@
 package follow
 
 import (
-	"errors"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -46,23 +45,13 @@ func (a *Admin) Status(t *background.Task) (*adminpb.FollowStatus, error) {
 
 func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.FollowStatus, error) {
 	after, err := update(t, a.cfg.Cluster, edit)
-	switch {
-	case errors.Is(err, ErrNotEmpty):
-		return nil, errNotEmpty
-	case errors.Is(err, ErrIncomplete):
-		return nil, errIncomplete
-	case errors.Is(err, ErrInvalidBatch):
-		return nil, invalid("%v", err)
-	case err != nil:
+	if err != nil {
 		return nil, err
 	}
 	return a.rules.status(after.State, after.Revision, a.cfg.date(t)), nil
 }
 
 var (
-	errNotEmpty = refuse("this cluster is not empty: only a cluster that has no leases and was never written to can follow. " +
-		"If the source was promoted in its place, run `hawser follow fence` here first")
-	errIncomplete  = refuse("this copy is incomplete, because its load has not finished; a load that has its snapshot needs no source, so wait for that one")
 	errNotFollower = refuse("this cluster is not a follower")
 	errPromoting   = refuse("a promotion is under way; see `hawser follow status`")
 )

@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // A source that cannot report changes of its users is asked for a snapshot at most once per
@@ -16,43 +17,36 @@ const (
 	blindAuthRest = 100
 )
 
-// authPoll decides when a cluster fetches the users.
-type authPoll struct {
-	*clusterCopy
+// authPoll returns the step of the poll that decides when a cluster fetches the users.
+func (c *clusterCopy) authPoll(began time.Time) func(*background.Task) (time.Duration, error) {
 	// blindDue is when a source that cannot report changes is next asked. urgentDue is the earliest
 	// fetch for forwarded calls that wait for the users; it is not subject to the back-off.
-	blindDue, urgentDue time.Time
-	lastErr             error
-}
-
-func (c *clusterCopy) newAuthPoll(now time.Time) *authPoll {
-	p := &authPoll{clusterCopy: c, blindDue: now}
+	var blindDue, urgentDue time.Time
+	var lastErr error
 	if c.record.AuthRevision != 0 || c.first.State.Mode == modeLoading {
-		p.blindDue = now.Add(blindAuthPoll)
+		blindDue = began.Add(blindAuthPoll)
 	}
-	return p
-}
-
-func (p *authPoll) step(t *background.Task) (time.Duration, error) {
-	began, outdated := t.Now(), RecordOf(p.Cluster.State()).AuthOutdated
-	if urgent := outdated && !began.Before(p.urgentDue); !urgent && p.backoffs.auth.left(began) > 0 {
-		return 0, p.lastErr
-	}
-	fetched, changed, err := p.copyAuth(t, outdated || !began.Before(p.blindDue))
-	if p.lastErr = err; !fetched {
+	return func(t *background.Task) (time.Duration, error) {
+		began, outdated := t.Now(), RecordOf(c.Cluster.State()).AuthOutdated
+		if urgent := outdated && !began.Before(urgentDue); !urgent && c.backoffs.auth.left(began) > 0 {
+			return 0, lastErr
+		}
+		fetched, changed, err := c.copyAuth(t, outdated || !began.Before(blindDue))
+		if lastErr = err; !fetched {
+			return 0, err
+		}
+		now := t.Now()
+		took := now.Sub(began)
+		if err != nil {
+			took = min(took, maxBackoff) // The source may have hung rather than worked.
+		}
+		c.backoffs.auth.worked(began, now, took)
+		blindDue, urgentDue = now.Add(max(blindAuthPoll, blindAuthRest*took)), now.Add(took)
+		if err != nil || outdated && !changed {
+			urgentDue = c.backoffs.auth.due
+		}
 		return 0, err
 	}
-	now := t.Now()
-	took := now.Sub(began)
-	if err != nil {
-		took = min(took, maxBackoff) // The source may have hung rather than worked.
-	}
-	p.backoffs.auth.worked(began, now, took)
-	p.blindDue, p.urgentDue = now.Add(max(blindAuthPoll, blindAuthRest*took)), now.Add(took)
-	if err != nil || outdated && !changed {
-		p.urgentDue = p.backoffs.auth.due
-	}
-	return 0, err
 }
 
 // copyAuth fetches a snapshot if the users or roles have changed. blind says whether to do so when
@@ -99,7 +93,7 @@ func (c *clusterCopy) replaceUsers(t *background.Task, auth SnapshotAuth) (chang
 		return false, err
 	}
 	if auth.State != nil {
-		if err := c.ingests.SetAuth(t, auth.State); err != nil {
+		if err := c.ingests.Ingest(t, &placementpb.Ingest{Auth: auth.State}); err != nil {
 			return false, fmt.Errorf("copy the source's users: %w", err)
 		}
 	}

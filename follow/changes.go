@@ -100,11 +100,14 @@ func (s *session) sourceRevision(t *background.Task) (int64, error) {
 	return revision, nil
 }
 
-// applyStream passes everything that has arrived to apply as one batch, so batches grow with the rate.
-func (s *session) applyStream(t *background.Task, stream standby.SourceStream, from int64, witnessed bool, apply func(batch standby.SourceChanges, arrived time.Time) error) error {
+// applyStream passes everything that has arrived to apply as one batch, so batches grow with the rate. next is
+// that of the stream.
+func (s *session) applyStream(t *background.Task, next func(*background.Task, time.Duration) (standby.SourceChanges, error),
+	from int64, witnessed bool, apply func(batch standby.SourceChanges, arrived time.Time) error,
+) error {
 	last, heard := from, t.Now()
 	for !s.ended() {
-		changes, err := stream.Next(t, time.Second)
+		changes, err := next(t, time.Second)
 		if err != nil {
 			return fmt.Errorf("watch the source: %w", err)
 		}

@@ -28,7 +28,7 @@ type clusterCopy struct {
 
 func newClusterCopy(s *session, w *Writer) target {
 	c := &clusterCopy{session: s, ingests: w}
-	s.writer, s.read = w, s.Range
+	s.writer, s.read = w, s.Cluster.readRange
 	c.order.blind.Store(s.record.GetAuthBlind())
 	return c
 }
@@ -86,12 +86,12 @@ func (c *clusterCopy) apply(t *background.Task, witnessed bool) error {
 	if err := c.goLive(t, from, c.copyCompaction); err != nil {
 		return err
 	}
-	c.poll(t, jobAuth, c.newAuthPoll(t.Now()).step)
+	c.poll(t, jobAuth, c.authPoll(t.Now()))
 	if c.identity.Host != 0 && forwards {
 		// Linearizable reads wait for the source's revision, and those of a tenant's neighbours have no event that would bring them.
 		c.every(t, progressInterval, func(*background.Task) { c.requestProgress() })
 	}
-	return c.applyStream(t, c.stream, from, witnessed, func(batch standby.SourceChanges, arrived time.Time) error {
+	return c.applyStream(t, c.stream.Next, from, witnessed, func(batch standby.SourceChanges, arrived time.Time) error {
 		if err := c.awaitUsers(t, batch.Events); err != nil {
 			return err
 		}

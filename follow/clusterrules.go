@@ -55,7 +55,7 @@ func (a clusterRules) admit(t *background.Task, d *draft, c *candidate) (risks [
 	case mode == modeFenced && !blank:
 		return nil, refuse("this cluster is not empty, and the source was not promoted in its place")
 	case mode == modeNone && !blank:
-		return nil, errNotEmpty
+		return nil, ErrNotEmpty
 	case mode != modeNone && mode != modeFenced && d.record.SourceClusterId == c.ClusterID:
 		return c.resume(t, d, keepAdvice)
 	case !blank:

@@ -46,7 +46,7 @@ func (s *session) compareAll(t *background.Task, visit func(page) error) (keys i
 	maxKeys := cmp.Or(s.PageKeys, defaultPageKeys)
 	start, limit, attempts := firstKey, min(sampleKeys, maxKeys), 0
 	for start != nil {
-		s.progress.setCompared(keys)
+		s.comparedKeys.Store(keys)
 		p, err := s.comparePage(t, start, limit, s.writer.Revision())
 		if err != nil {
 			if attempts++; errors.Is(err, errDiffers) || attempts == pageAttempts || !s.pause(t, leaderPoll) {

@@ -29,8 +29,9 @@ func (c countedKeys) Range(_ *background.Task, r *pb.RangeRequest) (*pb.RangeRes
 
 func TestOnlyKeysConfirmADifferentCount(t *testing.T) {
 	ours := countedKeys{keys: []string{"a"}, count: 1}
-	s := &session{Config: &Config{Range: ours.Range}}
+	s := &session{Config: new(Config)}
 	compareAll := newClusterCopy(s, &Writer{}).(*clusterCopy).compareKeys
+	s.read = ours.Range
 	background.Run(t.Context(), func(task *background.Task) {
 		s.source = countedKeys{keys: []string{"a"}, count: 2}
 		if err := s.checkCount(task, 0, compareAll); err != nil {

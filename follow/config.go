@@ -4,13 +4,11 @@ import (
 	"fmt"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -41,12 +39,8 @@ type Config struct {
 	Cluster           *Cluster
 	// Leads reports whether this node is the sequencer's.
 	Leads func() bool
-	// Range reads this cluster's keys.
-	Range func(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// Changed reports whether this cluster has, or may have had, an event above after, up to through.
 	Changed func(t *background.Task, after, through int64) (bool, error)
-	// RaiseFloors raises those floors of this cluster that are lower, as the writer with a token.
-	RaiseFloors func(t *background.Task, writer uint64, floors []*placementpb.Floor) error
 	// Users returns this node's auth state, which is current after a call of Cluster.
 	Users func() *auth.State
 	// Date converts a time of this server to the date on which the cluster agrees.

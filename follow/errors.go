@@ -19,6 +19,9 @@ var (
 // errHalt matches the errors that no retry can cure.
 var errHalt = errors.New("halted")
 
+// errUnfit matches the errors that say why a tenant cannot take its source until an operator acts.
+var errUnfit = fmt.Errorf("%w: unfit", errHalt)
+
 // errEnded is the result of work whose session has ended for another reason.
 var errEnded = errors.New("the follower task has moved or restarted")
 
@@ -41,8 +44,12 @@ func refuse(format string, args ...any) error {
 
 func halt(format string, args ...any) error { return kindError{errHalt, fmt.Sprintf(format, args...)} }
 
+func unfit(format string, args ...any) error {
+	return kindError{errUnfit, fmt.Sprintf(format, args...)}
+}
+
 func halts(err error) bool {
-	return errors.Is(err, errHalt) || errors.Is(err, errDiffers) || errors.Is(err, ErrDiverged) || isUnfit(err)
+	return errors.Is(err, errHalt) || errors.Is(err, errDiffers) || errors.Is(err, ErrDiverged)
 }
 
 func restored(sourceRevision, revision int64) error {

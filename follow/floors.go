@@ -55,7 +55,7 @@ func (c *clusterCopy) copyCompaction(t *background.Task, compacted int64) (int64
 	if revision = min(revision, c.writer.Revision()); revision <= max(compacted, 0) {
 		return compacted, nil
 	}
-	if err := c.ingests.Compact(t, revision); err != nil {
+	if err := c.ingests.Ingest(t, &placementpb.Ingest{Compact: revision}); err != nil {
 		return compacted, fmt.Errorf("compact at revision %d: %w", revision, err)
 	}
 	return revision, nil
@@ -79,7 +79,8 @@ func (c *clusterCopy) copyFloors(t *background.Task, source placementpb.Floors) 
 	if maps.Equal(floors, c.floors) {
 		return nil
 	}
-	if err := c.RaiseFloors(t, c.first.State.Writer, floors.List()); err != nil {
+	request := &placementpb.CompactRequest{Writer: c.first.State.Writer, Retention: &placementpb.RaiseFloors{Floors: floors.List()}}
+	if err := compact(t, c.Cluster.cfg.Router, request); err != nil {
 		return fmt.Errorf("compact the tenants: %w", err)
 	}
 	c.floors = floors

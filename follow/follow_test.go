@@ -52,7 +52,7 @@ func TestSamplesStayBoundedAndNeverUnderstateTheLag(t *testing.T) {
 		t.Errorf("%d samples", len(p.pending))
 	}
 	for _, applied := range []int64{10, samples / 2, samples - 1} {
-		r, _ := p.report(time.UnixMilli(samples), time.UnixMilli(samples), applied)
+		r := p.report(time.UnixMilli(samples), time.UnixMilli(samples), applied)
 		if r.CompleteUnixMs > applied || r.LagRevisions != samples-1-applied || r.LagRevisions == 0 && r.CompleteUnixMs != applied {
 			t.Errorf("at revision %d: %v", applied, r)
 		}
@@ -155,7 +155,7 @@ func TestReportsKeepTheirDistancesWhenTheDateJumps(t *testing.T) {
 		var p progress
 		p.resume(&adminpb.FollowReport{UnixMs: reported, CompleteUnixMs: reported - 500, HeardUnixMs: reported - 100}, began.Round(0), began)
 		now := wallclock.At(began.Add(time.Second+step), time.Second)
-		if r, _ := p.report(now.Round(0), now, 1); r.UnixMs != now.UnixMilli() || r.UnixMs-r.CompleteUnixMs != 1500 || r.UnixMs-r.HeardUnixMs != 1100 {
+		if r := p.report(now.Round(0), now, 1); r.UnixMs != now.UnixMilli() || r.UnixMs-r.CompleteUnixMs != 1500 || r.UnixMs-r.HeardUnixMs != 1100 {
 			t.Errorf("after a step of %v: %v", step, r)
 		}
 	}

@@ -67,7 +67,7 @@ func checkForcible(state *placementpb.FollowState, record *adminpb.FollowRecord)
 	case mode == modeNone, mode == modeFenced:
 		return nil
 	case state.IncompleteUntil != 0, !record.EverLoaded:
-		return errIncomplete
+		return ErrIncomplete
 	case record.Halted != "":
 		return refuse("following has halted: %s", record.Halted)
 	case record.Suspect:

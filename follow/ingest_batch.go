@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -85,21 +86,17 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 		}
 		b.effects, b.revisions = append(b.effects, e), append(b.revisions, v.Revision)
 		if b.weight += mvcc.EffectsWeight(b.effects[len(b.effects)-1:]); b.weight > b.w.cluster.maxWeight {
-			return tooLargeError{v.Revision}
+			return tooLarge(v.Revision)
 		}
 	}
 	return nil
 }
 
-// tooLargeError matches mvcc.ErrTooLarge. It also matches ErrDiverged, because no retry can get past it.
-type tooLargeError struct{ revision int64 }
-
-func (e tooLargeError) Error() string {
-	return fmt.Sprintf("the source's revision %d has more than %d GiB of changes, the limit of one write; "+
-		"compact the source well above that revision, and run `hawser follow start` again", e.revision, mvcc.MaxEffectsBytes>>30)
+// tooLarge matches mvcc.ErrTooLarge. It also matches ErrDiverged, because no retry can get past it.
+func tooLarge(revision int64) error {
+	return kindError{errors.Join(mvcc.ErrTooLarge, ErrDiverged), fmt.Sprintf("the source's revision %d has more than %d GiB of changes, the limit of one write; "+
+		"compact the source well above that revision, and run `hawser follow start` again", revision, mvcc.MaxEffectsBytes>>30)}
 }
-
-func (tooLargeError) Unwrap() []error { return []error{mvcc.ErrTooLarge, ErrDiverged} }
 
 // follows reports whether a version can be the next one of a key. The key counts depend on it.
 func (b *batch) follows(v *mvcc.Version, old head) bool {
@@ -161,21 +158,16 @@ func (b *batch) commit(t *background.Task, through int64) error {
 		return router.ErrNoSpace
 	}
 	mvcc.Compress(b.effects)
-	for retry := newRetry(t); ; {
+	return keepTrying(t, func(time.Duration) (again bool, _ error) {
 		participants, err := b.participants(t)
 		if err == nil {
-			err = w.send(t, &placementpb.Ingest{After: w.Revision(), Through: through, Participants: participants, Frees: frees, LeaseUses: leaseUses(b.effects)})
+			err = w.Ingest(t, &placementpb.Ingest{After: w.Revision(), Through: through, Participants: participants, Frees: frees, LeaseUses: leaseUses(b.effects)})
 		}
 		if err == nil {
 			w.revision.Store(through)
 		}
-		if !errors.Is(err, errStale) {
-			return err
-		}
-		if err := retry.pause(); err != nil {
-			return err
-		}
-	}
+		return errors.Is(err, errStale), err
+	})
 }
 
 // leaseUses returns where the puts use each lease.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -27,10 +28,11 @@ const (
 
 // Errors of Cluster and Writer. Each proves that the request had no effect, except as Change says.
 var (
-	ErrConflict     = errors.New("the follow state has changed meanwhile")
-	ErrNotEmpty     = errors.New("the cluster is not empty: it has been written to, or has leases")
-	ErrIncomplete   = errors.New("the cluster has loaded only a part of its source")
-	ErrInvalidBatch = errors.New("invalid follow request")
+	ErrConflict = errors.New("the follow state has changed meanwhile")
+	ErrNotEmpty = refuse("this cluster is not empty: only a cluster that has no leases and was never written to can follow. " +
+		"If the source was promoted in its place, run `hawser follow fence` here first")
+	ErrIncomplete   = refuse("this copy is incomplete, because its load has not finished; a load that has its snapshot needs no source, so wait for that one")
+	ErrInvalidBatch = invalid("invalid follow request")
 	ErrDeposed      = errors.New("another task follows the source, or following has ended")
 	ErrDiverged     = errors.New("the source's history does not continue this cluster's")
 )
@@ -58,8 +60,10 @@ type ClusterConfig struct {
 // source, and is safe for concurrent use. Its calls repeat a request for up to IngestTimeout, also through failovers.
 // After context.DeadlineExceeded or context.Canceled the request may still take effect.
 type Cluster struct {
-	cfg   ClusterConfig
-	state atomic.Pointer[placementpb.FollowState]
+	cfg ClusterConfig
+	// tenant, unless 0, is the one whose state this is (R19). It takes no ingests.
+	tenant uint64
+	state  atomic.Pointer[placementpb.FollowState]
 	// maxWeight is mvcc.MaxEffectsBytes, except in tests.
 	maxWeight int64
 	waiters   waiters
@@ -100,17 +104,10 @@ func (c *Cluster) Read(t *background.Task) (ClusterStatus, error) {
 
 // Change replaces the state, if that still has next.Version. After entering a read-only mode, the
 // status has the final revision. With ErrConflict it has the current state; if an answer was lost, that
-// state may be a later change of this one.
-func (c *Cluster) Change(t *background.Task, next *placementpb.FollowState) (ClusterStatus, error) {
-	return c.change(t, &placementpb.FollowChange{State: proto.CloneOf(next)})
-}
-
-// Promote is Change to the mode NONE. A bump above 0 is added to the revision, which is then compacted.
-func (c *Cluster) Promote(t *background.Task, next *placementpb.FollowState, bump int64) (ClusterStatus, error) {
-	if next = proto.CloneOf(next); next != nil {
-		next.Mode = placementpb.FollowMode_FOLLOW_MODE_NONE
-	}
-	return c.change(t, &placementpb.FollowChange{State: next, Bump: bump})
+// state may be a later change of this one. A bump above 0 is for a change to the mode NONE. It is added to the
+// revision, which is then compacted.
+func (c *Cluster) Change(t *background.Task, next *placementpb.FollowState, bump int64) (ClusterStatus, error) {
+	return c.change(t, &placementpb.FollowChange{State: proto.CloneOf(next), Bump: bump})
 }
 
 // TakeOver is Change that also deposes the former writer, and returns the new one.
@@ -152,34 +149,55 @@ func read[T any](t *background.Task, r *router.Router, spans []mvcc.Access, eval
 	})
 }
 
+// readRange reads keys without a check of permissions.
+func (c *Cluster) readRange(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	res, err := run(t, c.cfg.Router, &mvcc.Request{Range: r, Permit: placementpb.Unchecked})
+	if err != nil {
+		return nil, err
+	}
+	return res.Range, nil
+}
+
+// run waits for the result of a request.
+func run(t *background.Task, r *router.Router, req *mvcc.Request) (*mvcc.Result, error) {
+	return background.Await(t, IngestTimeout, func(done func(*mvcc.Result, error)) func() { return r.Start(req, t.Group().Exec, done) })
+}
+
+// compact raises floors without a check of permissions. It accepts that none rises.
+func compact(t *background.Task, r *router.Router, request *placementpb.CompactRequest) error {
+	request.Permit = placementpb.Unchecked
+	err := background.AwaitErr(t, IngestTimeout, func(done func(error)) func() { return r.StartCompact(request, done) })
+	if errors.Is(err, mvcc.ErrCompacted) {
+		return nil
+	}
+	return err
+}
+
 func statusOf(res *placementpb.FollowResult) ClusterStatus {
 	return ClusterStatus{State: res.GetState(), Revision: res.GetRevision(), Compacted: res.GetCompacted()}
 }
 
+// rejections has the errors that the sequencer's reasons stand for. Any other is ErrInvalidBatch.
+var rejections = map[placementpb.RefusalReason]error{
+	placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT: ErrConflict,
+	placementpb.RefusalReason_REFUSAL_REASON_NOT_EMPTY:       ErrNotEmpty,
+	placementpb.RefusalReason_REFUSAL_REASON_INCOMPLETE:      ErrIncomplete,
+	placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH:     errStale,
+	placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE:        router.ErrNoSpace,
+	placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION: mvcc.ErrFutureRev,
+}
+
 // ask returns the sequencer's answer, also with the error that a rejection stands for.
 func (c *Cluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placementpb.FollowResult, error) {
+	r.Tenant = c.tenant
 	res, err := repeat(t, func(done func(*placementpb.FollowResult, error)) func() { return c.cfg.Sequencer.Follow(r, done) })
-	if err != nil || !res.Refused {
+	switch {
+	case err != nil || !res.Refused:
 		return res, err
+	case res.Reason == placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT && r.Ingest != nil:
+		return res, ErrDeposed
 	}
-	switch res.Reason {
-	case placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT:
-		if r.Ingest != nil {
-			return res, ErrDeposed
-		}
-		return res, ErrConflict
-	case placementpb.RefusalReason_REFUSAL_REASON_NOT_EMPTY:
-		return res, ErrNotEmpty
-	case placementpb.RefusalReason_REFUSAL_REASON_INCOMPLETE:
-		return res, ErrIncomplete
-	case placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH:
-		return res, errStale
-	case placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE:
-		return res, router.ErrNoSpace
-	case placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION:
-		return res, mvcc.ErrFutureRev
-	}
-	return res, ErrInvalidBatch
+	return res, cmp.Or(rejections[res.Reason], ErrInvalidBatch)
 }
 
 // answer is the sequencer's to any request.
@@ -188,38 +206,27 @@ type answer interface {
 }
 
 // repeat sends a request until the sequencer judges it.
-func repeat[T answer](t *background.Task, send func(done func(T, error)) (withdraw func())) (none T, _ error) {
-	for retry := newRetry(t); ; {
-		res, err := background.Await(t, retry.left(), send)
-		if reason := res.GetReason(); err != nil ||
-			reason != placementpb.RefusalReason_REFUSAL_REASON_BUSY && reason != placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING {
-			return res, err
+func repeat[T answer](t *background.Task, send func(done func(T, error)) (withdraw func())) (res T, _ error) {
+	err := keepTrying(t, func(left time.Duration) (again bool, err error) {
+		res, err = background.Await(t, left, send)
+		reason := res.GetReason()
+		return reason == placementpb.RefusalReason_REFUSAL_REASON_BUSY || reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, err
+	})
+	return res, err
+}
+
+// keepTrying calls try for as long as that asks for it, with what is left of one IngestTimeout. When that has
+// passed, it returns try's error or else context.DeadlineExceeded.
+func keepTrying(t *background.Task, try func(left time.Duration) (again bool, _ error)) error {
+	left := t.Countdown(IngestTimeout)
+	for pause := minPause; ; pause = background.NextPause(pause, minPause, maxPause) {
+		switch again, err := try(left()); {
+		case !again:
+			return err
+		case left() <= pause:
+			return cmp.Or(err, context.DeadlineExceeded)
+		case !t.Sleep(pause):
+			return context.Canceled
 		}
-		if err := retry.pause(); err != nil {
-			return none, err
-		}
 	}
-}
-
-// retry paces attempts that share one IngestTimeout.
-type retry struct {
-	task *background.Task
-	left func() time.Duration
-	next time.Duration
-}
-
-func newRetry(t *background.Task) *retry {
-	return &retry{task: t, left: t.Countdown(IngestTimeout), next: minPause}
-}
-
-// pause waits before the next attempt, or says why there is none.
-func (r *retry) pause() error {
-	if r.left() <= r.next {
-		return context.DeadlineExceeded
-	}
-	if !r.task.Sleep(r.next) {
-		return context.Canceled
-	}
-	r.next = background.NextPause(r.next, minPause, maxPause)
-	return nil
 }

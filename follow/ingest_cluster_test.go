@@ -54,7 +54,7 @@ func TestFollowAndPromote(t *testing.T) {
 		}
 		f.same(source, c.Nodes[0], h.last()/3)
 
-		status, err := core(c.Nodes[2]).Follow.Promote(f.task, f.next(c.Nodes[2], following), 0)
+		status, err := core(c.Nodes[2]).Follow.Change(f.task, f.next(c.Nodes[2], none), 0)
 		f.must(err)
 		if status.Revision != h.last() || status.State.ReadOnly() || core(c.Nodes[2]).Follow.State().ReadOnly() {
 			f.Fatalf("after the promotion at %d: %+v", h.last(), status)
@@ -73,13 +73,13 @@ func TestChangesAreChecked(t *testing.T) {
 	run(t, func(f fixture) {
 		n := f.single(testcluster.Options{})
 		c := core(n).Follow
-		change := func(state *placementpb.FollowState) error { _, err := c.Change(f.task, state); return err }
+		change := func(state *placementpb.FollowState) error { _, err := c.Change(f.task, state, 0); return err }
 		f.is("no state", change(nil), follow.ErrInvalidBatch)
 		f.is("an unknown mode", change(&placementpb.FollowState{Mode: 77}), follow.ErrInvalidBatch)
 		f.is("promoting at once", change(f.next(n, promoting)), follow.ErrInvalidBatch)
 		f.is("a writer of its own", change(&placementpb.FollowState{Mode: loading, Writer: 9}), follow.ErrInvalidBatch)
 		f.is("a long detail", change(&placementpb.FollowState{Detail: make([]byte, placementpb.MaxFollowDetailBytes+1)}), follow.ErrInvalidBatch)
-		_, err := c.Promote(f.task, f.next(n, none), 5)
+		_, err := c.Change(f.task, f.next(n, none), 5)
 		f.is("a bump of a writable cluster", err, follow.ErrInvalidBatch)
 
 		f.must(f.grant(n, 1, 1000))
@@ -94,14 +94,14 @@ func TestChangesAreChecked(t *testing.T) {
 
 		stale := f.next(n, fenced)
 		f.change(n, fenced)
-		status, err := c.Change(f.task, stale)
+		status, err := c.Change(f.task, stale, 0)
 		if f.is("an old version", err, follow.ErrConflict); status.State.GetVersion() != 1 {
 			f.Fatalf("the conflict names %v", status.State)
 		}
 		_, _, err = c.TakeOver(f.task, f.next(n, fenced))
 		f.is("a writer under a fence", err, follow.ErrInvalidBatch)
 		for _, bump := range []int64{-1, math.MaxInt64} {
-			_, err = c.Promote(f.task, f.next(n, none), bump)
+			_, err = c.Change(f.task, f.next(n, none), bump)
 			f.is("a bump", err, follow.ErrInvalidBatch)
 		}
 		// The way back: a fenced cluster keeps its data, and follows.
@@ -197,7 +197,7 @@ func TestBump(t *testing.T) {
 		n := f.single(testcluster.Options{Splits: []string{"m"}})
 		f.must(f.takeOver(n, following).Apply(f.task, events(putEvent("a", 2, 2, 1, 0), putEvent("a", 2, 3, 2, 0)), 3))
 		const bumped = 3 + 1_000_000_000
-		status, err := core(n).Follow.Promote(f.task, f.next(n, following), 1_000_000_000)
+		status, err := core(n).Follow.Change(f.task, f.next(n, none), 1_000_000_000)
 		if f.must(err); status.Revision != bumped || status.Compacted != bumped || status.State.BumpedTo != bumped {
 			f.Fatalf("after the bump: %+v", status)
 		}

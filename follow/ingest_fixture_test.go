@@ -103,7 +103,7 @@ func (f fixture) next(n *testcluster.Node, mode placementpb.FollowMode) *placeme
 
 func (f fixture) change(n *testcluster.Node, mode placementpb.FollowMode) follow.ClusterStatus {
 	f.Helper()
-	status, err := core(n).Follow.Change(f.task, f.next(n, mode))
+	status, err := core(n).Follow.Change(f.task, f.next(n, mode), 0)
 	f.must(err)
 	return status
 }

@@ -3,6 +3,7 @@ package follow
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -45,10 +46,8 @@ func (r *largeRevision) commit(t *background.Task) error {
 	if err := r.flush(t); err != nil {
 		return err
 	}
-	for retry := newRetry(t); !r.w.cluster.cfg.Router.AdmitSpans(r.effects); {
-		if err := retry.pause(); err != nil {
-			return err
-		}
+	if err := keepTrying(t, func(time.Duration) (bool, error) { return !r.w.cluster.cfg.Router.AdmitSpans(r.effects), nil }); err != nil {
+		return err
 	}
 	return r.batch.commit(t, r.last.Revision)
 }

@@ -174,41 +174,12 @@ func (w *Writer) batchOf(versions []mvcc.Version, through int64) (n int) {
 	return n
 }
 
-func (w *Writer) send(t *background.Task, in *placementpb.Ingest) error {
+// Ingest commits an entry under the writer's token. The message must not change any more. A compaction above
+// Revision returns mvcc.ErrFutureRev.
+func (w *Writer) Ingest(t *background.Task, in *placementpb.Ingest) error {
 	in.Writer = w.token
 	_, err := w.cluster.ask(t, &placementpb.FollowRequest{Ingest: in})
 	return err
-}
-
-// MarkIncomplete says that the history below a revision is about to get placeholders. Until a
-// compaction at or above it, the mode can only be LOADING or STOPPED.
-func (w *Writer) MarkIncomplete(t *background.Task, until int64) error {
-	return w.send(t, &placementpb.Ingest{IncompleteUntil: until})
-}
-
-// MarkFloored is MarkIncomplete for placeholders that SetFloors will hide.
-func (w *Writer) MarkFloored(t *background.Task, until int64) error {
-	return w.send(t, &placementpb.Ingest{IncompleteUntil: until, Floored: true})
-}
-
-// SetFloors raises the floors to those of a snapshot, and compacts at the lowest. After MarkFloored it also ends
-// the load, unless the sequencer cannot take all floors.
-func (w *Writer) SetFloors(t *background.Task, floors []*placementpb.Floor, lowest int64) error {
-	return w.send(t, &placementpb.Ingest{Floors: floors, Compact: lowest})
-}
-
-// Compact compacts the history, unless it is compacted that far. Above Revision it returns
-// mvcc.ErrFutureRev.
-func (w *Writer) Compact(t *background.Task, revision int64) error {
-	return w.send(t, &placementpb.Ingest{Compact: revision})
-}
-
-// SetAuth replaces the users, the roles and the auth revision. The snapshot must not change any more.
-func (w *Writer) SetAuth(t *background.Task, snapshot *placementpb.AuthSnapshot) error {
-	if snapshot == nil {
-		snapshot = &placementpb.AuthSnapshot{}
-	}
-	return w.send(t, &placementpb.Ingest{Auth: snapshot})
 }
 
 // Lease is a lease and its granted TTL in seconds.
@@ -242,7 +213,7 @@ func (w *Writer) SetLeases(t *background.Task, leases []Lease) error {
 		for i, l := range part {
 			in.Leases[i] = &placementpb.MetaLease{Lease: l.ID, Ttl: l.TTL, Tenant: l.Tenant}
 		}
-		if err := w.send(t, in); err != nil {
+		if err := w.Ingest(t, in); err != nil {
 			return err
 		}
 	}
@@ -253,7 +224,7 @@ func (w *Writer) SetLeases(t *background.Task, leases []Lease) error {
 // source may have granted them again. After a failover it may skip others too.
 func (w *Writer) DropLeases(t *background.Task, ids []int64, asOf int64) error {
 	for part := range slices.Chunk(ids, batchLeases) {
-		if err := w.send(t, &placementpb.Ingest{DropLeases: slices.Clone(part), DropAsOf: asOf}); err != nil {
+		if err := w.Ingest(t, &placementpb.Ingest{DropLeases: slices.Clone(part), DropAsOf: asOf}); err != nil {
 			return err
 		}
 	}

@@ -399,7 +399,7 @@ func TestPlaceholdersAreNotServed(t *testing.T) {
 		}, 10))
 		f.must(w.Compact(f.task, 9))
 		for _, mode := range []placementpb.FollowMode{none, following, promoting, fenced} {
-			_, err := core(n).Follow.Change(f.task, f.next(n, mode))
+			_, err := core(n).Follow.Change(f.task, f.next(n, mode), 0)
 			f.is(mode.String(), err, follow.ErrIncomplete)
 		}
 		f.is("a compaction ahead", w.Compact(f.task, 11), mvcc.ErrFutureRev)

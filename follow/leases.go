@@ -90,9 +90,8 @@ func (s *session) copyLeases(t *background.Task, all bool) (_ int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	inTurn := s.leaseChecks.nextTurn(listed)
-	ended, err := s.addLeases(t, local, listed, func(id int64) bool { return all || named[id] || inTurn(id) })
-	if err != nil || len(ended) == 0 {
+	inTurn, ended := s.leaseChecks.nextTurn(listed), unlisted(local, listed)
+	if err := s.addLeases(t, local, listed, func(id int64) bool { return all || named[id] || inTurn(id) }); err != nil || len(ended) == 0 {
 		return len(listed), err
 	}
 	// A lease must outlive its keys, whose deletes may still be on their way.
@@ -116,29 +115,36 @@ func (s *session) listLeases(t *background.Task) ([]int64, error) {
 	return listed, nil
 }
 
-// addLeases copies the listed leases that need it, and returns the local ones that are not listed.
-func (s *session) addLeases(t *background.Task, local []Lease, listed []int64, again func(id int64) bool) (ended []int64, err error) {
-	known := make(map[int64]Lease, len(local))
-	var unknown []int64
-	for _, l := range local {
-		known[l.ID] = l
+// unlisted returns the IDs of the leases that an ascending list lacks.
+func unlisted(leases []Lease, listed []int64) (ids []int64) {
+	for _, l := range leases {
 		if _, ok := slices.BinarySearch(listed, l.ID); !ok {
-			ended = append(ended, l.ID)
+			ids = append(ids, l.ID)
 		}
 	}
+	return ids
+}
+
+// addLeases copies the listed leases that are not among the local ones, lack their TTL, or are to be read again.
+func (s *session) addLeases(t *background.Task, local []Lease, listed []int64, again func(id int64) bool) error {
+	known := make(map[int64]Lease, len(local))
+	for _, l := range local {
+		known[l.ID] = l
+	}
+	var unknown []int64
 	for _, id := range listed {
 		if l, ok := known[id]; !ok || l.TTL == UnknownTTL || again(id) {
 			unknown = append(unknown, id)
 		}
 	}
 	if len(unknown) == 0 {
-		return ended, nil
+		return nil
 	}
 	leases, err := s.source.TTLs(t, unknown)
 	if err != nil {
-		return nil, fmt.Errorf("read the TTLs of the source's leases: %w", err)
+		return fmt.Errorf("read the TTLs of the source's leases: %w", err)
 	}
-	return ended, s.writer.SetLeases(t, slices.DeleteFunc(leases, func(l Lease) bool { return known[l.ID] == l }))
+	return s.writer.SetLeases(t, slices.DeleteFunc(leases, func(l Lease) bool { return known[l.ID] == l }))
 }
 
 // copyFinalLeases is copyLeases for a source that is fenced and drained, so no order of reads matters.
@@ -152,9 +158,8 @@ func (a *attempt) copyFinalLeases(t *background.Task, list func() ([]int64, erro
 		return err
 	}
 	named := a.leaseChecks.take()
-	ended, err := a.addLeases(t, local, listed, func(id int64) bool { return named[id] })
-	if err != nil {
+	if err := a.addLeases(t, local, listed, func(id int64) bool { return named[id] }); err != nil {
 		return err
 	}
-	return a.writer.DropLeases(t, ended, asOf)
+	return a.writer.DropLeases(t, unlisted(local, listed), asOf)
 }

@@ -43,12 +43,8 @@ type LoadCluster interface {
 // LoadWriter is the part of Writer that a load uses.
 type LoadWriter interface {
 	Revision() int64
-	MarkIncomplete(t *background.Task, until int64) error
-	MarkFloored(t *background.Task, until int64) error
-	SetFloors(t *background.Task, floors []*placementpb.Floor, lowest int64) error
+	Ingest(t *background.Task, in *placementpb.Ingest) error
 	ApplyVersions(t *background.Task, versions []mvcc.Version, through int64) error
-	Compact(t *background.Task, revision int64) error
-	SetAuth(t *background.Task, state *placementpb.AuthSnapshot) error
 	Leases(t *background.Task) (all []Lease, asOf int64, err error)
 	SetLeases(t *background.Task, leases []Lease) error
 	DropLeases(t *background.Task, ids []int64, asOf int64) error
@@ -77,9 +73,9 @@ func Load(t *background.Task, cluster LoadCluster, w LoadWriter, s *Snapshot, op
 	c.tenants = placementpb.NewTenantSet(s.Auth.State.GetTenants())
 	// An unfinished load that was not floored may have left placeholders in any key.
 	floored := len(s.Floors) > 0 && (until == 0 || until == status.State.GetFlooredTo() && until <= s.Compacted)
-	set, mark := tenancy.FloorsFromList(s.Floors, c.tenants), w.MarkIncomplete
+	set := tenancy.FloorsFromList(s.Floors, c.tenants)
 	if floored {
-		c.compacted, mark = mvcc.MinThresholds(c.compacted, set.ByKey(c.tenants)), w.MarkFloored
+		c.compacted = mvcc.MinThresholds(c.compacted, set.ByKey(c.tenants))
 	}
 	if err := c.run(t, cluster, opts); err != nil {
 		return opts.explain(err)
@@ -90,12 +86,12 @@ func Load(t *background.Task, cluster LoadCluster, w LoadWriter, s *Snapshot, op
 
 	// Users come first, so that the data is never less protected than at the source.
 	if s.Auth.State != nil {
-		if err := w.SetAuth(t, s.Auth.State); err != nil {
+		if err := w.Ingest(t, &placementpb.Ingest{Auth: s.Auth.State}); err != nil {
 			return err
 		}
 	}
-	if applied < s.Compacted {
-		if err := mark(t, s.Compacted); err != nil {
+	if applied < s.Compacted { // The history is about to get placeholders, so nothing is served until they are compacted.
+		if err := w.Ingest(t, &placementpb.Ingest{IncompleteUntil: s.Compacted, Floored: floored}); err != nil {
 			return err
 		}
 	}
@@ -122,12 +118,13 @@ func Load(t *background.Task, cluster LoadCluster, w LoadWriter, s *Snapshot, op
 	if compacted < 0 {
 		return nil
 	}
-	return w.Compact(t, compacted)
+	return w.Ingest(t, &placementpb.Ingest{Compact: compacted})
 }
 
 // setFloors compacts each key at its floor, and reports whether the sequencer has ended the load with that.
+// It has not if it cannot take all floors.
 func setFloors(t *background.Task, cluster LoadCluster, w LoadWriter, set tenancy.Floors, tenants *placementpb.TenantSet) (done bool, _ error) {
-	if err := w.SetFloors(t, set.List(tenants), max(set.Current.Lowest(tenants), 0)); err != nil {
+	if err := w.Ingest(t, &placementpb.Ingest{Floors: set.List(tenants), Compact: max(set.Current.Lowest(tenants), 0)}); err != nil {
 		return false, err
 	}
 	status, err := cluster.Read(t)
@@ -146,14 +143,8 @@ func dropEndedLeases(t *background.Task, w LoadWriter, current []Lease) error {
 		keep[i] = l.ID
 	}
 	slices.Sort(keep)
-	var ended []int64
-	for _, l := range all {
-		if _, ok := slices.BinarySearch(keep, l.ID); !ok {
-			ended = append(ended, l.ID)
-		}
+	if ended := unlisted(all, keep); len(ended) > 0 {
+		return w.DropLeases(t, ended, asOf)
 	}
-	if len(ended) == 0 {
-		return nil
-	}
-	return w.DropLeases(t, ended, asOf)
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -16,8 +17,12 @@ import (
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
-// spreadKeys is the number of consecutive keys that get the same revision when any will do.
-const spreadKeys = 4096
+const (
+	// spreadKeys is the number of consecutive keys that get the same revision when any will do.
+	spreadKeys = 4096
+	// pageKeys bounds a page of the follower's keys, and so what a scan reads ahead.
+	pageKeys = 4096
+)
 
 // comparison joins the follower's keys with the snapshot's. It checks that the follower can be an
 // earlier state of the source, and plans the way across the revisions that the source has compacted.
@@ -54,25 +59,10 @@ func (c *comparison) run(t *background.Task, cluster LoadCluster, opts LoadOptio
 		return err
 	}
 	m := opts.begin(t.Context(), Comparing, sorted)
-	local := &localKeys{task: t, cluster: cluster, revision: c.applied, pageBytes: opts.batchBytes(), next: []byte{0}}
-	// joinUpTo joins the follower's keys up to that of head, or all of them if head is nil.
-	joinUpTo := func(head *mvcc.Version) error {
-		for {
-			kv, err := local.peek()
-			if err != nil || kv == nil && head == nil {
-				return err
-			}
-			if kv == nil || head != nil && bytes.Compare(kv.Key, head.Key) > 0 {
-				return c.join(nil, head)
-			}
-			if local.pop(); head != nil && bytes.Equal(kv.Key, head.Key) {
-				return c.join(kv, head)
-			}
-			if err := c.join(kv, nil); err != nil {
-				return err
-			}
-		}
-	}
+	local := tenancy.NewListing(firstKey, func(from []byte, _ int64) (*pb.RangeResponse, error) {
+		return localPage(t, cluster, c.applied, from, opts.batchBytes())
+	})
+	onlyLocal := func(kv *mvccpb.KeyValue) error { return c.join(kv, nil) }
 	var v mvcc.Version
 	var lastKey []byte
 	err = sorter.Each(func(key, row []byte) error {
@@ -83,15 +73,36 @@ func (c *comparison) run(t *background.Task, cluster LoadCluster, opts LoadOptio
 			return c.omit(&v) // The source's compaction has not removed it yet.
 		}
 		lastKey = append(lastKey[:0], v.Key...)
-		return joinUpTo(&v)
+		kv, err := local.Seek(v.Key, onlyLocal)
+		if err != nil {
+			return err
+		}
+		return c.join(kv, &v)
 	})
 	if err == nil {
-		err = joinUpTo(nil)
+		_, err = local.Seek(nil, onlyLocal)
 	}
 	if err == nil {
 		m.finish()
 	}
 	return err
+}
+
+// localPage reads about pageBytes of the follower's live keys. It must still be at the revision applied.
+func localPage(t *background.Task, cluster LoadCluster, applied int64, from []byte, pageBytes int) (*pb.RangeResponse, error) {
+	page := new(pb.RangeResponse)
+	return page, cluster.View(t, []mvcc.Access{{Start: from}}, func(revision int64, v mvcc.View) error {
+		if revision != applied {
+			return fmt.Errorf("%w: the revision changed from %d to %d during a load", ErrDeposed, applied, revision)
+		}
+		page.Reset()
+		size := 0
+		return v.Scan(from, nil, mvcc.ScanOptions{Limit: pageKeys, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
+			page.Kvs, size = append(page.Kvs, kv), size+len(kv.Key)+len(kv.Value)+versionWeight
+			page.More = size >= pageBytes || len(page.Kvs) == pageKeys
+			return !page.More, nil
+		})
+	})
 }
 
 // sortByKey sorts the versions up to the follower's revision or the compacted one, whichever is

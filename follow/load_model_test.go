@@ -230,21 +230,21 @@ func (f *loadFollower) View(_ *background.Task, _ []mvcc.Access, eval func(int64
 	return eval(f.revision, v)
 }
 
-func (f *loadFollower) MarkIncomplete(_ *background.Task, until int64) error {
-	return f.commit(func() { f.until = max(f.until, until) })
-}
-
-func (f *loadFollower) MarkFloored(t *background.Task, until int64) error {
-	err := f.MarkIncomplete(t, until)
-	if err == nil {
-		f.flooredTo = f.until
+// Ingest takes one part at a time.
+func (f *loadFollower) Ingest(t *background.Task, in *placementpb.Ingest) error {
+	switch {
+	case in.Auth != nil:
+		return f.commit(func() { f.auth = in.Auth })
+	case in.IncompleteUntil != 0:
+		return f.commit(func() {
+			if f.until = max(f.until, in.IncompleteUntil); in.Floored {
+				f.flooredTo = f.until
+			}
+		})
+	case len(in.Floors) > 0: // They remove nothing, so that a test sees every placeholder.
+		return f.commit(func() { f.until = 0 })
 	}
-	return err
-}
-
-// SetFloors removes nothing, so that a test sees every placeholder.
-func (f *loadFollower) SetFloors(*background.Task, []*placementpb.Floor, int64) error {
-	return f.commit(func() { f.until = 0 })
+	return f.Compact(t, in.Compact)
 }
 
 func (f *loadFollower) ApplyVersions(_ *background.Task, versions []mvcc.Version, through int64) error {
@@ -317,10 +317,6 @@ func (f *loadFollower) Compact(_ *background.Task, revision int64) error {
 		err = history.Compact(f.store.GC, f.compacted, 4096, f.store.Reindexing)
 	}
 	return err
-}
-
-func (f *loadFollower) SetAuth(_ *background.Task, state *placementpb.AuthSnapshot) error {
-	return f.commit(func() { f.auth = state })
 }
 
 func (f *loadFollower) Leases(*background.Task) (all []Lease, asOf int64, _ error) {

@@ -50,7 +50,6 @@ type progress struct {
 	heardAt        time.Time
 	load           *adminpb.FollowLoad
 	errors         [jobs]string
-	comparedKeys   int64
 	// reachedSize is the source's at a revision that the copy has. nextSize waits to take its place.
 	reachedSize, nextSize sizeSample
 }
@@ -129,14 +128,8 @@ func (p *progress) setError(j job, err error) {
 	}
 }
 
-func (p *progress) setCompared(keys int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.comparedKeys = keys
-}
-
 // report returns the state of a copy that has reached a revision.
-func (p *progress) report(date, now time.Time, applied int64) (_ *adminpb.FollowReport, comparedKeys int64) {
+func (p *progress) report(date, now time.Time, applied int64) *adminpb.FollowReport {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	reached := 0
@@ -156,17 +149,17 @@ func (p *progress) report(date, now time.Time, applied int64) (_ *adminpb.Follow
 		UnixMs: unixMs(now), SourceRevision: max(p.sourceRevision, applied), LagRevisions: max(p.sourceRevision-applied, 0),
 		CompleteUnixMs: unixMs(p.completeAt), Load: p.load, Error: cmp.Or(p.errors[:]...), HeardUnixMs: unixMs(p.heardAt),
 		SourceUsedBytes: p.reachedSize.usedBytes, SourceCompacted: p.reachedSize.compacted,
-	}, p.comparedKeys
+	}
 }
 
 // fillReport is all of target.fillReport for a cluster.
 func (s *session) fillReport(t *background.Task, d *draft) {
 	now := t.Now()
-	report, comparedKeys := s.progress.report(s.Date(now), now, s.writer.Revision())
+	report := s.progress.report(s.Date(now), now, s.writer.Revision())
 	d.record.Report, report.NodeId = report, s.NodeID
 	d.record.Marks = s.marks.Load()
 	if p := d.record.Promotion; p.GetStep() == stepComparing {
-		p.ComparedKeys = comparedKeys
+		p.ComparedKeys = s.comparedKeys.Load()
 	}
 }
 

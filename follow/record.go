@@ -52,7 +52,7 @@ type draft struct {
 	record *adminpb.FollowRecord
 	// revision is the cluster's, as of the read.
 	revision int64
-	// bump applies if the edit makes the cluster writable.
+	// bump is for an edit that makes the cluster writable.
 	bump int64
 }
 
@@ -75,12 +75,7 @@ func update(t *background.Task, cluster *Cluster, edit func(*draft) error) (Clus
 		if d.state.Detail, err = proto.Marshal(d.record); err != nil {
 			break
 		}
-		if d.state.Mode == modeNone {
-			current, err = cluster.Promote(t, d.state, d.bump)
-		} else {
-			current, err = cluster.Change(t, d.state)
-		}
-		if !errors.Is(err, ErrConflict) {
+		if current, err = cluster.Change(t, d.state, d.bump); !errors.Is(err, ErrConflict) {
 			break
 		}
 		err = nil

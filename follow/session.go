@@ -44,6 +44,8 @@ type session struct {
 	watchedBacklog int64
 	// received is the revision of the last event that may have been applied.
 	received atomic.Int64
+	// comparedKeys is the progress of the last comparison of all keys.
+	comparedKeys atomic.Int64
 	// overtaken is set while this cluster's hold at the source is above its revision.
 	overtaken atomic.Bool
 	// leaseChecks has the leases whose TTL is read again.

@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -15,9 +16,10 @@ import (
 )
 
 const (
-	// A spool has its first spoolMemory bytes in memory, and the rest in a scratch file. At maxSpoolBytes, or without
-	// space, it stops reading, and the source may then compact past its watch.
-	spoolMemory, maxSpoolBytes = 1 << 20, 4 << 30
+	// At maxSpoolBytes, or without space, a spool stops reading, and the source may then compact past its watch.
+	maxSpoolBytes = 4 << 30
+	// spoolBatchBytes is about what one call of Next takes from a spool.
+	spoolBatchBytes = 1 << 20
 	// spoolPoll is how long a spool takes to hand its stream over.
 	spoolPoll = 20 * time.Millisecond
 )
@@ -26,134 +28,101 @@ const (
 // cancels it at its next compaction, so a load that outlasts the source's history would repeat for ever.
 type spool struct {
 	standby.SourceStream
-	space scratch.Space
-	// caughtUp tells fill that Next has emptied the spool, and filled tells Next that fill has returned.
+	// caughtUp tells fill that Next has emptied the spool, and filled tells Next that fill has returned err.
 	caughtUp, filled atomic.Bool
+	err              error
 
-	mu     sync.Mutex
-	parts  []spooled
-	bytes  int64
-	file   *scratch.File
-	closed bool
-	// err ended fill, and follows the parts.
-	err error
+	mu sync.Mutex
+	// file has the events as encoded watch responses, any run of which decodes as one. It is nil once it is freed.
+	file *scratch.File
+	// parts are those that Next has yet to return. The first begins at the offset taken.
+	parts []spooled
+	taken int64
 }
 
-// spooled is one result of the stream's Next. If size is above 0, its events are in the file.
-type spooled struct {
-	standby.SourceChanges
-	offset, size int64
-}
+// spooled is one result of the stream's Next: the offset at which its events end, and its Through.
+type spooled struct{ end, through int64 }
 
-// fill reads the stream until Next has caught up, or the session ends.
-func (p *spool) fill(t *background.Task, ended func() bool) {
+// fill reads the stream until Next has caught up, or goesOn says no more.
+func (p *spool) fill(t *background.Task, goesOn func() bool) {
 	defer p.filled.Store(true)
-	var err error
-	for offset := int64(0); err == nil && p.mayGrow(offset) && !p.caughtUp.Load() && !ended() && !t.Stopped(); {
+	for size := int64(0); p.err == nil && size < maxSpoolBytes && !p.caughtUp.Load() && goesOn(); {
 		var changes standby.SourceChanges
-		if changes, err = p.SourceStream.Next(t, spoolPoll); err == nil {
-			offset, err = p.add(changes, offset)
+		if changes, p.err = p.SourceStream.Next(t, spoolPoll); p.err == nil && (len(changes.Events) > 0 || changes.Through > 0) {
+			size, p.err = p.add(changes, size)
 		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.err = err
-}
-
-// mayGrow reports whether a spool whose file has the given size may take more changes.
-func (p *spool) mayGrow(size int64) bool {
-	return size == 0 || size < maxSpoolBytes && p.space.Require(spoolMemory) == nil
 }
 
 // add keeps changes. It takes and returns the size of the file.
-func (p *spool) add(changes standby.SourceChanges, offset int64) (int64, error) {
+func (p *spool) add(changes standby.SourceChanges, size int64) (int64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	events := &pb.WatchResponse{Events: changes.Events}
-	p.bytes += int64(proto.Size(events) + len(changes.Events)*versionWeight)
-	switch {
-	case p.closed:
-		return offset, errEnded
-	case len(changes.Events) == 0 && changes.Through == 0:
-		return offset, nil
-	case len(changes.Events) == 0 || p.bytes <= spoolMemory:
-		p.parts = append(p.parts, spooled{SourceChanges: changes})
-		return offset, nil
-	}
-	if p.file == nil {
-		file, err := p.space.Open()
-		if err != nil {
-			return offset, err
-		}
-		p.file = file
-	}
-	encoded, err := proto.Marshal(events)
-	if err != nil {
-		return offset, err
+	encoded, err := proto.Marshal(&pb.WatchResponse{Events: changes.Events})
+	if err != nil || p.file == nil {
+		return size, cmp.Or(err, errEnded)
 	}
 	if _, err := p.file.Write(encoded); err != nil {
-		return offset, err
+		return size, err
 	}
-	p.parts = append(p.parts, spooled{standby.SourceChanges{Through: changes.Through}, offset, int64(len(encoded))})
-	return offset + int64(len(encoded)), nil
+	size += int64(len(encoded))
+	p.parts = append(p.parts, spooled{size, changes.Through})
+	return size, nil
 }
 
 // Next returns what was read ahead, and then reads the stream itself.
 func (p *spool) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
 	for {
 		filled := p.filled.Load()
-		if changes, err := p.take(filled); err != nil || len(changes.Events) > 0 || changes.Through > 0 {
+		if changes, err := p.take(); err != nil || len(changes.Events) > 0 || changes.Through > 0 {
 			return changes, err
 		}
 		if filled {
-			return p.SourceStream.Next(t, timeout)
+			break
 		}
 		if p.caughtUp.Store(true); !t.Sleep(spoolPoll) {
 			return standby.SourceChanges{}, errEnded
 		}
 	}
+	if p.free(); p.err != nil {
+		return standby.SourceChanges{}, p.err
+	}
+	return p.SourceStream.Next(t, timeout)
 }
 
-// take returns the oldest parts, up to about spoolMemory bytes. If fill has returned, the last call frees the file.
-func (p *spool) take(filled bool) (all standby.SourceChanges, _ error) {
+// take returns the oldest parts, up to about spoolBatchBytes.
+func (p *spool) take() (changes standby.SourceChanges, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.parts) == 0 && filled {
-		p.free()
-		return all, p.err
+	start := p.taken
+	for ; len(p.parts) > 0 && p.taken-start < spoolBatchBytes; p.parts = p.parts[1:] {
+		p.taken, changes.Through = p.parts[0].end, max(changes.Through, p.parts[0].through)
 	}
-	for size := int64(0); len(p.parts) > 0 && size < spoolMemory; p.parts = p.parts[1:] {
-		part := p.parts[0]
-		p.parts[0] = spooled{}
-		if part.size > 0 {
-			encoded, events := make([]byte, part.size), new(pb.WatchResponse)
-			if _, err := p.file.ReadAt(encoded, part.offset); err != nil {
-				return standby.SourceChanges{}, err
-			}
-			if err := proto.Unmarshal(encoded, events); err != nil {
-				return standby.SourceChanges{}, err
-			}
-			part.Events = events.Events
-		}
-		all.Events, all.Through = append(all.Events, part.Events...), max(all.Through, part.Through)
-		size += part.size
+	if p.taken == start {
+		return changes, nil
 	}
-	return all, nil
+	encoded, all := make([]byte, p.taken-start), new(pb.WatchResponse)
+	if _, err := p.file.ReadAt(encoded, start); err != nil {
+		return changes, err
+	}
+	err := proto.Unmarshal(encoded, all)
+	changes.Events = all.Events
+	return changes, err
 }
 
+// free drops the file and its parts. It may be called again.
 func (p *spool) free() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if p.file != nil {
 		_ = p.file.Close() // Only scratch space is at stake.
-		p.file = nil
+		p.file, p.parts = nil, nil
 	}
 }
 
 // Close ends the stream, and frees the file.
 func (p *spool) Close() {
 	p.SourceStream.Close()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.closed, p.parts = true, nil
 	p.free()
 }
 
@@ -167,11 +136,13 @@ func (c *tenantCopy) watchAhead(t *background.Task) (from int64, _ error) {
 	if err != nil {
 		return 0, fmt.Errorf("watch the source: %w", err)
 	}
-	p := &spool{SourceStream: stream, space: c.Load.Space}
-	p.space.BesideServer = true
+	p, space := &spool{SourceStream: stream}, c.Load.space()
 	c.stream = p
+	if p.file, err = space.Open(); err != nil {
+		return 0, c.Load.explain(err)
+	}
 	c.spawn(t, func(t *background.Task) error {
-		p.fill(t, c.ended)
+		p.fill(t, func() bool { return !c.ended() && !t.Stopped() && space.Require(spoolBatchBytes) == nil })
 		return nil
 	})
 	return from, nil

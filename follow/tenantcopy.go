@@ -142,7 +142,7 @@ func (c *tenantCopy) apply(t *background.Task, witnessed bool) error {
 	if err := c.goLive(t, from, c.checkFloors); err != nil {
 		return err
 	}
-	return c.applyStream(t, notedStream{c.stream, c}, from, witnessed, func(batch standby.SourceChanges, arrived time.Time) error {
+	return c.applyStream(t, c.nextNoted, from, witnessed, func(batch standby.SourceChanges, arrived time.Time) error {
 		err := c.commit(t, batch.Events, batch.Through)
 		if err == nil {
 			c.gather(t, arrived)
@@ -165,11 +165,12 @@ func (c *tenantCopy) checkFloors(t *background.Task, compacted int64) (int64, er
 	return max(min(revision, c.keys.Revision()), compacted), nil
 }
 
-// awaitLoadTurn keeps the loads of many tenants from adding up.
+// awaitLoadTurn takes the turn for a download and its load, so that those of many tenants do not add up.
 func (c *tenantCopy) awaitLoadTurn(t *background.Task) (end func(), _ error) {
 	for {
-		if end, ok := c.move.BeginLoad(t.Now()); ok {
-			return end, nil
+		last, now := c.move.loading.Load(), t.Now()
+		if (last == nil || now.Sub(*last).Abs() >= loadPatience) && c.move.loading.CompareAndSwap(last, &now) {
+			return func() { c.move.loading.CompareAndSwap(&now, nil) }, nil
 		}
 		if !c.pause(t, leaderPoll) {
 			return nil, errEnded
@@ -207,22 +208,17 @@ func (c *tenantCopy) gather(t *background.Task, since time.Time) {
 	}
 }
 
-// notedStream shows a copy's tracker all changes of its stream.
-type notedStream struct {
-	standby.SourceStream
-	c *tenantCopy
-}
-
-func (s notedStream) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
-	changes, err := s.SourceStream.Next(t, timeout)
+// nextNoted is the stream's Next, which also shows all changes to the tracker.
+func (c *tenantCopy) nextNoted(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
+	changes, err := c.stream.Next(t, timeout)
 	if err != nil {
 		return changes, err
 	}
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	s.c.through = max(s.c.through, changes.Through)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.through = max(c.through, changes.Through)
 	for _, e := range changes.Events {
-		s.c.last.Note(e.Kv.ModRevision, e.Kv.Key)
+		c.last.Note(e.Kv.ModRevision, e.Kv.Key)
 	}
 	return changes, nil
 }
@@ -260,7 +256,7 @@ func (g *move) explainHalt(d *draft, cause error) {
 		advice = "a standby has opened the tenant meanwhile: run `hawser tenant abandon`, which then deletes no key"
 	case errors.Is(cause, ErrShared):
 		d.record.Shared, advice = true, "nothing is forwarded: run `hawser tenant abandon`"
-	case !isUnfit(cause) || d.record.Diverged:
+	case !errors.Is(cause, errUnfit) || d.record.Diverged:
 		d.record.Diverged, advice = true, "nothing is forwarded, and "+adviceAfterLoss(d.state, "`follow` or `abandon`")
 	case d.state.Forward && !d.record.Shared:
 		advice = "requests are still forwarded, and " + advice

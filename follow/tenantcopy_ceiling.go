@@ -40,12 +40,6 @@ func (c *tenantWriter) jumps(closed *placementpb.Tenant, revision int64) bool {
 	return revision-max(closed.ImportCeiling, c.move.Router.LocalRevision()) > tenancy.MaxCutoverJump
 }
 
-// keepsRevisions reports whether a load keeps the source's mod revisions. A copy that is complete stays as it is.
-func (c *tenantWriter) keepsRevisions(closed *placementpb.Tenant) bool {
-	copied, _ := c.Checkpoint()
-	return copied <= 0 || closed.SourceRevisions
-}
-
 // raiseCeiling marks the import as loading, with a ceiling above a revision of the source.
 func (c *tenantWriter) raiseCeiling(t *background.Task, closed *placementpb.Tenant, revision int64, keepsRevisions bool) error {
 	ceiling := revision + fixedHeadroom

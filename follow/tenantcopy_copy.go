@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -148,7 +149,7 @@ func (c *tenantWriter) change(t *background.Task, f func() error) error {
 // permitted calls f with the tenant and a permit that ends with this attempt. It repeats f after the errors that
 // pass, all of which prove that nothing was applied.
 func (c *tenantWriter) permitted(t *background.Task, f func(closed *placementpb.Tenant, permit uint64) error) error {
-	return retries.Do(t, func() (passes bool, _ error) {
+	return keepTrying(t, func(time.Duration) (passes bool, _ error) {
 		users := c.move.Users()
 		closed := users.Tenants().ByID(c.move.id)
 		if closed.GetImport().GetAttempt() != c.attempt || c.move.state().GetWriter() != c.attempt {
@@ -248,10 +249,7 @@ func (c *tenantWriter) Trim(t *background.Task) error {
 		return nil
 	}
 	_, newest := c.Checkpoint()
-	err := background.AwaitErr(t, IngestTimeout, func(done func(error)) func() {
-		return c.move.Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Tenant: c.move.id, Revision: state.CopiedAt}, done)
-	})
-	if err != nil && !errors.Is(err, mvcc.ErrCompacted) {
+	if err := compact(t, c.move.Router, &placementpb.CompactRequest{Tenant: c.move.id, Revision: state.CopiedAt}); err != nil {
 		return err
 	}
 	if newest == state.CopiedAt {

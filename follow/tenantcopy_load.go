@@ -113,8 +113,9 @@ func (c *tenantWriter) prepare(t *background.Task, size sourceSize, unattended b
 		if unattended && c.jumps(closed, size.Revision) {
 			return jumped(size.Revision, closed.ImportCeiling)
 		}
-		keeps := c.keepsRevisions(closed)
-		if copied, _ := c.Checkpoint(); !keeps && copied > 0 && size.Revision <= closed.ImportCeiling {
+		copied, _ := c.Checkpoint()
+		keeps := copied <= 0 || closed.SourceRevisions // A complete copy without the source's mod revisions stays so.
+		if !keeps && size.Revision <= closed.ImportCeiling {
 			return nil
 		}
 		renumber = !keeps

@@ -5,14 +5,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -29,17 +27,8 @@ const (
 	loadPatience = time.Minute
 )
 
-var retries = tenancy.Retries{Pause: 10 * time.Millisecond, Patience: IngestTimeout}
-
 // errReload means that the copy can continue only from a new snapshot.
 var errReload = errors.New("the tenant must be loaded again")
-
-// unfitError says why a tenant cannot take its source until an operator acts.
-type unfitError string
-
-func (e unfitError) Error() string { return string(e) }
-
-func unfit(format string, args ...any) error { return unfitError(fmt.Sprintf(format, args...)) }
 
 // CopySequencer adds the requests that only the copy of a tenant makes.
 type CopySequencer interface {
@@ -62,45 +51,21 @@ type CopyNode struct {
 	// MinTTL is that to which the sequencer raises a shorter one.
 	MinTTL int64
 
-	mu sync.Mutex
-	// loads has the start of each load under way.
-	loads []*time.Time
+	// loading is the start of the last load, while that is under way.
+	loading atomic.Pointer[time.Time]
 }
 
 // State returns the access to a tenant's follow state.
 func (n *CopyNode) State(tenant uint64) *Cluster {
-	return NewCluster(ClusterConfig{Sequencer: ofTenant{n.Sequencer, tenant}, Router: n.Router, LowSpace: n.LowSpace})
-}
-
-// ofTenant directs the requests about following to a tenant's state.
-type ofTenant struct {
-	Sequencer
-	id uint64
-}
-
-func (o ofTenant) Follow(r *placementpb.FollowRequest, done func(*placementpb.FollowResult, error)) (withdraw func()) {
-	return o.Sequencer.Follow(&placementpb.FollowRequest{Tenant: o.id, Change: r.Change}, done)
-}
-
-// BeginLoad takes the turn for a download and its load, if one is free.
-func (n *CopyNode) BeginLoad(now time.Time) (end func(), ok bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if len(n.loads) > 0 && now.Sub(*n.loads[len(n.loads)-1]).Abs() < loadPatience {
-		return nil, false
-	}
-	n.loads = append(n.loads, &now)
-	return func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.loads = slices.DeleteFunc(n.loads, func(began *time.Time) bool { return began == &now })
-	}, true
+	c := NewCluster(ClusterConfig{Sequencer: n.Sequencer, Router: n.Router, LowSpace: n.LowSpace})
+	c.tenant = tenant
+	return c
 }
 
 // sourceSize describes a source. Bytes counts its live keys and their values.
 type sourceSize struct{ Revision, Keys, Bytes, Leases int64 }
 
-// CheckRoom returns an unfitError if a source is too large for a tenant, or its revision for the cluster.
+// CheckRoom returns errUnfit if a source is too large for a tenant, or its revision for the cluster.
 func (n *CopyNode) CheckRoom(tenant *placementpb.Tenant, s sourceSize) error {
 	if limit := int64(wire.MaxImportNumber - fixedHeadroom); s.Revision > limit {
 		return unfit("the source is at revision %d, and a tenant takes at most %d, so that no source uses up the cluster's revisions", s.Revision, limit)
@@ -121,12 +86,12 @@ func (n *CopyNode) CheckRoom(tenant *placementpb.Tenant, s sourceSize) error {
 	return err
 }
 
-// CheckEmpty returns an unfitError if a tenant has keys or leases that no import has written.
+// CheckEmpty returns errUnfit if a tenant has keys or leases that no import has written.
 func (n *CopyNode) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) error {
 	if tenant.Import.GetLoading() {
 		return nil
 	}
-	found, err := n.run(t, &mvcc.Request{Range: &pb.RangeRequest{Key: tenant.Prefix, RangeEnd: tenant.RangeEnd(), KeysOnly: true, Limit: 1}, Permit: placementpb.Unchecked})
+	found, err := run(t, n.Router, &mvcc.Request{Range: &pb.RangeRequest{Key: tenant.Prefix, RangeEnd: tenant.RangeEnd(), KeysOnly: true, Limit: 1}, Permit: placementpb.Unchecked})
 	if err != nil {
 		return err
 	}
@@ -135,10 +100,6 @@ func (n *CopyNode) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) er
 		return unfit("tenant %q is not empty (keys: %d, leases: %d); move into a new tenant", tenant.Name, keys, len(listed.LeaseIds))
 	}
 	return err
-}
-
-func (n *CopyNode) run(t *background.Task, req *mvcc.Request) (*mvcc.Result, error) {
-	return background.Await(t, IngestTimeout, func(done func(*mvcc.Result, error)) func() { return n.Router.Start(req, t.Group().Exec, done) })
 }
 
 // runAdmitted runs a request within the tenant's quota, and its share of the node.
@@ -165,7 +126,7 @@ func (n *CopyNode) runAdmitted(t *background.Task, tenant *placementpb.Tenant, r
 		return nil, err
 	}
 	sent = true
-	return n.run(t, req)
+	return run(t, n.Router, req)
 }
 
 func (n *CopyNode) listLeases(t *background.Task, tenant uint64) (*placementpb.FollowResult, error) {

@@ -33,7 +33,7 @@ var (
 	errNoMove          = refuse("the tenant follows no source; see `hawser tenant status`")
 	errTenantPromoting = refuse("a promotion is under way; see `hawser tenant status`")
 	// ErrShared halts a move, and refuses its start.
-	ErrShared = unfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
+	ErrShared = unfit("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
 		"log in there as a user of the one tenant to move")
 )
 
@@ -47,8 +47,6 @@ const sharedLostAdvice = "the tenant may have the only copy, mixed with keys of 
 func (g *move) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.id) }
 
 func (g *move) state() *placementpb.FollowState { return g.moves.State(g.id) }
-
-func isUnfit(err error) bool { return errors.As(err, new(unfitError)) }
 
 // start needs no check of the clients' access, because only the tenant's users reach the source.
 func (g tenantRules) start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*adminpb.FollowStatus, error) {
@@ -66,7 +64,7 @@ func (g tenantRules) start(t *background.Task, r *adminpb.StartFollowingRequest,
 	if forwards := c.before.State.ReadOnly() && c.before.State.Forward; err == nil && r.Forward && !forwards {
 		err = checkUnfenced(t, c.source)
 	}
-	if isUnfit(err) {
+	if errors.Is(err, errUnfit) {
 		return nil, refuse("%v", err)
 	} else if err != nil {
 		return nil, err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -15,7 +14,6 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -27,9 +25,8 @@ const followStatusTimeout = 2 * time.Second
 func (f *Frontend) followConfig() follow.Config {
 	return follow.Config{
 		Options: f.cfg.Follow, ClusterID: f.ClusterID, NodeID: f.NodeID, Cluster: f.Follow, Date: f.clock.Date, Logger: f.log,
-		Leads:       f.leads,
-		Changed:     f.changedBetween,
-		RaiseFloors: f.raiseCopiedFloors,
+		Leads:   f.leads,
+		Changed: f.changedBetween,
 		ClientURLs: func() (urls []string) {
 			for _, n := range f.Members.List().GetNodes() {
 				urls = append(urls, n.ClientUrls...)
@@ -37,15 +34,6 @@ func (f *Frontend) followConfig() follow.Config {
 			return urls
 		},
 		Users: func() *auth.State { return f.Auth.View().State },
-		Range: func(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-			res, err := background.Await(t, follow.IngestTimeout, func(done func(*mvcc.Result, error)) func() {
-				return f.Router.Start(&mvcc.Request{Range: r, Permit: placementpb.Unchecked}, t.Group().Exec, done)
-			})
-			if err != nil {
-				return nil, err
-			}
-			return res.Range, nil
-		},
 	}
 }
 

@@ -1,12 +1,7 @@
 package node
 
 import (
-	"errors"
-
-	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -27,14 +22,4 @@ func (s *session) highestFloor() int64 { return s.Floors.Floor(s.tenants(), nil,
 func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, tenancy.Floors) {
 	tenants := f.tenants()
 	return tenants, f.Floors.At(tenants, at.Compacted, at.Revision)
-}
-
-// raiseCopiedFloors implements follow.Config.RaiseFloors.
-func (f *Frontend) raiseCopiedFloors(t *background.Task, writer uint64, floors []*placementpb.Floor) error {
-	request := &placementpb.CompactRequest{Permit: placementpb.Unchecked, Writer: writer, Retention: &placementpb.RaiseFloors{Floors: floors}}
-	err := background.AwaitErr(t, follow.IngestTimeout, func(done func(error)) func() { return f.Router.StartCompact(request, done) })
-	if errors.Is(err, mvcc.ErrCompacted) { // nothing has risen
-		return nil
-	}
-	return err
 }

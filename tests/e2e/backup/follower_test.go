@@ -94,7 +94,7 @@ func (f *follower) enter(mode placementpb.FollowMode) {
 		if next.Ingests() {
 			f.writer, _, err = c.TakeOver(task, next)
 		} else {
-			_, err = c.Change(task, next)
+			_, err = c.Change(task, next, 0)
 		}
 		return err
 	})
@@ -103,7 +103,7 @@ func (f *follower) enter(mode placementpb.FollowMode) {
 func (f *follower) promote(bump int64) {
 	f.t.Helper()
 	f.change(placementpb.FollowMode_FOLLOW_MODE_NONE, func(task *background.Task, c *follow.Cluster, next *placementpb.FollowState) error {
-		_, err := c.Promote(task, next, bump)
+		_, err := c.Change(task, next, bump)
 		return err
 	})
 }

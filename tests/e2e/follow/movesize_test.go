@@ -57,7 +57,7 @@ func TestMoveInThatIsCompactedPastLoadsTheDifferences(t *testing.T) {
 	a.wantMoved(etcd.Client, a.promote())
 }
 
-// The changes exceed the spool's memory.
+// The changes exceed one batch of the spool.
 func TestMoveInOutlastsACompactionDuringItsLoad(t *testing.T) {
 	r, h := longMove(t), new(hooks)
 	etcd, a := r.etcd(processes.Options{}), r.arrival(1, h)
