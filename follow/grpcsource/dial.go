@@ -14,7 +14,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,7 +31,6 @@ import (
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/wire"
@@ -51,31 +49,28 @@ const (
 	clientLabel = "hawser-follower"
 )
 
-// Dial returns a connection that uses all endpoints in turn. It connects on first use and does not
-// log in. It presents the client certificate, so a request without a token may run as that user.
-// If the settings name a cluster, it leaves out the endpoints that lead to another.
-func Dial(s *adminpb.FollowSource, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
-	return dial(s, new(atomic.Bool), opts...)
+// endpoint is one address of a source.
+type endpoint struct {
+	settings *adminpb.FollowSource
+	// name is as the operator gave it, and address its host and port.
+	name, address string
+	secure        bool
 }
 
-// dial is Dial. It sets presented once the source has asked for the client certificate.
-func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
-	addresses, secure, err := parseEndpoints(s)
-	if err != nil {
-		return nil, err
-	}
-	transport := insecure.NewCredentials()
-	connectTimeout := plainConnectTimeout
-	if secure {
-		connectTimeout = secureConnectTimeout
+// dial returns a connection that connects on first use and does not log in. It presents the client certificate, so
+// a request without a token may run as that user, and sets presented once the source has asked for that. With
+// checked, it does not lead to another cluster than the settings name.
+func (e endpoint) dial(presented *atomic.Bool, checked bool, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+	s, transport, connectTimeout := e.settings, insecure.NewCredentials(), plainConnectTimeout
+	if e.secure {
 		cfg, err := tlsConfig(s, presented)
 		if err != nil {
 			return nil, err
 		}
-		transport = credentials.NewTLS(cfg)
+		transport, connectTimeout = credentials.NewTLS(cfg), secureConnectTimeout
 	}
-	if s.ClusterId != 0 {
-		transport = clusterCheck{transport, s, secure}
+	if checked && s.ClusterId != 0 {
+		transport = clusterCheck{transport, e}
 		opts = append(slices.Clip(opts), grpc.WithChainUnaryInterceptor(fromCluster(answeringCluster(s))))
 		if s.HostClusterId != 0 {
 			opts = append(opts, grpc.WithChainUnaryInterceptor(ofTenant(s.ClusterId)))
@@ -85,10 +80,10 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 	if s.SmallBuffers {
 		unread = smallBuffer
 	}
-	endpoints := manual.NewBuilderWithScheme("source")
-	endpoints.InitialState(resolver.State{Addresses: addresses})
-	return grpc.NewClient("source:///"+addresses[0].Addr, append([]grpc.DialOption{
-		grpc.WithResolvers(endpoints), grpc.WithTransportCredentials(transport),
+	fixed := manual.NewBuilderWithScheme("source")
+	fixed.InitialState(resolver.State{Addresses: []resolver.Address{{Addr: e.address, ServerName: e.address}}})
+	return grpc.NewClient("source:///"+e.address, append([]grpc.DialOption{
+		grpc.WithResolvers(fixed), grpc.WithTransportCredentials(transport),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
@@ -102,9 +97,9 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 }
 
 // proxyNote returns words for the error of a connection that is not established, if it leads through a proxy. gRPC's errors name none.
-func proxyNote(conn *grpc.ClientConn) string {
-	via, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: path.Base(conn.Target())}})
-	if via == nil || conn.GetState() == connectivity.Ready {
+func (m *member) proxyNote() string {
+	via, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: m.address}})
+	if via == nil || m.conn.GetState() == connectivity.Ready {
 		return ""
 	}
 	return fmt.Sprintf(" (https_proxy leads through %s; list the server in no_proxy to bypass it)", via.Host)
@@ -122,25 +117,17 @@ func (h header) GetRequestMetadata(context.Context, ...string) (map[string]strin
 
 func (header) RequireTransportSecurity() bool { return false }
 
-// DialAsFollower is Dial for calls under the follower's own user. It logs in when it has to.
-func DialAsFollower(s *adminpb.FollowSource, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
-	return dialAsFollower(s, new(atomic.Bool), opts...)
-}
-
-func dialAsFollower(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
-	if s.GetLogin() == "" && s.GetPassword() != "" {
-		return nil, errors.New("the source has a password but no user")
-	}
-	l := &login{name: s.GetLogin(), password: s.GetPassword()}
-	return dial(s, presented, append([]grpc.DialOption{grpc.WithChainUnaryInterceptor(l.unary), grpc.WithChainStreamInterceptor(l.stream)}, opts...)...)
+// dialAsFollower is dial for calls under the follower's own user. It logs in when it has to.
+func (e endpoint) dialAsFollower(presented *atomic.Bool, checked bool, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+	l := &login{name: e.settings.Login, password: e.settings.Password}
+	return e.dial(presented, checked, append([]grpc.DialOption{grpc.WithChainUnaryInterceptor(l.unary), grpc.WithChainStreamInterceptor(l.stream)}, opts...)...)
 }
 
 // clusterCheck asks an endpoint for its cluster before each connection to it is used. The answer to a
 // forwarded write would tell too late.
 type clusterCheck struct {
 	credentials.TransportCredentials
-	settings *adminpb.FollowSource
-	secure   bool
+	endpoint
 }
 
 func (c clusterCheck) Clone() credentials.TransportCredentials {
@@ -148,20 +135,14 @@ func (c clusterCheck) Clone() credentials.TransportCredentials {
 	return c
 }
 
-// ClientHandshake gets the endpoint's address as the authority.
-func (c clusterCheck) ClientHandshake(ctx context.Context, address string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	one := proto.CloneOf(c.settings)
-	endpoint := url.URL{Scheme: "http", Host: address}
-	if c.secure {
-		endpoint.Scheme = "https"
-	}
-	one.Endpoints, one.ClusterId = []string{endpoint.String()}, 0
-	conn, err := DialAsFollower(one)
+// ClientHandshake asks on a connection of its own.
+func (c clusterCheck) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	c.name = c.address
+	m, err := c.open()
 	if err != nil {
 		return nil, nil, err
 	}
-	defer conn.Close()
-	m := &member{endpoint: address, conn: conn}
+	defer m.conn.Close()
 	header, err := m.current(asFollower(ctx))
 	if err == nil && header.GetClusterId() != answeringCluster(c.settings) {
 		err = wrongCluster(header.GetClusterId(), answeringCluster(c.settings))
@@ -169,7 +150,7 @@ func (c clusterCheck) ClientHandshake(ctx context.Context, address string, raw n
 	if err != nil {
 		return nil, nil, m.explain(err)
 	}
-	return c.TransportCredentials.ClientHandshake(ctx, address, raw)
+	return c.TransportCredentials.ClientHandshake(ctx, authority, raw)
 }
 
 // fromCluster rejects the responses of another cluster. A load balancer can lead to one although
@@ -186,32 +167,33 @@ func fromCluster(id uint64) grpc.UnaryClientInterceptor {
 	}
 }
 
-// parseEndpoints does not quote a bad endpoint, which may hold a password.
-func parseEndpoints(s *adminpb.FollowSource) (addresses []resolver.Address, secure bool, err error) {
+// endpointsOf checks the settings. It does not quote a bad endpoint, which may hold a password.
+func endpointsOf(s *adminpb.FollowSource) (all []endpoint, _ error) {
 	if n := len(s.GetEndpoints()); n == 0 || n > maxEndpoints {
-		return nil, false, fmt.Errorf("the source needs 1 to %d endpoints", maxEndpoints)
+		return nil, fmt.Errorf("the source needs 1 to %d endpoints", maxEndpoints)
 	}
 	hasTLS := len(s.CaPem)+len(s.CertPem)+len(s.KeyPem) > 0 || s.InsecureSkipVerify
-	for i, endpoint := range s.Endpoints {
-		if !strings.Contains(endpoint, "://") {
-			endpoint = "//" + endpoint
+	for i, name := range s.Endpoints {
+		text := name
+		if !strings.Contains(text, "://") {
+			text = "//" + text
 		}
-		u, err := url.Parse(strings.TrimSuffix(endpoint, "/"))
+		u, err := url.Parse(strings.TrimSuffix(text, "/"))
 		if err != nil || !isHostAndPort(u) {
-			return nil, false, fmt.Errorf("endpoint %d of the source is not http://HOST:PORT, https://HOST:PORT or HOST:PORT", i+1)
+			return nil, fmt.Errorf("endpoint %d of the source is not http://HOST:PORT, https://HOST:PORT or HOST:PORT", i+1)
 		}
-		usesTLS := u.Scheme == "https" || u.Scheme == "" && hasTLS
-		if i > 0 && usesTLS != secure {
-			return nil, false, errors.New("the endpoints of the source must all use TLS, or none of them")
+		all = append(all, endpoint{s, name, net.JoinHostPort(u.Hostname(), u.Port()), u.Scheme == "https" || u.Scheme == "" && hasTLS})
+		if all[i].secure != all[0].secure {
+			return nil, errors.New("the endpoints of the source must all use TLS, or none of them")
 		}
-		secure = usesTLS
-		address := net.JoinHostPort(u.Hostname(), u.Port())
-		addresses = append(addresses, resolver.Address{Addr: address, ServerName: address})
 	}
-	if hasTLS && !secure {
-		return nil, false, errors.New("the source has TLS settings, but its endpoints begin with http://")
+	switch {
+	case hasTLS && !all[0].secure:
+		return nil, errors.New("the source has TLS settings, but its endpoints begin with http://")
+	case s.Login == "" && s.Password != "":
+		return nil, errors.New("the source has a password but no user")
 	}
-	return addresses, secure, nil
+	return all, nil
 }
 
 func isHostAndPort(u *url.URL) bool {

@@ -38,9 +38,9 @@ func TestBadSettingsAreRejectedWithoutQuotingThem(t *testing.T) {
 			t.Errorf("case %d: %v", i, err)
 		}
 	}
-	addresses, secure, err := parseEndpoints(&adminpb.FollowSource{Endpoints: []string{"[::1]:1", "https://localhost:2/"}, InsecureSkipVerify: true})
-	if err != nil || !secure || addresses[0].Addr != "[::1]:1" || addresses[1].Addr != "localhost:2" {
-		t.Errorf("got %v, %v, %v", addresses, secure, err)
+	all, err := endpointsOf(&adminpb.FollowSource{Endpoints: []string{"[::1]:1", "https://localhost:2/"}, InsecureSkipVerify: true})
+	if err != nil || !all[0].secure || !all[1].secure || all[0].address != "[::1]:1" || all[1].address != "localhost:2" {
+		t.Errorf("got %v, %v", all, err)
 	}
 }
 

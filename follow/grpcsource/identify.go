@@ -34,7 +34,7 @@ func (s *source) Identify(t *background.Task) (standby.SourceIdentity, error) {
 	for _, m := range s.members {
 		go func() {
 			id, err := call(t, m, identifyTimeout, func(ctx context.Context) (standby.SourceIdentity, error) {
-				needsHandshake := s.secure && m.conn.GetState() != connectivity.Ready
+				needsHandshake := m.secure && m.conn.GetState() != connectivity.Ready
 				id, err := m.identify(ctx)
 				if needsHandshake && ctx.Err() != nil {
 					connecting.Store(true)

@@ -1,17 +1,19 @@
 package grpcsource
 
 import (
+	"sync/atomic"
+
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// DialMembers returns the connections for forwarding: those of Dial and DialAsFollower, for each
-// endpoint on its own.
+// DialMembers returns the connections for forwarding: for each endpoint, one without a login and one under
+// the follower's own user.
 func DialMembers(settings *adminpb.FollowSource) (members []standby.Member, closeAll func(), err error) {
-	if _, _, err := parseEndpoints(settings); err != nil {
+	endpoints, err := endpointsOf(settings)
+	if err != nil {
 		return nil, nil, err
 	}
 	var opts []grpc.DialOption
@@ -24,11 +26,9 @@ func DialMembers(settings *adminpb.FollowSource) (members []standby.Member, clos
 			_ = conn.Close() // It fails only if it is closed already.
 		}
 	}
-	for _, endpoint := range settings.Endpoints {
-		one := proto.CloneOf(settings)
-		one.Endpoints = []string{endpoint}
-		for _, dial := range []func(*adminpb.FollowSource, ...grpc.DialOption) (*grpc.ClientConn, error){Dial, DialAsFollower} {
-			conn, err := dial(one, opts...)
+	for _, e := range endpoints {
+		for _, dial := range []func(*atomic.Bool, bool, ...grpc.DialOption) (*grpc.ClientConn, error){e.dial, e.dialAsFollower} {
+			conn, err := dial(new(atomic.Bool), true, opts...)
 			if err != nil {
 				closeAll()
 				return nil, nil, err

@@ -18,7 +18,6 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // maxMetricsBytes bounds a page of metrics. etcd's has about 200 KB.
@@ -29,16 +28,12 @@ const maxRescrapes = 16
 
 // sampleMetrics reads the metrics at one endpoint of the source. Unless watch is 0, it fills in those of clients, for
 // which it repeats the sample until that time has passed or a client has called.
-func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint int, watch time.Duration) (*follow.SourceMetrics, error) {
-	addresses, secure, err := parseEndpoints(settings)
-	if err != nil {
-		return nil, err
-	}
-	page, transport := url.URL{Scheme: "http", Host: addresses[endpoint].Addr, Path: "/metrics"}, new(http.Transport)
+func (e endpoint) sampleMetrics(ctx context.Context, watch time.Duration) (_ *follow.SourceMetrics, err error) {
+	page, transport := url.URL{Scheme: "http", Host: e.address, Path: "/metrics"}, new(http.Transport)
 	defer transport.CloseIdleConnections()
-	if secure {
+	if e.secure {
 		page.Scheme = "https"
-		if transport.TLSClientConfig, err = tlsConfig(settings, new(atomic.Bool)); err != nil {
+		if transport.TLSClientConfig, err = tlsConfig(e.settings, new(atomic.Bool)); err != nil {
 			return nil, err
 		}
 	}

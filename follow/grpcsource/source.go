@@ -42,16 +42,12 @@ type source struct {
 	*member
 	hawser bool
 	// expected is the cluster to look for, or 0 for any.
-	expected         uint64
-	skipVersionCheck bool
-	smallBuffers     bool
-	previousValues   bool
-	secure           bool
+	expected uint64
 }
 
 // member is the connection to one endpoint.
 type member struct {
-	endpoint  string
+	endpoint
 	conn      *grpc.ClientConn
 	clusterID atomic.Uint64
 	// tenant is the cluster ID of the follower's tenant, or 0.
@@ -72,21 +68,27 @@ func Open(settings *adminpb.FollowSource) (follow.Source, error) {
 }
 
 func open(settings *adminpb.FollowSource) (*source, error) {
-	_, secure, err := parseEndpoints(settings)
+	endpoints, err := endpointsOf(proto.CloneOf(settings))
 	if err != nil {
 		return nil, err
 	}
-	s := &source{secure: secure, expected: settings.ClusterId, skipVersionCheck: settings.SkipVersionCheck, previousValues: settings.PreviousValues, smallBuffers: settings.SmallBuffers}
-	for _, endpoint := range settings.Endpoints {
-		one, m := proto.CloneOf(settings), &member{endpoint: endpoint}
-		one.Endpoints, one.ClusterId = []string{endpoint}, 0 // Identify checks the cluster.
-		if m.conn, err = dialAsFollower(one, &m.presented, grpc.WithChainUnaryInterceptor(m.intercept, m.withinTenant)); err != nil {
+	s := &source{expected: settings.ClusterId}
+	for _, e := range endpoints {
+		m, err := e.open()
+		if err != nil {
 			s.Close()
 			return nil, err
 		}
 		s.members = append(s.members, m)
 	}
 	return s, nil
+}
+
+// open returns the member at an endpoint. It does not connect yet, and leaves the check of the cluster to the caller.
+func (e endpoint) open() (_ *member, err error) {
+	m := &member{endpoint: e}
+	m.conn, err = e.dialAsFollower(&m.presented, false, grpc.WithChainUnaryInterceptor(m.intercept, m.withinTenant))
+	return m, err
 }
 
 func (s *source) Close() {
@@ -136,20 +138,20 @@ func (m *member) explain(err error) error {
 	case err == nil:
 		return nil
 	case !ok:
-		return fmt.Errorf("%s: %w", m.endpoint, err)
+		return fmt.Errorf("%s: %w", m.name, err)
 	case message == rpctypes.ErrCompacted.Error():
-		return fmt.Errorf("%s: %w", m.endpoint, mvcc.ErrCompacted)
+		return fmt.Errorf("%s: %w", m.name, mvcc.ErrCompacted)
 	case needsLogin(err), message == rpctypes.ErrAuthFailed.Error(), message == rpctypes.ErrUserNotFound.Error(),
 		strings.HasSuffix(message, "permission denied") && s.Code() != codes.Unavailable:
-		return fmt.Errorf("%w (%s: %s)", follow.ErrDenied, m.endpoint, message)
+		return fmt.Errorf("%w (%s: %s)", follow.ErrDenied, m.name, message)
 	case errors.Is(err, standby.ErrHasTenants):
 		return follow.ErrShared
 	case s.Code() == codes.DeadlineExceeded:
-		return fmt.Errorf("%s: no answer in time%s", m.endpoint, proxyNote(m.conn))
+		return fmt.Errorf("%s: no answer in time%s", m.name, m.proxyNote())
 	case s.Code() == codes.Unavailable:
-		return fmt.Errorf("%s: %s%s", m.endpoint, message, proxyNote(m.conn))
+		return fmt.Errorf("%s: %s%s", m.name, message, m.proxyNote())
 	default:
-		return fmt.Errorf("%s: %s", m.endpoint, message)
+		return fmt.Errorf("%s: %s", m.name, message)
 	}
 }
 
@@ -204,10 +206,8 @@ func (s *source) Marks(t *background.Task) (follow.Marks, error) {
 }
 
 func (s *source) Size(t *background.Task) (follow.Size, error) {
-	return call(t, s.member, callTimeout, func(ctx context.Context) (follow.Size, error) {
-		st, err := pb.NewMaintenanceClient(s.conn).Status(ctx, &pb.StatusRequest{})
-		return follow.Size{Revision: st.GetHeader().GetRevision(), FileBytes: st.GetDbSize(), UsedBytes: st.GetDbSizeInUse()}, err
-	})
+	st, err := send(t, s.member, callTimeout, pb.NewMaintenanceClient(s.conn).Status, &pb.StatusRequest{})
+	return follow.Size{Revision: st.GetHeader().GetRevision(), FileBytes: st.GetDbSize(), UsedBytes: st.GetDbSizeInUse()}, err
 }
 
 func (s *source) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
@@ -247,7 +247,7 @@ func (s *source) Snapshot(t *background.Task, opts follow.LoadOptions) (*follow.
 	if err != nil {
 		return nil, s.explain(err)
 	}
-	opts.SkipVersionCheck = s.skipVersionCheck
+	opts.SkipVersionCheck = s.settings.SkipVersionCheck
 	snapshot, err := follow.Receive(ctx, unlessIdle(stream.Recv, cancel, snapshotStartTimeout, bulkTimeout), opts)
 	if err != nil {
 		return nil, s.explain(err)

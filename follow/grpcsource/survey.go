@@ -58,7 +58,7 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster follow.P
 			s.member, s.expected, facts.SourceIdentity = m, ids[i].ClusterID, ids[i]
 		}
 		if !e.Proxy && !m.isTenant() { // The metrics of a tenant's cluster count its neighbours too.
-			asking.Go(func() { e.Metrics, e.MetricsErr = sampleMetrics(t.Context(), settings, i, watch) })
+			asking.Go(func() { e.Metrics, e.MetricsErr = m.sampleMetrics(t.Context(), watch) })
 		}
 	}
 	if s.member == nil {
@@ -70,7 +70,7 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster follow.P
 }
 
 func (m *member) describe(t *background.Task) (id standby.SourceIdentity, e follow.PreflightEndpoint) {
-	e.Address = m.endpoint
+	e.Address = m.name
 	e.MemberID, e.Err = call(t, m, identifyTimeout, func(ctx context.Context) (_ uint64, err error) {
 		if id, err = m.identify(ctx); err != nil {
 			return 0, err

@@ -82,21 +82,21 @@ func (s *source) watch(t *background.Task, request *pb.WatchCreateRequest, takes
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(asFollower(t.Context()))
-	if s.smallBuffers { // The events are for a tenant.
+	if s.settings.SmallBuffers { // The events are for a tenant.
 		ctx = metadata.AppendToOutgoingContext(ctx, standby.UnsharedHeader, "1")
 	}
-	if s.previousValues && !s.hawser {
+	if s.settings.PreviousValues && !s.hawser {
 		s.markRelay(ctx)
 	}
 	// etcd takes quadratic time to cut a large revision into fragments.
-	request.Fragment, request.PrevKv = s.hawser, s.previousValues
+	request.Fragment, request.PrevKv = s.hawser, s.settings.PreviousValues
 	watch, err := s.openWatch(ctx, request, grpc.ForceCodecV2(rawCodec{}))
 	if err != nil {
 		cancel()
 		return nil, s.explain(err)
 	}
 	w := &stream{member: s.member, takesProgress: takesProgress, watch: watch, queue: newQueue(), cancel: cancel, progress: make(chan struct{}, 1)}
-	if s.smallBuffers {
+	if s.settings.SmallBuffers {
 		w.queue.limit = smallBuffer
 	}
 	go func() { w.queue.fail(s.explain(w.receive(ctx))) }()
