@@ -16,15 +16,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// standbyModes lacks FOLLOW_MODE_NONE, which is Primary.
-var standbyModes = map[placementpb.FollowMode]standby.Mode{
-	placementpb.FollowMode_FOLLOW_MODE_LOADING:   standby.Loading,
-	placementpb.FollowMode_FOLLOW_MODE_FOLLOWING: standby.Following,
-	placementpb.FollowMode_FOLLOW_MODE_PROMOTING: standby.Promoting,
-	placementpb.FollowMode_FOLLOW_MODE_STOPPED:   standby.Stopped,
-	placementpb.FollowMode_FOLLOW_MODE_FENCED:    standby.Fenced,
-}
-
 // standbyGate keeps a frontend's gate in the state of its cluster.
 type standbyGate struct {
 	*standby.Gate
@@ -49,7 +40,7 @@ func (g standbyGate) fenced() bool { return g.State().Mode != standby.Primary }
 
 // standbyStateOf returns the state of a gate that forwards nothing. state may be nil.
 func standbyStateOf(state *placementpb.FollowState) standby.State {
-	next := standby.State{Mode: standbyModes[state.GetMode()], Epoch: max(state.PlaceholdersTo(), state.GetBumpedTo()), LoadedTo: state.PlaceholdersTo()}
+	next := standby.State{Mode: state.GetMode(), Epoch: max(state.PlaceholdersTo(), state.GetBumpedTo()), LoadedTo: state.PlaceholdersTo()}
 	if state.GetIncompleteUntil() != 0 {
 		next.Mode = standby.Loading
 	}

@@ -17,25 +17,27 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // Mode is a cluster's part in following.
-type Mode uint8
+type Mode = placementpb.FollowMode
 
 // The modes.
 const (
 	// Primary accepts writes itself.
-	Primary Mode = iota
+	Primary = placementpb.FollowMode_FOLLOW_MODE_NONE
 	// Loading has an incomplete copy, and serves nothing.
-	Loading
+	Loading = placementpb.FollowMode_FOLLOW_MODE_LOADING
 	// Following has a complete copy, which may be behind.
-	Following
+	Following = placementpb.FollowMode_FOLLOW_MODE_FOLLOWING
 	// Stopped has a complete copy, which no longer advances.
-	Stopped
+	Stopped = placementpb.FollowMode_FOLLOW_MODE_STOPPED
 	// Promoting holds requests until it is known which cluster accepts writes.
-	Promoting
+	Promoting = placementpb.FollowMode_FOLLOW_MODE_PROMOTING
 	// Fenced has handed its writes over to a follower.
-	Fenced
+	Fenced = placementpb.FollowMode_FOLLOW_MODE_FENCED
 )
 
 // State is what a gate decides by.
@@ -68,7 +70,7 @@ var (
 )
 
 // rejection is the error of a mode for requests that it does not serve.
-func (m Mode) rejection() error {
+func rejection(m Mode) error {
 	switch m {
 	case Loading:
 		return ErrLoading
@@ -193,7 +195,7 @@ func (g *Gate) Set(s State) {
 		}
 		var cause error
 		if !served {
-			cause = s.Mode.rejection()
+			cause = rejection(s.Mode)
 		}
 		streams.end(cmp.Or(cause, ErrGap))
 		return newLifetime(cause)
@@ -235,7 +237,7 @@ func (g *Gate) Ready(ctx context.Context) error {
 	for {
 		switch p := g.current.Load(); {
 		case p.Mode == Loading, p.Mode == Stopped, p.Mode == Fenced:
-			return p.Mode.rejection()
+			return rejection(p.Mode)
 		case p.Mode != Following || p.Source == nil:
 			return nil
 		default:

@@ -103,7 +103,7 @@ func (g *Gate) do(ctx context.Context, k kind, reserve Reserve, attempt Attempt)
 			rejectedSince = time.Time{}
 			continue
 		case confirmed:
-			return p.Mode.rejection()
+			return rejection(p.Mode)
 		default: // the client may know of a newer state than this server does
 			g.confirm(ctx)
 			confirmed = true
