@@ -68,7 +68,7 @@ func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error)
 	all := &placementpb.AuthSnapshot{}
 	last := auth.FirstRevision
 	nextID := func() uint64 { last++; return last }
-	var dropped, renamed examples
+	var dropped, renamed []string
 	// roles is indexed by the names that etcd had.
 	roles := map[string]*placementpb.AuthHeldRole{rootRole: {Name: rootRole}}
 	// tenants has the id of the tenant that a role stands for. Without authentication it is only a role.
@@ -90,7 +90,7 @@ func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error)
 		all.Roles = append(all.Roles, &placementpb.AuthRole{Id: id, Name: name})
 		for _, p := range r.KeyPermission {
 			if !coversKeys(p) {
-				dropped.add("%.40q to %.40q in role %.40q", p.Key, p.RangeEnd, r.Name)
+				dropped = append(dropped, fmt.Sprintf("%.40q to %.40q in role %.40q", p.Key, p.RangeEnd, r.Name))
 				continue
 			}
 			// Both servers store an unknown type, and it allows nothing.
@@ -124,8 +124,8 @@ func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error)
 		return nil, nil, fmt.Errorf("%w: %w", etcdfile.ErrDamaged, err)
 	}
 	return state, slices.Concat(
-		dropped.warning("Permissions that cover no key, and allowed nothing in etcd, were dropped"),
-		renamed.warning("Users and roles whose names are not UTF-8 were renamed"),
+		warning("Permissions that cover no key, and allowed nothing in etcd, were dropped", dropped),
+		warning("Users and roles whose names are not UTF-8 were renamed", renamed),
 	), nil
 }
 
@@ -137,7 +137,7 @@ func coversKeys(p *authpb.Permission) bool {
 
 // validNames returns distinct UTF-8 names for all users or all roles. Other names, which etcd
 // accepts up to 3.6, are escaped.
-func validNames[T interface{ GetName() []byte }](all []T, renamed *examples) []string {
+func validNames[T interface{ GetName() []byte }](all []T, renamed *[]string) []string {
 	names, taken := make([]string, len(all)), make(map[string]bool, len(all))
 	for i, one := range all {
 		names[i] = string(one.GetName())
@@ -153,7 +153,7 @@ func validNames[T interface{ GetName() []byte }](all []T, renamed *examples) []s
 			name += "_"
 		}
 		names[i], taken[name] = name, true
-		renamed.add("%.40q to %.120q", old, name)
+		*renamed = append(*renamed, fmt.Sprintf("%.40q to %.120q", old, name))
 	}
 	return names
 }

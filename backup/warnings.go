@@ -2,40 +2,18 @@ package backup
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 const maxExamples = 5
 
-// examples counts the occurrences of one finding and keeps the first few.
-type examples struct {
-	first []string
-	count int
-}
-
-func (e *examples) add(format string, args ...any) {
-	if e.count++; e.count <= maxExamples {
-		e.first = append(e.first, fmt.Sprintf(format, args...))
-	}
-}
-
-// String lists the examples.
-func (e *examples) String() string {
-	list := strings.Join(e.first, ", ")
-	if e.count > maxExamples {
-		list += fmt.Sprintf(" and %d more", e.count-maxExamples)
-	}
-	return list
-}
-
-// warning returns one sentence, or none if nothing was found.
-func (e *examples) warning(finding string) []string {
-	if e.count == 0 {
+// warning returns one sentence with the first few occurrences of a finding, or none if there are none.
+func warning(finding string, occurrences []string) []string {
+	if len(occurrences) == 0 {
 		return nil
 	}
-	return []string{finding + ": " + e.String() + "."}
+	return []string{finding + ": " + risk.Few(occurrences, maxExamples) + "."}
 }
 
 // checkAlarms refuses data for which etcd had CORRUPT alarms, unless that is accepted. A restored etcd
@@ -44,11 +22,11 @@ func checkAlarms(members []uint64, accepted bool) error {
 	if len(members) == 0 {
 		return nil
 	}
-	var ids examples
+	var ids []string
 	for _, id := range members {
-		ids.add("%x", id)
+		ids = append(ids, fmt.Sprintf("%x", id))
 	}
 	return risk.Check(risk.New(risk.AllowCorruptData, accepted,
 		"etcd had a CORRUPT alarm for the members %v, so the data may be wrong, or a promotion has fenced it and it is outdated; "+
-			"use the promoted cluster or a snapshot from before the alarm", &ids))
+			"use the promoted cluster or a snapshot from before the alarm", risk.Few(ids, maxExamples)))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -71,10 +72,10 @@ func (r *report) checkPolicies() {
 		}
 	}
 	if len(prefixes) > 0 {
-		r.add(warning, "quotas", "the source's quotas for these prefixes are missing or different here: "+list(prefixes), `Copy them with "hawser quota set".`)
+		r.add(warning, "quotas", "the source's quotas for these prefixes are missing or different here: "+risk.Few(prefixes, shownNames), `Copy them with "hawser quota set".`)
 	}
 	if len(users) > 0 {
-		r.add(warning, "limits", "the source's limits for these users are missing or different here: "+list(users), `Copy them with "hawser limit set".`)
+		r.add(warning, "limits", "the source's limits for these users are missing or different here: "+risk.Few(users, shownNames), `Copy them with "hawser limit set".`)
 	}
 }
 

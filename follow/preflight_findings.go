@@ -16,6 +16,9 @@ const (
 	failure = adminpb.FollowFinding_SEVERITY_ERROR
 )
 
+// shownNames bounds the prefixes or users that a finding names.
+const shownNames = 8
+
 // report collects the findings about some facts.
 type report struct {
 	Facts
@@ -84,15 +87,6 @@ func (r *report) checkRefusal() {
 	if r.Refusal != nil && len(risks) == 0 {
 		r.add(failure, "refused", r.Refusal.Error(), "")
 	}
-}
-
-// list joins the first few items.
-func list(items []string) string {
-	const shown = 8
-	if len(items) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(items[:shown], ", "), len(items)-shown)
-	}
-	return strings.Join(items, ", ")
 }
 
 func (r *report) checkState() {

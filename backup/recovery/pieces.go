@@ -54,13 +54,8 @@ func (all pieces) index(key []byte) int {
 // at returns the piece that contains key.
 func (all pieces) at(key []byte) *piece { return all[all.index(key)] }
 
-// of returns the pieces of a descriptor that was given to cutAt.
-func (all pieces) of(d *rangepb.RangeDescriptor) pieces {
-	if len(d.End) == 0 {
-		return all[all.index(d.Start):]
-	}
-	return all[all.index(d.Start):all.index(d.End)]
-}
+// of returns the pieces of a range.
+func (all pieces) of(d *rangepb.RangeDescriptor) pieces { return all.over(d.Span()) }
 
 // over returns the pieces that overlap a span.
 func (all pieces) over(span rangepb.Span) pieces {

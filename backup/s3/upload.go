@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 )
@@ -73,8 +74,8 @@ type upload struct {
 	sent  int64
 	// tail is the end of the parts.
 	tail []byte
-	// result is nil unless a part is being sent.
-	result chan error
+	// sender sends the last part.
+	sender errgroup.Group
 	// err is the first failure.
 	err error
 }
@@ -94,16 +95,9 @@ func (u *upload) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (u *upload) wait() (err error) {
-	if u.result != nil {
-		err, u.result = <-u.result, nil
-	}
-	return err
-}
-
 func (u *upload) sendPart() error {
 	s := u.session.store
-	if err := u.wait(); err != nil {
+	if err := u.sender.Wait(); err != nil {
 		return err
 	} else if len(u.parts) == maxParts {
 		return fmt.Errorf("%s is too large for %d parts; raise AWS_S3_PART_SIZE", u.name, maxParts)
@@ -115,10 +109,11 @@ func (u *upload) sendPart() error {
 	}
 	u.tail, u.sent = u.lastBytes(), u.sent+int64(len(u.filling))
 	u.filling, u.sending = u.sending[:0], u.filling
-	u.parts, u.result = append(u.parts, types.CompletedPart{PartNumber: new(int32(len(u.parts) + 1))}), make(chan error, 1)
-	go func(part *types.CompletedPart, content []byte, result chan<- error) {
+	u.parts = append(u.parts, types.CompletedPart{PartNumber: new(int32(len(u.parts) + 1))})
+	part, content := &u.parts[len(u.parts)-1], u.sending
+	u.sender.Go(func() error {
 		digest := contentMD5(content)
-		result <- s.retry("write", u.name, func(ctx context.Context) error {
+		return s.retry("write", u.name, func(ctx context.Context) error {
 			out, err := s.client.UploadPart(ctx, &s3.UploadPartInput{
 				Bucket: &s.bucket, Key: s.key(u.name), UploadId: &u.id, PartNumber: part.PartNumber, Body: bytes.NewReader(content), ContentMD5: digest,
 			})
@@ -131,7 +126,7 @@ func (u *upload) sendPart() error {
 			}
 			return err
 		})
-	}(&u.parts[len(u.parts)-1], u.sending, u.result)
+	})
 	return nil
 }
 
@@ -174,7 +169,7 @@ func (u *upload) Commit(name string) error {
 	}
 	if u.err == nil && u.id != "" {
 		if u.err = u.sendPart(); u.err == nil {
-			u.err = u.wait()
+			u.err = u.sender.Wait()
 		}
 	}
 	if u.err != nil {
@@ -222,7 +217,7 @@ func (u *upload) checkStored(refusal error) error {
 }
 
 func (u *upload) Discard() {
-	_ = u.wait() // A part that arrives after the abort would stay.
+	_ = u.sender.Wait() // A part that arrives after the abort would stay.
 	if u.id != "" {
 		u.session.abort(u.multipart)
 	}

@@ -49,6 +49,14 @@ func Amount[N int | int64 | uint32 | uint64](n N, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
+// Few joins up to n items, and counts the rest.
+func Few(items []string, n int) string {
+	if len(items) > n {
+		return fmt.Sprintf("%s and %d more", strings.Join(items[:n], ", "), len(items)-n)
+	}
+	return strings.Join(items, ", ")
+}
+
 // Check returns a refusal of the risks that are not accepted, or nil if there are none.
 func Check(risks ...Risk) error {
 	refused := slices.DeleteFunc(slices.Clone(risks), func(r Risk) bool { return r.Accepted })
