@@ -34,23 +34,21 @@ func newClusterCopy(s *session, w *Writer) target {
 }
 
 func (c *clusterCopy) load(t *background.Task) (witnessed bool, err error) {
-	if witnessed, err = c.prepare(t, c.compareKeys, c.loadSnapshot); err != nil {
+	if witnessed, err = c.prepare(t, c.loadSnapshot); err != nil {
 		return false, err
 	}
 	return c.replayBacklog(t, witnessed, c.replay)
 }
 
-func (c *clusterCopy) compareKeys(t *background.Task) error {
-	_, err := c.compareAll(t, func(page) error { return nil })
-	return err
-}
+// pacer never rests, because a follower has no writes of its own to give way to.
+func (*clusterCopy) pacer(*background.Task) func() { return func() {} }
 
 // loadSnapshot brings the keys and the users to those of a snapshot.
 func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 	if err := c.holdForLoad(t); err != nil {
 		return err
 	}
-	return c.loadWith(t, c.progress.setLoad, func(snapshot *Snapshot, opts LoadOptions) error {
+	return c.loadWith(t, func(snapshot *Snapshot, opts LoadOptions) error {
 		if err := c.beginWriting(t); err != nil {
 			return err
 		}
@@ -72,7 +70,7 @@ func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 
 // replay takes a backlog from a snapshot. Users come before keys, so that the data is never less protected than at the source.
 func (c *clusterCopy) replay(t *background.Task) error {
-	return c.replaySnapshot(t, func() {}, func(snapshot *Snapshot) error {
+	return c.replaySnapshot(t, func(snapshot *Snapshot) error {
 		if _, err := c.replaceUsers(t, snapshot.Auth); err != nil {
 			return err
 		}

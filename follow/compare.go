@@ -40,10 +40,13 @@ type page struct {
 	next []byte
 }
 
+// anyPage is the visitor that checks nothing more.
+func anyPage(page) error { return nil }
+
 // compareAll compares every key, each page at the revision that is applied by then. It thus needs no
 // revision to stay uncompacted for long. It passes each page that has no difference to visit.
 func (s *session) compareAll(t *background.Task, visit func(page) error) (keys int64, err error) {
-	maxKeys := cmp.Or(s.PageKeys, defaultPageKeys)
+	maxKeys, rest := cmp.Or(s.PageKeys, defaultPageKeys), s.target.pacer(t)
 	start, limit, attempts := firstKey, min(sampleKeys, maxKeys), 0
 	for start != nil {
 		s.comparedKeys.Store(keys)
@@ -58,6 +61,7 @@ func (s *session) compareAll(t *background.Task, visit func(page) error) (keys i
 		if err := visit(p); err != nil {
 			return 0, err
 		}
+		rest()
 		n, size := int64(len(p.ours)), 0
 		for _, kv := range p.ours {
 			size += len(kv.Key) + len(kv.Value)
@@ -148,11 +152,11 @@ func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) error {
 
 // checkSample compares the number of keys and the first few. A restored source can have the same
 // cluster ID, and can have passed the copy's revision again.
-func (s *session) checkSample(t *background.Task, revision int64, compareAll func(*background.Task) error) error {
+func (s *session) checkSample(t *background.Task, revision int64) error {
 	// A count takes time that grows with the store. While requests are held, it adds little to the
 	// comparison of all keys, if that is recent.
 	if p := s.record.Promotion; p.GetStep() != stepSwitching || s.date(t).Sub(time.UnixMilli(p.HeldUnixMs)).Abs() > catchUpTimeout {
-		if err := s.checkCount(t, revision, compareAll); err != nil {
+		if err := s.checkCount(t, revision); err != nil {
 			return err
 		}
 	}
@@ -162,12 +166,13 @@ func (s *session) checkSample(t *background.Task, revision int64, compareAll fun
 
 // checkCount compares the number of keys. A count is derived state on either side, so only the keys
 // themselves can confirm a difference and halt the follower.
-func (s *session) checkCount(t *background.Task, revision int64, compareAll func(*background.Task) error) error {
+func (s *session) checkCount(t *background.Task, revision int64) error {
 	ours, theirs, err := s.readBoth(t, &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true, Revision: revision})
 	if err != nil || ours.Count == theirs.Count {
 		return err
 	}
-	return otherHistory(compareAll(t))
+	_, err = s.compareAll(t, anyPage)
+	return otherHistory(err)
 }
 
 // checkEvent compares the last event of an applied revision with the copy.

@@ -30,19 +30,19 @@ func (c countedKeys) Range(_ *background.Task, r *pb.RangeRequest) (*pb.RangeRes
 func TestOnlyKeysConfirmADifferentCount(t *testing.T) {
 	ours := countedKeys{keys: []string{"a"}, count: 1}
 	s := &session{Config: new(Config)}
-	compareAll := newClusterCopy(s, &Writer{}).(*clusterCopy).compareKeys
+	s.target = newClusterCopy(s, &Writer{})
 	s.read = ours.Range
 	background.Run(t.Context(), func(task *background.Task) {
 		s.source = countedKeys{keys: []string{"a"}, count: 2}
-		if err := s.checkCount(task, 0, compareAll); err != nil {
+		if err := s.checkCount(task, 0); err != nil {
 			t.Errorf("a wrong count halted the follower: %v", err)
 		}
 		s.source = countedKeys{keys: []string{"a"}, count: 0}
-		if err := s.checkCount(task, 0, compareAll); err == nil || !strings.Contains(err.Error(), "a list omitted") {
+		if err := s.checkCount(task, 0); err == nil || !strings.Contains(err.Error(), "a list omitted") {
 			t.Errorf("a hidden key gave %v", err)
 		}
 		s.source = countedKeys{keys: []string{"a", "b"}, count: 2}
-		if err := s.checkCount(task, 0, compareAll); err == nil || !strings.Contains(err.Error(), "restored or replaced") {
+		if err := s.checkCount(task, 0); err == nil || !strings.Contains(err.Error(), "restored or replaced") {
 			t.Errorf("a missing key gave %v", err)
 		}
 	})

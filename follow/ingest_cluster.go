@@ -66,7 +66,8 @@ type Cluster struct {
 	state  atomic.Pointer[placementpb.FollowState]
 	// maxWeight is mvcc.MaxEffectsBytes, except in tests.
 	maxWeight int64
-	waiters   waiters
+	// changed wakes the follower task after each change of the copy.
+	changed background.Signal
 }
 
 // ClusterStatus is the cluster's state at one moment. State is nil if it never followed and was never fenced.
@@ -87,14 +88,11 @@ func (c *Cluster) Cut(cut *placementpb.Cut) {
 		return
 	}
 	c.state.Store(cut.Follow)
-	c.waiters.notify()
+	c.changed.Notify()
 }
 
 // State returns this node's copy of the state, which may be nil. It is immutable.
 func (c *Cluster) State() *placementpb.FollowState { return c.state.Load() }
-
-// Notify has the signal notified after each change of the copy.
-func (c *Cluster) Notify(s *background.Signal) { c.waiters.add(s) }
 
 // Read returns the current status. It is linearizable.
 func (c *Cluster) Read(t *background.Task) (ClusterStatus, error) {

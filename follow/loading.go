@@ -17,8 +17,8 @@ import (
 const stageWaiting LoadStage = "waiting"
 
 // prepare checks that the source's stream can continue the copy, and calls loadSnapshot if it cannot. witnessed is
-// that of target.load. compareAll is called if the two differ in their numbers of keys.
-func (s *session) prepare(t *background.Task, compareAll, loadSnapshot func(*background.Task) error) (witnessed bool, err error) {
+// that of target.load.
+func (s *session) prepare(t *background.Task, loadSnapshot func(*background.Task) error) (witnessed bool, err error) {
 	if err := s.checkMarks(t); err != nil {
 		return false, err
 	}
@@ -31,7 +31,7 @@ func (s *session) prepare(t *background.Task, compareAll, loadSnapshot func(*bac
 		}
 		if compacted <= applied {
 			// Only a read can tell whether a floor above the copy has removed history.
-			err := s.checkSample(t, applied, compareAll)
+			err := s.checkSample(t, applied)
 			if !errors.Is(err, mvcc.ErrCompacted) || held.GetHighestFloor() <= applied {
 				return compacted == applied, err
 			}
@@ -63,8 +63,11 @@ func (s *session) holdForLoad(t *background.Task) error {
 
 // download fetches the source's snapshot, and passes its progress to report. cost is how long the source has worked.
 func (s *session) download(t *background.Task, report func(LoadProgress)) (_ *Snapshot, cost time.Duration, _ error) {
-	opts, began := s.Load, t.Now()
-	opts.Progress = report
+	opts, began, rest := s.Load, t.Now(), s.target.pacer(t)
+	opts.Progress = func(p LoadProgress) {
+		report(p)
+		rest()
+	}
 	snapshot, err := s.source.Snapshot(t, opts)
 	if cost = t.Now().Sub(began); err != nil { // The source may have hung rather than worked.
 		return nil, min(cost, maxBackoff), fmt.Errorf("fetch a snapshot: %w", err)
@@ -73,11 +76,11 @@ func (s *session) download(t *background.Task, report func(LoadProgress)) (_ *Sn
 }
 
 // loadWith downloads a snapshot, and has write bring the copy to it. A complete copy serves until write calls
-// beginWriting. report takes the progress of the download.
-func (s *session) loadWith(t *background.Task, report func(LoadProgress), write func(*Snapshot, LoadOptions) error) error {
+// beginWriting.
+func (s *session) loadWith(t *background.Task, write func(*Snapshot, LoadOptions) error) error {
 	s.progress.setLoad(LoadProgress{Stage: Downloading})
 	began := t.Now()
-	snapshot, cost, err := s.download(t, report)
+	snapshot, cost, err := s.download(t, s.progress.setLoad)
 	defer func() { s.backoffs.load.worked(began, t.Now(), cost) }()
 	if err != nil {
 		return err

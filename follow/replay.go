@@ -16,15 +16,12 @@ const stageBacklog LoadStage = "catching up"
 
 // replaySnapshot applies the revisions of a snapshot that the copy lacks, as the events that a watch
 // would have sent. The copy stays complete, so it goes on serving, and its watchers miss nothing.
-// It calls rest during the download, and begin before the first event, to copy what the polls cannot until the replay is over.
-func (s *session) replaySnapshot(t *background.Task, rest func(), begin func(*Snapshot) error) error {
+// It calls begin before the first event, to copy what the polls cannot until the replay is over.
+func (s *session) replaySnapshot(t *background.Task, begin func(*Snapshot) error) error {
 	s.showReplay(LoadProgress{})
 	defer s.progress.setLoad(LoadProgress{})
 	began := t.Now()
-	snapshot, cost, err := s.download(t, func(p LoadProgress) {
-		s.showReplay(p)
-		rest()
-	})
+	snapshot, cost, err := s.download(t, s.showReplay)
 	if s.backoffs.load.worked(began, t.Now(), cost); err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ type session struct {
 
 // newSession returns the session of a writer that has just taken over.
 func (f *follower) newSession(t *background.Task, writer *Writer, first ClusterStatus) *session {
-	s := &session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: &f.changed, backoffs: &f.backoffs}
+	s := &session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: &f.Cluster.changed, backoffs: &f.backoffs}
 	now := t.Now()
 	s.marks.Store(s.record.Marks)
 	s.progress.resume(s.record.Report, s.Date(now), now)
@@ -235,16 +235,12 @@ type waiters struct {
 	signals []*background.Signal
 }
 
-func (w *waiters) add(s *background.Signal) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.signals = append(w.signals, s)
-}
-
 // wait returns when done holds, the timeout passes or the group stops.
 func (w *waiters) wait(t *background.Task, timeout time.Duration, done func() bool) {
 	signal := new(background.Signal)
-	w.add(signal)
+	w.mu.Lock()
+	w.signals = append(w.signals, signal)
+	w.mu.Unlock()
 	for left := t.Countdown(timeout); !done() && left() > 0 && t.Wait(signal, left()); {
 	}
 	w.mu.Lock()

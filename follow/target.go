@@ -17,6 +17,8 @@ type target interface {
 	// promote runs an attempt from its step to its commit.
 	promote(*background.Task, *attempt) error
 
+	// pacer returns what a task calls between the steps of a download or a comparison.
+	pacer(*background.Task) (rest func())
 	// fillReport puts the session's progress in a draft.
 	fillReport(*background.Task, *draft)
 	// explainHalt records why following has halted, and what the operator can do.

@@ -24,7 +24,6 @@ func Start(g *background.Group, cfg Config) {
 		return
 	}
 	f := &follower{Config: cfg, newTarget: newClusterCopy}
-	cfg.Cluster.Notify(&f.changed)
 	g.Go(func(t *background.Task) {
 		for !t.Stopped() {
 			f.step(t, f.Cluster.State())
@@ -37,7 +36,6 @@ type follower struct {
 	Config
 	// newTarget also sets the session's writer and read.
 	newTarget func(*session, *Writer) target
-	changed   background.Signal
 	failing   background.Episode
 	pause     time.Duration
 	backoffs  backoffs
@@ -51,9 +49,9 @@ func (f *follower) step(t *background.Task, state *placementpb.FollowState) {
 	switch {
 	case !active(state.GetMode()) && !mustRelease:
 		f.pause = 0
-		t.Wait(&f.changed, background.Forever)
+		t.Wait(&f.Cluster.changed, background.Forever)
 	case !f.Leads():
-		for f.Cluster.State() == state && !f.Leads() && t.Wait(&f.changed, leaderPoll) {
+		for f.Cluster.State() == state && !f.Leads() && t.Wait(&f.Cluster.changed, leaderPoll) {
 		}
 	default:
 		if mustRelease {
@@ -103,7 +101,7 @@ func (f *follower) backOff(t *background.Task) {
 	left := t.Countdown(f.pause)
 	t.Sleep(firstRetryPause)
 	for left() > 0 {
-		if state := f.Cluster.State(); active(state.GetMode()) && state.Writer == 0 || !t.Wait(&f.changed, left()) {
+		if state := f.Cluster.State(); active(state.GetMode()) && state.Writer == 0 || !t.Wait(&f.Cluster.changed, left()) {
 			return
 		}
 	}

@@ -46,7 +46,7 @@ func (c *tenantCopy) load(t *background.Task) (witnessed bool, err error) {
 		return false, err
 	}
 	c.every(t, reportInterval, func(t *background.Task) { _ = c.keys.Trim(t) }) // The next round tries again.
-	if witnessed, err = c.prepare(t, c.compareKeys, c.loadSnapshot); err != nil {
+	if witnessed, err = c.prepare(t, c.loadSnapshot); err != nil {
 		return false, err
 	}
 	if c.stream != nil { // A load has spooled the backlog, which then costs the source nothing.
@@ -54,11 +54,6 @@ func (c *tenantCopy) load(t *background.Task) (witnessed bool, err error) {
 		return witnessed, nil
 	}
 	return c.replayBacklog(t, witnessed, c.replay)
-}
-
-func (c *tenantCopy) compareKeys(t *background.Task) error {
-	_, err := c.compareAll(t, c.pacePages(t))
-	return err
 }
 
 // loadSnapshot opens the stream first, so the load may take any time, which it may need beside busy neighbours. A load
@@ -74,7 +69,7 @@ func (c *tenantCopy) loadSnapshot(t *background.Task) error {
 	}
 	if copied, _ := c.keys.Checkpoint(); copied > 0 && c.record.Diverged {
 		// The load itself rejects a snapshot that is compacted past the checkpoint.
-		if err := c.compareKeys(t); err != nil && !errors.Is(err, mvcc.ErrCompacted) {
+		if _, err := c.compareAll(t, anyPage); err != nil && !errors.Is(err, mvcc.ErrCompacted) {
 			return otherHistory(err)
 		}
 	}
@@ -82,12 +77,7 @@ func (c *tenantCopy) loadSnapshot(t *background.Task) error {
 	if err != nil {
 		return err
 	}
-	rest := c.pacer(t)
-	report := func(p LoadProgress) {
-		c.progress.setLoad(p)
-		rest()
-	}
-	return c.loadWith(t, report, func(snapshot *Snapshot, opts LoadOptions) error {
+	return c.loadWith(t, func(snapshot *Snapshot, opts LoadOptions) error {
 		switch {
 		case snapshot.Revision < from: // Neither the snapshot nor the stream has the changes between them.
 			return fmt.Errorf("the source has sent a snapshot of revision %d after it had reached %d", snapshot.Revision, from)
@@ -130,7 +120,7 @@ func (c *tenantCopy) replay(t *background.Task) error {
 		return err
 	}
 	defer endTurn()
-	return c.replaySnapshot(t, c.pacer(t), func(snapshot *Snapshot) error { return c.keys.SetLeases(t, snapshot.Leases) })
+	return c.replaySnapshot(t, func(snapshot *Snapshot) error { return c.keys.SetLeases(t, snapshot.Leases) })
 }
 
 // apply also notes the source's last change, for the cutover.
@@ -180,21 +170,13 @@ func (c *tenantCopy) awaitLoadTurn(t *background.Task) (end func(), _ error) {
 
 func (c *tenantCopy) holdsRequests() bool { return c.Cluster.State().GetMode() == modePromoting }
 
+// pacer gives way to the neighbours, unless requests are held.
 func (c *tenantCopy) pacer(t *background.Task) (rest func()) {
 	pacer := c.move.Pacer(t)
 	return func() {
 		if !c.holdsRequests() {
 			pacer.Rest()
 		}
-	}
-}
-
-// pacePages returns a visitor for compareAll that gives way after each page.
-func (c *tenantCopy) pacePages(t *background.Task) func(page) error {
-	rest := c.pacer(t)
-	return func(page) error {
-		rest()
-		return nil
 	}
 }
 
@@ -270,7 +252,7 @@ func (c *tenantCopy) promote(t *background.Task, a *attempt) error {
 		if err := checkUnshared(t, c.Config, c.source, c.identity); err != nil {
 			return err
 		}
-		if err := a.compare(t, c.pacePages(t)); err != nil {
+		if err := a.compare(t, anyPage); err != nil {
 			return err
 		}
 	}

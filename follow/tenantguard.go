@@ -17,9 +17,9 @@ import (
 const guardPoll, slowestGuardPoll = time.Second, 4 * time.Second
 
 // guard ends forwarding to a source that has got tenants, or has lost revisions during a halt (R19). It is no part of a
-// session, because requests are also forwarded during a load and after a halt. It returns when ended says so.
-func (f *tenantFollower) guard(t *background.Task, ended func() bool) {
-	for pause := guardPoll; t.Sleep(pause) && !ended(); {
+// session, because requests are also forwarded during a load and after a halt. It ends with its follower.
+func (f *tenantFollower) guard(t *background.Task) {
+	for pause := guardPoll; t.Sleep(pause) && !f.ended.Load(); {
 		duty := guardDutyOf(f.Cluster.State())
 		if duty.source == nil || !f.Leads() {
 			pause = guardPoll
@@ -76,7 +76,7 @@ func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
 		return nil // The connections for forwarding reject another cluster.
 	}
 	var checked uint64
-	for f.Leads() && duty.appliesTo(f.Cluster.State()) {
+	for !f.ended.Load() && f.Leads() && duty.appliesTo(f.Cluster.State()) {
 		if duty.tenants {
 			checked, err = f.checkTenants(t, source, id, checked)
 		}

@@ -29,8 +29,9 @@ type Tenants struct {
 	// changed wakes the task that starts the followers.
 	changed background.Signal
 
-	mu        sync.Mutex
-	states    tenancy.MoveStates
+	mu     sync.Mutex
+	states tenancy.MoveStates
+	// followers are those whose task runs.
 	followers map[uint64]*tenantFollower
 	// starting has the tenant of each start that is under way on this node.
 	starting []uint64
@@ -38,8 +39,9 @@ type Tenants struct {
 
 type tenantFollower struct {
 	follower
-	move    *move
-	running atomic.Bool
+	move *move
+	// ended is set once it gets no more cuts.
+	ended atomic.Bool
 }
 
 // NewTenants takes the configuration of the cluster's own follower. It starts nothing.
@@ -70,15 +72,10 @@ func (m *Tenants) Cut(cut *placementpb.Cut) (changed []uint64) {
 		}
 	}
 	for _, tenant := range changed {
-		state, f := m.states[tenant], m.followers[tenant]
-		if f != nil && state == nil { // The tenant is gone, and its id is never used again.
-			state = &placementpb.FollowState{Version: f.Cluster.State().GetVersion()}
-			delete(m.followers, tenant)
-		}
-		if f != nil {
-			f.Cluster.Cut(&placementpb.Cut{Follow: state})
-		}
-		if state.ReadOnly() && (f == nil || !f.running.Load()) {
+		switch state, f := m.states[tenant], m.followers[tenant]; {
+		case f != nil: // Without a state the tenant is gone, and its id is never used again.
+			f.Cluster.Cut(&placementpb.Cut{Follow: cmp.Or(state, &placementpb.FollowState{Version: f.Cluster.State().GetVersion()})})
+		case state.ReadOnly():
 			m.changed.Notify()
 		}
 	}
@@ -125,43 +122,39 @@ func (m *Tenants) Start(g *background.Group, opts Options) {
 	opts.PageKeys = cmp.Or(opts.PageKeys, tenantPageKeys)
 	g.Go(func(t *background.Task) {
 		for running := true; running; running = t.Wait(&m.changed, background.Forever) {
-			for _, f := range m.claimIdle(opts) {
-				g.Go(func(t *background.Task) {
-					var ended atomic.Bool
-					g.Go(func(t *background.Task) { f.guard(t, ended.Load) })
-					for state := f.Cluster.State(); !t.Stopped() && state.GetMode() != modeNone; state = f.Cluster.State() {
-						f.step(t, state)
-					}
-					ended.Store(true)
-					f.running.Store(false)
-					m.changed.Notify()
-				})
+			for _, f := range m.newFollowers(opts) {
+				g.Go(func(t *background.Task) { m.follow(t, f) })
 			}
 		}
 	})
 }
 
-// claimIdle returns the followers of the open moves that have no task, and marks them as running.
-func (m *Tenants) claimIdle(opts Options) (idle []*tenantFollower) {
+// newFollowers adds and returns one for each open move that has none.
+func (m *Tenants) newFollowers(opts Options) (added []*tenantFollower) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, tenant := range m.node.Users().Tenants().All() {
-		state, f := m.states[tenant.Id], m.followers[tenant.Id]
-		if !state.ReadOnly() {
-			continue
-		}
-		if f == nil {
+		if state := m.states[tenant.Id]; state.ReadOnly() && m.followers[tenant.Id] == nil {
 			g := &move{m.node, tenant.Id, m}
-			f = &tenantFollower{follower: follower{Config: m.configOf(tenant), newTarget: g.newCopy}, move: g}
-			f.Options, m.followers[tenant.Id] = opts, f
+			f := &tenantFollower{follower: follower{Config: m.configOf(tenant), newTarget: g.newCopy}, move: g}
+			f.Options, m.followers[tenant.Id], added = opts, f, append(added, f)
 			f.Cluster.Cut(&placementpb.Cut{Follow: state})
-			f.Cluster.Notify(&f.changed)
-		}
-		if !f.running.Swap(true) {
-			idle = append(idle, f)
 		}
 	}
-	return idle
+	return added
+}
+
+// follow runs a follower and its guard until the move ends. A move that has begun meanwhile then gets a new one.
+func (m *Tenants) follow(t *background.Task, f *tenantFollower) {
+	t.Group().Go(f.guard)
+	for state := f.Cluster.State(); !t.Stopped() && state.GetMode() != modeNone; state = f.Cluster.State() {
+		f.step(t, state)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.followers, f.move.id)
+	f.ended.Store(true)
+	m.changed.Notify()
 }
 
 // configOf returns the cluster's configuration, with a tenant's follow state.
