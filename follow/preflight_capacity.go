@@ -8,7 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 func (r *report) checkRequestLimits() {
@@ -60,14 +60,17 @@ func (r *report) checkPolicies() {
 	}
 	var prefixes, users []string
 	for _, theirs := range r.Source.Quotas {
-		if !slices.ContainsFunc(r.Cluster.Quotas, func(q *adminpb.Quota) bool {
-			return bytes.Equal(q.Prefix, theirs.Prefix) && q.Bytes == theirs.Bytes && q.Keys == theirs.Keys
+		if !slices.ContainsFunc(r.Cluster.Policy.GetQuotas(), func(q *placementpb.PrefixQuota) bool {
+			return bytes.Equal(q.Prefix, theirs.Prefix) && q.GetBytes() == theirs.Bytes && q.GetKeys() == theirs.Keys
 		}) {
 			prefixes = append(prefixes, fmt.Sprintf("%.100q", theirs.Prefix))
 		}
 	}
 	for _, theirs := range r.Source.Limits {
-		if !slices.ContainsFunc(r.Cluster.Limits, func(l *adminpb.Limit) bool { return l.User == theirs.User && bounds(l) == bounds(theirs) }) {
+		if !slices.ContainsFunc(r.Cluster.Policy.GetLimits(), func(l *placementpb.UserLimit) bool {
+			return l.User == theirs.User && l.GetRequestsPerSecond() == theirs.GetRequestsPerSecond() && l.GetBytesPerSecond() == theirs.GetBytesPerSecond() &&
+				l.GetWatchers() == theirs.GetWatchers() && l.GetLeases() == theirs.GetLeases()
+		}) {
 			users = append(users, fmt.Sprintf("%.100q", theirs.User))
 		}
 	}
@@ -77,8 +80,4 @@ func (r *report) checkPolicies() {
 	if len(users) > 0 {
 		r.add(warning, "limits", "the source's limits for these users are missing or different here: "+risk.Few(users, shownNames), `Copy them with "hawser limit set".`)
 	}
-}
-
-func bounds(l *adminpb.Limit) [4]int64 {
-	return [...]int64{l.GetRequestsPerSecond(), l.GetBytesPerSecond(), l.GetWatchers(), l.GetLeases()}
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -23,8 +24,9 @@ type Facts struct {
 
 // PreflightCluster describes the follower. Its flags are those of the server that runs the check.
 type PreflightCluster struct {
-	// Tenant is set if the follower is one of its tenants. Quotas then has only that tenant's.
+	// Tenant is set if the follower is one of its tenants, which has Prefix.
 	Tenant   bool
+	Prefix   []byte
 	Revision int64
 	// OpenURL is an address at which clients need no certificate, or empty.
 	OpenURL string
@@ -36,17 +38,10 @@ type PreflightCluster struct {
 	SampleToken                string
 	MaxRequestBytes, MaxTxnOps int
 	// QuotaBytes is 0 if there is no quota.
-	QuotaBytes     int64
-	AutoCompaction bool
-	PreflightPolicies
-}
-
-// PreflightPolicies are the settings of a Hawser cluster that following does not copy.
-type PreflightPolicies struct {
+	QuotaBytes       int64
+	AutoCompaction   bool
 	ScheduledBackups bool
-	// Quotas and Limits have bounds, and no measurements.
-	Quotas []*adminpb.Quota
-	Limits []*adminpb.Limit
+	Policy           *placementpb.Policy
 }
 
 // PreflightSource is what a survey has found.
@@ -74,8 +69,10 @@ type PreflightSource struct {
 	Revision  int64
 	// NoQuota is true for a Hawser that has none. Its SourceMetrics.QuotaBytes then has the size of the disk.
 	NoQuota bool
-	// Policies are empty for etcd.
-	PreflightPolicies
+	// These are the settings of a Hawser that following does not copy.
+	ScheduledBackups bool
+	Quotas           []*adminpb.Quota
+	Limits           []*adminpb.Limit
 	// Unchecked has the errors of the questions that got no answer.
 	Unchecked []error
 }

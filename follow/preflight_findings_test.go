@@ -38,7 +38,7 @@ func TestFindings(t *testing.T) {
 		}, []string{"grpc-proxy", "failing", "clients-unknown"}},
 	} {
 		facts := Facts{
-			Cluster: PreflightCluster{PreflightPolicies: PreflightPolicies{ScheduledBackups: true}},
+			Cluster: PreflightCluster{ScheduledBackups: true},
 			Source:  &PreflightSource{SourceIdentity: standby.SourceIdentity{Version: "3.7.3"}, Members: 1, Endpoints: []PreflightEndpoint{{MemberID: 1, Metrics: new(SourceMetrics)}}},
 		}
 		c.edit(&facts)

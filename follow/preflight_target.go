@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/dustin/go-humanize"
@@ -18,10 +19,10 @@ func (r *report) checkTarget() {
 		r.add(warning, "revision-jump", fmt.Sprintf("this cluster's revision jumps by about %d; a forced promotion from before "+
 			"the jump must add that to --bump-revision, or the revisions of all tenants go backwards", jump), "Take a backup after the load, and let any standbys catch up.")
 	}
-	for _, q := range r.Cluster.Quotas {
-		if used := r.Source.UsedBytes; q.Bytes > 0 && q.Bytes < used {
+	for _, q := range r.Cluster.Policy.GetQuotas() {
+		if used := r.Source.UsedBytes; bytes.HasPrefix(r.Cluster.Prefix, q.Prefix) && q.GetBytes() > 0 && q.GetBytes() < used {
 			r.add(warning, "tenant-quota", fmt.Sprintf("the source holds %s with its history, and the tenant's quota for live data is %s",
-				humanize.IBytes(uint64(used)), humanize.IBytes(uint64(q.Bytes))), `If the keys do not fit, raise it with "hawser quota set".`)
+				humanize.IBytes(uint64(used)), humanize.IBytes(uint64(q.GetBytes()))), `If the keys do not fit, raise it with "hawser quota set".`)
 		}
 	}
 }

@@ -61,26 +61,21 @@ func (c *tenantWriter) DropLeases(t *background.Task, ids []int64, asOf int64) e
 
 // nameLeases grants the leases that changes need. One that has ended at the source is needed until its keys' deletions arrive.
 func (c *tenantWriter) nameLeases(t *background.Task, changes []wire.ImportChange, revision int64) error {
-	missing := map[int64]int64{}
+	missing := map[int64]Lease{}
 	for _, change := range changes {
 		if _, ok := c.leases[change.Lease]; !ok && change.Lease != 0 {
-			missing[change.Lease] = c.move.MinTTL
+			missing[change.Lease] = Lease{ID: change.Lease, TTL: c.move.MinTTL}
 		}
 	}
 	if len(missing) > 0 {
-		ids := slices.Sorted(maps.Keys(missing))
-		live, err := c.source.TTLs(t, ids)
+		live, err := c.source.TTLs(t, slices.Sorted(maps.Keys(missing)))
 		if err != nil {
 			return fmt.Errorf("read the TTLs of the source's leases: %w", err)
 		}
 		for _, l := range live {
-			missing[l.ID] = l.TTL
+			missing[l.ID] = l
 		}
-		leases := make([]Lease, len(ids))
-		for i, id := range ids {
-			leases[i] = Lease{ID: id, TTL: missing[id]}
-		}
-		if err := c.grant(t, leases); err != nil {
+		if err := c.grant(t, slices.SortedFunc(maps.Values(missing), func(a, b Lease) int { return cmp.Compare(a.ID, b.ID) })); err != nil {
 			return err
 		}
 	}

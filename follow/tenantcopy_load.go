@@ -20,8 +20,6 @@ import (
 const (
 	// sortBytes is the memory of a load's sort.
 	sortBytes = 8 << 20
-	// reportBytes are loaded between two reports of the progress.
-	reportBytes = 256 << 10
 	// slice is how long bulk work runs before it looks for clients that wait.
 	slice = time.Millisecond
 )
@@ -63,7 +61,7 @@ func (c *tenantWriter) Load(t *background.Task, s *Snapshot, opts LoadOptions, u
 		if err := c.grant(t, s.Leases); err != nil {
 			return err
 		}
-		if err := c.fill(t, keys, size, opts.Progress); err != nil {
+		if err := c.fill(t, keys, size.Revision, opts.begin(t.Context(), Applying, size.Bytes)); err != nil {
 			return err
 		}
 		c.ahead = s.Revision
@@ -130,16 +128,11 @@ func (c *tenantWriter) prepare(t *background.Task, size sourceSize, unattended b
 	return c.replacer(t, size.Revision).Finish()
 }
 
-// fill writes the differences from a snapshot.
-func (c *tenantWriter) fill(t *background.Task, keys *backup.SortedVersions, size sourceSize, report func(LoadProgress)) error {
-	loader := c.replacer(t, size.Revision)
-	progress, reported := LoadProgress{Stage: Applying, Total: size.Bytes}, int64(-reportBytes)
-	if err := keys.Live(size.Revision, c.pacedStep(t), func(v *mvcc.Version) error {
-		if progress.Done += int64(len(v.Key) + len(v.Value)); progress.Done-reported >= reportBytes {
-			reported = progress.Done
-			report(progress)
-		}
-		return loader.Add(backup.ChangeOf(v))
+// fill writes the differences from a snapshot at a revision.
+func (c *tenantWriter) fill(t *background.Task, keys *backup.SortedVersions, revision int64, m *meter) error {
+	loader := c.replacer(t, revision)
+	if err := keys.Live(revision, c.pacedStep(t), func(v *mvcc.Version) error {
+		return cmp.Or(m.step(len(v.Key)+len(v.Value)), loader.Add(backup.ChangeOf(v)))
 	}); err != nil {
 		return err
 	}
@@ -148,7 +141,7 @@ func (c *tenantWriter) fill(t *background.Task, keys *backup.SortedVersions, siz
 
 // replacer returns a loader that makes the tenant's keys those that it is given. None is above a revision.
 func (c *tenantWriter) replacer(t *background.Task, revision int64) *tenancy.BulkLoader {
-	return &tenancy.BulkLoader{MaxKeys: txnKeys, Existing: c.listing(t, 0), Differences: true, Commit: func(batch []wire.ImportChange) error {
+	return &tenancy.BulkLoader{MaxKeys: txnKeys, Existing: c.listing(t, 0), Commit: func(batch []wire.ImportChange) error {
 		if err := c.nameLeases(t, batch, revision); err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -127,28 +126,19 @@ func (c followCalls) readMove(t *background.Task, a *follow.Admin, facts *follow
 
 // cluster describes this side.
 func (c followCalls) cluster() follow.PreflightCluster {
-	cfg, policy := &c.cfg, c.front.Policy.Current()
+	cfg := &c.cfg
 	own := follow.PreflightCluster{
 		OpenURL: c.front.FollowAdmin.OpenURL(), CertificateUsers: cfg.ClientTLS.ClientCertAuth,
 		MaxRequestBytes: cfg.MaxRequestBytes, MaxTxnOps: cfg.MaxTxnOps, QuotaBytes: max(cfg.QuotaBackendBytes, 0),
-		AuthEnabled:       c.front.Auth.View().Enabled(),
-		AutoCompaction:    cfg.AutoCompactionWindow > 0 || cfg.AutoCompactionRevisions > 0,
-		PreflightPolicies: follow.PreflightPolicies{ScheduledBackups: c.front.backupPolicy().URL != ""},
+		AuthEnabled:      c.front.Auth.View().Enabled(),
+		AutoCompaction:   cfg.AutoCompactionWindow > 0 || cfg.AutoCompactionRevisions > 0,
+		ScheduledBackups: c.front.backupPolicy().URL != "", Policy: c.front.Policy.Current(), Revision: c.front.Router.LocalRevision(),
 	}
 	if c.tokens.Portable() {
 		own.SampleToken, _ = c.tokens.Assign(sampleUser, 1) // There is none without a private key.
 	}
-	own.Tenant, own.Revision = c.tenant != nil, c.front.Router.LocalRevision()
-	for _, q := range policy.GetQuotas() {
-		if own.Tenant && !bytes.HasPrefix(c.front.tenants().ByName(*c.tenant).GetPrefix(), q.Prefix) {
-			continue
-		}
-		own.Quotas = append(own.Quotas, &adminpb.Quota{Prefix: q.Prefix, Bytes: q.GetBytes(), Keys: q.GetKeys()})
-	}
-	for _, l := range policy.GetLimits() {
-		own.Limits = append(own.Limits, &adminpb.Limit{
-			User: l.User, RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases,
-		})
+	if own.Tenant = c.tenant != nil; own.Tenant {
+		own.Prefix = c.front.tenants().ByName(*c.tenant).GetPrefix()
 	}
 	return own
 }

@@ -156,7 +156,7 @@ func (s *survey) askPolicies(ctx context.Context) error {
 	settings, settingsErr := adminpb.NewAdminClient(s.conn).GetSettings(ctx, &adminpb.GetSettingsRequest{})
 	quotas, quotasErr := adminpb.NewQuotasClient(s.conn).ListQuotas(ctx, &adminpb.ListQuotasRequest{})
 	limits, limitsErr := adminpb.NewQuotasClient(s.conn).ListLimits(ctx, &adminpb.ListLimitsRequest{})
-	s.facts.PreflightPolicies = follow.PreflightPolicies{ScheduledBackups: settings.GetSettings().GetBackupUrl() != "", Quotas: quotas.GetQuotas(), Limits: limits.GetLimits()}
+	s.facts.ScheduledBackups, s.facts.Quotas, s.facts.Limits = settings.GetSettings().GetBackupUrl() != "", quotas.GetQuotas(), limits.GetLimits()
 	return cmp.Or(settingsErr, quotasErr, limitsErr)
 }
 

@@ -18,10 +18,8 @@ type BulkLoader struct {
 	// Commit writes one transaction. It must not keep the slice.
 	Commit func([]wire.ImportChange) error
 	// Existing, unless nil, lists the keys that the load replaces. Keys must then be added in ascending order,
-	// and those that are left out are deleted.
+	// and those that are left out are deleted. Those that it has in the same state are not written.
 	Existing *Listing
-	// Differences leaves out the keys that Existing has in the same state.
-	Differences bool
 
 	batch []wire.ImportChange
 	bytes int
@@ -33,7 +31,7 @@ func (l *BulkLoader) Add(c wire.ImportChange) error {
 	switch {
 	case err != nil:
 		return err
-	case !l.Differences:
+	case l.Existing == nil:
 	case have == nil && c.Version == 0, SameKeyValue(have, c):
 		return nil
 	case sameNumbers(have, c): // An import's put would take that for a repeat.

@@ -28,7 +28,7 @@ func TestLoadWritesExactlyTheDifferences(t *testing.T) {
 			return kvs
 		}
 		store, want := draw(), draw()
-		loader := BulkLoader{MaxKeys: 8, Differences: true}
+		loader := BulkLoader{MaxKeys: 8}
 		loader.Existing = NewListing([]byte{0}, func(from []byte, limit int64) (*pb.RangeResponse, error) {
 			page := new(pb.RangeResponse)
 			for _, key := range slices.Sorted(maps.Keys(store)) {
