@@ -115,11 +115,7 @@ func (m *Member) proposeLocked() {
 		cmd := s.mu.proposals[0]
 		s.mu.proposals[0] = nil
 		s.mu.proposals = s.mu.proposals[1:]
-		propose := m.propose
-		if cmd.GetTransaction() != nil {
-			propose = m.proposeUnlocking
-		}
-		size, err := propose(cmd)
+		size, err := m.propose(cmd)
 		if err != nil {
 			// The sequencer validated every later command as if this one
 			// would commit, so it cannot continue without it.
@@ -133,17 +129,15 @@ func (m *Member) proposeLocked() {
 	}
 }
 
+// propose gives the group an entry. It lets requests pass while a transaction's values are copied, because
+// nothing joins or changes that entry once it has left the sequencer.
 func (m *Member) propose(cmd *placementpb.MetaCommand) (size int, err error) {
+	if cmd.GetTransaction() != nil {
+		m.s.mu.Unlock()
+		defer m.s.mu.Lock()
+	}
 	data := meta.EncodeCommand(cmd)
 	return len(data), m.group.Propose(data)
-}
-
-// proposeUnlocking lets requests pass while a transaction's values are copied. Nothing joins or changes
-// that entry once it has left the sequencer.
-func (m *Member) proposeUnlocking(cmd *placementpb.MetaCommand) (size int, err error) {
-	m.s.mu.Unlock()
-	defer m.s.mu.Lock()
-	return m.propose(cmd)
 }
 
 // Follow ends S if this node does not lead any more. It must run after the group has heard

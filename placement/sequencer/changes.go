@@ -1,6 +1,8 @@
 package sequencer
 
 import (
+	"container/list"
+
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -13,7 +15,8 @@ import (
 // and the numbers fall along it.
 type changes struct {
 	newest uint64 // number
-	root   change
+	// order has the *ledger values.
+	order list.List
 	// sent: no node's newest cut lacks a change up to this one, unless it is deferred.
 	sent uint64
 	// told: every node has been sent the urgent changes up to this one. Unlike sent, it never falls.
@@ -39,22 +42,23 @@ type changes struct {
 
 // change is the last change of a ledger.
 type change struct {
-	prev, next *change
-	ledger     *ledger
-	number     uint64 // of m or descriptor
-	described  uint64 // of the descriptor
+	// place is nil until its first change.
+	place     *list.Element
+	number    uint64 // of m or descriptor
+	described uint64 // of the descriptor
 	// bits caches holders for the descriptor bitsOf.
 	bits   uint64
 	bitsOf *rangepb.RangeDescriptor
 }
 
-func (c *changes) init() { c.root.prev, c.root.next = &c.root, &c.root }
-
 // touch notes that m of the range changed.
 func (c *changes) touch(x *ledger) {
 	c.newest++
 	x.change.number = c.newest
-	c.toFront(&x.change)
+	if x.change.place == nil {
+		x.change.place = c.order.PushFront(x)
+	}
+	c.order.MoveToFront(x.change.place)
 }
 
 // describe notes that the committed descriptor of the range changed.
@@ -66,11 +70,9 @@ func (c *changes) describe(x *ledger) {
 // remove notes that the range has left the committed directory.
 func (c *changes) remove(x *ledger) {
 	c.touch(x)
-	e := &x.change
-	e.prev.next, e.next.prev = e.next, e.prev
-	e.prev, e.next = nil, nil
+	c.order.Remove(x.change.place)
 	c.urgent = c.newest
-	c.removals.add(e.number, x.id)
+	c.removals.add(c.newest, x.id)
 }
 
 // oweLastCuts has the next Ready bring every node a whole cut with the final R, if the sequencer was serving.
@@ -137,15 +139,4 @@ func (c *changes) oweRevision(n *node) {
 		n.scope.owed = true
 		c.resume(n)
 	}
-}
-
-func (c *changes) toFront(e *change) {
-	if e.prev == &c.root {
-		return
-	}
-	if e.prev != nil {
-		e.prev.next, e.next.prev = e.next, e.prev
-	}
-	e.prev, e.next = &c.root, c.root.next
-	e.prev.next, e.next.prev = e, e
 }

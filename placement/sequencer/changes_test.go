@@ -35,7 +35,6 @@ func testLedgers(n int) []*ledger {
 
 func TestCutHasWhatChangedSince(t *testing.T) {
 	c := &changes{}
-	c.init()
 	xs := testLedgers(4)
 	if got := describeCut(c, 0); got != "" {
 		t.Fatal(got)
@@ -73,7 +72,6 @@ func TestCutHasWhatChangedSince(t *testing.T) {
 func TestChangesAgainstAMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 4))
 	c := &changes{}
-	c.init()
 	xs := testLedgers(20)
 	last := map[uint64]uint64{}
 	for n := uint64(1); n <= 2000; n++ {

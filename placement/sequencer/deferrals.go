@@ -13,9 +13,10 @@ const deferralTimeouts = 3
 // deferrals are the spans in which no split or merge begins, because one has made a write start
 // over (R11). They only save work, so they are kept in memory, and a lost message does no harm.
 type deferrals struct {
+	*core
 	spans map[deferralID]deferral
-	// now counts ticks, and lasts is the life of a deferral in them.
-	now, lasts int
+	// now counts ticks.
+	now int
 }
 
 type deferralID struct{ node, write uint64 }
@@ -25,16 +26,12 @@ type deferral struct {
 	until int
 }
 
-func newDeferrals(electionTicks int) deferrals {
-	return deferrals{spans: map[deferralID]deferral{}, lasts: deferralTimeouts * electionTicks}
-}
-
 // receive begins, renews or ends a deferral.
 func (d *deferrals) receive(n *node, m *placementpb.Deferral) {
 	if id := (deferralID{n.id, m.Id}); m.Over {
 		delete(d.spans, id)
 	} else {
-		d.spans[id] = deferral{rangepb.Span{Start: m.Start, End: m.End}, d.now + d.lasts}
+		d.spans[id] = deferral{rangepb.Span{Start: m.Start, End: m.End}, d.now + deferralTimeouts*d.cfg.ElectionTicks}
 	}
 }
 

@@ -40,8 +40,6 @@ type ledger struct {
 	// decided entries that the range has not reported, in order.
 	decided []decided
 	outbox  outbox
-	// splits wait for the range to be open.
-	splits []*splitRequest
 
 	// intent is the open change of replicas, proposed or committed (R12). intentBarrier is the
 	// proposal that began it.
@@ -58,11 +56,7 @@ type ledger struct {
 	change change
 }
 
-func newLedger(d *rangepb.RangeDescriptor) *ledger {
-	x := &ledger{id: d.RangeId, desc: d}
-	x.change.ledger = x
-	return x
-}
+func newLedger(d *rangepb.RangeDescriptor) *ledger { return &ledger{id: d.RangeId, desc: d} }
 
 func (x *ledger) String() string {
 	state := "inactive"

@@ -188,8 +188,8 @@ func (s *merges) propose(m *merge) {
 	s.directory.merge(x, y, cmd.Merged)
 	s.leasing.former[y.id] = &meta.Range{Desc: y.desc, Ends: y.ends}
 	y.active, y.open, y.asking = false, false, nil
-	s.registrations.wakes.remove(y)
-	s.splits.refuseAsBusy(s.splits.waiting.take(y)...)
+	delete(s.registrations.wakes, y.id)
+	s.splits.refuseAsBusy(s.splits.waiting.take(y.id)...)
 	s.control.Directory.Merged(x.forControl(), y.id)
 }
 

@@ -2,18 +2,20 @@ package sequencer
 
 import (
 	"cmp"
+	"container/list"
 	"slices"
 	"sort"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // recentChanges builds the marks of one round of cuts once, for all nodes. It reads the list of
 // changes only as far back as some node needs, and is valid until the next change.
 type recentChanges struct {
 	changes *changes
-	// next is the newest change that was not read.
-	next *change
+	// next is the newest change that was not read, or nil.
+	next *list.Element
 	// read are the committed ranges, newest change first. marks has the m of the first ones.
 	read  []recentChange
 	marks []*placementpb.Mark
@@ -41,16 +43,16 @@ func nodeBit(nodeID uint64) uint64 { return 1 << (nodeID % 64) }
 func (c *changes) recent() *recentChanges {
 	r := &c.round
 	clear(r.read)
-	*r = recentChanges{changes: c, next: c.root.next, read: r.read[:0], spare: r.spare}
+	*r = recentChanges{changes: c, next: c.order.Front(), read: r.read[:0], spare: r.spare}
 	return r
 }
 
 // since returns the ranges that have changed after the number.
 func (r *recentChanges) since(after uint64) []recentChange {
-	for ; r.next != &r.changes.root && r.next.number > after; r.next = r.next.next {
-		if x := r.next.ledger; x.committed != nil {
-			r.read = append(r.read, recentChange{number: r.next.number, rangeID: x.id, holders: r.next.holders(), ledger: x})
-			if r.next.described > r.changes.told {
+	for ; r.next != nil && r.next.Value.(*ledger).change.number > after; r.next = r.next.Next() {
+		if x := r.next.Value.(*ledger); x.committed != nil {
+			r.read = append(r.read, recentChange{number: x.change.number, rangeID: x.id, holders: x.change.holders(x.committed), ledger: x})
+			if x.change.described > r.changes.told {
 				r.described = append(r.described, x)
 			}
 		}
@@ -62,8 +64,8 @@ func (r *recentChanges) since(after uint64) []recentChange {
 }
 
 // holders returns the nodeBit of each replica of the committed descriptor, which is immutable.
-func (e *change) holders() uint64 {
-	if d := e.ledger.committed; d != e.bitsOf {
+func (e *change) holders(d *rangepb.RangeDescriptor) uint64 {
+	if d != e.bitsOf {
 		e.bitsOf, e.bits = d, 0
 		for _, replica := range d.Replicas {
 			e.bits |= nodeBit(replica.NodeId)

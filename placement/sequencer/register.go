@@ -26,7 +26,7 @@ func (g *registrations) load(st *meta.State) {
 		x.last = r.Mark
 		if r.Active {
 			x.last = st.Bound
-			g.wakes.add(x)
+			g.wakes[x.id] = 0
 		}
 		for _, d := range r.Decided {
 			x.decided = append(x.decided, decided{entry: d})
@@ -62,7 +62,7 @@ func (g *registrations) register(n *node, r *placementpb.Register) {
 		g.speech.refuseRegister(x, n, r, newerLeader)
 		return
 	}
-	if r.OnlyActive && !x.active && x.asking == nil && len(x.splits) == 0 {
+	if r.OnlyActive && !x.active && x.asking == nil && len(g.splits.waiting[x.id]) == 0 {
 		// Nobody wants to write, and the word that the range sleeps may have been lost. It
 		// waits in the outbox for a deactivation under way.
 		g.speech.registered(x, n, n.session, &placementpb.Registered{
@@ -79,7 +79,7 @@ func (g *registrations) register(n *node, r *placementpb.Register) {
 // maybeOpen takes the step of R3 b for a registration that waits, if it can. A
 // sleeping range is made active first, also for a split that waits for it.
 func (g *registrations) maybeOpen(x *ledger) {
-	if x.asking == nil && len(x.splits) == 0 || g.phase != serving {
+	if x.asking == nil && len(g.splits.waiting[x.id]) == 0 || g.phase != serving {
 		return
 	}
 	g.Activate(x.id)
@@ -101,7 +101,7 @@ func (g *registrations) maybeOpen(x *ledger) {
 	x.asking = nil
 	// From here every other registration is closed.
 	x.reg, x.open = reg, true
-	g.wakes.remove(x)
+	delete(g.wakes, x.id)
 
 	answer := &placementpb.Registered{RangeId: x.id, Term: reg.term, R0: x.last, Epoch: x.desc.Epoch}
 	for _, d := range x.decided {
@@ -111,7 +111,7 @@ func (g *registrations) maybeOpen(x *ledger) {
 	}
 	g.speech.registered(x, n, reg.session, answer)
 
-	for _, r := range g.splits.waiting.take(x) {
+	for _, r := range g.splits.waiting.take(x.id) {
 		g.splits.split(x, r)
 	}
 	g.control.Directory.Ready(x.id)
@@ -132,14 +132,14 @@ func (g *registrations) sessionOver(n *node) {
 	g.directory.all(func(x *ledger) {
 		if x.open && x.reg.node == n.id {
 			x.open = false
-			g.wakes.add(x)
+			g.wakes[x.id] = 0
 		}
 	})
 }
 
 // tick wakes the active ranges again that nobody leads.
 func (g *registrations) tick() {
-	for _, id := range g.wakes.tick() {
+	for _, id := range g.wakes.tick(g.cfg.WakeTicks) {
 		g.wakeAll(g.directory.get(id))
 	}
 }
@@ -169,7 +169,7 @@ const newerLeader = "a newer leader is known"
 // an entry.
 func (g *registrations) activate(x *ledger) {
 	x.active = true
-	g.wakes.add(x)
+	g.wakes[x.id] = 0
 	if g.proposals.openCommand().GetActivate() == nil {
 		g.proposals.propose(&placementpb.MetaCommand_Activate{Activate: &placementpb.Activate{}})
 	}
@@ -218,7 +218,7 @@ func (g *registrations) report(r *placementpb.Report) {
 func (g *registrations) deactivate(n *node, d *placementpb.Deactivate) {
 	x := g.directory.get(d.RangeId)
 	if x == nil || !x.openFor(n, n.session, d.Term) || x.last != d.Resolved ||
-		x.backlog() > 0 || !g.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || g.control.Directory.Busy(x.id) ||
+		x.backlog() > 0 || !g.speech.settled(x.outbox.barrier) || x.asking != nil || len(g.splits.waiting[x.id]) > 0 || g.control.Directory.Busy(x.id) ||
 		x.merge != nil && x.merge.left == x {
 		g.speech.deactivated(x, n, d, true)
 		return

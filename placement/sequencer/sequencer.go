@@ -74,7 +74,6 @@ func (s *Sequencer) reset() {
 		owners: map[ownerID]struct{}{}, wakeTaskRunner: s.wakeTaskRunner,
 	}
 	s.directory.init()
-	s.changes.init()
 	s.control = control.New(s.cfg.Config, &s.membership, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
 	s.control.Tasks.SetRunner(s.wakeTaskRunner)
 	s.load(meta.New())

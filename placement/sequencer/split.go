@@ -29,7 +29,7 @@ func (s *splits) OrderSplit(id uint64, nodes []uint64, byLoad bool, parts int) b
 }
 
 // tick refuses the requests that have waited too long for a leader.
-func (s *splits) tick() { s.refuseAsBusy(s.waiting.tick()...) }
+func (s *splits) tick() { s.refuseAsBusy(s.waiting.tick(s.cfg.SplitTicks)...) }
 
 // refuseAsBusy tells the nodes to ask again, once they can know the proposed directory.
 func (s *splits) refuseAsBusy(requests ...*splitRequest) {
@@ -56,7 +56,7 @@ func (s *splits) asked(n *node, q *placementpb.SplitRequest) {
 		s.split(x, r)
 		return
 	}
-	s.waiting.add(x, r)
+	s.waiting.add(x.id, r)
 	s.registrations.maybeOpen(x)
 }
 

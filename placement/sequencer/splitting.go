@@ -5,14 +5,10 @@ import (
 	"slices"
 )
 
-// splitting is the requests to split ranges that are not open: they wait for
+// splitting is the requests to split ranges that are not open, by range id: they wait for
 // the range's leader to register, for so many ticks.
 // The requests of a range stay in the order in which they came.
-type splitting struct {
-	// ledgers are those with requests, by id.
-	ledgers map[uint64]*ledger
-	after   int
-}
+type splitting map[uint64][]*splitRequest
 
 // splitRequest is a split that someone asked for.
 type splitRequest struct {
@@ -24,25 +20,20 @@ type splitRequest struct {
 }
 
 // add makes a request wait for the range.
-func (q *splitting) add(x *ledger, r *splitRequest) {
-	x.splits, q.ledgers[x.id] = append(x.splits, r), x
-}
+func (q splitting) add(id uint64, r *splitRequest) { q[id] = append(q[id], r) }
 
 // take returns the requests that wait for the range; they wait no more.
-func (q *splitting) take(x *ledger) []*splitRequest {
-	splits := x.splits
-	x.splits = nil
-	delete(q.ledgers, x.id)
-	return splits
+func (q splitting) take(id uint64) []*splitRequest {
+	defer delete(q, id)
+	return q[id]
 }
 
-// tick returns the requests that waited too long; they wait no more.
-func (q *splitting) tick() (late []*splitRequest) {
-	for _, id := range slices.Sorted(maps.Keys(q.ledgers)) {
-		x := q.ledgers[id]
-		for _, r := range q.take(x) {
-			if r.ticks++; r.ticks < q.after {
-				q.add(x, r)
+// tick returns the requests that have now waited for after ticks; they wait no more.
+func (q splitting) tick(after int) (late []*splitRequest) {
+	for _, id := range slices.Sorted(maps.Keys(q)) {
+		for _, r := range q.take(id) {
+			if r.ticks++; r.ticks < after {
+				q.add(id, r)
 			} else {
 				late = append(late, r)
 			}

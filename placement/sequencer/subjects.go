@@ -43,8 +43,8 @@ func (s *Sequencer) load(st *meta.State) {
 	s.fence = fenceOf(st)
 	c := &s.core
 	s.subjects = subjects{
-		registrations:  registrations{core: c, wakes: newWakes(s.cfg.WakeTicks)},
-		splits:         splits{core: c, waiting: splitting{ledgers: map[uint64]*ledger{}, after: s.cfg.SplitTicks}},
+		registrations:  registrations{core: c, wakes: wakes{}},
+		splits:         splits{core: c, waiting: splitting{}},
 		merges:         merges{core: c},
 		intents:        intents{core: c},
 		fast:           fastRanges{core: c, marks: map[uint64]fastMark{}, inherited: st.FastRanges() != nil},
@@ -58,7 +58,7 @@ func (s *Sequencer) load(st *meta.State) {
 		backup:         backupProgress{core: c},
 		version:        clusterVersion{core: c},
 		membership:     membership{core: c},
-		deferrals:      newDeferrals(s.cfg.ElectionTicks),
+		deferrals:      deferrals{core: c, spans: map[deferralID]deferral{}},
 		following:      following{core: c, release: s.release},
 		moves:          moves{core: c},
 	}

@@ -54,16 +54,15 @@ func wantPanic(t *testing.T, want string, f func()) {
 }
 
 func TestWakesAreRepeatedUntilTheRangeOpens(t *testing.T) {
-	xs := testLedgers(4)
-	w := newWakes(3)
-	w.add(xs[2])
-	w.tick()
-	w.add(xs[1])
-	w.add(xs[3])
+	w := wakes{}
+	w[2] = 0
+	w.tick(3)
+	w[1] = 0
+	w[3] = 0
 	var due [][]uint64
 	for range 6 {
-		due = append(due, w.tick())
-		w.remove(xs[3])
+		due = append(due, w.tick(3))
+		delete(w, 3)
 	}
 	want := [][]uint64{nil, {2}, {1}, nil, {2}, {1}}
 	if !slices.EqualFunc(due, want, slices.Equal[[]uint64]) {
@@ -72,31 +71,30 @@ func TestWakesAreRepeatedUntilTheRangeOpens(t *testing.T) {
 }
 
 func TestSplitsWaitInOrderAndNotForEver(t *testing.T) {
-	xs := testLedgers(3)
-	q := splitting{ledgers: map[uint64]*ledger{}, after: 2}
+	q := splitting{}
 	r := make([]*splitRequest, 5)
 	for i := range r {
 		r[i] = &splitRequest{asker: asker{id: uint64(i)}}
 	}
-	q.add(xs[1], r[0])
-	q.add(xs[2], r[1])
-	if late := q.tick(); len(late) != 0 {
+	q.add(1, r[0])
+	q.add(2, r[1])
+	if late := q.tick(2); len(late) != 0 {
 		t.Fatalf("late at once: %v", late)
 	}
-	q.add(xs[1], r[2])
-	if got := q.take(xs[2]); !slices.Equal(got, r[1:2]) || len(q.take(xs[2])) != 0 {
+	q.add(1, r[2])
+	if got := q.take(2); !slices.Equal(got, r[1:2]) || len(q.take(2)) != 0 {
 		t.Fatalf("taken %v", got)
 	}
-	if late := q.tick(); !slices.Equal(late, r[0:1]) || !slices.Equal(xs[1].splits, r[2:3]) {
-		t.Fatalf("late %v, left %v", late, xs[1].splits)
+	if late := q.tick(2); !slices.Equal(late, r[0:1]) || !slices.Equal(q[1], r[2:3]) {
+		t.Fatalf("late %v, left %v", late, q[1])
 	}
 	// What was taken is not late, and its range is listed again with the next.
-	q.add(xs[2], r[3])
-	if late := q.tick(); !slices.Equal(late, r[2:3]) {
+	q.add(2, r[3])
+	if late := q.tick(2); !slices.Equal(late, r[2:3]) {
 		t.Fatalf("late %v", late)
 	}
-	if late := q.tick(); !slices.Equal(late, r[3:4]) || len(q.ledgers) != 0 {
-		t.Fatalf("late %v, listed %v", late, q.ledgers)
+	if late := q.tick(2); !slices.Equal(late, r[3:4]) || len(q) != 0 {
+		t.Fatalf("late %v, listed %v", late, q)
 	}
 }
 
