@@ -28,7 +28,7 @@ func benchmarkSequencer(b *testing.B, ranges int) *Sequencer {
 	s.Lead(1, meta.New())
 	benchmarkCommit(s)
 	s.Receive(&placementpb.ToSequencer{ClusterId: 1, NodeId: 1, Session: 1,
-		Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{}}})
+		Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 1}}})
 	for id := range ranges {
 		s.Receive(&placementpb.ToSequencer{ClusterId: 1, NodeId: 1, Session: 1,
 			Body: &placementpb.ToSequencer_Register{Register: &placementpb.Register{RangeId: uint64(id + 1), Epoch: 1, Term: 1}}})
