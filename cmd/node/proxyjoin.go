@@ -85,19 +85,14 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 		return nil, err
 	}
 	// A member that is slow to describe itself keeps its connection; a wrong process loses it.
-	var slow error
-	var d *placementpb.MemberDescription
-	err = c.proxy.conns.Verify(c.node, func() error {
-		if d, slow = c.proxy.describe(ctx, c.ClientConnInterface); slow == nil && !c.proxy.cluster.Owns(c.proxy.front.Members.List(), d) {
-			return errors.New("the node belongs to another cluster")
-		}
-		return nil
-	})
-	switch {
-	case err != nil:
-		return nil, err
-	case slow != nil:
-		return nil, status.Error(codes.Unavailable, slow.Error())
+	closeSocket := c.proxy.conns.Closer(c.node)
+	d, err := c.proxy.describe(ctx, c.ClientConnInterface)
+	if err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	if !c.proxy.cluster.Owns(c.proxy.front.Members.List(), d) {
+		closeSocket()
+		return nil, errors.New("the node belongs to another cluster")
 	}
 	// The member may have restarted with other flags.
 	if err := checkProxyPorts(&c.proxy.cfg.Config, d); err != nil {

@@ -94,19 +94,14 @@ func TestSecondURLIsFoundBehindAnImpostor(t *testing.T) {
 				t.Fatal(err)
 			}
 			until(t, "the proxy's connection", func() bool {
-				return proxy.Verify(2, func() error {
-					hello, err := a.frameOf(2, nil)
-					if err != nil {
-						return err
-					}
-					ctx, cancel := context.WithCancel(t.Context())
-					defer cancel()
-					s, err := open(ctx, proxy.conns[2], serviceName)
-					if err != nil {
-						return err
-					}
-					return answer(s, s.SendMsg(hello))
-				}) == nil
+				hello, err := a.frameOf(2, nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				s, err := open(ctx, proxy.conns[2], serviceName)
+				return err == nil && answer(s, s.SendMsg(hello)) == nil
 			})
 		})
 	}

@@ -70,21 +70,15 @@ func (d *Direct) Conn(node uint64) (grpc.ClientConnInterface, error) {
 	return nil, fmt.Errorf("node %x is not a member", node)
 }
 
-// Verify runs check on the connection to a member. If it fails, the socket that was in use before
-// is closed, so that the member's URLs are resolved and dialled again.
-func (d *Direct) Verify(node uint64, check func() error) error {
+// Closer returns a function that closes the socket in use for a member now, so that its URLs are resolved and
+// dialled again. Take it before a call that may show a wrong process.
+func (d *Direct) Closer(node uint64) (closeSocket func()) {
 	d.mu.RLock()
-	conn := d.conns[node]
-	d.mu.RUnlock()
-	if conn == nil {
-		return fmt.Errorf("node %x is not a member", node)
+	defer d.mu.RUnlock()
+	if conn := d.conns[node]; conn != nil {
+		return conn.closer()
 	}
-	closeSocket := conn.closer()
-	err := check()
-	if err != nil {
-		closeSocket()
-	}
-	return err
+	return func() {}
 }
 
 // Stop closes all connections.

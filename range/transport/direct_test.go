@@ -59,3 +59,21 @@ func TestProxyOutlivesAMemberThatCannotBeDialled(t *testing.T) {
 		t.Errorf("the other member did not answer: %v", err)
 	}
 }
+
+func TestProxyDialsAgainAfterItsCloser(t *testing.T) {
+	a := newHost(t, testCluster, 1, nil)
+	proxy := NewDirect(complete(peernet.Config{ClusterID: testCluster}))
+	defer proxy.Stop()
+	if err := proxy.SetMembers(map[uint64][]string{1: {"http://" + a.addr}}); err != nil {
+		t.Fatal(err)
+	}
+	conn := proxy.conns[1]
+	answers := func() bool {
+		return status.Code(conn.Invoke(t.Context(), "/no.Such/Method", &emptypb.Empty{}, &emptypb.Empty{})) == codes.Unimplemented
+	}
+	until(t, "an answer", answers)
+	first := conn.socket.Load()
+	proxy.Closer(2)() // is no member
+	proxy.Closer(1)()
+	until(t, "an answer on another socket", func() bool { return answers() && conn.socket.Load() != first })
+}
