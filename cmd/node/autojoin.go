@@ -27,7 +27,7 @@ func (n *process) joinNode(id uint64) membership.JoinNode {
 	return membership.JoinNode{
 		Self:  &placementpb.FoundingMember{NodeId: id, Name: validText(c.Name), PeerUrls: config.SortedURLStrings(c.InitialAdvertisePeerURLs)},
 		Seeds: config.SortedURLStrings(c.Join), Token: c.InitialClusterToken,
-		Network: joinNetwork{&peernet.Caller{Config: n.peerNetwork()}}, NewID: newID, ElectionTimeout: c.ElectionTimeout, MaxDoublings: background.MaxDoublings,
+		Network: joinNetwork{&peernet.Caller{Config: n.peerNetwork()}}, NewID: newID, ElectionTimeout: c.ElectionTimeout,
 	}
 }
 

@@ -25,15 +25,15 @@ const joinProbes = 5
 // joinNetwork implements membership.JoinNetwork.
 type joinNetwork struct{ caller *peernet.Caller }
 
-func (j joinNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
-	return callJoins(j, urls, 1, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.JoinStatus, error) {
+func (j joinNetwork) Probe(t *background.Task, urls []string, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
+	return callJoins(t.Context(), j, urls, 1, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.JoinStatus, error) {
 		return placementpb.NewJoinsClient(conn).Probe(ctx, r)
-	}, done)
+	})
 }
 
 // Join first asks for the member's version, so that a cluster adds no member that cannot run in it.
-func (j joinNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
-	return callJoins(j, urls, joinProbes, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.JoinResponse, error) {
+func (j joinNetwork) Join(t *background.Task, urls []string, r *placementpb.JoinRequest) (*placementpb.JoinResponse, error) {
+	return callJoins(t.Context(), j, urls, joinProbes, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.JoinResponse, error) {
 		stored, err := storedVersionAt(ctx, conn)
 		switch {
 		case errors.Is(err, newerClusterError{}):
@@ -44,15 +44,14 @@ func (j joinNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*
 			return &placementpb.JoinResponse{Refusal: membership.OlderPeerError{Peer: urls[0]}.Error(), Incompatible: true}, nil
 		}
 		return placementpb.NewJoinsClient(conn).Join(ctx, r)
-	}, done)
+	})
 }
 
-// callJoins is callAt in the background, with errors for an operator.
-func callJoins[Response any](j joinNetwork, urls []string, dials int,
-	request func(context.Context, grpc.ClientConnInterface) (Response, error), done func(Response, error),
-) func() {
-	ctx, cancel := context.WithCancel(context.Background())
-	explained := func(ctx context.Context, conn grpc.ClientConnInterface) (resp Response, err error) {
+// callJoins is callAt with errors for an operator.
+func callJoins[Response any](ctx context.Context, j joinNetwork, urls []string, dials int,
+	request func(context.Context, grpc.ClientConnInterface) (Response, error),
+) (Response, error) {
+	return callAt(ctx, j.caller, urls, dials, func(ctx context.Context, conn grpc.ClientConnInterface) (resp Response, err error) {
 		switch resp, err = request(ctx, conn); {
 		case status.Code(err) == codes.Unimplemented && servesClients(ctx, conn):
 			err = errors.New("it is a client URL; --join takes peer URLs, usually with port 2380")
@@ -64,12 +63,7 @@ func callJoins[Response any](j joinNetwork, urls []string, dials int,
 			err = errors.New("the connection failed; check that this is a peer URL, and the --peer-* TLS flags: " + status.Convert(err).Message())
 		}
 		return resp, err
-	}
-	go func() {
-		defer cancel()
-		done(callAt(ctx, j.caller, urls, dials, explained))
-	}()
-	return cancel
+	})
 }
 
 // Probe implements placementpb.JoinsServer.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -67,14 +68,13 @@ func TestNewerClusterIsToldFromAnEarlierRelease(t *testing.T) {
 			check("a migration", err.Error())
 		}
 
-		refusal := make(chan string, 1)
-		p.joinNode(3).Network.Join(urls, &placementpb.JoinRequest{}, func(resp *placementpb.JoinResponse, err error) {
+		background.Run(deadline.Context(t), func(task *background.Task) {
+			resp, err := p.joinNode(3).Network.Join(task, urls, &placementpb.JoinRequest{})
 			if !resp.GetIncompatible() {
 				t.Errorf("the join goes on after %v, %v", resp, err)
 			}
-			refusal <- resp.GetRefusal()
+			check("--join", resp.GetRefusal())
 		})
-		check("--join", <-refusal)
 	}
 }
 

@@ -44,10 +44,11 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	urls := config.URLStrings([]url.URL{{Scheme: "https", Host: l.Addr().String()}})
 	joins, ofProxy := n.joinNode(1).Network, n.asker(descriptionOf, 0)
 	for name, ask := range map[string]func(context.Context) error{
-		"a probe of --join": func(context.Context) error {
-			ended := make(chan error)
-			joins.Probe(urls, &placementpb.JoinProbe{}, func(_ *placementpb.JoinStatus, err error) { ended <- err })
-			return <-ended
+		"a probe of --join": func(ctx context.Context) error {
+			return runTask(ctx, func(t *background.Task) error {
+				_, err := joins.Probe(t, urls, &placementpb.JoinProbe{})
+				return err
+			})
 		},
 		"a proxy's search": func(ctx context.Context) error {
 			return runTask(ctx, func(t *background.Task) error { return ofProxy.Once(t, [][]string{urls})[0].Err })

@@ -18,11 +18,11 @@ import (
 // A cluster is founded only if every seed says that it has none, so silence never leads to a second
 // one. DESIGN.md has the rules and their reasons.
 
-// JoinNetwork carries requests to whichever node answers at one of the URLs, on a new connection. Its
-// methods do not block.
+// JoinNetwork carries requests to whichever node answers at one of the URLs, on a new connection. It gives
+// up by itself if that node is silent.
 type JoinNetwork interface {
-	Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) (cancel func())
-	Join(urls []string, r *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) (cancel func())
+	Probe(t *background.Task, urls []string, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error)
+	Join(t *background.Task, urls []string, r *placementpb.JoinRequest) (*placementpb.JoinResponse, error)
 }
 
 // ErrOldRelease is the JoinNetwork's error for a node that does not know these requests.
@@ -43,9 +43,6 @@ type JoinNode struct {
 	// NewID draws a member id or a cluster id, which is never 0.
 	NewID           func() uint64
 	ElectionTimeout time.Duration
-	// MaxDoublings is how often the JoinNetwork may double a request's timeout. Unless it is 0, the JoinNetwork
-	// ends requests by itself.
-	MaxDoublings int
 }
 
 // probeTimeout allows for TCP and TLS. A DNS lookup that takes longer must serve a later probe.
@@ -84,9 +81,7 @@ func (n *JoinNode) status(c *placementpb.JoinCaller) *placementpb.JoinStatus {
 
 // probe returns the status of the node at the URLs, if that has this node's token.
 func (n *JoinNode) probe(t *background.Task, urls []string, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
-	s, err := background.Await(t, n.probeTimeout()<<n.MaxDoublings, func(done func(*placementpb.JoinStatus, error)) func() {
-		return n.Network.Probe(urls, r, done)
-	})
+	s, err := n.Network.Probe(t, urls, r)
 	if err == nil && (s.Node == nil || !hmac.Equal(s.Proof, n.answerProof(r.Caller))) {
 		return nil, errOtherToken
 	}

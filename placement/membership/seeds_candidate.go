@@ -308,7 +308,5 @@ func (c *Candidate) askToJoin(t *background.Task, member answer) (*placementpb.J
 		return nil, err
 	}
 	request := &placementpb.JoinRequest{Caller: c.cfg.caller(), ClusterId: member.ClusterId, MaxVersion: uint32(c.cfg.MaxVersion)}
-	return background.Await(t, c.joinTimeout()<<c.cfg.MaxDoublings, func(done func(*placementpb.JoinResponse, error)) func() {
-		return c.cfg.Network.Join([]string{member.seed}, request, done)
-	})
+	return c.cfg.Network.Join(t, []string{member.seed}, request)
 }

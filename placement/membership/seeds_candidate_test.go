@@ -20,16 +20,19 @@ var seeds = []string{"http://a.test:1", "http://b.test:1", "http://c.test:1"}
 // hosts is a JoinNetwork. A URL without an entry is silent.
 type hosts map[string]func(*placementpb.JoinProbe) (*placementpb.JoinStatus, error)
 
-func (h hosts) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
+// silence is how long the networks of the tests wait for an answer.
+const silence = 2 * time.Second
+
+func (h hosts) Probe(t *background.Task, urls []string, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
 	if answer := h[urls[0]]; answer != nil {
-		done(answer(r))
+		return answer(r)
 	}
-	return nil
+	t.Sleep(silence)
+	return nil, context.DeadlineExceeded
 }
 
-func (hosts) Join(_ []string, _ *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
-	done(&placementpb.JoinResponse{Refusal: "asked to join"}, nil)
-	return nil
+func (hosts) Join(*background.Task, []string, *placementpb.JoinRequest) (*placementpb.JoinResponse, error) {
+	return &placementpb.JoinResponse{Refusal: "asked to join"}, nil
 }
 
 func (h hosts) serve(url string, answer func(*placementpb.JoinProbe) *placementpb.JoinStatus) {

@@ -152,23 +152,24 @@ func (m *machine) running() *Candidate {
 	return m.candidate
 }
 
-func (m *machine) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
-	w, to := m.world, m.sees[urls[0]]
-	time.AfterFunc(w.upTo(w.maxDelay), func() {
-		if c := to.running(); c != nil {
-			status := c.Answer(r)
-			if w.answered != nil {
-				w.answered(to, r)
+func (m *machine) Probe(t *background.Task, urls []string, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
+	return background.Await(t, silence, func(done func(*placementpb.JoinStatus, error)) func() {
+		w, to := m.world, m.sees[urls[0]]
+		time.AfterFunc(w.upTo(w.maxDelay), func() {
+			if c := to.running(); c != nil {
+				status := c.Answer(r)
+				if w.answered != nil {
+					w.answered(to, r)
+				}
+				time.AfterFunc(w.upTo(w.maxDelay), func() { done(status, nil) })
 			}
-			time.AfterFunc(w.upTo(w.maxDelay), func() { done(status, nil) })
-		}
+		})
+		return nil
 	})
-	return nil
 }
 
-func (*machine) Join(_ []string, _ *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
-	done(nil, errors.ErrUnsupported)
-	return nil
+func (*machine) Join(*background.Task, []string, *placementpb.JoinRequest) (*placementpb.JoinResponse, error) {
+	return nil, errors.ErrUnsupported
 }
 
 func (w *world) startAll() {

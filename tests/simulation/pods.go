@@ -394,7 +394,7 @@ func (p *pod) door() *membership.Door {
 	return p.node.core.Door(p.set.joinNode(p.url, p.node.id(), podNetwork{p}), true)
 }
 
-func (n podNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
+func (n podNetwork) probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
 	s := n.from.set
 	silent := func() {
 		if s.w.opt.Plant == SilenceMeansNoCluster {
@@ -414,7 +414,7 @@ func (n podNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*pl
 	return nil
 }
 
-func (n podNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
+func (n podNetwork) join(urls []string, r *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
 	n.exchange(urls[0], func() {}, func(to *pod, reply func(func())) {
 		door := to.door()
 		if door == nil {
@@ -439,3 +439,14 @@ func (s *pods) phantom(url string) *membership.Candidate {
 	}
 	return s.phantoms[url]
 }
+
+func (n podNetwork) Probe(t *background.Task, urls []string, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
+	return background.Await(t, probeTimeout, func(done func(*placementpb.JoinStatus, error)) func() { return n.probe(urls, r, done) })
+}
+
+func (n podNetwork) Join(t *background.Task, urls []string, r *placementpb.JoinRequest) (*placementpb.JoinResponse, error) {
+	return background.Await(t, 5*probeTimeout, func(done func(*placementpb.JoinResponse, error)) func() { return n.join(urls, r, done) })
+}
+
+// probeTimeout is that of a server's dial.
+const probeTimeout = max(2*time.Second, 2*electionTicks*tickInterval)
