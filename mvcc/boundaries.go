@@ -1,10 +1,6 @@
 package mvcc
 
-import (
-	"fmt"
-
-	"github.com/cockroachdb/pebble/v2"
-)
+import "fmt"
 
 // PrepareBoundary does beforehand what EnsureBoundary would have to read for: a
 // run of keys, with what lies between them. It may be called at any time.
@@ -19,17 +15,15 @@ func (s *Store) PrepareBoundary(key []byte) error {
 // revisions grow within a range only. It is called after the batch of the split
 // is committed, and at a start for each replica; both before anything new is
 // applied to the range and while what was applied to it is committed. It commits
-// the boundary itself, without a sync, and adds nothing to b. Counts that disagree with the keys
+// the boundary itself, without a sync. Counts that disagree with the keys
 // there, or whose keys cannot be read, are distrusted.
-func (s *Store) EnsureBoundary(b *pebble.Batch, key []byte) error {
-	if err := s.counts.index.EnsureBoundary(b, key, s.counts.keys()); err != nil {
+func (s *Store) EnsureBoundary(key []byte) error {
+	if err := s.counts.index.EnsureBoundary(key, s.counts.keys()); err != nil {
 		return fmt.Errorf("mvcc: %w", err)
 	}
 	return nil
 }
 
 // ReleaseBoundary takes EnsureBoundary back when two ranges become one, after the batch of the merge
-// is committed. It adds nothing to b.
-func (s *Store) ReleaseBoundary(b *pebble.Batch, key []byte) error {
-	return s.counts.index.ReleaseBoundary(b, key)
-}
+// is committed.
+func (s *Store) ReleaseBoundary(key []byte) { s.counts.index.ReleaseBoundary(key) }

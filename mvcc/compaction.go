@@ -83,7 +83,7 @@ func (c *compaction) BeginPass(to Thresholds) error {
 	lowest := c.Thresholds().Lowest
 	for s := range p.to.Spans(nil, nil) {
 		if s.Revision > p.trim {
-			c.counts.forget(s.Start, s.End, lowest)
+			c.counts.index.ForgetSpan(s.Start, s.End, lowest)
 		}
 	}
 	p.complete = complete

@@ -35,7 +35,7 @@ type liveCounts struct {
 
 // load reads the count index. It counts a bounded number of keys for corrupt rows, and all keys if there are no rows.
 func (c *liveCounts) load(opts counts.Options, onMismatch func(Mismatch)) error {
-	x, _, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
+	x, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
 	if pebble.IsCorruptionError(err) {
 		onMismatch(Mismatch{Kind: MismatchCounts, Detail: err.Error()})
 	} else if err != nil {
@@ -46,27 +46,11 @@ func (c *liveCounts) load(opts counts.Options, onMismatch func(Mismatch)) error 
 	})
 	x.SetHost(c)
 	c.index = x
-	return c.commitNotes(func(b *pebble.Batch) error { return x.Recover(b, c.keys()) })
-}
-
-// forget folds the history of [start, end) after GC thresholds in it have risen and reader.gaps shows them.
-// lowest returns the lowest threshold in a span, and takes no lock.
-func (c *liveCounts) forget(start, end []byte, lowest func(start, end []byte) int64) {
-	c.index.ForgetSpan(start, end, lowest)
+	return x.Recover(c.keys())
 }
 
 // keys lets the index look at the keys.
 func (c *liveCounts) keys() keyScanner { return keyScanner{c.reader} }
-
-// commitNotes commits what f stages, without a sync.
-func (c *liveCounts) commitNotes(f func(b *pebble.Batch) error) (err error) {
-	b := c.db.NewBatch()
-	defer func() { err = errors.Join(err, b.Close()) }()
-	if err := f(b); err != nil || b.Empty() {
-		return err
-	}
-	return b.Commit(pebble.NoSync)
-}
 
 // tend splits runs that grew too large. It is called before Apply stages so many effects: so mostly the
 // batches before are committed.
@@ -79,17 +63,6 @@ func (c *liveCounts) tend(effects int) {
 		// a later look; whoever needs its keys meets the error.
 		_ = c.index.Maintain(c.keys(), int(c.effects.Swap(0))*maintainRuns/maintainEvery)
 	}
-}
-
-// close stores the splits and merges of runs, and syncs the engine.
-func (c *liveCounts) close() (err error) {
-	b := c.db.NewBatch()
-	defer func() { err = errors.Join(err, b.Close()) }()
-	// An empty batch would not be synced.
-	if err := c.index.Checkpoint(b, 0, func() error { return errors.Join(b.LogData(nil, nil), b.Commit(pebble.Sync)) }); err != nil {
-		return fmt.Errorf("mvcc: store the counts: %w", err)
-	}
-	return nil
 }
 
 // count returns the number of keys in [start, end) that are live at rev.

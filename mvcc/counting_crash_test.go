@@ -52,7 +52,7 @@ func (s *skewedStore) commit(stage func(*pebble.Batch) error) {
 // bound makes the boundaries of all ranges.
 func (s *skewedStore) bound() {
 	for _, r := range s.ranges {
-		s.commit(func(b *pebble.Batch) error { return s.s.EnsureBoundary(b, []byte(r.start)) })
+		s.must(s.s.EnsureBoundary([]byte(r.start)))
 		r.unbounded = false
 	}
 }
@@ -131,7 +131,7 @@ func (s *skewedStore) raise(r *skewedRange, start string) {
 	}
 	s.must(s.s.reader.raiseThresholds(ThresholdsWithin([]byte(start), []byte(end), r.applied, 0), 0, pebble.NoSync))
 	s.removed = max(s.removed, r.applied)
-	s.s.counts.forget([]byte(start), []byte(end), s.s.GC.Thresholds().Lowest)
+	s.s.counts.index.ForgetSpan([]byte(start), []byte(end), s.s.GC.Thresholds().Lowest)
 	s.commit(func(b *pebble.Batch) error {
 		var last []byte
 		lower, upper := VersionSpan([]byte(start), []byte(end))
@@ -179,7 +179,7 @@ func (s *skewedStore) step(action, key string) {
 	case "merge":
 		if i > 0 {
 			s.bound()
-			s.commit(func(b *pebble.Batch) error { return s.s.ReleaseBoundary(b, []byte(r.start)) })
+			s.s.ReleaseBoundary([]byte(r.start))
 			left := s.ranges[i-1]
 			left.end, left.applied = r.end, max(left.applied, r.applied)
 			s.ranges = slices.Delete(s.ranges, i, i+1)

@@ -92,9 +92,9 @@ func TestRunsAreSplitAsKeysCome(t *testing.T) {
 	for i, k := range rng.Perm(n) {
 		applied(t, s, int64(i+2), Effect{Key: benchKey(k), Version: 1})
 	}
-	st := s.counts.index.Stats()
-	if st.LiveKeys != n || st.PendingSplits > 2 || st.Runs < n/counts.DefaultRunKeys {
-		t.Errorf("%+v", st)
+	runs, pendingSplits := s.counts.index.Size()
+	if live, err := s.Latest().Count(nil, nil); live != n || pendingSplits > 2 || runs < n/counts.DefaultRunKeys {
+		t.Errorf("%d keys (%v) in %d runs, of which %d wait for a split", live, err, runs, pendingSplits)
 	}
 	for range 20 {
 		start, end := benchKey(rng.IntN(n)), benchKey(rng.IntN(n))
@@ -116,18 +116,14 @@ func TestReplacedSpanIsCountedAnew(t *testing.T) {
 			fs := vfs.NewCrashableMem()
 			db, s := openStore(t, fs, NoHost, Options{})
 			boundary := []byte("m")
-			b := db.NewBatch()
-			if err := s.EnsureBoundary(b, boundary); err != nil {
-				t.Fatal(err)
-			}
-			if err := b.Commit(pebble.NoSync); err != nil {
+			if err := s.EnsureBoundary(boundary); err != nil {
 				t.Fatal(err)
 			}
 			for i := range 10 {
 				applied(t, s, int64(i+2), Effect{Key: fmt.Append(nil, "a", i), Version: 1}, Effect{Key: fmt.Append(nil, "z", i), Sub: 1, Version: 1})
 			}
 
-			b = db.NewBatch()
+			b := db.NewBatch()
 			if err := s.Replace(boundary, nil, 0).Begin(b); err != nil {
 				t.Fatal(err)
 			}

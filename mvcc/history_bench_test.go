@@ -145,7 +145,7 @@ func BenchmarkListOverHistory(b *testing.B) {
 					list(layout+"/old", rev/2, false, nil)
 				}
 				// Each new GC threshold drops the key lists. These are too low to affect anything else.
-				list(layout+"/first", rev, false, func() { s.counts.index.Forget(s.counts.index.Forgotten() + 1) })
+				list(layout+"/first", rev, false, func() { s.counts.index.ForgetSpan(nil, nil, s.GC.Thresholds().Lowest) })
 				if layout == "merged" {
 					s.recent.clear()
 					list(layout+"/uncached", rev, false, nil)

@@ -63,3 +63,13 @@ func (s *Store) CompactStep(maxEvents int) (done bool, err error) {
 
 // Reset drops everything, as when a term ends.
 func (o *Overlay) Reset() { *o = *NewOverlay() }
+
+// commitNotes commits what f stages, without a sync.
+func (c *liveCounts) commitNotes(f func(b *pebble.Batch) error) (err error) {
+	b := c.db.NewBatch()
+	defer func() { err = errors.Join(err, b.Close()) }()
+	if err := f(b); err != nil || b.Empty() {
+		return err
+	}
+	return b.Commit(pebble.NoSync)
+}

@@ -51,7 +51,7 @@ func TestKeysThatLeftALeaseCostNothing(t *testing.T) {
 
 func TestLeaseCacheWaitsForEarlierBatches(t *testing.T) {
 	h := newMeteredHistory(t, NoHost)
-	h.must(h.s.EnsureBoundary(nil, []byte("k")))
+	h.must(h.s.EnsureBoundary([]byte("k")))
 	slow := h.s.db.NewBatch()
 	h.must(h.s.Apply(slow, 1000, []Effect{{Key: []byte("a"), Version: 1, Lease: 1}}))
 	var others []*pebble.Batch // kept, so that their addresses differ

@@ -169,7 +169,7 @@ func TestDamageInARunThatIsCutConcernsNoOtherRange(t *testing.T) {
 	h := &history{t: t, s: s, rev: 1, env: Env{Compacted: -1}}
 	b := h.s.db.NewBatch()
 	defer b.Close()
-	if err := h.s.EnsureBoundary(b, []byte("m")); err != nil {
+	if err := h.s.EnsureBoundary([]byte("m")); err != nil {
 		t.Fatal(err)
 	}
 	key := ""

@@ -36,7 +36,7 @@ func TestReplicaCatchesUpBelowTheGCThreshold(t *testing.T) {
 	}
 	apply(20, Effect{Key: key(8), Version: 1})
 	apply(21, Effect{Key: key(2), End: key(5), Tombstone: true, Count: 3})
-	commit(func(b *pebble.Batch) error { return s.EnsureBoundary(b, key(6)) })
+	must(t, s.EnsureBoundary(key(6)))
 
 	for start := range 2 {
 		left, errLeft := s.Latest().Count(key(0), key(6))

@@ -133,7 +133,7 @@ func TestRebuildIndexWithALaggingRange(t *testing.T) {
 			check(err)
 			b := db.NewBatch()
 			if rev == splitAt {
-				check(s.EnsureBoundary(b, boundary))
+				check(s.EnsureBoundary(boundary))
 			}
 			check(errors.Join(s.Apply(b, rev, result.Effects), b.Commit(pebble.NoSync), b.Close()))
 		}
@@ -162,8 +162,7 @@ func TestRebuildIndexWithALaggingRange(t *testing.T) {
 			s, err = Open(db, NoHost, Options{})
 			check(err)
 			// A node announces the boundaries of its ranges at every start.
-			b := db.NewBatch()
-			check(errors.Join(s.EnsureBoundary(b, boundary), b.Commit(pebble.NoSync), b.Close()))
+			check(s.EnsureBoundary(boundary))
 		}
 		for rev := int64(lagsFrom); rev <= last; rev++ {
 			if lags(rev) {

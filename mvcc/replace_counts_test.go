@@ -102,7 +102,7 @@ func TestCountsFollowChangesBelowAGap(t *testing.T) {
 				case 1:
 					err = errors.Join(h.s.Close(), reopen())
 				case 2:
-					err = commit(func(b *pebble.Batch) error { return h.s.EnsureBoundary(b, []byte(key())) })
+					err = h.s.EnsureBoundary([]byte(key()))
 				case 3:
 					err = errors.Join(h.s.PrepareBoundary([]byte(key())), h.s.counts.index.Maintain(h.s.counts.keys(), maintainRuns))
 				case 4, 5, 6, 7, 8, 9, 10:
@@ -147,8 +147,7 @@ func TestCountsOfASplitBelowAGapSurviveACrash(t *testing.T) {
 	putAt(30, "i")
 	putAt(45, "d")
 	must(h.s.PrepareBoundary([]byte("g")), h.s.Close())
-	b = h.s.db.NewBatch()
-	must(h.s.EnsureBoundary(b, []byte("m")), b.Commit(pebble.NoSync), b.Close())
+	must(h.s.EnsureBoundary([]byte("m")))
 	putAt(20, "y")
 	s, err := Open(h.s.db, NoHost, Options{})
 	must(err)

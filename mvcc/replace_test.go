@@ -94,8 +94,7 @@ func TestReplacementWithALowerFloorCanSplit(t *testing.T) {
 	if n, err := h.s.counts.count([]byte("a"), nil, 6); n != 2 || err != nil || h.s.Floor(nil, nil) != 6 {
 		t.Errorf("%d keys at revision 6, and the GC threshold %d: %v", n, h.s.Floor(nil, nil), err)
 	}
-	b := h.s.db.NewBatch()
-	if err := errors.Join(h.s.EnsureBoundary(b, []byte("b")), b.Close()); err != nil {
+	if err := h.s.EnsureBoundary([]byte("b")); err != nil {
 		t.Error(err)
 	}
 }

@@ -199,7 +199,7 @@ func TestContradictedCountsAreDistrusted(t *testing.T) {
 		},
 		"split": func(d *derivedStore) int64 {
 			d.damage(MismatchCounts, 40, 0)
-			d.must(d.s.counts.commitNotes(func(b *pebble.Batch) error { return d.s.EnsureBoundary(b, derivedKey(40)) }))
+			d.must(d.s.EnsureBoundary(derivedKey(40)))
 			return derivedKeys
 		},
 	} {

@@ -152,7 +152,16 @@ func Open(db *pebble.DB, host Host, opts Options) (*Store, error) {
 
 // Close makes everything that was committed durable. Everything that was applied is
 // committed, and nothing is applied meanwhile or afterwards.
-func (s *Store) Close() error { return s.counts.close() }
+func (s *Store) Close() error {
+	err := s.counts.index.Checkpoint()
+	if err == nil {
+		err = s.db.LogData(nil, pebble.Sync)
+	}
+	if err != nil {
+		return fmt.Errorf("mvcc: store the counts: %w", err)
+	}
+	return nil
+}
 
 // Forgotten returns the revision below which no key can be read. It is zero until a compaction has
 // covered all keys. The GC threshold of a span may be higher: see Floor.

@@ -66,8 +66,9 @@ func TestRunOutgrowsItsPendingSplit(t *testing.T) {
 		t.Fatal(err)
 	}
 	index := h.s.counts.index
-	if err := index.Maintain(h.s.counts.keys(), n); err != nil || index.Stats().Runs < 10 {
-		t.Fatalf("%d runs: %v", index.Stats().Runs, err)
+	err := index.Maintain(h.s.counts.keys(), n)
+	if runs, _ := index.Size(); err != nil || runs < 10 {
+		t.Fatalf("%d runs: %v", runs, err)
 	}
 	h.checkPages(n, 500, key)
 }

@@ -112,7 +112,7 @@ func TestReadsDoNotPassDeadKeysOrTheirTombstones(t *testing.T) {
 				h.must(h.s.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
 			}
 			h.compactAll()
-			if runs := h.s.counts.index.Stats().Runs; runs > 3 {
+			if runs, _ := h.s.counts.index.Size(); runs > 3 {
 				t.Errorf("%d runs outlast their tombstones", runs)
 			}
 		})
@@ -157,7 +157,7 @@ func TestCompactionOfASpanRemovesIndexRowsInStretches(t *testing.T) {
 		}
 		h.each(i, i+100, Effect{Version: 1})
 	}
-	h.must(h.s.EnsureBoundary(nil, []byte("k")), h.s.GC.BeginPass(ThresholdsWithin([]byte("k"), []byte("l"), h.rev+1, 0)))
+	h.must(h.s.EnsureBoundary([]byte("k")), h.s.GC.BeginPass(ThresholdsWithin([]byte("k"), []byte("l"), h.rev+1, 0)))
 	for late := true; ; {
 		pass, err := h.s.GC.StepPass(smallStep)
 		h.must(err)
@@ -190,7 +190,7 @@ func TestSplitsKeepUpWithLargeTransactions(t *testing.T) {
 		}
 		h.apply(int64(i+2), puts)
 	}
-	if stats := h.s.counts.index.Stats(); stats.PendingSplits > 8 || stats.Runs < txns*txnKeys/counts.DefaultRunKeys {
-		t.Errorf("%+v", stats)
+	if runs, pendingSplits := h.s.counts.index.Size(); pendingSplits > 8 || runs < txns*txnKeys/counts.DefaultRunKeys {
+		t.Errorf("%d runs, of which %d wait for a split", runs, pendingSplits)
 	}
 }

@@ -10,17 +10,16 @@ import (
 // EnsureBoundary makes a run begin at key, because a range does: revisions grow
 // within a range, not over several. It is called after the batch that applied
 // the split is committed, and before anything more is applied to either half; and
-// after a start for all ranges, before anything is applied. An index without an
-// engine writes to b, which the caller commits before it applies anything.
+// after a start for all ranges, before anything is applied. It commits the boundary, without a sync.
 //
 // If the keys contradict the run, or scan cannot read them, both halves are distrusted.
 // So the boundary is made even if scan's error is returned.
-func (x *Index) EnsureBoundary(b *pebble.Batch, key []byte, scan Scanner) error {
+func (x *Index) EnsureBoundary(key []byte, scan Scanner) error {
 	key = slices.Clone(key)
 	var scanErr error
 	for failures := 0; ; {
 		var whole *run
-		err := x.restructure(b, func(b *pebble.Batch) (err error) {
+		err := x.restructure(func(b *pebble.Batch) (err error) {
 			whole, err = x.tryBoundaryLocked(b, key)
 			return err
 		})
@@ -89,29 +88,28 @@ func (x *Index) tryCutLocked(key []byte) bool {
 // called at any time and promises nothing: changes that are not committed yet may
 // keep the run whole, and a compaction may put it together again.
 func (x *Index) Cut(key []byte, scan Scanner) error {
-	x.mu.RLock()
-	p, r := x.mu.dir.run(key)
-	p.mu.Lock()
-	whole := !bytes.Equal(r.start, key) && r.straddles(key)
-	p.mu.Unlock()
-	x.mu.RUnlock()
-	if !whole {
+	var whole *run
+	x.withRunOf(key, func(_ *page, r *run, _ []byte) {
+		if !bytes.Equal(r.start, key) && r.straddles(key) {
+			whole = r
+		}
+	})
+	if whole == nil {
 		return nil
 	}
-	_, err := x.splitRun(r, slices.Clone(key), false, scan)
+	_, err := x.splitRun(whole, slices.Clone(key), false, scan)
 	return err
 }
 
 // ReleaseBoundary takes back EnsureBoundary: two ranges became one, both had
 // applied all they ever will, and revisions grow over both from now on.
 //
-// It writes nothing to b. A crash before the run's next change leaves a needless boundary.
-func (x *Index) ReleaseBoundary(b *pebble.Batch, key []byte) error {
+// It writes nothing. A crash before the run's next change leaves a needless boundary.
+func (x *Index) ReleaseBoundary(key []byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if _, r := x.mu.dir.run(key); bytes.Equal(r.start, key) && r.boundary {
 		r.boundary = false
 		r.inheritRows(r)
 	}
-	return nil
 }

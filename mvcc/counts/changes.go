@@ -2,6 +2,7 @@ package counts
 
 import (
 	"bytes"
+	"slices"
 	"sort"
 )
 
@@ -14,34 +15,35 @@ type keyChange struct {
 
 // scanChanges collects what the keys of a span say of their history.
 func scanChanges(scan Scanner, start, end []byte, after int64) ([]keyChange, error) {
-	out := make([]keyChange, 0, DefaultRunKeys)
-	var copies keyCopies
-	err := scan.History(start, end, after, func(key []byte, rev int64, delta int) error {
-		c := keyChange{rev: rev, delta: int64(delta)}
-		if n := len(out); n > 0 && bytes.Equal(out[n-1].key, key) {
-			c.key = out[n-1].key
-		} else {
-			c.key = copies.add(key)
-		}
-		out = append(out, c)
-		return nil
-	})
-	return out, err
+	l := changeList{changes: make([]keyChange, 0, DefaultRunKeys)}
+	err := scan.History(start, end, after, l.add)
+	return l.changes, err
 }
 
-// keyCopies copies keys into few large slices: a split looks at a thousand keys
-// and keeps two.
-type keyCopies struct{ room []byte }
+// changeList collects changes in key order. It copies their keys into few large slices: a split looks at a
+// thousand keys and keeps two.
+type changeList struct {
+	changes []keyChange
+	room    []byte
+}
 
 const keyCopiesBytes = 16 << 10
 
-func (k *keyCopies) add(key []byte) []byte {
-	if cap(k.room)-len(k.room) < len(key) {
-		k.room = make([]byte, 0, max(keyCopiesBytes, len(key)))
+// endsWith reports whether the last change is of a key.
+func (l *changeList) endsWith(key []byte) bool {
+	return len(l.changes) > 0 && bytes.Equal(l.changes[len(l.changes)-1].key, key)
+}
+
+// add is the visitor of Scanner.History. It never fails.
+func (l *changeList) add(key []byte, rev int64, delta int) error {
+	if !l.endsWith(key) {
+		if cap(l.room)-len(l.room) < len(key) {
+			l.room = make([]byte, 0, max(keyCopiesBytes, len(key)))
+		}
+		l.room = append(l.room, key...)
 	}
-	from := len(k.room)
-	k.room = append(k.room, key...)
-	return k.room[from:len(k.room):len(k.room)]
+	l.changes = append(l.changes, keyChange{slices.Clip(l.room[len(l.room)-len(key):]), rev, int64(delta)})
+	return nil
 }
 
 // cutChanges cuts changes in key order at key.

@@ -36,9 +36,6 @@ func (c chunks) reach(rev int64) bool { return c.current && c.from <= rev && c.f
 
 func (x *Index) storesHistory() bool { return x.host != nil }
 
-// historyNeverStored reports whether r has history, and has only been written before cluster version 6.
-func (r *run) historyNeverStored() bool { return !r.hasHistoryRow && r.hist.oldest() != 0 }
-
 func chunkKey(id uint64, number int64) []byte {
 	key := binary.BigEndian.AppendUint64(durable.MVCCMeta(chunkPrefix), id)
 	return binary.BigEndian.AppendUint64(key, uint64(number))
@@ -71,7 +68,6 @@ func (c *chunks) seal(b *pebble.Batch, id uint64, entries []entry) error {
 
 // stageHistoryLocked brings the chunks of r up to date, and appends the rest of its history to its count row.
 func (x *Index) stageHistoryLocked(b *pebble.Batch, p *page, r *run, row []byte) ([]byte, error) {
-	r.hasHistoryRow = true
 	c := &r.chunks
 	if !c.current {
 		*c = chunks{from: r.loaded, sealed: r.loaded, first: c.next, next: c.next, current: true}
@@ -102,7 +98,6 @@ func (r *run) loadHistory(rest []byte) (ok bool) {
 		return false
 	}
 	r.chunks = c
-	r.hasHistoryRow = true
 	return true
 }
 

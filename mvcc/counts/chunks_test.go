@@ -23,13 +23,13 @@ func (historyHost) HasTombstones(_, _ []byte, _ int64) bool { return false }
 // deletions the start has read from the keys, and the corruption that it met.
 func (s *stored) reopen(opts Options) (read int, corruption error) {
 	s.Helper()
-	s.x, _, corruption = Load(s.e.db, s.x.Forgotten(), opts)
+	s.x, corruption = Load(s.e.db, s.x.Forgotten(), opts)
 	if !pebble.IsCorruptionError(corruption) {
 		s.must(corruption)
 	}
 	s.x.SetHost(historyHost{})
 	scan := &changeTally{Scanner: s.keys}
-	s.e.commit(s, func(b *pebble.Batch) error { return s.x.Recover(b, scan) })
+	s.must(s.x.Recover(scan))
 	s.x.check(s)
 	return scan.changes, corruption
 }
@@ -107,23 +107,6 @@ func TestOldCountsComeFromStoredHistory(t *testing.T) {
 				t.Errorf("%d chunks belong to no run", n)
 			}
 		})
-	}
-}
-
-func TestHistoryIsStoredOnlyFromItsVersionOn(t *testing.T) {
-	s := newStored(t)
-	s.create(2, "a", "b", "c", "d", "e", "f")
-	s.must(VisitRows(s.e.db, durable.MVCCMeta(countPrefix), func(_, row []byte) error {
-		if !decodeRow(row, new(int64), new(int64), new(int64)) {
-			t.Errorf("release 0.6.0 cannot read the row %x", row)
-		}
-		return nil
-	}))
-	s.x.SetHost(historyHost{})
-	s.e.checkpoint(t, s.x)
-	s.mustReopen(Options{RunKeys: storedRunKeys})
-	if got := mustCount(t, s.x, nil, nil, 3, failing{}); got != 2 {
-		t.Errorf("%d keys, want 2", got)
 	}
 }
 

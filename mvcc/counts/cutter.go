@@ -31,29 +31,20 @@ func (c cutter) partition(changes []keyChange, atLeast int64) []part {
 	target := (total + n - 1) / n
 	var parts []part
 	var weight int64
+	var start []byte
 	from := 0
-	for i := 0; i < len(changes); {
-		j := i + 1
-		for j < len(changes) && bytes.Equal(changes[j].key, changes[i].key) {
-			j++
+	for i, change := range changes {
+		weight += max(change.delta, 0)
+		next := i + 1
+		if next == len(changes) {
+			return append(parts, part{start, changes[from:]})
 		}
-		for _, change := range changes[i:j] {
-			weight += max(change.delta, 0)
+		if weight >= target && !bytes.Equal(changes[next].key, change.key) {
+			parts = append(parts, part{start, changes[from:next]})
+			start, from, weight = changes[next].key, next, 0
 		}
-		if weight >= target || j == len(changes) {
-			p := part{nil, changes[from:j]}
-			if from > 0 {
-				p.start = changes[from].key
-			}
-			parts = append(parts, p)
-			from, weight = j, 0
-		}
-		i = j
 	}
-	if parts == nil {
-		parts = []part{{}}
-	}
-	return parts
+	return []part{{}}
 }
 
 // runsOf makes runs of a good size of changes in key order, the first beginning
@@ -76,13 +67,11 @@ func (c cutter) runOf(p part) *run {
 		if change.rev > c.forgotten {
 			r.weight += max(change.delta, 0)
 		}
-	}
-	r.weight += r.count - r.hist.sum
-	for _, change := range p.changes {
 		if change.rev > c.forgotten && change.rev > r.asOf {
 			r.asOf, r.anchor = change.rev, keySum(change.key)
 		}
 	}
+	r.weight += r.count - r.hist.sum
 	r.settled = r.asOf
 	r.vacant = r.count == 0
 	if n := len(p.changes); n > 0 {
@@ -122,26 +111,14 @@ func (c cutter) fold(r *run) {
 
 // fold puts changes in any order together to a count and its history after forgotten.
 func fold(changes []keyChange, forgotten int64) (count int64, h history) {
-	byRev := make([]keyChange, 0, len(changes))
+	later := make([]entry, 0, len(changes))
 	for _, c := range changes {
 		count += c.delta
 		if c.rev > forgotten {
-			byRev = append(byRev, c)
+			later = append(later, entry{c.rev, c.delta})
 		}
 	}
-	slices.SortStableFunc(byRev, func(a, b keyChange) int {
-		switch {
-		case a.rev < b.rev:
-			return -1
-		case a.rev > b.rev:
-			return 1
-		}
-		return 0
-	})
-	for _, c := range byRev {
-		h.add(c.rev, c.delta)
-	}
-	return count, h
+	return count, historyOf(later)
 }
 
 // agrees says whether parts, taken together, are what r says from the revision forgotten on.
@@ -151,6 +128,5 @@ func agrees(r *run, parts []part, forgotten int64) bool {
 		all = append(all, p.changes...)
 	}
 	count, h := fold(all, forgotten)
-	own, _ := r.hist.folded(forgotten)
-	return count == r.count && h.equal(&own)
+	return count == r.count && r.hist.equalAfter(&h, forgotten)
 }

@@ -39,7 +39,7 @@ func TestCutterLosesNothing(t *testing.T) {
 				t.Fatalf("run %q: made with weight %d of %d, weighs %d of %d", r.start, weight, splitAt, r.weight, r.splitAt)
 			}
 		}
-		if count != 0 || !got.equal(&h) {
+		if count != 0 || !got.equalAfter(&h, 0) {
 			t.Fatalf("%d keys or some history are missing", count)
 		}
 		r := &run{hist: h}

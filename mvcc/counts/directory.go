@@ -3,6 +3,7 @@ package counts
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 )
@@ -113,18 +114,9 @@ func (d *directory) runEnd(at location) []byte {
 }
 
 // around returns the start of the run that holds start and the end of the one that
-// holds what is just before end.
+// holds what is just before end, which is nil or not empty.
 func (d *directory) around(start, end []byte) (lo, hi []byte) {
-	_, first := d.run(start)
-	lo = first.start
-	if end == nil {
-		return lo, nil
-	}
-	at := d.find(end)
-	if last := d.at(at); bytes.Equal(last.start, end) {
-		return lo, last.start
-	}
-	return lo, d.runEnd(at)
+	return d.at(d.find(start)).start, d.runEnd(d.last(end))
 }
 
 // replace puts runs, which may include it, in place of one run. It cuts the
@@ -193,36 +185,22 @@ func (d *directory) each(s span, fn func(p *page, r *run, end []byte)) {
 	}
 }
 
-// eachPart is each for the runs that have keys in s. It passes the part of the run that lies
-// in s, or a part without start for all that the run knows, as for every distrusted run.
-func (d *directory) eachPart(s span, fn func(p *page, r *run, part span)) {
-	d.each(s, func(p *page, r *run, end []byte) {
-		switch within := r.within(s, end); {
-		case within == allOf || r.distrusted():
-			fn(p, r, span{})
-		case within == someOf:
-			fn(p, r, s.within(r.start, end))
-		}
-	})
-}
+// unmergeable is the mergeWeight of a run that stays apart.
+const unmergeable = math.MaxInt64 / 2
 
-// mergeable reports whether r and the run before it have at most the weight small together, with their
-// removed keys. Boundaries and distrusted runs stay.
-func mergeable(before, r mergeState, small int64) bool {
-	return !r.boundary && !before.pinned && !r.pinned && before.weight+r.weight <= small
-}
-
-// mergeState is what decides whether a run is merged.
-type mergeState struct {
-	weight           int64
-	boundary, pinned bool
-}
-
-func (r *run) mergeState() mergeState {
+// mergeWeight is the weight of r with its removed keys. Distrusted runs are unmergeable.
+func (r *run) mergeWeight() int64 {
 	// A merged run stores only the history that is in memory.
 	evicted := r.loaded > noHistory && r.chunks.reach(r.loaded-1)
-	return mergeState{r.weight + r.removed, r.boundary, r.split != nil || r.distrusted() || evicted}
+	if r.split != nil || r.distrusted() || evicted {
+		return unmergeable
+	}
+	return r.weight + r.removed
 }
+
+// joins reports whether r is merged into a predecessor of a mergeWeight: if both are small together, and
+// r is no boundary.
+func (r *run) joins(before, small int64) bool { return !r.boundary && before+r.mergeWeight() <= small }
 
 // canMerge reports whether a run that overlaps s can be merged with a neighbour. The shared lock is enough.
 func (d *directory) canMerge(s span, small int64) (can bool) {
@@ -232,11 +210,10 @@ func (d *directory) canMerge(s span, small int64) (can bool) {
 	if _, hi := d.around(s.start, s.end); hi != nil {
 		s.end = d.runEnd(d.find(hi))
 	}
-	before := mergeState{pinned: true}
+	before := int64(unmergeable)
 	d.each(s, func(_ *page, r *run, _ []byte) {
-		state := r.mergeState()
-		can = can || mergeable(before, state, small)
-		before = state
+		can = can || r.joins(before, small)
+		before = r.mergeWeight()
 	})
 	return can
 }
@@ -252,7 +229,7 @@ func (d *directory) merge(s span, small int64) {
 	out := runs[:1]
 	for _, r := range runs[1:] {
 		last := out[len(out)-1]
-		if !mergeable(last.mergeState(), r.mergeState(), small) {
+		if !r.joins(last.mergeWeight(), small) {
 			out = append(out, r)
 			continue
 		}

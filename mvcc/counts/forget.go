@@ -54,10 +54,3 @@ func (x *Index) foldRuns(s span, lowest func(start, end []byte) int64) (canMerge
 	})
 	return x.mu.dir.canMerge(s, x.runKeys/2)
 }
-
-// Forgotten returns the revision up to which the history of all keys is folded.
-func (x *Index) Forgotten() int64 {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	return x.mu.forgotten
-}

@@ -1,6 +1,7 @@
 package counts
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -60,7 +61,6 @@ func (h *history) add(rev, delta int64) {
 }
 
 // packTail packs the newest entry, so that another can take its place.
-
 func (h *history) packTail() {
 	if h.tailRev == 0 || h.tailDelta == 0 {
 		return
@@ -109,8 +109,8 @@ func (h *history) markAt(rev int64) mark {
 	return h.marks[i-1]
 }
 
-// appendAfter appends the entries after rev that change the count.
-func (h *history) appendAfter(dst []entry, rev int64) []entry {
+// eachAfter visits the entries after rev that change the count, in growing revisions.
+func (h *history) eachAfter(rev int64, fn func(rev, delta int64)) {
 	m := h.markAt(rev)
 	for p := h.packed[m.offset:]; len(p) > 0; {
 		delta, n, ok := unpack(p, &m.rev)
@@ -118,13 +118,18 @@ func (h *history) appendAfter(dst []entry, rev int64) []entry {
 			panic("counts: unreadable history in memory")
 		}
 		if m.rev > rev {
-			dst = append(dst, entry{m.rev, delta})
+			fn(m.rev, delta)
 		}
 		p = p[n:]
 	}
 	if h.tailRev > rev && h.tailDelta != 0 {
-		dst = append(dst, entry{h.tailRev, h.tailDelta})
+		fn(h.tailRev, h.tailDelta)
 	}
+}
+
+// appendAfter appends what eachAfter visits.
+func (h *history) appendAfter(dst []entry, rev int64) []entry {
+	h.eachAfter(rev, func(rev, delta int64) { dst = append(dst, entry{rev, delta}) })
 	return dst
 }
 
@@ -190,22 +195,6 @@ func unpack(p []byte, at *int64) (delta int64, n int, ok bool) {
 	return 0, 0, false
 }
 
-// each visits all entries in growing revisions, those without a change left out.
-func (h *history) each(fn func(rev, delta int64)) {
-	at := h.origin
-	for p := h.packed; len(p) > 0; {
-		d, n, ok := unpack(p, &at)
-		if !ok {
-			panic("counts: unreadable history in memory")
-		}
-		fn(at, d)
-		p = p[n:]
-	}
-	if h.tailRev != 0 && h.tailDelta != 0 {
-		fn(h.tailRev, h.tailDelta)
-	}
-}
-
 // oldest returns the revision of the oldest entry, 0 if there is none.
 func (h *history) oldest() int64 {
 	if h.entries > 0 {
@@ -219,11 +208,9 @@ func (h *history) oldest() int64 {
 func (h *history) folded(rev int64) (history, int64) {
 	var out history
 	var created int64
-	h.each(func(r, d int64) {
-		if r > rev {
-			out.add(r, d)
-			created += max(d, 0)
-		}
+	h.eachAfter(rev, func(r, d int64) {
+		out.add(r, d)
+		created += max(d, 0)
 	})
 	// The sum of the history is no longer the count of its run, which is why
 	// a run keeps its count apart.
@@ -231,32 +218,19 @@ func (h *history) folded(rev int64) (history, int64) {
 	return out, created
 }
 
-// merged returns the history of two runs taken together.
-func merged(a, b *history) history {
-	var list []entry
-	collect := func(rev, delta int64) { list = append(list, entry{rev, delta}) }
-	a.each(collect)
-	b.each(collect)
-	slices.SortStableFunc(list, func(x, y entry) int {
-		switch {
-		case x.rev < y.rev:
-			return -1
-		case x.rev > y.rev:
-			return 1
-		}
-		return 0
-	})
-	var out history
-	for _, e := range list {
-		out.add(e.rev, e.delta)
+// historyOf returns the history of entries in any order, which it sorts.
+func historyOf(entries []entry) (h history) {
+	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.rev, b.rev) })
+	for _, e := range entries {
+		h.add(e.rev, e.delta)
 	}
-	return out
+	return h
 }
 
-// equal says whether two histories say the same.
-func (h *history) equal(o *history) bool {
-	var a, b []entry
-	h.each(func(rev, delta int64) { a = append(a, entry{rev, delta}) })
-	o.each(func(rev, delta int64) { b = append(b, entry{rev, delta}) })
-	return slices.Equal(a, b)
+// merged returns the history of two runs taken together.
+func merged(a, b *history) history { return historyOf(b.appendAfter(a.appendAfter(nil, 0), 0)) }
+
+// equalAfter says whether two histories say the same of the revisions after rev.
+func (h *history) equalAfter(o *history, rev int64) bool {
+	return slices.Equal(h.appendAfter(nil, rev), o.appendAfter(nil, rev))
 }

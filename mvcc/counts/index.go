@@ -13,8 +13,6 @@ package counts
 
 import (
 	"bytes"
-	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -100,8 +98,8 @@ type Index struct {
 	runKeys int64
 	opts    Options
 	report  func(start, end []byte, detail string) // may be nil
-	engine  *pebble.DB                             // nil unless the index was loaded from one
-	host    host                                   // may be nil
+	engine  *pebble.DB
+	host    host // may be nil
 
 	stepCharges   stepCharges
 	restructureMu sync.Mutex
@@ -132,18 +130,35 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // again: by then the older changes are committed.
 const maxPendingChanges = 8192
 
-// New returns the index of an empty keyspace.
-func New(opts Options) *Index {
-	x := &Index{runKeys: int64(opts.RunKeys), opts: opts}
-	if x.runKeys <= 0 {
-		x.runKeys = DefaultRunKeys
-	}
-	x.mu.foreignRows = true
-	x.mu.dir = newDirectory([]*run{newRun(nil, x.runKeys)}, max(cmp.Or(opts.PageRuns, maxPageRuns), 2))
-	return x
+func (x *Index) cutterLocked() cutter { return cutter{runKeys: x.runKeys, forgotten: x.mu.forgotten} }
+
+func (x *Index) cutter() cutter {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return x.cutterLocked()
 }
 
-func (x *Index) cutterLocked() cutter { return cutter{runKeys: x.runKeys, forgotten: x.mu.forgotten} }
+// withRunOf calls fn with the run that holds key and its end, under the shared lock and that of its page.
+// A run has gone if it is not the one that holds its start.
+func (x *Index) withRunOf(key []byte, fn func(p *page, r *run, end []byte)) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	at := x.mu.dir.find(key)
+	p := x.mu.dir.pages[at.page]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	fn(p, p.runs[at.run], x.mu.dir.runEnd(at))
+}
+
+// withRun is withRunOf for a known run. It does nothing and reports false if that has gone.
+func (x *Index) withRun(r *run, fn func(p *page, end []byte)) (ok bool) {
+	x.withRunOf(r.start, func(p *page, holder *run, end []byte) {
+		if ok = holder == r; ok {
+			fn(p, end)
+		}
+	})
+	return ok
+}
 
 // Apply takes in the changes of one revision. Revisions grow within a run; a
 // revision's changes of one run come in one call. The new counts go into b, the batch
@@ -231,29 +246,9 @@ func (x *Index) startRun(key []byte) {
 	}
 }
 
-// Stats describes the size of an Index.
-type Stats struct {
-	Runs     int
-	LiveKeys int64
-	// HistoryBytes is the memory of the packed histories, PendingSplits the
-	// number of runs that wait for Maintain.
-	HistoryBytes  int64
-	PendingSplits int
-}
-
-// Stats walks over all runs.
-func (x *Index) Stats() Stats {
+// Size returns the number of runs, and of those that wait for Maintain to split them.
+func (x *Index) Size() (runs, pendingSplits int) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	s := Stats{PendingSplits: x.splits.len()}
-	for _, p := range x.mu.dir.pages {
-		p.mu.Lock()
-		s.Runs += len(p.runs)
-		s.LiveKeys += p.count
-		for _, r := range p.runs {
-			s.HistoryBytes += int64(cap(r.hist.packed)) + int64(cap(r.hist.marks))*int64(binary.Size(struct{ A, B, C int64 }{}))
-		}
-		p.mu.Unlock()
-	}
-	return s
+	return len(x.mu.dir.runsOf(0, len(x.mu.dir.pages))), x.splits.len()
 }

@@ -359,7 +359,7 @@ func (h *historyTest) boundary() {
 	h.sync()
 	if h.rng.IntN(4) == 0 {
 		h.crash()
-	} else if err := h.x.EnsureBoundary(nil, []byte(key), h.m); err != nil {
+	} else if err := h.x.EnsureBoundary([]byte(key), h.m); err != nil {
 		h.t.Fatal(err)
 	}
 	h.wantBoundaries()
@@ -380,9 +380,7 @@ func (h *historyTest) release() {
 		h.applyRange(h.bounds[i-1])
 		h.applyRange(h.bounds[i])
 		h.commit(true)
-		if err := h.x.ReleaseBoundary(nil, []byte(h.bounds[i])); err != nil {
-			h.t.Fatal(err)
-		}
+		h.x.ReleaseBoundary([]byte(h.bounds[i]))
 		h.bounds = slices.Delete(h.bounds, i, i+1)
 	}
 }
@@ -502,7 +500,7 @@ func (h *historyTest) crash() {
 	}
 	// The newest boundaries may be lost: the ranges are told again.
 	for _, r := range h.bounds {
-		if err := h.x.EnsureBoundary(nil, []byte(r), h.m); err != nil {
+		if err := h.x.EnsureBoundary([]byte(r), h.m); err != nil {
 			h.t.Fatal(err)
 		}
 	}

@@ -52,10 +52,7 @@ func (x *Index) Reset(start, end []byte, scan Scanner) error {
 	var inner []*run
 	var cut cutter
 	for {
-		x.mu.RLock()
-		now := x.cutterLocked()
-		x.mu.RUnlock()
-		if inner == nil || now != cut {
+		if now := x.cutter(); inner == nil || now != cut {
 			var err error
 			if inner, err = now.rebuild(scan, s.start, s.end); err != nil {
 				return err
@@ -86,7 +83,7 @@ func (x *Index) install(s span, inner []*run, cut cutter, scan Scanner) (done bo
 			return false, err
 		}
 	}
-	err = x.restructure(nil, func(b *pebble.Batch) error {
+	err = x.restructure(func(b *pebble.Batch) error {
 		d := &x.mu.dir
 		if nowLo, nowHi := d.around(s.start, s.end); x.cutterLocked() != cut || !bytes.Equal(nowLo, lo) || !bytes.Equal(nowHi, hi) {
 			return nil

@@ -21,10 +21,10 @@ func (v *invalidSpans) begin(b *pebble.Batch, s span) error {
 	return b.Set(invalidKey(s), invalidRow, nil)
 }
 
-// end closes the spans that s covers. It stages the removal of their rows unless b is nil.
+// end closes the spans that s covers. It stages the removal of their rows.
 func (v *invalidSpans) end(b *pebble.Batch, s span) (err error) {
 	v.open = slices.DeleteFunc(v.open, func(o span) bool {
-		if s.covers(o) && b != nil {
+		if s.covers(o) {
 			err = errors.Join(err, b.Delete(invalidKey(o), nil))
 		}
 		return s.covers(o)
@@ -41,26 +41,18 @@ func (v *invalidSpans) has(key []byte) bool {
 func (v *invalidSpans) cut(s span) (valid, invalid []span) {
 	list := slices.Clone(v.open)
 	slices.SortFunc(list, func(a, b span) int { return bytes.Compare(a.start, b.start) })
-	at := s.start
 	for _, o := range list {
-		lo, hi := o.start, o.end
-		if bytes.Compare(lo, at) < 0 {
-			lo = at
-		}
-		if endBefore(s.end, hi) {
-			hi = s.end
-		}
-		if hi != nil && bytes.Compare(lo, hi) >= 0 || s.end != nil && bytes.Compare(lo, s.end) >= 0 {
+		if o = s.within(o.start, o.end); !o.holds(o.start) {
 			continue
 		}
-		if bytes.Compare(at, lo) < 0 {
-			valid = append(valid, span{at, lo})
+		if bytes.Compare(s.start, o.start) < 0 {
+			valid = append(valid, span{s.start, o.start})
 		}
-		invalid = append(invalid, span{lo, hi})
-		if hi == nil || sameEnd(hi, s.end) {
+		invalid = append(invalid, o)
+		if sameEnd(o.end, s.end) {
 			return valid, invalid
 		}
-		at = hi
+		s.start = o.end
 	}
-	return append(valid, span{at, s.end}), invalid
+	return append(valid, s), invalid
 }

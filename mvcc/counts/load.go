@@ -13,15 +13,13 @@ import (
 )
 
 // Load reads the index from an engine whose forgotten revision is given. The caller then calls Recover.
-// No event needs to be replayed, so replayFrom is math.MaxInt64. If the engine is a DB, the index
-// commits to it what no batch of Apply carries.
+// The index commits to the engine what no batch of Apply carries.
 //
 // With an error of corruption, such as ErrCorrupt, the index is usable too: it distrusts the runs
 // that are affected, or all keys if the rows do not say which those are.
-func Load(engine pebble.Reader, forgotten int64, opts Options) (x *Index, replayFrom int64, err error) {
-	x = New(opts)
+func Load(engine *pebble.DB, forgotten int64, opts Options) (*Index, error) {
+	x := &Index{runKeys: cmp.Or(max(int64(opts.RunKeys), 0), DefaultRunKeys), opts: opts, engine: engine}
 	x.mu.forgotten = forgotten
-	x.engine, _ = engine.(*pebble.DB)
 	stored, err := hasRows(engine, rowsPrefix)
 	var earlier bool
 	var l loader
@@ -37,25 +35,24 @@ func Load(engine pebble.Reader, forgotten int64, opts Options) (x *Index, replay
 		earlier, err = hasRows(engine, checkpointPrefix)
 	}
 	if err != nil && !pebble.IsCorruptionError(err) {
-		return nil, 0, err
+		return nil, err
 	}
 	if err != nil || !stored {
 		x.mu.foreignRows = earlier || err != nil
 		l.runs, invalid = []*run{{doubt: 1, uncounted: err != nil}}, nil
 	} else {
-		x.mu.foreignRows = false
 		x.mu.corruptRows = l.corruption != nil
 		x.mu.lostIDs = l.lostIDs
 		err = l.corruption
 	}
 	x.adopt(l.runs, invalid)
-	return x, math.MaxInt64, err
+	return x, err
 }
 
 // adopt makes the index of stored runs. Those that overlap an invalid span are distrusted.
 func (x *Index) adopt(runs []*run, invalid []span) {
 	d := &x.mu.dir
-	*d = newDirectory(runs, d.pageRuns)
+	*d = newDirectory(runs, max(cmp.Or(x.opts.PageRuns, maxPageRuns), 2))
 	x.mu.invalid.open = invalid
 	for _, s := range invalid {
 		d.each(s, func(_ *page, r *run, _ []byte) { r.doubt = 1 })

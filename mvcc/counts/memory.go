@@ -69,17 +69,8 @@ func (x *Index) chargeSteps(r *run, learned steps) {
 	c.queue = append(c.queue, charge)
 	c.bytes += charge.bytes
 	for c.bytes > x.opts.MemoryBytes/stepsDivisor {
-		x.dropSteps(c.queue[0].runStart)
+		x.withRunOf(c.queue[0].runStart, func(_ *page, r *run, _ []byte) { r.steps = nil })
 		c.bytes -= c.queue[0].bytes
 		c.queue = c.queue[1:]
 	}
-}
-
-func (x *Index) dropSteps(key []byte) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	p, r := x.mu.dir.run(key)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	r.steps = nil
 }

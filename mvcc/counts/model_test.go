@@ -253,19 +253,24 @@ func (e *engine) commit(t testing.TB, stage func(b *pebble.Batch) error) {
 
 func (e *engine) checkpoint(t testing.TB, x *Index) {
 	t.Helper()
-	e.commit(t, func(b *pebble.Batch) error { return x.Checkpoint(b, 0, func() error { return nil }) })
+	x.engine = e.db
+	if err := x.Checkpoint(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // load returns the stored index, for which every mismatch is a failure, and how often it had to read keys.
 func (e *engine) load(t testing.TB, forgotten int64, opts Options, keys Scanner) (x *Index, scans int) {
 	t.Helper()
-	x, _, err := Load(e.db, forgotten, opts)
+	x, err := Load(e.db, forgotten, opts)
 	if err != nil {
 		t.Fatal(err)
 	}
 	x.OnMismatch(func(start, end []byte, detail string) { t.Errorf("[%q, %q): %s", start, end, detail) })
 	scan := &tallyScanner{Scanner: keys}
-	e.commit(t, func(b *pebble.Batch) error { return x.Recover(b, scan) })
+	if err := x.Recover(scan); err != nil {
+		t.Fatal(err)
+	}
 	x.check(t)
 	return x, scan.calls
 }

@@ -3,6 +3,7 @@ package counts
 import (
 	"bytes"
 	"slices"
+	"sort"
 	"sync"
 )
 
@@ -40,18 +41,9 @@ func paged(runs []*run, pageRuns int) []*page {
 	return pages
 }
 
-// find returns the index of the run that holds key, which the page holds.
+// find returns the index of the run that holds key, or 0 if the page begins after it.
 func (p *page) find(key []byte) int {
-	lo, hi := 0, len(p.runs) // runs[lo].start <= key < runs[hi].start
-	for hi-lo > 1 {
-		m := int(uint(lo+hi) >> 1)
-		if bytes.Compare(p.runs[m].start, key) <= 0 {
-			lo = m
-		} else {
-			hi = m
-		}
-	}
-	return lo
+	return sort.Search(len(p.runs)-1, func(i int) bool { return bytes.Compare(p.runs[i+1].start, key) > 0 })
 }
 
 // sum computes the page's fields from its runs.

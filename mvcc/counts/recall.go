@@ -91,7 +91,7 @@ func (cr *chunkReader) read(c *recall, rev int64) (from int64, ok bool) {
 }
 
 func (cr *chunkReader) open() bool {
-	if cr.it == nil && cr.x.engine != nil {
+	if cr.it == nil {
 		prefix := durable.MVCCMeta(chunkPrefix)
 		cr.it, _ = cr.x.engine.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)}) // nil after an error
 	}
@@ -116,73 +116,58 @@ func (cr *chunkReader) row(c *recall, number int64) []byte {
 // means than new entries.
 func (cr *chunkReader) restore(c *recall, from int64) {
 	x, r := cr.x, c.run
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	if r.gone || r.id != c.id {
-		return
-	}
-	p := x.mu.dir.pages[x.mu.dir.page(r.start)]
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !r.chunks.current || r.chunks.first != c.chunks.first || r.loaded != c.loaded {
-		return
-	}
-	if !cr.keepAll && !x.fitsLocked(r.hist.entries+len(cr.entries)) {
-		return
-	}
-	h := history{packed: make([]byte, 0, len(r.hist.packed)+3*len(cr.entries))}
-	for _, e := range slices.Backward(cr.entries) {
-		h.add(e.rev, e.delta)
-	}
-	cr.entries = r.hist.appendAfter(cr.entries[:0], c.loaded)
-	for _, e := range cr.entries {
-		h.add(e.rev, e.delta)
-	}
-	r.hist = h
-	r.loaded = max(from, noHistory)
+	x.withRun(r, func(*page, []byte) {
+		if r.id != c.id || !r.chunks.current || r.chunks.first != c.chunks.first || r.loaded != c.loaded {
+			return
+		}
+		if !cr.keepAll && !x.fitsLocked(r.hist.entries+len(cr.entries)) {
+			return
+		}
+		h := history{packed: make([]byte, 0, len(r.hist.packed)+3*len(cr.entries))}
+		for _, e := range slices.Backward(cr.entries) {
+			h.add(e.rev, e.delta)
+		}
+		r.hist.eachAfter(c.loaded, h.add)
+		r.hist = h
+		r.loaded = max(from, noHistory)
+	})
 }
 
 // countRecalled counts the edges that chunks can answer, and returns the others.
 func (x *Index) countRecalled(edges []edge, rev int64) (n int64, rest []edge) {
-	type place struct {
-		id   uint64
-		edge int
-	}
-	var order []place
-	for i, e := range edges {
-		if e.recall != nil {
-			order = append(order, place{e.recall.id, i})
+	var whole []*edge
+	for i := range edges {
+		if edges[i].recall != nil {
+			whole = append(whole, &edges[i])
 		}
 	}
-	if len(order) == 0 {
+	if len(whole) == 0 {
 		return 0, edges
 	}
 	// In the order of the rows, so that each block is read once.
-	slices.SortFunc(order, func(a, b place) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(whole, func(a, b *edge) int { return cmp.Compare(a.recall.id, b.recall.id) })
 	reader := chunkReader{x: x}
 	defer reader.close()
-	for _, at := range order {
-		m, ok := reader.countAt(edges[at.edge].recall, rev)
+	for _, e := range whole {
+		m, ok := reader.countAt(e.recall, rev)
 		if !ok {
-			rest = append(rest, edges[at.edge])
+			rest = append(rest, *e)
 		}
 		n += m
 	}
 	return n, append(rest, slices.DeleteFunc(edges, func(e edge) bool { return e.recall != nil })...)
 }
 
-// recallAll restores all stored history of r above the forgotten revision, so that Verify checks it.
-func (x *Index) recallAll(r *run) {
-	x.mu.RLock()
-	p, holder := x.mu.dir.run(r.start)
-	p.mu.Lock()
-	c := holder.recall()
-	from := max(x.mu.forgotten, c.chunks.from)
-	p.mu.Unlock()
-	x.mu.RUnlock()
-	if holder == r && from < c.loaded {
+// recallAll returns the run that holds key. It restores all its stored history above the forgotten revision, so
+// that Verify checks it.
+func (x *Index) recallAll(key []byte) *run {
+	var c *recall
+	var from int64
+	x.withRunOf(key, func(_ *page, r *run, _ []byte) { c, from = r.recall(), max(x.mu.forgotten, r.chunks.from) })
+	if from < c.loaded {
 		reader := chunkReader{x: x, keepAll: true}
 		defer reader.close()
 		reader.countAt(c, from)
 	}
+	return c.run
 }

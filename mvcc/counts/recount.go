@@ -18,10 +18,12 @@ const (
 )
 
 // Recover ends a load: it counts the keys of the runs whose rows cannot be trusted. Those with corrupt
-// versions stay distrusted, and so do large spans with corrupt rows. The caller commits b before anything is applied.
-func (x *Index) Recover(b *pebble.Batch, scan Scanner) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+// versions stay distrusted, and so do large spans with corrupt rows. It precedes Apply.
+func (x *Index) Recover(scan Scanner) error {
+	return x.restructure(func(b *pebble.Batch) error { return x.recoverLocked(b, scan) })
+}
+
+func (x *Index) recoverLocked(b *pebble.Batch, scan Scanner) error {
 	d := &x.mu.dir
 	bounded := &boundedScanner{scan, startRecountRuns * x.runKeys}
 	for _, s := range d.distrusted() {
@@ -69,18 +71,13 @@ func (s *boundedScanner) History(start, end []byte, after int64, fn func([]byte,
 // cutUncounted cuts runs of the usual size from an uncounted run, from key on, because Verify holds a
 // whole run in memory.
 func (x *Index) cutUncounted(key []byte, scan Scanner) error {
-	x.mu.RLock()
-	p, r := x.mu.dir.run(key)
-	_, end, _ := x.mu.dir.locate(r)
-	cut := x.cutterLocked()
-	p.mu.Lock()
-	uncounted := r.uncounted
-	p.mu.Unlock()
-	x.mu.RUnlock()
+	var rest span
+	var uncounted bool
+	x.withRunOf(key, func(_ *page, r *run, end []byte) { rest, uncounted = span{key, end}, r.uncounted })
 	if !uncounted {
 		return nil
 	}
-	starts, err := cut.firstStarts(scan, span{key, end})
+	starts, err := x.cutter().firstStarts(scan, rest)
 	if err != nil {
 		return err
 	}

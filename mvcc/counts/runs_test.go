@@ -154,7 +154,6 @@ func TestSplitWaitsForTheCommitOfWhatWasApplied(t *testing.T) {
 	if err := x.Maintain(m, 1); err != nil {
 		t.Fatal(err)
 	}
-	b := new(pebble.Batch)
 	if err := x.Cut(key(5), m); err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +162,7 @@ func TestSplitWaitsForTheCommitOfWhatWasApplied(t *testing.T) {
 	}
 	m.add(string(key(1)), 11, 1)
 	m.add(string(key(18)), 11, -1)
-	if err := x.EnsureBoundary(b, key(5), m); err != nil {
+	if err := x.EnsureBoundary(key(5), m); err != nil {
 		t.Fatal(err)
 	}
 	x.check(t)
@@ -189,7 +188,7 @@ func TestBoundaryIsMadeAmongUnreadableKeys(t *testing.T) {
 		apply(t, x, nil, int64(i+1), Change{Key: key(i), Delta: 1})
 		m.add(string(key(i)), int64(i+1), 1)
 	}
-	if err := x.EnsureBoundary(new(pebble.Batch), key(4), failing{}); !errors.Is(err, errScan) || !x.isBoundary(key(4)) {
+	if err := x.EnsureBoundary(key(4), failing{}); !errors.Is(err, errScan) || !x.isBoundary(key(4)) {
 		t.Fatalf("the boundary is made: %t, %v", x.isBoundary(key(4)), err)
 	}
 	if n := mustCount(t, x, key(4), nil, 10, m); n != 6 {
@@ -199,9 +198,8 @@ func TestBoundaryIsMadeAmongUnreadableKeys(t *testing.T) {
 
 func TestMergeKeepsBoundaries(t *testing.T) {
 	x, m := New(Options{}), newModel()
-	b := new(pebble.Batch)
 	for i := range 10 {
-		if err := x.EnsureBoundary(b, key(i), m); err != nil {
+		if err := x.EnsureBoundary(key(i), m); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -210,9 +208,7 @@ func TestMergeKeepsBoundaries(t *testing.T) {
 		t.Fatalf("%d runs", s.Runs)
 	}
 	for i := range 9 {
-		if err := x.ReleaseBoundary(b, key(i)); err != nil {
-			t.Fatal(err)
-		}
+		x.ReleaseBoundary(key(i))
 	}
 	x.Forget(2)
 	x.check(t)
@@ -249,7 +245,7 @@ func TestACutRunIsNotLookedAtForItsBoundary(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := x.EnsureBoundary(b, key(20), failing{}); err != nil || !x.isBoundary(key(20)) {
+	if err := x.EnsureBoundary(key(20), failing{}); err != nil || !x.isBoundary(key(20)) {
 		t.Fatalf("a boundary at a cut: %v", err)
 	}
 	x.check(t)
@@ -306,10 +302,9 @@ func TestAChangeOfTwoIsRefused(t *testing.T) {
 func TestCountsAndChangesOfOtherRangesMayRunTogether(t *testing.T) {
 	const workers, perWorker = 4, 2000
 	x := New(Options{RunKeys: 32})
-	b := new(pebble.Batch)
 	m := newModel() // is not written while the workers run
 	for w := range workers {
-		if err := x.EnsureBoundary(b, key(w*perWorker), m); err != nil {
+		if err := x.EnsureBoundary(key(w*perWorker), m); err != nil {
 			t.Fatal(err)
 		}
 	}

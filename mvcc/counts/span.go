@@ -16,7 +16,7 @@ func (s span) covers(o span) bool {
 	return bytes.Compare(s.start, o.start) <= 0 && !endBefore(s.end, o.end)
 }
 
-// within returns the part of s that lies in [start, end), which meets s.
+// within returns the part of s that lies in [start, end). It holds no key if the two do not meet.
 func (s span) within(start, end []byte) span {
 	if bytes.Compare(s.start, start) < 0 {
 		s.start = start
@@ -28,15 +28,7 @@ func (s span) within(start, end []byte) span {
 }
 
 // endBefore compares ends of spans; nil is the end of the keyspace.
-func endBefore(a, b []byte) bool {
-	switch {
-	case a == nil:
-		return false
-	case b == nil:
-		return true
-	}
-	return bytes.Compare(a, b) < 0
-}
+func endBefore(a, b []byte) bool { return a != nil && (b == nil || bytes.Compare(a, b) < 0) }
 
 func sameEnd(a, b []byte) bool {
 	return (a == nil) == (b == nil) && bytes.Equal(a, b)

@@ -1,9 +1,6 @@
 package counts
 
-import (
-	"fmt"
-	"slices"
-)
+import "fmt"
 
 // spanAnchor is the anchor of a run whose newest change is the death of a span,
 // which names no key: any deletion at that revision shows it. Whoever applies such
@@ -21,11 +18,16 @@ type dyingPart struct {
 // what they have, and of a run at an edge the keys in the span are counted. Its cost is that
 // of the runs. After an error nothing has changed.
 func (x *Index) applySpans(rev int64, all []Change) error {
-	if !slices.ContainsFunc(all, func(c Change) bool { return c.Live != nil }) {
+	// Edges point into this copy, so the changes of ordinary writes stay on the stack.
+	var changes []Change
+	for _, c := range all {
+		if c.Live != nil {
+			changes = append(changes, c)
+		}
+	}
+	if changes == nil {
 		return nil
 	}
-	// Edges point into the changes. With a copy, those of ordinary writes stay on the stack.
-	changes := append([]Change(nil), all...)
 	for {
 		edges := x.spanEdges(changes, rev)
 		for i := range edges {
@@ -53,20 +55,22 @@ func (x *Index) spanEdges(changes []Change, rev int64) (edges []dyingPart) {
 	return edges
 }
 
-// eachDyingLocked visits the parts of runs in the spans among the changes, of what is valid.
+// eachDyingLocked visits the runs with keys in the spans that die, of what is valid. It passes the part of
+// the run that lies in the span, or a part without start for all that the run knows, as for every distrusted run.
 func (x *Index) eachDyingLocked(changes []Change, fn func(c *Change, p *page, r *run, part span)) {
 	for i := range changes {
-		if c := &changes[i]; c.Live != nil {
-			x.eachPartLocked(span{c.Key, c.End}, func(p *page, r *run, part span) { fn(c, p, r, part) })
+		c := &changes[i]
+		valid, _ := x.mu.invalid.cut(span{c.Key, c.End})
+		for _, s := range valid {
+			x.mu.dir.each(s, func(p *page, r *run, end []byte) {
+				switch within := r.within(s, end); {
+				case within == allOf || r.distrusted():
+					fn(c, p, r, span{})
+				case within == someOf:
+					fn(c, p, r, s.within(r.start, end))
+				}
+			})
 		}
-	}
-}
-
-// eachPartLocked is directory.eachPart for what is valid.
-func (x *Index) eachPartLocked(s span, fn func(p *page, r *run, part span)) {
-	valid, _ := x.mu.invalid.cut(s)
-	for _, s := range valid {
-		x.mu.dir.eachPart(s, fn)
 	}
 }
 

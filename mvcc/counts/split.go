@@ -63,20 +63,16 @@ func (x *Index) Maintain(scan Scanner, limit int) error {
 // split was wanted, if it shows all the others. The result must be the history that the
 // run has. The keys show no single changes at or below a GC threshold, so those must be settled.
 func (x *Index) splitRun(r *run, at []byte, committed bool, scan Scanner) (done bool, err error) {
-	x.mu.RLock()
-	loc, end, ok := x.mu.dir.locate(r)
-	if !ok {
-		x.mu.RUnlock()
+	var end []byte
+	var forgotten, settled int64
+	if !x.withRun(r, func(_ *page, runEnd []byte) {
+		end, forgotten, settled = runEnd, x.mu.forgotten, r.settled
+		if committed {
+			settled = r.asOf
+		}
+	}) {
 		return true, nil
 	}
-	p := x.mu.dir.pages[loc.page]
-	p.mu.Lock()
-	forgotten, settled := x.mu.forgotten, r.settled
-	if committed {
-		settled = r.asOf
-	}
-	p.mu.Unlock()
-	x.mu.RUnlock()
 	scanned, err := scanChanges(scan, r.start, end, forgotten)
 	if err != nil {
 		return false, err

@@ -132,19 +132,16 @@ func (x *Index) stepKeys() int64 { return max(cmp.Or(int64(x.opts.StepKeys), x.r
 // learn puts what was seen of an edge at a revision into its run, if the run has not
 // changed since.
 func (x *Index) learn(e edge, rev int64, seen steps) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
 	r := e.learn
-	at, end, ok := x.mu.dir.locate(r)
-	if !ok || endBefore(end, e.end) {
-		return
-	}
-	p := x.mu.dir.pages[at.page]
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if r.asOf > rev || r.distrusted() {
-		return
-	}
+	x.withRun(r, func(_ *page, end []byte) {
+		if !endBefore(end, e.end) && r.asOf <= rev && !r.distrusted() {
+			r.learn(e.span, end, seen)
+		}
+	})
+}
+
+// learn replaces the steps of a part of r by those that were seen there. end is that of the run.
+func (r *run) learn(e span, end []byte, seen steps) {
 	for i := range seen {
 		seen[i].asOf = r.asOf
 	}

@@ -3,8 +3,6 @@ package counts
 import (
 	"math/rand/v2"
 	"testing"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // stepsTest is an index of one run, beside a model.
@@ -104,16 +102,13 @@ func TestStepsAfterWhatNamesNoKeys(t *testing.T) {
 			}
 		},
 		"runs become one": func(s *stepsTest) {
-			b := new(pebble.Batch)
-			if err := s.x.EnsureBoundary(b, key(400), s.m); err != nil {
+			if err := s.x.EnsureBoundary(key(400), s.m); err != nil {
 				s.Fatal(err)
 			}
 			s.x.Forget(s.rev)
 			s.count(1, s.rev)
 			s.count(401, s.rev)
-			if err := s.x.ReleaseBoundary(b, key(400)); err != nil {
-				s.Fatal(err)
-			}
+			s.x.ReleaseBoundary(key(400))
 			s.rev++ // nothing is left to fold
 			s.x.Forget(s.rev)
 			if n := s.x.Runs(); n != 1 {
@@ -143,7 +138,7 @@ func TestAShortenedRunCountsOnlyItsOwnKeys(t *testing.T) {
 				}
 				mustCount(t, s.x, key(1), key(9000), s.rev, s.m) // leaves a step that starts at key 9000
 				if boundary != nil {
-					if err := s.x.EnsureBoundary(new(pebble.Batch), boundary, s.m); err != nil {
+					if err := s.x.EnsureBoundary(boundary, s.m); err != nil {
 						t.Fatal(err)
 					}
 				}

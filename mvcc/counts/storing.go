@@ -23,8 +23,6 @@ type storage struct {
 	// dirty says that the count row differs from the run.
 	dirty  bool
 	chunks chunks
-	// hasHistoryRow says that the count row has the format with history. It is guarded like chunks.
-	hasHistoryRow bool
 	// tied says that the run and its predecessor come from one stored run, so they are stored together.
 	tied bool
 	// obsolete are the stored runs that go when this one is stored.
@@ -95,11 +93,7 @@ func (x *Index) stageRun(b *pebble.Batch, c *Change, key []byte) (end []byte, er
 }
 
 // stageTiedLocked stores a run and those that it is tied to, in place of the rows that they come from.
-// A nil b stores nothing.
 func (x *Index) stageTiedLocked(b *pebble.Batch, at location) (err error) {
-	if b == nil {
-		return nil
-	}
 	d := &x.mu.dir
 	for d.at(at).tied {
 		at = d.previous(at)
@@ -141,7 +135,7 @@ func (x *Index) stageAllLocked(b *pebble.Batch) (err error) {
 	for at := (location{}); at.page < len(d.pages) && err == nil; at = d.next(at) {
 		if r := d.at(at); r.id == 0 {
 			err = x.stageTiedLocked(b, at)
-		} else if r.dirty || x.storesHistory() && r.historyNeverStored() {
+		} else if r.dirty {
 			err = x.stageCountLocked(b, d.pages[at.page], r)
 		}
 	}
@@ -169,35 +163,21 @@ func (x *Index) stageOverCorruptionLocked(b *pebble.Batch) (err error) {
 }
 
 // restructure calls change with Index.mu held, and a batch for the rows of runs to which nothing is being
-// applied. It commits the batch before the next call begins, as both may cut one run. An index without
-// an engine uses b, which may be nil.
-func (x *Index) restructure(b *pebble.Batch, change func(b *pebble.Batch) error) (err error) {
+// applied. It commits the batch, without a sync, before the next call begins, as both may cut one run.
+func (x *Index) restructure(change func(b *pebble.Batch) error) (err error) {
 	x.restructureMu.Lock()
 	defer x.restructureMu.Unlock()
-	if x.engine != nil {
-		b = x.engine.NewBatch()
-		defer func() { err = errors.Join(err, b.Close()) }()
-	}
+	b := x.engine.NewBatch()
+	defer func() { err = errors.Join(err, b.Close()) }()
 	x.mu.Lock()
 	err = change(b)
 	x.mu.Unlock()
-	if err != nil || x.engine == nil || b.Empty() {
+	if err != nil || b.Empty() {
 		return err
 	}
 	return b.Commit(pebble.NoSync)
 }
 
-// Checkpoint writes the splits and merges of runs that are not stored yet into b and calls commit,
-// which must commit it. It only spares the next start from repeating them. Everything that was applied
-// is committed, and nothing is applied meanwhile. applied is not used.
-func (x *Index) Checkpoint(b *pebble.Batch, applied int64, commit func() error) error {
-	x.restructureMu.Lock()
-	defer x.restructureMu.Unlock()
-	x.mu.Lock()
-	err := x.stageAllLocked(b)
-	x.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	return commit()
-}
+// Checkpoint stores the splits and merges of runs that are not stored yet, without a sync. It only spares
+// the next start from repeating them. Everything that was applied is committed, and nothing is applied meanwhile.
+func (x *Index) Checkpoint() error { return x.restructure(x.stageAllLocked) }

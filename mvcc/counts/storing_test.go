@@ -48,7 +48,7 @@ func (s *stored) create(rev int64, keys ...string) {
 	}
 }
 
-func (s *stored) split(key string) { s.must(s.x.EnsureBoundary(nil, []byte(key), s.keys)) }
+func (s *stored) split(key string) { s.must(s.x.EnsureBoundary([]byte(key), s.keys)) }
 
 // restart loads the index as after a crash, compares it with the keys, and returns how often the start read them.
 func (s *stored) restart() (scans int) {
@@ -84,7 +84,7 @@ func TestRangesOutOfStepSurviveACrash(t *testing.T) {
 			s.create(5, "a")
 			s.split("m")
 			s.create(4, "x")
-			s.must(s.x.ReleaseBoundary(nil, []byte("m")))
+			s.x.ReleaseBoundary([]byte("m"))
 		},
 		"the other half wrote before an earlier crash": func(s *stored) {
 			s.split("m")
@@ -96,7 +96,7 @@ func TestRangesOutOfStepSurviveACrash(t *testing.T) {
 		"runs are merged": func(s *stored) {
 			s.create(2, "a")
 			s.split("m")
-			s.must(s.x.ReleaseBoundary(nil, []byte("m")))
+			s.x.ReleaseBoundary([]byte("m"))
 			s.x.Forget(2)
 			s.create(10, "x")
 		},
@@ -264,7 +264,7 @@ func TestCorruptVersionsDoNotRefuseAStart(t *testing.T) {
 	}
 }
 
-// An index without an engine stores itself by Checkpoint, over whatever was there.
+// A new index stores itself by Checkpoint, over whatever was there.
 func TestCheckpointStoresANewIndex(t *testing.T) {
 	s := newStored(t)
 	s.create(2, "a", "b", "c", "d", "e", "f")
@@ -290,11 +290,11 @@ func FuzzLoad(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key, row []byte) {
 		s := newStored(t)
 		s.must(s.e.db.Set(append(durable.MVCCMeta(rowsPrefix), key...), row, nil))
-		x, _, err := Load(s.e.db, 0, Options{})
+		x, err := Load(s.e.db, 0, Options{})
 		if !errors.Is(err, ErrCorrupt) {
 			s.must(err)
 		}
-		s.e.commit(t, func(b *pebble.Batch) error { return x.Recover(b, s.keys) })
+		s.must(x.Recover(s.keys))
 		s.e.load(t, 0, Options{}, s.keys)
 	})
 }

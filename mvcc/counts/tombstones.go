@@ -98,12 +98,6 @@ func (x *Index) releaseTombstoned(s span) {
 		if x.host.HasTombstones(pr.start, pr.end, pr.weight) {
 			return
 		}
-		x.mu.RLock()
-		x.mu.dir.each(pr.span, func(_ *page, r *run, _ []byte) {
-			if r == pr.run {
-				r.removed = 0
-			}
-		})
-		x.mu.RUnlock()
+		x.withRun(pr.run, func(*page, []byte) { pr.run.removed = 0 })
 	}
 }

@@ -27,7 +27,7 @@ func (x *Index) ConfirmEmpty(start, end []byte, scan Scanner) error {
 	s := span{start, end}
 	var candidate *run
 	var from int64
-	x.withRun(s, func(r *run) {
+	x.withValidRun(s, func(r *run) {
 		from = max(r.asOf, x.mu.forgotten)
 		if !r.vacant && r.emptyFrom(from) {
 			candidate = r
@@ -43,7 +43,7 @@ func (x *Index) ConfirmEmpty(start, end []byte, scan Scanner) error {
 	if err != nil {
 		return err
 	}
-	x.withRun(s, func(r *run) {
+	x.withValidRun(s, func(r *run) {
 		if r == candidate && r.emptyFrom(from) {
 			r.vacant = true
 		}
@@ -51,19 +51,13 @@ func (x *Index) ConfirmEmpty(start, end []byte, scan Scanner) error {
 	return nil
 }
 
-// withRun calls fn under the index's locks if s is exactly one valid run.
-func (x *Index) withRun(s span, fn func(r *run)) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	d := &x.mu.dir
-	loc := d.find(s.start)
-	p, r := d.pages[loc.page], d.at(loc)
-	if !s.equal(span{r.start, d.runEnd(loc)}) || slices.ContainsFunc(x.mu.invalid.open, s.overlaps) {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	fn(r)
+// withValidRun calls fn under the index's locks if s is exactly one valid run.
+func (x *Index) withValidRun(s span, fn func(r *run)) {
+	x.withRunOf(s.start, func(_ *page, r *run, end []byte) {
+		if s.equal(span{r.start, end}) && !slices.ContainsFunc(x.mu.invalid.open, s.overlaps) {
+			fn(r)
+		}
+	})
 }
 
 // maybeQueueEmptied has Maintain read a run that deletes of single keys have emptied. Its weight must
@@ -83,10 +77,8 @@ func (x *Index) confirmEmptied(scan Scanner, limit int) error {
 		if r == nil {
 			break
 		}
-		x.mu.RLock()
-		_, end, ok := x.mu.dir.locate(r)
-		x.mu.RUnlock()
-		if !ok {
+		var end []byte
+		if !x.withRun(r, func(_ *page, runEnd []byte) { end = runEnd }) {
 			continue
 		}
 		if err := x.ConfirmEmpty(r.start, end, scan); err != nil {

@@ -19,11 +19,7 @@ func (x *Index) Verify(key []byte, rev int64, scan Scanner) (end []byte, differe
 	if err := x.cutUncounted(key, scan); err != nil {
 		return nil, false, err
 	}
-	x.mu.RLock()
-	_, r := x.mu.dir.run(key)
-	x.mu.RUnlock()
-	x.recallAll(r)
-	return x.verify(r, rev, scan)
+	return x.verify(x.recallAll(key), rev, scan)
 }
 
 // maybeRecall restores the history that the run of an edge lacks from its keys, so that later counts need no look.
@@ -51,10 +47,7 @@ func (x *Index) verify(r *run, rev int64, scan Scanner) (end []byte, differed bo
 	f.count, f.hist = fold(f.changes, f.floor)
 	f.live = liveKeys(f.changes)
 	differed, err = x.reconcile(r, &f, rev, at, scan)
-	if f.uncounted { // no row is wrong
-		return end, differed, err
-	}
-	if differed && x.engine != nil {
+	if differed && !f.uncounted { // an uncounted run has no row
 		// Only the range's own batches may correct its rows, so the next start counts these keys.
 		err = errors.Join(err, x.engine.Set(invalidKey(f.span), invalidRow, pebble.NoSync))
 	}
@@ -147,13 +140,9 @@ func (f *found) differenceOf(r *run) string {
 	if n := r.countAt(f.upTo); n != f.count {
 		return fmt.Sprintf("counted %d of %d keys at revision %d", n, f.count, f.upTo)
 	}
-	var own history
-	r.hist.each(func(rev, delta int64) {
-		if max(f.floor, r.loaded) < rev && rev <= f.upTo {
-			own.add(rev, delta)
-		}
-	})
-	if shown, _ := f.hist.folded(r.loaded); !own.equal(&shown) {
+	from := max(f.floor, r.loaded)
+	own := slices.DeleteFunc(r.hist.appendAfter(nil, from), func(e entry) bool { return e.rev > f.upTo })
+	if !slices.Equal(own, f.hist.appendAfter(nil, from)) {
 		return fmt.Sprintf("a count between revisions %d and %d is wrong", f.floor, f.upTo)
 	}
 	if n := len(f.live); n > 0 && r.loaded == 0 && (bytes.Compare(f.live[0], r.minKey) < 0 || bytes.Compare(r.maxKey, f.live[n-1]) < 0) {
@@ -195,8 +184,7 @@ func (x *Index) rebuildLocked(r *run, f *found) {
 		later, created := r.hist.folded(f.upTo)
 		n.takeOver(&run{count: later.sum, weight: created, hist: later, asOf: r.asOf, anchor: r.anchor, minKey: r.minKey, maxKey: r.maxKey})
 	}
-	own, _ := r.hist.folded(cut.forgotten)
-	if r.loaded > max(cut.forgotten, noHistory) || n.asOf != r.asOf || !own.equal(&n.hist) {
+	if r.loaded > max(cut.forgotten, noHistory) || n.asOf != r.asOf || !r.hist.equalAfter(&n.hist, cut.forgotten) {
 		r.chunks.current = false
 	}
 	r.vacant = n.vacant

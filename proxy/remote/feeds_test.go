@@ -88,11 +88,7 @@ func newFeedNode(t *testing.T) *feedNode {
 
 // boundary tells the counts of the store that a range begins at key.
 func (n *feedNode) boundary(key []byte) {
-	b := n.db.NewBatch()
-	if err := n.store.EnsureBoundary(b, key); err != nil {
-		n.t.Error(err)
-	}
-	if err := b.Commit(pebble.NoSync); err != nil {
+	if err := n.store.EnsureBoundary(key); err != nil {
 		n.t.Error(err)
 	}
 }

@@ -142,11 +142,7 @@ func newWorld(t testing.TB, seed int64, boundaries ...string) *world {
 
 // boundary tells the counts of the store that a range begins at key.
 func (w *world) boundary(key []byte) {
-	b := w.db.NewBatch()
-	if err := w.store.EnsureBoundary(b, key); err != nil {
-		w.t.Fatal(err)
-	}
-	if err := b.Commit(pebble.NoSync); err != nil {
+	if err := w.store.EnsureBoundary(key); err != nil {
 		w.t.Fatal(err)
 	}
 }

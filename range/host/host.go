@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -121,21 +120,16 @@ func (h *Host) LogBytes() int64 {
 // EnsureBoundaries tells the counts where ranges begin, before anything is
 // applied: a crash may have come between a split's batch and that note.
 func (h *Host) EnsureBoundaries(ids []uint64) error {
-	b := h.cfg.DB.NewBatch()
-	defer func() { _ = b.Close() }() // committed or given up
 	for _, id := range ids {
 		d := h.Readers.Descriptor(id)
 		if d == nil || len(d.Start) == 0 {
 			continue
 		}
-		if err := h.cfg.MVCC.EnsureBoundary(b, d.Start); err != nil {
+		if err := h.cfg.MVCC.EnsureBoundary(d.Start); err != nil {
 			return err
 		}
 	}
-	if b.Empty() {
-		return nil
-	}
-	return b.Commit(pebble.NoSync)
+	return nil
 }
 
 // Open opens the store that drives the replicas; DB, Loader and Logger of its

@@ -168,9 +168,7 @@ func (a *applier) takeOutcome() outcome {
 // readers hear of the outcome.
 func (a *applier) committed(o *outcome) error {
 	a.visible = o.state
-	if err := a.releaseBoundaries(o); err != nil {
-		return err
-	}
+	a.releaseBoundaries(o)
 	for i := range o.began {
 		// A shortage only leaves the counts at the boundary distrusted.
 		if err := a.ensureBoundaries(o.began[i].Descriptor); err != nil && !capacity.IsShortage(err) {

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
@@ -121,22 +120,13 @@ func (o *outcome) merged() (ids []uint64) {
 
 // releaseBoundaries lets the counts join runs across the boundaries that merges have removed.
 // It runs after the commit, or a joined run could be stored and a crash lose the merge.
-func (a *applier) releaseBoundaries(o *outcome) error {
+func (a *applier) releaseBoundaries(o *outcome) {
 	for _, s := range o.splits {
 		// A split in the same batch may have made the key a boundary again.
-		if s.merge == nil || !o.state.desc.Span().Contains(s.before.End) {
-			continue
-		}
-		b := a.db.NewBatch()
-		err := a.mvcc.ReleaseBoundary(b, bytes.Clone(s.before.End))
-		if err == nil {
-			err = b.Commit(pebble.NoSync)
-		}
-		if err = errors.Join(err, b.Close()); err != nil {
-			return fmt.Errorf("release boundary %q: %w", s.before.End, err)
+		if s.merge != nil && o.state.desc.Span().Contains(s.before.End) {
+			a.mvcc.ReleaseBoundary(s.before.End)
 		}
 	}
-	return nil
 }
 
 // publishMerge is publish for a state that includes merges. The keys pass from the right

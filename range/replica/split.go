@@ -79,19 +79,14 @@ func checkSplit(state appliedState, s *placementpb.DecidedSplit) error {
 // ends: revisions grow within a range only. It is called when a range begins and
 // when its replica is loaded, both before anything new is applied to it and while
 // nothing that was applied is uncommitted.
-func (a *applier) ensureBoundaries(desc *rangepb.RangeDescriptor) (err error) {
-	b := a.db.NewBatch()
-	defer func() { err = errors.Join(err, b.Close()) }()
+func (a *applier) ensureBoundaries(desc *rangepb.RangeDescriptor) error {
 	for _, key := range [][]byte{desc.Start, desc.End} {
 		if len(key) == 0 {
 			continue
 		}
-		if err := a.mvcc.EnsureBoundary(b, key); err != nil {
+		if err := a.mvcc.EnsureBoundary(key); err != nil {
 			return fmt.Errorf("boundary %q of range %d: %w", key, desc.RangeId, err)
 		}
 	}
-	if b.Empty() {
-		return nil
-	}
-	return b.Commit(pebble.NoSync)
+	return nil
 }

@@ -23,9 +23,7 @@ func (in *Incoming) removeFrom(db *pebble.DB, store *mvcc.Store, end []byte) err
 	if err != nil {
 		return err
 	}
-	b := db.NewBatch()
-	defer func() { _ = b.Close() }() // it stays empty
-	if err := store.EnsureBoundary(b, end); err != nil {
+	if err := store.EnsureBoundary(end); err != nil {
 		return err
 	}
 	in.header = &Header{Group: d.RangeId, HasData: true, Span: rangepb.Span{Start: end, End: d.Span().End}}

@@ -92,14 +92,11 @@ func (n *node) begin(d *rangepb.RangeDescriptor, resolved int64) {
 }
 
 func (n *node) boundaries(d *rangepb.RangeDescriptor) {
-	b := n.db.NewBatch()
 	for _, key := range [][]byte{d.Start, d.End} {
 		if len(key) > 0 {
-			must(n.t, n.store.EnsureBoundary(b, key))
+			must(n.t, n.store.EnsureBoundary(key))
 		}
 	}
-	must(n.t, n.db.Apply(b, pebble.NoSync))
-	must(n.t, b.Close())
 }
 
 func (n *node) log(group uint64) *raftlog.Log {

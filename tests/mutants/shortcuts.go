@@ -62,7 +62,7 @@ var shortcutMutants = []mutant{
 	{
 		name: "repair-not-stored", rule: shortcutRule,
 		change: "A crash brings back a count that the scrub had repaired.",
-		edits:  []edit{{"mvcc/counts/verify.go", "if differed && x.engine != nil {", "if false {"}},
+		edits:  []edit{{"mvcc/counts/verify.go", "if differed && !f.uncounted {", "if false {"}},
 		test:   &unitTest{"./mvcc/counts", "TestARepairSurvivesACrash"},
 	},
 	{
