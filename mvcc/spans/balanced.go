@@ -1,5 +1,7 @@
 package spans
 
+import "cmp"
+
 // Balanced is a balanced search tree (AVL). Adding and removing go into O(log n)
 // nodes. What an item knows of its subtree is brought up to date from the leaves
 // upwards, in every node whose subtree has changed. Only searches are safe for
@@ -29,16 +31,76 @@ type Node[V any] struct {
 // Root returns the topmost node, nil if the tree is empty.
 func (t *Balanced[V, O]) Root() *Node[V] { return t.root }
 
+// find returns the link to the item that is equal to one, or the nil link where that belongs. up is the node
+// that has the link, and nodes how many it went into.
+func (t *Balanced[V, O]) find(item *V) (link **Node[V], up *Node[V], nodes int) {
+	for link = &t.root; *link != nil; {
+		nodes++
+		n := *link
+		switch c := t.order.Compare(item, &n.Item); {
+		case c < 0:
+			link, up = &n.Left, n
+		case c > 0:
+			link, up = &n.Right, n
+		default:
+			return link, up, nodes
+		}
+	}
+	return link, up, nodes
+}
+
+// linkTo returns the link to a node of the tree.
+func (t *Balanced[V, O]) linkTo(n *Node[V]) **Node[V] {
+	switch {
+	case t.root == n:
+		return &t.root
+	case n.up != nil && n.up.Left == n:
+		return &n.up.Left
+	case n.up != nil && n.up.Right == n:
+		return &n.up.Right
+	}
+	panic("spans: an item is not in the tree")
+}
+
 // Insert adds an item; the tree has none that is equal to it.
 func (t *Balanced[V, O]) Insert(item V) *Node[V] {
 	n := &Node[V]{Item: item}
-	t.edit(&edit[V, O]{tree: t, at: &n.Item, by: inserter[V]{}, fresh: n})
+	link, up, _ := t.find(&n.Item)
+	if *link != nil {
+		panic("spans: an item is in the tree already")
+	}
+	*link, n.up = n, up
+	t.rebalance(n)
 	return n
 }
 
-// Remove takes a node of the tree out.
+// Remove takes a node of the tree out. If it has two children, its successor takes its place.
 func (t *Balanced[V, O]) Remove(n *Node[V]) {
-	t.edit(&edit[V, O]{tree: t, at: &n.Item, by: remover[V]{}})
+	link, heir, lowest := t.linkTo(n), cmp.Or(n.Right, n.Left), n.up
+	if n.Left != nil && n.Right != nil {
+		for heir.Left != nil {
+			heir = heir.Left
+		}
+		if lowest = heir; heir != n.Right {
+			lowest = heir.up
+			lowest.Left = heir.Right
+			heir.Right, n.Right.up = n.Right, heir
+		}
+		heir.Left = n.Left
+	}
+	if *link = heir; heir != nil {
+		heir.up = n.up
+	}
+	t.rebalance(lowest)
+}
+
+// rebalance balances and refreshes the subtrees from n up to the root, after that of n has changed.
+func (t *Balanced[V, O]) rebalance(n *Node[V]) {
+	for n != nil {
+		link, up := t.linkTo(n), n.up
+		*link = t.balanced(n)
+		(*link).up, n = up, up
+	}
 }
 
 // Refreshed tells that an item has changed: what those above know of it is wrong.
@@ -57,92 +119,6 @@ func (n *Node[V]) each(fn func(*V)) {
 		fn(&n.Item)
 		n.Right.each(fn)
 	}
-}
-
-// editor says what becomes of an item.
-type editor[V any] interface {
-	// edited is called once with the item that is equal to the one that is looked for, or
-	// with that itself if there is none. It may change what Compare does not look at, and
-	// nothing that those above know, and says whether the tree is to have it.
-	edited(item *V, found bool) (keep bool)
-}
-
-type inserter[V any] struct{}
-
-func (inserter[V]) edited(_ *V, found bool) (keep bool) {
-	if found {
-		panic("spans: an item is in the tree already")
-	}
-	return true
-}
-
-type remover[V any] struct{}
-
-func (remover[V]) edited(_ *V, found bool) (keep bool) {
-	if !found {
-		panic("spans: an item is not in the tree")
-	}
-	return false
-}
-
-// edit is one change of a tree: what by says of the item that is equal to at. A new item gets
-// the node fresh, if there is one.
-type edit[V any, O Order[V]] struct {
-	tree  *Balanced[V, O]
-	at    *V
-	by    editor[V]
-	fresh *Node[V]
-	nodes int
-}
-
-func (t *Balanced[V, O]) edit(e *edit[V, O]) {
-	t.root = e.in(t.root)
-	if t.root != nil {
-		t.root.up = nil
-	}
-}
-
-// in returns the subtree n after the edit.
-func (e *edit[V, O]) in(n *Node[V]) *Node[V] {
-	t := e.tree
-	if n == nil {
-		if !e.by.edited(e.at, false) {
-			return nil
-		}
-		if n = e.fresh; n == nil {
-			n = &Node[V]{Item: *e.at}
-		}
-		t.update(n)
-		return n
-	}
-	e.nodes++
-	switch c := t.order.Compare(e.at, &n.Item); {
-	case c < 0:
-		n.Left = e.in(n.Left)
-	case c > 0:
-		n.Right = e.in(n.Right)
-	default:
-		if e.by.edited(&n.Item, true) {
-			return n
-		}
-		if n.Right == nil {
-			return n.Left
-		}
-		next, rest := e.withoutFirst(n.Right)
-		next.Left, next.Right = n.Left, rest
-		n = next
-	}
-	return t.balanced(n)
-}
-
-// withoutFirst takes the first node out of a subtree.
-func (e *edit[V, O]) withoutFirst(n *Node[V]) (first, rest *Node[V]) {
-	e.nodes++
-	if n.Left == nil {
-		return n, n.Right
-	}
-	first, n.Left = e.withoutFirst(n.Left)
-	return first, e.tree.balanced(n)
 }
 
 // balanced returns the subtree of n, whose children are in balance, after one of

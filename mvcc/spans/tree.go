@@ -22,11 +22,8 @@ import (
 // change. Only searches are safe for concurrent use.
 type Tree[V any] struct {
 	nodes Balanced[item[V], itemOrder[V]]
-	// Of the change under way: its span, what it has there, and whether that is to stay;
-	// or fn, if that decides.
-	at   item[V]
-	fn   func(v V, found bool) (edited V, keep bool)
-	keep bool
+	// at is the item that a change looks for. On the stack, it would escape to the heap.
+	at item[V]
 }
 
 type item[V any] struct {
@@ -42,43 +39,34 @@ type item[V any] struct {
 // whether there is one; without keep the tree has none afterwards. fn is called once
 // and must not use the tree.
 func (t *Tree[V]) Edit(start, end []byte, place uint64, fn func(v V, found bool) (edited V, keep bool)) (nodes int) {
-	t.fn = fn
-	return t.change(item[V]{start: start, end: end, place: place})
+	t.at = item[V]{start: start, end: end, place: place}
+	link, up, nodes := t.nodes.find(&t.at)
+	n := *link
+	if n != nil {
+		t.at.value = n.Item.value
+	}
+	var keep bool
+	switch t.at.value, keep = fn(t.at.value, n != nil); {
+	case n != nil && keep:
+		n.Item.value = t.at.value
+	case n != nil:
+		t.nodes.Remove(n)
+	case keep:
+		*link = &Node[item[V]]{Item: t.at, up: up}
+		t.nodes.rebalance(*link)
+	}
+	t.at = item[V]{}
+	return nodes
 }
 
 // Set sets the value of a span at a place.
 func (t *Tree[V]) Set(start, end []byte, place uint64, value V) (nodes int) {
-	t.keep = true
-	return t.change(item[V]{start: start, end: end, place: place, value: value})
+	return t.Edit(start, end, place, func(V, bool) (V, bool) { return value, true })
 }
 
 // Delete drops the value of a span at a place, if it has one.
 func (t *Tree[V]) Delete(start, end []byte, place uint64) (nodes int) {
-	t.keep = false
-	return t.change(item[V]{start: start, end: end, place: place})
-}
-
-func (t *Tree[V]) change(at item[V]) (nodes int) {
-	t.at = at
-	e := edit[item[V], itemOrder[V]]{tree: &t.nodes, at: &t.at, by: t}
-	t.nodes.edit(&e)
-	t.at, t.fn = item[V]{}, nil
-	return e.nodes
-}
-
-// edited is the editor of the tree's nodes.
-func (t *Tree[V]) edited(i *item[V], found bool) (keep bool) {
-	if t.fn == nil {
-		if t.keep {
-			i.value = t.at.value
-		}
-		return t.keep
-	}
-	edited, keep := t.fn(i.value, found)
-	if keep {
-		i.value = edited
-	}
-	return keep
+	return t.Edit(start, end, place, func(v V, _ bool) (V, bool) { return v, false })
 }
 
 // Empty says whether the tree has no span.
