@@ -1,10 +1,12 @@
 package mvcc
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 
-	"github.com/google/btree"
+	"github.com/hawser-kv/hawser/mvcc/spans"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
@@ -116,8 +118,10 @@ func checkOp(op *pb.RequestOp, maxOps int) error {
 
 // written is what a branch writes, as far as the duplicate rule (etcd/T3) knows.
 type written struct {
-	puts    map[string]struct{}
-	deletes *spanSet
+	puts map[string]struct{}
+	// deletes are also in index, so that look-ups stay logarithmic however many a request has.
+	deletes []Access
+	index   *spans.Tree[struct{}]
 }
 
 // checkOverlaps applies the duplicate rule to a list of operations and the
@@ -128,14 +132,11 @@ type written struct {
 // As in etcd, a delete with range_end "\x00" (all from key on) counts as the
 // interval [key, "\x00"), which is empty: nothing collides with it.
 func checkOverlaps(ops []*pb.RequestOp) (written, error) {
-	w := written{puts: make(map[string]struct{}, len(ops)), deletes: newSpanSet()}
+	w := written{puts: make(map[string]struct{}, len(ops))}
 	for _, op := range ops {
-		if o, ok := op.GetRequest().(*pb.RequestOp_RequestDeleteRange); ok && o.RequestDeleteRange != nil {
-			d := o.RequestDeleteRange
-			if len(d.RangeEnd) == 0 {
-				w.deletes.add(string(d.Key), string(d.Key)+"\x00")
-			} else {
-				w.deletes.add(string(d.Key), string(d.RangeEnd))
+		if d := op.GetRequestDeleteRange(); d != nil {
+			if start, end := interval(d.Key, d.RangeEnd); bytes.Compare(start, end) < 0 {
+				w.delete(Access{Start: start, End: end})
 			}
 		}
 	}
@@ -164,14 +165,12 @@ func checkOverlaps(ops []*pb.RequestOp) (written, error) {
 				return w, ErrDuplicateKey
 			}
 		}
-		w.deletes.addAll(then.deletes)
-		w.deletes.addAll(otherwise.deletes)
+		w.delete(then.deletes...)
+		w.delete(otherwise.deletes...)
 	}
 	for _, op := range ops {
-		if o, ok := op.GetRequest().(*pb.RequestOp_RequestPut); ok && o.RequestPut != nil {
-			if !w.put(string(o.RequestPut.Key)) {
-				return w, ErrDuplicateKey
-			}
+		if p := op.GetRequestPut(); p != nil && !w.put(string(p.Key)) {
+			return w, ErrDuplicateKey
 		}
 	}
 	return w, nil
@@ -179,64 +178,21 @@ func checkOverlaps(ops []*pb.RequestOp) (written, error) {
 
 // put notes a put and says whether it is the first write of the key.
 func (w *written) put(key string) bool {
-	if _, ok := w.puts[key]; ok || w.deletes.contains(key) {
-		return false
+	_, again := w.puts[key]
+	if w.index != nil {
+		w.index.Stab([]byte(key), func(struct{}) { again = true })
 	}
 	w.puts[key] = struct{}{}
-	return true
+	return !again
 }
 
-// spanSet is a union of key intervals, kept as disjoint spans: look-ups stay
-// logarithmic however many deletes a request has.
-type spanSet struct {
-	spans *btree.BTreeG[keySpan] // nil until the first span
-}
-
-type keySpan struct{ start, end string }
-
-func newSpanSet() *spanSet { return &spanSet{} }
-
-func (s *spanSet) add(start, end string) {
-	if start >= end {
-		return
-	}
-	if s.spans == nil {
-		s.spans = btree.NewG(16, func(a, b keySpan) bool { return a.start < b.start })
-	}
-	var swallowed []keySpan
-	s.spans.DescendLessOrEqual(keySpan{start: start}, func(p keySpan) bool {
-		if p.end >= start {
-			swallowed = append(swallowed, p)
+// delete notes the deletes of intervals that are not empty.
+func (w *written) delete(intervals ...Access) {
+	for _, a := range intervals {
+		if w.index == nil {
+			w.index = new(spans.Tree[struct{}])
 		}
-		return false // spans before p end before p starts
-	})
-	s.spans.AscendGreaterOrEqual(keySpan{start: start}, func(p keySpan) bool {
-		if p.start > end {
-			return false
-		}
-		swallowed = append(swallowed, p)
-		return true
-	})
-	for _, p := range swallowed {
-		start, end = min(start, p.start), max(end, p.end)
-		s.spans.Delete(p)
+		w.deletes = append(w.deletes, a)
+		w.index.Set(a.Start, a.End, 0, struct{}{})
 	}
-	s.spans.ReplaceOrInsert(keySpan{start, end})
-}
-
-func (s *spanSet) addAll(o *spanSet) {
-	if o.spans != nil {
-		o.spans.Ascend(func(p keySpan) bool { s.add(p.start, p.end); return true })
-	}
-}
-
-func (s *spanSet) contains(key string) bool {
-	found := false
-	if s.spans != nil {
-		s.spans.DescendLessOrEqual(keySpan{start: key}, func(p keySpan) bool {
-			found = key < p.end
-			return false
-		})
-	}
-	return found
 }

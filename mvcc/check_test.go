@@ -3,7 +3,6 @@ package mvcc
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -112,31 +111,6 @@ func TestT1NestedTransactionsShareTheLimitOfOperations(t *testing.T) {
 	} {
 		if err := CheckRequest(&Request{Txn: tc.txn}, tc.limits); !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", tc.name, err, tc.want)
-		}
-	}
-}
-
-// TestSpanSetEqualsAListOfSpans holds the disjoint spans against the plain list.
-func TestSpanSetEqualsAListOfSpans(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 1))
-	for range 2000 {
-		s := newSpanSet()
-		var list []keySpan
-		for range rng.IntN(12) {
-			p := keySpan{string(rune('a' + rng.IntN(20))), string(rune('a' + rng.IntN(20)))}
-			s.add(p.start, p.end)
-			list = append(list, p)
-		}
-		for c := 'a'; c < 'u'; c++ {
-			for _, key := range []string{string(c), string(c) + "x"} {
-				want := false
-				for _, p := range list {
-					want = want || p.start <= key && key < p.end
-				}
-				if got := s.contains(key); got != want {
-					t.Fatalf("%v contains %q: %t", list, key, got)
-				}
-			}
 		}
 	}
 }
