@@ -33,9 +33,6 @@ func TestHalfKeyIsTheMiddleInBytes(t *testing.T) {
 	for i := range 100_000 {
 		s.add(fmt.Appendf(nil, "k%05d", i), 100)
 	}
-	if len(s.samples) > halfSamples {
-		t.Errorf("%d samples", len(s.samples))
-	}
 	if got := string(s.half()); got < "k49900" || got > "k50100" {
 		t.Errorf("the middle of 100,000 keys is %s", got)
 	}
@@ -106,7 +103,6 @@ func TestHalfKeyAgainstAllKeys(t *testing.T) {
 	}
 }
 
-// The samples of a large range stay few and keep what they are of.
 func TestHalfKeyOfManyLongKeys(t *testing.T) {
 	const n = 20_000
 	tail := bytes.Repeat([]byte{0xff}, 1000)
@@ -129,11 +125,23 @@ func TestHalfKeyOfManyLongKeys(t *testing.T) {
 	if before < n/2-n/100 || before > n/2+n/100 || len(got) > len("k00000") {
 		t.Errorf("%d of %d keys are before the boundary of %d bytes", before, n, len(got))
 	}
-	held := 0
-	for _, x := range s.samples {
-		held += len(x.key)
+}
+
+// sizes is a span in memory, which is halved as HalfKey does.
+type sizes struct {
+	keys  [][]byte
+	sizes []int
+}
+
+func (s *sizes) add(key []byte, size int) {
+	s.keys = append(s.keys, bytes.Clone(key))
+	s.sizes = append(s.sizes, size)
+}
+
+func (s *sizes) half() []byte {
+	if len(s.keys) < 2 {
+		return nil
 	}
-	if held > halfSamples*len("k00000") {
-		t.Errorf("%d samples hold %d bytes", len(s.samples), held)
-	}
+	n := leftHalf(s.sizes)
+	return boundaryBetween(s.keys[n-1], s.keys[n])
 }
