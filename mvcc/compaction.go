@@ -151,7 +151,8 @@ func (c *compaction) collect(p *pass, maxEvents int) (err error) {
 // finish completes a pass that has collected all its events.
 func (c *compaction) finish(p *pass) error {
 	if p.trim > c.trimmed {
-		if err := c.removeEvents(p.trim); err != nil {
+		lower, upper := EventSpan(0, p.trim-1)
+		if err := c.reader.db.DeleteRange(lower, upper, pebble.NoSync); err != nil {
 			return err
 		}
 	}
@@ -159,13 +160,6 @@ func (c *compaction) finish(p *pass) error {
 	c.done.Store(&done)
 	c.pass, c.trimmed, p.Ended = nil, p.trim, true
 	return nil
-}
-
-// removeEvents removes the rows of the index below rev.
-func (c *compaction) removeEvents(rev int64) error {
-	lower, _ := EventSpan(0, 0)
-	upper, _ := EventSpan(rev, rev)
-	return c.reader.db.DeleteRange(lower, upper, pebble.NoSync)
 }
 
 // SetForgotten durably raises the GC threshold of all keys to rev, and begins a pass. Everything at

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"errors"
 	"slices"
 	"sync"
 )
@@ -110,15 +109,17 @@ func (c *CompactionHashes) Step(rev int64, whole func() bool, newSorter func() S
 	if !whole() {
 		return c.finish(rev, false)
 	}
-	part := compactionPart{hashPart{h: w.hasher, limit: compactionHashStep}, next.Revision}
-	err := c.store.hashVersions(w.next, nil, next.Revision, next.Previous, &part)
-	if err != nil && !errors.Is(err, errHashPartFull) || c.store.replacements.Load() != w.replacements {
-		return c.finish(rev, false)
-	}
-	for _, e := range part.entries {
+	add := func(e HashEntry) {
+		// The compaction keeps a tombstone at its revision, so etcd does not treat the keyspace as empty
+		// here, although an ordinary HashKV would.
+		e.Live = e.Live || e.Revision == next.Revision
 		w.hasher.Add(e)
 	}
-	w.next = part.next
+	var err error
+	w.next, err = c.store.hashVersions(w.next, nil, hashWalk{next.Revision, next.Previous, w.hasher, compactionHashStep, add})
+	if err != nil || c.store.replacements.Load() != w.replacements {
+		return c.finish(rev, false)
+	}
 	if w.next != nil {
 		return true
 	}
@@ -137,19 +138,6 @@ func (c *CompactionHashes) dropWalk() {
 		_ = c.walk.sorter.Close() // Its content is discarded.
 	}
 	c.walk = nil
-}
-
-// compactionPart is a part of the walk for the compaction at rev.
-type compactionPart struct {
-	hashPart
-	rev int64
-}
-
-// Add counts a tombstone at the compaction's revision as live. The compaction keeps it, so etcd
-// does not treat the keyspace as empty here, although an ordinary HashKV would.
-func (p *compactionPart) Add(e HashEntry) {
-	e.Live = e.Live || e.Revision == p.rev
-	p.hashPart.Add(e)
 }
 
 func (c *CompactionHashes) oldestPending(upTo int64) (h CompactionHash, ok bool) {

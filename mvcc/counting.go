@@ -26,7 +26,6 @@ const (
 // what is staged and not committed.
 type liveCounts struct {
 	index  *counts.Index
-	db     *pebble.DB
 	reader *reader
 
 	maintaining sync.Mutex
@@ -35,7 +34,7 @@ type liveCounts struct {
 
 // load reads the count index. It counts a bounded number of keys for corrupt rows, and all keys if there are no rows.
 func (c *liveCounts) load(opts counts.Options, onMismatch func(Mismatch)) error {
-	x, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
+	x, err := counts.Load(c.reader.db, c.reader.forgotten.Load(), opts)
 	if pebble.IsCorruptionError(err) {
 		onMismatch(Mismatch{Kind: MismatchCounts, Detail: err.Error()})
 	} else if err != nil {
@@ -88,53 +87,35 @@ type keyScanner struct{ r *reader }
 
 // CountAt implements counts.Scanner.
 func (k keyScanner) CountAt(start, end []byte, rev, every int64, mark func(key []byte)) (n int64, err error) {
-	if emptyInterval(start, end) {
-		return 0, nil
-	}
-	lower, upper := VersionSpan(start, end)
-	c, err := k.r.openAt(rev, lower, upper, false)
-	if err != nil {
-		return 0, err
-	}
-	n, err = c.count(rev, every, mark)
-	return n, k.r.releaseAfter(c, err)
+	err = k.r.withSpanAt(rev, start, end, func(c *cursor) error { return c.count(&n, rev, every, mark) })
+	return n, err
 }
 
-// count does what counts.Scanner.CountAt says within the iterator's bounds.
-func (c *cursor) count(rev, every int64, mark func(key []byte)) (n int64, err error) {
+// count does what counts.Scanner.CountAt says within the iterator's bounds, and counts in n.
+func (c *cursor) count(n *int64, rev, every int64, mark func(key []byte)) error {
 	var key []byte
-	err = c.scan(rev, ScanOptions{}, livenessOnly, func(r row) (bool, error) {
-		if every != 0 && n != 0 && n%every == 0 {
-			var err error
+	return c.scan(rev, ScanOptions{}, livenessOnly, func(r row) (_ bool, err error) {
+		if every != 0 && *n != 0 && *n%every == 0 {
 			if key, err = appendUserKey(key[:0], r.prefix); err != nil {
 				return false, err
 			}
 			mark(key)
 		}
-		n++
+		*n++
 		return true, nil
 	})
-	return n, err
 }
 
 // History implements counts.Scanner. It does not ask whether the revision after is
 // readable: the index folds what was forgotten meanwhile, and needs only its sums.
 func (k keyScanner) History(start, end []byte, after int64, fn func(key []byte, rev int64, delta int) error) error {
-	if emptyInterval(start, end) {
-		return nil
-	}
-	lower, upper := VersionSpan(start, end)
-	c, err := k.r.openCursor(lower, upper, false)
-	if err != nil {
-		return err
-	}
-	return errors.Join(c.history(after, k.r.lastImport.revision.Load(), &k.r.gaps, fn), k.r.release(c))
+	return k.r.withSpan(start, end, func(c *cursor) error { return c.history(after, k.r.lastImport.revision.Load(), &k.r.gaps, fn) })
 }
 
 // GapFloor returns the highest GC threshold in [start, end). The count index compares a run with its
 // keys only above it.
 func (k keyScanner) GapFloor(start, end []byte) int64 {
-	floor := k.r.gaps.floor(VersionSpan(start, end)) // first, as a gap ends after forgotten has passed it
+	floor := k.r.gaps.byKey().Highest(start, end) // first, as a gap ends after forgotten has passed it
 	return max(floor, k.r.forgotten.Load())
 }
 
@@ -157,18 +138,9 @@ func (c *cursor) history(from, lastImport int64, gaps *gaps, fn func(key []byte,
 	created := int64(-1) // create revision of the life of the key that is told already
 	until := int64(0)    // what is older ended at or before it
 	steps := 0
-	for ok := c.it.First(); ok; {
-		if IsHeadKey(c.it.Key()) {
-			var err error
-			if ok, err = c.passHead(); err != nil {
-				return err
-			}
-			continue
-		}
-		prefix, rev, sub, isVersion := splitVersionKey(c.it.Key())
-		if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())
-		}
+	var r row
+	for ok := c.it.First(); c.onVersion(ok, &r); {
+		prefix, rev, sub := r.prefix, r.modRevision, c.sub
 		v, err := c.readVersion(prefix, Place{rev, sub}, withoutValue)
 		if err != nil {
 			return fmt.Errorf("mvcc: history: %w", err)
@@ -176,10 +148,10 @@ func (c *cursor) history(from, lastImport int64, gaps *gaps, fn func(key []byte,
 		if !started || !bytes.Equal(prefix, c.prefix) {
 			started, created, until = true, -1, latestRevision
 			c.prefix = append(c.prefix[:0], prefix...)
-			after = max(from, gaps.floorOf(prefix)) // below it lives are missing
 			if key, err = appendUserKey(key[:0], prefix); err != nil {
 				return err
 			}
+			after = max(from, gaps.byKey().At(key)) // below it lives are missing
 		}
 		stepped := false
 		switch {
@@ -235,8 +207,5 @@ func (c *cursor) history(from, lastImport int64, gaps *gaps, fn func(key []byte,
 			ok = c.it.Next()
 		}
 	}
-	if err := c.it.Error(); err != nil {
-		return fmt.Errorf("mvcc: history: %w", err)
-	}
-	return nil
+	return c.scanError()
 }

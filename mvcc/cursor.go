@@ -17,7 +17,7 @@ import (
 type cursor struct {
 	it     *pebble.Iterator
 	seek   []byte // key of the last seek
-	row    []byte // of the version that seekVersion found, with sub
+	row    []byte // of the version that was read last, with sub
 	sub    uint32
 	prefix []byte // prefix of the user key that a scan is at
 	arena  arena
@@ -26,6 +26,8 @@ type cursor struct {
 	// heads: the store may have head rows. partial: row lacks its value.
 	heads, partial bool
 	hint           hint
+	// failed is why onVersion has ended a scan, until scanError returns it.
+	failed error
 	// waste is what history has cost scans; they end at the cost maxWaste, unless that is 0.
 	waste    waste
 	maxWaste int64
@@ -112,7 +114,7 @@ func newKeyValue(key []byte, v *version, modRevision int64) (*mvccpb.KeyValue, e
 	return kv, nil
 }
 
-// row is a live version that a scan is at. All of it is good until the cursor
+// row is a version that a scan is at. All of it is good until the cursor
 // moves.
 type row struct {
 	prefix      []byte // of the version key; the user key is in it
@@ -120,27 +122,41 @@ type row struct {
 	version
 }
 
+// onVersion is the condition of a loop over versions. valid is the result of the iterator's last move. It passes
+// head rows, and decodes the key of the version that follows into r and c.sub. After false, call scanError.
+func (c *cursor) onVersion(valid bool, r *row) bool {
+	for valid && IsHeadKey(c.it.Key()) {
+		valid, c.failed = c.passHead()
+	}
+	if !valid {
+		return false
+	}
+	if r.prefix, r.modRevision, c.sub, valid = splitVersionKey(c.it.Key()); !valid {
+		c.failed = fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())
+	}
+	return valid
+}
+
+// scanError returns why onVersion has ended a loop, or nil if it has reached the iterator's bound.
+func (c *cursor) scanError() (err error) {
+	if err, c.failed = c.failed, nil; err == nil && c.it.Error() != nil {
+		err = fmt.Errorf("mvcc: scan: %w", c.it.Error())
+	}
+	return err
+}
+
+// userKey returns a copy of the user key whose row the cursor is at.
+func (c *cursor) userKey() ([]byte, error) {
+	k := c.it.Key()
+	return appendUserKey(nil, k[:splitKey(k)])
+}
+
 // scan visits the keys within the iterator's bounds that are live at rev, in
 // ascending order, and charges for each step as opt says. fn must not move the
 // cursor.
 func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (more bool, err error)) error {
-	r := row{}
-	ok := c.it.First()
-	for ok {
-		if IsHeadKey(c.it.Key()) {
-			var err error
-			if ok, err = c.passHead(); err != nil {
-				return err
-			}
-			continue
-		}
-		k := c.it.Key()
-		var sub uint32
-		var isVersion bool
-		r.prefix, r.modRevision, sub, isVersion = splitVersionKey(k)
-		if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, k)
-		}
+	var r row
+	for ok := c.it.First(); c.onVersion(ok, &r); {
 		if c.maxWaste > 0 && c.waste.cost() >= c.maxWaste {
 			return errWasteful
 		}
@@ -155,8 +171,8 @@ func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (mor
 			continue
 		}
 		var err error
-		if r.version, err = c.readVersion(r.prefix, Place{r.modRevision, sub}, need); err != nil {
-			return fmt.Errorf("mvcc: scan at %s: %w", formatKey(k), err)
+		if r.version, err = c.readVersion(r.prefix, Place{r.modRevision, c.sub}, need); err != nil {
+			return fmt.Errorf("mvcc: scan at %s: %w", formatKey(c.it.Key()), err)
 		}
 		if c.pending != nil && c.pending.kills(r.prefix, r.modRevision, rev) != 0 {
 			r.tombstone = true
@@ -179,49 +195,7 @@ func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (mor
 		// Next would step over the LSM tombstones of all removed versions. This tries one step, then seeks.
 		ok = c.it.NextPrefix()
 	}
-	if err := c.it.Error(); err != nil {
-		return fmt.Errorf("mvcc: scan: %w", err)
-	}
-	return nil
-}
-
-// scanBelow visits, of each key within the iterator's bounds, the newest version
-// below rev with its sub-revision, tombstones among them, perhaps without their values.
-// What is pending does not count.
-func (c *cursor) scanBelow(rev int64, fn func(r row, sub uint32) (more bool, err error)) error {
-	r := row{}
-	for ok := c.it.First(); ok; {
-		if IsHeadKey(c.it.Key()) {
-			var err error
-			if ok, err = c.passHead(); err != nil {
-				return err
-			}
-			continue
-		}
-		var sub uint32
-		var isVersion bool
-		r.prefix, r.modRevision, sub, isVersion = splitVersionKey(c.it.Key())
-		if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())
-		}
-		if r.modRevision >= rev {
-			c.seek = appendVersionSuffix(append(c.seek[:0], r.prefix...), rev-1, math.MaxUint32)
-			ok = c.it.SeekGE(c.seek)
-			continue
-		}
-		var err error
-		if r.version, err = c.readVersion(r.prefix, Place{r.modRevision, sub}, withoutValue); err != nil {
-			return fmt.Errorf("mvcc: scan at %s: %w", formatKey(c.it.Key()), err)
-		}
-		if more, err := fn(r, sub); err != nil || !more {
-			return err
-		}
-		ok = c.it.NextPrefix()
-	}
-	if err := c.it.Error(); err != nil {
-		return fmt.Errorf("mvcc: scan: %w", err)
-	}
-	return nil
+	return c.scanError()
 }
 
 // scanKeyValues is scan with key-values made for the caller. Rows that fail the filters of the

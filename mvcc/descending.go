@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -69,36 +68,29 @@ func scanDescending(store *Store, v View, start, end []byte, opt ScanOptions, fn
 // stepBack returns the start of a window of at most so many keys from start on, and how many it has.
 // It reads no value.
 func (s *descendingScan) stepBack(start []byte, keys int64) (from []byte, passed int64, err error) {
-	lower, upper := VersionSpan(start, s.end)
-	c, err := s.store.reader.openCursor(lower, upper, false)
-	if err != nil {
-		return nil, 0, err
-	}
-	defer func() { err = s.store.reader.releaseAfter(c, err) }()
-	size := 0
-	for ok := c.it.Last(); ok; {
-		k := c.it.Key()
-		value := c.it.LazyValue()
-		c.prefix = append(c.prefix[:0], k[:splitKey(k)]...)
-		passed++
-		size += len(k)
-		if !s.opt.KeysOnly {
-			size += value.Len()
+	from = start
+	err = s.store.reader.withSpan(start, s.end, func(c *cursor) (err error) {
+		size := 0
+		for ok := c.it.Last(); ok; ok = c.previousKey() {
+			passed++
+			size += len(c.it.Key())
+			if value := c.it.LazyValue(); !s.opt.KeysOnly {
+				size += value.Len()
+			}
+			if passed == keys || size >= windowBytes {
+				from, err = c.userKey()
+				return err
+			}
 		}
-		if passed == keys || size >= windowBytes {
-			from, err = appendUserKey(nil, c.prefix)
-			return from, passed, err
-		}
-		ok = c.previousKey()
-	}
-	if err := c.it.Error(); err != nil {
-		return nil, 0, fmt.Errorf("mvcc: descending scan: %w", err)
-	}
-	return start, passed, nil
+		return c.scanError()
+	})
+	return from, passed, err
 }
 
-// previousKey moves to the last row before those of c.prefix.
+// previousKey moves to the last row before those of the current user key.
 func (c *cursor) previousKey() bool {
+	k := c.it.Key()
+	c.prefix = append(c.prefix[:0], k[:splitKey(k)]...)
 	for range maxBackSteps {
 		if ok := c.it.Prev(); !ok || !bytes.HasPrefix(c.it.Key(), c.prefix) {
 			return ok

@@ -1,11 +1,14 @@
 package mvcc
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/wire"
@@ -69,6 +72,10 @@ func (e *Effect) subs() int64 { return max(e.Count, 1) }
 type Place struct {
 	Revision int64
 	Sub      uint32
+}
+
+func (p Place) compare(q Place) int {
+	return cmp.Or(cmp.Compare(p.Revision, q.Revision), cmp.Compare(p.Sub, q.Sub))
 }
 
 // Encoded effects: a format byte, the number of effects, then for each
@@ -176,8 +183,7 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 		}
 		dst = append(dst, flags)
 		dst = binary.AppendUvarint(dst, uint64(e.Sub))
-		dst = binary.AppendUvarint(dst, uint64(len(e.Key)))
-		dst = append(dst, e.Key...)
+		dst = protowire.AppendBytes(dst, e.Key)
 		if e.CreateRevision != 0 {
 			dst = binary.AppendUvarint(dst, uint64(e.CreateRevision))
 		}
@@ -201,8 +207,7 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 			dst = binary.AppendUvarint(dst, uint64(e.Prior.Sub))
 		}
 		if !e.Tombstone {
-			dst = binary.AppendUvarint(dst, uint64(len(value)))
-			dst = append(dst, value...)
+			dst = protowire.AppendBytes(dst, value)
 		}
 	}
 	return dst
@@ -215,12 +220,10 @@ func (e *Effect) appendSpan(dst []byte) []byte {
 	}
 	dst = append(dst, flags)
 	dst = binary.AppendUvarint(dst, uint64(e.Sub))
-	dst = binary.AppendUvarint(dst, uint64(len(e.Key)))
-	dst = append(dst, e.Key...)
+	dst = protowire.AppendBytes(dst, e.Key)
 	dst = binary.AppendUvarint(dst, uint64(e.Count))
 	if e.End != nil {
-		dst = binary.AppendUvarint(dst, uint64(len(e.End)))
-		dst = append(dst, e.End...)
+		dst = protowire.AppendBytes(dst, e.End)
 	}
 	return dst
 }

@@ -153,26 +153,16 @@ func (r *Result) Finish(rev int64) {
 	if r.applied != 0 && r.applied != rev {
 		panic(fmt.Sprintf("mvcc: result of revision %d finished at %d", r.applied, rev))
 	}
-	switch {
-	case r.applied != 0:
-		return
-	case r.Put != nil:
-		r.Put.Header.Revision = rev
-		return
-	case r.DeleteRange != nil:
-		r.DeleteRange.Header.Revision = rev
-		return
-	case r.Range != nil:
-		r.Range.Header.Revision = rev
+	if r.applied != 0 {
 		return
 	}
+	r.Response().GetHeader().Revision = rev
 	before := rev
 	if len(r.Effects) > 0 {
 		// Clients take revisions as dense: what the transaction read before its first
 		// write is the state at the revision before.
 		before = rev - 1
 	}
-	r.Txn.Header.Revision = rev
 	for _, h := range r.before {
 		h.Revision = before
 	}
@@ -357,68 +347,67 @@ func (e *evaluator) add(eff Effect) error {
 func (e *evaluator) deleteRange(d *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	resp := &pb.DeleteRangeResponse{Header: &pb.ResponseHeader{}}
 	start, end := interval(d.GetKey(), d.GetRangeEnd())
-	v := e.view()
-	if wide, err := e.isWide(v, d, start, end); err != nil {
-		return nil, err
-	} else if wide {
-		if err := e.deleteSpan(v, d, start, end, resp); err != nil {
-			return nil, err
-		}
-		e.note(resp.Header)
-		return resp, nil
-	}
-	visit := func(kv *mvccpb.KeyValue) (_ bool, err error) {
-		key := kv.Key
-		if e.env.Spill != nil {
-			key = bytes.Clone(key) // It may share its memory with the value.
-		}
-		if err := e.delete(key, HeadOf(kv)); err != nil {
-			return false, err
-		}
-		resp.Deleted++
-		if d.GetPrevKv() {
-			resp.PrevKvs, err = e.env.keep(resp.PrevKvs, deletePrevKvsField, kv)
-		}
-		return err == nil, err
-	}
-	if len(d.GetRangeEnd()) == 0 && !d.GetPrevKv() {
-		h, err := v.Head(start)
-		if err != nil {
-			return nil, err
-		}
-		if h.version > 0 {
-			if err := e.delete(start, h); err != nil {
-				return nil, err
-			}
-			resp.Deleted++
-		}
-	} else if len(d.GetRangeEnd()) == 0 {
-		kv, err := v.Get(start)
-		if err != nil {
-			return nil, err
-		}
-		if kv != nil {
-			if err := e.env.Budget.single(kv); err != nil {
-				return nil, err
-			}
-			if _, err := visit(kv); err != nil {
-				return nil, err
-			}
-		}
-	} else {
+	v, before := e.view(), e.sub
+	wide, err := e.isWide(v, d, start, end)
+	switch {
+	case err != nil:
+	case wide:
+		err = e.deleteSpan(v, d, start, end, resp)
+	case len(d.GetRangeEnd()) > 0:
 		opt := ScanOptions{KeysOnly: !d.GetPrevKv(), Budget: e.env.Budget, LiveIsFree: !d.GetPrevKv(), Plain: true}
-		if err := v.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
+		err = v.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 			if err := e.env.Budget.deletes(); err != nil {
 				return false, err
 			}
 			e.deleted++
-			return visit(kv)
-		}); err != nil {
-			return nil, err
-		}
+			err := e.deleteRow(kv, d, resp)
+			return err == nil, err
+		})
+	case d.GetPrevKv():
+		err = e.deleteReturning(v, d, resp)
+	default:
+		err = e.deleteIfLive(v, start)
 	}
+	if err != nil {
+		return nil, err
+	}
+	resp.Deleted = int64(e.sub - before)
 	e.note(resp.Header)
 	return resp, nil
+}
+
+// deleteIfLive deletes a key of v, without reading its value.
+func (e *evaluator) deleteIfLive(v View, key []byte) error {
+	h, err := v.Head(key)
+	if err != nil || h.version == 0 {
+		return err
+	}
+	return e.delete(key, h)
+}
+
+// deleteReturning is deleteIfLive for a request that asks for the key-value.
+func (e *evaluator) deleteReturning(v View, d *pb.DeleteRangeRequest, resp *pb.DeleteRangeResponse) error {
+	kv, err := v.Get(d.Key)
+	if err != nil || kv == nil {
+		return err
+	}
+	if err := e.env.Budget.single(kv); err != nil {
+		return err
+	}
+	return e.deleteRow(kv, d, resp)
+}
+
+// deleteRow deletes a live key, and keeps it for the response if the request asks for that.
+func (e *evaluator) deleteRow(kv *mvccpb.KeyValue, d *pb.DeleteRangeRequest, resp *pb.DeleteRangeResponse) error {
+	key := kv.Key
+	if e.env.Spill != nil {
+		key = bytes.Clone(key) // It may share its memory with the value.
+	}
+	err := e.delete(key, HeadOf(kv))
+	if err == nil && d.GetPrevKv() {
+		resp.PrevKvs, err = e.env.keep(resp.PrevKvs, deletePrevKvsField, kv)
+	}
+	return err
 }
 
 // baseHead reads the head of a key in the state before. The key that a

@@ -78,7 +78,7 @@ type EventRow struct {
 // could not be complete. What is compacted while it runs is still there. Its cost is that of all events
 // between the two revisions on this engine, whatever the spans.
 func (s *Store) PickEventsOf(spans []Access, after, upTo int64, previous func(revision int64) bool, pick func(EventRow) (want, more bool), fn func(Event) error) error {
-	return s.walkEvents(spans, Place{Revision: after + 1}, upTo, previous, pick, func(e Event) (bool, error) { return true, fn(e) })
+	return s.walkEvents(spans, Place{Revision: after + 1}, upTo, previous, pick, fn)
 }
 
 // KeyError says that an event cannot be read because of the data of its key, not of the
@@ -94,7 +94,7 @@ func (e *KeyError) Error() string { return fmt.Sprintf("mvcc: events of %q: %v",
 func (e *KeyError) Unwrap() error { return e.Err }
 
 // walkEvents walks the rows of all keys from a place on, if those of spans are complete.
-func (s *Store) walkEvents(spans []Access, from Place, upTo int64, previous func(revision int64) bool, pick func(EventRow) (want, more bool), fn func(Event) (more bool, err error)) (err error) {
+func (s *Store) walkEvents(spans []Access, from Place, upTo int64, previous func(revision int64) bool, pick func(EventRow) (want, more bool), fn func(Event) error) (err error) {
 	if from.Revision > upTo {
 		return nil
 	}
@@ -154,7 +154,7 @@ func (s *Store) walkEvents(spans []Access, from Place, upTo int64, previous func
 		if !ok {
 			continue
 		}
-		if more, err := fn(ev); err != nil || !more {
+		if err := fn(ev); err != nil {
 			return err
 		}
 	}

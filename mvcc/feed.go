@@ -34,21 +34,13 @@ type EventsPart struct {
 // pause, which may be nil, is called now and then, and ends it with its error.
 func (s *Store) ReadEvents(spans []Access, from Place, upTo int64, limit EventsLimit, pause func() error) (part EventsPart, err error) {
 	// The list first: what has left it is in the engine.
-	for _, p := range s.pending.all() {
-		if from.Revision <= p.rev && p.rev <= upTo && slices.ContainsFunc(spans, func(a Access) bool { return p.touches(a.Start, a.End) }) {
-			part.Pending = append(part.Pending, PendingSpan{p.start, p.end, p.rev})
-		}
-	}
-	err = s.readEvents(&part, spans, from, upTo, limit, pause, func(row EventRow) bool { return inSpans(spans, row.Key) })
-	return part, err
-}
-
-// readEvents adds to part the events that wants picks, all of which are in spans.
-func (s *Store) readEvents(part *EventsPart, spans []Access, from Place, upTo int64, limit EventsLimit, pause func() error, wants func(EventRow) bool) error {
+	part.Pending = s.pending.all().spans(func(p *pendingDeletion) bool {
+		return from.Revision <= p.rev && p.rev <= upTo && slices.ContainsFunc(spans, func(a Access) bool { return p.touches(a.Start, a.End) })
+	})
 	part.Next = Place{Revision: max(from.Revision, upTo+1)}
 	rows := 0
 	var paused error
-	err := s.walkEvents(spans, from, upTo, func(int64) bool { return limit.Previous }, func(row EventRow) (want, more bool) {
+	err = s.walkEvents(spans, from, upTo, func(int64) bool { return limit.Previous }, func(row EventRow) (want, more bool) {
 		if rows > 0 && (rows >= limit.Rows || part.Bytes >= limit.Bytes) {
 			part.Next = Place{row.Revision, row.Sub}
 			return false, false
@@ -58,13 +50,13 @@ func (s *Store) readEvents(part *EventsPart, spans []Access, from Place, upTo in
 				return false, false
 			}
 		}
-		return wants(row), true
-	}, func(e Event) (bool, error) {
+		return inSpans(spans, row.Key), true
+	}, func(e Event) error {
 		part.Events = append(part.Events, e)
 		part.Bytes += len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetValue())
-		return true, nil
+		return nil
 	})
-	return cmp.Or(err, paused)
+	return part, cmp.Or(err, paused)
 }
 
 // eventsWithoutPause take some tens of microseconds.
@@ -85,9 +77,14 @@ type PendingSpan struct {
 
 // PendingIn returns the deletions of keys of [start, end), end empty for the end of the
 // keyspace, that are pending, in the order of their revisions.
-func (s *Store) PendingIn(start, end []byte) (spans []PendingSpan) {
-	for _, p := range s.pending.all() {
-		if p.touches(start, end) {
+func (s *Store) PendingIn(start, end []byte) []PendingSpan {
+	return s.pending.all().spans(func(p *pendingDeletion) bool { return p.touches(start, end) })
+}
+
+// spans returns the chosen deletions.
+func (l pendingList) spans(chosen func(*pendingDeletion) bool) (spans []PendingSpan) {
+	for i := range l {
+		if p := &l[i]; chosen(p) {
 			spans = append(spans, PendingSpan{p.start, p.end, p.rev})
 		}
 	}

@@ -2,10 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"errors"
-	"fmt"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // Footprint is what the versions of one key take in the engine, before compression.
@@ -30,45 +26,43 @@ func (e *Event) StoredBytes() int64 {
 // ScanFootprints visits the keys of [start, end) that have any version, live or not, until visit
 // returns false. A nil end is the end of the keyspace. It fetches no value that is stored out of
 // line, and estimates the size of such a value if it is compressed. The key is valid only during the call.
-func (s *Store) ScanFootprints(start, end []byte, visit func(key []byte, f Footprint) bool) (err error) {
-	if emptyInterval(start, end) {
-		return nil
-	}
-	lower, upper := VersionSpan(start, end)
-	pending := s.pending.list.Load() // before the iterator: see pendings
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
-	if err != nil {
-		return fmt.Errorf("mvcc: measure keys: %w", err)
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	var current, key []byte
-	var f Footprint
-	for ok := it.First(); ok; ok = it.Next() {
-		prefix, rev, _, isVersion := splitVersionKey(it.Key())
-		if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, it.Key())
-		}
-		value := it.LazyValue()
-		if !bytes.Equal(prefix, current) {
-			if f.Versions > 0 && !visit(key, f) {
-				return nil
-			}
-			if key, err = appendUserKey(key[:0], prefix); err != nil {
+func (s *Store) ScanFootprints(start, end []byte, visit func(key []byte, f Footprint) bool) error {
+	return s.reader.withSpan(start, end, func(c *cursor) (err error) {
+		var r row
+		var key []byte
+		for ok := c.onVersion(c.it.First(), &r); ok; {
+			if key, err = appendUserKey(key[:0], r.prefix); err != nil {
 				return err
 			}
-			current = append(current[:0], prefix...)
-			dying := pending != nil && pending.kills(prefix, rev, latestRevision) != 0
-			f = Footprint{Newest: rev, Deleted: dying || value.Len() == len(tombstoneRow)}
+			c.prefix = append(c.prefix[:0], r.prefix...)
+			dying := c.pending != nil && c.pending.kills(r.prefix, r.modRevision, latestRevision) != 0
+			f := Footprint{Newest: r.modRevision, Deleted: dying || c.isTombstone()}
+			for ; ok && bytes.Equal(r.prefix, c.prefix); ok = c.onVersion(c.it.Next(), &r) {
+				size, saved := c.footprint()
+				f.Versions++
+				f.Bytes += size
+				f.Saved += saved
+				f.Largest = max(f.Largest, size)
+			}
+			if err := c.scanError(); err != nil || !visit(key, f) {
+				return err
+			}
 		}
-		raw := estimateRawRowLen(value)
-		size := int64(len(it.Key()) + raw)
-		f.Saved += int64(raw - value.Len())
-		f.Versions, f.Bytes, f.Largest = f.Versions+1, f.Bytes+size, max(f.Largest, size)
-	}
-	if it.Error() == nil && f.Versions > 0 {
-		visit(key, f)
-	}
-	return nil // Close returns the iterator's error
+		return c.scanError()
+	})
+}
+
+// footprint returns the size of the version that the cursor is at before compression, and what that saves.
+func (c *cursor) footprint() (size, saved int64) {
+	value := c.it.LazyValue()
+	raw := estimateRawRowLen(value)
+	return int64(len(c.it.Key()) + raw), int64(raw - value.Len())
+}
+
+// isTombstone tells by its length whether the version that the cursor is at is a tombstone.
+func (c *cursor) isTombstone() bool {
+	value := c.it.LazyValue()
+	return value.Len() == len(tombstoneRow)
 }
 
 // DiskBytes estimates the compressed size of the flushed versions of [start, end).

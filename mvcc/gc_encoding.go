@@ -10,7 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
-// ErrMalformedThresholds means that bytes are not what Encode or StageThresholds wrote.
+// ErrMalformedThresholds means that bytes are not what Encode wrote.
 var ErrMalformedThresholds = errors.New("malformed GC thresholds")
 
 // Encode returns the thresholds for a message: for each span, its start after its length, and its

@@ -24,21 +24,21 @@ const (
 	gapFormat byte = 1
 )
 
-// loadBaseThreshold returns the revision below which no key of an engine can be read.
-func loadBaseThreshold(r pebble.Reader) (base int64, err error) {
+// ForgottenIn returns the revision below which no key of an engine can be read.
+func ForgottenIn(r pebble.Reader) (base int64, err error) {
 	row, found, err := pebblerow.Get(r, durable.MVCCMeta(baseName))
 	if !found || err != nil {
 		return 0, err
 	}
 	if len(row) != 8 || row[0]&0x80 != 0 {
-		return 0, fmt.Errorf("%w: base %x", ErrMalformedThresholds, row)
+		return 0, fmt.Errorf("%w: malformed GC thresholds: base %x", errCorruptRow, row)
 	}
 	return int64(binary.BigEndian.Uint64(row)), nil
 }
 
-// LoadThresholds returns the GC thresholds of an engine.
-func LoadThresholds(r pebble.Reader) (Thresholds, error) {
-	base, err := loadBaseThreshold(r)
+// ThresholdsIn returns the GC thresholds of an engine. A malformed row is corruption.
+func ThresholdsIn(r pebble.Reader) (Thresholds, error) {
+	base, err := ForgottenIn(r)
 	if err != nil {
 		return Thresholds{}, err
 	}
@@ -97,7 +97,7 @@ func decodeSpanRow(rest, row []byte) (ThresholdSpan, error) {
 	start, bounded := key.Bytes(), key.Byte()
 	format, revision := value.Byte(), int64(value.Uvarint())
 	if key.Bad || bounded > 1 || (bounded == 0) != key.Done() || format != gapFormat || !value.Done() || revision < 0 {
-		return ThresholdSpan{}, fmt.Errorf("%w: row %x: %x", ErrMalformedThresholds, rest, row)
+		return ThresholdSpan{}, fmt.Errorf("%w: malformed GC thresholds: row %x: %x", errCorruptRow, rest, row)
 	}
 	return ThresholdSpan{start, key.Rest, revision}, nil
 }

@@ -60,10 +60,9 @@ func TestThresholdsEqualAList(t *testing.T) {
 		if err != nil || decoded.String() != got.String() {
 			t.Fatalf("seed %d: %v is decoded as %v, %v", seed, got, decoded, err)
 		}
-		prefixed := func(key []byte) []byte { return append([]byte("x"), key...) }
-		rekeyed, exceeds := got.Rekey(prefixed), false
+		exceeds := false
 		for k, key := range allKeys {
-			if got.At(key) != want[k] || rekeyed.At(prefixed(key)) != want[k] || got.HidesKey(2, key) != (2 < want[k]) {
+			if got.At(key) != want[k] || got.HidesKey(2, key) != (2 < want[k]) {
 				t.Fatalf("seed %d: %v at %q, want %v", seed, got, key, want)
 			}
 			exceeds = exceeds || want[k] > otherModel[k]
@@ -97,8 +96,8 @@ func TestStoredThresholdsAreLoaded(t *testing.T) {
 		if err := errors.Join(StageThresholds(b, db, want, base), b.Commit(pebble.NoSync), b.Close()); err != nil {
 			t.Fatal(err)
 		}
-		got, err := LoadThresholds(db)
-		gotBase, baseErr := loadBaseThreshold(db)
+		got, err := ThresholdsIn(db)
+		gotBase, baseErr := ForgottenIn(db)
 		if err != nil || baseErr != nil || got.String() != want.String() || gotBase != base {
 			t.Fatalf("seed %d: loaded %v above %d (%v, %v), want %v above %d", seed, got, gotBase, err, baseErr, want, base)
 		}

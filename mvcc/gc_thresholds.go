@@ -165,18 +165,6 @@ func (t Thresholds) Exceeds(other Thresholds) bool {
 	return false
 }
 
-// Rekey returns the same revisions in another keyspace. encode must keep the order of keys.
-func (t Thresholds) Rekey(encode func(key []byte) []byte) Thresholds {
-	if t.steps == nil {
-		return t
-	}
-	b := append(make(thresholdsBuilder, 0, len(t.steps)), t.steps[0])
-	for _, s := range t.steps[1:] {
-		b.add(encode(s.start), s.revision)
-	}
-	return b.thresholds()
-}
-
 // CombineThresholds gives each key the result of f for its revisions in a and b.
 func CombineThresholds(a, b Thresholds, f func(a, b int64) int64) Thresholds {
 	if a.steps == nil && b.steps == nil {

@@ -3,9 +3,9 @@ package mvcc
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -56,26 +56,31 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ErrCompacted if a revision above compactRev is forgotten, or rev is; and the error
 // of h.Pause.
 func (s *Store) HashVersions(start, end []byte, rev, compactRev int64, h *Hasher) error {
-	return s.hashVersions(start, end, rev, compactRev, h)
+	_, err := s.hashVersions(start, end, hashWalk{rev, compactRev, h, math.MaxInt, h.Add})
+	return err
 }
 
-func (s *Store) hashVersions(start, end []byte, rev, compactRev int64, h hashSink) error {
-	if emptyInterval(start, end) {
-		return nil
-	}
-	lower, upper := VersionSpan(start, end)
-	c, err := s.reader.openCursor(lower, upper, false)
-	if err != nil {
+// hashWalk gives add the versions that h wants for the hash at rev. It begins no further key after limit of them.
+type hashWalk struct {
+	rev, compactRev int64
+	h               *Hasher
+	limit           int
+	add             func(HashEntry)
+}
+
+// hashVersions walks [start, end), and returns the key at which the limit has stopped it, or nil.
+func (s *Store) hashVersions(start, end []byte, w hashWalk) (next []byte, err error) {
+	err = s.reader.withSpan(start, end, func(c *cursor) (err error) {
+		switch {
+		case c.pending.from(start, end, 0) <= w.rev:
+			return ErrPending
+		case s.reader.gaps.Hides(max(w.compactRev, 0), start, end) || w.rev < w.compactRev:
+			return ErrCompacted
+		}
+		next, err = c.hashVersions(w)
 		return err
-	}
-	if c.pending.from(start, end, 0) <= rev {
-		err = ErrPending
-	} else if s.reader.gaps.hides(max(compactRev, 0), lower, upper) || rev < compactRev {
-		err = ErrCompacted
-	} else {
-		err = c.hashVersions(rev, compactRev, h)
-	}
-	return errors.Join(err, s.reader.release(c))
+	})
+	return next, err
 }
 
 // HashWindow says which versions a walk of a Hasher wants, for who makes a part of the
@@ -92,116 +97,52 @@ type HashWindow struct {
 // once there are limit. next is the key from which the rest is to be asked for, nil if
 // there is none. pause may be nil.
 func (s *Store) HashEntries(start, end []byte, rev, compactRev int64, window HashWindow, limit int, pause func() error) (entries []HashEntry, next []byte, err error) {
-	w := &hashPart{h: NewHasher(0), limit: limit}
-	w.h.Pause = pause
-	w.h.after, w.h.upTo = hashPlace{window.After.Revision, window.After.Sub}, hashPlace{window.UpTo.Revision, window.UpTo.Sub}
-	w.h.live = window.LiveKnown
-	err = s.hashVersions(start, end, rev, compactRev, w)
-	if errors.Is(err, errHashPartFull) {
-		err = nil
-	}
-	return w.entries, w.next, err
+	h := NewHasher(0)
+	h.Pause, h.live, h.after, h.upTo = pause, window.LiveKnown, window.After, window.UpTo
+	next, err = s.hashVersions(start, end, hashWalk{rev, compactRev, h, limit, func(e HashEntry) { entries = append(entries, e) }})
+	return entries, next, err
 }
 
-// hashSink takes the versions of a walk.
-type hashSink interface {
-	// step is called for each version, and nextKey when a key begins.
-	step() error
-	nextKey(key []byte) error
-	wants(revision int64, sub uint32) bool
-	Add(e HashEntry)
-}
-
-var errHashPartFull = errors.New("mvcc: enough versions for now")
-
-// hashPart is a part of a walk, of whole keys.
-type hashPart struct {
-	h       *Hasher // for what it wants
-	limit   int
-	entries []HashEntry
-	next    []byte
-}
-
-func (p *hashPart) step() error                      { return p.h.step() }
-func (p *hashPart) wants(rev int64, sub uint32) bool { return p.h.wants(rev, sub) }
-func (p *hashPart) Add(e HashEntry)                  { p.entries = append(p.entries, e) }
-
-func (p *hashPart) nextKey(key []byte) error {
-	if len(p.entries) < p.limit {
-		return nil
-	}
-	p.next = bytes.Clone(key)
-	return errHashPartFull
-}
-
-func (c *cursor) hashVersions(rev, compactRev int64, h hashSink) error {
-	var key, row []byte
-	started, seen := false, false // of the key: begun, its newest version at or below rev was met
-	for ok := c.it.First(); ok; {
-		if IsHeadKey(c.it.Key()) {
-			var err error
-			if ok, err = c.passHead(); err != nil {
-				return err
-			}
-			continue
+func (c *cursor) hashVersions(w hashWalk) (next []byte, err error) {
+	var r row
+	var key, hashed []byte
+	seen := false // the key's newest version at or below w.rev was met
+	for ok := c.it.First(); c.onVersion(ok, &r); {
+		if err := w.h.step(); err != nil {
+			return nil, err
 		}
-		if err := h.step(); err != nil {
-			return err
-		}
-		prefix, at, sub, isVersion := splitVersionKey(c.it.Key())
-		if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())
-		}
-		if !started || !bytes.Equal(prefix, c.prefix) {
-			started, seen = true, false
-			c.prefix = append(c.prefix[:0], prefix...)
-			var err error
-			if key, err = appendUserKey(key[:0], prefix); err != nil {
-				return err
-			}
-			if err := h.nextKey(key); err != nil {
-				return err
+		if key == nil || !bytes.Equal(r.prefix, c.prefix) {
+			c.prefix, seen = append(c.prefix[:0], r.prefix...), false
+			if key, err = appendUserKey(key[:0], r.prefix); err != nil || w.limit <= 0 {
+				return key, err
 			}
 		}
-		if at > rev {
-			ok = c.it.Next()
-			continue
-		}
-		newest := !seen
-		seen = true
-		if h.wants(at, sub) {
-			value, err := c.it.ValueAndErr()
+		at := r.modRevision
+		if at <= w.rev && w.h.wants(Place{at, c.sub}) {
+			v, err := c.readVersion(r.prefix, Place{at, c.sub}, withValue)
+			if err == nil && v.compressed {
+				c.copied, err = v.appendValue(c.copied[:0])
+				v.value = c.copied
+			}
 			if err != nil {
-				return fmt.Errorf("mvcc: hash: %w", err)
+				return nil, fmt.Errorf("mvcc: hash: %w", err)
 			}
-			v, err := decodeVersionValue(value, at)
-			if err != nil {
-				return err
-			}
-			e := HashEntry{Revision: at, Sub: sub, Live: newest && !v.tombstone}
-			e.OnlyIfEmpty = at <= compactRev && !e.Live
-			if at > compactRev || !v.tombstone {
-				if v.compressed {
-					if c.copied, err = v.appendValue(c.copied[:0]); err != nil {
-						return err
-					}
-					v.value = c.copied
-				}
-				row = appendHashedRow(row[:0], key, &v, at, sub)
-				e.CRC, e.Len = crc32.Checksum(row, castagnoli), uint32(len(row))
-				h.Add(e)
+			if at > w.compactRev || !v.tombstone {
+				hashed = appendHashedRow(hashed[:0], key, &v, at, c.sub)
+				e := HashEntry{Revision: at, Sub: c.sub, CRC: crc32.Checksum(hashed, castagnoli), Len: uint32(len(hashed)), Live: !seen && !v.tombstone}
+				e.OnlyIfEmpty = at <= w.compactRev && !e.Live
+				w.add(e)
+				w.limit--
 			}
 		}
-		if at <= compactRev {
+		seen = at <= w.rev
+		if at <= w.compactRev {
 			ok = c.it.NextPrefix() // what is older is garbage
 		} else {
 			ok = c.it.Next()
 		}
 	}
-	if err := c.it.Error(); err != nil {
-		return fmt.Errorf("mvcc: hash: %w", err)
-	}
-	return nil
+	return nil, c.scanError()
 }
 
 // appendHashedRow appends key and value of a version as they are in etcd's

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"math"
@@ -40,7 +39,7 @@ type Hasher struct {
 	entries []HashEntry
 	// after: everything up to it is in crc. upTo: what is above it is for another
 	// walk.
-	after, upTo hashPlace
+	after, upTo Place
 	crc         uint32
 	shifts      map[uint32]uint32 // by length
 	// walks that have ended. In the first it is found whether any key is live.
@@ -65,19 +64,9 @@ type Sorter interface {
 // In a Sorter, a HashEntry has the key revision (8) | sub (4), and the value CRC (4) | Len (4) | OnlyIfEmpty (1).
 const hashKeyBytes, hashRecordBytes = 12, 21
 
-// hashPlace is the place of a version in the order.
-type hashPlace struct {
-	revision int64
-	sub      uint32
-}
+func (e *HashEntry) place() Place { return Place{e.Revision, e.Sub} }
 
-func (p hashPlace) compare(q hashPlace) int {
-	return cmp.Or(cmp.Compare(p.revision, q.revision), cmp.Compare(p.sub, q.sub))
-}
-
-func (e *HashEntry) place() hashPlace { return hashPlace{e.Revision, e.Sub} }
-
-var lastHashPlace = hashPlace{math.MaxInt64, math.MaxUint32}
+var lastHashPlace = Place{math.MaxInt64, math.MaxUint32}
 
 // NewHasher returns a Hasher that holds at most limit versions, at least 2; 0 means
 // DefaultHashEntries.
@@ -86,7 +75,7 @@ func NewHasher(limit int) *Hasher {
 		limit = DefaultHashEntries
 	}
 	return &Hasher{
-		limit: max(limit, 2), after: hashPlace{revision: -1}, upTo: lastHashPlace,
+		limit: max(limit, 2), after: Place{Revision: -1}, upTo: lastHashPlace,
 		crc: crc32.Checksum([]byte(hashName), castagnoli), shifts: make(map[uint32]uint32),
 	}
 }
@@ -102,20 +91,13 @@ func (h *Hasher) step() error {
 	return nil
 }
 
-// nextKey: a Hasher wants all keys.
-func (h *Hasher) nextKey([]byte) error { return nil }
-
 // Window says which versions the walk under way wants.
 func (h *Hasher) Window() HashWindow {
-	return HashWindow{
-		LiveKnown: h.walks > 0 || h.live,
-		After:     Place{h.after.revision, h.after.sub}, UpTo: Place{h.upTo.revision, h.upTo.sub},
-	}
+	return HashWindow{LiveKnown: h.walks > 0 || h.live, After: h.after, UpTo: h.upTo}
 }
 
 // wants reports whether Add of the version would do anything in this walk.
-func (h *Hasher) wants(revision int64, sub uint32) bool {
-	at := hashPlace{revision, sub}
+func (h *Hasher) wants(at Place) bool {
 	// Whether a key is live must be known of all.
 	return h.walks == 0 && !h.live || at.compare(h.after) > 0 && at.compare(h.upTo) <= 0
 }

@@ -27,7 +27,11 @@ func (s *Store) Garbage() (n int64, err error) {
 			return 0, fmt.Errorf("%w: version key %x", errCorruptRow, it.Key())
 		}
 		if !bytes.Equal(prefix, at) {
-			at, superseded, threshold = append(at[:0], prefix...), false, s.reader.gaps.floorOf(prefix)
+			key, err := appendUserKey(nil, prefix)
+			if err != nil {
+				return 0, err
+			}
+			at, superseded, threshold = append(at[:0], prefix...), false, s.GC.Thresholds().At(key)
 		}
 		if rev > threshold {
 			continue
@@ -66,10 +70,15 @@ func (o *Overlay) Reset() { *o = *NewOverlay() }
 
 // commitNotes commits what f stages, without a sync.
 func (c *liveCounts) commitNotes(f func(b *pebble.Batch) error) (err error) {
-	b := c.db.NewBatch()
+	b := c.reader.db.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
 	if err := f(b); err != nil || b.Empty() {
 		return err
 	}
 	return b.Commit(pebble.NoSync)
+}
+
+// PinVersions is PinAbove for one compacted revision.
+func (s *Store) PinVersions(spans []Access, rev, compacted int64) (PinnedVersions, error) {
+	return s.PinAbove(spans, rev, UniformThresholds(compacted))
 }

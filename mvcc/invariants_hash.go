@@ -10,7 +10,7 @@ import (
 
 // plainHash keeps all versions that a Hasher is given, in whichever walk. Only the invariants build fills it.
 type plainHash struct {
-	versions map[hashPlace]HashEntry
+	versions map[Place]HashEntry
 	live     bool
 	// abandoned is set if the versions are too many, or if two have one place and thus no order.
 	abandoned bool
@@ -24,7 +24,7 @@ func (p *plainHash) add(e HashEntry) {
 		return
 	}
 	if p.versions == nil {
-		p.versions = map[hashPlace]HashEntry{}
+		p.versions = map[Place]HashEntry{}
 	}
 	p.versions[e.place()] = e
 }
@@ -35,7 +35,7 @@ func (h *Hasher) verifySum(again *bool) {
 		return
 	}
 	want := crc32.Checksum([]byte(hashName), castagnoli)
-	for _, at := range slices.SortedFunc(maps.Keys(h.plain.versions), hashPlace.compare) {
+	for _, at := range slices.SortedFunc(maps.Keys(h.plain.versions), Place.compare) {
 		if e := h.plain.versions[at]; !e.OnlyIfEmpty || !h.plain.live {
 			want = crcMultiply(crcShift(e.Len), want) ^ e.CRC
 		}

@@ -83,11 +83,15 @@ func (p plainState) open(start, end []byte, need detail) *plainReader {
 		return nil
 	}
 	lower, upper := VersionSpan(start, end)
-	c, err := p.s.reader.openAt(p.rev, lower, upper, false)
+	c, err := p.s.reader.openCursor(lower, upper, false)
 	if err != nil {
 		return nil
 	}
 	r := &plainReader{plainState: p, c: c, need: need, allowance: plainAllowance, mayBorrow: p.s.plainDebt.Load() <= 0}
+	if p.s.reader.gaps.Hides(p.rev, start, end) {
+		r.close()
+		return nil
+	}
 	r.replay(start, end)
 	c.it.First()
 	return r
@@ -159,7 +163,7 @@ func (r *plainReader) step() (plainKey, error) {
 	}
 	defer it.NextPrefix()
 	key, err := appendUserKey(nil, prefix)
-	if value := it.LazyValue(); err != nil || value.Len() == len(tombstoneRow) || r.hides(key, rev) {
+	if err != nil || r.c.isTombstone() || r.hides(key, rev) {
 		return plainKey{}, err
 	}
 	if r.need == livenessOnly {

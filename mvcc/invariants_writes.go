@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"cmp"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
@@ -48,7 +47,7 @@ func (c *compaction) verifyPrior(e namedVersion) {
 	if !it.SeekPrefixGE(own) || !bytes.Equal(it.Key(), own) || !it.Next() {
 		return
 	}
-	if _, rev, sub, ok := splitVersionKey(it.Key()); ok && cmp.Or(cmp.Compare(rev, e.prior.Revision), cmp.Compare(sub, e.prior.Sub)) > 0 {
+	if _, rev, sub, ok := splitVersionKey(it.Key()); ok && e.prior.compare(Place{rev, sub}) < 0 {
 		invariants.Failf("event of %q at %d.%d names the prior %v; the versions have %v", e.key, e.rev, e.sub, e.prior, Place{rev, sub})
 	}
 }

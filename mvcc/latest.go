@@ -60,23 +60,19 @@ func (l *Latest) Head(key []byte) (Head, error) {
 
 // Scan implements View.
 func (l *Latest) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
-	if emptyInterval(start, end) {
-		return nil
-	}
 	switch {
+	case emptyInterval(start, end):
+		return nil
 	case opt.Select.hasKeys():
 		return scanKeys(l, start, end, opt, fn)
 	case opt.Descending:
 		return scanDescending(l.s, l, start, end, opt, fn)
 	}
-	lower, upper := VersionSpan(start, end)
 	at := counts.Reading{Revision: l.rev, Resets: l.s.counts.index.Resets(), Thresholds: &l.s.reader.gaps}
-	c, err := l.s.reader.openAt(l.rev, lower, upper, false)
-	if err != nil {
-		return err
-	}
-	s := skippingScan{c: c, store: l.s, at: at, opt: opt, fn: fn}
-	return l.s.reader.releaseAfter(c, s.run(start, end))
+	return l.s.reader.withSpanAt(l.rev, start, end, func(c *cursor) error {
+		s := skippingScan{c: c, store: l.s, at: at, opt: opt, fn: fn}
+		return s.run(start, end)
+	})
 }
 
 // Count implements View.

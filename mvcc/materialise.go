@@ -3,6 +3,7 @@ package mvcc
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -98,40 +99,20 @@ func (l pendingList) blocks(p *pendingDeletion) bool {
 
 // Block has MaterialiseStep leave out the deletion that an error names, and the later
 // ones of keys in its span, which need its rows, until the store is opened again: they
-// stay pending, and others go on. Blocked is whom it concerns.
+// stay pending, and others go on. BlockedSpans lists them.
 func (s *Store) Block(e *SpanError) {
 	s.pending.step.Lock()
 	defer s.pending.step.Unlock()
 	s.pending.mu.Lock()
 	defer s.pending.mu.Unlock()
 	list := slices.Clone(s.pending.all())
-	if list == nil {
-		return
-	}
 	for i := range list {
 		p := &list[i]
 		if p.rev == e.Revision && p.sub == e.Sub || list[:i].blocks(p) {
 			p.blocked = true
 		}
 	}
-	s.pending.list.Store(&list)
-}
-
-// Blocked is the span of a deletion that is not written out while this process lives.
-type Blocked struct {
-	Revision int64
-	// [Start, End) is the span, End nil for the end of the keyspace.
-	Start, End []byte
-}
-
-// Blocked returns the oldest deletion that is blocked, at or below a revision.
-func (s *Store) Blocked(upTo int64) (b Blocked, found bool) {
-	for _, p := range s.pending.all() {
-		if p.blocked && p.rev <= upTo {
-			return Blocked{p.rev, p.start, p.end}, true
-		}
-	}
-	return b, false
+	s.pending.store(list)
 }
 
 // commit makes the step seen.
@@ -170,58 +151,41 @@ type materialised struct {
 	sub uint32
 }
 
-// stage stages the step but what becomes of the lease index.
+// stage stages the rows of the next keys but for the lease index, and moves the deletion behind them. It deletes
+// the keys that it finds, and reports at the end if another number was counted.
 func (m *materialising) stage(maxKeys int) error {
-	if err := m.write(maxKeys); err != nil {
-		return err
-	}
-	if m.done {
-		return m.b.Delete(m.p.key(), nil)
-	}
-	return m.b.Set(m.p.key(), m.p.value(), nil)
-}
-
-// write stages the rows of the next keys, and moves the deletion behind them. It deletes the keys
-// that it finds, and reports at the end if another number was counted.
-func (m *materialising) write(maxKeys int) error {
 	p := &m.p
-	c, err := m.s.reader.openCursor(p.lower, p.upper, false)
+	err := m.s.reader.withSpan(p.start, p.end, func(c *cursor) error {
+		// Older deletions of these keys are written out already, and the other pending ones
+		// have other keys.
+		c.pending = nil
+		opt := ScanOptions{LiveIsFree: true, Budget: &Budget{Rows: int64(deadSteps * maxKeys), Bytes: math.MaxInt64}}
+		err := c.scan(p.rev-1, opt, withoutValue, func(r row) (more bool, _ error) {
+			if len(m.keys) == maxKeys {
+				return false, ErrTooWide
+			}
+			return true, m.end(r, c.sub)
+		})
+		if m.done = err == nil; !errors.Is(err, ErrTooWide) {
+			return err
+		}
+		key, err := c.userKey()
+		p.begin(key)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	// Older deletions of these keys are written out already, and the other pending ones
-	// have other keys.
-	c.pending = nil
-	visited := 0
-	m.done = true
-	err = c.scanBelow(p.rev, func(r row, sub uint32) (more bool, err error) {
-		if len(m.keys) == maxKeys || visited == deadSteps*maxKeys {
-			m.done = false
-			key, err := appendUserKey(nil, r.prefix)
-			if err == nil {
-				p.begin(key)
-			}
-			return false, err
-		}
-		visited++
-		if r.tombstone {
-			return true, nil
-		}
-		return true, m.end(r, sub)
-	})
-	if err = m.s.reader.releaseAfter(c, err); err != nil {
-		return err
-	}
 	if !m.done {
-		return nil
+		return m.b.Set(p.key(), p.value(), nil)
 	}
 	if detail := p.miscount(); detail != "" {
 		m.s.onMismatch(Mismatch{Kind: MismatchDeletion, Start: p.start, End: p.end, Detail: detail, Inherited: p.inherited})
 	}
-	return nil
+	return m.b.Delete(p.key(), nil)
 }
 
-// deadSteps is how many keys a step looks at for each that it may write.
+// deadSteps is how many dead keys a step passes for each key that it may write.
 const deadSteps = 4
 
 // end stages the end of a key whose newest version before is r.

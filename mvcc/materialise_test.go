@@ -3,7 +3,6 @@ package mvcc
 import (
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -85,11 +84,8 @@ func TestDamageHoldsUpOnlyTheDeletionThatHasIt(t *testing.T) {
 	if from := h.s.PendingFrom(); from != first {
 		t.Errorf("pending from %d, want %d", from, first)
 	}
-	if _, found := h.s.Blocked(first - 1); found {
-		t.Error("blocked before the damaged one")
-	}
-	if b, found := h.s.Blocked(math.MaxInt64); !found || b.Revision != first || string(b.Start) != "a1" || string(b.End) != "b" {
-		t.Errorf("blocked: %+v, %t", b, found)
+	if b := h.s.BlockedSpans(); len(b) == 0 || b[0].Revision != first || string(b[0].Start) != "a1" || string(b[0].End) != "b" {
+		t.Errorf("blocked: %+v", b)
 	}
 	for _, span := range []struct {
 		start, end string

@@ -4,21 +4,16 @@ import "github.com/cockroachdb/pebble/v2"
 
 // This file reads an engine that has no open Store, such as a read-only one.
 
-// SpanDeletion hides the versions of [Start, End) that are older than Revision. End is nil for the
-// end of the keyspace.
-type SpanDeletion struct {
-	Revision   int64
-	Start, End []byte
+// PendingDeletionsIn returns the span deletions whose tombstones are not written yet.
+func PendingDeletionsIn(r pebble.Reader) ([]PendingSpan, error) {
+	list, err := readPending(r)
+	return list.spans(func(*pendingDeletion) bool { return true }), err
 }
 
-// PendingDeletionsIn returns the span deletions whose tombstones are not written yet.
-func PendingDeletionsIn(r pebble.Reader) (deletions []SpanDeletion, err error) {
-	err = visitMeta(r, pendingName, func(rest, row []byte) error {
-		d, err := decodePending(rest, row)
-		deletions = append(deletions, SpanDeletion{d.rev, d.start, d.end})
-		return err
-	})
-	return deletions, err
+// PendingIn reports whether a deletion that touches [start, end) is pending in a view of an engine.
+func PendingIn(r pebble.Reader, start, end []byte) (bool, error) {
+	list, err := readPending(r)
+	return list.from(start, end, 0) != latestRevision, err
 }
 
 // FirstEventKey returns the key of the first change of a revision, or nil if the revision index

@@ -41,8 +41,8 @@ func (s outlineScanner) History(start, end []byte, from int64, fn func(key []byt
 		v, err := decodeVersionValue(head, rev)
 		if err == nil && !bytes.Equal(prefix, current) {
 			current = append(current[:0], prefix...)
-			floor, created, done = max(from, s.r.gaps.floorOf(prefix)), -1, false
 			key, err = appendUserKey(key[:0], prefix)
+			floor, created, done = max(from, s.r.gaps.byKey().At(key)), -1, false
 		}
 		switch {
 		case err != nil || done:

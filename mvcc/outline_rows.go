@@ -4,8 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"math/bits"
 	"slices"
+
+	"github.com/cockroachdb/crlib/crbytes"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
 )
@@ -44,7 +45,7 @@ func (o *Outline) Add(key, value []byte) {
 	if o.abandoned {
 		return
 	}
-	shared := sharedBytes(o.lastKey, key)
+	shared := crbytes.CommonPrefix(o.lastKey, key)
 	o.lastKey = append(o.lastKey[:shared], key[shared:]...)
 	b := binary.AppendUvarint(o.rows, uint64(shared))
 	b = binary.AppendUvarint(b, uint64(len(key)-shared))
@@ -55,16 +56,6 @@ func (o *Outline) Add(key, value []byte) {
 			o.Close() // Its user reads the rows again.
 		}
 	}
-}
-
-// sharedBytes returns the length of a common prefix. It may miss the last seven bytes.
-func sharedBytes(a, b []byte) (n int) {
-	for ; n+8 <= min(len(a), len(b)); n += 8 {
-		if diff := binary.LittleEndian.Uint64(a[n:]) ^ binary.LittleEndian.Uint64(b[n:]); diff != 0 {
-			return n + bits.TrailingZeros64(diff)/8
-		}
-	}
-	return n
 }
 
 func (o *Outline) writeBlock() error {

@@ -313,10 +313,8 @@ func (v *overlayView) Head(key []byte) (h Head, err error) {
 	case e.Tombstone:
 		return Head{}, nil
 	}
-	h = Head{e.CreateRevision, rev, e.Version, e.Lease, Place{rev, e.Sub}, e.SourceRevision}
-	if h.createRevision == 0 {
-		h.createRevision = rev
-	}
+	newest := e.version(rev)
+	h = newest.head(Place{rev, e.Sub})
 	if rev == ownRevision {
 		h.place = Place{} // not known before it is granted
 	}

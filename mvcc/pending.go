@@ -126,10 +126,7 @@ func decodePending(rest, row []byte) (p pendingDeletion, err error) {
 	bad := func() (pendingDeletion, error) {
 		return p, fmt.Errorf("%w: pending deletion %x: %x", errCorruptRow, rest, row)
 	}
-	if len(rest) != 12 || len(row) == 0 {
-		return bad()
-	}
-	if row[0] != pendingFormat && row[0] != pendingFormatToEnd {
+	if len(rest) != 12 || len(row) == 0 || row[0] != pendingFormat && row[0] != pendingFormatToEnd {
 		return bad()
 	}
 	p.rev, p.sub = int64(binary.BigEndian.Uint64(rest)), binary.BigEndian.Uint32(rest[8:])
@@ -178,19 +175,25 @@ func (l *pendingList) killsKey(key []byte, rev, readRev int64) bool {
 	return l.kills(appendVersionPrefix(few[:0], key), rev, readRev) != 0
 }
 
-// load reads the rows at the start.
-func (p *pendings) load(db *pebble.DB) error {
-	var list pendingList
-	err := visitMeta(db, pendingName, func(rest, row []byte) error {
+// readPending returns the deletions that an engine has stored, up to the first unreadable one.
+func readPending(r pebble.Reader) (list pendingList, err error) {
+	err = visitMeta(r, pendingName, func(rest, row []byte) error {
 		d, err := decodePending(rest, row)
-		d.inherited = true
-		list = append(list, d)
+		if d.inherited = true; err == nil {
+			list = append(list, d)
+		}
 		return err
 	})
-	if err == nil && len(list) > 0 {
+	return list, err
+}
+
+// store makes a list the current one.
+func (p *pendings) store(list pendingList) {
+	if len(list) == 0 {
+		p.list.Store(nil)
+	} else {
 		p.list.Store(&list)
 	}
-	return err
 }
 
 // set replaces what is known of a deletion, or drops it.
@@ -212,11 +215,7 @@ func (p *pendings) set(d pendingDeletion, keep bool) {
 		d.blocked = list[:i].blocks(&d)
 		list = slices.Insert(list, i, d)
 	}
-	if len(list) == 0 {
-		p.list.Store(nil)
-		return
-	}
-	p.list.Store(&list)
+	p.store(list)
 }
 
 // dyingSpan is the deletion of a span that is being applied; again: the engine has it.
@@ -268,17 +267,9 @@ func (s *Store) hasDeletion(p *pendingDeletion) (has bool, err error) {
 // that a compaction has overtaken keeps its versions until it has caught up.
 func (p *pendingDeletion) change(k keyScanner) counts.Change {
 	rev := p.rev
-	return counts.Change{Key: p.start, End: p.end, Live: func(start, end []byte) (int64, error) {
-		if emptyInterval(start, end) {
-			return 0, nil
-		}
-		lower, upper := VersionSpan(start, end)
-		c, err := k.r.openCursor(lower, upper, false)
-		if err != nil {
-			return 0, err
-		}
-		n, err := c.count(rev-1, 0, nil)
-		return n, k.r.releaseAfter(c, err)
+	return counts.Change{Key: p.start, End: p.end, Live: func(start, end []byte) (n int64, err error) {
+		err = k.r.withSpan(start, end, func(c *cursor) error { return c.count(&n, rev-1, 0, nil) })
+		return n, err
 	}}
 }
 
@@ -324,12 +315,7 @@ func (s *Store) PendingSpans() int {
 
 // PendingFrom returns the revision of the oldest deletion that is not written out,
 // blocked or not, math.MaxInt64 if all are.
-func (s *Store) PendingFrom() int64 {
-	if list := s.pending.list.Load(); list != nil {
-		return (*list)[0].rev
-	}
-	return latestRevision
-}
+func (s *Store) PendingFrom() int64 { return s.pending.list.Load().from(nil, nil, 0) }
 
 // EventsComplete returns the revision up to which the revision index has all events
 // above after of the keys of [start, end), end empty for the end of the keyspace, that

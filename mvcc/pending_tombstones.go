@@ -23,19 +23,12 @@ type PendingTombstones struct {
 // end of the keyspace. It returns ErrPending if one begins before start, because the subs of its
 // tombstones depend on keys outside the span.
 func NewPendingTombstones(view pebble.Reader, start, end []byte) (*PendingTombstones, error) {
-	t := &PendingTombstones{}
-	err := visitMeta(view, pendingName, func(rest, row []byte) error {
-		p, err := decodePending(rest, row)
-		switch {
-		case err != nil || !p.touches(start, end):
-			return err
-		case bytes.Compare(p.start, start) < 0:
-			return ErrPending
-		}
-		t.list = append(t.list, p)
-		return nil
-	})
-	return t, err
+	list, err := readPending(view)
+	list = slices.DeleteFunc(list, func(p pendingDeletion) bool { return !p.touches(start, end) })
+	if slices.ContainsFunc(list, func(p pendingDeletion) bool { return bytes.Compare(p.start, start) < 0 }) {
+		err = ErrPending
+	}
+	return &PendingTombstones{list: list}, err
 }
 
 // Above takes the next version row, and returns the tombstone that belongs right before it, or nil.

@@ -111,11 +111,10 @@ func (s *Store) inOneGap(reads []ColdRead) bool {
 		return false
 	}
 	_, end := interval(reads[len(reads)-1].Key, nil)
-	lower, upper := VersionSpan(reads[0].Key, end)
-	c, err := s.reader.openCursor(lower, upper, false)
-	if err != nil {
-		return false
-	}
-	found := c.it.First()
-	return s.reader.release(c) == nil && !found
+	found := false
+	err := s.reader.withSpan(reads[0].Key, end, func(c *cursor) error {
+		found = c.it.First()
+		return nil
+	})
+	return err == nil && !found
 }

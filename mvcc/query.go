@@ -22,43 +22,63 @@ func (q query) filters(omitted *bool) *Selection {
 	return &Selection{Range: filtersOf(q.RangeRequest), Revisions: q.revisions, Omitted: omitted}
 }
 
+// viewIn returns the view from which to read a range that is a request by itself.
+func (q query) viewIn(v View) (_ View, err error) {
+	switch rev := q.GetRevision(); {
+	case rev <= 0:
+	case rev > v.Revision():
+		return nil, ErrFutureRev
+	default:
+		v, err = v.At(rev)
+	}
+	return guarded(v, q), err
+}
+
 // undecided reports whether the filters need a source revision that a row has lost.
 func (q query) undecided(kv *mvccpb.KeyValue) bool {
 	return q.revisions.FilterUndecided(q.RangeRequest, kv)
 }
 
-// isSelective reports whether a filter, or a limit after a sort, drops rows that readInOrder would keep or read.
+// isSelective reports whether a filter, or a limit after a sort, drops rows of the interval.
 func (p *rangePlan) isSelective() bool {
 	return !p.CountOnly && p.Limit == 0 && (p.req.GetLimit() > 0 || hasFilters(p.req.RangeRequest))
 }
 
-// readSelected reads the whole interval of a selective plan, in memory that follows the response.
-func (p *rangePlan) readSelected(v View) (piece rangePiece, err error) {
-	if p.req.Limit > 0 && p.req.SortTarget != pb.RangeRequest_KEY {
+// readInterval reads the plan's interval from a view at its revision, in memory that follows the response.
+func (p *rangePlan) readInterval(v View) (piece rangePiece, err error) {
+	switch {
+	case p.CountOnly:
+		piece.Count, err = p.count(v)
+	case p.isRanked():
 		piece, err = p.readRanked(v)
-	} else {
+	default:
 		piece, err = p.readByKey(v)
 	}
-	if invariants.Enabled && err == nil {
+	if invariants.Enabled && err == nil && p.isSelective() {
 		p.verifySelected(v, piece)
 	}
 	return piece, err
 }
 
-// readByKey reads the rows that pass the filters. With a limit, it scans in the requested order of
-// keys and stops at the first row beyond the limit.
+// isRanked reports whether a limit follows a sort by anything but the key.
+func (p *rangePlan) isRanked() bool {
+	return p.isSelective() && p.req.Limit > 0 && p.req.SortTarget != pb.RangeRequest_KEY
+}
+
+// readByKey reads the rows that pass the filters. It stops at the plan's limit. With only the request's, it
+// scans in the requested order of keys and stops at the first row beyond that.
 func (p *rangePlan) readByKey(v View) (piece rangePiece, err error) {
 	pacer := pacerOf(p.response)
-	opt := ScanOptions{KeysOnly: p.KeysOnly, Budget: p.budget, Pacer: pacer}
+	opt := ScanOptions{KeysOnly: p.KeysOnly, Limit: p.Limit, Budget: p.budget, Pacer: pacer}
 	left := int64(math.MaxInt64)
-	if p.req.Limit > 0 {
+	if p.Limit == 0 && p.req.Limit > 0 {
 		left = p.req.Limit
 		opt.Limit = min(left, math.MaxInt64-1) + 1
 		opt.Descending = p.req.SortOrder == pb.RangeRequest_DESCEND
 		piece.sorted = true
 	}
-	omitted := false
-	if hasFilters(p.req.RangeRequest) {
+	filtered, omitted := hasFilters(p.req.RangeRequest), false
+	if filtered {
 		opt.Select = p.req.filters(&omitted)
 	}
 	err = v.Scan(p.Start, p.End, opt, func(kv *mvccpb.KeyValue) (bool, error) {
@@ -68,7 +88,7 @@ func (p *rangePlan) readByKey(v View) (piece rangePiece, err error) {
 		}
 		switch {
 		case p.filtersLater(kv):
-		case !passes(kv, p.req):
+		case filtered && !passes(kv, p.req):
 			return true, nil
 		case left == 0:
 			piece.more = true
@@ -83,9 +103,9 @@ func (p *rangePlan) readByKey(v View) (piece rangePiece, err error) {
 			return false, err
 		}
 		piece.Kvs = append(piece.Kvs, kv)
-		return true, nil
+		return piece.Count != p.Limit, nil
 	})
-	if err == nil && (omitted || piece.more) {
+	if err == nil && (omitted || piece.more || p.Limit > 0 && piece.Count == p.Limit) {
 		piece.Count, err = p.countAfterScan(v)
 	}
 	return piece, err

@@ -80,34 +80,6 @@ func planRows(r query) rangePlan {
 	return p
 }
 
-// readInOrder reads the interval in key order, up to the plan's limit, from a view at the plan's revision.
-func (p *rangePlan) readInOrder(v View) (piece rangePiece, err error) {
-	if p.CountOnly {
-		piece.Count, err = p.count(v)
-		return piece, err
-	}
-	all, filter := true, hasFilters(p.req.RangeRequest) && !p.rowsFilteredLater
-	pacer := pacerOf(p.response)
-	err = v.Scan(p.Start, p.End, ScanOptions{KeysOnly: p.KeysOnly, Limit: p.Limit, Budget: p.budget, Pacer: pacer}, func(kv *mvccpb.KeyValue) (bool, error) {
-		piece.Count++
-		if err := pace(pacer, kv); err != nil {
-			return false, err
-		}
-		if !filter || passes(kv, p.req) {
-			if err := hold(p.response, kv); err != nil {
-				return false, err
-			}
-			piece.Kvs = append(piece.Kvs, kv)
-		}
-		all = p.Limit == 0 || piece.Count < p.Limit
-		return all, nil
-	})
-	if err == nil && !all {
-		piece.Count, err = p.countAfterScan(v)
-	}
-	return piece, err
-}
-
 func (p *rangePlan) count(v View) (int64, error) {
 	if err := p.budget.count(); err != nil {
 		return 0, err
@@ -119,12 +91,9 @@ func (p *rangePlan) count(v View) (int64, error) {
 func (p *rangePlan) readAll(v View) (piece rangePiece, err error) {
 	if len(p.req.GetRangeEnd()) != 0 {
 		scan := *p // A scan moves its plan to the heap
-		if p.isSelective() {
-			piece, err = scan.readSelected(v)
-			p.credit = scan.credit
-			return piece, err
-		}
-		return scan.readInOrder(v)
+		piece, err = scan.readInterval(v)
+		p.credit = scan.credit
+		return piece, err
 	}
 	kv, err := v.Get(p.req.GetKey())
 	if err != nil || kv == nil {
@@ -179,17 +148,11 @@ func EvaluateRange(v View, req *Request, response Holder) (*pb.RangeResponse, er
 		p = planRange(r)
 	}
 	p.response = response
-	at := v
-	if p.Revision > 0 {
-		if p.Revision > v.Revision() {
-			return nil, ErrFutureRev
-		}
-		var err error
-		if at, err = v.At(p.Revision); err != nil {
-			return nil, err
-		}
+	at, err := r.viewIn(v)
+	if err != nil {
+		return nil, err
 	}
-	piece, err := p.readAll(guarded(at, r))
+	piece, err := p.readAll(at)
 	if err != nil {
 		return nil, err
 	}

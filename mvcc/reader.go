@@ -35,21 +35,32 @@ type reader struct {
 	cursors sync.Pool // of *cursor, without an engine iterator
 }
 
-// openAt returns a cursor over [lower, upper) of the engine for a read at a revision;
-// the caller releases it. ErrCompacted if the revision is below a GC threshold there.
-func (r *reader) openAt(rev int64, lower, upper []byte, pointReads bool) (*cursor, error) {
-	c, err := r.openCursor(lower, upper, pointReads)
+// withSpan calls read with a cursor over the versions of [start, end), unless that has no keys. A nil end is the
+// end of the keyspace.
+func (r *reader) withSpan(start, end []byte, read func(*cursor) error) error {
+	if emptyInterval(start, end) {
+		return nil
+	}
+	lower, upper := VersionSpan(start, end)
+	c, err := r.openCursor(lower, upper, false)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	// Only now: what the cursor sees cannot be forgotten any more.
-	if r.gaps.hides(rev, lower, upper) {
-		return nil, errors.Join(ErrCompacted, r.release(c))
-	}
-	return c, nil
+	return r.releaseAfter(c, read(c))
 }
 
-// openKeyAt is openAt for a point read.
+// withSpanAt is withSpan for a read at a revision. ErrCompacted if that is below a GC threshold in the span.
+func (r *reader) withSpanAt(rev int64, start, end []byte, read func(*cursor) error) error {
+	return r.withSpan(start, end, func(c *cursor) error {
+		// Only now: what the cursor sees cannot be forgotten any more.
+		if r.gaps.Hides(rev, start, end) {
+			return ErrCompacted
+		}
+		return read(c)
+	})
+}
+
+// openKeyAt returns a cursor for a point read at a revision, which the caller releases. ErrCompacted as for withSpanAt.
 func (r *reader) openKeyAt(rev int64, key []byte) (*cursor, error) {
 	c, err := r.openCursor(nil, nil, true)
 	if err != nil {

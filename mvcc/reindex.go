@@ -59,29 +59,21 @@ func checkIndex(r pebble.Reader, pause func() error) error {
 // RebuildIndex replaces the revision index with one derived from the versions. It changes nothing
 // if a version is unreadable or the old index cannot be excised. If it is interrupted later, Open
 // fails until it has been called again.
-func RebuildIndex(db *pebble.DB, x Exciser) error {
-	if err := checkRebuild(db, x, nil); err != nil {
+func RebuildIndex(db *pebble.DB, x Exciser) error { return rebuildIndex(db, x, nil, func() {}) }
+
+// rebuildIndex is RebuildIndex. It calls begin just before the old index goes. pause may be nil.
+func rebuildIndex(db *pebble.DB, x Exciser, pause func() error, begin func()) (err error) {
+	// These would stop it half way.
+	if err := x.CheckExcise(indexSpan()); err != nil {
+		return err
+	}
+	if err := deriveEvents(db, pause, func(_, _ []byte) error { return nil }); err != nil {
 		return err
 	}
 	if err := db.Set(reindexKey, []byte{reindexFormat}, pebble.Sync); err != nil {
 		return err
 	}
-	if err := replaceIndex(db, x, nil); err != nil {
-		return err
-	}
-	return db.Delete(reindexKey, pebble.Sync)
-}
-
-// checkRebuild returns the error that would stop replaceIndex half way.
-func checkRebuild(r pebble.Reader, x Exciser, pause func() error) error {
-	if err := x.CheckExcise(indexSpan()); err != nil {
-		return err
-	}
-	return deriveEvents(r, pause, func(_, _ []byte) error { return nil })
-}
-
-// replaceIndex drops the index and writes a new one, without a sync.
-func replaceIndex(db *pebble.DB, x Exciser, pause func() error) (err error) {
+	begin()
 	if err := x.Excise(indexSpan()); err != nil {
 		return err
 	}
@@ -98,7 +90,10 @@ func replaceIndex(db *pebble.DB, x Exciser, pause func() error) (err error) {
 	}); err != nil {
 		return err
 	}
-	return b.Commit(pebble.NoSync)
+	if err := b.Delete(reindexKey, nil); err != nil {
+		return err
+	}
+	return b.Commit(pebble.Sync)
 }
 
 // deriveEvents calls set with the event row of every version.

@@ -45,19 +45,11 @@ func (x Reindexer) Check() error { return checkIndex(x.Store.db, x.Pause) }
 // true, and Open fails, until a rebuild has succeeded.
 func (x Reindexer) Rebuild(e Exciser) error {
 	s := x.Store
-	if err := checkRebuild(s.db, e, x.Pause); err != nil {
-		return err
-	}
-	if err := s.db.Set(reindexKey, []byte{reindexFormat}, pebble.Sync); err != nil {
-		return err
-	}
-	s.compaction.Lock() // no step is in flight
-	s.reader.indexEpoch.Or(1)
-	s.compaction.Unlock()
-	if err := replaceIndex(s.db, e, x.Pause); err != nil {
-		return err
-	}
-	if err := s.db.Delete(reindexKey, pebble.Sync); err != nil {
+	if err := rebuildIndex(s.db, e, x.Pause, func() {
+		s.compaction.Lock() // no step is in flight
+		defer s.compaction.Unlock()
+		s.reader.indexEpoch.Or(1)
+	}); err != nil {
 		return err
 	}
 	s.compaction.again(nil, nil)

@@ -32,6 +32,8 @@ type Replacement struct {
 	// Changed, if it is complete, has the head keys of the only user keys whose versions have changed.
 	// Finish leaves the derived rows of the others as they are.
 	Changed *Outline
+	// Index, unless nil, writes the revision index and the lease index for Finish.
+	Index IndexWriter
 }
 
 // IndexWriter adds rows to the engine in bulk.
@@ -76,27 +78,12 @@ const replaceBatchBytes = 64 << 10
 
 // Finish makes what the engine has beside the versions. It may be called again.
 func (r *Replacement) Finish() error {
-	return r.finish(func(b *pebble.Batch) IndexWriter { return batchIndex{b} })
-}
-
-// FinishWith is Finish with a writer for the revision index and the lease index.
-func (r *Replacement) FinishWith(index IndexWriter) error {
-	return r.finish(func(*pebble.Batch) IndexWriter { return index })
-}
-
-// batchIndex adds index rows to a batch that deriveRows commits.
-type batchIndex struct{ b *pebble.Batch }
-
-func (x batchIndex) Set(key, value []byte) error { return x.b.Set(key, value, nil) }
-func (batchIndex) Flush() error                  { return nil }
-
-func (r *Replacement) finish(indexFor func(*pebble.Batch) IndexWriter) error {
-	if err := r.deriveRows(indexFor); err != nil {
-		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
+	err := r.deriveRows()
+	if err == nil {
+		r.s.recent.clearSpan(r.start, r.end)
+		r.s.compaction.again(r.start, r.end)
+		err = r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.outlined(r.start, r.end, r.Outline), r.Rest})
 	}
-	r.s.recent.clearSpan(r.start, r.end)
-	r.s.compaction.again(r.start, r.end)
-	err := r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.outlined(r.start, r.end, r.Outline), r.Rest})
 	if err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
 	}
@@ -124,13 +111,13 @@ func (s restingScanner) History(start, end []byte, after int64, fn func(key []by
 
 // deriveRows writes the events, the head rows and the lease index of the versions. Those below the
 // GC threshold get events too: old index rows remain, and compaction needs a key's events to have no gap.
-func (r *Replacement) deriveRows(indexFor func(*pebble.Batch) IndexWriter) (err error) {
+func (r *Replacement) deriveRows() (err error) {
 	b := r.s.db.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
-	d, index := r.s.NewDeriver(), indexFor(b)
+	d := r.s.NewDeriver()
 	set := func(key, value []byte) error {
-		if !IsHeadKey(key) {
-			return index.Set(key, value)
+		if r.Index != nil && !IsHeadKey(key) {
+			return r.Index.Set(key, value)
 		}
 		return b.Set(key, value, nil)
 	}
@@ -157,10 +144,10 @@ func (r *Replacement) deriveRows(indexFor func(*pebble.Batch) IndexWriter) (err 
 	if err == nil && !b.Empty() {
 		err = b.Commit(pebble.NoSync)
 	}
-	if err != nil {
+	if err != nil || r.Index == nil {
 		return err
 	}
-	return index.Flush()
+	return r.Index.Flush()
 }
 
 // eachVersion visits the versions of the keys that may have changed, in the engine's order. Their values may be cut off.

@@ -1,40 +1,22 @@
 package mvcc
 
-import (
-	"errors"
-	"fmt"
-
-	"github.com/cockroachdb/pebble/v2"
-)
-
 // SeekKeys visits the first key of [start, end) that has any version. visit returns a greater key
 // to continue from, or nil to stop. deleted says that the newest version is a tombstone. The key
 // is valid only during the call.
-func (s *Store) SeekKeys(start, end []byte, visit func(key []byte, deleted bool) (next []byte)) (err error) {
-	if emptyInterval(start, end) {
-		return nil
-	}
-	lower, upper := VersionSpan(start, end)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
-	if err != nil {
-		return fmt.Errorf("mvcc: seek keys: %w", err)
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	var key, seek []byte
-	for ok := it.First(); ok; ok = it.SeekGE(seek) {
-		prefix, _, _, isVersion := splitVersionKey(it.Key())
-		if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, it.Key())
+func (s *Store) SeekKeys(start, end []byte, visit func(key []byte, deleted bool) (next []byte)) error {
+	return s.reader.withSpan(start, end, func(c *cursor) (err error) {
+		var r row
+		var key []byte
+		for ok := c.it.First(); c.onVersion(ok, &r); ok = c.it.SeekGE(c.seek) {
+			if key, err = appendUserKey(key[:0], r.prefix); err != nil {
+				return err
+			}
+			next := visit(key, c.isTombstone())
+			if next == nil {
+				return nil
+			}
+			c.seek = appendVersionPrefix(c.seek[:0], next)
 		}
-		if key, err = appendUserKey(key[:0], prefix); err != nil {
-			return err
-		}
-		value := it.LazyValue()
-		next := visit(key, value.Len() == len(tombstoneRow))
-		if next == nil {
-			break
-		}
-		seek = appendVersionPrefix(seek[:0], next)
-	}
-	return nil // Close returns the iterator's error
+		return c.scanError()
+	})
 }

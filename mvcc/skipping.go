@@ -98,8 +98,7 @@ func (s *skippingScan) scanClean(start, end []byte) (next []byte, more bool, err
 	if !errors.Is(err, errWasteful) {
 		return next, more && !s.stopped, err
 	}
-	k := c.it.Key()
-	next, err = appendUserKey(nil, k[:splitKey(k)])
+	next, err = c.userKey()
 	return next, true, err
 }
 

@@ -44,27 +44,16 @@ func (e *evaluator) deleteSpan(v View, d *pb.DeleteRangeRequest, start, end []by
 	slices.SortFunc(own, bytes.Compare)
 	own = slices.CompactFunc(own, bytes.Equal)
 	slices.SortFunc(spans, func(a, b Effect) int { return bytes.Compare(a.Key, b.Key) })
-	before := e.sub
 	for _, key := range own {
 		if err := e.deleteGaps(start, key, spans); err != nil {
 			return err
 		}
-		h, err := v.Head(key)
-		if err != nil {
+		if err := e.deleteIfLive(v, key); err != nil {
 			return err
-		}
-		if h.version > 0 {
-			if err := e.delete(key, h); err != nil {
-				return err
-			}
 		}
 		start = append(bytes.Clone(key), 0)
 	}
-	if err := e.deleteGaps(start, end, spans); err != nil {
-		return err
-	}
-	resp.Deleted = int64(e.sub - before)
-	return nil
+	return e.deleteGaps(start, end, spans)
 }
 
 // deleteGaps deletes what of [start, end) is in none of the spans, which are in key

@@ -60,17 +60,11 @@ var errFilteredLater = errors.New("mvcc: the range is filtered at the commit")
 
 // spillRange is EvaluateRange into env.Spill. It leaves the header's revision to Finish.
 func spillRange(v View, r query, env Env) (_ *pb.RangeResponse, err error) {
-	if r.GetRevision() > v.Revision() {
-		return nil, ErrFutureRev
-	}
-	if r.GetRevision() > 0 {
-		v, err = v.At(r.GetRevision())
-		if err != nil {
-			return nil, err
-		}
+	if v, err = r.viewIn(v); err != nil {
+		return nil, err
 	}
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{}}
-	return resp, spillRows(guarded(v, r), r, env, resp)
+	return resp, spillRows(v, r, env, resp)
 }
 
 // spilledRange is a range whose rows go to a Spill.
@@ -94,7 +88,7 @@ func spillRows(v View, r query, env Env, resp *pb.RangeResponse) (err error) {
 		return err
 	}
 	out := &spilledRange{env: env, req: r, resp: resp}
-	if p.isSelective() && r.Limit > 0 && r.SortTarget != pb.RangeRequest_KEY && len(r.RangeEnd) > 0 {
+	if p.isRanked() && len(r.RangeEnd) > 0 {
 		if !p.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE {
 			p.KeysOnly = true
 			out.values = &lateValues{view: v, end: p.End, env: env, resp: resp}
@@ -103,8 +97,7 @@ func spillRows(v View, r query, env Env, resp *pb.RangeResponse) (err error) {
 			return err
 		}
 	}
-	descending := r.GetSortOrder() == pb.RangeRequest_DESCEND
-	sorter := &stagedRows{env: env, req: r, target: r.GetSortTarget(), descending: descending}
+	sorter := &stagedRows{env: env, req: r}
 	if p.isSelective() {
 		sorter.limit = r.GetLimit()
 	}
@@ -112,7 +105,7 @@ func spillRows(v View, r query, env Env, resp *pb.RangeResponse) (err error) {
 	take := sorter.add
 	if r.GetSortTarget() == pb.RangeRequest_KEY {
 		take = out.add
-		opt.Descending = descending
+		opt.Descending = r.GetSortOrder() == pb.RangeRequest_DESCEND
 	}
 	omitted := false
 	if hasFilters(r.RangeRequest) {
@@ -180,10 +173,8 @@ func (s *spilledRange) add(kv *mvccpb.KeyValue) (err error) {
 // stagedRows sorts rows through an index. It is no merge sort, because only etcd's algorithm on all
 // rows leaves equal ones in etcd's order (etcd/R9).
 type stagedRows struct {
-	env        Env
-	req        query
-	target     pb.RangeRequest_SortTarget
-	descending bool
+	env Env
+	req query
 	// limit, if positive, and sortBytes decide whether ties are in key order instead, as in a ranking (D8).
 	limit     int64
 	sortBytes int
@@ -208,14 +199,14 @@ func (s *stagedRows) add(kv *mvccpb.KeyValue) (err error) {
 	}
 	s.index = append(s.index, row)
 	s.sortBytes += len(kv.Key)
-	if s.target == pb.RangeRequest_VALUE {
+	if s.req.GetSortTarget() == pb.RangeRequest_VALUE {
 		s.sortBytes += len(kv.Value)
 	}
 	return err
 }
 
 func (s *stagedRows) rank(kv *mvccpb.KeyValue) uint64 {
-	switch s.target {
+	switch s.req.GetSortTarget() {
 	case pb.RangeRequest_VERSION:
 		return uint64(kv.Version)
 	case pb.RangeRequest_CREATE:
@@ -247,7 +238,7 @@ func (s *stagedRows) Len() int      { return len(s.index) }
 func (s *stagedRows) Swap(i, j int) { s.index[i], s.index[j] = s.index[j], s.index[i] }
 
 func (s *stagedRows) Less(i, j int) bool {
-	if s.index[i].rank != s.index[j].rank || s.target != pb.RangeRequest_VALUE {
+	if s.index[i].rank != s.index[j].rank || s.req.GetSortTarget() != pb.RangeRequest_VALUE {
 		return s.index[i].rank < s.index[j].rank
 	}
 	return bytes.Compare(s.row(i).GetValue(), s.row(j).GetValue()) < 0
@@ -256,7 +247,7 @@ func (s *stagedRows) Less(i, j int) bool {
 // drain sorts the rows and adds them to the response.
 func (s *stagedRows) drain(out *spilledRange) error {
 	var order sort.Interface = s
-	if s.descending {
+	if s.req.GetSortOrder() == pb.RangeRequest_DESCEND {
 		order = sort.Reverse(s)
 	}
 	cut := s.limit > 0 && int64(len(s.index)) > s.limit

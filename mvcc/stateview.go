@@ -31,7 +31,7 @@ type StateView struct {
 	resets       int64 // of the counts, from before the engine was pinned
 	latched      bool
 	// thresholds are from after the engine was pinned or, until then, from when the view was made.
-	thresholds *thresholds
+	thresholds *Thresholds
 }
 
 // View returns a view of the state at rev, which may be math.MaxInt64: the newest state of now.
@@ -155,7 +155,7 @@ func (n *StateView) verifyLatched(key []byte) {
 }
 
 // hides reports whether the revision is below a key's GC threshold.
-func (n *StateView) hides(key []byte) bool { return n.base.thresholds.byKey.HidesKey(n.rev, key) }
+func (n *StateView) hides(key []byte) bool { return n.base.thresholds.HidesKey(n.rev, key) }
 
 // seek reads the newest version of key at or below the revision from the engine.
 // If it is the newest of all, the recent versions learn it.
@@ -220,7 +220,7 @@ func (n *StateView) within(start, end []byte, fn func(c *cursor) error) error {
 	if err := b.pin(); err != nil {
 		return err
 	}
-	if b.thresholds.byKey.Hides(n.rev, start, end) {
+	if b.thresholds.Hides(n.rev, start, end) {
 		return ErrCompacted
 	}
 	lower, upper := VersionSpan(start, end)
@@ -267,10 +267,7 @@ type viewKeys struct {
 
 // CountAt implements counts.Scanner.
 func (k viewKeys) CountAt(start, end []byte, rev, every int64, mark func(key []byte)) (n int64, err error) {
-	err = k.view.within(start, end, func(c *cursor) (err error) {
-		n, err = c.count(rev, every, mark)
-		return err
-	})
+	err = k.view.within(start, end, func(c *cursor) error { return c.count(&n, rev, every, mark) })
 	return n, err
 }
 

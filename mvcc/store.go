@@ -111,7 +111,7 @@ func Open(db *pebble.DB, host Host, opts Options) (*Store, error) {
 	s.Sizes.store = s
 	s.reader.filtersExceedCache = host.FiltersExceedCache
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
-	s.counts.db, s.counts.reader = db, &s.reader
+	s.counts.reader = &s.reader
 	s.compaction.reader, s.compaction.counts, s.GC = &s.reader, &s.counts, &s.compaction
 	s.leases.s = s
 	s.compaction.indexComplete = host.IndexComplete
@@ -132,9 +132,11 @@ func Open(db *pebble.DB, host Host, opts Options) (*Store, error) {
 	if err := s.reader.lastImport.load(s); err != nil {
 		return nil, err
 	}
-	if err := s.pending.load(db); err != nil {
+	pending, err := readPending(db)
+	if err != nil {
 		return nil, err
 	}
+	s.pending.store(pending)
 	if s.recent.known, err = s.lastRevision(); err != nil {
 		return nil, err
 	}

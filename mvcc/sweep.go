@@ -57,14 +57,9 @@ func (s *Store) SweepIndexes(at *IndexSweep, maxRows int, stale func(key []byte)
 	return at.next == nil, nil
 }
 
-// BlockedSpans returns the blocked deletions, oldest first.
-func (s *Store) BlockedSpans() (all []Blocked) {
-	for _, p := range s.pending.all() {
-		if p.blocked {
-			all = append(all, Blocked{p.rev, p.start, p.end})
-		}
-	}
-	return all
+// BlockedSpans returns the deletions that are not written out while this process lives, oldest first.
+func (s *Store) BlockedSpans() []PendingSpan {
+	return s.pending.all().spans(func(p *pendingDeletion) bool { return p.blocked })
 }
 
 // DropBlocked abandons the blocked deletions that touch [start, end), in one synced commit with

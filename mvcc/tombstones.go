@@ -17,16 +17,14 @@ func hiddenRows(it *pebble.Iterator) int64 {
 
 // HasTombstones is for counts.Index.SetHost. Dead keys that a pass has yet to remove count too.
 func (c *liveCounts) HasTombstones(start, end []byte, keys int64) bool {
-	lower, upper := VersionSpan(start, end)
-	it, err := c.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return true
-	}
 	limit := 2*keys + minHiddenRows
-	var shown int64
-	for ok := it.First(); ok && shown < limit; ok = it.NextPrefix() {
-		shown++
-	}
-	rows := shown + hiddenRows(it)
-	return it.Close() != nil || rows >= limit
+	var rows int64
+	err := c.reader.withSpan(start, end, func(c *cursor) error {
+		for ok := c.it.First(); ok && rows < limit; ok = c.it.NextPrefix() {
+			rows++
+		}
+		rows += hiddenRows(c.it)
+		return nil
+	})
+	return err != nil || rows >= limit
 }

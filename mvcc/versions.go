@@ -93,11 +93,6 @@ type PinnedVersions interface {
 	Close() error
 }
 
-// PinVersions is PinAbove for one compacted revision.
-func (s *Store) PinVersions(spans []Access, rev, compacted int64) (PinnedVersions, error) {
-	return s.PinAbove(spans, rev, UniformThresholds(compacted))
-}
-
 // PinAbove pins the versions of spans that Retention keeps, with each key compacted at its floor.
 // Everything up to rev must be applied. It returns ErrPending while a deletion in spans at or below
 // rev is not materialised, and ErrCompacted if a key's GC threshold is above its floor.
@@ -117,7 +112,7 @@ func (s *Store) PinAbove(spans []Access, rev int64, floors Thresholds) (PinnedVe
 		}
 		for part := range floors.Spans(span.Start, span.End) {
 			lower, upper := VersionSpan(part.Start, part.End)
-			if s.reader.gaps.hides(max(part.Revision, 0), lower, upper) {
+			if s.reader.gaps.Hides(max(part.Revision, 0), part.Start, part.End) {
 				return nil, s.reader.releaseAfter(c, ErrCompacted)
 			}
 			if n := len(p.bounds) - 1; n >= 0 && bytes.Equal(p.bounds[n].upper, lower) && p.bounds[n].compacted == part.Revision {

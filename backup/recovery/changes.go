@@ -12,14 +12,14 @@ import (
 // changes are writes that have no version rows in an engine.
 type changes struct {
 	points []mvcc.Version
-	spans  []mvcc.SpanDeletion
+	spans  []mvcc.PendingSpan
 }
 
 func (c *changes) add(revision int64, encoded []byte) error {
 	effects, err := mvcc.DecodeEffects(encoded)
 	for _, e := range effects {
 		if e.IsSpan() {
-			c.spans = append(c.spans, mvcc.SpanDeletion{Revision: revision, Start: e.Key, End: e.End})
+			c.spans = append(c.spans, mvcc.PendingSpan{Revision: revision, Start: e.Key, End: e.End})
 			continue
 		}
 		v := mvcc.Version{Place: mvcc.Place{Revision: revision, Sub: e.Sub}, Key: e.Key, Tombstone: e.Tombstone, Origin: e.Origin, SourceRevision: e.SourceRevision}
@@ -56,11 +56,11 @@ func (c *changes) sort() {
 // dropCopies removes the changes that came from two logs. c is sorted.
 func (c *changes) dropCopies() {
 	c.points = slices.CompactFunc(c.points, func(a, b mvcc.Version) bool { return compareVersions(&a, &b) == 0 })
-	order := func(a, b mvcc.SpanDeletion) int {
+	order := func(a, b mvcc.PendingSpan) int {
 		return cmp.Or(cmp.Compare(a.Revision, b.Revision), bytes.Compare(a.Start, b.Start), bytes.Compare(a.End, b.End))
 	}
 	slices.SortFunc(c.spans, order)
-	c.spans = slices.CompactFunc(c.spans, func(a, b mvcc.SpanDeletion) bool { return order(a, b) == 0 })
+	c.spans = slices.CompactFunc(c.spans, func(a, b mvcc.PendingSpan) bool { return order(a, b) == 0 })
 }
 
 // compareVersions orders by key, newest first.
@@ -88,7 +88,7 @@ func (c *changes) include(from *changes, span rangepb.Span, after int64) {
 
 // hides reports whether a span deletion at or below a revision has ended v.
 func (c *changes) hides(v *mvcc.Version, upTo int64) bool {
-	return slices.ContainsFunc(c.spans, func(d mvcc.SpanDeletion) bool {
+	return slices.ContainsFunc(c.spans, func(d mvcc.PendingSpan) bool {
 		return v.Revision < d.Revision && d.Revision <= upTo && rangepb.Span{Start: d.Start, End: d.End}.Contains(v.Key)
 	})
 }

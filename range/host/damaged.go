@@ -135,13 +135,13 @@ func (h *Host) rangesOf(start, end []byte) (ranges []uint64, err error) {
 // Blocked returns the oldest large deletion at or below a revision that is blocked by
 // damage, as the error of a range that has keys of it: nil if there is none.
 func (h *Host) Blocked(upTo int64) *rangepb.Error {
-	b, found := h.cfg.MVCC.Blocked(upTo)
-	if !found {
+	blocked := h.cfg.MVCC.BlockedSpans()
+	if len(blocked) == 0 || blocked[0].Revision > upTo {
 		return nil
 	}
 	out := &rangepb.Error{Kind: rangepb.Corrupt}
 	// If the ranges cannot be read, the error names none.
-	if ranges, err := h.rangesOf(b.Start, b.End); err == nil && len(ranges) > 0 {
+	if ranges, err := h.rangesOf(blocked[0].Start, blocked[0].End); err == nil && len(ranges) > 0 {
 		out.RangeID = ranges[0]
 	}
 	return out

@@ -207,11 +207,11 @@ func (in *Incoming) derive(db *pebble.DB, r *mvcc.Replacement) error {
 	r.Rest = in.Rest
 	index := newIndexWriter(in, db)
 	fast := *r
-	fast.Outline = &in.outline
+	fast.Outline, fast.Index = &in.outline, index
 	if in.patch != nil {
 		fast.Changed = &in.patch.changed
 	}
-	err := finish(db, in.header.Group, func() error { return fast.FinishWith(index) })
+	err := finish(db, in.header.Group, fast.Finish)
 	_ = index.sorter.Close() // Its directory is removed next.
 	in.closeOutlines()
 	if err == nil {

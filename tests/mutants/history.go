@@ -16,7 +16,7 @@ var historyMutants = []mutant{
 	{
 		name: "scan-ignores-threshold", rule: "R9",
 		change: "A scan below its span's GC threshold is answered.",
-		edits:  []edit{{"mvcc/stateview.go", "if b.thresholds.byKey.Hides(n.rev, start, end) {", "if false {"}},
+		edits:  []edit{{"mvcc/stateview.go", "if b.thresholds.Hides(n.rev, start, end) {", "if false {"}},
 	},
 	{
 		name: "scan-trusts-folded-counts", rule: "R9", test: &unitTest{"./mvcc", "TestAPinnedListOutlivesTheCompactionOfItsSpan"},

@@ -110,7 +110,7 @@ var protocolMutants = []mutant{
 	{
 		name: "catch-up-fails-below-gc", rule: "R9",
 		change: "A replica that a compaction has overtaken cannot count a large delete in its log.",
-		edits:  []edit{{"mvcc/pending.go", "n, err := c.count(rev-1, 0, nil)", "n, err := k.CountAt(start, end, rev-1, 0, nil)"}},
+		edits:  []edit{{"mvcc/pending.go", "k.r.withSpan(start, end, ", "k.r.withSpanAt(rev-1, start, end, "}},
 	},
 	{
 		name: "grant-before-activation", rule: "R10",

@@ -95,7 +95,7 @@ var shortcutMutants = []mutant{
 	{
 		name: "outline-ignores-thresholds", rule: shortcutRule,
 		change: "Counts from an outline ignore a key's own GC threshold.",
-		edits:  []edit{{"mvcc/outline.go", "max(from, s.r.gaps.floorOf(prefix))", "from"}},
+		edits:  []edit{{"mvcc/outline.go", "max(from, s.r.gaps.byKey().At(key))", "from"}},
 		test:   &unitTest{"./mvcc", "TestAnOutlineYieldsWhatItsVersionsDo"},
 	},
 	{
