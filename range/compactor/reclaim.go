@@ -61,8 +61,7 @@ func (d *DiskReclaimer) Urgent() bool { return d.cfg.LowDisk() || d.cfg.OverQuot
 
 // Start starts the task that frees disk space.
 func (d *DiskReclaimer) Start(g *background.Group) {
-	policy := engine.NewReclaimer(d.cfg.QuotaBytes)
-	policy.FitReserve(d.cfg.ReserveBytes)
+	policy := engine.NewReclaimer(d.cfg.QuotaBytes, d.cfg.ReserveBytes)
 	g.Go(func(t *background.Task) {
 		var failing background.Episode
 		nextStep := t.Now().Add(t.OnGrid(interval))

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"os"
 	"runtime/debug"
@@ -101,16 +100,10 @@ func (f *checkedBlob) ReadAt(p []byte, offset int64) (int, error) {
 	if offset == f.footerAt {
 		data, sum = p[4:], p[:4]
 	}
-	if blobChecksum(data) != binary.LittleEndian.Uint32(sum) {
+	if masked(data) != binary.LittleEndian.Uint32(sum) {
 		return 0, f.fs.corrupt(f.name, fmt.Sprintf("checksum mismatch in the %d bytes at offset %d", n, offset))
 	}
 	return n, nil
-}
-
-// blobChecksum is the masked CRC-32C of the LevelDB file formats.
-func blobChecksum(data []byte) uint32 {
-	c := crc32.Checksum(data, castagnoli)
-	return (c>>15 | c<<17) + 0xa282ead8
 }
 
 // rewriteOutput is a blob file that a rewrite is writing.

@@ -22,25 +22,24 @@ type census struct {
 	inline bool
 
 	// These were the engine's state then.
-	separates           bool
 	ingests, tableBytes uint64
 	compactions         int64
 }
 
-// outdated reports whether the SSTables must be listed again. While values are separated, inline
-// ones come only from ingests, and from LSM compactions of others.
-func (c census) outdated(m *pebble.Metrics, separates bool) bool {
+// outdated reports whether the SSTables must be listed again. Inline
+// values come only from ingests, and from LSM compactions of others.
+func (c census) outdated(m *pebble.Metrics) bool {
 	size := m.Table.Local.LiveSize
-	return !c.complete || separates != c.separates || m.Ingest.Count != c.ingests ||
+	return !c.complete || m.Ingest.Count != c.ingests ||
 		c.inline && m.Compact.Count != c.compactions ||
 		max(size, c.tableBytes)-min(size, c.tableBytes) > c.tableBytes/censusShare
 }
 
 // takeCensus sums up a list that was made after m.
-func takeCensus(levels [][]pebble.SSTableInfo, m *pebble.Metrics, separates bool) census {
+func takeCensus(levels [][]pebble.SSTableInfo, m *pebble.Metrics) census {
 	c := census{
-		complete:  m.Flush.NumInProgress == 0, // it may have begun before values were separated
-		separates: separates, ingests: m.Ingest.Count, tableBytes: m.Table.Local.LiveSize, compactions: m.Compact.Count,
+		complete: m.Flush.NumInProgress == 0, // it may have begun before values were separated
+		ingests:  m.Ingest.Count, tableBytes: m.Table.Local.LiveSize, compactions: m.Compact.Count,
 	}
 	for _, level := range levels {
 		for _, t := range level {

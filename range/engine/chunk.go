@@ -34,7 +34,7 @@ func chunk(b []byte) (end int, whole bool) {
 	return end, binary.LittleEndian.Uint32(b) == masked(b[6:end])
 }
 
-// masked is the engine's checksum of a chunk's type and payload.
+// masked is the masked CRC-32C of the LevelDB file formats. That of a chunk covers its type and payload.
 func masked(b []byte) uint32 {
 	sum := crc32.Checksum(b, castagnoli)
 	return (sum>>15 | sum<<17) + 0xa282ead8

@@ -78,10 +78,7 @@ func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity)
 	}
 	d := &dataDir{fs: fs, path: path, lock: lock, log: log, isNew: slices.Contains(names, newFile)}
 	if slices.Contains(names, identityFile) {
-		if d.id, err = readIdentity(fs, path); err != nil {
-			return nil, err
-		}
-		return d, d.check()
+		return d, d.check(true)
 	}
 	if newID == nil {
 		return nil, fmt.Errorf("%s: %w", path, ErrNoData)
@@ -125,22 +122,31 @@ func listDataDir(fs vfs.FS, path string, log *zap.Logger) ([]string, error) {
 	return names, nil
 }
 
-// check refuses a directory whose engine is not what was written.
-func (d *dataDir) check() (err error) {
+// check reads the identity, and refuses a directory whose engine is not what was written. If that is to be
+// written to, it must also have room for a start.
+func (d *dataDir) check(writing bool) (err error) {
+	if d.id, err = readIdentity(d.fs, d.path); err != nil {
+		return err
+	}
 	if err := d.checkEngineFile(); err != nil {
 		return err
 	}
 	exists, firstLog, err := d.checkManifest()
 	switch {
-	case err != nil:
+	case err != nil || !exists && d.isNew:
 		return err
-	case exists:
-		d.firstLog = firstLog
-		return errors.Join(d.checkLogs(firstLog), d.checkRoom(firstLog))
-	case !d.isNew:
+	case !exists:
 		return fmt.Errorf("%s: the engine's manifest is missing in %s: %w", d.path, d.enginePath(), ErrDamaged)
 	}
-	return nil
+	d.firstLog = firstLog
+	logs, err := listLogs(d.fs, d.enginePath())
+	if err != nil {
+		return fmt.Errorf("%s: %w", d.path, err)
+	}
+	if err = d.checkLogs(logs, firstLog); writing {
+		err = errors.Join(err, d.checkRoom(logs))
+	}
+	return err
 }
 
 // complete says durably that the engine is whole.

@@ -49,7 +49,9 @@ type spareFS struct {
 	sleep func(time.Duration)
 	// interrupted: a flush or a merge ended for a shortage, and nothing has rested since.
 	interrupted atomic.Bool
-	mu          struct {
+	// patient: the engine is open, and logs wait for a descriptor.
+	patient atomic.Bool
+	mu      struct {
 		sync.Mutex
 		spare []io.Closer
 		// refused operations of this shortage, 0 if there is none; last is the time of
@@ -57,8 +59,6 @@ type spareFS struct {
 		refused int
 		last    time.Time
 		closed  bool
-		// patient: the engine is open, and logs wait for a descriptor.
-		patient bool
 	}
 }
 
@@ -87,6 +87,7 @@ func (s *spareFS) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.closed = true
+	s.patient.Store(false)
 	for _, d := range s.mu.spare {
 		_ = d.Close() // a directory that is only open
 	}
@@ -95,17 +96,7 @@ func (s *spareFS) close() {
 
 // opened lets logs wait for a descriptor from now on. An engine that is being opened
 // fails for want of one instead.
-func (s *spareFS) opened() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.patient = true
-}
-
-func (s *spareFS) isPatient() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.patient && !s.mu.closed
-}
+func (s *spareFS) opened() { s.patient.Store(true) }
 
 // making makes a file, with a spare descriptor if need be and more than keep are
 // left.
@@ -182,7 +173,7 @@ func (s *spareFS) failed(err error) {
 func (s *spareFS) Create(name string, c vfs.DiskWriteCategory) (f vfs.File, err error) {
 	create := func() (err error) { f, err = s.FS.Create(name, c); return err }
 	if isLog(name) {
-		for err = s.making(spareForTables, create); capacity.LacksDescriptors(err) && s.isPatient(); {
+		for err = s.making(spareForTables, create); capacity.LacksDescriptors(err) && s.patient.Load(); {
 			s.sleep(logRetryPause)
 			err = s.making(spareForTables, create)
 		}

@@ -1,8 +1,6 @@
 package engine
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -23,13 +21,9 @@ func (c *creation) undo() error {
 	if err := replaceFile(c.fs, c.path, newFile, nil); err != nil {
 		return err
 	}
-	for _, name := range []string{engineDir, identityFile, newFile} {
-		if slices.Contains(c.entries, name) {
-			continue
-		}
-		if err := errors.Join(c.fs.RemoveAll(c.fs.PathJoin(c.path, name)), syncDir(c.fs, c.path)); err != nil {
-			return fmt.Errorf("%s: %w", c.path, err)
-		}
+	added := slices.DeleteFunc([]string{engineDir, identityFile, newFile}, func(name string) bool { return slices.Contains(c.entries, name) })
+	if err := removeEntries(c.fs, c.path, added...); err != nil {
+		return err
 	}
 	// Neither holds data. Windows keeps a locked file, and a directory with other files stays.
 	if !slices.Contains(c.entries, lockFile) {

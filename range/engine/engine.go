@@ -116,12 +116,10 @@ type Engine struct {
 	// clusterVersion is that of the directory. raising orders those who raise it.
 	clusterVersion atomic.Uint32
 	raising        sync.Mutex
-	// synced is the notes of what is synced; nil if none are made.
-	synced *syncedTable
-	logs   *logFiles
-	cuts   cuts
-	spare  *spareFS
-	pace   *pacer
+	logs           *logFiles
+	cuts           cuts
+	spare          *spareFS
+	pace           *pacer
 
 	scheduler  scheduler
 	separation separation
@@ -211,7 +209,7 @@ func (e *Engine) open(cfg Config) error {
 	if err := e.checkBlobFiles(); err != nil {
 		return explain(e.dir.path, "open the engine", err)
 	}
-	e.separation.open()
+	e.separation.opened.Store(true)
 	e.scheduler.held.Store(false)
 	e.scheduler.fill()
 	return nil
@@ -254,8 +252,8 @@ var ErrNotClosed = errors.New("the storage engine could not be closed after its 
 // closing would wait for ever, and unlocks the data directory. See also Config.Discard.
 func (e *Engine) Close() error {
 	err := e.closeDB()
-	if e.synced != nil {
-		err = errors.Join(err, e.synced.close())
+	if e.logs != nil && e.logs.synced != nil {
+		err = errors.Join(err, e.logs.synced.close())
 	}
 	if e.spare != nil {
 		e.spare.close()

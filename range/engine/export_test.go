@@ -21,7 +21,11 @@ func CheckLog(fs vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	return d.checkLogs(firstLog)
+	logs, err := listLogs(fs, d.enginePath())
+	if err != nil {
+		return err
+	}
+	return d.checkLogs(logs, firstLog)
 }
 
 // Synced returns how much of a log is noted to be synced, 0 if nothing is.
@@ -51,5 +55,5 @@ func ScanLog(log []byte, number uint32, bad bool) (unreadable int64, proven bool
 	if !s.bad {
 		return -1, s.proven
 	}
-	return s.unreadable, s.proven
+	return s.readable, s.proven
 }

@@ -26,16 +26,13 @@ func NewFault() *Fault {
 // disk.
 var ErrNoSpace = errors.New("engine: no space left")
 
-// errNoSpaceOnDevice is what the disk answers when it is full.
-var errNoSpaceOnDevice error = syscall.ENOSPC
-
 // Set says that the engine failed, and reports whether that is news. The first
 // error is the fault, with ErrNoSpace in its chain if the disk is full; of later
 // ones only counts whether they left locks held.
 func (f *Fault) Set(err error) (first bool) {
 	var fatal *FatalError
 	locked := errors.As(err, &fatal) && fatal.Locked
-	if errors.Is(err, errNoSpaceOnDevice) {
+	if errors.Is(err, syscall.ENOSPC) {
 		err = fmt.Errorf("%w: %w", ErrNoSpace, err)
 	} else if fatal == nil {
 		err = fmt.Errorf("engine: %w", err)

@@ -3,7 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
-	"strings"
+	"regexp"
 	"time"
 
 	"go.uber.org/zap"
@@ -75,17 +75,6 @@ func Guard(fn func() error) (err error) {
 
 // withoutNumbers is what a message has in common with others of its kind, which name
 // other files and sizes: the message with one 0 for each number.
-func withoutNumbers(message string) string {
-	var b strings.Builder
-	inNumber := false
-	for _, r := range message {
-		isDigit := r >= '0' && r <= '9'
-		if !isDigit {
-			b.WriteRune(r)
-		} else if !inNumber {
-			b.WriteByte('0')
-		}
-		inNumber = isDigit
-	}
-	return b.String()
-}
+func withoutNumbers(message string) string { return numbers.ReplaceAllString(message, "0") }
+
+var numbers = regexp.MustCompile(`[0-9]+`)

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // dataFormat is the version of the layout of a data directory at cluster
@@ -98,6 +100,15 @@ func readUpTo(fs vfs.FS, dir, base string, limit int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, limit))
 }
 
+// readIfExists is readUpTo that returns nil for a missing file.
+func readIfExists(fs vfs.FS, dir, base string, limit int64) ([]byte, error) {
+	content, err := readUpTo(fs, dir, base, limit)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	return content, err
+}
+
 // replaceFile makes a file, or puts another in its place, durably: a crash leaves
 // the one or the other.
 func replaceFile(fs vfs.FS, dir, base string, content []byte) error {
@@ -177,8 +188,8 @@ func (d *dataDir) engineID() Identity {
 
 func (d *dataDir) checkEngineRow(db *pebble.DB) error {
 	key := durable.NodeKey("identity")
-	v, closer, err := db.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
+	row, found, err := pebblerow.Get(db, key)
+	if err == nil && !found {
 		b, err := json.Marshal(d.engineID())
 		if err != nil {
 			return err
@@ -190,12 +201,8 @@ func (d *dataDir) checkEngineRow(db *pebble.DB) error {
 		// damaged record cannot be told from the log's end. Flush begins another.
 		return db.Flush()
 	}
-	if err != nil {
-		return fmt.Errorf("engine identity: %w: %w", ErrDamaged, err)
-	}
 	var id Identity
-	err = json.Unmarshal(v, &id)
-	if err := errors.Join(err, closer.Close()); err != nil {
+	if err = cmp.Or(err, json.Unmarshal(row, &id)); err != nil {
 		return fmt.Errorf("engine identity: %w: %w", ErrDamaged, err)
 	}
 	return d.checkSame(id)

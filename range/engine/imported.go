@@ -36,15 +36,15 @@ type Import struct {
 
 // ReadImport returns nil if dir was not imported.
 func ReadImport(fs vfs.FS, dir string) (*Import, error) {
-	record, err := ImportedFrom(fs, dir)
-	if err != nil || record == "" {
+	record, err := readIfExists(fs, dir, importedFile, 4096)
+	if err != nil || len(record) == 0 {
 		return nil, err
 	}
 	info, err := fs.Stat(fs.PathJoin(dir, importedFile))
 	if err != nil {
 		return nil, err
 	}
-	source, finished := strings.CutSuffix(record, finishedLine)
+	source, finished := strings.CutSuffix(string(record), finishedLine)
 	return &Import{Source: source, Finished: finished, Time: info.ModTime()}, nil
 }
 

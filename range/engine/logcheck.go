@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 type logFile struct {
 	number uint64
 	name   string
+	size   int64
 }
 
 // logNumber returns the number of the log of that name.
@@ -26,19 +28,22 @@ func logNumber(name string) (number uint64, isLog bool) {
 	return number, isLog && err == nil
 }
 
-// logs returns the engine's logs, oldest first.
-func (d *dataDir) logs() ([]logFile, error) {
-	names, err := d.fs.List(d.enginePath())
+// listLogs returns the logs in a directory, oldest first.
+func listLogs(fs vfs.FS, dir string) (logs []logFile, _ error) {
+	names, err := fs.List(dir)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", d.path, err)
+		return nil, fmt.Errorf("list the engine's files: %w", err)
 	}
-	var logs []logFile
-	for _, n := range names {
-		if number, isLog := logNumber(n); isLog {
-			logs = append(logs, logFile{number, n})
+	for _, name := range names {
+		if number, isLog := logNumber(name); isLog {
+			info, err := fs.Stat(fs.PathJoin(dir, name))
+			if err != nil {
+				return nil, fmt.Errorf("size of a log: %w", err)
+			}
+			logs = append(logs, logFile{number, name, info.Size()})
 		}
 	}
-	slices.SortFunc(logs, func(a, b logFile) int { return int(int64(a.number) - int64(b.number)) })
+	slices.SortFunc(logs, func(a, b logFile) int { return cmp.Compare(a.number, b.number) })
 	return logs, nil
 }
 
@@ -47,11 +52,7 @@ func (d *dataDir) logs() ([]logFile, error) {
 // leaves of writes that were not synced, and a log that is not there for one that
 // never was. Two things tell more: the notes of what was synced, and Raft. min is
 // the number of the first log that is needed.
-func (d *dataDir) checkLogs(min uint64) error {
-	logs, err := d.logs()
-	if err != nil {
-		return err
-	}
+func (d *dataDir) checkLogs(logs []logFile, min uint64) error {
 	notes, unreadable, err := readSynced(d.fs, d.enginePath())
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -82,7 +83,7 @@ func (d *dataDir) checkLogs(min uint64) error {
 	}
 	if newest.proven {
 		return fmt.Errorf("%s: the WAL file %s is unreadable at byte %d, before records that were synced: %w",
-			d.path, logs[len(logs)-1].name, newest.unreadable, ErrDamaged)
+			d.path, logs[len(logs)-1].name, newest.readable, ErrDamaged)
 	}
 	return nil
 }

@@ -26,11 +26,13 @@ const (
 )
 
 // logFiles is a file system that knows the sizes of the engine's write-ahead
-// logs, and the cleaner that is given those which are no longer needed. Left to
+// logs and notes how far they are synced, and the cleaner that is given those which are no longer needed. Left to
 // itself Pebble would keep more of them than there can be memtables, each as large
 // as it ever was, and give none up.
 type logFiles struct {
 	vfs.FS
+	// synced is nil if no notes are made.
+	synced *syncedTable
 	// maxSpareBytes bounds what is kept: one huge write must not leave a huge file.
 	maxSpareBytes int64
 	// changed is signalled when a log begins, and when the open one reaches flushAt, unless that
@@ -60,24 +62,12 @@ func isTable(name string) bool { return strings.HasSuffix(name, ".sst") || isBlo
 func newLogFiles(fs vfs.FS, dir string, maxSpareBytes int64) (*logFiles, error) {
 	l := &logFiles{FS: fs, maxSpareBytes: maxSpareBytes}
 	l.mu.sizes = make(map[string]*int64)
-	names, err := fs.List(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return l, nil
+	logs, err := listLogs(fs, dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
 	}
-	if err != nil {
-		return nil, fmt.Errorf("list the engine's files: %w", err)
-	}
-	for _, name := range names {
-		if !isLog(name) {
-			continue
-		}
-		path := fs.PathJoin(dir, name)
-		info, err := fs.Stat(path)
-		if err != nil {
-			return nil, fmt.Errorf("size of a log: %w", err)
-		}
-		size := info.Size()
-		l.mu.sizes[path] = &size
+	for _, log := range logs {
+		l.mu.sizes[fs.PathJoin(dir, log.name)] = &log.size
 	}
 	return l, nil
 }
@@ -160,8 +150,7 @@ func (l *logFiles) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error
 	// Without the lock: to begin a log may wait for a file descriptor.
 	if spare, size := l.takeSpare(); spare != "" {
 		if f, err := l.FS.ReuseForWrite(spare, name, c); err == nil {
-			l.began(name, size)
-			return &openLog{File: f, files: l, size: size, taken: *size}, nil
+			return l.began(f, name, size), nil
 		}
 		// Somebody removed it, or there was no descriptor: it may have either name, and
 		// Create, which tells what is wrong, empties it under the new one.
@@ -171,9 +160,7 @@ func (l *logFiles) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error
 	if err != nil {
 		return nil, err
 	}
-	size := new(int64)
-	l.began(name, size)
-	return &openLog{File: f, files: l, size: size}, nil
+	return l.began(f, name, new(int64)), nil
 }
 
 // takeSpare returns a log that is no longer needed, for a new one, and what it
@@ -192,13 +179,16 @@ func (l *logFiles) takeSpare() (path string, size *int64) {
 	return path, size
 }
 
-func (l *logFiles) began(name string, size *int64) {
+// began takes note of a new log in a file of some size.
+func (l *logFiles) began(f vfs.File, name string, size *int64) *openLog {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.sizes[name] = size
 	l.full.Store(false)
 	l.rotated.Store(true)
 	l.signal()
+	number, _ := logNumber(l.PathBase(name))
+	return &openLog{File: f, files: l, number: number, size: size, taken: *size}
 }
 
 func (l *logFiles) signal() { l.changed.Notify() }
@@ -214,14 +204,15 @@ func (l *logFiles) Remove(name string) error {
 	return err
 }
 
-// openLog is a log that is written, from its beginning to its end.
+// openLog is a log that is written, from its beginning to its end. Pebble makes one call at a time.
 type openLog struct {
 	vfs.File
-	files *logFiles
-	size  *int64 // guarded by files.mu
+	files  *logFiles
+	number uint64
+	size   *int64 // guarded by files.mu
 	// written is where the next write begins, taken the end of the room that the
-	// file has.
-	written, taken int64
+	// file has, and synced the length that was noted last.
+	written, taken, synced int64
 	// ahead: the file system takes room when it is asked to.
 	ahead bool
 	// full: it has reached flushAt.
@@ -264,4 +255,26 @@ func (f *openLog) grow(to int64) {
 	f.files.mu.Lock()
 	*f.size = to
 	f.files.mu.Unlock()
+}
+
+func (f *openLog) Sync() error { return f.note(f.File.Sync()) }
+
+func (f *openLog) SyncData() error { return f.note(f.File.SyncData()) }
+
+// note takes the result of a sync, and returns it.
+func (f *openLog) note(err error) error {
+	if err == nil && f.files.synced != nil && f.written > f.synced {
+		f.synced = f.written
+		f.files.synced.note(f.number, uint64(f.written))
+	}
+	return err
+}
+
+// Close makes the marks of a WAL that has ended durable.
+func (f *openLog) Close() error {
+	err := f.File.Close()
+	if err == nil && f.files.synced != nil {
+		f.files.synced.sync()
+	}
+	return err
 }

@@ -14,15 +14,13 @@ import (
 // logScan reads the blocks of a log in order.
 type logScan struct {
 	number uint32
-	// bad: some place could not be read, the first at unreadable.
-	bad        bool
-	unreadable int64
-	// readable is up to where everything could be read.
+	// readable is up to where everything could be read, and bad says that the place there could not.
 	readable int64
+	bad      bool
 	// record is what is there of the record that the next chunk goes on with;
 	// nil if none is known.
 	record []byte
-	// entries has the lowest index of each group's entries behind unreadable; nil:
+	// entries has the lowest index of each group's entries behind that place; nil:
 	// nobody asks for evidence.
 	entries map[uint64]uint64
 	proven  bool
@@ -36,13 +34,13 @@ func (s *logScan) scan(block []byte, offset int64) {
 			return
 		}
 		if len(b) < logHeader {
-			s.unread(offset + int64(at))
+			s.unread()
 			return
 		}
 		if s.trailer(b[:logHeader]) {
 			// What follows is of a log that was here before.
 			s.good(offset + int64(at+logHeader))
-			s.unread(offset + int64(at+logHeader))
+			s.unread()
 			at += logHeader
 			continue
 		}
@@ -53,7 +51,7 @@ func (s *logScan) scan(block []byte, offset int64) {
 		end := header + int(binary.LittleEndian.Uint16(b[4:]))
 		if kind < firstLogType || kind >= beyondSyncType || end > len(b) ||
 			binary.LittleEndian.Uint32(b[7:]) != s.number || binary.LittleEndian.Uint32(b) != masked(b[6:end]) {
-			s.unread(offset + int64(at))
+			s.unread()
 			at += s.skip(b)
 			continue
 		}
@@ -84,13 +82,8 @@ func (s *logScan) good(offset int64) {
 	}
 }
 
-// unread says that nothing can be read at an offset.
-func (s *logScan) unread(offset int64) {
-	if !s.bad {
-		s.bad, s.unreadable = true, offset
-	}
-	s.record = nil
-}
+// unread says that nothing can be read at the current place.
+func (s *logScan) unread() { s.bad, s.record = true, nil }
 
 // trailer reports whether b is the end of a log that was closed: a whole chunk with
 // nothing in it, of the next log.
@@ -122,7 +115,6 @@ func (s *logScan) batch(repr []byte) {
 	if len(repr) < batchrepr.HeaderLen {
 		return
 	}
-	applied := map[uint64]uint64{}
 	found := map[uint64]uint64{}
 	for r := batchrepr.Read(repr); ; {
 		kind, key, value, ok, err := r.Next()
@@ -142,17 +134,13 @@ func (s *logScan) batch(repr []byte) {
 				}
 			}
 		case durable.KindApplied:
-			if a, err := raftlog.DecodeApplied(key, value); err == nil {
-				applied[group] = a.Index
+			a, err := raftlog.DecodeApplied(key, value)
+			if low, ok := s.entries[group]; ok && err == nil && low <= a.Index {
+				s.proven = true
 			}
 		}
 	}
-	// Of one batch nothing can be said: its own entries were not durable yet.
-	for group, index := range applied {
-		if low, ok := s.entries[group]; ok && low <= index {
-			s.proven = true
-		}
-	}
+	// Only now, as of one batch nothing can be said: its own entries were not durable yet.
 	for group, index := range found {
 		if low, ok := s.entries[group]; !ok || index < low {
 			s.entries[group] = index

@@ -31,46 +31,39 @@ func (d *dataDir) checkManifest() (exists bool, firstLog uint64, err error) {
 	case !desc.Exists:
 		return false, 0, nil
 	}
+	name := d.fs.PathBase(desc.ManifestFilename)
 	f, err := d.fs.Open(desc.ManifestFilename)
 	if errors.Is(err, os.ErrNotExist) {
-		return false, 0, fmt.Errorf("%s: the manifest %s is missing: %w", d.path, d.fs.PathBase(desc.ManifestFilename), ErrDamaged)
+		return false, 0, fmt.Errorf("%s: the manifest %s is missing: %w", d.path, name, ErrDamaged)
 	}
 	if err != nil {
 		return false, 0, explain(d.path, "open the engine", err)
 	}
 	defer func() { _ = f.Close() }() // read only
 	records, good := record.NewReader(f, 0), int64(0)
-	for {
+	for err == nil {
+		var r io.Reader
+		if r, err = records.Next(); err != nil {
+			break
+		}
 		var edit []byte
-		r, err := records.Next()
-		if err == nil {
-			edit, err = io.ReadAll(r)
+		if edit, err = io.ReadAll(r); err == nil {
+			good = records.Offset()
+			firstLog = max(firstLog, firstLogOf(edit))
 		}
-		if errors.Is(err, io.EOF) {
-			return d.wholeManifest(desc.ManifestFilename, good, firstLog)
-		}
+	}
+	if !errors.Is(err, io.EOF) { // a crash has cut it off, or it is damaged
+		rest, err := io.ReadAll(io.NewSectionReader(f, good, math.MaxInt64-good))
 		if err != nil {
-			break // here a crash has cut it off, or it is damaged
+			return false, 0, fmt.Errorf("%s: read the manifest: %w", d.path, err)
 		}
-		good = records.Offset()
-		firstLog = max(firstLog, firstLogOf(edit))
+		rest = skipLeadingChunks(rest, good)
+		if !cutOff(rest[:min(len(rest), maxSearchBytes)]) {
+			return false, 0, fmt.Errorf("%s: the manifest %s is unreadable after byte %d: %w", d.path, name, good, ErrDamaged)
+		}
 	}
-	rest, err := io.ReadAll(io.NewSectionReader(f, good, math.MaxInt64-good))
-	if err != nil {
-		return false, 0, fmt.Errorf("%s: read the manifest: %w", d.path, err)
-	}
-	rest = skipLeadingChunks(rest, good)
-	if !cutOff(rest[:min(len(rest), maxSearchBytes)]) {
-		return false, 0, fmt.Errorf("%s: the manifest %s is unreadable after byte %d: %w", d.path, d.fs.PathBase(desc.ManifestFilename), good, ErrDamaged)
-	}
-	return d.wholeManifest(desc.ManifestFilename, good, firstLog)
-}
-
-// wholeManifest refuses a manifest without a record: the engine has its first one
-// before it says which manifest is its own.
-func (d *dataDir) wholeManifest(name string, good int64, firstLog uint64) (bool, uint64, error) {
-	if good == 0 {
-		return false, 0, fmt.Errorf("%s: the manifest %s is empty: %w", d.path, d.fs.PathBase(name), ErrDamaged)
+	if good == 0 { // the engine writes its first record before it says which manifest is its own
+		return false, 0, fmt.Errorf("%s: the manifest %s is empty: %w", d.path, name, ErrDamaged)
 	}
 	return true, firstLog, nil
 }

@@ -85,16 +85,11 @@ const CacheIsOnHeap = heapCost > 1
 func CacheBytes(c Config) int64 { return memoryFor(c).cache }
 
 // flushAt returns the size of the WAL at which a store of this size is flushed early, or 0.
-func (m memory) flushAt(storeBytes int64) int64 {
-	return m.flushAtLeast(storeBytes, DefaultMemTableBytes)
-}
-
-// idleFlushAt is flushAt for an idle node.
-func (m memory) idleFlushAt(storeBytes int64) int64 {
-	return m.flushAtLeast(storeBytes, idleMemTableBytes)
-}
-
-func (m memory) flushAtLeast(storeBytes, least int64) int64 {
+func (m memory) flushAt(storeBytes int64, idle bool) int64 {
+	least := int64(DefaultMemTableBytes)
+	if idle {
+		least = idleMemTableBytes
+	}
 	size := max(storeBytes/storePerMemTableByte, least)
 	if !m.autoMemTable || size >= m.memTable {
 		return 0

@@ -39,7 +39,7 @@ func TestIdleEngineShrinksItsCaches(t *testing.T) {
 func TestIdlenessLeavesLargeStoresAndGivenSizesAlone(t *testing.T) {
 	auto, given := memoryFor(Config{MemoryLimit: math.MaxInt64}), memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 256 * mib, MemTableBytes: 32 * mib})
 	for m, storeBytes := range map[memory]int64{auto: 4096 * mib, given: 0} {
-		if at := m.idleFlushAt(storeBytes); at != 0 {
+		if at := m.flushAt(storeBytes, true); at != 0 {
 			t.Errorf("%+v with %d bytes: flushes at %d", m, storeBytes, at)
 		}
 	}

@@ -27,17 +27,14 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	l := newLogger(c.Logger)
 	l.halter = &e.halter
 	blobs := &blobFS{FS: abandonableFS{pacedFS{markerFS{e.spare}, e.pace}, &e.abandoned}, log: l}
-	fs = blobs
 	// A log holds less than the memtable, but a large write is not in that.
 	var err error
-	if e.logs, err = newLogFiles(fs, e.dir.enginePath(), 2*c.MemTableBytes); err != nil {
+	if e.logs, err = newLogFiles(blobs, e.dir.enginePath(), 2*c.MemTableBytes); err != nil {
 		return nil, fmt.Errorf("%s: %w", e.dir.path, err)
 	}
 	o := mvcc.EngineOptions(e.logs)
 	fitLevels(o, e.ReserveBytes())
-	o.Logger, o.EventListener = l, events(l, e.spare)
-	failed := o.EventListener.BackgroundError
-	o.EventListener.BackgroundError = func(err error) { e.failed.Store(true); failed(err) }
+	o.Logger, o.EventListener = l, e.events(l)
 	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.logs.signal() }
 	e.cuts.configure(o)
 	e.separation.enabled, e.separation.files = e.SeparatesValues, blobs
@@ -49,13 +46,9 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	o.MemTableSize, o.MemTableStopWritesThreshold = uint64(c.MemTableBytes), maxMemTables
 	setConcurrency(o, c.machine().LSMCompactions())
 	o.Cleaner = newCleaner(pebble.ArchiveCleaner.Clean, e.logs)
-	o.DisableWAL = false
 	if !c.NoSync {
 		if err := e.noteSyncs(c); err != nil {
 			return nil, err
-		}
-		if e.synced != nil {
-			o.FS = notingFS{o.FS, e.synced}
 		}
 	}
 	if c.Tune != nil {
@@ -77,7 +70,7 @@ func setConcurrency(o *pebble.Options, most int) {
 func (e *Engine) noteSyncs(c Config) error {
 	err := makeDir(c.FS, e.dir.enginePath())
 	if err == nil {
-		e.synced, err = openSynced(c.FS, e.dir.enginePath(), e.dir.firstLog, c.Logger)
+		e.logs.synced, err = openSynced(c.FS, e.dir.enginePath(), e.dir.firstLog, c.Logger)
 	}
 	if err == nil {
 		if err := e.dir.keepsNotes(); err != nil {
@@ -88,7 +81,7 @@ func (e *Engine) noteSyncs(c Config) error {
 	if errors.Is(err, ErrNewerFormat) {
 		return fmt.Errorf("%s: %w", e.dir.path, err)
 	}
-	e.synced = nil
+	e.logs.synced = nil
 	c.Logger.Warn("failed to write WAL sync marks; corruption at the end of the WAL may go undetected", zap.Error(err))
 	return nil
 }
@@ -97,15 +90,16 @@ func (e *Engine) noteSyncs(c Config) error {
 // again what there is no room for. It logs damage that the engine finds in a file; who was reading gets it as
 // an error and stops what it concerns. Left to itself the engine would end the
 // process, and with it every range whose data is good.
-func events(l logger, spare *spareFS) *pebble.EventListener {
+func (e *Engine) events(l logger) *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: func(err error) {
+			e.failed.Store(true)
 			if errors.Is(err, pebble.ErrCancelledCompaction) { // an excise does this, and Pebble retries
 				l.Infof("%s", err)
 				return
 			}
 			l.Errorf("background error: %s", err)
-			spare.failed(err)
+			e.spare.failed(err)
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			if more, log := l.limit.AllowCounted("damaged file "+info.Path, l.now()); log {

@@ -5,12 +5,14 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // giveToOwner passes entries that root has created in another user's directory to that user,
 // whose server could not open them otherwise. Missing entries are skipped.
-func giveToOwner(dir string, entries ...string) error {
-	if os.Geteuid() != 0 {
+func giveToOwner(disk vfs.FS, dir string, entries ...string) error {
+	if disk != vfs.Default || os.Geteuid() != 0 {
 		return nil
 	}
 	root, err := os.OpenRoot(dir)

@@ -88,10 +88,7 @@ func (p *pacer) isWanted() bool {
 
 // awaitShare returns when the WAL leaves room for some bytes of a table, or the table cannot wait.
 func (p *pacer) awaitShare(c vfs.DiskWriteCategory, bytes int) (waited bool) {
-	for !p.wal.admit(c, bytes) {
-		if !p.mayRest(c) {
-			break
-		}
+	for !p.wal.admit(c, bytes) && p.mayRest(c) {
 		p.sleep(sharePause)
 		waited = true
 	}
@@ -173,16 +170,7 @@ func (f *pacedFile) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Breaks paces a long scan or write while CPU is short. It is not safe for concurrent use.
-type Breaks struct{ work *background.Pacer }
-
-// Breaks returns the pacing for one piece of work, which begins now.
-func (e *Engine) Breaks() *Breaks {
-	return &Breaks{background.NewPacer(paceWork, e.pace.now, e.pace.restIfShort)}
+// Breaks returns the pacing of a long scan or write, which begins now and rests while CPU is short.
+func (e *Engine) Breaks() *background.Pacer {
+	return background.NewPacer(paceWork, e.pace.now, e.pace.restIfShort)
 }
-
-// Begin says that work goes on after a wait.
-func (b *Breaks) Begin() { b.work.Begin() }
-
-// Rest is called between two steps. It rests if enough was done since the last rest.
-func (b *Breaks) Rest() { b.work.Rest() }

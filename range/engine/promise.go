@@ -1,10 +1,8 @@
 package engine
 
 import (
-	"errors"
 	"fmt"
 	"math"
-	"os"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -38,11 +36,7 @@ func (p *PromiseFile) Name() string { return p.fs.PathJoin(p.path, promiseFile) 
 
 // Read returns the content, or nil if there is no file.
 func (p *PromiseFile) Read() ([]byte, error) {
-	content, err := readUpTo(p.fs, p.path, promiseFile, math.MaxInt64)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	}
-	return content, err
+	return readIfExists(p.fs, p.path, promiseFile, math.MaxInt64)
 }
 
 // Write replaces the content durably.
@@ -52,12 +46,8 @@ func (p *PromiseFile) Write(content []byte) error {
 
 // RemovePromise durably removes the file, if it exists, from a directory that now has data.
 func RemovePromise(fs vfs.FS, path string) error {
-	name := fs.PathJoin(path, promiseFile)
-	if !pathExists(fs, name) {
+	if !pathExists(fs, fs.PathJoin(path, promiseFile)) {
 		return nil
 	}
-	if err := errors.Join(fs.Remove(name), fs.RemoveAll(name+".tmp"), syncDir(fs, path)); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
+	return removeEntries(fs, path, promiseFile+".tmp", promiseFile)
 }

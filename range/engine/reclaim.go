@@ -8,7 +8,7 @@ const (
 	minGarbageBytes = 64 << 20
 	quotaPart       = 16
 	garbagePart     = 4
-	// reservePart of the disk's reserve also bounds minGarbageBytes.
+	// reservePart of the disk's reserve also bounds minGarbageBytes, for the sake of a small volume.
 	reservePart = 4
 	// flushLooks is how many looks there are at least between two flushes for the
 	// sake of what was removed, unless room is short.
@@ -49,18 +49,13 @@ type Reclaimer struct {
 }
 
 // NewReclaimer returns a Reclaimer for an engine that was just opened. quotaBytes
-// bounds Size.InUse, 0 if nothing does.
-func NewReclaimer(quotaBytes int64) *Reclaimer {
-	r := &Reclaimer{minGarbage: minGarbageBytes, looks: flushLooks, merged: -1}
+// bounds Size.InUse, 0 if nothing does. reserve is that of its disk.
+func NewReclaimer(quotaBytes int64, reserve uint64) *Reclaimer {
+	r := &Reclaimer{minGarbage: min(minGarbageBytes, int64(reserve)/reservePart), looks: flushLooks, merged: -1}
 	if quotaBytes > 0 {
 		r.minGarbage = min(r.minGarbage, quotaBytes/quotaPart)
 	}
 	return r
-}
-
-// FitReserve keeps the garbage that is not worth a merge well below the reserve of a small volume.
-func (r *Reclaimer) FitReserve(reserve uint64) {
-	r.minGarbage = min(r.minGarbage, int64(reserve)/reservePart)
 }
 
 // WantsFlush looks whether the engine should be flushed, given up to which

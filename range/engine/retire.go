@@ -68,10 +68,5 @@ func DiscardIncomplete(fs vfs.FS, path string) (err error) {
 		}
 	}
 	// The last two mark the others as incomplete.
-	for _, name := range []string{engineDir, identityFile, stagingDir, newFile} {
-		if err := errors.Join(fs.RemoveAll(fs.PathJoin(path, name)), syncDir(fs, path)); err != nil {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-	}
-	return nil
+	return removeEntries(fs, path, engineDir, identityFile, stagingDir, newFile)
 }

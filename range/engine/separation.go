@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -35,10 +36,14 @@ type separation struct {
 	// enabled is true once the data directory is at cluster version 2.
 	enabled func() bool
 	files   *blobFS
+	// evacuating counts the callers that want LSM compactions to copy all values to new blob files.
+	evacuating atomic.Int32
+	// opened is set once the blob files have been checked. None is read before that.
+	opened atomic.Bool
+	// corrupt is the id of the last blob file that was too corrupt for a rewrite, or 0.
+	corrupt atomic.Uint64
 
 	mu sync.Mutex
-	// opened is set once the blob files have been checked. None is read before that.
-	opened bool
 	// goals are the garbage shares that callers ask for. The lowest counts.
 	goals       []float64
 	pausedUntil time.Time
@@ -46,10 +51,6 @@ type separation struct {
 	failure error
 	// resumed is set if the running rewrite began before the last resume. It causes no pause.
 	resumed bool
-	// corrupt is the id of the last blob file that was too corrupt for a rewrite, or 0.
-	corrupt uint64
-	// evacuating counts the callers that want LSM compactions to rewrite all values.
-	evacuating int
 	// inline are the SSTables that hold large values themselves: those that were ingested, or
 	// written before cluster version 2. converting are the running LSM compactions that read one.
 	inline     map[uint64]bool
@@ -79,23 +80,17 @@ func (s *separation) policy() pebble.ValueSeparationPolicy {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case !s.opened || time.Now().Before(s.pausedUntil):
+	case !s.opened.Load() || time.Now().Before(s.pausedUntil):
 		p.TargetGarbageRatio = anyGarbage
 	case len(s.goals) > 0:
 		p.TargetGarbageRatio = slices.Min(s.goals)
 	}
 	// Pebble separates inline values only if no input refers to a blob file, or if the depth is
 	// exceeded. Otherwise they would be copied by every later LSM compaction.
-	if len(s.converting) > 0 || s.evacuating > 0 {
+	if len(s.converting) > 0 || s.evacuating.Load() > 0 {
 		p.MaxBlobReferenceDepth = 0
 	}
 	return p
-}
-
-func (s *separation) open() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.opened = true
 }
 
 // aim asks for a share of garbage until done is called.
@@ -115,23 +110,6 @@ func (s *separation) resume() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pausedUntil, s.failure, s.resumed = time.Time{}, nil, true
-}
-
-// evacuate makes LSM compactions copy their values to new blob files until done is called.
-func (s *separation) evacuate() (done func()) {
-	add := func(n int) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.evacuating += n
-	}
-	add(1)
-	return func() { add(-1) }
-}
-
-func (s *separation) corruptFile() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.corrupt
 }
 
 func (s *separation) rewriteBegan(info pebble.BlobFileRewriteInfo) {
@@ -161,7 +139,7 @@ func (s *separation) rewriteEnded(info pebble.BlobFileRewriteInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if errors.Is(info.Err, errCorruptBlob) {
-		s.corrupt = uint64(info.Input.BlobFileID)
+		s.corrupt.Store(uint64(info.Input.BlobFileID))
 	}
 	if !s.resumed {
 		s.pausedUntil, s.failure = time.Now().Add(rewritePause), info.Err

@@ -27,7 +27,7 @@ type Size struct {
 func (e *Engine) Size() Size {
 	s := sizeOf(e.DB.Metrics(), e.logs.bytes())
 	s.InUse = max(s.InUse-e.raftLogBytes(), s.Logs)
-	s.corruptBlob = e.separation.corruptFile()
+	s.corruptBlob = e.separation.corrupt.Load()
 	return s
 }
 

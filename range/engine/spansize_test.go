@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/durable"
 )
 
@@ -48,7 +49,7 @@ func TestTruncatedRaftLogIsNotInUse(t *testing.T) {
 }
 
 func TestRaftLogsAreCompactedAfterALargeTruncation(t *testing.T) {
-	r := NewReclaimer(0)
+	r := NewReclaimer(0, capacity.SpaceReserve)
 	for i, step := range []struct {
 		retainedMiB int64
 		want        bool

@@ -95,17 +95,15 @@ func (s *Staging) clear() error {
 }
 
 // Commit moves the closed engine into place and unlocks the directory. source, unless empty, is
-// what ImportedFrom returns later. After an error, call Abort.
+// what ReadImport returns later. After an error, call Abort.
 func (s *Staging) Commit(source string) error {
 	if source != "" {
 		if err := replaceFile(s.fs, s.path, importedFile, []byte(source)); err != nil {
 			return err
 		}
 	}
-	if s.fs == vfs.Default {
-		if err := giveToOwner(s.path, stagingDir, lockFile, importedFile); err != nil {
-			return err
-		}
+	if err := giveToOwner(s.fs, s.path, stagingDir, lockFile, importedFile); err != nil {
+		return err
 	}
 	// The identity file is the commit point.
 	for _, name := range []string{engineDir, identityFile} {
@@ -136,12 +134,3 @@ func (s *Staging) Abort() error {
 
 // HasIdentity reports whether dir is a Hawser data directory, complete or not.
 func HasIdentity(fs vfs.FS, dir string) bool { return pathExists(fs, fs.PathJoin(dir, identityFile)) }
-
-// ImportedFrom returns the source that was given to Commit, or "" if dir was not imported.
-func ImportedFrom(fs vfs.FS, dir string) (string, error) {
-	source, err := readUpTo(fs, dir, importedFile, 4096)
-	if errors.Is(err, os.ErrNotExist) {
-		return "", nil
-	}
-	return string(source), err
-}

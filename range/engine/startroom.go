@@ -16,21 +16,12 @@ const startRoom = 2 << 20
 // writes what the logs hold, from the first that is needed on, to tables. If there is
 // no room for these, the engine tries again and again, and opening never ends. The
 // error wraps syscall.ENOSPC.
-func (d *dataDir) checkRoom(firstLog uint64) error {
-	logs, err := d.logs()
-	if err != nil {
-		return err
-	}
+func (d *dataDir) checkRoom(logs []logFile) error {
 	needed := uint64(startRoom)
 	for _, l := range logs {
-		if l.number < firstLog {
-			continue
+		if l.number >= d.firstLog {
+			needed += uint64(l.size)
 		}
-		info, err := d.fs.Stat(d.fs.PathJoin(d.enginePath(), l.name))
-		if err != nil {
-			return fmt.Errorf("%s: %w", d.path, err)
-		}
-		needed += uint64(info.Size())
 	}
 	usage, err := d.fs.GetDiskUsage(d.enginePath())
 	switch {

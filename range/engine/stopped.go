@@ -48,20 +48,7 @@ func OpenStopped(fs vfs.FS, path string) (_ *Stopped, err error) {
 
 func (s *Stopped) open() (err error) {
 	d := s.dir
-	if d.id, err = readIdentity(d.fs, d.path); err != nil {
-		return err
-	}
-	if err := d.checkEngineFile(); err != nil {
-		return err
-	}
-	found, firstLog, err := d.checkManifest()
-	if err != nil {
-		return err
-	}
-	if !found {
-		return fmt.Errorf("%s: the engine's manifest is missing in %s: %w", d.path, d.enginePath(), ErrDamaged)
-	}
-	if err := d.checkLogs(firstLog); err != nil {
+	if err := d.check(false); err != nil {
 		return err
 	}
 	log := newLogger(d.log)
@@ -112,12 +99,7 @@ func (s *Stopped) Replace(build func(dir string) error) (kept string, err error)
 		s.closeDB,
 		func() error { return makeDir(fs, kept) },
 		func() error { return writeIdentity(fs, kept, s.dir.id) },
-		func() error {
-			if fs != vfs.Default {
-				return nil
-			}
-			return giveToOwner(path, replacementDir, lockFile, fs.PathBase(kept))
-		},
+		func() error { return giveToOwner(fs, path, replacementDir, lockFile, fs.PathBase(kept)) },
 		func() error { return moveEntry(fs, engineDir, path, kept) },
 	} {
 		if err = step(); err != nil {
@@ -168,4 +150,14 @@ func moveEntry(fs vfs.FS, name, from, to string) error {
 func pathExists(fs vfs.FS, path string) bool {
 	_, err := fs.Stat(path)
 	return err == nil
+}
+
+// removeEntries durably removes files or directories of a directory, one after the other.
+func removeEntries(fs vfs.FS, dir string, names ...string) error {
+	for _, name := range names {
+		if err := errors.Join(fs.RemoveAll(fs.PathJoin(dir, name)), syncDir(fs, dir)); err != nil {
+			return fmt.Errorf("%s: %w", dir, err)
+		}
+	}
+	return nil
 }

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
+	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
@@ -106,9 +106,7 @@ type syncedTable struct {
 	log *zap.Logger
 	mu  struct {
 		sync.Mutex
-		// at is the place of a log's slot; next is the one that is taken next, the
-		// oldest.
-		at      map[uint64]int
+		// owner has the log of each slot; next is the slot that is taken next, the oldest.
 		owner   [syncedSlots]uint64
 		next    int
 		failing background.Episode
@@ -123,7 +121,6 @@ func openSynced(fs vfs.FS, dir string, min uint64, log *zap.Logger) (*syncedTabl
 		return nil, err
 	}
 	t := &syncedTable{log: log}
-	t.mu.at = make(map[uint64]int)
 	b := syncedHeader()
 	for _, s := range old {
 		if s.number >= min && t.mu.next < syncedSlots-1 {
@@ -142,8 +139,7 @@ func openSynced(fs vfs.FS, dir string, min uint64, log *zap.Logger) (*syncedTabl
 // take gives a log the next place.
 func (t *syncedTable) take(number uint64) int {
 	i := t.mu.next
-	delete(t.mu.at, t.mu.owner[i])
-	t.mu.at[number], t.mu.owner[i] = i, number
+	t.mu.owner[i] = number
 	t.mu.next = (i + 1) % syncedSlots
 	return i
 }
@@ -152,8 +148,8 @@ func (t *syncedTable) take(number uint64) int {
 func (t *syncedTable) note(number, length uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	i, ok := t.mu.at[number]
-	if !ok {
+	i := slices.Index(t.mu.owner[:], number)
+	if i < 0 {
 		i = t.take(number)
 	}
 	_, err := t.f.WriteAt(syncedSlot{number, length}.encode(), int64(syncedSlotSize*(1+i)))
@@ -175,65 +171,3 @@ func (t *syncedTable) noticed(err error) {
 }
 
 func (t *syncedTable) close() error { return t.f.Close() }
-
-// notingFS notes how far the engine's logs are synced.
-type notingFS struct {
-	vfs.FS
-	table *syncedTable
-}
-
-func (fs notingFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := fs.FS.Create(name, c)
-	return fs.wrap(f, name, err)
-}
-
-func (fs notingFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := fs.FS.ReuseForWrite(oldname, newname, c)
-	return fs.wrap(f, newname, err)
-}
-
-func (fs notingFS) wrap(f vfs.File, name string, err error) (vfs.File, error) {
-	number, isLog := logNumber(fs.PathBase(name))
-	if err != nil || !isLog {
-		return f, err
-	}
-	return &notingFile{File: f, table: fs.table, number: number}, nil
-}
-
-// notingFile is a log, which is written from its beginning to its end.
-type notingFile struct {
-	vfs.File
-	table           *syncedTable
-	number          uint64
-	written, synced atomic.Uint64
-}
-
-func (f *notingFile) Write(p []byte) (int, error) {
-	n, err := f.File.Write(p)
-	f.written.Add(uint64(n))
-	return n, err
-}
-
-func (f *notingFile) Sync() error { return f.note(f.File.Sync) }
-
-func (f *notingFile) SyncData() error { return f.note(f.File.SyncData) }
-
-func (f *notingFile) note(sync func() error) error {
-	written := f.written.Load()
-	if err := sync(); err != nil {
-		return err
-	}
-	if written > f.synced.Swap(written) {
-		f.table.note(f.number, written)
-	}
-	return nil
-}
-
-// Close makes the marks of a WAL that has ended durable.
-func (f *notingFile) Close() error {
-	if err := f.File.Close(); err != nil {
-		return err
-	}
-	f.table.sync()
-	return nil
-}

@@ -95,11 +95,7 @@ func (t *tender) step(now time.Time) (release bool) {
 		t.survey(m)
 		t.demand.observe(t.readCache(now, m), e.memory.cache)
 	}
-	if e.idle.Load() {
-		e.logs.flushAt.Store(e.memory.idleFlushAt(t.storeBytes))
-	} else {
-		e.logs.flushAt.Store(e.memory.flushAt(t.storeBytes))
-	}
+	e.logs.flushAt.Store(e.memory.flushAt(t.storeBytes, e.idle.Load()))
 	t.sizeCache(m)
 	return release
 }
@@ -162,16 +158,13 @@ func (t *tender) sizeCache(m *pebble.Metrics) {
 func (t *tender) survey(m *pebble.Metrics) {
 	e := t.e
 	t.storeBytes = int64(m.Table.Local.LiveSize + m.BlobFiles.LiveSize)
-	separates := e.SeparatesValues()
-	if !t.census.outdated(m, separates) {
+	if !t.census.outdated(m) {
 		return
 	}
 	levels, err := e.DB.SSTables()
 	if err != nil {
 		return
 	}
-	t.census = takeCensus(levels, m, separates)
-	if separates {
-		e.separation.survey(levels)
-	}
+	t.census = takeCensus(levels, m)
+	e.separation.survey(levels)
 }

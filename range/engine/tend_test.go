@@ -47,17 +47,17 @@ func TestMemoryFollowsTheLimitAndTheStore(t *testing.T) {
 		}
 	}
 	m := memory{cache: capacity.SmallCacheBytes, memTable: capacity.SmallCacheBytes / cachePerMemTableByte, autoCache: true, autoMemTable: true}
-	if at := m.flushAt(10 * mib); at == 0 || at > DefaultMemTableBytes {
+	if at := m.flushAt(10*mib, false); at == 0 || at > DefaultMemTableBytes {
 		t.Errorf("a small store is flushed at %d", at)
 	}
-	if at := m.flushAt(2048 * mib); at != 0 {
+	if at := m.flushAt(2048*mib, false); at != 0 {
 		t.Errorf("a large store is flushed at %d", at)
 	}
 	if tiny := memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 1}); tiny.memTable != DefaultMemTableBytes {
 		t.Errorf("without a cache: %+v", tiny)
 	}
 	given := memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 1024 * mib, MemTableBytes: 200 * mib})
-	if given != (memory{cache: 1024 * mib, memTable: 200 * mib}) || given.flushAt(0) != 0 {
+	if given != (memory{cache: 1024 * mib, memTable: 200 * mib}) || given.flushAt(0, false) != 0 {
 		t.Errorf("given sizes became %+v", given)
 	}
 }

@@ -27,7 +27,7 @@ func (e *Engine) Trim(ctx context.Context) error {
 func (e *Engine) collectBlobFiles(ctx context.Context, share float64) error {
 	for evacuated := uint64(0); ; {
 		err := e.rewriteBlobFiles(ctx, share)
-		file := e.separation.corruptFile()
+		file := e.separation.corrupt.Load()
 		if !errors.Is(err, errCorruptBlob) || file == evacuated {
 			return err
 		}
@@ -40,7 +40,8 @@ func (e *Engine) collectBlobFiles(ctx context.Context, share float64) error {
 
 // evacuate moves the values of a blob file to others, by rewriting the SSTables that refer to it.
 func (e *Engine) evacuate(ctx context.Context, file uint64) error {
-	defer e.separation.evacuate()()
+	e.separation.evacuating.Add(1)
+	defer e.separation.evacuating.Add(-1)
 	return e.rewriteTables(ctx, func(t pebble.SSTableInfo) bool {
 		for _, id := range t.GetBlobReferenceFiles() {
 			if uint64(id) == file {

@@ -23,13 +23,7 @@ const (
 	maxCheckTime = 30 * time.Minute
 )
 
-// pace spreads a scan over time: an *engine.Breaks or a *ScrubPace.
-type pace interface {
-	Begin()
-	Rest()
-}
-
-func pauseOf(t *background.Task, p pace) func() error {
+func pauseOf(t *background.Task, p *background.Pacer) func() error {
 	return func() error {
 		p.Rest()
 		return t.Context().Err()
@@ -44,7 +38,7 @@ type derived struct {
 }
 
 // check covers a piece of a local replica, which is complete at rev once it has resolved p.Resolve.
-func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace pace) (found int, err error) {
+func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace *background.Pacer) (found int, err error) {
 	readers, began := x.cfg.Ranges.Readers, t.Now()
 	for from, retries := p.Start, 0; ; {
 		// The revision comes first: a split after it only makes the span smaller.
@@ -93,7 +87,7 @@ func (x *derived) suspect(err error) {
 }
 
 // shared checks what belongs to no range.
-func (x *derived) shared(t *background.Task, pace pace) (found int, err error) {
+func (x *derived) shared(t *background.Task, pace *background.Pacer) (found int, err error) {
 	readers, served := x.cfg.Ranges.Readers, x.cfg.served()
 	found, err = x.cfg.Store.Scrubber.Shared(func(key []byte) int64 {
 		i := sort.Search(len(served), func(i int) bool { return bytes.Compare(served[i].Start, key) > 0 }) - 1

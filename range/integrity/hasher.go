@@ -44,7 +44,7 @@ func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*p
 	if r.Background {
 		pace := h.scrub.Budget.Pace(t)
 		defer pace.End()
-		resp, err := h.scan(t, r, p, pace)
+		resp, err := h.scan(t, r, p, pace.Pacer)
 		h.scrub.Bytes.Add(resp.GetBytes())
 		return resp, err
 	}
@@ -60,7 +60,7 @@ func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*p
 }
 
 // scan takes the hash first, since a compaction may soon pass its revision.
-func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p rangepb.Piece, pace pace) (*placementpb.HashReplicaResponse, error) {
+func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p rangepb.Piece, pace *background.Pacer) (*placementpb.HashReplicaResponse, error) {
 	floors, err := mvcc.DecodeThresholds(r.Floors)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())

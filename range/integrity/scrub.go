@@ -46,13 +46,13 @@ func (s *Scrub) Start(g *background.Group, nodeID uint64, interval time.Duration
 }
 
 // StartGovernor starts the task that paces the checks to cover storedBytes per interval, with at most maxShare of one core.
+// It does nothing if the scrub is off.
 func (s *Scrub) StartGovernor(g *background.Group, interval time.Duration, maxShare float64, storedBytes func() int64, log *zap.Logger) {
-	governor := &ScrubGovernor{
-		Budget: &s.Budget, Interval: interval, MaxShare: maxShare, Logger: log,
-		CheckedBytes: s.Bytes.Load, StoredBytes: storedBytes,
-		OldestPassUnixMilli: func() int64 { return s.Summary.Load().GetOldestUnixMs() },
+	if interval <= 0 {
+		return
 	}
-	governor.Start(g)
+	governor := scrubGovernor{scrub: s, interval: interval, maxShare: maxShare, storedBytes: storedBytes, log: log, started: g.Now()}
+	g.Every(governEvery, func(t *background.Task) { governor.adjust(t.Now()) })
 }
 
 // Replicas returns the local replicas that serve, in key order.
@@ -83,7 +83,7 @@ func (s *Scrub) Part(t *background.Task, rangeID uint64, from []byte, maxBytes i
 func (s *Scrub) Shared(t *background.Task) error {
 	pace := s.Budget.Pace(t)
 	defer pace.End()
-	_, err := s.derived.shared(t, pace)
+	_, err := s.derived.shared(t, pace.Pacer)
 	return err
 }
 

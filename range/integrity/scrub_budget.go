@@ -74,26 +74,20 @@ func (b *ScrubBudget) charge(began time.Time, cost time.Duration) time.Time {
 
 // ScrubPace is one task's use of a ScrubBudget.
 type ScrubPace struct {
+	*background.Pacer
 	budget *ScrubBudget
 	task   *background.Task
-	work   *background.Pacer
 }
 
 // Pace returns the pace of a scan that begins now.
 func (b *ScrubBudget) Pace(t *background.Task) *ScrubPace {
 	p := &ScrubPace{budget: b, task: t}
-	p.work = background.NewPacer(slice, t.Now, func(worked time.Duration) { p.pay(worked, 0) })
+	p.Pacer = background.NewPacer(slice, t.Now, func(worked time.Duration) { p.pay(worked, 0) })
 	return p
 }
 
-// Begin says that work goes on after a wait.
-func (p *ScrubPace) Begin() { p.work.Begin() }
-
-// Rest is called between two steps. It rests if a slice has ended.
-func (p *ScrubPace) Rest() { p.work.Rest() }
-
 // End pays for the last slice of a scan.
-func (p *ScrubPace) End() { p.pay(p.work.Worked(), messageCost) }
+func (p *ScrubPace) End() { p.pay(p.Worked(), messageCost) }
 
 // pay charges the budget for a slice that has just ended, and sleeps until it allows the next.
 func (p *ScrubPace) pay(worked, extra time.Duration) {

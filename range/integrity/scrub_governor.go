@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-
-	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -18,49 +16,38 @@ const (
 	headroom = 2
 )
 
-// ScrubGovernor sets the share of a ScrubBudget so that a pass fits the interval, and warns if the scrub is late.
-type ScrubGovernor struct {
-	Budget   *ScrubBudget
-	Interval time.Duration
-	// MaxShare is the most of one core that a large store's scrub gets.
-	MaxShare float64
-	// CheckedBytes is what the ScrubBudget has paid for so far, and StoredBytes what a pass checks.
-	CheckedBytes func() uint64
-	StoredBytes  func() int64
-	// OldestPassUnixMilli is the oldest last pass of a local replica, or 0 if none has passed.
-	OldestPassUnixMilli func() int64
-	Logger              *zap.Logger
+// scrubGovernor sets the share of a scrub's budget so that a pass fits the interval, and warns if the scrub is late.
+type scrubGovernor struct {
+	scrub    *Scrub
+	interval time.Duration
+	// maxShare is the most of one core that a large store's scrub gets.
+	maxShare float64
+	// storedBytes is what a pass checks.
+	storedBytes func() int64
+	log         *zap.Logger
 
 	started, warned time.Time
 }
 
-// Start starts the task, unless the scrub is off.
-func (g *ScrubGovernor) Start(tasks *background.Group) {
-	if g.Interval > 0 {
-		g.started = tasks.Now()
-		tasks.Every(governEvery, func(t *background.Task) { g.adjust(t.Now()) })
-	}
-}
-
 // adjust sets the share for the next minute.
-func (g *ScrubGovernor) adjust(now time.Time) {
-	deadline := max(g.Interval, minDeadline)
+func (g *scrubGovernor) adjust(now time.Time) {
+	deadline := max(g.interval, minDeadline)
 	var passCost float64
-	if checked := g.CheckedBytes(); checked >= minSampleBytes {
-		passCost = float64(g.Budget.Spent()) / float64(checked) * float64(g.StoredBytes())
+	if checked := g.scrub.Bytes.Load(); checked >= minSampleBytes {
+		passCost = float64(g.scrub.Budget.Spent()) / float64(checked) * float64(g.storedBytes())
 	}
-	share := max(min(headroom*passCost/float64(deadline), g.Budget.ofCore(g.MaxShare)), g.Budget.ofCore(minShare))
-	g.Budget.setShare(share)
+	share := max(min(headroom*passCost/float64(deadline), g.scrub.Budget.ofCore(g.maxShare)), g.scrub.Budget.ofCore(minShare))
+	g.scrub.Budget.setShare(share)
 
 	pass := time.Duration(passCost / share)
 	var age time.Duration
-	if oldest := g.OldestPassUnixMilli(); oldest > 0 {
+	if oldest := g.scrub.Summary.Load().GetOldestUnixMs(); oldest > 0 {
 		age = now.Sub(time.UnixMilli(oldest))
 	}
 	overdue := age/2 > deadline && now.Sub(g.started) > deadline
 	if (pass > deadline || overdue) && now.Sub(g.warned) >= deadline {
 		g.warned = now
-		g.Logger.Warn("scrub is late", zap.Duration("interval", g.Interval), zap.Duration("estimated-pass", pass.Round(time.Second)),
+		g.log.Warn("scrub is late", zap.Duration("interval", g.interval), zap.Duration("estimated-pass", pass.Round(time.Second)),
 			zap.Duration("oldest-pass-age", age.Round(time.Second)), zap.Float64("core-share", share))
 	}
 }

@@ -6,6 +6,8 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 func TestPaceFollowsTheStoreAndLatenessIsLoggedDaily(t *testing.T) {
@@ -24,18 +26,18 @@ func TestPaceFollowsTheStoreAndLatenessIsLoggedDaily(t *testing.T) {
 	} {
 		core, logs := observer.New(zap.WarnLevel)
 		now := time.Unix(1e9, 0)
-		g := ScrubGovernor{
-			Budget: &ScrubBudget{}, Interval: c.interval, MaxShare: 0.5, Logger: zap.New(core), started: now,
-			CheckedBytes:        func() uint64 { return 1e9 },
-			StoredBytes:         func() int64 { return c.storedGB * 1e9 },
-			OldestPassUnixMilli: func() int64 { return now.Add(-c.age).UnixMilli() },
+		g := scrubGovernor{
+			scrub: &Scrub{}, interval: c.interval, maxShare: 0.5, log: zap.New(core), started: now,
+			storedBytes: func() int64 { return c.storedGB * 1e9 },
 		}
-		g.Budget.charge(now, costPerGB)
+		g.scrub.Bytes.Store(1e9)
+		g.scrub.Budget.charge(now, costPerGB)
 		for range 47 {
 			now = now.Add(time.Hour)
+			g.scrub.Summary.Store(&placementpb.ScrubSummary{OldestUnixMs: now.Add(-c.age).UnixMilli()})
 			g.adjust(now)
 		}
-		pass := g.Budget.charge(now, time.Duration(c.storedGB)*costPerGB).Sub(now).Round(time.Second)
+		pass := g.scrub.Budget.charge(now, time.Duration(c.storedGB)*costPerGB).Sub(now).Round(time.Second)
 		if pass != c.pass || logs.Len() != c.warnings {
 			t.Errorf("%+v: a pass takes %v, with %d warnings", c, pass, logs.Len())
 		}
