@@ -1,7 +1,6 @@
 package integrity
 
 import (
-	"errors"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
@@ -49,18 +49,14 @@ func (x *Index) Suspect() {
 // store does not open without.
 func (x *Index) OpenStore(node mvcc.Host, opts mvcc.Options) (*mvcc.Store, error) {
 	db := x.engine.DB
-	switch _, closer, err := db.Get(suspectIndexKey); {
-	case err == nil:
-		if err := errors.Join(closer.Close(), x.repair()); err != nil {
-			return nil, err
-		}
+	_, suspect, err := pebblerow.Get(db, suspectIndexKey)
+	if suspect && err == nil {
 		// After a failed rebuild the row stays, so that the next start tries again.
-		if !x.beyondRepair.Load() {
-			if err := db.Delete(suspectIndexKey, pebble.Sync); err != nil {
-				return nil, err
-			}
+		if err = x.repair(); err == nil && !x.beyondRepair.Load() {
+			err = db.Delete(suspectIndexKey, pebble.Sync)
 		}
-	case !errors.Is(err, pebble.ErrNotFound):
+	}
+	if err != nil {
 		return nil, err
 	}
 	store, err := mvcc.Open(db, node, opts)

@@ -2,9 +2,12 @@ package integrity
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -86,7 +89,7 @@ func (j *ScrubJournal) PassedUnixMilli(s rangepb.Span) int64 {
 
 // Record notes the check of a span.
 func (j *ScrubJournal) Record(s rangepb.Span, now time.Time, passed bool) {
-	j.rows.write(now, func() []row {
+	j.rows.write(now, func(b *pebble.Batch) (err error) {
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		all := j.mu.parts
@@ -98,15 +101,14 @@ func (j *ScrubJournal) Record(s rangepb.Span, now time.Time, passed bool) {
 		if !bytes.Equal(all[first].start, s.Start) {
 			first++
 		}
-		var changes []row
 		for _, p := range all[first:end] {
-			changes = append(changes, row{key: partKey(p.start)})
+			err = errors.Join(err, b.Delete(partKey(p.start), nil))
 		}
 		for _, p := range added {
-			changes = append(changes, rowOf(partKey(p.start), p.times))
+			err = errors.Join(err, stageTimes(b, partKey(p.start), p.times))
 		}
 		j.mu.parts = slices.Replace(all, first, end, added...)
-		return changes
+		return err
 	})
 }
 
@@ -117,10 +119,10 @@ func (j *ScrubJournal) sharedTimes() times {
 }
 
 func (j *ScrubJournal) recordShared(now time.Time, passed bool) {
-	j.rows.write(now, func() []row {
+	j.rows.write(now, func(b *pebble.Batch) error {
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		j.mu.shared = j.mu.shared.after(now, passed)
-		return []row{rowOf(sharedKey, j.mu.shared)}
+		return stageTimes(b, sharedKey, j.mu.shared)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 const journalFormat = 1
@@ -29,12 +30,10 @@ var (
 
 func partKey(start []byte) []byte { return slices.Concat(partPrefix, start) }
 
-// row is a change of the stored journal. A nil value deletes.
-type row struct{ key, value []byte }
-
-func rowOf(key []byte, x times) row {
+// stageTimes writes the row of the journal with a key.
+func stageTimes(b *pebble.Batch, key []byte, x times) error {
 	value := binary.BigEndian.AppendUint64(sealed.Begin(nil), uint64(x.checked))
-	return row{key, sealed.Seal(binary.BigEndian.AppendUint64(value, uint64(x.passed)), 0, key)}
+	return b.Set(key, sealed.Seal(binary.BigEndian.AppendUint64(value, uint64(x.passed)), 0, key), nil)
 }
 
 // timesOf takes a row that it cannot decode for "never".
@@ -51,13 +50,9 @@ func timesOf(key, value []byte) times {
 func openScrubJournal(db *pebble.DB, guard func(write func() error) error) *ScrubJournal {
 	j := &ScrubJournal{rows: rows{db: db, guard: guard}}
 	j.mu.parts = []part{{}}
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: sharedKey, UpperBound: rowsEnd})
-	if err != nil {
-		return j
-	}
-	for ok := it.First(); ok; ok = it.Next() {
-		x := timesOf(it.Key(), it.Value())
-		switch start, isPart := bytes.CutPrefix(it.Key(), partPrefix); {
+	err := pebblerow.Visit(db, sharedKey, rowsEnd, func(key, value []byte) error {
+		x := timesOf(key, value)
+		switch start, isPart := bytes.CutPrefix(key, partPrefix); {
 		case !isPart:
 			j.mu.shared = x
 		case len(start) == 0:
@@ -65,8 +60,9 @@ func openScrubJournal(db *pebble.DB, guard func(write func() error) error) *Scru
 		default:
 			j.mu.parts = append(j.mu.parts, part{bytes.Clone(start), x})
 		}
-	}
-	if it.Close() != nil {
+		return nil
+	})
+	if err != nil {
 		j.mu.parts = []part{{}}
 	}
 	return j
@@ -81,24 +77,15 @@ type rows struct {
 	synced time.Time
 }
 
-// write commits changes in the order in which they are made.
-func (r *rows) write(now time.Time, change func() []row) {
+// write commits what change stages, in the order in which the changes are made.
+func (r *rows) write(now time.Time, change func(*pebble.Batch) error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	changes, opts := change(), pebble.NoSync
+	b, opts := new(pebble.Batch), pebble.NoSync
+	err := change(b)
 	if now.Sub(r.synced) >= syncInterval {
 		r.synced, opts = now, pebble.Sync
 	}
 	// A failure is a fault of the engine, which the node reports.
-	_ = r.guard(func() (err error) {
-		b := r.db.NewBatch()
-		for _, c := range changes {
-			if c.value == nil {
-				err = errors.Join(err, b.Delete(c.key, nil))
-			} else {
-				err = errors.Join(err, b.Set(c.key, c.value, nil))
-			}
-		}
-		return errors.Join(err, b.Commit(opts), b.Close())
-	})
+	_ = r.guard(func() error { return errors.Join(err, r.db.Apply(b, opts)) })
 }

@@ -15,12 +15,9 @@ func (m *Monitor) In(span rangepb.Span) (found []usage.Bucket) {
 	s := m.sizes
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := s.mu.buckets[find(s.mu.buckets, span.Start):]
-	for i, b := range overlapping(all, span.Start, span.End) {
-		extent := rangepb.Span{Start: b.start}
-		if i+1 < len(all) {
-			extent.End = all[i+1].start
-		}
+	first := find(s.mu.buckets, span.Start)
+	for i, b := range overlapping(s.mu.buckets, span.Start, span.End) {
+		extent := rangepb.Span{Start: b.start, End: s.endLocked(first + i)}
 		one := usage.Bucket{Span: span.Clip(extent)}
 		if b.state == measured && span.Covers(extent) && !slices.ContainsFunc(s.mu.replaced, extent.Overlaps) {
 			if b.memo == nil {

@@ -172,7 +172,7 @@ func (m *Monitor) measureLoad() {
 	if before.Elapsed == 0 { // the process may be much older than the node
 		before = usage
 	}
-	m.gauge.Record(usage.sharesSince(before), trends)
+	m.Gauge.Record(usage.sharesSince(before), trends)
 
 	crowded := crowdedWorkers(before, usage)
 	for _, r := range m.replicas {

@@ -82,17 +82,9 @@ const (
 // Monitor keeps the statistics of one node. All methods are safe for concurrent use.
 type Monitor struct {
 	// Gauge is the load of the node, as of the last tick.
-	Gauge interface {
-		Utilization() *placementpb.Utilization
-		WriteLoad(rangeID uint64) float64
-	}
+	Gauge capacity.Gauge
 	// Sampler takes the node's reads, with their work in small writes. The Monitor adds the writes.
-	Sampler interface {
-		Observe(rangeID uint64, key []byte, work float64)
-	}
-
-	gauge   capacity.Gauge
-	sampler capacity.Sampler
+	Sampler capacity.Sampler
 
 	cfg   Config
 	sizes *sizes
@@ -165,7 +157,6 @@ func New(cfg Config) *Monitor {
 		cfg: cfg, sizes: newSizes(cfg.Data, cfg.Storage.MVCC.GC, cmp.Or(cfg.BucketBytes, 2<<20)),
 		rescanBudget: rescanBurst, unreadable: map[string]int{},
 	}
-	m.Gauge, m.Sampler = &m.gauge, &m.sampler
 	m.checkpoint = &checkpoint{Storage: cfg.Storage, sizes: m.sizes}
 	m.replay = m.checkpoint.load()
 	m.inbox.writes = map[uint64]*writes{}
@@ -201,8 +192,8 @@ func (m *Monitor) Applied(rangeID uint64, events []mvcc.Event) {
 		return
 	}
 	m.sizes.apply(events)
-	if m.sampler.Active() {
-		sampleWrites(&m.sampler, rangeID, events)
+	if m.Sampler.Active() {
+		sampleWrites(&m.Sampler, rangeID, events)
 	}
 	m.inbox.Lock()
 	defer m.inbox.Unlock()

@@ -168,7 +168,7 @@ func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 		s.probe = &probe{parts: 2} // the worker is saturated
 	}
 	p := s.probe
-	p.tick(m.sampler.Take(id))
+	p.tick(m.Sampler.Take(id))
 	r.overloaded = saturates && p.held >= windowTicks
 	incoming, _ := r.desc.Move()
 	switch {
@@ -185,7 +185,7 @@ func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 func (m *Monitor) probeForOrder(r *replica, parts int) {
 	if r.split.probe == nil {
 		r.split.probe = &probe{}
-		m.sampler.Take(r.desc.RangeId)
+		m.Sampler.Take(r.desc.RangeId)
 	}
 	p := r.split.probe
 	if capacity.LeftShare(parts) != capacity.LeftShare(p.parts) || p.parts == 0 && parts > 0 {
@@ -196,7 +196,7 @@ func (m *Monitor) probeForOrder(r *replica, parts int) {
 
 func (m *Monitor) endProbe(r *replica) {
 	if r.split.probe != nil {
-		m.sampler.Stop(r.desc.RangeId)
+		m.Sampler.Stop(r.desc.RangeId)
 	}
 	r.split.probe, r.overloaded = nil, false
 }

@@ -28,7 +28,7 @@ func TestOrderSplitsByLoadOrSaysWhyNot(t *testing.T) {
 		verdict  placementpb.Indivisible
 	}{
 		{"few writes", func(f *fixture, i int) { f.applied(uniform(i), 0) }, "4", "6", 0},
-		{"reads", func(f *fixture, i int) { f.m.sampler.Observe(1, []byte(uniform(i)), 1) }, "4", "6", 0},
+		{"reads", func(f *fixture, i int) { f.m.Sampler.Observe(1, []byte(uniform(i)), 1) }, "4", "6", 0},
 		{"large values in one half", func(f *fixture, i int) { f.applied(uniform(i), i*389%1000/500<<18) }, "65", "85", 0},
 		{"hot key", func(f *fixture, _ int) { f.applied("key", 0) }, "", "", placementpb.Indivisible_INDIVISIBLE_HOT_KEY},
 		{"tail", func(f *fixture, i int) { f.applied(fmt.Sprintf("%09d", i), 0) }, "", "", placementpb.Indivisible_INDIVISIBLE_SEQUENTIAL_KEYS},
@@ -47,7 +47,7 @@ func TestOrderSplitsByLoadOrSaysWhyNot(t *testing.T) {
 			if c.from == "" && len(f.splits) > 0 || c.from != "" && (len(f.splits) != 1 || f.splits[0] < c.from || f.splits[0] > c.to) {
 				t.Errorf("split at %q", f.splits)
 			}
-			if f.m.sampler.Active() {
+			if f.m.Sampler.Active() {
 				t.Error("keys are still sampled")
 			}
 		})

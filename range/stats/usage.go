@@ -81,12 +81,9 @@ func (u *measurement) bytes(span rangepb.Span, keys int64) (int64, error) {
 	known := true
 	s := u.sizes
 	s.mu.Lock()
-	all := s.mu.buckets[find(s.mu.buckets, span.Start):]
-	for i, b := range overlapping(all, span.Start, span.End) {
-		extent, total := rangepb.Span{Start: b.start}, &inner
-		if i+1 < len(all) {
-			extent.End = all[i+1].start
-		}
+	first := find(s.mu.buckets, span.Start)
+	for i, b := range overlapping(s.mu.buckets, span.Start, span.End) {
+		extent, total := rangepb.Span{Start: b.start, End: s.endLocked(first + i)}, &inner
 		if !span.Covers(extent) {
 			edges, total = append(edges, span.Clip(extent)), &edge
 		}
