@@ -43,10 +43,7 @@ func (m *Monitor) Settle(ctx context.Context) {
 func (m *Monitor) settleStep(first bool) (more bool) {
 	m.turn.Lock()
 	defer m.turn.Unlock()
-	m.inbox.Lock()
-	running := m.inbox.running
-	m.inbox.Unlock()
-	if !running {
+	if !m.running.Load() {
 		return false
 	}
 	if first {

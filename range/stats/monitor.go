@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -89,6 +90,10 @@ type Monitor struct {
 	cfg   Config
 	sizes *sizes
 
+	// running is set between Start and Stop, and scheduled while a step is due. outdated
+	// asks that step to look at the replicas again.
+	running, scheduled, outdated atomic.Bool
+
 	// inbox is written by other goroutines. Its lock is held only briefly.
 	inbox struct {
 		sync.Mutex
@@ -98,9 +103,6 @@ type Monitor struct {
 		// large has the sizes of the replicas above a bucket, and -1 for those that are not
 		// measured. It is nil before the first report.
 		large map[uint64]int64
-		// running is set between Start and Stop, and scheduled while a step is due. outdated
-		// asks that step to look at the replicas again.
-		running, scheduled, outdated bool
 	}
 
 	// turn is held during a tick or step, and guards the remaining fields.
@@ -165,9 +167,7 @@ func New(cfg Config) *Monitor {
 
 // Start begins to measure and report. Call it once.
 func (m *Monitor) Start() {
-	m.inbox.Lock()
-	m.inbox.running = true
-	m.inbox.Unlock()
+	m.running.Store(true)
 	m.after(m.cfg.Grid.Align(tickInterval), m.tick)
 	m.wake(true)
 }
@@ -176,11 +176,7 @@ func (m *Monitor) Start() {
 func (m *Monitor) Stop() {
 	m.turn.Lock()
 	defer m.turn.Unlock()
-	m.inbox.Lock()
-	wasRunning := m.inbox.running
-	m.inbox.running = false
-	m.inbox.Unlock()
-	if wasRunning {
+	if m.running.Swap(false) {
 		m.refresh()
 		m.save(true)
 	}
@@ -222,10 +218,7 @@ func (m *Monitor) after(d time.Duration, f func()) {
 	m.cfg.After(d, func() {
 		m.turn.Lock()
 		defer m.turn.Unlock()
-		m.inbox.Lock()
-		running := m.inbox.running
-		m.inbox.Unlock()
-		if running {
+		if m.running.Load() {
 			f()
 		}
 	})
@@ -233,11 +226,10 @@ func (m *Monitor) after(d time.Duration, f func()) {
 
 // wake schedules a step, unless one is due. outdated says that the replicas may have changed.
 func (m *Monitor) wake(outdated bool) {
-	m.inbox.Lock()
-	schedule := m.inbox.running && !m.inbox.scheduled
-	m.inbox.scheduled, m.inbox.outdated = m.inbox.scheduled || schedule, m.inbox.outdated || outdated
-	m.inbox.Unlock()
-	if schedule {
+	if outdated {
+		m.outdated.Store(true)
+	}
+	if m.running.Load() && !m.scheduled.Swap(true) {
 		m.after(stepPause, m.step)
 	}
 }
@@ -260,10 +252,8 @@ func (m *Monitor) tick() {
 
 // step does a bounded amount of pending work.
 func (m *Monitor) step() {
-	m.inbox.Lock()
-	outdated := m.inbox.outdated
-	m.inbox.scheduled, m.inbox.outdated = false, false
-	m.inbox.Unlock()
+	m.scheduled.Store(false)
+	outdated := m.outdated.Swap(false)
 	if outdated {
 		m.refresh()
 	}
