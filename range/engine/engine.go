@@ -135,8 +135,6 @@ type Engine struct {
 	failed atomic.Bool
 	// filtersExceedCache is set by Tend.
 	filtersExceedCache atomic.Bool
-	// abandoned is set by Abandon.
-	abandoned atomic.Bool
 	// volumeBytes is the size of the disk, or 0 if it is unknown.
 	volumeBytes atomic.Uint64
 	// emptyRecordBytes is what syncEmptyRecord has added to the WAL.

@@ -26,7 +26,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	}
 	l := newLogger(c.Logger)
 	l.halter = &e.halter
-	blobs := &blobFS{FS: abandonableFS{pacedFS{markerFS{e.spare}, e.pace}, &e.abandoned}, log: l}
+	blobs := &blobFS{FS: pacedFS{markerFS{e.spare}, e.pace}, log: l}
 	// A log holds less than the memtable, but a large write is not in that.
 	var err error
 	if e.logs, err = newLogFiles(blobs, e.dir.enginePath(), 2*c.MemTableBytes); err != nil {

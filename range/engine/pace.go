@@ -29,6 +29,8 @@ const (
 	// maxCalmMemTables may be there while flushes rest: one that is written to, and one
 	// that is flushed.
 	maxCalmMemTables = 2
+	// abandonedRetryPause slows down Pebble, which retries at once until it is closed.
+	abandonedRetryPause = 5 * time.Millisecond
 )
 
 // What Pebble calls the tables that it writes by itself.
@@ -43,6 +45,8 @@ const (
 type pacer struct {
 	// behind says whether flushes, and merges, are behind; nil until the engine is open.
 	behind atomic.Pointer[func() (flushes, merges bool)]
+	// abandoned refuses new tables and blob files (Engine.Abandon).
+	abandoned atomic.Bool
 	// waiting counts who waits for flushes and merges.
 	waiting atomic.Int32
 	// wanted says whether there is another reason to hurry; nil if there is none.
@@ -127,8 +131,13 @@ type pacedFS struct {
 
 // Create creates a file, and buffers and paces the writes to it if a flush, an LSM compaction or a blob rewrite makes them.
 func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	isOutput := roleOf(p.PathBase(name), c) == outputFile
+	if isOutput && p.abandoned.Load() {
+		time.Sleep(abandonedRetryPause)
+		return nil, pebble.ErrCancelledCompaction
+	}
 	f, err := p.FS.Create(name, c)
-	if err != nil || c != flushCategory && c != mergeCategory && c != rewriteCategory {
+	if err != nil || !isOutput {
 		return p.timeIfWAL(f, name, err)
 	}
 	return &pacedFile{File: bufferTable(f), pace: p.pacer, category: c, work: background.NewPacer(paceWork, p.now, func(worked time.Duration) {
