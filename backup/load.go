@@ -99,7 +99,7 @@ func (l *loader) add(key, row []byte) error {
 	if l.tables == nil {
 		return nil
 	}
-	if _, err := l.deriver.Rows(key, row, l.addDerived); err != nil {
+	if err := l.deriver.Rows(key, row, l.addDerived); err != nil {
 		return err
 	}
 	l.outline.Add(key, row)

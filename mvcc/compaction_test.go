@@ -566,8 +566,11 @@ func TestRowsThatComeByOtherMeansAreCompactedToo(t *testing.T) {
 	}
 	var d Deriver
 	for ok := it.First(); ok; ok = it.Next() {
-		isVersion, err := d.Rows(it.Key(), it.Value(), func(k, v []byte) error { return b.Set(k, v, nil) })
-		if err == nil && isVersion {
+		if _, _, _, isVersion := splitVersionKey(it.Key()); !isVersion {
+			continue
+		}
+		err := d.Rows(it.Key(), it.Value(), func(k, v []byte) error { return b.Set(k, v, nil) })
+		if err == nil {
 			err = b.Set(it.Key(), it.Value(), nil)
 		}
 		if err != nil {

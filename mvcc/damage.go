@@ -36,7 +36,7 @@ func (s *Store) DamageForTesting(kind MismatchKind, key []byte, variant int) (da
 		}
 		return true, s.db.Set(appendHeadKey(nil, key), row, pebble.NoSync)
 	case kind == MismatchRecent:
-		if _, cached, _ := s.recent.newest(key); cached == rev {
+		if _, cached, _ := s.recent.head(key, latestRevision); cached.Revision == rev {
 			s.recent.put(key, rev, c.sub, appendVersionValue(nil, &wrong, rev))
 		}
 		return s.recent.contradicts(key, Place{rev, c.sub}, c.row), nil

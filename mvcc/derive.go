@@ -1,6 +1,9 @@
 package mvcc
 
-import "bytes"
+import (
+	"bytes"
+	"fmt"
+)
 
 // Deriver makes, from version rows alone, the rows that Apply writes beside
 // them: events, without their prior, and the lease index. Who receives the
@@ -32,46 +35,45 @@ func (d *Deriver) head(rowBytes int, v version, at Place, set func(key, value []
 }
 
 // Rows calls set for each row that belongs to a version row; key and value are
-// good during the call. isVersion is false, and nothing is set, if the row is no
-// version.
-func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) (isVersion bool, err error) {
+// good during the call. Any other row is corrupt.
+func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) error {
 	return d.rows(key, row, len(row), set)
 }
 
 // rows is Rows for a row of rowBytes whose value may be cut off.
-func (d *Deriver) rows(key, row []byte, rowBytes int, set func(key, value []byte) error) (isVersion bool, err error) {
+func (d *Deriver) rows(key, row []byte, rowBytes int, set func(key, value []byte) error) error {
 	prefix, rev, sub, ok := splitVersionKey(key)
 	if !ok {
-		return false, nil
+		return fmt.Errorf("%w: version key %x", errCorruptRow, key)
 	}
 	v, err := decodeVersionValue(row, rev)
 	if err != nil {
-		return true, err
+		return err
 	}
 	if err := d.lastImport.cover(v.origin, rev); err != nil {
-		return true, err
+		return err
 	}
 	d.key = appendEventKey(d.key[:0], rev, sub, nil)
 	if d.key, err = appendUserKey(d.key, prefix); err != nil {
-		return true, err
+		return err
 	}
 	d.value = appendEventValue(d.value[:0], rev, eventValue{kind: v.eventKind()})
 	if err := set(d.key, d.value); err != nil {
-		return true, err
+		return err
 	}
 	newest := !bytes.Equal(prefix, d.prefix)
 	d.prefix = append(d.prefix[:0], prefix...)
 	if !newest {
-		return true, nil
+		return nil
 	}
 	if err := d.head(rowBytes, v, Place{rev, sub}, set); err != nil || v.lease == 0 {
-		return true, err
+		return err
 	}
 	d.key = appendLeaseKey(d.key[:0], v.lease, nil)
 	if d.key, err = appendUserKey(d.key, prefix); err != nil {
-		return true, err
+		return err
 	}
-	return true, set(d.key, leaseRow)
+	return set(d.key, leaseRow)
 }
 
 // eventKind returns the kind of the version's event.

@@ -331,21 +331,17 @@ func decodeEventValue(row []byte, rev int64) (v eventValue, err error) {
 	}
 	v.kind = eventKind(row[0] & 0xf)
 	ok := v.kind >= eventCreate && v.kind <= eventDelete
-	rest := row[1:]
+	rest := wire.Reader{Rest: row[1:]}
 	switch row[0] >> 4 {
 	case rowFormat:
 	case priorFormat:
-		age, n := binary.Uvarint(rest)
-		ok = ok && n > 0 && 0 < age && age < uint64(rev) && v.kind != eventCreate
-		rest = rest[max(n, 0):]
-		sub, n := binary.Uvarint(rest)
-		ok = ok && n > 0 && sub <= math.MaxUint32
-		rest = rest[max(n, 0):]
+		age, sub := rest.Uvarint(), rest.Uvarint()
+		ok = ok && 0 < age && age < uint64(rev) && v.kind != eventCreate && sub <= math.MaxUint32
 		v.prior = Place{rev - int64(age), uint32(sub)}
 	default:
 		return v, fmt.Errorf("%w: event row starts with 0x%02x", errCorruptRow, row[0])
 	}
-	if !ok || len(rest) > 0 {
+	if !ok || !rest.Done() {
 		return eventValue{}, fmt.Errorf("%w: event row %x", errCorruptRow, row)
 	}
 	return v, nil

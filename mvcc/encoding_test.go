@@ -263,7 +263,7 @@ func FuzzDecodeRows(f *testing.F) {
 					t.Fatalf("version row %x does not round-trip: %+v, %+v, %v", row, v, again, err)
 				}
 			}
-			_, _ = new(Deriver).Rows(k, row, func(_, _ []byte) error { return nil })
+			_ = new(Deriver).Rows(k, row, func(_, _ []byte) error { return nil })
 		}
 		if rev, sub, key, err := splitEventKey(k); err == nil && !bytes.Equal(appendEventKey(nil, rev, sub, key), k) {
 			t.Fatalf("event key %x does not round-trip", k)

@@ -232,9 +232,9 @@ func (m *materialising) leave(e *Effect) error {
 	if e.OldLease == 0 {
 		return nil
 	}
-	v, at, known := m.s.recent.newest(e.Key)
+	v, at, known := m.s.recent.head(e.Key, latestRevision)
 	switch {
-	case at <= m.p.rev: // not there, or what dies
+	case at.Revision <= m.p.rev: // not there, or what dies
 		h, err := m.s.Latest().Head(e.Key)
 		if err != nil {
 			return err

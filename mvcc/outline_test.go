@@ -33,8 +33,7 @@ func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
 		var out strings.Builder
 		d := h.s.NewDeriver()
 		must(t, r.eachVersion(func(key, row []byte, size int) error {
-			_, err := d.rows(key, row, size, func(k, v []byte) error { _, err := fmt.Fprintf(&out, "%x=%x\n", k, v); return err })
-			return err
+			return d.rows(key, row, size, func(k, v []byte) error { _, err := fmt.Fprintf(&out, "%x=%x\n", k, v); return err })
 		}))
 		must(t, h.s.outlined(nil, nil, r.Outline).History(nil, nil, from, func(key []byte, rev int64, delta int) error {
 			_, err := fmt.Fprintln(&out, key, rev, delta)

@@ -160,38 +160,21 @@ func (c *recent) has(key []byte, need detail) bool {
 	return ok && len(e.row) > 0 && (need != withValue || !e.partial)
 }
 
-// head is get without the value.
-func (c *recent) head(key []byte, rev int64) (v version, at Place, ok bool) {
-	var few [recentHeadBytes]byte
-	s, h := c.shard(key)
-	s.mu.Lock()
-	e, ok := s.findAt(h, key, rev)
-	if ok = ok && len(e.row) > 0; ok {
-		n := copy(few[:], e.row)
-		at = Place{e.rev, e.sub}
-		s.mu.Unlock()
-		v, err := decodeVersionValue(few[:n], at.Revision)
-		return v, at, err == nil
-	}
-	s.mu.Unlock()
-	return version{}, Place{}, false
-}
-
-// newest returns the revision of the newest version of key that is here, 0 if there
-// is none, and all of it but the value if it is known.
-func (c *recent) newest(key []byte) (v version, rev int64, known bool) {
+// head is get without the value. at is set if the key is here, even if its row is not known.
+func (c *recent) head(key []byte, rev int64) (v version, at Place, known bool) {
 	s, h := c.shard(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e, ok := s.find(h, key)
+	e, ok := s.findAt(h, key, rev)
 	if !ok {
-		return version{}, 0, false
+		return version{}, Place{}, false
 	}
-	if len(e.row) == 0 {
-		return version{}, e.rev, false
+	if known = len(e.row) > 0; known {
+		var err error
+		v, err = decodeVersionValue(e.row, e.rev)
+		v.value, known = nil, err == nil // the chunk may be reused
 	}
-	v, err := decodeVersionValue(e.row[:min(len(e.row), recentHeadBytes)], e.rev)
-	return v, e.rev, err == nil
+	return v, Place{e.rev, e.sub}, known
 }
 
 // supersede says that key has a tombstone, which may not be its newest version.
@@ -309,7 +292,7 @@ func (s *recentShard) entry(place uint32) recentEntry {
 	return recentEntry{
 		rev: int64(binary.LittleEndian.Uint64(b[8:])), sub: binary.LittleEndian.Uint32(b[16:]),
 		key: body[:keyLen], row: body[keyLen:][:rowLen&^partialBit], partial: rowLen&partialBit != 0,
-		prior: decodeRecentLink(b[28:]),
+		prior: recentLink{binary.LittleEndian.Uint32(b[28:]), binary.LittleEndian.Uint32(b[32:])},
 	}
 }
 
@@ -363,8 +346,9 @@ func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byt
 		rowLen |= partialBit
 	}
 	b = binary.LittleEndian.AppendUint32(b, rowLen)
-	b = append(prior.appendTo(b), key...)
-	*chunk = append(b, row...)
+	b = binary.LittleEndian.AppendUint32(b, prior.place)
+	b = binary.LittleEndian.AppendUint32(b, prior.serial)
+	*chunk = append(append(b, key...), row...)
 }
 
 // room returns the chunk that has room for n bytes at its end; it may drop the

@@ -1,7 +1,5 @@
 package mvcc
 
-import "encoding/binary"
-
 // An overwritten entry stays in its chunk until that is reused. The entry that superseded it links
 // to it, so a watcher's prev_kv usually needs no engine iterator.
 //
@@ -42,12 +40,4 @@ func (s *recentShard) findAt(h uint64, key []byte, rev int64) (recentEntry, bool
 		e = s.entry(e.prior.place)
 	}
 	return e, ok
-}
-
-func (l recentLink) appendTo(b []byte) []byte {
-	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(b, l.place), l.serial)
-}
-
-func decodeRecentLink(b []byte) recentLink {
-	return recentLink{binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])}
 }

@@ -106,11 +106,5 @@ func deriveEvents(r pebble.Reader, pause func() error, set func(key, value []byt
 		return set(key, value)
 	}
 	lower, upper := VersionSpan(nil, nil)
-	return walkRows(r, lower, upper, pause, func(key, row []byte) error {
-		isVersion, err := d.Rows(key, row, setEvent)
-		if err == nil && !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, key)
-		}
-		return err
-	})
+	return walkRows(r, lower, upper, pause, func(key, row []byte) error { return d.Rows(key, row, setEvent) })
 }

@@ -3,11 +3,10 @@ package mvcc
 import (
 	"bytes"
 	"errors"
-	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // ErrReindexing refuses to read events while the revision index is being rebuilt.
@@ -70,37 +69,28 @@ func hasVersionAt(r pebble.Reader, start, end []byte, at Place) (has bool, err e
 
 // walkRows visits the rows of [lower, upper) but for head rows. It sees no single state of the
 // engine. pause may be nil.
-func walkRows(r pebble.Reader, lower, upper []byte, pause func() error, visit func(key, row []byte) error) (err error) {
-	for from := lower; from != nil && err == nil; {
-		from, err = walkSomeRows(r, &pebble.IterOptions{LowerBound: lower, UpperBound: upper}, from, pause, visit)
+func walkRows(r pebble.Reader, lower, upper []byte, pause func() error, visit func(key, row []byte) error) error {
+	for {
+		read, paused := 0, 0
+		err := pebblerow.Visit(r, lower, upper, func(key, row []byte) error {
+			if read >= reindexPinBytes {
+				lower = bytes.Clone(key)
+				return errPinnedLong
+			}
+			if IsHeadKey(key) {
+				return nil
+			}
+			err := visit(key, row)
+			if read += len(key) + len(row); err == nil && pause != nil && read-paused >= reindexPauseBytes {
+				paused, err = read, pause()
+			}
+			return err
+		})
+		if !errors.Is(err, errPinnedLong) {
+			return err
+		}
 	}
-	return err
 }
 
-func walkSomeRows(r pebble.Reader, bounds *pebble.IterOptions, from []byte, pause func() error, visit func(key, row []byte) error) (next []byte, err error) {
-	it, err := r.NewIter(bounds)
-	if err != nil {
-		return nil, fmt.Errorf("mvcc: open iterator: %w", err)
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	read, paused := 0, 0
-	for ok := it.SeekGE(from); ok; ok = it.Next() {
-		if read >= reindexPinBytes {
-			return bytes.Clone(it.Key()), nil
-		}
-		if it.Key()[0] == durable.VersionPrefix && IsHeadKey(it.Key()) {
-			continue
-		}
-		row, err := it.ValueAndErr()
-		if err == nil {
-			err = visit(it.Key(), row)
-		}
-		if read += len(it.Key()) + len(row); err == nil && pause != nil && read-paused >= reindexPauseBytes {
-			paused, err = read, pause()
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return nil, nil // Close returns the iterator's error
-}
+// errPinnedLong has walkRows go on with a new iterator.
+var errPinnedLong = errors.New("mvcc: the iterator is old")

@@ -123,10 +123,8 @@ func (r *Replacement) deriveRows() (err error) {
 	}
 	versions := 0
 	err = r.eachVersion(func(key, row []byte, rowBytes int) error {
-		if isVersion, err := d.rows(key, row, rowBytes, set); err != nil {
+		if err := d.rows(key, row, rowBytes, set); err != nil {
 			return err
-		} else if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, key)
 		}
 		versions++
 		full := b.Len() >= replaceBatchBytes

@@ -123,12 +123,13 @@ func TestDerivedRowsAreTheOnesApplyWrites(t *testing.T) {
 	derived, applied := map[string]string{}, map[string]string{}
 	var d Deriver
 	for ok := it.First(); ok; ok = it.Next() {
-		isVersion, err := d.Rows(it.Key(), it.Value(), func(k, v []byte) error {
+		_, _, _, isVersion := splitVersionKey(it.Key())
+		err := d.Rows(it.Key(), it.Value(), func(k, v []byte) error {
 			derived[string(k)] = string(v)
 			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
+		if (err == nil) != isVersion {
+			t.Fatalf("row %x: %v", it.Key(), err)
 		}
 		switch it.Key()[0] {
 		case durable.LeasePrefix:

@@ -152,18 +152,16 @@ const maxNewerSteps = 16
 
 // next leaves the current row. It seeks past a long run of versions above the revision, so that a page
 // from the middle of a key's history costs what it returns.
-func (p *pinnedVersions) next() bool {
+func (p *pinnedVersions) next(r row) bool {
 	it := p.cursor.it
-	prefix, rev, _, ok := splitVersionKey(it.Key())
-	if !ok || rev <= p.retention.Revision || IsHeadKey(it.Key()) {
+	if p.newer++; r.modRevision <= p.retention.Revision {
 		p.newer = 0
-		return it.Next()
 	}
-	if p.newer++; p.newer < maxNewerSteps {
+	if p.newer < maxNewerSteps {
 		return it.Next()
 	}
 	p.newer = 0
-	return it.SeekGE(appendVersionSuffix(bytes.Clone(prefix), p.retention.Revision, math.MaxUint32))
+	return it.SeekGE(appendVersionSuffix(bytes.Clone(r.prefix), p.retention.Revision, math.MaxUint32))
 }
 
 func (p *pinnedVersions) DiskBytes() int64 { return p.diskBytes }
@@ -171,28 +169,26 @@ func (p *pinnedVersions) DiskBytes() int64 { return p.diskBytes }
 func (p *pinnedVersions) Close() error { return p.reader.release(p.cursor) }
 
 func (p *pinnedVersions) Each(visit func(key, row []byte) error) error {
-	it := p.cursor.it
+	c := p.cursor
 	for _, b := range p.bounds {
-		it.SetBounds(b.lower, b.upper)
+		c.it.SetBounds(b.lower, b.upper)
 		p.retention.Compacted = b.compacted
-		for ok := it.First(); ok; ok = p.next() {
-			if IsHeadKey(it.Key()) {
-				continue
-			}
-			row, err := it.ValueAndErr()
+		var r row
+		for ok := c.it.First(); c.onVersion(ok, &r); ok = p.next(r) {
+			row, err := c.it.ValueAndErr()
 			if err != nil {
 				return fmt.Errorf("mvcc: read pinned versions: %w", err)
 			}
-			keep, err := p.retention.Keeps(it.Key(), row)
+			keep, err := p.retention.Keeps(c.it.Key(), row)
 			if err == nil && keep {
-				err = visit(it.Key(), row)
+				err = visit(c.it.Key(), row)
 			}
 			if err != nil {
 				return err
 			}
 		}
-		if err := it.Error(); err != nil {
-			return fmt.Errorf("mvcc: read pinned versions: %w", err)
+		if err := c.scanError(); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // The rows of this package, under durable.MVCCMetaPrefix. Numbers without a size are uvarints.
@@ -54,21 +55,14 @@ func appendSpan(dst []byte, s span) []byte {
 	return append(append(dst, 1), s.end...)
 }
 
-func decodeSpan(p []byte) (span, bool) {
-	length, n := binary.Uvarint(p)
-	if n <= 0 || length >= uint64(len(p)-n) {
-		return span{}, false
+func decodeSpan(p []byte) (s span, ok bool) {
+	r := wire.Reader{Rest: slices.Clone(p)}
+	s.start = r.Bytes()
+	bounded := r.Byte()
+	if bounded == 1 {
+		s.end = r.Rest
 	}
-	p = p[n:]
-	s := span{start: slices.Clone(p[:length])}
-	switch p = p[length:]; {
-	case p[0] == 1:
-		s.end = append([]byte{}, p[1:]...)
-		return s, true
-	case p[0] == 0 && len(p) == 1:
-		return s, true
-	}
-	return span{}, false
+	return s, !r.Bad && (bounded == 1 || bounded == 0 && r.Done())
 }
 
 func appendRow(dst []byte, fields ...int64) []byte {

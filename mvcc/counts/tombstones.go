@@ -76,28 +76,23 @@ func (x *Index) CleanFrom(start, end []byte) (key []byte, ok bool) {
 	return span{start, end}.within(p.runs[first].start, nil).start, true
 }
 
-// probe is a tombstoned run with its span and weight.
-type probe struct {
-	run *run
-	span
-	weight int64
-}
-
 // releaseTombstoned lets those runs of s be merged whose tombstones are gone. s lies in one page. It stops at the first
 // run that still has them, since neighbours share SSTables.
 func (x *Index) releaseTombstoned(s span) {
-	var probes []probe
+	var small []*run
 	x.mu.RLock()
-	x.mu.dir.each(s, func(_ *page, r *run, end []byte) {
+	x.mu.dir.each(s, func(_ *page, r *run, _ []byte) {
 		if x.tombstoned(r) && r.weight <= x.runKeys/2 {
-			probes = append(probes, probe{r, span{r.start, end}, r.weight})
+			small = append(small, r)
 		}
 	})
 	x.mu.RUnlock()
-	for _, pr := range probes {
-		if x.host.HasTombstones(pr.start, pr.end, pr.weight) {
+	for _, r := range small {
+		var end []byte
+		var weight int64
+		if x.withRun(r, func(_ *page, runEnd []byte) { end, weight = runEnd, r.weight }) && x.host.HasTombstones(r.start, end, weight) {
 			return
 		}
-		x.withRun(pr.run, func(*page, []byte) { pr.run.removed = 0 })
+		x.withRun(r, func(*page, []byte) { r.removed = 0 })
 	}
 }
