@@ -202,7 +202,7 @@ func (p *places) presenceOf(rangeID uint64) presence {
 	if x := p.mu.ranges[rangeID]; x != nil {
 		return x.presence
 	}
-	// The router may know a new range from an error before a cut names it.
+	// The directory may still have a range that a cut has just removed here.
 	if p.HasOthers(p.cfg.Descriptor(rangeID)) {
 		return absent
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -24,7 +23,7 @@ type Directory struct {
 }
 
 // entry is a range under its start key, or under its id. Both trees are changed while they are
-// made and never after; a tree is cloned under the router's lock only, as btree
+// made and never after; a tree is cloned for one cut at a time, as btree
 // demands, and read by anybody.
 type entry[K any] struct {
 	key  K
@@ -94,62 +93,30 @@ func (d *Directory) Apply(cut *placementpb.Cut) (*Directory, error) {
 	return d.with(cut.Descriptors, cut.Removed)
 }
 
-// Newer returns the directory with descriptors learned from an error, or d
-// itself when they say nothing new or do not fit without more of them: a hint
-// is taken only when the whole still tiles.
-func (d *Directory) Newer(hints []*rangepb.RangeDescriptor) *Directory {
-	var fresh []*rangepb.RangeDescriptor
-	for _, h := range hints {
-		if old := d.ByID(h.RangeId); old == nil || old.Epoch < h.Epoch ||
-			old.Epoch == h.Epoch && old.ReplicaSetVersion < h.ReplicaSetVersion {
-			fresh = append(fresh, h)
-		}
-	}
-	if len(fresh) == 0 {
-		return d
-	}
-	n, err := d.with(fresh, nil)
-	if err != nil {
-		return d
-	}
-	if invariants.Enabled {
-		verifyHinted(n, d)
-	}
-	return n
-}
-
 // with returns the directory with some ranges changed and some removed. What did
 // not change tiles, so it is enough to look where something did.
 func (d *Directory) with(changed []*rangepb.RangeDescriptor, removed []uint64) (*Directory, error) {
-	// Of several descriptors with an id the last one counts.
-	last := make(map[uint64]*rangepb.RangeDescriptor, len(changed)+len(removed))
-	for _, c := range changed {
-		last[c.RangeId] = c
-	}
-	for _, id := range removed {
-		last[id] = nil
-	}
 	n := &Directory{byStart: d.byStart.Clone(), byID: d.byID.Clone()}
 	var touched [][]byte
-	take := func(id uint64) {
-		if old, ok := n.byID.Delete(entry[uint64]{key: id}); ok {
-			n.byStart.Delete(entry[[]byte]{key: old.desc.Start})
-			touched = append(touched, old.desc.Start)
+	vacate := func(id uint64) {
+		if old := d.ByID(id); old != nil {
+			n.byStart.Delete(entry[[]byte]{key: old.Start})
+			touched = append(touched, old.Start)
 		}
 	}
 	for _, c := range changed {
-		take(c.RangeId)
+		vacate(c.RangeId)
+		n.byID.ReplaceOrInsert(entry[uint64]{c.RangeId, c})
 	}
 	for _, id := range removed {
-		take(id)
+		vacate(id)
+		n.byID.Delete(entry[uint64]{key: id})
 	}
 	for _, c := range changed {
-		if last[c.RangeId] != c {
+		if n.ByID(c.RangeId) != c { // Of several descriptors with an id the last one counts.
 			continue
 		}
-		last[c.RangeId] = nil // once
-		n.byID.ReplaceOrInsert(entry[uint64]{c.RangeId, c})
-		if old, ok := n.byStart.ReplaceOrInsert(entry[[]byte]{c.Start, c}); ok {
+		if old, ok := n.byStart.ReplaceOrInsert(entry[[]byte]{c.Start, c}); ok && old.desc != c {
 			return nil, fmt.Errorf("directory has an overlap: ranges %d and %d start at %q", old.desc.RangeId, c.RangeId, c.Start)
 		}
 		touched = append(touched, c.Start)

@@ -85,20 +85,6 @@ func TestCutsChangeTheDirectory(t *testing.T) { // R6
 	}
 }
 
-func TestHintIsTakenOnlyWhenItIsNewerAndFits(t *testing.T) {
-	d := directory(t, "1@2:,m 2@2:m,")
-	for hint, after := range map[string]string{
-		"1@3:,c 3@3:c,m": "1@3:,c 3@3:c,m 2@2:m,",
-		"1@1:,":          "1@2:,m 2@2:m,", // older
-		"1@3:,c":         "1@2:,m 2@2:m,", // the other half is unknown
-		"1@2:,m":         "1@2:,m 2@2:m,",
-	} {
-		if got := compact(d.Newer(parseDescriptors(t, hint))); got != after {
-			t.Errorf("%s: got %s, want %s", hint, got, after)
-		}
-	}
-}
-
 func TestPiecesCoverTheSpans(t *testing.T) {
 	d := directory(t, "1@1:,c 2@4:c,m 3@1:m,")
 	for _, c := range []struct{ spans, want string }{

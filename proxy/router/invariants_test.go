@@ -44,13 +44,3 @@ func TestTheCheckOfValuesFindsEachReader(t *testing.T) {
 		}
 	}
 }
-
-func TestTheCheckOfHintsFindsAnOlderRange(t *testing.T) {
-	older, newer := directory(t, "1@2:,m 2@2:m,"), directory(t, "1@3:,c 3@3:c,m 2@2:m,")
-	if violates(func() { verifyHinted(newer, older) }) {
-		t.Error("a split is taken for a fault")
-	}
-	if !violates(func() { verifyHinted(older, newer) }) {
-		t.Error("the undoing of a split passes")
-	}
-}

@@ -115,7 +115,6 @@ func (x *transaction) request(index int, owner *placementpb.TxnID) {
 		if x.unanswered.Add(-1) == 0 {
 			x.letGo()
 		}
-		r.learnFrom(a.Err)
 		x.takeTurnAfter(a.Err, spans)
 		if !x.answers.put(latchAnswer{index, a}) && a.Err == nil { // The attempt is over.
 			r.cfg.Ranges.Unlatch(p.RangeID, x.owner)

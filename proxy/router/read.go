@@ -180,7 +180,6 @@ func (o *read) query(pieces []rangepb.Piece) (*placementpb.QueryAnswer, error) {
 	if isSentBack(err) {
 		o.takeTurn()
 	}
-	o.r.learn(a.Descriptors)
 	return nil, err
 }
 
@@ -310,7 +309,6 @@ func (o *read) failed(err error) error {
 	if isSentBack(err) {
 		o.takeTurn()
 	}
-	o.r.learnFrom(err)
 	if passes(err) || rangepb.KindOf(err) == rangepb.Unknown {
 		return retry{}
 	}

@@ -61,9 +61,6 @@ type Router struct {
 
 	mu struct {
 		sync.Mutex
-		// byCuts is the directory as the cuts tell it. The published one may
-		// be ahead of it by a hint until the next change comes.
-		byCuts *Directory
 		// onDirectory holds each *task that the next change of dir wakes, in the order of their coming.
 		onDirectory list.List
 	}

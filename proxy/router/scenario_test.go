@@ -26,9 +26,8 @@ import (
 //	get NAME KEY [END] [rev=N] [serializable]                     put of two keys
 //	split NAME KEY | compact NAME N
 //	leave NAME               its client leaves
-//	fail CALL KIND [r=ID] [newer]   the next such call (of the range) is answered with
-//	                         an error: write and latch with one of a range, stale with
-//	                         the newer descriptors on demand; query with lost, stale or
+//	fail CALL KIND [r=ID]    the next such call (of the range) is answered with
+//	                         an error: write and latch with one of a range; query with lost, stale or
 //	                         not-serving; commit with refused, lost-there (S never sees
 //	                         it) or lost-back (S has decided it)
 //	split-at KEY             the sequencer (S) splits a range for somebody else
@@ -60,7 +59,6 @@ type play struct {
 type failure struct {
 	call, kind string
 	id         uint64 // 0: of any range
-	newer      bool
 }
 
 func (p *play) note(format string, args ...any) { fmt.Fprintf(&p.out, format+"\n", args...) }
@@ -147,7 +145,7 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 	case "leave":
 		p.cancel[arg(0)]()
 	case "fail":
-		f := failure{call: arg(0), kind: arg(1), newer: d.HasArg("newer")}
+		f := failure{call: arg(0), kind: arg(1)}
 		d.MaybeScanArgs(t, "r", &f.id)
 		p.fails = append(p.fails, f)
 	case "split-at":
@@ -272,7 +270,7 @@ type toldRanges struct {
 	p *play
 }
 
-// err is the error of a range, newer with what S has now where the range was.
+// err is the error of a range.
 func (w toldRanges) err(f failure, id uint64) error {
 	kind := map[string]rangepb.ErrorKind{
 		"stale": rangepb.Stale, "not-leader": rangepb.NotLeader, "dropped": rangepb.Dropped, "busy": rangepb.Busy,
@@ -281,11 +279,7 @@ func (w toldRanges) err(f failure, id uint64) error {
 	if kind == 0 {
 		w.p.t.Fatalf("unknown kind %q", f.kind)
 	}
-	err := &rangepb.Error{Kind: kind, RangeID: id}
-	if f.newer {
-		err.Descriptors = w.p.dir
-	}
-	return err
+	return &rangepb.Error{Kind: kind, RangeID: id}
 }
 
 func (w toldRanges) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func()) {

@@ -24,7 +24,7 @@ const (
 )
 
 // Split splits the range that holds key at key (R11) and returns both halves
-// once it is decided. ErrBoundaryExists. No error holds the key, which may be long.
+// once it is decided, and this node's directory has it. ErrBoundaryExists. No error holds the key, which may be long.
 func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, right *rangepb.RangeDescriptor, err error) {
 	if ctx.Err() == nil {
 		r.cfg.Ranges.PrepareSplit(key)
@@ -33,14 +33,20 @@ func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, ri
 	timing.Enter(background.StageReplication)
 	defer timing.Leave()
 	res, err := block(ctx, r, true, func(t *task) (*placementpb.SplitResult, error) {
-		return r.split(t, key, func(key []byte, done func(*placementpb.SplitResult, error)) func() {
+		res, err := r.split(t, key, func(key []byte, done func(*placementpb.SplitResult, error)) func() {
 			return r.cfg.Sequencer.Split(permit, key, done)
 		})
+		// The epoch of the range that holds a key only grows. The split stands even if its cut does not come.
+		for attempt := 1; err == nil; attempt++ {
+			if dir := r.dir.Load(); dir != nil && dir.Lookup(key).Epoch >= res.Right.Epoch || r.backOff(t, dir, attempt) != nil {
+				break
+			}
+		}
+		return res, err
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	r.learn([]*rangepb.RangeDescriptor{res.Left, res.Right})
 	return res.Left, res.Right, nil
 }
 
@@ -67,7 +73,6 @@ func (r *Router) split(t *task, key []byte, request SplitRequester) (*placementp
 			case err == nil:
 				unlatch = func() { r.cfg.Ranges.Unlatch(d.RangeId, owner) }
 			case rangepb.KindOf(err) == rangepb.Stale: // The range was split meanwhile.
-				r.learnFrom(err)
 				return nil, retry{err}
 			case rangepb.KindOf(err) == rangepb.Corrupt, rangepb.KindOf(err) == rangepb.Shortage:
 				return nil, err // The replica could not apply the split, or not now, and S does not know that.

@@ -131,7 +131,6 @@ func (o *write) pause(cause error, attempt int) error {
 		return o.r.suspend(o.t, e, o.share)
 	}
 	o.req.Stages.Enter(background.StageQueue)
-	o.r.learnFrom(cause)
 	if o.origin.delegated {
 		// The sender retries. A request that lingered here would share this node's fate.
 		return &rangepb.Error{Kind: rangepb.Dropped}
