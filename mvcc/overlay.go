@@ -191,22 +191,16 @@ const ownRevision int64 = math.MaxInt64
 // Revision implements View.
 func (v *overlayView) Revision() int64 { return v.base.Revision() }
 
-// atOrAfter returns the newest visible item of the first key that has one, from
-// the pivot on. It ignores sorted writes.
-func (v *overlayView) atOrAfter(pivot overlayItem) (found overlayItem, ok bool) {
+// firstIn returns the newest visible item of the first key that has one, from
+// the pivot on and before end, which may be nil. It ignores sorted writes.
+func (v *overlayView) firstIn(pivot overlayItem, end []byte) (found overlayItem, ok bool) {
 	v.o.items.AscendGreaterOrEqual(pivot, func(it overlayItem) bool {
 		if it.rev <= v.rev {
 			found, ok = it, true
 		}
 		return !ok
 	})
-	return found, ok
-}
-
-// firstIn is atOrAfter for the keys before end.
-func (v *overlayView) firstIn(pivot overlayItem, end []byte) (overlayItem, bool) {
-	it, ok := v.atOrAfter(pivot)
-	return it, ok && (end == nil || bytes.Compare(it.key, end) < 0)
+	return found, ok && (end == nil || bytes.Compare(found.key, end) < 0)
 }
 
 // lastIn returns the newest visible item of the last key in [start, end) that has one. It ignores
@@ -225,7 +219,7 @@ func (v *overlayView) lastIn(start, end []byte) (found overlayItem, ok bool) {
 	if !ok || bytes.Compare(found.key, start) < 0 {
 		return found, false
 	}
-	return v.atOrAfter(overlayItem{key: found.key, rev: v.rev, sub: math.MaxUint32})
+	return v.firstIn(overlayItem{key: found.key, rev: v.rev, sub: math.MaxUint32}, nil)
 }
 
 // ended says whether a version of key that was made at rev is dead, for its span
@@ -243,7 +237,7 @@ func (v *overlayView) ended(key []byte, rev int64) bool {
 func (v *overlayView) lookup(key []byte) (*Effect, int64) {
 	var it overlayItem
 	if v.o.items.Len() > 0 {
-		if next, ok := v.atOrAfter(overlayItem{key: key, rev: v.rev, sub: math.MaxUint32}); ok && bytes.Equal(next.key, key) {
+		if next, ok := v.firstIn(overlayItem{key: key, rev: v.rev, sub: math.MaxUint32}, nil); ok && bytes.Equal(next.key, key) {
 			it = next
 		}
 	}

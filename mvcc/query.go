@@ -77,9 +77,9 @@ func (p *rangePlan) readByKey(v View) (piece rangePiece, err error) {
 		opt.Descending = p.req.SortOrder == pb.RangeRequest_DESCEND
 		piece.sorted = true
 	}
-	filtered, omitted := hasFilters(p.req.RangeRequest), false
+	filtered := hasFilters(p.req.RangeRequest)
 	if filtered {
-		opt.Select = p.req.filters(&omitted)
+		opt.Select = p.req.filters(&piece.omitted)
 	}
 	err = v.Scan(p.Start, p.End, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 		piece.Count++
@@ -105,7 +105,7 @@ func (p *rangePlan) readByKey(v View) (piece rangePiece, err error) {
 		piece.Kvs = append(piece.Kvs, kv)
 		return piece.Count != p.Limit, nil
 	})
-	if err == nil && (omitted || piece.more || p.Limit > 0 && piece.Count == p.Limit) {
+	if err == nil && (piece.omitted || piece.more || p.Limit > 0 && piece.Count == p.Limit) {
 		piece.Count, err = p.countAfterScan(v)
 	}
 	return piece, err

@@ -42,6 +42,8 @@ type rangePiece struct {
 	// sorted says that Kvs are in the order of the response instead, and more that rows beyond the
 	// limit were dropped.
 	sorted, more bool
+	// omitted says that the view has left out rows that fail the filters.
+	omitted bool
 }
 
 // IsPage reports whether a request asks for a limited number of keys in key order.
