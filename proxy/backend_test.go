@@ -129,6 +129,8 @@ func (quiet) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args
 func (quiet) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
 func (b *backend) cut(r *router.Router) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if err := r.Cut(&placementpb.Cut{First: true, Revision: b.mu.next - 1, Descriptors: b.mu.dir}); err != nil {
 		b.t.Fatal(err)
 	}
@@ -274,6 +276,7 @@ func (b *backend) Split(_ uint64, key []byte, done func(*placementpb.SplitResult
 		b.mu.dir = append(b.mu.dir[:at:at], append([]*rangepb.RangeDescriptor{res.Left, res.Right}, b.mu.dir[at+1:]...)...)
 	}
 	b.mu.Unlock()
+	b.cut(b.router)
 	done(res, nil)
 	return func() {}
 }

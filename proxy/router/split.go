@@ -21,6 +21,8 @@ const (
 	// maxLatchedSplits is the number of tries in which a split waits for latches;
 	// one more is made at once. It is more than the range was split meanwhile.
 	maxLatchedSplits = 8
+	// maxCutPauses take about a second, for which a split that is decided waits for its cut.
+	maxCutPauses = 16
 )
 
 // Split splits the range that holds key at key (R11) and returns both halves
@@ -37,7 +39,7 @@ func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, ri
 			return r.cfg.Sequencer.Split(permit, key, done)
 		})
 		// The epoch of the range that holds a key only grows. The split stands even if its cut does not come.
-		for attempt := 1; err == nil; attempt++ {
+		for attempt := 1; err == nil && attempt <= maxCutPauses; attempt++ {
 			if dir := r.dir.Load(); dir != nil && dir.Lookup(key).Epoch >= res.Right.Epoch || r.backOff(t, dir, attempt) != nil {
 				break
 			}
