@@ -57,7 +57,7 @@ func (v *view) plannedMeta() planner.Group {
 // observeMetaCopies notes since when each learner of the meta group has been behind.
 func (v *view) observeMetaCopies() {
 	before := v.metaCopies
-	v.metaCopies = nil
+	v.metaCopies = map[uint64]planner.Millis{}
 	for _, r := range v.meta.Desc.Replicas {
 		if !r.Learner || slices.Contains(v.meta.CaughtUp, r.NodeId) {
 			continue
@@ -65,9 +65,6 @@ func (v *view) observeMetaCopies() {
 		since, ok := before[r.NodeId]
 		if !ok {
 			since = v.now
-		}
-		if v.metaCopies == nil {
-			v.metaCopies = map[uint64]planner.Millis{}
 		}
 		v.metaCopies[r.NodeId] = since
 	}

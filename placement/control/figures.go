@@ -85,8 +85,9 @@ type rangeFigures struct {
 	splitByLoad bool
 	// leader is the node for which the range last opened, and overloadedOn the one that finds it overloaded, or 0.
 	leader, overloadedOn uint64
-	// refusal is the last of a snapshot of the current span.
-	refusal snapshotRefusal
+	// refusedAbove is the size that would fit on the disk that last refused a snapshot of the current span. It holds before refusedUntil.
+	refusedAbove int64
+	refusedUntil planner.Millis
 	// indivisible is a node's finding about the current span.
 	indivisible struct {
 		reason placementpb.Indivisible

@@ -28,16 +28,16 @@ const (
 	pinFor = 10 * planner.Minute
 )
 
-// ruling is what a request comes to. Nothing changes unless apply is set; it returns
-// the job that it has started, if any.
+// ruling is what a request has come to.
 type ruling struct {
 	outcome placementpb.PlacementOutcome
 	message string
 	job     *placementpb.PlacementJob
-	apply   func() *placementpb.PlacementJob
-	// survey: the ruling needs the findings of surveyFor.
-	survey bool
-	// report, if not nil, completes the result from a snapshot that is taken after apply.
+	// changed: the request has taken effect. retry: it is valid, but may not yet.
+	changed, retry bool
+	// survey, if not nil, finds what must be known about all ranges before there is a ruling.
+	survey func(*snapshot) findings
+	// report, if not nil, completes the result from a later snapshot.
 	report func(*snapshot, *placementpb.PlacementResult)
 }
 
@@ -71,22 +71,15 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live
 		return
 	}
 	v := o.rule(r, found)
-	if found == nil && (v.survey || v.report != nil) && o.Tasks.full() {
+	if v.retry || found == nil && (v.survey != nil || v.report != nil) && o.Tasks.full() {
 		retry()
 		return
 	}
-	if v.survey {
-		o.Tasks.survey(surveyFor(r), live, func(found *findings) { o.decide(r, found, live, reply) }, retry)
+	if v.survey != nil {
+		o.Tasks.survey(v.survey, live, func(found *findings) { o.decide(r, found, live, reply) }, retry)
 		return
 	}
-	if v.apply != nil {
-		if !o.admits(r) {
-			retry()
-			return
-		}
-		if v.job = v.apply(); v.job != nil {
-			v.outcome = outcomePending
-		}
+	if v.changed {
 		o.scheduler.urgent, o.reconciler.changed = true, true
 	}
 	result := &placementpb.PlacementResult{Id: r.Id, Outcome: v.outcome, Message: v.message, Job: v.job}
@@ -94,7 +87,7 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live
 		reply(result)
 		return
 	}
-	// Every action may be repeated, so a retry is safe even after apply.
+	// Every action may be repeated, so a retry is safe even after a change.
 	o.Tasks.add(work{abandon: retry, run: func(s *snapshot) func() {
 		v.report(s, result)
 		return func() { reply(result) }
@@ -111,12 +104,7 @@ func (o *Operator) membersKnown(roughly bool) bool {
 		}))
 }
 
-// admits reports whether a valid request may change anything yet.
-func (o *Operator) admits(r *placementpb.PlacementRequest) bool {
-	changesMembers := r.Action == placementpb.PlacementRequest_ACTION_SET || r.Action == placementpb.PlacementRequest_ACTION_DRAIN
-	return !changesMembers || quorumRegistered(o.view.meta.Desc, o.view.records().Proposed)
-}
-
+// rule validates a request, and carries it out if it may. found is nil before its survey.
 func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling {
 	status := func(s *snapshot, result *placementpb.PlacementResult) { result.Status = s.status(r.WithRanges) }
 	switch r.Action {
@@ -138,7 +126,7 @@ func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling
 		return o.ruleOnDrain(r, found)
 	case placementpb.PlacementRequest_ACTION_UNDRAIN:
 		if found == nil { // it must not overtake a drain that waits for its survey
-			return ruling{survey: true}
+			return ruling{survey: func(*snapshot) findings { return findings{} }}
 		}
 		return o.ruleOnUndrain(r.NodeId)
 	case placementpb.PlacementRequest_ACTION_REBALANCE:
@@ -147,21 +135,6 @@ func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling
 		return o.ruleOnCancel(r.JobId, found)
 	}
 	return rejection(outcomeInvalid, "the sequencer does not know this request; upgrade all members")
-}
-
-// surveyFor finds what the ruling on a request needs to know about all ranges.
-func surveyFor(r *placementpb.PlacementRequest) func(*snapshot) findings {
-	return func(s *snapshot) (found findings) {
-		switch r.Action {
-		case placementpb.PlacementRequest_ACTION_DRAIN:
-			found.obstacle = drainObstacle(s, r.NodeId)
-		case placementpb.PlacementRequest_ACTION_REBALANCE:
-			found.obstacle = rebalanceObstacle(s)
-		case placementpb.PlacementRequest_ACTION_CANCEL:
-			found.jobs = s.jobs()
-		}
-		return found
-	}
 }
 
 func noSuchNode(nodeID uint64) ruling {
@@ -179,12 +152,13 @@ func (o *Operator) ruleOnSettings(r *placementpb.PlacementRequest) ruling {
 	if err := r.Settings.Check(o.view.cfg.MinRangeMaxBytes); err != nil {
 		return rejection(outcomeInvalid, "%v", err)
 	}
-	return ruling{apply: func() *placementpb.PlacementJob {
-		next := withSettings(o.view, r.Settings)
-		next.Header.Replicas = cmp.Or(r.Replicas, next.Header.Replicas)
-		o.cluster.ProposeMembers(next)
-		return nil
-	}}
+	if o.Tasks.full() || !quorumRegistered(o.view.meta.Desc, o.view.records().Proposed) {
+		return ruling{retry: true}
+	}
+	next := withSettings(o.view, r.Settings)
+	next.Header.Replicas = cmp.Or(r.Replicas, next.Header.Replicas)
+	o.cluster.ProposeMembers(next)
+	return ruling{changed: true}
 }
 
 func (o *Operator) ruleOnMove(r *placementpb.PlacementRequest) ruling {
@@ -216,11 +190,9 @@ func (o *Operator) ruleOnMove(r *placementpb.PlacementRequest) ruling {
 	case o.view.unfit(r.TargetNodeId, x.rangeState) != "":
 		return rejection(outcomeImpossible, "node %s %s", o.view.label(r.TargetNodeId), o.view.unfit(r.TargetNodeId, x.rangeState))
 	}
-	return ruling{apply: func() *placementpb.PlacementJob {
-		o.reconciler.orderMove(x, planner.Order{From: r.NodeId, To: r.TargetNodeId, Reason: reasonRequested})
-		o.table.edit(x).pinnedUntil = o.view.now + pinFor
-		return o.view.moveJob(x.rangeState)
-	}}
+	o.reconciler.orderMove(x, planner.Order{From: r.NodeId, To: r.TargetNodeId, Reason: reasonRequested})
+	o.table.edit(x).pinnedUntil = o.view.now + pinFor
+	return ruling{changed: true, outcome: outcomePending, job: o.view.moveJob(x.rangeState)}
 }
 
 func (o *Operator) ruleOnMerge(r *placementpb.PlacementRequest) ruling {
@@ -253,11 +225,9 @@ func (o *Operator) ruleOnMerge(r *placementpb.PlacementRequest) ruling {
 	if size, limit := x.figures.bytes+y.figures.bytes, o.view.settings().GetRangeMaxBytes(); uint64(size) > limit && !o.view.paused() {
 		return rejection(outcomeImpossible, "the merged range would have %d bytes and be split again; raise range-max-bytes (%d) or turn the planner off", size, limit)
 	}
-	return ruling{apply: func() *placementpb.PlacementJob {
-		row := o.table.edit(x)
-		row.mergeWith, row.cancelled, row.mergeBackoff = y.id(), false, mergeBackoff{}
-		return o.view.mergeJob(x.rangeState, y.rangeState)
-	}}
+	row := o.table.edit(x)
+	row.mergeWith, row.cancelled, row.mergeBackoff = y.id(), false, mergeBackoff{}
+	return ruling{changed: true, outcome: outcomePending, job: o.view.mergeJob(row, y.rangeState)}
 }
 
 func (o *Operator) ruleOnDrain(r *placementpb.PlacementRequest, found *findings) ruling {
@@ -272,14 +242,14 @@ func (o *Operator) ruleOnDrain(r *placementpb.PlacementRequest, found *findings)
 	case m.Role != roleVoter:
 		return rejection(outcomeImpossible, "node %s is a learner or is being removed", o.view.label(r.NodeId))
 	case found == nil:
-		return ruling{survey: true}
+		return ruling{survey: func(s *snapshot) findings { return findings{obstacle: drainObstacle(s, r.NodeId)} }}
 	case found.obstacle != "":
 		return rejection(outcomeImpossible, "node %s cannot be drained: %s", o.view.label(r.NodeId), found.obstacle)
+	case !quorumRegistered(o.view.meta.Desc, o.view.records().Proposed):
+		return ruling{retry: true}
 	}
-	return ruling{report: progress, apply: func() *placementpb.PlacementJob {
-		o.proposeDraining(r.NodeId, true)
-		return nil
-	}}
+	o.proposeDraining(r.NodeId, true)
+	return ruling{changed: true, report: progress}
 }
 
 func (o *Operator) ruleOnUndrain(nodeID uint64) ruling {
@@ -289,10 +259,8 @@ func (o *Operator) ruleOnUndrain(nodeID uint64) ruling {
 	case !m.Draining:
 		return ruling{}
 	}
-	return ruling{apply: func() *placementpb.PlacementJob {
-		o.proposeDraining(nodeID, false)
-		return nil
-	}}
+	o.proposeDraining(nodeID, false)
+	return ruling{changed: true}
 }
 
 func (o *Operator) proposeDraining(nodeID uint64, draining bool) {
@@ -319,24 +287,18 @@ func (o *Operator) ruleOnRebalance(poll bool, found *findings) ruling {
 	case poll:
 		return ruling{outcome: last.outcome}
 	case found == nil:
-		return ruling{survey: true}
+		return ruling{survey: func(s *snapshot) findings { return findings{obstacle: rebalanceObstacle(s)} }}
 	case found.obstacle != "":
 		return ruling{outcome: outcomeImpossible, message: found.obstacle}
 	}
-	return ruling{report: progress, apply: func() *placementpb.PlacementJob {
-		o.view.setRebalance(rebalance{outcome: outcomePending})
-		o.reconciler.stale = true
-		return nil
-	}}
-}
-
-func cancellation(undo func()) ruling {
-	return ruling{apply: func() *placementpb.PlacementJob { undo(); return nil }}
+	o.view.setRebalance(rebalance{outcome: outcomePending})
+	o.reconciler.stale = true
+	return ruling{changed: true, report: progress}
 }
 
 func (o *Operator) ruleOnCancel(jobID string, found *findings) ruling {
 	if found == nil {
-		return ruling{survey: true}
+		return ruling{survey: func(s *snapshot) findings { return findings{jobs: s.jobs()} }}
 	}
 	// The job of a range may have ended since the snapshot.
 	job := found.jobs.get(jobID)
@@ -345,7 +307,8 @@ func (o *Operator) ruleOnCancel(jobID string, found *findings) ruling {
 	case kind == placementpb.PlacementJob_KIND_DRAIN:
 		return o.ruleOnUndrain(job.NodeId)
 	case kind == placementpb.PlacementJob_KIND_REBALANCE:
-		return cancellation(func() { o.view.setRebalance(rebalance{outcome: outcomeCancelled}) })
+		o.view.setRebalance(rebalance{outcome: outcomeCancelled})
+		return ruling{changed: true}
 	case kind == placementpb.PlacementJob_KIND_REPAIR:
 		return rejection(outcomeImpossible, "a repair would begin again; to stop it, run `hawser cluster set repair-after=off`")
 	case kind == placementpb.PlacementJob_KIND_RESIZE:
@@ -354,11 +317,10 @@ func (o *Operator) ruleOnCancel(jobID string, found *findings) ruling {
 	case kind == placementpb.PlacementJob_KIND_MERGE && o.host.MergeDecided(x.id()):
 		return rejection(outcomeImpossible, "the merge has begun and ends within seconds")
 	case kind == placementpb.PlacementJob_KIND_MERGE && x.mergeWith != 0:
-		return cancellation(func() {
-			o.host.CancelMerge(x.id())
-			row := o.table.edit(x)
-			row.mergeWith, row.cancelled = 0, true
-		})
+		o.host.CancelMerge(x.id())
+		row := o.table.edit(x)
+		row.mergeWith, row.cancelled = 0, true
+		return ruling{changed: true}
 	case kind == placementpb.PlacementJob_KIND_MOVE && o.view.moveJob(x.rangeState) != nil:
 		return o.ruleOnCancelledMove(x, found.jobs)
 	}
@@ -375,9 +337,8 @@ func (o *Operator) ruleOnCancelledMove(x *rangeEntry, jobs jobList) ruling {
 	if why := o.view.moveIsFinal(x.rangeState, o.view.moveJob(x.rangeState)); why != "" {
 		return ruling{outcome: outcomeImpossible, message: why}
 	}
-	return cancellation(func() {
-		row := o.table.edit(x)
-		row.cancelled, row.pinnedUntil = true, o.view.now+pinFor
-		o.reconciler.abandonMove(x)
-	})
+	row := o.table.edit(x)
+	row.cancelled, row.pinnedUntil = true, o.view.now+pinFor
+	o.reconciler.abandonMove(x)
+	return ruling{changed: true}
 }

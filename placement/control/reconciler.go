@@ -25,16 +25,10 @@ type reconciler struct {
 
 	// changed asks the driver to call Reconcile.
 	changed bool
-	// unsettled counts, for each member, the ranges that did not match its role at the last scan.
-	// A count of 0 stays true until the members change. stale asks for a new scan.
-	unsettled []int
-	stale     bool
-	// leaving has the holdings of the members that are being removed, as of that scan.
-	leaving map[uint64]holdings
-	// scanned is the time of that scan. stranded: it found a range that is not as it should
-	// be, and for which nothing can be done now.
-	scanned  planner.Millis
-	stranded bool
+	// scan is the last one, from the time scanned. stale asks for a new one.
+	scan
+	scanned planner.Millis
+	stale   bool
 	// scanning: a scan is running. missed are the changes of usage that its snapshot lacks.
 	scanning bool
 	missed   []func()

@@ -34,11 +34,15 @@ func needOf(x *rangeState, layout planner.Layout, repair bool) need {
 
 // scan is the result of a visit to all ranges.
 type scan struct {
+	// unsettled counts, for each member, the ranges that did not match its role. A count of 0 stays
+	// true until the members change.
 	unsettled []int
-	leaving   map[uint64]holdings
+	// leaving has the holdings of the members that are being removed.
+	leaving map[uint64]holdings
 	// work are the ranges that need it. unmovable are those whose orders cannot be carried out.
 	work, unmovable []uint64
-	stranded        bool
+	// stranded: some range is not as it should be, and nothing can be done for it now.
+	stranded bool
 }
 
 // scanPause is the least time between two scans: 50 ms for each full thousand ranges.
@@ -106,7 +110,7 @@ func (r *reconciler) adopt(s *snapshot, result scan) {
 	for _, change := range r.missed {
 		change()
 	}
-	r.unsettled, r.leaving, r.stranded, r.scanned = result.unsettled, result.leaving, result.stranded, r.view.now
+	r.scan, r.scanned = result, r.view.now
 	r.scanning, r.missed, r.changed = false, nil, true
 	for _, unresponsive := range []bool{false, true} {
 		for _, id := range result.work {

@@ -130,7 +130,7 @@ func (p *scheduler) valid(s *snapshot, a planner.Action) bool {
 	case a.Reason == rangepb.MoveReason_MOVE_REASON_MERGE: // towards either neighbour
 		first, last = max(first-1, 0), min(last+1, len(s.ranges)-1)
 	}
-	if slices.ContainsFunc(s.ranges[first:last+1], func(row *rangeState) bool { return p.table.unedited(row) == nil }) {
+	if slices.ContainsFunc(s.ranges[first:last+1], p.table.edited) {
 		return false
 	}
 	return a.Kind != placementpb.PlacementJob_KIND_MOVE || p.view.stores[a.To].space().Room >= p.table.get(s.ranges[a.Range].id()).figures.bytes

@@ -3,19 +3,21 @@ package control
 import (
 	"math"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// This file lowers the size at which a range splits to what its members' disks can take as a snapshot.
+// This file lowers the size at which a range splits, for the sake of its snapshots.
 
-// snapshotRefusal is a member's report that a range's snapshot does not fit on its disk.
-type snapshotRefusal struct {
-	// limit is the size that would fit. It holds before the time until.
-	limit int64
-	until planner.Millis
-}
+const (
+	// missedBytes replaces the default size for a range of which an absent member has missed one part in missedShare. The member is then
+	// about to need a snapshot, whose size bounds the pause of the range if its quorum needs that member.
+	// A range that has missed less is not split, because its new part would need a snapshot in place of a cheaper replay.
+	missedBytes, missedShare = 512 << 20, 4
+	// fittingRanges bounds the splits for free disk space, which would otherwise cut a large and nearly full volume into
+	// hundreds of thousands of ranges. A member gets at most twice as many on average.
+	fittingRanges = 128
+)
 
 // snapshotRefused has a range split, because a replica's disk cannot take its snapshot.
 func (d *Directory) snapshotRefused(rangeID uint64, to *rangepb.Replica) {
@@ -23,62 +25,51 @@ func (d *Directory) snapshotRefused(rangeID uint64, to *rangepb.Replica) {
 	if x == nil { // the meta group
 		return
 	}
-	limit := d.view.stores[to.NodeId].usage().RefusedRangeBytes(!to.Learner)
-	d.table.measure(x).refusal = snapshotRefusal{limit: limit, until: d.view.now + streakGap}
+	f := d.table.measure(x)
+	f.refusedAbove = d.view.stores[to.NodeId].usage().RefusedRangeBytes(!to.Learner)
+	f.refusedUntil = d.view.now + streakGap
 }
 
 // refused reports whether a member has lately refused the range's snapshot, and a split would help.
 func (f *rangeFigures) refused(now planner.Millis) bool {
-	return now < f.refusal.until && f.mostBytes > f.refusal.limit
+	return now < f.refusedUntil && f.mostBytes > f.refusedAbove
 }
 
-// sizeLimits gives each range of a snapshot its limit.
-type sizeLimits struct {
-	s *snapshot
-	// setting is range-max-bytes, and replicas the target of each range.
-	setting  int64
-	replicas int
-	// fits has capacity.SpaceUsage.RangeBytes of each member that stays, and tightest the least of them.
-	fits     map[uint64]int64
-	tightest int64
-	down     map[uint64]bool
-	// heldBytes is the mean size of a member's replicas together.
-	heldBytes int64
-}
-
-func newSizeLimits(s *snapshot, setting int64, replicas int) sizeLimits {
-	l := sizeLimits{s: s, setting: setting, replicas: replicas, fits: map[uint64]int64{}, tightest: math.MaxInt64, down: map[uint64]bool{}}
+// sizeLimits returns a function that gives the size above which a range splits, from its current figures.
+// setting is range-max-bytes, and replicas the target of each range.
+func (s *snapshot) sizeLimits(setting int64, replicas int) func(*rangeState, rangeFigures) int64 {
+	// takes has the size of range whose snapshots each member that stays can take, and tightest the least of them.
+	takes, tightest, down := map[uint64]int64{}, int64(math.MaxInt64), map[uint64]bool{}
 	for _, m := range s.members {
-		l.down[m.NodeID] = m.Down
+		down[m.NodeID] = m.Down
 		if !m.Role.Leaving() {
-			l.fits[m.NodeID] = s.stores[m.NodeID].usage().RangeBytes()
-			l.tightest = min(l.tightest, l.fits[m.NodeID])
+			takes[m.NodeID] = s.stores[m.NodeID].usage().RangeBytes()
+			tightest = min(tightest, takes[m.NodeID])
 		}
 	}
+	var heldBytes int64 // by a member, on average
 	for _, x := range s.ranges {
-		l.heldBytes += x.figures.bytes * int64(len(x.Desc.Replicas)) / int64(max(len(s.members), 1))
+		heldBytes += x.figures.bytes * int64(len(x.Desc.Replicas)) / int64(max(len(s.members), 1))
 	}
-	return l
-}
-
-// of returns the size above which a range splits. f are its current figures.
-func (l sizeLimits) of(x *rangeState, f rangeFigures) int64 {
-	limit := capacity.RangeSizeLimit(l.s.records().Committed, l.setting, f.bytes, f.missed)
-	if len(l.fits) < 2 { // nobody sends a snapshot
-		return limit
-	}
-	fits, absent := int64(math.MaxInt64), false
-	for _, r := range x.Desc.Replicas {
-		if bytes, stays := l.fits[r.NodeId]; stays {
-			fits = min(fits, bytes)
+	isDefault := s.records().Committed.GetHeader().GetSettings().GetRangeMaxBytes() == 0
+	return func(x *rangeState, f rangeFigures) int64 {
+		limit, snapshotSoon := setting, missedShare*f.missed > float64(f.bytes)
+		if snapshotSoon && isDefault {
+			limit = min(limit, missedBytes)
 		}
-		absent = absent || l.down[r.NodeId]
+		fits, absent := int64(math.MaxInt64), false
+		for _, r := range x.Desc.Replicas {
+			if bytes, stays := takes[r.NodeId]; stays {
+				fits = min(fits, bytes)
+			}
+			absent = absent || down[r.NodeId]
+		}
+		if len(x.Desc.Replicas) < replicas { // any member may be the next to get it
+			fits = tightest
+		}
+		if len(takes) < 2 || absent && !snapshotSoon { // nobody sends a snapshot, or a replay is cheaper
+			return limit
+		}
+		return min(limit, max(fits, heldBytes/fittingRanges))
 	}
-	if len(x.Desc.Replicas) < l.replicas { // any member may be the next to get it
-		fits = l.tightest
-	}
-	if !absent || capacity.NeedsSnapshotSoon(f.bytes, f.missed) {
-		limit = min(limit, capacity.FittingRangeSize(fits, l.heldBytes))
-	}
-	return limit
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // snapshot is the controller's state at one moment. It belongs to one task.
@@ -66,13 +67,13 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 	if s.now < s.readsCountUntil && len(c.Members) > c.Replicas {
 		readShare = 1 / float64(c.Replicas)
 	}
-	limits := newSizeLimits(s, c.MaxBytes, c.Replicas)
+	sizeLimit := s.sizeLimits(c.MaxBytes, c.Replicas)
 	for i, x := range s.ranges {
 		f := x.figures.at(s.now)
 		writes, reads := f.work()
 		c.Ranges[i] = planner.Range{
 			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, LoadAtMove: x.loadAtMove, Indivisible: x.indivisible(), Leader: f.leader,
-			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: limits.of(x, f), Refused: f.refused(s.now),
+			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: sizeLimit(x, f), Refused: f.refused(s.now),
 			Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
 			Overloaded: s.overloaded(x), SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
 			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goal(x),
@@ -92,15 +93,13 @@ func (s *snapshot) goal(x *rangeState) *planner.Goal {
 	return s.goals[x.splitFrom]
 }
 
-// remainder is the work that a rebalance has left.
-type remainder struct{ ranges, bytes uint64 }
-
-func (s *snapshot) forecast() *remainder {
-	left := &remainder{}
+// forecast returns the work that a rebalance has left, in the remaining ranges and bytes of a job.
+func (s *snapshot) forecast() *placementpb.PlacementJob {
+	left := &placementpb.PlacementJob{}
 	for _, job := range planner.Forecast(s.cluster(true)) {
-		left.ranges++
+		left.RemainingRanges++
 		if job.TargetNodeId != 0 {
-			left.bytes += job.RemainingBytes
+			left.RemainingBytes += job.RemainingBytes
 		}
 	}
 	return left

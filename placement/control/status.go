@@ -111,12 +111,12 @@ func (s *snapshot) jobs() (jobs jobList) {
 	return jobs
 }
 
-func (s *snapshot) rebalanceJob(left *remainder) *placementpb.PlacementJob {
-	job := &placementpb.PlacementJob{Id: "rebalance", Kind: placementpb.PlacementJob_KIND_REBALANCE, Reason: reasonRequested, Blocked: rebalanceObstacle(s)}
-	if left != nil {
-		job.RemainingRanges, job.RemainingBytes = left.ranges, left.bytes
+// rebalanceJob returns the job of a rebalance. left is its forecast, or nil.
+func (s *snapshot) rebalanceJob(left *placementpb.PlacementJob) *placementpb.PlacementJob {
+	return &placementpb.PlacementJob{
+		Id: "rebalance", Kind: placementpb.PlacementJob_KIND_REBALANCE, Reason: reasonRequested, Blocked: rebalanceObstacle(s),
+		RemainingRanges: left.GetRemainingRanges(), RemainingBytes: left.GetRemainingBytes(),
 	}
-	return job
 }
 
 // shrinkJob returns the job of the ranges that have more replicas than the target, or nil.

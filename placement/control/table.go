@@ -152,12 +152,10 @@ func (t *rangeTable) edit(x *rangeEntry) *rangeState {
 	return x.rangeState
 }
 
-// unedited returns the range of a snapshot's row, or nil if it has been edited or removed since.
-func (t *rangeTable) unedited(row *rangeState) *rangeEntry {
-	if x := t.get(row.id()); x != nil && x.edits == row.edits {
-		return x
-	}
-	return nil
+// edited reports whether the range of a snapshot's row has been edited or removed since.
+func (t *rangeTable) edited(row *rangeState) bool {
+	x := t.get(row.id())
+	return x == nil || x.edits != row.edits
 }
 
 // snapshot returns rows that will not change.

@@ -58,7 +58,7 @@ type rebalance struct {
 	// stoppedBy is the obstacle, if the outcome is outcomeImpossible.
 	stoppedBy string
 	// remaining is the newest forecast, or nil.
-	remaining *remainder
+	remaining *placementpb.PlacementJob
 }
 
 func (v *view) rebalancing() bool { return v.rebalance.outcome == outcomePending }
