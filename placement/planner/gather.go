@@ -38,8 +38,6 @@ type gathering struct {
 	remembers time.Duration
 	// fastOn, unless nil, are the nodes on which a range must vote to gather.
 	fastOn []uint64
-	// many is set while there are enough leaders.
-	many bool
 }
 
 // ObserveSequencer takes the sequencer's node, and the highest utilization among the nodes that lead.
@@ -79,12 +77,7 @@ func (l *Leaders) GatherOnlyFast(metaVoters []uint64) { l.fastOn = metaVoters }
 
 // gathers reports whether some leader belongs on the sequencer's node.
 func (l *Leaders) gathers(led []share, replicas func(uint64) []*rangepb.Replica) bool {
-	count := 0
-	for _, s := range led {
-		count += len(s.ranges)
-	}
-	l.many = count >= l.cfg.GatherRanges || l.many && 2*count >= l.cfg.GatherRanges
-	return l.many && !l.spread && slices.Contains(l.nodes, l.home) && slices.ContainsFunc(led, func(s share) bool {
+	return !l.cfg.NoGathering && !l.spread && slices.Contains(l.nodes, l.home) && slices.ContainsFunc(led, func(s share) bool {
 		return slices.ContainsFunc(s.ranges, func(id uint64) bool { return l.belongsAtHome(replicas(id)) })
 	})
 }

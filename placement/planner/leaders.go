@@ -23,10 +23,9 @@ type Config struct {
 	// Calm is how long the same nodes must have answered before anything moves: a restart
 	// moves nothing, and a node that comes back catches up first. 0: 30 s.
 	Calm time.Duration
-	// GatherRanges is the number of leaders from which they are gathered on the sequencer's node,
-	// until fewer than half as many are left. 0: 1.
-	GatherRanges int
-	// BusyPercent is the utilization of a node that leads at which they are spread again. 0: 60.
+	// NoGathering keeps the leaders spread while the nodes are not busy, too. It is for tests.
+	NoGathering bool
+	// BusyPercent is the utilization of a node that leads at which gathered leaders are spread again. 0: 60.
 	BusyPercent int
 }
 
@@ -35,7 +34,6 @@ func (c *Config) EnsureDefaults() {
 	c.Interval = cmp.Or(c.Interval, 10*time.Second)
 	c.Pause = cmp.Or(c.Pause, 250*time.Millisecond)
 	c.Calm = cmp.Or(c.Calm, 30*time.Second)
-	c.GatherRanges = cmp.Or(c.GatherRanges, 1)
 	c.BusyPercent = cmp.Or(c.BusyPercent, capacity.Busy)
 }
 
@@ -72,7 +70,10 @@ type Leaders struct {
 	// steppedAt is the time of the last step by load, and followUp its second move, or zero.
 	steppedAt time.Time
 	followUp  Move
-	copies    copies
+	// copies has the time at which copying first reported each range, and now is that of the current look.
+	copying func(rangeID uint64) bool
+	copies  map[uint64]time.Time
+	now     time.Time
 	gathering
 }
 
@@ -80,13 +81,13 @@ type Leaders struct {
 // move. It then keeps its leader, for ten minutes at most, because another would begin the copy again.
 func NewLeaders(cfg Config, copying func(rangeID uint64) bool) *Leaders {
 	cfg.EnsureDefaults()
-	return &Leaders{cfg: cfg, kept: make(map[uint64]uint64), copies: copies{copying: copying, since: map[uint64]time.Time{}}}
+	return &Leaders{cfg: cfg, kept: make(map[uint64]uint64), copying: copying, copies: map[uint64]time.Time{}}
 }
 
 // stays reports whether a range must keep its leader for now.
 func (l *Leaders) stays(rangeID uint64) bool {
 	_, kept := l.kept[rangeID]
-	return kept || l.copies.has(rangeID)
+	return kept || l.copyInProgress(rangeID)
 }
 
 // Observe takes how the nodes are that answer at a moment, by id, and who has replicas of a
@@ -94,7 +95,8 @@ func (l *Leaders) stays(rangeID uint64) bool {
 // still gives load away, since that load may be why it lags.
 func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad, replicas func(rangeID uint64) []*rangepb.Replica) (m Move, ok bool) {
 	l.looks++
-	l.copies.advance(now)
+	l.now = now
+	maps.DeleteFunc(l.copies, func(id uint64, _ time.Time) bool { return !l.copying(id) })
 	maps.DeleteFunc(l.kept, func(_, until uint64) bool { return until <= l.looks })
 	var nodes, lagging []uint64
 	for _, id := range slices.Sorted(maps.Keys(loads)) {

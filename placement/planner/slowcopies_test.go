@@ -243,7 +243,6 @@ func TestAStuckCopyDoesNotKeepItsLeaderForGood(t *testing.T) {
 func TestCopiesAreABurdenOnlyWhileALinkIsBusy(t *testing.T) {
 	for link, burdened := range map[uint32]bool{10: false, capacity.Busy: true} {
 		l := NewLeaders(Config{}, func(uint64) bool { return true })
-		l.copies.advance(time.Unix(0, 0))
 		loads := map[uint64]*placementpb.NodeLoad{
 			1: {Utilization: &placementpb.Utilization{Cpu: 80}, Leads: []*placementpb.LedRange{{RangeId: 1, WriteLoad: 100}}},
 			2: {Utilization: &placementpb.Utilization{Cpu: 4, Link: link}},

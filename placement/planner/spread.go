@@ -96,7 +96,7 @@ func (l *Leaders) burdens(led []share, loads map[uint64]*placementpb.NodeLoad, r
 			if _, leads := slices.BinarySearch(s.ranges, r.RangeId); !leads {
 				continue
 			}
-			b.copies += count(l.copies.has(r.RangeId))
+			b.copies += count(l.copyInProgress(r.RangeId))
 			if !(r.WriteLoad > 0) {
 				rest.ranges = append(rest.ranges, r.RangeId)
 				continue

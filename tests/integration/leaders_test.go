@@ -18,7 +18,7 @@ import (
 // all the time, and notice nothing of leaders that move.
 func TestLeadersEvenOut(t *testing.T) {
 	t.Parallel()
-	testLeaderPlacement(t, planner.Config{GatherRanges: 100}, []int{3, 3, 3}, []int{4, 5})
+	testLeaderPlacement(t, planner.Config{NoGathering: true}, []int{3, 3, 3}, []int{4, 5})
 }
 
 // TestLeadersGather is the same while the sequencer's node never counts as busy.
