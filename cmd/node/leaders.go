@@ -12,7 +12,7 @@ func newPulse(c *Core) *tasks.Pulse {
 	if c.cfg.Simulation != nil {
 		probe = c.cfg.Simulation.ProbeDisk
 	}
-	return tasks.NewPulse(tasks.PulseConfig{
+	return &tasks.Pulse{
 		Syncs: func() uint64 {
 			s := c.Store.Stats()
 			return s.Syncs - uint64(s.Syncing)
@@ -25,12 +25,12 @@ func newPulse(c *Core) *tasks.Pulse {
 		Probe: probe, Timeout: c.cfg.electionTimeout(),
 		Slack:  c.cfg.slack.left,
 		Logger: c.log,
-	})
+	}
 }
 
 // newBalancer returns what moves leaders to and from this node.
 func newBalancer(c *Core) *tasks.Balancer {
-	return tasks.NewBalancer(tasks.BalancerConfig{
+	return &tasks.Balancer{
 		NodeID: c.NodeID, Plan: c.cfg.Leaders, ElectionTimeout: c.cfg.electionTimeout(),
 		Survey: surveyOf(c.Frontend), Local: c.Ranges.Leaders,
 		Transfer:          c.Keyspace.Ranges.StartTransfer,
@@ -43,7 +43,7 @@ func newBalancer(c *Core) *tasks.Balancer {
 		},
 		FastOn: c.Meta.VoterNodes,
 		Unfit:  func() bool { return unfitToLead(c) }, Logger: c.log,
-	})
+	}
 }
 
 // unfitToLead reports whether the node's disk is stalled or low on space, or the node lacks file

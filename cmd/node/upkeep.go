@@ -33,12 +33,12 @@ type upkeep struct {
 func (c *Core) newUpkeep() *upkeep {
 	u := &upkeep{
 		Compactor: newCompactor(c), Materialiser: newMaterialiser(c), Leaders: newBalancer(c), pulse: newPulse(c), events: openEventLog(c), saver: newSaver(c),
-		expirer: tasks.NewRevoker(tasks.RevokerConfig{
+		expirer: &tasks.Revoker{
 			Logger: c.log, ManyKeys: router.ErrManyKeys, Busy: router.ErrTooManyRequests,
 			Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
 				return c.Router.StartExpired(leases, exec, done)
 			},
-		}),
+		},
 	}
 	u.backupHold = export.NewHold(export.HoldConfig{
 		Progress: &c.BackupProgress, Policy: c.backupPolicy, Release: u.Compactor.Request, Tick: c.cfg.Tick, Logger: c.log,

@@ -11,18 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 )
 
-// RevokerConfig is what a Revoker needs.
-type RevokerConfig struct {
-	// Revoke starts to revoke expired leases in one transaction. It gives exec the parts that may
-	// take long.
-	Revoke func(leases []int64, exec func(func()), done func(error)) (cancel func())
-	// ManyKeys is Revoke's error for leases that have too many keys for one transaction.
-	ManyKeys error
-	// Busy is Revoke's error while it has no room to wait, as during an election.
-	Busy   error
-	Logger *zap.Logger
-}
-
 // largeAtOnce is how many leases of a batch with many keys are revoked at a time. A large lease
 // latches all from its first key to its last, so other writes there queue behind each such revoke.
 const largeAtOnce = 8
@@ -35,9 +23,16 @@ const (
 
 // Revoker revokes leases in the batches in which the sequencer names them, and one by one if a
 // batch fails. The sequencer limits the batches in flight, and repeats those that take long or
-// fail. Safe for concurrent use.
+// fail. It ignores leases until Start. Safe for concurrent use.
 type Revoker struct {
-	cfg RevokerConfig
+	// Revoke starts to revoke expired leases in one transaction. It gives exec the parts that may
+	// take long.
+	Revoke func(leases []int64, exec func(func()), done func(error)) (cancel func())
+	// ManyKeys is Revoke's error for leases that have too many keys for one transaction.
+	ManyKeys error
+	// Busy is Revoke's error while it has no room to wait, as during an election.
+	Busy   error
+	Logger *zap.Logger
 
 	mu    sync.Mutex
 	group *background.Group
@@ -45,14 +40,11 @@ type Revoker struct {
 	revoking map[int64]bool
 }
 
-// NewRevoker returns a Revoker that ignores leases until Start.
-func NewRevoker(cfg RevokerConfig) *Revoker { return &Revoker{cfg: cfg, revoking: map[int64]bool{}} }
-
 // Start lets revokes run in a group. They are cancelled when it stops.
 func (r *Revoker) Start(g *background.Group) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.group = g
+	r.group, r.revoking = g, map[int64]bool{}
 }
 
 // Expired starts to revoke the leases that are not being revoked already. It does not block.
@@ -79,8 +71,8 @@ func (r *Revoker) revoke(t *background.Task, batch []int64) {
 	switch {
 	case err == nil || t.Stopped():
 	case len(batch) == 1:
-		r.cfg.Logger.Debug("an expired lease is not revoked", zap.Int64s("lease", batch), zap.Error(err))
-	case errors.Is(err, r.cfg.ManyKeys):
+		r.Logger.Debug("an expired lease is not revoked", zap.Int64s("lease", batch), zap.Error(err))
+	case errors.Is(err, r.ManyKeys):
 		r.revokeEach(t.Group(), batch, largeAtOnce)
 		return
 	default: // The batch took too long, or one lease has keys in a corrupt range.
@@ -98,9 +90,9 @@ func (r *Revoker) revoke(t *background.Task, batch []int64) {
 func (r *Revoker) attempt(t *background.Task, batch []int64) error {
 	for retries := 0; ; retries++ {
 		err := background.AwaitErr(t, background.Forever, func(done func(error)) func() {
-			return r.cfg.Revoke(batch, t.Group().Exec, done)
+			return r.Revoke(batch, t.Group().Exec, done)
 		})
-		busy := err != nil && errors.Is(err, r.cfg.Busy)
+		busy := err != nil && errors.Is(err, r.Busy)
 		if !busy || len(batch) > 1 || retries == busyRetries || !t.Sleep(busyPause) {
 			return err
 		}

@@ -26,12 +26,12 @@ func TestLeasesAreRevokedTogetherOrApartAndNeverTwiceAtOnce(t *testing.T) {
 			calls = append(calls, call)
 		}
 		var pending sync.Map
-		r := NewRevoker(RevokerConfig{Logger: zap.NewNop(), Revoke: func(leases []int64, _ func(func()), done func(error)) func() {
+		r := &Revoker{Logger: zap.NewNop(), Revoke: func(leases []int64, _ func(func()), done func(error)) func() {
 			name := fmt.Sprint(leases)
 			record("revoke " + name)
 			pending.Store(name, done)
 			return func() { record("cancel " + name) }
-		}})
+		}}
 		finish := func(name string, err error) {
 			done, _ := pending.Load(name)
 			done.(func(error))(err)
@@ -71,14 +71,14 @@ func TestALeaseThatFindsNoRoomIsTriedAgainAFewTimes(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			busy := errors.New("busy")
 			var calls atomic.Int32
-			r := NewRevoker(RevokerConfig{Logger: zap.NewNop(), Busy: busy, Revoke: func(_ []int64, _ func(func()), done func(error)) func() {
+			r := &Revoker{Logger: zap.NewNop(), Busy: busy, Revoke: func(_ []int64, _ func(func()), done func(error)) func() {
 				if calls.Add(1) <= rejections {
 					done(busy)
 				} else {
 					done(nil)
 				}
 				return func() {}
-			}})
+			}}
 			g := background.NewGroup(background.System{})
 			defer g.Stop()
 			r.Start(g)

@@ -21,8 +21,8 @@ type LocalLeaders interface {
 	Leaving() bool
 }
 
-// BalancerConfig is what a Balancer needs of its node.
-type BalancerConfig struct {
+// Balancer moves leaders on behalf of one node, once it is started. It is safe for concurrent use.
+type Balancer struct {
 	NodeID          uint64
 	Plan            planner.Config
 	ElectionTimeout time.Duration
@@ -44,25 +44,16 @@ type BalancerConfig struct {
 	// others can serve or keep them waiting.
 	Unfit  func() bool
 	Logger *zap.Logger
-}
 
-// Balancer moves leaders on behalf of one node. It is safe for concurrent use.
-type Balancer struct {
-	cfg BalancerConfig
 	// takers holds the last survey while this node is unfit to lead. It is nil until the nodes
 	// have been asked, which takes about a second.
 	takers atomic.Pointer[Loads]
 	moves  atomic.Int64
 }
 
-// NewBalancer returns a Balancer that does nothing before Start.
-func NewBalancer(cfg BalancerConfig) *Balancer {
-	cfg.Plan.EnsureDefaults()
-	return &Balancer{cfg: cfg}
-}
-
 // Start starts the tasks that follow the plan and that give leaders away.
 func (b *Balancer) Start(g *background.Group) {
+	b.Plan.EnsureDefaults()
 	g.Go(b.followPlan)
 	g.Go(b.shed)
 }

@@ -11,14 +11,14 @@ import (
 // returns true when no other node takes more, and false if the task stops before.
 func (b *Balancer) Leave(t *background.Task) bool {
 	err := background.AwaitErr(t, background.Forever, func(done func(error)) func() {
-		b.cfg.TransferSequencer(done)
+		b.TransferSequencer(done)
 		return nil
 	})
 	if err != nil && !t.Stopped() {
-		b.cfg.Logger.Warn("stopping without transferring the sequencer", zap.Error(err))
+		b.Logger.Warn("stopping without transferring the sequencer", zap.Error(err))
 	}
-	if kept := b.cfg.Local.Leave(t); kept > 0 && !t.Stopped() {
-		b.cfg.Logger.Warn("stopping without transferring leadership of some ranges", zap.Int("ranges", kept))
+	if kept := b.Local.Leave(t); kept > 0 && !t.Stopped() {
+		b.Logger.Warn("stopping without transferring leadership of some ranges", zap.Int("ranges", kept))
 	}
 	return !t.Stopped()
 }

@@ -16,21 +16,20 @@ const busyLooks = 5
 
 // followPlan makes the planner's moves one at a time, while this node has the sequencer.
 func (b *Balancer) followPlan(t *background.Task) {
-	cfg := &b.cfg
 	var plan *planner.Leaders
 	// The plan's time is the sum of the pauses, so a slow survey does not count as calm.
 	now := time.Unix(0, 0)
-	for pause := cfg.Plan.Interval; t.Sleep(t.OnGrid(pause)); {
-		now, pause = now.Add(pause), cfg.Plan.Interval
-		if cfg.Sequencer() != cfg.NodeID || cfg.Local.Leaving() {
+	for pause := b.Plan.Interval; t.Sleep(t.OnGrid(pause)); {
+		now, pause = now.Add(pause), b.Plan.Interval
+		if b.Sequencer() != b.NodeID || b.Local.Leaving() {
 			plan = nil
 			continue
 		}
 		if plan == nil {
-			plan = planner.NewLeaders(cfg.Plan, cfg.Copying)
+			plan = planner.NewLeaders(b.Plan, b.Copying)
 		}
-		plan.GatherOnlyFast(cfg.FastOn())
-		loads, ok := cfg.Survey.await(t)
+		plan.GatherOnlyFast(b.FastOn())
+		loads, ok := b.Survey.await(t)
 		if !ok {
 			return
 		}
@@ -39,11 +38,11 @@ func (b *Balancer) followPlan(t *background.Task) {
 			n.Leaving = n.Leaving || n.CatchingUp
 		}
 		percent := b.busiest(loads)
-		plan.ObserveSequencer(now, cfg.NodeID, percent)
-		if percent >= cfg.Plan.BusyPercent {
+		plan.ObserveSequencer(now, b.NodeID, percent)
+		if percent >= b.Plan.BusyPercent {
 			pause /= busyLooks
 		}
-		m, ok := plan.Observe(now, loads, cfg.Voters)
+		m, ok := plan.Observe(now, loads, b.Voters)
 		if !ok {
 			continue
 		}
@@ -54,14 +53,14 @@ func (b *Balancer) followPlan(t *background.Task) {
 		if err != nil {
 			plan.Kept(m)
 		}
-		pause = cfg.Plan.Pause
+		pause = b.Plan.Pause
 	}
 }
 
 // busiest returns the highest utilization among this node and those that lead.
 func (b *Balancer) busiest(loads Loads) (percent int) {
 	for id, n := range loads {
-		if len(n.Leads) > 0 || id == b.cfg.NodeID {
+		if len(n.Leads) > 0 || id == b.NodeID {
 			percent = max(percent, capacity.LeaderPeakOf(n.Utilization).Percent)
 		}
 	}
@@ -70,10 +69,10 @@ func (b *Balancer) busiest(loads Loads) (percent int) {
 
 // move carries out a move, or gives it up when it takes too long.
 func (b *Balancer) move(t *background.Task, m planner.Move) error {
-	err := background.AwaitErr(t, surveyTimeout+2*b.cfg.ElectionTimeout, func(done func(error)) func() {
-		return b.cfg.Transfer(m.RangeID, m.To, done)
+	err := background.AwaitErr(t, surveyTimeout+2*b.ElectionTimeout, func(done func(error)) func() {
+		return b.Transfer(m.RangeID, m.To, done)
 	})
-	b.cfg.Logger.Debug("moving a range leader",
+	b.Logger.Debug("moving a range leader",
 		zap.Uint64("range", m.RangeID), zap.Stringer("from", placementpb.NodeID(m.From)), zap.Stringer("to", placementpb.NodeID(m.To)), zap.Error(err))
 	if err == nil {
 		b.moves.Add(1)

@@ -18,13 +18,13 @@ func TestPulseProbesAnIdleDisk(t *testing.T) {
 		var syncs, probes, writes atomic.Uint64
 		var slack atomic.Int64
 		var answer background.Signal
-		p := NewPulse(PulseConfig{
+		p := &Pulse{
 			Syncs:    syncs.Load,
 			Activity: func() uint64 { return writes.Add(1) },
 			Probe:    func(t *background.Task) { probes.Add(1); t.Wait(&answer, background.Forever) },
 			Timeout:  time.Second, Slack: func() time.Duration { return time.Duration(slack.Load()) },
 			Logger: zap.NewNop(),
-		})
+		}
 		g := background.NewGroup(background.System{})
 		defer g.Stop()
 		p.Start(g)
@@ -53,7 +53,7 @@ func TestPulseProbesOnlyAfterAWrite(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var activity, probes atomic.Uint64
 		var hangs atomic.Bool
-		p := NewPulse(PulseConfig{
+		p := &Pulse{
 			Syncs: func() uint64 { return 0 }, Activity: activity.Load,
 			Probe: func(t *background.Task) {
 				probes.Add(1)
@@ -62,7 +62,7 @@ func TestPulseProbesOnlyAfterAWrite(t *testing.T) {
 				}
 			},
 			Timeout: time.Second, Slack: func() time.Duration { return 0 }, Logger: zap.NewNop(),
-		})
+		}
 		g := background.NewGroup(background.System{})
 		defer g.Stop()
 		p.Start(g)

@@ -17,11 +17,11 @@ const (
 // shed gives the leaders away while this node is unfit to lead.
 func (b *Balancer) shed(t *background.Task) {
 	for round := uint64(1); t.Sleep(t.OnGrid(fitnessInterval)); round++ {
-		if !b.cfg.Unfit() {
+		if !b.Unfit() {
 			b.takers.Store(nil)
 			continue
 		}
-		if loads, ok := b.cfg.Survey.await(t); ok {
+		if loads, ok := b.Survey.await(t); ok {
 			b.takers.Store(&loads)
 			b.giveAway(loads, round)
 		}
@@ -30,13 +30,13 @@ func (b *Balancer) shed(t *background.Task) {
 
 func (b *Balancer) giveAway(loads Loads, round uint64) {
 	given := 0
-	for _, r := range loads[b.cfg.NodeID].Leads {
-		to := takerOf(b.cfg.Voters(r.RangeId), loads, r.RangeId+round)
+	for _, r := range loads[b.NodeID].Leads {
+		to := takerOf(b.Voters(r.RangeId), loads, r.RangeId+round)
 		if to == 0 {
 			continue
 		}
 		// If it fails, the next round finds the range again.
-		b.cfg.Local.Transfer(r.RangeId, to, func(error) {})
+		b.Local.Transfer(r.RangeId, to, func(error) {})
 		if given++; given == shedAtOnce {
 			return
 		}
@@ -45,7 +45,7 @@ func (b *Balancer) giveAway(loads Loads, round uint64) {
 
 // HasTaker reports whether another voter can lead a range in place of this node, or may be able to.
 func (b *Balancer) HasTaker(rangeID uint64) bool {
-	voters, loads := b.cfg.Voters(rangeID), b.takers.Load()
+	voters, loads := b.Voters(rangeID), b.takers.Load()
 	return len(voters) > 1 && (loads == nil || takerOf(voters, *loads, 0) != 0)
 }
 
