@@ -25,9 +25,5 @@ func machineOf(c *Config) capacity.Machine {
 }
 
 func logDefaults(log *zap.Logger, m capacity.Machine) {
-	fields := []zap.Field{zap.Int("cores", m.Cores)}
-	for _, l := range m.Limits() {
-		fields = append(fields, zap.Int64(l.Name, l.Value))
-	}
-	log.Info("derived default limits from the machine", fields...)
+	log.Info("derived default limits from the machine", append([]zap.Field{zap.Int("cores", m.Cores)}, m.Limits()...)...)
 }

@@ -1,6 +1,10 @@
 package capacity
 
-import "math"
+import (
+	"math"
+
+	"go.uber.org/zap"
+)
 
 // This file derives default limits from the cores, memory and file descriptors of a server.
 // It measures nothing, and its callers let a flag win over a default. The limits on Go's heap are
@@ -91,22 +95,16 @@ func (m Machine) RaftLogBytes() int64 {
 // ScrubPercent is the most of one core that the scrub of a large store gets.
 func (m Machine) ScrubPercent() int { return min(10*max(m.Cores, smallCores), 80) }
 
-// MachineLimit is a default, with its name in the log.
-type MachineLimit struct {
-	Name  string
-	Value int64
-}
-
-// Limits lists the defaults.
-func (m Machine) Limits() []MachineLimit {
-	return []MachineLimit{
-		{"engine-cache-bytes", m.CacheBytes()},
-		{"engine-memtable-bytes", m.MemTableBytes()},
-		{"lsm-compactions", int64(m.LSMCompactions())},
-		{"open-files", int64(m.OpenFiles())},
-		{"prefetchers", int64(m.Prefetchers())},
-		{"raft-log-bytes", m.RaftLogBytes()},
-		{"scrub-percent", int64(m.ScrubPercent())},
-		{"history-readers", int64(m.HistoryReaders())},
+// Limits lists the defaults, for the log.
+func (m Machine) Limits() []zap.Field {
+	return []zap.Field{
+		zap.Int64("engine-cache-bytes", m.CacheBytes()),
+		zap.Int64("engine-memtable-bytes", m.MemTableBytes()),
+		zap.Int("lsm-compactions", m.LSMCompactions()),
+		zap.Int("open-files", m.OpenFiles()),
+		zap.Int("prefetchers", m.Prefetchers()),
+		zap.Int64("raft-log-bytes", m.RaftLogBytes()),
+		zap.Int("scrub-percent", m.ScrubPercent()),
+		zap.Int("history-readers", m.HistoryReaders()),
 	}
 }

@@ -33,8 +33,8 @@ func TestLimitsFollowTheMachine(t *testing.T) {
 			t.Fatalf("%d limits, and %d in the table", len(m.Limits()), len(want))
 		}
 		for _, l := range m.Limits() {
-			if l.Value != want[l.Name][i] {
-				t.Errorf("%+v: %s is %d, want %d", m, l.Name, l.Value, want[l.Name][i])
+			if l.Integer != want[l.Key][i] {
+				t.Errorf("%+v: %s is %d, want %d", m, l.Key, l.Integer, want[l.Key][i])
 			}
 		}
 	}

@@ -36,9 +36,6 @@ type MonitorSources struct {
 // MonitorTotals are the times for which each resource has been saturated.
 type MonitorTotals struct{ CPU, Disk, Link time.Duration }
 
-// shares are the same for one tick, from 0 to 1.
-type shares struct{ cpu, disk, link float64 }
-
 // Monitor is the measure of one node's load. The zero value finds no load until it is started. It
 // is safe for concurrent use.
 type Monitor struct {
@@ -50,7 +47,7 @@ type Monitor struct {
 	now  func() time.Time
 	disk disk
 	// shares are those of the last tick. totals has them up to counted.
-	shares  shares
+	shares  Shares
 	totals  MonitorTotals
 	counted time.Time
 }
@@ -63,7 +60,7 @@ func (m *Monitor) Start(g *background.Group, from MonitorSources) {
 		for m.cpu.probe(t, interval, from) {
 			if elapsed := t.Now().Sub(began); elapsed >= tickLength {
 				began, interval = t.Now(), probeInterval
-				if m.tick(elapsed, from).cpu < quietShare {
+				if m.tick(elapsed, from).CPU < quietShare {
 					interval = t.OnGrid(tickLength * 11 / 10)
 				}
 				from.Ticked(elapsed, m.LinkFull())
@@ -80,15 +77,15 @@ func (m *Monitor) begin(now func() time.Time, from MonitorSources) {
 }
 
 // tick turns the samples since the last one into shares.
-func (m *Monitor) tick(elapsed time.Duration, from MonitorSources) shares {
+func (m *Monitor) tick(elapsed time.Duration, from MonitorSources) Shares {
 	written, behind := from.Disk()
 	reachable := from.Peers()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.countLocked()
-	m.shares.disk = m.disk.tick(elapsed, written, behind)
-	m.shares.link = m.link.tick(elapsed, reachable)
-	m.shares.cpu = m.cpu.tick(elapsed, m.LinkFull())
+	m.shares.Disk = m.disk.tick(elapsed, written, behind)
+	m.shares.Link = m.link.tick(elapsed, reachable)
+	m.shares.CPU = m.cpu.tick(elapsed, m.LinkFull())
 	return m.shares
 }
 
@@ -97,9 +94,9 @@ func (m *Monitor) countLocked() {
 	now := m.now()
 	elapsed := float64(now.Sub(m.counted))
 	m.counted = now
-	m.totals.CPU += time.Duration(m.shares.cpu * elapsed)
-	m.totals.Disk += time.Duration(m.shares.disk * elapsed)
-	m.totals.Link += time.Duration(m.shares.link * elapsed)
+	m.totals.CPU += time.Duration(m.shares.CPU * elapsed)
+	m.totals.Disk += time.Duration(m.shares.Disk * elapsed)
+	m.totals.Link += time.Duration(m.shares.Link * elapsed)
 }
 
 // Totals returns sums that grow like the time while their resource is saturated.
