@@ -11,7 +11,7 @@
 //
 // waits*.go is the same seam for code that has a request's context and no task, and turn.go has the lock that
 // either may hold while it waits. beat.go aligns periodic work, pacing.go slices long work, doubling.go and
-// patience*.go compute back-offs, and stages*.go records where a request's time goes.
+// patience*.go compute back-offs, and stages*.go records where a request's time goes. heap.go orders what waits.
 //
 // The package must never know what a task does or waits for.
 package background

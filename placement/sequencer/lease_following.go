@@ -1,14 +1,16 @@
 package sequencer
 
+import "github.com/hawser-kv/hawser/placement/meta"
+
 // Adopt adds a lease of another cluster, or changes its TTL. The TTL is taken as it is, and starts
 // now, also if the lease has expired.
 func (t *LeaseTable) Adopt(id, ttl int64) {
-	l := &Lease{id: id, ttl: ttl, index: -1}
+	var pairs []meta.LeasePair
 	if old := t.all[id]; old != nil {
-		l.pairs = old.pairs
+		pairs = old.pairs
 		t.Remove(old)
 	}
-	t.insert(l, seconds(ttl))
+	t.insert(id, ttl, pairs)
 }
 
 // Reset gives every lease its whole TTL, and forgets what was noted. That includes those that have
@@ -27,12 +29,12 @@ func (t *LeaseTable) Restart() {
 
 // reset works in place, because writes pause for it at a promotion.
 func (t *LeaseTable) reset() {
-	t.timers.heap, t.expiring, t.notes = t.timers.heap[:0], newExpiring(), nil
+	t.timers, t.expiring, t.notes = t.timers[:0], newExpiring(), nil
 	clear(t.slow)
 	// In any order: the heap is ordered afterwards.
 	for _, l := range t.all {
-		l.state, l.noted, l.index = alive, false, int32(len(t.timers.heap))
+		l.state, l.noted = alive, false
 		l.deadline = t.now + seconds(l.ttl) + t.cfg.ExtensionMillis + t.late()
-		t.timers.heap = append(t.timers.heap, l)
+		t.timers.Push(l)
 	}
 }

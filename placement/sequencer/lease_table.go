@@ -5,6 +5,7 @@ import (
 	"container/heap"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/meta"
 )
 
@@ -84,7 +85,7 @@ type LeaseTable struct {
 	now    int64 // milliseconds
 	all    map[int64]*Lease
 	// timers has each lease that has not expired, by when it is to be looked at.
-	timers   timers
+	timers   background.Heap[*Lease]
 	expiring expiring
 	// notes wait to be written.
 	notes []*Lease
@@ -142,11 +143,7 @@ func (t *LeaseTable) Len() int { return len(t.all) }
 func (t *LeaseTable) Get(id int64) *Lease { return t.all[id] }
 
 // Grant adds a lease whose id is new. A TTL that is too small is raised.
-func (t *LeaseTable) Grant(id, ttl int64) *Lease {
-	l := &Lease{id: id, ttl: max(ttl, t.cfg.MinTTL), index: -1}
-	t.insert(l, seconds(l.ttl))
-	return l
-}
+func (t *LeaseTable) Grant(id, ttl int64) *Lease { return t.insert(id, max(ttl, t.cfg.MinTTL), nil) }
 
 // Reserve makes room for leases to come.
 func (t *LeaseTable) Reserve(leases int) { t.all = make(map[int64]*Lease, leases) }
@@ -155,10 +152,10 @@ func (t *LeaseTable) Reserve(leases int) { t.all = make(map[int64]*Lease, leases
 // left of it when that was noted. Restored must follow, when all are added, in any
 // order.
 func (t *LeaseTable) Restore(id, ttl, remaining int64, pairs []meta.LeasePair) {
-	l := &Lease{id: id, ttl: ttl, pairs: pairs, noted: remaining != 0, index: int32(len(t.timers.heap))}
+	l := &Lease{id: id, ttl: ttl, pairs: pairs, noted: remaining != 0}
 	l.deadline = t.now + seconds(cmp.Or(remaining, ttl)) + t.cfg.ExtensionMillis + t.late()
 	t.all[id] = l
-	t.timers.heap = append(t.timers.heap, l)
+	t.timers.Push(l)
 }
 
 // Restored ends what Restore began. If many leases would expire together, because nobody
@@ -171,7 +168,7 @@ func (t *LeaseTable) Restored() {
 }
 
 func (t *LeaseTable) setTimers() {
-	for _, l := range t.timers.heap {
+	for _, l := range t.timers {
 		l.timer = t.lookAt(l)
 	}
 	heap.Init(&t.timers)
@@ -192,13 +189,15 @@ func (t *LeaseTable) spread() {
 	}
 }
 
-func (t *LeaseTable) insert(l *Lease, lives int64) {
-	if t.all[l.id] != nil {
+// insert adds a lease whose id is new, and whose TTL starts now.
+func (t *LeaseTable) insert(id, ttl int64, pairs []meta.LeasePair) *Lease {
+	if t.all[id] != nil {
 		panic("lease: granted twice")
 	}
-	t.all[l.id] = l
-	l.deadline = t.now + lives + t.late()
+	l := &Lease{id: id, ttl: ttl, pairs: pairs, deadline: t.now + seconds(ttl) + t.late(), index: -1}
+	t.all[id] = l
 	t.schedule(l)
+	return l
 }
 
 // ordered is a lease in the order of expiry.
@@ -251,7 +250,7 @@ func (t *LeaseTable) late() int64 { return max(t.cfg.LateTicks, 0) * t.cfg.TickM
 func (t *LeaseTable) Remove(l *Lease) {
 	delete(t.all, l.id)
 	delete(t.slow, l.id)
-	t.timers.remove(l)
+	t.stopTimer(l)
 	if l.state == expired {
 		t.expiring.remove(l, t.now+t.cfg.RetryMillis)
 	}
@@ -274,20 +273,19 @@ func (t *LeaseTable) Tick(writes int64) (due leasesDue) {
 	if t.now += t.cfg.TickMillis; t.now > t.listing.until {
 		t.listing.order = nil
 	}
-	for l := t.timers.first(); l != nil && l.timer <= t.now; l = t.timers.first() {
-		switch {
+	for len(t.timers) > 0 && t.timers[0].timer <= t.now {
+		switch l := t.timers[0]; {
 		case l.deadline <= t.now && t.spared(l.id):
 			l.deadline = t.now + seconds(l.ttl)
 			t.schedule(l)
 		case l.deadline <= t.now:
-			t.timers.remove(l)
+			t.stopTimer(l)
 			l.state = expired
 			t.expiring.add(l)
 		case t.noteDue(l):
 			l.noted = true
 			t.notes = append(t.notes, l)
-			l.timer = min(l.deadline, t.now+t.cfg.NoteMillis)
-			t.timers.moved(l)
+			t.setTimer(l, min(l.deadline, t.now+t.cfg.NoteMillis))
 		default: // it was renewed
 			t.schedule(l)
 		}
@@ -328,10 +326,7 @@ func (t *LeaseTable) noteDue(l *Lease) bool {
 
 // schedule sets when a lease is looked at: when it expires, or when it lives long, when
 // what is left of it is to be noted.
-func (t *LeaseTable) schedule(l *Lease) {
-	l.timer = t.lookAt(l)
-	t.timers.moved(l)
-}
+func (t *LeaseTable) schedule(l *Lease) { t.setTimer(l, t.lookAt(l)) }
 
 func (t *LeaseTable) lookAt(l *Lease) int64 {
 	if ttl, after := seconds(l.ttl), t.cfg.NoteMillis; ttl > after {

@@ -1,6 +1,10 @@
 package admission
 
-import "container/heap"
+import (
+	"container/heap"
+
+	"github.com/hawser-kv/hawser/internal/background"
+)
 
 // Flow is a node in a tree of queues, whose children share it by self-clocked fair queueing. The caller
 // keeps the waiting items in Value, and a flow in the tree only while it has some. The zero value is an
@@ -17,7 +21,7 @@ type Flow[K comparable, T any] struct {
 	start, finish int64
 	sequence      uint64
 
-	children flows[K, T]
+	children background.Heap[*Flow[K, T]]
 	byKey    map[K]*Flow[K, T]
 	// now is the children's virtual time, and sequences the last of theirs.
 	now       int64
@@ -77,39 +81,20 @@ func (f *Flow[K, T]) First() *Flow[K, T] { return f.children[0] }
 // FirstOf returns the first in turn of the children that are eligible, or nil.
 func (f *Flow[K, T]) FirstOf(eligible func(K, *T) bool) (first *Flow[K, T]) {
 	for _, child := range f.children {
-		if (first == nil || child.before(first)) && eligible(child.Key, &child.Value) {
+		if (first == nil || child.Before(first)) && eligible(child.Key, &child.Value) {
 			first = child
 		}
 	}
 	return first
 }
 
-func (f *Flow[K, T]) before(other *Flow[K, T]) bool {
+// Before reports whether the flow is served before a sibling.
+func (f *Flow[K, T]) Before(other *Flow[K, T]) bool {
 	if f.finish != other.finish {
 		return f.finish < other.finish
 	}
 	return f.sequence < other.sequence
 }
 
-// flows is a heap.
-type flows[K comparable, T any] []*Flow[K, T]
-
-func (h flows[K, T]) Len() int           { return len(h) }
-func (h flows[K, T]) Less(i, j int) bool { return h[i].before(h[j]) }
-
-func (h flows[K, T]) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].index, h[j].index = i, j
-}
-
-func (h *flows[K, T]) Push(x any) {
-	f := x.(*Flow[K, T])
-	f.index, *h = len(*h), append(*h, f)
-}
-
-func (h *flows[K, T]) Pop() any {
-	last := len(*h) - 1
-	f := (*h)[last]
-	(*h)[last], *h = nil, (*h)[:last]
-	return f
-}
+// Placed is for the heap of its parent's children.
+func (f *Flow[K, T]) Placed(index int) { f.index = index }

@@ -5,6 +5,7 @@ import (
 	"container/heap"
 	"math"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -23,7 +24,7 @@ type group struct {
 	floor, oldest int64
 	// tail has those that are complete, in order, and waiting the others. holding: the group is in Hub.holding.
 	tail    []*event
-	waiting eventHeap
+	waiting background.Heap[*event]
 	holding bool
 	// The group waits in blocked, at blockedAt, until what that is of has reached the
 	// revision threshold; blocked is nil if it waits for nothing.
@@ -208,12 +209,12 @@ func (g *group) unblock() {
 }
 
 // blockedGroups are groups that wait for the same, a heap by their thresholds.
-type blockedGroups []*group
+type blockedGroups struct{ background.Heap[*group] }
 
 // release calls fn for every group that waits for no more than revision.
 func (b *blockedGroups) release(revision int64, fn func(*group)) {
-	for len(*b) > 0 && (*b)[0].threshold <= revision {
-		g := (*b)[0]
+	for b.Len() > 0 && b.Heap[0].threshold <= revision {
+		g := b.Heap[0]
 		g.unblock()
 		fn(g)
 	}
@@ -221,51 +222,19 @@ func (b *blockedGroups) release(revision int64, fn func(*group)) {
 
 func (b *blockedGroups) releaseAll(fn func(*group)) { b.release(math.MaxInt64, fn) }
 
-// Len, Less, Swap, Push and Pop make it a heap.
-func (b blockedGroups) Len() int           { return len(b) }
-func (b blockedGroups) Less(i, j int) bool { return b[i].threshold < b[j].threshold }
-func (b blockedGroups) Swap(i, j int) {
-	b[i], b[j] = b[j], b[i]
-	b[i].blockedAt, b[j].blockedAt = i, j
-}
+// Before orders blockedGroups.
+func (g *group) Before(other *group) bool { return g.threshold < other.threshold }
 
-// Push is for the heap.
-func (b *blockedGroups) Push(x any) {
-	g := x.(*group)
-	g.blockedAt = len(*b)
-	*b = append(*b, g)
-}
-
-// Pop is for the heap.
-func (b *blockedGroups) Pop() any {
-	end := len(*b) - 1
-	g := (*b)[end]
-	(*b)[end] = nil
-	*b = (*b)[:end]
-	return g
-}
+// Placed notes the group's index in its blockedGroups.
+func (g *group) Placed(index int) { g.blockedAt = index }
 
 // compareEvents orders events by revision, and by their place in it.
 func compareEvents(a, b *event) int {
 	return cmp.Or(cmp.Compare(a.revision, b.revision), cmp.Compare(a.sub, b.sub))
 }
 
-// eventHeap has the events in that order.
-type eventHeap []*event
+// Before puts the events that wait in a group in that order.
+func (e *event) Before(other *event) bool { return compareEvents(e, other) < 0 }
 
-// Len, Less, Swap, Push and Pop make it a heap.
-func (e eventHeap) Len() int           { return len(e) }
-func (e eventHeap) Less(i, j int) bool { return compareEvents(e[i], e[j]) < 0 }
-func (e eventHeap) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
-
-// Push is for the heap.
-func (e *eventHeap) Push(x any) { *e = append(*e, x.(*event)) }
-
-// Pop is for the heap.
-func (e *eventHeap) Pop() any {
-	end := len(*e) - 1
-	last := (*e)[end]
-	(*e)[end] = nil
-	*e = (*e)[:end]
-	return last
-}
+// Placed does nothing, because an event may wait in many groups.
+func (*event) Placed(int) {}

@@ -92,17 +92,8 @@ func (s *readState) expire(before int64) {
 	}
 }
 
-// awaiters is a heap, the lowest revision first.
-type awaiters []awaiter
+// Before puts the lowest revision first in the heap of waiters.
+func (w awaiter) Before(other awaiter) bool { return w.revision < other.revision }
 
-func (a awaiters) Len() int           { return len(a) }
-func (a awaiters) Less(i, j int) bool { return a[i].revision < a[j].revision }
-func (a awaiters) Swap(i, j int)      { a[i], a[j] = a[j], a[i] }
-func (a *awaiters) Push(x any)        { *a = append(*a, x.(awaiter)) }
-func (a *awaiters) Pop() any {
-	last := len(*a) - 1
-	w := (*a)[last]
-	(*a)[last] = awaiter{}
-	*a = (*a)[:last]
-	return w
-}
+// Placed does nothing, because only the first waiter is ever taken out.
+func (awaiter) Placed(int) {}

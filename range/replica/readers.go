@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -79,7 +80,7 @@ type readState struct {
 	awaiting atomic.Int64
 	mu       struct {
 		sync.Mutex
-		waiters awaiters
+		waiters background.Heap[awaiter]
 		// early wait for a descriptor of their epoch; their revision is resolved.
 		early []awaiter
 		// dropped: it is not of Readers any more, and nobody may wait at it.
