@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -53,10 +52,8 @@ func callJoins[Response any](ctx context.Context, j joinNetwork, urls []string, 
 ) (Response, error) {
 	return callAt(ctx, j.caller, urls, dials, func(ctx context.Context, conn grpc.ClientConnInterface) (resp Response, err error) {
 		switch resp, err = request(ctx, conn); {
-		case status.Code(err) == codes.Unimplemented && servesClients(ctx, conn):
-			err = errors.New("it is a client URL; --join takes peer URLs, usually with port 2380")
 		case status.Code(err) == codes.Unimplemented:
-			err = membership.ErrOldRelease
+			err = errors.New("it is a client URL, or a release before 0.4.0; --join takes peer URLs, usually with port 2380")
 		case status.Code(err) == codes.DeadlineExceeded:
 			err = context.DeadlineExceeded
 		case err != nil:
@@ -109,10 +106,4 @@ func (l *lobby) serveCandidate(c *membership.Candidate) (stop func()) {
 		server.Stop()
 		network.Stop()
 	}
-}
-
-// servesClients tells a client port from the peer port of an earlier release.
-func servesClients(ctx context.Context, conn grpc.ClientConnInterface) bool {
-	_, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
-	return err == nil
 }

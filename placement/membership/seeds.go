@@ -25,10 +25,6 @@ type JoinNetwork interface {
 	Join(t *background.Task, urls []string, r *placementpb.JoinRequest) (*placementpb.JoinResponse, error)
 }
 
-// ErrOldRelease is the JoinNetwork's error for a node that does not know these requests.
-var ErrOldRelease = errors.New("it runs a release without --join; upgrade all members and run `hawser upgrade finish`, " +
-	"or add this node with `etcdctl member add`")
-
 var errOtherToken = errors.New("it has another --initial-cluster-token")
 
 // JoinNode is what a candidate and a member both need.

@@ -135,9 +135,6 @@ func TestWhatPreventsFounding(t *testing.T) {
 			h.member(1, agreed(8, seeds...))
 			h.member(2, agreed(9, seeds...))
 		}, "two clusters"},
-		"old release": {func(h hosts, _ *Candidate) {
-			h[seeds[2]] = func(*placementpb.JoinProbe) (*placementpb.JoinStatus, error) { return nil, ErrOldRelease }
-		}, "fails: --join"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

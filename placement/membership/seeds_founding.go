@@ -185,11 +185,9 @@ func sameNodes(a, b []*placementpb.FoundingMember) bool {
 func (c *Candidate) founders(r round) ([]*placementpb.FoundingMember, error) {
 	founders := []*placementpb.FoundingMember{c.cfg.Self}
 	var problems []string
-	oldRelease := false
 	for _, a := range r.answers {
 		if err := c.checkFounder(a); err != nil {
 			problems = append(problems, fmt.Sprintf("%s: %v", a.seed, err))
-			oldRelease = oldRelease || errors.Is(err, ErrOldRelease)
 		} else {
 			founders = append(founders, a.Node)
 		}
@@ -200,7 +198,7 @@ func (c *Candidate) founders(r round) ([]*placementpb.FoundingMember, error) {
 	}
 	c.mu.Unlock()
 	if len(problems) > 0 {
-		return nil, waitError{fmt.Errorf("found no cluster to join, and a new one needs every node of --join: %s", strings.Join(problems, "; ")), oldRelease}
+		return nil, waitf("found no cluster to join, and a new one needs every node of --join: %s", strings.Join(problems, "; "))
 	}
 	slices.SortFunc(founders, func(a, b *placementpb.FoundingMember) int { return cmp.Compare(a.NodeId, b.NodeId) })
 	// A node may be listed with several URLs.
