@@ -76,7 +76,7 @@ func (n *Node) awaitTicket(ctx context.Context) (*membership.JoinTicket, error) 
 	defer func() { _ = promises.Close() }() // the lock holds no data
 	cfg := membership.CandidateConfig{
 		JoinNode: l.joinNode(newID()), JoinOnly: c.InitialClusterState == config.ClusterExisting, WasMember: engine.HasRetired(c.FS, c.DataDir),
-		Replicas: cmp.Or(c.Replicas, placementpb.AutoReplicas), MaxVersion: placementpb.MaxVersion, Now: time.Now, Logger: n.log,
+		Replicas: cmp.Or(c.Replicas, placementpb.AutoReplicas), Now: time.Now, Logger: n.log,
 	}
 	if err := keepPromiseIn(promises, &cfg); err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -15,7 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -119,18 +119,11 @@ func sendIntroduction(ctx context.Context, conn grpc.ClientConnInterface, r *pla
 	return placementpb.NewNodesClient(conn).Introduce(ctx, r, grpc.WaitForReady(wait))
 }
 
-// carrier carries introductions in tasks of g.
-func (p *peering) carrier(g *background.Group) membership.Carrier {
-	return func(r *placementpb.IntroduceRequest, wait bool, done func(*placementpb.IntroduceResponse, error)) func() {
-		abandoned, abandon := context.WithCancel(context.Background())
-		g.Go(func(t *background.Task) {
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			defer context.AfterFunc(abandoned, cancel)()
-			done(p.carry(ctx, r, wait))
-		})
-		return abandon
-	}
+// carrier implements membership.Carrier.
+func (p *peering) carrier(t *background.Task, r *placementpb.IntroduceRequest, wait bool, timeout time.Duration) (*placementpb.IntroduceResponse, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	return p.carry(ctx, r, wait)
 }
 
 // introduce returns when this node may talk to the sequencer. Errors are those of
@@ -139,8 +132,8 @@ func (p *peering) introduce(ctx context.Context) error {
 	c, g := p.core, background.NewGroup(background.System{})
 	defer g.Wait()
 	defer g.Stop()
-	c.Admission.Start(g, p.carrier(g))
-	c.Admission.StartCanvass(p.n.tasks, p.carrier(p.n.tasks))
+	c.Admission.Start(g, p.carrier)
+	c.Admission.StartCanvass(p.n.tasks, p.carrier)
 	select {
 	case <-c.Admission.WhenReady():
 	case <-c.Members.WhenExcluded().Done():

@@ -38,9 +38,7 @@ func (a *Admission) canvass(t *background.Task, carry Carrier) (voters, acceptin
 	others := slices.DeleteFunc(slices.Clone(a.cfg.Members.Known()), func(m *placementpb.Node) bool { return m.NodeId == a.nodeID })
 	answers := make([]*placementpb.IntroduceResponse, len(others))
 	if !t.Parallel(len(others), func(t *background.Task, i int) {
-		resp, err := background.Await(t, a.cfg.ElectionTimeout, func(done func(*placementpb.IntroduceResponse, error)) func() {
-			return carry(a.Introduction(others[i].NodeId), false, done)
-		})
+		resp, err := carry(t, a.Introduction(others[i].NodeId), false, a.cfg.ElectionTimeout)
 		if err == nil && a.Take(others[i].NodeId, resp) == nil {
 			answers[i] = resp
 		}

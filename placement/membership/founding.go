@@ -163,9 +163,7 @@ func (f Founding) Stage(b *pebble.Batch) error {
 func (f Founding) FirstRanges(clusterID uint64, boundaries [][]byte) *placementpb.Bootstrap {
 	b := meta.NewBootstrap(clusterID, boundaries, f.FirstReplicas())
 	if f.Several() { // else the one node says who it is when it registers
-		for _, m := range f.Members {
-			b.Nodes = append(b.Nodes, &placementpb.Node{NodeId: m.NodeId, Name: m.Name, PeerUrls: m.PeerUrls})
-		}
+		b.Nodes = f.List().Nodes
 	}
 	return b
 }

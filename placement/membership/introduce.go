@@ -2,6 +2,7 @@ package membership
 
 import (
 	"errors"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -10,9 +11,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Carrier takes an introduction to the node that it names, and calls done with the answer. With
-// wait it waits for a connection, and without it fails if the node refuses one.
-type Carrier func(r *placementpb.IntroduceRequest, wait bool, done func(*placementpb.IntroduceResponse, error)) (cancel func())
+// Carrier takes an introduction to the node that it names, and returns the answer. With wait it
+// waits for a connection, and without it fails if the node refuses one.
+type Carrier func(t *background.Task, r *placementpb.IntroduceRequest, wait bool, timeout time.Duration) (*placementpb.IntroduceResponse, error)
 
 // Start introduces the node to the founders, until it needs no more answers or is excluded.
 func (a *Admission) Start(g *background.Group, carry Carrier) {
@@ -32,9 +33,7 @@ func (a *Admission) keepIntroducing(t *background.Task, node uint64, carry Carri
 	log := a.cfg.Logger.With(zap.Stringer("node", placementpb.NodeID(node)))
 	var failing, wiped background.Episode
 	for first := true; ; first = false {
-		resp, err := background.Await(t, background.Forever, func(done func(*placementpb.IntroduceResponse, error)) func() {
-			return carry(a.Introduction(node), !first, done)
-		})
+		resp, err := carry(t, a.Introduction(node), !first, background.Forever)
 		switch {
 		case t.Stopped():
 			return

@@ -9,15 +9,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Sequencer is a node's session with the sequencer: *client.Client.
-type Sequencer interface {
-	Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) (withdraw func())
-	Register(node *placementpb.Node, done func(*placementpb.NodeResult, error)) (withdraw func())
-}
-
 // AwaitSequencer waits until the sequencer serves, and returns the current revision. The answer
 // follows the session's first cut.
-func AwaitSequencer(t *background.Task, s Sequencer) (revision int64, err error) {
+func AwaitSequencer(t *background.Task, s *client.Client) (revision int64, err error) {
 	for {
 		answer, err := background.Await(t, background.Forever, func(done func(*placementpb.QueryAnswer, error)) func() {
 			return s.Query(placementpb.Unchecked, nil, done)
@@ -36,35 +30,22 @@ func AwaitSequencer(t *background.Task, s Sequencer) (revision int64, err error)
 // meta group's leader. As in etcd, a client of the node then finds it in MemberList, and watches
 // that require a leader are accepted. A node that was added later also waits for its
 // meta replica or its Record, whose indexes Status reports.
-func Join(t *background.Task, s Sequencer, self *placementpb.Node, founding Founding, status *MetaStatus) error {
+func Join(t *background.Task, s *client.Client, self *placementpb.Node, founding Founding, status *MetaStatus) error {
 	res, err := client.WhileNotServing(t, background.Forever, func(done func(*placementpb.NodeResult, error)) func() {
 		return s.Register(self, done)
 	})
-	if err == nil {
-		err = status.cfg.Members.Registered(res)
-	}
-	if err != nil {
-		return err
-	}
-	return status.AwaitLeader(t, func(node uint64) bool { return node != 0 && (founding.Joined == nil || status.onDisk()) })
-}
-
-// ErrRegistrationRefused is a refusal that says nothing about this node, so a later attempt may succeed.
-var ErrRegistrationRefused = errors.New("registration of the node refused")
-
-// Registered takes the sequencer's answer to this node's registration, and returns nil if the node
-// is on record.
-func (m *View) Registered(res *placementpb.NodeResult) error {
 	switch {
+	case err != nil:
+		return err
 	case !res.Refused:
-		return nil
+		return status.AwaitLeader(t, func(node uint64) bool { return node != 0 && (founding.Joined == nil || status.onDisk()) })
 	case res.Reason == placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION:
-		m.Refused()
-		return BootstrappedError{m.nodeID}
+		status.cfg.Members.Refused()
+		return BootstrappedError{self.NodeId}
 	case res.Reason == placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_NODE:
-		return fmt.Errorf("node %x is not a member of the cluster", m.nodeID)
+		return fmt.Errorf("node %x is not a member of the cluster", self.NodeId)
 	}
-	return fmt.Errorf("%w: %s", ErrRegistrationRefused, res.Reason)
+	return fmt.Errorf("registration of the node refused: %s", res.Reason)
 }
 
 // CheckJoin takes what a running member told a node without data, which it lists as self. It

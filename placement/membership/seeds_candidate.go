@@ -42,7 +42,6 @@ type CandidateConfig struct {
 	// the promise is durable.
 	Promise      *placementpb.JoinPromise
 	StorePromise func(*placementpb.JoinPromise) error
-	MaxVersion   placementpb.Version
 	Now          func() time.Time
 	Logger       *zap.Logger
 }
@@ -307,6 +306,6 @@ func (c *Candidate) askToJoin(t *background.Task, member answer) (*placementpb.J
 	if err := c.witnesses.check(member.JoinStatus, c.cfg.Self.PeerUrls, c.cfg.Now()); err != nil {
 		return nil, err
 	}
-	request := &placementpb.JoinRequest{Caller: c.cfg.caller(), ClusterId: member.ClusterId, MaxVersion: uint32(c.cfg.MaxVersion)}
+	request := &placementpb.JoinRequest{Caller: c.cfg.caller(), ClusterId: member.ClusterId, MaxVersion: uint32(placementpb.MaxVersion)}
 	return c.cfg.Network.Join(t, []string{member.seed}, request)
 }

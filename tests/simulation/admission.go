@@ -3,7 +3,9 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/transport"
@@ -28,7 +30,12 @@ func (n *simNode) reaches(other *simNode) bool {
 }
 
 // carry implements membership.Carrier.
-func (n *simNode) carry(r *placementpb.IntroduceRequest, wait bool, done func(*placementpb.IntroduceResponse, error)) (cancel func()) {
+func (n *simNode) carry(t *background.Task, r *placementpb.IntroduceRequest, wait bool, timeout time.Duration) (*placementpb.IntroduceResponse, error) {
+	return background.Await(t, timeout, func(done func(*placementpb.IntroduceResponse, error)) func() { return n.startCarrying(r, wait, done) })
+}
+
+// startCarrying calls done with the answer to an introduction.
+func (n *simNode) startCarrying(r *placementpb.IntroduceRequest, wait bool, done func(*placementpb.IntroduceResponse, error)) (cancel func()) {
 	other := n.w.member(r.To)
 	var arrive func()
 	arrive = func() {

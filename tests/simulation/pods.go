@@ -107,7 +107,7 @@ func (p *pod) start() {
 	p.candidate = membership.NewCandidate(membership.CandidateConfig{
 		JoinNode: s.joinNode(p.url, s.newID(), podNetwork{p}), Replicas: w.opt.Replicas,
 		Promise: p.promise, StorePromise: func(promise *placementpb.JoinPromise) error { p.promise = promise; return nil },
-		MaxVersion: placementpb.MaxVersion, Now: p.tasks.Now, Logger: zap.NewNop(),
+		Now: p.tasks.Now, Logger: zap.NewNop(),
 	})
 	p.tasks.group.GoChecked(func(t *background.Task) error {
 		ticket, err := p.candidate.Run(t)
