@@ -3,8 +3,9 @@ package node
 import (
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"io"
+	"math"
+	mathrand "math/rand/v2"
 	"runtime"
 	"time"
 
@@ -100,15 +101,7 @@ type CoreConfig struct {
 func newIDs() (clusterID, nodeID uint64) { return newID(), newID() }
 
 // newID draws an id that fits a positive int64, which some clients parse.
-func newID() uint64 {
-	var b [8]byte
-	for {
-		_, _ = rand.Read(b[:]) // never fails
-		if id := binary.BigEndian.Uint64(b[:]) >> 1; id != 0 {
-			return id
-		}
-	}
-}
+func newID() uint64 { return 1 + mathrand.Uint64N(math.MaxInt64) }
 
 // idsOf returns what gives a new data directory its ids: etcd's for a member of a cluster,
 // random ones for a node that is alone, whose flags say nothing that others do not say too.

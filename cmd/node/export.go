@@ -61,11 +61,7 @@ func pinSnapshot(ctx context.Context, c *Core, local export.PinFunc) (*backup.So
 
 // SaveSnapshot implements proxy.Storage.
 func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
-	file, err := c.saver.Save(ctx, acceptsLocalSnapshot(ctx), pause)
-	if err != nil {
-		return nil, err
-	}
-	return file, nil
+	return c.saver.Save(ctx, acceptsLocalSnapshot(ctx), pause)
 }
 
 // acceptsLocalSnapshot reports whether the caller may get a snapshot that was made without a quorum.

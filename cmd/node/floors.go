@@ -6,17 +6,15 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// floorsOf returns the floors that move GC thresholds (R15).
-func floorsOf(f *Frontend) func() mvcc.Thresholds {
-	return func() mvcc.Thresholds {
-		return f.Floors.ByKey(f.tenants)
-	}
+// floorsByKey returns the floors that move GC thresholds (R15).
+func (f *Frontend) floorsByKey() mvcc.Thresholds {
+	return f.Floors.ByKey(f.tenants)
 }
 
 // removable returns how far the floors allow each key's history to be removed. The holds are read
 // last, because a cut brings them first (R17). On a standby, a tenant's creation may be ahead of the revision.
 func (s compacting) removable() mvcc.Thresholds {
-	floors := floorsOf(s.c.Frontend)()
+	floors := s.c.floorsByKey()
 	limit, _ := s.c.Frontier.Revision()
 	if s.c.cfg.Simulation != nil {
 		limit = min(limit, s.c.cfg.Simulation.KeepHistory())

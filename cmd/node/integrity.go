@@ -67,7 +67,7 @@ func wireEraser(c *Core) {
 func checkClientOf(f *Frontend) *admin.CheckClient {
 	return &admin.CheckClient{
 		ClusterID: f.ClusterID, NodeID: f.NodeID, Local: f.local.hasher, Others: f.Keyspace.Ranges, Alarms: f.Alarms,
-		Floors: floorsOf(f),
+		Floors: f.floorsByKey,
 		Range:  func(key []byte) *rangepb.RangeDescriptor { return f.Router.Directory().Lookup(key) },
 		Ask: func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error) {
 			return client.WhileNotServing(t, timeout, func(done func(*placementpb.QueryAnswer, error)) func() {

@@ -104,15 +104,12 @@ func realPort(advertised []url.URL, u url.URL, l net.Listener) []url.URL {
 	if network, _ := config.ListenAddress(u); network != "tcp" || u.Port() != "0" {
 		return advertised
 	}
-	out := make([]url.URL, len(advertised))
-	for i, a := range advertised {
+	_, port, _ := net.SplitHostPort(l.Addr().String()) // that of TCP has one
+	out := slices.Clone(advertised)
+	for i, a := range out {
 		if a.Host == u.Host {
-			_, port, err := net.SplitHostPort(l.Addr().String())
-			if err == nil {
-				a.Host = net.JoinHostPort(a.Hostname(), port)
-			}
+			out[i].Host = net.JoinHostPort(a.Hostname(), port)
 		}
-		out[i] = a
 	}
 	return out
 }

@@ -3,7 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -79,7 +79,7 @@ func (n *Node) connect(c *Core) (Peers, error) {
 	})
 	p.transport = transport.New(transport.Config{
 		ClusterID: self.clusterID, NodeID: self.nodeID,
-		Receive:        p.receive,
+		Receive:        func(group uint64, m *raftpb.Message) { c.Ranges.Receive(group, m.GetTo(), m) },
 		TakeRiders:     func(to uint64, add func(uint64, uint64, []byte)) { p.conversations.TakeRiders(to, add) },
 		Rider:          p.link.Rider,
 		Unreachable:    func(group, replica uint64) { c.Ranges.Unreachable(group, replica) },
@@ -130,11 +130,6 @@ func (p *peering) Reachable() (members []uint64) {
 		}
 	}
 	return members
-}
-
-// receive takes a Raft message of another node.
-func (p *peering) receive(group uint64, m *raftpb.Message) {
-	p.core.Ranges.Receive(group, m.GetTo(), m)
 }
 
 // SendSnapshot carries a snapshot to another node. A repeated one first backs off, but only briefly
@@ -216,14 +211,11 @@ func (p *peering) linked(node uint64, up bool) {
 	}
 }
 
-// errNoConn is the error for a node that is no member.
-var errNoConn = errors.New("node: no connection to other nodes")
-
 func (p *peering) Conn(node uint64) (grpc.ClientConnInterface, error) {
 	if c := p.transport.Conn(node); c != nil {
 		return c, nil
 	}
-	return nil, errNoConn
+	return nil, fmt.Errorf("node %x is not a member", node)
 }
 
 // peerServer answers what other nodes and standalone proxies ask of this member, and guards all services of its peer port.

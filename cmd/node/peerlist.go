@@ -1,6 +1,8 @@
 package node
 
 import (
+	"net"
+
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -21,7 +23,7 @@ func (p *peering) listen() error {
 		return err
 	}
 	p.listening.done = true
-	p.servePeers()
+	p.n.serveOn(p.n.peerListeners, func(l net.Listener) error { return p.server.Serve(p.transport.Listen(l)) })
 	return nil
 }
 

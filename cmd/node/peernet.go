@@ -61,8 +61,3 @@ func (n *process) bindForPeers(u url.URL, refused *refusals) (net.Listener, erro
 	}
 	return newSecureListener(l, secure, peerHandshakeTimeout, refused.tell), nil
 }
-
-// servePeers serves the gRPC services and the relay on all peer listeners.
-func (p *peering) servePeers() {
-	p.n.serveOn(p.n.peerListeners, func(l net.Listener) error { return p.server.Serve(p.transport.Listen(l)) })
-}

@@ -62,7 +62,7 @@ func (s peerServer) ReplicaFigures(ctx context.Context, r *placementpb.ReplicaFi
 		if !info.Desc.HasVoterOn(c.NodeID) {
 			continue
 		}
-		replicasOf(c).Info(id, info)
+		localReplicas{c.Ranges, c}.Info(id, info)
 		resp.Replicas = append(resp.Replicas, &placementpb.ReplicaFigures{
 			RangeId: id, Active: info.Active, LiveKeys: info.LiveKeys, ApproximateBytes: info.ApproximateBytes,
 			Resolved: info.Resolved, Damaged: info.Damaged, ScrubbedUnixMs: info.ScrubbedUnixMs,

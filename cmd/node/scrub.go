@@ -7,7 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admin"
 )
 
-// startScrub starts the checks of this node's replicas, part by part.
+// startScrub starts the checks of this node's replicas, part by part, at a pace that fits the store and the machine.
 func startScrub(g *background.Group, c *Core) {
 	local, checker := &c.Integrity.Scrub, checkClientOf(c.Frontend).Checker(c.log)
 	local.Start(g, c.NodeID, c.cfg.ScrubInterval, func(t *background.Task, rangeID uint64, from []byte) ([]byte, error) {
@@ -17,13 +17,9 @@ func startScrub(g *background.Group, c *Core) {
 		}
 		return checker.Scrub(t, admin.CheckPart{Span: span, NodeID: c.NodeID})
 	})
-}
-
-// startScrubGovernor fits the pace of the scrub to the store and the machine.
-func startScrubGovernor(g *background.Group, c *Core) {
 	maxShare := float64(c.cfg.machine.ScrubPercent()) / 100
 	storedBytes := func() int64 { return c.engine.Uncompressed().InUse }
-	c.Integrity.Scrub.StartGovernor(g, c.cfg.ScrubInterval, maxShare, storedBytes, c.log)
+	local.StartGovernor(g, c.cfg.ScrubInterval, maxShare, storedBytes, c.log)
 }
 
 // collectScrub exports the progress of the scrub, and what it and the reads have found.

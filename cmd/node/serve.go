@@ -43,7 +43,7 @@ func (n *Node) services() ownServices {
 	c := n.core
 	n.peerTLS.reachedAt(func() []string { return c.Members.List().Get(c.NodeID).GetPeerUrls() })
 	return ownServices{
-		Meta: &c.Meta, Storage: memberStorage{c, replicasOf(c), readiness{c}}, Inspector: n.startInspector(c.events),
+		Meta: &c.Meta, Storage: memberStorage{c, localReplicas{c.Ranges, c}, readiness{c}}, Inspector: n.startInspector(c.events),
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Scratch: c.scratch.forResponses(c.log),
 	}
 }

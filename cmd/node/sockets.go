@@ -14,25 +14,21 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 )
 
-// bind opens a listener without TLS, whose connections send less at once while the link is full.
-func (n *process) bind(u url.URL) (net.Listener, error) {
-	l, err := n.bindSocket(u)
+// bind opens a listener without TLS and with the configured socket options. Its connections send less at once
+// while the link is full.
+func (n *process) bind(u url.URL) (l net.Listener, err error) {
+	switch network, address := config.ListenAddress(u); {
+	case network == "unix":
+		l, err = n.bindSocketFile(n.socketPath(address))
+	case n.cfg.SocketOpts.Empty():
+		l, err = net.Listen(network, address)
+	default:
+		l, err = transport.NewListenerWithOpts(address, "http", transport.WithSocketOpts(&n.cfg.SocketOpts))
+	}
 	if err != nil {
 		return nil, err
 	}
 	return n.sockets.Listen(l), nil
-}
-
-// bindSocket opens a listener with the configured socket options.
-func (n *process) bindSocket(u url.URL) (net.Listener, error) {
-	network, address := config.ListenAddress(u)
-	if network == "unix" {
-		return n.bindSocketFile(n.socketPath(address))
-	}
-	if !n.cfg.SocketOpts.Empty() {
-		return transport.NewListenerWithOpts(address, "http", transport.WithSocketOpts(&n.cfg.SocketOpts))
-	}
-	return net.Listen(network, address)
 }
 
 // bindSocketFile listens on a Unix socket. It replaces a file that a killed server left behind, but

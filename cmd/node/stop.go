@@ -20,8 +20,7 @@ const giveUpTimeout = 10 * time.Second
 // new requests, ends the streams, lets requests under way finish, hands the revisions over
 // without a gap (R2) and closes the engine. The fault that ended the node, or ends it
 // meanwhile, is in the chain of the error.
-func (n *Node) Close(ctx context.Context) error {
-	var err error
+func (n *Node) Close(ctx context.Context) (err error) {
 	n.closeOnce.Do(func() {
 		err = n.end(nil, func() error {
 			n.leave(ctx)
@@ -142,8 +141,7 @@ func (n *Node) flush(ctx context.Context) {
 		defer n.core.engine.Hurry()()
 		err = n.core.engine.Flush(ctx)
 	}
-	if err == nil {
-		return
+	if err != nil {
+		n.log.Warn("stopping without a memtable flush; the next start will replay the WAL", zap.Error(err))
 	}
-	n.log.Warn("stopping without a memtable flush; the next start will replay the WAL", zap.Error(err))
 }

@@ -74,7 +74,6 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 func (c *Core) StartMemberTasks(g *background.Group) {
 	periodicCheckOf(c).Start(g)
 	startScrub(g, c)
-	startScrubGovernor(g, c)
 	startAutoCompaction(g, c)
 	startRetention(g, c)
 	startBackups(c, g)

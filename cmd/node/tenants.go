@@ -16,7 +16,7 @@ import (
 
 // SaveTenantSnapshot implements proxy.Storage.
 func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) (proxy.SnapshotFile, error) {
-	file, err := c.saver.SaveTenant(ctx, export.Tenant{
+	return c.saver.SaveTenant(ctx, export.Tenant{
 		ID: id,
 		Pin: func(ctx context.Context, t *placementpb.Tenant) (revision, compacted int64, _ mvcc.PinnedVersions, _ error) {
 			floor := func() int64 { return c.Floors.All().Of(t) }
@@ -29,10 +29,6 @@ func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) 
 		Version: func(t *placementpb.Tenant, v *mvcc.Version) bool { return tenant.Of(t).Version(v) },
 		Lease:   func(t *placementpb.Tenant, id int64) int64 { return tenant.Of(t).Lease(id) },
 	}, pause)
-	if err != nil {
-		return nil, err
-	}
-	return file, nil
 }
 
 // startRetention starts compaction by age. As in etcd, the keys outside the tenants have none without

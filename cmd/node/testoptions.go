@@ -63,14 +63,11 @@ type Simulation interface {
 }
 
 // wideDeleteKeys is set by the linker (-X), in binaries for tests only: how many keys a
-// request may delete before that is a large deletion. Empty: the defaults.
-var wideDeleteKeys string
+// request may delete before that is a large deletion. 0 stands for the defaults.
+var wideDeleteKeys = "0"
 
-// wideDelete returns wideDeleteKeys, 0 for the defaults.
+// wideDelete returns wideDeleteKeys as a number.
 func wideDelete() int {
-	if wideDeleteKeys == "" {
-		return 0
-	}
 	n, err := strconv.Atoi(wideDeleteKeys)
 	if err != nil {
 		panic("node: wideDeleteKeys: " + err.Error())
@@ -85,8 +82,7 @@ func (n *Node) Core() *Core { return n.core }
 func (p *Proxy) Frontend() *Frontend { return p.front }
 
 // Kill stops as a crash would: nothing is drained or handed over.
-func (n *Node) Kill() error {
-	var err error
+func (n *Node) Kill() (err error) {
 	n.closeOnce.Do(func() {
 		n.endServing()
 		err = n.end(nil, func() error {

@@ -108,10 +108,7 @@ func (r *refusals) tell(c *tls.Conn, err error) {
 	if op := (*net.OpError)(nil); errors.As(err, &op) {
 		reason = op.Err // without the client's port
 	}
-	host, _, splitErr := net.SplitHostPort(c.RemoteAddr().String())
-	if splitErr != nil {
-		host = "" // a Unix socket
-	}
+	host, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // A Unix socket has none.
 	if !r.limit.Allow(host+" "+reason.Error(), time.Now()) {
 		return
 	}
