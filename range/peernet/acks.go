@@ -24,17 +24,15 @@ type delayedAck struct {
 	// delay is that of the other end's notice, or 0 before it. The two ends may have different
 	// election timeouts.
 	delay atomic.Int64
-	// due is the deadline as a time since clockStart, or 0 if nothing is owed.
+	// due is the deadline as an uptime, or 0 if nothing is owed.
 	due   atomic.Int64
 	armed atomic.Bool
 }
 
-var clockStart = time.Now()
-
 // owe notes that bytes have arrived.
 func (a *delayedAck) owe() {
 	if delay := a.delay.Load(); delay != 0 && a.due.Load() == 0 {
-		a.due.Store(int64(time.Since(clockStart)) + delay)
+		a.due.Store(int64(background.Uptime()) + delay)
 		a.arm(time.Duration(delay))
 	}
 }
@@ -56,7 +54,7 @@ func (a *delayedAck) expire() {
 	if due == 0 {
 		return
 	}
-	if left := due - time.Since(clockStart); left > 0 {
+	if left := due - background.Uptime(); left > 0 {
 		a.arm(left)
 	} else {
 		a.send()

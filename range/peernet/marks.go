@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // A mark is a notice behind some segments, which the other end answers at once. So a session learns how long
@@ -70,7 +72,7 @@ type mark struct {
 	sent     time.Duration
 }
 
-// marks is one end's part in the marks of both directions. All times are since clockStart. It is safe
+// marks is one end's part in the marks of both directions. All times are uptimes. It is safe
 // for concurrent use.
 type marks struct {
 	// peer is 0 unless both ends are members. It and meter are immutable.
@@ -124,7 +126,7 @@ func (m *marks) acknowledged(position uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for len(m.pending) > 0 && m.pending[0].position <= position {
-		now, oldest := time.Since(clockStart), m.pending[0]
+		now, oldest := background.Uptime(), m.pending[0]
 		m.pending = m.pending[1:]
 		m.lateBy = m.roundTrip.excess(now, now-oldest.sent)
 		m.unanswered += oldest.bytes
@@ -137,7 +139,7 @@ func (m *marks) noticed(notice uint64) (answer bool) {
 	defer m.mu.Unlock()
 	switch {
 	case notice&markFlag != 0:
-		now := time.Since(clockStart)
+		now := background.Uptime()
 		wait := m.transit.excess(now, m.unwrap(now-millisOf(notice))) - cpuWaits*m.meter.CPUWait()
 		m.owed.Store(answerFlag | millisField(max(wait, 0)))
 		return true
@@ -178,7 +180,7 @@ func (m *marks) overdue() time.Duration {
 	if len(m.pending) == 0 {
 		return 0
 	}
-	return max(time.Since(clockStart)-m.pending[0].sent-m.roundTrip.get(), 0)
+	return max(background.Uptime()-m.pending[0].sent-m.roundTrip.get(), 0)
 }
 
 // Overdue returns for how long the bytes of a stream from Dial have now waited for their acknowledgement,

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -120,7 +121,7 @@ func TestDistanceBecomesTheNewBase(t *testing.T) {
 			m := marks{meter: meter, peer: 2}
 			for i, late := range []time.Duration{0, rise, rise} {
 				position := uint64(i+1) * markBytes
-				m.next(time.Since(clockStart), position)
+				m.next(background.Uptime(), position)
 				<-time.After(2*time.Millisecond + late)
 				m.acknowledged(position)
 				m.noticed(answerFlag | millisField(late))

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // sessionID is random, and known only to the two ends of a session.
@@ -178,7 +180,7 @@ func (s *session) Write(b []byte) (int, error) {
 		position := s.end.Load()
 		s.awaited.Store(s.end.Add(uint64(segmentHeader + len(payload))))
 		s.out.segments = append(s.appendHeader(s.out.segments, position, len(payload)), payload...)
-		if err := s.flush(s.marks.next(time.Since(clockStart), s.end.Load())); err != nil {
+		if err := s.flush(s.marks.next(background.Uptime(), s.end.Load())); err != nil {
 			return written, err
 		}
 		written += len(payload)

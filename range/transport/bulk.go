@@ -137,12 +137,10 @@ func (p *peer) sendBulkFrame(ctx context.Context, msgs []outgoing) error {
 	if err != nil {
 		return err
 	}
-	f, err := p.t.frameOf(p.node, msgs)
+	f, err := p.frameOf(msgs)
 	if err != nil {
 		return err
 	}
-	p.frames.Add(1)
-	p.bytes.Add(uint64(f.buf.Len()))
 	return answer(s, s.SendMsg(f))
 }
 

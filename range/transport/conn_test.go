@@ -94,7 +94,7 @@ func TestSecondURLIsFoundBehindAnImpostor(t *testing.T) {
 				t.Fatal(err)
 			}
 			until(t, "the proxy's connection", func() bool {
-				hello, err := a.frameOf(2, nil)
+				hello, err := a.peer(2).frameOf(nil)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -56,7 +56,7 @@ func (t *Transport) SetPeers(urls map[uint64][]string) error {
 	for node, p := range t.mu.peers {
 		if _, ok := urls[node]; !ok {
 			delete(t.mu.peers, node)
-			p.stop()
+			p.cancel()
 		}
 	}
 	t.mu.urls = urls

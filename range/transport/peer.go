@@ -90,8 +90,6 @@ func newPeer(t *Transport, node uint64, conn, snapshots, control *memberConn) *p
 	return p
 }
 
-func (p *peer) stop() { p.cancel() }
-
 // queue takes a message, or drops it if it is a repetition or the queue is full.
 func (p *peer) queue(group uint64, m *raftpb.Message) {
 	o := outgoing{group: group, m: m, size: sizeOf(m)}
@@ -120,7 +118,7 @@ func (p *peer) queue(group uint64, m *raftpb.Message) {
 		return
 	}
 	p.dropped.Add(1)
-	if p.t.warnings.Allow(p.slow(), time.Now()) {
+	if p.t.warnings.Allow(fmt.Sprintf("slow %d", p.node), time.Now()) {
 		p.log.Warn("send queue to peer is full; dropping Raft messages", zap.Int("queued bytes", limit))
 	}
 	p.t.dropped(group, m)
@@ -146,9 +144,6 @@ func (p *peer) enqueueLocked(o outgoing) {
 	p.mu.repeats.queued(o)
 	p.mu.unsent = true
 }
-
-// slow names the event that the queue overflows.
-func (p *peer) slow() string { return fmt.Sprintf("slow %d", p.node) }
 
 // flush wakes the senders for which something was queued since the last time.
 func (p *peer) flush() {
@@ -238,12 +233,10 @@ func (p *peer) sendFrame(s grpc.ClientStream, msgs []outgoing) error {
 		m := &raftpb.Message{Type: riderType.Enum(), Term: &conversation, Index: &position, Context: data}
 		all = append(all, outgoing{m: m, size: sizeOf(m)})
 	})
-	f, err := p.t.frameOf(p.node, all)
+	f, err := p.frameOf(all)
 	if err != nil {
 		return err
 	}
-	p.frames.Add(1)
-	p.bytes.Add(uint64(f.buf.Len()))
 	if err := s.SendMsg(f); err != nil {
 		return err
 	}

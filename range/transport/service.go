@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -58,35 +59,36 @@ func (frameCodec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 func (frameCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	if m, ok := v.(*chunkMessage); ok {
+	switch m := v.(type) {
+	case *chunkMessage:
 		m.buf = data.MaterializeToBuffer(&chunkBuffers)
-		return nil
-	}
-	m, ok := v.(*message)
-	if !ok {
+	case *message:
+		m.buf = data.MaterializeToBuffer(mem.DefaultBufferPool())
+	default:
 		return fmt.Errorf("transport: a frame is no %T", v)
 	}
-	m.buf = data.MaterializeToBuffer(mem.DefaultBufferPool())
 	return nil
 }
 
-// frameOf encodes messages for a node. The goroutine of its peer does that, so that it
-// costs the workers nothing.
-func (t *Transport) frameOf(node uint64, msgs []outgoing) (*message, error) {
+// frameOf encodes messages for the node, and counts the frame. The goroutine of the peer does that,
+// so that it costs the workers nothing.
+func (p *peer) frameOf(msgs []outgoing) (*message, error) {
 	size := frameHeader + frameTrailer
 	for i := range msgs {
 		size += msgs[i].size
 	}
 	pool := mem.DefaultBufferPool()
 	room := pool.Get(size)
-	b := beginFrame((*room)[:0], envelope{t.cfg.ClusterID, t.cfg.NodeID, node})
+	b := beginFrame((*room)[:0], envelope{p.t.cfg.ClusterID, p.t.cfg.NodeID, p.node})
 	for i := range msgs {
 		b = appendMessage(b, msgs[i].group, msgs[i].m)
 	}
 	b = sealFrame(b)
 	if len(b) > MaxFrameBytes {
-		return nil, fmt.Errorf("a frame of %d bytes for node %x", len(b), node)
+		return nil, fmt.Errorf("a frame of %d bytes for node %x", len(b), p.node)
 	}
+	p.frames.Add(1)
+	p.bytes.Add(uint64(len(b)))
 	*room = b
 	return &message{mem.NewBuffer(room, pool)}, nil
 }
@@ -252,11 +254,8 @@ var errRefused = errors.New("refused")
 
 // refused logs that frames of an address are refused, once a minute.
 func (t *Transport) refused(from string, why error) {
-	host := from
-	if h, _, err := net.SplitHostPort(from); err == nil {
-		host = h
-	}
-	if t.warnings.Allow("refused "+host, time.Now()) {
+	host, _, _ := net.SplitHostPort(from) // A Unix socket has none.
+	if t.warnings.Allow("refused "+cmp.Or(host, from), time.Now()) {
 		t.log.Warn("rejected Raft messages from peer", zap.String("from", from), zap.Error(why))
 	}
 }

@@ -152,10 +152,8 @@ func answer(s grpc.ClientStream, failed error) error {
 	case err == nil:
 		m.free()
 		return failed
-	case errors.Is(err, io.EOF) && failed != nil:
-		return failed
 	case errors.Is(err, io.EOF):
-		return errors.New("transport: no answer to a snapshot")
+		return cmp.Or(failed, errors.New("transport: no answer to a snapshot"))
 	default:
 		return err
 	}

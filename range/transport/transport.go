@@ -11,9 +11,7 @@ package transport
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
@@ -187,8 +185,8 @@ func (t *Transport) dropped(group uint64, m *raftpb.Message) {
 func (t *Transport) Stop() {
 	t.mu.Lock()
 	t.mu.stopped = true
-	for _, node := range slices.Sorted(maps.Keys(t.mu.peers)) {
-		t.mu.peers[node].stop()
+	for _, p := range t.mu.peers {
+		p.cancel()
 	}
 	t.mu.Unlock()
 	t.running.Wait()
