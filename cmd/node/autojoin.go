@@ -150,7 +150,7 @@ func (c *CoreConfig) UseTicket(ticket *membership.JoinTicket) {
 	c.Engine.MustExist, c.Founding = ticket == nil, nil
 	if ticket != nil {
 		c.Engine.NewIDs = func() (uint64, uint64) { return ticket.ClusterID, ticket.NodeID }
-		c.Engine.ClusterVersion, c.Founding = ticket.StoredVersion, ticket.Founding
+		c.Founding = ticket.Founding
 	}
 }
 

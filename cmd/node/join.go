@@ -47,8 +47,6 @@ func (n *Node) configureJoin(ctx context.Context, cluster config.Cluster, cc *Co
 		return membership.OlderPeerError{Peer: "of --initial-cluster"}
 	}
 	cc.Engine.MustExist = false
-	// The node can roll back as far as the others, and replacing members does not raise the version.
-	cc.Engine.ClusterVersion = found.ClusterVersion
 	if added, err := membership.CheckJoin(found, self, cluster.ID); !added {
 		return err
 	}

@@ -51,8 +51,6 @@ type JoinTicket struct {
 	ClusterID, NodeID uint64
 	// Founding has Agreement for a founder, and Joined for any other member.
 	Founding *placementpb.Founding
-	// StoredVersion is the cluster version for the directory, 0 for the newest.
-	StoredVersion uint32
 }
 
 // Candidate is a node without data. It stores nothing but its promise. It is safe for concurrent use.
@@ -292,7 +290,7 @@ func (c *Candidate) join(t *background.Task, members []answer) (JoinTicket, erro
 		if err == nil {
 			f := &placementpb.Founding{Joined: resp.Members}
 			if err = (Founding{Founding: f}).Check(resp.NodeId); err == nil {
-				return JoinTicket{ClusterID: m.ClusterId, NodeID: resp.NodeId, Founding: f, StoredVersion: resp.StoredVersion}, nil
+				return JoinTicket{ClusterID: m.ClusterId, NodeID: resp.NodeId, Founding: f}, nil
 			}
 		}
 		incompatible = incompatible && resp.GetIncompatible()
