@@ -14,7 +14,7 @@ func (s *Server) adminConfig() admin.Config {
 	return admin.Config{
 		ClusterID: c.ClusterID, MemberID: c.MemberID, Version: c.Version, RequestTimeout: c.RequestTimeout, Draining: s.draining,
 		Router: c.Router, Inspector: c.Inspector, History: c.History,
-		Access: adminAccess{c.Guard}, Cluster: c.Cluster, ClusterVersion: c.ClusterVersion, Replicas: c.Storage, Members: adminMembers{c.Members},
+		Access: adminAccess{c.Guard}, Cluster: c.Cluster, ClusterVersion: c.ClusterVersion, Replicas: c.Storage, Members: c.Members, Refusal: memberError,
 		Policy: c.Policy, Tenants: adminTenants{c}, Follower: c.Follower, Leader: c.Meta.Leader, Alarms: c.shownAlarms,
 		Backups: (&tenantBackups{backups: backups{Config: c}}).forCaller,
 	}
@@ -59,8 +59,3 @@ func (a adminAccess) AsRoot(ctx context.Context, do func(permit uint64) error) e
 }
 
 func (adminAccess) Status(err error) error { return toGRPC(err) }
-
-// adminMembers implements admin.Members.
-type adminMembers struct{ Members }
-
-func (adminMembers) Refusal(result *placementpb.MemberResult) error { return memberError(result) }

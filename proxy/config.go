@@ -143,12 +143,9 @@ type Stats struct {
 
 // Members are the nodes of the cluster. Safe for concurrent use.
 type Members interface {
-	// List returns them as this node knows them. The result is immutable.
-	List() *placementpb.NodeList
+	admin.Members
 	// Current returns them as the sequencer knows them at this moment. Errors are those of the router.
 	Current(ctx context.Context) (*placementpb.NodeList, error)
-	// Change sends one request to the sequencer. A refusal is a result, not an error.
-	Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error)
 	// IsLearner reports whether this node is a learner.
 	IsLearner() bool
 }

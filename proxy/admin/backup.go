@@ -61,12 +61,12 @@ func (s *Service) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupSe
 	case r.AfterRevision < 0:
 		return status.Error(codes.InvalidArgument, "hawser: after_revision must not be negative")
 	}
-	ctx, cancel := context.WithCancelCause(stream.Context())
+	ctx, cancel := s.whileServing(stream.Context(), rpctypes.ErrGRPCStopped)
 	out := &backupStream{Backups: backups, ctx: ctx, stream: stream, clusterID: cmp.Or(tenantClusterID, s.ClusterID), now: s.Cluster.Now, pause: backups.Pacer()}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer cancel(nil)
-	heartbeats.Go(func() { cancel(out.sendHeartbeats(s.Draining)) })
+	heartbeats.Go(func() { cancel(out.sendHeartbeats()) })
 	err = out.sendAfter(r.AfterRevision)
 	switch {
 	case err == nil:
@@ -104,21 +104,13 @@ func (b *backupStream) send(m *adminpb.BackupResponse) error {
 }
 
 // sendHeartbeats returns the reason for which the stream ends.
-func (b *backupStream) sendHeartbeats(draining <-chan struct{}) error {
-	ticker := time.NewTicker(backupHeartbeat)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			if err := b.send(&adminpb.BackupResponse{}); err != nil {
-				return err
-			}
-		case <-draining:
-			return rpctypes.ErrGRPCStopped
-		case <-b.ctx.Done():
-			return b.ctx.Err()
+func (b *backupStream) sendHeartbeats() error {
+	for background.Sleep(b.ctx, backupHeartbeat) {
+		if err := b.send(&adminpb.BackupResponse{}); err != nil {
+			return err
 		}
 	}
+	return b.ctx.Err()
 }
 
 // sendAfter sends the changes after a revision, or with 0 all versions.

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -27,22 +26,16 @@ func (s *Service) backupStatus() *adminpb.BackupStatus {
 	}
 }
 
-func (v *clusterView) backupProblems() []*adminpb.Problem {
+func (v *clusterView) backupProblems() (found problemList) {
 	b := v.backup
 	age := time.Duration(b.GetAgeMs()) * time.Millisecond
 	switch {
 	case b.GetError() != "":
-		return []*adminpb.Problem{{
-			Kind: "backup-failing", NodeId: b.NodeId, Command: "hawser cluster get backup-url",
-			Message: fmt.Sprintf("The scheduled backup has failed on node %s: %s", v.nodes.Label(b.NodeId), b.Error),
-		}}
+		found.add("backup-failing", "hawser cluster get backup-url", "The scheduled backup has failed on node %s: %s", v.nodes.Label(b.NodeId), b.Error).NodeId = b.NodeId
 	case age > 3*v.nodes.GetHeader().GetSettings().BackupPolicy().Interval+staleBackupMargin:
-		return []*adminpb.Problem{{
-			Kind: "backup-stale", Command: "hawser cluster get backup-url",
-			Message: fmt.Sprintf("No scheduled backup has finished for %v; see docs/reference/scheduled-backups.md.", age.Round(time.Second)),
-		}}
+		found.add("backup-stale", "hawser cluster get backup-url", "No scheduled backup has finished for %v; see docs/reference/scheduled-backups.md.", age.Round(time.Second))
 	}
-	return nil
+	return found
 }
 
 func showBackupSettings(p placementpb.BackupPolicy, into *adminpb.ClusterSettings) {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bytes"
 	"errors"
 	"slices"
 
@@ -45,17 +44,10 @@ type scope struct {
 // scopeOf returns the scope of a check on demand. The state that belongs to no range takes as long
 // as many ranges, so only a check of all keys includes it.
 func scopeOf(spans []rangepb.Span) *scope {
-	var end []byte
-	for _, s := range spans {
-		if !bytes.Equal(s.Start, end) {
-			return &scope{}
-		}
-		end = s.End
+	if (rangepb.Span{}).Tiles(spans...) {
+		return &scope{shared: map[uint64]bool{}}
 	}
-	if len(end) > 0 {
-		return &scope{}
-	}
-	return &scope{shared: map[uint64]bool{}}
+	return &scope{}
 }
 
 func (s *scope) span(d *rangepb.RangeDescriptor) rangepb.Span {

@@ -38,6 +38,8 @@ type Config struct {
 	Policy         Policy
 	Tenants        Tenants
 	Follower       Follower
+	// Refusal returns the gRPC status for a request that the sequencer has refused.
+	Refusal func(*placementpb.MemberResult) error
 	// Leader returns the sequencer's node, or 0.
 	Leader func() uint64
 	// Alarms returns the alarms that this server shows.
@@ -87,8 +89,6 @@ type Members interface {
 	List() *placementpb.NodeList
 	// Change sends one request to the sequencer. A refusal is a result, not an error.
 	Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error)
-	// Refusal returns the gRPC status for a refused request.
-	Refusal(result *placementpb.MemberResult) error
 }
 
 // Cluster is this server's view of the sequencer and the other nodes, and its way to ask them.

@@ -10,9 +10,9 @@ import (
 // followerBehind is the lag above which a follower has a problem. The alert has the same.
 const followerBehind = time.Minute
 
-func (v *clusterView) followProblems() (found []*adminpb.Problem) {
+func (v *clusterView) followProblems() (found problemList) {
 	add := func(kind string, critical bool, format string, args ...any) {
-		found = append(found, &adminpb.Problem{Kind: kind, Critical: critical, Message: fmt.Sprintf(format, args...), Command: "hawser follow status"})
+		found.add(kind, "hawser follow status", format, args...).Critical = critical
 	}
 	f := v.follow
 	lag := time.Duration(f.GetLagMs()) * time.Millisecond
@@ -38,12 +38,11 @@ func (v *clusterView) followProblems() (found []*adminpb.Problem) {
 }
 
 // moveProblems is followProblems for the tenants that follow a source.
-func moveProblems(moves []*adminpb.TenantMove) (found []*adminpb.Problem) {
+func moveProblems(moves []*adminpb.TenantMove) (found problemList) {
 	for _, m := range moves {
 		st := m.Status
 		add := func(kind string, format string, args ...any) {
-			message := fmt.Sprintf("The move into tenant %s ", m.Tenant) + fmt.Sprintf(format, args...)
-			found = append(found, &adminpb.Problem{Kind: kind, Message: message, Command: "hawser tenant status " + m.Tenant})
+			found.add(kind, "hawser tenant status "+m.Tenant, "The move into tenant %s %s", m.Tenant, fmt.Sprintf(format, args...))
 		}
 		switch lag := time.Duration(st.LagMs) * time.Millisecond; {
 		case st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_HALTED:

@@ -19,7 +19,7 @@ func (s *Service) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*ad
 		return nil, s.Access.Status(err)
 	}
 	if result.Refused {
-		return nil, s.Members.Refusal(result)
+		return nil, s.Refusal(result)
 	}
 	planner, err := s.readPlanner(ctx, false)
 	if err != nil {

@@ -51,7 +51,7 @@ func (s *Service) sendPlanner(ctx context.Context, r *placementpb.PlacementReque
 	case result.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
 		return nil, router.ErrStalePermit
 	case result.Refused:
-		return nil, s.Members.Refusal(&placementpb.MemberResult{Reason: result.Reason})
+		return nil, s.Refusal(&placementpb.MemberResult{Reason: result.Reason})
 	case rejected:
 		return nil, status.Error(code, "hawser: "+result.Message)
 	}

@@ -22,9 +22,19 @@ const (
 	listedJobs   = 3
 )
 
+// problemList collects the problems of a status.
+type problemList []*adminpb.Problem
+
+// add appends a problem with the command that tells more about it, and returns it for further details.
+func (l *problemList) add(kind, command, format string, args ...any) *adminpb.Problem {
+	p := &adminpb.Problem{Kind: kind, Command: command, Message: fmt.Sprintf(format, args...)}
+	*l = append(*l, p)
+	return p
+}
+
 // problems returns what needs attention, the critical problems first. It sets the warnings of st.
 func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication) []*adminpb.Problem {
-	var found []*adminpb.Problem
+	var found problemList
 	for _, o := range r.report.Outages {
 		found = append(found, outageProblem(o))
 	}
@@ -34,46 +44,33 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 	for _, n := range st.Nodes {
 		found = append(found, v.nodeProblems(n, st.Settings, r.lostOn[n.NodeId])...)
 	}
-	found = append(found, v.feedProblems()...)
-	found = append(found, v.toleranceProblems(r.tolerance)...)
-	found = append(found, v.zoneProblems()...)
+	found = slices.Concat(found, v.feedProblems(), v.toleranceProblems(r.tolerance), v.zoneProblems())
 	if len(r.repairable) > 0 {
-		p := &adminpb.Problem{
-			Kind: "ranges-under-replicated", RangeIds: firstRanges(r.repairable), Command: "hawser job list",
-			Message: fmt.Sprintf("Working voters are below the target in %d of %d ranges.", len(r.repairable), st.Ranges),
-		}
+		p := found.add("ranges-under-replicated", "hawser job list", "Working voters are below the target in %d of %d ranges.", len(r.repairable), st.Ranges)
+		p.RangeIds = firstRanges(r.repairable)
 		if !v.quorum { // jobs are unknown
 			p.Command = "hawser node list"
 		}
-		found = append(found, p)
 	}
 	blocked := slices.DeleteFunc(slices.Clone(v.planner.GetJobs()), func(j *placementpb.PlacementJob) bool { return j.Blocked == "" })
 	for _, j := range blocked[:min(len(blocked), listedJobs)] {
-		found = append(found, &adminpb.Problem{
-			Kind: "job-blocked", NodeId: j.NodeId, Message: fmt.Sprintf("Job %s is blocked: %s", j.Id, j.Blocked), Command: "hawser job list",
-		})
+		found.add("job-blocked", "hawser job list", "Job %s is blocked: %s", j.Id, j.Blocked).NodeId = j.NodeId
 	}
 	if v.dependsOnDrained() {
-		found = append(found, &adminpb.Problem{
-			Kind: "quorum-on-drained", Command: "hawser job list", Message: "The quorum of the meta group depends on drained nodes. Do not stop them.",
-		})
+		found.add("quorum-on-drained", "hawser job list", "The quorum of the meta group depends on drained nodes. Do not stop them.")
 	}
 	ofTLS, warnings := v.tlsProblems(time.Now())
-	found, st.Warnings = append(found, ofTLS...), warnings
-	found = append(found, v.backupProblems()...)
-	found = append(found, v.followProblems()...)
-	found = append(found, moveProblems(v.moves)...)
+	st.Warnings = warnings
+	found = slices.Concat(found, ofTLS, v.backupProblems(), v.followProblems(), moveProblems(v.moves))
 	if !st.Settings.GetPlanner() {
-		found = append(found, &adminpb.Problem{
-			Kind: "planner-off", Message: "The planner is off, so ranges are not repaired, split or balanced.", Command: "hawser cluster set planner=on",
-		})
+		found.add("planner-off", "hawser cluster set planner=on", "The planner is off, so ranges are not repaired, split or balanced.")
 	}
 	slices.SortStableFunc(found, func(a, b *adminpb.Problem) int { return cmp.Compare(bit(b.Critical), bit(a.Critical)) })
 	return found
 }
 
 // feedProblems names the members and proxies that are behind with the feeds of any node.
-func (v *clusterView) feedProblems() (found []*adminpb.Problem) {
+func (v *clusterView) feedProblems() (found problemList) {
 	var names []string
 	for _, load := range v.loads { // in any order: sorted below
 		names = append(names, load.GetLaggingSubscribers()...)
@@ -133,10 +130,10 @@ func (v *clusterView) alarmProblem(alarm *pb.AlarmMember) *adminpb.Problem {
 }
 
 // nodeProblems returns the problems of one node. lost is a range that prevents its removal, or 0.
-func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.ClusterSettings, lost uint64) (found []*adminpb.Problem) {
+func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.ClusterSettings, lost uint64) (found problemList) {
 	add := func(kind, command, format string, args ...any) *adminpb.Problem {
-		p := &adminpb.Problem{Kind: kind, NodeId: n.NodeId, Command: command, Message: "Node " + v.nodes.Label(n.NodeId) + " " + fmt.Sprintf(format, args...)}
-		found = append(found, p)
+		p := found.add(kind, command, "Node %s %s", v.nodes.Label(n.NodeId), fmt.Sprintf(format, args...))
+		p.NodeId = n.NodeId
 		return p
 	}
 	remove, store := fmt.Sprintf("etcdctl member remove %x", n.NodeId), v.store(n.NodeId)
@@ -145,7 +142,8 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	case n.UnfitReason == placementpb.UnfitDiskStalled:
 		add("node-unfit", "hawser job list", "is unfit: its disk completes no sync. It counts as down, also for repair-after. Repair the disk, or replace the member.")
 	case n.UnfitReason != "" && capacity.IsSnapshotTooLarge(store.GetUnfit()):
-		found = append(found, v.snapshotProblem(n.NodeId))
+		add("snapshot-too-large", "hawser node list", "cannot catch up: %s. The planner splits the range while it has a quorum. "+
+			"If this lasts, start the nodes that are down, or free space on that disk.", store.GetUnfit())
 	case n.UnfitReason != "":
 		add("node-unfit", "hawser job list", "is unfit: %s. New replicas avoid it. Check its disk, and the certificates and links of its peer port.", store.GetUnfit())
 	case n.CatchingUp:

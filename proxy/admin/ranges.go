@@ -42,13 +42,12 @@ func (s *Service) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequest) 
 		return nil, err
 	}
 	resp := &adminpb.ListRangesResponse{Revision: rev, Nodes: nodeNames(s.Members.List())}
-	for _, r := range d.All() {
-		resp.Ranges = append(resp.Ranges, s.info(r))
-	}
 	loads := s.loads(ctx)
 	leaders := rangeLeaders(loads)
-	for _, r := range resp.Ranges {
-		r.LeaderNodeId = leaders[r.Desc.RangeId]
+	for _, r := range d.All() {
+		info := s.info(r)
+		info.LeaderNodeId = leaders[r.RangeId]
+		resp.Ranges = append(resp.Ranges, info)
 	}
 	s.addRemoteFigures(ctx, resp.Ranges, loads)
 	if hideKeys {

@@ -20,15 +20,6 @@ func isShortOfSpace(p *adminpb.Problem) bool {
 	return p.Kind == "alarm-nospace" || p.Kind == "disk-low" || p.Kind == "disk-full" || p.Kind == "snapshot-too-large"
 }
 
-// snapshotProblem describes a node that is unfit because a snapshot does not fit on its disk.
-func (v *clusterView) snapshotProblem(nodeID uint64) *adminpb.Problem {
-	return &adminpb.Problem{
-		Kind: "snapshot-too-large", NodeId: nodeID, Command: "hawser node list",
-		Message: fmt.Sprintf("Node %s cannot catch up: %s. The planner splits the range while it has a quorum. "+
-			"If this lasts, start the nodes that are down, or free space on that disk.", v.nodes.Label(nodeID), v.store(nodeID).GetUnfit()),
-	}
-}
-
 // spaceProblems names what holds the space, given the other problems.
 func (s *Service) spaceProblems(ctx context.Context, others []*adminpb.Problem) []*adminpb.Problem {
 	found := rangeProblems(others)
@@ -59,13 +50,11 @@ func rangeProblems(others []*adminpb.Problem) []*adminpb.Problem {
 }
 
 // holdProblems names the lowest of some holds, which it sorts.
-func holdProblems(holds []*placementpb.Hold) (found []*adminpb.Problem) {
+func holdProblems(holds []*placementpb.Hold) (found problemList) {
 	slices.SortStableFunc(holds, func(a, b *placementpb.Hold) int { return cmp.Compare(a.Revision, b.Revision) })
 	for _, h := range holds[:min(len(holds), listedOwners)] {
-		found = append(found, &adminpb.Problem{
-			Kind: "space-held-by-hold", Command: "hawser cluster get backup-hold",
-			Message: fmt.Sprintf("The hold of %q keeps compacted history after revision %d. Let its owner catch up, or shorten backup-hold.", h.Owner, h.Revision),
-		})
+		found.add("space-held-by-hold", "hawser cluster get backup-hold",
+			"The hold of %q keeps compacted history after revision %d. Let its owner catch up, or shorten backup-hold.", h.Owner, h.Revision)
 	}
 	return found
 }

@@ -27,9 +27,6 @@ func checkJump(r *adminpb.StepImportRequest, revision int64) error {
 
 // StepImport takes one step of a tenant's import (R18). The sequencer judges the attempt, and this server the contents.
 func (s *Service) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
-		return nil, err
-	}
 	var t *placementpb.Tenant
 	done := false
 	err := s.Access.AsRoot(ctx, func(uint64) (err error) {

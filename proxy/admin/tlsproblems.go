@@ -3,22 +3,20 @@ package admin
 import (
 	"fmt"
 	"time"
-
-	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // expiryNotice is how long before a certificate expires the status warns of it.
 const expiryNotice = 30 * 24 * time.Hour
 
 // tlsProblems returns the TLS files that are rejected or fail connections, and warnings of those that expire soon.
-func (v *clusterView) tlsProblems(now time.Time) (problems, warnings []*adminpb.Problem) {
+func (v *clusterView) tlsProblems(now time.Time) (problems, warnings problemList) {
 	for _, s := range v.tls {
 		who, node := "Node "+v.nodes.Label(s.Server.Id), s.Server.Id
 		if s.Server.Proxy {
 			who, node = fmt.Sprintf("Proxy %q (%x)", s.Server.Name, s.Server.Id), 0
 		}
-		add := func(to *[]*adminpb.Problem, kind, format string, args ...any) {
-			*to = append(*to, &adminpb.Problem{Kind: kind, NodeId: node, Command: "hawser cluster status", Message: who + fmt.Sprintf(format, args...)})
+		add := func(to *problemList, kind, format string, args ...any) {
+			to.add(kind, "hawser cluster status", "%s%s", who, fmt.Sprintf(format, args...)).NodeId = node
 		}
 		for _, f := range s.Files {
 			if f.Rejected != "" {

@@ -57,7 +57,7 @@ func (t tolerance) failuresWanted() *uint32 {
 
 // toleranceProblems returns what would limit the failures survived even if all members were up. Their
 // remedies need a quorum, so there are none without one.
-func (v *clusterView) toleranceProblems(t tolerance) (found []*adminpb.Problem) {
+func (v *clusterView) toleranceProblems(t tolerance) (found problemList) {
 	if !v.quorum {
 		return nil
 	}
@@ -65,10 +65,7 @@ func (v *clusterView) toleranceProblems(t tolerance) (found []*adminpb.Problem) 
 		found = append(found, v.tooFewVoters(t))
 	}
 	if have, possible := len(v.metaVoters), min(t.neededInMeta(), t.voters); have > 0 && have < possible {
-		found = append(found, &adminpb.Problem{
-			Kind: "meta-under-replicated", Command: "hawser job list",
-			Message: fmt.Sprintf("The meta group has %d of the %d voters that it needs. A member gets its vote once it has caught up.", have, possible),
-		})
+		found.add("meta-under-replicated", "hawser job list", "The meta group has %d of the %d voters that it needs. A member gets its vote once it has caught up.", have, possible)
 	}
 	return found
 }

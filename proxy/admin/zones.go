@@ -5,14 +5,13 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // zoneProblems names each zone without which the meta group or a range would have no quorum, even if all
 // other members were up. A member without a zone shares one with nobody. A cluster that lies in a
 // single zone does not try to survive its loss, and has no such problem.
-func (v *clusterView) zoneProblems() (found []*adminpb.Problem) {
+func (v *clusterView) zoneProblems() (found problemList) {
 	zoneOf := make(map[uint64]string)
 	voting := placementpb.NonLearners(v.nodes.GetNodes())
 	for _, n := range v.nodes.GetNodes() {
@@ -36,10 +35,8 @@ func (v *clusterView) zoneProblems() (found []*adminpb.Problem) {
 		metaVoters = voting
 	}
 	add := func(zone, what string) {
-		found = append(found, &adminpb.Problem{
-			Kind: "zone-holds-quorum", RangeIds: firstRanges(stopped[zone]), Command: "hawser node list",
-			Message: fmt.Sprintf("The loss of zone %q would stop %s. Spread the members and replicas over three zones or more.", zone, what),
-		})
+		p := found.add("zone-holds-quorum", "hawser node list", "The loss of zone %q would stop %s. Spread the members and replicas over three zones or more.", zone, what)
+		p.RangeIds = firstRanges(stopped[zone])
 	}
 	for _, zone := range vitalZones(metaVoters, zoneOf) {
 		add(zone, "the cluster")
