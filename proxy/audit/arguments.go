@@ -117,26 +117,12 @@ var plainEndpoint = regexp.MustCompile(`^(https?://)?([\w.-]+|\[[\w:.%]+\]):[0-9
 
 // redact hides a secret that was given by mistake. Such a request is rejected, but recorded.
 func redact(field, text string) string {
-	var settings placementpb.Settings
-	switch field {
-	case "peerURLs":
-		if at := strings.LastIndexByte(text, '@'); at >= 0 {
-			return "redacted" + text[at:]
-		}
-		return text
-	case "endpoints":
-		if !plainEndpoint.MatchString(text) {
-			return "redacted"
-		}
-		return text
-	case "backup_url":
-		settings.BackupUrl = &text
-	case "backup_recipients":
-		settings.BackupRecipients = &text
-	default:
-		return text
-	}
-	if settings.BackupPolicy().Check() != nil {
+	switch at := strings.LastIndexByte(text, '@'); {
+	case field == "peerURLs" && at >= 0:
+		return "redacted" + text[at:]
+	case field == "endpoints" && !plainEndpoint.MatchString(text),
+		field == "backup_url" && (&placementpb.Settings{BackupUrl: &text}).BackupPolicy().Check() != nil,
+		field == "backup_recipients" && (&placementpb.Settings{BackupRecipients: &text}).BackupPolicy().Check() != nil:
 		return "redacted"
 	}
 	return text

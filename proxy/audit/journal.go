@@ -101,13 +101,11 @@ func (l *journal) add(r *record) {
 	}
 	first := drop && g.records == 1
 	l.mu.Unlock()
-	l.signal()
+	background.Wake(l.wake)
 	if first && l.warnings.Allow("drop", now) {
 		l.logger.Warn("audit log buffer is full; dropping records")
 	}
 }
-
-func (l *journal) signal() { background.Wake(l.wake) }
 
 // take exchanges the pending records for an empty buffer. last says that no more will come.
 func (l *journal) take(empty []byte) (lines []byte, last bool) {
@@ -242,7 +240,7 @@ func (l *journal) close() {
 	if again {
 		return
 	}
-	l.signal()
+	background.Wake(l.wake)
 	select {
 	case <-l.done:
 	case <-time.After(patience):

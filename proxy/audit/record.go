@@ -162,17 +162,9 @@ func revisionOf(resp any) int64 {
 	switch p := resp.(type) {
 	case atRevision:
 		return int64(p)
-	case *lockpb.LockResponse:
+	case interface{ GetHeader() *lockpb.Header }:
 		return p.GetHeader().GetRevision()
-	case *lockpb.UnlockResponse:
-		return p.GetHeader().GetRevision()
-	case *electionpb.CampaignResponse:
-		return p.GetHeader().GetRevision()
-	case *electionpb.ProclaimResponse:
-		return p.GetHeader().GetRevision()
-	case *electionpb.ResignResponse:
-		return p.GetHeader().GetRevision()
-	case *electionpb.LeaderResponse:
+	case interface{ GetHeader() *electionpb.Header }:
 		return p.GetHeader().GetRevision()
 	case *pb.RangeStreamResponse:
 		return p.GetRangeResponse().GetHeader().GetRevision()
