@@ -56,7 +56,7 @@ type Inspector struct {
 
 // New returns an Inspector. Its samples are bounded in time only while Run runs.
 func New(cfg Config) *Inspector {
-	return &Inspector{cfg: cfg, Sampler: NewSampler(time.Now())}
+	return &Inspector{cfg: cfg, Sampler: NewSampler(time.Now()), proxies: proxies{byID: map[uint64]*proxy{}}}
 }
 
 // Run does the background work until stop is closed.
@@ -222,7 +222,7 @@ func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 		s.Top = x.Sampler.Top(top, time.Now())
 	}
 	if heat := r.GetHeatMap(); heat != nil {
-		s.Periods = x.Sampler.HeatFor(heat, time.Now(), time.UnixMilli(r.UnixMs))
+		s.Periods = x.Sampler.Heat(heat, time.Now(), time.UnixMilli(r.UnixMs))
 	}
 	if events := r.GetEvents(); events != nil && !x.cfg.Standalone {
 		s.Events = x.cfg.Events.List(events)

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -28,18 +29,17 @@ const (
 type proxies struct {
 	sync.Mutex
 	byID map[uint64]*proxy
-	// pending has the channel for the answer of each request in flight, by its number.
-	pending map[uint64]chan *adminpb.ServerSample
+	// pending has the chan *adminpb.ServerSample for the answer of each request in flight, by its number.
+	pending sync.Map
 }
 
 type proxy struct {
 	id       uint64
 	name     string
 	requests chan *adminpb.PollResponse
-	// polledAt is when the last poll began, and gone whether it was broken off. Both are guarded
-	// by the lock of proxies.
+	// polledAt is when the last poll began, under the lock of proxies. gone says that it was broken off.
 	polledAt time.Time
-	gone     bool
+	gone     atomic.Bool
 }
 
 // list forgets the proxies that are long gone, and returns the others.
@@ -54,9 +54,6 @@ func (p *proxies) list() []*proxy {
 func (p *proxies) polled(ctx context.Context, r *adminpb.PollRequest) (*adminpb.PollResponse, error) {
 	who := r.Sample.Server
 	p.Lock()
-	if p.byID == nil {
-		p.byID, p.pending = map[uint64]*proxy{}, map[uint64]chan *adminpb.ServerSample{}
-	}
 	one := p.byID[who.Id]
 	if one == nil {
 		if len(p.byID) >= maxProxies {
@@ -66,12 +63,12 @@ func (p *proxies) polled(ctx context.Context, r *adminpb.PollRequest) (*adminpb.
 		one = &proxy{id: who.Id, name: who.Name, requests: make(chan *adminpb.PollResponse)}
 		p.byID[who.Id] = one
 	}
-	one.polledAt, one.gone = time.Now(), false
-	if answer := p.pending[r.Answers]; answer != nil {
-		delete(p.pending, r.Answers)
-		answer <- r.Sample
-	}
+	one.polledAt = time.Now()
 	p.Unlock()
+	one.gone.Store(false)
+	if answer, ok := p.pending.LoadAndDelete(r.Answers); ok {
+		answer.(chan *adminpb.ServerSample) <- r.Sample
+	}
 
 	select {
 	case request := <-one.requests:
@@ -79,9 +76,7 @@ func (p *proxies) polled(ctx context.Context, r *adminpb.PollRequest) (*adminpb.
 	case <-time.After(pollTimeout):
 		return &adminpb.PollResponse{}, nil
 	case <-ctx.Done():
-		p.Lock()
-		defer p.Unlock()
-		one.gone = true
+		one.gone.Store(true)
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
 }
@@ -89,19 +84,12 @@ func (p *proxies) polled(ctx context.Context, r *adminpb.PollRequest) (*adminpb.
 // ask passes a request to a proxy. A proxy that does not answer is named in an empty sample.
 func (p *proxies) ask(ctx context.Context, one *proxy, r *adminpb.SampleRequest) *adminpb.ServerSample {
 	silent := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: one.id, Name: one.name, Proxy: true, Error: noAnswer}}
-	number, answer := rand.Uint64()|1, make(chan *adminpb.ServerSample, 1)
-	p.Lock()
-	gone := one.gone
-	p.pending[number] = answer
-	p.Unlock()
-	defer func() {
-		p.Lock()
-		defer p.Unlock()
-		delete(p.pending, number)
-	}()
-	if gone {
+	if one.gone.Load() {
 		return silent
 	}
+	number, answer := rand.Uint64()|1, make(chan *adminpb.ServerSample, 1)
+	p.pending.Store(number, answer)
+	defer p.pending.Delete(number)
 	select {
 	case one.requests <- &adminpb.PollResponse{Number: number, Request: r}:
 	case <-ctx.Done():

@@ -51,7 +51,7 @@ func TestCallsThatAllFailAreShown(t *testing.T) {
 	within(t, "calls of one", both.Servers[1].Calls.Writes.PerSecond, 1, 0.001)
 
 	window := &adminpb.HeatMapRequest{WindowSeconds: 30, MaxRows: 4}
-	heat := mergeHeat(window, []*adminpb.ServerSample{{Periods: s.Heat(window, s.now)}}, s.now)
+	heat := mergeHeat(window, []*adminpb.ServerSample{{Periods: s.Heat(window, s.now, s.now)}}, s.now)
 	for _, c := range heat.Columns {
 		within(t, "errors of a period", c.Calls.GetWrites().GetErrors()["Unavailable"], 1, 0.001)
 		within(t, "its p99", c.Calls.GetWrites().GetP99Ms(), 7000, 0.2)

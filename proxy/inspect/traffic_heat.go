@@ -112,26 +112,17 @@ func mergePoints(points []point, merge func(a, b *point) bool) []point {
 // steady returns a time as the wall clock would show it if it had not been set since the sampler began.
 func (s *Sampler) steady(now time.Time) time.Time { return s.began.Add(now.Sub(s.began)) }
 
-// HeatFor is Heat for a server whose clock says theirs.
-func (s *Sampler) HeatFor(r *adminpb.HeatMapRequest, now, theirs time.Time) []*adminpb.HeatPeriod {
-	shift := theirs.Round(0).Sub(s.steady(now)).Round(periodSeconds * time.Second)
-	history := s.Heat(r, now)
-	for _, p := range history {
-		p.Rates.StartUnixSeconds += int64(shift / time.Second)
-	}
-	return history
-}
-
-// Heat returns this server's history for mergeHeat, by its wall clock as that was when the sampler began.
-func (s *Sampler) Heat(r *adminpb.HeatMapRequest, now time.Time) (history []*adminpb.HeatPeriod) {
+// Heat returns this server's history for mergeHeat on a server whose clock says theirs.
+func (s *Sampler) Heat(r *adminpb.HeatMapRequest, now, theirs time.Time) (history []*adminpb.HeatPeriod) {
 	now = s.steady(now)
+	shift := theirs.Round(0).Sub(now).Round(periodSeconds * time.Second)
 	ticks, periods := s.snapshot()
 	prefix := string(r.Prefix)
 	for _, p := range append(slices.Clip(periods), lastPeriod(ticks, now)) {
 		if p.start < firstPeriod(r, now) || len(p.points) == 0 && p.calls.Reads == nil && p.calls.Writes == nil {
 			continue
 		}
-		c := &adminpb.HeatMapColumn{StartUnixSeconds: p.start, Calls: p.calls}
+		c := &adminpb.HeatMapColumn{StartUnixSeconds: p.start + int64(shift/time.Second), Calls: p.calls}
 		h := &adminpb.HeatPeriod{Rates: c}
 		for _, x := range p.points {
 			if strings.HasPrefix(x.key, prefix) {

@@ -140,7 +140,7 @@ func TestHeatMap(t *testing.T) {
 		b.tick()
 	}
 	r := &adminpb.HeatMapRequest{WindowSeconds: 60, MaxRows: 8}
-	got := mergeHeat(r, []*adminpb.ServerSample{{Periods: a.Heat(r, a.now)}, {Periods: b.Heat(r, b.now)}}, a.now)
+	got := mergeHeat(r, []*adminpb.ServerSample{{Periods: a.Heat(r, a.now, a.now)}, {Periods: b.Heat(r, b.now, b.now)}}, a.now)
 	if len(got.RowStarts) != 8 || string(got.RowStarts[7]) != "/registry/leases/" || len(got.Columns) != 6 {
 		t.Fatalf("%d columns, rows %q", len(got.Columns), got.RowStarts)
 	}
@@ -165,7 +165,7 @@ func TestHeatMapIncludesAServerWithAnotherClock(t *testing.T) {
 		s.now = wallclock.At(s.now.Add(time.Hour), s.now.Sub(began))
 	}
 	r, caller := &adminpb.HeatMapRequest{WindowSeconds: 20, MaxRows: 1}, time.Unix(5000, 0)
-	got := mergeHeat(r, []*adminpb.ServerSample{{Periods: s.HeatFor(r, s.now, caller)}}, caller)
+	got := mergeHeat(r, []*adminpb.ServerSample{{Periods: s.Heat(r, s.now, caller)}}, caller)
 	if len(got.RowStarts) != 1 {
 		t.Fatalf("no traffic: %v", got)
 	}
