@@ -1,12 +1,9 @@
 package auth
 
 import (
-	"bytes"
 	"crypto"
 	"crypto/sha256"
-	"crypto/x509"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -46,7 +43,6 @@ type jwtTokens struct {
 	sign, verify any
 	ttl          time.Duration
 	now          func() time.Time
-	parser       *jwt.Parser
 	users        Users
 
 	// known are tokens that were verified: a signature costs more than a request.
@@ -78,7 +74,7 @@ func newJWT(options map[string]string, now func() time.Time, log *zap.Logger) (*
 		slices.Sort(unknown)
 		log.Warn("unknown JWT options", zap.Strings("keys", unknown))
 	}
-	t := &jwtTokens{ttl: defaultJWTTTL, now: now, parser: jwt.NewParser(jwt.WithTimeFunc(now))}
+	t := &jwtTokens{ttl: defaultJWTTTL, now: now}
 	t.known.tokens = map[string]jwtClaims{}
 	if text := options[optTTL]; text != "" {
 		var err error
@@ -130,6 +126,8 @@ func (t *jwtTokens) readKeys(public, private []byte) error {
 	return err
 }
 
+type publicKey interface{ Equal(crypto.PublicKey) bool }
+
 // pair reads keys of one kind; if there are both they must belong together.
 func pair[Public, Private any](public, private []byte, parsePublic func([]byte) (Public, error), parsePrivate func([]byte) (Private, error)) (sign, verify any, err error) {
 	if len(private) == 0 && len(public) == 0 {
@@ -148,17 +146,11 @@ func pair[Public, Private any](public, private []byte, parsePublic func([]byte) 
 	if err != nil {
 		return nil, nil, err
 	}
-	own := any(key).(crypto.Signer).Public() // Every private key of the standard library is one.
-	if len(public) > 0 && !samePublicKey(pub, own) {
+	own := any(key).(crypto.Signer).Public().(publicKey) // This holds for every key of the standard library.
+	if len(public) > 0 && !own.Equal(pub) {
 		return nil, nil, ErrKeyMismatch
 	}
 	return key, own, nil
-}
-
-func samePublicKey(a, b crypto.PublicKey) bool {
-	encodedA, errA := x509.MarshalPKIXPublicKey(a)
-	encodedB, errB := x509.MarshalPKIXPublicKey(b)
-	return errA == nil && errB == nil && bytes.Equal(encodedA, encodedB)
 }
 
 // Assign signs a token. ErrVerifyOnly.
@@ -192,8 +184,6 @@ func (t *jwtTokens) identity(c jwtClaims) Identity {
 	return c.Identity
 }
 
-var errOtherMethod = errors.New("invalid signing method")
-
 // Identify verifies a token and says what it claims.
 func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
 	t.known.RLock()
@@ -205,7 +195,7 @@ func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
 		}
 		return t.identity(c), true
 	}
-	c, ok = t.parse(t.parser, token)
+	c, ok = t.parse(token, jwt.WithTimeFunc(t.now))
 	if !ok {
 		return Identity{}, false
 	}
@@ -218,17 +208,12 @@ func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
 	return t.identity(c), true
 }
 
-// parse verifies a token's signature and times, and returns its claims.
-func (t *jwtTokens) parse(parser *jwt.Parser, token string) (jwtClaims, bool) {
+// parse verifies a token's signature, and its times as the option says. It returns the claims.
+func (t *jwtTokens) parse(token string, times jwt.ParserOption) (jwtClaims, bool) {
+	// The token names its method: whoever takes its word can be made to take a public key for a shared secret.
+	ownMethod := jwt.WithValidMethods([]string{t.method.Alg()})
 	claims := jwt.MapClaims{}
-	parsed, err := parser.ParseWithClaims(token, claims, func(token *jwt.Token) (any, error) {
-		// The token names its method: whoever takes its word can be made to take a
-		// public key for a shared secret.
-		if token.Method.Alg() != t.method.Alg() {
-			return nil, errOtherMethod
-		}
-		return t.verify, nil
-	})
+	parsed, err := jwt.ParseWithClaims(token, claims, func(*jwt.Token) (any, error) { return t.verify, nil }, ownMethod, times)
 	if err != nil || !parsed.Valid {
 		return jwtClaims{}, false
 	}
