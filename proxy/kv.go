@@ -129,8 +129,7 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (resp *pb.PutRespo
 	if err != nil {
 		return nil, err
 	}
-	s.Metrics.puts.Inc()
-	s.Metrics.putBytes.Add(float64(len(r.Key) + len(r.Value)))
+	s.Metrics.countPut(r)
 	s.fillHeader(res.Put.Header)
 	return res.Put, s.attach(ctx, res.Put, share)
 }
@@ -159,7 +158,9 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnRespo
 	if err != nil {
 		return nil, err
 	}
-	s.Metrics.countTxn(r, res.Txn)
+	if s.Metrics.countOperations(r, res.Txn) > 1 { // etcd counts no other as a transaction.
+		s.Metrics.txns.Inc()
+	}
 	s.fillHeader(res.Txn.Header)
 	return res.Txn, s.attach(ctx, res.Txn, share)
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // ServeGRPC serves gRPC alone on l, for when HTTP has listeners of its own
@@ -48,7 +49,7 @@ func (s *Server) serveOn(l net.Listener, serve func(net.Listener) error) error {
 func (s *Server) newHTTPServer(h http.Handler) *http.Server {
 	return &http.Server{
 		Handler:           dropSlow(showTLS(s.awaitedByStop(h)), s.cfg.HeaderTimeout),
-		ConnContext:       withConn,
+		ConnContext:       spill.WithConn,
 		ReadHeaderTimeout: s.cfg.HeaderTimeout,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    maxHeaderBytes,
@@ -61,11 +62,11 @@ func (s *Server) newHTTPServer(h http.Handler) *http.Server {
 func (s *Server) awaitedByStop(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, "/v3") {
-			if background.Closed(s.draining) || !s.requests.enter() {
+			if background.Closed(s.draining) || !s.requests.TryRLock() {
 				http.Error(w, "the server is stopping", http.StatusServiceUnavailable)
 				return
 			}
-			defer s.requests.leave()
+			defer s.requests.RUnlock()
 		}
 		h.ServeHTTP(w, r)
 	})

@@ -160,44 +160,26 @@ func (m *Metrics) observeRange(start time.Time, err *error) {
 	m.observe(m.rangeSeconds, start, err)
 }
 
-// countTxn counts what a transaction did, as etcd does: its operations by kind,
-// and itself if it had more than one.
-func (m *Metrics) countTxn(r *pb.TxnRequest, resp *pb.TxnResponse) {
-	var n txnCount
-	n.add(r, resp)
-	if n.puts > 0 {
-		m.puts.Add(float64(n.puts))
-		m.putBytes.Add(float64(n.putBytes))
-	}
-	if n.deletes > 0 {
-		m.deletes.Add(float64(n.deletes))
-	}
-	if n.ranges > 0 {
-		m.ranges.Add(float64(n.ranges))
-	}
-	if n.puts+n.deletes+n.ranges > 1 {
-		m.txns.Inc()
-	}
+func (m *Metrics) countPut(r *pb.PutRequest) {
+	m.puts.Inc()
+	m.putBytes.Add(float64(len(r.Key) + len(r.Value)))
 }
 
-type txnCount struct{ puts, putBytes, deletes, ranges int }
-
-func (n *txnCount) add(r *pb.TxnRequest, resp *pb.TxnResponse) {
-	ops := r.GetFailure()
-	if resp.GetSucceeded() {
-		ops = r.GetSuccess()
-	}
-	for i, op := range ops {
+// countOperations counts the operations that a transaction has run, by kind, and returns their number.
+func (m *Metrics) countOperations(r *pb.TxnRequest, resp *pb.TxnResponse) (n int) {
+	for i, op := range branchOf(r, resp) {
 		switch u := op.GetRequest().(type) {
 		case *pb.RequestOp_RequestPut:
-			n.puts++
-			n.putBytes += len(u.RequestPut.Key) + len(u.RequestPut.Value)
+			m.countPut(u.RequestPut)
 		case *pb.RequestOp_RequestDeleteRange:
-			n.deletes++
+			m.deletes.Inc()
 		case *pb.RequestOp_RequestRange:
-			n.ranges++
+			m.ranges.Inc()
 		case *pb.RequestOp_RequestTxn:
-			n.add(u.RequestTxn, resp.GetResponses()[i].GetResponseTxn())
+			n += m.countOperations(u.RequestTxn, resp.GetResponses()[i].GetResponseTxn())
+			continue
 		}
+		n++
 	}
+	return n
 }

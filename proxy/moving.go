@@ -80,7 +80,7 @@ func (f forwarder) passMove(ctx context.Context, c *caller, call movingCall) (fo
 }
 
 // admitToMove returns the move whose gate a call must pass, or nil. etcd answers behind its fence, so the sequencer must
-// confirmMove that the promotion had not been committed when the call began: that makes the caller's permit stale.
+// confirm that the promotion had not been committed when the call began: that makes the caller's permit stale.
 func (f forwarder) admitToMove(ctx context.Context, c *caller, call movingCall) (_ *standby.Move, err error) {
 	for c.closed() && f.Standby.State().Mode == standby.Primary {
 		if !call.serializable {

@@ -178,10 +178,10 @@ func (w *relayedWatchers) created(ctx context.Context, r *watch.Response) (taken
 // compaction at that revision, they have no previous values.
 func (w *relayedWatchers) lastChange(ctx context.Context, space tenant.Space, r *pb.WatchCreateRequest, keys [][]byte) (events []*mvccpb.Event, _ error) {
 	first, _ := tenant.Space{}.WatchInterval(r.Key, nil)
-	watched := (&mvcc.Request{Range: &pb.RangeRequest{Key: first, RangeEnd: r.RangeEnd}}).Spans()
+	watched := rangepb.SpanOf(first, r.RangeEnd)
 	gets := new(pb.TxnRequest)
 	for _, key := range keys {
-		if len(watched) > 0 && (rangepb.Span{Start: watched[0].Start, End: watched[0].End}).Contains(key) {
+		if watched.Contains(key) {
 			gets.Success = append(gets.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, Revision: r.StartRevision}}})
 		}
 	}

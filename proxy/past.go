@@ -51,11 +51,10 @@ func (s pastServer) admit(ctx context.Context, key, rangeEnd []byte) (c caller, 
 	if err := s.Guard.allow(&c, stored, true); err != nil {
 		return c, span, err
 	}
-	spans := stored.Spans()
-	if len(spans) == 0 || spans[0].End != nil && bytes.Compare(spans[0].Start, spans[0].End) >= 0 {
+	if span = rangepb.SpanOf(stored.Range.Key, stored.Range.RangeEnd); span.IsEmpty() {
 		return c, span, status.Error(codes.InvalidArgument, "hawser: range_end must be above key")
 	}
-	return c, rangepb.Span{Start: spans[0].Start, End: spans[0].End}, nil
+	return c, span, nil
 }
 
 // oldest returns the lowest revisions at which the caller can read a span, and from which it can watch it.

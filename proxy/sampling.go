@@ -158,10 +158,7 @@ func (s *sampling) delete(r *pb.DeleteRangeRequest, resp *pb.DeleteRangeResponse
 
 // txn takes the operations of the branch that ran. Without any, the compares count as reads.
 func (s *sampling) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
-	ops := r.GetSuccess()
-	if resp != nil && !resp.Succeeded {
-		ops = r.GetFailure()
-	}
+	ops := branchOf(r, resp)
 	if len(ops) == 0 {
 		for _, c := range r.GetCompare() {
 			s.offer(inspect.Read, c.GetKey(), c.GetRangeEnd(), inspect.Cost{})
@@ -203,18 +200,14 @@ const countPatience = 100 * time.Millisecond
 // heldCompares charges a write for the intervals that it has compared, which no scanner sees. A compare that
 // holds has read all of its keys, so they are counted afterwards. Both arguments may be nil.
 func (s *sampling) heldCompares(keyspace *router.Router, r *pb.TxnRequest, resp *pb.TxnResponse) {
-	ops := r.GetFailure()
-	if resp.GetSucceeded() {
-		ops = r.GetSuccess()
-		for _, c := range r.GetCompare() {
-			if len(c.GetRangeEnd()) > 0 && !holdsOnlyWithoutKeys(c) {
-				s.offer(inspect.Read, c.Key, c.RangeEnd, inspect.Cost{Scanned: s.countKeys(keyspace, c), Continued: true})
-			}
+	for _, c := range r.GetCompare() {
+		if resp.GetSucceeded() && len(c.GetRangeEnd()) > 0 && !holdsOnlyWithoutKeys(c) {
+			s.offer(inspect.Read, c.Key, c.RangeEnd, inspect.Cost{Scanned: s.countKeys(keyspace, c), Continued: true})
 		}
 	}
 	for i, answer := range resp.GetResponses() {
 		if nested := answer.GetResponseTxn(); nested != nil {
-			s.heldCompares(keyspace, ops[i].GetRequestTxn(), nested)
+			s.heldCompares(keyspace, branchOf(r, resp)[i].GetRequestTxn(), nested)
 		}
 	}
 }

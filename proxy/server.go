@@ -85,9 +85,11 @@ type Server struct {
 	draining, stopped     chan struct{}
 	beginDrain, beginStop func()
 
-	// Stop waits for the server's goroutines, and for the HTTP requests that may read the engine.
-	running  sync.WaitGroup
-	requests inFlight
+	// Stop waits for the server's goroutines. It also locks requests for good, which HTTP requests hold for reading
+	// while they may read the engine.
+	running      sync.WaitGroup
+	requests     sync.RWMutex
+	lockRequests sync.Once
 }
 
 // NewServer returns a server that is not serving yet.
@@ -277,7 +279,7 @@ func (s *Server) Stop() {
 	s.inProcess.stop()
 	s.http.Close()
 	s.metricsHTTP.Close()
-	s.requests.close()
+	s.lockRequests.Do(s.requests.Lock)
 	s.running.Wait()
 	s.calls.close()
 }

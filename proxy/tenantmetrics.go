@@ -31,12 +31,11 @@ func (m *tenantMetrics) count(tenant uint64) {
 }
 
 func (m *tenantMetrics) forgetRemoved() {
-	m.requests.Range(func(id, _ any) bool {
+	for id := range m.requests.Range {
 		if m.Guard.auth.View().Tenants().ByID(id.(uint64)) == nil {
 			m.requests.Delete(id)
 		}
-		return true
-	})
+	}
 }
 
 func (m *tenantMetrics) collect(out scrape.Samples) {

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"crypto/tls"
 	"net"
 	"net/http"
@@ -31,19 +30,11 @@ type SecureConn interface{ ConnectionState() tls.ConnectionState }
 
 var _ SecureConn = (*tls.Conn)(nil)
 
-// tlsKey is of the connection's state in the context of its HTTP requests.
-type tlsKey struct{}
-
-// withConn is the ConnContext of the HTTP servers.
-func withConn(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(spill.WithConn(ctx, c), tlsKey{}, tlsState(c))
-}
-
 // showTLS fills http.Request.TLS, which net/http does only where no other protocol
 // shares the listener.
 func showTLS(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if state, _ := r.Context().Value(tlsKey{}).(*tls.ConnectionState); state != nil {
+		if state := tlsState(spill.ConnOf(r.Context())); state != nil {
 			r.TLS = state
 		}
 		h.ServeHTTP(w, r)

@@ -84,6 +84,14 @@ func rowsOfGet(r *pb.RangeRequest, resp *pb.RangeResponse) int64 {
 	return spill.Count(resp.GetKvs())
 }
 
+// branchOf returns the operations of the branch that has run, or without a response those for success.
+func branchOf(r *pb.TxnRequest, resp *pb.TxnResponse) []*pb.RequestOp {
+	if resp == nil || resp.Succeeded {
+		return r.GetSuccess()
+	}
+	return r.GetFailure()
+}
+
 // txn follows the branches that were taken.
 func (w *writeWork) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 	for _, c := range r.GetCompare() {
@@ -91,10 +99,7 @@ func (w *writeWork) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 			w.ask(&pb.RangeRequest{Key: c.Key, RangeEnd: c.RangeEnd, CountOnly: true})
 		}
 	}
-	ops := r.GetFailure()
-	if resp.GetSucceeded() {
-		ops = r.GetSuccess()
-	}
+	ops := branchOf(r, resp)
 	for i, answer := range resp.GetResponses() {
 		w.put(ops[i].GetRequestPut())
 		w.delete(ops[i].GetRequestDeleteRange(), answer.GetResponseDeleteRange())

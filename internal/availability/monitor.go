@@ -1,6 +1,7 @@
 package availability
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -172,11 +173,7 @@ func (m *Monitor) learn(t *background.Task, sequencer uint64, serving bool) {
 	for _, id := range resp.GetUnavailable() {
 		m.mu.unavailable[id] = now
 	}
-	for id, heard := range m.mu.unavailable { // in any order
-		if now.Sub(heard) >= grace {
-			delete(m.mu.unavailable, id)
-		}
-	}
+	maps.DeleteFunc(m.mu.unavailable, func(_ uint64, heard time.Time) bool { return now.Sub(heard) >= grace })
 }
 
 // Answer returns the ranges without a quorum, as they concern a node or proxy. It returns nil if
