@@ -6,8 +6,6 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
-	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // Alarms are those that are raised in the cluster until somebody disarms them
@@ -39,22 +37,16 @@ func (c *Config) shownAlarms() []*pb.AlarmMember { return c.withOwnAlarms(c.Alar
 // those to what is not damaged go on.
 func (c *Config) withOwnAlarms(raised []*pb.AlarmMember) []*pb.AlarmMember {
 	on := slices.Clone(raised)
-	add := func(kind pb.AlarmType) {
-		here := func(a *pb.AlarmMember) bool { return a.Alarm == kind && a.MemberID == c.MemberID }
-		if !slices.ContainsFunc(on, here) {
-			on = append(on, &pb.AlarmMember{MemberID: c.MemberID, Alarm: kind})
-		}
-	}
 	if c.Storage.LowSpace() {
-		add(pb.AlarmType_NOSPACE)
+		on = append(on, &pb.AlarmMember{MemberID: c.MemberID, Alarm: pb.AlarmType_NOSPACE})
 	}
 	if ranges, outside := c.Storage.Damaged(); len(ranges) > 0 || outside {
-		add(pb.AlarmType_CORRUPT)
+		on = append(on, &pb.AlarmMember{MemberID: c.MemberID, Alarm: pb.AlarmType_CORRUPT})
 	}
 	slices.SortFunc(on, func(a, b *pb.AlarmMember) int {
 		return cmp.Or(cmp.Compare(a.Alarm, b.Alarm), cmp.Compare(a.MemberID, b.MemberID))
 	})
-	return on
+	return slices.CompactFunc(on, func(a, b *pb.AlarmMember) bool { return a.Alarm == b.Alarm && a.MemberID == b.MemberID })
 }
 
 // lacksSpace reports that a request which puts so many bytes is refused (etcd/X12); see Alarms.OverQuota. It waits
@@ -63,22 +55,16 @@ func (c *Config) lacksSpace(ctx context.Context, bytes int64) bool {
 	return c.Storage.LowSpace() || c.Alarms.NoSpace() && c.Alarms.StillNoSpace(ctx) || c.Alarms.OverQuota(ctx, bytes)
 }
 
-// putBytes returns the size of the keys and values that a request may put.
-func putBytes(req *mvcc.Request) int64 {
-	return int64(len(req.Put.GetKey())+len(req.Put.GetValue())) + txnPutBytes(req.Txn)
-}
-
-// txnPutBytes counts the larger branch.
-func txnPutBytes(t *pb.TxnRequest) (most int64) {
+// putBytes returns the size of the keys and values of a put, and of a transaction's larger branch. Both may be nil.
+func putBytes(put *pb.PutRequest, t *pb.TxnRequest) (most int64) {
 	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
 		var bytes int64
 		for _, op := range ops {
-			put := op.GetRequestPut()
-			bytes += int64(len(put.GetKey())+len(put.GetValue())) + txnPutBytes(op.GetRequestTxn())
+			bytes += putBytes(op.GetRequestPut(), op.GetRequestTxn())
 		}
 		most = max(most, bytes)
 	}
-	return most
+	return most + int64(len(put.GetKey())+len(put.GetValue()))
 }
 
 // Alarm lists, raises or disarms alarms (etcd/MA1). What is no alarm that is raised,

@@ -13,7 +13,7 @@ func QuotaCharge(req *mvcc.Request) (bytes int64, charged bool) {
 	if !req.HasPut() { // A full store refuses only puts (etcd/X12).
 		return 0, false
 	}
-	return putBytes(req), true
+	return putBytes(req.Put, req.Txn), true
 }
 
 // Policy is a server's part in prefix quotas. It is safe for concurrent use.
@@ -22,7 +22,7 @@ type Policy interface {
 	// HasQuotas reports whether a prefix has a quota, or a tenant one for its history.
 	HasQuotas() bool
 	// Admit returns router.ErrNoSpace if the puts of a request do not fit into their quotas.
-	// Otherwise the caller calls done, unless it is nil, and says whether the result is ambiguous.
+	// Otherwise the caller calls done, and says whether the result is ambiguous.
 	// Before it waits, it calls reserve, and gives up on an error.
 	Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error)
 }
@@ -46,8 +46,6 @@ func passPrefixQuota(ctx context.Context, k keyCall) (out keyOutcome) {
 	if err != nil {
 		return keyOutcome{err: err}
 	}
-	if leave != nil {
-		defer func() { leave(out.ambiguous) }()
-	}
+	defer func() { leave(out.ambiguous) }()
 	return k.next(ctx)
 }

@@ -72,42 +72,29 @@ func (p *policy) HasQuotas() bool { return p.Gate.HasQuotas() || p.HistoryGate.H
 
 // Admit implements proxy.Policy. A request passes the prefix quotas, and then the history quotas.
 func (p *policy) Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error) {
-	first, err := p.pass(ctx, p.Gate, req, reserve)
-	if err != nil {
-		return nil, err
-	}
-	second, err := p.pass(ctx, p.HistoryGate, req, reserve)
-	switch {
-	case first == nil:
-		return second, err
-	case err != nil:
-		first(false)
-		return nil, err
-	case second == nil:
-		return first, nil
-	}
-	return func(ambiguous bool) {
-		first(ambiguous)
-		second(ambiguous)
-	}, nil
-}
-
-// pass is Admit for one gate.
-func (p *policy) pass(ctx context.Context, gate *quota.PrefixGate, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error) {
-	ticket := gate.Enter(req)
-	if ticket == nil {
-		return nil, nil
-	}
-	if !ticket.Admitted() {
-		if err := p.await(ctx, ticket, reserve); err != nil {
-			ticket.Done(false)
-			return nil, err
+	var tickets []*quota.Ticket
+	done = func(ambiguous bool) {
+		for _, ticket := range tickets {
+			ticket.Done(ambiguous)
 		}
 	}
-	return ticket.Done, nil
+	for _, gate := range [...]*quota.PrefixGate{p.Gate, p.HistoryGate} {
+		if ticket := gate.Enter(req); ticket != nil {
+			tickets = append(tickets, ticket)
+			if err := p.await(ctx, ticket, reserve); err != nil {
+				done(false)
+				return nil, err
+			}
+		}
+	}
+	return done, nil
 }
 
+// await returns nil once a ticket is admitted.
 func (p *policy) await(ctx context.Context, ticket *quota.Ticket, reserve func() (func(), error)) error {
+	if ticket.Admitted() {
+		return nil
+	}
 	release, err := reserve()
 	if err != nil {
 		return err

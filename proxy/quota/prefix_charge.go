@@ -22,15 +22,12 @@ type charge struct {
 	key []byte
 }
 
-// chargesOf appends the charges of a request, ascending by quota.
-func chargesOf(dst []charge, p *placementpb.Policy, req *mvcc.Request) []charge {
-	switch {
-	case req.Put != nil:
-		return appendPut(dst, p, req.Put, nil)
-	case req.Txn != nil:
-		return appendTxn(dst, p, req.Txn)
+// chargesOf returns the charges of a request, ascending by quota.
+func chargesOf(p *placementpb.Policy, req *mvcc.Request) []charge {
+	if req.Put != nil {
+		return appendPut(nil, p, req.Put, nil)
 	}
-	return dst
+	return appendTxn(nil, p, req.Txn)
 }
 
 // appendPut charges a put that runs only if all guards hold.

@@ -44,7 +44,7 @@ func TestCharges(t *testing.T) {
 		"another key":       {&pb.TxnRequest{Compare: modIs("a/2", 7), Success: ops(put("a/1", "x"))}, map[int]usage.Amount{0: {Bytes: 4, Keys: 1}}},
 		"the guard's other": {&pb.TxnRequest{Compare: modIs("a/1", 7), Failure: ops(put("a/1", "x"))}, map[int]usage.Amount{0: {Bytes: 4, Keys: 1}}},
 	} {
-		got := chargesOf(nil, policyOf("a/", "b/"), &mvcc.Request{Txn: c.txn})
+		got := chargesOf(policyOf("a/", "b/"), &mvcc.Request{Txn: c.txn})
 		if len(got) != len(c.want) || slices.ContainsFunc(got, func(g charge) bool { return g.Amount != c.want[g.quota] }) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}

@@ -29,7 +29,7 @@ func (g *PrefixGate) Enter(req *mvcc.Request) *Ticket {
 	if t == nil {
 		return nil
 	}
-	charges := chargesOf(nil, t.policy, req)
+	charges := chargesOf(t.policy, req)
 	if len(charges) == 0 {
 		return nil
 	}
