@@ -40,41 +40,36 @@ func (g *jsonGateway) unary(ctx context.Context, req any, info *grpc.UnaryServer
 }
 
 func (g *jsonGateway) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	return g.calls.stream(srv, gatewayStream{stream, g}, info, handler)
+	return g.calls.stream(srv, sendingStream{stream, func(m any) error { return g.send(stream, m) }}, info, handler)
 }
 
-type gatewayStream struct {
-	grpc.ServerStream
-	gateway *jsonGateway
-}
-
-func (s gatewayStream) SendMsg(m any) error {
+func (g *jsonGateway) send(stream grpc.ServerStream, m any) error {
 	if p, ok := m.(*packedResponse); ok {
-		return s.sendPacked(p)
+		return g.sendPacked(stream, p)
 	}
 	size := proto.Size(m.(proto.Message))
-	if share := s.gateway.calls.Router.Responses().Attached(m); share != nil {
+	if share := g.calls.Router.Responses().Attached(m); share != nil {
 		defer share.Release()
 	} else if size < spill.MinJSONBytes {
-		return s.ServerStream.SendMsg(m)
+		return stream.SendMsg(m)
 	}
-	s.gateway.calls.Metrics.sentBytes.Add(float64(size))
-	return spill.SendJSON(s.ServerStream, m.(proto.Message), nil)
+	g.calls.Metrics.sentBytes.Add(float64(size))
+	return spill.SendJSON(stream, m.(proto.Message), nil)
 }
 
-func (s gatewayStream) sendPacked(p *packedResponse) error {
+func (g *jsonGateway) sendPacked(stream grpc.ServerStream, p *packedResponse) error {
 	size := p.size()
 	if p.share != nil {
 		defer p.share.Release()
 	} else if size < spill.MinJSONBytes {
-		return s.ServerStream.SendMsg(p)
+		return stream.SendMsg(p)
 	}
 	frame := new(pb.WatchResponse)
 	if err := proto.Unmarshal(p.frame, frame); err != nil {
 		return err
 	}
-	s.gateway.calls.Metrics.sentBytes.Add(float64(size))
-	return spill.SendJSON(s.ServerStream, frame, func() io.Reader {
+	g.calls.Metrics.sentBytes.Add(float64(size))
+	return spill.SendJSON(stream, frame, func() io.Reader {
 		if p.file != nil {
 			return io.NewSectionReader(p.file, 0, p.fileBytes)
 		}

@@ -21,8 +21,7 @@ import (
 
 // newHandler returns the HTTP endpoints of the client port.
 func (s *Server) newHandler() http.Handler {
-	mux := http.NewServeMux()
-	s.addHealth(mux)
+	mux := s.newHealthMux()
 	mux.HandleFunc("/version", getOnly(serveVersion))
 	mux.HandleFunc("/debug/vars", getOnly(s.serveVars))
 	mux.Handle("/debug/", s.cfg.Debug)
@@ -35,15 +34,9 @@ func (s *Server) newHandler() http.Handler {
 	return s.controlAccess(gateway.RewriteOldPaths(mux))
 }
 
-// newMetricsHandler returns what ServeMetrics serves.
-func (s *Server) newMetricsHandler() http.Handler {
+// newHealthMux returns the endpoints of metrics and health.
+func (s *Server) newHealthMux() *http.ServeMux {
 	mux := http.NewServeMux()
-	s.addHealth(mux)
-	return mux
-}
-
-// addHealth serves metrics and health.
-func (s *Server) addHealth(mux *http.ServeMux) {
 	mux.HandleFunc("/health", getOnly(s.serveHealth))
 	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(s.cfg.Metrics.registry, promhttp.HandlerFor(s.cfg.Metrics.registry, promhttp.HandlerOpts{
 		ErrorHandling: promhttp.ContinueOnError,
@@ -74,6 +67,7 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 	}
 	s.addChecks(mux, "livez", serializable)
 	s.addChecks(mux, "readyz", healthCheck{"data_corruption", intact}, serializable, linearizable, healthCheck{"non_learner", voting})
+	return mux
 }
 
 // isOtherMember reports whether an id is known to be that of another member. Its corrupt replicas

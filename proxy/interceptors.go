@@ -340,6 +340,14 @@ func (s *countedStream) SendMsg(m any) error {
 	return err
 }
 
+// sendingStream is a stream whose messages go through a function.
+type sendingStream struct {
+	grpc.ServerStream
+	send func(m any) error
+}
+
+func (s sendingStream) SendMsg(m any) error { return s.send(m) }
+
 // noLeaderTimeouts is the number of election timeouts without a leader after
 // which streams that require one are cancelled; ending them costs clients more
 // than refusing new ones (etcd/X1).
@@ -347,16 +355,11 @@ const noLeaderTimeouts = 3
 
 // watchLeader looks at the leader once in an election timeout: it counts changes, and cancels
 // streams that require a leader when none is known for noLeaderTimeouts ticks.
-// It returns when stop is closed.
-func (c *calls) watchLeader(stop <-chan struct{}) {
+// It returns when ctx ends.
+func (c *calls) watchLeader(ctx context.Context) {
 	missing := 0
 	var leader, term uint64
-	for {
-		select {
-		case <-stop:
-			return
-		case <-time.After(c.Grid.Align(c.ElectionTimeout)):
-		}
+	for background.Sleep(ctx, c.Grid.Align(c.ElectionTimeout)) {
 		if l, t := c.Meta.Leader(), c.Meta.Term(); l != 0 {
 			if l != leader || t != term {
 				leader, term = l, t

@@ -111,11 +111,7 @@ func promotionFailure(err error) string {
 
 // peerURLs validates and sorts URLs as etcd does.
 func peerURLs(texts []string) ([]string, error) {
-	size := 0
-	for _, text := range texts {
-		size += len(text) + 1
-	}
-	if size > maxPeerURLBytes {
+	if len(strings.Join(texts, ",")) >= maxPeerURLBytes {
 		return nil, rpctypes.ErrGRPCMemberBadURLs
 	}
 	urls, err := types.NewURLs(texts)

@@ -47,17 +47,6 @@ func scannedBy(scanner *admission.Scanner) scanTotals {
 	return scanTotals{true, scanner.Rows, scanner.Bytes}
 }
 
-// take removes up to so many rows of the mean size.
-func (t *scanTotals) take(rows int64) (taken scanTotals) {
-	taken = *t
-	if rows < t.rows {
-		taken = scanTotals{true, rows, t.bytes / t.rows * rows}
-	}
-	t.rows -= taken.rows
-	t.bytes -= taken.bytes
-	return taken
-}
-
 // sampling returns that of a caller whose keys are already translated.
 func (s *kvServer) sampling(ctx context.Context, c *caller) sampling {
 	return sampling{sampler: s.Inspector.Sampler, ctx: ctx, user: c.User}
@@ -141,9 +130,13 @@ func (s *sampling) readRows(r *pb.RangeRequest, resp *pb.RangeResponse, rows int
 	for _, kv := range resp.GetKvs() {
 		cost.Bytes += len(kv.Key) + len(kv.Value)
 	}
-	if s.scanned.known {
-		taken := s.scanned.take(rows)
-		cost.Scanned, cost.ScannedBytes = taken.rows, taken.bytes
+	if left := &s.scanned; left.known {
+		cost.Scanned, cost.ScannedBytes = left.rows, left.bytes
+		if rows < left.rows { // They count as rows of the mean size.
+			cost.Scanned, cost.ScannedBytes = rows, left.bytes/left.rows*rows
+		}
+		left.rows -= cost.Scanned
+		left.bytes -= cost.ScannedBytes
 	}
 	s.offer(inspect.Read, r.GetKey(), r.GetRangeEnd(), cost)
 }

@@ -81,8 +81,8 @@ type Server struct {
 	// httpLog is for lines that anybody can cause with an HTTP request.
 	httpLog *zap.Logger
 
-	// draining is closed when Drain or Stop begins: the listeners close, and streams end. stopped is closed by Stop.
-	draining, stopped     chan struct{}
+	// draining is closed when Drain or Stop begins: the listeners close, and streams end. Stop ends the server's goroutines.
+	draining              chan struct{}
 	beginDrain, beginStop func()
 
 	// Stop waits for the server's goroutines. It also locks requests for good, which HTTP requests hold for reading
@@ -103,9 +103,8 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	if cfg.MaxRequestBytes < 0 || cfg.MaxRequestBytes > math.MaxInt32-grpcOverheadBytes {
 		return nil, errors.New("proxy: MaxRequestBytes is out of range")
 	}
-	s := &Server{cfg: cfg, draining: make(chan struct{}), stopped: make(chan struct{})}
+	s := &Server{cfg: cfg, draining: make(chan struct{})}
 	s.beginDrain = sync.OnceFunc(func() { close(s.draining) })
-	s.beginStop = sync.OnceFunc(func() { close(s.stopped) })
 	s.httpLog = cfg.Logger.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(c, time.Minute, httpLinesPerMinute, 0)
 	}))
@@ -164,12 +163,14 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	handler := s.newHandler()
 	s.http = s.newHTTPServer(handler)
 	s.sharedHTTP = s.newSharedServer(handler)
-	s.metricsHTTP = s.newHTTPServer(s.newMetricsHandler())
+	s.metricsHTTP = s.newHTTPServer(s.newHealthMux())
 	if cfg.Embedded != nil {
 		s.serveEmbedded(kv, codec)
 	}
-	s.running.Go(func() { cfg.Guard.followAuth(s.stopped) })
-	s.running.Go(func() { s.calls.watchLeader(s.stopped) })
+	untilStop, stop := context.WithCancel(context.Background())
+	s.beginStop = stop
+	s.running.Go(func() { cfg.Guard.followAuth(untilStop) })
+	s.running.Go(func() { s.calls.watchLeader(untilStop) })
 	return s, nil
 }
 

@@ -40,7 +40,15 @@ func (s spilledSender) unary(ctx context.Context, req any, info *grpc.UnaryServe
 }
 
 func (s spilledSender) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	return s.calls.stream(srv, spilledStream{stream, s}, info, handler)
+	send := func(m any) error {
+		if p, ok := m.(*packedResponse); ok && p.file != nil {
+			if sender, found := spill.SenderOf(stream.Context()); found {
+				return s.send(sender, p)
+			}
+		}
+		return stream.SendMsg(m)
+	}
+	return s.calls.stream(srv, sendingStream{stream, send}, info, handler)
 }
 
 func (s spilledSender) send(sender spill.Sender, response any) error {
@@ -49,20 +57,4 @@ func (s spilledSender) send(sender spill.Sender, response any) error {
 		return status.Errorf(codes.Internal, "hawser: cannot encode the response: %v", err)
 	}
 	return sender.Send(message)
-}
-
-// spilledStream is a stream that may carry watch responses from scratch files.
-type spilledStream struct {
-	grpc.ServerStream
-	spilled spilledSender
-}
-
-// SendMsg implements grpc.ServerStream.
-func (s spilledStream) SendMsg(m any) error {
-	if p, ok := m.(*packedResponse); ok && p.file != nil {
-		if sender, found := spill.SenderOf(s.Context()); found {
-			return s.spilled.send(sender, p)
-		}
-	}
-	return s.ServerStream.SendMsg(m)
 }

@@ -14,6 +14,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 )
 
@@ -105,18 +106,14 @@ func (g *Guard) guardStream(ss grpc.ServerStream, info *grpc.StreamServerInfo, s
 	return err
 }
 
-// followAuth checks all streams after each change of the auth state, until stop is closed.
-func (g *Guard) followAuth(stop <-chan struct{}) {
-	for {
+// followAuth checks all streams after each change of the auth state, until ctx ends.
+func (g *Guard) followAuth(ctx context.Context) {
+	for ctx.Err() == nil {
 		changed := g.auth.Changed(g.auth.View())
 		for s := range g.streams.Range {
 			_ = s.(*guardedStream).check(false) // The stream keeps the error.
 		}
-		select {
-		case <-changed:
-		case <-stop:
-			return
-		}
+		background.WaitFor(ctx, changed)
 	}
 }
 

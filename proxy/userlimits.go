@@ -170,31 +170,20 @@ func (s *calls) limitStream(srv any, ss grpc.ServerStream, method string, handle
 	if !rate.admit(nil) {
 		return toGRPC(errUserRate)
 	}
-	charged := &chargedStream{ServerStream: ss, rate: rate, limiter: s.Limiter}
+	var paced *caller
 	if method == pb.Maintenance_Snapshot_FullMethodName || method == adminpb.Admin_Backup_FullMethodName {
 		c, _ := s.Guard.who(ss.Context())
-		charged.paced = &c
+		paced = &c
 	}
-	return handler(srv, charged)
-}
-
-// chargedStream charges a user for the responses of a stream.
-type chargedStream struct {
-	grpc.ServerStream
-	rate    rates
-	limiter *admission.UserLimiter
-	// paced, unless nil, is the caller for whose limits each response waits.
-	paced *caller
-}
-
-func (s *chargedStream) SendMsg(m any) (err error) {
-	if s.paced != nil {
-		if s.rate, err = s.rate.pace(s.Context(), s.limiter, s.paced, (*admission.UserRate).Pause); err != nil {
-			return err
+	return handler(srv, sendingStream{ss, func(m any) (err error) {
+		if paced != nil {
+			if rate, err = rate.pace(ss.Context(), s.Limiter, paced, (*admission.UserRate).Pause); err != nil {
+				return err
+			}
 		}
-	}
-	s.rate.charge(m)
-	return s.ServerStream.SendMsg(m)
+		rate.charge(m)
+		return ss.SendMsg(m)
+	}})
 }
 
 // watcherLimit returns the function by which a watcher asks for a place among those of its user and

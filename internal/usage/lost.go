@@ -5,8 +5,8 @@ import "sync"
 // RangeRecords remembers the measurements of one prefix by range, so that a lost range does not
 // block the puts to the rest of the prefix. It is safe for concurrent use.
 type RangeRecords struct {
-	mu     sync.Mutex
-	ranges map[uint64]rangeRecord
+	// ranges has a rangeRecord for each id.
+	ranges sync.Map
 }
 
 type rangeRecord struct {
@@ -16,19 +16,12 @@ type rangeRecord struct {
 }
 
 func (h *RangeRecords) get(rangeID uint64) rangeRecord {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.ranges[rangeID]
+	stored, _ := h.ranges.Load(rangeID)
+	r, _ := stored.(rangeRecord)
+	return r
 }
 
-func (h *RangeRecords) set(rangeID uint64, r rangeRecord) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.ranges == nil {
-		h.ranges = map[uint64]rangeRecord{}
-	}
-	h.ranges[rangeID] = r
-}
+func (h *RangeRecords) set(rangeID uint64, r rangeRecord) { h.ranges.Store(rangeID, r) }
 
 // estimate marks a range as lost. It returns the larger of its last measurement and what its
 // replicas have, which are behind.

@@ -23,7 +23,7 @@ type Passwords struct {
 	// those that do.
 	nobody []byte
 
-	checked, wrong, refused atomic.Uint64
+	checked, wrong atomic.Uint64
 }
 
 // ErrTooManyWaiting is returned when so many wait for a hash that one more is refused.
@@ -68,7 +68,7 @@ func (p *Passwords) Hash(ctx context.Context, user, password string) (string, er
 	if err := p.CheckLength(password); err != nil {
 		return "", err
 	}
-	if err := p.wait(ctx, user); err != nil {
+	if err := p.turns.acquire(ctx, user); err != nil {
 		return "", err
 	}
 	defer p.turns.release()
@@ -86,7 +86,7 @@ func (p *Passwords) Compare(ctx context.Context, user string, exists bool, hash 
 	if !exists {
 		user, hash = "", p.nobody // one turn for all names that nobody has
 	}
-	if err := p.wait(ctx, user); err != nil {
+	if err := p.turns.acquire(ctx, user); err != nil {
 		return false, err
 	}
 	defer p.turns.release()
@@ -96,14 +96,6 @@ func (p *Passwords) Compare(ctx context.Context, user string, exists bool, hash 
 		p.wrong.Add(1)
 	}
 	return right, nil
-}
-
-func (p *Passwords) wait(ctx context.Context, user string) error {
-	err := p.turns.acquire(ctx, user)
-	if errors.Is(err, ErrTooManyWaiting) {
-		p.refused.Add(1)
-	}
-	return err
 }
 
 // PasswordStats are counters since the start, and how many wait now.
@@ -116,5 +108,5 @@ type PasswordStats struct {
 // Stats returns the counters.
 func (p *Passwords) Stats() PasswordStats {
 	wrong := p.wrong.Load() // first: never more than were checked
-	return PasswordStats{Checked: p.checked.Load(), Wrong: wrong, Refused: p.refused.Load(), Waiting: p.turns.waiting()}
+	return PasswordStats{Checked: p.checked.Load(), Wrong: wrong, Refused: p.turns.refused.Load(), Waiting: p.turns.waiting()}
 }

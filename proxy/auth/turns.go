@@ -4,12 +4,14 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // turns are slots that keys take by turns: who waits for one key waits behind others of
 // that key, and for at most one of each other key at a time.
 type turns struct {
 	maxWaiting, maxOfKey int
+	refused              atomic.Uint64
 
 	mu   sync.Mutex
 	free int
@@ -36,6 +38,7 @@ func (t *turns) acquire(ctx context.Context, key string) error {
 	// A key waits in no more places than are left, and always in one, so others cannot lock it out.
 	if len(line) >= min(t.maxOfKey, max(t.maxWaiting-t.count, 1)) {
 		t.mu.Unlock()
+		t.refused.Add(1)
 		return ErrTooManyWaiting
 	}
 	mine := make(chan struct{}, 1)

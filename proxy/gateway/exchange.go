@@ -42,9 +42,8 @@ var bothWays = []string{Prefix + "watch", Prefix + "lease/keepalive"}
 func newExchange(cfg Config, w http.ResponseWriter, r *http.Request, cancel func()) *exchange {
 	x := &exchange{slot: spill.OpenSlot(r.Context()), answer: newAnswerWriter(w, r, cfg.Patience)}
 	control := x.answer.control
-	x.request.ReadCloser, x.request.mu.control, x.request.cancel = r.Body, control, cancel
-	x.request.limit, x.request.tooLarge = jsonFactor*int64(cfg.MaxMessageBytes), cfg.TooLarge
-	x.request.of, x.request.reserve, x.request.covered = r, cfg.Reserve, freeBodyBytes
+	x.request = requestBody{ReadCloser: r.Body, cfg: cfg, of: r, cancel: cancel, limit: jsonFactor * int64(cfg.MaxMessageBytes), covered: freeBodyBytes}
+	x.request.mu.control = control
 	// A call may take long, and an answer that is a stream any time. Errors of these mean
 	// that the connection is no more, or is one that needs nothing of it.
 	_ = control.SetWriteDeadline(time.Time{})
@@ -68,14 +67,11 @@ func (x *exchange) end() {
 // That, and a client that leaves, ends the call. One goroutine reads it.
 type requestBody struct {
 	io.ReadCloser
-	// read are the bytes of this message, at most limit.
-	read, limit int64
-	cancel      func()
-	tooLarge    func(*http.Request, error)
-	// reserve is Config.Reserve for the request of. covered is how large a message may be without more memory.
-	reserve func(r *http.Request, before, more int64) (release func(), err error)
-	of      *http.Request
-	covered int64
+	cfg    Config
+	of     *http.Request
+	cancel func()
+	// read are the bytes of this message, at most limit. covered is how large it may be without more memory.
+	read, limit, covered int64
 	// refused is set once, when the body is too large or finds no memory.
 	refused atomic.Pointer[status.Status]
 
@@ -134,7 +130,7 @@ func (b *requestBody) cover() error {
 		return nil
 	}
 	more := max(b.read-b.covered, b.covered/4)
-	release, err := b.reserve(b.of, b.covered-freeBodyBytes, more)
+	release, err := b.cfg.Reserve(b.of, b.covered-freeBodyBytes, more)
 	if err == nil {
 		b.covered += more
 		b.mu.releases = append(b.mu.releases, release)
@@ -177,7 +173,7 @@ func (b *requestBody) discard() (int64, error) {
 // refuse ends the call with gRPC's error for a message that is too large.
 func (b *requestBody) refuse(size, limit int64) error {
 	refused := status.Newf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit)
-	b.tooLarge(b.of, refused.Err())
+	b.cfg.TooLarge(b.of, refused.Err())
 	return b.fail(refused)
 }
 
