@@ -142,7 +142,8 @@ func (g *Guard) recognize(ctx context.Context) (c caller, named bool, _ error) {
 		return c, false, nil
 	}
 	if token, ok := bearerToken(ctx); ok {
-		id, valid := g.identify(ctx, token, c.view.Revision())
+		onStream := ctx.Value(streamTokenKey{}) != nil
+		id, valid := g.tokens.Identify(standby.LocalToken(token), c.view.Revision(), onStream)
 		if !valid {
 			return c, false, errInvalidToken
 		}

@@ -67,7 +67,7 @@ type names struct{ auth.Tokens }
 
 func (names) Len() int { return 0 }
 
-func (names) Identify(token string, _ uint64) (auth.Identity, bool) {
+func (names) Identify(token string, _ uint64, _ bool) (auth.Identity, bool) {
 	return auth.Identity{User: token, Revision: 5}, len(token) < 5
 }
 

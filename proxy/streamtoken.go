@@ -2,9 +2,6 @@ package proxy
 
 import (
 	"context"
-
-	"github.com/hawser-kv/hawser/proxy/auth"
-	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // streamTokenKey marks the context of a stream whose token was valid when it began. Its value is the client.
@@ -19,12 +16,4 @@ func (g *Guard) beginStream(ctx context.Context) context.Context {
 		return ctx
 	}
 	return context.WithValue(ctx, streamTokenKey{}, c.client(ctx))
-}
-
-func (g *Guard) identify(ctx context.Context, token string, revision uint64) (auth.Identity, bool) {
-	token = standby.LocalToken(token)
-	if ctx.Value(streamTokenKey{}) != nil {
-		return g.tokens.IdentifyOnStream(token, revision)
-	}
-	return g.tokens.Identify(token, revision)
 }

@@ -41,11 +41,11 @@ func TestSettingTheClockNeitherEndsNorProlongsASimpleToken(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.now = wallclock.At(c.now.Add(step), 0)
-		if _, ok := s.Identify(token, 7); !ok {
+		if _, ok := s.Identify(token, 7, false); !ok {
 			t.Errorf("a step of %v has ended the token", step)
 		}
 		c.now = c.now.Add(61 * time.Second)
-		if _, ok := s.Identify(token, 7); ok {
+		if _, ok := s.Identify(token, 7, false); ok {
 			t.Errorf("a step of %v has prolonged the token", step)
 		}
 	}
@@ -74,7 +74,7 @@ func TestSimpleTokensAcrossSteadyTimes(t *testing.T) {
 		"the steady time was ahead":  {at(5*h, s, h), at(5*h-s, 2*s, 5*h+s), false},
 		"the date was ahead as well": {at(5*h, h, 6*h), at(3*h, 3*h, 6*h), false},
 	} {
-		if _, ok := c.to.Identify(issue(t, c.from), 5); ok != c.valid {
+		if _, ok := c.to.Identify(issue(t, c.from), 5, false); ok != c.valid {
 			t.Errorf("%s: valid is %t", name, ok)
 		}
 	}

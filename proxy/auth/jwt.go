@@ -184,8 +184,8 @@ func (t *jwtTokens) identity(c jwtClaims) Identity {
 	return c.Identity
 }
 
-// Identify verifies a token and says what it claims.
-func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
+// Identify verifies a token and says what it claims. No JWT is ever retired.
+func (t *jwtTokens) Identify(token string, _ uint64, _ bool) (Identity, bool) {
 	t.known.RLock()
 	c, ok := t.known.tokens[token]
 	t.known.RUnlock()
@@ -241,11 +241,6 @@ func (t *jwtTokens) EndToken(string) {}
 
 // Len is 0: they are with their owners.
 func (t *jwtTokens) Len() int { return 0 }
-
-// IdentifyOnStream is Identify, because no JWT is ever retired.
-func (t *jwtTokens) IdentifyOnStream(token string, revision uint64) (Identity, bool) {
-	return t.Identify(token, revision)
-}
 
 // UseSecret does nothing, because JWTs have their own keys.
 func (*jwtTokens) UseSecret([]byte) {}

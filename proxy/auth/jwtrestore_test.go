@@ -22,11 +22,11 @@ func TestJWTEndsWithItsPasswordAfterARestore(t *testing.T) {
 	hash := "at the login"
 	tokens.Share(func(string) ([]byte, uint64) { return []byte(hash), 40 })
 	token, err := tokens.Assign("u", 50)
-	if id, _ := tokens.Identify(token, 40); err != nil || id.Revision != 50 {
+	if id, _ := tokens.Identify(token, 40, false); err != nil || id.Revision != 50 {
 		t.Fatalf("with the same password: %v, %v", id, err)
 	}
 	for _, hash = range []string{"another", ""} {
-		if id, ok := tokens.Identify(token, 41); !ok || id.Revision != endedRevision {
+		if id, ok := tokens.Identify(token, 41, false); !ok || id.Revision != endedRevision {
 			t.Errorf("with the hash %q: %v, %v", hash, id, ok)
 		}
 		clear(tokens.known.tokens)

@@ -19,11 +19,6 @@ func (s *simple) UseSecret(b []byte) {
 	}
 }
 
-// IdentifyOnStream implements Tokens.
-func (s *simple) IdentifyOnStream(token string, revision uint64) (Identity, bool) {
-	return s.identify(token, revision, true)
-}
-
 // Portable implements Tokens. No other cluster has the secret.
 func (*simple) Portable() bool { return false }
 

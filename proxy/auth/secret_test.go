@@ -34,7 +34,7 @@ func issue(t *testing.T, s *simple) string {
 }
 
 func accepts(s *simple, token string) bool {
-	_, ok := s.Identify(token, 5)
+	_, ok := s.Identify(token, 5, false)
 	return ok
 }
 
@@ -50,14 +50,14 @@ func TestNewSecretRetiresTheTokensOfOtherNodes(t *testing.T) {
 	if accepts(b, seen) || accepts(b, unseen) {
 		t.Error("a token signed with the former secret is accepted")
 	}
-	if _, ok := b.IdentifyOnStream(seen, 5); !ok {
+	if _, ok := b.Identify(seen, 5, true); !ok {
 		t.Error("an open stream lost its token")
 	}
-	if _, ok := b.IdentifyOnStream(unseen, 5); ok {
+	if _, ok := b.Identify(unseen, 5, true); ok {
 		t.Error("a stream accepts a token that was never valid here")
 	}
 	b.End("u", false)
-	if _, ok := b.IdentifyOnStream(seen, 5); ok {
+	if _, ok := b.Identify(seen, 5, true); ok {
 		t.Error("a stream's token outlives the password")
 	}
 }

@@ -217,11 +217,7 @@ func (s *simple) over(t *simpleToken, now time.Time) bool {
 
 // Identify says whose the token is; it is of the current revision always, and lives
 // on for the TTL.
-func (s *simple) Identify(token string, revision uint64) (Identity, bool) {
-	return s.identify(token, revision, false)
-}
-
-func (s *simple) identify(token string, revision uint64, onStream bool) (Identity, bool) {
+func (s *simple) Identify(token string, revision uint64, onStream bool) (Identity, bool) {
 	kept, ok := s.tokens.Load(token)
 	if !ok {
 		user, ok := s.recognize(token)

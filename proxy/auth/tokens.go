@@ -29,11 +29,9 @@ type Tokens interface {
 	// Assign returns a token for a user at an auth revision.
 	Assign(user string, revision uint64) (string, error)
 	// Identify says whose the token is, and false if it is not good. revision is the
-	// current auth revision.
-	Identify(token string, revision uint64) (Identity, bool)
-	// IdentifyOnStream is Identify for a token that was valid when its stream began. It
+	// current auth revision. onStream is for a token that was valid when its stream began. It
 	// accepts a retired token, because a client cannot replace the token of an open stream.
-	IdentifyOnStream(token string, revision uint64) (Identity, bool)
+	Identify(token string, revision uint64, onStream bool) (Identity, bool)
 	// UseSecret replaces the cluster's secret. A change retires every token that it has signed,
 	// except those that this node issued itself. Calls must not overlap.
 	UseSecret(secret []byte)

@@ -40,12 +40,12 @@ func TestSimpleTokensLiveWhileTheyAreUsed(t *testing.T) {
 	}
 	for range 5 { // used every 40 s, it lives on
 		c.now = c.now.Add(40 * time.Second)
-		if id, ok := s.Identify(token, 9); !ok || id != (Identity{"u", 9}) {
+		if id, ok := s.Identify(token, 9, false); !ok || id != (Identity{"u", 9}) {
 			t.Fatalf("%v, %v", id, ok)
 		}
 	}
 	c.now = c.now.Add(61 * time.Second)
-	if id, ok := s.Identify(token, 9); ok || id != (Identity{}) {
+	if id, ok := s.Identify(token, 9, false); ok || id != (Identity{}) {
 		t.Errorf("after the TTL: %v", id)
 	}
 	for range 200 { // what is over is not kept
@@ -69,7 +69,7 @@ func TestSimpleTokensEnd(t *testing.T) {
 		return token
 	}
 	u, u2, v := give("u"), give("u"), give("v")
-	good := func(token string) bool { _, ok := s.Identify(token, 1); return ok }
+	good := func(token string) bool { _, ok := s.Identify(token, 1, false); return ok }
 	s.EndToken(u2)
 	if !good(u) || good(u2) || !good(v) {
 		t.Error("one was voided, or another")
@@ -195,19 +195,19 @@ func TestJWTOfEveryMethod(t *testing.T) {
 			}
 			for i, v := range verifiers {
 				for range 2 { // the second time it is known
-					if id, ok := v.Identify(token, 99); !ok || id != (Identity{"u", 17}) {
+					if id, ok := v.Identify(token, 99, false); !ok || id != (Identity{"u", 17}) {
 						t.Errorf("verifier %d: %v, %v", i, id, ok)
 					}
 				}
 				for _, bad := range []string{token + "x", token[:len(token)-6] + "AAAAAA", "x" + token, "", "a.b.c", strings.Replace(token, ".", "", 1)} {
-					if id, ok := v.Identify(bad, 99); ok {
+					if id, ok := v.Identify(bad, 99, false); ok {
 						t.Errorf("verifier %d takes %.30q for %v", i, bad, id)
 					}
 				}
 			}
 			c.now = c.now.Add(2*time.Minute + time.Second)
 			for i, v := range verifiers {
-				if _, ok := v.Identify(token, 99); ok {
+				if _, ok := v.Identify(token, 99, false); ok {
 					t.Errorf("verifier %d takes a token that has expired", i)
 				}
 			}
@@ -233,7 +233,7 @@ func TestJWTOfAnotherMethodIsRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if id, ok := j.Identify(token, 1); ok {
+		if id, ok := j.Identify(token, 1, false); ok {
 			t.Errorf("%s: taken for %v", method.Alg(), id)
 		}
 	}
@@ -245,7 +245,7 @@ func TestJWTOfAnotherMethodIsRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if id, ok := j.Identify(token, 1); ok {
+		if id, ok := j.Identify(token, 1, false); ok {
 			t.Errorf("%v: taken for %v", claims, id)
 		}
 	}
@@ -254,7 +254,7 @@ func TestJWTOfAnotherMethodIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if id, ok := j.Identify(token, 1); !ok || id.Revision != 3 {
+	if id, ok := j.Identify(token, 1, false); !ok || id.Revision != 3 {
 		t.Errorf("without an end: %v, %v", id, ok)
 	}
 }
@@ -299,11 +299,11 @@ func TestSimpleTokensAreKnownOnAllNodes(t *testing.T) {
 		return token
 	}
 	known := func(s *simple, token string) bool {
-		id, ok := s.Identify(token, revision)
+		id, ok := s.Identify(token, revision, false)
 		return ok && id.Revision == revision && id.User != ""
 	}
 	u, v := give("u"), give("v")
-	if id, ok := b.Identify(u, revision); !ok || id != (Identity{"u", revision}) {
+	if id, ok := b.Identify(u, revision, false); !ok || id != (Identity{"u", revision}) {
 		t.Fatalf("at another node: %v, %v", id, ok)
 	}
 	claimU, claimV := u[simpleLength:], v[simpleLength:]
@@ -373,10 +373,10 @@ func FuzzIdentify(f *testing.F) {
 	f.Add("abcdefghijklmnop.1")
 	f.Add("eyJhbGciOiJub25lIn0.e30.")
 	f.Fuzz(func(t *testing.T, token string) {
-		if id, ok := j.Identify(token, 1); ok {
+		if id, ok := j.Identify(token, 1, false); ok {
 			t.Fatalf("a JWT of nobody is %v's", id)
 		}
-		if id, ok := s.Identify(token, 1); ok && token != mine {
+		if id, ok := s.Identify(token, 1, false); ok && token != mine {
 			t.Fatalf("a token of nobody is %v's", id)
 		}
 		if _, err := ParseSpec(token); err == nil && !strings.HasPrefix(token, "simple") && !strings.HasPrefix(token, "jwt") {
@@ -415,8 +415,8 @@ func FuzzClaims(f *testing.F) {
 			t.Fatal(err)
 		}
 		token := text + "." + base64.RawURLEncoding.EncodeToString(signature)
-		id, ok := j.Identify(token, 1)
-		if again, known := j.Identify(token, 1); again != id || known != ok {
+		id, ok := j.Identify(token, 1, false)
+		if again, known := j.Identify(token, 1, false); again != id || known != ok {
 			t.Fatalf("taken for %v (%v) first, for %v (%v) then", id, ok, again, known)
 		}
 		if !ok {
@@ -456,7 +456,7 @@ func BenchmarkIdentify(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, ok := tokens.Identify(token, 1); !ok {
+				if _, ok := tokens.Identify(token, 1, false); !ok {
 					b.Fatal("not known")
 				}
 			}

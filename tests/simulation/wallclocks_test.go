@@ -36,7 +36,7 @@ func TestTokensLastTheirTTLWhateverTheWallClocksSay(t *testing.T) {
 		expect := func(valid bool) {
 			t.Helper()
 			for _, n := range slices.Concat(w.nodes, w.proxies) {
-				if _, ok := tokensOf(n).Identify(token, 1); ok != valid {
+				if _, ok := tokensOf(n).Identify(token, 1, false); ok != valid {
 					t.Errorf("seed %d, at %v: server %d accepts the token: %v", seed, w.time.now, n.index, ok)
 				}
 			}
