@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -104,6 +105,15 @@ var tenantCodes = map[placementpb.AuthRefusal]codes.Code{
 	placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT:  codes.FailedPrecondition,
 }
 
+// rangeErrors are etcd's errors for those of a range. Any other kind is a timeout.
+var rangeErrors = map[rangepb.ErrorKind]error{
+	rangepb.Corrupt:  rpctypes.ErrGRPCCorrupt,
+	rangepb.Stopped:  rpctypes.ErrGRPCStopped,
+	rangepb.NoSpace:  rpctypes.ErrGRPCNoSpace,
+	rangepb.Busy:     errTooManyRequests,
+	rangepb.Shortage: errShortage,
+}
+
 // toGRPC returns the error that a client of etcd would see. What is a gRPC
 // status already, or the end of the client's context (etcd/E2), passes; what
 // the table does not know is Unknown with its text (etcd/E4).
@@ -145,20 +155,7 @@ func etcdError(err error) error {
 		return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", large.Bytes, large.Max)
 	}
 	if re, ok := errors.AsType[*rangepb.Error](err); ok {
-		switch re.Kind {
-		case rangepb.Corrupt:
-			return rpctypes.ErrGRPCCorrupt
-		case rangepb.Stopped:
-			return rpctypes.ErrGRPCStopped
-		case rangepb.NoSpace:
-			return rpctypes.ErrGRPCNoSpace
-		case rangepb.Busy:
-			return errTooManyRequests
-		case rangepb.Shortage:
-			return errShortage
-		default:
-			return rpctypes.ErrGRPCTimeout
-		}
+		return cmp.Or(rangeErrors[re.Kind], rpctypes.ErrGRPCTimeout)
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return status.FromContextError(err).Err()

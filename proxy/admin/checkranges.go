@@ -32,7 +32,6 @@ func (s *Service) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb.Admi
 		}
 		return stream.Send(resp)
 	}
-	err = context.Canceled // unless the task runs
 	background.Run(ctx, func(t *background.Task) { err = s.Cluster.Checker().Check(t, spans, report) })
 	switch {
 	case err == nil:

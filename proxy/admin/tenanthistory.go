@@ -24,11 +24,7 @@ func historyQuota(q *adminpb.HistoryQuota) *placementpb.HistoryQuota {
 }
 
 // measureHistory estimates the sizes of tenants within half of the caller's time.
-func measureHistory(ctx context.Context, h *usage.Cluster, tenants []*placementpb.Tenant) []usage.Size {
-	sizes := make([]usage.Size, len(tenants))
-	for i := range sizes {
-		sizes[i].Incomplete = true // unless the task runs
-	}
+func measureHistory(ctx context.Context, h *usage.Cluster, tenants []*placementpb.Tenant) (sizes []usage.Size) {
 	ctx, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	background.Run(ctx, func(t *background.Task) { sizes = h.Sizes(t, tenants) })
@@ -72,7 +68,6 @@ func (s *Service) CompactTenants(ctx context.Context, r *adminpb.CompactTenantsR
 				return noTenant(r.Name)
 			}
 		}
-		err = context.Canceled // unless the task runs
 		background.Run(ctx, func(t *background.Task) {
 			var floors []*placementpb.Floor
 			if floors, incomplete, err = s.newestFloors(t, tenants, newest); err == nil && len(floors) > 0 {
