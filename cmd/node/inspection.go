@@ -12,7 +12,7 @@ func (n *process) startInspector(events *inspect.EventLog) *inspect.Inspector {
 		Meters: c.Policy.Meters, Standalone: events == nil, Name: n.cfg.Name, Release: config.Version, Date: c.clock.Now,
 		Members: c.Members.Known, Events: events, TLSFiles: n.tlsFiles, Clients: n.guard,
 	})
-	n.background(func() { n.inspector.Run(n.tasks.Grid(), n.stopping) })
+	n.inspector.Start(n.tasks)
 	return n.inspector
 }
 

@@ -54,29 +54,20 @@ type Inspector struct {
 	proxies proxies
 }
 
-// New returns an Inspector. Its samples are bounded in time only while Run runs.
+// New returns an Inspector. Its samples are bounded in time only after Start.
 func New(cfg Config) *Inspector {
 	return &Inspector{cfg: cfg, Sampler: NewSampler(time.Now()), proxies: proxies{byID: map[uint64]*proxy{}}}
 }
 
-// Run does the background work until stop is closed.
-func (x *Inspector) Run(grid background.Grid, stop <-chan struct{}) {
-	var polling sync.WaitGroup
-	defer polling.Wait()
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+// Start does the background work until the group stops.
+func (x *Inspector) Start(g *background.Group) {
 	if x.cfg.Standalone {
-		polling.Go(func() { x.poll(ctx) })
+		g.Go(func(t *background.Task) { x.poll(t.Context()) })
 	}
-	for {
-		select {
-		case <-stop:
-			return
-		case <-time.After(grid.Align(time.Second)):
-			x.Sampler.Tick(time.Now())
-			x.proxies.list() // forgets those that are gone
-		}
-	}
+	g.Every(time.Second, func(*background.Task) {
+		x.Sampler.Tick(time.Now())
+		x.proxies.list() // forgets those that are gone
+	})
 }
 
 // call sends a request to another member. It ends with ctx, or after timeout.

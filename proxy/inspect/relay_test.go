@@ -51,9 +51,9 @@ func TestTopCountsEachServerOnce(t *testing.T) {
 	}
 	stops := map[uint64]func(){}
 	for _, id := range []uint64{4, 5} { // 5 tries the dead member first
-		stop, running := make(chan struct{}), new(sync.WaitGroup)
-		running.Go(func() { servers[id].Run(background.Grid{}, stop) })
-		stops[id] = sync.OnceFunc(func() { close(stop); running.Wait() })
+		g := background.NewGroup(background.System{})
+		servers[id].Start(g)
+		stops[id] = sync.OnceFunc(func() { g.Stop(); g.Wait() })
 		defer stops[id]()
 	}
 	for len(servers[1].proxies.list())+len(servers[2].proxies.list()) < 2 {
