@@ -53,6 +53,8 @@ type connection struct {
 	anyUser bool
 	// serverWaits is a time for which the server waits on purpose. It does not count against --command-timeout.
 	serverWaits time.Duration
+	// subject is what the calls of adminpb.Follow and adminpb.Preflight are about.
+	subject subject
 
 	// srv is the last server that has answered.
 	srv    *admin
@@ -118,6 +120,9 @@ type admin struct {
 	adminpb.TenantsClient
 	adminpb.TenantHistoryClient
 	adminpb.TenantDeparturesClient
+	adminpb.FollowClient
+	adminpb.PreflightClient
+	pb.ClusterClient
 	conn     *grpc.ClientConn
 	endpoint string
 	timeout  time.Duration
@@ -187,14 +192,15 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string) (*admin,
 			AdminClient: adminpb.NewAdminClient(conn), EventsClient: adminpb.NewEventsClient(conn),
 			QuotasClient: adminpb.NewQuotasClient(conn), TenantsClient: adminpb.NewTenantsClient(conn),
 			TenantHistoryClient: adminpb.NewTenantHistoryClient(conn), TenantDeparturesClient: adminpb.NewTenantDeparturesClient(conn),
-			conn: conn, endpoint: endpoint, timeout: c.commandTimeout + c.serverWaits, anyUser: c.anyUser,
+			FollowClient: adminpb.NewFollowClient(subjectConn{conn, &c.subject}), PreflightClient: adminpb.NewPreflightClient(subjectConn{conn, &c.subject}),
+			ClusterClient: pb.NewClusterClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout + c.serverWaits, anyUser: c.anyUser,
 		}
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
 		// The connection's state cannot tell whether a call reached a server: it may change after the reply.
 		var reached peer.Peer
 		if err = who.renew(probe, conn, "", grpc.Peer(&reached)); err == nil && c.anyUser {
 			var members *pb.MemberListResponse
-			members, err = pb.NewClusterClient(conn).MemberList(probe, &pb.MemberListRequest{})
+			members, err = a.MemberList(probe, &pb.MemberListRequest{})
 			a.clusterID = members.GetHeader().GetClusterId()
 		} else if err == nil {
 			var info *adminpb.ServerInfoResponse
@@ -228,14 +234,6 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string) (*admin,
 // closeQuietly closes a connection whose work is done; an error there changes
 // nothing for the user.
 func closeQuietly(conn *grpc.ClientConn) { _ = conn.Close() }
-
-// call gives one request its deadline and explains what went wrong.
-func call[Req, Resp any](ctx context.Context, a *admin, f func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
-	defer cancel()
-	resp, err := f(ctx, req)
-	return resp, a.explain(err)
-}
 
 // explain turns an error of the admin service into words and an exit code. A refusal of risks stays as it is.
 func (a *admin) explain(err error) error {

@@ -28,7 +28,7 @@ type prefixRestore struct {
 
 // restorePrefix writes a prefix of a point into the running cluster.
 func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point) error {
-	toTenant, err := tenantName(ctx, r.conn, r.toTenant, online.Existing(r.existing) != online.Fail)
+	toTenant, err := r.tenantName(ctx, r.toTenant, online.Existing(r.existing) != online.Fail)
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ the addresses of servers and clients. What cannot be collected is listed in its 
 	return cmd
 }
 
-func (b *debugBundle) run(cmd *cobra.Command, args []string) (err error) {
+func (b *debugBundle) run(cmd *cobra.Command, args []string) error {
 	if b.cpuSeconds > adminpb.MaxProfileSeconds {
 		return failf(exitUsage, "--cpu-seconds must be at most %d", adminpb.MaxProfileSeconds)
 	}
@@ -55,10 +55,7 @@ func (b *debugBundle) run(cmd *cobra.Command, args []string) (err error) {
 	if _, err := os.Lstat(name); err == nil {
 		return failf(exitUsage, "%s exists; choose another name", name)
 	}
-	if b.srv, err = b.connect(ctx); err != nil {
-		return err
-	}
-	nodes, err := call(ctx, b.srv, b.srv.ListNodes, &adminpb.ListNodesRequest{})
+	nodes, err := ask(ctx, b.env, (*admin).ListNodes, &adminpb.ListNodesRequest{})
 	if err != nil {
 		return err
 	}
@@ -86,7 +83,6 @@ type debugBundle struct {
 	env
 	cpuSeconds uint32
 
-	srv   *admin
 	calls sync.WaitGroup
 
 	mu      sync.Mutex
@@ -146,7 +142,7 @@ func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesRespo
 	for _, n := range nodes.Nodes {
 		b.calls.Go(func() { b.addServer(ctx, fmt.Sprintf("nodes/%s-%x", fileName(n.Name), n.NodeId), n.NodeId) })
 	}
-	if !slices.ContainsFunc(nodes.Nodes, func(n *adminpb.NodeInfo) bool { return n.NodeId == b.srv.nodeID }) {
+	if !slices.ContainsFunc(nodes.Nodes, func(n *adminpb.NodeInfo) bool { return n.NodeId == b.conn.srv.nodeID }) {
 		b.calls.Go(func() { b.addServer(ctx, "proxy", 0) })
 	}
 	b.calls.Wait()
@@ -160,9 +156,9 @@ func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesRespo
 }
 
 func (b *debugBundle) addServer(ctx context.Context, dir string, nodeID uint64) {
-	ctx, cancel := context.WithTimeout(ctx, 2*b.srv.timeout+time.Duration(b.cpuSeconds)*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 2*b.conn.srv.timeout+time.Duration(b.cpuSeconds)*time.Second)
 	defer cancel()
-	resp, err := b.srv.Diagnose(ctx, &adminpb.DiagnoseRequest{NodeId: nodeID, CpuSeconds: b.cpuSeconds})
+	resp, err := b.conn.srv.Diagnose(ctx, &adminpb.DiagnoseRequest{NodeId: nodeID, CpuSeconds: b.cpuSeconds})
 	if err != nil {
 		b.add(dir, nil, err)
 	}

@@ -17,7 +17,7 @@ type failover struct {
 	flags *connection
 
 	mu sync.Mutex
-	// server is replaced in place, so that messages name the endpoint in use.
+	// server is that of flags. It is replaced in place, so that messages name the endpoint in use.
 	server *admin
 	// tried is the index of the endpoint that was tried last.
 	tried int
@@ -88,8 +88,8 @@ func (f *failover) NewStream(ctx context.Context, desc *grpc.StreamDesc, method 
 	return observedStream{stream, f, conn}, nil
 }
 
+// close closes the connections that were left. The one in use ends with the command.
 func (f *failover) close() {
-	f.flags.close()
 	for _, conn := range f.left {
 		closeQuietly(conn)
 	}

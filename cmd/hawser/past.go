@@ -30,9 +30,8 @@ type pastCommand struct {
 	// matters, unless nil, selects the changes that make a time doubtful if they may lie on either side of it.
 	matters func(past.Change) bool
 
-	// selection, server, source and bar are set while the command runs.
+	// selection, source and bar are set while the command runs.
 	selection *selection
-	server    *admin
 	source    *past.Source
 	bar       *stageMeter
 }
@@ -61,10 +60,9 @@ func (p *pastCommand) withSource(ctx context.Context, args []string, argKind sel
 		return err
 	}
 	defer conn.close()
-	p.server = conn.server
 	p.bar = newStageMeter(p.stderr)
 	p.source, err = past.Open(ctx, past.Config{
-		Conn: conn, Timeout: p.server.timeout, Keys: p.selection.keys(), Location: p.location, Space: scratch.Temporary("."),
+		Conn: conn, Timeout: p.conn.srv.timeout, Keys: p.selection.keys(), Location: p.location, Space: scratch.Temporary("."),
 		List: func(ctx context.Context, location string) (*archive.Catalog, error) {
 			return listBackups(ctx, location, p.identityFiles)
 		},
@@ -92,13 +90,13 @@ func (p *pastCommand) explain(err error) error {
 	case errors.Is(err, past.ErrFuture):
 		return &exitError{exitUsage, err}
 	case rpctypes.Error(err) == rpctypes.ErrPermissionDenied:
-		return failf(exitFailed, "%s: permission denied; the user must be able to read all the keys that the command names, and to write those that it changes", p.server.endpoint)
+		return failf(exitFailed, "%s: permission denied; the user must be able to read all the keys that the command names, and to write those that it changes", p.conn.srv.endpoint)
 	case rpctypes.Error(err) == rpctypes.ErrCompacted:
 		return failf(exitFailed, "the history was compacted while it was read; run the command again")
 	case status.Code(err) == codes.Unimplemented:
-		return failf(exitNotHawser, "%s keeps no history by key: it is not a Hawser server (a plain etcd?), or runs a release before 0.8.0", p.server.endpoint)
+		return failf(exitNotHawser, "%s keeps no history by key: it is not a Hawser server (a plain etcd?), or runs a release before 0.8.0", p.conn.srv.endpoint)
 	case fromServer:
-		return p.server.explain(err)
+		return p.conn.srv.explain(err)
 	}
 	return withBackupExitCode(err)
 }

@@ -79,13 +79,13 @@ func awaitReplicas(ctx context.Context, progress io.Writer, status func() (*admi
 
 // finishReplicas follows a change of the setting. A known obstacle gives only a warning, because the setting is
 // stored, and may be meant for the time after it. A stall without one, or a lost server, is a failure.
-func finishReplicas(ctx context.Context, stderr io.Writer, srv *admin) error {
+func (e env) finishReplicas(ctx context.Context) error {
 	const state = "the settings have changed, but some ranges may still lack replicas"
-	obstacle, err := awaitReplicas(ctx, stderr, func() (*adminpb.ClusterStatusResponse, error) {
-		return call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
+	obstacle, err := awaitReplicas(ctx, e.stderr, func() (*adminpb.ClusterStatusResponse, error) {
+		return ask(ctx, e, (*admin).ClusterStatus, &adminpb.ClusterStatusRequest{})
 	})
 	if obstacle != "" {
-		warn(stderr, fmt.Sprintf("%s: %s. Check \"hawser cluster status\" before you stop a node.", state, obstacle))
+		warn(e.stderr, fmt.Sprintf("%s: %s. Check \"hawser cluster status\" before you stop a node.", state, obstacle))
 	}
 	if err != nil && ctx.Err() != nil {
 		return failf(exitInterrupted, "interrupted; %s", state)

@@ -133,7 +133,7 @@ func clusterSetCommand(e env) *cobra.Command {
 			err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
 		}
 		if err == nil && request.Settings.Replicas != nil && !*noWait {
-			err = finishReplicas(cmd.Context(), e.stderr, e.conn.srv)
+			err = e.finishReplicas(cmd.Context())
 		}
 		if err == nil {
 			e.printSettings(resp, nil)

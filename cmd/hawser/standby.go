@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -27,7 +26,8 @@ const (
 // failovers and the loss of endpoints.
 type standby struct {
 	env
-	subject
+	// subject is that of the connection.
+	*subject
 	retryFor time.Duration
 	// status is the newest answer.
 	status followStatus
@@ -35,12 +35,14 @@ type standby struct {
 	findings []*adminpb.FollowFinding
 }
 
+func newStandby(e env) *standby { return &standby{env: e, subject: &e.conn.subject} }
+
 func followCommand(a *app) *cobra.Command {
 	cmd := group("follow", "Follow etcd or another Hawser, and take over from it",
 		`A follower keeps a copy of another cluster, its source, with the same revisions. Use it to move
 from etcd without downtime, or as a standby. --endpoints names the follower, and --source the source.
 Changes may wait for the source, so their --command-timeout defaults to 30s.`)
-	s := &standby{env: a.newEnv(cmd)}
+	s := newStandby(a.newEnv(cmd))
 	a.addWithOutput(cmd, followCheckCommand(s), followStartCommand(s), followStatusCommand(s), promoteCommand(s), followStopCommand(s), fenceCommand(s))
 	for _, sub := range cmd.Commands() {
 		sub.Args = cobra.NoArgs
@@ -57,23 +59,12 @@ func followStatusCommand(s *standby) *cobra.Command {
 		Use:   "status",
 		Short: "Show the source, the lag and the last promotion",
 		Long:  `The command needs no quorum. It exits with 0 whenever a server answers; scripts read "state" in the JSON.`,
-		RunE:  s.showStatus,
+		RunE: showing(s.env, (*admin).GetFollowStatus, func(resp *adminpb.FollowStatus) {
+			st := followStatus{resp}
+			s.out.json(st.json())
+			st.printText(&s.out, s.isTenant)
+		}),
 	}
-}
-
-// showStatus is `follow status`.
-func (s *standby) showStatus(cmd *cobra.Command, _ []string) error {
-	srv, err := s.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	resp, err := call(cmd.Context(), srv, adminpb.NewFollowClient(s.through(srv)).GetFollowStatus, &adminpb.GetFollowStatusRequest{})
-	if err == nil {
-		st := followStatus{resp}
-		s.out.json(st.json())
-		st.printText(&s.out, s.isTenant)
-	}
-	return err
 }
 
 func followStopCommand(s *standby) *cobra.Command {
@@ -96,7 +87,7 @@ func (s *standby) stopFollowing(ctx context.Context, _ []string) error {
 
 // stop ends following, and warns of a fence that remains.
 func (s *standby) stop(ctx context.Context) error {
-	err := changeStandby(ctx, s, adminpb.FollowClient.StopFollowing, &adminpb.StopFollowingRequest{})
+	err := changeStandby(ctx, s, (*admin).StopFollowing, &adminpb.StopFollowingRequest{})
 	if err == nil && s.status.Promotion.GetFenceRemains() {
 		fmt.Fprintln(s.stderr, "Warning:", fenceAdvice(s.status))
 	}
@@ -121,7 +112,7 @@ BOTH clusters then accept writes.`,
 		if r.Token, err = strconv.ParseUint(*release, 10, 64); r.Release && (err != nil || r.Token == 0) {
 			return failf(exitUsage, `--release: must be the token that "hawser follow status" shows`)
 		}
-		switch err := changeStandby(ctx, s, adminpb.FollowClient.Fence, r); {
+		switch err := changeStandby(ctx, s, (*admin).Fence, r); {
 		case err != nil:
 			return err
 		case !r.Release:
@@ -142,15 +133,13 @@ func (s *standby) allowForSource() {
 }
 
 // changeStandby makes a call that is safe to repeat, and keeps its answer as s.status.
-func changeStandby[Req any](ctx context.Context, s *standby,
-	method func(adminpb.FollowClient, context.Context, Req, ...grpc.CallOption) (*adminpb.FollowStatus, error), req Req,
-) error {
+func changeStandby[Req any](ctx context.Context, s *standby, method adminCall[Req, *adminpb.FollowStatus], req Req) error {
 	s.allowForSource()
 	if _, err := s.connect(ctx); err != nil { // No change has been requested yet.
 		return err
 	}
 	return s.conn.change(ctx, func(ctx context.Context, srv *admin) (err error) {
-		s.status.FollowStatus, err = method(adminpb.NewFollowClient(s.through(srv)), ctx, req)
+		s.status.FollowStatus, err = method(srv, ctx, req)
 		// A refusal may quote the source.
 		if refusal := status.Convert(err); err != nil && risk.Refused(err) == nil {
 			return status.Error(refusal.Code(), printable(refusal.Message()))
@@ -192,7 +181,7 @@ func (s *standby) await(ctx context.Context, what string, done func(followStatus
 func (s *standby) poll(ctx context.Context, srv *admin) error {
 	ctx, cancel := context.WithTimeout(ctx, standbyPollTimeout)
 	defer cancel()
-	st, err := adminpb.NewFollowClient(s.through(srv)).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
+	st, err := srv.GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
 	switch {
 	case err != nil:
 		return err

@@ -56,7 +56,7 @@ Before following, give the flags of "hawser follow start". The check changes not
 	}
 	var start startFlags
 	ofStart := pflag.NewFlagSet("", pflag.ContinueOnError)
-	start.add(ofStart, s.subject)
+	start.add(ofStart, s.isTenant)
 	cmd.Flags().AddFlagSet(ofStart)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		s.allowForSource()
@@ -67,15 +67,7 @@ Before following, give the flags of "hawser follow start". The check changes not
 				return err
 			}
 		}
-		srv, err := s.connect(cmd.Context())
-		if err != nil {
-			return err
-		}
-		resp, err := call(cmd.Context(), srv, adminpb.NewPreflightClient(s.through(srv)).CheckFollowing, request)
-		if err == nil {
-			s.printFindings(resp.Findings)
-		}
-		return err
+		return show(cmd.Context(), s.env, (*admin).CheckFollowing, request, func(resp *adminpb.CheckFollowingResponse) { s.printFindings(resp.Findings) })
 	}
 	return cmd
 }
@@ -103,7 +95,7 @@ func (s *standby) preflight(ctx context.Context, start *adminpb.StartFollowingRe
 	}
 	limited, cancel := context.WithTimeout(ctx, min(preflightTimeout, srv.timeout))
 	defer cancel()
-	resp, err := adminpb.NewPreflightClient(s.through(srv)).CheckFollowing(limited, &adminpb.CheckFollowingRequest{Start: start})
+	resp, err := srv.CheckFollowing(limited, &adminpb.CheckFollowingRequest{Start: start})
 	s.findings = nil
 	switch code := status.Code(err); { // The change meets any other error too.
 	case ctx.Err() != nil:

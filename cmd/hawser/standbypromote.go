@@ -77,7 +77,7 @@ func (c *promote) run(ctx context.Context, _ []string) error {
 	case r.BumpRevision <= 0:
 		return failf(exitUsage, "--bump-revision must be above 0, or lost revisions would be used again")
 	}
-	if err := changeStandby(ctx, c.standby, adminpb.FollowClient.Promote, r); err != nil {
+	if err := changeStandby(ctx, c.standby, (*admin).Promote, r); err != nil {
 		return err
 	}
 	suspends := c.fenceSuspendsAuth()

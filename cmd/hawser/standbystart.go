@@ -31,7 +31,7 @@ type startFlags struct {
 	skipVerify, skipVersionCheck bool
 }
 
-func (s *startFlags) add(f *pflag.FlagSet, of subject) {
+func (s *startFlags) add(f *pflag.FlagSet, ofTenant bool) {
 	f.StringSliceVar(&s.endpoints, "source", nil, "client addresses of the source, as this cluster's servers reach them")
 	f.StringVar(&s.cacert, "source-cacert", "", "CA bundle that verifies the source (default: that of each server's system)")
 	f.StringVar(&s.cert, "source-cert", "", "client certificate for the source")
@@ -41,7 +41,7 @@ func (s *startFlags) add(f *pflag.FlagSet, of subject) {
 	f.StringVar(&s.password, "source-password", "", "password, if --source-user has none (or $HAWSER_SOURCE_PASSWORD)")
 	f.BoolVar(&s.skipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
 	f.BoolVar(&s.start.Discard, string(risk.Discard), false, "accept that a load deletes or overwrites keys which a restored source has lost")
-	if of.isTenant {
+	if ofTenant {
 		f.BoolVar(&s.start.AllowRevisionJump, string(risk.AllowRevisionJump), false, "accept that this cluster's revision jumps by more than 100,000,000")
 		f.BoolVar(&s.start.Forward, "forward", false, "serve the tenant's users from the source until the promotion")
 		return
@@ -109,7 +109,7 @@ The cluster stores the login and the content of the TLS files until it is stoppe
 Repeat the command, with all its flags, to change them or --forward, or to resume.`,
 		Example: "  hawser follow start --endpoints hawser1:2379 --source etcd1:2379,etcd2:2379,etcd3:2379 --forward --wait",
 	}
-	flags.add(cmd.Flags(), s.subject)
+	flags.add(cmd.Flags(), s.isTenant)
 	wait := cmd.Flags().Bool("wait", false, "return when the copy is loaded and has caught up, or has kept failing for --retry-for")
 	s.addRetryFlag(cmd)
 	cmd.RunE = startingJob(func(ctx context.Context, _ []string) error {
@@ -120,7 +120,7 @@ Repeat the command, with all its flags, to change them or --forward, or to resum
 		if err := s.preflight(ctx, r); err != nil {
 			return err
 		}
-		if err := changeStandby(ctx, s, adminpb.FollowClient.StartFollowing, r); err != nil {
+		if err := changeStandby(ctx, s, (*admin).StartFollowing, r); err != nil {
 			return err
 		}
 		if *wait {

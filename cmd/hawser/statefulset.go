@@ -70,8 +70,6 @@ type hook struct {
 	// settings is nil if none is given.
 	settings *adminpb.ClusterSettings
 
-	// srv is the server of the step that runs.
-	srv *admin
 	// said is the last line of progress.
 	said string
 	// first is what reconcile found when it first read the members, or nil.
@@ -114,7 +112,7 @@ func (h *hook) prepare(ctx context.Context) error {
 		}
 	}
 	step := func(ctx context.Context) error {
-		pods, err := h.set.read(ctx, h.srv)
+		pods, err := h.set.read(ctx, h.env)
 		if err != nil {
 			return err
 		}
@@ -153,11 +151,11 @@ func (h *hook) reconcile(ctx context.Context) error {
 		if password == "" {
 			return failf(exitUsage, "--enable-auth needs a password in %s", rootPasswordVariable)
 		}
-		steps = append(steps, func(ctx context.Context) error { return ensureRoot(ctx, h.srv, password) })
+		steps = append(steps, func(ctx context.Context) error { return ensureRoot(ctx, h.conn.srv, password) })
 	}
 	if h.settings != nil {
 		steps = append(steps, func(ctx context.Context) error {
-			_, err := call(ctx, h.srv, h.srv.SetSettings, &adminpb.SetSettingsRequest{Settings: h.settings})
+			_, err := ask(ctx, h.env, (*admin).SetSettings, &adminpb.SetSettingsRequest{Settings: h.settings})
 			switch {
 			case err != nil && strings.Contains(err.Error(), "--backup-allowed-urls"):
 				// The rolling update brings the new flag.
@@ -206,7 +204,7 @@ func (h *hook) repeat(ctx context.Context, step func(context.Context) error, isF
 // a learner, or a member that was just removed.
 func (h *hook) try(ctx context.Context, step func(context.Context) error) (err error) {
 	began := time.Now()
-	if h.srv, err = h.connect(ctx); err == nil {
+	if _, err = h.connect(ctx); err == nil {
 		err = step(ctx)
 	} else if time.Since(began) >= h.conn.dialTimeout && 2*h.conn.dialTimeout <= maxHookDialTimeout {
 		h.conn.dialTimeout *= 2 // A timeout may come from slow DNS, which the same timeout would never get past.

@@ -55,15 +55,15 @@ type podMembers struct {
 	staying, surplus []podMember
 }
 
-func (s statefulSet) read(ctx context.Context, srv *admin) (podMembers, error) {
-	status, err := call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
+func (s statefulSet) read(ctx context.Context, e env) (podMembers, error) {
+	status, err := ask(ctx, e, (*admin).ClusterStatus, &adminpb.ClusterStatusRequest{})
 	if err != nil {
 		return podMembers{}, err
 	}
 	if !status.Quorum {
 		return podMembers{}, errors.New("the cluster has no quorum")
 	}
-	list, err := call(ctx, srv, srv.ListNodes, &adminpb.ListNodesRequest{})
+	list, err := ask(ctx, e, (*admin).ListNodes, &adminpb.ListNodesRequest{})
 	if err != nil {
 		return podMembers{}, err
 	}
@@ -149,14 +149,14 @@ func (h *hook) removeNext(ctx context.Context, p podMembers) error {
 	}
 	m, drain, remove := p.nextRemoval()
 	if drain {
-		if _, err := call(ctx, h.srv, h.srv.DrainNode, &adminpb.DrainNodeRequest{NodeId: m.NodeId}); err != nil {
+		if _, err := ask(ctx, h.env, (*admin).DrainNode, &adminpb.DrainNodeRequest{NodeId: m.NodeId}); err != nil {
 			return fmt.Errorf("draining %s: %w", m.Name, err)
 		}
 	}
 	if !remove {
 		return pending("draining " + m.Name)
 	}
-	if _, err := call(ctx, h.srv, pb.NewClusterClient(h.srv.conn).MemberRemove, &pb.MemberRemoveRequest{ID: m.NodeId}); err != nil {
+	if _, err := ask(ctx, h.env, (*admin).MemberRemove, &pb.MemberRemoveRequest{ID: m.NodeId}); err != nil {
 		return fmt.Errorf("removing %s: %w", m.Name, err)
 	}
 	h.conn.close()
@@ -179,7 +179,7 @@ func (p podMembers) since(first podMembers) podMembers {
 
 // settleMembers succeeds once the pods, and no surplus members, are working voters.
 func (h *hook) settleMembers(ctx context.Context) error {
-	p, err := h.set.read(ctx, h.srv)
+	p, err := h.set.read(ctx, h.env)
 	if err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (h *hook) settleMembers(ctx context.Context) error {
 	p = p.since(*h.first)
 	for _, m := range p.staying {
 		if m.Draining && m.voter() {
-			if _, err := call(ctx, h.srv, h.srv.UndrainNode, &adminpb.UndrainNodeRequest{NodeId: m.NodeId}); err != nil {
+			if _, err := ask(ctx, h.env, (*admin).UndrainNode, &adminpb.UndrainNodeRequest{NodeId: m.NodeId}); err != nil {
 				return fmt.Errorf("undraining %s: %w", m.Name, err)
 			}
 		}

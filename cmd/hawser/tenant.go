@@ -25,7 +25,7 @@ func tenantCommand(a *app) *cobra.Command {
 	a.addWithOutput(cmd, list, tenantSetCommand(e), tenantCompactCommand(e), tenantImportCommand(e), allowMoveCommand(e), unfenceCommand(e), tenantRemoveCommand(e))
 	a.addWithOutput(cmd, tenantMoveCommands(e)...)
 	for _, sub := range cmd.Commands() {
-		acceptTenantID(sub, e.conn, sub.Name() == "remove" || sub.Name() == "abandon")
+		e.acceptTenantID(sub, sub.Name() == "remove" || sub.Name() == "abandon")
 	}
 	a.addWithOutput(cmd, tenantCreateCommand(e)) // A new tenant has no ID yet.
 	return cmd

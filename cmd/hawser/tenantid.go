@@ -15,11 +15,11 @@ import (
 const tenantIDPrefix = "id:"
 
 // acceptTenantID lets the first argument of a command be a tenant's ID instead of its name.
-func acceptTenantID(cmd *cobra.Command, conn *connection, deletes bool) {
+func (e env) acceptTenantID(cmd *cobra.Command, deletes bool) {
 	next := cmd.PreRun
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) (err error) {
 		if len(args) > 0 {
-			args[0], err = tenantName(cmd.Context(), conn, args[0], deletes)
+			args[0], err = e.tenantName(cmd.Context(), args[0], deletes)
 		}
 		if err == nil && next != nil {
 			next(cmd, args)
@@ -32,20 +32,16 @@ func acceptTenantID(cmd *cobra.Command, conn *connection, deletes bool) {
 //
 // A name may be a number too, and that of a removed tenant must not lead to another. So a bare number is an ID
 // only where no tenant has such a name, and never for a command that deletes keys.
-func tenantName(ctx context.Context, conn *connection, text string, deletes bool) (string, error) {
+func (e env) tenantName(ctx context.Context, text string, deletes bool) (string, error) {
 	text = withoutQuotes(text)
 	digits, marked := strings.CutPrefix(text, tenantIDPrefix)
 	id, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil {
 		return text, nil
 	}
-	srv, err := conn.open(ctx)
-	if err != nil {
-		return "", err
-	}
-	defer conn.close() // The command may connect with other timeouts.
-	list, err := call(ctx, srv, srv.ListTenants, &adminpb.ListTenantsRequest{})
-	if err != nil && marked {
+	defer e.conn.close() // The command may connect with other timeouts.
+	list, err := ask(ctx, e, (*admin).ListTenants, &adminpb.ListTenantsRequest{})
+	if err != nil && (marked || !e.conn.isOpen) {
 		return "", err
 	}
 	tenants := list.GetTenants() // Without the list, a number is a name.

@@ -15,7 +15,8 @@ import (
 
 // tenantMoveCommands returns the commands of `follow`, for a tenant.
 func tenantMoveCommands(e env) []*cobra.Command {
-	s := &standby{env: e, subject: subject{isTenant: true}}
+	s := newStandby(e)
+	s.isTenant = true
 	check, start, status, promote := followCheckCommand(s), followStartCommand(s), followStatusCommand(s), promoteCommand(s)
 
 	check.Use, check.Short = "check NAME [--source ENDPOINTS]", "Report what will break when a source's clients move to a tenant"
@@ -107,21 +108,17 @@ func (s subject) command(verb string) string {
 	return fmt.Sprintf(`"hawser follow %s"`, verb)
 }
 
-// through returns the connection for the subject's calls of adminpb.Follow and adminpb.Preflight.
-func (s subject) through(srv *admin) grpc.ClientConnInterface {
-	if s.isTenant {
-		return moveConn{srv.conn, s}
-	}
-	return srv.conn
-}
-
-// moveConn turns those calls into the calls of adminpb.TenantMoves, which have the same responses.
-type moveConn struct {
+// subjectConn carries the calls of adminpb.Follow and adminpb.Preflight. For a tenant, it turns them into the calls
+// of adminpb.TenantMoves, which have the same responses.
+type subjectConn struct {
 	grpc.ClientConnInterface
-	subject
+	*subject
 }
 
-func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
+func (c subjectConn) Invoke(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
+	if !c.isTenant {
+		return c.ClientConnInterface.Invoke(ctx, method, req, resp, opts...)
+	}
 	move := &adminpb.MoveRequest{Name: c.tenant}
 	switch r := req.(type) {
 	case *adminpb.StartFollowingRequest:
