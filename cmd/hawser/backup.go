@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/past"
 )
 
 // exitDamagedBackup means that a file of a backup is truncated, altered, missing or foreign.
@@ -20,11 +21,8 @@ const exitDamagedBackup = 8
 // exitDenied means that an object store rejects the credentials, or that no key decrypts a backup.
 const exitDenied = 12
 
-// timeLayout is RFC 3339 with milliseconds.
-const timeLayout = "2006-01-02T15:04:05.000Z07:00"
-
 // timeText rounds up, so that the text selects the same point when it is given to --time.
-func timeText(t time.Time) string { return t.Add(time.Millisecond - 1).UTC().Format(timeLayout) }
+func timeText(t time.Time) string { return t.Add(time.Millisecond - 1).UTC().Format(past.TimeLayout) }
 
 func backupCommand(a *app) *cobra.Command {
 	cmd := group("backup", "Create, check and restore incremental backups", `Create, check and restore incremental backups.

@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -190,16 +191,12 @@ func pointText(p *archive.Point) string {
 }
 
 func (r *backupRestore) warnOfUnknownLeases(ids []int64) {
-	const listed = 10
 	if len(ids) == 0 {
 		return
 	}
-	names := each(ids[:min(len(ids), listed)], func(id int64) string { return fmt.Sprintf("%016x", id) })
-	if len(ids) > listed {
-		names = append(names, fmt.Sprintf("and %d more", len(ids)-listed))
-	}
+	names := each(ids, func(id int64) string { return fmt.Sprintf("%016x", id) })
 	fmt.Fprintf(r.stderr, "Warning: no backup file has the TTL of these leases: %s. They got %v (--unknown-lease-ttl); "+
-		"their keys are deleted after that time unless a client renews them.\n", strings.Join(names, ", "), r.unknownTTL.Truncate(time.Second))
+		"their keys are deleted after that time unless a client renews them.\n", risk.Few(names, 10), r.unknownTTL.Truncate(time.Second))
 }
 
 func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point) error {

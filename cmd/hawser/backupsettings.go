@@ -25,10 +25,10 @@ const dayMs = uint64(24 * time.Hour / time.Millisecond)
 var backupSettings = []setting{
 	fieldSetting("backup-url", func(s *adminpb.ClusterSettings) **string { return &s.BackupUrl }, parseBackupURL,
 		func(url string) string { return printable(cmp.Or(url, "off")) }),
-	fieldSetting("backup-interval", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupIntervalMs }, parseInterval, daysText).ofBackupPolicy(),
-	fieldSetting("backup-full-interval", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupFullIntervalMs }, parseInterval, daysText).ofBackupPolicy(),
-	fieldSetting("backup-retention", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupRetentionMs }, parseDelay, daysText).ofBackupPolicy(),
-	fieldSetting("backup-hold", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupHoldMs }, parseDelay, daysText).ofBackupPolicy(),
+	fieldSetting("backup-interval", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupIntervalMs }, parseInterval, daysText),
+	fieldSetting("backup-full-interval", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupFullIntervalMs }, parseInterval, daysText),
+	fieldSetting("backup-retention", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupRetentionMs }, parseDelay, daysText),
+	fieldSetting("backup-hold", func(s *adminpb.ClusterSettings) **uint64 { return &s.BackupHoldMs }, parseDelay, daysText),
 	fieldSetting("backup-recipients", func(s *adminpb.ClusterSettings) **string { return &s.BackupRecipients }, parseRecipients,
 		func(keys string) string { return printable(cmp.Or(keys, "none")) }),
 }
@@ -73,14 +73,12 @@ func daysText(ms uint64) string {
 	return delayText(ms)
 }
 
-// ofBackupPolicy makes a setting also check the durations of the backup policy that have been parsed.
-func (d setting) ofBackupPolicy() setting {
-	return setting{d.name, func(text string, s *adminpb.ClusterSettings) error {
-		return cmp.Or(d.parse(text, s), (&placementpb.Settings{
-			BackupIntervalMs: s.BackupIntervalMs, BackupFullIntervalMs: s.BackupFullIntervalMs,
-			BackupRetentionMs: s.BackupRetentionMs, BackupHoldMs: s.BackupHoldMs,
-		}).BackupPolicy().Check())
-	}, d.format}
+// checkBackupDurations checks the durations of the backup policy among some settings.
+func checkBackupDurations(s *adminpb.ClusterSettings) error {
+	return (&placementpb.Settings{
+		BackupIntervalMs: s.BackupIntervalMs, BackupFullIntervalMs: s.BackupFullIntervalMs,
+		BackupRetentionMs: s.BackupRetentionMs, BackupHoldMs: s.BackupHoldMs,
+	}).BackupPolicy().Check()
 }
 
 // backupStatusJSON is a part of `cluster status`. The last success is null until a backup has finished. The age then

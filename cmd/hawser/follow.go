@@ -43,19 +43,15 @@ func (j *job) printJSON(details object) {
 	j.out.json(append(object{{"state", j.state}, {"job_id", j.id}}, details...))
 }
 
-// startingJob runs a command that explains an interruption itself from the request for its job on.
+// startingJob runs a command that explains an interruption itself from the request for its job on, and explains an earlier one.
 func startingJob(run func(ctx context.Context, args []string) error) runFunc {
 	return func(cmd *cobra.Command, args []string) error {
-		return beforeJob(cmd.Context(), run(cmd.Context(), args))
+		err := run(cmd.Context(), args)
+		if err != nil && cmd.Context().Err() != nil && !exitCodeIs(err, exitInterrupted) {
+			return failf(exitInterrupted, "interrupted before a job was requested")
+		}
+		return err
 	}
-}
-
-// beforeJob explains an interruption that err does not speak of.
-func beforeJob(ctx context.Context, err error) error {
-	if err != nil && ctx.Err() != nil && !exitCodeIs(err, exitInterrupted) {
-		return failf(exitInterrupted, "interrupted before a job was requested")
-	}
-	return err
 }
 
 // nodes resolves names or IDs of nodes.

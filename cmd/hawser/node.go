@@ -13,9 +13,5 @@ import (
 
 // startNode starts the node of this process.
 func startNode(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
-	n, err := node.Start(ctx, node.Config{Config: c, Logger: lg, Heap: processHeap{os.Environ()}, Memory: processMemory{}, OpenBackups: openBackupStore})
-	if err != nil {
-		return nil, err // not a nil *node.Node in an interface
-	}
-	return n, nil
+	return node.Start(ctx, node.Config{Config: c, Logger: lg, Heap: processHeap{os.Environ()}, Memory: processMemory{}, OpenBackups: openBackupStore})
 }

@@ -76,8 +76,7 @@ func (p *preview) show(w io.Writer, plan *online.Rewrite, details map[string]str
 // check refuses to write the plan of an undo unless the flags accept it.
 func (p *preview) check(plan *online.Rewrite) error {
 	t := &plan.Tally
-	writes := risk.New(risk.Yes, p.yes || t.Writes() == 0, "live keys are written (created: %d, changed: %d, deleted: %d)",
-		t[online.ActionCreate].Count, t[online.ActionChange].Count, t[online.ActionDelete].Count)
+	writes := risk.New(risk.Yes, p.yes || t.Writes() == 0, "live keys are written (%s)", writtenCounts(t))
 	return risk.Check(append(plan.EncryptionRisks(p.allowEncrypted), writes)...)
 }
 

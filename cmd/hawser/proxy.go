@@ -26,11 +26,7 @@ Each flag is also a variable: ETCD_JOIN for --join.`,
 	source := config.NewProxySource(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return serve(cmd.Context(), a, source, func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
-			p, err := node.StartProxy(ctx, node.Config{Config: c, Logger: lg, Memory: processMemory{}}, c.Join)
-			if err != nil {
-				return nil, err // not a nil *node.Proxy in an interface
-			}
-			return p, nil
+			return node.StartProxy(ctx, node.Config{Config: c, Logger: lg, Memory: processMemory{}}, c.Join)
 		})
 	}
 	return cmd

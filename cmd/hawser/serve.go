@@ -35,7 +35,7 @@ type configSource interface {
 	Load(environ []string) (c config.Config, warnings []string, err error)
 }
 
-// startFunc starts a node and returns when it serves.
+// startFunc starts a node and returns when it serves. After an error, the server must not be used.
 type startFunc func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error)
 
 // service is a member or a proxy, from its start to its end.

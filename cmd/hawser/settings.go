@@ -169,7 +169,7 @@ func parseSettings(args []string) (*adminpb.ClusterSettings, error) {
 			return nil, failf(exitUsage, "%s is given twice, as %q and %q", name, first, value)
 		}
 		given[name] = value
-		if err := s.parse(value, parsed); errors.As(err, new(unquotedError)) {
+		if err := cmp.Or(s.parse(value, parsed), checkBackupDurations(parsed)); errors.As(err, new(unquotedError)) {
 			return nil, failf(exitUsage, "%s %w", name, err)
 		} else if err != nil {
 			return nil, failf(exitUsage, "%s=%q: %w", name, value, err)
@@ -202,10 +202,7 @@ func replicasText(s *adminpb.ClusterSettings) string {
 
 func parseByteSize(text string) (*uint64, error) {
 	size, err := config.ParseByteSize(text)
-	if err != nil {
-		return nil, err
-	}
-	return new(uint64(size)), nil
+	return new(uint64(size)), err
 }
 
 // parseDelay returns milliseconds, 0 for off. It rejects a duration of zero, which could mean

@@ -129,5 +129,5 @@ func (u *keyUndo) explainPartial(ctx context.Context, done *online.RewriteResult
 	}
 	// The request that failed may have been applied, so the last revision is unknown.
 	back := undoCommandLine(u.conn, u.selection, max(done.First-1, u.source.Revision()), 0, u.backupFlags()...)
-	return fmt.Errorf("%w; the undo may be partly written (%s)\nTo resume it: %s\nTo go back to before it: %s", err, writtenCounts(done), u.resumeCommand(), back)
+	return fmt.Errorf("%w; the undo may be partly written (%s)\nTo resume it: %s\nTo go back to before it: %s", err, writtenCounts(&done.Tally), u.resumeCommand(), back)
 }

@@ -209,14 +209,13 @@ func (u *keyUndo) printResult(report *undoJSON, done *online.RewriteResult) {
 		u.out.line("Nothing was changed.")
 		return
 	case 1:
-		u.out.line("Undone in revision %d (%s)", done.Last, writtenCounts(done))
+		u.out.line("Undone in revision %d (%s)", done.Last, writtenCounts(&done.Tally))
 	default:
-		u.out.line("Undone in revisions %d to %d (%s)", done.First, done.Last, writtenCounts(done))
+		u.out.line("Undone in revisions %d to %d (%s)", done.First, done.Last, writtenCounts(&done.Tally))
 	}
 	u.out.line("To undo this: %s", report.UndoCommand)
 }
 
-func writtenCounts(done *online.RewriteResult) string {
-	t := &done.Tally
+func writtenCounts(t *online.Tally) string {
 	return fmt.Sprintf("created: %d, changed: %d, deleted: %d", t[online.ActionCreate].Count, t[online.ActionChange].Count, t[online.ActionDelete].Count)
 }
