@@ -26,6 +26,10 @@ func (a *Author) name() string {
 type auditLogs struct {
 	paths   []string
 	authors authorIndex
+	// after, upTo and stderr are the arguments of read. seen keeps it from reading anything twice.
+	after, upTo int64
+	stderr      io.Writer
+	seen        []os.FileInfo
 }
 
 func (l *auditLogs) addFlag(cmd *cobra.Command) {
@@ -36,11 +40,11 @@ func (l *auditLogs) given() bool { return len(l.paths) > 0 }
 
 // read indexes the calls with after < revision <= upTo, and warns of all that it skips.
 func (l *auditLogs) read(stderr io.Writer, after, upTo int64) error {
-	r := logReader{index: &l.authors, after: after, upTo: upTo, stderr: stderr}
+	l.after, l.upTo, l.stderr = after, upTo, stderr
 	for _, path := range l.paths {
 		info, err := os.Stat(path)
 		if err == nil {
-			err = r.read(path, info, true)
+			err = l.readPath(path, info, true)
 		}
 		if err != nil {
 			return failf(exitUsage, "--audit-log: %w", err)
@@ -57,81 +61,69 @@ func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *Author {
 	}
 	date := source.DateOf(c.Revision)
 	change := authoredChange{Key: slices.Concat(cluster.GetCallerPrefix(), c.Key), Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By}
-	a, found := l.authors.Of(change, cluster)
-	if !found {
+	return l.authors.Of(change, cluster)
+}
+
+func (l *auditLogs) warnf(format string, args ...any) {
+	warn(l.stderr, visibleText(fmt.Sprintf(format, args...)))
+}
+
+// readPath reads a file or a directory. given means that the command line names it, so it may also be a pipe.
+func (l *auditLogs) readPath(path string, info os.FileInfo, given bool) error {
+	if slices.ContainsFunc(l.seen, func(seen os.FileInfo) bool { return os.SameFile(seen, info) }) {
 		return nil
 	}
-	return &a
-}
-
-// logReader reads files and directories of audit logs, each once.
-type logReader struct {
-	index       *authorIndex
-	after, upTo int64
-	stderr      io.Writer
-	seen        []os.FileInfo
-}
-
-func (r *logReader) warnf(format string, args ...any) {
-	warn(r.stderr, visibleText(fmt.Sprintf(format, args...)))
-}
-
-// read reads a file or a directory. given means that the command line names it, so it may also be a pipe.
-func (r *logReader) read(path string, info os.FileInfo, given bool) error {
-	if slices.ContainsFunc(r.seen, func(seen os.FileInfo) bool { return os.SameFile(seen, info) }) {
-		return nil
-	}
-	r.seen = append(r.seen, info)
+	l.seen = append(l.seen, info)
 	switch {
 	case info.IsDir():
-		return r.readDirectory(path, given)
+		return l.readDirectory(path, given)
 	case given || info.Mode().IsRegular():
-		return r.readFile(path, given)
+		return l.readFile(path, given)
 	}
-	r.warnf("Skipped %s, which is not a file", path)
+	l.warnf("Skipped %s, which is not a file", path)
 	return nil
 }
 
-func (r *logReader) readDirectory(path string, given bool) error {
+func (l *auditLogs) readDirectory(path string, given bool) error {
 	entries, err := os.ReadDir(path)
 	switch {
 	case err != nil && given:
 		return err
 	case err != nil: // such as lost+found
-		r.warnf("Skipped a directory: %v", err)
+		l.warnf("Skipped a directory: %v", err)
 	case len(entries) == 0:
-		r.warnf("%s has no audit record", path)
+		l.warnf("%s has no audit record", path)
 	}
 	for _, e := range entries {
 		inner := filepath.Join(path, e.Name())
 		if info, err := os.Stat(inner); err != nil {
-			r.warnf("Skipped a file: %v", err)
-		} else if err := r.read(inner, info, false); err != nil {
+			l.warnf("Skipped a file: %v", err)
+		} else if err := l.readPath(inner, info, false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (r *logReader) readFile(path string, given bool) error {
+func (l *auditLogs) readFile(path string, given bool) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	s, err := r.index.Read(file, r.after, r.upTo)
+	s, err := l.authors.Read(file, l.after, l.upTo)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s: %w", path, err)
 	case s.Records == 0 && s.Unreadable > 0 && given:
 		return fmt.Errorf("%s has no audit record (%w); a log has one JSON object on each line, and is plain text or in gzip", path, s.Cause)
 	case s.Records == 0:
-		r.warnf("Skipped %s, which has no audit record", path)
+		l.warnf("Skipped %s, which has no audit record", path)
 	case s.Unreadable > 0:
-		r.warnf("Some changes may lack their user: skipped %d of the lines of %s, first %v", s.Unreadable, path, s.Cause)
+		l.warnf("Some changes may lack their user: skipped %d of the lines of %s, first %v", s.Unreadable, path, s.Cause)
 	}
 	if s.Dropped > 0 {
-		r.warnf("Some changes may lack their user: the server dropped %d records from %s", s.Dropped, path)
+		l.warnf("Some changes may lack their user: the server dropped %d records from %s", s.Dropped, path)
 	}
 	return nil
 }

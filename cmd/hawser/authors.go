@@ -51,8 +51,9 @@ type authoredChange struct {
 	After, By time.Time
 }
 
-// Of returns the author of a change in a cluster, whose provenance may be unknown.
-func (x *authorIndex) Of(change authoredChange, cluster *adminpb.Provenance) (author Author, found bool) {
+// Of returns the author of a change in a cluster, whose provenance may be unknown. It returns nil unless the
+// records with the highest proof agree on the user.
+func (x *authorIndex) Of(change authoredChange, cluster *adminpb.Provenance) (author *Author) {
 	if !x.sorted {
 		slices.SortFunc(x.calls, func(a, b auditedCall) int { return cmp.Compare(a.revision, b.revision) })
 		x.sorted = true
@@ -64,17 +65,14 @@ func (x *authorIndex) Of(change authoredChange, cluster *adminpb.Provenance) (au
 		switch p, a := c.proof(change, cluster), c.origin.Value().Author; {
 		case p == unproven || p < best:
 		case p > best:
-			best, author, found = p, a, true
-		case a.User != author.User || a.Tenant != author.Tenant:
-			found = false
+			best, author = p, new(a)
+		case author == nil || a.User != author.User || a.Tenant != author.Tenant:
+			author = nil
 		case a.Address != author.Address:
 			author.Address = ""
 		}
 	}
-	if !found {
-		return Author{}, false
-	}
-	return author, true
+	return author
 }
 
 // proof says how a call is known to belong to the history of a change. The higher proof prevails.

@@ -108,7 +108,7 @@ func TestOnlyAProvenRecordNamesTheAuthor(t *testing.T) {
 		if s, err := x.Read(strings.NewReader(tc.log), 1, 7); err != nil || s.Unreadable > 0 {
 			t.Fatalf("%s: %+v, %v", name, s, err)
 		}
-		if a, found := x.Of(tc.change, cluster); a.User != tc.want || found != (tc.want != "") {
+		if a := x.Of(tc.change, cluster); (a != nil) != (tc.want != "") || a != nil && a.User != tc.want {
 			t.Errorf("%s: the author is %+v, want %q", name, a, tc.want)
 		}
 	}
@@ -130,7 +130,7 @@ func TestLogsAreReadAsPeopleSaveThem(t *testing.T) {
 	} {
 		var x authorIndex
 		s, err := x.Read(strings.NewReader(log), 1, 7)
-		if a, _ := x.Of(authoredChange{Key: []byte("k"), Revision: 7}, cluster); err != nil || a.User != "zoë" || s.Records != 1 || (s.Cause != nil) != (firstUnreadable > 0) ||
+		if a := x.Of(authoredChange{Key: []byte("k"), Revision: 7}, cluster); err != nil || a == nil || a.User != "zoë" || s.Records != 1 || (s.Cause != nil) != (firstUnreadable > 0) ||
 			s.Cause != nil && !strings.HasPrefix(s.Cause.Error(), fmt.Sprintf("line %d:", firstUnreadable)) {
 			t.Errorf("%.300q: %+v, %+v, %v", log, a, s, err)
 		}
@@ -168,7 +168,7 @@ func TestAMillionRecordsTakeLittleMemory(t *testing.T) {
 		t.Error("want at most 100 MiB")
 	}
 	for revision := int64(1); revision <= files*each; revision++ {
-		if a, _ := x.Of(authoredChange{Key: fmt.Append(nil, "/registry/pods/shop/", revision), Revision: revision}, cluster); a.User != fmt.Sprint("user", revision%100) {
+		if a := x.Of(authoredChange{Key: fmt.Append(nil, "/registry/pods/shop/", revision), Revision: revision}, cluster); a == nil || a.User != fmt.Sprint("user", revision%100) {
 			t.Fatalf("revision %d is by %+v", revision, a)
 		}
 	}
