@@ -31,27 +31,23 @@ func (c *Config) joinOptions() []option {
 		urlsOption("join", "peer URLs to ask at a start without data: join their cluster, or bootstrap one if none of them has one",
 			&c.Join, canAdvertise),
 		boolOption("accept-joins", "let nodes with --join and the same --initial-cluster-token add or replace themselves", &c.AcceptJoins),
-		discoveryText("srv", "domain whose DNS SRV records list the initial members", &c.Discovery.SRV),
-		discoveryText("srv-name", "suffix of the SRV service names", &c.Discovery.SRVName),
+		textOption("discovery-srv", "domain whose DNS SRV records list the initial members", &c.Discovery.SRV, anyValue),
+		textOption("discovery-srv-name", "suffix of the SRV service names", &c.Discovery.SRVName, anyValue),
 		listOption("discovery-endpoints", "client endpoints of an etcd or Hawser cluster at which the initial members register",
 			&c.Discovery.Endpoints, anyList),
-		discoveryText("token", "name of the new cluster at the discovery service", &c.Discovery.Token),
+		textOption("discovery-token", "name of the new cluster at the discovery service", &c.Discovery.Token, anyValue),
 		discoveryTimeout("dial-timeout", "timeout for connecting to the discovery service", &c.Discovery.DialTimeout, 2*time.Second),
 		discoveryTimeout("request-timeout", "timeout of a request to the discovery service", &c.Discovery.RequestTimeout, 5*time.Second),
 		discoveryTimeout("keepalive-time", "idle time before the discovery service is pinged", &c.Discovery.KeepAliveTime, 2*time.Second),
 		discoveryTimeout("keepalive-timeout", "time to wait for the reply to that ping", &c.Discovery.KeepAliveTimeout, 6*time.Second),
 		invertedOption("discovery-insecure-transport", "allow a connection to the discovery service without TLS", &c.Discovery.SecureTransport),
 		boolOption("discovery-insecure-skip-tls-verify", "do not verify the certificate of the discovery service", &c.Discovery.SkipTLSVerify),
-		discoveryText("cert", "client certificate file for the discovery service", &c.Discovery.Cert),
-		discoveryText("key", "key file of that certificate", &c.Discovery.Key),
-		discoveryText("cacert", "CA file that verifies the discovery service", &c.Discovery.CACert),
-		discoveryText("user", "NAME[:PASSWORD] for the discovery service", &c.Discovery.User),
-		discoveryText("password", "password of --discovery-user", &c.Discovery.Password),
+		textOption("discovery-cert", "client certificate file for the discovery service", &c.Discovery.Cert, anyValue),
+		textOption("discovery-key", "key file of that certificate", &c.Discovery.Key, anyValue),
+		textOption("discovery-cacert", "CA file that verifies the discovery service", &c.Discovery.CACert, anyValue),
+		textOption("discovery-user", "NAME[:PASSWORD] for the discovery service", &c.Discovery.User, anyValue),
+		textOption("discovery-password", "password of --discovery-user", &c.Discovery.Password, anyValue),
 	}
-}
-
-func discoveryText(name, usage string, field *string) option {
-	return textOption("discovery-"+name, usage, field, anyValue)
 }
 
 func discoveryTimeout(name, usage string, field *time.Duration, byDefault time.Duration) option {
@@ -103,12 +99,4 @@ func (c *Config) bootstrapWarnings() (w []string) {
 func (c *Config) DiscoveryEntry() (id uint64, entry string) {
 	urls := c.InitialAdvertisePeerURLs
 	return memberID(urls, c.Discovery.Token), formatMembers(map[string][]url.URL{c.Name: urls})
-}
-
-// DiscoveredCluster is Cluster with the checks that loading makes of --initial-cluster.
-func (c *Config) DiscoveredCluster() (Cluster, error) {
-	if err := c.checkPeerURLs(); err != nil {
-		return Cluster{}, err
-	}
-	return c.Cluster()
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -78,17 +79,17 @@ func (c *Config) Several() bool {
 	return err == nil && len(cluster.Members) > 1
 }
 
-// checkPeerURLs refuses URLs of several nodes that do not go together.
-func (c *Config) checkPeerURLs() error {
+// CheckedCluster is Cluster that also refuses URLs of several nodes that do not go together.
+func (c *Config) CheckedCluster() (Cluster, error) {
 	cluster, err := c.Cluster()
 	if err != nil || len(cluster.Members) == 1 {
-		return err
+		return cluster, err
 	}
 	urls := slices.Clone(c.ListenPeerURLs)
 	for _, m := range cluster.Members {
 		urls = append(urls, m.PeerURLs...)
 	}
-	return c.checkPeerListeners(urls)
+	return cluster, c.checkPeerListeners(urls)
 }
 
 // checkPeerListeners checks that this node can talk to peers. urls are its own and theirs.
@@ -132,12 +133,12 @@ func parsePeerURL(s string) (url.URL, error) {
 	if err != nil {
 		return url.URL{}, err
 	}
-	switch {
+	switch _, _, portless := net.SplitHostPort(u.Host); {
 	case !slices.Contains(schemes, u.Scheme):
 		return url.URL{}, fmt.Errorf("URL scheme must be http, https, unix, or unixs: %s", s)
 	case isSocket(*u):
 		return *u, checkSocketURL(s, u)
-	case checkHostPort(u) != nil:
+	case portless != nil:
 		return url.URL{}, fmt.Errorf(`URL address does not have the form "host:port": %s`, s)
 	case u.Path != "":
 		return url.URL{}, fmt.Errorf("URL must not contain a path: %s", s)

@@ -146,8 +146,8 @@ func (c *Config) accessOptions() []option {
 			&c.InitialRootPassword, anyValue)),
 		clamped(integerOption("auth-token-ttl", "seconds after which an unused simple token expires",
 			&c.AuthTokenTTLSeconds, 1, int64(maxInterval/time.Second)).byDefault(300)),
-		substituting(integerOption("bcrypt-cost", "bcrypt cost of password hashes; each step doubles the time",
-			&c.BcryptCost, 4, 31).byDefault(DefaultBcryptCost), defaultBcryptCost),
+		corrected(integerOption("bcrypt-cost", "bcrypt cost of password hashes; each step doubles the time",
+			&c.BcryptCost, 4, 31).byDefault(DefaultBcryptCost), func(int64) int64 { return DefaultBcryptCost }), // as in etcd
 		protective(listOption("cors", "origins allowed to make cross-origin HTTP requests; * for any", &c.CORS, checkOrigins).byDefault("*")),
 		protective(listOption("host-whitelist", "Host headers allowed in HTTP requests without TLS; * for any",
 			&c.HostWhitelist, anyList).byDefault("*")),
@@ -187,14 +187,6 @@ func pathOption(name, usage string, field *string) option {
 	o.kind = filePath
 	o.path = field
 	return o
-}
-
-// defaultBcryptCost replaces a cost that is out of range, as etcd does.
-func defaultBcryptCost(text string) string {
-	if _, ok := parseInteger(text); !ok {
-		return ""
-	}
-	return strconv.Itoa(DefaultBcryptCost)
 }
 
 // durationAsRevisions reads a duration in revision mode as etcd does: by its nanoseconds.
@@ -274,23 +266,17 @@ func checkNotBlank(s string) error {
 }
 
 func checkName(s string) error {
-	if err := checkNotBlank(s); err != nil {
-		return err
-	}
 	if len(s) > 255 || strings.ContainsAny(s, "=,") || strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 		return errors.New("must be at most 255 bytes, without '=', ',' and control characters")
 	}
-	return nil
+	return checkNotBlank(s)
 }
 
 func checkPath(s string) error {
-	if err := checkNotBlank(s); err != nil {
-		return err
-	}
 	if strings.ContainsRune(s, 0) {
 		return errors.New("must not contain a NUL byte")
 	}
-	return nil
+	return checkNotBlank(s)
 }
 
 // checkOrigins wants origins as browsers send them.

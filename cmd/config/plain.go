@@ -1,10 +1,12 @@
 package config
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
+	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 )
 
@@ -76,19 +78,11 @@ func (c plainCore) Write(e zapcore.Entry, fields []zapcore.Field) error {
 // plainFields returns fields with errors as plain text. The caller's stay as they
 // are.
 func plainFields(fields []zapcore.Field) []zapcore.Field {
-	var plain []zapcore.Field
+	plain := slices.Clone(fields)
 	for i, f := range fields {
-		err, isError := f.Interface.(error)
-		if f.Type != zapcore.ErrorType || !isError {
-			continue
+		if err, isError := f.Interface.(error); isError && f.Type == zapcore.ErrorType {
+			plain[i] = zap.String(f.Key, PlainText(err.Error()))
 		}
-		if plain == nil {
-			plain = append(plain, fields...)
-		}
-		plain[i] = zapcore.Field{Key: f.Key, Type: zapcore.StringType, String: PlainText(err.Error())}
-	}
-	if plain == nil {
-		return fields
 	}
 	return plain
 }

@@ -22,9 +22,9 @@ var proxyOptions = []string{
 	"heartbeat-interval", "election-timeout", "strict-reconfig-check", "max-learners",
 }
 
-var proxyGroups = [][]option{
+var proxyGroups = slices.Concat(
 	defaults.requestOptions(), defaults.tlsOptions(), defaults.accessOptions(), defaults.monitoringOptions(), defaults.auditOptions(), defaults.tracingOptions(),
-}
+)
 
 // memberOnlyOptions are in those groups, but concern a peer port or replicas.
 var memberOnlyOptions = []string{
@@ -33,9 +33,8 @@ var memberOnlyOptions = []string{
 }
 
 func appliesToProxy(name string) bool {
-	named := func(o option) bool { return o.name == name }
-	return slices.Contains(proxyOptions, name) || !slices.Contains(memberOnlyOptions, name) &&
-		slices.ContainsFunc(proxyGroups, func(g []option) bool { return slices.ContainsFunc(g, named) })
+	inGroup := slices.ContainsFunc(proxyGroups, func(o option) bool { return o.name == name })
+	return slices.Contains(proxyOptions, name) || inGroup && !slices.Contains(memberOnlyOptions, name)
 }
 
 // ProxySource reads the configuration of a standalone proxy from flags and ETCD_* variables.

@@ -16,9 +16,9 @@ import (
 // envPrefix begins the environment variables that stand for flags.
 const envPrefix = "ETCD_"
 
-// otherVariables begin with envPrefix and are not options of a server: etcd
-// itself gives them another meaning.
-var otherVariables = []string{"ETCD_UNSUPPORTED_ARCH"}
+// otherVariable begins with envPrefix and is not an option of a server: etcd
+// itself gives it another meaning.
+const otherVariable = "ETCD_UNSUPPORTED_ARCH"
 
 // Source reads a configuration from where operators put it. NewSource declares
 // the flags; after the flag set has been parsed, Load does the rest.
@@ -85,6 +85,7 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 		}
 	}
 	path := cmp.Or(s.configFile, env[variableOf("config-file")])
+	delete(env, variableOf("config-file"))
 	l := &loader{config: s.Base}
 	if path != "" {
 		s.loadFile(l, path, env)
@@ -139,10 +140,7 @@ func (s *Source) loadFlagsAndEnvironment(l *loader, env map[string]string) {
 		c.Join = nil // The same for a single member.
 		l.warnf("%s is ignored because --accept-proxies is set and --initial-cluster-token is not", variableOf("join"))
 	}
-	delete(env, variableOf("config-file"))
-	for _, name := range otherVariables {
-		delete(env, name)
-	}
+	delete(env, otherVariable)
 	for _, name := range sortedKeys(env) {
 		// Without the value: an unknown variable may hold anything.
 		l.warnf("unrecognized environment variable %s; the nearest known one is %s", name, variableOf(NearestFlag(strings.TrimPrefix(name, envPrefix))))
@@ -156,7 +154,6 @@ func (s *Source) loadFile(l *loader, path string, env map[string]string) {
 			unused = append(unused, "--"+f.Name)
 		}
 	})
-	delete(env, variableOf("config-file"))
 	unused = append(unused, sortedKeys(env)...)
 	if len(unused) > 0 {
 		l.warnings = append(l.warnings, "ignored because of the config file: "+strings.Join(unused, ", "))

@@ -1,9 +1,5 @@
 package config
 
-import (
-	"strconv"
-)
-
 const maxSamplesPerMillion = 1_000_000
 
 // Tracing configures OpenTelemetry tracing.
@@ -22,7 +18,7 @@ func (c *Config) tracingOptions() []option {
 		textOption("distributed-tracing-address", "HOST:PORT of the OTLP/gRPC collector", &c.Tracing.Address, anyValue).byDefault("localhost:4317"),
 		textOption("distributed-tracing-service-name", "service.name of the spans", &c.Tracing.ServiceName, anyValue).byDefault("etcd"),
 		textOption("distributed-tracing-instance-id", "service.instance.id of the spans; unique for each server", &c.Tracing.InstanceID, anyValue),
-		substituting(integerOption("distributed-tracing-sampling-rate", "calls to trace per million, beside those whose client traces them",
+		corrected(integerOption("distributed-tracing-sampling-rate", "calls to trace per million, beside those whose client traces them",
 			&c.Tracing.SamplesPerMillion, 0, maxSamplesPerMillion), nearestSamplingRate),
 	}
 }
@@ -30,10 +26,4 @@ func (c *Config) tracingOptions() []option {
 func anyValue(string) error { return nil }
 
 // nearestSamplingRate replaces a rate out of range, which etcd accepts while tracing is off.
-func nearestSamplingRate(text string) string {
-	v, ok := parseInteger(text)
-	if !ok {
-		return ""
-	}
-	return strconv.FormatInt(min(max(v, 0), maxSamplesPerMillion), 10)
-}
+func nearestSamplingRate(v int64) int64 { return min(max(v, 0), maxSamplesPerMillion) }

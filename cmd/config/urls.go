@@ -46,11 +46,6 @@ func parseURLs(text string) ([]url.URL, error) {
 	return urls, nil
 }
 
-func checkHostPort(u *url.URL) error {
-	_, _, err := net.SplitHostPort(u.Host)
-	return err
-}
-
 func checkHostURL(s string, u *url.URL) error {
 	_, port, err := net.SplitHostPort(u.Host)
 	if err != nil {

@@ -55,7 +55,7 @@ func (c *Config) validateBootstrap() error {
 	if err := c.checkBootstrapMethod(); err != nil || len(c.Join) > 0 || c.Discovery.Enabled() {
 		return err
 	}
-	if err := c.checkPeerURLs(); err != nil {
+	if _, err := c.CheckedCluster(); err != nil {
 		return fmt.Errorf("--initial-cluster=%s: %w", c.InitialCluster, err)
 	}
 	return nil

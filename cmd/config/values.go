@@ -59,6 +59,16 @@ func substituting(o option, substitute func(text string) string) option {
 	return o
 }
 
+// corrected is a number that etcd accepts out of range too. correct returns what to use for such a value.
+func corrected(o option, correct func(int64) int64) option {
+	return substituting(o, func(text string) string {
+		if v, ok := parseInteger(text); ok {
+			return strconv.FormatInt(correct(v), 10)
+		}
+		return ""
+	})
+}
+
 // clamped is a number or a duration that etcd does not bound. A value out of range becomes the
 // nearest bound; zero becomes the default.
 func clamped(o option) option {

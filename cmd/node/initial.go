@@ -56,7 +56,7 @@ func (n *process) discoverCluster(ctx context.Context) (config.Cluster, error) {
 	if err != nil {
 		return config.Cluster{}, err
 	}
-	cluster, err := c.DiscoveredCluster()
+	cluster, err := c.CheckedCluster()
 	if err != nil {
 		return cluster, fmt.Errorf("discovered members %q: %w", c.InitialCluster, err)
 	}
