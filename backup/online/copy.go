@@ -45,16 +45,6 @@ func newIncrement(w *archive.Writer, clusterID uint64, after int64) *increment {
 	}
 }
 
-// fetchIncrement returns the changes since parent. The caller commits or discards them.
-func fetchIncrement(ctx context.Context, c Cluster, dir *archive.Dir, parent *archive.Head, progress func(*archive.Writer)) (*increment, error) {
-	in := newIncrement(dir.NewIncrement(parent), parent.File.ClusterID, parent.File.Revision)
-	err := in.fetch(ctx, c, progress)
-	if err != nil {
-		in.Discard()
-	}
-	return in, err
-}
-
 // fetch adds the changes since the last fetch. After an error, discard the increment.
 func (in *increment) fetch(ctx context.Context, c Cluster, progress func(*archive.Writer)) error {
 	old := in.header
@@ -71,31 +61,24 @@ func (in *increment) fetch(ctx context.Context, c Cluster, progress func(*archiv
 	return asBreak(err, old.Revision)
 }
 
-// commit returns parent if nothing has changed.
-func (in *increment) commit(ctx context.Context, c Cluster, parent *archive.Head) (*archive.Head, error) {
+// commit adds the file, and moves the hold to its end. If nothing has changed it returns parent instead, unless
+// evenUnchanged is set.
+func (in *increment) commit(ctx context.Context, c Cluster, parent *archive.Head, evenUnchanged bool) (*archive.Head, error) {
 	leases, records, err := c.leases(ctx, parent.State, in.attached)
 	if err != nil {
 		return nil, err
 	}
-	state := archive.State{Leases: leases, LeaseTenants: records, Auth: in.header.Auth}
-	if in.header.Revision == parent.File.Revision && state.Equal(parent.State) && maps.Equal(in.header.Floors, parent.File.Floors) {
-		c.hold(ctx, parent.File.Revision)
-		return parent, nil
+	head, summary, state := parent, in.summary(), archive.State{Leases: leases, LeaseTenants: records, Auth: in.header.Auth}
+	if evenUnchanged || summary.Revision != parent.File.Revision || !state.Equal(parent.State) || !maps.Equal(summary.Floors, parent.File.Floors) {
+		summary.Marks = c.marks(ctx, parent.File.Revision, summary.Revision)
+		// The highest floor can fall when its tenant is removed, but the backup does not gain history.
+		summary.Compacted = max(summary.Compacted, parent.File.Compacted)
+		if head, err = in.Commit(parent, summary, state); err != nil {
+			return nil, err
+		}
 	}
-	return in.append(ctx, c, parent, state)
-}
-
-// append commits the file, and moves the hold to its end.
-func (in *increment) append(ctx context.Context, c Cluster, parent *archive.Head, state archive.State) (*archive.Head, error) {
-	summary := in.summary()
-	summary.Marks = c.marks(ctx, parent.File.Revision, summary.Revision)
-	// The highest floor can fall when its tenant is removed, but the backup does not gain history.
-	summary.Compacted = max(summary.Compacted, parent.File.Compacted)
-	head, err := in.Commit(parent, summary, state)
-	if err == nil {
-		c.hold(ctx, head.File.Revision)
-	}
-	return head, err
+	c.hold(ctx, head.File.Revision)
+	return head, nil
 }
 
 // catchUp collects the changes that are made while a full backup is copied. Without it, a copy that

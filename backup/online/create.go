@@ -89,7 +89,7 @@ func Create(ctx context.Context, path string, opts Options) error {
 	expiry := &pruner{dir: dir, retention: opts.Retention, observer: opts.Observer}
 	defer expiry.wait(storeCtx)
 	defer endCalls()
-	j := &job{Options: opts, dir: dir, cluster: cluster, connected: true, path: path}
+	j := &job{Options: opts, dir: dir, cluster: cluster, path: path}
 	for failures, succeeded := 0, false; ; {
 		pause := opts.Interval
 		switch err := j.update(ctx); {
@@ -108,7 +108,7 @@ func Create(ctx context.Context, path string, opts Options) error {
 			return err
 		default:
 			opts.Observer.Retrying(err)
-			j.connected, pause, failures = false, retryPause, failures+1
+			j.cluster, pause, failures = Cluster{}, retryPause, failures+1
 		}
 		if !background.Sleep(ctx, pause) {
 			if succeeded {
@@ -138,9 +138,8 @@ func isTransient(err error) bool {
 type job struct {
 	Options
 	dir *archive.Dir
-	// cluster is not connected after a failure.
-	cluster   Cluster
-	connected bool
+	// cluster is zero after a failure.
+	cluster Cluster
 	// path is the path or URL of dir.
 	path string
 	// head is nil until it is read from the directory.
@@ -163,12 +162,12 @@ func (j *job) date() time.Time { return j.serverDate.Add(time.Since(j.dateRead))
 
 // update adds the changes, or a full backup.
 func (j *job) update(ctx context.Context) (err error) {
-	if !j.connected {
+	if j.cluster.Conn == nil {
 		if j.cluster, err = j.Dial(ctx); err != nil {
 			return err
 		}
 	}
-	j.connected, j.cluster.Holder = true, holderOf(j.path)
+	j.cluster.Holder = holderOf(j.path)
 	if err := j.joinSchedule(ctx); err != nil {
 		return err
 	}
@@ -235,11 +234,11 @@ func (j *job) addChanges(ctx context.Context) error {
 	if err := j.dir.KeepOwner(false); err != nil {
 		return err
 	}
-	in, err := fetchIncrement(ctx, j.cluster, j.dir, j.head, j.progress)
-	if err != nil {
+	in := newIncrement(j.dir.NewIncrement(j.head), last.ClusterID, last.Revision)
+	defer in.Discard()
+	if err := in.fetch(ctx, j.cluster, j.progress); err != nil {
 		return err
 	}
-	defer in.Discard()
 	if err := j.commit(ctx, in); err != nil {
 		return err
 	}
@@ -265,7 +264,7 @@ func (j *job) loadHead() (err error) {
 func (j *job) progress(w *archive.Writer) { j.Observer.Progress(w.Versions(), w.Size()) }
 
 func (j *job) commit(ctx context.Context, in *increment) error {
-	head, err := in.commit(ctx, j.cluster, j.head)
+	head, err := in.commit(ctx, j.cluster, j.head, false)
 	if err == nil && head != j.head {
 		j.head = head
 		j.Observer.Wrote(head.File, "")

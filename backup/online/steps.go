@@ -50,16 +50,12 @@ func (c Cluster) Continues(ctx context.Context, last *archive.File) error {
 // AddIncrement adds a file to a backup that the cluster continues, even if nothing has changed. Its
 // error may be one for BreakOf.
 func (c Cluster) AddIncrement(ctx context.Context, dir *archive.Dir, parent *archive.Head) (*archive.Head, error) {
-	in, err := fetchIncrement(ctx, c, dir, parent, func(*archive.Writer) {})
-	if err != nil {
+	in := newIncrement(dir.NewIncrement(parent), parent.File.ClusterID, parent.File.Revision)
+	defer in.Discard()
+	if err := in.fetch(ctx, c, func(*archive.Writer) {}); err != nil {
 		return nil, err
 	}
-	defer in.Discard()
-	head, err := in.commit(ctx, c, parent)
-	if head == parent {
-		return in.append(ctx, c, parent, archive.State{Leases: parent.State.Leases, LeaseTenants: parent.State.LeaseTenants, Auth: in.header.Auth})
-	}
-	return head, err
+	return in.commit(ctx, c, parent, true)
 }
 
 // AddFull starts a new backup where Succeed has placed it. While it copies, it
