@@ -75,7 +75,7 @@ type place struct {
 	settles bool
 }
 
-// graph has the objects of a plan. The zero value is empty.
+// graph has the objects of a plan.
 type graph struct {
 	nodes []node
 	// named has the nodes of each name. An API group has one for each of its definitions.
@@ -83,11 +83,6 @@ type graph struct {
 	// encrypted counts the encrypted objects that come back, and firstEncrypted is the key of one.
 	encrypted      int64
 	firstEncrypted []byte
-}
-
-func isObject(value []byte) bool {
-	_, ok := kube.Recognize(value)
-	return ok
 }
 
 // add records a step that writes, if its value or the present one is a Kubernetes object.
@@ -120,9 +115,6 @@ func (g *graph) add(s *Step, present []byte) objectMark {
 }
 
 func (g *graph) name(id nodeID, n name, applies bool) {
-	if g.named == nil {
-		g.named = map[name][]nodeID{}
-	}
 	if applies {
 		g.named[n] = append(g.named[n], id)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/kube"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/scratch"
 )
@@ -111,7 +112,7 @@ type Rewrite struct {
 // NewRewrite returns an empty plan, which the caller closes. With namesAll, its tally and that of its result
 // hold every key.
 func NewRewrite(space scratch.Space, namesAll bool) *Rewrite {
-	return &Rewrite{space: space, steps: scratch.NewSorter(space, scratch.DefaultSortBytes), namesAll: namesAll}
+	return &Rewrite{space: space, steps: scratch.NewSorter(space, scratch.DefaultSortBytes), namesAll: namesAll, objects: graph{named: map[name][]nodeID{}}}
 }
 
 // Close frees the sorter.
@@ -119,8 +120,10 @@ func (p *Rewrite) Close() error { return p.steps.Close() }
 
 // Add copies a step into the plan. present is the value that the step replaces or deletes. Add must not follow Each.
 func (p *Rewrite) Add(s Step, present []byte) error {
-	if s.Action == LeaseEnded && isObject(s.Value) {
-		s.Action = Expired
+	if s.Action == LeaseEnded {
+		if _, isObject := kube.Recognize(s.Value); isObject {
+			s.Action = Expired
+		}
 	}
 	p.Tally.add(s.Action, s.Key, p.namesAll)
 	if !s.Action.Writes() {

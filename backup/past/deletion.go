@@ -109,9 +109,6 @@ func (u *undeleted) find(ctx context.Context, key []byte, upTo int64) (*mvccpb.K
 }
 
 func (u *undeleted) savedUpTo(ctx context.Context, revision int64) *keyCursor {
-	if u.saved == nil {
-		u.saved = map[int64]*keyCursor{}
-	}
 	if u.saved[revision] == nil {
 		u.saved[revision] = newCursor(func(visit func(*mvccpb.KeyValue) error) error {
 			return u.s.withSaved(ctx, revision, u.checkReaders, func(sorted *backup.Restore) error {

@@ -71,9 +71,6 @@ func (r *removals) add(deleted *mvccpb.KeyValue) {
 	case ok && o.IsNamespace():
 		r.namespaces = append(r.namespaces, Namespace{root, o.Name})
 	case ok && isLasting(deleted):
-		if r.objects == nil {
-			r.objects = map[Namespace]int{}
-		}
 		r.objects[Namespace{root, o.Namespace}]++
 	}
 }

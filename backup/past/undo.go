@@ -59,7 +59,8 @@ func (s *Source) PlanUndo(ctx context.Context, opts UndoOptions) (*Undo, error) 
 // plan is PlanUndo. With a repair, it takes only the keys that this covers.
 func (s *Source) plan(ctx context.Context, opts UndoOptions, only *repair) (*Undo, error) {
 	u := &Undo{Rewrite: online.NewRewrite(s.cfg.Space, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}, outside: outside{}, repair: repair{after: s.Revision()}}
-	m := &merge{Undo: u, only: only, undeleted: undeleted{s: s, checkReaders: !opts.AllowExposedKeys}}
+	u.removals.objects = map[Namespace]int{}
+	m := &merge{Undo: u, only: only, undeleted: undeleted{s: s, checkReaders: !opts.AllowExposedKeys, saved: map[int64]*keyCursor{}}}
 	if err := m.run(ctx); err != nil {
 		_ = u.Close() // Only scratch space is at stake.
 		return nil, err

@@ -36,9 +36,6 @@ func (c *claims) add(name string, value []byte) {
 	if !decode(value, &object) {
 		c.unreadable++
 	} else if volume := object.Spec.VolumeName; volume != "" {
-		if c.byVolume == nil {
-			c.byVolume = map[string][]claim{}
-		}
 		c.byVolume[volume] = append(c.byVolume[volume], claim{name, object.Metadata.UID})
 	}
 }

@@ -25,9 +25,6 @@ type needs struct {
 }
 
 func (n *needs) add(path string, value []byte) {
-	if n.contents == nil {
-		*n = needs{definitions: map[string]int{}, contents: map[string]string{}}
-	}
 	// A custom resource is at GROUP/PLURAL/..., and its group has a dot. So are two built-in groups.
 	if parts := strings.SplitN(path, "/", 3); len(parts) == 3 && strings.Contains(parts[0], ".") &&
 		parts[0] != "apiextensions.k8s.io" && parts[0] != "apiregistration.k8s.io" {

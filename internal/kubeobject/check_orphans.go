@@ -39,9 +39,6 @@ type families struct {
 }
 
 func (f *families) add(path string, o kube.Object) {
-	if f.restored == nil {
-		f.dependents, f.restored = map[string]*dependents{}, map[string]bool{}
-	}
 	f.restored[o.UID] = true
 	count := func(owners []kube.Owner) {
 		name := fmt.Sprint(o.Namespace, " ", owners)

@@ -38,7 +38,13 @@ type Outside struct {
 
 // NewOutside returns an Outside for the API server whose keys start with root, such as "/registry/".
 func NewOutside(root string) *Outside {
-	return &Outside{root: root, written: map[string]bool{}}
+	return &Outside{
+		root: root, written: map[string]bool{},
+		claims:   claims{byVolume: map[string][]claim{}},
+		services: services{holders: map[string]string{}},
+		needs:    needs{definitions: map[string]int{}, contents: map[string]string{}},
+		families: families{dependents: map[string]*dependents{}, restored: map[string]bool{}},
+	}
 }
 
 // Add takes an object that the undo will write. It keeps neither slice.

@@ -65,9 +65,6 @@ func (s *services) add(name string, value []byte) {
 		s.unreadable++
 		return
 	}
-	if s.holders == nil {
-		s.holders = map[string]string{}
-	}
 	for _, allocation := range object.allocations() {
 		s.holders[allocation] = name
 	}

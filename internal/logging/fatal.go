@@ -15,11 +15,9 @@ const hookTimeout = 2 * time.Second
 
 var (
 	enabled atomic.Bool
-	hooks   struct {
-		// The first Fatal locks the mutex for good.
-		sync.Mutex
-		all map[*func(error)]struct{}
-	}
+	// The first Fatal locks hooksMu for good.
+	hooksMu sync.Mutex
+	hooks   = map[*func(error)]struct{}{}
 )
 
 // EnableFatal lets Fatal end the process. The owner of the process calls it; tests whose nodes share a
@@ -29,16 +27,13 @@ func EnableFatal() { enabled.Store(true) }
 // OnFatal has hook called with the cause before the process ends. Hooks run concurrently, so a
 // blocked one does not hold up the others. Once an exit has begun, OnFatal and remove never return.
 func OnFatal(hook func(cause error)) (remove func()) {
-	hooks.Lock()
-	defer hooks.Unlock()
-	if hooks.all == nil {
-		hooks.all = make(map[*func(error)]struct{})
-	}
-	hooks.all[&hook] = struct{}{}
+	hooksMu.Lock()
+	defer hooksMu.Unlock()
+	hooks[&hook] = struct{}{}
 	return func() {
-		hooks.Lock()
-		defer hooks.Unlock()
-		delete(hooks.all, &hook)
+		hooksMu.Lock()
+		defer hooksMu.Unlock()
+		delete(hooks, &hook)
 	}
 }
 
@@ -48,9 +43,9 @@ func Fatal(cause error) {
 		return
 	}
 	time.AfterFunc(hookTimeout, func() { os.Exit(1) })
-	hooks.Lock()
+	hooksMu.Lock()
 	var running sync.WaitGroup
-	for hook := range hooks.all {
+	for hook := range hooks {
 		running.Go(func() {
 			defer func() { _ = recover() }() // A panic would change the exit code and cut off other hooks.
 			(*hook)(cause)

@@ -81,22 +81,19 @@ func isFile(f *os.File, other fs.FileInfo) bool {
 	return err == nil && os.SameFile(info, other)
 }
 
-// descriptors keeps one os.File for each descriptor, because one that is collected closes it.
-var descriptors struct {
-	sync.Mutex
-	files map[int]*os.File
-}
+var (
+	descriptorsMu sync.Mutex
+	// descriptors keeps one os.File for each descriptor, because one that is collected closes it.
+	descriptors = map[int]*os.File{}
+)
 
 func fileOf(fd int, name string) *os.File {
-	descriptors.Lock()
-	defer descriptors.Unlock()
-	if descriptors.files == nil {
-		descriptors.files = map[int]*os.File{}
+	descriptorsMu.Lock()
+	defer descriptorsMu.Unlock()
+	if descriptors[fd] == nil {
+		descriptors[fd] = os.NewFile(uintptr(fd), name)
 	}
-	if descriptors.files[fd] == nil {
-		descriptors.files[fd] = os.NewFile(uintptr(fd), name)
-	}
-	return descriptors.files[fd]
+	return descriptors[fd]
 }
 
 // unclosed is a stream that outlives its log.
