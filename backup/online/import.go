@@ -29,22 +29,18 @@ type ImportTarget struct {
 	AllowExposedKeys, AllowRevisionJump bool
 }
 
-// UnsettledError is the failure of an import that could not be undone either. The tenant may still be closed or,
-// if the last step was applied, have all of the source.
-type UnsettledError struct{ Cause error }
-
-func (e *UnsettledError) Error() string { return e.Cause.Error() }
-func (e *UnsettledError) Unwrap() error { return e.Cause }
-
 // ImportResult describes an import.
 type ImportResult struct {
 	// Revision is the tenant's first.
 	Revision int64
 	// Jump is by how much the cluster's revision may have risen to pass the source's, also after an error.
 	Jump int64
+	// Unsettled means that the import has failed, and could not be undone either. The tenant may still be closed or,
+	// if the last step was applied, have all of the source.
+	Unsettled bool
 }
 
-// Import fills an empty tenant, or one whose import is open. After any error but an *UnsettledError, the tenant has
+// Import fills an empty tenant, or one whose import is open. After an error, unless that is Unsettled, the tenant has
 // nothing of this import. progress is told how many keys have been written.
 func (t ImportTarget) Import(ctx context.Context, s *ImportSource, progress func(keys int64)) (r ImportResult, _ error) {
 	listed, err := importCall(ctx, t, adminpb.NewTenantsClient(t.Conn).ListTenants, &adminpb.ListTenantsRequest{Name: t.Tenant})
@@ -69,8 +65,8 @@ func (t ImportTarget) Import(ctx context.Context, s *ImportSource, progress func
 		r.Revision, err = w.fill(ctx, s)
 		r.Jump = w.jump
 	}
-	if err != nil && (ctx.Err() != nil || t.abandon(ctx, a.id) != nil) {
-		return r, &UnsettledError{err}
+	if err != nil {
+		r.Unsettled = ctx.Err() != nil || t.abandon(ctx, a.id) != nil
 	}
 	return r, err
 }

@@ -17,9 +17,6 @@ func tenantCommand(a *app) *cobra.Command {
 	cmd := group("tenant", "Give users a private keyspace under a prefix", "")
 	e := a.newEnv(cmd)
 	list := &cobra.Command{Use: "list [NAME]", Short: "List the tenants", Args: cobra.MaximumNArgs(1), RunE: func(cmd *cobra.Command, args []string) error {
-		if err := checkNames(args...); err != nil {
-			return err
-		}
 		return e.showTenants(cmd.Context(), strings.Join(args, ""))
 	}}
 	a.addWithOutput(cmd, list, tenantSetCommand(e), tenantCompactCommand(e), tenantImportCommand(e), allowMoveCommand(e), unfenceCommand(e), tenantRemoveCommand(e))
@@ -43,9 +40,6 @@ func checkNames(names ...string) error {
 
 // changeTenant makes a call that changes the tenant with a name, or all if that is empty, and then shows the result.
 func changeTenant[Req, Resp any](ctx context.Context, e env, name string, method adminCall[Req, Resp], req Req) error {
-	if err := checkNames(name); err != nil {
-		return err
-	}
 	if _, err := ask(ctx, e, method, req); err != nil {
 		return err
 	}
@@ -104,9 +98,6 @@ is given, so the command refuses if any of them has a lease. If the command is i
 	cmd.Flags().BoolVar(&request.DeleteKeys, "delete-keys", false, "also delete all keys under the tenant's prefix")
 	addTenantRiskFlags(cmd, &request.AllowExposedKeys, &request.AllowLostLeases)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkNames(args...); err != nil {
-			return err
-		}
 		request.Name = args[0]
 		sum := new(adminpb.RemoveTenantResponse)
 		for !sum.Done {

@@ -28,7 +28,7 @@ func (e env) acceptTenantID(cmd *cobra.Command, deletes bool) {
 	}
 }
 
-// tenantName returns the name of the tenant that a user has given by name or ID.
+// tenantName returns the name of the tenant that a user has given by name or ID. It refuses an invalid name.
 //
 // A name may be a number too, and that of a removed tenant must not lead to another. So a bare number is an ID
 // only where no tenant has such a name, and never for a command that deletes keys.
@@ -37,7 +37,7 @@ func (e env) tenantName(ctx context.Context, text string, deletes bool) (string,
 	digits, marked := strings.CutPrefix(text, tenantIDPrefix)
 	id, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil {
-		return text, nil
+		return text, checkNames(text)
 	}
 	defer e.conn.close() // The command may connect with other timeouts.
 	list, err := ask(ctx, e, (*admin).ListTenants, &adminpb.ListTenantsRequest{})

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -61,8 +60,6 @@ again, or with --abandon.`,
 func (i *tenantImport) run(ctx context.Context, args []string) error {
 	if i.abandon == (i.path != "") {
 		return failf(exitUsage, "give either --snapshot or --abandon")
-	} else if err := checkNames(args...); err != nil {
-		return err
 	}
 	srv, err := i.connect(ctx)
 	if err != nil {
@@ -100,9 +97,9 @@ func (i *tenantImport) load(ctx context.Context, srv *admin) error {
 	if ctx.Err() != nil {
 		explain = func(error) error { return errInterrupted }
 	}
-	switch unsettled := new(online.UnsettledError); {
-	case errors.As(err, &unsettled):
-		return fmt.Errorf("%w; if `hawser tenant list` shows the tenant as being imported, run the command again, or with --abandon", explain(unsettled.Cause))
+	switch {
+	case done.Unsettled:
+		return fmt.Errorf("%w; if `hawser tenant list` shows the tenant as being imported, run the command again, or with --abandon", explain(err))
 	case err != nil:
 		return fmt.Errorf("nothing was imported: %w", explain(err))
 	}
