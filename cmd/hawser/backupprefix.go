@@ -28,7 +28,7 @@ type prefixRestore struct {
 
 // restorePrefix writes a prefix of a point into the running cluster.
 func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point) error {
-	toTenant, err := r.tenantName(ctx, r.toTenant, online.Existing(r.existing) != online.Fail)
+	toTenant, err := r.tenantName(ctx, r.toTenant, r.existing != online.Fail)
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 		fallbacks = append(fallbacks, r.dir)
 	}
 	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
-		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...),
+		Prefix: []byte(r.prefix), Existing: r.existing, Space: scratch.Temporary(fallbacks...),
 		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), ToPrefix: r.toPrefix, ToTenant: toTenant,
 		AllowExposedKeys: r.member.AllowExposedKeys, AllowEncryptedObjects: r.preview.allowEncrypted, Yes: r.preview.yes, NamesAll: r.preview.listAll,
 	}, p)

@@ -36,8 +36,9 @@ type backupRestore struct {
 	member      restoreFlags
 	memberFlags *pflag.FlagSet
 
-	keys             keyFormat
-	prefix, existing string
+	keys     keyFormat
+	prefix   string
+	existing online.Existing
 	// toPrefix is nil unless it is given.
 	toPrefix []byte
 	toTenant string
@@ -56,7 +57,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 recent mistake in that cluster, use 'hawser undo' instead.`,
 		Args: cobra.ExactArgs(1),
 	}
-	r := &backupRestore{memberFlags: pflag.NewFlagSet("member", pflag.ContinueOnError)}
+	r := &backupRestore{existing: online.Fail, memberFlags: pflag.NewFlagSet("member", pflag.ContinueOnError)}
 	flags := cmd.Flags()
 	flags.SortFlags, r.memberFlags.SortFlags = false, false
 	flags.Int64Var(&r.selector.Revision, "revision", 0, "revision to restore (default: the newest)")
@@ -77,7 +78,7 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 	})
 	r.keys.addFlag(cmd)
 	flags.StringVar(&r.toTenant, "to-tenant", "", "replace --prefix in the restored keys with this tenant's prefix; --to-prefix then lies within it")
-	flags.StringVar(&r.existing, "existing", string(online.Fail), "what to do if the prefix has keys: fail, keep, overwrite or replace")
+	flags.Var(choice(&r.existing, online.Fail, online.Keep, online.Overwrite, online.Replace), "existing", "what to do if the prefix has keys")
 	r.preview.addFlags(cmd)
 	r.env = a.newEnv(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -129,8 +130,6 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 		return errors.New("--to-tenant must name a tenant")
 	case r.unknownTTL < time.Second:
 		return errors.New("--unknown-lease-ttl must be at least 1s")
-	case !slices.Contains([]online.Existing{online.Fail, online.Keep, online.Overwrite, online.Replace}, online.Existing(r.existing)):
-		return errors.New("--existing must be fail, keep, overwrite or replace")
 	case flags.Changed("time"):
 		if r.selector.Time, err = r.parseTime(flags.Changed("prefix")); err != nil {
 			return err

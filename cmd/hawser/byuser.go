@@ -59,14 +59,3 @@ func (f *userFilter) hint() string {
 	}
 	return fmt.Sprintf("No change is by %s. The audit logs name %s.", strings.Join(f.users, " or "), visibleText(strings.Join(f.others, ", ")))
 }
-
-// words returns the arguments that give a later command the same changes.
-func (f *userFilter) words(logs *auditLogs) (words []string) {
-	for _, user := range f.users {
-		words = append(words, "--by", user)
-	}
-	for _, path := range logs.paths {
-		words = append(words, "--audit-log", path)
-	}
-	return words
-}

@@ -186,7 +186,7 @@ A step first checks that every member and proxy uses the files of the one before
 	reissue := &cobra.Command{Use: "reissue", Short: "Step 2: replace all certificates and keys"}
 	retire := &cobra.Command{Use: "retire", Short: "Step 3: stop trusting the old CAs, and delete their keys"}
 	var r pki.Rotation
-	trust.Flags().StringVar(&r.Only, "only", "", "replace only the CA of this port: client or peer")
+	trust.Flags().Var(choice(&r.Only, "client", "peer"), "only", "replace only the CA of this port")
 	addCAFlags(trust, &r.CAs)
 	addValidityFlag(reissue, &r.Validity)
 	define := func(sub *cobra.Command, step pki.Step, next string) {
@@ -194,9 +194,6 @@ A step first checks that every member and proxy uses the files of the one before
 		sub.Args = cobra.NoArgs
 		unchecked := sub.Flags().Bool("skip-check", false, "do not ask the cluster; a server that lacks the last step's files is cut off")
 		cmd.AddCommand(c.define(sub, func(ctx context.Context, d *pki.Directory, _ []string) error {
-			if !slices.Contains([]string{"", "client", "peer"}, r.Only) {
-				return failf(exitUsage, "--only must be client or peer")
-			}
 			r.Arrived = func() error {
 				if *unchecked {
 					return nil

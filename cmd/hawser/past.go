@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -112,8 +111,13 @@ func (p *pastCommand) backupFlags() (words []string) {
 	if p.location != "" {
 		words = []string{"--backups", p.location}
 	}
-	for _, path := range p.identityFiles {
-		words = slices.Concat(words, []string{"--identity-file", path})
+	return append(words, repeatedFlag("--identity-file", p.identityFiles)...)
+}
+
+// repeatedFlag returns the words that give a flag some values.
+func repeatedFlag(flag string, values []string) (words []string) {
+	for _, value := range values {
+		words = append(words, flag, value)
 	}
 	return words
 }

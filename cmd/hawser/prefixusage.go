@@ -45,10 +45,8 @@ func (c *prefixUsage) run(cmd *cobra.Command, args []string) (err error) {
 	if c.request.Limit == 0 {
 		return failf(exitUsage, "--limit must be at least 1")
 	}
-	if c.from != "" {
-		if c.request.From, err = c.keys.argument(c.from, c.stderr); err != nil {
-			return err
-		}
+	if c.request.From, err = c.keys.argument(c.from, c.stderr); err != nil {
+		return err
 	}
 	if c.request.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr); err != nil {
 		return err

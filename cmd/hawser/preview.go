@@ -47,7 +47,7 @@ type talliedJSON struct {
 func tallyOf(t *online.Tally) tallyJSON {
 	j := tallyJSON{}
 	for action, of := range t {
-		j[actionNames[action].field] = talliedJSON{of.Count, append([][]byte{}, of.First...)}
+		j[actionNames[action].field] = talliedJSON{of.Count, notNil(of.First)}
 	}
 	return j
 }
@@ -104,11 +104,7 @@ func undoCommandLine(conn *connection, keys *selection, to, until int64, more ..
 	default:
 		words = append(words, "--to", revisionText(to), "--until", revisionText(until))
 	}
-	words = slices.Concat(words, more, conn.givenFlags())
-	for i, word := range words {
-		words[i] = shellWord(word)
-	}
-	return strings.Join(words, " ")
+	return strings.Join(each(slices.Concat(words, more, conn.givenFlags()), shellWord), " ")
 }
 
 // shellWord quotes a word if a shell needs that.

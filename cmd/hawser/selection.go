@@ -224,9 +224,7 @@ func (s *selection) words() (words []string) {
 			words = append(words, string(one.key))
 		}
 	}
-	for _, path := range s.files {
-		words = append(words, "--keys-file", path)
-	}
+	words = append(words, repeatedFlag("--keys-file", s.files)...)
 	if s.isNamespace() {
 		words = append(words, "--namespace", s.namespace.Name)
 	}

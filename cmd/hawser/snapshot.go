@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -34,15 +33,13 @@ const skipVersionCheckUsage = "read a snapshot of a later etcd 3 than this relea
 func snapshotStatusCommand(a *app) *cobra.Command {
 	var opts etcdfile.ReadOptions
 	cmd := &cobra.Command{Use: "status FILE", Short: "Verify a snapshot and print its hash, revision, keys and size", Args: cobra.ExactArgs(1)}
-	format := cmd.Flags().StringP("write-out", "w", "simple", "output format: simple, table, json or fields")
+	format := "simple"
+	cmd.Flags().VarP(choice(&format, "simple", "table", "json", "fields"), "write-out", "w", "output format")
 	cmd.Flags().BoolVar(&opts.SkipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !slices.Contains([]string{"simple", "table", "json", "fields"}, *format) {
-			return failf(exitUsage, "--write-out must be simple, table, json or fields")
-		}
 		status, err := a.readSnapshotStatus(cmd.Context(), args[0], opts)
 		if err == nil {
-			printSnapshotStatus(&a.out, status, *format)
+			printSnapshotStatus(&a.out, status, format)
 		}
 		return unchangedIfInterrupted(err)
 	}

@@ -106,7 +106,7 @@ func (u *keyUndo) beforeWriting(ctx context.Context, err error) error {
 
 // resumeCommand names the revisions of this run, so it leaves alone whatever was written since the preview.
 func (u *keyUndo) resumeCommand() string {
-	more := slices.Concat([]string{"--resume"}, u.backupFlags(), u.by.words(&u.auditLogs))
+	more := slices.Concat([]string{"--resume"}, u.backupFlags(), repeatedFlag("--by", u.by.users), repeatedFlag("--audit-log", u.auditLogs.paths))
 	if u.opts.DeletedOnly {
 		more = append(more, "--deleted-only")
 	}
