@@ -78,7 +78,6 @@ func (p *pastCommand) withSource(ctx context.Context, args []string, argKind sel
 // explain gives an error its exit code, unless it has one.
 func (p *pastCommand) explain(err error) error {
 	_, explained := errors.AsType[*exitError](err)
-	_, fromServer := status.FromError(err)
 	switch {
 	case err == nil || explained:
 		return err
@@ -94,10 +93,8 @@ func (p *pastCommand) explain(err error) error {
 		return failf(exitFailed, "the history was compacted while it was read; run the command again")
 	case status.Code(err) == codes.Unimplemented:
 		return failf(exitNotHawser, "%s keeps no history by key: it is not a Hawser server (a plain etcd?), or runs a release before 0.8.0", p.conn.srv.endpoint)
-	case fromServer:
-		return p.conn.srv.explain(err)
 	}
-	return withBackupExitCode(err)
+	return p.conn.explainBackup(err)
 }
 
 // note tells the user something that is not part of the result.

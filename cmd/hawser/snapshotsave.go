@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/export"
@@ -33,13 +32,10 @@ func snapshotSaveCommand(a *app) *cobra.Command {
 		}
 		defer e.writingFiles()()
 		err = saveSnapshot(export.WithConsent(cmd.Context(), accepted), online.Cluster{Conn: srv.conn}, args[0])
-		if _, fromServer := status.FromError(err); fromServer {
-			err = srv.explain(err)
-		}
 		if err == nil {
 			e.out.line("Snapshot saved at %s", config.PlainText(args[0]))
 		}
-		return unchangedIfInterrupted(err)
+		return unchangedIfInterrupted(e.conn.explainBackup(err))
 	}
 	return cmd
 }
