@@ -112,7 +112,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	if err := r.plan(ctx, p, plan); err != nil {
 		return PrefixResult{}, err
 	}
-	err = risk.Check(slices.Concat(r.exposures, r.losses(&plan.Tally), plan.EncryptionRisks(opts.AllowEncryptedObjects))...)
+	err = risk.Check(slices.Concat(r.exposures, []risk.Risk{r.loss(&plan.Tally)}, plan.EncryptionRisks(opts.AllowEncryptedObjects))...)
 	if err = r.Review(ctx, plan, err); err != nil {
 		return PrefixResult{}, err
 	}
@@ -148,17 +148,14 @@ type prefixRestore struct {
 	exposures []risk.Risk
 }
 
-// losses returns the risk of a plan that changes or deletes live keys.
-func (r *prefixRestore) losses(t *Tally) []risk.Risk {
+// loss returns the risk that live keys are changed or deleted. It counts as accepted for a plan that does neither.
+func (r *prefixRestore) loss(t *Tally) risk.Risk {
 	changed, deleted := t[ActionChange].Count, t[ActionDelete].Count
-	if changed+deleted == 0 {
-		return nil
-	}
 	remedy := "--dry-run lists them, and --existing keep spares them"
 	if changed+t[ActionCreate].Count == 0 {
 		remedy = "the backup has no key with this prefix, so check the prefix and the time"
 	}
-	return []risk.Risk{risk.New(risk.Yes, r.Yes, "live keys with prefix %.200q are lost (changed: %d, deleted: %d); %s", r.move.to, changed, deleted, remedy)}
+	return risk.New(risk.Yes, r.Yes || changed+deleted == 0, "live keys with prefix %.200q are lost (changed: %d, deleted: %d); %s", r.move.to, changed, deleted, remedy)
 }
 
 func (r *prefixRestore) overwrites() bool { return r.Existing == Overwrite || r.Existing == Replace }

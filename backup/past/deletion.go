@@ -33,7 +33,6 @@ func (s *Source) FindDeletion(ctx context.Context, after, upTo int64) (found Del
 	var d Deletion
 	// newer is the revision of the version that was visited last, and lived says that it or a later one was alive.
 	newer, lived := s.Revision()+1, false
-	var failure error
 	err := s.Versions(ctx, VersionsOptions{Key: namespace.key(), After: 1, UpTo: s.Revision(), Values: true}, func(c Change) error {
 		defer func() { newer = c.Revision }()
 		if c.IsDeletion() && d.Ended == 0 && c.IsDelete() {
@@ -52,7 +51,7 @@ func (s *Source) FindDeletion(ctx context.Context, after, upTo int64) (found Del
 			d.Again = cmp.Or(found.Again, found.Began)
 			found = d
 		default:
-			failure = notKeptError(fmt.Sprintf("namespace %s was deleted before that, from %s on; to bring it back, give --to r%d", namespace.Name, s.Describe(d.Began), d.Began-1))
+			return notKeptError(fmt.Sprintf("namespace %s was deleted before that, from %s on; to bring it back, give --to r%d", namespace.Name, s.Describe(d.Began), d.Began-1))
 		}
 		if d, lived = (Deletion{}), true; c.Revision <= after {
 			return errEnough
@@ -60,8 +59,6 @@ func (s *Source) FindDeletion(ctx context.Context, after, upTo int64) (found Del
 		return nil
 	})
 	switch isComplete := err == nil || errors.Is(err, ErrNotKept) && d.Ended == 0; {
-	case failure != nil:
-		return Deletion{}, failure
 	case isComplete && lived: // The plan says what else it lacks.
 		return found, nil
 	case isComplete:
