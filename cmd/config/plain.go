@@ -40,9 +40,14 @@ func escapeInvisible(text string) string {
 	if isVisible(text) {
 		return text
 	}
+	return Escape(text, func(r rune) bool { return strconv.IsGraphic(r) || r == '\n' || r == '\t' })
+}
+
+// Escape writes invalid bytes, and the characters that keep rejects, as Go does in a quoted string.
+func Escape(text string, keep func(rune) bool) string {
 	var escaped strings.Builder
 	for char := range strings.SplitSeq(text, "") {
-		if char != "\n" && char != "\t" && !isVisible(char) {
+		if !utf8.ValidString(char) || !strings.ContainsFunc(char, keep) {
 			char = strings.Trim(strconv.Quote(char), `"`)
 		}
 		escaped.WriteString(char)

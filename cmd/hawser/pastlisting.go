@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/backup/past"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/kubeobject"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -94,7 +95,7 @@ func (l *changeListing) add(c past.Change, diff *string) error {
 		row[4] = fmt.Sprintf("%016x", c.Lease)
 	}
 	if j.Author != nil {
-		row = append(row, visibleText(j.Author.name()), visibleText(cmp.Or(j.Author.Address, "-")))
+		row = append(row, j.Author.name(), visibleText(cmp.Or(j.Author.Address, "-")))
 	} else if l.auditLogs.given() {
 		row = append(row, "-", "-")
 	}
@@ -197,17 +198,7 @@ func (l *changeListing) finish(after, upTo int64, failure error) error {
 
 // visibleText escapes whatever in one line could act on a terminal, or would not show. Tabs stay.
 func visibleText(line string) string {
-	var text strings.Builder
-	for len(line) > 0 {
-		r, size := utf8.DecodeRuneInString(line)
-		char := line[:size]
-		if r == utf8.RuneError && size == 1 || !strconv.IsPrint(r) && r != '\t' {
-			char = strings.Trim(strconv.Quote(char), `"`)
-		}
-		text.WriteString(char)
-		line = line[size:]
-	}
-	return text.String()
+	return config.Escape(line, func(r rune) bool { return strconv.IsPrint(r) || r == '\t' })
 }
 
 // indented returns a user's text as lines that cannot be taken for rows of the table.
