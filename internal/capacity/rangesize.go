@@ -7,7 +7,7 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 // Writes to one range share Raft entries and messages, so each further range costs CPU. Small ranges
 // pay for that where they can be spread over members. While every member holds everything, they
 // only bound a snapshot: a range that saturates its worker splits at any size. A snapshot must also fit into the
-// free disk space, whatever the setting.
+// free disk space, whatever the setting: placement/control/sizelimits.go lowers the size for that.
 
 // unspreadBytes is the default while every voting member holds every range.
 const unspreadBytes = 4 << 30
