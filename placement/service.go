@@ -5,6 +5,7 @@
 package placement
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -272,21 +273,12 @@ func (s *Service) FollowState() *placementpb.FollowState {
 func (s *Service) readyLocked() {
 	for {
 		out := s.mu.seq.Ready()
-		if out.CutsDue {
-			s.mu.wanted = true
-		}
+		s.mu.wanted = s.mu.wanted || out.CutsDue || len(out.Proposals) > 0 || out.Round != 0
 		if out.Empty() {
 			return
 		}
-		if len(out.Proposals) > 0 {
-			s.mu.proposals = append(s.mu.proposals, out.Proposals...)
-			s.mu.wanted = true
-		}
-		if out.Round != 0 {
-			// A later round confirms an earlier one that has not begun.
-			s.mu.round = out.Round
-			s.mu.wanted = true
-		}
+		s.mu.proposals = append(s.mu.proposals, out.Proposals...)
+		s.mu.round = cmp.Or(out.Round, s.mu.round) // A later round confirms an earlier one that has not begun.
 		for _, e := range out.Messages {
 			if l := s.mu.links[e.NodeID]; l != nil {
 				s.enqueueLocked(l, e.Message)
@@ -364,11 +356,10 @@ func (s *Service) Apply(b *pebble.Batch, index, term uint64, data []byte) error 
 	state := s.mu.state
 	changes, err := s.applyLocked(index, term, cmd)
 	s.mu.Unlock()
-	if err != nil {
-		return fmt.Errorf("placement: %w", err)
+	if err == nil {
+		err = state.Stage(b, changes) // Only this worker changes the state, so that needs no lock.
 	}
-	// Only this worker changes the state, so it encodes the rows without the lock.
-	if err := state.Stage(b, changes); err != nil {
+	if err != nil {
 		return fmt.Errorf("placement: %w", err)
 	}
 	return nil

@@ -28,21 +28,14 @@ func (m spans) cover(key, rangeEnd []byte) bool {
 	if !found {
 		at--
 	}
-	if at < 0 {
+	if at < 0 || !m[at].Contains(key) {
 		return false
 	}
-	s := m[at]
-	switch {
-	case len(s.End) == 0:
+	end := m[at].End
+	if len(end) == 0 || len(rangeEnd) == 0 {
 		return true
-	case bytes.Compare(key, s.End) >= 0:
-		return false
-	case len(rangeEnd) == 0:
-		return true
-	case isOpen(rangeEnd):
-		return false
 	}
-	return bytes.Compare(rangeEnd, s.End) <= 0
+	return !isOpen(rangeEnd) && bytes.Compare(rangeEnd, end) <= 0
 }
 
 // permissions is what a user may read and write, by all roles together; immutable.

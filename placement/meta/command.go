@@ -2,6 +2,7 @@ package meta
 
 import (
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -54,11 +55,7 @@ func DecodeCommand(data []byte) (*placementpb.MetaCommand, error) {
 func NewBootstrap(clusterID uint64, boundaries [][]byte, replicas []*rangepb.Replica) *placementpb.Bootstrap {
 	b := &placementpb.Bootstrap{ClusterId: clusterID}
 	var start []byte
-	for i := 0; i <= len(boundaries); i++ {
-		var end []byte
-		if i < len(boundaries) {
-			end = boundaries[i]
-		}
+	for i, end := range append(slices.Clip(boundaries), nil) {
 		d := &rangepb.RangeDescriptor{RangeId: uint64(i + 1), Start: start, End: end, Epoch: 1}
 		for _, r := range replicas {
 			d.Replicas = append(d.Replicas, proto.CloneOf(r))

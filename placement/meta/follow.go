@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -33,12 +34,8 @@ func (s *State) applyFollow(e *entry, c *placementpb.FollowCommand) error {
 		s.follow = c.State
 		e.set(rowKey(followRow), c.State)
 	}
-	if c.Revision != 0 {
-		s.Bound = c.Revision
-	}
-	if c.Compact != 0 {
-		s.Compacted = c.Compact
-	}
+	s.Bound = cmp.Or(c.Revision, s.Bound)
+	s.Compacted = cmp.Or(c.Compact, s.Compacted)
 	e.setHeader(&s.Header)
 	for _, l := range c.Leases {
 		if s.leases[l.Lease] == nil {
@@ -61,10 +58,7 @@ func (s *State) applyFollow(e *entry, c *placementpb.FollowCommand) error {
 // checkFollow finds what would keep a part of the command from being applied.
 func (s *State) checkFollow(e *entry, c *placementpb.FollowCommand) error {
 	ingests := c.Transaction != nil || len(c.Leases)+len(c.DropLeases) > 0 || c.Auth != nil
-	bound := s.Bound
-	if c.Revision != 0 {
-		bound = c.Revision
-	}
+	bound := cmp.Or(c.Revision, s.Bound)
 	switch {
 	case ingests && !s.follow.Ingests():
 		return e.invalid("ingest in mode %s", s.follow.GetMode())

@@ -22,13 +22,10 @@ func (s *State) changeMembers(e *entry, next *placementpb.NodeList) error {
 		return e.invalid("members of generation %d after %d", next.Generation(), before.Generation())
 	}
 	for _, n := range before.Nodes {
-		if !next.Removed(n.NodeId) && next.MetaReplica(n.NodeId) != before.MetaReplica(n.NodeId) {
-			return e.invalid("member %x loses its meta replica id", n.NodeId)
-		}
-	}
-	for _, n := range before.Nodes {
 		if next.Removed(n.NodeId) {
 			e.drop(rowKey(nodeRow, n.NodeId))
+		} else if next.MetaReplica(n.NodeId) != before.MetaReplica(n.NodeId) {
+			return e.invalid("member %x loses its meta replica id", n.NodeId)
 		}
 	}
 	for _, n := range next.Nodes {

@@ -109,20 +109,15 @@ func decodeRow(key, value []byte, m proto.Message) error {
 func (s *State) Stage(b *pebble.Batch, c Changes) error {
 	var buffer []byte
 	for _, r := range c.rows {
+		var err error
 		if r.message == nil {
-			if err := b.Delete(r.key, nil); err != nil {
-				return err
-			}
-			continue
+			err = b.Delete(r.key, nil)
+		} else if buffer, err = encodeRow(buffer, r.key, r.message); err == nil {
+			err = b.Set(r.key, buffer, nil)
 		}
-		v, err := encodeRow(buffer, r.key, r.message)
 		if err != nil {
 			return err
 		}
-		if err := b.Set(r.key, v, nil); err != nil {
-			return err
-		}
-		buffer = v
 	}
 	return nil
 }

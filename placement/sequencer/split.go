@@ -67,16 +67,12 @@ func (s *splits) split(x *ledger, r *splitRequest) {
 	if !r.waits() {
 		return // who asked is gone
 	}
-	switch y := s.directory.lookup(r.key); {
-	case bytes.Equal(y.desc.Start, r.key):
-		s.boundaryExists(y, r)
-		return
-	case y != x:
-		// Split meanwhile, elsewhere: who asks again comes to y.
-		s.refuseAsBusy(r)
+	holder := s.directory.lookup(r.key) // If it is not x, that was split meanwhile, and who asks again comes to it.
+	if bytes.Equal(holder.desc.Start, r.key) {
+		s.boundaryExists(holder, r)
 		return
 	}
-	if x.splitPending() || x.intent != nil || x.merging() || s.deferrals.cover(x) {
+	if holder != x || x.splitPending() || x.intent != nil || x.merging() || s.deferrals.cover(x) {
 		s.refuseAsBusy(r)
 		return
 	}

@@ -16,7 +16,6 @@ type Stats struct {
 	Known int
 	// Held messages, proposed entries not applied, decided entries unreported.
 	Held, Proposed, Unreported int
-	Leases                     LeaseStats
 	// HeavyLoad: other servers keep S so busy that it confirms all answers by rounds.
 	HeavyLoad bool
 }
@@ -44,7 +43,7 @@ func (s *Sequencer) Stats() Stats {
 	}
 	st.Revision, st.Bound = s.bound.revision(), s.bound.committed
 	st.Held, st.Proposed = len(s.held), len(s.proposals.queue)
-	st.Leases, st.HeavyLoad = s.LeaseStats(), s.Serving() && s.speech.load.heavy()
+	st.HeavyLoad = s.Serving() && s.speech.load.heavy()
 	s.directory.all(func(x *ledger) {
 		if x.active {
 			st.Active++

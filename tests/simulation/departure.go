@@ -61,7 +61,7 @@ func (d *departure) play() error {
 // fence lets writes and an expiry race the fence. Its answer has the earliest revision that a follower could read after it.
 func (d *departure) fence(s session, change *placementpb.TenantChange) error {
 	for left := s.t.Countdown(2 * time.Second); left() > 0 && s.t.Sleep(2*time.Millisecond); {
-		if n := d.w.sequencer(); n != nil && n.core.Placement.Stats().Leases.Waiting > 0 {
+		if n := d.w.sequencer(); n != nil && n.core.Placement.Leases().Waiting > 0 {
 			break
 		}
 	}
