@@ -57,7 +57,7 @@ func writeBackup(t testing.TB, d *Dir, lineage string, compacted int64, revision
 	t.Helper()
 	next := int64(2)
 	for _, revision := range revisions {
-		w := d.NewWriter()
+		w := writerAfter(d, head)
 		for ; next <= revision; next++ {
 			check(t, w.Add(versionAt(next)))
 		}
@@ -225,7 +225,7 @@ func TestTwoWriters(t *testing.T) {
 	// A writer on another machine may not see the lock.
 	head := writeBackup(t, d, "", -1, 4)
 	for i, want := range []error{nil, ErrBusy} {
-		if _, err := d.NewWriter().Commit(head, Summary{ClusterID: 1, Revision: 5}, stateAt(int64(5+i))); !errors.Is(err, want) {
+		if _, err := writerAfter(d, head).Commit(head, Summary{ClusterID: 1, Revision: 5}, stateAt(int64(5+i))); !errors.Is(err, want) {
 			t.Errorf("writer %d: %v", i, err)
 		}
 	}
@@ -265,4 +265,12 @@ func TestWitnessesAreTheNewestVersionsInAnyOrder(t *testing.T) {
 			t.Fatalf("got %v, want %v", got, want)
 		}
 	}
+}
+
+// writerAfter returns the writer of the file that follows parent, or of a full backup if that is nil.
+func writerAfter(d *Dir, parent *Head) *Writer {
+	if parent == nil {
+		return d.NewWriter()
+	}
+	return d.NewIncrement(parent)
 }

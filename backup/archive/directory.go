@@ -132,7 +132,7 @@ func (d *lockedDirectory) Create(name string) (Upload, error) {
 	if err != nil {
 		return nil, writeError(err)
 	}
-	partial := &partialFile{dir: d, file: file}
+	partial := &partialFile{dir: d, name: name, file: file}
 	if err := d.owner.give(file); err != nil {
 		partial.Discard()
 		return nil, err
@@ -168,6 +168,7 @@ func (d *lockedDirectory) publish(temporary, name string) error {
 // partialFile is the Upload of a directory.
 type partialFile struct {
 	dir    *lockedDirectory
+	name   string
 	file   *os.File
 	size   int64
 	syncer syncer
@@ -181,11 +182,11 @@ func (p *partialFile) Write(b []byte) (int, error) {
 	return n, writeError(err)
 }
 
-func (p *partialFile) Commit(name string) error {
+func (p *partialFile) Commit() error {
 	if err := cmp.Or(p.file.Sync(), p.file.Close()); err != nil {
 		return writeError(err)
 	}
-	return p.dir.publish(p.file.Name(), name)
+	return p.dir.publish(p.file.Name(), p.name)
 }
 
 func (p *partialFile) Discard() {

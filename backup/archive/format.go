@@ -206,12 +206,7 @@ func (s State) Users() (*placementpb.AuthSnapshot, error) {
 	return users, nil
 }
 
-func (s State) sameAuth(other State) bool {
-	if s.sealed == nil && other.sealed == nil {
-		return bytes.Equal(s.Auth, other.Auth)
-	}
-	return bytes.Equal(s.digest(), other.digest())
-}
+func (s State) sameAuth(other State) bool { return bytes.Equal(s.digest(), other.digest()) }
 
 func (s State) digest() []byte {
 	if s.sealed != nil {

@@ -48,6 +48,7 @@ func FuzzPayloads(f *testing.F) {
 		w := d.NewWriter()
 		defer w.Discard()
 		w.block = bytes.Clone(versions)
+		check(t, w.flush())
 		_, err := w.finish(state, summary)
 		check(t, err)
 		check(t, os.Rename(partialOf(w).Name(), filepath.Join(dir, s.Name())))

@@ -54,9 +54,8 @@ type Session interface {
 // Upload is a file that readers cannot see yet.
 type Upload interface {
 	io.Writer
-	// Commit makes the file durable and visible, and never replaces another. Only a directory accepts
-	// another name than Create was given. Errors: ErrBusy if the name is taken.
-	Commit(name string) error
+	// Commit makes the file durable and visible, and never replaces another. Errors: ErrBusy if the name is taken.
+	Commit() error
 	// Discard removes what is unfinished. It also follows Commit.
 	Discard()
 }

@@ -52,7 +52,7 @@ func (o *output) Write(b []byte) (int, error) {
 	return o.upload.Write(b)
 }
 
-// NewWriter returns the writer of a full backup. In a directory, it can also write an increment.
+// NewWriter returns the writer of a full backup.
 func (d *Dir) NewWriter() *Writer { return d.newWriter("", 0) }
 
 // NewIncrement returns the writer of the file that follows parent.
@@ -165,10 +165,10 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 	defer w.Discard()
 	var old State
 	started, marks := s.Time, s.Marks
+	if err := w.flush(); err != nil { // The file then has its name.
+		return nil, err
+	}
 	if parent == nil {
-		if err := w.chooseID(); err != nil {
-			return nil, err
-		}
 		if s.Backup = w.backup; s.Lineage == "" {
 			s.Lineage = s.Backup
 		}
@@ -185,7 +185,6 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 		s.Forked, s.TookOver = p.Forked, p.TookOver
 		s.Backup, s.Sequence, s.Parent, s.Lineage, s.After, old = p.Backup, p.Sequence+1, p.digest, p.Lineage, p.Revision, parent.State
 		s.DatesInOrder = p.datesInOrder() && !s.Time.Before(p.Time)
-		w.backup, w.sequence = s.Backup, s.Sequence
 		for _, witness := range p.Witnesses {
 			w.witnesses = w.witnesses.offer(witness)
 		}
@@ -209,10 +208,10 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(summary, &file.Summary); err != nil || !file.valid() {
+	if err := json.Unmarshal(summary, &file.Summary); err != nil || !file.valid() || file.Name() != file.name {
 		return nil, fmt.Errorf("the summary of %s is invalid", s.Name())
 	}
-	if err := w.file.upload.Commit(file.name); err != nil {
+	if err := w.file.upload.Commit(); err != nil {
 		return nil, err
 	}
 	return &Head{File: file, State: state, Started: started, Marks: marks}, nil
@@ -228,14 +227,12 @@ func (w *Writer) lastChange(parent *Head, revision int64) []byte {
 	return nil
 }
 
-// finish writes the rest of the file. The result has no summary.
+// finish writes what follows the versions. The result has no summary.
 func (w *Writer) finish(state, summary []byte) (*File, error) {
-	err := w.flush()
-	if err == nil && w.encrypter != nil {
-		err = w.encrypter.Close()
-	}
-	if err != nil {
-		return nil, err
+	if w.encrypter != nil {
+		if err := w.encrypter.Close(); err != nil {
+			return nil, err
+		}
 	}
 	f := &File{location: w.dir.location, name: fileName(w.backup, w.sequence), stateAt: w.file.size}
 	if err := w.writeBlock(&w.file, state); err != nil {
@@ -249,7 +246,7 @@ func (w *Writer) finish(state, summary []byte) (*File, error) {
 		return nil, err
 	}
 	f.digest = w.file.sum.Sum(nil)
-	_, err = w.file.Write(f.digest)
+	_, err := w.file.Write(f.digest)
 	f.Size = w.file.size
 	return f, err
 }

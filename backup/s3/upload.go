@@ -162,11 +162,8 @@ func (u *upload) lastBytes() []byte {
 	return tail[max(len(tail)-tailBytes, 0):]
 }
 
-func (u *upload) Commit(name string) error {
+func (u *upload) Commit() error {
 	s := u.session.store
-	if name != u.name {
-		return fmt.Errorf("the upload of %s cannot become %s", u.name, name)
-	}
 	if u.err == nil && u.id != "" {
 		if u.err = u.sendPart(); u.err == nil {
 			u.err = u.sender.Wait()
@@ -176,12 +173,12 @@ func (u *upload) Commit(name string) error {
 		return u.err
 	}
 	var refusal error
-	err := s.retry("write", name, func(ctx context.Context) error {
+	err := s.retry("write", u.name, func(ctx context.Context) error {
 		err := u.session.lock.check(ctx)
 		if err != nil {
 			return err
 		} else if u.id == "" {
-			_, err = s.put(ctx, name, u.filling, ifAbsent)
+			_, err = s.put(ctx, u.name, u.filling, ifAbsent)
 		} else {
 			err = u.complete(ctx)
 		}

@@ -4,7 +4,6 @@ package memstore
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"io/fs"
 	"maps"
@@ -160,15 +159,12 @@ func (u *upload) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (u *upload) Commit(name string) error {
-	if name != u.name {
-		return fmt.Errorf("the upload of %s cannot become %s", u.name, name)
-	}
+func (u *upload) Commit() error {
 	var taken bool
-	err := u.session.do("commit", name, func() {
+	err := u.session.do("commit", u.name, func() {
 		objects := u.session.client.objects
-		if _, taken = objects[name]; !taken {
-			objects[name] = u.content
+		if _, taken = objects[u.name]; !taken {
+			objects[u.name] = u.content
 		}
 	})
 	if taken {
