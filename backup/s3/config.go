@@ -103,7 +103,7 @@ func (s *store) configure(options ...func(*config.LoadOptions) error) error {
 		o.ContinueHeaderThresholdBytes, o.APIOptions = -1, append(o.APIOptions, plainRequests)
 	})
 	if region := c.region(); isAmazon(e) && (region == "" || region == "aws-global") {
-		s.client = withBucketRegion(s.client, s.bucket)
+		s.client = s3.New(s.client.Options(), s3.WithEndpointResolverV2(&regionResolver{client: s.client, bucket: s.bucket}))
 	}
 	return nil
 }

@@ -83,12 +83,8 @@ func isAmazon(e *url.URL) bool {
 	return strings.HasSuffix(strings.TrimSuffix(e.Hostname(), ".cn"), ".amazonaws.com")
 }
 
-// withBucketRegion returns a client that first asks Amazon for the region of the bucket.
-func withBucketRegion(client *s3.Client, bucket string) *s3.Client {
-	return s3.New(client.Options(), s3.WithEndpointResolverV2(&regionResolver{client: client, bucket: bucket}))
-}
-
-// regionResolver resolves endpoints, and with them the region of signatures, in the bucket's region.
+// regionResolver resolves endpoints, and with them the region of signatures, in the bucket's region, for which it
+// first asks Amazon.
 type regionResolver struct {
 	client *s3.Client
 	bucket string

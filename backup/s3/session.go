@@ -17,10 +17,10 @@ import (
 
 // session holds the lock, and renews it in a goroutine until Close.
 type session struct {
-	store *store
-	lock  *lock
-	stop  context.CancelFunc
-	done  chan struct{}
+	store  *store
+	lock   *lock
+	stop   context.CancelFunc
+	keeper sync.WaitGroup
 
 	mu sync.Mutex
 	// abandoned are the uploads that an outage kept from being aborted.
@@ -36,8 +36,8 @@ func (s *store) Lock() (archive.Session, error) {
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(s.ctx)
-	w := &session{store: s, lock: l, stop: stop, done: make(chan struct{})}
-	go w.keep(ctx)
+	w := &session{store: s, lock: l, stop: stop}
+	w.keeper.Go(func() { w.keep(ctx) })
 	if err := w.abortPredecessors(); err != nil {
 		_ = w.Close() // The lock expires otherwise.
 		return nil, err
@@ -46,7 +46,6 @@ func (s *store) Lock() (archive.Session, error) {
 }
 
 func (w *session) keep(ctx context.Context) {
-	defer close(w.done)
 	for ticks := time.Tick(renewInterval); ; {
 		select {
 		case <-ticks:
@@ -132,6 +131,6 @@ func (w *session) Delete(name string) error {
 
 func (w *session) Close() error {
 	w.stop()
-	<-w.done
+	w.keeper.Wait()
 	return w.lock.release()
 }

@@ -95,12 +95,12 @@ func (s *store) List(text string) (objects []archive.Object, err error) {
 				return err
 			}
 			for _, o := range page.Contents {
-				key := aws.ToString(o.Key)
-				if !strings.HasPrefix(key, s.prefix) && !strings.HasSuffix(key, "/") {
+				name, inside := strings.CutPrefix(aws.ToString(o.Key), s.prefix)
+				if !inside && !strings.HasSuffix(name, "/") {
 					return foreignAnswer("it lists keys outside the prefix")
 				}
-				// Some servers ignore start-after.
-				if name, ok := s.nameOf(key); ok && name > text && strings.HasSuffix(name, ".hbk") {
+				// A name with a slash is of another location. Some servers ignore start-after.
+				if !strings.Contains(name, "/") && name > text && strings.HasSuffix(name, ".hbk") {
 					objects = append(objects, archive.Object{Name: name, Size: aws.ToInt64(o.Size)})
 				}
 			}
@@ -115,12 +115,6 @@ func (s *store) List(text string) (objects []archive.Object, err error) {
 	}
 	slices.SortFunc(objects, func(a, b archive.Object) int { return strings.Compare(a.Name, b.Name) })
 	return slices.Compact(objects), err
-}
-
-// nameOf rejects the keys of other locations, including those below this one.
-func (s *store) nameOf(key string) (string, bool) {
-	name, ok := strings.CutPrefix(key, s.prefix)
-	return name, ok && name != "" && !strings.Contains(name, "/")
 }
 
 func (s *store) Each(n int, read func(i int)) {
