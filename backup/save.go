@@ -107,10 +107,7 @@ func sortByRevision(source *Source, sorter *scratch.Sorter, step func(bytes int)
 				source.Leases[v.Lease] = endedLeaseTTL
 			}
 		}
-		key, value, err := encoder.Encode(v)
-		if err != nil {
-			return err
-		}
+		key, value := encoder.Encode(v)
 		return cmp.Or(step(len(key)+len(value)+rowWeight), sorter.Add(key, value))
 	})
 }

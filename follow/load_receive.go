@@ -38,14 +38,6 @@ func Receive(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, e
 	return s, nil
 }
 
-// CheckStorageVersion returns the error that Receive would for a snapshot of this version.
-func (o LoadOptions) CheckStorageVersion(version string) error {
-	if err := etcdfile.CheckStorageVersion(version); !o.SkipVersionCheck || !errors.Is(err, etcdfile.ErrNewerVersion) {
-		return err
-	}
-	return nil
-}
-
 // cannotReceive reports whether an error of Receive will recur until an operator acts.
 func cannotReceive(err error) bool {
 	return errors.Is(err, scratch.ErrNoSpace) || errors.Is(err, etcdfile.ErrNewerVersion)

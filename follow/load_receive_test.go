@@ -24,8 +24,7 @@ func encode(t *testing.T, s *Snapshot) []byte {
 	defer w.Close()
 	var encoder etcdfile.RowEncoder
 	must(t, s.Versions(func(v *mvcc.Version) error {
-		key, value, err := encoder.Encode(v)
-		return errors.Join(err, w.AddRow(key, value))
+		return w.AddRow(encoder.Encode(v))
 	}))
 	state := &etcdfile.State{Revision: s.Revision, Compacted: s.Compacted, Auth: etcdfile.Auth{
 		Enabled: true, Revision: 9, Users: []*authpb.User{{Name: []byte("root"), Password: []byte("hash"), Roles: []string{"root"}}},

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -121,7 +122,7 @@ func (r *report) checkEndpoints() {
 		r.add(warning, "members-missing", fmt.Sprintf("the endpoints lead to %d of the source's %d members, so this check "+
 			"sees only those, and following depends on them", len(members), r.Source.Members), remedy)
 	}
-	if err := (LoadOptions{SkipVersionCheck: r.Settings.GetSkipVersionCheck()}).CheckStorageVersion(r.Source.StorageVersion); err != nil && r.Refusal == nil {
+	if err := (etcdfile.ReadOptions{SkipVersionCheck: r.Settings.GetSkipVersionCheck()}).CheckStorageVersion(r.Source.StorageVersion); err != nil && r.Refusal == nil {
 		r.add(warning, "storage-version", "this cluster cannot load again or copy users, because "+err.Error(), "")
 	}
 }

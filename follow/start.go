@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -106,7 +107,7 @@ func (c *candidate) follow(d *draft, risks []risk.Risk, date time.Time) error {
 	d.state.Mode, d.state.Writer, d.state.Forward, d.state.FenceToken = modeLoading, 0, c.request.Forward, 0
 	if d.record.Loaded && d.state.IncompleteUntil == 0 {
 		d.state.Mode = modeFollowing
-	} else if err := (LoadOptions{SkipVersionCheck: c.settings.SkipVersionCheck}).CheckStorageVersion(c.StorageVersion); err != nil {
+	} else if err := (etcdfile.ReadOptions{SkipVersionCheck: c.settings.SkipVersionCheck}).CheckStorageVersion(c.StorageVersion); err != nil {
 		return refuse("%v", err)
 	}
 	d.record.Source, d.record.Halted = c.settings, ""

@@ -27,11 +27,11 @@ func sampleDatabase(t testing.TB) []byte {
 	defer w.Close()
 	var encoder RowEncoder
 	for revision := int64(2); revision < 2+sampleVersions; revision++ {
-		key, value, encodeErr := encoder.Encode(&mvcc.Version{
+		key, value := encoder.Encode(&mvcc.Version{
 			Place: mvcc.Place{Revision: revision}, Key: fmt.Append(nil, revision), CreateRevision: revision, Number: 1,
 			Value: make([]byte, 20+revision/sampleVersions*3000),
 		})
-		err = errors.Join(err, encodeErr, w.AddRow(key, value))
+		err = errors.Join(err, w.AddRow(key, value))
 	}
 	err = errors.Join(err, w.Finish(&State{
 		Revision: 100, Compacted: 3, Leases: []Lease{{ID: 7, TTL: 60}},

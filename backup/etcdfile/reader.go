@@ -54,7 +54,7 @@ func (o ReadOptions) NewReader(file io.ReaderAt, size int64) (r *Reader, err err
 	if r.meta, err = r.rows(metaBucket, scheduledCompactionKey, finishedCompactionKey, consistentIndexKey, storageVersionKey, floorsKey); err != nil {
 		return nil, err
 	}
-	if err := CheckStorageVersion(r.StorageVersion()); err != nil && !(o.SkipVersionCheck && errors.Is(err, ErrNewerVersion)) {
+	if err := o.CheckStorageVersion(r.StorageVersion()); err != nil {
 		return nil, err
 	}
 	return r, nil

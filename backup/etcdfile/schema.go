@@ -11,9 +11,7 @@ import (
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -135,7 +133,7 @@ type RowEncoder struct {
 }
 
 // Encode returns the row of a version, valid until the next call.
-func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte, err error) {
+func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte) {
 	e.key = appendPlace(e.key[:0], v.Place, v.Tombstone)
 	// The fields of mvccpb.KeyValue. Of a tombstone, etcd stores only the key.
 	value = appendBytesField(e.value[:0], 1, v.Key)
@@ -147,13 +145,11 @@ func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte, err error) {
 		value = appendNumberField(value, 6, v.Lease)
 	}
 	if v.Origin != wire.Ordinary {
-		var mark mvccpb.KeyValue
-		v.Origin.Mark(&mark)
-		wire.SetSource(&mark, v.SourceRevision)
-		value, err = proto.MarshalOptions{}.MarshalAppend(value, &mark)
+		value = appendNumberField(value, wire.MarkField, int64(v.Origin))
+		value = appendNumberField(value, wire.SourceField, v.SourceRevision)
 	}
 	e.value = value
-	return e.key, value, err
+	return e.key, value
 }
 
 func appendBytesField(dst []byte, field protowire.Number, b []byte) []byte {

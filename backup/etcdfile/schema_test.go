@@ -2,7 +2,6 @@ package etcdfile
 
 import (
 	"bytes"
-	"errors"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -26,9 +25,9 @@ func TestRowsAreEncodedAsProtobufDoes(t *testing.T) {
 			v.KeyValue(kv)
 			v.Origin.Mark(kv)
 		}
-		want, wantErr := proto.Marshal(kv)
-		_, got, err := encoder.Encode(&v)
-		if err := errors.Join(err, wantErr); err != nil || !bytes.Equal(got, want) {
+		want, err := proto.Marshal(kv)
+		_, got := encoder.Encode(&v)
+		if err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%v: got %x, want %x, error %v", kv, got, want, err)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 // ReadOptions.SkipVersionCheck.
 var ErrNewerVersion = errors.New("use a newer Hawser, downgrade etcd first, or add --skip-version-check if etcd's schema has not changed")
 
-// CheckStorageVersion returns an error unless the schema of a version is known. The version is empty
+// CheckStorageVersion returns an error unless files of a version are accepted. The version is empty
 // before etcd 3.6. Errors: ErrNewerVersion, and another if no option makes the version readable.
-func CheckStorageVersion(version string) error {
+func (o ReadOptions) CheckStorageVersion(version string) error {
 	if version == "" {
 		return nil
 	}
@@ -20,7 +20,7 @@ func CheckStorageVersion(version string) error {
 	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil || major != 3 {
 		return fmt.Errorf(format, version, newestMinorVersion, errors.New("use a newer Hawser, or downgrade etcd first"))
 	}
-	if minor > newestMinorVersion {
+	if minor > newestMinorVersion && !o.SkipVersionCheck {
 		return fmt.Errorf(format, version, newestMinorVersion, ErrNewerVersion)
 	}
 	return nil
@@ -28,7 +28,7 @@ func CheckStorageVersion(version string) error {
 
 // VersionWarnings has a sentence for the operator if the file was opened despite its version.
 func (r *Reader) VersionWarnings() []string {
-	if CheckStorageVersion(r.StorageVersion()) == nil {
+	if (ReadOptions{}).CheckStorageVersion(r.StorageVersion()) == nil {
 		return nil
 	}
 	return []string{fmt.Sprintf("Storage version %.20q was read as 3.%d. Anything that a later etcd has added to its schema is left behind.",
