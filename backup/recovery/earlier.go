@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
@@ -132,29 +133,22 @@ func (m *Marks) storeEarlier(w pebble.Writer) (ranges int, _ error) {
 
 // readEarlier returns the stored earlier marks by range. After an error it also returns those that it could read.
 func readEarlier(r pebble.Reader) (map[uint64][]earlierMark, error) {
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: earlierPrefix, UpperBound: earlierEnd})
-	if err != nil {
-		return nil, err
-	}
 	all := make(map[uint64][]earlierMark)
 	var damage error
-	for ok := it.First(); ok; ok = it.Next() {
-		id := it.Key()[len(earlierPrefix):]
+	err := pebblerow.Visit(r, earlierPrefix, earlierEnd, func(key, row []byte) error {
+		id := key[len(earlierPrefix):]
 		if len(id) != 8 {
-			continue
+			return nil
 		}
-		row, err := it.ValueAndErr()
-		var marks []earlierMark
-		if err == nil {
-			marks, err = decodeEarlier(it.Key(), row)
-		}
+		marks, err := decodeEarlier(key, row)
 		if err != nil {
 			damage = fmt.Errorf("row of earlier marks: %w", err)
 			marks = []earlierMark{{superseded: true}} // It proves nothing, and pruning it deletes the row.
 		}
 		all[binary.BigEndian.Uint64(id)] = marks
-	}
-	return all, errors.Join(damage, it.Close())
+		return nil
+	})
+	return all, errors.Join(damage, err)
 }
 
 // decodeEarlier reads a row of earlier marks.

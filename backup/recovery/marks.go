@@ -164,22 +164,16 @@ func (m *Marks) keep(rangeID uint64, earlier earlierMark) {
 	m.earlier[rangeID].add(earlier)
 }
 
-// StoreUsers is Store for the auth mark alone.
-func (m *Marks) StoreUsers(w pebble.Writer) error {
-	m.mu.Lock()
-	row := m.users.nextRow()
-	m.mu.Unlock()
-	if row == nil {
-		return nil
-	}
-	return w.Set(authMarkKey, row, pebble.NoSync)
-}
-
 // Store writes what has changed of the newest cut, the earlier marks and the auth mark, without an fsync.
 // It returns the number of ranges that it wrote or looked at.
 func (m *Marks) Store(w pebble.Writer) (ranges int, err error) {
-	if err := m.StoreUsers(w); err != nil {
-		return 0, err
+	m.mu.Lock()
+	users := m.users.nextRow()
+	m.mu.Unlock()
+	if users != nil {
+		if err := w.Set(authMarkKey, users, pebble.NoSync); err != nil {
+			return 0, err
+		}
 	}
 	// The marks row is encoded first and written last, so that no interval leaves it before it is in another.
 	row, encoded := m.nextRow()

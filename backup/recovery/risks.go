@@ -3,13 +3,15 @@ package recovery
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 // moreData is the safe alternative to most risks.
 const moreData = "start the missing members, or give 'hawser recover' the directories of more members"
+
+// maxNamedSpans bounds the lost spans that a risk names.
+const maxNamedSpans = 5
 
 // Check refuses the risks that the options do not accept.
 func (p *Plan) Check() error { return risk.Check(p.Risks()...) }
@@ -28,16 +30,12 @@ func (p *Plan) Risks() []risk.Risk {
 // known before the keys are read.
 func (p *Plan) sourceRisks() (risks []risk.Risk) {
 	if lost := p.Lost(); len(lost) > 0 {
-		const listed = 5
 		var names []string
-		for _, s := range lost[:min(len(lost), listed)] {
+		for _, s := range lost {
 			names = append(names, s.String())
 		}
-		if len(lost) > listed {
-			names = append(names, fmt.Sprintf("and %d more spans", len(lost)-listed))
-		}
 		risks = append(risks, risk.New(risk.AllowEmptySpans, p.options.AllowEmptySpans,
-			"no directory has the keys in %s, so they are lost with their part of every transaction; %s", strings.Join(names, ", "), moreData))
+			"no directory has the keys in %s, so they are lost with their part of every transaction; %s", risk.Few(names, maxNamedSpans), moreData))
 	}
 	if p.evidence.meta.former {
 		risks = append(risks, risk.New(risk.AllowOldMeta, p.options.AllowOldMeta,

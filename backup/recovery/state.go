@@ -55,10 +55,7 @@ func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit fun
 	// done is the last key whose state at the revision was seen.
 	var done []byte
 	take := func(v *mvcc.Version) error {
-		if !seen.add(v.Revision) {
-			return nil
-		}
-		if bytes.Equal(v.Key, done) {
+		if !seen.add(v.Revision) || bytes.Equal(v.Key, done) {
 			return nil
 		}
 		if done = append(done[:0], v.Key...); v.Tombstone || logged.hides(v, revision) {
