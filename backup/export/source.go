@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,25 +38,21 @@ func (s *Saver) openCurrent(ctx context.Context) (*backup.Source, error) {
 	// Remote pins live in asking, so it must outlast a successful call.
 	asking, giveUp := context.WithCancelCause(ctx)
 	var pinned atomic.Bool
-	opened, watched := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(watched)
-		for asking.Err() == nil {
-			select {
-			case <-opened:
-				return
-			case <-lost.Done():
+	watching, opened := context.WithCancel(lost)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for background.Sleep(watching, s.cfg.ElectionTimeout) {
+			if !pinned.Load() && slices.ContainsFunc(s.cfg.Ranges(), s.lacksQuorum) {
 				giveUp(errNoQuorum)
-			case <-time.After(s.cfg.ElectionTimeout):
-				if !pinned.Load() && slices.ContainsFunc(s.cfg.Ranges(), s.lacksQuorum) {
-					giveUp(errNoQuorum)
-				}
 			}
 		}
-	}()
+		if lost.Err() != nil {
+			giveUp(errNoQuorum)
+		}
+	})
 	source, err := s.pin(asking, &pinned)
-	close(opened)
-	if <-watched; !errors.Is(context.Cause(asking), errNoQuorum) {
+	opened()
+	if watcher.Wait(); !errors.Is(context.Cause(asking), errNoQuorum) {
 		return source, err
 	}
 	if err == nil {
@@ -108,10 +105,9 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 }
 
 func (s *Saver) lacksQuorum(d *rangepb.RangeDescriptor) bool {
-	down := 0
-	voters, _ := d.ReplicaIDs()
-	for _, r := range d.Replicas {
-		if r.NodeId != s.cfg.Engine.Identity.NodeID && slices.Contains(voters, r.ReplicaId) && s.cfg.Unreachable(r.NodeId) {
+	down, voters := 0, d.Voters()
+	for _, r := range voters {
+		if r.NodeId != s.cfg.Engine.Identity.NodeID && s.cfg.Unreachable(r.NodeId) {
 			down++
 		}
 	}

@@ -59,53 +59,46 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 		return nil, errors.Join(err, pinned.Close())
 	}
 	source := backup.PinnedSource(revision, compacted, pinned)
+	s.translate(ctx, source, of, t, own)
+	return source, nil
+}
+
+// translate makes a source of stored versions one of the tenant as its users see it. own has the TTLs of the tenant's
+// leases, by their stored ids.
+func (s *Saver) translate(ctx context.Context, source *backup.Source, of Tenant, t *placementpb.Tenant, own map[int64]int64) {
 	source.Auth, source.Leases = auth.New(), map[int64]int64{}
 	// In any order: they go into a map.
 	for id, ttl := range own {
 		source.Leases[of.Lease(t, id)] = ttl
 	}
-	source.Each = (&tenantVersions{stored: source.Each, ctx: ctx, of: of, tenant: t, source: source, leases: s.cfg.Leases, own: own}).each
-	return source, nil
-}
-
-// tenantVersions are a tenant's versions as its users see them.
-type tenantVersions struct {
-	stored func(visit func(*mvcc.Version) error) error
-	ctx    context.Context
-	of     Tenant
-	tenant *placementpb.Tenant
-	source *backup.Source
-	leases Leases
-	// own has the TTLs of the tenant's leases, by their stored ids.
-	own map[int64]int64
-}
-
-// each ends with the deletions of an import's last change. It also gives the source the leases that keys have from
-// root or from before the tenant. Only the newest version of a key counts, since the others may name any number of
-// ended leases.
-func (t *tenantVersions) each(visit func(*mvcc.Version) error) error {
-	asked, imported := map[int64]bool{0: true}, newImportedState(t.tenant)
-	var lastKey []byte
-	err := t.stored(func(v *mvcc.Version) error {
-		stored, newest := v.Lease, !bytes.Equal(v.Key, lastKey)
-		lastKey = append(lastKey[:0], v.Key...)
-		if imported.place(v); !t.of.Version(t.tenant, v) {
-			return t.ctx.Err()
-		}
-		if newest && !asked[stored] && t.own[stored] == 0 && placementpb.LeaseBlock(stored) != t.tenant.Id {
-			asked[stored] = true
-			if ttl, err := t.leases.TTL(t.ctx, stored); err == nil {
-				t.source.Leases[v.Lease] = ttl
-			} else if !errors.Is(err, mvcc.ErrLeaseNotFound) {
-				return err
+	stored := source.Each
+	// The versions end with the deletions of an import's last change. Their keys add the leases that they have from
+	// root or from before the tenant. Only the newest version of a key counts, since the others may name any number of
+	// ended leases.
+	source.Each = func(visit func(*mvcc.Version) error) error {
+		asked, imported := map[int64]bool{0: true}, newImportedState(t)
+		var lastKey []byte
+		err := stored(func(v *mvcc.Version) error {
+			lease, newest := v.Lease, !bytes.Equal(v.Key, lastKey)
+			lastKey = append(lastKey[:0], v.Key...)
+			if imported.place(v); !of.Version(t, v) {
+				return ctx.Err()
 			}
+			if newest && !asked[lease] && own[lease] == 0 && placementpb.LeaseBlock(lease) != t.Id {
+				asked[lease] = true
+				if ttl, err := s.cfg.Leases.TTL(ctx, lease); err == nil {
+					source.Leases[v.Lease] = ttl
+				} else if !errors.Is(err, mvcc.ErrLeaseNotFound) {
+					return err
+				}
+			}
+			return visit(v)
+		})
+		var deletions []mvcc.Version
+		source.Compacted, deletions = imported.lastChange(source.Compacted)
+		for i := 0; i < len(deletions) && err == nil; i++ {
+			err = visit(&deletions[i])
 		}
-		return visit(v)
-	})
-	var deletions []mvcc.Version
-	t.source.Compacted, deletions = imported.lastChange(t.source.Compacted)
-	for i := 0; i < len(deletions) && err == nil; i++ {
-		err = visit(&deletions[i])
+		return err
 	}
-	return err
 }
