@@ -88,7 +88,7 @@ func (s Floors) Highest() int64 { return RetainedFloors(s.Current).Highest(s.For
 // ByID returns the floors as a backup or a standby records them. The keys outside the tenants share the highest of theirs.
 func (s Floors) ByID(tenants *placementpb.TenantSet, compacted int64) RetainedFloors {
 	byID, former := RetainedFloors(maps.Clone(s.Current)), s.Former.ByKey()
-	for id, span := range RetainedSpans(tenants, rangepb.Span{}) {
+	for id, span := range RetainedSpans(tenants) {
 		if left := former.Highest(span.Start, span.End); left > 0 {
 			byID[id] = max(byID[id], left)
 		}

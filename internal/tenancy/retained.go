@@ -13,28 +13,20 @@ import (
 // revision counts.
 type RetainedFloors map[uint64]int64
 
-// RetainedSpans divides a span among the tenants, in key order. The id 0 stands for keys outside them.
-func RetainedSpans(tenants *placementpb.TenantSet, within rangepb.Span) iter.Seq2[uint64, rangepb.Span] {
+// RetainedSpans divides the keyspace among the tenants, in key order. The id 0 stands for keys outside them.
+func RetainedSpans(tenants *placementpb.TenantSet) iter.Seq2[uint64, rangepb.Span] {
 	return func(yield func(uint64, rangepb.Span) bool) {
-		rest := within
-		for _, t := range tenants.Overlapping(within.Start, within.End) {
-			if bytes.Compare(rest.Start, t.Prefix) < 0 {
-				if !yield(0, rangepb.Span{Start: rest.Start, End: t.Prefix}) {
-					return
-				}
-				rest.Start = t.Prefix
-			}
-			end := t.End()
-			if end == nil || len(rest.End) > 0 && bytes.Compare(end, rest.End) >= 0 {
-				yield(t.Id, rest)
+		var next []byte
+		for _, t := range tenants.All() {
+			if bytes.Compare(next, t.Prefix) < 0 && !yield(0, rangepb.Span{Start: next, End: t.Prefix}) {
 				return
 			}
-			if !yield(t.Id, rangepb.Span{Start: rest.Start, End: end}) {
+			next = t.End()
+			if !yield(t.Id, rangepb.Span{Start: t.Prefix, End: next}) || next == nil {
 				return
 			}
-			rest.Start = end
 		}
-		yield(0, rest)
+		yield(0, rangepb.Span{Start: next})
 	}
 }
 

@@ -118,7 +118,7 @@ func spansOf(tenant *placementpb.Tenant, all *placementpb.TenantSet) (spans []ra
 	if tenant != nil {
 		return []rangepb.Span{{Start: tenant.Prefix, End: tenant.End()}}
 	}
-	for id, span := range tenancy.RetainedSpans(all, rangepb.Span{}) {
+	for id, span := range tenancy.RetainedSpans(all) {
 		if id == 0 {
 			spans = append(spans, span)
 		}
