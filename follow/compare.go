@@ -91,24 +91,12 @@ func (s *session) comparePage(t *background.Task, start []byte, limit, revision 
 	if theirs.More && int64(len(theirs.Kvs)) <= limit {
 		return p, errors.New("the source shortened a page of keys")
 	}
-	if key := firstUnmatched(ours.Kvs, theirs.Kvs); key != nil {
-		return p, s.confirmUnmatched(t, key, revision)
+	unmatched, err := compareKeys(ours.Kvs, theirs.Kvs, revision)
+	if unmatched != nil {
+		return p, s.confirmUnmatched(t, unmatched, revision)
 	}
 	p.ours, p.theirs = ours.Kvs, theirs.Kvs
-	return p, compareKeys(ours.Kvs, theirs.Kvs, revision)
-}
-
-// firstUnmatched returns the first key that only one of two ascending lists has, or nil.
-func firstUnmatched(a, b []*mvccpb.KeyValue) []byte {
-	for i := range max(len(a), len(b)) {
-		switch {
-		case i == len(b) || i < len(a) && bytes.Compare(a[i].Key, b[i].Key) < 0:
-			return a[i].Key
-		case i == len(a) || !bytes.Equal(a[i].Key, b[i].Key):
-			return b[i].Key
-		}
-	}
-	return nil
+	return p, err
 }
 
 // confirmUnmatched gets a key that one side did not list, because wrong counts can hide a key from a
@@ -118,7 +106,8 @@ func (s *session) confirmUnmatched(t *background.Task, key []byte, revision int6
 	if err != nil {
 		return err
 	}
-	return cmp.Or(compareKeys(ours.Kvs, theirs.Kvs, revision), fmt.Errorf("a list omitted the key %.100q; run 'hawser range check'", key))
+	_, err = compareKeys(ours.Kvs, theirs.Kvs, revision)
+	return cmp.Or(err, fmt.Errorf("a list omitted the key %.100q; run 'hawser range check'", key))
 }
 
 // readBoth sends one request to the copy and to the source.
@@ -132,22 +121,23 @@ func (s *session) readBoth(t *background.Task, r *pb.RangeRequest) (ours, theirs
 	return ours, theirs, nil
 }
 
-// compareKeys returns the first difference between two ascending lists. A tenant's copy may have no mod revisions.
-func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) error {
+// compareKeys returns the first difference between two ascending lists, and its key if only one list has that. A tenant's
+// copy may have no mod revisions.
+func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) (unmatched []byte, _ error) {
 	for i := range max(len(ours), len(theirs)) {
 		switch {
 		case i == len(theirs) || i < len(ours) && bytes.Compare(ours[i].Key, theirs[i].Key) < 0:
-			return differs(ours[i].Key, revision, "exists here but not at the source")
+			return ours[i].Key, differs(ours[i].Key, revision, "exists here but not at the source")
 		case i == len(ours) || !bytes.Equal(ours[i].Key, theirs[i].Key):
-			return differs(theirs[i].Key, revision, "exists at the source but not here")
+			return theirs[i].Key, differs(theirs[i].Key, revision, "exists at the source but not here")
 		}
 		a, b := ours[i], theirs[i]
 		if a.ModRevision != 0 && a.ModRevision != b.ModRevision || a.CreateRevision != b.CreateRevision || a.Version != b.Version ||
 			a.Lease != b.Lease || !bytes.Equal(a.Value, b.Value) {
-			return differs(a.Key, revision, "has another value, version or lease at the source")
+			return nil, differs(a.Key, revision, "has another value, version or lease at the source")
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // checkSample compares the number of keys and the first few. A restored source can have the same
@@ -186,7 +176,8 @@ func (s *session) checkEvent(t *background.Task, e *mvccpb.Event) error {
 	if e.Type == mvccpb.Event_PUT {
 		theirs = append(theirs, e.Kv)
 	}
-	return otherHistory(compareKeys(ours.Kvs, theirs, revision))
+	_, err = compareKeys(ours.Kvs, theirs, revision)
+	return otherHistory(err)
 }
 
 func otherHistory(err error) error {

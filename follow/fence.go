@@ -114,9 +114,8 @@ func (a *attempt) checkFences(t *background.Task, own uint64, wanted bool) error
 		if token != own {
 			return a.foreignFence(token)
 		}
-		wanted = false
 	}
-	if wanted {
+	if wanted && len(tokens) == 0 {
 		return fmt.Errorf("somebody has lifted the source's fence (token %d)", own)
 	}
 	return nil

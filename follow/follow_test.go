@@ -129,7 +129,7 @@ func TestEveryDifferenceIsFound(t *testing.T) {
 	keys := func() []*mvccpb.KeyValue {
 		return []*mvccpb.KeyValue{{Key: []byte("a")}, {Key: []byte("c"), Value: []byte("v"), CreateRevision: 2, ModRevision: 3, Version: 2, Lease: 7}}
 	}
-	if err := compareKeys(keys(), keys(), 3); err != nil {
+	if _, err := compareKeys(keys(), keys(), 3); err != nil {
 		t.Error(err)
 	}
 	others := [][]*mvccpb.KeyValue{nil, keys()[:1], keys()[1:]}
@@ -142,7 +142,9 @@ func TestEveryDifferenceIsFound(t *testing.T) {
 		others = append(others, other)
 	}
 	for _, other := range others {
-		if !errors.Is(compareKeys(keys(), other, 3), errDiffers) || !errors.Is(compareKeys(other, keys(), 3), errDiffers) {
+		_, forward := compareKeys(keys(), other, 3)
+		_, backward := compareKeys(other, keys(), 3)
+		if !errors.Is(forward, errDiffers) || !errors.Is(backward, errDiffers) {
 			t.Errorf("%v passes for %v", other, keys())
 		}
 	}

@@ -143,8 +143,5 @@ func dropEndedLeases(t *background.Task, w LoadWriter, current []Lease) error {
 		keep[i] = l.ID
 	}
 	slices.Sort(keep)
-	if ended := unlisted(all, keep); len(ended) > 0 {
-		return w.DropLeases(t, ended, asOf)
-	}
-	return nil
+	return w.DropLeases(t, unlisted(all, keep), asOf)
 }
