@@ -27,13 +27,12 @@ type link struct {
 	mu      sync.Mutex
 	dial    func() (Reader, error)
 	current *connection
-	// pending has been dialled, and has not identified itself yet.
-	pending Reader
 }
 
 type connection struct {
 	Reader
-	hawser bool
+	// identified is set, with the fields below, once the source has said who it is.
+	identified, hawser bool
 	// ordered is set if its progress notifications never overtake events.
 	ordered bool
 }
@@ -53,7 +52,6 @@ func (l *link) use(dial func() (Reader, error)) {
 	l.mu.Lock()
 	old := l.current
 	l.dial = dial
-	l.closePendingLocked()
 	l.mu.Unlock()
 	l.drop(old)
 }
@@ -68,28 +66,18 @@ func (l *link) drop(c *connection) {
 	}
 }
 
-func (l *link) closePendingLocked() {
-	if l.pending != nil {
-		background.RuntimeOf(l.lasts).Go(l.pending.Close)
-		l.pending = nil
-	}
-}
-
-// candidate returns the current connection, or else the source that is to become it. Dialling does not block.
-func (l *link) candidate() (*connection, Reader, error) {
+// candidate returns the current connection, which may not be identified yet. Dialling does not block.
+func (l *link) candidate() (*connection, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.lasts.Err(); l.current != nil || err != nil {
-		return l.current, nil, err
+		return l.current, err
 	}
-	if l.pending == nil {
-		source, err := l.dial()
-		if err != nil {
-			return nil, nil, err
-		}
-		l.pending = source
+	source, err := l.dial()
+	if err == nil {
+		l.current = &connection{Reader: source}
 	}
-	return nil, l.pending, nil
+	return l.current, err
 }
 
 // connect returns the current connection, or makes one. A TLS handshake that outlasts the call goes on for the next.
@@ -99,29 +87,28 @@ func (l *link) connect(ctx context.Context, t *background.Task) (*connection, er
 		return nil, err
 	}
 	defer end()
-	c, source, err := l.candidate()
-	if source == nil {
+	c, err := l.candidate()
+	if err != nil || c.identified {
 		return c, err
 	}
-	id, err := source.Identify(t)
+	id, err := c.Identify(t)
 	if errors.Is(err, background.ErrConnecting) {
 		return nil, err
 	}
 	if err == nil && id.ClusterID != l.sourceID {
 		err = errors.New("the source has been replaced")
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err == nil && l.pending == nil {
-		err = errors.New("the source's settings have changed")
-	}
 	if err = cmp.Or(err, l.lasts.Err()); err != nil {
-		l.closePendingLocked()
+		l.drop(c)
 		return nil, err
 	}
-	l.pending = nil
-	l.current = &connection{source, id.Hawser, ordersProgress(id)}
-	return l.current, nil
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.current != c {
+		return nil, errors.New("the source's settings have changed")
+	}
+	c.identified, c.hawser, c.ordered = true, id.Hawser, ordersProgress(id)
+	return c, nil
 }
 
 // call runs f as a task, which is what a follower's source expects.

@@ -157,14 +157,6 @@ func (s Session) revision(ctx context.Context) (int64, error) {
 
 // KeepAlive renews a lease.
 func (s Session) KeepAlive(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
-	err = s.water.check(ctx, func() (_ any, err error) {
-		resp, err = s.keepAlive(ctx, id)
-		return resp, err
-	})
-	return resp, err
-}
-
-func (s Session) keepAlive(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
 	var rejected atomic.Bool
 	renew := func(ctx context.Context, conn grpc.ClientConnInterface) (*pb.LeaseKeepAliveResponse, error) {
 		if s.ownLogin && rejected.Load() { // Only a unary call makes the connection log in again.
@@ -188,12 +180,15 @@ func (s Session) keepAlive(ctx context.Context, id int64) (resp *pb.LeaseKeepAli
 		}
 		return resp, err
 	}
-	err = s.within(ctx, func(ctx context.Context) (err error) {
-		if resp, err = hedged(ctx, s.pool, renew); s.ownLogin && rejectsLogin(err) {
-			rejected.Store(true)
-			resp, err = hedged(ctx, s.pool, renew)
-		}
-		return err
+	err = s.water.check(ctx, func() (any, error) {
+		err := s.within(ctx, func(ctx context.Context) (err error) {
+			if resp, err = hedged(ctx, s.pool, renew); s.ownLogin && rejectsLogin(err) {
+				rejected.Store(true)
+				resp, err = hedged(ctx, s.pool, renew)
+			}
+			return err
+		})
+		return resp, err
 	})
 	return resp, err
 }
