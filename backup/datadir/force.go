@@ -37,11 +37,9 @@ type Force struct {
 	MajorityRuns func(ctx context.Context, self engine.Identity, members *placementpb.NodeList) (bool, error)
 	Logger       *zap.Logger
 
-	forced bool
+	// Forced is set once Run has built a new cluster.
+	Forced bool
 }
-
-// Forced reports whether Run has built a new cluster.
-func (f *Force) Forced() bool { return f.forced }
 
 // Run is called at every start, before the node opens its data.
 func (f *Force) Run(ctx context.Context) error {
@@ -134,7 +132,7 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 	if err != nil {
 		return err
 	}
-	f.forced = true
+	f.Forced = true
 	f.Logger.Warn("forced a new cluster; remove --force-new-cluster, and delete the old data once you no longer need it",
 		zap.Stringer("cluster-id", placementpb.NodeID(restored.ClusterID)), zap.String("old-data", kept))
 	return nil

@@ -71,7 +71,7 @@ func (p *peering) followMembers(l *placementpb.NodeList) {
 	var err error
 	if len(l.Nodes) > 1 || p.n.cfg.Several() || p.n.cfg.AcceptProxies || p.n.cfg.AcceptJoins {
 		err = p.listen()
-	} else if p.n.force.Forced() {
+	} else if p.n.force.Forced {
 		// The port was open in the old cluster, whose proxies learn only there that it has ended.
 		if err := p.listen(); err != nil {
 			p.n.log.Info("the peer port stays closed, so proxies of the old cluster are not told of the new one", zap.Error(err))
