@@ -34,7 +34,7 @@ func (n *process) joinNode(id uint64) membership.JoinNode {
 // Door returns this member's side of --join.
 func (c *Core) Door(self membership.JoinNode, accept bool) *membership.Door {
 	return &membership.Door{JoinNode: self, Accept: accept, Logger: c.log, Cluster: membership.JoinCluster{
-		ID: c.ClusterID, Founding: c.founding.Founding, Members: c.Members.View, Version: c.Version.Version,
+		ID: c.ClusterID, Founding: c.founding.Founding, Members: c.Members.View, Version: c.Version,
 		Change: func(r *placementpb.MemberRequest, done func(*placementpb.MemberResult, error)) func() {
 			if err := c.Members.Prepare(r, c.cfg.MemberPolicy, c.peers.CanListen); err != nil {
 				done(nil, err)

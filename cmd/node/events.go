@@ -11,6 +11,10 @@ import (
 // takeCut takes what the sequencer says of a revision (R6).
 func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.serveCut(cut)
+	if step := cut.Upgrade; step != nil { // The sequencer of another release asks how far the data directory is raised.
+		report := &placementpb.VersionReport{Attempt: step.Attempt, StoredVersion: c.engine.ClusterVersion()}
+		c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_VersionReport{VersionReport: report}})
+	}
 	c.self.record.Cut(cut)
 	if cut.Auth != nil || len(cut.AuthChanges) > 0 {
 		c.events.Tenants(c.tenants().All())

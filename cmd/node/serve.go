@@ -60,7 +60,7 @@ func (n *process) serve(own ownServices) error {
 	sc := proxy.Config{
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
-		Version: config.Version, ClusterVersion: &c.Version,
+		Version: config.Version, ClusterVersion: c.Version,
 		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.Meters,
 		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watches: proxy.WatchSource{

@@ -26,9 +26,8 @@ type identity struct {
 	clusterID, nodeID uint64
 	members           *membership.View
 	clock             *clock.Clock
-	// directory and record are what a member has stored of its cluster. A standalone proxy has no directory, and an empty record.
-	directory membership.Directory
-	record    *membership.Record
+	// record is what a member has stored of its cluster. That of a standalone proxy is empty.
+	record *membership.Record
 }
 
 func newIdentity(cfg *FrontendConfig, clusterID, nodeID uint64, incarnation []byte, initial *placementpb.NodeList) identity {
@@ -43,7 +42,7 @@ type session struct {
 	Client            *client.Client
 
 	Auth    *auth.Copy
-	Version clusterVersion
+	Version *membership.Version
 	Meta    metaStatus
 	Members *members
 	// Floors are the compacted revisions of the tenants.
@@ -59,20 +58,17 @@ type session struct {
 	clock   *clock.Clock
 }
 
-// openSession fills in the ids, link, versions and clock of cc. transfer is that of metaStatus.
+// openSession fills in the ids, link and clock of cc. transfer is that of metaStatus.
 func openSession(cfg *FrontendConfig, self identity, network Network, transfer func(uint64, func(error)), cc client.Config) *session {
 	s := &session{ClusterID: self.clusterID, NodeID: self.nodeID, Auth: auth.NewCopy(), cfg: cfg, log: cfg.Logger, network: network, clock: self.clock}
-	version := membership.NewVersion(membership.VersionConfig{
-		Directory: self.directory, Logger: s.log, Send: func(m *placementpb.ToSequencer) { s.Client.Send(m) },
-	})
 	tracker := new(client.Contact)
 	status := membership.NewMetaStatus(membership.MetaStatusConfig{
 		Members: self.members, Record: self.record, Followed: network.Followed, ContactLost: func() bool { return tracker.WhenLost().Err() != nil },
 	})
 	cc.ClusterID, cc.NodeID, cc.Link, cc.Clock = s.ClusterID, s.NodeID, network.Sequencer(), s.clock
-	cc.StoredVersion, cc.Unmigrated, cc.MetaTerm = version.Stored, s.warnOfUnmigratedSequencer, status.Term
+	cc.Unmigrated, cc.MetaTerm = s.warnOfUnmigratedSequencer, status.Term
 	s.Client = client.New(cc)
-	s.Version = clusterVersion{version, s.Client}
+	s.Version = membership.NewVersion(s.log)
 	s.Meta = metaStatus{status, s.NodeID, transfer, tracker}
 	s.Members = &members{self.members, s.Client, cfg.MemberPolicy, network}
 	s.Holds, s.alarmSet = newHolds(s), client.NewAlarms(s.NodeID, s.Client)

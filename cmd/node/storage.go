@@ -65,7 +65,6 @@ func openStorage(cfg *CoreConfig, e *engine.Engine) (_ *storage, err error) {
 		return nil, s.explain("list of the replicas", err)
 	}
 	s.self = newIdentity(&cfg.FrontendConfig, e.Identity.ClusterID, e.Identity.NodeID, s.incarnation, s.founding.List())
-	s.self.directory = e
 	if s.self.record, err = membership.OpenRecord(s.DB); err != nil {
 		return nil, s.explain("cluster record", err)
 	}

@@ -82,7 +82,7 @@ func (c *Client) markSentLocked(k *call, m *placementpb.ToSequencer) {
 // takeAnsweredLocked removes the call that a message answers and returns it, or nil.
 func (c *Client) takeAnsweredLocked(m *placementpb.FromSequencer) *call {
 	id := cmp.Or(m.GetQuery().GetId(), m.GetLease().GetId(), m.GetLeases().GetId(), m.GetSplit().GetId(),
-		m.GetCompact().GetId(), m.GetAuth().GetId(), m.GetUpgrade().GetId(), m.GetAlarm().GetId(), m.GetNode().GetId(),
+		m.GetCompact().GetId(), m.GetAuth().GetId(), m.GetAlarm().GetId(), m.GetNode().GetId(),
 		m.GetMember().GetId(), m.GetPlacement().GetId(), m.GetFollow().GetId(), m.GetTimes().GetId())
 	if txn := m.GetTxn(); txn != nil {
 		id = c.mu.txns[ownerOf(txn.Owner)]

@@ -53,8 +53,6 @@ type Config struct {
 	Clock clusterClock
 	// Incarnation is a member's: see placementpb.Node. A standalone proxy has none, and revokes no expired leases.
 	Incarnation []byte
-	// StoredVersion returns the cluster version to which the node's data directory is raised.
-	StoredVersion func() uint32
 	// MetaReplica is this node's replica of the meta group, 0 if it has none. If it has one, MetaTerm returns the
 	// newest term that the replica has seen, before its vote in that term leaves the node (R1).
 	MetaReplica uint64
@@ -190,7 +188,7 @@ func (c *Client) unlockAndSubscribe() {
 	m := &placementpb.ToSequencer{
 		ClusterId: c.cfg.ClusterID, NodeId: c.cfg.NodeID, Session: c.mu.session,
 		Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{
-			MaxVersion: uint32(placementpb.MaxVersion), StoredVersion: c.cfg.StoredVersion(), Epoch: c.mu.epoch,
+			MaxVersion: uint32(placementpb.MaxVersion), StoredVersion: uint32(placementpb.MaxVersion), Epoch: c.mu.epoch,
 			RevokesLeases: len(c.cfg.Incarnation) > 0, Incarnation: c.cfg.Incarnation, MetaReplica: c.cfg.MetaReplica}},
 	}
 	c.mu.Unlock()

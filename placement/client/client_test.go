@@ -458,6 +458,5 @@ func (noClock) Learn(*placementpb.ClockReading)    {}
 // newClient returns the client of an up-to-date node that ignores the time and heartbeats.
 func newClient(cfg Config) *Client {
 	cfg.Clock, cfg.Heartbeat = noClock{}, func(uint64, *placementpb.Heartbeat) {}
-	cfg.StoredVersion = func() uint32 { return uint32(placementpb.MaxVersion) }
 	return New(cfg)
 }

@@ -554,7 +554,6 @@ func (silentClock) Learn(*placementpb.ClockReading)    {}
 // newRemoteClient returns the client of an up-to-date node that ignores the time and heartbeats.
 func newRemoteClient(cfg Config) *Client {
 	cfg.Clock, cfg.Heartbeat = silentClock{}, func(uint64, *placementpb.Heartbeat) {}
-	cfg.StoredVersion = func() uint32 { return uint32(placementpb.MaxVersion) }
 	return New(cfg)
 }
 

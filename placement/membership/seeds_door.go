@@ -70,7 +70,7 @@ func (d *Door) Join(t *background.Task, r *placementpb.JoinRequest) *placementpb
 		if members, err = d.admit(t, r.Caller.Node); err == nil {
 			id := MemberAt(members, r.Caller.Node.PeerUrls).GetNodeId()
 			d.Logger.Info("accepted a joining node", zap.Stringer("member-id", placementpb.NodeID(id)), zap.Strings("peer-urls", r.Caller.Node.PeerUrls))
-			return &placementpb.JoinResponse{NodeId: id, Members: members, StoredVersion: d.Cluster.Version.Stored()}
+			return &placementpb.JoinResponse{NodeId: id, Members: members, StoredVersion: uint32(version)}
 		}
 	}
 	return &placementpb.JoinResponse{Refusal: err.Error(), Incompatible: incompatible}

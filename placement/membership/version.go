@@ -11,25 +11,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Directory is the data directory, whose format follows the cluster version.
-type Directory interface {
-	ClusterVersion() uint32
-	RaiseClusterVersion(version uint32) error
-}
-
-// VersionConfig says what a Version works with.
-type VersionConfig struct {
-	// Directory is nil for a standalone proxy, which takes no part in upgrades.
-	Directory Directory
-	// Send sends the sequencer a message.
-	Send   func(*placementpb.ToSequencer)
-	Logger *zap.Logger
-}
-
-// Version is this node's copy of the cluster version and the token secret, and its part in
-// raising the version. It follows the cuts. Safe for concurrent use.
+// Version is this node's copy of the cluster version and the token secret. It follows the cuts. Safe for concurrent use.
 type Version struct {
-	cfg VersionConfig
+	log *zap.Logger
 	// record is nil before the first cut.
 	record atomic.Pointer[placementpb.ClusterVersion]
 
@@ -38,7 +22,7 @@ type Version struct {
 }
 
 // NewVersion returns a version that is unknown until the first cut.
-func NewVersion(cfg VersionConfig) *Version { return &Version{cfg: cfg} }
+func NewVersion(log *zap.Logger) *Version { return &Version{log: log} }
 
 // Current returns the cluster version as of the newest cut, 0 before the first.
 func (v *Version) Current() placementpb.Version {
@@ -51,18 +35,6 @@ func (v *Version) Known() bool { return v.record.Load() != nil }
 // Incarnation returns the number that tells this cluster from another restore with the same ID, or 0.
 func (v *Version) Incarnation() uint64 { return v.record.Load().GetIncarnation() }
 
-// Supported returns the highest cluster version that this node supports.
-func (v *Version) Supported() placementpb.Version { return placementpb.MaxVersion }
-
-// Stored returns the version to which the data directory is raised. A standalone proxy is ready
-// for every version that it supports.
-func (v *Version) Stored() uint32 {
-	if v.cfg.Directory == nil {
-		return uint32(placementpb.MaxVersion)
-	}
-	return v.cfg.Directory.ClusterVersion()
-}
-
 // SignTokens calls useSecret with the secret that signs tokens, now and after each change. Call
 // it before the first cut.
 func (v *Version) SignTokens(useSecret func(secret []byte)) {
@@ -70,44 +42,19 @@ func (v *Version) SignTokens(useSecret func(secret []byte)) {
 	useSecret(SecretsFrom(rand.Reader)()) // This node's own, until the first cut brings the cluster's.
 }
 
-// Cut takes the version of a cut, and answers a step of an upgrade.
+// Cut takes the version of a cut, if it has one. A lower one is a deposed sequencer's, for the version never falls.
 func (v *Version) Cut(cut *placementpb.Cut) {
-	if record := cut.ClusterVersion; record != nil {
-		v.take(record)
+	record := cut.ClusterVersion
+	if record == nil || record.Number() < v.Current() {
+		return
 	}
-	if step := cut.Upgrade; step != nil && v.cfg.Directory != nil {
-		v.prepare(placementpb.Version(step.Prepare))
-		v.cfg.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_VersionReport{
-			VersionReport: &placementpb.VersionReport{Attempt: step.Attempt, StoredVersion: v.Stored()}}})
-	}
-}
-
-func (v *Version) take(record *placementpb.ClusterVersion) {
-	if record.Number() < v.Current() {
-		return // a deposed sequencer's; the version never falls
-	}
-	// The version may have been raised without this member.
-	v.prepare(record.Number())
 	if v.useSecret != nil {
 		v.useSecret(record.TokenSecret)
 	}
 	if before := v.record.Swap(record); before.GetVersion() != record.Version {
-		v.cfg.Logger.Info("cluster version", zap.Uint32("version", record.Version),
+		v.log.Info("cluster version", zap.Uint32("version", record.Version),
 			zap.Uint32("supported", uint32(placementpb.MaxVersion)))
 	}
-}
-
-// prepare raises the data directory. That holds up the cuts for two syncs, once per version.
-func (v *Version) prepare(version placementpb.Version) {
-	if uint32(version) <= v.Stored() || version > placementpb.MaxVersion {
-		return
-	}
-	if err := v.cfg.Directory.RaiseClusterVersion(uint32(version)); err != nil {
-		v.cfg.Logger.Error("cannot raise the format of the data directory; fix the disk, then run 'hawser upgrade finish'", zap.Error(err))
-		return
-	}
-	v.cfg.Logger.Info("raised the format of the data directory; earlier releases can no longer open it",
-		zap.Uint32("cluster-version", uint32(version)))
 }
 
 // SecretsFrom returns a source of token secrets.

@@ -8,13 +8,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-type directoryAt uint32
-
-func (d directoryAt) ClusterVersion() uint32         { return uint32(d) }
-func (directoryAt) RaiseClusterVersion(uint32) error { return nil }
-
 func TestTokensAlwaysHaveASecret(t *testing.T) {
-	v := NewVersion(VersionConfig{Directory: directoryAt(placementpb.MinVersion), Logger: zap.NewNop()})
+	v := NewVersion(zap.NewNop())
 	var secret []byte
 	v.SignTokens(func(s []byte) { secret = s })
 	if len(secret) != placementpb.TokenSecretBytes || v.Known() {

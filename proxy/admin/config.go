@@ -117,14 +117,10 @@ type Cluster interface {
 	Now() time.Time
 }
 
-// ClusterVersion reads and raises the cluster version.
+// ClusterVersion is this server's copy of the cluster version.
 type ClusterVersion interface {
 	// Current returns 0 if this node does not know the version yet.
 	Current() placementpb.Version
-	// Supported returns the highest version that this node supports.
-	Supported() placementpb.Version
 	// Incarnation is that of adminpb.ServerInfoResponse.
 	Incarnation() uint64
-	// Raise raises the cluster to Supported.
-	Raise(ctx context.Context) error
 }

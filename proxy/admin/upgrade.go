@@ -21,7 +21,7 @@ func (s *Service) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusReq
 		return nil, errVersionUnknown
 	}
 	resp := &adminpb.UpgradeStatusResponse{
-		ClusterVersion: uint32(s.ClusterVersion.Current()), TargetVersion: uint32(s.ClusterVersion.Supported()),
+		ClusterVersion: uint32(s.ClusterVersion.Current()), TargetVersion: uint32(placementpb.MaxVersion),
 	}
 	loads := s.loads(ctx)
 	for _, m := range s.Members.List().GetNodes() {
@@ -36,36 +36,14 @@ func (s *Service) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusReq
 	return resp, nil
 }
 
-// FinishUpgrade raises the cluster version to the highest that this node supports.
+// FinishUpgrade finds nothing to raise: a cluster that serves has the only version that this release supports.
 func (s *Service) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgradeRequest) (*adminpb.FinishUpgradeResponse, error) {
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	before, err := s.UpgradeStatus(ctx, nil)
-	if err != nil {
-		return nil, err
+	version := uint32(s.ClusterVersion.Current())
+	if version == 0 {
+		return nil, errVersionUnknown
 	}
-	if before.ClusterVersion < before.TargetVersion {
-		// The sequencer checks this too, but it takes seconds to give up on a member that is down.
-		if blockers := upgradeBlockers(before); len(blockers) > 0 {
-			return nil, &placementpb.UpgradeError{Version: placementpb.Version(before.TargetVersion), Blockers: blockers}
-		}
-		if err := s.ClusterVersion.Raise(ctx); err != nil {
-			return nil, s.Access.Status(err)
-		}
-	}
-	return &adminpb.FinishUpgradeResponse{PreviousVersion: before.ClusterVersion, ClusterVersion: uint32(s.ClusterVersion.Current())}, nil
-}
-
-func upgradeBlockers(st *adminpb.UpgradeStatusResponse) (blockers []*placementpb.UpgradeBlocker) {
-	for _, m := range st.Members {
-		obstacle := placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE
-		if !m.Alive {
-			obstacle = placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_UNREACHABLE
-		}
-		if m.MaxVersion < st.TargetVersion {
-			blockers = append(blockers, &placementpb.UpgradeBlocker{NodeId: m.NodeId, Name: m.Name, Obstacle: obstacle})
-		}
-	}
-	return blockers
+	return &adminpb.FinishUpgradeResponse{PreviousVersion: version, ClusterVersion: version}, nil
 }

@@ -980,6 +980,5 @@ func (noClock) Learn(*placementpb.ClockReading)    {}
 // newClient returns the client of an up-to-date node that ignores the time and heartbeats.
 func newClient(cfg client.Config) *client.Client {
 	cfg.Clock, cfg.Heartbeat = noClock{}, func(uint64, *placementpb.Heartbeat) {}
-	cfg.StoredVersion = func() uint32 { return uint32(placementpb.MaxVersion) }
 	return client.New(cfg)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -49,7 +50,7 @@ func (r rig) arrival(nodes int, h *hooks, settings ...func(*config.Config)) *arr
 		},
 	})}
 	for _, n := range a.cluster.Nodes {
-		r.await("the newest cluster version", func() bool { v := &n.Inside().Core().Version; return v.Current() == v.Supported() })
+		r.await("the newest cluster version", func() bool { return n.Inside().Core().Version.Current() == placementpb.MaxVersion })
 	}
 	r.enableUsers(a.cluster.Nodes[0].Client(), "a", "reader")
 	a.use(a.cluster.Nodes[0])

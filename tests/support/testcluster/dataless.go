@@ -106,9 +106,8 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 		ClusterID: p.core.ClusterID, NodeID: datalessID, FirstSession: 1, Link: p.core.Placement,
 		Range:      func(uint64, *placementpb.FromSequencer) {}, // it has none
 		NewSession: func(_, _ uint64) {}, Heartbeat: func(uint64, *placementpb.Heartbeat) {},
-		StoredVersion: func() uint32 { return uint32(placementpb.MaxVersion) },
-		Refused:       func(reason placementpb.RefusalReason) { p.tb.Errorf("the proxy gets no session: %v", reason) },
-		Clock:         clock.New(clock.Config{NodeID: datalessID, Now: time.Now, Members: p.core.Members.Known, Logger: sc.Logger}),
+		Refused: func(reason placementpb.RefusalReason) { p.tb.Errorf("the proxy gets no session: %v", reason) },
+		Clock:   clock.New(clock.Config{NodeID: datalessID, Now: time.Now, Members: p.core.Members.Known, Logger: sc.Logger}),
 		Cut: func(c *placementpb.Cut) {
 			if err := p.Cut(c); err != nil {
 				p.tb.Error(err)
