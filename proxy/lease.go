@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -231,16 +230,15 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 // LeaseKeepAlive renews the leases that the client names, and answers in their order
 // (etcd/L4).
 func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	// The check of permissions reads a lease's keys, so the call waits for its renewals, and shuts out later ones.
-	var renewing sync.RWMutex
-	defer renewing.Lock()
+	var renewing inFlight // The check of permissions reads a lease's keys.
+	defer renewing.close()
 	ctx, cancel := context.WithCancel(s.Guard.beginStream(stream.Context()))
 	defer cancel()
 	return s.renewals.serve(ctx, s.Guard.client(ctx).Principal, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
-		if !renewing.TryRLock() {
+		if !renewing.enter() {
 			return nil, rpctypes.ErrGRPCStopped
 		}
-		defer renewing.RUnlock()
+		defer renewing.leave()
 		err = s.Standby.Renew(ctx, func(ctx context.Context, source *standby.Source) (err error) {
 			if forwarded := s.Guard.moves.Any(); forwarded {
 				if resp, forwarded, err = s.forward.moveRenewal(ctx, id); forwarded {

@@ -62,11 +62,11 @@ func (s *Server) newHTTPServer(h http.Handler) *http.Server {
 func (s *Server) awaitedByStop(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, "/v3") {
-			if background.Closed(s.draining) || !s.requests.TryRLock() {
+			if background.Closed(s.draining) || !s.requests.enter() {
 				http.Error(w, "the server is stopping", http.StatusServiceUnavailable)
 				return
 			}
-			defer s.requests.RUnlock()
+			defer s.requests.leave()
 		}
 		h.ServeHTTP(w, r)
 	})

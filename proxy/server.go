@@ -85,11 +85,9 @@ type Server struct {
 	draining              chan struct{}
 	beginDrain, beginStop func()
 
-	// Stop waits for the server's goroutines. It also locks requests for good, which HTTP requests hold for reading
-	// while they may read the engine.
-	running      sync.WaitGroup
-	requests     sync.RWMutex
-	lockRequests sync.Once
+	// Stop waits for the server's goroutines, and for the HTTP requests that may read the engine.
+	running  sync.WaitGroup
+	requests inFlight
 }
 
 // NewServer returns a server that is not serving yet.
@@ -280,7 +278,7 @@ func (s *Server) Stop() {
 	s.inProcess.stop()
 	s.http.Close()
 	s.metricsHTTP.Close()
-	s.lockRequests.Do(s.requests.Lock)
+	s.requests.close()
 	s.running.Wait()
 	s.calls.close()
 }

@@ -64,8 +64,9 @@ type Meter struct {
 	// Replacements changes whenever a snapshot or a removal begins to replace a replica's data.
 	Replacements func() int64
 
-	// reading is held for reading during a scan, and for writing from the stop on.
+	// reading is held for reading during a scan, and guards stopped.
 	reading sync.RWMutex
+	stopped bool
 	// counted has, for each range, the revision up to which the buckets have its events.
 	counted struct {
 		sync.Mutex
@@ -80,6 +81,8 @@ func (m *Meter) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
 		t.Sleep(background.Forever)
 		m.reading.Lock()
+		defer m.reading.Unlock()
+		m.stopped = true
 	})
 }
 
@@ -144,10 +147,11 @@ func (m *Meter) measure(p piece, f func(rangepb.Span) error) bool {
 
 // read runs a scan, unless the meter or the request has ended.
 func (m *Meter) read(ctx context.Context, scan func() error) error {
-	if ctx.Err() != nil || !m.reading.TryRLock() {
+	m.reading.RLock()
+	defer m.reading.RUnlock()
+	if m.stopped || ctx.Err() != nil {
 		return context.Canceled
 	}
-	defer m.reading.RUnlock()
 	return scan()
 }
 
