@@ -21,7 +21,7 @@ import (
 
 // rowsWithoutYield take a walk of the revision index some tens of microseconds,
 // or some hundreds if all their events are wanted; more with many watchers of
-// spans.
+// spans that are neither a key nor a prefix.
 const rowsWithoutYield = 64
 
 // history is what watchers read of this node's ranges.

@@ -162,7 +162,7 @@ func BenchmarkStep(b *testing.B) {
 }
 
 // BenchmarkMatch looks for the watchers that want a key: as a matcher does, which
-// hashes single keys, and in a tree of all spans. The two take turns, and
+// hashes keys and prefixes, and in a tree of all spans. The two take turns, and
 // what the best turn of each took for a key is reported, so that whoever shares the
 // machine counts little.
 func BenchmarkMatch(b *testing.B) {

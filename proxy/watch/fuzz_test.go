@@ -51,7 +51,7 @@ func FuzzCreate(f *testing.F) {
 			}
 		}
 		s.Close()
-		if all, behind := h.Watchers(); all != 0 || behind != 0 || len(h.groups)+len(h.match.keys)+h.references != 0 || !h.match.spans.Empty() {
+		if all, behind := h.Watchers(); all != 0 || behind != 0 || len(h.groups)+h.match.n+h.references != 0 {
 			t.Fatalf("%d watchers, %d behind, %d groups are left", all, behind, len(h.groups))
 		}
 	})

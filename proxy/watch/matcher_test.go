@@ -7,17 +7,19 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// TestMatcherFindsWhatAScanFinds adds watchers, each of any span of its own,
-// removes them and adds them again, and holds what is
+// TestMatcherFindsWhatAScanFinds adds watchers, each of any span of its own, with more lengths of
+// prefixes than are hashed, removes them and adds them again, and holds what is
 // found for a key against a scan. Doing the same once more gives the same order.
 func TestMatcherFindsWhatAScanFinds(t *testing.T) {
 	run := func(seed uint64) (found []int64) {
 		rng := rand.New(rand.NewPCG(seed, 13))
 		m := newMatcher[*watcher]()
 		var in, out []*watcher
+		unhashed := 0
 		for op := range 1500 {
 			// It grows, shrinks to nothing and grows again.
 			if grow := []int{8, 1, 8}[op/500]; len(in) == 0 || rng.IntN(10) < grow {
@@ -26,7 +28,7 @@ func TestMatcherFindsWhatAScanFinds(t *testing.T) {
 				case n > 0 && rng.IntN(2) == 0:
 					w, out = out[n-1], out[:n-1]
 				case rng.IntN(3) == 0:
-					prefix := bytes.Repeat([]byte{'a'}, 1+rng.IntN(16))
+					prefix := bytes.Repeat([]byte{'a'}, 1+rng.IntN(2*mostLengths))
 					w = watcherOf(op, prefix, rangepb.PrefixSpan(prefix).End)
 				default:
 					start, end := anySpan(rng, 4)
@@ -38,10 +40,17 @@ func TestMatcherFindsWhatAScanFinds(t *testing.T) {
 					}
 					continue
 				}
+				isNew := m.counts[len(w.start)] == 0
 				in = append(in, w)
 				m.add(w.start, w.end, w)
 				if got, ok := m.get(w.start, w.end); !ok || got != w {
 					t.Fatalf("seed %d: [%q, %q) was added and is not there", seed, w.start, w.end)
+				}
+				if _, hashed := m.prefixes[string(w.start)]; isPrefix(w.start, w.end) && !mvcc.IsOneKey(w.start, w.end) && !hashed {
+					unhashed++
+					if !isNew {
+						t.Fatalf("seed %d: prefix %q is not hashed, others of its length are", seed, w.start)
+					}
 				}
 			} else {
 				i := rng.IntN(len(in))
@@ -49,9 +58,12 @@ func TestMatcherFindsWhatAScanFinds(t *testing.T) {
 				out = append(out, in[i])
 				in = slices.Delete(in, i, i+1)
 			}
+			if len(m.lengths) > mostLengths || m.n != len(in) {
+				t.Fatalf("seed %d: %d lengths are hashed, and there are %d watchers, not %d", seed, len(m.lengths), len(in), m.n)
+			}
 			key := keysOverFewLetters(rng, 5)
 			if rng.IntN(2) == 0 {
-				key = bytes.Repeat([]byte{'a'}, rng.IntN(24))
+				key = bytes.Repeat([]byte{'a'}, rng.IntN(3*mostLengths))
 			}
 			var got []*watcher
 			m.each(key, func(w *watcher) {
@@ -60,10 +72,13 @@ func TestMatcherFindsWhatAScanFinds(t *testing.T) {
 			})
 			checkSame(t, fmt.Sprintf("seed %d: key %q", seed, key), got, in, key)
 		}
+		if unhashed == 0 {
+			t.Fatalf("seed %d: all prefixes were hashed", seed)
+		}
 		for _, w := range in {
 			m.remove(w.start, w.end)
 		}
-		if len(m.keys) != 0 || !m.spans.Empty() {
+		if m.n+len(m.keys)+len(m.prefixes)+len(m.lengths)+len(m.counts) != 0 || !m.spans.Empty() {
 			t.Fatalf("seed %d: something is left", seed)
 		}
 		return found

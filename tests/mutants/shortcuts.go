@@ -193,9 +193,9 @@ var shortcutMutants = []mutant{
 		edits:  []edit{{"proxy/watch/group.go", "max(g.oldest, h.buffer.base-1, h.buffer.newest)", "max(g.oldest, h.buffer.base-1)"}},
 	},
 	{
-		name: "matcher-stops-at-a-key", rule: shortcutRule,
-		change: "A key that has watchers of its own matches no span.",
-		edits:  []edit{{"proxy/watch/matcher.go", "\t\tfn(of)\n", "\t\tfn(of)\n\t\treturn\n"}},
+		name: "matcher-skips-whole-prefix", rule: shortcutRule,
+		change: "A prefix does not match the key that equals it.",
+		edits:  []edit{{"proxy/watch/matcher.go", "if n > len(key) {", "if n >= len(key) {"}},
 	},
 	{
 		name: "packed-run-stays-short", rule: shortcutRule,

@@ -40,6 +40,7 @@ var smallConstants = map[string]map[string]string{
 	"proxy/router/leasekeys.go":        {"leaseLookupsAtOnce": "3", "firstLeaseKeys": "3"},
 	"proxy/router/revoke.go":           {"leaseKeysAtOnce": "5"},
 	"proxy/watch/buffer.go":            {"pageSlots": "4"},
+	"proxy/watch/matcher.go":           {"mostLengths": "1"},
 	"proxy/watch/scan.go":              {"runBytes": "1 << 10"},
 	"proxy/watch/stopped.go":           {"stoppedAfter": "1"},
 	"range/host/sweeper.go":            {"sweepStepRows": "16"},
