@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -180,9 +181,7 @@ func (e *Engine) checkBlobFiles() error {
 			continue
 		}
 		for f := range version.BlobFiles.All() {
-			if err = e.checkBlobFile(f.Physical.FileNum.String()+".blob", int64(f.Physical.Size)); err != nil {
-				break
-			}
+			err = cmp.Or(err, e.checkBlobFile(f.Physical.FileNum.String()+".blob", int64(f.Physical.Size)))
 		}
 		return errors.Join(err, pin.Close())
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -96,28 +95,24 @@ func listDataDir(fs vfs.FS, path string, log *zap.Logger) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)
 	}
-	has := make(map[string]bool, len(names))
-	for _, n := range names {
-		has[strings.TrimSuffix(n, "/")] = true
-	}
+	has := func(name string) bool { return slices.Contains(names, name) }
 	switch {
-	case has[identityFile]:
-	case has[stagingDir] && !has[etcdDir]:
-		return names, fmt.Errorf("%s: %w", path, ErrRestoreInterrupted)
-	case has[etcdDir]:
+	case has(identityFile):
+	case has(etcdDir):
 		return names, fmt.Errorf("%s: %w", path, ErrEtcdData)
-	case has[engineDir]:
+	case has(stagingDir):
+		return names, fmt.Errorf("%s: %w", path, ErrRestoreInterrupted)
+	case has(engineDir):
 		return names, fmt.Errorf("%s: the file %s is missing: %w", path, identityFile, ErrDamaged)
 	}
-	if has[importedFile] {
-		delete(has, etcdDir)
+	known := []string{stagingDir, importedFile, lockFile, identityFile, identityFile + ".tmp", newFile, newFile + ".tmp", engineDir, snapshotDir, fixturesDir, ForcedFile, retiredDir, promiseFile, promiseFile + ".tmp"}
+	if has(importedFile) {
+		known = append(known, etcdDir)
 	}
-	for _, n := range []string{stagingDir, importedFile, lockFile, identityFile, identityFile + ".tmp", newFile, newFile + ".tmp", engineDir, snapshotDir, fixturesDir, ForcedFile, retiredDir, promiseFile, promiseFile + ".tmp"} {
-		delete(has, n)
-	}
-	maps.DeleteFunc(has, func(n string, _ bool) bool { return strings.HasPrefix(n, keptPrefix) })
-	for _, n := range slices.Sorted(maps.Keys(has)) {
-		log.Warn("found an unrecognized file in the data directory", zap.String("data-dir", path), zap.String("name", n))
+	for _, n := range slices.Sorted(slices.Values(names)) {
+		if !slices.Contains(known, n) && !strings.HasPrefix(n, keptPrefix) {
+			log.Warn("found an unrecognized file in the data directory", zap.String("data-dir", path), zap.String("name", n))
+		}
 	}
 	return names, nil
 }
@@ -165,13 +160,8 @@ func (d *dataDir) complete() error {
 // the directory that holds it.
 func makeDir(fs vfs.FS, path string) error {
 	var parents []string
-	for p := path; !pathExists(fs, p); {
-		parent := fs.PathDir(p)
-		parents = append(parents, parent)
-		if parent == p {
-			break
-		}
-		p = parent
+	for p := path; !pathExists(fs, p) && fs.PathDir(p) != p; p = fs.PathDir(p) {
+		parents = append(parents, fs.PathDir(p))
 	}
 	if err := fs.MkdirAll(path, 0o700); err != nil {
 		return err

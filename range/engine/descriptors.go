@@ -100,12 +100,12 @@ func (s *spareFS) opened() { s.patient.Store(true) }
 
 // making makes a file, with a spare descriptor if need be and more than keep are
 // left.
-func (s *spareFS) making(keep int, try func() error) error {
-	err := try()
+func (s *spareFS) making(keep int, try func() (vfs.File, error)) (vfs.File, error) {
+	f, err := try()
 	for capacity.LacksDescriptors(err) && s.useSpare(keep) {
-		err = try()
+		f, err = try()
 	}
-	return s.told(err)
+	return f, s.told(err)
 }
 
 // useSpare closes a spare descriptor, so that its place is free, if there are more
@@ -170,19 +170,21 @@ func (s *spareFS) failed(err error) {
 	}
 }
 
-func (s *spareFS) Create(name string, c vfs.DiskWriteCategory) (f vfs.File, err error) {
-	create := func() (err error) { f, err = s.FS.Create(name, c); return err }
-	if isLog(name) {
-		for err = s.making(spareForTables, create); capacity.LacksDescriptors(err) && s.patient.Load(); {
-			s.sleep(logRetryPause)
-			err = s.making(spareForTables, create)
+// Create waits for a descriptor if the file is a log, and slows down the retries of a table.
+func (s *spareFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	create := func() (vfs.File, error) { return s.FS.Create(name, c) }
+	for isLog(name) {
+		f, err := s.making(spareForTables, create)
+		if !capacity.LacksDescriptors(err) || !s.patient.Load() {
+			return f, err
 		}
-		return f, err
+		s.sleep(logRetryPause)
 	}
 	if isTable(name) && s.interrupted.Swap(false) {
 		s.sleep(retryPause)
 	}
-	if err = s.making(0, create); capacity.IsShortage(err) {
+	f, err := s.making(0, create)
+	if capacity.IsShortage(err) {
 		s.sleep(makingRetryPause)
 	}
 	return f, err
@@ -194,14 +196,12 @@ func (s *spareFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory
 	return f, s.told(err)
 }
 
-func (s *spareFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (f vfs.File, err error) {
-	err = s.making(0, func() (err error) { f, err = s.FS.OpenReadWrite(name, c, opts...); return err })
-	return f, err
+func (s *spareFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	return s.making(0, func() (vfs.File, error) { return s.FS.OpenReadWrite(name, c, opts...) })
 }
 
-func (s *spareFS) OpenDir(name string) (f vfs.File, err error) {
-	err = s.making(0, func() (err error) { f, err = s.FS.OpenDir(name); return err })
-	return f, err
+func (s *spareFS) OpenDir(name string) (vfs.File, error) {
+	return s.making(0, func() (vfs.File, error) { return s.FS.OpenDir(name) })
 }
 
 func (s *spareFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {

@@ -110,9 +110,10 @@ type Engine struct {
 	// Options are those that DB was opened with.
 	Options *pebble.Options
 
-	dir     *dataDir
-	halter  halter
-	discard func() bool
+	// cfg is as Open was given it.
+	cfg    Config
+	dir    *dataDir
+	halter halter
 	// clusterVersion is that of the directory. raising orders those who raise it.
 	clusterVersion atomic.Uint32
 	raising        sync.Mutex
@@ -128,9 +129,6 @@ type Engine struct {
 	pressure   atomic.Int32
 	scans      scans
 	idle       atomic.Bool
-	simulated  bool
-	// diskReadBytes is that of Config.
-	diskReadBytes func() (int64, bool)
 	// failed is set when a flush or LSM compaction fails, until Tend has seen it.
 	failed atomic.Bool
 	// filtersExceedCache is set by Tend.
@@ -158,8 +156,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memoryFor(cfg), simulated: cfg.Simulated, discard: cfg.Discard}
-	e.diskReadBytes = cfg.DiskReadBytes
+	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memoryFor(cfg), cfg: cfg}
 	_, _ = e.FreeBytes() // It notes the volume's size. One that is unknown counts as large.
 	if cfg.MemTableBytes == 0 {
 		e.memory.memTable = fitMemTable(e.memory.memTable, e.ReserveBytes())
@@ -256,7 +253,7 @@ func (e *Engine) Close() error {
 	if e.spare != nil {
 		e.spare.close()
 	}
-	if err == nil && e.dir.created != nil && e.discard() {
+	if err == nil && e.dir.created != nil && e.cfg.Discard() {
 		err = e.dir.created.undo()
 	}
 	return errors.Join(err, e.dir.close())

@@ -48,25 +48,20 @@ func (e *Engine) cutNeeds(span pebble.KeyRange, r failedRead) bool {
 	return e.checkCuts(repeatFS{e.dir.fs, r}, span.Start, span.End, e.dir.fs.PathBase(r.path)) != nil
 }
 
-// cutError reports that a table cannot be read at a bound of an excise.
-type cutError struct {
-	path    string
-	atUpper bool
-	err     error
+// CutError reports that a table cannot be read at a bound of an excise.
+type CutError struct {
+	// AtUpper is true for the upper bound, and false for the lower one.
+	AtUpper bool
+	error
 }
 
-func (e *cutError) Error() string { return fmt.Sprintf("cannot cut %s: %v", e.path, e.err) }
-
-func (e *cutError) Unwrap() error { return e.err }
-
-// AtUpper is true for the upper bound, and false for the lower one.
-func (e *cutError) AtUpper() bool { return e.atUpper }
+func (e *CutError) Unwrap() error { return e.error }
 
 // CheckExcise makes the seeks with which Pebble cuts the tables at both bounds. Pebble takes a
 // failed seek for the end of a table, and would drop its rows outside the span as well. The tables
 // are read directly, because an iterator of the engine skips what a range deletion covers. Only
 // tables that cross a bound are opened: at most two per level or L0 sublevel. The error of such a
-// table has an AtUpper method that tells the bound.
+// table is a *CutError.
 func (e *Engine) CheckExcise(lower, upper []byte) (err error) {
 	for range 3 { // an LSM compaction may remove a listed table
 		if err = e.checkCuts(cutFS{e.dir.fs, &e.cuts}, lower, upper, ""); !errors.Is(err, os.ErrNotExist) {
@@ -99,7 +94,7 @@ func (e *Engine) checkCuts(fs vfs.FS, lower, upper []byte, only string) error {
 			}
 			return nil
 		}); err != nil {
-			return &cutError{path: path, atUpper: atUpper, err: err}
+			return &CutError{atUpper, fmt.Errorf("cannot cut %s: %w", path, err)}
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
@@ -41,11 +42,7 @@ func (id Identity) sum() uint32 {
 	b = binary.BigEndian.AppendUint64(b, id.ClusterID)
 	b = binary.BigEndian.AppendUint64(b, id.NodeID)
 	if id.Format > 1 {
-		var notes byte
-		if id.Notes {
-			notes = 1
-		}
-		b = append(b, notes)
+		b = append(b, byte(protowire.EncodeBool(id.Notes)))
 	}
 	return crc32.Checksum(b, castagnoli)
 }

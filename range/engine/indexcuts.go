@@ -18,34 +18,30 @@ const minIndexTableBytes = 4 << 20
 //
 // Flushes and small compactions do not cut, because nothing would ever merge their tiny tables.
 type indexCuts struct {
-	mu sync.Mutex
 	// starts has the first index key of each running compaction that cuts, by job. Pebble tells
 	// a span policy nothing else about its caller.
-	starts map[int][]byte
+	starts sync.Map
 }
 
-// configure wraps the options' span policy and listeners of compactions.
+// configure wraps the options' span policy, and adds to their listeners.
 func (c *indexCuts) configure(o *pebble.Options) {
-	c.starts = map[int][]byte{}
-	began, ended := o.EventListener.CompactionBegin, o.EventListener.CompactionEnd
-	o.EventListener.CompactionBegin = func(info pebble.CompactionInfo) {
-		c.begin(info)
-		began(info)
-	}
-	o.EventListener.CompactionEnd = func(info pebble.CompactionInfo) {
-		c.end(info)
-		ended(info)
-	}
+	o.AddEventListener(pebble.EventListener{
+		CompactionBegin: c.begin,
+		CompactionEnd:   func(info pebble.CompactionInfo) { c.starts.Delete(info.JobID) },
+	})
 	spans := o.Experimental.SpanPolicyFunc
 	o.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
 		policy, end, err := spans(start)
-		if c.cuts(start) {
-			end = []byte{durable.EventPrefix + 1}
+		for _, first := range c.starts.Range {
+			if bytes.Equal(first.([]byte), start) {
+				end = []byte{durable.EventPrefix + 1}
+			}
 		}
 		return policy, end, err
 	}
 }
 
+// begin notes a compaction that has enough of the index to cut.
 func (c *indexCuts) begin(info pebble.CompactionInfo) {
 	var start []byte
 	var size uint64
@@ -61,27 +57,7 @@ func (c *indexCuts) begin(info pebble.CompactionInfo) {
 			}
 		}
 	}
-	if size < minIndexTableBytes {
-		return
+	if size >= minIndexTableBytes {
+		c.starts.Store(info.JobID, start)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.starts[info.JobID] = start
-}
-
-func (c *indexCuts) end(info pebble.CompactionInfo) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.starts, info.JobID)
-}
-
-func (c *indexCuts) cuts(start []byte) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, first := range c.starts {
-		if bytes.Equal(first, start) {
-			return true
-		}
-	}
-	return false
 }

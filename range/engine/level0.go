@@ -1,12 +1,11 @@
 package engine
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // Level0Depth returns the largest number of SSTables in level 0 whose spans contain the same key.
@@ -17,33 +16,18 @@ func Level0Depth(db *pebble.DB) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	// The order of bounds at the same key.
-	const (
-		exclusiveEnd = iota
-		start
-		inclusiveEnd
-	)
-	type bound struct {
-		key  []byte
-		kind int
-	}
-	bounds := make([]bound, 0, 2*len(levels[0]))
-	for _, t := range levels[0] {
-		end := bound{t.Largest.UserKey, inclusiveEnd}
-		if t.Largest.IsExclusiveSentinel() {
-			end.kind = exclusiveEnd
+	byStart, byEnd := levels[0], slices.Clone(levels[0])
+	slices.SortFunc(byStart, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
+	slices.SortFunc(byEnd, func(a, b pebble.SSTableInfo) int {
+		// An exclusive end has the highest trailer, and comes first.
+		return cmp.Or(bytes.Compare(a.Largest.UserKey, b.Largest.UserKey), cmp.Compare(b.Largest.Trailer, a.Largest.Trailer))
+	})
+	ended, deepest := 0, 0
+	for i, t := range byStart {
+		for ended < i && !byEnd[ended].Largest.IsUpperBoundFor(bytes.Compare, t.Smallest.UserKey) {
+			ended++
 		}
-		bounds = append(bounds, bound{t.Smallest.UserKey, start}, end)
-	}
-	slices.SortFunc(bounds, func(a, b bound) int { return cmp.Or(mvcc.Comparer.Compare(a.key, b.key), a.kind-b.kind) })
-	depth, deepest := 0, 0
-	for _, b := range bounds {
-		if b.kind == start {
-			depth++
-		} else {
-			depth--
-		}
-		deepest = max(deepest, depth)
+		deepest = max(deepest, i+1-ended)
 	}
 	return deepest, nil
 }

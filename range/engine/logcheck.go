@@ -70,7 +70,7 @@ func (d *dataDir) checkLogs(logs []logFile, min uint64) error {
 	}
 	var newest logScan
 	if len(logs) > 0 {
-		if newest, err = d.scanForEvidence(logs[len(logs)-1]); err != nil {
+		if newest, err = d.scanLog(logs[len(logs)-1], true); err != nil {
 			return err
 		}
 	}
@@ -89,15 +89,14 @@ func (d *dataDir) checkLogs(logs []logFile, min uint64) error {
 }
 
 // checkSynced refuses a log of which less can be read than was synced. newest is the scan of the last log.
-func (d *dataDir) checkSynced(logs []logFile, note syncedSlot, newest logScan) error {
+func (d *dataDir) checkSynced(logs []logFile, note syncedSlot, newest logScan) (err error) {
 	i := slices.IndexFunc(logs, func(l logFile) bool { return l.number == note.number })
 	if i < 0 {
 		return fmt.Errorf("%s: the WAL file %06d.log is missing, but %d bytes of it were synced: %w", d.path, note.number, note.length, ErrDamaged)
 	}
 	s := newest
 	if i < len(logs)-1 {
-		s = logScan{number: uint32(note.number)}
-		if err := d.scanLog(logs[i], &s, func() bool { return s.bad }); err != nil {
+		if s, err = d.scanLog(logs[i], false); err != nil {
 			return err
 		}
 	}
@@ -108,23 +107,17 @@ func (d *dataDir) checkSynced(logs []logFile, note syncedSlot, newest logScan) e
 	return nil
 }
 
-// scanForEvidence finds out whether the newest log is corrupt before something that
-// proves that the damaged place was synced. The engine itself knows of the part of
+// scanLog reads a log up to its first unreadable place. With evidence it goes on, to find out
+// whether something later proves that this place was synced. The engine itself knows of the part of
 // what was synced that did not fill whole blocks: under load nearly nothing. Raft
 // knows better. An entry is applied only when it is durable; so where an entry, and
 // behind it the applied state that covers it, can both be read behind an unreadable
 // place, that place was durable, too.
-func (d *dataDir) scanForEvidence(log logFile) (logScan, error) {
+func (d *dataDir) scanLog(log logFile, evidence bool) (logScan, error) {
 	s := logScan{number: uint32(log.number), entries: map[uint64]uint64{}}
-	err := d.scanLog(log, &s, func() bool { return s.proven })
-	return s, err
-}
-
-// scanLog reads a log up to its end, or until enough of it is read.
-func (d *dataDir) scanLog(log logFile, s *logScan, enough func() bool) error {
 	f, err := d.fs.Open(d.fs.PathJoin(d.enginePath(), log.name), vfs.SequentialReadsOption)
 	if err != nil {
-		return fmt.Errorf("%s: %w", d.path, err)
+		return s, fmt.Errorf("%s: %w", d.path, err)
 	}
 	defer func() { _ = f.Close() }() // read only
 	block := make([]byte, logBlock)
@@ -132,11 +125,11 @@ func (d *dataDir) scanLog(log logFile, s *logScan, enough func() bool) error {
 		n, err := io.ReadFull(f, block)
 		end := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if err != nil && !end {
-			return fmt.Errorf("%s: read the log %s: %w", d.path, log.name, err)
+			return s, fmt.Errorf("%s: read the log %s: %w", d.path, log.name, err)
 		}
 		s.scan(block[:n], offset)
-		if end || enough() {
-			return nil
+		if end || s.proven || s.bad && !evidence {
+			return s, nil
 		}
 	}
 }

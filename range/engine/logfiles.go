@@ -186,12 +186,10 @@ func (l *logFiles) began(f vfs.File, name string, size *int64) *openLog {
 	l.mu.sizes[name] = size
 	l.full.Store(false)
 	l.rotated.Store(true)
-	l.signal()
+	l.changed.Notify()
 	number, _ := logNumber(l.PathBase(name))
 	return &openLog{File: f, files: l, number: number, size: size, taken: *size}
 }
-
-func (l *logFiles) signal() { l.changed.Notify() }
 
 // Remove deletes a file.
 func (l *logFiles) Remove(name string) error {
@@ -242,7 +240,7 @@ func (f *openLog) Write(p []byte) (int, error) {
 	if at := f.files.flushAt.Load(); at > 0 && f.written >= at && !f.full {
 		f.full = true
 		f.files.full.Store(true)
-		f.files.signal()
+		f.files.changed.Notify()
 	}
 	return n, err
 }

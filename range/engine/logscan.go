@@ -20,8 +20,7 @@ type logScan struct {
 	// record is what is there of the record that the next chunk goes on with;
 	// nil if none is known.
 	record []byte
-	// entries has the lowest index of each group's entries behind that place; nil:
-	// nobody asks for evidence.
+	// entries has the lowest index of each group's entries behind that place.
 	entries map[uint64]uint64
 	proven  bool
 }
@@ -55,7 +54,7 @@ func (s *logScan) scan(block []byte, offset int64) {
 			at += s.skip(b)
 			continue
 		}
-		if s.bad && s.entries != nil {
+		if s.bad {
 			s.chunk((kind-firstLogType)%4, b[header:end])
 		}
 		at += end

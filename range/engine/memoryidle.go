@@ -11,7 +11,7 @@ import (
 // configured.
 func (e *Engine) SetIdle(idle bool) {
 	e.idle.Store(idle)
-	e.logs.signal()
+	e.logs.changed.Notify()
 }
 
 // ReleaseMemTables flushes, and replaces the memtables with new ones, which take no physical memory

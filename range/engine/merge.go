@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"slices"
+	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -96,11 +96,7 @@ func pieces(levels [][]pebble.SSTableInfo, pieceSize uint64, compare pebble.Comp
 	}
 	bounds = append(bounds, []byte{0xff})
 	pieceOf := func(key []byte) int {
-		i, found := slices.BinarySearchFunc(bounds[1:len(bounds)-1], key, compare)
-		if found {
-			return i + 1
-		}
-		return i
+		return sort.Search(len(bounds)-2, func(i int) bool { return compare(bounds[i+1], key) > 0 })
 	}
 	// change is a difference array of the number of tables with deletions that overlap each piece.
 	change := make([]int, len(bounds))

@@ -35,7 +35,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	o := mvcc.EngineOptions(e.logs)
 	fitLevels(o, e.ReserveBytes())
 	o.Logger, o.EventListener = l, e.events(l)
-	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.logs.signal() }
+	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.logs.changed.Notify() }
 	e.cuts.configure(o)
 	e.separation.enabled, e.separation.files = e.SeparatesValues, blobs
 	e.separation.configure(o)

@@ -23,7 +23,7 @@ func (e *Engine) BeginScan() (end func()) {
 			e.scans.blockLimit = e.cache.Size() + scanGrowthBytes
 		}
 		e.scans.running += n
-		e.logs.signal()
+		e.logs.changed.Notify()
 	}
 	add(1)
 	return sync.OnceFunc(func() { add(-1) })

@@ -107,10 +107,7 @@ func (s *Staging) Commit(source string) error {
 	}
 	// The identity file is the commit point.
 	for _, name := range []string{engineDir, identityFile} {
-		if err := s.fs.Rename(s.fs.PathJoin(s.Dir(), name), s.fs.PathJoin(s.path, name)); err != nil {
-			return err
-		}
-		if err := errors.Join(syncDir(s.fs, s.Dir()), syncDir(s.fs, s.path)); err != nil {
+		if err := moveEntry(s.fs, name, s.Dir(), s.path); err != nil {
 			return err
 		}
 	}

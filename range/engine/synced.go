@@ -86,14 +86,12 @@ func readSynced(fs vfs.FS, dir string) (slots []syncedSlot, unreadable int, err 
 	}
 	for b = b[syncedSlotSize:]; len(b) >= syncedSlotSize; b = b[syncedSlotSize:] {
 		slot, whole := openSlot(b[:syncedSlotSize])
-		if !whole {
-			if !allZero(b[:syncedSlotSize]) {
-				unreadable++
-			}
-			continue
-		}
-		if s := (syncedSlot{binary.BigEndian.Uint64(slot), binary.BigEndian.Uint64(slot[8:])}); s.number > 0 {
+		s := syncedSlot{binary.BigEndian.Uint64(slot), binary.BigEndian.Uint64(slot[8:])}
+		switch {
+		case whole && s.number > 0:
 			slots = append(slots, s)
+		case !whole && !allZero(b[:syncedSlotSize]):
+			unreadable++
 		}
 	}
 	return slots, unreadable, nil

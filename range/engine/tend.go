@@ -31,7 +31,7 @@ func (e *Engine) StartTending(g *background.Group) {
 		t := tender{e: e, release: func() {}}
 		defer func() { t.release(); e.pressure.Store(0) }()
 		changed := &e.logs.changed
-		if e.simulated {
+		if e.cfg.Simulated {
 			changed = new(background.Signal)
 		}
 		for !task.Stopped() && e.Fault.Err() == nil {
@@ -130,7 +130,7 @@ func (t *tender) readCache(now time.Time, m *pebble.Metrics) cacheReading {
 		at: now, misses: m.BlockCache.Misses, diskBytes: m.BlockCache.Misses * maxMissBytes,
 		full: m.BlockCache.Size >= t.blockSpace/4*3,
 	}
-	if bytes, known := t.e.diskReadBytes(); known {
+	if bytes, known := t.e.cfg.DiskReadBytes(); known {
 		r.diskBytes = bytes
 	}
 	return r

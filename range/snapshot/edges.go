@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/engine"
 )
 
 // EdgeError reports that the engine cannot read the rows at one end of a span.
@@ -35,9 +36,8 @@ type ExciseChecker interface {
 // span as well. A table that cannot be cut gives an *EdgeError.
 func CheckEdges(x ExciseChecker, span rangepb.Span) error {
 	err := x.CheckExcise(VersionsOf(span))
-	var cut interface{ AtUpper() bool }
-	if errors.As(err, &cut) {
-		return &EdgeError{Span: span, AtEnd: cut.AtUpper(), Err: err}
+	if cut, ok := errors.AsType[*engine.CutError](err); ok {
+		return &EdgeError{Span: span, AtEnd: cut.AtUpper, Err: err}
 	}
 	return err
 }
