@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -28,7 +29,7 @@ type Compactions struct {
 	// patched has the spans whose versions must stay, because a patch is being written against them.
 	patched struct {
 		sync.Mutex
-		spans map[*rangepb.Span]struct{}
+		spans []*rangepb.Span
 	}
 }
 
@@ -40,7 +41,7 @@ func (c *Compactions) Complete() int64 { return c.completeByKey().Lowest(nil, ni
 func (c *Compactions) CompleteByKey() mvcc.Thresholds {
 	bounds := []mvcc.Thresholds{c.completeByKey()}
 	c.patched.Lock()
-	for span := range c.patched.spans { // in any order
+	for _, span := range c.patched.spans {
 		bounds = append(bounds, mvcc.ThresholdsWithin(span.Start, span.End, 0, mvcc.UnboundedThreshold))
 	}
 	c.patched.Unlock()
@@ -94,10 +95,7 @@ func (c *Compactions) Installing(rangeID uint64) (done func()) {
 // sender, so the other keys are held back only if the current pass has the span among its own.
 func (c *Compactions) Patching(span rangepb.Span) (done func()) {
 	c.patched.Lock()
-	if c.patched.spans == nil {
-		c.patched.spans = map[*rangepb.Span]struct{}{}
-	}
-	c.patched.spans[&span] = struct{}{}
+	c.patched.spans = append(c.patched.spans, &span)
 	c.patched.Unlock()
 	release := func() {}
 	if c.cfg.Compactor.IsRemoving(span.Start, span.End) {
@@ -107,7 +105,7 @@ func (c *Compactions) Patching(span rangepb.Span) (done func()) {
 		release()
 		c.patched.Lock()
 		defer c.patched.Unlock()
-		delete(c.patched.spans, &span)
+		c.patched.spans = slices.DeleteFunc(c.patched.spans, func(s *rangepb.Span) bool { return s == &span })
 	}
 }
 

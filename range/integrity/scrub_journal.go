@@ -2,8 +2,10 @@ package integrity
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -43,11 +45,7 @@ type ScrubJournal struct {
 
 // indexLocked returns the part that has a key.
 func (j *ScrubJournal) indexLocked(key []byte) int {
-	i, found := slices.BinarySearchFunc(j.mu.parts, key, func(p part, key []byte) int { return bytes.Compare(p.start, key) })
-	if !found {
-		i--
-	}
-	return i
+	return sort.Search(len(j.mu.parts), func(i int) bool { return bytes.Compare(j.mu.parts[i].start, key) > 0 }) - 1
 }
 
 // overlapLocked returns the bounds of the parts that have keys of a span, which is not empty.
@@ -75,11 +73,7 @@ func (j *ScrubJournal) timesAt(key []byte) times {
 }
 
 func oldestPass(parts []part) int64 {
-	oldest := parts[0].passed
-	for _, p := range parts {
-		oldest = min(oldest, p.passed)
-	}
-	return oldest
+	return slices.MinFunc(parts, func(a, b part) int { return cmp.Compare(a.passed, b.passed) }).passed
 }
 
 // PassedUnixMilli returns the time since which every key of a span has passed, or 0 if some never has.

@@ -21,19 +21,13 @@ const (
 	minTrend = 0.05
 )
 
-// Load is an amount of work.
-type Load struct{ Writes, WriteBytes, Reads int64 }
-
 // activity is what a replica did in some time.
-type activity struct {
-	Load
-	readBytes int64
-}
+type activity struct{ writes, writeBytes, reads, readBytes int64 }
 
 func (a *activity) add(o activity, sign int64) {
-	a.Writes += sign * o.Writes
-	a.WriteBytes += sign * o.WriteBytes
-	a.Reads += sign * o.Reads
+	a.writes += sign * o.writes
+	a.writeBytes += sign * o.writeBytes
+	a.reads += sign * o.reads
 	a.readBytes += sign * o.readBytes
 }
 
@@ -59,8 +53,8 @@ func (w *window) record(tick int, a activity) {
 	w.sum.add(a, 1)
 	*slot = a
 	w.missing, w.age = max(w.missing-1, 0), min(w.age+1, trendTicks)
-	w.trend += (capacity.OfWrites(float64(a.Writes), float64(a.WriteBytes)) - w.trend) / float64(w.age)
-	if w.trend < minTrend && w.sum.Writes == 0 {
+	w.trend += (capacity.OfWrites(float64(a.writes), float64(a.writeBytes)) - w.trend) / float64(w.age)
+	if w.trend < minTrend && w.sum.writes == 0 {
 		w.trend = 0
 	}
 }
@@ -154,10 +148,10 @@ func (m *Monitor) measureLoad() {
 	for _, r := range m.replicas {
 		id := r.desc.RangeId
 		reads, readBytes := node.Reads(id), m.cfg.ReadBytes(id)
-		a := activity{Load{Reads: reads - r.reads}, readBytes - r.readBytes}
+		a := activity{reads: reads - r.reads, readBytes: readBytes - r.readBytes}
 		r.reads, r.readBytes = reads, readBytes
 		if w := written[id]; w != nil {
-			a.Writes, a.WriteBytes = w.revisions, w.bytes
+			a.writes, a.writeBytes = w.revisions, w.bytes
 			workerWrites[node.WorkerOf(id)] += w.versions
 		}
 		if r.learner { // it applies a backlog

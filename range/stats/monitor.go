@@ -127,7 +127,6 @@ type Monitor struct {
 	replay *replay
 
 	descriptors []*rangepb.RangeDescriptor // scratch
-	segments    []extent                   // scratch
 }
 
 // writes is what a range applied during one tick.

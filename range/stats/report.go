@@ -22,13 +22,9 @@ type reporter struct {
 
 // updateSizes brings the size of every replica up to date.
 func (m *Monitor) updateSizes() {
-	m.segments = m.sizes.extents(m.segments[:0])
+	m.sizes.measure(m.replicas)
 	large := map[uint64]int64{}
 	for _, r := range m.replicas {
-		r.size = extent{measured: true}
-		for _, s := range m.segments[r.from:r.to] {
-			r.size = extent{r.size.bytes + s.bytes, r.size.measured && s.measured}
-		}
 		if !r.size.measured {
 			large[r.desc.RangeId] = -1
 		} else if r.size.bytes > m.sizes.target {
@@ -80,8 +76,8 @@ func (m *Monitor) report(periodic bool) {
 			continue
 		}
 		size, w := uint64(r.size.bytes), &r.load
-		writes, writeBytes := w.rate(w.sum.Writes, elapsed), w.rate(w.sum.WriteBytes, elapsed)
-		reads, readBytes := w.rate(w.sum.Reads, elapsed), w.rate(w.sum.readBytes, elapsed)
+		writes, writeBytes := w.rate(w.sum.writes, elapsed), w.rate(w.sum.writeBytes, elapsed)
+		reads, readBytes := w.rate(w.sum.reads, elapsed), w.rate(w.sum.readBytes, elapsed)
 		if o := r.reported; o != nil && o.Epoch == r.desc.Epoch && o.Bytes == size && o.Overloaded == r.overloaded && o.Indivisible == r.split.verdict &&
 			near(o.WritesPerSecond, writes) && near(o.WriteBytesPerSecond, writeBytes) && near(o.ReadsPerSecond, reads) && near(o.ReadBytesPerSecond, readBytes) {
 			continue

@@ -94,17 +94,19 @@ type extent struct {
 	measured bool
 }
 
-// extents appends one size for each boundary of the last call of pin.
-func (s *sizes) extents(dst []extent) []extent {
+// measure sets the size of each replica from its segments.
+func (s *sizes) measure(replicas []*replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if invariants.Enabled {
 		s.verifyTotalsLocked()
 	}
-	for _, g := range s.mu.segments {
-		dst = append(dst, extent{g.bytes, g.unmeasured == 0})
+	for _, r := range replicas {
+		r.size = extent{measured: true}
+		for _, g := range s.mu.segments[r.from:r.to] {
+			r.size = extent{r.size.bytes + g.bytes, r.size.measured && g.unmeasured == 0}
+		}
 	}
-	return dst
 }
 
 func (s *sizes) verifyTotalsLocked() {

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
 // This file stores the checkpoint of a node's sizes: a row for each bucket, and one for the
@@ -34,19 +35,16 @@ type bucketRow struct {
 
 // readCheckpoint returns the revision, or 0, and the buckets in key order.
 func readCheckpoint(r pebble.Reader) (revision int64, buckets []bucketRow, err error) {
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: revisionKey, UpperBound: rowsEnd})
-	if err != nil {
-		return 0, nil, err
-	}
-	for ok := it.First(); ok; ok = it.Next() {
-		numbers, end := decodeSizes(it.Key(), it.Value())
-		if start, isBucket := bytes.CutPrefix(it.Key(), bucketPrefix); isBucket {
+	err = pebblerow.Visit(r, revisionKey, rowsEnd, func(key, row []byte) error {
+		numbers, end := decodeSizes(key, row)
+		if start, isBucket := bytes.CutPrefix(key, bucketPrefix); isBucket {
 			buckets = append(buckets, bucketRow{bytes.Clone(start), end, numbers})
 		} else if len(numbers) == 1 {
 			revision = numbers[0]
 		}
-	}
-	return revision, buckets, it.Close()
+		return nil
+	})
+	return revision, buckets, err
 }
 
 // writeCheckpoint commits the revision and the buckets, without an fsync. The WAL keeps them behind the
