@@ -33,13 +33,13 @@ func NewPendingTombstones(view pebble.Reader, start, end []byte) (*PendingTombst
 
 // Above takes the next version row, and returns the tombstone that belongs right before it, or nil.
 // The result is valid until the next call. Other rows are ignored.
-func (t *PendingTombstones) Above(key, row []byte) (tombstoneKey, tombstone []byte, err error) {
+func (t *PendingTombstones) Above(key, row []byte) (tombstoneKey, tombstone []byte) {
 	if len(t.list) == 0 {
-		return nil, nil, nil
+		return nil, nil
 	}
 	prefix, rev, sub, ok := splitVersionKey(key)
 	if !ok {
-		return nil, nil, nil
+		return nil, nil
 	}
 	above := t.above
 	if !bytes.Equal(prefix, t.prefix) {
@@ -49,13 +49,13 @@ func (t *PendingTombstones) Above(key, row []byte) (tombstoneKey, tombstone []by
 	// Only the first deletion after a version can end it, and only if no other version came between.
 	i := slices.IndexFunc(t.list, func(p pendingDeletion) bool { return p.rev > rev && p.covers(prefix) })
 	if i < 0 || t.list[i].rev > above.Revision || bytes.Equal(row, tombstoneRow) {
-		return nil, nil, nil
+		return nil, nil
 	}
 	p := &t.list[i]
 	at := Place{p.rev, p.takeSub(above.Revision == p.rev)}
 	if at == above { // an earlier release could write it before the deletion's row
-		return nil, nil, nil
+		return nil, nil
 	}
 	t.key = appendVersionSuffix(append(t.key[:0], prefix...), at.Revision, at.Sub)
-	return t.key, tombstoneRow, nil
+	return t.key, tombstoneRow
 }

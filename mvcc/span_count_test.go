@@ -18,8 +18,8 @@ func (d *derivedStore) versionKeys() (all []string) {
 	it, err := d.s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
 	d.must(err)
 	for it.First(); it.Valid(); it.Next() {
-		key, _, err := tombstones.Above(it.Key(), it.Value())
-		if d.must(err); key != nil {
+		key, _ := tombstones.Above(it.Key(), it.Value())
+		if key != nil {
 			all = append(all, string(key))
 		}
 		all = append(all, string(it.Key()))

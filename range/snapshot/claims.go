@@ -3,6 +3,7 @@ package snapshot
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 
@@ -44,21 +45,8 @@ func (s *Spans) Freeze(c *Claims, f func()) {
 	defer s.mu.Unlock()
 	// Only a reservation claims new keys.
 	if !c.valid || c.reservations != s.reservations {
-		var all []rangepb.Span
-		for _, taken := range []map[uint64]rangepb.Span{s.reserved, s.owned()} {
-			for _, span := range taken { // in any order: sorted below
-				all = append(all, span)
-			}
-		}
-		slices.SortFunc(all, func(a, b rangepb.Span) int { return bytes.Compare(a.Start, b.Start) })
-		*c = Claims{valid: true, reservations: s.reservations}
-		for _, span := range all {
-			if n := len(c.spans); n > 0 && c.spans[n-1].Overlaps(span) {
-				c.spans[n-1] = Hull(c.spans[n-1], span)
-			} else {
-				c.spans = append(c.spans, span)
-			}
-		}
+		all := slices.AppendSeq(slices.Collect(maps.Values(s.reserved)), maps.Values(s.owned())) // in any order: Union sorts
+		*c = Claims{valid: true, reservations: s.reservations, spans: rangepb.Union(all)}
 	}
 	f()
 }

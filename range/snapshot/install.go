@@ -260,8 +260,7 @@ func Recover(db *pebble.DB, store *mvcc.Store, groups []uint64) (recovered []uin
 
 func decodeMark(key, row []byte) (floor int64, err error) {
 	payload, err := marks.Open("mark of a restored range", key, row)
-	var damaged *durable.DamagedError
-	if errors.As(err, &damaged) {
+	if damaged, ok := errors.AsType[*durable.DamagedError](err); ok {
 		return 0, fmt.Errorf("%w: row %x: %s", raftlog.ErrCorrupt, key, damaged.Reason)
 	}
 	if err != nil {

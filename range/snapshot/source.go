@@ -29,9 +29,8 @@ type Source struct {
 	header *Header
 	floors mvcc.Thresholds // 0 outside the span
 	view   pebble.Reader
-	parts  []part // still to be read
-	it     *pebble.Iterator
-	ok     bool // it has a row
+	parts  []part           // still to be read
+	it     *pebble.Iterator // at the next row of the first part, or nil
 	// tombstones are those of the view's pending deletions.
 	tombstones *mvcc.PendingTombstones
 
@@ -129,26 +128,10 @@ func (s *Source) Next(dst []byte) (chunk []byte, last bool, err error) {
 		return seal(b), false, nil
 	}
 	b := append(dst, chunkRows)
-	for len(b)-base < cmp.Or(s.ChunkBytes, chunkBytes) {
-		more, err := s.advance()
-		if err != nil {
+	for len(b)-base < cmp.Or(s.ChunkBytes, chunkBytes) && len(s.parts) > 0 {
+		if b, err = s.appendNext(b); err != nil {
 			return nil, false, fmt.Errorf("%s: %w", s.header, err)
 		}
-		if !more {
-			break
-		}
-		value, err := s.it.ValueAndErr()
-		if err != nil {
-			return nil, false, fmt.Errorf("%s: %w", s.header, err)
-		}
-		key, tombstone, err := s.tombstones.Above(s.it.Key(), value)
-		if err != nil {
-			return nil, false, fmt.Errorf("%s: %w", s.header, err)
-		}
-		if key != nil {
-			b = s.appendRow(b, key, tombstone)
-		}
-		b = s.appendRow(b, s.it.Key(), value)
 	}
 	if len(b)-base > 1 {
 		return seal(b), false, nil
@@ -168,31 +151,30 @@ func (s *Source) appendRow(b, key, value []byte) []byte {
 	return b
 }
 
-// advance goes to the next row.
-func (s *Source) advance() (bool, error) {
-	for {
-		switch {
-		case s.it == nil && len(s.parts) == 0:
-			return false, nil
-		case s.it == nil:
-			p := s.parts[0]
-			s.parts = s.parts[1:]
-			it, err := s.view.NewIter(&pebble.IterOptions{LowerBound: p.lower, UpperBound: p.upper, SkipPoint: mvcc.IsHeadKey})
-			if err != nil {
-				return false, err
-			}
-			s.it, s.ok = it, it.First()
-		default:
-			s.ok = s.it.Next()
+// appendNext appends the next row of the first part, after any pending tombstone above it, or else ends that part.
+func (s *Source) appendNext(b []byte) (_ []byte, err error) {
+	if s.it == nil {
+		p := s.parts[0]
+		if s.it, err = s.view.NewIter(&pebble.IterOptions{LowerBound: p.lower, UpperBound: p.upper, SkipPoint: mvcc.IsHeadKey}); err != nil {
+			return nil, err
 		}
-		if s.ok {
-			return true, nil
-		}
-		err := errors.Join(s.it.Error(), s.it.Close())
-		if s.it = nil; err != nil {
-			return false, err
-		}
+		s.it.First()
 	}
+	if !s.it.Valid() {
+		err = errors.Join(s.it.Error(), s.it.Close())
+		s.it, s.parts = nil, s.parts[1:]
+		return b, err
+	}
+	value, err := s.it.ValueAndErr()
+	if err != nil {
+		return nil, err
+	}
+	if key, tombstone := s.tombstones.Above(s.it.Key(), value); key != nil {
+		b = s.appendRow(b, key, tombstone)
+	}
+	b = s.appendRow(b, s.it.Key(), value)
+	s.it.Next()
+	return b, nil
 }
 
 // Close releases the view. It must be called exactly once.
