@@ -135,12 +135,10 @@ func (c *compaction) collect(p *pass, maxEvents int) (err error) {
 		}
 		rest = rest[n:]
 	}
-	if !g.batch.Empty() {
-		if err := g.batch.Commit(pebble.NoSync); err != nil {
-			return err
-		}
-		c.removed.Add(g.removed)
+	if err := g.batch.Commit(pebble.NoSync); err != nil {
+		return err
 	}
+	c.removed.Add(g.removed)
 	p.Collected += int64(len(step))
 	if p.window = p.window[len(step):]; len(p.window) == 0 {
 		p.window = nil // its keys go

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 
 	"github.com/cockroachdb/crlib/crbytes"
@@ -29,7 +28,7 @@ var Comparer = &pebble.Comparer{
 	ComparePointSuffixes: bytes.Compare,
 	CompareRangeSuffixes: bytes.Compare,
 	Split:                splitKey,
-	AbbreviatedKey:       abbreviatedKey,
+	AbbreviatedKey:       pebble.DefaultComparer.AbbreviatedKey,
 	Separator:            separator,
 	Successor:            successor,
 	ImmediateSuccessor:   immediateSuccessor,
@@ -43,17 +42,6 @@ func splitKey(k []byte) int {
 		return n - suffixLen
 	}
 	return n
-}
-
-func abbreviatedKey(k []byte) uint64 {
-	if len(k) >= 8 {
-		return binary.BigEndian.Uint64(k)
-	}
-	var v uint64
-	for _, b := range k {
-		v = v<<8 | uint64(b)
-	}
-	return v << uint(8*(8-len(k)))
 }
 
 // separator appends a short key in [a, b). Between two versions of one user key

@@ -217,37 +217,29 @@ func checkLease(p *pb.PutRequest, env Env) error {
 // put fills the effect and the response of a put on v, the state so far.
 func (e *evaluator) put(v View, p *pb.PutRequest, eff *Effect, resp *pb.PutResponse) error {
 	var h Head
+	var kv *mvccpb.KeyValue
+	var err error
 	eff.Key, eff.Value, eff.Lease = p.GetKey(), p.GetValue(), p.GetLease()
-	if p.GetPrevKv() || p.GetIgnoreValue() {
-		kv, err := v.Get(eff.Key)
-		if err != nil {
-			return err
-		}
-		if kv != nil {
-			h = HeadOf(kv)
-			if p.GetIgnoreValue() {
-				eff.Value = kv.Value
-			}
-			if p.GetPrevKv() {
-				resp.PrevKv, err = e.env.keepPrevious(kv)
-				if err != nil {
-					return err
-				}
-			}
-		}
-	} else {
-		var err error
-		if e.own == nil { // v is the state before
-			h, err = e.baseHead(eff.Key)
-		} else {
-			h, err = v.Head(eff.Key)
-		}
-		if err != nil {
-			return err
-		}
+	switch {
+	case p.GetPrevKv() || p.GetIgnoreValue():
+		kv, err = v.Get(eff.Key)
+		h = HeadOf(kv)
+	case e.own == nil: // v is the state before
+		h, err = e.baseHead(eff.Key)
+	default:
+		h, err = v.Head(eff.Key)
+	}
+	if err == nil && kv != nil && p.GetPrevKv() {
+		resp.PrevKv, err = e.env.keepPrevious(kv)
+	}
+	if err != nil {
+		return err
 	}
 	if h.version == 0 && (p.GetIgnoreValue() || p.GetIgnoreLease()) {
 		return ErrKeyNotFound
+	}
+	if p.GetIgnoreValue() {
+		eff.Value = kv.Value
 	}
 	if p.GetIgnoreLease() {
 		eff.Lease = h.lease

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
@@ -121,9 +123,6 @@ func (h *Hasher) Add(e HashEntry) {
 			return
 		}
 	}
-	if h.entries == nil {
-		h.entries = make([]HashEntry, 0, min(h.limit, 1024))
-	}
 	h.entries = append(h.entries, e)
 }
 
@@ -135,11 +134,7 @@ func (h *Hasher) addToSorter(e HashEntry) {
 	r = binary.BigEndian.AppendUint32(r, e.Sub)
 	r = binary.BigEndian.AppendUint32(r, e.CRC)
 	r = binary.BigEndian.AppendUint32(r, e.Len)
-	if e.OnlyIfEmpty {
-		r = append(r, 1)
-	} else {
-		r = append(r, 0)
-	}
+	r = append(r, byte(protowire.EncodeBool(e.OnlyIfEmpty)))
 	h.sortErr = h.Sorter.Add(r[:hashKeyBytes], r[hashKeyBytes:])
 }
 
@@ -252,10 +247,7 @@ func crcMultiply(a, b uint32) uint32 {
 
 // crcShift returns x^(8*n).
 func crcShift(n uint32) uint32 {
-	result, square := uint32(1)<<31, uint32(1)<<30 // 1, x
-	for range 3 {
-		square = crcMultiply(square, square) // x^8
-	}
+	result, square := uint32(1)<<31, uint32(1)<<(31-8) // 1, x^8
 	for ; n > 0; n >>= 1 {
 		if n&1 != 0 {
 			result = crcMultiply(result, square)

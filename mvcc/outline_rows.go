@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/crlib/crbytes"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // This file keeps the keys and headers of rows while the rows go to SSTables, so that
@@ -109,21 +110,12 @@ func (o *Outline) Each(visit func(key, head []byte, valueBytes int) error) error
 
 // eachRow decodes the rows that follow a key, and leaves the last one's there.
 func eachRow(rows []byte, key *[]byte, visit func(key, head []byte, valueBytes int) error) error {
-	number := func() int {
-		v, n := binary.Uvarint(rows)
-		rows = rows[n:]
-		return int(v)
-	}
-	for len(rows) > 0 {
-		shared := number()
-		unshared := number()
-		size := number()
-		end := unshared + min(size, outlineHeadBytes)
-		*key = append((*key)[:shared], rows[:unshared]...)
-		if err := visit(*key, rows[unshared:end], size); err != nil {
+	for r := (wire.Reader{Rest: rows}); len(r.Rest) > 0; {
+		shared, unshared, size := r.Uvarint(), r.Uvarint(), r.Uvarint()
+		*key = append((*key)[:shared], r.Take(unshared)...)
+		if err := visit(*key, r.Take(min(size, outlineHeadBytes)), int(size)); err != nil {
 			return err
 		}
-		rows = rows[end:]
 	}
 	return nil
 }

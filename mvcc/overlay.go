@@ -141,10 +141,9 @@ func (o *Overlay) Applied(rev int64) {
 			continue
 		}
 		for i := range w.effs {
-			if w.effs[i].IsSpan() {
-				continue
+			if e := &w.effs[i]; !e.IsSpan() {
+				o.items.Delete(overlayItem{key: e.Key, rev: w.rev, sub: e.Sub})
 			}
-			o.items.Delete(overlayItem{key: w.effs[i].Key, rev: w.rev, sub: w.effs[i].Sub})
 		}
 	}
 	if o.queue = o.queue[n:]; len(o.queue) == 0 {
@@ -354,16 +353,13 @@ func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.K
 		opt.live(kv)
 		return fn(kv)
 	}
-	stopped := false
-	err = v.base.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
+	more := true
+	err = v.base.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (_ bool, err error) {
 		for ok && bytes.Compare(it.key, kv.Key) == ahead {
-			if more, err := take(); err != nil || !more {
-				stopped = true
+			if more, err = take(); err != nil || !more {
 				return false, err
 			}
 		}
-		more := true
-		var err error
 		switch {
 		case ok && bytes.Equal(it.key, kv.Key):
 			more, err = take()
@@ -372,13 +368,10 @@ func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.K
 		default:
 			more, err = fn(kv)
 		}
-		stopped = !more
 		return more, err
 	})
-	for err == nil && !stopped && ok {
-		var more bool
+	for err == nil && more && ok {
 		more, err = take()
-		stopped = !more
 	}
 	return err
 }

@@ -20,10 +20,7 @@ type pendingLeases struct {
 // committed.
 func (p *pendings) attaching(rev int64, e *Effect) {
 	list := p.list.Load()
-	if list == nil || e.Lease == 0 {
-		return
-	}
-	if !list.killsKey(e.Key, 0, rev-1) {
+	if list == nil || e.Lease == 0 || !list.killsKey(e.Key, 0, rev-1) {
 		return
 	}
 	row := appendLeaseKey(nil, e.Lease, e.Key)

@@ -74,10 +74,7 @@ func planRows(r query) rangePlan {
 		req:       r,
 	}
 	if limit := r.GetLimit(); limit > 0 && isKeyOrder(r.GetSortTarget(), r.GetSortOrder()) && !hasFilters(r.RangeRequest) {
-		p.Limit = limit
-		if limit < math.MaxInt64 {
-			p.Limit++ // one more than asked for tells whether there is more
-		}
+		p.Limit = min(limit, math.MaxInt64-1) + 1 // one more than asked for tells whether there is more
 	}
 	return p
 }

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -110,10 +111,7 @@ func (r *reader) release(c *cursor) error {
 
 // releaseAfter releases a cursor after a read that ended with err.
 func (r *reader) releaseAfter(c *cursor, err error) error {
-	if rerr := r.release(c); err == nil {
-		return rerr
-	}
-	return err
+	return cmp.Or(err, r.release(c))
 }
 
 // checkKey returns ErrCompacted for a revision below a key's GC threshold. Call it after the key was

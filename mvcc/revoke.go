@@ -22,11 +22,7 @@ func EvaluateRevokeWithin(v View, lease int64, keys [][]byte, spanKeys int64, la
 	if n := int64(len(keys)); spanKeys > 0 && n > spanKeys {
 		// Every read looks through the spans that are pending: they are few.
 		r.minSpan = max(min(minRevokedSpan, minPartKeys*int(spanKeys)), len(keys)/maxRevokedSpans)
-		size := 0
-		for _, key := range keys {
-			size += len(key)
-		}
-		r.minSpanBytes = max(minRevokedSpanBytes, size/maxLongKeySpans)
+		r.minSpanBytes = max(minRevokedSpanBytes, keyBytes(keys)/maxLongKeySpans)
 	}
 	err := v.Batch().Heads(keys, func(key []byte, h Head) {
 		if h.version > 0 && h.lease == lease {
@@ -140,14 +136,14 @@ func (r *revoking) latchEnd(i int) int {
 
 // isSpanPart reports whether the keys [i, j) of a run are enough to be deleted as a span.
 func (r *revoking) isSpanPart(i, j int) bool {
-	if j-i >= minPartKeys {
-		return true
-	}
-	size := 0
-	for _, key := range r.keys[i:j] {
+	return j-i >= minPartKeys || j-i > 1 && keyBytes(r.keys[i:j]) >= minPartBytes
+}
+
+func keyBytes(keys [][]byte) (size int) {
+	for _, key := range keys {
 		size += len(key)
 	}
-	return j-i > 1 && size >= minPartBytes
+	return size
 }
 
 // shortestSpan returns the end of the fewest keys from i that are worth a span. If too few are

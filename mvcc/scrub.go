@@ -139,12 +139,10 @@ func scrubEvents(r *repairs, lower, upper []byte, resolved func(key []byte) int6
 			r.delete(MismatchEvents, e.key, "an event has no version", appendEventKey(nil, e.rev, e.sub, e.key))
 		}
 	}
-	if err := r.commit(); errors.Is(err, ErrScrubLater) {
+	if err = r.commit(); errors.Is(err, ErrScrubLater) {
 		return lower, nil
-	} else if err != nil {
-		return nil, err
 	}
-	return next, nil
+	return next, err
 }
 
 // A scrub pauses after scrubSliceBytes. A row and a seek count as the bytes that take as long to read.

@@ -177,10 +177,9 @@ func (n *StateView) seek(key []byte, need detail) (v version, modRevision int64,
 	if modRevision > n.rev {
 		return b.gets.seekVersion(key, n.rev, need)
 	}
-	if b.gets.row == nil {
-		return v, modRevision, true, nil // a tombstone that is pending
+	if b.gets.row != nil { // or it is a tombstone that is pending
+		n.s.recent.offer(key, modRevision, b.gets, n.rev, b.cleared)
 	}
-	n.s.recent.offer(key, modRevision, b.gets, n.rev, b.cleared)
 	return v, modRevision, true, nil
 }
 

@@ -41,10 +41,8 @@ func (s *Store) SweepIndexes(at *IndexSweep, maxRows int, stale func(key []byte)
 	if err := it.Error(); err != nil {
 		return false, fmt.Errorf("mvcc: sweep the indexes: %w", err)
 	}
-	if !b.Empty() {
-		if err := b.Commit(pebble.NoSync); err != nil {
-			return false, err
-		}
+	if err := b.Commit(pebble.NoSync); err != nil {
+		return false, err
 	}
 	switch {
 	case ok:
@@ -75,9 +73,6 @@ func (s *Store) DropBlocked(b *pebble.Batch, start, end []byte) error {
 			}
 			dropped = append(dropped, p)
 		}
-	}
-	if b.Empty() {
-		return nil
 	}
 	if err := b.Commit(pebble.Sync); err != nil {
 		return err

@@ -135,11 +135,7 @@ func (d *directory) replace(at location, runs ...*run) {
 // replaceSpan puts runs in place of those from the one that starts at lo
 // to the one that ends at hi.
 func (d *directory) replaceSpan(lo, hi []byte, runs []*run) {
-	from := d.page(lo)
-	to := len(d.pages) // exclusive
-	if hi != nil {
-		to = sort.Search(len(d.pages), func(i int) bool { return bytes.Compare(d.pages[i].runs[0].start, hi) >= 0 })
-	}
+	from, to := d.page(lo), d.last(hi).page+1
 	all := d.runsOf(from, to)
 	i := slices.IndexFunc(all, func(r *run) bool { return bytes.Equal(r.start, lo) })
 	j := sort.Search(len(all), func(j int) bool { return hi != nil && bytes.Compare(all[j].start, hi) >= 0 })

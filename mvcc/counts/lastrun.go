@@ -28,11 +28,7 @@ func (x *Index) lastCandidate(start, end []byte, rev int64) (from []byte, lackin
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	d := &x.mu.dir
-	last := len(d.pages) - 1
-	if end != nil {
-		last = d.page(end)
-	}
-	for _, p := range slices.Backward(d.pages[d.page(start) : last+1]) {
+	for _, p := range slices.Backward(d.pages[d.page(start) : d.last(end).page+1]) {
 		if r, lacking := p.lastLiveRun(end, max(rev, x.mu.forgotten)); r != nil {
 			return span{start, end}.within(r.start, end).start, lacking
 		}

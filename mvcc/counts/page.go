@@ -31,12 +31,10 @@ type page struct {
 // paged cuts runs into pages that have room to grow.
 func paged(runs []*run, pageRuns int) []*page {
 	var pages []*page
-	for rest := runs; len(rest) > 0; {
-		n := min(len(rest), pageRuns/2)
-		p := &page{runs: slices.Clone(rest[:n])}
+	for chunk := range slices.Chunk(runs, pageRuns/2) {
+		p := &page{runs: slices.Clone(chunk)}
 		p.sum()
 		pages = append(pages, p)
-		rest = rest[n:]
 	}
 	return pages
 }

@@ -41,16 +41,15 @@ func (x *Index) Maintain(scan Scanner, limit int) error {
 			return nil
 		}
 		done, err := x.splitRun(r, nil, false, scan)
-		if err != nil {
-			x.splits.push(r)
-			return err
-		}
 		if done {
 			limit--
 			continue
 		}
 		attempts++
 		x.splits.push(r)
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
