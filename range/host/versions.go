@@ -7,7 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// PinVersions pins the versions of pieces in the local engine; see mvcc.Store.PinVersions. The
+// PinVersions pins the versions of pieces in the local engine; see mvcc.Store.PinAbove. The
 // pieces are in key order, and may have floors of their own.
 func (h *Host) PinVersions(rev, compacted int64, pieces []rangepb.Piece) (pinned mvcc.PinnedVersions, err error) {
 	var floored []mvcc.ThresholdSpan
