@@ -26,7 +26,8 @@ const (
 )
 
 // Split splits the range that holds key at key (R11) and returns both halves
-// once it is decided, and this node's directory has it. ErrBoundaryExists. No error holds the key, which may be long.
+// once it is decided. It waits up to about a second more for this node's directory to have it.
+// ErrBoundaryExists. No error holds the key, which may be long.
 func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, right *rangepb.RangeDescriptor, err error) {
 	if ctx.Err() == nil {
 		r.cfg.Ranges.PrepareSplit(key)

@@ -9,14 +9,14 @@ import (
 // buffer holds the events that have come to this node, by revision.
 //
 // Revisions are nearly dense, but a fail-over or a restore may leave a gap of
-// any width (revisions.md, section 1), and a range that lags brings old ones. So neighbouring revisions
+// any width (revisions.md, section 1). So the slots of neighbouring revisions
 // share a page, and only pages with events exist: memory and time follow the
 // events, whatever lies between them.
 type buffer struct {
 	// base is the revision below which nothing is held.
 	base int64
 	// pages are in ascending order.
-	pages []page
+	pages []*page
 	// bytes is the sum of the sizes of the events held, n their number.
 	bytes, n int
 	// newest is the highest revision that was added.
@@ -34,23 +34,23 @@ const pageSlots = 64
 // page holds the events of the revisions number*pageSlots and following.
 type page struct {
 	number int64
+	slots  [pageSlots]slot
+}
+
+type slot struct {
 	events []*event
-	// unsorted is set by an event that came out of order. Inserting it in its place could move all of a large revision.
-	unsorted bool
+	// first is the room for a revision's only event.
+	first  [1]*event
+	sorted bool
 }
 
-// inOrder returns the events by revision and sub-revision.
-func (p *page) inOrder() []*event {
-	if p.unsorted {
-		slices.SortFunc(p.events, compareEvents)
-		p.unsorted = false
+// find returns the place of the first page with at least the number.
+func (b *buffer) find(number int64) int {
+	if n := len(b.pages); n == 0 || b.pages[n-1].number < number {
+		return n // the newest events come last, mostly
 	}
-	return p.events
-}
-
-// find returns the place that the page of a revision has, or would have.
-func (b *buffer) find(revision int64) (i int, found bool) {
-	return slices.BinarySearchFunc(b.pages, revision/pageSlots, func(p page, number int64) int { return cmp.Compare(p.number, number) })
+	i, _ := slices.BinarySearchFunc(b.pages, number, func(p *page, number int64) int { return cmp.Compare(p.number, number) })
+	return i
 }
 
 // add puts an event in and reports true. It drops one below base: watchers that need it
@@ -59,30 +59,45 @@ func (b *buffer) add(e *event) bool {
 	if e.revision < b.base {
 		return false
 	}
-	i, found := b.find(e.revision)
-	if !found {
-		b.pages = slices.Insert(b.pages, i, page{number: e.revision / pageSlots, events: make([]*event, 0, pageSlots)})
+	number := e.revision / pageSlots
+	i := b.find(number)
+	if i == len(b.pages) || b.pages[i].number != number {
+		b.pages = slices.Insert(b.pages, i, &page{number: number})
 	}
-	p := &b.pages[i]
-	if n := len(p.events); n > 0 && compareEvents(p.events[n-1], e) > 0 {
-		p.unsorted = true
+	s := &b.pages[i].slots[e.revision%pageSlots]
+	if s.events == nil {
+		s.events = s.first[:0]
 	}
-	p.events = append(p.events, e)
-	b.n++
+	s.events = append(s.events, e)
+	s.sorted = len(s.events) == 1
 	b.bytes += e.size
+	b.n++
 	b.arrived += int64(e.size)
 	e.mu.ledger = &b.forms // nobody else has the event yet
 	b.newest = max(b.newest, e.revision)
 	return true
 }
 
-// between visits the events with from <= revision <= to, in order.
-func (b *buffer) between(from, to int64) iter.Seq[*event] {
-	return func(yield func(*event) bool) {
-		first, _ := b.find(from)
-		for i := first; i < len(b.pages); i++ {
-			for _, e := range after(b.pages[i].inOrder(), from-1) {
-				if e.revision > to || !yield(e) {
+// between visits the revisions from <= r <= to that have events, in ascending
+// order, and gives the events of each in sub-revision order.
+func (b *buffer) between(from, to int64) iter.Seq[[]*event] {
+	return func(yield func([]*event) bool) {
+		from := max(from, b.base)
+		for _, p := range b.pages[b.find(from/pageSlots):] {
+			first := p.number * pageSlots
+			if first > to {
+				return
+			}
+			for i := max(from-first, 0); i <= min(to-first, pageSlots-1); i++ {
+				s := &p.slots[i]
+				if len(s.events) == 0 {
+					continue
+				}
+				if !s.sorted {
+					slices.SortStableFunc(s.events, func(x, y *event) int { return cmp.Compare(x.sub, y.sub) })
+					s.sorted = true
+				}
+				if !yield(s.events) {
 					return
 				}
 			}
@@ -95,8 +110,8 @@ func (b *buffer) hasAtMost(n int, from, to int64) bool {
 	if b.n <= n {
 		return true
 	}
-	for range b.between(from, to) {
-		if n--; n < 0 {
+	for events := range b.between(from, to) {
+		if n -= len(events); n < 0 {
 			return false
 		}
 	}
@@ -106,30 +121,42 @@ func (b *buffer) hasAtMost(n int, from, to int64) bool {
 // below returns the revision below which events must go, so that at most n of so many bytes remain, or limit if that is lower.
 func (b *buffer) below(bytes, n int, limit int64) int64 {
 	base, bytesOver, over := b.base, b.bytes-bytes, b.n-n
-	for e := range b.between(base, limit-1) {
+	for events := range b.between(base, limit-1) {
 		if bytesOver <= 0 && over <= 0 {
 			break
 		}
-		base, bytesOver, over = e.revision+1, bytesOver-e.size, over-1
+		for _, e := range events {
+			bytesOver -= e.size
+		}
+		over -= len(events)
+		base = events[0].revision + 1
 	}
 	return base
 }
 
 // trim drops everything below revision. Its cost is that of what it drops.
 func (b *buffer) trim(revision int64) {
-	b.base = max(b.base, revision)
-	for len(b.pages) > 0 {
-		p := &b.pages[0]
-		n := len(p.events) - len(after(p.inOrder(), revision-1))
-		for _, e := range p.events[:n] {
-			b.bytes -= e.size
-			e.unbuffer()
-		}
-		clear(p.events[:n])
-		b.n -= n
-		if p.events = p.events[n:]; p.number >= revision/pageSlots {
-			return
-		}
-		b.pages = b.pages[1:]
+	if revision <= b.base {
+		return
 	}
+	b.base = revision
+	n := 0
+	for n < len(b.pages) && b.pages[n].number*pageSlots < revision {
+		p := b.pages[n]
+		below := min(revision-p.number*pageSlots, pageSlots)
+		for i := range p.slots[:below] {
+			for _, e := range p.slots[i].events {
+				b.bytes -= e.size
+				b.n--
+				e.unbuffer()
+			}
+			p.slots[i] = slot{}
+		}
+		if below < pageSlots {
+			break
+		}
+		b.pages[n] = nil
+		n++
+	}
+	b.pages = b.pages[n:]
 }

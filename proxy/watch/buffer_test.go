@@ -23,8 +23,10 @@ func putAt(revision int64, sub uint32) *event {
 // revision and sub.
 func held(b *buffer, from, to int64) [][2]int64 {
 	out := [][2]int64{}
-	for e := range b.between(from, to) {
-		out = append(out, [2]int64{e.revision, int64(e.sub)})
+	for events := range b.between(from, to) {
+		for _, e := range events {
+			out = append(out, [2]int64{e.revision, int64(e.sub)})
+		}
 	}
 	return out
 }
@@ -137,22 +139,19 @@ func TestGapInRevisionsCostsNothing(t *testing.T) {
 	}
 }
 
-// The upper of two ranges may apply its half of a large revision first. Inserting each event of the
-// other half in its place would move terabytes.
+// Ranges apply their parts of a large revision in any order, and the hub trims the buffer after each. Keeping
+// the incomplete revision sorted meanwhile would take hours.
 func TestAMillionEventsOfOneRevisionArriveInAnyOrder(t *testing.T) {
-	const events = 1_000_000
+	const ranges, each, revision = 10_000, 100, 7
 	var b buffer
-	for i := range uint32(events) {
-		b.add(putAt(7, (i+events/2)%events))
-	}
-	next := uint32(0)
-	for e := range b.between(7, 7) {
-		if e.sub != next {
-			t.Fatalf("event %d has the sub-revision %d", next, e.sub)
+	for _, part := range rand.New(rand.NewPCG(1, 2)).Perm(ranges) {
+		for i := range each {
+			b.add(putAt(revision, uint32(part*each+i)))
 		}
-		next++
+		b.trim(b.below(0, 0, revision))
 	}
-	if next != events {
-		t.Errorf("%d events are held, want %d", next, events)
+	got := held(&b, revision, revision)
+	if len(got) != ranges*each || !slices.IsSortedFunc(got, func(x, y [2]int64) int { return cmp.Compare(x[1], y[1]) }) {
+		t.Errorf("%d events are held, want %d in order", len(got), ranges*each)
 	}
 }

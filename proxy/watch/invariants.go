@@ -40,9 +40,11 @@ func (h *Hub) verifyGroup(g *group) {
 		}
 		held[e] = true
 	}
-	for e := range h.buffer.between(g.floor+1, math.MaxInt64) {
-		if g.concerns(e) && !held[e] {
-			invariants.Failf("watchers of [%q, %q), complete up to %d, lack the buffered event of %q at %d", g.start, g.end, complete, e.kv.Key, e.revision)
+	for events := range h.buffer.between(g.floor+1, math.MaxInt64) {
+		for _, e := range events {
+			if g.concerns(e) && !held[e] {
+				invariants.Failf("watchers of [%q, %q), complete up to %d, lack the buffered event of %q at %d", g.start, g.end, complete, e.kv.Key, e.revision)
+			}
 		}
 	}
 }

@@ -130,14 +130,16 @@ func (h *Hub) extendTo(g *group, floor int64) bool {
 		return false
 	}
 	var older []*event
-	for e := range h.buffer.between(floor+1, g.floor) {
-		if !g.concerns(e) {
-			continue
-		}
-		if h.references++; e.revision <= h.complete(g) {
-			older = append(older, e)
-		} else {
-			heap.Push(&g.waiting, e)
+	for events := range h.buffer.between(floor+1, g.floor) {
+		for _, e := range events {
+			if !g.concerns(e) {
+				continue
+			}
+			if h.references++; e.revision <= h.complete(g) {
+				older = append(older, e)
+			} else {
+				heap.Push(&g.waiting, e)
+			}
 		}
 	}
 	g.floor = floor
