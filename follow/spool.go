@@ -43,10 +43,10 @@ type spool struct {
 // spooled is one result of the stream's Next: the offset at which its events end, and its Through.
 type spooled struct{ end, through int64 }
 
-// fill reads the stream until Next has caught up, or goesOn says no more.
-func (p *spool) fill(t *background.Task, goesOn func() bool) {
+// fill reads the stream until Next has caught up, or goesOn says no more for the spool's size.
+func (p *spool) fill(t *background.Task, goesOn func(size int64) bool) {
 	defer p.filled.Store(true)
-	for size := int64(0); p.err == nil && size < maxSpoolBytes && !p.caughtUp.Load() && goesOn(); {
+	for size := int64(0); p.err == nil && size < maxSpoolBytes && !p.caughtUp.Load() && goesOn(size); {
 		var changes standby.SourceChanges
 		if changes, p.err = p.SourceStream.Next(t, spoolPoll); p.err == nil && (len(changes.Events) > 0 || changes.Through > 0) {
 			size, p.err = p.add(changes, size)
@@ -142,7 +142,10 @@ func (c *tenantCopy) watchAhead(t *background.Task) (from int64, _ error) {
 		return 0, c.Load.explain(err)
 	}
 	c.spawn(t, func(t *background.Task) error {
-		p.fill(t, func() bool { return !c.ended() && !t.Stopped() && space.Require(spoolBatchBytes) == nil })
+		p.fill(t, func(size int64) bool {
+			// A brief lack of space must not end a spool that takes hardly any.
+			return !c.ended() && !t.Stopped() && (size < spoolBatchBytes || space.Require(spoolBatchBytes) == nil)
+		})
 		return nil
 	})
 	return from, nil
