@@ -224,7 +224,7 @@ func (f *following) applied(by asker, cmd *placementpb.FollowCommand, wasReadOnl
 
 // restartLeases gives all leases their whole TTL, and ends the revokes that have not committed.
 func (f *following) restartLeases() {
-	g := f.leasing
+	g := &f.leasing
 	if f.committed.Follow().ReadOnly() {
 		g.table.Reset()
 	} else {

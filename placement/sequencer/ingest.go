@@ -185,7 +185,7 @@ func (x *ledger) backlog() (n int) {
 // takeLeases applies an ingest to the lease table, and adds what changes to the command. A lease that
 // only a put names is created, for the tenant that presumably has it.
 func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCommand) {
-	g := f.leasing
+	g := &f.leasing
 	adopt := func(id, ttl int64, tenant uint64) {
 		user := g.owners.owner[id]
 		g.owners.remove(id)
