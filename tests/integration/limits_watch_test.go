@@ -285,7 +285,7 @@ func TestWatcherThatNeverReads(t *testing.T) {
 	// 8 MiB, and what one step or one read adds, 4 MiB at most, is added as a whole.
 	const queue = 8*mib + 4*mib
 	atMost(t, "queues of four silent watchers of 96 MiB each", after.Queued, 4*queue)
-	if after.Queued < 4*8*mib {
+	if after.Queued < 4*size { // Live events wait in the shared tail, so only a response that is being sent must be here.
 		t.Errorf("%.1f MiB wait for silent watchers: they are not silent", float64(after.Queued)/mib)
 	}
 	// The queues stay; beside them the engine has two memory tables in its heap, if
