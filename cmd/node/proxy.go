@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"sync"
 
 	"go.uber.org/zap"
 
@@ -23,6 +24,8 @@ type Proxy struct {
 	cluster *membership.FoundCluster
 	conns   *transport.Direct
 	link    *client.GRPCLink
+	// introductions lengthens the timeouts after which a connection is replaced. The pointer keeps the type comparable.
+	introductions *sync.Map // of *background.Patience, by member
 	// certificateDir is the temporary directory of generated certificates, or empty.
 	certificateDir string
 }
@@ -30,7 +33,7 @@ type Proxy struct {
 // StartProxy finds the cluster at one of the seeds, which are peer URLs, and returns when the proxy
 // serves clients. Once the cluster is found, it answers probes and metrics.
 func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err error) {
-	p := new(Proxy)
+	p := &Proxy{introductions: new(sync.Map)}
 	if p.process, err = newProcess(cfg); err != nil {
 		return nil, err
 	}

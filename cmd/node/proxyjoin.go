@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -86,6 +87,10 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 	}
 	// A member that is slow to describe itself keeps its connection; a wrong process loses it.
 	closeSocket := c.proxy.conns.Closer(c.node)
+	if err := c.introduce(ctx); err != nil {
+		closeSocket()
+		return nil, err
+	}
 	d, err := c.proxy.describe(ctx, c.ClientConnInterface)
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
@@ -100,4 +105,17 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 		return nil, err
 	}
 	return stream, nil
+}
+
+// introduce fails unless the other end has the member's IDs. Every release answers it at once,
+// even during its start.
+func (c ownClusterConn) introduce(ctx context.Context) error {
+	const timeout = 10 * time.Second
+	ofMember, _ := c.proxy.introductions.LoadOrStore(c.node, new(background.Patience))
+	ctx, cancel := ofMember.(*background.Patience).LimitGreeting(ctx, timeout)
+	defer cancel()
+	front := c.proxy.front
+	_, err := placementpb.NewNodesClient(c.ClientConnInterface).Introduce(ctx,
+		&placementpb.IntroduceRequest{ClusterId: front.ClusterID, NodeId: front.NodeID, To: c.node})
+	return err
 }

@@ -136,8 +136,8 @@ func TestProxyIsChosenByTheSchemeOfThePeerURL(t *testing.T) {
 	}
 }
 
-// A node that looks for its cluster dials plain gRPC. A server that speaks only that is no peer.
-func TestPlainGRPCIsAcceptedButNotDialled(t *testing.T) {
+// Older releases serve and dial plain gRPC.
+func TestPlainGRPCWorksInBothDirections(t *testing.T) {
 	serve := func(l net.Listener) {
 		server := grpc.NewServer()
 		grpc_health_v1.RegisterHealthServer(server, health.NewServer())
@@ -148,16 +148,18 @@ func TestPlainGRPCIsAcceptedButNotDialled(t *testing.T) {
 	serve(old)
 	serve(n.Listen(current))
 	setPeers(t, n, map[uint64][]string{2: {"http://" + old.Addr().String()}})
-	if _, err := n.Dial(t.Context(), 2); !errors.Is(err, errNoProtocol) {
-		t.Errorf("to a plain server: %v", err)
-	}
-	conn, err := grpc.NewClient("passthrough:///"+current.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	if _, err := grpc_health_v1.NewHealthClient(conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{}); err != nil {
-		t.Errorf("from a plain client: %v", err)
+	for name, dialer := range map[string]func(context.Context, string) (net.Conn, error){
+		"to an older node":   func(ctx context.Context, _ string) (net.Conn, error) { return n.Dial(ctx, 2) },
+		"from an older node": func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", current.Addr().String()) },
+	} {
+		conn, err := grpc.NewClient("passthrough:///peer", grpc.WithContextDialer(dialer), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := grpc_health_v1.NewHealthClient(conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{}); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		_ = conn.Close()
 	}
 }
 

@@ -64,8 +64,8 @@ func (v verdict) Error() string {
 	return fmt.Sprintf("the peer refused the connection (code %d)", uint8(v))
 }
 
-// errNoProtocol means that the other end does not know the hello, as a plain gRPC server does not.
-var errNoProtocol = errors.New("no Hawser peer answers at this address; it may be a client URL, another server, or a release before 0.4.0")
+// errNoProtocol means that the other end serves gRPC only, as older releases do.
+var errNoProtocol = errors.New("the peer does not support relaying")
 
 // greet sends a hello and waits for the reply. It closes conn on failure.
 func (n *Network) greet(ctx context.Context, conn net.Conn, h hello) error {

@@ -185,4 +185,9 @@ func (m *marks) overdue() time.Duration {
 
 // Overdue returns for how long the bytes of a stream from Dial have now waited for their acknowledgement,
 // beyond the best round trip.
-func Overdue(stream net.Conn) time.Duration { return stream.(*session).marks.overdue() }
+func Overdue(stream net.Conn) time.Duration {
+	if s, ok := stream.(*session); ok {
+		return s.marks.overdue()
+	}
+	return 0
+}

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// Dial opens a stream to a peer, which follows the route to that peer. Once it has its turn, it gives up
-// after MaxDialTimeout at the latest.
+// Dial opens a stream to a peer, which follows the route to that peer. A stream to a gRPC proxy, or to a release before 0.4.0,
+// is a plain connection. Once it has its turn, it gives up after MaxDialTimeout at the latest.
 func (n *Network) Dial(ctx context.Context, node uint64) (net.Conn, error) {
 	p, err := n.peer(node)
 	if err != nil {
@@ -29,10 +29,29 @@ func (n *Network) Dial(ctx context.Context, node uint64) (net.Conn, error) {
 	}
 }
 
-// open opens a session on one path, and keeps it on a working carrier until it ends. It gives up when the route changes.
+// open opens a stream on one path. It gives up when the route changes.
 func (n *Network) open(ctx context.Context, p *peer, path *path) (net.Conn, error) {
 	ctx, cancel := either(ctx, path.ctx)
 	defer cancel()
+	stream, err := n.openSession(ctx, p, path)
+	if !errors.Is(err, errNoProtocol) || path.via != 0 {
+		return stream, err
+	}
+	plain, err := n.connect(ctx, p, path)
+	if err != nil {
+		return nil, err
+	}
+	// A forwarder in front of a starting peer resets connections as an older release does. Only a
+	// hello that follows the plain connection shows which of them that has reached.
+	if stream, err = n.openSession(ctx, p, path); errors.Is(err, errNoProtocol) {
+		return &boundConn{plain, closeWith(path.ctx, plain)}, nil
+	}
+	_ = plain.Close() // nothing was sent on it
+	return stream, err
+}
+
+// openSession opens a session, and keeps it on a working carrier until it ends.
+func (n *Network) openSession(ctx context.Context, p *peer, path *path) (net.Conn, error) {
 	conn, err := n.connect(ctx, p, path)
 	if err != nil {
 		return nil, err
@@ -138,4 +157,15 @@ func (n *Network) resume(ctx context.Context, s *session, p *peer, path *path, h
 	}
 	// Another change of route must not interrupt this: the peer may have switched to conn already.
 	return s.move(conn, h.Carrier, func() error { return n.greet(ctx, conn, h) })
+}
+
+// boundConn is a connection that a context closes.
+type boundConn struct {
+	net.Conn
+	unbind func() bool
+}
+
+func (c *boundConn) Close() error {
+	c.unbind()
+	return c.Conn.Close()
 }

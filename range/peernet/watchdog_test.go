@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/silence"
 )
@@ -204,4 +205,25 @@ func TestSecureStreamSurvivesADroppedConnection(t *testing.T) {
 	}
 	c.mu.Unlock()
 	progress()
+}
+
+// A forwarder resets connections until the member behind it listens. A plain connection has no watchdog.
+func TestOneResetDoesNotMeanAnOlderRelease(t *testing.T) {
+	member, l := newNetwork(t, Config{NodeID: 2}), listen(t)
+	go func() {
+		if conn, err := l.Accept(); err == nil {
+			_, _ = conn.Read(make([]byte, 1))
+			_ = conn.Close() // unread bytes make it a reset
+		}
+		echo(member.Listen(l))
+	}()
+	n := newNetwork(t, Config{})
+	endpoints, _ := parseEndpoints([]string{"http://" + l.Addr().String()})
+	p := &peer{id: 2, ctx: n.ctx, endpoints: endpoints, patience: new(background.Patience)} // No probe takes the reset.
+	p.reroute(0)
+	conn, err := n.open(t.Context(), p, p.path)
+	if _, ok := conn.(*session); !ok {
+		t.Fatalf("got a %T, %v", conn, err)
+	}
+	mustEcho(t, conn)
 }

@@ -112,7 +112,11 @@ func (p *peer) sendBulk(ctx context.Context) {
 			background.WaitFor(ctx, p.wakeBulk)
 			continue
 		}
+		closeSocket := p.snapshots.closer()
 		if err := p.sendBulkFrame(ctx, msgs); err != nil {
+			if fromStranger(err) {
+				closeSocket()
+			}
 			if ctx.Err() == nil && p.t.warnings.Allow(fmt.Sprintf("bulk %d", p.node), time.Now()) {
 				p.log.Warn("a large Raft message did not reach a peer and will be sent again", zap.Error(err))
 			}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -13,7 +14,9 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/range/peernet"
 )
@@ -21,8 +24,8 @@ import (
 // memberConn is a gRPC connection to a member that can be made to dial again.
 //
 // gRPC keeps a socket for as long as the other end speaks HTTP/2, even if that end refuses every
-// call. Package peernet rejects a wrong node when it dials, but not one that has the right IDs and
-// another data directory. That shows only in the calls that it refuses.
+// call. Package peernet rejects a wrong node when it dials, but it cannot tell who an older release
+// or an unrelated gRPC server is. Those show only in the calls that they refuse.
 type memberConn struct {
 	*grpc.ClientConn
 	socket atomic.Pointer[net.Conn]
@@ -87,4 +90,17 @@ func (c *memberConn) closer() (closeSocket func()) {
 		return func() {}
 	}
 	return func() { _ = (*socket).Close() } // it may be closed already
+}
+
+// fromStranger reports whether a snapshot or a bulk frame failed in a way that the intended peer
+// would not cause. Other failures must leave the connection to the transfers that share it.
+func fromStranger(err error) bool {
+	s, isStatus := status.FromError(err)
+	switch s.Code() {
+	case codes.OK, codes.Canceled, codes.DeadlineExceeded, codes.ResourceExhausted:
+		return false
+	case codes.FailedPrecondition:
+		return strings.HasPrefix(s.Message(), errRefused.Error()+":")
+	}
+	return isStatus
 }

@@ -24,7 +24,7 @@ func (n *staleName) dial(ctx context.Context, network, _ string) (net.Conn, erro
 	return new(net.Dialer).DialContext(ctx, network, *n.Load())
 }
 
-// servePlain serves gRPC without package peernet, so nothing answers a hello.
+// servePlain serves gRPC without package peernet, so nothing checks whom a connection is meant for.
 func servePlain(t *testing.T, register func(*grpc.Server)) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -44,11 +44,11 @@ var impostors = []struct {
 }{
 	{"another member", "node 3 of cluster c1 answers", func(t *testing.T) string { return newHost(t, testCluster, 3, nil).addr }},
 	{"another cluster", "node 2 of cluster c2 answers", func(t *testing.T) string { return newHost(t, testCluster+1, 2, nil).addr }},
-	{"an older member", "no Hawser peer answers", func(t *testing.T) string { return servePlain(t, newHost(t, testCluster, 3, nil).Register) }},
-	{"an older cluster", "no Hawser peer answers", func(t *testing.T) string {
+	{"an older member", "means node 2, this is 3", func(t *testing.T) string { return servePlain(t, newHost(t, testCluster, 3, nil).Register) }},
+	{"an older cluster", "is of cluster c1, this one of c2", func(t *testing.T) string {
 		return servePlain(t, newHost(t, testCluster+1, 2, nil).Register)
 	}},
-	{"another gRPC server", "no Hawser peer answers", func(t *testing.T) string { return servePlain(t, func(*grpc.Server) {}) }},
+	{"another gRPC server", "unknown service", func(t *testing.T) string { return servePlain(t, func(*grpc.Server) {}) }},
 }
 
 func TestConnectionsLeaveAnImpostor(t *testing.T) {
@@ -100,8 +100,12 @@ func TestSecondURLIsFoundBehindAnImpostor(t *testing.T) {
 				}
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				s, err := open(ctx, proxy.conns[2], serviceName)
-				return err == nil && answer(s, s.SendMsg(hello)) == nil
+				closeSocket := proxy.Closer(2)
+				if s, err := open(ctx, proxy.conns[2], serviceName); err == nil && answer(s, s.SendMsg(hello)) == nil {
+					return true
+				}
+				closeSocket()
+				return false
 			})
 		})
 	}

@@ -85,7 +85,11 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, u Urgency, ne
 	// A receiver whose disk hangs must not keep the slot from other nodes' snapshots.
 	hung := time.AfterFunc(snapshotSilence, release)
 	defer hung.Stop()
+	closeSocket := p.snapshots.closer()
 	defer func() {
+		if fromStranger(err) {
+			closeSocket()
+		}
 		if err != nil {
 			err = sendError{err}
 		}
