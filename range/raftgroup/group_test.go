@@ -102,7 +102,8 @@ func TestDeadFollowerFillsNoDisk(t *testing.T) {
 			disks := map[uint64]*disk{1: newDisk(t), 2: newDisk(t), 3: newDisk(t)}
 			n := newNetworkOn(t, netGroup, disks, []uint64{1, 2, 3}, func(g *Group) {
 				g.cut.maxLog = tt.max
-				if g.cut.budget = tt.budget; tt.budget != nil {
+				if tt.budget != nil {
+					g.cut.budget = tt.budget
 					g.log.UseBudget(tt.budget)
 				}
 			})
