@@ -267,7 +267,7 @@ func addLearner(t *testing.T, n *Node, fs vfs.FS) (stop func() error) {
 
 func TestAStopWaitsForTheSenderOfARaftSnapshot(t *testing.T) {
 	t.Parallel()
-	read := holdIO(errorfs.OpFileReadAt, "snapshot.(*Source).advance")
+	read := holdIO(errorfs.OpFileReadAt, "snapshot.(*Source).appendNext")
 	n, _ := startCold(t, read.fs())
 	read.armed.Store(true)
 	stopLearner := addLearner(t, n, vfs.Default)
