@@ -94,6 +94,7 @@ type PinnedVersions interface {
 }
 
 // PinAbove pins the versions of spans that Retention keeps, with each key compacted at its floor.
+// A floor above rev, such as that of a newer tenant, counts as rev.
 // Everything up to rev must be applied. It returns ErrPending while a deletion in spans at or below
 // rev is not materialised, and ErrCompacted if a key's GC threshold is above its floor.
 func (s *Store) PinAbove(spans []Access, rev int64, floors Thresholds) (PinnedVersions, error) {
@@ -111,6 +112,7 @@ func (s *Store) PinAbove(spans []Access, rev int64, floors Thresholds) (PinnedVe
 			return nil, s.reader.releaseAfter(c, ErrPending)
 		}
 		for part := range floors.Spans(span.Start, span.End) {
+			part.Revision = min(part.Revision, rev)
 			lower, upper := VersionSpan(part.Start, part.End)
 			if s.reader.gaps.Hides(max(part.Revision, 0), part.Start, part.End) {
 				return nil, s.reader.releaseAfter(c, ErrCompacted)
