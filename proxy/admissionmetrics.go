@@ -1,11 +1,11 @@
 package proxy
 
 import (
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
-func (c *Config) collectAdmission(out scrape.Samples) {
+func (c *Config) collectAdmission(out logging.Samples) {
 	lanes, held := c.Admission.Stats()
 	for i, s := range lanes {
 		lane := admission.Lane(i).String()

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -20,7 +20,7 @@ import (
 const clusterMinor = "3.7"
 
 // collect reads what is known at the moment of a scrape. Only the busiest loaded replicas have metrics of their own.
-func (c *Config) collect(out scrape.Samples) {
+func (c *Config) collect(out logging.Samples) {
 	out.Gauge("etcd_server_version", "Which version is running. 1 for 'server_version' label with current version.", 1, "server_version", EtcdVersion)
 	out.Gauge("etcd_cluster_version", "Which version is running. 1 for 'cluster_version' label with current cluster version", 1, "cluster_version", clusterMinor)
 	out.Gauge("etcd_server_go_version", "Which Go version server is running with. 1 for 'server_go_version' label with current version.", 1, "server_go_version", runtime.Version())
@@ -59,7 +59,7 @@ func (c *Config) collect(out scrape.Samples) {
 	c.collectRanges(out)
 }
 
-func (c *Config) collectAuth(out scrape.Samples) {
+func (c *Config) collectAuth(out logging.Samples) {
 	g := c.Guard
 	v := g.auth.View()
 	out.Gauge("etcd_debugging_auth_revision", "The current revision of auth store.", float64(v.Revision()))
@@ -91,7 +91,7 @@ func fileDescriptors() (used int, limit uint64, err error) {
 	return len(open) - 1, r.Cur, nil // one of them was for reading the directory
 }
 
-func (c *Config) collectRouter(out scrape.Samples) {
+func (c *Config) collectRouter(out logging.Samples) {
 	s := c.Router.Stats()
 	out.Counter("etcd_server_slow_read_indexes_total", "Reads that waited for a range.", float64(s.SlowReads))
 	out.Counter("etcd_server_read_indexes_failed_total", "Queries for a read revision that the sequencer did not answer.", float64(s.FailedQueries))
@@ -118,7 +118,7 @@ func (c *Config) collectRouter(out scrape.Samples) {
 	fallbacks("delete", f.Delete)
 }
 
-func (c *Config) collectStats(out scrape.Samples, size int64) {
+func (c *Config) collectStats(out logging.Samples, size int64) {
 	s := c.Storage.Stats()
 	out.Gauge("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.", float64(s.Compacted))
 	quota := float64(c.QuotaBytes)
@@ -178,7 +178,7 @@ func fsyncSeconds(h prometheus.Histogram) (prometheus.Metric, error) {
 // answers, as while the disk stands still, it has everything else.
 const askRanges = time.Second
 
-func (c *Config) collectRanges(out scrape.Samples) {
+func (c *Config) collectRanges(out logging.Samples) {
 	dir := c.Router.Directory()
 	if dir == nil {
 		return

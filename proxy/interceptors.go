@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proxy/audit"
 )
 
@@ -151,7 +151,7 @@ func newCalls(cfg *Config) (_ *calls, err error) {
 		if c.audit, err = audit.Open(cfg.Audit, audit.Server{Node: cfg.MemberID, Cluster: cfg.ClusterID, Incarnation: cfg.ClusterVersion.Incarnation}, cfg.Guard.auditCaller, cfg.Logger); err != nil {
 			return nil, err
 		}
-		cfg.Metrics.registry.MustRegister(scrape.Collector(c.audit.Collect))
+		cfg.Metrics.registry.MustRegister(logging.Collector(c.audit.Collect))
 	}
 	if cfg.Tracing.Address != "" {
 		if c.tracer, err = newTracer(cfg); err != nil {

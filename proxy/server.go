@@ -23,7 +23,7 @@ import (
 
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
@@ -106,7 +106,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	s.httpLog = cfg.Logger.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(c, time.Minute, httpLinesPerMinute, 0)
 	}))
-	cfg.Metrics.registry.MustRegister(scrape.Collector(s.cfg.collect))
+	cfg.Metrics.registry.MustRegister(logging.Collector(s.cfg.collect))
 
 	if s.calls, err = newCalls(&s.cfg); err != nil {
 		return nil, err
@@ -189,7 +189,7 @@ func (s *Server) register(watch pb.WatchServer) (_ pb.KVServer, registerEtcd fun
 	c.Router.Responses().Identify = admit.identify
 	c.Router.Responses().Sending = stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch
 	kv := &kvServer{service: base, tenants: &tenantMetrics{Config: c}}
-	c.Metrics.registry.MustRegister(scrape.Collector(kv.tenants.collect))
+	c.Metrics.registry.MustRegister(logging.Collector(kv.tenants.collect))
 	lease := gatedLeases{&leaseServer{service: base, renewals: renewals{slots: admission.NewSlots(overlappingRenewals), patience: renewalPatience, stopping: s.draining}}}
 	s.admin = admin.New(s.adminConfig())
 	adminpb.RegisterAdminServer(servers, s.admin)

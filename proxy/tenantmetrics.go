@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // tenantMetrics exports at most two series for each existing tenant. It labels them by id, because
@@ -38,7 +38,7 @@ func (m *tenantMetrics) forgetRemoved() {
 	}
 }
 
-func (m *tenantMetrics) collect(out scrape.Samples) {
+func (m *tenantMetrics) collect(out logging.Samples) {
 	tenants := m.Guard.auth.View().Tenants()
 	out.Gauge("hawser_tenants", "Tenants in the cluster.", float64(tenants.Len()))
 	reports := m.Meta.Leader() == m.MemberID

@@ -15,7 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -129,7 +129,7 @@ func (c *backupCollector) state(url string) *placementpb.BackupState {
 	return c.unattempted
 }
 
-func (c *backupCollector) collect(s scrape.Samples) {
+func (c *backupCollector) collect(s logging.Samples) {
 	policy := c.front.backupPolicy()
 	state := c.state(policy.URL)
 	if state == nil {

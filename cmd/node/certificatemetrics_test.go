@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
@@ -41,7 +41,7 @@ func TestCertificateExpiryFollowsTheFiles(t *testing.T) {
 
 	var port securedPort
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(scrape.Collector(func(out scrape.Samples) { collectTLSFiles(port.report(time.Now()), out) }))
+	registry.MustRegister(logging.Collector(func(out logging.Samples) { collectTLSFiles(port.report(time.Now()), out) }))
 	if err := port.open("peer", transport.TLSInfo{CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File}, peerRole{}, zap.NewNop()); err != nil {
 		t.Fatal(err)
 	}

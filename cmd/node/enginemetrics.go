@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // stalls counts the times in which the engine makes all writers wait.
@@ -43,7 +43,7 @@ func (s *stalls) sum() (int, time.Duration) {
 }
 
 // collectEngine exports the state of the engine and its disk.
-func (c *Core) collectEngine(s scrape.Samples) {
+func (c *Core) collectEngine(s logging.Samples) {
 	m := c.DB.Metrics()
 	for i := range m.Levels {
 		l, level := &m.Levels[i], strconv.Itoa(i)

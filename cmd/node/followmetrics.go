@@ -1,12 +1,12 @@
 package node
 
 import (
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // collectFollow exports a server's copy of the status, so the lag keeps growing without a quorum.
-func (f *Frontend) collectFollow(s scrape.Samples) {
+func (f *Frontend) collectFollow(s logging.Samples) {
 	st := f.FollowStatus()
 	if st.GetPhase() == adminpb.FollowPhase_FOLLOW_PHASE_NONE {
 		return

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // busiestRanges is how many ranges have metrics of their own: the metrics of
@@ -112,7 +112,7 @@ func (s *loads) busiestIDs() []uint64 {
 }
 
 // collect exports the loads of the busiest ranges.
-func (s *loads) collect(out scrape.Samples) {
+func (s *loads) collect(out logging.Samples) {
 	for _, l := range s.busiest() {
 		counter := func(name, help string, value float64) {
 			out.Counter(name, help+" Busiest ranges only.", value, "range", strconv.FormatUint(l.id, 10))

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -68,7 +68,7 @@ func newMeasures() *measures {
 	for kind, name := range writeKindNames {
 		m.apply[kind] = [2]prometheus.Observer{apply.WithLabelValues("v3", name, "false"), apply.WithLabelValues("v3", name, "true")}
 	}
-	m.all = append(all, apply, m.slowRounds, m.lastCompaction, scrape.Collector(m.loads.collect))
+	m.all = append(all, apply, m.slowRounds, m.lastCompaction, logging.Collector(m.loads.collect))
 	return m
 }
 
@@ -76,7 +76,7 @@ func newMeasures() *measures {
 func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	reg.MustRegister(c.measures.all...)
 	backups := &backupCollector{front: c.Frontend}
-	reg.MustRegister(scrape.Collector(c.collectEngine), scrape.Collector(c.collectLoad), scrape.Collector(c.collectScrub), scrape.Collector(c.collectSequencer), scrape.Collector(backups.collect))
+	reg.MustRegister(logging.Collector(c.collectEngine), logging.Collector(c.collectLoad), logging.Collector(c.collectScrub), logging.Collector(c.collectSequencer), logging.Collector(backups.collect))
 }
 
 // timings takes the store's times, and passes those of its syncs to the monitor of the load.

@@ -10,7 +10,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
@@ -183,7 +183,7 @@ func TestOnlyTheBusiestRangesHaveMetrics(t *testing.T) {
 		s.of(id).read(time.Microsecond)
 	}
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(scrape.Collector(s.collect))
+	registry.MustRegister(logging.Collector(s.collect))
 	series := 0
 	for _, f := range gather(t, registry) {
 		series += len(f.Metric)

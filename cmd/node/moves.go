@@ -10,7 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -91,7 +91,7 @@ func (f *Frontend) OpenMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowSta
 }
 
 // collectMoves exports the open moves, on the sequencer's node. It labels them by id, because metrics need no login.
-func (f *Frontend) collectMoves(s scrape.Samples) {
+func (f *Frontend) collectMoves(s logging.Samples) {
 	if !f.leads() {
 		return
 	}

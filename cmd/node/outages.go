@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/availability"
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -138,7 +138,7 @@ func (s peerServer) Outages(_ context.Context, r *placementpb.OutagesRequest) (*
 const outageRangeSeries = 10
 
 // collectOutages exports the outages that a server has found. It needs no sequencer.
-func (f *Frontend) collectOutages(s scrape.Samples) {
+func (f *Frontend) collectOutages(s logging.Samples) {
 	active := make(map[availability.Reason]bool)
 	for _, o := range f.Outages.Outages() {
 		active[o.Reason] = true

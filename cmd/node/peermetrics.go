@@ -1,13 +1,13 @@
 package node
 
 import (
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // collect exports the members that a node knows, and the state and the traffic of its Raft connections.
-func (p *peering) collect(s scrape.Samples) {
+func (p *peering) collect(s logging.Samples) {
 	self, list := placementpb.NodeID(p.core.NodeID).String(), p.core.Members.List()
 	known := func(node uint64, isMember bool) {
 		s.Flag("etcd_network_known_peers", "Members as this node knows them, itself included. 1 for a member, 0 for a removed one.", isMember,

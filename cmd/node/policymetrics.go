@@ -3,13 +3,13 @@ package node
 import (
 	"strconv"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // collect exports the use of quotas, and rejections. It names no users or prefixes, because
 // metrics need no login.
-func (p *policy) collect(out scrape.Samples) {
+func (p *policy) collect(out logging.Samples) {
 	for kind := range admission.LimitKinds {
 		out.Counter("hawser_user_limit_rejected_total", "Requests that this server rejected for a user's limit.", float64(p.Limiter.Rejected(kind)), "limit", kind.String())
 	}

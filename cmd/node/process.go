@@ -17,7 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/inprocess"
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
@@ -88,7 +88,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 		n.endpoint = inprocess.NewEndpoint("embedded")
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}
-	n.metrics.Registry().MustRegister(scrape.Collector(func(out scrape.Samples) { collectTLSFiles(n.tlsFiles(), out) }))
+	n.metrics.Registry().MustRegister(logging.Collector(func(out logging.Samples) { collectTLSFiles(n.tlsFiles(), out) }))
 	// Its keys first: what is asked for and cannot be had is found before the data is
 	// touched.
 	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, tokenClocksOf(n), n.log); err != nil {

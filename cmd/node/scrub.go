@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admin"
 )
@@ -23,7 +23,7 @@ func startScrub(g *background.Group, c *Core) {
 }
 
 // collectScrub exports the progress of the scrub, and what it and the reads have found.
-func (c *Core) collectScrub(s scrape.Samples) {
+func (c *Core) collectScrub(s logging.Samples) {
 	m := c.Integrity
 	for _, kind := range mvcc.MismatchKinds() {
 		s.Counter("hawser_derived_mismatches_total", "Times that derived state differed from the versions.", float64(m.Mismatches.Count(kind)), "kind", string(kind))

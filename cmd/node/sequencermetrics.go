@@ -1,9 +1,9 @@
 package node
 
-import "github.com/hawser-kv/hawser/internal/scrape"
+import "github.com/hawser-kv/hawser/internal/logging"
 
 // collectSequencer exports the sequencer's state while it runs on this node.
-func (c *Core) collectSequencer(s scrape.Samples) {
+func (c *Core) collectSequencer(s logging.Samples) {
 	st := c.Placement.Stats()
 	if st.Revision == 0 {
 		return

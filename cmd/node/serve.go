@@ -8,7 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/durable"
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy"
@@ -90,7 +90,7 @@ func (n *process) serve(own ownServices) error {
 		return err
 	}
 	n.server = server
-	n.metrics.Registry().MustRegister(scrape.Collector(c.Policy.collect), scrape.Collector(c.collectFollow), scrape.Collector(c.collectMoves), scrape.Collector(c.collectOutages), clockSkewGauge(c.clock))
+	n.metrics.Registry().MustRegister(logging.Collector(c.Policy.collect), logging.Collector(c.collectFollow), logging.Collector(c.collectMoves), logging.Collector(c.collectOutages), clockSkewGauge(c.clock))
 	clients := server.Serve
 	if len(n.webListeners) > 0 {
 		clients = server.ServeGRPC

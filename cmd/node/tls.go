@@ -17,7 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/logging"
-	"github.com/hawser-kv/hawser/internal/scrape"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -78,7 +77,7 @@ func (n *process) tlsFiles() []*adminpb.TLSFile {
 }
 
 // collectTLSFiles exports when the certificates in use expire, and which files are rejected.
-func collectTLSFiles(files []*adminpb.TLSFile, out scrape.Samples) {
+func collectTLSFiles(files []*adminpb.TLSFile, out logging.Samples) {
 	for _, f := range files {
 		if f.ExpiresUnixMs != 0 {
 			out.Gauge("hawser_certificate_expiration_timestamp_seconds", "Unix time at which the certificate in the file of each flag expires.", float64(f.ExpiresUnixMs/1000), "flag", f.Flag)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/range/stats"
 )
 
@@ -24,7 +24,7 @@ func cpuTime() time.Duration {
 }
 
 // collectLoad exports the measure of this node's load, the cycle of its batches and the pressure of its feeds.
-func (c *Core) collectLoad(s scrape.Samples) {
+func (c *Core) collectLoad(s logging.Samples) {
 	s.Gauge("hawser_node_batch_cycle_seconds", "How long this node's workers and senders may wait for fuller batches. It is 0 unless the node is short of CPU.",
 		c.cfg.pacer.CycleLength().Seconds())
 	_, pressure := c.Remote.FeedLag()

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -20,7 +20,7 @@ const (
 
 // Collector returns the collector of the cluster's status. Only the sequencer's node exports that, so that each
 // series has one source. It is silent while ready returns false.
-func (s *Service) Collector(ready func() bool) scrape.Collector {
+func (s *Service) Collector(ready func() bool) logging.Collector {
 	var (
 		mu       sync.Mutex
 		surveyed time.Time
@@ -28,7 +28,7 @@ func (s *Service) Collector(ready func() bool) scrape.Collector {
 		// summary is nil unless the last survey has found a quorum.
 		summary *adminpb.ClusterStatusResponse
 	)
-	return func(out scrape.Samples) {
+	return func(out logging.Samples) {
 		if !ready() || s.Leader() != s.MemberID {
 			return
 		}
@@ -50,7 +50,7 @@ func (s *Service) Collector(ready func() bool) scrape.Collector {
 }
 
 // collect exports the view and its summary. It omits what is unknown.
-func (v *clusterView) collect(out scrape.Samples, st *adminpb.ClusterStatusResponse) {
+func (v *clusterView) collect(out logging.Samples, st *adminpb.ClusterStatusResponse) {
 	out.Gauge("hawser_cluster_ranges_unavailable", "Ranges without a majority of working voters.", float64(st.UnavailableRanges))
 	out.Gauge("hawser_cluster_ranges_under_replicated", "Available ranges with fewer working voters than the target.", float64(st.UnderReplicatedRanges))
 	out.Gauge("hawser_cluster_failures_survived", "How many more nodes can fail without making anything unavailable.", float64(st.FailuresSurvived))

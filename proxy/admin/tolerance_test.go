@@ -11,7 +11,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -96,7 +96,7 @@ func TestStatusComparesToleranceWithTheSettings(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}
 		registry := prometheus.NewRegistry()
-		registry.MustRegister(scrape.Collector(func(out scrape.Samples) { tc.view.collect(out, st) }))
+		registry.MustRegister(logging.Collector(func(out logging.Samples) { tc.view.collect(out, st) }))
 		families, err := registry.Gather()
 		for _, want := range []string{"hawser_cluster_failures_wanted", "hawser_cluster_members"} {
 			if !slices.ContainsFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == want }) {

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/scrape"
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // Config says where the log goes and what it holds.
@@ -70,7 +70,7 @@ func Open(cfg Config, server Server, identify func(context.Context) Caller, logg
 func (l *Log) Close() { l.journal.close() }
 
 // Collect exports the log's metrics.
-func (l *Log) Collect(out scrape.Samples) {
+func (l *Log) Collect(out logging.Samples) {
 	j := l.journal
 	out.Counter("hawser_audit_records_total", "Records written to the audit log.", float64(j.written.Load()))
 	out.Counter("hawser_audit_dropped_records_total", "Audit records dropped because the buffer was full.", float64(j.dropped.Load()))

@@ -1,10 +1,8 @@
-// Package scrape exports the metrics that are read at the moment of a scrape, each with its name beside its value.
-// It must never keep a value.
-package scrape
+package logging
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Collector is a prometheus.Collector that reads its series at each scrape.
+// Collector is a prometheus.Collector that reads its series at each scrape, and names each beside its value.
 type Collector func(Samples)
 
 // Describe sends nothing, because many series come and go.
