@@ -56,3 +56,15 @@ func TestARemovedTenantsFloorStaysWithItsPrefix(t *testing.T) {
 		}
 	}
 }
+
+// The full backup has only the newest version of each key of such a tenant, and a restore leaves the tenant out.
+func TestATenantThatIsNewerThanTheFullBackupLeavesItsFloor(t *testing.T) {
+	const revision = 20
+	newer := placementpb.NewTenantSet([]*placementpb.Tenant{{Id: 1, Prefix: []byte("a"), Created: revision + 5}})
+	recorded := tenancy.FloorsAt(placementpb.Floors{0: 3}, nil, newer, 3, revision).ByID(newer, 3)
+	p := &archive.Point{Revision: revision, Files: []*archive.File{{Summary: archive.Summary{Compacted: revision, Floors: recorded}}}}
+	got := floorsOf(p, nil, outsideFloors{recorded: newer}).ByKey(nil)
+	if got.At([]byte("a")) != revision || got.At([]byte("b")) != 3 {
+		t.Errorf("got %v, want %d for the tenant's prefix and 3 for the other keys", got, revision)
+	}
+}

@@ -25,6 +25,15 @@ type BackupSource struct {
 	Holds *tenancy.HoldCopy
 }
 
+// OutsideFloors returns the floors of the keys outside all tenants, or nil if no removed tenant has left one.
+func (s BackupSource) OutsideFloors() []*placementpb.Floor {
+	_, compacted := s.Keyspace.Frontier.Revision()
+	if _, exact := s.Floors(router.Point{Revision: math.MaxInt64, Compacted: compacted}); len(exact.Former) > 0 {
+		return exact.List(nil)
+	}
+	return nil
+}
+
 // backups implements admin.Backups.
 type backups struct {
 	*Config
@@ -66,16 +75,11 @@ func (b backups) Changes(ctx context.Context, after int64, begin func(router.Poi
 // Auth adds the floors of removed tenants, whose prefixes must not be in the unencrypted part of a backup.
 // They are read after the pin, so none is lower than the one that it used.
 func (b backups) Auth(ctx context.Context) (*placementpb.AuthSnapshot, error) {
-	source := b.Backups
-	all, err := source.Auth(ctx)
-	if err != nil {
-		return nil, err
+	all, err := b.Backups.Auth(ctx)
+	if err == nil {
+		all.OutsideFloors = b.Backups.OutsideFloors()
 	}
-	_, compacted := source.Keyspace.Frontier.Revision()
-	if _, exact := source.Floors(router.Point{Revision: math.MaxInt64, Compacted: compacted}); len(exact.Former) > 0 {
-		all.OutsideFloors = exact.List(nil)
-	}
-	return all, nil
+	return all, err
 }
 
 func (b backups) Pacer() func() { return newBulkPacer(b.Admission).Rest }

@@ -109,6 +109,7 @@ func (s *backupStream) RecvMsg(m any) error {
 
 // read returns the changes after a revision, or all versions. As on a server, the header of a full backup has the
 // floors with which it was read. That of the keys outside falls when a new tenant takes those of a removed one.
+// The users may be newer than the revision, as those of a server's last attempt may.
 func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 	add := func(v *mvcc.Version) {
 		out.Versions = append(out.Versions, &adminpb.BackupVersion{
@@ -144,7 +145,9 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 	}
 	out.Header = &adminpb.BackupHeader{ClusterId: c.core.ClusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: c.core.Clocks().Date(c.t.Now()).UnixNano()}
 	out.Header.Floors, out.Header.Compacted = floors, min(floors.Highest(at.Compacted), cmp.Or(after, at.Revision))
-	out.Header.Auth, err = proto.MarshalOptions{Deterministic: true}.Marshal(c.core.Auth.View().Snapshot())
+	users := c.core.Auth.View().Snapshot()
+	users.OutsideFloors = c.core.BackupSource().OutsideFloors()
+	out.Header.Auth, err = proto.MarshalOptions{Deterministic: true}.Marshal(users)
 	return err
 }
 

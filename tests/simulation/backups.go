@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
@@ -200,9 +201,9 @@ func (b *backups) restoreNewest(n *simNode) error {
 	}
 	defer restore.Close()
 	b.w.note("backup %s at revision %d", r.file, r.revision)
-	state := restore.Meta
+	state, former := restore.Meta, tenancy.FormerFloors(restore.Meta.FormerFloors).ByKey()
 	r.kvs, r.changes, r.floor = map[string]*mvccpb.KeyValue{}, map[keyChange]bool{}, func(key []byte) int64 {
-		return max(state.Compacted, state.Floors.OfSpan(state.Auth.Tenants(), key, append(slices.Clip(key), 0)))
+		return max(state.Compacted, state.Floors.OfSpan(state.Auth.Tenants(), key, append(slices.Clip(key), 0)), former.At(key))
 	}
 	b.restored = append(b.restored, r)
 	err = newest.End().Versions(func(int) error { return nil }, func(v *mvcc.Version) error {
