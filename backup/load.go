@@ -7,6 +7,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -14,14 +17,33 @@ import (
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/range/engine"
 )
+
+const (
+	// spaceCheckBytes is how much is written between two checks of the free space.
+	spaceCheckBytes = 4 << 20
+	// tableSyncBytes is how much of a table is handed to the disk at a time.
+	tableSyncBytes = 2 << 20
+)
+
+// Target is the new engine that a restore fills.
+type Target struct {
+	DB *pebble.DB
+	// Options are those that DB was opened with.
+	Options *pebble.Options
+	Store   *mvcc.Store
+	// FS and Dir say where tables are built. Dir must be on the engine's file system.
+	FS  vfs.FS
+	Dir string
+}
 
 // Load cuts the versions into ranges and ingests them into a new engine, with their events, lease
 // index and key counts. A member without replicas passes a nil target and only learns the ranges.
 // After an error the engine must be discarded.
 func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
 	l := &loader{
-		Restore: r, retention: mvcc.Retention{Revision: r.Meta.Revision, Compacted: r.Meta.Compacted},
+		Restore: r, target: target, retention: mvcc.Retention{Revision: r.Meta.Revision, Compacted: r.Meta.Compacted},
 		leases: make(map[int64]*meta.RestoredLease, len(r.Meta.Leases)),
 	}
 	for i := range r.Meta.Leases {
@@ -31,11 +53,17 @@ func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
 		if err := target.Store.SetForgotten(r.Meta.Compacted); err != nil {
 			return err
 		}
-		l.tables, l.derived = newTables(target, r.space), scratch.NewSorter(r.space, scratch.DefaultSortBytes)
+		opts := target.Options.Clone()
+		opts.EnsureDefaults()
+		l.tables = engine.Tables{
+			FS: target.FS, Prefix: target.FS.PathJoin(target.Dir, "ingest"), BytesPerSync: tableSyncBytes,
+			Options: opts.MakeWriterOptions(len(opts.Levels)-1, target.DB.TableFormat()),
+		}
+		l.derived = scratch.NewSorter(r.space, scratch.DefaultSortBytes)
 		l.deriver = target.Store.NewDeriver()
 		l.outline.Create = l.createScratch
 		defer l.outline.Close()
-		defer func() { err = errors.Join(err, l.tables.discard(), l.derived.Close()) }()
+		defer func() { err = errors.Join(err, l.tables.CloseTable(), l.derived.Close()) }()
 	}
 	step := r.stage(ctx, Loading, r.versions.size)
 	err = r.versions.rows.Each(func(key, row []byte) error { return cmp.Or(step(len(key)+len(row)), l.add(key, row)) })
@@ -45,10 +73,10 @@ func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
 	if err := errors.Join(l.checkFollows(nil), l.endRange(nil), r.versions.Close()); err != nil || target == nil {
 		return err
 	}
-	if err := l.derived.Each(func(key, value []byte) error { return cmp.Or(ctx.Err(), l.tables.set(key, value)) }); err != nil {
+	if err := l.derived.Each(func(key, value []byte) error { return cmp.Or(ctx.Err(), l.set(key, value)) }); err != nil {
 		return err
 	}
-	if err := l.tables.ingest(); err != nil {
+	if err := l.tables.Ingest(target.DB); err != nil {
 		return err
 	}
 	return r.storeThresholds(target.DB)
@@ -65,8 +93,11 @@ type loader struct {
 	rangeStart     []byte
 	rangeBytes     int64
 
-	// tables and derived are nil on a member without replicas.
-	tables  *tables
+	// target and derived are nil on a member without replicas.
+	target *Target
+	tables engine.Tables
+	// room is how much may be written before the free space is checked again.
+	room    int
 	derived *scratch.Sorter
 	deriver mvcc.Deriver
 	// outline is that of the current range.
@@ -96,14 +127,26 @@ func (l *loader) add(key, row []byte) error {
 	l.noteLostSource(v)
 	l.rangeBytes += int64(len(v.Key)+len(v.Value)) + versionWeight
 	l.current, l.newer = l.newer, l.current
-	if l.tables == nil {
+	if l.target == nil {
 		return nil
 	}
 	if err := l.deriver.Rows(key, row, l.addDerived); err != nil {
 		return err
 	}
 	l.outline.Add(key, row)
-	return l.tables.set(key, row)
+	return l.set(key, row)
+}
+
+// set writes a row to the tables, as long as the disk has room.
+func (l *loader) set(key, value []byte) error {
+	if l.room <= 0 {
+		if err := l.space.Require(spaceCheckBytes); err != nil {
+			return err
+		}
+		l.room = spaceCheckBytes
+	}
+	l.room -= len(key) + len(value)
+	return l.tables.Set(key, value)
 }
 
 // noteLostSource warns of a tenant that keeps source revisions, at its first imported version without one (R18).
@@ -189,14 +232,15 @@ func (l *loader) beginKey(v *mvcc.Version) error {
 
 // endRange ingests and counts the current range. end is nil for the end of the keyspace.
 func (l *loader) endRange(end []byte) error {
-	if l.tables == nil {
+	if l.target == nil {
 		return nil
 	}
-	if err := l.tables.ingest(); err != nil {
+	l.room = 0 // The counts take space too.
+	if err := l.tables.Ingest(l.target.DB); err != nil {
 		return err
 	}
 	versions := l.outline
 	defer versions.Close()
 	l.outline = mvcc.Outline{Create: l.createScratch}
-	return l.tables.target.Store.Loaded(l.rangeStart, end, &versions)
+	return l.target.Store.Loaded(l.rangeStart, end, &versions)
 }

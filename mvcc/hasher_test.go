@@ -32,7 +32,7 @@ func TestHashWithASorterNeedsOneWalk(t *testing.T) {
 			}
 			entries[i] = e
 		}
-		sorter := scratch.NewSorterWith(scratch.SortConfig{Require: scratch.Unlimited, Go: scratch.Inline, Create: c.create, MemoryBytes: 64 << 10})
+		sorter := scratch.NewSorterWith(c.create, 64<<10)
 		h, walks := NewHasher(1000), 0
 		for more := true; more; more = h.EndWalk() {
 			walks++

@@ -3,6 +3,9 @@ package scratch
 import (
 	"errors"
 	"io"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
@@ -17,36 +20,22 @@ type RunFile interface {
 // ErrCorrupt means that a record fails its checksum.
 var ErrCorrupt = errors.New("a scratch file changed after it was written: check the disk")
 
-// SortConfig describes the resources of a Sorter.
-type SortConfig struct {
-	// Create is called only if the records do not fit in memory.
-	Create func() (RunFile, error)
-	// MemoryBytes is the approximate memory budget.
-	MemoryBytes int
-	// Require may reject the write of so many more bytes.
-	Require func(bytes int64) error
-	// Go runs a function. If it does so concurrently, one half of the memory is written while the other
-	// is filled.
-	Go func(func())
-}
-
-// Unlimited is a SortConfig.Require that rejects nothing.
-func Unlimited(int64) error { return nil }
-
-// Inline is a SortConfig.Go that starts no goroutine.
-func Inline(f func()) { f() }
-
 // Sorter sorts records by key in bounded memory. Records with equal keys come in no particular order.
 // It is not safe for concurrent use.
 type Sorter struct {
-	cfg   SortConfig
+	create      func() (RunFile, error)
+	memoryBytes int
+	// require may reject the write of so many more bytes.
+	require func(bytes int64) error
+	// concurrent has one half of the memory written while the other is filled.
+	concurrent bool
+
 	batch batch
 	// runs is nil until the first batch is full.
 	runs *runFile
-	// While done is not nil, a concurrent write owns spare and runs.
-	spare batch
-	done  chan error
-	err   error
+	// While writer runs, it owns spare and runs.
+	spare  batch
+	writer errgroup.Group
 	// records and recordBytes count all that were added.
 	records, recordBytes int64
 	// added is kept only in the invariants build.
@@ -59,11 +48,7 @@ const DefaultSortBytes = 24 << 20
 // NewSorter returns an empty sorter with files in a Space, which uses about budget bytes of memory. It uses a
 // second goroutine, except beside a server.
 func NewSorter(space Space, budget int) *Sorter {
-	cfg := SortConfig{MemoryBytes: budget, Require: space.Require, Create: space.createRunFile, Go: Inline}
-	if !space.BesideServer {
-		cfg.Go = func(write func()) { go write() }
-	}
-	return NewSorterWith(cfg)
+	return &Sorter{create: space.createRunFile, memoryBytes: budget, require: space.Require, concurrent: !space.BesideServer}
 }
 
 func (s Space) createRunFile() (RunFile, error) {
@@ -74,12 +59,15 @@ func (s Space) createRunFile() (RunFile, error) {
 	return file, nil
 }
 
-// NewSorterWith returns an empty sorter whose caller supplies the files.
-func NewSorterWith(cfg SortConfig) *Sorter { return &Sorter{cfg: cfg} }
+// NewSorterWith returns an empty sorter that starts no goroutine. It calls create only if the records do not fit in
+// about budget bytes of memory.
+func NewSorterWith(create func() (RunFile, error), budget int) *Sorter {
+	return &Sorter{create: create, memoryBytes: budget, require: func(int64) error { return nil }}
+}
 
 // Add copies a record into the sorter.
 func (s *Sorter) Add(key, value []byte) error {
-	limit := s.cfg.MemoryBytes / 2
+	limit := s.memoryBytes / 2
 	if len(s.batch.entries) > 0 && s.batch.memory()+len(key)+len(value) > limit {
 		if err := s.spill(); err != nil {
 			return err
@@ -98,34 +86,22 @@ func (s *Sorter) MeanBytes() int64 { return s.recordBytes / max(s.records, 1) }
 
 // spill writes the batch as one run, or starts to.
 func (s *Sorter) spill() error {
-	err := s.wait()
+	err := s.writer.Wait()
 	if err == nil {
-		err = s.cfg.Require(int64(len(s.batch.arena)))
+		err = s.require(int64(len(s.batch.arena)))
 	}
 	if err == nil && s.runs == nil {
-		s.runs, err = newRunFile(s.cfg.Create)
+		s.runs, err = newRunFile(s.create)
 	}
 	if err != nil {
 		return err
 	}
+	if !s.concurrent {
+		return s.runs.writeBatch(&s.batch)
+	}
 	s.spare, s.batch = s.batch, s.spare
-	done := make(chan error, 1)
-	s.done = done
-	s.cfg.Go(func() { done <- s.runs.writeBatch(&s.spare) })
-	if len(done) == 0 {
-		return nil
-	}
-	s.spare, s.batch = s.batch, s.spare // The write is over, so one batch's memory is enough.
-	return s.wait()
-}
-
-// wait returns the first error of the concurrent writes.
-func (s *Sorter) wait() error {
-	if s.done != nil {
-		s.err = <-s.done
-		s.done = nil
-	}
-	return s.err
+	s.writer.Go(func() error { return s.runs.writeBatch(&s.spare) })
+	return nil
 }
 
 // Each visits all records in key order. The arguments of visit are valid during the call. It may be
@@ -146,32 +122,32 @@ func (s *Sorter) each(visit func(key, value []byte) error) error {
 			return err
 		}
 	}
-	if err := s.wait(); err != nil {
+	if err := s.writer.Wait(); err != nil {
 		return err
 	}
 	s.batch = batch{}
 	s.spare = batch{}
-	for fanIn := max(s.cfg.MemoryBytes/minReadBytes, minFanIn); len(s.runs.runs) > fanIn; {
+	for fanIn := max(s.memoryBytes/minReadBytes, minFanIn); len(s.runs.runs) > fanIn; {
 		if err := s.mergePass(fanIn); err != nil {
 			return err
 		}
 	}
-	return s.runs.merge(s.runs.runs, s.cfg.MemoryBytes/2, visit)
+	return s.runs.merge(s.runs.runs, s.memoryBytes/2, visit)
 }
 
 // mergePass replaces each group of fanIn runs with one run, in a new file.
 func (s *Sorter) mergePass(fanIn int) error {
 	old := s.runs
-	if err := s.cfg.Require(old.size); err != nil {
+	if err := s.require(old.size); err != nil {
 		return err
 	}
-	merged, err := newRunFile(s.cfg.Create)
+	merged, err := newRunFile(s.create)
 	if err != nil {
 		return err
 	}
 	var buffer record
-	for i := 0; i < len(old.runs); i += fanIn {
-		err := old.merge(old.runs[i:min(i+fanIn, len(old.runs))], s.cfg.MemoryBytes/2, func(key, value []byte) error {
+	for runs := range slices.Chunk(old.runs, fanIn) {
+		err := old.merge(runs, s.memoryBytes/2, func(key, value []byte) error {
 			buffer = appendRecord(buffer[:0], key, value)
 			return merged.write(buffer)
 		})
@@ -186,7 +162,7 @@ func (s *Sorter) mergePass(fanIn int) error {
 
 // Close frees the sorter's memory and disk space. It may be called again.
 func (s *Sorter) Close() error {
-	_ = s.wait() // The runs are discarded.
+	_ = s.writer.Wait() // The runs are discarded.
 	runs := s.runs
 	*s = Sorter{}
 	if runs == nil {

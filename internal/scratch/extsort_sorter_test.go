@@ -37,10 +37,10 @@ func TestOrderIsThatOfAPlainSort(t *testing.T) {
 	for seed := range uint64(120) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var files []*memFile
-		s := NewSorterWith(SortConfig{Require: Unlimited, Go: Inline, MemoryBytes: 1 << rng.IntN(24), Create: func() (RunFile, error) {
+		s := NewSorterWith(func() (RunFile, error) {
 			files = append(files, &memFile{})
 			return files[len(files)-1], nil
-		}})
+		}, 1<<rng.IntN(24))
 		// Long shared parts, zeros and keys that are prefixes of others all defeat abbreviations.
 		parts := []string{"\x00", "\xff", "a", string(make([]byte, rng.IntN(50))), "/registry/pods/"}[rng.IntN(3):]
 		var want, got []string
@@ -86,7 +86,7 @@ func addRecords(s *Sorter, records int) (err error) {
 func TestCorruptFileIsDetected(t *testing.T) {
 	for _, offset := range []int{0, 3, 4, 7, 14, 100} {
 		var file memFile
-		s := NewSorterWith(SortConfig{Require: Unlimited, Go: Inline, MemoryBytes: 4 << 10, Create: file.create})
+		s := NewSorterWith(file.create, 4<<10)
 		if err := errors.Join(addRecords(s, 100), s.Each(ignore)); err != nil {
 			t.Fatal(err)
 		}
@@ -98,11 +98,12 @@ func TestCorruptFileIsDetected(t *testing.T) {
 }
 
 func TestFailedWriteIsReported(t *testing.T) {
-	for i, start := range []func(func()){Inline, func(f func()) { go f() }} {
+	for _, concurrent := range []bool{false, true} {
 		file := memFile{err: errors.New("disk full")}
-		s := NewSorterWith(SortConfig{Require: Unlimited, MemoryBytes: 4 << 10, Create: file.create, Go: start})
+		s := NewSorterWith(file.create, 4<<10)
+		s.concurrent = concurrent
 		if err := addRecords(s, 2000); !errors.Is(err, file.err) {
-			t.Errorf("concurrent %t: got %v", i == 1, err)
+			t.Errorf("concurrent %t: got %v", concurrent, err)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package scratch
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"sync/atomic"
@@ -12,10 +13,11 @@ var errRevoked = fmt.Errorf("%w: a scratch file was discarded to leave its space
 // File is a scratch file that is written back as it grows, and that gives way to data: its content may be
 // discarded at any time, and all calls then fail with ErrNoSpace. Writes must not overlap each other.
 type File struct {
-	file      *os.File
-	registry  *Registry
-	writeback *Writeback
-	size      atomic.Int64
+	file     *os.File
+	registry *Registry
+	size     atomic.Int64
+	// The write-back starts when the file exceeds hold bytes, and has caught up at twice that size.
+	hold, sent int64
 	// revoked is set before the content is discarded, so a call that finds it unset afterwards was valid.
 	revoked  atomic.Bool
 	onRevoke atomic.Pointer[func()]
@@ -27,21 +29,13 @@ func (s Space) Open() (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &File{file: file, registry: s.Registry, writeback: s.Writeback(file)}
+	f := &File{file: file, registry: cmp.Or(s.Registry, new(Registry)), hold: s.writebackHold()}
 	f.registry.add(f)
 	return f, nil
 }
 
 // OnRevoke sets a function that is called when the file has had to give way.
 func (f *File) OnRevoke(revoked func()) { f.onRevoke.Store(&revoked) }
-
-// verdict returns the result of a call that ended with err.
-func (f *File) verdict(err error) error {
-	if f.revoked.Load() {
-		return errRevoked
-	}
-	return err
-}
 
 // Write appends to the file. It blocks while the disk is behind.
 func (f *File) Write(p []byte) (int, error) { return f.WriteAt(p, f.size.Load()) }
@@ -54,9 +48,12 @@ func (f *File) WriteAt(p []byte, offset int64) (int, error) {
 	n, err := f.file.WriteAt(p, offset)
 	if err == nil {
 		f.size.Store(max(f.size.Load(), offset+int64(n)))
-		err = f.writeback.Grown(f.size.Load())
+		err = f.writeBack()
 	}
-	return n, f.verdict(err)
+	if f.revoked.Load() {
+		return n, errRevoked
+	}
+	return n, err
 }
 
 // ReadAt implements io.ReaderAt.

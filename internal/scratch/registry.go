@@ -14,7 +14,7 @@ import (
 const giveWayInterval = 50 * time.Millisecond
 
 // Registry knows the open Files of a server, so that their space can be taken back for its data. The zero
-// value is ready for concurrent use, and a nil Registry knows no file.
+// value is ready for concurrent use.
 type Registry struct {
 	opened background.Signal
 	mu     sync.Mutex
@@ -22,9 +22,6 @@ type Registry struct {
 }
 
 func (r *Registry) add(f *File) {
-	if r == nil {
-		return
-	}
 	r.mu.Lock()
 	r.files = append(r.files, f)
 	r.mu.Unlock()
@@ -32,18 +29,12 @@ func (r *Registry) add(f *File) {
 }
 
 func (r *Registry) remove(f *File) {
-	if r == nil {
-		return
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.files = slices.DeleteFunc(r.files, func(other *File) bool { return other == f })
 }
 
 func (r *Registry) list() []*File {
-	if r == nil {
-		return nil
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.files)
@@ -71,18 +62,13 @@ func (s Space) StartGivingWay(g *background.Group, discarded func(bytes int64, c
 
 // giveWay discards files, the largest first, until there is space again.
 func (s Space) giveWay(discarded func(bytes int64, cause error)) {
-	files := s.Registry.list()
-	sizes := make(map[*File]int64, len(files)) // The files grow meanwhile.
-	for _, f := range files {
-		sizes[f] = f.size.Load()
-	}
-	slices.SortStableFunc(files, func(a, b *File) int { return cmp.Compare(sizes[b], sizes[a]) })
-	for _, f := range files {
-		cause := s.Require(1)
-		if sizes[f] == 0 || !errors.Is(cause, ErrNoSpace) {
+	for files := s.Registry.list(); len(files) > 0; files = s.Registry.list() {
+		f := slices.MaxFunc(files, func(a, b *File) int { return cmp.Compare(a.size.Load(), b.size.Load()) })
+		size, cause := f.size.Load(), s.Require(1)
+		if size == 0 || !errors.Is(cause, ErrNoSpace) {
 			return
 		}
 		f.revoke()
-		discarded(sizes[f], cause)
+		discarded(size, cause)
 	}
 }

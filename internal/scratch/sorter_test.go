@@ -59,17 +59,16 @@ func TestSorterKeepsTheReserveFree(t *testing.T) {
 
 func TestWritebackSparesASmallFileAndCatchesUp(t *testing.T) {
 	space := Space{Dir: t.TempDir(), BesideServer: true}
-	file, err := space.Create()
+	file, err := space.Open()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	w := space.Writeback(file)
-	w.hold = 2 * writebackBytes
+	file.hold = 2 * writebackBytes
 	for i, steps := range []int64{0, 0, 2, 4, 5, 6} {
 		_, err := file.Write(make([]byte, writebackBytes))
-		if err = errors.Join(err, w.Grown(int64(i+1)*writebackBytes)); err != nil || w.sent != steps*writebackBytes {
-			t.Fatalf("after %d writes: %d bytes were sent, error %v", i+1, w.sent, err)
+		if err != nil || file.sent != steps*writebackBytes {
+			t.Fatalf("after %d writes: %d bytes were sent, error %v", i+1, file.sent, err)
 		}
 	}
 }

@@ -28,7 +28,7 @@ type Space struct {
 	// Registry, unless nil, gets the files from Open.
 	Registry *Registry
 	// HasMemory is set if Dir is in memory. It reports whether the process can spare so many bytes for all
-	// the files of Registry.
+	// the files of Registry, which must be set too.
 	HasMemory func(bytes int64) bool
 }
 

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -15,13 +13,6 @@ import (
 const tableBufferBytes = 128 << 10
 
 var tableBuffers = sync.Pool{New: func() any { return new([tableBufferBytes]byte) }}
-
-// NewTableWriter returns the writer of a table for an ingest. It hands the file to the disk in steps of
-// bytesPerSync, so that the sync at its end is short and holds up nobody else's.
-func NewTableWriter(f vfs.File, bytesPerSync int, opts sstable.WriterOptions) *sstable.Writer {
-	f = vfs.NewSyncingFile(bufferTable(f), vfs.SyncingFileOptions{BytesPerSync: bytesPerSync})
-	return sstable.NewWriter(objstorageprovider.NewFileWritable(f), opts)
-}
 
 // bufferTable buffers the writes to a new file, which may then only be appended to, synced and closed.
 // After a write has failed, all these fail.

@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -66,7 +67,7 @@ type Incoming struct {
 	// step is told of each step of an install; for tests.
 	step func(step string)
 
-	versions     tableSet
+	versions     engine.Tables
 	scratchFiles int
 	// outline is that of the versions in the tables.
 	outline mvcc.Outline
@@ -85,9 +86,14 @@ func NewIncoming(db *pebble.DB, opts *pebble.Options, excises ExciseChecker, dir
 	in := &Incoming{fs: opts.FS, dir: dir, excises: excises, opts: opts.MakeWriterOptions(len(opts.Levels)-1, db.TableFormat())}
 	in.Rest, in.step, in.ClipAt = func() {}, func(string) {}, func(*rangepb.RangeDescriptor) ([]byte, error) { return nil, nil }
 	in.SortBytes = int(min(opts.MemTableSize, maxSortBytes))
-	in.versions = tableSet{fs: in.fs, prefix: in.fs.PathJoin(dir, "versions"), opts: in.opts}
+	in.versions = in.newTables("versions")
 	in.outline.Create = in.createScratch
 	return in, nil
+}
+
+// newTables returns the writer of the tables whose names begin with a word.
+func (in *Incoming) newTables(name string) engine.Tables {
+	return engine.Tables{FS: in.fs, Prefix: in.fs.PathJoin(in.dir, name), Options: in.opts, BytesPerSync: 512 << 10}
 }
 
 // Header is what the stream says of itself, nil before its first chunk. Who takes a
@@ -98,7 +104,7 @@ func (in *Incoming) Header() *Header { return in.header }
 func (in *Incoming) Done() bool { return in.done }
 
 // DiskBytes returns about how much of the stream is on the disk.
-func (in *Incoming) DiskBytes() int64 { return in.versions.fileBytes() + in.outline.FileBytes() }
+func (in *Incoming) DiskBytes() int64 { return in.versions.FileBytes() + in.outline.FileBytes() }
 
 // Take takes the next chunk. Errors: ErrStream, *durable.NewerFormatError, those of the
 // file system. After an error the stream is worth nothing: Discard it.
@@ -209,7 +215,7 @@ func (in *Incoming) addVersion(key, value []byte) error {
 	case !isHead:
 		in.outline.Add(key, value)
 	}
-	return in.versions.add(key, value)
+	return in.versions.Set(key, value)
 }
 
 func (in *Incoming) end(body []byte) error {
@@ -228,7 +234,7 @@ func (in *Incoming) end(body []byte) error {
 			return err
 		}
 	}
-	if err := in.versions.closeTable(); err != nil {
+	if err := in.versions.CloseTable(); err != nil {
 		return err
 	}
 	in.done = true
@@ -239,7 +245,7 @@ func (in *Incoming) end(body []byte) error {
 // directory.
 func (in *Incoming) Discard() error {
 	in.closeOutlines()
-	return errors.Join(in.versions.closeTable(), in.fs.RemoveAll(in.dir))
+	return errors.Join(in.versions.CloseTable(), in.fs.RemoveAll(in.dir))
 }
 
 func (in *Incoming) closeOutlines() {

@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -27,7 +26,7 @@ type indexWriter struct {
 }
 
 func newIndexWriter(in *Incoming, db *pebble.DB) *indexWriter {
-	return &indexWriter{in: in, db: db, sorter: scratch.NewSorterWith(scratch.SortConfig{Require: scratch.Unlimited, Go: scratch.Inline, Create: in.createScratch, MemoryBytes: in.SortBytes})}
+	return &indexWriter{in: in, db: db, sorter: scratch.NewSorterWith(in.createScratch, in.SortBytes)}
 }
 
 // Set copies a row. Rows may come in any order.
@@ -66,23 +65,23 @@ func (w *indexWriter) commit() error {
 
 // ingest writes the rows as tables. They get no Bloom filters, because indexes are read by scans.
 func (w *indexWriter) ingest() error {
-	tables := tableSet{fs: w.in.fs, prefix: w.in.fs.PathJoin(w.in.dir, "index"), opts: w.in.opts}
-	tables.opts.FilterPolicy = nil
+	tables := w.in.newTables("index")
+	tables.Options.FilterPolicy = nil
 	var index byte
 	err := w.each(func(key, value []byte) error {
 		if key[0] != index { // a table of both would overlap the rows between them
 			index = key[0]
-			if err := tables.closeTable(); err != nil {
+			if err := tables.CloseTable(); err != nil {
 				return err
 			}
 		}
-		return tables.add(key, value)
+		return tables.Set(key, value)
 	})
-	if err := errors.Join(err, tables.closeTable()); err != nil {
+	if err := errors.Join(err, tables.CloseTable()); err != nil {
 		return err
 	}
 	w.in.step("indexed")
-	return w.db.Ingest(context.Background(), tables.paths)
+	return tables.Ingest(w.db)
 }
 
 // each visits the rows in order, with rests.

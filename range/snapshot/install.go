@@ -136,7 +136,7 @@ func (in *Incoming) ingest(db *pebble.DB, groupTable string, replaced rangepb.Sp
 	span, excises := in.excised(replaced)
 	lower, upper := VersionsOf(span)
 	versions := pebble.KeyRange{Start: lower, End: upper}
-	tables := append([]string{groupTable}, in.versions.paths...)
+	tables := append([]string{groupTable}, in.versions.Paths...)
 	switch {
 	case in.ExciseGroup:
 		return in.exciseBoth(db, groupTable, versions)

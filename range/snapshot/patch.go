@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -22,7 +23,7 @@ type patch struct {
 	db *pebble.DB
 	// applied is the base's index.
 	applied uint64
-	tables  *tableSet
+	tables  *engine.Tables
 	// changed has the head key of each user key whose versions differ.
 	changed mvcc.Outline
 
@@ -57,7 +58,7 @@ func (in *Incoming) Patch(db *pebble.DB) (ok bool, err error) {
 	in.patch = &patch{db: db, applied: applied, tables: &in.versions, last: bytes.Clone(in.lower)}
 	in.patch.changed.Create = in.createScratch
 	in.outline.Close()
-	in.versions.opts.WritingToLowestLevel = false // or Pebble would mark the deletions as obsolete, and hide them
+	in.versions.Options.WritingToLowestLevel = false // or Pebble would mark the deletions as obsolete, and hide them
 	return true, nil
 }
 
@@ -103,7 +104,7 @@ func (p *patch) add(key, value, upper []byte) error {
 	if err := p.noteChange(key); err != nil {
 		return err
 	}
-	return p.tables.add(key, value)
+	return p.tables.Set(key, value)
 }
 
 // deleteBelow deletes the base's versions below a key that are not joined yet.
@@ -125,7 +126,7 @@ func (p *patch) deleteBelow(key, upper []byte) (err error) {
 		if err := p.noteChange(local); err != nil {
 			return err
 		}
-		if err := p.tables.delete(local); err != nil {
+		if err := p.tables.Delete(local); err != nil {
 			return err
 		}
 	}
@@ -148,7 +149,7 @@ func (p *patch) noteChange(version []byte) error {
 	if !bytes.Equal(head, p.baseHead) {
 		return nil
 	}
-	return p.tables.delete(head)
+	return p.tables.Delete(head)
 }
 
 // endChunk closes the base's iterator.

@@ -248,8 +248,8 @@ func TestStreamNeedsLittleMemory(t *testing.T) {
 	if most > before+24<<20 {
 		t.Errorf("%d MiB of memory for a stream of %d MiB", (most-before)>>20, values*size>>20)
 	}
-	if len(in.versions.paths) < 2 {
-		t.Errorf("%d tables", len(in.versions.paths))
+	if len(in.versions.Paths) < 2 {
+		t.Errorf("%d tables", len(in.versions.Paths))
 	}
 	must(t, in.Install(b.db, b.store, b.ownRows(in)))
 	if got, err := b.store.Latest().Count(nil, nil); err != nil || got != values {

@@ -24,7 +24,7 @@ var blindMutants = []mutant{
 	{
 		name: "patch-keeps-compacted-versions", rule: "R9",
 		change: "A snapshot that is written as a patch keeps the local versions that its sender has compacted, so deleted keys return.",
-		edits:  []edit{{"range/snapshot/patch.go", "if err := p.tables.delete(local); err != nil {", "if err := error(nil); err != nil {"}},
+		edits:  []edit{{"range/snapshot/patch.go", "if err := p.tables.Delete(local); err != nil {", "if err := error(nil); err != nil {"}},
 	},
 	{
 		name: "pending-deletion-one-late", rule: "R5",
