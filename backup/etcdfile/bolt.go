@@ -46,16 +46,18 @@ var ErrNotEtcd = errors.New("not an etcd snapshot: give a file written by 'etcdc
 
 // boltFile is a bbolt database as of its newest valid meta page.
 type boltFile struct {
-	r           io.ReaderAt
+	file        io.ReaderAt
 	pageBytes   int64
 	root, pages uint64
 	transaction uint64
 	// metaPages counts the valid meta pages. An intact file has two.
 	metaPages int
+	// buckets has the headers of the top-level buckets, by name.
+	buckets map[string][]byte
 }
 
 func openBolt(r io.ReaderAt, size int64) (*boltFile, error) {
-	f := &boltFile{r: r}
+	f := &boltFile{file: r, buckets: map[string][]byte{}}
 	if err := f.readMeta(0); err != nil {
 		return nil, err
 	}
@@ -75,13 +77,13 @@ func openBolt(r io.ReaderAt, size int64) (*boltFile, error) {
 		// The other page may have been the newer one.
 		return nil, damaged("one of its two header pages is invalid")
 	}
-	return f, nil
+	return f, (&treeWalk{f: f, visit: f.addBucket}).page(f.root, 0)
 }
 
 // readMeta adopts the meta page at offset, if it is valid and the newest so far.
 func (f *boltFile) readMeta(offset int64) error {
 	var m [metaBytes]byte
-	if _, err := f.r.ReadAt(m[:], offset+pageHeaderBytes); errors.Is(err, io.EOF) {
+	if _, err := f.file.ReadAt(m[:], offset+pageHeaderBytes); errors.Is(err, io.EOF) {
 		return nil
 	} else if err != nil {
 		return err
@@ -99,45 +101,38 @@ func (f *boltFile) readMeta(offset int64) error {
 	return nil
 }
 
-// boltBucket is a top-level bucket.
-type boltBucket struct {
-	name string
-	// header is the bucket's value in the root bucket.
-	header []byte
-}
-
 // maxBuckets is far more than etcd has.
 const maxBuckets = 256
 
-// buckets returns the top-level buckets in name order.
-func (f *boltFile) buckets() (all []boltBucket, err error) {
-	w := &treeWalk{f: f, visit: func(flags uint32, key, value []byte) error {
-		if flags&bucketElement == 0 || len(value) < bucketHeaderBytes || len(value) > maxPageBytes || len(all) == maxBuckets {
-			return damaged("%.40q is not a valid bucket", key)
-		}
-		all = append(all, boltBucket{string(key), bytes.Clone(value)})
-		return nil
-	}}
-	err = w.page(f.root, 0)
-	return all, err
+// addBucket takes a row of the root bucket.
+func (f *boltFile) addBucket(flags uint32, name, header []byte) error {
+	if flags&bucketElement == 0 || len(header) < bucketHeaderBytes || len(header) > maxPageBytes || len(f.buckets) == maxBuckets {
+		return damaged("%.40q is not a valid bucket", name)
+	}
+	f.buckets[string(name)] = bytes.Clone(header)
+	return nil
 }
 
-// each visits the rows of a bucket in key order. The arguments of visit are valid during the call.
-func (f *boltFile) each(b boltBucket, visit func(key, value []byte) error) error {
-	return f.walk(b, &treeWalk{}, visit)
+// each visits the rows of a bucket in key order. A missing bucket is empty. The arguments of visit are valid during the call.
+func (f *boltFile) each(bucket string, visit func(key, value []byte) error) error {
+	return f.walk(bucket, &treeWalk{}, visit)
 }
 
-func (f *boltFile) walk(b boltBucket, w *treeWalk, visit func(key, value []byte) error) error {
+// walk is each with a given traversal.
+func (f *boltFile) walk(bucket string, w *treeWalk, visit func(key, value []byte) error) error {
 	w.f, w.visit = f, func(flags uint32, key, value []byte) error {
 		if flags&bucketElement != 0 {
-			return damaged("bucket %.40q contains a bucket", b.name)
+			return damaged("bucket %.40q contains a bucket", bucket)
 		}
 		return visit(key, value)
 	}
-	if root := le.Uint64(b.header); root != 0 {
+	header := f.buckets[bucket]
+	if header == nil {
+		return nil
+	} else if root := le.Uint64(header); root != 0 {
 		return w.page(root, 0)
 	}
-	return w.node(b.header[bucketHeaderBytes:], 0)
+	return w.node(header[bucketHeaderBytes:], 0)
 }
 
 // treeWalk is one traversal of a B+tree. Keys must ascend and only the root may be empty, so the
@@ -158,7 +153,7 @@ func (w *treeWalk) page(id uint64, depth int) error {
 	}
 	offset := int64(id) * f.pageBytes
 	page := slices.Grow(w.buffers[depth][:0], int(f.pageBytes))[:f.pageBytes]
-	if _, err := f.r.ReadAt(page, offset); err != nil {
+	if _, err := f.file.ReadAt(page, offset); err != nil {
 		return err
 	}
 	overflow := int64(le.Uint32(page[12:]))
@@ -167,7 +162,7 @@ func (w *treeWalk) page(id uint64, depth int) error {
 	}
 	if more := int(overflow * f.pageBytes); more > 0 {
 		page = slices.Grow(page, more)[:len(page)+more]
-		if _, err := f.r.ReadAt(page[f.pageBytes:], offset+f.pageBytes); err != nil {
+		if _, err := f.file.ReadAt(page[f.pageBytes:], offset+f.pageBytes); err != nil {
 			return err
 		}
 	}

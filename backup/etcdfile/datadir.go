@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // ErrUnsafe means that the database of a data directory may lack acknowledged writes.
@@ -23,21 +25,24 @@ func DatabasePath(dir string) string { return filepath.Join(dir, "member", "snap
 type DataDir struct {
 	*Reader
 	path string
-	file *os.File
+	db   *os.File
 }
 
 // OpenDataDir opens the database of an etcd data directory. It returns ErrUnsafe if an etcd is
 // running there.
 func (o ReadOptions) OpenDataDir(path string) (_ *DataDir, err error) {
 	d := &DataDir{path: path}
-	if d.file, err = os.Open(DatabasePath(path)); err != nil {
+	if d.db, err = os.Open(DatabasePath(path)); err != nil {
 		return nil, err
 	}
-	if err = lockShared(d.file); err == nil {
-		d.Reader, err = o.ReadFile(d.file)
+	// This is the lock that bbolt's readers take. A running etcd holds it exclusively.
+	if err = unix.Flock(int(d.db.Fd()), unix.LOCK_SH|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+		err = fmt.Errorf("%w: etcd is still running", ErrUnsafe)
+	} else if err == nil {
+		d.Reader, err = o.ReadFile(d.db)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%s: %w", d.file.Name(), err), d.Close())
+		return nil, errors.Join(fmt.Errorf("%s: %w", d.db.Name(), err), d.Close())
 	}
 	return d, nil
 }
@@ -55,12 +60,12 @@ func (o ReadOptions) ReadFile(file *os.File) (*Reader, error) {
 }
 
 // Close closes the database.
-func (d *DataDir) Close() error { return d.file.Close() }
+func (d *DataDir) Close() error { return d.db.Close() }
 
 // Signature changes when anything writes to the database, even a tool that changes no data.
 func (d *DataDir) Signature() (string, error) {
 	revision, _, err := d.revisions()
-	return signaturePrefix(revision) + fmt.Sprintf("transaction %d, %d pages\n", d.bolt.transaction, d.bolt.pages), err
+	return signaturePrefix(revision) + fmt.Sprintf("transaction %d, %d pages\n", d.transaction, d.pages), err
 }
 
 func signaturePrefix(revision int64) string { return fmt.Sprintf("etcd revision %d, ", revision) }

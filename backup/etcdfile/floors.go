@@ -11,18 +11,19 @@ import (
 // The floors are in a row that etcd ignores and keeps. It names the compacted revision that it refines, because
 // any later compaction by etcd removes the history below that.
 
-// floors returns those that refine the file's compacted revision, if any do.
-func (r *Reader) floors(compacted int64) ([]*placementpb.Floor, error) {
+// readFloors sets those that refine the state's compacted revision, if any do.
+func (r *Reader) readFloors(s *State) error {
 	var row placementpb.RaiseFloors
 	if err := proto.Unmarshal(r.meta[floorsKey], &row); err != nil {
-		return nil, damaged("the compacted revisions of the tenants cannot be read")
+		return damaged("the compacted revisions of the tenants cannot be read")
 	}
-	if len(row.Floors) == 0 || row.GetCompacted() != compacted {
-		return nil, nil
+	if len(row.Floors) == 0 || row.GetCompacted() != s.Compacted {
+		return nil
 	}
-	isInvalid := func(f *placementpb.Floor) bool { return f.Revision < -1 || f.Revision > compacted }
+	isInvalid := func(f *placementpb.Floor) bool { return f.Revision < -1 || f.Revision > s.Compacted }
 	if len(row.Floors[0].Prefix) > 0 || slices.ContainsFunc(row.Floors, isInvalid) {
-		return nil, damaged("the compacted revisions of the tenants are invalid")
+		return damaged("the compacted revisions of the tenants are invalid")
 	}
-	return row.Floors, nil
+	s.Floors = row.Floors
+	return nil
 }

@@ -2,6 +2,7 @@ package etcdfile
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -23,9 +24,8 @@ var ErrNoChecksum = errors.New("the snapshot has no checksum: if it was copied f
 // Reader reads a database of etcd 3.4 to 3.7. It does not trust the file, and holds only one path
 // of its tree in memory.
 type Reader struct {
-	size    int64
-	bolt    *boltFile
-	buckets []boltBucket
+	*boltFile
+	size int64
 	// meta holds the known rows of the meta bucket.
 	meta map[string][]byte
 }
@@ -40,16 +40,11 @@ type ReadOptions struct {
 // ErrNewerVersion.
 func (o ReadOptions) NewReader(file io.ReaderAt, size int64) (r *Reader, err error) {
 	r = &Reader{size: size}
-	if r.bolt, err = openBolt(file, size); err != nil {
+	if r.boltFile, err = openBolt(file, size); err != nil {
 		return nil, err
 	}
-	if r.buckets, err = r.bolt.buckets(); err != nil {
-		return nil, err
-	}
-	for _, name := range []string{keyBucket, metaBucket} {
-		if _, ok := r.bucket(name); !ok {
-			return nil, ErrNotEtcd
-		}
+	if r.buckets[keyBucket] == nil || r.buckets[metaBucket] == nil {
+		return nil, ErrNotEtcd
 	}
 	if r.meta, err = r.rows(metaBucket, scheduledCompactionKey, finishedCompactionKey, consistentIndexKey, storageVersionKey, floorsKey); err != nil {
 		return nil, err
@@ -79,7 +74,7 @@ func (r *Reader) VerifyChecksum(progress func(bytes int) error) error {
 	sum, buffer, end := sha256.New(), make([]byte, min(r.size, 256<<10)), r.size-sha256.Size
 	for offset := int64(0); offset < end; offset += int64(len(buffer)) {
 		chunk := buffer[:min(int64(len(buffer)), end-offset)]
-		if _, err := r.bolt.r.ReadAt(chunk, offset); err != nil {
+		if _, err := r.file.ReadAt(chunk, offset); err != nil {
 			return err
 		}
 		sum.Write(chunk)
@@ -87,26 +82,11 @@ func (r *Reader) VerifyChecksum(progress func(bytes int) error) error {
 			return err
 		}
 	}
-	if _, err := r.bolt.r.ReadAt(buffer[:sha256.Size], end); err != nil && !errors.Is(err, io.EOF) {
+	if _, err := r.file.ReadAt(buffer[:sha256.Size], end); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
 	if !bytes.Equal(sum.Sum(nil), buffer[:sha256.Size]) {
 		return damaged("its SHA-256 checksum does not match")
-	}
-	return nil
-}
-
-func (r *Reader) bucket(name string) (boltBucket, bool) {
-	if i := slices.IndexFunc(r.buckets, func(b boltBucket) bool { return b.name == name }); i >= 0 {
-		return r.buckets[i], true
-	}
-	return boltBucket{}, false
-}
-
-// each visits the rows of a bucket. A missing bucket is empty.
-func (r *Reader) each(name string, visit func(key, value []byte) error) error {
-	if b, ok := r.bucket(name); ok {
-		return r.bolt.each(b, visit)
 	}
 	return nil
 }
@@ -128,32 +108,20 @@ func (r *Reader) State() (s *State, err error) {
 	if s.Revision, s.Compacted, err = r.revisions(); err != nil {
 		return nil, err
 	}
-	if s.Floors, err = r.floors(s.Compacted); err != nil {
-		return nil, err
-	}
-	if s.Leases, err = r.leases(); err != nil {
-		return nil, err
-	}
-	if s.Corrupt, err = r.corruptMembers(); err != nil {
-		return nil, err
-	}
-	s.Auth, err = r.auth()
-	return s, err
+	return s, cmp.Or(r.readFloors(s), r.each(leaseBucket, s.addLease), r.each(alarmBucket, s.addAlarm), r.readAuth(&s.Auth))
 }
 
-func (r *Reader) corruptMembers() (ids []uint64, err error) {
+// addAlarm takes a row of the alarm bucket, whose key is an AlarmMember message.
+func (s *State) addAlarm(key, _ []byte) error {
 	const corruptAlarm = 2
-	err = r.each(alarmBucket, func(key, _ []byte) error {
-		alarm, ok := parseSmall(key) // An AlarmMember message.
-		if !ok {
-			return damaged("alarm %.20x is invalid", key)
-		}
-		if alarm.numbers[2] == corruptAlarm {
-			ids = append(ids, alarm.numbers[1])
-		}
-		return nil
-	})
-	return ids, err
+	alarm, ok := parseSmall(key)
+	if !ok {
+		return damaged("alarm %.20x is invalid", key)
+	}
+	if alarm.numbers[2] == corruptAlarm {
+		s.Corrupt = append(s.Corrupt, alarm.numbers[1])
+	}
+	return nil
 }
 
 // revisions returns the revisions with which etcd would start. A compaction that was scheduled
@@ -170,8 +138,7 @@ func (r *Reader) revisions() (current, compacted int64, err error) {
 		}
 	}
 	current = max(compacted, 1)
-	keys, _ := r.bucket(keyBucket)
-	err = r.bolt.walk(keys, &treeWalk{onlyLast: true}, func(key, _ []byte) error {
+	err = r.walk(keyBucket, &treeWalk{onlyLast: true}, func(key, _ []byte) error {
 		place, _, err := decodePlace(key)
 		current = max(current, place.Revision)
 		return err
@@ -179,36 +146,28 @@ func (r *Reader) revisions() (current, compacted int64, err error) {
 	return current, compacted, err
 }
 
-func (r *Reader) leases() (leases []Lease, err error) {
-	err = r.each(leaseBucket, func(key, value []byte) error {
-		var fields [4]int64
-		var tenant uint64
-		ok := eachField(value, func(field protowire.Number, number uint64, _ []byte) {
-			if int(field) < len(fields) {
-				fields[field] = int64(number)
-			} else if field == leaseTenantField {
-				tenant = number
-			}
-		})
-		l := Lease{ID: fields[1], TTL: fields[2], Remaining: fields[3], Tenant: tenant}
-		if !ok || l.ID == 0 || !bytes.Equal(key, binary.BigEndian.AppendUint64(nil, uint64(l.ID))) {
-			return damaged("lease %.8x is invalid", key)
-		}
-		leases = append(leases, l)
-		return nil
-	})
-	return leases, err
+// addLease takes a row of the lease bucket.
+func (s *State) addLease(key, value []byte) error {
+	fields := map[protowire.Number]int64{}
+	ok := eachField(value, func(field protowire.Number, number uint64, _ []byte) { fields[field] = int64(number) })
+	l := Lease{ID: fields[1], TTL: fields[2], Remaining: fields[3], Tenant: uint64(fields[leaseTenantField])}
+	if !ok || l.ID == 0 || !bytes.Equal(key, binary.BigEndian.AppendUint64(nil, uint64(l.ID))) {
+		return damaged("lease %.8x is invalid", key)
+	}
+	s.Leases = append(s.Leases, l)
+	return nil
 }
 
-func (r *Reader) auth() (a Auth, err error) {
+// readAuth fills in the state of authentication.
+func (r *Reader) readAuth(a *Auth) error {
 	header, err := r.rows(authBucket, authEnabledKey, authRevisionKey)
 	if err != nil {
-		return a, err
+		return err
 	}
 	// An unreadable flag must not turn authentication off.
 	enabled, revision := header[authEnabledKey], header[authRevisionKey]
 	if enabled != nil && (len(enabled) != 1 || enabled[0] > 1) || revision != nil && len(revision) != 8 {
-		return a, damaged("the state of authentication is invalid")
+		return damaged("the state of authentication is invalid")
 	}
 	if a.Enabled = enabled != nil && enabled[0] == 1; revision != nil {
 		a.Revision = binary.BigEndian.Uint64(revision)
@@ -222,9 +181,9 @@ func (r *Reader) auth() (a Auth, err error) {
 		return nil
 	})
 	if err != nil {
-		return a, err
+		return err
 	}
-	err = r.each(roleBucket, func(key, value []byte) error {
+	return r.each(roleBucket, func(key, value []byte) error {
 		role := &authpb.Role{}
 		if proto.Unmarshal(value, role) != nil || !bytes.Equal(nameKey(role.Name), key) {
 			return damaged("role %.40q is invalid", key)
@@ -232,7 +191,6 @@ func (r *Reader) auth() (a Auth, err error) {
 		a.Roles = append(a.Roles, role)
 		return nil
 	})
-	return a, err
 }
 
 // decodeUser accepts role names that are not UTF-8, as etcd does up to 3.6 and proto.Unmarshal

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
+	"maps"
+	"slices"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -26,16 +28,16 @@ type Status struct {
 // Status reads every row. It sorts the keys in space to count the live ones, tells progress how
 // many more bytes were read, and stops at its error.
 func (r *Reader) Status(space scratch.Space, progress func(bytes int) error) (Status, error) {
-	s := Status{TotalSize: int64(r.bolt.pages) * r.bolt.pageBytes, Version: r.StorageVersion()}
+	s := Status{TotalSize: int64(r.pages) * r.pageBytes, Version: r.StorageVersion()}
 	sorter := scratch.NewSorter(space, scratch.DefaultSortBytes)
 	defer sorter.Close()
 	var v mvcc.Version
 	var sortKey []byte
-	for _, b := range r.buckets {
-		s.Hash = crc32.Update(s.Hash, castagnoli, []byte(b.name))
-		err := r.bolt.each(b, func(key, value []byte) error {
+	for _, bucket := range slices.Sorted(maps.Keys(r.buckets)) {
+		s.Hash = crc32.Update(s.Hash, castagnoli, []byte(bucket))
+		err := r.each(bucket, func(key, value []byte) error {
 			s.Hash = crc32.Update(crc32.Update(s.Hash, castagnoli, key), castagnoli, value)
-			if err := progress(len(key) + len(value)); err != nil || b.name != keyBucket {
+			if err := progress(len(key) + len(value)); err != nil || bucket != keyBucket {
 				return err
 			}
 			if err := decodeVersion(&v, key, value); err != nil {

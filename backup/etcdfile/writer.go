@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
@@ -68,7 +69,8 @@ func (w *Writer) Finish(s *State) error {
 	if err := cmp.Or(metaErr, usersErr, rolesErr); err != nil {
 		return err
 	}
-	rows := map[string]map[string][]byte{metaBucket: meta, authBucket: authRows(&s.Auth), userBucket: users, roleBucket: roles}
+	auth := map[string][]byte{authEnabledKey: {byte(protowire.EncodeBool(s.Auth.Enabled))}, authRevisionKey: binary.BigEndian.AppendUint64(nil, s.Auth.Revision)}
+	rows := map[string]map[string][]byte{metaBucket: meta, authBucket: auth, userBucket: users, roleBucket: roles}
 	for _, name := range []string{metaBucket, authBucket, userBucket, roleBucket, memberBucket, removedBucket, clusterBucket, alarmBucket} {
 		w.db.addAll(0, rows[name])
 		w.db.endBucket(name)
@@ -87,15 +89,6 @@ func metaRows(s *State) (rows map[string][]byte, err error) {
 		rows[floorsKey], err = proto.Marshal(&placementpb.RaiseFloors{Floors: s.Floors, Compacted: &s.Compacted})
 	}
 	return rows, err
-}
-
-// authRows returns the rows of the auth bucket.
-func authRows(a *Auth) map[string][]byte {
-	enabled := []byte{0}
-	if a.Enabled {
-		enabled[0] = 1
-	}
-	return map[string][]byte{authEnabledKey: enabled, authRevisionKey: binary.BigEndian.AppendUint64(nil, a.Revision)}
 }
 
 // named is a user or a role.
