@@ -18,7 +18,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/s3"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
@@ -124,8 +123,9 @@ func (s *Server) start(ctx context.Context, c config.Config, registerer promethe
 	}
 	lifetime, end := context.WithCancel(context.Background())
 	s.cleanups = append(s.cleanups, end)
+	stores := s3.Opener{Lifetime: lifetime}
 	s.node, err = node.Start(ctx, node.Config{
-		Config: c, Embedded: true, Logger: s.log, FS: node.DiskFrom(ctx), Heap: sharedHeap{}, OpenBackups: backupOpener(lifetime),
+		Config: c, Embedded: true, Logger: s.log, FS: node.DiskFrom(ctx), Heap: sharedHeap{}, OpenBackups: stores.Open,
 	})
 	if err != nil {
 		return err
@@ -138,20 +138,6 @@ func (s *Server) start(ctx context.Context, c config.Config, registerer promethe
 	}
 	s.mu.client, err = s.newClient()
 	return err
-}
-
-// backupOpener opens directories and buckets. Its connections close when lifetime ends.
-func backupOpener(lifetime context.Context) archive.Opener {
-	buckets := s3.Opener{Lifetime: lifetime}
-	return func(ctx context.Context, url string) (archive.Store, error) {
-		if err := archive.CheckURL(url); err != nil {
-			return nil, err
-		}
-		if archive.IsURL(url) {
-			return buckets.Open(ctx, url)
-		}
-		return archive.OpenDirectory(ctx, url)
-	}
 }
 
 // run stops the server when it fails or ctx ends.

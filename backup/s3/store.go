@@ -63,8 +63,11 @@ func (o *Opener) abandoned(owner string) bool {
 	return slices.Contains(o.owners, owner)
 }
 
-// Open is an archive.Opener of s3://bucket/prefix. It sends no request.
+// Open is an archive.Opener of s3://bucket/prefix, and of directories. It sends no request.
 func (o *Opener) Open(ctx context.Context, url string) (archive.Store, error) {
+	if !archive.IsURL(url) {
+		return archive.OpenDirectory(ctx, url)
+	}
 	bucket, prefix, err := archive.SplitURL(url)
 	if err != nil {
 		return nil, err

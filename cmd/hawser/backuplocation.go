@@ -22,10 +22,8 @@ var buckets s3.Opener
 func openBackupStore(ctx context.Context, url string) (archive.Store, error) {
 	if err := archive.CheckURL(url); err != nil {
 		return nil, failf(exitUsage, "%w", err)
-	} else if archive.IsURL(url) {
-		return buckets.Open(ctx, url)
 	}
-	return archive.OpenDirectory(ctx, url)
+	return buckets.Open(ctx, url)
 }
 
 // openBackups opens a path or URL for reading.
