@@ -324,7 +324,6 @@ func (b *backend) MoveLeader(_ context.Context, to uint64) error {
 	return nil
 }
 func (b *backend) Size() (int64, int64) { return 4096, 2048 }
-func (b *backend) LiveKeys() int64      { return 0 }
 func (b *backend) LowSpace() bool       { return b.lowSpace.Load() }
 func (b *backend) Loaded() []uint64     { return []uint64{1} }
 func (b *backend) Raft(_ context.Context, id uint64) *adminpb.RaftInfo {

@@ -1,25 +1,18 @@
 package proxy
 
 import (
-	"context"
 	"os"
 	"runtime"
-	"slices"
 	"strconv"
 	"syscall"
-	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
-	dto "github.com/prometheus/client_model/go"
 
 	"github.com/hawser-kv/hawser/internal/logging"
-	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // clusterMinor is the label of etcd_cluster_version: etcd gives major.minor.
 const clusterMinor = "3.7"
 
-// collect reads what is known at the moment of a scrape. Only the busiest loaded replicas have metrics of their own.
+// collect reads what is known at the moment of a scrape.
 func (c *Config) collect(out logging.Samples) {
 	out.Gauge("etcd_server_version", "Which version is running. 1 for 'server_version' label with current version.", 1, "server_version", EtcdVersion)
 	out.Gauge("etcd_cluster_version", "Which version is running. 1 for 'cluster_version' label with current cluster version", 1, "cluster_version", clusterMinor)
@@ -42,6 +35,9 @@ func (c *Config) collect(out logging.Samples) {
 	size, inUse := c.Storage.Size()
 	out.Gauge("etcd_mvcc_db_total_size_in_bytes", "Total size of the underlying database physically allocated in bytes.", float64(size))
 	out.Gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Total size of the underlying database logically in use in bytes.", float64(inUse))
+	if quota, known := c.quotaOrDisk(size); known {
+		out.Gauge("etcd_server_quota_backend_bytes", "The storage quota. Without one, the size at which the disk is full, less the reserve.", quota)
+	}
 	out.Gauge("etcd_debugging_mvcc_current_revision", "The current revision of store.", float64(c.Router.LocalRevision()))
 	for _, a := range c.shownAlarms() {
 		out.Gauge("etcd_debugging_server_alarms", "1 for each active alarm, by member and type.", 1, "server_id", strconv.FormatUint(a.MemberID, 16), "alarm_type", a.Alarm.String())
@@ -55,8 +51,15 @@ func (c *Config) collect(out logging.Samples) {
 	c.collectAdmission(out)
 	c.collectRouter(out)
 	c.collectAuth(out)
-	c.collectStats(out, size)
-	c.collectRanges(out)
+}
+
+// quotaOrDisk returns the quota or, without one, how large a store of some size can grow on its disk.
+func (c *Config) quotaOrDisk(size int64) (bytes float64, known bool) {
+	if c.QuotaBytes > 0 {
+		return float64(c.QuotaBytes), true
+	}
+	room, known := c.Storage.DiskRoom()
+	return float64(size) + float64(room), known
 }
 
 func (c *Config) collectAuth(out logging.Samples) {
@@ -116,95 +119,4 @@ func (c *Config) collectRouter(out logging.Samples) {
 	fallbacks("unavailable", f.Unavailable)
 	fallbacks("too-large", f.TooLarge)
 	fallbacks("delete", f.Delete)
-}
-
-func (c *Config) collectStats(out logging.Samples, size int64) {
-	s := c.Storage.Stats()
-	out.Gauge("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.", float64(s.Compacted))
-	quota := float64(c.QuotaBytes)
-	if quota <= 0 {
-		quota = float64(size) + max(float64(s.DiskFree)-float64(s.ReserveBytes), 0)
-	}
-	if c.QuotaBytes > 0 || s.DiskFree > 0 || s.DiskFreeKnown {
-		out.Gauge("etcd_server_quota_backend_bytes", "The storage quota. Without one, the size at which the disk is full, less the reserve.", quota)
-	}
-	out.Gauge("etcd_debugging_mvcc_pending_events_total", "Total number of pending events to be sent.", float64(s.PendingEvents))
-	out.Counter("etcd_debugging_mvcc_db_compaction_keys_total", "Total number of db keys compacted.", float64(s.RemovedVersions))
-	out.Counter("etcd_debugging_lease_granted_total", "The total number of granted leases.", float64(s.LeasesGranted))
-	out.Counter("etcd_debugging_lease_renewed_total", "The number of renewed leases seen by the leader.", float64(s.LeasesRenewed))
-	out.Counter("etcd_debugging_lease_revoked_total", "The total number of revoked leases.", float64(s.LeasesRevoked))
-	out.Counter("etcd_debugging_server_lease_expired_total", "The total number of expired leases.", float64(s.LeasesExpired))
-	out.Gauge("hawser_leases", "Leases in the cluster. 0 except on the sequencer's node.", float64(s.Leases))
-	out.Gauge("hawser_leases_expired", "Expired leases that are not yet revoked. 0 except on the sequencer's node.", float64(s.ExpiredLeases))
-	out.Gauge("etcd_debugging_mvcc_watch_stream_total", "Total number of watch streams.", float64(s.WatchStreams))
-	out.Gauge("etcd_debugging_mvcc_watcher_total", "Total number of watchers.", float64(s.Watchers))
-	out.Gauge("etcd_debugging_mvcc_slow_watcher_total", "Total number of unsynced slow watchers.", float64(s.SlowWatchers))
-	out.Gauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.", float64(s.WALBytes)) // a gauge in etcd, too
-	out.Gauge("hawser_watch_remote_feeds", "Ranges whose events this server receives from other nodes: mostly the watched ones that it does not store.", float64(s.Feeds))
-	out.Counter("hawser_watch_history_reads_total", "Scans of the revision index for lagging watchers. Watchers at similar positions share a scan.", float64(s.HistoryReads))
-	out.Counter("hawser_watch_history_rows_total", "Rows of the revision index scanned for lagging watchers.", float64(s.HistoryRows))
-	out.Counter("hawser_store_rounds_total", "Rounds run by the workers. A round processes the pending Raft work of many ranges as one batch.", float64(s.Rounds))
-	out.Counter("hawser_store_commits_total", "Engine batches committed by the workers.", float64(s.Commits))
-	out.Counter("hawser_store_syncs_total", "WAL syncs requested by the workers.", float64(s.Syncs))
-	if s.FsyncNanoseconds != nil {
-		if m, err := fsyncSeconds(s.FsyncNanoseconds); err == nil {
-			out <- m
-		}
-	}
-}
-
-// fsyncSeconds puts a histogram in nanoseconds into etcd's buckets. What lies
-// between a bound of etcd's and the next one below it of the source counts into
-// the next bucket, so nothing looks faster than it was.
-func fsyncSeconds(h prometheus.Histogram) (prometheus.Metric, error) {
-	var m dto.Metric
-	if err := h.Write(&m); err != nil {
-		return nil, err
-	}
-	counts := make(map[float64]uint64, len(latencyBuckets))
-	for _, bound := range latencyBuckets {
-		counts[bound] = 0
-		for _, b := range m.GetHistogram().GetBucket() {
-			if b.GetUpperBound() <= bound*1e9 {
-				counts[bound] = max(counts[bound], b.GetCumulativeCount())
-			}
-		}
-	}
-	desc := prometheus.NewDesc("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.", nil, nil)
-	return prometheus.NewConstHistogram(desc, m.GetHistogram().GetSampleCount(), m.GetHistogram().GetSampleSum()/1e9, counts)
-}
-
-// askRanges is how long one scrape waits for the workers of all its ranges. Without their
-// answers, as while the disk stands still, it has everything else.
-const askRanges = time.Second
-
-func (c *Config) collectRanges(out logging.Samples) {
-	dir := c.Router.Directory()
-	if dir == nil {
-		return
-	}
-	loaded := c.Storage.Loaded()
-	out.Gauge("hawser_ranges", "Ranges in the cluster.", float64(dir.Len()))
-	out.Gauge("hawser_ranges_loaded", "Replicas on this node that are loaded in memory.", float64(len(loaded)))
-	out.Gauge("etcd_debugging_mvcc_keys_total", "Keys in the ranges that this node stores.", float64(c.Storage.LiveKeys()))
-	loaded = slices.DeleteFunc(c.Storage.BusiestRanges(), func(id uint64) bool { return !slices.Contains(loaded, id) })
-	ctx, cancel := context.WithTimeout(context.Background(), askRanges)
-	defer cancel()
-	for _, id := range loaded {
-		label := strconv.FormatUint(id, 10)
-		info := adminpb.RangeInfo{Desc: dir.ByID(id)}
-		if info.Desc == nil {
-			continue // begun here, its cut is still to come
-		}
-		c.Storage.Info(id, &info)
-		out.Gauge("hawser_range_resolved_revision", "Revision up to which the replica has applied every write. Busiest ranges only.", float64(info.Resolved), "range", label)
-		out.Gauge("hawser_range_live_keys", "Live keys in the range. Busiest ranges only.", float64(info.LiveKeys), "range", label)
-		out.Gauge("hawser_range_bytes", "Uncompressed size of the range, including old versions. Busiest ranges only.", float64(info.ApproximateBytes), "range", label)
-		if raft := c.Storage.Raft(ctx, id); raft != nil {
-			out.Gauge("hawser_range_raft_term", "Raft term of the replica. Busiest ranges only.", float64(raft.Term), "range", label)
-			out.Gauge("hawser_range_raft_applied_index", "Last Raft index that the replica has applied. Busiest ranges only.", float64(raft.AppliedIndex), "range", label)
-			out.Gauge("hawser_range_queued_writes", "Writes queued for evaluation, a latch or a revision. Busiest ranges only.", float64(raft.Queued), "range", label)
-			out.Gauge("hawser_range_latches", "Latches that multi-range transactions hold on the range. Busiest ranges only.", float64(raft.Latches), "range", label)
-		}
-	}
 }

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -78,8 +77,8 @@ type Storage interface {
 	Readiness
 	// Size returns the bytes on disk, and those of them that hold what is live.
 	Size() (total, inUse int64)
-	// LiveKeys returns the number of live keys on this node; cheap.
-	LiveKeys() int64
+	// DiskRoom returns the free bytes of the disk beyond the reserve.
+	DiskRoom() (bytes uint64, known bool)
 	// LowSpace reports that the disk has less room than the reserve: puts are
 	// refused with NOSPACE (etcd/X12) while that lasts.
 	LowSpace() bool
@@ -105,40 +104,6 @@ type Storage interface {
 	ProbeRead() error
 	// LocalLeases returns the leases that the node knows, or nil if it keeps none.
 	LocalLeases() *placementpb.LeaseListed
-	// Stats and BusiestRanges are called for each scrape. The latter have metrics of their own, if they are loaded.
-	Stats() Stats
-	BusiestRanges() []uint64
-}
-
-// Stats are figures of the node at one moment, for the metrics.
-type Stats struct {
-	// Compacted is the compacted revision, 0 while nothing was compacted.
-	Compacted int64
-	// Watch streams, watchers, and those of them that read history.
-	WatchStreams, Watchers, SlowWatchers int
-	// Feeds is the number of ranges whose events come from other nodes.
-	Feeds int
-	// Events that wait to be sent.
-	PendingEvents int
-	// DiskFree is the room on the disk, 0 if it is not known; ReserveBytes of it
-	// are kept free.
-	DiskFree, ReserveBytes uint64
-	// DiskFreeKnown says that a DiskFree of 0 means a full disk.
-	DiskFreeKnown bool
-	// RemovedVersions were removed by compactions since the start.
-	RemovedVersions uint64
-	// Reads of history for watchers, and rows of the revision index they walked.
-	HistoryReads, HistoryRows uint64
-	// FsyncNanoseconds is the histogram of the WAL's syncs, nil if there is
-	// none. WALBytes were written to the WAL.
-	FsyncNanoseconds prometheus.Histogram
-	WALBytes         uint64
-	// Leases of the cluster, and those of them that have expired and are not revoked yet;
-	// and what became of leases, while the sequencer was on this node.
-	Leases, ExpiredLeases                                      int
-	LeasesGranted, LeasesRenewed, LeasesRevoked, LeasesExpired uint64
-	// Rounds of the ranges' workers, engine batches they committed, and syncs.
-	Rounds, Commits, Syncs uint64
 }
 
 // Members are the nodes of the cluster. Safe for concurrent use.

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -114,13 +113,7 @@ func TestHTTPEndpoints(t *testing.T) {
 // TestMetricsHaveEtcdsNames: dashboards and alerts read them by name.
 func TestMetricsHaveEtcdsNames(t *testing.T) {
 	b := newBackend(t, router.Config{})
-	fsync := prometheus.NewHistogram(prometheus.HistogramOpts{Buckets: []float64{500e3, 2.5e6, 4e6}})
-	fsync.Observe(500e3) // nanoseconds
-	fsync.Observe(2.5e6)
-	_, addr := startServer(t, b, func(c *Config) {
-		c.QuotaBytes = 2 << 30
-		c.Storage = fakeStorage{backend: b, stats: Stats{Watchers: 5, Compacted: 3, FsyncNanoseconds: fsync}}
-	})
+	_, addr := startServer(t, b, func(c *Config) { c.QuotaBytes = 2 << 30 })
 	c := newClient(t, addr)
 	for range 3 {
 		if _, err := c.Put(t.Context(), "a", "1"); err != nil {
@@ -154,19 +147,9 @@ func TestMetricsHaveEtcdsNames(t *testing.T) {
 		`etcd_server_request_duration_seconds_count{success="true",type="Put"} 3`,
 		`etcd_server_request_duration_seconds_count{success="false",type="Put"} 1`,
 		`etcd_server_client_requests_total{client_api_version="3.7",type="unary"} 4`,
-		`etcd_disk_wal_fsync_duration_seconds_bucket{le="0.001"} 1`,
-		`etcd_disk_wal_fsync_duration_seconds_bucket{le="0.002"} 1`,
-		`etcd_disk_wal_fsync_duration_seconds_bucket{le="0.004"} 2`,
-		`etcd_disk_wal_fsync_duration_seconds_count 2`,
-		`etcd_disk_wal_fsync_duration_seconds_sum 0.003`,
-		`etcd_debugging_mvcc_watcher_total 5`,
 		`etcd_server_slow_read_indexes_total 0`,
 		`etcd_disk_defrag_inflight 0`,
-		`etcd_debugging_mvcc_compact_revision 3`,
 		`hawser_build_info{version="v0-test"} 1`,
-		`hawser_ranges 1`,
-		`hawser_ranges_loaded 1`,
-		`hawser_range_raft_term{range="1"} 3`,
 	} {
 		if !strings.Contains(body, "\n"+line+"\n") {
 			name, _, _ := strings.Cut(line, "{")

@@ -104,7 +104,6 @@ func newWatchServer(cfg watchConfig) *watchServer {
 type fakeStorage struct {
 	*backend
 	unsupported
-	stats Stats
 }
 
 // unsupported has the methods that no test calls.
@@ -113,8 +112,7 @@ type unsupported struct{ Storage }
 func (fakeStorage) Await(context.Context, int64) error    { return nil }
 func (fakeStorage) ProbeRead() error                      { return nil }
 func (fakeStorage) LocalLeases() *placementpb.LeaseListed { return nil }
-func (s fakeStorage) Stats() Stats                        { return s.stats }
-func (s fakeStorage) BusiestRanges() []uint64             { return s.Loaded() }
+func (fakeStorage) DiskRoom() (uint64, bool)              { return 0, false }
 
 func (s fakeStorage) Status(_ context.Context, revision int64) (index, applied uint64, behind bool) {
 	index, applied = s.Indexes()

@@ -42,9 +42,14 @@ func (s *stalls) sum() (int, time.Duration) {
 	return s.count, total
 }
 
-// collectEngine exports the state of the engine and its disk.
+// collectEngine exports the state of the engine, its data and its disk.
 func (c *Core) collectEngine(s logging.Samples) {
 	m := c.DB.Metrics()
+	collectFsyncs(s, m.LogWriter.FsyncLatency)
+	c.collectFigures(s, dataFigures{
+		forgotten: c.MVCC.Forgotten(), liveKeys: c.LiveKeys(), removedVersions: c.MVCC.Removed(), walBytes: m.WAL.BytesWritten,
+		loadedRanges: len(c.Ranges.Loaded()), leases: c.Placement.Leases(), store: c.Store.Stats(),
+	})
 	for i := range m.Levels {
 		l, level := &m.Levels[i], strconv.Itoa(i)
 		s.Gauge("hawser_engine_level_files", "SSTables in each level of the LSM tree.", float64(l.TablesCount), "level", level)

@@ -57,7 +57,9 @@ func (c *Core) Applied(chunk rangepb.FeedChunk, events []mvcc.Event) {
 		for i := range events {
 			bytes += len(events[i].Kv.Key) + len(events[i].Kv.Value)
 		}
-		c.measures.loads.of(chunk.RangeID).applied(len(events), bytes)
+		load := c.measures.loads.of(chunk.RangeID)
+		load.versions.Add(int64(len(events)))
+		load.versionBytes.Add(int64(bytes))
 	}
 	c.Statistics.Applied(chunk.RangeID, events)
 	c.Policy.Meters.Meter.Counted(chunk.RangeID, chunk.UpTo)

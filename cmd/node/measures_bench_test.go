@@ -18,7 +18,9 @@ func BenchmarkMeasuresOfAPut(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		began := time.Now()
-		m.loads.of(300).applied(1, 100)
+		load := m.loads.of(300)
+		load.versions.Add(1)
+		load.versionBytes.Add(100)
 		m.Wrote(300, req, time.Since(began), nil)
 	}
 }

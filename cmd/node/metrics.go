@@ -19,7 +19,7 @@ const slowRound = 100 * time.Millisecond
 type measures struct {
 	write, commit    prometheus.Observer
 	slowRounds       prometheus.Counter
-	apply            [writeKinds][2]prometheus.Observer // by kind; failed and done
+	put, delete, txn outcomes
 	step, compaction prometheus.Observer
 	lastCompaction   prometheus.Gauge
 	loads            loads
@@ -28,30 +28,25 @@ type measures struct {
 	all []prometheus.Collector
 }
 
-// The kinds of writes, in the order of writeKindNames.
-const (
-	kindPut = iota
-	kindDelete
-	kindTxn
-	writeKinds
-)
+// outcomes are the durations of one kind of write.
+type outcomes struct{ failed, done prometheus.Observer }
 
-var writeKindNames = [writeKinds]string{"Put", "DeleteRange", "Txn"}
+// latencyBuckets are etcd's, in seconds: 1 ms to 8.192 s.
+var latencyBuckets = prometheus.ExponentialBuckets(0.001, 2, 14)
 
 // newMeasures makes the metrics. Names, labels and buckets are
 // etcd's; a meaning that differs is in docs/reference/metrics.md.
 func newMeasures() *measures {
 	var all []prometheus.Collector
-	seconds := prometheus.ExponentialBuckets(0.001, 2, 14)
 	histogram := func(name, help string, buckets []float64) prometheus.Observer {
 		h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets})
 		all = append(all, h)
 		return h
 	}
 	m := &measures{
-		write: histogram("etcd_disk_wal_write_duration_seconds", "The latency distributions of write called by WAL.", seconds),
+		write: histogram("etcd_disk_wal_write_duration_seconds", "The latency distributions of write called by WAL.", latencyBuckets),
 		commit: histogram("etcd_disk_backend_commit_duration_seconds",
-			"The latency distributions of commit called by backend.", seconds),
+			"The latency distributions of commit called by backend.", latencyBuckets),
 		step: histogram("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
 			"Bucketed histogram of db compaction pause duration.", prometheus.ExponentialBuckets(1, 2, 13)),
 		compaction: histogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
@@ -65,10 +60,11 @@ func newMeasures() *measures {
 		Name: "etcd_server_apply_duration_seconds", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 20),
 		Help: "The latency distributions of v2 apply called by backend.",
 	}, []string{"version", "op", "success"})
-	for kind, name := range writeKindNames {
-		m.apply[kind] = [2]prometheus.Observer{apply.WithLabelValues("v3", name, "false"), apply.WithLabelValues("v3", name, "true")}
+	bind := func(op string) outcomes {
+		return outcomes{apply.WithLabelValues("v3", op, "false"), apply.WithLabelValues("v3", op, "true")}
 	}
-	m.all = append(all, apply, m.slowRounds, m.lastCompaction, logging.Collector(m.loads.collect))
+	m.put, m.delete, m.txn = bind("Put"), bind("DeleteRange"), bind("Txn")
+	m.all = append(all, apply, m.slowRounds, m.lastCompaction)
 	return m
 }
 
@@ -76,7 +72,9 @@ func newMeasures() *measures {
 func (c *Core) registerMetrics(reg prometheus.Registerer) {
 	reg.MustRegister(c.measures.all...)
 	backups := &backupCollector{front: c.Frontend}
-	reg.MustRegister(logging.Collector(c.collectEngine), logging.Collector(c.collectLoad), logging.Collector(c.collectScrub), logging.Collector(c.collectSequencer), logging.Collector(backups.collect))
+	for _, collect := range []logging.Collector{c.collectEngine, c.collectRanges, c.collectLoad, c.collectScrub, c.collectSequencer, backups.collect} {
+		reg.MustRegister(collect)
+	}
 }
 
 // timings takes the store's times, and passes those of its syncs to the monitor of the load.
@@ -104,23 +102,29 @@ func (m *measures) compacted(d time.Duration) {
 
 // Wrote takes a write that a range has answered.
 func (m *measures) Wrote(rangeID uint64, req *mvcc.Request, took time.Duration, err error) {
-	kind := kindPut
+	kind := &m.put
 	switch {
 	case req.DeleteRange != nil:
-		kind = kindDelete
+		kind = &m.delete
 	case req.Txn != nil:
-		kind = kindTxn
+		kind = &m.txn
 	}
-	done := 0
 	if err == nil {
-		done = 1
+		kind.done.Observe(took.Seconds())
+	} else {
+		kind.failed.Observe(took.Seconds())
 	}
-	m.apply[kind][done].Observe(took.Seconds())
-	m.loads.of(rangeID).wrote(took)
+	load := m.loads.of(rangeID)
+	load.writes.Add(1)
+	load.writeNanoseconds.Add(int64(took))
 }
 
 // Read takes a view of a range that was closed.
-func (m *measures) Read(rangeID uint64, took time.Duration) { m.loads.of(rangeID).read(took) }
+func (m *measures) Read(rangeID uint64, took time.Duration) {
+	load := m.loads.of(rangeID)
+	load.reads.Add(1)
+	load.readNanoseconds.Add(int64(took))
+}
 
 // ReadBytes takes bytes that were read of a range.
 func (m *measures) ReadBytes(rangeID uint64, n int) { m.loads.of(rangeID).readBytes.Add(int64(n)) }

@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
@@ -32,6 +33,14 @@ func gather(t *testing.T, from prometheus.Gatherer) map[string]*dto.MetricFamily
 		families[f.GetName()] = f
 	}
 	return families
+}
+
+// collected returns what one collector exports.
+func collected(t *testing.T, collect logging.Collector) map[string]*dto.MetricFamily {
+	t.Helper()
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collect)
+	return gather(t, registry)
 }
 
 // value sums the values of a metric whose labels have all of want ("name=value").
@@ -131,6 +140,12 @@ func TestMetricsCountWhatWasDone(t *testing.T) {
 		{5 * 6, "hawser_range_read_bytes_total", []string{left}},
 		{0, "hawser_range_read_bytes_total", []string{right}},
 		{7, "hawser_engine_level_files", nil},
+		{1, "etcd_debugging_mvcc_watcher_total", nil},
+		{float64(last.Header.Revision), "etcd_debugging_mvcc_compact_revision", nil},
+		{1, "etcd_debugging_mvcc_keys_total", nil},
+		{2, "hawser_ranges", nil},
+		{2, "hawser_ranges_loaded", nil},
+		{1, "hawser_range_live_keys", []string{left}},
 	} {
 		if m[tc.name] == nil {
 			t.Errorf("no %s", tc.name)
@@ -147,6 +162,7 @@ func TestMetricsCountWhatWasDone(t *testing.T) {
 	for _, name := range []string{
 		"etcd_disk_wal_write_duration_seconds", "etcd_disk_backend_commit_duration_seconds", "etcd_debugging_mvcc_db_compaction_last",
 		"etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
+		"etcd_disk_wal_fsync_duration_seconds", "hawser_range_raft_term",
 		"hawser_range_write_seconds_total", "hawser_range_read_seconds_total", "hawser_disk_free_bytes", "hawser_engine_log_bytes",
 	} {
 		if value(m, name) <= 0 {
@@ -167,52 +183,62 @@ func TestMetricsCountWhatWasDone(t *testing.T) {
 	}
 }
 
+func TestFsyncsAreInEtcdsBuckets(t *testing.T) {
+	fsync := prometheus.NewHistogram(prometheus.HistogramOpts{Buckets: []float64{500e3, 2.5e6, 4e6}})
+	fsync.Observe(500e3) // nanoseconds
+	fsync.Observe(2.5e6)
+	h := collected(t, func(s logging.Samples) { collectFsyncs(s, fsync) })["etcd_disk_wal_fsync_duration_seconds"].Metric[0].Histogram
+	counts := map[float64]uint64{}
+	for _, b := range h.Bucket {
+		counts[b.GetUpperBound()] = b.GetCumulativeCount()
+	}
+	if counts[0.001] != 1 || counts[0.002] != 1 || counts[0.004] != 2 || h.GetSampleCount() != 2 || h.GetSampleSum() != 0.003 {
+		t.Errorf("%v", h)
+	}
+}
+
 func TestOnlyTheBusiestRangesHaveMetrics(t *testing.T) {
-	var s loads
+	n := startTest(t, t.TempDir())
+	defer closeTest(t, n)
+	m, put := n.core.measures, &mvcc.Request{}
 	const ranges = 10_000
 	var writers sync.WaitGroup
 	for range 4 {
 		writers.Go(func() {
 			for id := range uint64(ranges) {
-				s.of(id).wrote(time.Microsecond)
+				m.Wrote(100+id, put, time.Microsecond, nil)
 			}
 		})
 	}
 	writers.Wait()
 	for id := uint64(5000); id < 5000+busiestRanges; id++ {
-		s.of(id).read(time.Microsecond)
+		m.Read(id, time.Microsecond)
 	}
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(logging.Collector(s.collect))
 	series := 0
-	for _, f := range gather(t, registry) {
+	for _, f := range collected(t, n.core.collectRanges) {
 		series += len(f.Metric)
 	}
 	if want := 7 * busiestRanges; series != want {
 		t.Errorf("%d series, want %d", series, want)
 	}
-	ids := s.busiestIDs()
-	for i, id := range ids {
-		if id != 5000+uint64(i) {
-			t.Fatalf("the busiest are %v", ids)
+	for i, l := range m.loads.busiest() {
+		if l.id != 5000+uint64(i) {
+			t.Fatalf("range %d is at place %d", l.id, i)
 		}
 	}
-	if got := s.of(17).writes.Load(); got != 4 {
+	if got := m.loads.of(117).writes.Load(); got != 4 {
 		t.Errorf("%d writes counted of 4 side by side", got)
 	}
 
 	// What was busy long ago gives way.
-	s.scrape.Lock()
-	defer s.scrape.Unlock()
-	s.of(3).applied(1, 10)
 	for range 10 {
-		s.rank(1)
-		s.of(3).applied(1, 10)
+		m.loads.busiest()
+		m.Read(103, time.Microsecond)
 	}
-	if got := s.rank(1)[0].id; got != 3 {
-		t.Errorf("the busiest now is %d, want 3", got)
+	if got := m.loads.busiest()[0].id; got != 103 {
+		t.Errorf("the busiest now is %d, want 103", got)
 	}
-	if allocs := testing.AllocsPerRun(10, func() { s.of(ids[0]).applied(1, 1) }); allocs > 0 {
+	if allocs := testing.AllocsPerRun(10, func() { m.Read(5000, time.Microsecond) }); allocs > 0 {
 		t.Errorf("counting allocates %v times", allocs)
 	}
 }
@@ -238,6 +264,6 @@ func BenchmarkLoadOfARange(b *testing.B) {
 	s.of(300)
 	b.ReportAllocs()
 	for b.Loop() {
-		s.of(300).wrote(time.Microsecond)
+		s.of(300).writes.Add(1)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/membership"
@@ -26,6 +27,7 @@ func (p *Proxy) services() ownServices {
 	if place != nil {
 		place.Start(p.tasks, p.log)
 	}
+	p.metrics.Registry().MustRegister(logging.Collector(func(s logging.Samples) { p.front.collectFigures(s, dataFigures{}) }))
 	return ownServices{
 		Meta: proxyMeta{&p.front.Meta, p}, Storage: proxyStorage{p},
 		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil), Scratch: place.forResponses(p.log),
@@ -51,7 +53,7 @@ func (s proxyStorage) Size() (total, inUse int64) {
 	return d.DbSize, d.DbSizeInUse
 }
 
-func (proxyStorage) LiveKeys() int64                                    { return 0 }
+func (proxyStorage) DiskRoom() (bytes uint64, known bool)               { return 0, false }
 func (proxyStorage) LowSpace() bool                                     { return false }
 func (proxyStorage) Damaged() (ranges []uint64, outside bool)           { return nil, false }
 func (proxyStorage) WaitCompacted(context.Context, int64) error         { return nil }
@@ -59,10 +61,8 @@ func (proxyStorage) AwaitFloors(context.Context, mvcc.Thresholds) error { return
 func (proxyStorage) Info(uint64, *adminpb.RangeInfo)                    {}
 func (proxyStorage) Raft(context.Context, uint64) *adminpb.RaftInfo     { return nil }
 func (proxyStorage) Loaded() []uint64                                   { return nil }
-func (proxyStorage) BusiestRanges() []uint64                            { return nil }
 func (proxyStorage) LocalLeases() *placementpb.LeaseListed              { return nil }
 func (proxyStorage) Await(context.Context, int64) error                 { return nil }
-func (s proxyStorage) Stats() proxy.Stats                               { return s.p.front.watchStats() }
 
 // ProbeRead always succeeds, because a restart would not bring the cluster back.
 func (proxyStorage) ProbeRead() error { return nil }

@@ -49,7 +49,7 @@ func TestRevisionsOfACoreThatHasJustOpened(t *testing.T) {
 	if got := c.Router.LocalRevision(); got != last {
 		t.Errorf("the node says revision %d, the store has %d", got, last)
 	}
-	if got := c.Stats().Compacted; got != last-1 {
-		t.Errorf("the node says compacted %d, the store has %d", got, last-1)
+	if got := value(collected(t, c.collectEngine), "etcd_debugging_mvcc_compact_revision"); got != float64(last-1) {
+		t.Errorf("the node says compacted %v, the store has %d", got, last-1)
 	}
 }

@@ -105,6 +105,12 @@ func (c *Core) LiveKeys() int64 {
 	return n
 }
 
+// DiskRoom implements proxy.Storage.
+func (c *Core) DiskRoom() (bytes uint64, known bool) {
+	usage, err := c.cfg.Engine.FS.GetDiskUsage(c.engine.Dir())
+	return usage.AvailBytes - min(usage.AvailBytes, c.engine.ReserveBytes()), err == nil && (usage.AvailBytes > 0 || usage.TotalBytes > 0)
+}
+
 // LowSpace says whether puts are refused because the disk has too little room.
 func (c *Core) LowSpace() bool { return c.Store.LowSpace() }
 
