@@ -64,9 +64,7 @@ type Stopwatch struct {
 
 	mu sync.Mutex
 	// The request has been in stage open since then.
-	open Stage
-	// order has the stages in the order in which they first ended, followed by none.
-	order [count]Stage
+	open  Stage
 	since time.Duration
 	spent [count]time.Duration
 	// node is the last one that the request was forwarded to.
@@ -183,12 +181,6 @@ func (r *Stopwatch) enter(s Stage, at time.Duration) {
 
 func (r *Stopwatch) count(in StageInterval) {
 	r.spent[in.Stage] += in.End - in.Start
-	for i, s := range r.order {
-		if s == none || s == in.Stage {
-			r.order[i] = in.Stage
-			break
-		}
-	}
 	if r.intervals != nil && len(*r.intervals) < maxIntervals {
 		*r.intervals = append(*r.intervals, in)
 	}

@@ -9,7 +9,7 @@ type StageReport []uint64
 
 const stageBits = 4
 
-// Report ends the current stage and returns the stages in order, for the sender of the request.
+// Report ends the current stage and returns those that a write has passed, in their order, for its sender.
 func (r *Stopwatch) Report() StageReport {
 	if r == nil {
 		return nil
@@ -18,8 +18,8 @@ func (r *Stopwatch) Report() StageReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	report := make(StageReport, 0, len(Stages))
-	for _, s := range r.order {
-		if s != none {
+	for _, s := range [...]Stage{StageQueue, StageRead, StageGrant, StageReplication, StageApply} {
+		if r.spent[s] > 0 {
 			report = append(report, uint64(r.spent[s].Microseconds())<<stageBits|uint64(s))
 		}
 	}
