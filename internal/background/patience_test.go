@@ -3,6 +3,7 @@ package background
 import (
 	"errors"
 	"io"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -32,8 +33,8 @@ func TestTableLengthensOnlyTheTimeoutsOfSlowHandshakes(t *testing.T) {
 
 		<-time.After(MaxDoublings * PatienceHalfLife)
 		timeOut("other", 1)
-		if len(table.slow) != 1 {
-			t.Errorf("the table holds %v, want only the peer that was slow lately", table.slow)
+		if held := maps.Collect(table.slow.Range); len(held) != 1 {
+			t.Errorf("the table holds %v, want only the peer that was slow lately", held)
 		}
 	})
 }
