@@ -29,16 +29,18 @@ type Config struct {
 
 // Caller is who makes a call, and from where. Any field may be empty.
 type Caller struct {
-	// User is the authenticated user, and Certificate the common name of a verified certificate.
-	User, Certificate string
-	Remote            string
+	// User is the authenticated user.
+	User string `json:"user,omitempty"`
 	// Tenant names the user's tenant. The keys and leases of its calls are as that tenant sees them.
-	Tenant string
+	Tenant string `json:"tenant,omitempty"`
 	// Prefix is the tenant's. Moving says that the tenant is closed, so that only the source of its move can answer.
-	Prefix string
-	Moving bool
+	Prefix string `json:"prefix,omitempty"`
+	Moving bool   `json:"moving,omitempty"`
+	// Certificate is the common name of a verified certificate.
+	Certificate string `json:"certificate,omitempty"`
+	Remote      string `json:"remote,omitempty"`
 	// Via is "gateway" or "console" for a call over HTTP.
-	Via string
+	Via string `json:"via,omitempty"`
 }
 
 // Server is where a log is written.
@@ -103,12 +105,10 @@ func (l *Log) begin(ctx context.Context, method string, req any) call {
 	return c
 }
 
+// record describes an event of the call. resp is nil unless it has succeeded.
 func (c *call) record(event string, req, resp any) *record {
-	r := &record{
-		Event: event, Call: strings.TrimPrefix(c.method, "/"),
-		User: nameText(c.caller.User), Tenant: c.caller.Tenant, Certificate: nameText(c.caller.Certificate), Remote: nameText(c.caller.Remote), Via: c.caller.Via,
-	}
-	r.Prefix, r.Moving = KeyText([]byte(c.caller.Prefix)), c.caller.Moving
+	r := &record{Event: event, Call: strings.TrimPrefix(c.method, "/"), Caller: c.caller}
+	r.User, r.Certificate, r.Remote, r.Prefix = nameText(r.User), nameText(r.Certificate), nameText(r.Remote), KeyText([]byte(r.Prefix))
 	r.describe(req, resp)
 	if r.Changed = resp != nil && (r.Changed || c.revokedKeys) && !r.Moving; r.Changed {
 		r.Cluster, r.Incarnation = id(c.log.server.Cluster), id(c.log.server.Incarnation())

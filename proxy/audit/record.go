@@ -28,14 +28,7 @@ type record struct {
 	Time  string `json:"time"`
 	Node  string `json:"node"`
 	Event string `json:"event"`
-
-	User        string `json:"user,omitempty"`
-	Tenant      string `json:"tenant,omitempty"`
-	Prefix      string `json:"prefix,omitempty"`
-	Moving      bool   `json:"moving,omitempty"`
-	Certificate string `json:"certificate,omitempty"`
-	Remote      string `json:"remote,omitempty"`
-	Via         string `json:"via,omitempty"`
+	Caller
 
 	Call        string         `json:"call,omitempty"`
 	Request     map[string]any `json:"request,omitempty"`
