@@ -5,8 +5,6 @@ import (
 	"os"
 	"runtime"
 
-	"go.uber.org/zap"
-
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/range/engine"
 )
@@ -22,8 +20,4 @@ func machineOf(c *Config) capacity.Machine {
 		return m.Shared()
 	}
 	return m
-}
-
-func logDefaults(log *zap.Logger, m capacity.Machine) {
-	log.Info("derived default limits from the machine", append([]zap.Field{zap.Int("cores", m.Cores)}, m.Limits()...)...)
 }

@@ -19,7 +19,6 @@ func (n *process) divideMemory(hasEngine bool) {
 	limit := n.machine.MemoryBytes
 	var cache int64
 	if hasEngine {
-		logDefaults(n.log, n.machine)
 		cache = engine.CacheBytes(engine.Config{CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MemoryLimit: limit})
 	}
 	b := capacity.DivideMemory(limit, cache)

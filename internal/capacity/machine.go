@@ -2,8 +2,6 @@ package capacity
 
 import (
 	"math"
-
-	"go.uber.org/zap"
 )
 
 // This file derives default limits from the cores, memory and file descriptors of a server.
@@ -94,17 +92,3 @@ func (m Machine) RaftLogBytes() int64 {
 
 // ScrubPercent is the most of one core that the scrub of a large store gets.
 func (m Machine) ScrubPercent() int { return min(10*max(m.Cores, smallCores), 80) }
-
-// Limits lists the defaults, for the log.
-func (m Machine) Limits() []zap.Field {
-	return []zap.Field{
-		zap.Int64("engine-cache-bytes", m.CacheBytes()),
-		zap.Int64("engine-memtable-bytes", m.MemTableBytes()),
-		zap.Int("lsm-compactions", m.LSMCompactions()),
-		zap.Int("open-files", m.OpenFiles()),
-		zap.Int("prefetchers", m.Prefetchers()),
-		zap.Int64("raft-log-bytes", m.RaftLogBytes()),
-		zap.Int("scrub-percent", m.ScrubPercent()),
-		zap.Int("history-readers", m.HistoryReaders()),
-	}
-}

@@ -29,12 +29,13 @@ func TestLimitsFollowTheMachine(t *testing.T) {
 		"history-readers":       {2, 2, 2, 2, 4, 16, 2, 4, 2},
 	}
 	for i, m := range machines {
-		if len(m.Limits()) != len(want) {
-			t.Fatalf("%d limits, and %d in the table", len(m.Limits()), len(want))
-		}
-		for _, l := range m.Limits() {
-			if l.Integer != want[l.Key][i] {
-				t.Errorf("%+v: %s is %d, want %d", m, l.Key, l.Integer, want[l.Key][i])
+		for name, got := range map[string]int64{
+			"engine-cache-bytes": m.CacheBytes(), "engine-memtable-bytes": m.MemTableBytes(), "lsm-compactions": int64(m.LSMCompactions()),
+			"open-files": int64(m.OpenFiles()), "prefetchers": int64(m.Prefetchers()), "raft-log-bytes": m.RaftLogBytes(),
+			"scrub-percent": int64(m.ScrubPercent()), "history-readers": int64(m.HistoryReaders()),
+		} {
+			if got != want[name][i] {
+				t.Errorf("%+v: %s is %d, want %d", m, name, got, want[name][i])
 			}
 		}
 	}
