@@ -44,7 +44,7 @@ func TestATokenOfANewUserWorksOnANodeThatLags(t *testing.T) {
 		t.Fatal(err)
 	}
 	tokensOf := func(state Auth) auth.Tokens {
-		tokens, err := auth.NewTokens("simple", time.Hour, auth.Clocks{Now: time.Now, Date: time.Time.UTC, Steady: func(time.Time) (int64, time.Duration) { return 0, 0 }}, zap.NewNop())
+		tokens, err := auth.NewTokens("simple", time.Hour, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +53,7 @@ func TestATokenOfANewUserWorksOnANodeThatLags(t *testing.T) {
 				hash = password
 			}
 			return hash, revision
-		})
+		}, auth.Clocks{Now: time.Now, Date: time.Time.UTC, Steady: func(time.Time) (int64, time.Duration) { return 0, 0 }})
 		return tokens
 	}
 	token, err := tokensOf(&states{view: onView{revision: added}}).Assign("u", added)

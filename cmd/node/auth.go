@@ -92,7 +92,7 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 			hash = nil
 		}
 		return hash, v.Revision()
-	})
+	}, c.Clocks())
 	guard := proxy.NewGuard(authCopy{c.Auth, &c.Floors, &c.Gates.Moves}, tokens, certNames)
 	c.Version.SignTokens(guard.UseSecret)
 	c.Auth.Ended = tokens.End

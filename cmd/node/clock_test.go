@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -22,7 +23,7 @@ func TestClockSkewGaugeIsSecondsAheadOfTheDate(t *testing.T) {
 		},
 	})
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(clockSkewGauge(clock))
+	registry.MustRegister(logging.Collector((&session{clock: clock}).collectClock))
 	for _, skew := range []time.Duration{6 * time.Minute, -1500 * time.Millisecond, 0} {
 		clock.Learn(&placementpb.ClockReading{Origin: 1, Date: now.Add(-skew).UnixNano()})
 		families, err := registry.Gather()

@@ -276,7 +276,7 @@ func TestStopAfterFaultThatLeavesLocksHeld(t *testing.T) {
 			wait := func() { close(began); <-goOn }
 			switch name {
 			case before:
-				n.background(func() {
+				n.running.Go(func() {
 					_ = c.engine.Fault.Write(func() error { wait(); return fillLog(c.DB) })
 				})
 				deadline.Receive(t, began)
@@ -295,7 +295,7 @@ func TestStopAfterFaultThatLeavesLocksHeld(t *testing.T) {
 				}
 				close(goOn)
 			case store:
-				n.background(func() {
+				n.running.Go(func() {
 					_ = c.engine.Fault.Write(func() error { wait(); return fillLog(c.DB) })
 				})
 				deadline.Receive(t, began)

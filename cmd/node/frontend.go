@@ -64,7 +64,6 @@ type localData struct {
 // openFrontend makes all but Outages. kc has the router's limits, and says how local replicas are reached.
 func openFrontend(s *session, local localData, kc proxy.KeyspaceConfig) *Frontend {
 	f := &Frontend{session: s, local: local, Alarms: &alarms{s.alarmSet, local.quota}}
-	f.Policy, f.Standby, f.Gates = newPolicy(f), newStandbyGate(f), newMoveGates(f)
 	kc.Ranges.ClusterID, kc.Ranges.NodeID, kc.Ranges.Conn = f.ClusterID, f.NodeID, f.network.Conn
 	kc.Ranges.SilentAfter, kc.Ranges.Home, kc.Ranges.Congested = f.cfg.electionTimeout(), f.Meta.Leader, f.network.Congested
 	kc.Ranges.Received, kc.Ranges.Grid = f.network.Received, f.cfg.Grid
@@ -73,13 +72,14 @@ func openFrontend(s *session, local localData, kc proxy.KeyspaceConfig) *Fronten
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
 	kc.Router.Slack, kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.slack.left, f.cfg.slack.left, f.cfg.pacer
 	kc.Router.Floors, kc.Watch.Floors = f.floorsByKey, f.floorsByKey
-	kc.Router.Fenced, kc.Router.Now, kc.Router.ElectionTimeout = f.Standby.fenced, f.cfg.Now, f.cfg.electionTimeout()
+	kc.Router.Fenced, kc.Router.Now, kc.Router.ElectionTimeout = f.fenced, f.cfg.Now, f.cfg.electionTimeout()
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
 	if f.cfg.Simulation != nil {
 		f.cfg.Simulation.TuneKeyspace(&kc)
 	}
 	k := proxy.NewKeyspace(kc)
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
+	f.Policy, f.Standby, f.Gates = newPolicy(f), newStandbyGate(f), newMoveGates(f)
 	f.cfg.pacer.Count(f.Router.Pending)
 	f.Follow = follow.NewCluster(follow.ClusterConfig{Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges, LowSpace: local.lowSpace})
 	f.FollowAdmin = follow.NewAdmin(f.followConfig())

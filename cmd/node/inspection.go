@@ -6,14 +6,13 @@ import (
 )
 
 // startInspector starts this server's part in `hawser usage` and `hawser top`. events is nil on a standalone proxy.
-func (n *process) startInspector(events *inspect.EventLog) *inspect.Inspector {
+func (n *process) startInspector(events *inspect.EventLog) {
 	c := n.front
 	n.inspector = inspect.New(inspect.Config{
 		Meters: c.Policy.Meters, Standalone: events == nil, Name: n.cfg.Name, Release: config.Version, Date: c.clock.Now,
 		Members: c.Members.Known, Events: events, TLSFiles: n.tlsFiles, Clients: n.guard,
 	})
 	n.inspector.Start(n.tasks)
-	return n.inspector
 }
 
 // announceStop adds a clean stop to the cluster's events. The server must still reach the members.

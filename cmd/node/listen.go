@@ -33,7 +33,7 @@ func (n *process) listen() error {
 	if err := n.loadClientTLS(); err != nil {
 		return err
 	}
-	refused := newRefusals("client", n.log)
+	refused := logRefusals("client", n.log)
 	shared := newPlaces(connections, n.log)
 	for _, group := range []struct {
 		what   string
@@ -55,7 +55,7 @@ func (n *process) listen() error {
 				l = &limitedListener{Listener: l, places: group.places, closed: make(chan struct{})}
 			}
 			if config.IsSecure(u) {
-				l = newSecureListener(l, n.clientTLS.Server, handshakeTimeout, refused.tell)
+				l = newSecureListener(l, n.clientTLS.Server, handshakeTimeout, refused)
 				if group.to == &n.listeners {
 					l = goAwayListener{l}
 				}
@@ -87,7 +87,7 @@ func (n *process) listenForPeers() error {
 	if err := n.loadPeerTLS(); err != nil {
 		return err
 	}
-	refused := newRefusals("peer", n.log)
+	refused := logRefusals("peer", n.log)
 	for _, u := range n.cfg.ListenPeerURLs {
 		l, err := n.bindForPeers(u, refused)
 		if err != nil {

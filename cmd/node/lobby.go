@@ -52,7 +52,7 @@ func openLobby(cfg Config, reason func() string) (*lobby, error) {
 
 func (l *lobby) serveAll(listeners []net.Listener, serve func(net.Listener) error) {
 	for _, listener := range listeners {
-		l.background(func() { _ = serve(listener) }) // It ends with close.
+		l.running.Go(func() { _ = serve(listener) }) // It ends with close.
 	}
 }
 

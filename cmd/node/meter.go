@@ -2,9 +2,6 @@ package node
 
 import (
 	"slices"
-	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/usage"
@@ -13,7 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// newMeters returns a server's way to the meters of all members.
+// newMeters returns a server's way to the meters of all members. It needs the keyspace.
 func newMeters(f *Frontend) *usage.Cluster {
 	return &usage.Cluster{
 		Survey: usage.Survey{
@@ -29,10 +26,7 @@ func newMeters(f *Frontend) *usage.Cluster {
 			Query: func(ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
 				return f.Client.Query(placementpb.Unchecked, ranges, done)
 			},
-			Call: func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) func() {
-				return f.Keyspace.Ranges.Call(node, method, in, out, timeout, done)
-			},
-			Silent: func(node uint64) bool { return f.Keyspace.Ranges.Silent(node) },
+			Call: f.Keyspace.Ranges.Call, Silent: f.Keyspace.Ranges.Silent,
 		},
 		Tenants: f.tenants, Floors: f.Floors.All,
 		ReadOnly: func() bool { return f.Follow.State().ReadOnly() },

@@ -6,7 +6,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
-	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -68,13 +67,11 @@ func newMeasures() *measures {
 	return m
 }
 
-// registerMetrics exports what a member measures of its data.
-func (c *Core) registerMetrics(reg prometheus.Registerer) {
-	reg.MustRegister(c.measures.all...)
-	backups := &backupCollector{front: c.Frontend}
-	for _, collect := range []logging.Collector{c.collectEngine, c.collectRanges, c.collectLoad, c.collectScrub, c.collectSequencer, backups.collect} {
-		reg.MustRegister(collect)
-	}
+// exportData exports what a member measures of its data.
+func (n *Node) exportData() {
+	c, backups := n.core, &backupCollector{front: n.core.Frontend}
+	n.metrics.Registry().MustRegister(c.measures.all...)
+	n.export(c.collectEngine, c.collectRanges, c.collectLoad, c.collectScrub, c.collectSequencer, backups.collect)
 }
 
 // timings takes the store's times, and passes those of its syncs to the monitor of the load.

@@ -104,7 +104,7 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 		return nil, err
 	}
 	_ = n.core.Store.PollSpace() // A snapshot may come before the first tick, which reports a failure.
-	n.core.registerMetrics(n.metrics.Registry())
+	n.exportData()
 	served := n.core.Admission.OnRecord()
 	n.force.Disarm()
 	n.use(n.core.Frontend)
@@ -140,10 +140,10 @@ func (n *Node) begin(ctx context.Context) error {
 	c := n.core
 	c.Store.Start(context.WithoutCancel(ctx))
 	c.StartTasks(n.tasks, n.fail)
-	n.background(n.watchStore)
+	n.running.Go(n.watchStore)
 	n.tasks.Go(n.peering.watchForSuccessor)
 	// Probes are answered before anything that waits for other nodes.
-	if err := n.serve(n.services()); err != nil {
+	if err := n.serveData(); err != nil {
 		return err
 	}
 	if err := n.peering.begin(ctx); err != nil {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/durable"
-	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -276,7 +275,7 @@ func (p *peering) begin(ctx context.Context) error {
 		Proxy:  c.Members.AdmitProxy,
 	})
 	p.conversations.Register(p.server)
-	p.n.metrics.Registry().MustRegister(logging.Collector(p.collect))
+	p.n.export(p.collect)
 	c.Members.Observe(p.followMembers)
 	if err := p.introduce(ctx); err != nil {
 		return err

@@ -47,17 +47,14 @@ func answerTimeout(electionTimeout time.Duration) time.Duration {
 
 // bindForPeers listens on a peer URL. It does not use etcd's TLS listener, which stops for good at
 // the first failed accept.
-func (n *process) bindForPeers(u url.URL, refused *refusals) (net.Listener, error) {
-	if !config.IsSecure(u) {
-		return n.bind(u)
-	}
-	if n.peerTLS.info.Empty() {
+func (n *process) bindForPeers(u url.URL, refused func(*tls.Conn, error)) (net.Listener, error) {
+	if config.IsSecure(u) && n.peerTLS.info.Empty() {
 		return nil, errors.New("give --peer-cert-file and --peer-key-file, or --peer-auto-tls")
 	}
-	secure := func(raw net.Conn) *tls.Conn { return n.peerTLS.accept(raw, !n.peerTLS.info.SkipClientSANVerify) }
 	l, err := n.bind(u)
-	if err != nil {
-		return nil, err
+	if err != nil || !config.IsSecure(u) {
+		return l, err
 	}
-	return newSecureListener(l, secure, peerHandshakeTimeout, refused.tell), nil
+	secure := func(raw net.Conn) *tls.Conn { return n.peerTLS.accept(raw, !n.peerTLS.info.SkipClientSANVerify) }
+	return newSecureListener(l, secure, peerHandshakeTimeout, refused), nil
 }

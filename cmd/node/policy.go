@@ -28,22 +28,19 @@ type policy struct {
 	current atomic.Pointer[placementpb.Policy]
 	// tenants are those whose limits Limiter has. Only Cut uses them.
 	tenants *placementpb.TenantSet
-	// group is set before the gate measures anything.
-	group atomic.Pointer[background.Group]
 }
 
+// newPolicy needs the keyspace.
 func newPolicy(f *Frontend) *policy {
-	p := &policy{front: f, Meters: newMeters(f)}
-	p.HistoryGate = quota.NewHistoryGate(p.Meters)
-	p.Gate = quota.NewPrefixGate(p.Meters, func(req *mvcc.Request, done func(*mvcc.Result, error)) func() {
-		return f.Router.Start(req, p.group.Load().Exec, done)
-	})
-	return p
+	meters := newMeters(f)
+	read := func(req *mvcc.Request, exec func(func()), done func(*mvcc.Result, error)) func() {
+		return f.Router.Start(req, exec, done)
+	}
+	return &policy{front: f, Meters: meters, Gate: quota.NewPrefixGate(meters, read), HistoryGate: quota.NewHistoryGate(meters)}
 }
 
 // Start starts the background work.
 func (p *policy) Start(g *background.Group) {
-	p.group.Store(g)
 	p.Gate.Start(g, p.front.leads)
 	p.HistoryGate.Start(g, func() bool { return false })
 	if meter := p.Meters.Meter; meter != nil { // A standalone proxy has none.

@@ -88,10 +88,10 @@ func newProcess(cfg Config) (_ *process, err error) {
 		n.endpoint = inprocess.NewEndpoint("embedded")
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}
-	n.metrics.Registry().MustRegister(logging.Collector(func(out logging.Samples) { collectTLSFiles(n.tlsFiles(), out) }))
+	n.export(func(out logging.Samples) { collectTLSFiles(n.tlsFiles(), out) })
 	// Its keys first: what is asked for and cannot be had is found before the data is
 	// touched.
-	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, tokenClocksOf(n), n.log); err != nil {
+	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, n.log); err != nil {
 		return nil, fmt.Errorf("--auth-token=%s: %w", cfg.AuthToken, err)
 	}
 	if n.passwords, err = auth.NewPasswords(cfg.BcryptCost); err != nil {
@@ -122,8 +122,12 @@ func (n *process) use(f *Frontend) {
 	n.front, n.guard = f, f.guard(n.tokens, n.cfg.ClientTLS.ClientCertAuth)
 }
 
-// background runs fn until the node stops.
-func (n *process) background(fn func()) { n.running.Go(fn) }
+// export adds collectors to the metrics.
+func (n *process) export(collectors ...logging.Collector) {
+	for _, c := range collectors {
+		n.metrics.Registry().MustRegister(c)
+	}
+}
 
 // fail reports the fault that ends the node, or its start.
 func (n *process) fail(err error) {

@@ -57,7 +57,7 @@ func (p *Proxy) begin(ctx context.Context, seeds []url.URL) error {
 	f := p.front
 	p.log.Info("joining the cluster as a proxy",
 		zap.Stringer("cluster-id", placementpb.NodeID(f.ClusterID)), zap.Stringer("proxy-id", placementpb.NodeID(f.NodeID)))
-	if err := p.serve(p.services()); err != nil {
+	if err := p.serveWithoutData(); err != nil {
 		return err
 	}
 	f.Members.Observe(p.followMembers)

@@ -21,17 +21,15 @@ import (
 	"github.com/hawser-kv/hawser/proxy"
 )
 
-// services returns what stands in for a member's data in etcd's services.
-func (p *Proxy) services() ownServices {
+// serveWithoutData is serve for a standalone proxy.
+func (p *Proxy) serveWithoutData() error {
 	place := temporaryScratch()
 	if place != nil {
 		place.Start(p.tasks, p.log)
 	}
-	p.metrics.Registry().MustRegister(logging.Collector(func(s logging.Samples) { p.front.collectFigures(s, dataFigures{}) }))
-	return ownServices{
-		Meta: proxyMeta{&p.front.Meta, p}, Storage: proxyStorage{p},
-		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil), Scratch: place.forResponses(p.log),
-	}
+	p.startInspector(nil)
+	p.export(func(s logging.Samples) { p.front.collectFigures(s, dataFigures{}) })
+	return p.serve(proxyMeta{&p.front.Meta, p}, proxyStorage{p}, p.cluster.Description().QuotaBytes, place.forResponses(p.log))
 }
 
 // proxyMeta reports the indexes of the sequencer's node.

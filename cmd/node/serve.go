@@ -8,22 +8,11 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/durable"
-	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admin"
-	"github.com/hawser-kv/hawser/proxy/inspect"
 )
-
-// ownServices are the parts of proxy.Config in which a member and a standalone proxy differ.
-type ownServices struct {
-	Meta       proxy.Meta
-	Storage    proxy.Storage
-	Inspector  *inspect.Inspector
-	QuotaBytes int64
-	Scratch    scratch.Space
-}
 
 // memberStorage is the proxy.Storage of a member.
 type memberStorage struct {
@@ -38,18 +27,17 @@ func (s memberStorage) AwaitFloors(ctx context.Context, floors mvcc.Thresholds) 
 	return compacting{s.Core}.awaitFloors(ctx, floors)
 }
 
-// services returns what a member's data adds to etcd's services.
-func (n *Node) services() ownServices {
+// serveData is serve for a member.
+func (n *Node) serveData() error {
 	c := n.core
 	n.peerTLS.reachedAt(func() []string { return c.Members.List().Get(c.NodeID).GetPeerUrls() })
-	return ownServices{
-		Meta: &c.Meta, Storage: memberStorage{c, localReplicas{c.Ranges, c}, readiness{c}}, Inspector: n.startInspector(c.events),
-		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Scratch: c.scratch.forResponses(c.log),
-	}
+	n.startInspector(c.events)
+	return n.serve(&c.Meta, memberStorage{c, localReplicas{c.Ranges, c}, readiness{c}}, max(n.cfg.QuotaBackendBytes, 0), c.scratch.forResponses(c.log))
 }
 
-// serve starts answering probes and metrics. Clients are served once n.ready is closed.
-func (n *process) serve(own ownServices) error {
+// serve starts answering probes and metrics. Clients are served once n.ready is closed. The arguments are the
+// parts of proxy.Config in which a member and a standalone proxy differ.
+func (n *process) serve(meta proxy.Meta, storage proxy.Storage, quotaBytes int64, spill scratch.Space) error {
 	c := n.front
 	keepaliveInterval, keepaliveTimeout := n.cfg.ServerKeepalive()
 	debug := http.NotFoundHandler()
@@ -67,11 +55,11 @@ func (n *process) serve(own ownServices) error {
 			Service: c.Watch, Current: c.currentOrLocal, Known: c.knownRevision,
 			Versions: c.Keyspace.History,
 		},
-		Meta: own.Meta, Storage: own.Storage, Inspector: own.Inspector, Alarms: c.Alarms, Backups: c.BackupSource(),
+		Meta: meta, Storage: storage, Inspector: n.inspector, Alarms: c.Alarms, Backups: c.BackupSource(),
 		Cluster: placementAdmin{c, n}, Follower: followCalls{process: n},
 		Metrics: n.metrics, Logger: n.log, Ready: n.ready, Debug: debug, Embedded: n.endpoint,
 		Settings: proxy.Settings{
-			QuotaBytes: own.QuotaBytes, Scratch: own.Scratch,
+			QuotaBytes: quotaBytes, Scratch: spill,
 			MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps, MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
 			KeepaliveMinTime: n.cfg.GRPCKeepAliveMinTime, KeepaliveInterval: keepaliveInterval, KeepaliveTimeout: keepaliveTimeout,
 			RequestTimeout: requestTimeout(n.cfg.ElectionTimeout), ElectionTimeout: n.cfg.ElectionTimeout, Grid: n.tasks.Grid(),
@@ -90,7 +78,7 @@ func (n *process) serve(own ownServices) error {
 		return err
 	}
 	n.server = server
-	n.metrics.Registry().MustRegister(logging.Collector(c.Policy.collect), logging.Collector(c.collectFollow), logging.Collector(c.collectMoves), logging.Collector(c.collectOutages), clockSkewGauge(c.clock))
+	n.export(c.Policy.collect, c.collectFollow, c.collectMoves, c.collectOutages, c.collectClock)
 	clients := server.Serve
 	if len(n.webListeners) > 0 {
 		clients = server.ServeGRPC
@@ -104,7 +92,7 @@ func (n *process) serve(own ownServices) error {
 // serveOn serves each of ls; one that fails ends the node.
 func (n *process) serveOn(ls []net.Listener, serve func(net.Listener) error) {
 	for _, l := range ls {
-		n.background(func() {
+		n.running.Go(func() {
 			if err := serve(l); err != nil && !errors.Is(err, proxy.ErrServerStopped) {
 				n.fail(err)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -22,11 +23,12 @@ type standbyGate struct {
 	link *sourceLink
 }
 
+// newStandbyGate needs the keyspace.
 func newStandbyGate(f *Frontend) standbyGate {
 	return standbyGate{
-		Gate: standby.New(standby.Config{Cluster: ownCluster{f}, Timeout: requestTimeout(f.cfg.electionTimeout())}),
+		Gate: standby.New(standby.Config{Cluster: ownCluster{f.Router}, Timeout: requestTimeout(f.cfg.electionTimeout())}),
 		link: &sourceLink{
-			cfg: f.cfg, open: f.cfg.Follow.OpenURL != "", copied: ownCluster{f}.LocalRevision,
+			cfg: f.cfg, open: f.cfg.Follow.OpenURL != "", copied: f.Router.LocalRevision,
 			authOutdated: func(ctx context.Context, revision uint64) {
 				// The next rejected call reports it again.
 				_ = runTask(ctx, func(t *background.Task) error { return f.FollowAdmin.AuthOutdated(t, revision) })
@@ -36,7 +38,7 @@ func newStandbyGate(f *Frontend) standbyGate {
 }
 
 // fenced is also true on a follower, which a node that has missed a fence takes for a primary.
-func (g standbyGate) fenced() bool { return g.State().Mode != standby.Primary }
+func (f *Frontend) fenced() bool { return f.Standby.State().Mode != standby.Primary }
 
 // standbyStateOf returns the state of a gate that forwards nothing. state may be nil.
 func standbyStateOf(state *placementpb.FollowState) standby.State {
@@ -61,14 +63,10 @@ func (g standbyGate) set(state *placementpb.FollowState) {
 }
 
 // ownCluster implements standby.Cluster.
-type ownCluster struct{ f *Frontend }
-
-func (c ownCluster) LocalRevision() int64 { return c.f.Router.LocalRevision() }
-
-func (c ownCluster) Saw(revision int64) { c.f.Router.Saw(revision) }
+type ownCluster struct{ *router.Router }
 
 func (c ownCluster) Confirm(ctx context.Context) error {
-	_, err := c.f.Router.Confirm(ctx, placementpb.Unchecked)
+	_, err := c.Router.Confirm(ctx, placementpb.Unchecked)
 	return err
 }
 

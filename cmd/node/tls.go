@@ -86,35 +86,27 @@ func collectTLSFiles(files []*adminpb.TLSFile, out logging.Samples) {
 	}
 }
 
-// refusals logs connections whose TLS handshake fails. Who tries again and again is
+// logRefusals returns what logs the failed TLS handshakes of a port. Who tries again and again is
 // logged once an hour for each reason.
-type refusals struct {
-	log     *zap.Logger
-	message string
-	limit   logging.Limiter // by host and reason
-}
-
-func newRefusals(port string, log *zap.Logger) *refusals {
-	return &refusals{log: log, message: "rejected connection on " + port + " endpoint", limit: logging.Limiter{Interval: time.Hour}}
-}
-
-// tell logs a failed handshake.
-func (r *refusals) tell(c *tls.Conn, err error) {
-	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
-		return // a probe of the port
+func logRefusals(port string, log *zap.Logger) func(*tls.Conn, error) {
+	limit := logging.Limiter{Interval: time.Hour} // by host and reason
+	return func(c *tls.Conn, err error) {
+		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
+			return // a probe of the port
+		}
+		reason := err
+		if op := (*net.OpError)(nil); errors.As(err, &op) {
+			reason = op.Err // without the client's port
+		}
+		host, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // A Unix socket has none.
+		if !limit.Allow(host+" "+reason.Error(), time.Now()) {
+			return
+		}
+		fields := []zap.Field{zap.Stringer("remote-addr", c.RemoteAddr()), zap.Error(err)}
+		if certificates := c.ConnectionState().PeerCertificates; len(certificates) > 0 {
+			leaf := certificates[0]
+			fields = append(fields, zap.Stringer("subject", leaf.Subject), zap.Stringers("ip-addresses", leaf.IPAddresses), zap.Strings("dns-names", leaf.DNSNames))
+		}
+		log.Warn("rejected connection on "+port+" endpoint", fields...)
 	}
-	reason := err
-	if op := (*net.OpError)(nil); errors.As(err, &op) {
-		reason = op.Err // without the client's port
-	}
-	host, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // A Unix socket has none.
-	if !r.limit.Allow(host+" "+reason.Error(), time.Now()) {
-		return
-	}
-	fields := []zap.Field{zap.Stringer("remote-addr", c.RemoteAddr()), zap.Error(err)}
-	if certificates := c.ConnectionState().PeerCertificates; len(certificates) > 0 {
-		leaf := certificates[0]
-		fields = append(fields, zap.Stringer("subject", leaf.Subject), zap.Stringers("ip-addresses", leaf.IPAddresses), zap.Strings("dns-names", leaf.DNSNames))
-	}
-	r.log.Warn(r.message, fields...)
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"os"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -21,6 +22,14 @@ func cpuTime() time.Duration {
 		return 0
 	}
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+// diskReadBytes returns what the process has read from disks, past the page cache. Only Linux counts that in blocks of one size.
+func diskReadBytes() (_ int64, known bool) {
+	const blockBytes = 512
+	var usage syscall.Rusage
+	known = runtime.GOOS == "linux" && syscall.Getrusage(syscall.RUSAGE_SELF, &usage) == nil
+	return int64(usage.Inblock) * blockBytes, known
 }
 
 // collectLoad exports the measure of this node's load, the cycle of its batches and the pressure of its feeds.

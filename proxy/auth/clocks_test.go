@@ -18,16 +18,16 @@ func noPasswords(string) ([]byte, uint64) { return nil, 0 }
 
 // simpleAt returns tokens that live for a minute on a clock.
 func simpleAt(now func() time.Time) *simple {
-	s := newSimple(time.Minute, wallClocks(now))
-	s.Share(noPasswords)
+	s := newSimple(time.Minute)
+	s.Share(noPasswords, wallClocks(now))
 	return s
 }
 
 // jwtAt is newJWT for users without passwords.
 func jwtAt(options map[string]string, now func() time.Time, log *zap.Logger) (*jwtTokens, error) {
-	tokens, err := newJWT(options, now, log)
+	tokens, err := newJWT(options, log)
 	if err == nil {
-		tokens.Share(noPasswords)
+		tokens.Share(noPasswords, wallClocks(now))
 	}
 	return tokens, err
 }

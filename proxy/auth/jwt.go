@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -42,7 +43,7 @@ type jwtTokens struct {
 	// sign is nil if tokens can be verified only.
 	sign, verify any
 	ttl          time.Duration
-	now          func() time.Time
+	clocks       Clocks
 	users        Users
 
 	// known are tokens that were verified: a signature costs more than a request.
@@ -63,18 +64,15 @@ type jwtClaims struct {
 	login string
 }
 
-func newJWT(options map[string]string, now func() time.Time, log *zap.Logger) (*jwtTokens, error) {
-	var unknown []string
-	for name := range options {
-		if !slices.Contains([]string{optSignMethod, optPublicKey, optPrivateKey, optTTL}, name) {
-			unknown = append(unknown, name)
-		}
+// newJWT reads the options of --auth-token, and the keys that they name.
+func newJWT(options map[string]string, log *zap.Logger) (*jwtTokens, error) {
+	known := func(name string) bool {
+		return slices.Contains([]string{optSignMethod, optPublicKey, optPrivateKey, optTTL}, name)
 	}
-	if len(unknown) > 0 {
-		slices.Sort(unknown)
+	if unknown := slices.DeleteFunc(slices.Sorted(maps.Keys(options)), known); len(unknown) > 0 {
 		log.Warn("unknown JWT options", zap.Strings("keys", unknown))
 	}
-	t := &jwtTokens{ttl: defaultJWTTTL, now: now}
+	t := &jwtTokens{ttl: defaultJWTTTL}
 	t.known.tokens = map[string]jwtClaims{}
 	if text := options[optTTL]; text != "" {
 		var err error
@@ -159,7 +157,7 @@ func (t *jwtTokens) Assign(user string, revision uint64) (string, error) {
 		return "", ErrVerifyOnly
 	}
 	return jwt.NewWithClaims(t.method, jwt.MapClaims{
-		"username": user, "revision": revision, "exp": t.now().Add(t.ttl).Unix(), loginClaim: t.loginOf(user),
+		"username": user, "revision": revision, "exp": t.clocks.date().Add(t.ttl).Unix(), loginClaim: t.loginOf(user),
 	}).SignedString(t.sign)
 }
 
@@ -189,13 +187,13 @@ func (t *jwtTokens) Identify(token string, _ uint64, _ bool) (Identity, bool) {
 	t.known.RLock()
 	c, ok := t.known.tokens[token]
 	t.known.RUnlock()
-	if now := t.now(); ok && (c.expires.IsZero() || now.Before(c.expires)) {
+	if now := t.clocks.date(); ok && (c.expires.IsZero() || now.Before(c.expires)) {
 		if invariants.Enabled {
 			t.verifyKnown(token, c, now)
 		}
 		return t.identity(c), true
 	}
-	c, ok = t.parse(token, jwt.WithTimeFunc(t.now))
+	c, ok = t.parse(token, jwt.WithTimeFunc(t.clocks.date))
 	if !ok {
 		return Identity{}, false
 	}
@@ -230,8 +228,8 @@ func (t *jwtTokens) parse(token string, times jwt.ParserOption) (jwtClaims, bool
 	return c, true
 }
 
-// Share takes the source of password hashes.
-func (t *jwtTokens) Share(users Users) { t.users = users }
+// Share takes the source of password hashes, and the clocks.
+func (t *jwtTokens) Share(users Users, clocks Clocks) { t.users, t.clocks = users, clocks }
 
 // End does nothing: their revision is old when users change.
 func (t *jwtTokens) End(string, bool) {}

@@ -20,7 +20,7 @@ func TestJWTEndsWithItsPasswordAfterARestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	hash := "at the login"
-	tokens.Share(func(string) ([]byte, uint64) { return []byte(hash), 40 })
+	tokens.Share(func(string) ([]byte, uint64) { return []byte(hash), 40 }, tokens.clocks)
 	token, err := tokens.Assign("u", 50)
 	if id, _ := tokens.Identify(token, 40, false); err != nil || id.Revision != 50 {
 		t.Fatalf("with the same password: %v, %v", id, err)

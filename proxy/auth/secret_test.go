@@ -19,7 +19,7 @@ func hashOf(t *testing.T, password string) []byte {
 
 func nodeWith(hash []byte, secret string) *simple {
 	s := simpleAt(newClock().time)
-	s.Share(func(string) ([]byte, uint64) { return hash, 5 })
+	s.Share(func(string) ([]byte, uint64) { return hash, 5 }, s.clocks)
 	s.UseSecret([]byte(secret))
 	return s
 }

@@ -30,9 +30,8 @@ type simple struct {
 	users  Users
 	ended  ended
 	secret atomic.Pointer[secret]
-	// tokens has a *simpleToken for the text of each, and count is their number. Every request looks one up.
+	// tokens has a *simpleToken for the text of each. Every request looks one up.
 	tokens sync.Map
-	count  atomic.Int64
 	// swept is when those that are over were last removed, or nil.
 	swept atomic.Pointer[time.Time]
 }
@@ -81,8 +80,8 @@ func (t *simpleToken) idle(now time.Time) time.Duration {
 	return now.Sub(t.kept) - time.Duration(t.used.Load())
 }
 
-func newSimple(ttl time.Duration, clocks Clocks) *simple {
-	s := &simple{ttl: ttl, clocks: clocks, ended: ended{users: map[string]uint64{}}}
+func newSimple(ttl time.Duration) *simple {
+	s := &simple{ttl: ttl, ended: ended{users: map[string]uint64{}}}
 	s.secret.Store(&secret{})
 	return s
 }
@@ -130,7 +129,7 @@ func sign(key []byte, claim string) string {
 }
 
 // Share lets other nodes' tokens be known.
-func (s *simple) Share(users Users) { s.users = users }
+func (s *simple) Share(users Users, clocks Clocks) { s.users, s.clocks = users, clocks }
 
 // key returns what the tokens of a user are signed with, nil if there is nothing.
 func (s *simple) key(user string, secret *secret) []byte { return secret.signingKey(s.hash(user)) }
@@ -163,11 +162,9 @@ func (s *simple) Assign(user string, revision uint64) (string, error) {
 // keep remembers a token, and now and then forgets those that are over.
 func (s *simple) keep(token string, t *simpleToken, now time.Time) {
 	t.kept = now
-	if _, known := s.tokens.Swap(token, t); !known {
-		s.count.Add(1)
-	}
+	s.tokens.Store(token, t)
 	if last := s.swept.Load(); (last == nil || now.Sub(*last) > s.ttl/16) && s.swept.CompareAndSwap(last, &now) {
-		s.forget(func(t *simpleToken) bool { return s.over(t, now) })
+		s.forget(func(t *simpleToken) bool { return t.idle(now) > s.ttl })
 	}
 }
 
@@ -175,7 +172,7 @@ func (s *simple) keep(token string, t *simpleToken, now time.Time) {
 func (s *simple) forget(match func(*simpleToken) bool) {
 	for token, t := range s.tokens.Range {
 		if match(t.(*simpleToken)) {
-			s.EndToken(token.(string))
+			s.tokens.Delete(token)
 		}
 	}
 }
@@ -189,30 +186,26 @@ func ClaimedRevision(token string) uint64 {
 	return 0
 }
 
-// recognize keeps a token that another node gave, and says whose it is.
-func (s *simple) recognize(token string) (user string, ok bool) {
+// recognize is Identify for a token that another node gave, which it keeps.
+func (s *simple) recognize(token string, revision uint64) (Identity, bool) {
 	signature, text, _ := strings.Cut(token, ".")
 	c, ok := parseClaim(text)
 	if !ok {
-		return "", false
+		return Identity{}, false
 	}
 	now := s.clocks.Now()
 	secret := s.secret.Load()
 	key := s.key(c.user, secret)
 	if len(key) == 0 || !c.issued.Within(s.ttl, s.stamp(now)) || s.ended.has(c) || !hmac.Equal([]byte(sign(key, text)), []byte(signature)) {
-		return "", false
+		return Identity{}, false
 	}
 	s.keep(token, &simpleToken{user: c.user, hash: s.hash(c.user), secret: secret}, now)
 	// If it was voided before it was there, End has not found it.
 	if s.ended.has(c) || !bytes.Equal(key, s.key(c.user, secret)) {
 		s.EndToken(token)
-		return "", false
+		return Identity{}, false
 	}
-	return c.user, true
-}
-
-func (s *simple) over(t *simpleToken, now time.Time) bool {
-	return t.idle(now) > s.ttl
+	return Identity{User: c.user, Revision: revision}, true
 }
 
 // Identify says whose the token is; it is of the current revision always, and lives
@@ -220,14 +213,10 @@ func (s *simple) over(t *simpleToken, now time.Time) bool {
 func (s *simple) Identify(token string, revision uint64, onStream bool) (Identity, bool) {
 	kept, ok := s.tokens.Load(token)
 	if !ok {
-		user, ok := s.recognize(token)
-		if !ok {
-			return Identity{}, false
-		}
-		return Identity{User: user, Revision: revision}, true
+		return s.recognize(token, revision)
 	}
 	t, now := kept.(*simpleToken), s.clocks.Now()
-	if s.over(t, now) || !onStream && s.retired(t) {
+	if t.idle(now) > s.ttl || !onStream && s.retired(t) {
 		return Identity{}, false
 	}
 	// End follows the new password by a moment, and a watcher that began in between would outlive it.
@@ -249,11 +238,12 @@ func (s *simple) End(user string, all bool) {
 }
 
 // EndToken voids one token.
-func (s *simple) EndToken(token string) {
-	if _, known := s.tokens.LoadAndDelete(token); known {
-		s.count.Add(-1)
-	}
-}
+func (s *simple) EndToken(token string) { s.tokens.Delete(token) }
 
 // Len counts what is kept, what is over and not removed yet included.
-func (s *simple) Len() int { return int(s.count.Load()) }
+func (s *simple) Len() (n int) {
+	for range s.tokens.Range {
+		n++
+	}
+	return n
+}

@@ -24,8 +24,8 @@ type Users func(user string) (hash []byte, revision uint64)
 
 // Tokens gives out tokens and knows them again. Safe for concurrent use.
 type Tokens interface {
-	// Share is called before anything else, so that tokens are good on all nodes.
-	Share(users Users)
+	// Share is called before anything else, with what all nodes know, so that tokens are good on all of them.
+	Share(Users, Clocks)
 	// Assign returns a token for a user at an auth revision.
 	Assign(user string, revision uint64) (string, error)
 	// Identify says whose the token is, and false if it is not good. revision is the
@@ -56,35 +56,6 @@ var (
 	ErrVerifyOnly = errors.New("auth: token signing attempted with verify-only key")
 )
 
-// Kinds of tokens, the first word of --auth-token.
-const (
-	kindSimple = "simple"
-	kindJWT    = "jwt"
-)
-
-// Spec is what --auth-token says: the kind, and options of it.
-type Spec struct {
-	Kind    string
-	Options map[string]string
-}
-
-// ParseSpec reads KIND[,name=value...].
-func ParseSpec(text string) (Spec, error) {
-	words := strings.Split(text, ",")
-	s := Spec{Kind: words[0], Options: map[string]string{}}
-	if s.Kind != kindSimple && s.Kind != kindJWT {
-		return Spec{}, fmt.Errorf("%w: %q is neither simple nor jwt", ErrInvalidOptions, s.Kind)
-	}
-	for _, w := range words[1:] {
-		name, value, ok := strings.Cut(w, "=")
-		if _, twice := s.Options[name]; !ok || twice || strings.Contains(value, "=") {
-			return Spec{}, fmt.Errorf("%w: %q", ErrInvalidOptions, w)
-		}
-		s.Options[name] = value
-	}
-	return s, nil
-}
-
 // Clocks are the times by which tokens expire.
 type Clocks struct {
 	// Now is the server's own clock. Only its monotonic reading counts.
@@ -96,15 +67,25 @@ type Clocks struct {
 	Date func(time.Time) time.Time
 }
 
-// NewTokens returns what --auth-token and --auth-token-ttl ask for. It reads the files
-// of keys, and no clock yet.
-func NewTokens(spec string, ttl time.Duration, clocks Clocks, log *zap.Logger) (Tokens, error) {
-	s, err := ParseSpec(spec)
-	if err != nil {
-		return nil, err
+func (c Clocks) date() time.Time { return c.Date(c.Now()) }
+
+// NewTokens returns what --auth-token, which is KIND[,name=value...], and --auth-token-ttl ask for. It reads the files
+// of keys.
+func NewTokens(spec string, ttl time.Duration, log *zap.Logger) (Tokens, error) {
+	words := strings.Split(spec, ",")
+	kind, options := words[0], map[string]string{}
+	if kind != "simple" && kind != "jwt" {
+		return nil, fmt.Errorf("%w: %q is neither simple nor jwt", ErrInvalidOptions, kind)
 	}
-	if s.Kind == kindJWT {
-		return newJWT(s.Options, func() time.Time { return clocks.Date(clocks.Now()) }, log)
+	for _, w := range words[1:] {
+		name, value, ok := strings.Cut(w, "=")
+		if _, twice := options[name]; !ok || twice || strings.Contains(value, "=") {
+			return nil, fmt.Errorf("%w: %q", ErrInvalidOptions, w)
+		}
+		options[name] = value
 	}
-	return newSimple(ttl, clocks), nil
+	if kind == "jwt" {
+		return newJWT(options, log)
+	}
+	return newSimple(ttl), nil
 }

@@ -270,12 +270,12 @@ func TestTokensThatCannotBeMade(t *testing.T) {
 		"jwt,sign-method=RS256,pub-key=" + ec, "jwt,sign-method=HS256,pub-key=" + public, "jwt,sign-method=EdDSA,pub-key=" + public,
 		"jwt,sign-method=RS256,priv-key=" + private + ",ttl=soon", "jwt,sign-method=RS256,priv-key=" + private + ",sign-method=RS256", "jwt,x",
 	} {
-		if _, err := NewTokens(spec, time.Minute, wallClocks(time.Now), zap.NewNop()); err == nil {
+		if _, err := NewTokens(spec, time.Minute, zap.NewNop()); err == nil {
 			t.Errorf("%q was taken", spec)
 		}
 	}
 	for _, spec := range []string{"simple", "jwt,sign-method=RS256,priv-key=" + private, "jwt,sign-method=PS512,pub-key=" + public, "jwt,sign-method=RS256,what=ever,priv-key=" + private} {
-		if _, err := NewTokens(spec, time.Minute, wallClocks(time.Now), zap.NewNop()); err != nil {
+		if _, err := NewTokens(spec, time.Minute, zap.NewNop()); err != nil {
 			t.Errorf("%q: %v", spec, err)
 		}
 	}
@@ -287,7 +287,7 @@ func TestSimpleTokensAreKnownOnAllNodes(t *testing.T) {
 	c := newClock()
 	node := func() *simple {
 		s := simpleAt(c.time)
-		s.Share(func(user string) ([]byte, uint64) { return hashes[user], revision })
+		s.Share(func(user string) ([]byte, uint64) { return hashes[user], revision }, s.clocks)
 		return s
 	}
 	a, b := node(), node()
@@ -379,8 +379,11 @@ func FuzzIdentify(f *testing.F) {
 		if id, ok := s.Identify(token, 1, false); ok && token != mine {
 			t.Fatalf("a token of nobody is %v's", id)
 		}
-		if _, err := ParseSpec(token); err == nil && !strings.HasPrefix(token, "simple") && !strings.HasPrefix(token, "jwt") {
-			t.Fatalf("%q was taken", token)
+		// Options of JWTs would name files.
+		if !strings.HasPrefix(token, "jwt") {
+			if _, err := NewTokens(token, time.Minute, zap.NewNop()); err == nil && !strings.HasPrefix(token, "simple") {
+				t.Fatalf("%q was taken", token)
+			}
 		}
 	})
 }

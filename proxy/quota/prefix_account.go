@@ -100,15 +100,6 @@ func (a *account) take(d demand) bool {
 	return true
 }
 
-// claimRefresh reports whether the caller must start the task that measures for the account.
-func (a *account) claimRefresh() bool {
-	if a.refreshing || !a.wantsRefresh() {
-		return false
-	}
-	a.refreshing = true
-	return true
-}
-
 func (a *account) wantsRefresh() bool {
 	return a.quota != usage.Amount{} && (a.low || len(a.waiting) > 0)
 }

@@ -37,7 +37,7 @@ const (
 // PrefixGate admits the puts of one server's clients. It is safe for concurrent use.
 type PrefixGate struct {
 	meters *usage.Cluster
-	read   func(*mvcc.Request, func(*mvcc.Result, error)) (cancel func())
+	read   func(_ *mvcc.Request, exec func(func()), done func(*mvcc.Result, error)) (cancel func())
 	// ofHistory says that the quotas are those of the tenants' history. Only Cut uses tenants, whose quotas it then has.
 	ofHistory bool
 	tenants   *placementpb.TenantSet
@@ -56,7 +56,7 @@ type table struct {
 }
 
 // NewPrefixGate returns the gate of the prefix quotas. read starts a linearizable read of one key.
-func NewPrefixGate(meters *usage.Cluster, read func(*mvcc.Request, func(*mvcc.Result, error)) (cancel func())) *PrefixGate {
+func NewPrefixGate(meters *usage.Cluster, read func(_ *mvcc.Request, exec func(func()), done func(*mvcc.Result, error)) (cancel func())) *PrefixGate {
 	return &PrefixGate{meters: meters, read: read}
 }
 

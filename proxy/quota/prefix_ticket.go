@@ -60,7 +60,8 @@ func (k *Ticket) take(d demand, w *waiter) bool {
 		a.waiting = append(a.waiting, w)
 	}
 	group := k.gate.group.Load()
-	refresh := group != nil && a.claimRefresh()
+	refresh := group != nil && !a.refreshing && a.wantsRefresh()
+	a.refreshing = a.refreshing || refresh
 	a.mu.Unlock()
 	if refresh {
 		group.Go(func(t *background.Task) { k.gate.refresh(t, a) })
@@ -90,7 +91,7 @@ func (k *Ticket) Wait(t *background.Task, timeout time.Duration) error {
 // awaitOverwrite gives a put that does not fit as a new key a second chance, if its key exists.
 func (k *Ticket) awaitOverwrite(t *background.Task, left func() time.Duration, c charge) error {
 	old, err := background.Await(t, left(), func(done func(*mvcc.Result, error)) func() {
-		return k.gate.read(&mvcc.Request{Range: &pb.RangeRequest{Key: c.key}, Permit: placementpb.Unchecked}, done)
+		return k.gate.read(&mvcc.Request{Range: &pb.RangeRequest{Key: c.key}, Permit: placementpb.Unchecked}, k.gate.group.Load().Exec, done)
 	})
 	switch {
 	case err != nil:

@@ -80,12 +80,12 @@ func (c *upgradeCluster) accepts(i int, token string) bool {
 
 // tokenOfHash returns a token for u from an issuer that has the hash and no secret.
 func (c *upgradeCluster) tokenOfHash() string {
-	tokens, err := auth.NewTokens("simple", time.Minute, c.Nodes[0].Inside().Core().Clocks(), zap.NewNop())
+	tokens, err := auth.NewTokens("simple", time.Minute, zap.NewNop())
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	revision := c.Nodes[0].Inside().Core().Auth.View().Revision()
-	tokens.Share(func(string) ([]byte, uint64) { return c.hash, revision })
+	tokens.Share(func(string) ([]byte, uint64) { return c.hash, revision }, c.Nodes[0].Inside().Core().Clocks())
 	token, err := tokens.Assign("u", revision)
 	if err != nil {
 		c.t.Fatal(err)

@@ -19,11 +19,11 @@ func TestTokensLastTheirTTLWhateverTheWallClocksSay(t *testing.T) {
 		t.Fatal(err)
 	}
 	tokensOf := func(n *simNode) auth.Tokens {
-		tokens, err := auth.NewTokens("simple", ttl, n.front().Clocks(), zap.NewNop())
+		tokens, err := auth.NewTokens("simple", ttl, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}
-		tokens.Share(func(string) ([]byte, uint64) { return hash, 1 })
+		tokens.Share(func(string) ([]byte, uint64) { return hash, 1 }, n.front().Clocks())
 		return tokens
 	}
 	for seed := range uint64(3) {
