@@ -227,3 +227,14 @@ func TestKeyTextIsPrintableAndUnambiguous(t *testing.T) {
 		t.Errorf("long keys are written as %s and %s", a, b)
 	}
 }
+
+func TestKeysAreRecoveredFromTheirText(t *testing.T) {
+	for _, part := range []string{"plain", `\`, `"`, `\...(`, "\xff\x00", "€"} {
+		for _, key := range []string{part, strings.Repeat(part, maxKeyBytes+1)} {
+			want := key[:min(len(key), maxKeyBytes)]
+			if got, cut := ParseText(KeyText([]byte(key))); got != want || cut != (want != key) {
+				t.Errorf("%.20q of %d bytes: %.20q of %d bytes, cut: %t", key, len(key), got, len(got), cut)
+			}
+		}
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 )
 
 // The bytes that a record shows of a key, and of a name or an error.
@@ -39,18 +38,10 @@ func ParseText(shown string) (text string, cut bool) {
 	if !strings.Contains(shown, `\`) {
 		return shown, false
 	}
-	var parsed []byte
-	for shown != "" {
-		char, multibyte, rest, err := strconv.UnquoteChar(shown, '"')
-		switch {
-		case err != nil:
-			return string(parsed), true
-		case multibyte:
-			parsed = utf8.AppendRune(parsed, char)
-		default:
-			parsed = append(parsed, byte(char))
-		}
-		shown = rest
+	text, err := strconv.Unquote(`"` + shown + `"`)
+	if cut = err != nil; cut {
+		beginning := shown[:max(strings.LastIndex(shown, `\...(`), 0)]
+		text, _ = strconv.Unquote(`"` + beginning + `"`) // Every key begins with the empty text.
 	}
-	return string(parsed), false
+	return text, cut
 }
