@@ -56,11 +56,13 @@ type Node struct {
 	base atomic.Int64
 	// polling keeps an older measurement from replacing a newer one.
 	polling sync.Mutex
-	// measuring queues the puts that do not fit by the estimate. Its head may wait for idle,
-	// which is notified when no put is running.
+	// measuring queues the puts that do not fit by the estimate. Its head may wait for changed,
+	// which is notified when no put is running and when reclaiming ends.
 	measuring background.Lock
-	idle      background.Signal
-	reclaimer reclaimer
+	changed   background.Signal
+	// reclaiming is set during a call of RequestReclaim. The head of measuring waits for that until reclaimDeadline.
+	reclaiming      atomic.Bool
+	reclaimDeadline time.Time
 }
 
 // NewNode returns a quota that counts nothing as used until the first Poll.
@@ -103,7 +105,7 @@ func (q *Node) TryAdmit(bytes int64) bool {
 // Release must be called when an admitted put has finished.
 func (q *Node) Release(bytes int64) {
 	if q.cfg.Bytes > 0 && q.ended.Add(bytes) == q.admitted.Load() {
-		q.idle.Notify()
+		q.changed.Notify()
 	}
 }
 
@@ -142,24 +144,25 @@ func (q *Node) measure(t *background.Task, left func() time.Duration, bytes int6
 	if q.Poll(); q.TryAdmit(bytes) {
 		return true, true
 	}
-	if !q.awaitIdle(t, t.Countdown(runningPatience), left) {
+	idle := func() bool { return q.ended.Load() == q.admitted.Load() }
+	if !q.await(t, min(runningPatience, left()), idle) {
 		if left() <= 0 || t.Stopped() {
 			return false, false
 		}
 		if fits, flushed := q.flushAndAdmit(t, left, bytes); fits || !flushed || q.Used()+bytes >= q.cfg.Bytes {
 			return fits, flushed
 		}
-		if !q.awaitIdle(t, left, left) {
+		if !q.await(t, left(), idle) {
 			return false, false
 		}
 	}
 	return q.flushAndAdmit(t, left, bytes)
 }
 
-// awaitIdle waits until no put is running, or either countdown has ended.
-func (q *Node) awaitIdle(t *background.Task, patience, left func() time.Duration) (idle bool) {
-	for q.ended.Load() != q.admitted.Load() {
-		if wait := min(patience(), left()); wait <= 0 || !t.Wait(&q.idle, wait) {
+// await reports whether a condition comes to hold within the timeout. Only the head of measuring calls it.
+func (q *Node) await(t *background.Task, timeout time.Duration, holds func() bool) bool {
+	for left := t.Countdown(timeout); !holds(); {
+		if wait := left(); wait <= 0 || !t.Wait(&q.changed, wait) {
 			return false
 		}
 	}
@@ -183,7 +186,7 @@ func (q *Node) flushAndAdmit(t *background.Task, left func() time.Duration, byte
 	q.Poll()
 	if fits = q.TryAdmit(bytes); !fits && !q.cfg.Alarms.NoSpace() {
 		defer q.cfg.Hurry()()
-		q.reclaimer.await(t, left()/2, q.cfg.RequestReclaim)
+		q.reclaim(t, left()/2)
 		q.Poll()
 		fits = q.TryAdmit(bytes)
 	}

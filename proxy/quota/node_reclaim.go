@@ -1,7 +1,6 @@
 package quota
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -10,29 +9,15 @@ import (
 // reclaimPatience is how long all puts together wait for one call of NodeConfig.RequestReclaim.
 const reclaimPatience = 2 * time.Second
 
-// reclaimer lets puts share one request to free space, which none of their deadlines interrupts.
-type reclaimer struct {
-	running atomic.Bool
-	done    background.Signal
-	// deadline ends the waits for the running call. Only the head of Node.measuring uses it.
-	deadline time.Time
-}
-
-func (r *reclaimer) finish() {
-	r.running.Store(false)
-	r.done.Notify()
-}
-
-// await begins a call unless one is running, and waits for its end, its deadline or the timeout.
-func (r *reclaimer) await(t *background.Task, timeout time.Duration, request func(done func())) {
-	if r.running.CompareAndSwap(false, true) {
-		r.deadline = t.Now().Add(reclaimPatience)
-		request(r.finish)
+// reclaim lets puts share one request to free space, which none of their deadlines interrupts. It begins a call
+// unless one is running, and waits for its end, its deadline or the timeout.
+func (q *Node) reclaim(t *background.Task, timeout time.Duration) {
+	if q.reclaiming.CompareAndSwap(false, true) {
+		q.reclaimDeadline = t.Now().Add(reclaimPatience)
+		q.cfg.RequestReclaim(func() {
+			q.reclaiming.Store(false)
+			q.changed.Notify()
+		})
 	}
-	left := t.Countdown(min(timeout, r.deadline.Sub(t.Now())))
-	for r.running.Load() {
-		if wait := left(); wait <= 0 || !t.Wait(&r.done, wait) {
-			return
-		}
-	}
+	q.await(t, min(timeout, q.reclaimDeadline.Sub(t.Now())), func() bool { return !q.reclaiming.Load() })
 }
