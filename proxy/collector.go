@@ -70,14 +70,7 @@ func (c *Config) collectAuth(out logging.Samples) {
 	out.Counter("hawser_auth_refusals_total", "Requests rejected for a missing token, an invalid token or a lack of permission.", float64(g.denied.Load()))
 	out.Counter("hawser_auth_rechecks_total", "Requests authorized again because users, roles or permissions changed while they ran.", float64(g.stale.Load()))
 	out.Gauge("hawser_auth_tokens", "Simple tokens held by this server.", float64(g.tokens.Len()))
-	checked := func(right string, n uint64) {
-		out.Counter("hawser_auth_passwords_checked_total", "Password checks, by whether the password was right.", float64(n), "right", right)
-	}
-	s := c.Passwords.Stats()
-	checked("true", s.Checked-s.Wrong)
-	checked("false", s.Wrong)
-	out.Counter("hawser_auth_passwords_refused_total", "Logins rejected because too many password checks were queued.", float64(s.Refused))
-	out.Gauge("hawser_auth_passwords_waiting", "Logins and password changes queued for hashing.", float64(s.Waiting))
+	c.Passwords.Collect(out)
 }
 
 // fileDescriptors returns how many this process has and may have. An error

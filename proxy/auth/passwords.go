@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/hawser-kv/hawser/internal/logging"
 )
 
 // Passwords hashes and compares passwords. Hashing is meant to be slow, and it is done
@@ -23,7 +25,7 @@ type Passwords struct {
 	// those that do.
 	nobody []byte
 
-	checked, wrong atomic.Uint64
+	right, wrong atomic.Uint64
 }
 
 // ErrTooManyWaiting is returned when so many wait for a hash that one more is refused.
@@ -91,22 +93,21 @@ func (p *Passwords) Compare(ctx context.Context, user string, exists bool, hash 
 	}
 	defer p.turns.release()
 	right := bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil && exists
-	p.checked.Add(1)
-	if !right {
+	if right {
+		p.right.Add(1)
+	} else {
 		p.wrong.Add(1)
 	}
 	return right, nil
 }
 
-// PasswordStats are counters since the start, and how many wait now.
-type PasswordStats struct {
-	// Checked were compared, Wrong of them were not right, Refused could not wait.
-	Checked, Wrong, Refused uint64
-	Waiting                 int
-}
-
-// Stats returns the counters.
-func (p *Passwords) Stats() PasswordStats {
-	wrong := p.wrong.Load() // first: never more than were checked
-	return PasswordStats{Checked: p.checked.Load(), Wrong: wrong, Refused: p.turns.refused.Load(), Waiting: p.turns.waiting()}
+// Collect exports the metrics of the checks.
+func (p *Passwords) Collect(out logging.Samples) {
+	checked := func(right string, n uint64) {
+		out.Counter("hawser_auth_passwords_checked_total", "Password checks, by whether the password was right.", float64(n), "right", right)
+	}
+	checked("true", p.right.Load())
+	checked("false", p.wrong.Load())
+	out.Counter("hawser_auth_passwords_refused_total", "Logins rejected because too many password checks were queued.", float64(p.turns.refused.Load()))
+	out.Gauge("hawser_auth_passwords_waiting", "Logins and password changes queued for hashing.", float64(p.turns.waiting()))
 }

@@ -50,7 +50,7 @@ func TestPasswordsAreHashedAndCompared(t *testing.T) {
 	if right, err := p.Compare(ctx, "nobody", false, nil, "nobody has this password"); err != nil || right {
 		t.Errorf("nobody: %v, %v", right, err)
 	}
-	if s := p.Stats(); s.Checked != 10 || s.Wrong != 7 || s.Refused != 0 || s.Waiting != 0 {
+	if s := statsOf(p); s.Checked != 10 || s.Wrong != 7 || s.Refused != 0 || s.Waiting != 0 {
 		t.Errorf("%+v", s)
 	}
 	for _, cost := range []int{3 - 100, bcrypt.MaxCost + 1} {
@@ -123,14 +123,14 @@ func TestPasswordsTakeAQuarterOfTheCores(t *testing.T) {
 				go p.Compare(t.Context(), fmt.Sprint("user", i%7), i%2 == 0, nil, "wrong")
 			}
 			synctest.Wait()
-			if s := p.Stats(); s.Waiting != tries || s.Checked != 0 {
+			if s := statsOf(p); s.Waiting != tries || s.Checked != 0 {
 				t.Errorf("%d cores: %+v", cores, s)
 			}
 			for range slots {
 				p.turns.release()
 			}
 			synctest.Wait()
-			if s := p.Stats(); s.Waiting != 0 || s.Wrong != tries {
+			if s := statsOf(p); s.Waiting != 0 || s.Wrong != tries {
 				t.Errorf("%d cores, then: %+v", cores, s)
 			}
 		})
@@ -171,4 +171,13 @@ func TestTooManyWaitForTheirPasswords(t *testing.T) {
 			t.Errorf("%d wait", turns.waiting())
 		}
 	})
+}
+
+type passwordStats struct {
+	Checked, Wrong, Refused uint64
+	Waiting                 int
+}
+
+func statsOf(p *Passwords) passwordStats {
+	return passwordStats{p.right.Load() + p.wrong.Load(), p.wrong.Load(), p.turns.refused.Load(), p.turns.waiting()}
 }
