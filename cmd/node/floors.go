@@ -25,10 +25,10 @@ func (s compacting) removable() mvcc.Thresholds {
 	return mvcc.MinThresholds(floors, mvcc.UniformThresholds(limit))
 }
 
-// awaitFloors waits until this node has removed the history below floors that have just risen, as far
-// as it may.
-func (s compacting) awaitFloors(ctx context.Context, floors mvcc.Thresholds) error {
-	s.c.floorWaits.Add(1)
-	defer s.c.floorWaits.Add(-1)
-	return s.c.Integrity.Compactions.WaitFor(ctx, mvcc.MinThresholds(floors, s.removable()))
+// AwaitFloors implements proxy.Storage. It waits until this node has removed the history below floors that have just
+// risen, as far as it may.
+func (c *Core) AwaitFloors(ctx context.Context, floors mvcc.Thresholds) error {
+	c.floorWaits.Add(1)
+	defer c.floorWaits.Add(-1)
+	return c.Integrity.Compactions.WaitFor(ctx, mvcc.MinThresholds(floors, compacting{c}.removable()))
 }

@@ -70,7 +70,7 @@ func openFrontend(s *session, local localData, kc proxy.KeyspaceConfig) *Fronten
 	kc.Admission, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Requests, f.cfg.Watch, f.paceCuts, f.log
 	kc.Router.Sequencer = f.Client
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
-	kc.Router.Slack, kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.slack.left, f.cfg.slack.left, f.cfg.pacer
+	kc.Router.Slack, kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.slack, f.cfg.slack, f.cfg.pacer
 	kc.Router.Floors, kc.Watch.Floors = f.floorsByKey, f.floorsByKey
 	kc.Router.Fenced, kc.Router.Now, kc.Router.ElectionTimeout = f.fenced, f.cfg.Now, f.cfg.electionTimeout()
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }

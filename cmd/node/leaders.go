@@ -23,7 +23,7 @@ func newPulse(c *Core) *tasks.Pulse {
 			return uint64(revision) + c.Store.Stats().Syncs + c.engine.WrittenBytes()
 		},
 		Probe: probe, Timeout: c.cfg.electionTimeout(),
-		Slack:  c.cfg.slack.left,
+		Slack:  c.cfg.slack,
 		Logger: c.log,
 	}
 }

@@ -18,7 +18,7 @@ func (n *process) peerNetwork() peernet.Config {
 	return peernet.Config{
 		ElectionTimeout: n.cfg.ElectionTimeout,
 		Grid:            n.tasks.Grid(),
-		Slack:           n.slack.left,
+		Slack:           n.slack,
 		Dial:            n.dialPeer,
 		Proxy:           http.ProxyFromEnvironment,
 		Logger:          n.log,

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
@@ -51,7 +52,7 @@ func (c *Core) openRanges() (*localRanges, error) {
 		return nil, err
 	}
 	r.Store, r.history = r.Ranges.Store, newHistory(c)
-	c.cfg.slack.follow(r.Store, c.cfg.Tick)
+	c.cfg.storeSlack.Store(new(func() time.Duration { return time.Duration(r.Store.SlackTicks()) * c.cfg.Tick }))
 	r.Remote = host.NewServer(host.ServerConfig{
 		ClusterID: c.ClusterID, Ranges: r.Ranges, Transfer: r.Ranges.Leaders.Transfer, Deposit: r.Ranges.Deposit, Clock: clock, Pacer: c.cfg.pacer,
 		FeedBytes: cmp.Or(c.cfg.FeedBytes, 64<<20), Caller: callerOf,

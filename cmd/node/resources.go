@@ -6,7 +6,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
-	"github.com/hawser-kv/hawser/range/store"
 )
 
 // Resources are what the parts of one server share of its machine.
@@ -25,7 +24,8 @@ type Resources struct {
 	budget *capacity.WorkBudget
 	// pacer gives the workers and senders their turns.
 	pacer *capacity.Pacer
-	slack writeSlack
+	// storeSlack is the source of slack, once there is a store.
+	storeSlack atomic.Pointer[func() time.Duration]
 }
 
 // NewResources returns those of a small machine that is never busy. A process then describes its own.
@@ -40,19 +40,10 @@ func (r *Resources) startMonitor(g *background.Group, disk func() (written uint6
 	r.monitor.Start(g, capacity.MonitorSources{Cores: min(float64(r.machine.Cores), r.cpuQuota), CPUTime: r.cpuTime, Disk: disk, Peers: peers, Ticked: r.sockets.Tick})
 }
 
-// writeSlack gives the store's time for large writes to the failure detectors, some of which start
-// before the store. It is safe for concurrent use.
-type writeSlack struct {
-	source atomic.Pointer[func() time.Duration]
-}
-
-func (s *writeSlack) follow(from *store.Store, tick time.Duration) {
-	s.source.Store(new(func() time.Duration { return time.Duration(from.SlackTicks()) * tick }))
-}
-
-// left returns 0 while there is no store.
-func (s *writeSlack) left() time.Duration {
-	if source := s.source.Load(); source != nil {
+// slack gives the store's time for large writes to the failure detectors, some of which start
+// before the store. It returns 0 while there is none, and is safe for concurrent use.
+func (r *Resources) slack() time.Duration {
+	if source := r.storeSlack.Load(); source != nil {
 		return (*source)()
 	}
 	return 0

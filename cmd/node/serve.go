@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"net"
 	"net/http"
@@ -9,7 +8,6 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/scratch"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admin"
 )
@@ -22,10 +20,6 @@ type memberStorage struct {
 }
 
 func (s memberStorage) ProbeRead() error { return s.engine.ProbeRead(durable.NodeKey("founding")) }
-
-func (s memberStorage) AwaitFloors(ctx context.Context, floors mvcc.Thresholds) error {
-	return compacting{s.Core}.awaitFloors(ctx, floors)
-}
 
 // serveData is serve for a member.
 func (n *Node) serveData() error {
