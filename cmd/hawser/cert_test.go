@@ -189,6 +189,27 @@ func TestInitAndCertRefuseBadInput(t *testing.T) {
 	refuses(t, "cert --dir c issue x", "is not in")
 }
 
+func TestInitTellsAWrongCommandLineFromAFailure(t *testing.T) {
+	t.Chdir(t.TempDir())
+	succeeds(t, "init c n1=10.0.0.1")
+	for line, want := range map[string]int{
+		"init d a=h A=i":                 exitUsage,
+		"init d root=h":                  exitUsage,
+		"init d ../a=h":                  exitUsage,
+		"init d a=h,a_b!":                exitUsage,
+		"init d a=h b=h:2381":            exitUsage,
+		"init d a=h --set zonee=x":       exitUsage,
+		"init d a=h --set replicas=many": exitUsage,
+		"init d a=h --set name=b":        exitUsage,
+		"init c n1=10.0.0.9":             exitFailed,
+		"init c/operator n3=h":           exitFailed,
+	} {
+		if code, _, errs := execute(t, "", strings.Fields(line)...); code != want {
+			t.Errorf("%s: exit code %d, want %d: %s", line, code, want, errs)
+		}
+	}
+}
+
 func TestRevocationCoversReplacedCertificates(t *testing.T) {
 	t.Chdir(t.TempDir())
 	succeeds(t, "init . n1=h")

@@ -92,7 +92,9 @@ func (c *initializer) run(_ *cobra.Command, args []string) error {
 	}
 	defer c.writingFiles()()
 	added, isNew, err := pki.Init(dir, c.plan)
-	if err == nil {
+	if errors.As(err, new(pki.PlanError)) {
+		return &exitError{exitUsage, err}
+	} else if err == nil {
 		c.print(func(name string) string { return shellWord(filepath.Join(dir, name)) }, added, isNew)
 	}
 	return err

@@ -131,7 +131,7 @@ const namePattern = `^[\pL\pN_][\pL\pM\pN_.:@+-]{0,63}$`
 // checkNewName refuses a name that is malformed or taken.
 func (d *Directory) checkNewName(name string) error {
 	if !regexp.MustCompile(namePattern).MatchString(name) || name == operatorDir {
-		return fmt.Errorf("%.80q is not a valid name: use up to 64 letters, digits and _.:@+-, begin with a letter or digit, and avoid %q", name, operatorDir)
+		return PlanError{fmt.Errorf("%.80q is not a valid name: use up to 64 letters, digits and _.:@+-, begin with a letter or digit, and avoid %q", name, operatorDir)}
 	}
 	base := filepath.Join(d.operator, name)
 	if taken := firstExisting(base+".crt", base+".pem", keyFileOf(base), filepath.Join(d.root, name)); taken != "" {
@@ -217,7 +217,7 @@ const hostPattern = `(?i)^([a-z0-9_][a-z0-9_-]{0,62}\.){0,16}[0-9]*[a-z][a-z0-9_
 
 func checkHost(host string) error {
 	if ip := net.ParseIP(host); ip == nil && !regexp.MustCompile(hostPattern).MatchString(host) || ip.IsUnspecified() {
-		return fmt.Errorf("%.80q is not the IP address or DNS name of a machine", host)
+		return PlanError{fmt.Errorf("%.80q is not the IP address or DNS name of a machine", host)}
 	}
 	return nil
 }

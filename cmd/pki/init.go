@@ -120,6 +120,9 @@ type Plan struct {
 	Validity time.Duration
 }
 
+// PlanError is a mistake in what was asked for, such as a name or a setting.
+type PlanError struct{ error }
+
 // Init creates the directory of a cluster, or adds nodes to one. It returns the nodes that were missing, and whether the
 // operator's files were. It writes nothing until it has made and checked all files.
 func Init(path string, plan Plan) (added []Node, isNew bool, err error) {
@@ -143,11 +146,11 @@ func Init(path string, plan Plan) (added []Node, isNew bool, err error) {
 	}
 	made := make([]files, len(added))
 	for i, n := range added {
-		if made[i], err = d.serverFiles(n.Name, n.Hosts, plan.Validity); err == nil {
-			made[i][ConfigFile], err = n.configuration(shared, plan.Settings, peerURLs)
-		}
-		if err != nil {
+		if made[i], err = d.serverFiles(n.Name, n.Hosts, plan.Validity); err != nil {
 			return nil, false, err
+		}
+		if made[i][ConfigFile], err = n.configuration(shared, plan.Settings, peerURLs); err != nil {
+			return nil, false, PlanError{err}
 		}
 	}
 	if isNew {
@@ -233,9 +236,9 @@ func (d *Directory) missing(nodes []Node) (added []Node, peerURLs []string, _ er
 	}
 	for i, n := range nodes {
 		if slices.ContainsFunc(nodes[:i], func(other Node) bool { return strings.EqualFold(other.Name, n.Name) }) {
-			return nil, nil, fmt.Errorf("the name %q is given twice", n.Name)
+			return nil, nil, PlanError{fmt.Errorf("the name %q is given twice", n.Name)}
 		} else if n.Name == "root" {
-			return nil, nil, errors.New(`"root" is the operator's certificate; give the node another name`)
+			return nil, nil, PlanError{errors.New(`"root" is the operator's certificate; give the node another name`)}
 		} else if url, known := urlOf[n.Name]; url == n.url(peer) {
 			continue
 		} else if known {
@@ -244,7 +247,7 @@ func (d *Directory) missing(nodes []Node) (added []Node, peerURLs []string, _ er
 		for other, url := range urlOf {
 			for offset := peer - 2; offset <= peer+2; offset++ {
 				if url == n.url(offset) {
-					return nil, nil, fmt.Errorf("%s and %s would share a port; a node uses its port and the next two", other, n.Name)
+					return nil, nil, PlanError{fmt.Errorf("%s and %s would share a port; a node uses its port and the next two", other, n.Name)}
 				}
 			}
 		}
