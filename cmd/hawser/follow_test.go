@@ -173,6 +173,27 @@ move   7      n1    "\x1b[2J"  64 MiB   zone
 	}
 }
 
+// planless is a cluster whose planner finds no step.
+type planless struct{ *scriptedJobs }
+
+func (planless) PlanRebalance(context.Context, *adminpb.PlanRebalanceRequest) (*adminpb.PlanRebalanceResponse, error) {
+	return &adminpb.PlanRebalanceResponse{}, nil
+}
+
+func TestRejectedRebalanceDoesNotCallItsPlanEmpty(t *testing.T) {
+	s := planless{&scriptedJobs{fakeAdmin: newFakeAdmin(), script: []jobAnswer{status.Error(codes.FailedPrecondition, "node n2 is down"), jobRunning, jobDone}}}
+	addr := listen(t, func(g *grpc.Server) { adminpb.RegisterAdminServer(g, s) })
+	if code, stdout, stderr := execute(t, "", "rebalance", "--endpoints", addr); code != exitPrecondition || stdout != "" || !strings.Contains(stderr, "is down") {
+		t.Errorf("code %d, stdout %q, stderr %q", code, stdout, stderr)
+	}
+	if code, stdout, _ := execute(t, "", "rebalance", "--endpoints", addr); code != 0 || stdout != "The plan is empty.\nThe cluster is balanced.\n" {
+		t.Errorf("code %d, stdout %q", code, stdout)
+	}
+	if code, stdout, _ := execute(t, "", "rebalance", "--dry-run", "--endpoints", addr); code != 0 || stdout != "The plan is empty.\n" {
+		t.Errorf("dry run: code %d, stdout %q", code, stdout)
+	}
+}
+
 func TestMeterShowsRateAndTimeLeft(t *testing.T) {
 	show := func(terminal bool, jobs ...*adminpb.PlannerJob) string {
 		var out strings.Builder

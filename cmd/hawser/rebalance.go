@@ -43,13 +43,20 @@ func (j *job) rebalance(ctx context.Context, dryRun bool) error {
 		return fields(s, "kind", "range_id", "from_node_id=node_id", "to_node_id=target_node_id", "bytes=remaining_bytes", "reason")
 	})
 	details := object{{"plan", steps}, {"plan_bytes", bytes}}
-	if j.printPlan(plan, bytes); dryRun || j.out.err != nil { // A plan that could not be shown is not run.
+	if dryRun || len(steps) > 0 {
+		j.printPlan(plan, bytes)
+	}
+	if dryRun || j.out.err != nil { // A plan that could not be shown is not run.
 		j.state = "planned"
 		j.printJSON(details)
 		return nil
 	}
 	return j.follow(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
-		return srv.Rebalance(ctx, &adminpb.RebalanceRequest{Poll: poll})
+		progress, err := srv.Rebalance(ctx, &adminpb.RebalanceRequest{Poll: poll})
+		if err == nil && !poll && len(steps) == 0 { // Until the request is accepted, an obstacle may be why there is no step.
+			j.printPlan(plan, bytes)
+		}
+		return progress, err
 	}, details, "The cluster is balanced.")
 }
 
