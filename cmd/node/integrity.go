@@ -64,9 +64,9 @@ func wireEraser(c *Core) {
 }
 
 // checkClientOf returns the way to the replicas of all nodes.
-func checkClientOf(f *Frontend) *admin.CheckClient {
-	return &admin.CheckClient{
-		ClusterID: f.ClusterID, NodeID: f.NodeID, Local: f.local.hasher, Others: f.Keyspace.Ranges, Alarms: f.Alarms,
+func checkClientOf(f *Frontend) *admin.Checker {
+	return &admin.Checker{
+		ClusterID: f.ClusterID, NodeID: f.NodeID, Local: f.local.hasher, Call: f.Keyspace.Ranges.Call, Alarms: f.Alarms, Logger: f.log,
 		Floors: f.floorsByKey,
 		Range:  func(key []byte) *rangepb.RangeDescriptor { return f.Router.Directory().Lookup(key) },
 		Ask: func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error) {
@@ -77,15 +77,8 @@ func checkClientOf(f *Frontend) *admin.CheckClient {
 	}
 }
 
-func periodicCheckOf(c *Core) admin.PeriodicCheck {
-	return admin.PeriodicCheck{
-		Checker: checkClientOf(c.Frontend).Checker(c.log), Rest: c.cfg.CorruptCheckTime,
-		Leads: func() bool { return c.leads() && c.Version.Known() },
-	}
-}
-
 // Checker implements proxy.Cluster.
-func (p placementAdmin) Checker() *admin.Checker { return checkClientOf(p.Frontend).Checker(p.log) }
+func (p placementAdmin) Checker() *admin.Checker { return checkClientOf(p.Frontend) }
 
 // HashReplica implements placementpb.NodesServer.
 func (s peerServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {

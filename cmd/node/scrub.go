@@ -4,18 +4,17 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proxy/admin"
 )
 
 // startScrub starts the checks of this node's replicas, part by part, at a pace that fits the store and the machine.
 func startScrub(g *background.Group, c *Core) {
-	local, checker := &c.Integrity.Scrub, checkClientOf(c.Frontend).Checker(c.log)
+	local, checker := &c.Integrity.Scrub, checkClientOf(c.Frontend)
 	local.Start(g, c.NodeID, c.cfg.ScrubInterval, func(t *background.Task, rangeID uint64, from []byte) ([]byte, error) {
 		span, err := local.Part(t, rangeID, from, c.cfg.ScrubPartBytes)
 		if err != nil {
 			return nil, err
 		}
-		return checker.Scrub(t, admin.CheckPart{Span: span, NodeID: c.NodeID})
+		return checker.Scrub(t, span)
 	})
 	maxShare := float64(c.cfg.machine.ScrubPercent()) / 100
 	storedBytes := func() int64 { return c.engine.Uncompressed().InUse }

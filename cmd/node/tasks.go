@@ -72,7 +72,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 
 // StartMemberTasks starts the background work that begins when the node has joined its cluster.
 func (c *Core) StartMemberTasks(g *background.Group) {
-	periodicCheckOf(c).Start(g)
+	checkClientOf(c.Frontend).StartPeriodic(g, c.cfg.CorruptCheckTime, func() bool { return c.leads() && c.Version.Known() })
 	startScrub(g, c)
 	startAutoCompaction(g, c)
 	startRetention(g, c)

@@ -7,9 +7,11 @@ import (
 	"slices"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -21,31 +23,22 @@ import (
 // The code in check*.go compares the replicas of ranges by hash. It runs on any node or proxy, and asks
 // every voter of a range for the hash of its data at one revision. Each also checks its derived state.
 
-// CheckedNodes is what a Checker works on. Its methods wait in the task that they are given, and are called
-// concurrently.
-type CheckedNodes interface {
-	// Lookup returns the range that has a key, as far as this server knows.
-	Lookup(key []byte) *rangepb.RangeDescriptor
-	// Query asks the sequencer for R and the range's m (R5). A refusal is an answer.
-	Query(t *background.Task, d *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
-	// Hash returns a gRPC status error: DataLoss if the replica is corrupt, and Aborted if a
-	// request at a newer revision or descriptor may succeed.
-	Hash(t *background.Task, nodeID uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
-	// MarkCorrupt returns the status Aborted if the replica or its epoch has changed.
-	MarkCorrupt(t *background.Task, nodeID uint64, r *placementpb.MarkCorruptRequest) error
-	// RaiseAlarm raises the CORRUPT alarm without blaming a member.
-	RaiseAlarm(t *background.Task) error
-	// floors returns revisions that no GC threshold is above, apart from the compacted revision.
-	floors() mvcc.Thresholds
-}
-
 // Checker checks one range at a time, which is all the pacing that it needs: the nodes pace their
-// own scans.
+// own scans. Its fields are required, and are used concurrently.
 type Checker struct {
-	Nodes CheckedNodes
-	// RetryPause is the first pause before a range is tried again. It doubles.
-	RetryPause time.Duration
-	Logger     *zap.Logger
+	ClusterID, NodeID uint64
+	// Local has the replicas of this node. It is nil on a standalone proxy.
+	Local CheckLocal
+	// Call sends a request to another member, and calls done exactly once.
+	Call   func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
+	Alarms CheckAlarms
+	// Floors returns revisions that no GC threshold is above, apart from the compacted revision.
+	Floors func() mvcc.Thresholds
+	// Range returns the range that has a key, as far as this server knows.
+	Range func(key []byte) *rangepb.RangeDescriptor
+	// Ask queries the sequencer for some ranges. It retries until the timeout while none serves.
+	Ask    func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error)
+	Logger *zap.Logger
 }
 
 // maxAttempts bounds the comparisons of a range that compactions, splits, merges or moves abort.
@@ -58,7 +51,12 @@ func (c *Checker) Check(t *background.Task, spans []rangepb.Span, report func(re
 	if err := report(nil, len(spans)); err != nil {
 		return err
 	}
-	for s := scopeOf(spans); len(spans) > 0; {
+	s := &scope{}
+	// The state that belongs to no range takes as long as many ranges, so only a check of all keys includes it.
+	if (rangepb.Span{}).Tiles(spans...) {
+		s.shared = map[uint64]bool{}
+	}
+	for len(spans) > 0 {
 		checked, result, err := c.checkAndRecord(t, spans[0].Start, s)
 		if err != nil {
 			return err
@@ -91,8 +89,8 @@ var errRefused = errors.New("the sequencer keeps refusing the query for a range;
 // second comparison shows it too, so that a fault in one scan costs no replica.
 func (c *Checker) checkAt(t *background.Task, key []byte, s *scope) (*rangepb.RangeDescriptor, *adminpb.RangeCheck, error) {
 	var suspects []uint64
-	for attempt, pause := 1, c.RetryPause; ; attempt, pause = attempt+1, 2*pause {
-		d := c.Nodes.Lookup(key)
+	for attempt, pause := 1, rangeRetryPause; ; attempt, pause = attempt+1, 2*pause {
+		d := c.Range(key)
 		last := attempt >= maxAttempts
 		result, aborted, err := c.compare(t, d, s, last)
 		if err != nil && (last || !errors.Is(err, errRefused)) {
@@ -122,18 +120,18 @@ func (c *Checker) checkAt(t *background.Task, key []byte, s *scope) (*rangepb.Ra
 // compare hashes all voters at the newest revision, above the floors of their keys. aborted says that another attempt may get
 // more hashes.
 func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *scope, last bool) (result *adminpb.RangeCheck, aborted bool, err error) {
-	replicas, err := s.replicas(d)
+	replicas, err := s.replicas(d, c.NodeID)
 	if err != nil {
 		return nil, false, err
 	}
-	at, err := c.Nodes.Query(t, d)
+	at, err := c.Query(t, d)
 	if err != nil {
 		return nil, false, err
 	}
 	if at.Refused || len(at.Marks) != 1 {
 		return nil, false, fmt.Errorf("%w (range %d: %s)", errRefused, d.RangeId, at.Reason)
 	}
-	again, floors := make([]bool, len(replicas)), c.floors(s.span(d), at.Revision, last)
+	again, floors := make([]bool, len(replicas)), c.floors(d.Span().Clip(s.within), at.Revision, last)
 	checks := make([]*adminpb.ReplicaCheck, len(replicas)) // After a stop, the tasks outlive this call and its results.
 	if !t.Parallel(len(replicas), func(t *background.Task, i int) {
 		request := s.request(d, replicas[i], at)
@@ -151,7 +149,7 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *sco
 // hash asks one replica. again says that another attempt may get more from it.
 func (c *Checker) hash(t *background.Task, of *rangepb.Replica, request *placementpb.HashReplicaRequest) (_ *adminpb.ReplicaCheck, again bool) {
 	r := &adminpb.ReplicaCheck{NodeId: of.NodeId, ReplicaId: of.ReplicaId}
-	h, err := c.Nodes.Hash(t, r.NodeId, request)
+	h, err := c.hashReplica(t, r.NodeId, request)
 	if err != nil {
 		r.State, r.Error = adminpb.ReplicaCheck_STATE_UNAVAILABLE, status.Convert(err).Message()
 		if status.Code(err) == codes.DataLoss {
@@ -170,7 +168,7 @@ func (c *Checker) hash(t *background.Task, of *rangepb.Replica, request *placeme
 // floors returns the encoded floors of a span for a comparison at a revision, or nil if the cluster
 // has none. The last attempt leaves out all history, so that no removal can abort it.
 func (c *Checker) floors(span rangepb.Span, revision int64, last bool) []byte {
-	floors := c.Nodes.floors()
+	floors := c.Floors()
 	switch {
 	case floors.Highest(nil, nil) == 0:
 		return nil
@@ -243,7 +241,9 @@ func unconfirmed(result *adminpb.RangeCheck) {
 func (c *Checker) act(t *background.Task, d *rangepb.RangeDescriptor, result *adminpb.RangeCheck) (outdated bool, err error) {
 	if result.Outcome == adminpb.RangeCheck_OUTCOME_NO_MAJORITY {
 		c.Logger.Error("replicas differ and no majority agrees; raising the CORRUPT alarm", zap.Stringer("check", result))
-		return false, c.Nodes.RaiseAlarm(t)
+		// The alarm names member 0, as in etcd when that cannot tell which member is corrupt.
+		_, _, err := c.Alarms.Request(t, peerCallTimeout, pb.AlarmRequest_ACTIVATE, &pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT})
+		return false, err
 	}
 	for _, r := range result.Replicas {
 		if len(r.Hash) == 0 || r.State != adminpb.ReplicaCheck_STATE_CORRUPT {
@@ -251,7 +251,7 @@ func (c *Checker) act(t *background.Task, d *rangepb.RangeDescriptor, result *ad
 		}
 		c.Logger.Error("replica differs from the majority; stopping it", zap.Uint64("range", result.RangeId),
 			zap.Stringer("node", placementpb.NodeID(r.NodeId)), zap.Int64("revision", result.Revision))
-		if err := c.Nodes.MarkCorrupt(t, r.NodeId, &placementpb.MarkCorruptRequest{RangeId: d.RangeId, ReplicaId: r.ReplicaId, Epoch: d.Epoch}); err != nil {
+		if err := c.markCorrupt(t, r.NodeId, &placementpb.MarkCorruptRequest{RangeId: d.RangeId, ReplicaId: r.ReplicaId, Epoch: d.Epoch}); err != nil {
 			outdated = outdated || status.Code(err) == codes.Aborted
 			r.Error += "; it could not be stopped, so repeat the check: " + status.Convert(err).Message()
 		}

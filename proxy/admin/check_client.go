@@ -5,14 +5,12 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/remote"
 )
 
 const (
@@ -25,7 +23,7 @@ const (
 	sharedTimeout = 24 * time.Hour
 	// compactionHashTimeout bounds the wait for other members' hashes of a compaction.
 	compactionHashTimeout = 5 * time.Second
-	// rangeRetryPause is the Checker.RetryPause of a server.
+	// rangeRetryPause is the first pause before a range is tried again. It doubles.
 	rangeRetryPause = 50 * time.Millisecond
 )
 
@@ -34,44 +32,20 @@ type CheckAlarms interface {
 	Request(t *background.Task, timeout time.Duration, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error)
 }
 
-// CheckLocal serves the calls of CheckedNodes for the replicas of this node.
+// CheckLocal serves the calls of a Checker for the replicas of this node.
 type CheckLocal interface {
 	Hash(*background.Task, *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
 	MarkCorrupt(*placementpb.MarkCorruptRequest) error
 }
 
-// CheckClient is the CheckedNodes of a running node or proxy.
-type CheckClient struct {
-	ClusterID, NodeID uint64
-	Others            *remote.Ranges
-	Alarms            CheckAlarms
-	// Local is nil on a standalone proxy.
-	Local CheckLocal
-	// Floors implements the method of CheckedNodes.
-	Floors func() mvcc.Thresholds
-	// Range returns the range that has a key.
-	Range func(key []byte) *rangepb.RangeDescriptor
-	// Ask queries the sequencer for some ranges. It retries until the timeout while none serves.
-	Ask func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error)
-}
-
-// Checker returns a checker that works through c.
-func (c *CheckClient) Checker(log *zap.Logger) *Checker {
-	return &Checker{Nodes: c, RetryPause: rangeRetryPause, Logger: log}
-}
-
-func (c *CheckClient) floors() mvcc.Thresholds { return c.Floors() }
-
-// Lookup implements CheckedNodes.
-func (c *CheckClient) Lookup(key []byte) *rangepb.RangeDescriptor { return c.Range(key) }
-
-// Query implements CheckedNodes.
-func (c *CheckClient) Query(t *background.Task, d *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error) {
+// Query asks the sequencer for R and the range's m (R5). A refusal is an answer.
+func (c *Checker) Query(t *background.Task, d *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error) {
 	return c.Ask(t, peerCallTimeout, []*placementpb.RangeEpoch{{RangeId: d.RangeId, Epoch: d.Epoch}})
 }
 
-// Hash implements CheckedNodes.
-func (c *CheckClient) Hash(t *background.Task, node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+// hashReplica returns a gRPC status error: DataLoss if the replica is corrupt, and Aborted if a
+// request at a newer revision or descriptor may succeed.
+func (c *Checker) hashReplica(t *background.Task, node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
 	if r.ClusterId = c.ClusterID; node == c.NodeID {
 		return c.Local.Hash(t, r)
 	}
@@ -84,30 +58,23 @@ func (c *CheckClient) Hash(t *background.Task, node uint64, r *placementpb.HashR
 	return resp, c.call(t, node, placementpb.Nodes_HashReplica_FullMethodName, r, resp, timeout)
 }
 
-// MarkCorrupt implements CheckedNodes.
-func (c *CheckClient) MarkCorrupt(t *background.Task, node uint64, r *placementpb.MarkCorruptRequest) error {
+// markCorrupt returns the status Aborted if the replica or its epoch has changed.
+func (c *Checker) markCorrupt(t *background.Task, node uint64, r *placementpb.MarkCorruptRequest) error {
 	if r.ClusterId = c.ClusterID; node == c.NodeID {
 		return c.Local.MarkCorrupt(r)
 	}
 	return c.call(t, node, placementpb.Nodes_MarkCorrupt_FullMethodName, r, &placementpb.MarkCorruptResponse{}, peerCallTimeout)
 }
 
-func (c *CheckClient) call(t *background.Task, node uint64, method string, in, out proto.Message, timeout time.Duration) error {
+func (c *Checker) call(t *background.Task, node uint64, method string, in, out proto.Message, timeout time.Duration) error {
 	return background.AwaitErr(t, background.Forever, func(done func(error)) func() {
-		return c.Others.Call(node, method, in, out, timeout, done)
+		return c.Call(node, method, in, out, timeout, done)
 	})
-}
-
-// RaiseAlarm implements CheckedNodes. It names member 0, as etcd does when it cannot tell which member is
-// corrupt.
-func (c *CheckClient) RaiseAlarm(t *background.Task) error {
-	_, _, err := c.Alarms.Request(t, peerCallTimeout, pb.AlarmRequest_ACTIVATE, &pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT})
-	return err
 }
 
 // CompactionHash returns, on behalf of a request, the first hash that another member took before
 // the compaction at rev, or nil.
-func (c *CheckClient) CompactionHash(ctx context.Context, members []*placementpb.Node, rev, compacted int64) *mvcc.CompactionHash {
+func (c *Checker) CompactionHash(ctx context.Context, members []*placementpb.Node, rev, compacted int64) *mvcc.CompactionHash {
 	answers := make(chan *mvcc.CompactionHash, len(members))
 	request := &placementpb.CompactionHashRequest{ClusterId: c.ClusterID, Revision: rev, Compacted: compacted}
 	asked := 0
@@ -117,7 +84,7 @@ func (c *CheckClient) CompactionHash(ctx context.Context, members []*placementpb
 		}
 		asked++
 		resp := &placementpb.CompactionHashResponse{}
-		cancel := c.Others.Call(m.NodeId, placementpb.Nodes_CompactionHash_FullMethodName, request, resp, compactionHashTimeout, func(err error) {
+		cancel := c.Call(m.NodeId, placementpb.Nodes_CompactionHash_FullMethodName, request, resp, compactionHashTimeout, func(err error) {
 			if err != nil { // It is down or has no hash.
 				answers <- nil
 				return

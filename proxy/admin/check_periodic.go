@@ -13,38 +13,30 @@ import (
 
 var errNotSequencer = errors.New("this node is no longer the sequencer")
 
-// PeriodicCheck compares all replicas again and again. Every node runs one, and the sequencer's acts.
-type PeriodicCheck struct {
-	Checker *Checker
-	// Rest is the time between two passes. Zero turns the check off.
-	Rest time.Duration
-	// Leads reports whether this node is the sequencer.
-	Leads func() bool
-}
-
-// Start starts the task.
-func (p PeriodicCheck) Start(g *background.Group) {
-	if p.Rest <= 0 {
+// StartPeriodic starts a task that compares all replicas again and again, unless the rest between two passes is not above zero.
+// Every node runs one, which acts only while leads says that the node is the sequencer.
+func (c *Checker) StartPeriodic(g *background.Group, rest time.Duration, leads func() bool) {
+	if rest <= 0 {
 		return
 	}
 	g.Go(func(t *background.Task) {
-		for t.Sleep(p.Rest) {
-			if p.Leads() {
-				p.pass(t)
+		for t.Sleep(rest) {
+			if leads() {
+				c.pass(t, leads)
 			}
 		}
 	})
 }
 
-func (p PeriodicCheck) pass(t *background.Task) {
+func (c *Checker) pass(t *background.Task, leads func() bool) {
 	began, outcomes := t.Now(), map[adminpb.RangeCheck_Outcome]int{}
-	err := p.Checker.Check(t, []rangepb.Span{{}}, func(result *adminpb.RangeCheck, _ int) error {
-		if outcomes[result.GetOutcome()]++; !p.Leads() {
+	err := c.Check(t, []rangepb.Span{{}}, func(result *adminpb.RangeCheck, _ int) error {
+		if outcomes[result.GetOutcome()]++; !leads() {
 			return errNotSequencer
 		}
 		return nil
 	})
-	p.Checker.Logger.Info("periodic corruption check ended", zap.Error(err), zap.Duration("took", t.Now().Sub(began)),
+	c.Logger.Info("periodic corruption check ended", zap.Error(err), zap.Duration("took", t.Now().Sub(began)),
 		zap.Int("consistent-ranges", outcomes[adminpb.RangeCheck_OUTCOME_CONSISTENT]),
 		zap.Int("incomplete-ranges", outcomes[adminpb.RangeCheck_OUTCOME_INCOMPLETE]),
 		zap.Int("corrupt-ranges", outcomes[adminpb.RangeCheck_OUTCOME_CORRUPT]+outcomes[adminpb.RangeCheck_OUTCOME_NO_MAJORITY]))

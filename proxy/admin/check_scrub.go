@@ -10,30 +10,23 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// CheckPart is some keys that the scrub checks.
-type CheckPart struct {
-	Span rangepb.Span
-	// NodeID is the node that asks, and has a replica of the keys. A learner is checked alone.
-	NodeID uint64
-}
-
 var errMoved = errors.New("this node no longer has a replica of the range")
 
-// Scrub checks a part at the scrub's pace. It returns where it ended, which is earlier than the
-// part if the range has been split.
-func (c *Checker) Scrub(t *background.Task, p CheckPart) (end []byte, err error) {
-	s := &scope{part: &p}
-	d, _, err := c.checkAndRecord(t, p.Span.Start, s)
+// Scrub checks some keys of which this node has a replica, at the scrub's pace. It returns where it ended, which is
+// earlier than the span if the range has been split.
+func (c *Checker) Scrub(t *background.Task, span rangepb.Span) (end []byte, err error) {
+	d, _, err := c.checkAndRecord(t, span.Start, &scope{scrub: true, within: span})
 	if err != nil {
 		return nil, err
 	}
-	return s.span(d).End, nil
+	return d.Span().Clip(span).End, nil
 }
 
 // scope is what the comparisons of one check cover, and what they have found so far.
 type scope struct {
-	// part is nil for whole ranges at full speed.
-	part *CheckPart
+	// A scrub is paced, and covers only the keys within a span. Any other check is within all keys.
+	scrub  bool
+	within rangepb.Span
 	// shared has the nodes that have checked the state that belongs to no range. It is nil if none
 	// is to.
 	shared map[uint64]bool
@@ -41,27 +34,12 @@ type scope struct {
 	rebuilt map[uint64]uint64
 }
 
-// scopeOf returns the scope of a check on demand. The state that belongs to no range takes as long
-// as many ranges, so only a check of all keys includes it.
-func scopeOf(spans []rangepb.Span) *scope {
-	if (rangepb.Span{}).Tiles(spans...) {
-		return &scope{shared: map[uint64]bool{}}
-	}
-	return &scope{}
-}
-
-func (s *scope) span(d *rangepb.RangeDescriptor) rangepb.Span {
-	if s.part == nil {
-		return d.Span()
-	}
-	return d.Span().Clip(s.part.Span)
-}
-
-func (s *scope) replicas(d *rangepb.RangeDescriptor) ([]*rangepb.Replica, error) {
-	if s.part == nil || d.HasVoterOn(s.part.NodeID) {
+// replicas returns those that a node compares. Its learner is scrubbed alone.
+func (s *scope) replicas(d *rangepb.RangeDescriptor, node uint64) ([]*rangepb.Replica, error) {
+	if !s.scrub || d.HasVoterOn(node) {
 		return d.Voters(), nil
 	}
-	if own := d.ReplicaOn(s.part.NodeID); own != nil {
+	if own := d.ReplicaOn(node); own != nil {
 		return []*rangepb.Replica{own}, nil
 	}
 	return nil, errMoved
@@ -69,11 +47,11 @@ func (s *scope) replicas(d *rangepb.RangeDescriptor) ([]*rangepb.Replica, error)
 
 // request returns what a replica is asked. The shared state comes with a node's first range.
 func (s *scope) request(d *rangepb.RangeDescriptor, r *rangepb.Replica, at *placementpb.QueryAnswer) *placementpb.HashReplicaRequest {
-	span := s.span(d)
+	span := d.Span().Clip(s.within)
 	return &placementpb.HashReplicaRequest{
 		RangeId: d.RangeId, ReplicaId: r.ReplicaId, Epoch: d.Epoch, Start: span.Start, End: span.End,
 		Revision: at.Revision, Compacted: at.Compacted, Resolve: min(at.Revision, at.Marks[0]),
-		Background: s.part != nil, Shared: s.shared != nil && !s.shared[r.NodeId],
+		Background: s.scrub, Shared: s.shared != nil && !s.shared[r.NodeId],
 	}
 }
 
@@ -94,15 +72,15 @@ func (c *Checker) checkAndRecord(t *background.Task, key []byte, s *scope) (*ran
 	if err != nil {
 		return nil, nil, err
 	}
-	span, verdict := s.span(d), placementpb.HashReplicaRequest_VERDICT_PASSED
+	span, verdict := d.Span().Clip(s.within), placementpb.HashReplicaRequest_VERDICT_PASSED
 	if result.Outcome != adminpb.RangeCheck_OUTCOME_CONSISTENT ||
 		slices.ContainsFunc(result.Replicas, func(r *adminpb.ReplicaCheck) bool { return !r.DerivedChecked }) {
 		verdict = placementpb.HashReplicaRequest_VERDICT_NOT_PASSED
 	}
 	for _, r := range result.Replicas {
-		if r.DerivedChecked || s.part != nil && s.part.NodeID == r.NodeId {
+		if r.DerivedChecked || s.scrub && c.NodeID == r.NodeId {
 			// A replica that misses the verdict has the keys checked again.
-			_, _ = c.Nodes.Hash(t, r.NodeId, &placementpb.HashReplicaRequest{
+			_, _ = c.hashReplica(t, r.NodeId, &placementpb.HashReplicaRequest{
 				RangeId: d.RangeId, ReplicaId: r.ReplicaId, Start: span.Start, End: span.End, Verdict: verdict,
 			})
 		}

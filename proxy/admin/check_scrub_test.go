@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/zap"
-
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -19,12 +17,12 @@ type recording struct {
 	verdicts []string
 }
 
-func (s *recording) Hash(task *background.Task, node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+func (s *recording) hash(node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
 	if r.Verdict != placementpb.HashReplicaRequest_VERDICT_UNSPECIFIED {
 		s.verdicts = append(s.verdicts, fmt.Sprintf("%d:%t", node, r.Verdict == placementpb.HashReplicaRequest_VERDICT_PASSED))
 		return &placementpb.HashReplicaResponse{}, nil
 	}
-	resp, err := s.scripted.Hash(task, node, r)
+	resp, err := s.scripted.hash(node, r)
 	if err == nil {
 		resp.DerivedChecked = node != s.old
 	}
@@ -43,9 +41,8 @@ func TestScrubTellsThoseThatTookPart(t *testing.T) {
 		{round: "aaa", old: 2, want: "1:false 3:false"},
 	} {
 		s := &recording{scripted: scripted{rounds: []string{c.round}, boundaries: []string{"m"}}, old: c.old}
-		checker := Checker{Nodes: s, Logger: zap.NewNop()}
-		background.Run(t.Context(), func(task *background.Task) {
-			end, err := checker.Scrub(task, CheckPart{Span: rangepb.Span{Start: []byte("c"), End: []byte("x")}, NodeID: 1})
+		s.check(t, s.hash, func(task *background.Task, checker *Checker) {
+			end, err := checker.Scrub(task, rangepb.Span{Start: []byte("c"), End: []byte("x")})
 			if got := strings.Join(s.verdicts, " "); err != nil || string(end) != "m" || got != c.want {
 				t.Errorf("%+v: %s up to %q, %v", c, got, end, err)
 			}

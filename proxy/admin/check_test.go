@@ -5,16 +5,20 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // scripted answers comparison after comparison. A round has one letter per node: its hash, or - if
@@ -47,12 +51,12 @@ func (s *scripted) Lookup(key []byte) *rangepb.RangeDescriptor {
 	return d
 }
 
-func (s *scripted) Query(*background.Task, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error) {
+func (s *scripted) Ask(*background.Task, time.Duration, []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error) {
 	s.queries++
 	return &placementpb.QueryAnswer{Revision: 7, Marks: []int64{5}}, nil
 }
 
-func (s *scripted) Hash(_ *background.Task, node uint64, _ *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+func (s *scripted) hash(node uint64, _ *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
 	answer := s.round()[node-1]
 	if code, failed := map[byte]codes.Code{'-': codes.Unavailable, '!': codes.DataLoss, '?': codes.Aborted}[answer]; failed {
 		return nil, status.Error(code, "scripted")
@@ -60,7 +64,7 @@ func (s *scripted) Hash(_ *background.Task, node uint64, _ *placementpb.HashRepl
 	return &placementpb.HashReplicaResponse{Hash: []byte{answer}}, nil
 }
 
-func (s *scripted) MarkCorrupt(_ *background.Task, node uint64, r *placementpb.MarkCorruptRequest) error {
+func (s *scripted) markCorrupt(node uint64, r *placementpb.MarkCorruptRequest) error {
 	if s.epoch = s.nextEpoch; r.Epoch != s.epoch {
 		return status.Error(codes.Aborted, "scripted")
 	}
@@ -68,17 +72,47 @@ func (s *scripted) MarkCorrupt(_ *background.Task, node uint64, r *placementpb.M
 	return nil
 }
 
-func (s *scripted) RaiseAlarm(*background.Task) error {
+func (s *scripted) Request(*background.Task, time.Duration, pb.AlarmRequest_AlarmAction, *pb.AlarmMember) ([]*pb.AlarmMember, bool, error) {
 	s.acts = append(s.acts, "alarm")
-	return nil
+	return nil, true, nil
 }
 
-func (*scripted) floors() mvcc.Thresholds { return mvcc.Thresholds{} }
+type hashFunc func(node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
+
+// firstNode is the CheckLocal of node 1.
+type firstNode struct {
+	s    *scripted
+	hash hashFunc
+}
+
+func (n firstNode) Hash(_ *background.Task, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+	return n.hash(1, r)
+}
+
+func (n firstNode) MarkCorrupt(r *placementpb.MarkCorruptRequest) error { return n.s.markCorrupt(1, r) }
+
+// check runs a function with the checker of node 1, whose pauses take no time.
+func (s *scripted) check(t *testing.T, hash hashFunc, f func(*background.Task, *Checker)) {
+	c := &Checker{
+		NodeID: 1, Local: firstNode{s, hash}, Alarms: s, Range: s.Lookup, Ask: s.Ask, Logger: zap.NewNop(),
+		Floors: func() mvcc.Thresholds { return mvcc.Thresholds{} },
+		Call: func(node uint64, _ string, in, out proto.Message, _ time.Duration, done func(error)) func() {
+			if mark, ok := in.(*placementpb.MarkCorruptRequest); ok {
+				done(s.markCorrupt(node, mark))
+			} else {
+				resp, err := hash(node, in.(*placementpb.HashReplicaRequest))
+				proto.Merge(out, resp)
+				done(err)
+			}
+			return func() {}
+		},
+	}
+	bubble.Test(t, func(t *testing.T) { background.Run(t.Context(), func(task *background.Task) { f(task, c) }) })
+}
 
 func run(t *testing.T, s *scripted, spans ...rangepb.Span) (results []*adminpb.RangeCheck) {
 	t.Helper()
-	c := Checker{Nodes: s, Logger: zap.NewNop()}
-	background.Run(t.Context(), func(task *background.Task) {
+	s.check(t, s.hash, func(task *background.Task, c *Checker) {
 		if err := c.Check(task, spans, func(r *adminpb.RangeCheck, _ int) error { results = append(results, r); return nil }); err != nil {
 			t.Error(err)
 		}

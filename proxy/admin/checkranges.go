@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
@@ -53,18 +52,16 @@ func (s *Service) spansToCheck(ctx context.Context, ids []uint64) (spans []range
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
-		d := dir.ByID(id)
-		if d == nil {
+	named := map[uint64]bool{}
+	for _, id := range slices.Sorted(slices.Values(ids)) {
+		if named[id] = true; dir.ByID(id) == nil {
 			return nil, unknownRange(id)
 		}
-		spans = append(spans, d.Span())
 	}
-	if len(ids) == 0 {
-		for _, d := range dir.All() {
+	for _, d := range dir.All() {
+		if len(ids) == 0 || named[d.RangeId] {
 			spans = append(spans, d.Span())
 		}
 	}
-	slices.SortFunc(spans, func(a, b rangepb.Span) int { return bytes.Compare(a.Start, b.Start) })
 	return spans, nil
 }
