@@ -17,6 +17,7 @@ import (
 
 // clusterView is everything that a server could find out about the cluster.
 type clusterView struct {
+	id         uint64
 	nodes      *placementpb.NodeList
 	ranges     []*rangepb.RangeDescriptor
 	metaVoters []uint64
@@ -61,7 +62,6 @@ func (s *Service) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusReq
 		v.hideKeys()
 	}
 	resp := v.status()
-	resp.ClusterId = s.ClusterID
 	if slices.ContainsFunc(resp.Problems, isShortOfSpace) {
 		resp.Problems = append(resp.Problems, s.spaceProblems(ctx, resp.Problems)...)
 	}
@@ -75,7 +75,7 @@ func (s *Service) survey(ctx context.Context, withRanges bool) (*clusterView, er
 	defer cancel()
 	asking, cancel = context.WithTimeout(asking, s.RequestTimeout)
 	defer cancel()
-	var v clusterView
+	v := clusterView{id: s.ClusterID}
 	var calls sync.WaitGroup
 	calls.Go(func() { v.loads = s.loads(ctx) })
 	calls.Go(func() {
@@ -110,7 +110,7 @@ func (s *Service) survey(ctx context.Context, withRanges bool) (*clusterView, er
 // status summarizes the view.
 func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	resp := &adminpb.ClusterStatusResponse{
-		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
+		Health: "healthy", ClusterId: v.id, ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
 		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup, Follow: v.follow, MetaVoters: v.metaVoters,
 		Settings: v.settings(), Scrub: v.scrubStatus(), TenantMoves: v.moves, Tls: v.tls,
 	}

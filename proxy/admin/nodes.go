@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -19,14 +20,12 @@ func (s *Service) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest) (*
 	loads := s.loads(ctx)
 	resp := &adminpb.ListNodesResponse{}
 	for _, m := range s.Members.List().GetNodes() {
-		info := &adminpb.NodeInfo{
+		load := loads[m.NodeId]
+		resp.Nodes = append(resp.Nodes, &adminpb.NodeInfo{
 			NodeId: m.NodeId, Name: m.Name, PeerUrls: m.PeerUrls, ClientUrls: m.ClientUrls, Version: m.Version,
 			Replicas: replicas[m.NodeId], Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining,
-		}
-		if load := loads[m.NodeId]; load != nil {
-			info.Alive, info.Leaders, info.DiskUsed, info.DiskFree = true, uint64(len(load.Leads)), load.DiskUsed, load.DiskFree
-		}
-		resp.Nodes = append(resp.Nodes, info)
+			Alive: load != nil, Leaders: uint64(len(load.GetLeads())), DiskUsed: load.GetDiskUsed(), DiskFree: load.GetDiskFree(),
+		})
 	}
 	return resp, nil
 }
@@ -39,17 +38,14 @@ func (s *Service) ServerInfo(ctx context.Context, _ *adminpb.ServerInfoRequest) 
 			return nil, err
 		}
 	}
-	var incarnation *uint64
+	resp := &adminpb.ServerInfoResponse{ClusterId: cmp.Or(tenantClusterID, s.ClusterID), OfTenant: tenantClusterID != 0, UnixNanos: s.Cluster.Now().UnixNano()}
 	if s.ClusterVersion.Current() != 0 {
-		incarnation = new(s.ClusterVersion.Incarnation())
+		resp.Incarnation = new(s.ClusterVersion.Incarnation())
 	}
-	if tenantClusterID != 0 {
-		return &adminpb.ServerInfoResponse{ClusterId: tenantClusterID, OfTenant: true, UnixNanos: s.Cluster.Now().UnixNano(), Incarnation: incarnation}, nil
+	if resp.OfTenant {
+		return resp, nil
 	}
-	resp := &adminpb.ServerInfoResponse{
-		Version: s.Version, ClusterId: s.ClusterID, NodeId: s.MemberID, UnixNanos: s.Cluster.Now().UnixNano(),
-		LoadedReplicas: uint64(len(s.Replicas.Loaded())), Incarnation: incarnation,
-	}
+	resp.Version, resp.NodeId, resp.LoadedReplicas = s.Version, s.MemberID, uint64(len(s.Replicas.Loaded()))
 	if d := s.Router.Directory(); d != nil {
 		resp.Ranges = uint64(d.Len())
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -48,10 +49,8 @@ func (s *Service) measuredQuotas(ctx context.Context, prefix []byte) []*adminpb.
 
 // SetLimit sets, changes or removes the limits of a user.
 func (s *Service) SetLimit(ctx context.Context, r *adminpb.SetLimitRequest) (*adminpb.SetLimitResponse, error) {
-	limit := &placementpb.UserLimit{}
-	if l := r.Limit; l != nil {
-		limit = &placementpb.UserLimit{User: l.User, RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
-	}
+	l := cmp.Or(r.Limit, &adminpb.Limit{})
+	limit := &placementpb.UserLimit{User: l.User, RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
 	return &adminpb.SetLimitResponse{}, s.changePolicy(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Limit{Limit: limit}})
 }
 

@@ -39,7 +39,13 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 		found = append(found, outageProblem(o))
 	}
 	for _, alarm := range v.alarms {
-		found = append(found, v.alarmProblem(alarm))
+		name := v.nodes.Label(alarm.MemberID)
+		if alarm.Alarm == pb.AlarmType_NOSPACE {
+			p := found.add("alarm-nospace", "etcdctl alarm disarm", "Node %s has the NOSPACE alarm, so puts fail. Free space first; see docs/troubleshooting.md.", name)
+			p.NodeId, p.Critical = alarm.MemberID, true
+		} else {
+			found.add("alarm-corrupt", "etcdctl alarm list", "Node %s has the CORRUPT alarm; see docs/troubleshooting.md.", name).NodeId = alarm.MemberID
+		}
 	}
 	for _, n := range st.Nodes {
 		found = append(found, v.nodeProblems(n, st.Settings, r.lostOn[n.NodeId])...)
@@ -116,18 +122,6 @@ func outageProblem(o availability.Outage) *adminpb.Problem {
 }
 
 func firstRanges(ids []uint64) []uint64 { return ids[:min(len(ids), listedRanges)] }
-
-func (v *clusterView) alarmProblem(alarm *pb.AlarmMember) *adminpb.Problem {
-	p := &adminpb.Problem{NodeId: alarm.MemberID, Command: "etcdctl alarm disarm"}
-	if alarm.Alarm == pb.AlarmType_NOSPACE {
-		p.Kind, p.Critical = "alarm-nospace", true
-		p.Message = fmt.Sprintf("Node %s has the NOSPACE alarm, so puts fail. Free space first; see docs/troubleshooting.md.", v.nodes.Label(alarm.MemberID))
-	} else {
-		p.Kind, p.Command = "alarm-corrupt", "etcdctl alarm list"
-		p.Message = fmt.Sprintf("Node %s has the CORRUPT alarm; see docs/troubleshooting.md.", v.nodes.Label(alarm.MemberID))
-	}
-	return p
-}
 
 // nodeProblems returns the problems of one node. lost is a range that prevents its removal, or 0.
 func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.ClusterSettings, lost uint64) (found problemList) {

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -109,16 +110,17 @@ func rangeLeaders(loads map[uint64]*placementpb.NodeLoad) map[uint64]uint64 {
 	return leaders
 }
 
-// Overview answers ClusterStatus, RangeMap and ListJobs from one survey.
-func (s *Service) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (*ConsoleOverview, error) {
+// Overview answers ClusterStatus, RangeMap and, if the sequencer supplies them, ListJobs. The sequencer visits every range
+// for each of those calls while writes wait, so the console gets all three from one survey.
+func (s *Service) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (map[string]proto.Message, error) {
 	v, columns, err := s.surveyForMap(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	o := &ConsoleOverview{Status: v.status(), Ranges: v.rangeMap(columns)}
-	o.Status.ClusterId = s.ClusterID
-	if o.Status.Jobs != nil {
-		o.Jobs = jobList(v.memberJobs, v.planner)
+	st := v.status()
+	answers := map[string]proto.Message{"status": st, "ranges": v.rangeMap(columns)}
+	if st.Jobs != nil {
+		answers["jobs"] = jobList(v.memberJobs, v.planner)
 	}
-	return o, nil
+	return answers, nil
 }

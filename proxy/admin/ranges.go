@@ -94,28 +94,24 @@ func (s *Service) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequest) 
 	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	var key []byte
-	switch at := r.At.(type) {
-	case *adminpb.SplitRangeRequest_Key:
-		key = at.Key
-	case *adminpb.SplitRangeRequest_RangeId:
-		half, err := s.Router.HalfKey(ctx, placementpb.Unchecked, at.RangeId)
-		switch {
+	key := r.GetKey()
+	if at, halves := r.At.(*adminpb.SplitRangeRequest_RangeId); halves {
+		var err error
+		switch key, err = s.Router.HalfKey(ctx, placementpb.Unchecked, at.RangeId); {
 		case errors.Is(err, router.ErrUnknownRange):
 			return nil, unknownRange(at.RangeId)
 		case errors.Is(err, router.ErrTooFewKeys):
 			return nil, status.Errorf(codes.FailedPrecondition, "hawser: range %d has fewer than two keys and cannot be halved", at.RangeId)
 		case err != nil:
 			return nil, s.Access.Status(err)
+		case len(key) > MaxBoundaryBytes:
+			return nil, status.Errorf(codes.FailedPrecondition,
+				"hawser: the first %d bytes of the keys in the middle are the same, and a range begins with at most %d; split at a key", len(key)-1, MaxBoundaryBytes)
 		}
-		key = half
 	}
-	switch _, half := r.At.(*adminpb.SplitRangeRequest_RangeId); {
+	switch {
 	case len(key) == 0:
 		return nil, status.Error(codes.InvalidArgument, "hawser: the key to split at is empty")
-	case len(key) > MaxBoundaryBytes && half:
-		return nil, status.Errorf(codes.FailedPrecondition,
-			"hawser: the first %d bytes of the keys in the middle are the same, and a range begins with at most %d; split at a key", len(key)-1, MaxBoundaryBytes)
 	case len(key) > MaxBoundaryBytes:
 		return nil, status.Errorf(codes.InvalidArgument, "hawser: the key to split at has %d bytes, and a range begins with at most %d", len(key), MaxBoundaryBytes)
 	}
@@ -142,17 +138,14 @@ func (s *Service) TransferLeader(ctx context.Context, r *adminpb.TransferLeaderR
 	if err != nil {
 		return nil, err
 	}
-	desc := d.ByID(r.RangeId)
-	if desc == nil {
+	switch desc := d.ByID(r.RangeId); {
+	case desc == nil:
 		return nil, unknownRange(r.RangeId)
-	}
-	if desc.ReplicaOn(r.NodeId) == nil {
+	case desc.ReplicaOn(r.NodeId) == nil:
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x has no replica of range %d", r.NodeId, r.RangeId)
-	}
-	if !desc.HasVoterOn(r.NodeId) {
+	case !desc.HasVoterOn(r.NodeId):
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: the replica of range %d on node %x is a learner and cannot lead", r.RangeId, r.NodeId)
-	}
-	if s.loads(ctx)[r.NodeId] == nil {
+	case s.loads(ctx)[r.NodeId] == nil:
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x does not answer", r.NodeId)
 	}
 	err = s.Cluster.TransferLeader(ctx, r.RangeId, r.NodeId)

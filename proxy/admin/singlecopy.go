@@ -29,10 +29,7 @@ func (s *Service) checkReplicaTarget(ctx context.Context, replicas uint32, accep
 	if err != nil {
 		return s.Access.Status(err)
 	}
-	if revision <= emptyRevision {
-		return nil
-	}
-	return risk.Check(risk.New(risk.AllowSingleCopy, accepted,
+	return risk.Check(risk.New(risk.AllowSingleCopy, revision <= emptyRevision,
 		"replicas=1 deletes all but one of the %d copies of %s, so the failure of any one disk loses keys; keep 3 replicas, or have a backup",
 		copies, mebibytes(int64(result.Status.GetBytes()))))
 }

@@ -18,10 +18,7 @@ import (
 // checkJump refuses to raise the cluster's revision by more than a later bump would cover.
 func checkJump(r *adminpb.StepImportRequest, revision int64) error {
 	jump := r.SourceRevision - revision
-	if jump <= tenancy.MaxCutoverJump {
-		return nil
-	}
-	return risk.Check(risk.New(risk.AllowRevisionJump, r.AllowRevisionJump, "the cluster's revision would jump by %d, so the forced promotion of a standby "+
+	return risk.Check(risk.New(risk.AllowRevisionJump, r.AllowRevisionJump || jump <= tenancy.MaxCutoverJump, "the cluster's revision would jump by %d, so the forced promotion of a standby "+
 		"from before the jump would take it back for all clients, unless that number is added to its bump; let any standbys catch up after the import", jump))
 }
 

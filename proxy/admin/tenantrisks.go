@@ -17,7 +17,8 @@ import (
 )
 
 // This file works out the risks of creating, changing and removing a tenant. A write or a grant that races
-// with such a change has the same effect as one that follows it, so the checks need no lock.
+// with such a change has the same effect as one that follows it, so the checks need no lock. A risk that concerns
+// nothing counts as accepted.
 
 const (
 	// maxScan bounds a scan of a prefix, for a call without a deadline.
@@ -72,15 +73,12 @@ func (s *Service) checkCreation(ctx context.Context, r *adminpb.CreateTenantRequ
 		return false, s.Access.Status(err)
 	}
 
-	var risks []risk.Risk
-	if keys > 0 {
-		risks = append(risks, risk.New(risk.AdoptKeys, r.AdoptKeys,
-			"the prefix %q has %s, which the tenant's users could read and delete; choose an unused prefix, or delete the keys", r.Prefix, risk.Amount(keys, "key")))
-	}
+	risks := []risk.Risk{risk.New(risk.AdoptKeys, r.AdoptKeys || keys == 0,
+		"the prefix %q has %s, which the tenant's users could read and delete; choose an unused prefix, or delete the keys", r.Prefix, risk.Amount(keys, "key"))}
 	isOutside := func(tenant uint64) bool { return tenants.ByID(tenant) == nil }
 	if keys > 0 && !r.AllowLostLeases && len(tenancy.SelectLeases(leases, isOutside)) > 0 {
 		risks = append(risks, s.leasedKeysRisk(ctx, t, "would expire, because the tenant's users cannot renew a lease from before the tenant; "+
-			"to keep keys and leases, import a snapshot into an empty tenant")...)
+			"to keep keys and leases, import a snapshot into an empty tenant"))
 	}
 	members := setOf(r.Users, r.ReadOnlyUsers)
 	var joining, outsiders []User
@@ -91,8 +89,8 @@ func (s *Service) checkCreation(ctx context.Context, r *adminpb.CreateTenantRequ
 			outsiders = append(outsiders, u)
 		}
 	}
-	risks = append(risks, heldLeasesRisk(joining, leases, tenants, r.AllowLostLeases)...)
-	risks = append(risks, rolesRisk(outsiders, placementpb.NewTenantSet([]*placementpb.Tenant{t}), r.AllowExposedKeys)...)
+	risks = append(risks, heldLeasesRisk(joining, leases, tenants, r.AllowLostLeases))
+	risks = append(risks, rolesRisk(outsiders, placementpb.NewTenantSet([]*placementpb.Tenant{t}), r.AllowExposedKeys))
 	if err := risk.Check(risks...); err != nil || keys > 0 {
 		return false, err
 	}
@@ -149,12 +147,10 @@ func (s *Service) checkMembers(ctx context.Context, r *adminpb.SetTenantRequest)
 		hadWriter = hadWriter || wrote
 		hasWriter = hasWriter || writes
 	}
-	risks := heldLeasesRisk(stopped, leases, tenants, r.AllowLostLeases)
-	if own := leasesOf(t, leases); len(own) > 0 && hadWriter && !hasWriter {
-		risks = append(risks, risk.New(risk.AllowLostLeases, r.AllowLostLeases,
-			"no user could renew the tenant's %s, so any attached keys would expire; keep a user who may write", risk.Amount(len(own), "lease")))
-	}
-	return risk.Check(append(risks, rolesRisk(leaving, tenants, r.AllowExposedKeys)...)...)
+	own := len(leasesOf(t, leases))
+	noWriter := risk.New(risk.AllowLostLeases, r.AllowLostLeases || own == 0 || !hadWriter || hasWriter,
+		"no user could renew the tenant's %s, so any attached keys would expire; keep a user who may write", risk.Amount(own, "lease"))
+	return risk.Check(heldLeasesRisk(stopped, leases, tenants, r.AllowLostLeases), noWriter, rolesRisk(leaving, tenants, r.AllowExposedKeys))
 }
 
 // checkRemoval refuses the risks of a removal that has not begun.
@@ -177,17 +173,17 @@ func (s *Service) checkRemoval(ctx context.Context, r *adminpb.RemoveTenantReque
 			return s.Access.Status(err)
 		}
 		if len(leasesOf(t, leases)) > 0 {
-			risks = s.leasedKeysRisk(ctx, t, "would be deleted, because the removal revokes the tenant's leases; to keep them, put them again without a lease")
+			risks = append(risks, s.leasedKeysRisk(ctx, t, "would be deleted, because the removal revokes the tenant's leases; to keep them, put them again without a lease"))
 		}
 	}
 	leaving := slices.DeleteFunc(s.Tenants.Users(), func(u User) bool { return u.Tenant != t.Id })
 	others := slices.DeleteFunc(slices.Clone(tenants.All()), func(other *placementpb.Tenant) bool { return other == t })
-	return risk.Check(append(risks, rolesRisk(leaving, placementpb.NewTenantSet(others), r.AllowExposedKeys)...)...)
+	return risk.Check(append(risks, rolesRisk(leaving, placementpb.NewTenantSet(others), r.AllowExposedKeys))...)
 }
 
-// leasedKeysRisk returns the risk, not accepted, that the keys with a lease under a tenant's prefix meet a fate.
+// leasedKeysRisk returns the risk that the keys with a lease under a tenant's prefix meet a fate.
 // A scan that fails or takes too long cannot rule it out.
-func (s *Service) leasedKeysRisk(ctx context.Context, t *placementpb.Tenant, fate string) []risk.Risk {
+func (s *Service) leasedKeysRisk(ctx context.Context, t *placementpb.Tenant, fate string) risk.Risk {
 	ctx, cancel := halfDeadline(ctx, maxScan)
 	defer cancel()
 	var leased int64
@@ -199,14 +195,12 @@ func (s *Service) leasedKeysRisk(ctx context.Context, t *placementpb.Tenant, fat
 	amount := risk.Amount(leased, "key")
 	if err != nil {
 		amount = fmt.Sprintf("an unknown number of keys (%d before the count ended: %v)", leased, err)
-	} else if leased == 0 {
-		return nil
 	}
-	return []risk.Risk{risk.New(risk.AllowLostLeases, false, "%s with a lease under %q %s", amount, t.Prefix, fate)}
+	return risk.New(risk.AllowLostLeases, err == nil && leased == 0, "%s with a lease under %q %s", amount, t.Prefix, fate)
 }
 
 // heldLeasesRisk returns the risk that users stop renewing the leases which they were granted where they are now.
-func heldLeasesRisk(users []User, leases *placementpb.LeaseListed, tenants *placementpb.TenantSet, accepted bool) []risk.Risk {
+func heldLeasesRisk(users []User, leases *placementpb.LeaseListed, tenants *placementpb.TenantSet, accepted bool) risk.Risk {
 	byID := make(map[uint64]User, len(users))
 	for _, u := range users {
 		byID[u.ID] = u
@@ -220,26 +214,20 @@ func heldLeasesRisk(users []User, leases *placementpb.LeaseListed, tenants *plac
 			held++
 		}
 	}
-	if held == 0 {
-		return nil
-	}
-	return []risk.Risk{risk.New(risk.AllowLostLeases, accepted, "%s could not renew %s any more, so any attached keys would expire; stop those clients, and let the leases end first",
-		userList(slices.Sorted(maps.Keys(holders))), risk.Amount(held, "lease"))}
+	return risk.New(risk.AllowLostLeases, accepted || held == 0, "%s could not renew %s any more, so any attached keys would expire; stop those clients, and let the leases end first",
+		userList(slices.Sorted(maps.Keys(holders))), risk.Amount(held, "lease"))
 }
 
 // rolesRisk returns the risk that users outside the tenants reach their keys.
-func rolesRisk(outsiders []User, tenants *placementpb.TenantSet, accepted bool) []risk.Risk {
+func rolesRisk(outsiders []User, tenants *placementpb.TenantSet, accepted bool) risk.Risk {
 	var names []string
 	for _, u := range outsiders {
 		if u.reaches(tenants) {
 			names = append(names, u.Name)
 		}
 	}
-	if len(names) == 0 {
-		return nil
-	}
-	return []risk.Risk{risk.New(risk.AllowExposedKeys, accepted,
-		"%s could read or write the keys of a tenant without belonging to it, because of roles that cover its prefix; revoke those roles first", userList(names))}
+	return risk.New(risk.AllowExposedKeys, accepted || len(names) == 0,
+		"%s could read or write the keys of a tenant without belonging to it, because of roles that cover its prefix; revoke those roles first", userList(names))
 }
 
 // leasesOf returns the listed leases of a tenant.

@@ -72,26 +72,21 @@ func (v *clusterView) toleranceProblems(t tolerance) (found problemList) {
 
 // tooFewVoters advises the promotion of a learner if there is one, and otherwise a new member.
 func (v *clusterView) tooFewVoters(t tolerance) *adminpb.Problem {
-	p := &adminpb.Problem{
-		Kind: "too-few-voters",
-		Message: fmt.Sprintf("The cluster survives fewer failures than the setting replicas asks for: it has %d of the %d voting members that it needs. ",
-			t.voters, t.needed),
+	learner := v.nextVoter()
+	advise := func(command, format string, detail any) *adminpb.Problem {
+		const state = "The cluster survives fewer failures than the setting replicas asks for: it has %d of the %d voting members that it needs. "
+		return &adminpb.Problem{Kind: "too-few-voters", NodeId: learner.GetNodeId(), Command: command, Message: fmt.Sprintf(state+format, t.voters, t.needed, detail)}
 	}
-	switch learner := v.nextVoter(); {
+	switch name := v.nodes.Label(learner.GetNodeId()); {
 	case learner == nil:
-		p.Message += fmt.Sprintf("Add a member and promote it, or accept this size with 'hawser cluster set replicas=%d'.", t.voters)
-		p.Command = "etcdctl member add NAME --learner --peer-urls=URL"
+		return advise("etcdctl member add NAME --learner --peer-urls=URL", "Add a member and promote it, or accept this size with 'hawser cluster set replicas=%d'.", t.voters)
 	case v.loads[learner.NodeId] == nil:
-		p.Message += fmt.Sprintf("Node %s is a learner that does not answer. Start it and promote it, or remove it and add another.", v.nodes.Label(learner.NodeId))
-		p.NodeId, p.Command = learner.NodeId, "hawser node list"
+		return advise("hawser node list", "Node %s is a learner that does not answer. Start it and promote it, or remove it and add another.", name)
 	case learner.AutoPromote:
-		p.Message += fmt.Sprintf("Node %s is joining, and will vote once it has caught up.", v.nodes.Label(learner.NodeId))
-		p.NodeId, p.Command = learner.NodeId, "hawser job list"
+		return advise("hawser job list", "Node %s is joining, and will vote once it has caught up.", name)
 	default:
-		p.Message += fmt.Sprintf("Node %s is a learner, and has no vote until you promote it.", v.nodes.Label(learner.NodeId))
-		p.NodeId, p.Command = learner.NodeId, fmt.Sprintf("etcdctl member promote %x", learner.NodeId)
+		return advise(fmt.Sprintf("etcdctl member promote %x", learner.NodeId), "Node %s is a learner, and has no vote until you promote it.", name)
 	}
-	return p
 }
 
 // nextVoter returns a learner that stays, or nil. It prefers one that answers. One that does not still counts

@@ -25,13 +25,10 @@ func (s *Service) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusReq
 	}
 	loads := s.loads(ctx)
 	for _, m := range s.Members.List().GetNodes() {
-		info := &adminpb.MemberVersion{NodeId: m.NodeId, Name: m.Name, Release: m.Version}
-		if load := loads[m.NodeId]; load != nil {
-			info.Alive = true
-			info.MaxVersion = load.MaxVersion
-			info.StoredVersion = load.StoredVersion
-		}
-		resp.Members = append(resp.Members, info)
+		load := loads[m.NodeId]
+		resp.Members = append(resp.Members, &adminpb.MemberVersion{
+			NodeId: m.NodeId, Name: m.Name, Release: m.Version, Alive: load != nil, MaxVersion: load.GetMaxVersion(), StoredVersion: load.GetStoredVersion(),
+		})
 	}
 	return resp, nil
 }
