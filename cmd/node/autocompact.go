@@ -34,10 +34,10 @@ func highestCeiling(tenants *placementpb.TenantSet) (highest int64) {
 func (f *Frontend) autoCompact(t *background.Task, revision int64) error {
 	if f.tenants().Len() > 0 {
 		changes, err := f.Policy.Meters.LastChanges(t, []usage.Cutoff{{Revision: revision, Enough: revision}})
-		if err != nil || changes[0].Revision == 0 {
+		if err != nil || changes[0].LastChange == 0 {
 			return err
 		}
-		revision = changes[0].Revision
+		revision = changes[0].LastChange
 	}
 	request := &placementpb.CompactRequest{Permit: placementpb.Unchecked, Revision: revision}
 	err := background.AwaitErr(t, f.cfg.Router.RequestTimeout, func(done func(error)) func() { return f.Router.StartCompact(request, done) })

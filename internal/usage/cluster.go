@@ -42,40 +42,28 @@ type Cutoff struct {
 	Revision, Enough int64
 }
 
-// Change answers a Cutoff.
-type Change struct {
-	// Revision is that of a change above the tenant's floor, or 0. It never passes the last one.
-	Revision int64
-	// Incomplete says that a range could not be asked, and may have a later one.
-	Incomplete bool
-}
-
-// LastChanges answers cut-offs.
-func (c *Cluster) LastChanges(t *background.Task, cutoffs []Cutoff) ([]Change, error) {
-	results, err := c.survey(t, lastChange, cutoffs)
-	changes := make([]Change, len(results))
-	for i, r := range results {
-		changes[i] = Change{r.lastChange, r.Incomplete}
-	}
-	return changes, err
-}
-
-// Size is the bytes of a tenant's versions in one replica of each range, before compression.
-type Size struct {
-	// History is what a compaction would free. Unfreed is compacted, and still stored.
+// Result is the sum of what the ranges say about a tenant's versions.
+type Result struct {
+	// LastChange is the revision of a change above the tenant's floor, or 0. It never passes the last one.
+	LastChange int64
+	// The bytes are those in one replica of each range, before compression. History is what a compaction would free.
+	// Unfreed is compacted, and still stored.
 	Live, History, Unfreed int64
-	// Incomplete says that a range did not answer, or only from a replica that is behind.
+	// Incomplete says that a range did not answer, or only from a replica that is behind. It may have a later change.
 	Incomplete bool
+
+	steps []step
+}
+
+// LastChanges answers cut-offs, without sizes.
+func (c *Cluster) LastChanges(t *background.Task, cutoffs []Cutoff) ([]Result, error) {
+	return c.survey(t, lastChange, cutoffs)
 }
 
 // Sizes estimates the sizes of tenants. It needs no quorum.
-func (c *Cluster) Sizes(t *background.Task, tenants []*placementpb.Tenant) []Size {
+func (c *Cluster) Sizes(t *background.Task, tenants []*placementpb.Tenant) []Result {
 	results, _ := c.survey(t, estimate, whole(tenants)) // an error leaves them incomplete
-	sizes := make([]Size, len(results))
-	for i, r := range results {
-		sizes[i] = r.Size
-	}
-	return sizes
+	return results
 }
 
 // whole returns the subjects of a survey that has no cut-offs.

@@ -26,7 +26,7 @@ func (c *Cluster) Exceeded(t *background.Task, targets []Target) []*Use {
 			verdicts[position[tenant]] = nil
 		}
 	}
-	var results []result
+	var results []Result
 	for _, method := range [...]placementpb.MeasureHistoryRequest_Method{bound, exact} {
 		measured, err := c.survey(t, method, whole(suspects))
 		if err != nil {

@@ -1,7 +1,6 @@
 package usage
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -17,40 +16,37 @@ const (
 	queryTimeout, callTimeout = 2 * time.Second, 5 * time.Second
 )
 
-// result is the sum of one subject's parts.
-type result struct {
-	Size
-	lastChange int64
-	steps      []step
-}
-
-func (r *result) add(s *placementpb.SpanHistory) {
+func (r *Result) add(s *placementpb.SpanHistory) {
 	r.Live, r.History, r.Unfreed = r.Live+s.LiveBytes, r.History+s.HistoryBytes, r.Unfreed+s.UnfreedBytes
-	r.lastChange = max(r.lastChange, s.LastChange)
+	r.LastChange = max(r.LastChange, s.LastChange)
 	for _, s := range s.Steps {
 		r.steps = append(r.steps, step{s.Revision, s.Bytes})
 	}
 }
 
 // survey measures subjects with all acknowledged writes and compactions. It asks the sequencer once, and
-// each member once per round. A range that cannot be asked only leaves its subjects incomplete.
-func (c *Cluster) survey(t *background.Task, method placementpb.MeasureHistoryRequest_Method, subjects []Cutoff) ([]result, error) {
-	results, haste := make([]result, len(subjects)), time.Duration(1)
+// each member once per round. A range that cannot be asked only leaves its subjects incomplete, and so does
+// the sequencer in an estimate.
+func (c *Cluster) survey(t *background.Task, method placementpb.MeasureHistoryRequest_Method, subjects []Cutoff) ([]Result, error) {
+	results, haste := make([]Result, len(subjects)), time.Duration(1)
 	if len(subjects) == 0 {
 		return nil, nil
 	}
 	if method == estimate {
 		haste = 4
 	}
-	parts, floors, planErr := c.plan(t, subjects, queryTimeout/haste)
-	for i := range results {
-		results[i].Incomplete = planErr != nil
+	var spans [][]rangepb.Span
+	for _, s := range subjects {
+		spans = append(spans, spansOf(s.Tenant, c.Tenants()))
 	}
-	if planErr != nil && method != estimate {
-		return results, planErr
+	parts, answer := c.Plan(t, queryTimeout/haste, spans...)
+	if answer == nil && method != estimate {
+		return nil, ErrNoAnswer
 	}
+	floors := c.Floors() // after the answer, which follows the cuts of all acknowledged compactions
+	floorOf := func(s Cutoff) int64 { return max(floors.Of(s.Tenant), answer.GetCompacted(), 0) }
 	if method != estimate { // a range that has not changed since the floor has nothing to tell
-		parts = slices.DeleteFunc(parts, func(p *Part) bool { return p.Resolve <= floors[p.Subject] })
+		parts = slices.DeleteFunc(parts, func(p *Part) bool { return p.Resolve <= floorOf(subjects[p.Subject]) })
 	}
 	// open counts the parts of each subject that no current replica has answered.
 	open, stale := make([]int, len(subjects)), false
@@ -60,7 +56,11 @@ func (c *Cluster) survey(t *background.Task, method placementpb.MeasureHistoryRe
 	rounds := EachPart(func(t *background.Task, node uint64, parts []*Part) ([]*placementpb.SpanHistory, error) {
 		r := &placementpb.MeasureHistoryRequest{ClusterId: c.ClusterID, Method: method}
 		for _, p := range parts {
-			r.Spans = append(r.Spans, question(p, subjects[p.Subject], floors[p.Subject]))
+			s := subjects[p.Subject]
+			r.Spans = append(r.Spans, &placementpb.HistorySpan{
+				Start: p.Span.Start, End: p.Span.End, RangeId: p.Range.RangeId, Epoch: p.Range.Epoch, Resolve: p.Resolve,
+				Cutoff: s.Revision, Enough: s.Enough, Floor: floorOf(s),
+			})
 		}
 		resp, err := Ask(t, &c.Survey, node, placementpb.HistoryMeter_MeasureHistory_FullMethodName, c.Meter.MeasureHistory, r, &placementpb.MeasureHistoryResponse{}, callTimeout/haste)
 		return resp.GetSpans(), err
@@ -83,34 +83,9 @@ func (c *Cluster) survey(t *background.Task, method placementpb.MeasureHistoryRe
 		_, err = rounds.RunStale(t, behind)
 	}
 	for i := range results {
-		results[i].Incomplete = results[i].Incomplete || open[i] > 0
+		results[i].Incomplete = answer == nil || open[i] > 0
 	}
-	return results, cmp.Or(err, planErr)
-}
-
-func question(p *Part, cutoff Cutoff, floor int64) *placementpb.HistorySpan {
-	return &placementpb.HistorySpan{
-		Start: p.Span.Start, End: p.Span.End, RangeId: p.Range.RangeId, Epoch: p.Range.Epoch, Resolve: p.Resolve,
-		Cutoff: cutoff.Revision, Enough: cutoff.Enough, Floor: floor,
-	}
-}
-
-// plan divides the subjects among their ranges, and returns the floor of each. With an error, the parts ask for whatever
-// a replica has.
-func (c *Cluster) plan(t *background.Task, subjects []Cutoff, timeout time.Duration) (_ []*Part, subjectFloors []int64, err error) {
-	var spans [][]rangepb.Span
-	for _, s := range subjects {
-		spans = append(spans, spansOf(s.Tenant, c.Tenants()))
-	}
-	parts, answer := c.Plan(t, timeout, spans...)
-	if answer == nil {
-		err = ErrNoAnswer
-	}
-	floors := c.Floors() // after the answer, which follows the cuts of all acknowledged compactions
-	for _, s := range subjects {
-		subjectFloors = append(subjectFloors, max(floors.Of(s.Tenant), answer.GetCompacted(), 0))
-	}
-	return parts, subjectFloors, err
+	return results, err
 }
 
 // spansOf returns the keys of a tenant or, for nil, those outside all.

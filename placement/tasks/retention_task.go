@@ -39,7 +39,7 @@ type Retention struct {
 	// Dates asks the sequencer for all its marks. The last one is the present.
 	Dates func(*background.Task) (clock.Marks, error)
 	// LastChanges is that of usage.Cluster.
-	LastChanges func(*background.Task, []usage.Cutoff) ([]usage.Change, error)
+	LastChanges func(*background.Task, []usage.Cutoff) ([]usage.Result, error)
 	// Raise raises those of the floors that can rise.
 	Raise func(*background.Task, []*placementpb.Floor) error
 	// Window is the retention of the keys outside the tenants, or 0. Compact compacts those.
@@ -151,8 +151,8 @@ func (s *retentionState) raise(t *background.Task, now time.Duration, due []usag
 	}
 	var floors []*placementpb.Floor
 	for i, c := range changes {
-		if c.Revision > 0 {
-			floors = append(floors, &placementpb.Floor{Tenant: due[i].Tenant.GetId(), Revision: c.Revision})
+		if c.LastChange > 0 {
+			floors = append(floors, &placementpb.Floor{Tenant: due[i].Tenant.GetId(), Revision: c.LastChange})
 		}
 	}
 	if len(floors) > 0 || follow {

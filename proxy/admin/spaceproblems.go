@@ -60,7 +60,7 @@ func holdProblems(holds []*placementpb.Hold) (found problemList) {
 }
 
 // ownerProblems names the largest tenants. nil stands for the keys outside all.
-func ownerProblems(tenants []*placementpb.Tenant, sizes []usage.Size) (found []*adminpb.Problem) {
+func ownerProblems(tenants []*placementpb.Tenant, sizes []usage.Result) (found []*adminpb.Problem) {
 	owned := func(i int) int64 { return sizes[i].Live + sizes[i].History }
 	var order []int
 	var total int64

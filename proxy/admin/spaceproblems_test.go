@@ -17,9 +17,9 @@ func TestStatusNamesWhatHoldsTheSpace(t *testing.T) {
 	for _, p := range slices.Concat(
 		ownerProblems(
 			[]*placementpb.Tenant{{Name: "small"}, {Name: "full"}, {Name: "hog"}, nil},
-			[]usage.Size{{Live: mib}, {Live: 20 * mib}, {Live: mib, History: 40 * mib}, {History: 10 * mib}},
+			[]usage.Result{{Live: mib}, {Live: 20 * mib}, {Live: mib, History: 40 * mib}, {History: 10 * mib}},
 		),
-		ownerProblems([]*placementpb.Tenant{{Name: "compacted"}}, []usage.Size{{Unfreed: mib}}),
+		ownerProblems([]*placementpb.Tenant{{Name: "compacted"}}, []usage.Result{{Unfreed: mib}}),
 		holdProblems([]*placementpb.Hold{{Owner: "backup", Revision: 9}, {Owner: "standby", Revision: 7}}),
 		rangeProblems([]*adminpb.Problem{
 			{Kind: "ranges-unavailable", RangeIds: []uint64{5, 3}}, {Kind: "replicas-corrupt", RangeIds: []uint64{3}}, {Kind: "ranges-under-replicated", RangeIds: []uint64{1}},

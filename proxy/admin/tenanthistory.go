@@ -24,7 +24,7 @@ func historyQuota(q *adminpb.HistoryQuota) *placementpb.HistoryQuota {
 }
 
 // measureHistory estimates the sizes of tenants within half of the caller's time.
-func measureHistory(ctx context.Context, h *usage.Cluster, tenants []*placementpb.Tenant) (sizes []usage.Size) {
+func measureHistory(ctx context.Context, h *usage.Cluster, tenants []*placementpb.Tenant) (sizes []usage.Result) {
 	ctx, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	background.Run(ctx, func(t *background.Task) { sizes = h.Sizes(t, tenants) })
@@ -91,7 +91,7 @@ func (s *Service) newestFloors(t *background.Task, tenants []*placementpb.Tenant
 	for i, tenant := range tenants {
 		cutoffs[i] = usage.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}
 	}
-	var changes []usage.Change
+	var changes []usage.Result
 	for again := true; again; {
 		changes, err = s.History.LastChanges(t, cutoffs)
 		again = errors.Is(err, usage.ErrNoAnswer) && t.Sleep(retryPause)
@@ -103,8 +103,8 @@ func (s *Service) newestFloors(t *background.Task, tenants []*placementpb.Tenant
 		if c.Incomplete {
 			incomplete = append(incomplete, tenants[i].Name)
 		}
-		if c.Revision > 0 {
-			floors = append(floors, &placementpb.Floor{Tenant: tenants[i].Id, Revision: c.Revision})
+		if c.LastChange > 0 {
+			floors = append(floors, &placementpb.Floor{Tenant: tenants[i].Id, Revision: c.LastChange})
 		}
 	}
 	return floors, incomplete, err

@@ -5,7 +5,7 @@ var retentionMutants = []mutant{
 	{
 		name: "retention-passes-last-change", rule: "R15",
 		change: "Retention compacts an idle tenant at the cluster's revision.",
-		edits:  []edit{{"placement/tasks/retention_task.go", "Revision: c.Revision})", "Revision: due[i].Revision})"}},
+		edits:  []edit{{"placement/tasks/retention_task.go", "Revision: c.LastChange})", "Revision: due[i].Revision})"}},
 	},
 	{
 		name: "auto-compaction-passes-last-change", rule: "R15",
