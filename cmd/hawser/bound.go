@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 // noBound is how flags and tables say that a quota or limit does not apply.
@@ -57,7 +58,7 @@ func (k boundKind) text(n int64) string {
 	case n == 0:
 		return noBound
 	case k == sizeBound:
-		return exactSizeText(uint64(n))
+		return inspect.SizeText(n)
 	}
 	return strconv.FormatInt(n, 10)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/past"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 const (
@@ -111,34 +111,19 @@ type summedPrefixJSON struct {
 	MoreAuthors   bool     `json:"more_authors,omitempty"`
 }
 
-// levelOf returns a key's prefix with up to depth more levels than the one of length n.
-func levelOf(key []byte, n int, depth uint32) []byte {
-	for range depth {
-		// A separator right after the prefix ends no level.
-		i := bytes.IndexByte(key[min(n+1, len(key)):], '/')
-		if i < 0 {
-			break
-		}
-		n += i + 2
-	}
-	return key[:n]
-}
-
 // summarize counts the changes by their prefixes, some levels below what the selection spells out.
 func (c *prefixChanges) summarize(ctx context.Context, opts past.ChangesOptions) error {
 	sums, overflowed := map[string]*summedPrefixJSON{}, false
 	err := c.eachChange(ctx, opts, func(change past.Change) error {
 		prefix := c.selection.prefixOf(change.Key)
-		level := levelOf(change.Key, len(prefix), c.depth)
-		if sums[string(level)] == nil && len(sums) >= maxSummedPrefixes {
-			level, overflowed = prefix, true
+		level := inspect.PrefixAt(prefix, change.Key, c.depth)
+		if sums[level] == nil && len(sums) >= maxSummedPrefixes {
+			level, overflowed = string(prefix), true
 		}
-		sum := sums[string(level)]
-		if sum == nil {
-			sum = &summedPrefixJSON{Prefix: append([]byte{}, level...), FirstRevision: change.Revision}
-			sums[string(level)] = sum
+		if sums[level] == nil {
+			sums[level] = &summedPrefixJSON{Prefix: []byte(level), FirstRevision: change.Revision}
 		}
-		sum.add(&change, c.auditLogs.authorOf(c.source, &change))
+		sums[level].add(&change, c.auditLogs.authorOf(c.source, &change))
 		return nil
 	})
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 // setting is one cluster setting. parse accepts whatever format prints.
@@ -38,7 +39,7 @@ var clusterSettings = slices.Concat(placementSettings, backupSettings, tenantSet
 
 var placementSettings = []setting{
 	{"replicas", parseReplicas, replicasText},
-	fieldSetting("range-max-bytes", func(s *adminpb.ClusterSettings) **uint64 { return &s.RangeMaxBytes }, parseByteSize, exactSizeText),
+	fieldSetting("range-max-bytes", func(s *adminpb.ClusterSettings) **uint64 { return &s.RangeMaxBytes }, parseByteSize, inspect.SizeText),
 	fieldSetting("merge-after", func(s *adminpb.ClusterSettings) **uint64 { return &s.MergeAfterMs }, parseDelay, delayText),
 	fieldSetting("repair-after", func(s *adminpb.ClusterSettings) **uint64 { return &s.RepairAfterMs }, parseDelay, delayText),
 	fieldSetting("planner", func(s *adminpb.ClusterSettings) **bool { return &s.Planner }, parseSwitch, switchText),
@@ -222,9 +223,5 @@ func delayText(ms uint64) string {
 	if ms == 0 {
 		return "off"
 	}
-	text := (time.Duration(min(ms, math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond).String()
-	if short, whole := strings.CutSuffix(text, "m0s"); whole {
-		return strings.Replace(short+"m", "h0m", "h", 1)
-	}
-	return text
+	return inspect.DurationText(time.Duration(min(ms, math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond)
 }

@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/hawser-kv/hawser/proxy/inspect"
+)
 
 func TestSizeTexts(t *testing.T) {
 	for _, tc := range []struct {
@@ -15,7 +19,7 @@ func TestSizeTexts(t *testing.T) {
 		{1 << 50, "1024 TiB", "1024TiB"},
 		{1<<64 - 1, "16383 PiB", "18446744073709551615"},
 	} {
-		if rounded, exact := sizeText(tc.bytes), exactSizeText(tc.bytes); rounded != tc.rounded || exact != tc.exact {
+		if rounded, exact := sizeText(tc.bytes), inspect.SizeText(tc.bytes); rounded != tc.rounded || exact != tc.exact {
 			t.Errorf("%+v: got %q and %q", tc, rounded, exact)
 		}
 	}

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"math"
 	"sync/atomic"
 	"time"
@@ -59,17 +60,15 @@ func (c *callCounter) read(value func(*atomic.Uint32) uint32) *adminpb.Calls {
 
 // read returns nil if there were no calls.
 func (c *counts) read(value func(*atomic.Uint32) uint32) *adminpb.CallStats {
-	var histogram []float32
+	s := &adminpb.CallStats{}
 	for i := range c.latencies {
 		if n := value(&c.latencies[i]); n > 0 {
-			histogram = extend(histogram, i+1)
-			histogram[i] = float32(n)
+			s.Histogram = append(extend(s.Histogram, i), float32(n))
 		}
 	}
-	if histogram == nil {
+	if s.Histogram == nil {
 		return nil
 	}
-	s := &adminpb.CallStats{Histogram: histogram}
 	for code := range c.errors {
 		if n := value(&c.errors[code]); n > 0 {
 			addErrors(s, codes.Code(code).String(), float32(n))
@@ -99,9 +98,7 @@ func add(sum, from *adminpb.CallStats, scale float32) *adminpb.CallStats {
 	if from == nil {
 		return sum
 	}
-	if sum == nil {
-		sum = &adminpb.CallStats{}
-	}
+	sum = cmp.Or(sum, &adminpb.CallStats{})
 	sum.Histogram = extend(sum.Histogram, len(from.Histogram))
 	for i, n := range from.Histogram {
 		sum.Histogram[i] += n * scale

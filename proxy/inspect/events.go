@@ -82,9 +82,9 @@ type EventLog struct {
 
 	mu struct {
 		sync.Mutex
-		// events has those of each kind, the oldest first. They are immutable.
-		events map[string][]*adminpb.ClusterEvent
-		dirty  map[string]bool
+		// events has those of each kind, the oldest first. They are immutable, and the lists are only appended to.
+		// dirty has the lists that have changed since they were stored.
+		events, dirty map[string][]*adminpb.ClusterEvent
 		// polled is the time of the last poll, and inTouch that of the last which found this member
 		// running and in contact with a sequencer. subscribed is that of the last first cut.
 		polled, inTouch, subscribed time.Time
@@ -99,7 +99,7 @@ type EventLog struct {
 func OpenEventLog(cfg EventLogConfig) *EventLog {
 	l := &EventLog{cfg: cfg}
 	l.mu.events = load(cfg.DB)
-	l.mu.dirty = map[string]bool{}
+	l.mu.dirty = map[string][]*adminpb.ClusterEvent{}
 	l.mu.known.moving = map[uint64]string{}
 	return l
 }
@@ -161,7 +161,7 @@ func (l *EventLog) add(e *adminpb.ClusterEvent) {
 func (l *EventLog) addLocked(e *adminpb.ClusterEvent) {
 	events := l.mu.events[e.Kind]
 	l.mu.events[e.Kind] = append(events[max(len(events)+1-keptPerKind, 0):], e)
-	l.mu.dirty[e.Kind] = true
+	l.mu.dirty[e.Kind] = l.mu.events[e.Kind]
 	l.unsaved.Notify()
 }
 

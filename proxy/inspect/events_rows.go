@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -27,16 +29,9 @@ func load(r pebble.Reader) map[string][]*adminpb.ClusterEvent {
 	events := map[string][]*adminpb.ClusterEvent{}
 	for _, kind := range EventKinds {
 		key := rowKey(kind)
-		row, closer, err := r.Get(key)
-		if err != nil {
-			continue
-		}
+		row, _, _ := pebblerow.Get(r, key) // What is absent or unreadable has no seal.
 		var stored adminpb.ListEventsResponse
-		payload, err := sealed.Open("event log", key, row)
-		if err == nil {
-			err = proto.Unmarshal(payload, &stored)
-		}
-		if errors.Join(err, closer.Close()) == nil {
+		if payload, err := sealed.Open("event log", key, row); err == nil && proto.Unmarshal(payload, &stored) == nil {
 			events[kind] = stored.Events
 		}
 	}
@@ -46,16 +41,19 @@ func load(r pebble.Reader) map[string][]*adminpb.ClusterEvent {
 // Save stores the kinds that have changed, and holds no lock while it waits for the disk. A task calls it, and
 // so does the member before a clean stop, once that task has ended.
 func (l *EventLog) Save() {
-	changed := l.takeDirty()
+	l.mu.Lock()
+	changed := l.mu.dirty
+	l.mu.dirty = map[string][]*adminpb.ClusterEvent{}
+	l.mu.Unlock()
 	if len(changed) == 0 {
 		return
 	}
 	// A failure is a fault of the engine, which the node reports.
 	_ = l.cfg.Guard(func() error {
 		b := l.cfg.DB.NewBatch()
-		for _, events := range changed {
-			key := rowKey(events[0].Kind)
-			row, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(sealed.Begin(nil), &adminpb.ListEventsResponse{Events: events})
+		for _, kind := range slices.Sorted(maps.Keys(changed)) {
+			key := rowKey(kind)
+			row, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(sealed.Begin(nil), &adminpb.ListEventsResponse{Events: changed[kind]})
 			if err == nil {
 				err = b.Set(key, sealed.Seal(row, 0, key), nil)
 			}
@@ -65,17 +63,4 @@ func (l *EventLog) Save() {
 		}
 		return errors.Join(b.Commit(pebble.Sync), b.Close())
 	})
-}
-
-// takeDirty returns the events of each kind that has changed since the last call.
-func (l *EventLog) takeDirty() (changed [][]*adminpb.ClusterEvent) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, kind := range EventKinds {
-		if l.mu.dirty[kind] {
-			changed = append(changed, slices.Clone(l.mu.events[kind]))
-		}
-	}
-	clear(l.mu.dirty)
-	return changed
 }

@@ -116,23 +116,25 @@ func numberText(field string, n int64) string {
 	case n == 0:
 		return "off"
 	case strings.HasSuffix(field, "-ms"):
-		return durationText(time.Duration(n) * time.Millisecond)
+		return DurationText(time.Duration(n) * time.Millisecond)
 	case strings.HasSuffix(field, "-seconds"):
-		return durationText(time.Duration(n) * time.Second)
+		return DurationText(time.Duration(n) * time.Second)
 	case !strings.Contains(field, "bytes"):
 		return fmt.Sprint(n)
 	}
-	unit := ""
-	for _, larger := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if n%1024 != 0 {
-			break
-		}
-		n, unit = n/1024, larger
-	}
-	return fmt.Sprint(n, unit)
+	return SizeText(n)
 }
 
-// durationText leaves out minutes and seconds at the end that are zero.
-func durationText(d time.Duration) string {
+// SizeText writes the size of a setting in the largest unit that loses nothing, so that the commands read it back.
+func SizeText[N int64 | uint64](bytes N) string {
+	units := []string{"", "KiB", "MiB", "GiB", "TiB"}
+	for len(units) > 1 && bytes != 0 && bytes%1024 == 0 {
+		bytes, units = bytes/1024, units[1:]
+	}
+	return fmt.Sprint(bytes, units[0])
+}
+
+// DurationText writes the duration of a setting, without minutes and seconds at the end that are zero.
+func DurationText(d time.Duration) string {
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }

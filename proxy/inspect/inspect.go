@@ -77,17 +77,10 @@ func (x *Inspector) call(ctx context.Context, node uint64, method string, in, ou
 	return <-answered
 }
 
-// bound is an argument with its largest allowed value.
-type bound struct {
-	name       string
-	value, max int
-}
-
-func check(bounds ...bound) error {
-	for _, b := range bounds {
-		if b.value > b.max {
-			return status.Errorf(codes.InvalidArgument, "hawser: %s is %d; use at most %d", b.name, b.value, b.max)
-		}
+// atMost rejects an argument above its largest allowed value.
+func atMost[N int | uint32](name string, value, largest N) error {
+	if value > largest {
+		return status.Errorf(codes.InvalidArgument, "hawser: %s is %d; use at most %d", name, value, largest)
 	}
 	return nil
 }
@@ -97,9 +90,9 @@ func (x *Inspector) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.To
 	if _, known := adminpb.TopRequest_Order_name[int32(r.Order)]; !known {
 		return nil, status.Errorf(codes.InvalidArgument, "hawser: unknown order %d", r.Order)
 	}
-	if err := check(
-		bound{"the length of the prefix", len(r.Prefix), MaxKeyBytes}, bound{"the depth", int(r.Depth), maxDepth},
-		bound{"the limit", int(r.Limit), MaxTopEntries}, bound{"the window in seconds", int(r.WindowSeconds), MaxWindowSeconds},
+	if err := cmp.Or(
+		atMost("the length of the prefix", len(r.Prefix), MaxKeyBytes), atMost("the depth", r.Depth, maxDepth),
+		atMost("the limit", r.Limit, MaxTopEntries), atMost("the window in seconds", r.WindowSeconds, MaxWindowSeconds),
 	); err != nil {
 		return nil, err
 	}
@@ -110,9 +103,9 @@ func (x *Inspector) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.To
 
 // HeatMap returns the cluster's traffic by key span and time.
 func (x *Inspector) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
-	if err := check(
-		bound{"the length of the prefix", len(r.Prefix), MaxHeatKeyBytes}, bound{"the number of rows", int(r.MaxRows), 256},
-		bound{"the window in seconds", int(r.WindowSeconds), MaxHistorySeconds},
+	if err := cmp.Or(
+		atMost("the length of the prefix", len(r.Prefix), MaxHeatKeyBytes), atMost("the number of rows", r.MaxRows, 256),
+		atMost("the window in seconds", r.WindowSeconds, MaxHistorySeconds),
 	); err != nil {
 		return nil, err
 	}
@@ -123,7 +116,7 @@ func (x *Inspector) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*ad
 
 // Events returns the last events of the cluster, from the logs of all members.
 func (x *Inspector) Events(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
-	if err := check(bound{"the limit", int(r.Limit), MaxListedEvents}); err != nil {
+	if err := atMost("the limit", r.Limit, MaxListedEvents); err != nil {
 		return nil, err
 	}
 	for _, kind := range r.Kinds {

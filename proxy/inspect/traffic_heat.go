@@ -94,7 +94,7 @@ func lastPeriod(ticks []*tick, now time.Time) *period {
 	return &period{start, points, callRates(ticks[first:], now)}
 }
 
-func topPrefix(key string) string { return prefixAt(nil, []byte(key), 2) }
+func topPrefix(key string) string { return PrefixAt(nil, []byte(key), 2) }
 
 // mergePoints adds each point to the one before it, if merge says so.
 func mergePoints(points []point, merge func(a, b *point) bool) []point {

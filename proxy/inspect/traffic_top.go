@@ -131,7 +131,7 @@ func (s *Sampler) Top(r *adminpb.TopRequest, now time.Time) *adminpb.TopResponse
 		one.bytes[kind] = rate * float64(x.bytes)
 		total.add(one)
 		if kind != Lease {
-			prefixes.add(subject{key: prefixAt(r.Prefix, []byte(key), r.Depth)}, one)
+			prefixes.add(subject{key: PrefixAt(r.Prefix, []byte(key), r.Depth)}, one)
 			keys.add(subject{key: key, truncated: x.truncated, isRange: x.isRange}, one)
 		}
 		clients.add(subject{address: address, user: user}, one)
@@ -142,8 +142,8 @@ func (s *Sampler) Top(r *adminpb.TopRequest, now time.Time) *adminpb.TopResponse
 	}
 }
 
-// prefixAt returns the prefix of key that lies depth levels below prefix, or as deep as it has any.
-func prefixAt(prefix, key []byte, depth uint32) string {
+// PrefixAt returns the prefix of key that lies depth levels below prefix, or as deep as it has any.
+func PrefixAt(prefix, key []byte, depth uint32) string {
 	for range depth {
 		child, isKey := adminpb.Child(prefix, key)
 		if isKey {

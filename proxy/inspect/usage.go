@@ -36,9 +36,9 @@ const (
 
 // Usage returns the keys and bytes of a prefix and of the levels below it.
 func (x *Inspector) Usage(ctx context.Context, r *adminpb.UsageRequest) (resp *adminpb.UsageResponse, err error) {
-	if err := check(
-		bound{"the length of the prefix", len(r.Prefix), maxPrefixBytes}, bound{"the length of the key to start from", len(r.From), 2 * maxPrefixBytes},
-		bound{"the depth", int(r.Depth), maxDepth}, bound{"the limit", int(r.Limit), maxEntries},
+	if err := cmp.Or(
+		atMost("the length of the prefix", len(r.Prefix), maxPrefixBytes), atMost("the length of the key to start from", len(r.From), 2*maxPrefixBytes),
+		atMost("the depth", r.Depth, maxDepth), atMost("the limit", r.Limit, maxEntries),
 	); err != nil {
 		return nil, err
 	}
