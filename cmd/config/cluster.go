@@ -7,10 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/url"
 	"slices"
 	"strings"
+
+	"go.etcd.io/etcd/client/pkg/v3/types"
 )
 
 // Member is a node of --initial-cluster.
@@ -128,22 +129,13 @@ func parseCluster(text string) (map[string][]url.URL, error) {
 	return urls, nil
 }
 
+// parsePeerURL applies etcd's checks first, for their texts.
 func parsePeerURL(s string) (url.URL, error) {
-	u, err := url.Parse(s)
+	urls, err := types.NewURLs([]string{s})
 	if err != nil {
 		return url.URL{}, err
 	}
-	switch _, _, portless := net.SplitHostPort(u.Host); {
-	case !slices.Contains(schemes, u.Scheme):
-		return url.URL{}, fmt.Errorf("URL scheme must be http, https, unix, or unixs: %s", s)
-	case isSocket(*u):
-		return *u, checkSocketURL(s, u)
-	case portless != nil:
-		return url.URL{}, fmt.Errorf(`URL address does not have the form "host:port": %s`, s)
-	case u.Path != "":
-		return url.URL{}, fmt.Errorf("URL must not contain a path: %s", s)
-	}
-	return *u, checkHostURL(s, u)
+	return urls[0], checkURL(s, &urls[0])
 }
 
 // checkAdvertised checks that what this node advertises is what --initial-cluster says

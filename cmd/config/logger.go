@@ -9,27 +9,19 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// NewLogger builds the logger that LogLevel, LogFormat and LogOutputs ask for.
+// NewLogger builds the logger that a valid configuration asks for.
 // Its lines have etcd's keys (level, ts, caller, msg), so that log pipelines
 // made for etcd read them. The caller calls sync when it has written its last
 // line.
 func (c *Config) NewLogger() (lg *zap.Logger, sync func(), err error) {
-	level, err := zapcore.ParseLevel(c.LogLevel)
-	if err != nil {
-		return nil, nil, fmt.Errorf("log-level: %w", err)
-	}
+	level, _ := zapcore.ParseLevel(c.LogLevel) // Validate has checked it.
 	encoding := zap.NewProductionEncoderConfig()
 	encoding.EncodeTime = zapcore.TimeEncoderOfLayout("2006-01-02T15:04:05.000Z0700")
 	encoding.EncodeDuration = zapcore.StringDurationEncoder
-	var encoder zapcore.Encoder
-	switch c.LogFormat {
-	case "json":
-		encoder = zapcore.NewJSONEncoder(encoding)
-	case "console":
+	encoder := zapcore.NewJSONEncoder(encoding)
+	if c.LogFormat == "console" {
 		encoding.EncodeLevel = zapcore.CapitalLevelEncoder
 		encoder = zapcore.NewConsoleEncoder(encoding)
-	default:
-		return nil, nil, fmt.Errorf("log-format: unknown format %q", c.LogFormat)
 	}
 	sink, closeSink, err := c.openLogOutputs(func(path string, err error) {
 		// The write that has failed to rotate holds the sink's lock.

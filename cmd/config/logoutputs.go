@@ -64,7 +64,11 @@ func (c *Config) openLogOutputs(rotationFailed func(path string, err error)) (si
 		}
 	}
 	for _, output := range c.LogOutputs {
-		f, err := c.openLogOutput(logPath(output), rotationFailed)
+		cfg := logging.FileConfig{Path: logPath(output), Mode: 0o666, RotationFailed: func(err error) { rotationFailed(logPath(output), err) }}
+		if c.EnableLogRotation {
+			cfg.Rotation, _ = c.rotatingFile(cfg.Path) // Validate has checked it.
+		}
+		f, err := logging.OpenFile(cfg)
 		if err != nil {
 			closeAll()
 			return nil, nil, err
@@ -72,14 +76,4 @@ func (c *Config) openLogOutputs(rotationFailed func(path string, err error)) (si
 		writers, files = append(writers, zapcore.AddSync(f)), append(files, f)
 	}
 	return zap.CombineWriteSyncers(writers...), closeAll, nil
-}
-
-func (c *Config) openLogOutput(path string, rotationFailed func(path string, err error)) (_ io.WriteCloser, err error) {
-	cfg := logging.FileConfig{Path: path, Mode: 0o666, RotationFailed: func(err error) { rotationFailed(path, err) }}
-	if c.EnableLogRotation {
-		if cfg.Rotation, err = c.rotatingFile(path); err != nil {
-			return nil, err
-		}
-	}
-	return logging.OpenFile(cfg)
 }

@@ -9,9 +9,6 @@ import (
 	"strings"
 )
 
-// schemes that URLs may have.
-var schemes = []string{"http", "https", "unix", "unixs"}
-
 // maxSocketPath is the longest path of a Unix socket that Linux takes.
 const maxSocketPath = 107
 
@@ -25,16 +22,8 @@ func parseURLs(text string) ([]url.URL, error) {
 	for _, s := range strings.Split(text, ",") {
 		s = strings.TrimSpace(s)
 		u, err := url.Parse(s)
-		if err != nil {
-			return nil, err
-		}
-		switch {
-		case !slices.Contains(schemes, u.Scheme):
-			return nil, fmt.Errorf("%q is not of the form http://host:port", s)
-		case isSocket(*u):
-			err = checkSocketURL(s, u)
-		default:
-			err = checkHostURL(s, u)
+		if err == nil {
+			err = checkURL(s, u)
 		}
 		if err != nil {
 			return nil, err
@@ -46,7 +35,13 @@ func parseURLs(text string) ([]url.URL, error) {
 	return urls, nil
 }
 
-func checkHostURL(s string, u *url.URL) error {
+// checkURL checks a URL that was parsed from s.
+func checkURL(s string, u *url.URL) error {
+	if isSocket(*u) {
+		return checkSocketURL(s, u)
+	} else if u.Scheme != "http" && u.Scheme != "https" {
+		return fmt.Errorf("%q is not of the form http://host:port", s)
+	}
 	_, port, err := net.SplitHostPort(u.Host)
 	if err != nil {
 		return fmt.Errorf("%s: the address is not of the form host:port", s)

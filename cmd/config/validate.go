@@ -28,10 +28,8 @@ func (c *Config) Validate() error {
 	if len(c.ListenClientURLs) == 0 {
 		report("--listen-client-urls: must not be empty")
 	}
-	if len(c.AdvertiseClientURLs) == 0 {
-		if u := firstWildcard(c.ListenClientURLs); u != nil {
-			report("--advertise-client-urls must be set when --listen-client-urls has a wildcard address (%s): clients cannot connect to it", u)
-		}
+	if u := firstWildcard(c.ListenClientURLs); u != nil && len(c.AdvertiseClientURLs) == 0 {
+		report("--advertise-client-urls must be set when --listen-client-urls has a wildcard address (%s): clients cannot connect to it", u)
 	}
 	if c.ElectionTimeout < 5*c.HeartbeatInterval {
 		report("--election-timeout[%vms] should be at least as 5 times as --heartbeat-interval[%vms]",
