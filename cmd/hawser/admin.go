@@ -59,6 +59,8 @@ type connection struct {
 	// srv is the last server that has answered.
 	srv    *admin
 	isOpen bool
+	// left are the connections from which a failover has moved on. They stay open, because they may still have streams.
+	left []*grpc.ClientConn
 }
 
 func (c *connection) addFlags(cmd *cobra.Command) {
@@ -166,8 +168,10 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 // close disconnects, unless that is done. open may follow.
 func (c *connection) close() {
 	if c.isOpen {
-		closeQuietly(c.srv.conn)
-		c.isOpen = false
+		for _, conn := range append(c.left, c.srv.conn) {
+			closeQuietly(conn)
+		}
+		c.isOpen, c.left = false, nil
 	}
 }
 

@@ -23,35 +23,27 @@ func withoutProgramName(args []string) []string {
 	return args
 }
 
-// imageSource adds the container image's defaults to a server's configuration.
-type imageSource struct {
-	configSource
-	// defaults is the image's default argument. Ordinary flags would conflict with ETCD_* variables.
-	defaults bool
-}
-
-func newImageSource(source configSource, flags *pflag.FlagSet) *imageSource {
-	s := &imageSource{configSource: source}
-	flags.BoolVar(&s.defaults, "image-defaults", false, "use the container image's defaults for unset variables")
+// withImageDefaults adds the container image's defaults to a server's configuration. It also uses the image's data
+// directory in place of a default one that cannot be created.
+func withImageDefaults(load loadFunc, flags *pflag.FlagSet) loadFunc {
+	// This is the image's default argument. Ordinary flags would conflict with ETCD_* variables.
+	defaults := flags.Bool("image-defaults", false, "use the container image's defaults for unset variables")
 	flags.Lookup("image-defaults").Hidden = true
-	return s
-}
-
-// Load also uses the image's data directory in place of a default one that cannot be created.
-func (s *imageSource) Load(environ []string) (config.Config, []string, error) {
-	dataDir := lookupEnv(environ, imageDataDirVariable)
-	if s.defaults && lookupEnv(environ, "ETCD_CONFIG_FILE") == "" {
-		if lookupEnv(environ, "ETCD_LISTEN_CLIENT_URLS") == "" {
-			environ = withDefault(environ, "ETCD_LISTEN_CLIENT_URLS", "http://0.0.0.0:2379")
-			environ = withDefault(environ, "ETCD_ADVERTISE_CLIENT_URLS", "http://127.0.0.1:2379")
+	return func(environ []string) (config.Config, []string, error) {
+		dataDir := lookupEnv(environ, imageDataDirVariable)
+		if *defaults && lookupEnv(environ, "ETCD_CONFIG_FILE") == "" {
+			if lookupEnv(environ, "ETCD_LISTEN_CLIENT_URLS") == "" {
+				environ = withDefault(environ, "ETCD_LISTEN_CLIENT_URLS", "http://0.0.0.0:2379")
+				environ = withDefault(environ, "ETCD_ADVERTISE_CLIENT_URLS", "http://127.0.0.1:2379")
+			}
+			environ = withDefault(environ, "ETCD_DATA_DIR", dataDir)
 		}
-		environ = withDefault(environ, "ETCD_DATA_DIR", dataDir)
+		c, warnings, err := load(environ)
+		if dataDir != "" && c.DataDir == c.Name+".hawser" && cannotCreate(c.DataDir) {
+			c.DataDir = dataDir
+		}
+		return c, warnings, err
 	}
-	c, warnings, err := s.configSource.Load(environ)
-	if dataDir != "" && c.DataDir == c.Name+".hawser" && cannotCreate(c.DataDir) {
-		c.DataDir = dataDir
-	}
-	return c, warnings, err
 }
 
 func withDefault(environ []string, name, value string) []string {

@@ -25,11 +25,11 @@ func loadValid(t *testing.T, args ...string) config.Config {
 func loadValidIn(t *testing.T, environ []string, args ...string) config.Config {
 	t.Helper()
 	fs := pflag.NewFlagSet("hawser", pflag.ContinueOnError)
-	source := newImageSource(config.NewSource(fs), fs)
+	load := withImageDefaults(config.NewSource(fs).Load, fs)
 	if err := fs.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	c, warnings, err := source.Load(environ)
+	c, warnings, err := load(environ)
 	if err != nil || len(warnings) > 0 {
 		t.Fatalf("%q: warnings %q, error %v", args, warnings, err)
 	}

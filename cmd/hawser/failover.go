@@ -23,11 +23,9 @@ type failover struct {
 	tried int
 	// failed means that server has left a call unanswered.
 	failed bool
-	// left stay open, because they may still have streams.
-	left []*grpc.ClientConn
 }
 
-// openFailover is open for a command that repeats its calls. The caller closes the result.
+// openFailover is open for a command that repeats its calls.
 func (c *connection) openFailover(ctx context.Context) (*failover, error) {
 	server, err := c.open(ctx)
 	if err != nil {
@@ -53,7 +51,7 @@ func (f *failover) pick(ctx context.Context) *grpc.ClientConn {
 			continue
 		}
 		if next.clusterID == f.server.clusterID {
-			f.left, *f.server = append(f.left, f.server.conn), *next
+			f.flags.left, *f.server = append(f.flags.left, f.server.conn), *next
 			break
 		}
 		closeQuietly(next.conn)
@@ -86,13 +84,6 @@ func (f *failover) NewStream(ctx context.Context, desc *grpc.StreamDesc, method 
 		return nil, f.observe(conn, err)
 	}
 	return observedStream{stream, f, conn}, nil
-}
-
-// close closes the connections that were left. The one in use ends with the command.
-func (f *failover) close() {
-	for _, conn := range f.left {
-		closeQuietly(conn)
-	}
 }
 
 // observedStream tells a failover how a stream ends.

@@ -168,14 +168,14 @@ does not list has no effect and logs a warning.`,
 	helpAll := root.Flags().Bool("help-all", false, "list all commands and flags")
 	source := config.NewSource(root.Flags())
 	source.HasData = datadir.HasData
-	image := newImageSource(source, root.Flags())
+	load := withImageDefaults(source.Load, root.Flags())
 	root.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *printVersion {
 			return a.printVersion(cmd, nil)
 		} else if *helpAll {
 			return cmd.Help()
 		}
-		return serve(cmd.Context(), a, image, a.start)
+		return serve(cmd.Context(), a, load, a.start)
 	}
 	add := func(id, title string, commands ...func(*app) *cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: id, Title: title})

@@ -58,7 +58,6 @@ func (p *pastCommand) withSource(ctx context.Context, args []string, argKind sel
 	if err != nil {
 		return err
 	}
-	defer conn.close()
 	p.bar = newStageMeter(p.stderr)
 	p.source, err = past.Open(ctx, past.Config{
 		Conn: conn, Timeout: p.conn.srv.timeout, Keys: p.selection.keys(), Location: p.location, Space: scratch.Temporary("."),

@@ -25,7 +25,7 @@ Each flag is also a variable: ETCD_JOIN for --join.`,
 	}
 	source := config.NewProxySource(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return serve(cmd.Context(), a, source, func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
+		return serve(cmd.Context(), a, source.Load, func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
 			return node.StartProxy(ctx, node.Config{Config: c, Logger: lg, Memory: processMemory{}}, c.Join)
 		})
 	}

@@ -30,10 +30,8 @@ type server interface {
 	Close(ctx context.Context) error
 }
 
-// configSource is the configuration of a node or of a proxy.
-type configSource interface {
-	Load(environ []string) (c config.Config, warnings []string, err error)
-}
+// loadFunc reads the configuration of a node or of a proxy.
+type loadFunc func(environ []string) (c config.Config, warnings []string, err error)
 
 // startFunc starts a node and returns when it serves. After an error, the server must not be used.
 type startFunc func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error)
@@ -47,8 +45,8 @@ type service struct {
 
 // serve runs a server until a signal or a fault ends it. A signal during the
 // start ends the start. A second signal ends the drain.
-func serve(ctx context.Context, a *app, source configSource, start startFunc) error {
-	c, warnings, err := source.Load(a.environ)
+func serve(ctx context.Context, a *app, load loadFunc, start startFunc) error {
+	c, warnings, err := load(a.environ)
 	if err != nil {
 		return failf(exitUsage, "invalid configuration:\n%w", err)
 	}

@@ -34,6 +34,14 @@ type rangeSplit struct {
 	keyFormat    keyFormat
 	id           string
 	skipExisting bool
+
+	total int
+	mu    sync.Mutex
+	done  []*adminpb.SplitRangeResponse
+	// existing are the keys that were boundaries already.
+	existing [][]byte
+	// told is when the progress was last printed, or the splits began.
+	told time.Time
 }
 
 func rangeSplitCommand(e env) *cobra.Command {
@@ -55,6 +63,7 @@ range is split near the middle of its data.`,
 	return cmd
 }
 
+// run asks for the splits and returns the first failure. Nothing is asked for after that.
 func (c *rangeSplit) run(cmd *cobra.Command, args []string) error {
 	requests, err := c.requests(args)
 	if err != nil {
@@ -63,9 +72,22 @@ func (c *rangeSplit) run(cmd *cobra.Command, args []string) error {
 	if _, err := c.connect(cmd.Context()); err != nil {
 		return err
 	}
-	s := &splits{env: c.env, skipExisting: c.skipExisting, total: len(requests), told: time.Now()}
-	err = s.run(cmd.Context(), byHalves(requests))
-	s.print() // What was done stays done, also after a failure.
+	c.total, c.told = len(requests), time.Now()
+	calls, failed := errgroup.WithContext(context.Background()) // A failure lets the calls in flight finish.
+	if calls.SetLimit(splitsAtOnce); len(requests) <= oneByOne {
+		calls.SetLimit(1)
+	}
+	for _, r := range byHalves(requests) {
+		calls.Go(func() error {
+			if failed.Err() != nil {
+				return nil
+			}
+			resp, err := ask(cmd.Context(), c.env, (*admin).SplitRange, r)
+			return c.put(r, resp, err)
+		})
+	}
+	err = calls.Wait()
+	c.print() // What was done stays done, also after a failure.
 	return err
 }
 
@@ -91,30 +113,22 @@ func (c *rangeSplit) requests(args []string) ([]*adminpb.SplitRangeRequest, erro
 		}
 		keys = append(keys, fromFile...)
 	}
-	if c.id != "" {
-		if len(keys) > 0 {
-			return nil, failf(exitUsage, "--id and keys exclude each other")
-		}
+	switch {
+	case c.id != "" && len(keys) > 0:
+		return nil, failf(exitUsage, "--id and keys exclude each other")
+	case c.id != "":
 		id, err := parseRangeID(c.id)
-		if err != nil {
-			return nil, err
-		}
-		return []*adminpb.SplitRangeRequest{{At: &adminpb.SplitRangeRequest_RangeId{RangeId: id}}}, nil
-	}
-	if len(keys) == 0 && c.keysFile != "" {
+		return []*adminpb.SplitRangeRequest{{At: &adminpb.SplitRangeRequest_RangeId{RangeId: id}}}, err
+	case len(keys) == 0 && c.keysFile != "":
 		return nil, failf(exitUsage, "--keys-file: %s has no keys", c.keysFile)
-	}
-	if len(keys) == 0 {
+	case len(keys) == 0:
 		return nil, failf(exitUsage, "name at least one key, or --keys-file, or --id")
+	case slices.ContainsFunc(keys, func(key []byte) bool { return len(key) == 0 }):
+		return nil, failf(exitUsage, "the empty key is the start of the keyspace; nothing can be split there")
 	}
-	requests := make([]*adminpb.SplitRangeRequest, len(keys))
-	for i, key := range keys {
-		if len(key) == 0 {
-			return nil, failf(exitUsage, "the empty key is the start of the keyspace; nothing can be split there")
-		}
-		requests[i] = &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: key}}
-	}
-	return requests, nil
+	return each(keys, func(key []byte) *adminpb.SplitRangeRequest {
+		return &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: key}}
+	}), nil
 }
 
 // byHalves orders splits so that each range is cut near the middle of what is
@@ -122,10 +136,8 @@ func (c *rangeSplit) requests(args []string) ([]*adminpb.SplitRangeRequest, erro
 // keys, which clients may use, is cut a few times and not once for each key.
 // Neighbours in the order cut different ranges. A key that comes again is last.
 func byHalves(requests []*adminpb.SplitRangeRequest) []*adminpb.SplitRangeRequest {
-	sorted := slices.Clone(requests)
-	slices.SortStableFunc(sorted, func(a, b *adminpb.SplitRangeRequest) int { return bytes.Compare(a.GetKey(), b.GetKey()) })
-	var again []*adminpb.SplitRangeRequest
-	distinct := sorted[:0:0]
+	sorted := slices.SortedStableFunc(slices.Values(requests), func(a, b *adminpb.SplitRangeRequest) int { return bytes.Compare(a.GetKey(), b.GetKey()) })
+	var distinct, again, ordered []*adminpb.SplitRangeRequest
 	for i, r := range sorted {
 		if i > 0 && bytes.Equal(r.GetKey(), sorted[i-1].GetKey()) {
 			again = append(again, r)
@@ -133,7 +145,6 @@ func byHalves(requests []*adminpb.SplitRangeRequest) []*adminpb.SplitRangeReques
 		}
 		distinct = append(distinct, r)
 	}
-	ordered := make([]*adminpb.SplitRangeRequest, 0, len(requests))
 	for parts := [][]*adminpb.SplitRangeRequest{distinct}; len(parts) > 0; parts = parts[1:] {
 		if part, middle := parts[0], len(parts[0])/2; len(part) > 0 {
 			ordered = append(ordered, part[middle])
@@ -143,70 +154,38 @@ func byHalves(requests []*adminpb.SplitRangeRequest) []*adminpb.SplitRangeReques
 	return append(ordered, again...)
 }
 
-// splits asks for many splits.
-type splits struct {
-	env
-	skipExisting bool
-	total        int
-
-	mu   sync.Mutex
-	done []*adminpb.SplitRangeResponse
-	// existing are the keys that were boundaries already.
-	existing [][]byte
-	// told is when the progress was last printed, or the splits began.
-	told time.Time
-}
-
-// run asks for the splits and returns the first failure. Nothing is asked for after that.
-func (s *splits) run(ctx context.Context, requests []*adminpb.SplitRangeRequest) error {
-	calls, failed := errgroup.WithContext(context.Background()) // A failure lets the calls in flight finish.
-	if calls.SetLimit(splitsAtOnce); len(requests) <= oneByOne {
-		calls.SetLimit(1)
-	}
-	for _, r := range requests {
-		calls.Go(func() error {
-			if failed.Err() != nil {
-				return nil
-			}
-			resp, err := ask(ctx, s.env, (*admin).SplitRange, r)
-			return s.put(r, resp, err)
-		})
-	}
-	return calls.Wait()
-}
-
 // print prints what was done, in the order of keys.
-func (s *splits) print() {
-	slices.SortFunc(s.done, func(a, b *adminpb.SplitRangeResponse) int {
+func (c *rangeSplit) print() {
+	slices.SortFunc(c.done, func(a, b *adminpb.SplitRangeResponse) int {
 		return cmp.Or(bytes.Compare(a.Right.GetStart(), b.Right.GetStart()), cmp.Compare(a.Right.GetRangeId(), b.Right.GetRangeId()))
 	})
-	slices.SortFunc(s.existing, bytes.Compare)
-	s.out.json(object{{"splits", each(s.done, splitJSON)}, {"existing", notNil(s.existing)}})
-	for _, key := range s.existing {
-		s.out.line("%s is a boundary already", boundary(key))
+	slices.SortFunc(c.existing, bytes.Compare)
+	c.out.json(object{{"splits", each(c.done, splitJSON)}, {"existing", notNil(c.existing)}})
+	for _, key := range c.existing {
+		c.out.line("%s is a boundary already", boundary(key))
 	}
-	if len(s.done) > 0 {
-		s.out.table([]string{"SPLIT AT", "LEFT", "RIGHT"}, each(s.done, func(r *adminpb.SplitRangeResponse) []string {
+	if len(c.done) > 0 {
+		c.out.table([]string{"SPLIT AT", "LEFT", "RIGHT"}, each(c.done, func(r *adminpb.SplitRangeResponse) []string {
 			return cells(boundary(r.Right.GetStart()), r.Left.GetRangeId(), r.Right.GetRangeId())
 		}))
 	}
 }
 
 // put records the result of a split and tells the progress now and then, or returns its failure.
-func (s *splits) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeResponse, err error) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (c *rangeSplit) put(r *adminpb.SplitRangeRequest, resp *adminpb.SplitRangeResponse, err error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	switch {
-	case exitCodeIs(err, exitBoundary) && s.skipExisting:
-		s.existing = append(s.existing, r.GetKey())
+	case exitCodeIs(err, exitBoundary) && c.skipExisting:
+		c.existing = append(c.existing, r.GetKey())
 	case err != nil:
 		return describeSplitFailure(err, r)
 	default:
-		s.done = append(s.done, resp)
+		c.done = append(c.done, resp)
 	}
-	if time.Since(s.told) >= progressEvery {
-		s.told = time.Now()
-		fmt.Fprintf(s.stderr, "%d of %d splits are done\n", len(s.done)+len(s.existing), s.total)
+	if time.Since(c.told) >= progressEvery {
+		c.told = time.Now()
+		fmt.Fprintf(c.stderr, "%d of %d splits are done\n", len(c.done)+len(c.existing), c.total)
 	}
 	return nil
 }

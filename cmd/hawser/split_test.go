@@ -73,7 +73,7 @@ func TestAKeyGivenTwiceComesLast(t *testing.T) {
 func TestProgressOfManySplits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var errs strings.Builder
-		s := &splits{env: env{app: &app{stderr: &errs}}, total: 3}
+		s := &rangeSplit{env: env{app: &app{stderr: &errs}}, total: 3}
 		for range 2 {
 			if err := s.put(&adminpb.SplitRangeRequest{}, &adminpb.SplitRangeResponse{}, nil); err != nil {
 				t.Fatal(err)
