@@ -36,7 +36,6 @@ type backupRestore struct {
 	member      restoreFlags
 	memberFlags *pflag.FlagSet
 
-	keys     keyFormat
 	prefix   string
 	existing online.Existing
 	// toPrefix is nil unless it is given.
@@ -76,7 +75,7 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 		r.toPrefix = append([]byte{}, text...)
 		return nil
 	})
-	r.keys.addFlag(cmd)
+	a.keyFormat.addFlag(cmd)
 	flags.StringVar(&r.toTenant, "to-tenant", "", "replace --prefix in the restored keys with this tenant's prefix; --to-prefix then lies within it")
 	flags.Var(choice(&r.existing, online.Fail, online.Keep, online.Overwrite, online.Replace), "existing", "what to do if the prefix has keys")
 	r.preview.addFlags(cmd)
@@ -164,7 +163,7 @@ func (r *backupRestore) parseTime(ofPrefix bool) (time.Time, error) {
 
 // decodePrefixes replaces the text of --prefix and --to-prefix with the keys that it stands for.
 func (r *backupRestore) decodePrefixes() error {
-	prefix, err := r.keys.argument(r.prefix, r.stderr)
+	prefix, err := r.decodeKey(r.prefix)
 	if err != nil {
 		return fmt.Errorf("--prefix: %w", err)
 	}
@@ -172,7 +171,7 @@ func (r *backupRestore) decodePrefixes() error {
 	if len(r.toPrefix) == 0 {
 		return nil
 	}
-	to, err := r.keys.argument(string(r.toPrefix), r.stderr)
+	to, err := r.decodeKey(string(r.toPrefix))
 	if err != nil {
 		return fmt.Errorf("--to-prefix: %w", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"strconv"
 
@@ -71,14 +70,14 @@ func decodeQuotedKey(text string) ([]byte, error) {
 	return nil, fmt.Errorf("key %s is not quoted as in a table; in a shell, put single quotes around its double quotes", adminpb.KeyText([]byte(text)))
 }
 
-// argument is decode for a command line. It warns on stderr of quotes that may not be meant.
-func (f keyFormat) argument(text string, stderr io.Writer) ([]byte, error) {
-	key, err := f.decode(text)
+// decodeKey is decode for the command line. It warns of quotes that may not be meant.
+func (a *app) decodeKey(text string) ([]byte, error) {
+	key, err := a.keyFormat.decode(text)
 	if err != nil {
 		return nil, failf(exitUsage, "%w", err)
 	}
-	if f == keysByDefault && (withoutQuotes(text) != text || shortenedKey.MatchString(text)) {
-		warn(stderr, text+" is used with its quotes; if it comes from a table, add --key-format quoted")
+	if a.keyFormat == keysByDefault && (withoutQuotes(text) != text || shortenedKey.MatchString(text)) {
+		warn(a.stderr, text+" is used with its quotes; if it comes from a table, add --key-format quoted")
 	}
 	return key, nil
 }

@@ -12,8 +12,7 @@ import (
 func limitCommand(a *app) *cobra.Command {
 	cmd := group("limit", "Bound the requests, watchers and leases of users", "")
 	e, none := a.newEnv(cmd), new(int64)
-	setting := &limitSet{env: e}
-	removal := &limitSet{env: e, limit: adminpb.Limit{RequestsPerSecond: none, BytesPerSecond: none, Watchers: none, Leases: none}}
+	var limit adminpb.Limit
 	set := &cobra.Command{
 		Use:   "set USER",
 		Short: "Set or change the limits of a user",
@@ -21,12 +20,13 @@ func limitCommand(a *app) *cobra.Command {
 other bounds to each node and proxy. A bound that is not given keeps its value.`,
 		Example: "  hawser limit set alice --requests-per-second 500 --bytes-per-second 10MiB --watchers 1000 --leases 100",
 		Args:    cobra.ExactArgs(1),
-		RunE:    setting.run,
+		RunE:    e.settingLimit(&limit),
 	}
-	addLimitFlags(set, &setting.limit)
-	setting.names.addFlag(set)
-	remove := &cobra.Command{Use: "remove USER", Short: "Remove all limits of a user", Args: cobra.ExactArgs(1), RunE: removal.run}
-	removal.names.addFlag(remove)
+	addLimitFlags(set, &limit)
+	a.keyFormat.addFlag(set)
+	removal := e.settingLimit(&adminpb.Limit{RequestsPerSecond: none, BytesPerSecond: none, Watchers: none, Leases: none})
+	remove := &cobra.Command{Use: "remove USER", Short: "Remove all limits of a user", Args: cobra.ExactArgs(1), RunE: removal}
+	a.keyFormat.addFlag(remove)
 	a.addWithOutput(cmd, set, remove, &cobra.Command{Use: "list", Short: "List the limits of all users", Args: cobra.NoArgs, RunE: showing(e, (*admin).ListLimits, e.printLimits)})
 	return cmd
 }
@@ -54,34 +54,29 @@ func (e env) printLimits(resp *adminpb.ListLimitsResponse) {
 	}))
 }
 
-// limitSet is `limit set` and, with bounds of 0, `limit remove`. It shows its user's limits afterwards.
-type limitSet struct {
-	env
-	names keyFormat
-	limit adminpb.Limit
-}
-
-// run changes the limits, and prints those that the user then has.
-func (c *limitSet) run(cmd *cobra.Command, args []string) error {
-	if r := &c.limit; r.RequestsPerSecond == nil && r.BytesPerSecond == nil && r.Watchers == nil && r.Leases == nil {
-		return failf(exitUsage, "give at least one of --requests-per-second, --bytes-per-second, --watchers and --leases")
-	}
-	user, err := c.names.argument(args[0], c.stderr)
-	if c.limit.User = string(user); !utf8.Valid(user) {
-		return failf(exitUsage, "the user's name %q is not valid UTF-8", user)
-	}
-	if err == nil {
-		_, err = ask(cmd.Context(), c.env, (*admin).SetLimit, &adminpb.SetLimitRequest{Limit: &c.limit})
-	}
-	if err != nil {
-		return err
-	}
-	return show(cmd.Context(), c.env, (*admin).ListLimits, &adminpb.ListLimitsRequest{}, func(resp *adminpb.ListLimitsResponse) {
-		resp.Limits = slices.DeleteFunc(resp.Limits, func(l *adminpb.Limit) bool { return l.User != c.limit.User })
-		if c.out.isJSON() || len(resp.Limits) > 0 {
-			c.printLimits(resp)
-		} else {
-			c.out.line("Removed the limits of %q.", c.limit.User)
+// settingLimit returns `limit set` and, for bounds of 0, `limit remove`. It prints the limits that the user then has.
+func (e env) settingLimit(r *adminpb.Limit) runFunc {
+	return func(cmd *cobra.Command, args []string) error {
+		if r.RequestsPerSecond == nil && r.BytesPerSecond == nil && r.Watchers == nil && r.Leases == nil {
+			return failf(exitUsage, "give at least one of --requests-per-second, --bytes-per-second, --watchers and --leases")
 		}
-	})
+		user, err := e.decodeKey(args[0])
+		if r.User = string(user); !utf8.Valid(user) {
+			return failf(exitUsage, "the user's name %q is not valid UTF-8", user)
+		}
+		if err == nil {
+			_, err = ask(cmd.Context(), e, (*admin).SetLimit, &adminpb.SetLimitRequest{Limit: r})
+		}
+		if err != nil {
+			return err
+		}
+		return show(cmd.Context(), e, (*admin).ListLimits, &adminpb.ListLimitsRequest{}, func(resp *adminpb.ListLimitsResponse) {
+			resp.Limits = slices.DeleteFunc(resp.Limits, func(l *adminpb.Limit) bool { return l.User != r.User })
+			if e.out.isJSON() || len(resp.Limits) > 0 {
+				e.printLimits(resp)
+			} else {
+				e.out.line("Removed the limits of %q.", r.User)
+			}
+		})
+	}
 }

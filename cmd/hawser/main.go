@@ -71,8 +71,9 @@ type app struct {
 	start       startFunc
 	// begun: the command line was right, and its command runs.
 	begun atomic.Bool
-	// out and connections are those of the sub-commands, of which one runs.
+	// out, keyFormat and connections are those of the sub-commands, of which one runs.
 	out         output
+	keyFormat   keyFormat
 	connections []*connection
 }
 
@@ -148,7 +149,7 @@ func isServer(root *cobra.Command, args []string) bool {
 }
 
 func (a *app) rootCommand() *cobra.Command {
-	a.out = output{w: a.stdout, format: outputTable}
+	a.out, a.keyFormat = output{w: a.stdout, format: outputTable}, keysByDefault
 	root := &cobra.Command{
 		Use:   "hawser",
 		Short: "A key-value store with etcd's API, spread over many Raft groups",

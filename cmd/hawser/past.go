@@ -19,7 +19,6 @@ import (
 // pastCommand is what `history`, `changes` and `undo` share.
 type pastCommand struct {
 	env
-	keyFormat      keyFormat
 	selectionFlags selectionFlags
 	location       string
 	identityFiles  []string

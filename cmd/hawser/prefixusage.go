@@ -11,16 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// prefixUsage is `usage`.
-type prefixUsage struct {
-	env
-	request adminpb.UsageRequest
-	keys    keyFormat
-	from    string
-}
-
 func usageCommand(a *app) *cobra.Command {
-	c := &prefixUsage{}
 	cmd := &cobra.Command{
 		Use:   "usage [PREFIX]",
 		Short: "Show keys and bytes by prefix",
@@ -29,41 +20,38 @@ separated by "/". Sizes are uncompressed, and include old versions until they ar
 The quotas and tenants that overlap PREFIX follow, the latter with their live data and history.
 Quotas count only live keys and their current values.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: c.run,
 	}
-	cmd.Flags().Uint32Var(&c.request.Depth, "depth", 1, "levels to list below PREFIX")
-	cmd.Flags().Uint32Var(&c.request.Limit, "limit", 100, "children to list of each prefix, besides its largest")
-	cmd.Flags().StringVar(&c.from, "from", "", "leave out the keys below this one, to continue a list that is cut off")
-	c.env = a.newEnv(cmd)
+	var r adminpb.UsageRequest
+	cmd.Flags().Uint32Var(&r.Depth, "depth", 1, "levels to list below PREFIX")
+	cmd.Flags().Uint32Var(&r.Limit, "limit", 100, "children to list of each prefix, besides its largest")
+	from := cmd.Flags().String("from", "", "leave out the keys below this one, to continue a list that is cut off")
+	e := a.newEnv(cmd)
 	a.out.addFlag(cmd)
-	c.keys.addFlag(cmd)
+	a.keyFormat.addFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if r.Limit == 0 {
+			return failf(exitUsage, "--limit must be at least 1")
+		}
+		if r.From, err = a.decodeKey(*from); err != nil {
+			return err
+		}
+		if r.Prefix, err = a.decodeKey(strings.Join(args, "")); err != nil {
+			return err
+		}
+		resp, err := ask(cmd.Context(), e, (*admin).Usage, &r)
+		if err != nil {
+			return err
+		} else if len(resp.From) != len(r.From) {
+			return failf(exitUsage, "this server's release ignores --from; ask one that has been upgraded")
+		}
+		return a.printUsage(resp)
+	}
 	return cmd
 }
 
-// run shows the usage under a prefix. It refuses an answer that ignores --from.
-func (c *prefixUsage) run(cmd *cobra.Command, args []string) (err error) {
-	if c.request.Limit == 0 {
-		return failf(exitUsage, "--limit must be at least 1")
-	}
-	if c.request.From, err = c.keys.argument(c.from, c.stderr); err != nil {
-		return err
-	}
-	if c.request.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr); err != nil {
-		return err
-	}
-	resp, err := ask(cmd.Context(), c.env, (*admin).Usage, &c.request)
-	if err != nil {
-		return err
-	}
-	if len(resp.From) != len(c.request.From) {
-		return failf(exitUsage, "this server's release ignores --from; ask one that has been upgraded")
-	}
-	c.print(resp)
-	return nil
-}
-
-func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
-	servers := warnOfServers(c.stderr, resp.Servers)
+// printUsage prints the answer of `usage`, and fails if that lacks some ranges.
+func (a *app) printUsage(resp *adminpb.UsageResponse) error {
+	servers := warnOfServers(a.stderr, resp.Servers)
 	var entries []object
 	var rows [][]string
 	cutOff := false
@@ -88,27 +76,28 @@ func (c *prefixUsage) print(resp *adminpb.UsageResponse) {
 	if len(resp.Tenants) > 0 {
 		out = out.with("tenants", each(resp.Tenants, tenantJSON))
 	}
-	c.out.json(out)
-	c.out.table([]string{"KEYS", "SIZE", "PREFIX"}, rows)
+	a.out.json(out)
+	a.out.table([]string{"KEYS", "SIZE", "PREFIX"}, rows)
 	if next := resp.Root.GetNext(); len(next) > 0 {
-		c.out.line("The list is cut off. Name a longer prefix, raise --limit, or continue with --from %q.", next)
+		a.out.line("The list is cut off. Name a longer prefix, raise --limit, or continue with --from %q.", next)
 	} else if cutOff {
-		c.out.line("The list is cut off. Name a longer prefix, or raise --limit.")
+		a.out.line("The list is cut off. Name a longer prefix, or raise --limit.")
 	}
 	if len(resp.Quotas) > 0 {
-		c.out.line("")
-		printQuotas(&c.out, resp.Quotas)
+		a.out.line("")
+		printQuotas(&a.out, resp.Quotas)
 	}
 	if len(resp.Tenants) > 0 {
-		c.out.line("")
-		printTenants(&c.out, resp.Tenants)
+		a.out.line("")
+		printTenants(&a.out, resp.Tenants)
 	}
 	if resp.Revision == 0 {
-		warn(c.stderr, "the sequencer does not answer, so the counts may lack recent writes.")
+		warn(a.stderr, "the sequencer does not answer, so the counts may lack recent writes.")
 	}
 	if n := len(resp.MissingRanges); n > 0 {
-		c.out.fail(failf(exitNoAnswer, "the figures exclude %d unavailable ranges, the first being %d; see `hawser cluster status`", n, resp.MissingRanges[0]))
+		return failf(exitNoAnswer, "the figures exclude %d unavailable ranges, the first being %d; see `hawser cluster status`", n, resp.MissingRanges[0])
 	}
+	return nil
 }
 
 // warnOfServers names the servers that did not answer, and returns all of them for the JSON.

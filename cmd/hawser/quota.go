@@ -14,7 +14,8 @@ import (
 
 func quotaCommand(a *app) *cobra.Command {
 	cmd := group("quota", "Bound the bytes and keys of prefixes", "")
-	c := &quotas{env: a.newEnv(cmd)}
+	e, none := a.newEnv(cmd), new(int64)
+	var quota adminpb.SetQuotaRequest
 	set := &cobra.Command{
 		Use:   "set PREFIX",
 		Short: "Set or change the quota of a prefix",
@@ -22,66 +23,53 @@ func quotaCommand(a *app) *cobra.Command {
 Old versions do not count. A bound that is not given keeps its value. Quotas cannot overlap.`,
 		Example: "  hawser quota set /tenant-a/ --bytes 1GiB --keys 100000",
 		Args:    cobra.ExactArgs(1),
-		RunE:    c.set,
+		RunE:    e.settingQuota(&quota),
 	}
-	addBoundFlag(set, &c.maxBytes, "bytes", sizeBound, "most bytes of keys and values, such as 1GiB")
-	addBoundFlag(set, &c.maxKeys, "keys", countBound, "most keys")
+	addBoundFlag(set, &quota.Bytes, "bytes", sizeBound, "most bytes of keys and values, such as 1GiB")
+	addBoundFlag(set, &quota.Keys, "keys", countBound, "most keys")
 	a.addWithOutput(cmd, set,
-		&cobra.Command{Use: "list [PREFIX]", Short: "List the quotas that overlap PREFIX, with their use", Args: cobra.MaximumNArgs(1), RunE: c.list},
-		&cobra.Command{Use: "remove PREFIX", Short: "Remove the quota of a prefix", Args: cobra.ExactArgs(1), RunE: c.remove})
+		&cobra.Command{Use: "list [PREFIX]", Short: "List the quotas that overlap PREFIX, with their use", Args: cobra.MaximumNArgs(1), RunE: e.listQuotas},
+		&cobra.Command{Use: "remove PREFIX", Short: "Remove the quota of a prefix", Args: cobra.ExactArgs(1), RunE: e.settingQuota(&adminpb.SetQuotaRequest{Bytes: none, Keys: none})})
 	for _, sub := range cmd.Commands() {
-		c.keys.addFlag(sub)
+		a.keyFormat.addFlag(sub)
 	}
 	return cmd
 }
 
-// quotas is `quota`, of which one sub-command runs.
-type quotas struct {
-	env
-	keys keyFormat
-	// A nil bound keeps its value.
-	maxBytes, maxKeys *int64
-}
-
-// list prints the quotas that overlap a prefix, or all.
-func (c *quotas) list(cmd *cobra.Command, args []string) error {
-	prefix, err := c.keys.argument(strings.Join(args, ""), c.stderr)
+// listQuotas prints the quotas that overlap a prefix, or all.
+func (e env) listQuotas(cmd *cobra.Command, args []string) error {
+	prefix, err := e.decodeKey(strings.Join(args, ""))
 	if err != nil {
 		return err
 	}
-	return show(cmd.Context(), c.env, (*admin).ListQuotas, &adminpb.ListQuotasRequest{Prefix: prefix}, c.print)
+	return show(cmd.Context(), e, (*admin).ListQuotas, &adminpb.ListQuotasRequest{Prefix: prefix}, e.printQuotaList)
 }
 
-func (c *quotas) print(resp *adminpb.ListQuotasResponse) {
-	c.out.json(object{{"quotas", each(resp.Quotas, quotaJSON)}})
-	printQuotas(&c.out, resp.Quotas)
+func (e env) printQuotaList(resp *adminpb.ListQuotasResponse) {
+	e.out.json(object{{"quotas", each(resp.Quotas, quotaJSON)}})
+	printQuotas(&e.out, resp.Quotas)
 }
 
-// remove is set with bounds of 0.
-func (c *quotas) remove(cmd *cobra.Command, args []string) error {
-	c.maxBytes, c.maxKeys = new(int64), new(int64)
-	return c.set(cmd, args)
-}
-
-// set changes the quota of a prefix, and prints what it is then.
-func (c *quotas) set(cmd *cobra.Command, args []string) error {
-	if c.maxBytes == nil && c.maxKeys == nil {
-		return failf(exitUsage, "give --bytes, --keys or both")
-	}
-	prefix, err := c.keys.argument(args[0], c.stderr)
-	if err == nil {
-		_, err = ask(cmd.Context(), c.env, (*admin).SetQuota, &adminpb.SetQuotaRequest{Prefix: prefix, Bytes: c.maxBytes, Keys: c.maxKeys})
-	}
-	if err != nil {
-		return err
-	}
-	return show(cmd.Context(), c.env, (*admin).ListQuotas, &adminpb.ListQuotasRequest{Prefix: prefix}, func(resp *adminpb.ListQuotasResponse) {
-		if c.out.isJSON() || slices.ContainsFunc(resp.Quotas, func(q *adminpb.Quota) bool { return bytes.Equal(q.Prefix, prefix) }) {
-			c.print(resp)
-		} else {
-			c.out.line("Removed the quota of %s.", adminpb.KeyText(prefix))
+// settingQuota returns `quota set` and, for bounds of 0, `quota remove`. It prints the quota that the prefix then has.
+func (e env) settingQuota(r *adminpb.SetQuotaRequest) runFunc {
+	return func(cmd *cobra.Command, args []string) (err error) {
+		if r.Bytes == nil && r.Keys == nil {
+			return failf(exitUsage, "give --bytes, --keys or both")
 		}
-	})
+		if r.Prefix, err = e.decodeKey(args[0]); err == nil {
+			_, err = ask(cmd.Context(), e, (*admin).SetQuota, r)
+		}
+		if err != nil {
+			return err
+		}
+		return show(cmd.Context(), e, (*admin).ListQuotas, &adminpb.ListQuotasRequest{Prefix: r.Prefix}, func(resp *adminpb.ListQuotasResponse) {
+			if e.out.isJSON() || slices.ContainsFunc(resp.Quotas, func(q *adminpb.Quota) bool { return bytes.Equal(q.Prefix, r.Prefix) }) {
+				e.printQuotaList(resp)
+			} else {
+				e.out.line("Removed the quota of %s.", adminpb.KeyText(r.Prefix))
+			}
+		})
+	}
 }
 
 // quotaJSON has 0 for no bound.

@@ -97,7 +97,7 @@ func (p *pastCommand) selectKeys(args []string, argKind selectorKind) (*selectio
 	for i, texts := range [][]string{args, f.prefixes, f.patterns, f.exclusions} {
 		kind := []selectorKind{argKind, byPrefix, byPattern, excluded}[i]
 		for _, text := range texts {
-			key, err := p.keyFormat.argument(text, p.stderr)
+			key, err := p.decodeKey(text)
 			switch {
 			case err != nil:
 				return nil, err

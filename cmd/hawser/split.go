@@ -31,7 +31,6 @@ type rangeSplit struct {
 	env
 	keysFile     string
 	hexKeys      bool
-	keyFormat    keyFormat
 	id           string
 	skipExisting bool
 
@@ -102,7 +101,7 @@ func (c *rangeSplit) requests(args []string) ([]*adminpb.SplitRangeRequest, erro
 	keys := make([][]byte, len(args))
 	for i, arg := range args {
 		var err error
-		if keys[i], err = c.keyFormat.argument(arg, c.stderr); err != nil {
+		if keys[i], err = c.decodeKey(arg); err != nil {
 			return nil, err
 		}
 	}

@@ -74,16 +74,9 @@ func (c *tenantSet) run(cmd *cobra.Command, args []string) error {
 	return changeTenant(cmd.Context(), c.env, args[0], (*admin).SetTenant, &c.request)
 }
 
-// tenantCreate is `tenant create`, which has the flags of `tenant set` too.
-type tenantCreate struct {
-	tenantSet
-	keys       keyFormat
-	prefixText string
-	adoptKeys  bool
-}
-
+// tenantCreateCommand has the flags of `tenant set` too.
 func tenantCreateCommand(e env) *cobra.Command {
-	c := &tenantCreate{tenantSet: tenantSet{env: e}}
+	c := &tenantSet{env: e}
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a tenant",
@@ -92,28 +85,25 @@ enabled, and the users must exist. The command refuses a prefix that has keys or
 users cover, and users whose leases would expire.`,
 		Example: "  hawser tenant create team-a --prefix /tenants/a/ --users alice",
 		Args:    cobra.ExactArgs(1),
-		RunE:    c.run,
 	}
-	cmd.Flags().StringVar(&c.prefixText, "prefix", "", "where the tenant's keys are stored; it cannot change")
-	cmd.Flags().BoolVar(&c.adoptKeys, string(risk.AdoptKeys), false, "accept that the keys under the prefix become the tenant's")
-	c.keys.addFlag(cmd)
+	prefixText := cmd.Flags().String("prefix", "", "where the tenant's keys are stored; it cannot change")
+	adoptKeys := cmd.Flags().Bool(string(risk.AdoptKeys), false, "accept that the keys under the prefix become the tenant's")
+	e.keyFormat.addFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := c.complete(cmd.Flags(), args[0]); err != nil {
+			return err
+		}
+		prefix, err := e.decodeKey(*prefixText)
+		if err != nil {
+			return err
+		} else if len(prefix) == 0 {
+			return failf(exitUsage, "give --prefix, such as /tenants/a/")
+		}
+		r := &c.request
+		return changeTenant(cmd.Context(), e, r.Name, (*admin).CreateTenant, &adminpb.CreateTenantRequest{
+			Name: r.Name, Prefix: prefix, Users: r.Users, ReadOnlyUsers: r.ReadOnlyUsers, RetentionSeconds: r.RetentionSeconds, Limit: r.Limit, HistoryQuota: r.HistoryQuota,
+			AdoptKeys: *adoptKeys, AllowExposedKeys: r.AllowExposedKeys, AllowLostLeases: r.AllowLostLeases,
+		})
+	}
 	return c.addFlags(cmd)
-}
-
-// run creates the tenant, and shows it.
-func (c *tenantCreate) run(cmd *cobra.Command, args []string) error {
-	if err := c.complete(cmd.Flags(), args[0]); err != nil {
-		return err
-	}
-	prefix, err := c.keys.argument(c.prefixText, c.stderr)
-	if err != nil {
-		return err
-	} else if len(prefix) == 0 {
-		return failf(exitUsage, "give --prefix, such as /tenants/a/")
-	}
-	r := &c.request
-	return changeTenant(cmd.Context(), c.env, r.Name, (*admin).CreateTenant, &adminpb.CreateTenantRequest{
-		Name: r.Name, Prefix: prefix, Users: r.Users, ReadOnlyUsers: r.ReadOnlyUsers, RetentionSeconds: r.RetentionSeconds, Limit: r.Limit, HistoryQuota: r.HistoryQuota,
-		AdoptKeys: c.adoptKeys, AllowExposedKeys: r.AllowExposedKeys, AllowLostLeases: r.AllowLostLeases,
-	})
 }

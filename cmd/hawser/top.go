@@ -10,17 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// top is `top`.
-type top struct {
-	env
-	request adminpb.TopRequest
-	keys    keyFormat
-	window  time.Duration
-	order   string
-}
-
 func topCommand(a *app) *cobra.Command {
-	c := &top{}
 	cmd := &cobra.Command{
 		Use:   "top [PREFIX]",
 		Short: "Show the busiest prefixes, keys and clients",
@@ -29,40 +19,37 @@ is the share of an estimate of the CPU time, which counts scanned keys even if t
 The other figures are per second. A last list says whose calls fail, and why. All are estimated
 from samples.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: c.run,
 	}
-	f := cmd.Flags()
-	f.Uint32Var(&c.request.Depth, "depth", 2, "levels below PREFIX by which keys are grouped")
-	f.Uint32Var(&c.request.Limit, "limit", 10, "length of each list")
-	durationVar(f, &c.window, "window", 10*time.Second, "how far to look back, at most 1m")
-	f.StringVar(&c.order, "sort", "work", "work, total, reads, writes, watch or bytes; with -o json the default is total")
-	f.BoolVar(&c.request.ByConnection, "connections", false, "list each connection of a client by itself")
-	c.env = a.newEnv(cmd)
+	r, f := new(adminpb.TopRequest), cmd.Flags()
+	var window time.Duration
+	f.Uint32Var(&r.Depth, "depth", 2, "levels below PREFIX by which keys are grouped")
+	f.Uint32Var(&r.Limit, "limit", 10, "length of each list")
+	durationVar(f, &window, "window", 10*time.Second, "how far to look back, at most 1m")
+	order := f.String("sort", "work", "work, total, reads, writes, watch or bytes; with -o json the default is total")
+	f.BoolVar(&r.ByConnection, "connections", false, "list each connection of a client by itself")
+	e := a.newEnv(cmd)
 	a.out.addFlag(cmd)
-	c.keys.addFlag(cmd)
+	a.keyFormat.addFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if !f.Changed("sort") && a.out.isJSON() {
+			*order = "total" // as scripts have always had it
+		}
+		value, known := adminpb.TopRequest_Order_value["ORDER_"+strings.ToUpper(*order)]
+		switch {
+		case !known:
+			return failf(exitUsage, "--sort must be work, total, reads, writes, watch or bytes")
+		case window < time.Second || window > time.Minute:
+			return failf(exitUsage, "--window must be between 1s and 1m")
+		case r.Limit == 0 || r.Depth == 0:
+			return failf(exitUsage, "--limit and --depth must be at least 1")
+		}
+		r.Order, r.WindowSeconds = adminpb.TopRequest_Order(value), uint32(window/time.Second)
+		if r.Prefix, err = a.decodeKey(strings.Join(args, "")); err != nil {
+			return err
+		}
+		return show(cmd.Context(), e, (*admin).Top, r, func(resp *adminpb.TopResponse) { a.printTop(r, resp) })
+	}
 	return cmd
-}
-
-// run shows the traffic under a prefix, or all traffic.
-func (c *top) run(cmd *cobra.Command, args []string) (err error) {
-	if !cmd.Flags().Changed("sort") && c.out.isJSON() {
-		c.order = "total" // as scripts have always had it
-	}
-	r := &c.request
-	value, known := adminpb.TopRequest_Order_value["ORDER_"+strings.ToUpper(c.order)]
-	switch {
-	case !known:
-		return failf(exitUsage, "--sort must be work, total, reads, writes, watch or bytes")
-	case c.window < time.Second || c.window > time.Minute:
-		return failf(exitUsage, "--window must be between 1s and 1m")
-	case r.Limit == 0 || r.Depth == 0:
-		return failf(exitUsage, "--limit and --depth must be at least 1")
-	}
-	r.Order, r.WindowSeconds = adminpb.TopRequest_Order(value), uint32(c.window/time.Second)
-	if r.Prefix, err = c.keys.argument(strings.Join(args, ""), c.stderr); err != nil {
-		return err
-	}
-	return show(cmd.Context(), c.env, (*admin).Top, r, c.print)
 }
 
 // trafficFields are the rates of an entry in JSON.
@@ -115,9 +102,10 @@ func topKeyText(e *adminpb.TopEntry) string {
 	return name
 }
 
-func (c *top) print(resp *adminpb.TopResponse) {
-	servers := warnOfServers(c.stderr, resp.Servers)
-	c.out.json(fields(&c.request, "window_seconds").
+// printTop prints the answer of `top`.
+func (a *app) printTop(r *adminpb.TopRequest, resp *adminpb.TopResponse) {
+	servers := warnOfServers(a.stderr, resp.Servers)
+	a.out.json(fields(r, "window_seconds").
 		with("total", fields(resp.Total, trafficFields...)).
 		with("prefixes", entriesJSON(resp.Prefixes, "prefix=key")).
 		with("keys", entriesJSON(resp.Keys, "key", "truncated", "is_range")).
@@ -128,20 +116,20 @@ func (c *top) print(resp *adminpb.TopResponse) {
 		for _, e := range entries {
 			rows = append(rows, trafficRow(e.Traffic, resp.Total, name(e)))
 		}
-		c.out.table([]string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", title}, rows)
+		a.out.table([]string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", title}, rows)
 	}
 	if len(resp.Prefixes)+len(resp.Clients) > 0 {
 		table("PREFIX", resp.Prefixes, func(e *adminpb.TopEntry) string { return adminpb.KeyText(e.Key) }, trafficRow(resp.Total, resp.Total, "(total)"))
-		c.out.line("")
+		a.out.line("")
 		table("KEY", resp.Keys, topKeyText)
-		c.out.line("")
+		a.out.line("")
 		table("CLIENT", resp.Clients, func(e *adminpb.TopEntry) string { return clientText(e.Address, e.User) })
 	} else {
-		c.out.line("No such traffic in the last %d s.", c.request.WindowSeconds)
+		a.out.line("No such traffic in the last %d s.", r.WindowSeconds)
 	}
 	if len(resp.Failures) > 0 {
-		c.out.line("")
-		c.out.table([]string{"FAILED/S", "CLIENT", "METHOD", "REASON"}, each(resp.Failures, func(f *adminpb.Failure) []string {
+		a.out.line("")
+		a.out.table([]string{"FAILED/S", "CLIENT", "METHOD", "REASON"}, each(resp.Failures, func(f *adminpb.Failure) []string {
 			return []string{rateText(f.PerSecond), clientText(f.Address, f.User), f.Method, f.Reason}
 		}))
 	}
