@@ -50,7 +50,7 @@ func (c *Cluster) Live(t *background.Task, targets []Target) []*Use {
 		return resp.GetSpans(), err
 	}
 	used := map[*Part]Amount{}
-	lost, err := EachPart(ask, func(answer *placementpb.SpanUsage, p *Part) Verdict {
+	current := Rounds[*placementpb.SpanUsage]{Ask: ask, Take: func(answer *placementpb.SpanUsage, p *Part) Verdict {
 		switch known := targets[p.Subject].Ranges; {
 		case !answer.Refused:
 			used[p] = Amount{answer.Bytes, answer.Keys}
@@ -60,15 +60,17 @@ func (c *Cluster) Live(t *background.Task, targets []Target) []*Use {
 			return Next
 		}
 		return Behind
-	}).Run(t, parts)
+	}}
+	lost, err := current.Run(t, parts)
 	if err == nil {
 		// Every voter of a lost range is asked for whatever it has, also one that has failed: it may have scanned enough by now.
-		_, err = EachPart(ask, func(answer *placementpb.SpanUsage, p *Part) Verdict {
+		stale := Rounds[*placementpb.SpanUsage]{Ask: ask, Take: func(answer *placementpb.SpanUsage, p *Part) Verdict {
 			if !answer.Refused {
 				used[p] = used[p].Max(Amount{answer.Bytes, answer.Keys})
 			}
 			return Next
-		}).RunStale(t, lost)
+		}}
+		_, err = stale.RunStale(t, lost)
 	}
 	if err != nil {
 		return results

@@ -53,7 +53,7 @@ func (c *Cluster) survey(t *background.Task, method placementpb.MeasureHistoryRe
 	for _, p := range parts {
 		open[p.Subject]++
 	}
-	rounds := EachPart(func(t *background.Task, node uint64, parts []*Part) ([]*placementpb.SpanHistory, error) {
+	rounds := Rounds[*placementpb.SpanHistory]{Ask: func(t *background.Task, node uint64, parts []*Part) ([]*placementpb.SpanHistory, error) {
 		r := &placementpb.MeasureHistoryRequest{ClusterId: c.ClusterID, Method: method}
 		for _, p := range parts {
 			s := subjects[p.Subject]
@@ -64,7 +64,7 @@ func (c *Cluster) survey(t *background.Task, method placementpb.MeasureHistoryRe
 		}
 		resp, err := Ask(t, &c.Survey, node, placementpb.HistoryMeter_MeasureHistory_FullMethodName, c.Meter.MeasureHistory, r, &placementpb.MeasureHistoryResponse{}, callTimeout/haste)
 		return resp.GetSpans(), err
-	}, func(answer *placementpb.SpanHistory, p *Part) Verdict {
+	}, Take: func(answer *placementpb.SpanHistory, p *Part) Verdict {
 		switch {
 		case answer.Deferred:
 			return Deferred
@@ -77,7 +77,7 @@ func (c *Cluster) survey(t *background.Task, method placementpb.MeasureHistoryRe
 		}
 		results[p.Subject].add(answer)
 		return Done
-	})
+	}}
 	behind, err := rounds.Run(t, parts)
 	if stale = true; err == nil {
 		_, err = rounds.RunStale(t, behind)

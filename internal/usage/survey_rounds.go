@@ -30,26 +30,12 @@ const (
 
 // Rounds asks members about parts. A round has one call to each member, and its calls run in parallel.
 type Rounds[Answer any] struct {
-	// Ask makes one call, and must bound its time. It runs in a task of its own, and gets the parts in Run's order.
-	Ask func(t *background.Task, node uint64, parts []*Part) (Answer, error)
-	// Take receives the answer to a call for its ith part.
-	Take func(answer Answer, i int, p *Part) Verdict
+	// Ask makes one call, which must bound its time, for an answer to each part. It runs in a task of its own, and gets the
+	// parts in Run's order.
+	Ask  func(t *background.Task, node uint64, parts []*Part) ([]Answer, error)
+	Take func(Answer, *Part) Verdict
 	// Asked has the result of each member's last call. One that has failed is not asked again. It may begin as nil.
 	Asked map[uint64]error
-}
-
-// EachPart returns the Rounds of calls that have one answer for each part.
-func EachPart[Answer any](ask func(*background.Task, uint64, []*Part) ([]Answer, error), take func(Answer, *Part) Verdict) *Rounds[[]Answer] {
-	return &Rounds[[]Answer]{
-		Ask: func(t *background.Task, node uint64, parts []*Part) ([]Answer, error) {
-			answers, err := ask(t, node, parts)
-			if err == nil && len(answers) != len(parts) {
-				return nil, fmt.Errorf("malformed answer from node %x", node)
-			}
-			return answers, err
-		},
-		Take: func(answers []Answer, i int, p *Part) Verdict { return take(answers[i], p) },
-	}
 }
 
 // RunStale is Run for parts that start over with all their voters, and ask for whatever those have.
@@ -99,18 +85,20 @@ func (r *Rounds[Answer]) Run(t *background.Task, parts []*Part) (unanswered []*P
 // round makes the calls and adds to done. It returns the rest that a member has asked for.
 func (r *Rounds[Answer]) round(t *background.Task, calls map[uint64][]*Part, done map[*Part]bool) (rest time.Duration, _ error) {
 	began, nodes := t.Now(), slices.Sorted(maps.Keys(calls))
-	answers, errs := make([]Answer, len(nodes)), make([]error, len(nodes))
+	answers, errs := make([][]Answer, len(nodes)), make([]error, len(nodes))
 	ask := func(t *background.Task, i int) { answers[i], errs[i] = r.Ask(t, nodes[i], calls[nodes[i]]) }
 	if !t.Parallel(len(nodes), ask) {
 		return 0, t.Context().Err()
 	}
 	for i, node := range nodes {
-		r.Asked[node] = errs[i]
-		if errs[i] != nil {
+		if errs[i] == nil && len(answers[i]) != len(calls[node]) {
+			errs[i] = fmt.Errorf("malformed answer from node %x", node)
+		}
+		if r.Asked[node] = errs[i]; errs[i] != nil {
 			continue
 		}
 		for j, p := range calls[node] {
-			switch r.Take(answers[i], j, p) {
+			switch r.Take(answers[i][j], p) {
 			case Done:
 				done[p] = true
 			case Behind:

@@ -57,14 +57,14 @@ func TestOrderOfCalls(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			var got string
 			rounds := Rounds[Verdict]{
-				Ask: func(_ *background.Task, node uint64, _ []*Part) (Verdict, error) {
+				Ask: func(_ *background.Task, node uint64, _ []*Part) ([]Verdict, error) {
 					got += fmt.Sprint(node)
 					if v, ok := verdicts[node]; ok {
-						return v, nil
+						return []Verdict{v}, nil
 					}
-					return 0, errors.New("down")
+					return nil, errors.New("down")
 				},
-				Take: func(v Verdict, _ int, _ *Part) Verdict { return v },
+				Take: func(v Verdict, _ *Part) Verdict { return v },
 			}
 			background.Run(t.Context(), func(task *background.Task) {
 				left, err := rounds.Run(task, partsOf(t, []uint64{1, 2, 3}))

@@ -26,12 +26,11 @@ func (l *EventLog) pollInterval() time.Duration { return l.cfg.ElectionTimeout /
 // poll looks for a new sequencer, and for members that have stopped or begun to answer.
 func (l *EventLog) poll() {
 	sequencer, term := l.cfg.Sequencer()
-	members, watched := l.cfg.Members(), l.cfg.Watched()
+	members := l.cfg.Members()
+	watched := slices.DeleteFunc(slices.Clone(l.cfg.Watched()), func(m *placementpb.Node) bool { return m.NodeId == l.cfg.NodeID || !m.Started() })
 	unreachable := make(map[uint64]bool, len(watched))
 	for _, m := range watched {
-		if m.NodeId != l.cfg.NodeID && m.Started() {
-			unreachable[m.NodeId] = l.cfg.Unreachable(m.NodeId)
-		}
+		unreachable[m.NodeId] = l.cfg.Unreachable(m.NodeId)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -50,8 +49,7 @@ func (l *EventLog) poll() {
 	}
 	last := members.Get(l.mu.sequencer)
 	if _, isWatched := unreachable[l.mu.sequencer]; last != nil && !isWatched && last.NodeId != l.cfg.NodeID {
-		watched = append(slices.Clone(watched), last)
-		unreachable[last.NodeId] = false
+		watched = append(watched, last)
 	}
 	l.noteMembersLocked(watched, unreachable)
 	if sequencer != 0 {
@@ -72,16 +70,12 @@ func (l *EventLog) noteSequencerLocked(members *placementpb.NodeList, node, term
 	}
 }
 
-// noteMembersLocked updates the members that have an entry in unreachable, and forgets all others.
+// noteMembersLocked updates some members, and forgets all others.
 func (l *EventLog) noteMembersLocked(members []*placementpb.Node, unreachable map[uint64]bool) {
 	watched := make(map[uint64]*watchedMember, len(unreachable))
 	list := &placementpb.NodeList{Nodes: members}
 	for _, m := range members {
-		silent, ok := unreachable[m.NodeId]
-		if !ok {
-			continue
-		}
-		w := l.mu.watched[m.NodeId]
+		w, silent := l.mu.watched[m.NodeId], unreachable[m.NodeId]
 		if w == nil {
 			w = &watchedMember{lost: l.loggedAsLostLocked(m.NodeId)}
 		}

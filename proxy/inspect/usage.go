@@ -197,18 +197,19 @@ func finish(e *adminpb.UsageEntry, depth uint32) {
 func (s *measurement) measure(t *background.Task, entries []*adminpb.MeasureEntry) (answers []*adminpb.MeasureResponse) {
 	rounds := usage.Rounds[*adminpb.MeasureResponse]{
 		Asked: s.asked,
-		Ask: func(t *background.Task, node uint64, share []*usage.Part) (*adminpb.MeasureResponse, error) {
-			return s.ask(t, node, share, entries)
+		Ask: func(t *background.Task, node uint64, share []*usage.Part) ([]*adminpb.MeasureResponse, error) {
+			resp, err := s.ask(t, node, share, entries)
+			return slices.Repeat([]*adminpb.MeasureResponse{resp}, len(share)), err
 		},
 		// An answer is the sum over a member's parts, so it counts once, and only if it has them all.
-		Take: func(resp *adminpb.MeasureResponse, i int, p *usage.Part) usage.Verdict {
+		Take: func(resp *adminpb.MeasureResponse, p *usage.Part) usage.Verdict {
 			switch {
 			case slices.Contains(resp.Refused, p.Range.RangeId):
 				s.refused = true
 				return usage.Next // the member has waited already
 			case len(resp.Refused) > 0:
 				return usage.Again
-			case i == 0:
+			case !slices.Contains(answers, resp):
 				answers = append(answers, resp)
 			}
 			return usage.Done
