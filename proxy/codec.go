@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"net"
-	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,25 +14,24 @@ import (
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
-// countingCodec is gRPC's protobuf codec with etcd's byte counters. What a large
-// response holds (router.Responses) is released when gRPC has written its last byte.
+// countingCodec is a protobuf codec with etcd's byte counters. What a large response holds (router.Responses) is
+// released when gRPC has written its last byte. It does not use gRPC's codec, which an embedding program may have replaced.
 type countingCodec struct {
-	encoding.CodecV2
 	sent, received prometheus.Counter
 	responses      *router.Responses
 }
 
 func newCountingCodec(m *Metrics, responses *router.Responses) encoding.CodecV2 {
-	return &countingCodec{
-		CodecV2: baseCodec(), sent: m.sentBytes, received: m.receivedBytes, responses: responses,
-	}
+	return &countingCodec{sent: m.sentBytes, received: m.receivedBytes, responses: responses}
 }
 
 // uncountedCodec is the codec for calls that are no client's.
 func uncountedCodec(responses *router.Responses) encoding.CodecV2 {
 	none := prometheus.NewCounter(prometheus.CounterOpts{Name: "none"}) // registered nowhere
-	return &countingCodec{CodecV2: baseCodec(), sent: none, received: none, responses: responses}
+	return &countingCodec{sent: none, received: none, responses: responses}
 }
+
+func (*countingCodec) Name() string { return "proto" }
 
 func (c *countingCodec) Marshal(v any) (mem.BufferSlice, error) {
 	b, err := c.marshal(v)
@@ -51,7 +49,7 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 	}
 	share := c.responses.Attached(key)
 	if share == nil {
-		return c.marshalUnattached(v)
+		return marshalUnattached(v.(proto.Message))
 	}
 	file := share.File()
 	if file == nil && spill.Bytes(v) > 0 { // The end of its connection has released the share.
@@ -65,35 +63,28 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 }
 
 // marshalUnattached encodes a message whose memory is not counted.
-func (c *countingCodec) marshalUnattached(v any) (mem.BufferSlice, error) {
-	if !wire.Knows(v) {
-		return c.CodecV2.Marshal(v)
-	}
-	m := v.(proto.Message)
-	size := wire.Size(m)
+func marshalUnattached(m proto.Message) (_ mem.BufferSlice, err error) {
+	size, sized := proto.Size(m), proto.MarshalOptions{UseCachedSize: true}
 	if !mem.IsBelowBufferPoolingThreshold(size) {
 		pool := mem.DefaultBufferPool()
 		data := pool.Get(size)
-		wire.Fill(*data, m)
-		return mem.BufferSlice{mem.NewBuffer(data, pool)}, nil
+		*data, err = sized.MarshalAppend((*data)[:0], m)
+		return mem.BufferSlice{mem.NewBuffer(data, pool)}, err
 	}
 	out := new(struct { // one allocation for the response to a write
 		list [1]mem.Buffer
 		data mem.SliceBuffer
 		room [56]byte
 	})
-	out.list[0], out.data = &out.data, slices.Grow(out.room[:0], size)[:size]
-	wire.Fill(out.data, m)
-	return out.list[:], nil
+	out.list[0] = &out.data
+	out.data, err = sized.MarshalAppend(out.room[:0], m)
+	return out.list[:], err
 }
 
 // Unmarshal counts and decodes a request. The request keeps no reference to data.
 func (c *countingCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	c.received.Add(float64(data.Len()))
-	if wire.Knows(v) {
-		buf := data.MaterializeToBuffer(mem.DefaultBufferPool())
-		defer buf.Free()
-		return wire.Unmarshal(buf.ReadOnlyData(), v.(proto.Message))
-	}
-	return c.CodecV2.Unmarshal(data, v)
+	buf := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer buf.Free()
+	return wire.Unmarshal(buf.ReadOnlyData(), v.(proto.Message))
 }

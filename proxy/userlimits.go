@@ -13,7 +13,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
@@ -86,7 +85,7 @@ func (s *calls) ratesFor(ctx context.Context, method string) rates {
 
 func (rs rates) size(message any) int {
 	if m, ok := message.(proto.Message); ok && slices.ContainsFunc(rs, (*admission.UserRate).CountsBytes) {
-		return wire.Size(m) + spill.Bytes(m)
+		return proto.Size(m) + spill.Bytes(m)
 	}
 	return 0
 }

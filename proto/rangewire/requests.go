@@ -36,19 +36,19 @@ func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 	}
 	switch {
 	case r.Put != nil:
-		b, err := wire.Marshal(r.Put)
+		b, err := proto.Marshal(r.Put)
 		m.Request = &rangepb.WriteRequest_Put{Put: b}
 		return err
 	case r.DeleteRange != nil:
-		b, err := wire.Marshal(r.DeleteRange)
+		b, err := proto.Marshal(r.DeleteRange)
 		m.Request = &rangepb.WriteRequest_DeleteRange{DeleteRange: b}
 		return err
 	case r.Txn != nil:
-		b, err := wire.Marshal(r.Import.Mark(r.Revisions.MarkTxn(r.Txn)))
+		b, err := proto.Marshal(r.Import.Mark(r.Revisions.MarkTxn(r.Txn)))
 		m.Request = &rangepb.WriteRequest_Txn{Txn: b}
 		return err
 	case r.Range != nil && m.Delegated:
-		b, err := wire.Marshal(r.Revisions.MarkRange(r.Range))
+		b, err := proto.Marshal(r.Revisions.MarkRange(r.Range))
 		m.Request = &rangepb.WriteRequest_Range{Range: b}
 		return err
 	}
@@ -74,7 +74,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 		err = wire.UnmarshalOwned(b.Put, r.Put)
 	case *rangepb.WriteRequest_DeleteRange:
 		r.DeleteRange = &pb.DeleteRangeRequest{}
-		err = wire.UnmarshalOwned(b.DeleteRange, r.DeleteRange)
+		err = proto.Unmarshal(b.DeleteRange, r.DeleteRange)
 	case *rangepb.WriteRequest_Txn:
 		r.Txn = &pb.TxnRequest{}
 		err = wire.UnmarshalOwned(b.Txn, r.Txn)
@@ -99,7 +99,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 // GetOf returns the delegated read in m. It passes mvcc.CheckRequest.
 func GetOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	r := &mvcc.Request{Permit: m.GetPermit(), Range: &pb.RangeRequest{}}
-	err := wire.Unmarshal(m.GetRange(), r.Range)
+	err := proto.Unmarshal(m.GetRange(), r.Range)
 	r.Revisions.ReadRange(r.Range)
 	if err == nil {
 		err = mvcc.CheckRequest(r, mvcc.Limits{})
@@ -131,7 +131,7 @@ func AppendAnswer(m *rangepb.WriteResponse, res *mvcc.Result, a rangepb.WriteAns
 		res.Finish(a.Revision)
 	}
 	var err error
-	m.Result, err = wire.Marshal(res.Response())
+	m.Result, err = proto.Marshal(res.Response())
 	return err
 }
 

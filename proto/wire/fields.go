@@ -2,8 +2,10 @@ package wire
 
 import (
 	"math"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 )
 
 // The code in fields*.go reads and writes the fields of protobuf messages and of plain binary formats, for codecs that avoid reflection.
@@ -46,54 +48,15 @@ func FindField(message []byte, field uint64) []byte {
 	return nil
 }
 
-// FieldWriter writes a message from its last field to its first, so the length of a nested message is
-// known when it is needed. Field numbers must be valid.
-type FieldWriter struct {
-	// Buffer is filled from its end. While it is nil, the FieldWriter only counts.
-	Buffer []byte
-	// Len is the number of bytes written.
-	Len int
+// AppendLength appends what precedes the content of a length-delimited field.
+func AppendLength(b []byte, field protowire.Number, n int) []byte {
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(n))
 }
 
-// Raw writes encoded bytes.
-func (w *FieldWriter) Raw(b []byte) {
-	if w.Len += len(b); w.Buffer != nil {
-		copy(w.Buffer[len(w.Buffer)-w.Len:], b)
-	}
-}
-
-func (w *FieldWriter) tagged(tag, v uint64) {
-	if w.Len += protowire.SizeVarint(tag) + protowire.SizeVarint(v); w.Buffer != nil {
-		protowire.AppendVarint(protowire.AppendVarint(w.Buffer[:len(w.Buffer)-w.Len], tag), v)
-	}
-}
-
-// Present writes an integer even if it is 0, as a member of a oneof is written.
-func (w *FieldWriter) Present(field uint64, v int64) { w.tagged(field<<3|VarintField, uint64(v)) }
-
-// Int writes an integer, unless it is 0.
-func (w *FieldWriter) Int(field uint64, v int64) {
-	if v != 0 {
-		w.Present(field, v)
-	}
-}
-
-// Bool writes a boolean, unless it is false.
-func (w *FieldWriter) Bool(field uint64, v bool) {
-	if v {
-		w.Present(field, 1)
-	}
-}
-
-// Bytes writes bytes, unless there are none.
-func (w *FieldWriter) Bytes(field uint64, b []byte) {
-	if len(b) > 0 {
-		w.Raw(b)
-		w.Wrap(field, w.Len-len(b))
-	}
-}
-
-// Wrap makes a field of all that was written since Len had the given value.
-func (w *FieldWriter) Wrap(field uint64, since int) {
-	w.tagged(field<<3|BytesField, uint64(w.Len-since))
+// AppendMessage appends a message as a field. It must have no strings, so that encoding cannot fail.
+func AppendMessage(b []byte, field protowire.Number, m proto.Message) []byte {
+	size := proto.Size(m)
+	b = AppendLength(slices.Grow(b, protowire.SizeTag(field)+protowire.SizeBytes(size)), field, size)
+	b, _ = proto.MarshalOptions{AllowPartial: true, UseCachedSize: true}.MarshalAppend(b, m)
+	return b
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
-// Unmarshal is proto.Unmarshal, except that equal keys in m may share memory. It leaves responses, malformed
-// input, unknown fields, nested transactions and rare options to protobuf.
+// Unmarshal is proto.Unmarshal, except that equal keys in m may share memory. It decodes puts and transactions itself,
+// because protobuf reflects on each oneof, and allocates every wrapper and every copy of a key. It leaves other messages,
+// malformed input, unknown fields, nested transactions and rare options to protobuf.
 func Unmarshal(b []byte, m proto.Message) error { return unmarshal(b, m, len(b)) }
 
 // UnmarshalOwned is Unmarshal for bytes that never change again. A value that is most of b is not
@@ -44,10 +45,6 @@ func (d *decoder) message(b []byte, m proto.Message) {
 	switch m := m.(type) {
 	case *pb.PutRequest:
 		d.put(b, m)
-	case *pb.RangeRequest:
-		d.get(b, m)
-	case *pb.DeleteRangeRequest:
-		d.delete(b, m)
 	case *pb.TxnRequest:
 		d.txn(b, m)
 	default:
@@ -78,13 +75,4 @@ func appendTo[T any](list []T, first *[1]T, v T) []T {
 		list = first[:0]
 	}
 	return append(list, v)
-}
-
-// oneof returns the only field of an operation.
-func (d *decoder) oneof(b []byte) (tag uint64, content []byte) {
-	tag, _, content = NextField(&b)
-	if len(b) > 0 {
-		d.declined = true
-	}
-	return tag, content
 }

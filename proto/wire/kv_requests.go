@@ -2,6 +2,7 @@ package wire
 
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 )
 
 func (d *decoder) put(b []byte, m *pb.PutRequest) {
@@ -25,46 +26,9 @@ func (d *decoder) put(b []byte, m *pb.PutRequest) {
 	}
 }
 
-func (d *decoder) get(b []byte, m *pb.RangeRequest) {
-	for len(b) > 0 && !d.declined {
-		switch tag, number, content := NextField(&b); tag {
-		case 1<<3 | BytesField:
-			m.Key = d.key(content)
-		case 2<<3 | BytesField:
-			m.RangeEnd = clone(content)
-		case 3<<3 | VarintField:
-			m.Limit = int64(number)
-		case 4<<3 | VarintField:
-			m.Revision = int64(number)
-		case 5<<3 | VarintField:
-			m.SortOrder = pb.RangeRequest_SortOrder(number)
-		case 6<<3 | VarintField:
-			m.SortTarget = pb.RangeRequest_SortTarget(number)
-		case 7<<3 | VarintField:
-			m.Serializable = number != 0
-		case 8<<3 | VarintField:
-			m.KeysOnly = number != 0
-		case 9<<3 | VarintField:
-			m.CountOnly = number != 0
-		default:
-			d.declined = true
-		}
-	}
-}
-
-func (d *decoder) delete(b []byte, m *pb.DeleteRangeRequest) {
-	for len(b) > 0 && !d.declined {
-		switch tag, number, content := NextField(&b); tag {
-		case 1<<3 | BytesField:
-			m.Key = d.key(content)
-		case 2<<3 | BytesField:
-			m.RangeEnd = clone(content)
-		case 3<<3 | VarintField:
-			m.PrevKv = number != 0
-		default:
-			d.declined = true
-		}
-	}
+// byProtobuf decodes a get or a delete into a new message. These gain too little from code of their own.
+func (d *decoder) byProtobuf(b []byte, m proto.Message) {
+	d.declined = d.declined || proto.UnmarshalOptions{Merge: true, AllowPartial: true}.Unmarshal(b, m) != nil
 }
 
 func (d *decoder) txn(b []byte, m *pb.TxnRequest) {
@@ -115,7 +79,9 @@ func (d *decoder) compare(b []byte) *pb.Compare {
 }
 
 func (d *decoder) operation(b []byte) *pb.RequestOp {
-	switch tag, content := d.oneof(b); tag {
+	tag, _, content := NextField(&b)
+	d.declined = d.declined || len(b) > 0 // An operation has one field.
+	switch tag {
 	case 1<<3 | BytesField:
 		o := new(struct {
 			op      pb.RequestOp
@@ -123,7 +89,7 @@ func (d *decoder) operation(b []byte) *pb.RequestOp {
 			body    pb.RangeRequest
 		})
 		o.op.Request, o.wrapper.RequestRange = &o.wrapper, &o.body
-		d.get(content, &o.body)
+		d.byProtobuf(content, &o.body)
 		return &o.op
 	case 2<<3 | BytesField:
 		o := new(struct {
@@ -141,7 +107,7 @@ func (d *decoder) operation(b []byte) *pb.RequestOp {
 			body    pb.DeleteRangeRequest
 		})
 		o.op.Request, o.wrapper.RequestDeleteRange = &o.wrapper, &o.body
-		d.delete(content, &o.body)
+		d.byProtobuf(content, &o.body)
 		return &o.op
 	}
 	d.declined = true

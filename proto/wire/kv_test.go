@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// samples has each message of the package. The first five must be decoded directly.
+// samples has the requests of the KV service. The first three must be decoded directly.
 var samples = []proto.Message{
 	parse(&pb.TxnRequest{}, `compare {key: "k" target: MOD mod_revision: 300}
 		success {request_put {key: "k" value: "v" lease: -7 prev_kv: true}} failure {request_range {key: "k"}}`),
@@ -20,10 +20,6 @@ var samples = []proto.Message{
 	parse(&pb.PutRequest{}, `key: "k" value: "a value that is most of the request"`),
 	parse(&pb.RangeRequest{}, `key: "a" range_end: "b" limit: 500 revision: 9`),
 	parse(&pb.DeleteRangeRequest{}, `key: "a" prev_kv: true`),
-	parse(&pb.PutResponse{}, `header {revision: 5} prev_kv {key: "k" version: 2}`),
-	parse(&pb.RangeResponse{}, `header {raft_term: 2} kvs {key: "a" value: "v" mod_revision: 3} kvs {} more: true count: 3`),
-	parse(&pb.TxnResponse{}, `header {revision: 5} succeeded: true responses {response_put {header {}}} responses {response_range {count: 1}}`),
-	parse(&pb.DeleteRangeResponse{}, `deleted: 1 prev_kvs {key: "k"}`),
 	parse(&pb.TxnRequest{}, `compare {range_end: "b" value: ""} success {} success {request_txn {success {request_put {key: "b"}}}}`),
 }
 
@@ -34,17 +30,15 @@ func parse(m proto.Message, text string) proto.Message {
 	return m
 }
 
-// encode returns protobuf's encoding, after checking that it is also this package's.
 func encode(tb testing.TB, m proto.Message) []byte {
-	got, err := Marshal(m)
-	want, wantErr := proto.Marshal(m)
-	if err != nil || wantErr != nil || !bytes.Equal(got, want) {
-		tb.Fatalf("%T %v: got %x, %v; want %x, %v", m, m, got, err, want, wantErr)
+	b, err := proto.Marshal(m)
+	if err != nil {
+		tb.Fatal(err)
 	}
-	return got
+	return b
 }
 
-// compareWithProtobuf decodes b as the type of a sample, and encodes the result.
+// compareWithProtobuf decodes b as the type of a sample.
 func compareWithProtobuf(t *testing.T, sample uint8, b []byte) {
 	like := samples[int(sample)%len(samples)]
 	got, owned, want := proto.Clone(like), like.ProtoReflect().New().Interface(), like.ProtoReflect().New().Interface()
@@ -57,7 +51,6 @@ func compareWithProtobuf(t *testing.T, sample uint8, b []byte) {
 	if err != nil || ownedErr != nil || wantErr != nil || !proto.Equal(got, want) || !proto.Equal(owned, want) {
 		t.Fatalf("%T %x: got %v, %v and %v, %v; want %v, %v", got, b, got, err, owned, ownedErr, want, wantErr)
 	}
-	encode(t, got)
 }
 
 func TestAlteredMessagesAreCodedAsProtobufDoes(t *testing.T) {
@@ -106,10 +99,19 @@ func TestEveryFieldIsCodedAsProtobufDoes(t *testing.T) {
 			previous = b
 		}
 	}
-	encode(t, (*pb.TxnRequest)(nil))
-	encode(t, &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{nil}})
-	encode(t, &pb.TxnRequest{Success: []*pb.RequestOp{nil, {Request: &pb.RequestOp_RequestPut{}}}})
-	encode(t, &pb.LeaseGrantRequest{TTL: 1})
+}
+
+func TestEventsAreEncodedAsProtobufDoes(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	for range 1000 {
+		e := &mvccpb.Event{Kv: new(mvccpb.KeyValue)}
+		randomize(r, e.ProtoReflect(), 2)
+		SetSource(e.Kv, r.Int64N(2))
+		got, want := AppendEvent([]byte{1}, e.Type, e.Kv, e.PrevKv)[1:], encode(t, &pb.WatchResponse{Events: []*mvccpb.Event{e}})
+		if !bytes.Equal(got, want) {
+			t.Fatalf("%v: got %x, want %x", e, got, want)
+		}
+	}
 }
 
 func FuzzCodec(f *testing.F) {
@@ -120,7 +122,7 @@ func FuzzCodec(f *testing.F) {
 }
 
 func TestCommonMessagesAreDecodedDirectly(t *testing.T) {
-	for _, m := range samples[:5] {
+	for _, m := range samples[:3] {
 		var d decoder
 		if d.message(encode(t, m), m.ProtoReflect().New().Interface()); d.declined {
 			t.Errorf("%v is left to protobuf", m)
@@ -133,7 +135,7 @@ func TestSharedMemoryCannotGrowInPlace(t *testing.T) {
 	if err := Unmarshal(encode(t, samples[0]), &txn); err != nil {
 		t.Fatal(err)
 	}
-	if key := txn.Compare[0].Key; &key[0] != &txn.Failure[0].GetRequestRange().Key[0] || cap(key) != len(key) {
+	if key := txn.Compare[0].Key; &key[0] != &txn.Success[0].GetRequestPut().Key[0] || cap(key) != len(key) {
 		t.Error("the key of a guarded update is not shared, or can grow in place")
 	}
 	for size, want := range map[int]bool{4: false, 100: true} {

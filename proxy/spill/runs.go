@@ -9,7 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // A run is a sequence of rows in a file, encoded as they are sent. In the response, one placeholder
@@ -38,14 +39,9 @@ type Writer struct {
 
 // Write encodes a row as a field whose number is below 16.
 func (w *Writer) Write(field protowire.Number, kv *mvccpb.KeyValue) error {
-	size := proto.Size(kv)
-	b := appendLength(make([]byte, 0, 1+protowire.SizeBytes(size)), field, size)
-	b, err := proto.MarshalOptions{}.MarshalAppend(b, kv)
-	if err != nil {
-		return err
-	}
+	b := wire.AppendMessage(nil, field, kv)
 	w.Size += int64(len(b))
-	_, err = w.File.Write(b)
+	_, err := w.File.Write(b)
 	return err
 }
 

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
@@ -81,11 +80,11 @@ func (s *store) load(ctx context.Context) error {
 	return nil
 }
 
-// loadCodec leaves the CPU to the server: protobuf's reflection would take a quarter of it.
+// loadCodec leaves the CPU to the server: it decodes little of a response.
 type loadCodec struct{}
 
 func (loadCodec) Name() string                  { return "proto" }
-func (loadCodec) Marshal(v any) ([]byte, error) { return wire.Marshal(v.(proto.Message)) }
+func (loadCodec) Marshal(v any) ([]byte, error) { return proto.Marshal(v.(proto.Message)) }
 
 // Unmarshal decodes only the first field of a transaction's response, which is its header.
 func (loadCodec) Unmarshal(b []byte, v any) error {
@@ -96,7 +95,7 @@ func (loadCodec) Unmarshal(b []byte, v any) error {
 		}
 		b = b[:size]
 	}
-	return wire.Unmarshal(b, v.(proto.Message))
+	return proto.Unmarshal(b, v.(proto.Message))
 }
 
 func (s *store) loadKeys(ctx context.Context, from, keys int) error {
