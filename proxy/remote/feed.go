@@ -109,12 +109,6 @@ func (s *feedStream) Requests() []*rangepb.FeedsRequest {
 	return requests
 }
 
-// Receive implements FeedHandler.
-func (s *feedStream) Receive(m *rangepb.FeedsResponse) { s.f.take(s, m) }
-
-// Ended implements FeedHandler.
-func (s *feedStream) Ended(err error) { s.f.ended(s, err) }
-
 // feedBackoff is the wait after so many failures in a row.
 func feedBackoff(failures int) time.Duration {
 	return background.Doubled(failures, 20*time.Millisecond, time.Second)

@@ -235,9 +235,10 @@ func (f *Feeds) afterBackoff(failures int, do func()) {
 	})
 }
 
-// ended moves the feeds of a broken stream to other replicas. Its node gets no other stream until
+// Ended moves the feeds of a broken stream to other replicas. Its node gets no other stream until
 // its backoff is over, however many feeds want one.
-func (f *Feeds) ended(s *feedStream, err error) {
+func (s *feedStream) Ended(err error) {
+	f := s.f
 	if f.r.ctx.Err() != nil {
 		return
 	}
@@ -287,9 +288,9 @@ func (f *Feeds) request(id, node uint64) *rangepb.FeedsRequest {
 	return m
 }
 
-// take takes a message of a node.
-func (f *Feeds) take(s *feedStream, m *rangepb.FeedsResponse) {
-	id, node := m.GetRangeId(), s.node
+// Receive takes a message of the node.
+func (s *feedStream) Receive(m *rangepb.FeedsResponse) {
+	f, id, node := s.f, m.GetRangeId(), s.node
 	f.mu.Lock()
 	s.failures = 0
 	s.inflow.current += len(m.GetChunk().GetEvents())

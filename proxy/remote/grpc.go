@@ -32,7 +32,8 @@ type grpcPeer struct {
 func (r *Ranges) dialGRPC(node uint64) Peer {
 	p := &grpcPeer{conn: func() (grpc.ClientConnInterface, error) { return r.cfg.Conn(node) }, spawn: r.spawn, pacer: r.cfg.Pacer}
 	p.ctx, p.close = context.WithCancel(r.ctx)
-	p.writes, p.latches = newCallStream(p, dialWrites), newCallStream(p, dialLatches)
+	p.writes = newCallStream(p, rangepb.Ranges_Writes_FullMethodName, packWrites, (*rangepb.WritesResponse).GetAnswers)
+	p.latches = newCallStream(p, rangepb.Latching_Latches_FullMethodName, packLatches, (*rangepb.LatchesResponse).GetAnswers)
 	return p
 }
 
@@ -44,22 +45,15 @@ func (p *grpcPeer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteRespon
 	return p.writes.add(m, writeBytes(m), done)
 }
 
-// Call implements Peer.
+// Call implements Peer. Each call has its own goroutine.
 func (p *grpcPeer) Call(method string, in, out proto.Message, done func(error)) (cancel func()) {
-	return p.start(func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		return conn.Invoke(ctx, method, in, out)
-	}, done)
-}
-
-// start runs a call on its own goroutine.
-func (p *grpcPeer) start(call func(context.Context, grpc.ClientConnInterface) error, done func(error)) (cancel func()) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	if !p.spawn(func() {
 		conn, err := p.conn()
 		if err != nil {
 			err = errors.Join(ErrNotSent, err)
 		} else {
-			err = call(ctx, conn)
+			err = conn.Invoke(ctx, method, in, out)
 		}
 		cancel()
 		done(err)

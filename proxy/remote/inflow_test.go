@@ -60,7 +60,7 @@ func TestALaggingFeedStaysOnlyOnABusyStream(t *testing.T) {
 				return f.mu.feeds[id].node
 			}
 			source = current()
-			f.take(f.mu.streams[source], &rangepb.FeedsResponse{RangeId: id + 1, Body: &rangepb.FeedsResponse_Chunk{Chunk: &rangepb.Chunk{Events: make([]byte, c.bytes)}}})
+			f.mu.streams[source].Receive(&rangepb.FeedsResponse{RangeId: id + 1, Body: &rangepb.FeedsResponse_Chunk{Chunk: &rangepb.Chunk{Events: make([]byte, c.bytes)}}})
 			for range c.ticks {
 				f.Tick(patience)
 			}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -26,29 +25,12 @@ func (p *grpcPeer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchRespon
 	}).Cancel
 }
 
-// latchConn is the batchConn of latches.
-type latchConn struct {
-	stream rangepb.Latching_LatchesClient
-}
-
-func dialLatches(ctx context.Context, conn grpc.ClientConnInterface) (batchConn[rangepb.NumberedLatch, rangepb.LatchResponse], error) {
-	stream, err := rangepb.NewLatchingClient(conn).Latches(ctx)
-	return latchConn{stream}, err
-}
-
-func (c latchConn) send(first uint64, batch []*rangepb.NumberedLatch) error {
+// packLatches is callStream.pack for latches.
+func packLatches(first uint64, batch []*rangepb.NumberedLatch) proto.Message {
 	for i, m := range batch {
 		m.Number = first + uint64(i)
 	}
-	return c.stream.Send(&rangepb.LatchesRequest{Latches: batch})
-}
-
-func (c latchConn) receive(deliver func(numberedAnswer[rangepb.LatchResponse]) error) error {
-	in, err := c.stream.Recv()
-	for i := 0; err == nil && i < len(in.Answers); i++ {
-		err = deliver(in.Answers[i])
-	}
-	return err
+	return &rangepb.LatchesRequest{Latches: batch}
 }
 
 // headsOf decodes the heads that came with the latch of some spans. It returns nil if there are none.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
 )
@@ -19,9 +20,13 @@ import (
 // The first call opens the stream. When it breaks, the fate of the sent calls is unknown, the
 // queued ones fail with ErrNotSent, and the next call opens another.
 type callStream[In, Out any] struct {
-	peer *grpcPeer
-	dial func(context.Context, grpc.ClientConnInterface) (batchConn[In, Out], error)
-	wake chan struct{} // of one element
+	peer   *grpcPeer
+	method string
+	// pack returns the message that carries some calls, which it numbers from first on.
+	pack func(first uint64, batch []*In) proto.Message
+	// receive delivers answers until the stream breaks.
+	receive func(grpc.ClientStream) error
+	wake    chan struct{} // of one element
 
 	mu struct {
 		sync.Mutex
@@ -30,14 +35,6 @@ type callStream[In, Out any] struct {
 		queue   list.List // of *streamCall
 		sent    map[uint64]*streamCall[In, Out]
 	}
-}
-
-// batchConn is the gRPC stream of a callStream.
-type batchConn[In, Out any] interface {
-	// send sends calls, which are numbered from first on.
-	send(first uint64, batch []*In) error
-	// receive waits for one message, and passes its answers on until deliver fails.
-	receive(deliver func(numberedAnswer[Out]) error) error
 }
 
 // numberedAnswer is an answer on a stream. It has no result if the call was malformed.
@@ -60,9 +57,22 @@ type streamCall[In, Out any] struct {
 // maxBatchBytes bounds a message of the stream. A larger call travels alone.
 const maxBatchBytes = 1 << 20
 
-func newCallStream[In, Out any](p *grpcPeer, dial func(context.Context, grpc.ClientConnInterface) (batchConn[In, Out], error)) *callStream[In, Out] {
-	s := &callStream[In, Out]{peer: p, dial: dial, wake: make(chan struct{}, 1)}
+// newCallStream returns the stream of a gRPC method. answersOf unpacks one of its responses.
+func newCallStream[In, Out, Response any, Answer numberedAnswer[Out]](
+	p *grpcPeer, method string, pack func(uint64, []*In) proto.Message, answersOf func(*Response) []Answer,
+) *callStream[In, Out] {
+	s := &callStream[In, Out]{peer: p, method: method, pack: pack, wake: make(chan struct{}, 1)}
 	s.mu.sent = make(map[uint64]*streamCall[In, Out])
+	s.receive = func(g grpc.ClientStream) (err error) {
+		for err == nil {
+			response := new(Response)
+			err = g.RecvMsg(response)
+			for answers := answersOf(response); err == nil && len(answers) > 0; answers = answers[1:] {
+				err = s.deliver(answers[0])
+			}
+		}
+		return err
+	}
 	return s
 }
 
@@ -112,9 +122,9 @@ func (s *callStream[In, Out]) run() {
 	ctx, cancel := context.WithCancel(s.peer.ctx)
 	defer cancel()
 	conn, err := s.peer.conn()
-	var g batchConn[In, Out]
+	var g grpc.ClientStream
 	if err == nil {
-		g, err = s.dial(ctx, conn)
+		g, err = conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, s.method)
 	}
 	if err != nil {
 		s.end(err)
@@ -140,13 +150,13 @@ func (s *callStream[In, Out]) run() {
 }
 
 // sendQueue sends what is queued, in as many messages as its size needs.
-func (s *callStream[In, Out]) sendQueue(g batchConn[In, Out]) error {
+func (s *callStream[In, Out]) sendQueue(g grpc.ClientStream) error {
 	for {
 		first, batch, more := s.take()
 		if len(batch) == 0 {
 			return nil
 		}
-		if err := g.send(first, batch); err != nil || !more {
+		if err := g.SendMsg(s.pack(first, batch)); err != nil || !more {
 			return err
 		}
 	}
@@ -170,15 +180,6 @@ func (s *callStream[In, Out]) take() (first uint64, batch []*In, more bool) {
 		c.m, c.queued = nil, nil
 	}
 	return first, batch, s.mu.queue.Len() > 0
-}
-
-// receive delivers answers until the stream breaks.
-func (s *callStream[In, Out]) receive(g batchConn[In, Out]) error {
-	for {
-		if err := g.receive(s.deliver); err != nil {
-			return err
-		}
-	}
 }
 
 func (s *callStream[In, Out]) deliver(a numberedAnswer[Out]) error {
