@@ -39,11 +39,11 @@ func (v *view) ScanSpans(spans []mvcc.Access, opt mvcc.ScanOptions, fn func(*mvc
 // scanParts visits the rows of the parts, whose order it may change.
 func (v *view) scanParts(parts []part, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	ctx, cancel := context.WithCancel(v.ctx)
-	s := &scan{v: v, ctx: ctx, parts: parts, first: make([]*fetch, len(parts)), opt: opt, left: opt.Limit, bounded: opt.Limit > 0}
+	s := &scan{v: v, ctx: ctx, parts: parts, first: make([]*fetch, len(parts)), opt: opt, left: opt.Limit}
 	s.pacer, _ = opt.Pacer.(*admission.Scanner)
 	defer s.fetches.Wait()
 	defer cancel()
-	if s.width = aheadParts; s.bounded {
+	if s.width = aheadParts; opt.Limit > 0 {
 		s.width = 1 // most often the first part has enough
 	}
 	if opt.Descending {
@@ -65,10 +65,10 @@ type scan struct {
 	opt mvcc.ScanOptions
 	// pacer, unless nil, limits the chunks in flight.
 	pacer *admission.Scanner
-	// left is how many rows the caller may still take, if that is bounded.
-	left    int64
-	bounded bool
-	parts   []part
+	// left is how many rows the caller may still take, if it is positive. Otherwise the caller has named no limit, or
+	// has gone on behind it.
+	left  int64
+	parts []part
 	// width is how many parts, from the current one, have their first chunk asked for.
 	width int
 	// first are the first chunks of parts that are under way.
@@ -123,12 +123,9 @@ func (s *scan) begin(p *part, span rangepb.Span, maxBytes uint32, paced bool) *f
 	f := &fetch{done: make(chan struct{}), span: span}
 	op := &rangepb.ReadOp{
 		Span:     &rangepb.KeySpan{Start: span.Start, End: span.End},
-		KeysOnly: s.opt.KeysOnly, Plain: s.opt.Plain, Descending: s.opt.Descending,
+		KeysOnly: s.opt.KeysOnly, Plain: s.opt.Plain, Descending: s.opt.Descending, Limit: max(s.left, 0),
 	}
 	rangewire.SetSelection(op, s.opt.Select)
-	if s.bounded {
-		op.Limit = s.left
-	}
 	read := func() int {
 		f.err = f.read(s, &p.piece, op, maxBytes)
 		return f.size()
@@ -185,9 +182,6 @@ func (s *scan) noteOmitted(res *rangepb.ReadResult) {
 
 // visit visits the rows of part i and reports whether the scan goes on behind it.
 func (s *scan) visit(i int, fn func(*mvccpb.KeyValue) (bool, error)) (more bool, err error) {
-	if s.left <= 0 {
-		s.bounded = false // the caller goes on behind what it said
-	}
 	s.ahead(i)
 	p := &s.parts[i]
 	if p.local {
@@ -218,8 +212,9 @@ func (s *scan) visit(i int, fn func(*mvccpb.KeyValue) (bool, error)) (more bool,
 		}
 		s.noteOmitted(f.result)
 		size += f.size()
+		reachesLimit := s.left > 0 && s.left <= int64(len(f.rows))
 		s.left -= int64(len(f.rows))
-		if f.result.GetMore() && (!s.bounded || s.left > 0) {
+		if f.result.GetMore() && !reachesLimit {
 			next = s.begin(p, f.rest(), s.v.r.cfg.ChunkBytes, true)
 		}
 		for _, kv := range f.rows {
@@ -227,9 +222,7 @@ func (s *scan) visit(i int, fn func(*mvccpb.KeyValue) (bool, error)) (more bool,
 				return false, err
 			}
 		}
-		if s.bounded && s.left <= 0 && f.result.GetMore() {
-			// The caller has taken all that it said, and wants more.
-			s.bounded = false
+		if f.result.GetMore() && reachesLimit { // The caller has taken all that it said, and wants more.
 			next = s.begin(p, f.rest(), s.v.r.cfg.ChunkBytes, true)
 		}
 	}
