@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -240,7 +241,17 @@ func TestRequireLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-hold.began
+	health, err := healthpb.NewHealthClient(conn).Watch(ctx, &healthpb.HealthCheckRequest{})
+	if err == nil {
+		_, err = health.Recv()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	b.noLeader.Store(true)
+	if _, err := health.Recv(); !isStatus(err, codes.Unavailable, "etcdserver: no leader") {
+		t.Errorf("open stream without a login: %v", err)
+	}
 	if _, err := strict.Recv(); !isStatus(err, codes.Unavailable, "etcdserver: no leader") {
 		t.Errorf("open stream: %v", err)
 	}

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync"
 	"time"
@@ -33,9 +32,6 @@ type calls struct {
 
 	methods                       map[string]*methodMetrics
 	unaryVersions, streamVersions versions
-
-	// leaderStreams has, as its keys, the *countedStream that require a leader. They are cancelled when there is none for long (etcd/X1).
-	leaderStreams sync.Map
 }
 
 // methodMetrics are the counters of one method, with the names and labels of
@@ -276,18 +272,9 @@ func (c *calls) checkedStream(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 		c.refusals.failed(s.ctx, info.FullMethod, nil, err)
 		return err
 	}
-	if requiresLeader(s.ctx) {
-		s.ctx, s.cancel = context.WithCancelCause(s.ctx)
-		defer s.cancel(nil)
-		c.leaderStreams.Store(s, nil)
-		defer c.leaderStreams.Delete(s)
-	}
 	err := c.Guard.checkTenantMethod(s.ctx, info.FullMethod)
 	if err == nil {
 		err = c.Guard.guardStream(s, info, func(ss grpc.ServerStream) error { return c.limitStream(srv, ss, info.FullMethod, handler) })
-	}
-	if errors.Is(context.Cause(s.ctx), rpctypes.ErrGRPCNoLeader) {
-		err = rpctypes.ErrGRPCNoLeader
 	}
 	m.done(start, err)
 	if info.FullMethod == pb.KV_RangeStream_FullMethodName {
@@ -308,9 +295,7 @@ func (c *calls) checkedStream(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 // countedStream counts the messages of a stream, and sends none once the copy is withheld from its client.
 type countedStream struct {
 	grpc.ServerStream
-	ctx context.Context
-	// cancel is nil unless the stream requires a leader.
-	cancel context.CancelCauseFunc
+	ctx    context.Context
 	calls  *calls
 	m      *methodMetrics
 	method string
@@ -372,8 +357,10 @@ func (c *calls) watchLeader(ctx context.Context) {
 		if missing < noLeaderTimeouts {
 			continue
 		}
-		for s := range c.leaderStreams.Range {
-			s.(*countedStream).cancel(rpctypes.ErrGRPCNoLeader)
+		for key := range c.Guard.streams.Range {
+			if s := key.(*guardedStream); requiresLeader(s.ctx) {
+				s.end(rpctypes.ErrGRPCNoLeader)
+			}
 		}
 	}
 }

@@ -59,7 +59,7 @@ func (l *streamLogin) lapsed(v AuthView) error {
 	return nil
 }
 
-// guardedStream is a client's stream that ends when its user loses the access that it needs.
+// guardedStream is a client's stream that ends when its user loses the access that it needs, or when the server ends it.
 type guardedStream struct {
 	grpc.ServerStream
 	ctx    context.Context
@@ -83,13 +83,10 @@ type guardedStream struct {
 
 // guardStream has serve handle a stream as a guardedStream.
 func (g *Guard) guardStream(ss grpc.ServerStream, info *grpc.StreamServerInfo, serve func(grpc.ServerStream) error) error {
-	if info.FullMethod == healthpb.Health_Watch_FullMethodName { // It needs no login.
-		return serve(ss)
-	}
-	c, _ := g.who(ss.Context()) // the handler reports a bad token
-	s := &guardedStream{
-		ServerStream: ss, guard: g, login: loginOf(ss.Context(), c.view, c.User), tenant: c.space.ID(),
-		since: time.Now(), oneRequest: !info.IsClientStream,
+	s := &guardedStream{ServerStream: ss, guard: g, login: new(streamLogin), since: time.Now()}
+	if info.FullMethod != healthpb.Health_Watch_FullMethodName { // That needs no login, and the empty one never lapses.
+		c, _ := g.who(ss.Context()) // the handler reports a bad token
+		s.login, s.tenant, s.oneRequest = loginOf(ss.Context(), c.view, c.User), c.space.ID(), !info.IsClientStream
 	}
 	s.ctx, s.cancel = context.WithCancelCause(ss.Context())
 	defer s.cancel(nil)
