@@ -60,7 +60,7 @@ func (s sampling) untranslated(c *caller) sampling {
 
 // offer takes an operation on a key, or on the interval from there to end.
 func (s *sampling) offer(kind inspect.Kind, key, end []byte, cost inspect.Cost) {
-	cost.IsRange = len(end) > 0
+	cost.IsRange = cost.IsRange || len(end) > 0
 	if s.inTxn {
 		cost.Batched = s.offered[kind]
 		s.offered[kind] = true
@@ -110,7 +110,7 @@ func (s sampling) request(req *mvcc.Request, res *mvcc.Result) {
 	case req.Txn != nil:
 		s.inTxn = true
 		s.txn(req.Txn, res.Txn)
-		s.restOfScan(req.Txn)
+		s.restOfScan(req)
 	}
 }
 
@@ -178,12 +178,15 @@ func (s *sampling) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 
 // restOfScan charges a transaction's first interval for the rows that no response accounts for:
 // those of its compares, or all if it failed.
-func (s *sampling) restOfScan(r *pb.TxnRequest) {
+func (s *sampling) restOfScan(req *mvcc.Request) {
 	if s.scanned.rows == 0 {
 		return
 	}
-	if key, end := firstInterval(r); len(end) > 0 {
-		s.offer(inspect.Read, key, end, inspect.Cost{Scanned: s.scanned.rows, ScannedBytes: s.scanned.bytes, Continued: true})
+	for _, a := range req.Spans() {
+		if !a.Write && !mvcc.IsOneKey(a.Start, a.End) {
+			s.offer(inspect.Read, a.Start, a.End, inspect.Cost{IsRange: true, Scanned: s.scanned.rows, ScannedBytes: s.scanned.bytes, Continued: true})
+			return
+		}
 	}
 }
 
@@ -221,26 +224,6 @@ func (s *sampling) countKeys(keyspace *router.Router, c *pb.Compare) int64 {
 		return 0
 	}
 	return res.Range.GetCount()
-}
-
-// firstInterval returns the first interval that a transaction compares or gets, if there is one.
-func firstInterval(r *pb.TxnRequest) (key, end []byte) {
-	for _, c := range r.GetCompare() {
-		if len(c.GetRangeEnd()) > 0 {
-			return c.Key, c.RangeEnd
-		}
-	}
-	for _, ops := range [2][]*pb.RequestOp{r.GetSuccess(), r.GetFailure()} {
-		for _, op := range ops {
-			if get := op.GetRequestRange(); len(get.GetRangeEnd()) > 0 {
-				return get.Key, get.RangeEnd
-			}
-			if key, end := firstInterval(op.GetRequestTxn()); len(end) > 0 {
-				return key, end
-			}
-		}
-	}
-	return nil, nil
 }
 
 // sampleCall offers a call of the Lease service. It identifies the caller only if the call is sampled.
