@@ -22,22 +22,14 @@ func (g *Guard) auditCaller(ctx context.Context) audit.Caller {
 }
 
 // auditedSteps records the writes that the lock and election services make for their callers.
-type auditedSteps struct{ pb.KVClient }
+type auditedSteps struct{ grpc.ClientConnInterface }
 
-func (a auditedSteps) Txn(ctx context.Context, r *pb.TxnRequest, opts ...grpc.CallOption) (*pb.TxnResponse, error) {
-	resp, err := a.KVClient.Txn(ctx, r, opts...)
-	if err == nil {
-		audit.Step(ctx, r, resp)
+func (a auditedSteps) Invoke(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
+	err := a.ClientConnInterface.Invoke(ctx, method, req, resp, opts...)
+	if err == nil && (method == pb.KV_Txn_FullMethodName || method == pb.KV_DeleteRange_FullMethodName) {
+		audit.Step(ctx, req, resp)
 	}
-	return resp, err
-}
-
-func (a auditedSteps) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest, opts ...grpc.CallOption) (*pb.DeleteRangeResponse, error) {
-	resp, err := a.KVClient.DeleteRange(ctx, r, opts...)
-	if err == nil {
-		audit.Step(ctx, r, resp)
-	}
-	return resp, err
+	return err
 }
 
 // consoleClientKey is the key of a gateway.Client in the context of a call that bypasses gRPC, as the console's do.

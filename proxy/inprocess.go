@@ -81,7 +81,7 @@ func newInProcess(kv pb.KVServer, lease pb.LeaseServer, watch pb.WatchServer, co
 		return nil, err
 	}
 	client := clientv3.NewCtxClient(context.Background(), clientv3.WithZapLogger(log))
-	client.KV = clientv3.NewKVFromKVClient(auditedSteps{pb.NewKVClient(own.conn)}, client)
+	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(auditedSteps{own.conn}), client)
 	client.Lease = clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(own.conn), client, time.Second)
 	client.Watcher = clientv3.NewWatchFromWatchClient(pb.NewWatchClient(own.conn), client)
 	return &inProcess{own, client}, nil

@@ -29,9 +29,8 @@ type relayedWatchers struct {
 
 	// requested counts the requests to create a watcher, and answered their responses, which keep that order.
 	requested, answered int
-	// mu guards expected, which has the relayed ones by that count.
-	mu       sync.Mutex
-	expected map[int]expectedWatcher
+	// expected has an expectedWatcher for each relayed one, by that count.
+	expected sync.Map
 
 	// The rest belongs to the goroutine that sends, and is nil before the first relayed watcher.
 	move   *standby.Move
@@ -88,12 +87,7 @@ func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCrea
 	default:
 		twin.StartRevision = t.Created + 1
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.expected == nil {
-		w.expected = map[int]expectedWatcher{}
-	}
-	w.expected[w.requested] = e
+	w.expected.Store(w.requested, e)
 	return nil
 }
 
@@ -149,13 +143,11 @@ func (w *relayedWatchers) take(ctx context.Context, r *watch.Response) (taken bo
 // created is take for the answer to a request for a watcher.
 func (w *relayedWatchers) created(ctx context.Context, r *watch.Response) (taken bool, _ error) {
 	w.answered++
-	w.mu.Lock()
-	e, ok := w.expected[w.answered]
-	delete(w.expected, w.answered)
-	w.mu.Unlock()
+	found, ok := w.expected.LoadAndDelete(w.answered)
 	if !ok {
 		return false, nil
 	}
+	e := found.(expectedWatcher)
 	if r.Revision = e.revision; r.Canceled {
 		return false, nil
 	}

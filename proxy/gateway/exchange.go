@@ -184,14 +184,8 @@ func (b *requestBody) fail(refused *status.Status) error {
 	return refused.Err()
 }
 
-// exchangeOf returns the exchange that a call is of.
-func exchangeOf(ctx context.Context) *exchange {
-	x, ok := ctx.Value(exchangeKey{}).(*exchange)
-	if !ok {
-		panic("gateway: a call without its exchange") // ServeHTTP makes one for each
-	}
-	return x
-}
+// exchangeOf returns the exchange that a call is of. ServeHTTP makes one for each.
+func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{}).(*exchange) }
 
 // explain says why a call has ended: its request was refused, or err.
 func explain(ctx context.Context, err error) error {
