@@ -63,11 +63,8 @@ func changesCommand(a *app) *cobra.Command {
 
 // run lists or summarizes the changes. If the oldest of them are not kept, its error says how to get the rest.
 func (c *prefixChanges) run(ctx context.Context) error {
-	after, upTo, err := c.window(ctx, c.since, c.until)
+	after, upTo, err := c.window(ctx)
 	if err != nil {
-		return err
-	}
-	if err := c.auditLogs.read(c.stderr, after, upTo); err != nil {
 		return err
 	}
 	opts := past.ChangesOptions{After: after, UpTo: upTo, Values: c.values}

@@ -55,11 +55,8 @@ func historyCommand(a *app) *cobra.Command {
 
 // run lists the versions. key is nil if several keys are selected.
 func (h *keyHistory) run(ctx context.Context, key []byte) error {
-	after, upTo, err := h.window(ctx, h.since, h.until)
+	after, upTo, err := h.window(ctx)
 	if err != nil {
-		return err
-	}
-	if err := h.auditLogs.read(h.stderr, after, upTo); err != nil {
 		return err
 	}
 	take := h.take
@@ -119,7 +116,7 @@ func (h *keyHistory) writeRaw(ctx context.Context, key []byte) error {
 	if key == nil {
 		return failf(exitUsage, "--raw writes the value of one KEY")
 	}
-	_, upTo, err := h.window(ctx, h.since, h.until)
+	_, upTo, err := h.window(ctx)
 	if err != nil {
 		return err
 	}

@@ -12,15 +12,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/clock"
 )
 
-// initializer is `hawser init`.
-type initializer struct {
-	*app
-	plan     pki.Plan
-	settings []string
-}
-
 func initCommand(a *app) *cobra.Command {
-	c := &initializer{app: a}
+	var plan pki.Plan
 	cmd := &cobra.Command{
 		Use:   "init DIR NAME=HOST[:PORT][,HOST...]...",
 		Short: "Write the certificates and configuration of a secure cluster, or of further nodes",
@@ -32,11 +25,11 @@ A node serves clients at PORT (default 2379), peers at the next port, and metric
 Further hosts, such as a load balancer, are added to its certificates.`,
 		Example: "  hawser init production n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3",
 		Args:    cobra.MinimumNArgs(2),
-		RunE:    c.run,
 	}
-	cmd.Flags().StringArrayVar(&c.settings, "set", nil, "KEY=VALUE for the configuration files, or KEY= to leave one out; may be repeated")
-	addCAFlags(cmd, &c.plan.CAs)
-	addValidityFlag(cmd, &c.plan.Validity)
+	settings := cmd.Flags().StringArray("set", nil, "KEY=VALUE for the configuration files, or KEY= to leave one out; may be repeated")
+	addCAFlags(cmd, &plan.CAs)
+	addValidityFlag(cmd, &plan.Validity)
+	cmd.RunE = func(_ *cobra.Command, args []string) error { return a.initialize(plan, *settings, args) }
 	return cmd
 }
 
@@ -70,7 +63,8 @@ func addValidityFlag(cmd *cobra.Command, validity *time.Duration) {
 	cmd.Flags().Var(flagValue[time.Duration]{validity, "duration", parseValidity, format}, "validity", "lifetime of new certificates, at most that of their CA")
 }
 
-func (c *initializer) run(_ *cobra.Command, args []string) error {
+// initialize is `hawser init`. It completes the plan of the flags.
+func (a *app) initialize(plan pki.Plan, settings, args []string) error {
 	dir := args[0]
 	if strings.Contains(filepath.Base(dir), "=") || dir == "" {
 		return failf(exitUsage, "the first argument is the directory to write, as in `hawser init production n1=10.0.0.1`")
@@ -80,50 +74,50 @@ func (c *initializer) run(_ *cobra.Command, args []string) error {
 		if err != nil {
 			return failf(exitUsage, "%w", err)
 		}
-		c.plan.Nodes = append(c.plan.Nodes, n)
+		plan.Nodes = append(plan.Nodes, n)
 	}
-	c.plan.Settings = map[string]string{}
-	for _, setting := range c.settings {
+	plan.Settings = map[string]string{}
+	for _, setting := range settings {
 		key, value, ok := strings.Cut(setting, "=")
 		if !ok {
 			return failf(exitUsage, "--set takes KEY=VALUE")
 		}
-		c.plan.Settings[strings.ToLower(strings.TrimLeft(key, "-"))] = value
+		plan.Settings[strings.ToLower(strings.TrimLeft(key, "-"))] = value
 	}
-	defer c.writingFiles()()
-	added, isNew, err := pki.Init(dir, c.plan)
+	defer a.writingFiles()()
+	added, isNew, err := pki.Init(dir, plan)
 	if errors.As(err, new(pki.PlanError)) {
 		return &exitError{exitUsage, err}
 	} else if err == nil {
-		c.print(func(name string) string { return shellWord(filepath.Join(dir, name)) }, added, isNew)
+		a.printNextSteps(func(name string) string { return shellWord(filepath.Join(dir, name)) }, added, isNew)
 	}
 	return err
 }
 
-// print says what to do next. path returns a file of the directory, as a word for the shell.
-func (c *initializer) print(path func(string) string, added []pki.Node, isNew bool) {
+// printNextSteps says what to do next. path returns a file of the directory, as a word for the shell.
+func (a *app) printNextSteps(path func(string) string, added []pki.Node, isNew bool) {
 	if len(added) == 0 {
-		c.out.line("These nodes exist already, so nothing was changed.")
+		a.out.line("These nodes exist already, so nothing was changed.")
 		return
 	}
 	if isNew {
-		c.out.line("Keep %s private, and keep a copy elsewhere: it has the keys of the CAs and of the backups.\n", path(filepath.Dir(pki.EnvFile)))
+		a.out.line("Keep %s private, and keep a copy elsewhere: it has the keys of the CAs and of the backups.\n", path(filepath.Dir(pki.EnvFile)))
 	}
-	c.out.line("Start the new nodes:")
+	a.out.line("Start the new nodes:")
 	for _, n := range added {
 		host := n.Hosts[0]
 		switch {
 		case n.IsLocal():
-			c.out.line("  hawser --config-file %s &", path(filepath.Join(n.Name, pki.ConfigFile)))
+			a.out.line("  hawser --config-file %s &", path(filepath.Join(n.Name, pki.ConfigFile)))
 			continue
 		case strings.Contains(host, ":"):
 			host = "[" + host + "]"
 		}
-		c.out.line("  rsync -ac --chown hawser:hawser %s/ %s", path(n.Name), shellWord("root@"+host+":/etc/hawser"))
-		c.out.line("  ssh root@%s systemctl enable --now --no-block hawser", n.Hosts[0])
+		a.out.line("  rsync -ac --chown hawser:hawser %s/ %s", path(n.Name), shellWord("root@"+host+":/etc/hawser"))
+		a.out.line("  ssh root@%s systemctl enable --now --no-block hawser", n.Hosts[0])
 	}
-	c.out.line("Then check the cluster:\n  . %s\n  hawser cluster status", path(pki.EnvFile))
+	a.out.line("Then check the cluster:\n  . %s\n  hawser cluster status", path(pki.EnvFile))
 	if isNew {
-		c.out.line("And turn on backups, which %s decrypts:\n  hawser cluster set backup-url=s3://BUCKET/PREFIX", path(pki.IdentityFile))
+		a.out.line("And turn on backups, which %s decrypts:\n  hawser cluster set backup-url=s3://BUCKET/PREFIX", path(pki.IdentityFile))
 	}
 }

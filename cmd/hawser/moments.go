@@ -126,16 +126,19 @@ func (d *doubt) list() string {
 	return d.lines.String()
 }
 
-// window resolves --since and --until to the changes with after < revision <= upTo. after is 0 without --since.
-// It includes every change that may lie between two times, and notes those that may not.
-func (p *pastCommand) window(ctx context.Context, since, until past.Moment) (after, upTo int64, _ error) {
-	first, last, err := p.resolveBoth(ctx, "since", since, until)
+// window resolves --since and --until to the changes with after < revision <= upTo, and reads who made them. after is 0
+// without --since. It includes every change that may lie between two times, and notes those that may not.
+func (l *changeListing) window(ctx context.Context) (after, upTo int64, _ error) {
+	first, last, err := l.resolveBoth(ctx, "since", l.since, l.until)
 	if err != nil {
 		return 0, 0, err
 	}
-	p.noteDoubt(ctx, first, "before")
-	p.noteDoubt(ctx, last, "after")
-	return first.Revision, last.Latest, ctx.Err()
+	l.noteDoubt(ctx, first, "before")
+	l.noteDoubt(ctx, last, "after")
+	if err = ctx.Err(); err == nil {
+		err = l.auditLogs.read(l.stderr, first.Revision, last.Latest)
+	}
+	return first.Revision, last.Latest, err
 }
 
 // noteDoubt names the revisions that may lie on the wrong side of a bound. The listing reports missing history itself.

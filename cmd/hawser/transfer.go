@@ -42,17 +42,12 @@ func nodeOf(text string, nodes []*adminpb.NodeInfo) (uint64, error) {
 	if !slices.ContainsFunc(nodes, func(n *adminpb.NodeInfo) bool { return n.GetName() == text }) {
 		name = cmp.Or(withoutQuotes(text), text) // A node that has not started has no name.
 	}
-	var named []uint64
-	for _, n := range nodes {
-		if n.GetName() == name {
-			named = append(named, n.GetNodeId())
-		}
-	}
+	named := slices.DeleteFunc(slices.Clone(nodes), func(n *adminpb.NodeInfo) bool { return n.GetName() != name })
 	if len(named) > 1 {
 		return 0, failf(exitUsage, "%d nodes have the name %s: use the node ID", len(named), text)
 	}
 	if len(named) == 1 {
-		return named[0], nil
+		return named[0].GetNodeId(), nil
 	}
 	for _, base := range []int{16, 10} {
 		id, err := strconv.ParseUint(text, base, 64)
