@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -56,6 +57,8 @@ type Config struct {
 type Service struct {
 	cfg  Config
 	rows pebble.Reader // the engine's, where the meta state is
+	// tasksDue wakes the task of Start.
+	tasksDue background.Signal
 
 	mu struct {
 		sync.Mutex
@@ -105,8 +108,9 @@ func Open(r pebble.Reader, cfg Config) (*Service, error) {
 		return nil, fmt.Errorf("placement: %w", err)
 	}
 	s := &Service{cfg: cfg, rows: r}
+	s.cfg.Sequencer.WakeTasks = s.tasksDue.Notify
 	s.mu.state = st
-	s.mu.seq = sequencer.New(cfg.Sequencer)
+	s.mu.seq = sequencer.New(s.cfg.Sequencer)
 	s.mu.links = map[uint64]*link{}
 	return s, nil
 }

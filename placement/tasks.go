@@ -6,14 +6,11 @@ import (
 )
 
 // Start runs the sequencer's work on all ranges, such as planner steps and status reports, in a
-// task of the group. The lock is then held only to take a snapshot and to use the result. Before
-// Start, and once the group has stopped, that work runs under the lock.
+// task of the group. The lock is then held only to take a snapshot and to use the result. That
+// work waits until Start.
 func (s *Service) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
-		var due background.Signal
-		s.setTaskRunner(due.Notify)
-		defer s.setTaskRunner(nil)
-		for t.Wait(&due, background.Forever) {
+		for t.Wait(&s.tasksDue, background.Forever) {
 			for task := s.nextTask(); task != nil; task = s.nextTask() {
 				if t.Stopped() || s.cfg.TaskDelay != nil && !t.Sleep(s.cfg.TaskDelay()) {
 					return
@@ -23,12 +20,6 @@ func (s *Service) Start(g *background.Group) {
 			}
 		}
 	})
-}
-
-func (s *Service) setTaskRunner(wake func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.seq.SetTaskRunner(wake)
 }
 
 func (s *Service) nextTask() *control.Task {

@@ -23,7 +23,7 @@ func (reportingGroup) Progress() []*rangepb.ReplicaProgress {
 	return []*rangepb.ReplicaProgress{{ReplicaId: 1, Leader: true, Heard: true, CaughtUp: true}}
 }
 
-// watchedRuntime reports when a task waits.
+// watchedRuntime reports when a task waits without a timeout.
 type watchedRuntime struct {
 	background.System
 	waiting func()
@@ -39,7 +39,9 @@ func (r watchedRuntime) Go(f func(background.Thread)) background.Thread {
 }
 
 func (t watchedThread) Park(timeout time.Duration) bool {
-	t.waiting()
+	if timeout == background.Forever {
+		t.waiting()
+	}
 	return t.Thread.Park(timeout)
 }
 
@@ -51,11 +53,14 @@ func TestGrantsAndQueriesAreAnsweredWhileAPlannerStepIsBlocked(t *testing.T) {
 	defer db.Close()
 	bootstrap := meta.NewBootstrap(7, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})
 	bootstrap.Nodes = []*placementpb.Node{{NodeId: 1, PeerUrls: []string{"1"}, Incarnation: make([]byte, meta.IncarnationBytes)}}
-	blocked, release := make(chan struct{}), make(chan struct{})
+	started, blocked, release := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	svc, err := openService(db, placement.Config{
 		Sequencer: sequencer.Config{Bootstrap: bootstrap, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) }},
 		Wake:      func() {},
 		TaskDelay: func() time.Duration {
+			if !background.Closed(started) { // The first scan and the first step know no sizes.
+				return 0
+			}
 			select {
 			case blocked <- struct{}{}:
 				<-release
@@ -102,7 +107,6 @@ func TestGrantsAndQueriesAreAnsweredWhileAPlannerStepIsBlocked(t *testing.T) {
 	group.member.Tick()
 	group.run(t)
 
-	started := make(chan struct{})
 	tasks := background.NewGroup(watchedRuntime{waiting: sync.OnceFunc(func() { close(started) })})
 	unblock := sync.OnceFunc(func() { close(release) })
 	defer func() {

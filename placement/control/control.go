@@ -30,6 +30,8 @@ type Config struct {
 	// MinRangeMaxBytes is the lowest range-max-bytes that may be set. Default
 	// placementpb.MinRangeMaxBytes.
 	MinRangeMaxBytes uint64
+	// WakeTasks tells the driver that Tasks.Next has a task. It is called under the lock, and must not block.
+	WakeTasks func()
 }
 
 // Records are the members, with and without the entries that are only proposed. The lists are immutable.

@@ -33,14 +33,6 @@ type Tasks struct {
 	*Controller
 	queue   []work
 	running *Task
-	wake    func()
-}
-
-// SetRunner has wake called whenever Next has a task. With nil, each task runs inside the call
-// that makes it due. A task that the earlier runner has not finished is abandoned.
-func (q *Tasks) SetRunner(wake func()) {
-	q.abandonRunning()
-	q.wake = wake
 }
 
 // Next returns a task, or nil if none is due or the last one is not finished.
@@ -73,18 +65,13 @@ func (q *Tasks) Finish(t *Task) {
 
 // Abandon refuses the requests that wait, and discards the running task's result.
 func (q *Tasks) Abandon() {
-	q.abandonRunning()
+	if q.running != nil {
+		q.running.work.abandon()
+	}
 	for _, w := range q.queue {
 		w.abandon()
 	}
-	q.queue = nil
-}
-
-func (q *Tasks) abandonRunning() {
-	if t := q.running; t != nil {
-		q.running = nil
-		t.work.abandon()
-	}
+	q.running, q.queue = nil, nil
 }
 
 func (q *Tasks) due() bool {
@@ -95,17 +82,10 @@ func (q *Tasks) full() bool { return len(q.queue) >= maxQueued }
 
 func (q *Tasks) add(w work) { q.queue = append(q.queue, w) }
 
-// dispatch wakes the runner, or stands in for it.
+// dispatch wakes the driver if Next has a task.
 func (q *Tasks) dispatch() {
-	if q.wake != nil {
-		if q.due() {
-			q.wake()
-		}
-		return
-	}
-	for t := q.Next(); t != nil; t = q.Next() {
-		t.Run()
-		q.Finish(t)
+	if q.due() {
+		q.view.cfg.WakeTasks()
 	}
 }
 

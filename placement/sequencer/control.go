@@ -60,14 +60,6 @@ func (s *Sequencer) SendHeartbeats(metaIndex uint64) {
 	})
 }
 
-// SetTaskRunner lets the driver run the work that visits all ranges, such as planner steps, beside
-// its other calls. wake is called whenever the controller has a task, and must not call the sequencer.
-// With nil, the default, each task runs inside the call that makes it due.
-func (s *Sequencer) SetTaskRunner(wake func()) {
-	s.wakeTaskRunner = wake
-	s.control.Tasks.SetRunner(wake)
-}
-
 // answerOperator answers a request about members, settings or jobs. That leaves once everything that is proposed by now is committed,
 // behind the cut that shows it.
 func (s *Sequencer) answerOperator(by asker, body placementpb.FromSequencerBody) {

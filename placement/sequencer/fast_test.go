@@ -30,7 +30,7 @@ func newFastCluster(t *testing.T, replicas int) *fastCluster {
 	}
 	b := meta.NewBootstrap(7, nil, voters)
 	b.Nodes = []*placementpb.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}
-	c := &fastCluster{t: t, state: meta.New(), seq: New(Config{Bootstrap: b, Config: control.Config{Replicas: replicas}, NewSecret: func() []byte {
+	c := &fastCluster{t: t, state: meta.New(), seq: New(Config{Bootstrap: b, Config: control.Config{Replicas: replicas, WakeTasks: func() {}}, NewSecret: func() []byte {
 		return bytes.Repeat([]byte{1}, placementpb.TokenSecretBytes)
 	}})}
 	c.lead()

@@ -80,7 +80,7 @@ func BenchmarkLockHold(b *testing.B) {
 		}},
 		{"scan for a new member", 3, 5, func(m *holdMeter) {
 			if m.state.Nodes().Get(4) == nil {
-				m.seq.SetTaskRunner(nil)
+				m.tasksTaken = false
 				m.addLearner(4)
 				m.reportStores(10 * mib)
 				m.takeTasks()

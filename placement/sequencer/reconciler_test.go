@@ -32,6 +32,8 @@ type elasticModel struct {
 	// task has its snapshot and has not run. slowTasks: tick and ask run them, at random times.
 	task      *control.Task
 	slowTasks bool
+	// tasksTaken: no task runs by itself.
+	tasksTaken bool
 
 	metaGroup *rangepb.RangeDescriptor
 	ranges    map[uint64]*rangepb.RangeDescriptor
@@ -79,7 +81,7 @@ func newElasticModel(t testing.TB, seed uint64, nodes, replicas, ranges int) *el
 	for _, d := range b.Ranges {
 		m.ranges[d.RangeId] = d
 	}
-	m.seq = New(Config{Bootstrap: b, Config: control.Config{Replicas: replicas}, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) }})
+	m.seq = New(Config{Bootstrap: b, Config: control.Config{Replicas: replicas, WakeTasks: m.runTasks}, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) }})
 	m.lead()
 	m.tick()
 	return m

@@ -32,8 +32,7 @@ type Sequencer struct {
 	// owners of transactions that are proposed and not applied.
 	owners map[ownerID]struct{}
 	// held messages wait for S to serve, or for the bound.
-	held           []*placementpb.ToSequencer
-	wakeTaskRunner func()
+	held []*placementpb.ToSequencer
 
 	out Output
 }
@@ -71,11 +70,10 @@ func New(cfg Config) *Sequencer {
 func (s *Sequencer) reset() {
 	*s = Sequencer{
 		core:   core{cfg: s.cfg, bound: newBound(&s.cfg), sessions: newSessions(s.cfg.MaxAborted), speech: speech{rounds: newRounds(s.speech.rounds.sole)}},
-		owners: map[ownerID]struct{}{}, wakeTaskRunner: s.wakeTaskRunner,
+		owners: map[ownerID]struct{}{},
 	}
 	s.directory.init()
 	s.control = control.New(s.cfg.Config, &s.membership, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
-	s.control.Tasks.SetRunner(s.wakeTaskRunner)
 	s.load(meta.New())
 }
 

@@ -19,10 +19,22 @@ func checkControlsDirectory(t testing.TB, s *Sequencer) {
 	})
 }
 
+// runTasks runs the due tasks inside the call that has made them due, unless the test has taken them.
+func (m *elasticModel) runTasks() {
+	if m.tasksTaken {
+		return
+	}
+	tasks := &m.seq.Control().Tasks
+	for task := tasks.Next(); task != nil; task = tasks.Next() {
+		task.Run()
+		tasks.Finish(task)
+	}
+}
+
 // takeTasks leaves it to the test to run tasks, after the first scan.
 func (m *elasticModel) takeTasks() {
 	m.tick()
-	m.seq.SetTaskRunner(func() {})
+	m.tasksTaken = true
 }
 
 // slowDownTasks lets ticks, requests and failovers happen between a snapshot and its result.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -43,7 +44,7 @@ func newClusterServingAt(t *testing.T, minVersion placementpb.Version, nodes ...
 		}
 	}
 	var secrets byte
-	c := &upgradeCluster{t: t, state: meta.New(), nodes: nodes, seq: New(Config{Bootstrap: b, minVersion: minVersion, NewSecret: func() []byte {
+	c := &upgradeCluster{t: t, state: meta.New(), nodes: nodes, seq: New(Config{Config: control.Config{WakeTasks: func() {}}, Bootstrap: b, minVersion: minVersion, NewSecret: func() []byte {
 		secrets++
 		return bytes.Repeat([]byte{secrets}, placementpb.TokenSecretBytes)
 	}})}
