@@ -2,15 +2,17 @@ package client
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-type owner struct{ session, number uint64 }
+// callKey finds the call that an answer belongs to: a commit by its owner, and any other by its id.
+type callKey struct{ id, session, number uint64 }
 
-func ownerOf(id *placementpb.TxnID) owner { return owner{id.GetSession(), id.GetNumber()} }
+func ownerKey(owner *placementpb.TxnID) callKey {
+	return callKey{session: owner.GetSession(), number: owner.GetNumber()}
+}
 
 // What happens to a request that is unanswered when its session ends.
 const (
@@ -20,12 +22,11 @@ const (
 
 // call is one request that waits for its answer.
 type call struct {
-	id uint64
-	// body returns the request under an id, anew for each sending. done gets the answer, or an error.
-	body func(id uint64) placementpb.ToSequencerBody
+	id  uint64
+	key callKey
+	// body is the request, which all its sendings share. done gets the answer, or an error.
+	body placementpb.ToSequencerBody
 	done func(*placementpb.FromSequencer, error)
-	// owner is that of a commit, and otherwise zero.
-	owner owner
 	// sent in the current session.
 	sent bool
 	// again: may be sent once more in the next session.
@@ -36,14 +37,14 @@ type call struct {
 	recall func() bool
 }
 
-// ask makes a request: now, or when a session is established. body returns it under the call's id, and result
-// takes what done gets out of the answer.
-func ask[T any](c *Client, again bool, result func(*placementpb.FromSequencer) T, done func(T, error), body func(id uint64) placementpb.ToSequencerBody) (withdraw func()) {
-	return c.begin(&call{body: body, again: again, done: func(m *placementpb.FromSequencer, err error) { done(result(m), err) }})
+// ask makes a request: now, or when a session is established. id is the field of body that takes the call's
+// number, or nil for a commit. result takes what done gets out of the answer.
+func ask[T any](c *Client, again bool, id *uint64, body placementpb.ToSequencerBody, result func(*placementpb.FromSequencer) T, done func(T, error)) (withdraw func()) {
+	return c.begin(&call{body: body, again: again, done: func(m *placementpb.FromSequencer, err error) { done(result(m), err) }}, id)
 }
 
 // begin numbers a call, and sends it if a session is established.
-func (c *Client) begin(k *call) (withdraw func()) {
+func (c *Client) begin(k *call, id *uint64) (withdraw func()) {
 	c.mu.Lock()
 	if c.mu.stopped || len(c.mu.calls) >= c.cfg.MaxCalls {
 		err := ErrOverloaded
@@ -55,41 +56,38 @@ func (c *Client) begin(k *call) (withdraw func()) {
 		return func() {}
 	}
 	c.mu.lastID++
-	id := c.mu.lastID
-	k.id, c.mu.calls[id] = id, k
-	m := &placementpb.ToSequencer{Body: k.body(id)}
-	if txn := m.GetTxnCommit(); txn != nil {
-		k.owner = ownerOf(txn.Owner)
-		c.mu.txns[k.owner] = id
+	k.id, k.key = c.mu.lastID, callKey{id: c.mu.lastID}
+	if commit, ok := k.body.(*placementpb.ToSequencer_TxnCommit); ok {
+		k.key = ownerKey(commit.TxnCommit.Owner)
+	} else {
+		*id = k.id
 	}
+	c.mu.calls[k.key] = k
 	withdraw = func() { c.withdraw(k) }
 	if !c.mu.established {
 		c.mu.Unlock()
 		return withdraw
 	}
-	c.markSentLocked(k, m)
+	m := c.markSentLocked(k)
 	c.mu.Unlock()
 	c.transmit(k, m)
 	return withdraw
 }
 
-// markSentLocked addresses a call's message to the current session.
-func (c *Client) markSentLocked(k *call, m *placementpb.ToSequencer) {
+// markSentLocked returns a call's message for the current session.
+func (c *Client) markSentLocked(k *call) *placementpb.ToSequencer {
 	k.sent = true
-	m.ClusterId, m.NodeId, m.Session = c.cfg.ClusterID, c.cfg.NodeID, c.mu.session
+	return &placementpb.ToSequencer{ClusterId: c.cfg.ClusterID, NodeId: c.cfg.NodeID, Session: c.mu.session, Body: k.body}
 }
 
 // takeAnsweredLocked removes the call that a message answers and returns it, or nil.
 func (c *Client) takeAnsweredLocked(m *placementpb.FromSequencer) *call {
-	id := cmp.Or(m.GetQuery().GetId(), m.GetLease().GetId(), m.GetLeases().GetId(), m.GetSplit().GetId(),
+	key := ownerKey(m.GetTxn().GetOwner())
+	key.id = cmp.Or(m.GetQuery().GetId(), m.GetLease().GetId(), m.GetLeases().GetId(), m.GetSplit().GetId(),
 		m.GetCompact().GetId(), m.GetAuth().GetId(), m.GetAlarm().GetId(), m.GetNode().GetId(),
 		m.GetMember().GetId(), m.GetPlacement().GetId(), m.GetFollow().GetId(), m.GetTimes().GetId())
-	if txn := m.GetTxn(); txn != nil {
-		id = c.mu.txns[ownerOf(txn.Owner)]
-		delete(c.mu.txns, ownerOf(txn.Owner))
-	}
-	k := c.mu.calls[id]
-	delete(c.mu.calls, id)
+	k := c.mu.calls[key]
+	delete(c.mu.calls, key)
 	return k
 }
 
@@ -108,8 +106,7 @@ func (c *Client) callsLocked(match func(*call) bool) (calls []*call) {
 func (c *Client) takeCallsLocked(match func(*call) bool) []*call {
 	taken := c.callsLocked(match)
 	for _, k := range taken {
-		delete(c.mu.calls, k.id)
+		delete(c.mu.calls, k.key)
 	}
-	maps.DeleteFunc(c.mu.txns, func(_ owner, id uint64) bool { return c.mu.calls[id] == nil })
 	return taken
 }

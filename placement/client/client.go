@@ -106,10 +106,8 @@ type Client struct {
 		quorum      quorum
 		// dismissed is the last session that S ended for a hand-over, 0 for none.
 		dismissed uint64
-		// calls that wait: by number, in the order made.
-		calls map[uint64]*call
-		// txns finds the call of a transaction by its owner's number.
-		txns map[owner]uint64
+		// calls are those that wait.
+		calls map[callKey]*call
 	}
 }
 
@@ -119,8 +117,7 @@ func New(cfg Config) *Client {
 	cfg.MaxCalls = cmp.Or(cfg.MaxCalls, 100_000)
 	c := &Client{cfg: cfg}
 	c.mu.session = cfg.FirstSession - 1
-	c.mu.calls = map[uint64]*call{}
-	c.mu.txns = map[owner]uint64{}
+	c.mu.calls = map[callKey]*call{}
 	return c
 }
 

@@ -18,16 +18,3 @@ func (c *Client) askTime(m *placementpb.ToSequencer) {
 		m.Clock = c.cfg.Clock.Ask(subscribes)
 	}
 }
-
-// learnTime passes on the answer in a message of the current session.
-func (c *Client) learnTime(m *placementpb.FromSequencer) {
-	if m.Clock == nil {
-		return
-	}
-	c.mu.Lock()
-	current := m.Session == c.mu.session && m.Epoch >= c.mu.epoch
-	c.mu.Unlock()
-	if current {
-		c.cfg.Clock.Learn(m.Clock)
-	}
-}

@@ -9,11 +9,8 @@ import (
 // Placement sends an operator's request to the planner. It is sent again when the session
 // changes before the answer, which is safe for every action.
 func (c *Client) Placement(r *placementpb.PlacementRequest, done func(*placementpb.PlacementResult, error)) (withdraw func()) {
-	return ask(c, repeated, (*placementpb.FromSequencer).GetPlacement, done, func(id uint64) placementpb.ToSequencerBody {
-		request := proto.CloneOf(r)
-		request.Id = id
-		return &placementpb.ToSequencer_Placement{Placement: request}
-	})
+	q := proto.CloneOf(r)
+	return ask(c, repeated, &q.Id, &placementpb.ToSequencer_Placement{Placement: q}, (*placementpb.FromSequencer).GetPlacement, done)
 }
 
 // ReportStore sends a report on the node's store. It is dropped if there is no session.

@@ -152,10 +152,10 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 	if m.ClusterId != c.cfg.ClusterID {
 		return
 	}
-	c.learnTime(m)
 	ownVote := m.Probe != 0 && c.votesFor(m.Epoch)
 	c.mu.Lock()
 	q, current, now := &c.mu.quorum, m.Session == c.mu.session, false
+	tellsTime := m.Clock != nil && current && m.Epoch >= c.mu.epoch
 	switch w := m.GetWitness(); {
 	case w != nil:
 		if current && w.Epoch == c.mu.epoch {
@@ -172,6 +172,9 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 	}
 	free := q.release()
 	c.mu.Unlock()
+	if tellsTime {
+		c.cfg.Clock.Learn(m.Clock)
+	}
 	for _, held := range free {
 		c.handle(held)
 	}

@@ -93,8 +93,7 @@ func (c *Client) establish(first *placementpb.FromSequencer) {
 	}
 	messages := make([]*placementpb.ToSequencer, len(waiting))
 	for i, k := range waiting {
-		messages[i] = &placementpb.ToSequencer{Body: k.body(k.id)}
-		c.markSentLocked(k, messages[i])
+		messages[i] = c.markSentLocked(k)
 	}
 	c.mu.Unlock()
 	for i, m := range messages {

@@ -26,7 +26,7 @@ func (c *Client) transmit(k *call, m *placementpb.ToSequencer) {
 // its caller may have latches or leases to release, and still gets the answer.
 func (c *Client) withdraw(k *call) {
 	c.mu.Lock()
-	if c.mu.calls[k.id] != k {
+	if c.mu.calls[k.key] != k {
 		c.mu.Unlock()
 		return
 	}
@@ -36,8 +36,7 @@ func (c *Client) withdraw(k *call) {
 		c.mu.Unlock()
 		return
 	}
-	delete(c.mu.calls, k.id)
-	delete(c.mu.txns, k.owner)
+	delete(c.mu.calls, k.key)
 	c.mu.Unlock()
 	k.done(nil, ErrWithdrawn)
 }

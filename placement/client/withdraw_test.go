@@ -31,8 +31,8 @@ func TestWithdrawnCallsAreNotSentAndFreeTheirPlace(t *testing.T) {
 		withdraw()
 		withdraw()
 	}
-	if want := slices.Repeat([]error{ErrWithdrawn}, 6); !slices.Equal(errs, want) || len(c.mu.txns) != 0 {
-		t.Errorf("ended with %v and %d transactions kept, want %v and none", errs, len(c.mu.txns), want)
+	if want := slices.Repeat([]error{ErrWithdrawn}, 6); !slices.Equal(errs, want) || len(c.mu.calls) != 0 {
+		t.Errorf("ended with %v and %d transactions kept, want %v and none", errs, len(c.mu.calls), want)
 	}
 	f.say(1, 10, &placementpb.Cut{First: true})
 	wantSent(t, f, "")
