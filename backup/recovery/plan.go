@@ -163,7 +163,7 @@ func (p *Plan) chooseRevision() (err error) {
 		p.Revision = p.Newest
 	}
 	p.MetaDir, p.MetaCurrent = e.meta.on.Dir, e.meta.hasQuorum
-	for _, n := range e.meta.state.Nodes() {
+	for _, n := range e.meta.state.Members().Nodes {
 		if !slices.ContainsFunc(e.survivors, func(s *survivor) bool { return s.NodeID == n.NodeId }) {
 			p.Absent = append(p.Absent, n)
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -73,7 +72,7 @@ func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
 	return &metaMember{
 		Admission: membership.NewAdmission(membership.AdmissionConfig{
 			ClusterID: c.ClusterID, Founding: c.founding, Members: c.Members.View,
-			Recorded:   func() meta.Nodes { return c.self.record.Newest(c.Placement.Members()).Nodes },
+			Recorded:   func() *placementpb.NodeList { return c.self.record.Newest(c.Placement.Members()) },
 			MetaVoters: c.Meta.VoterNodes, ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
 			HasQuorum: func() bool { return hearsSequencer(c.Frontend) }, StoredVersion: c.engine.ClusterVersion(),
 			Unmigrated: func() bool { return unmigrated && !c.Version.Known() },

@@ -300,7 +300,7 @@ func (c *Members) formerVoters(leaving uint64) uint32 {
 func addMember(next *placementpb.NodeList, m *placementpb.Node) {
 	m.MetaReplica = next.Header.NextMetaReplica
 	next.Header.NextMetaReplica++
-	next.Nodes = meta.Nodes(next.Nodes).With(m)
+	next.Nodes = meta.WithNode(next.Nodes, m)
 }
 
 // finishRemovals ends the membership of leaving nodes that have no replica left.

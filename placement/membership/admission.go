@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -45,7 +44,7 @@ type AdmissionConfig struct {
 	Founding  Founding
 	Members   *View
 	// Recorded returns the nodes in this node's own data: its replica of the meta group, or its Record.
-	Recorded func() meta.Nodes
+	Recorded func() *placementpb.NodeList
 	// MetaVoters returns the nodes that vote in the meta group.
 	MetaVoters func() []uint64
 	// HasQuorum reports whether a sequencer answers this node.
@@ -242,7 +241,7 @@ func (a *Admission) CheckCaller(node uint64, incarnation []byte) error {
 // one must then take part in nothing.
 func (a *Admission) KnowsOther(node uint64, incarnation []byte) bool {
 	// No other node's word changes the record of this one's own data. It may be newer than the last cut, or older.
-	return a.cfg.Recorded().IsOther(node, incarnation) || meta.Nodes(a.cfg.Members.Known()).IsOther(node, incarnation)
+	return a.cfg.Recorded().IsOther(node, incarnation) || a.cfg.Members.List().IsOther(node, incarnation)
 }
 
 // OnRecord reports whether this node's own data shows that it has taken part in the cluster.

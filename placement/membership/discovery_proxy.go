@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -97,8 +96,7 @@ func (c *FoundCluster) Description() *placementpb.MemberDescription { return c.m
 // a cluster that was bootstrapped again with the same flags, and so the same id.
 func (c *FoundCluster) Owns(known *placementpb.NodeList, d *placementpb.MemberDescription) bool {
 	return d.ClusterId == c.Description().ClusterId && !slices.ContainsFunc(d.Members.Nodes, func(m *placementpb.Node) bool {
-		was := known.Get(m.NodeId).GetIncarnation()
-		return len(was) > 0 && len(m.Incarnation) > 0 && !bytes.Equal(was, m.Incarnation)
+		return known.IsOther(m.NodeId, m.Incarnation)
 	})
 }
 

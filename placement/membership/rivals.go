@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -17,10 +16,9 @@ import (
 // that this node knows, or is no older and still has a member that was removed. Neither happens within
 // one cluster.
 func (a *Admission) contradicts(l *placementpb.NodeList) bool {
-	recorded, known := a.cfg.Recorded(), meta.Nodes(a.cfg.Members.Known())
-	own := a.cfg.Members.List()
+	recorded, own := a.cfg.Recorded(), a.cfg.Members.List()
 	return slices.ContainsFunc(l.GetNodes(), func(m *placementpb.Node) bool {
-		return m.Started() && (recorded.IsOther(m.NodeId, m.Incarnation) || known.IsOther(m.NodeId, m.Incarnation)) ||
+		return recorded.IsOther(m.NodeId, m.Incarnation) || own.IsOther(m.NodeId, m.Incarnation) ||
 			own.Removed(m.NodeId) && l.Generation() >= own.Generation()
 	})
 }

@@ -22,7 +22,7 @@ func TestRemovedFoundersCannotRemoveAMember(t *testing.T) {
 	}
 	own := list(10, []uint64{1, 2}, 3, 4, 5)
 	a := NewAdmission(AdmissionConfig{
-		ClusterID: 7, Founding: Alone(3), Members: NewView(3, incarnation(3), own), Recorded: func() meta.Nodes { return own.Nodes },
+		ClusterID: 7, Founding: Alone(3), Members: NewView(3, incarnation(3), own), Recorded: func() *placementpb.NodeList { return own },
 		MetaVoters: func() []uint64 { return nil }, HasQuorum: func() bool { return false },
 	})
 	hear := func(node uint64, l *placementpb.NodeList) error {

@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"unicode/utf8"
@@ -14,54 +13,23 @@ import (
 // IncarnationBytes is how long the name of a data directory is.
 const IncarnationBytes = 16
 
-// Nodes are the members of the cluster, by id. They are immutable, each of them too.
-type Nodes []*placementpb.Node
-
-func (s Nodes) find(id uint64) (at int, found bool) {
-	return slices.BinarySearchFunc(s, id, func(n *placementpb.Node, id uint64) int { return cmp.Compare(n.NodeId, id) })
-}
-
-// Get returns the node with the id, or nil.
-func (s Nodes) Get(id uint64) *placementpb.Node {
-	if at, found := s.find(id); found {
-		return s[at]
-	}
-	return nil
-}
-
-// IsOther says that a node has another incarnation on record than this one.
-func (s Nodes) IsOther(id uint64, incarnation []byte) bool {
-	known := s.Get(id).GetIncarnation()
-	return len(known) > 0 && len(incarnation) > 0 && !bytes.Equal(known, incarnation)
-}
-
-// With returns a copy of the nodes that also has a new one.
-func (s Nodes) With(n *placementpb.Node) Nodes {
-	at, _ := s.find(n.NodeId)
-	return slices.Insert(slices.Clone(s), at, n)
-}
-
-// Register returns the nodes after one of them has said what it is, and what is on
-// record of it then: its peer URLs are those that it had before. If nothing changes, the
-// nodes are the same and the record is nil. A refusal is not 0.
+// Registered returns what is on record of a node after it has said what it is: its peer URLs are those
+// that it had before. If nothing changes, the record is nil. A refusal is not 0.
 //
 // Who is not on record is no member. But a cluster that was made by a node alone has
 // nobody on record before that node registers.
-func (s Nodes) Register(n *placementpb.Node) (_ Nodes, record *placementpb.Node, refusal placementpb.RefusalReason) {
-	if checkNode(n) != "" || len(n.Incarnation) == 0 {
-		return s, nil, placementpb.RefusalReason_REFUSAL_REASON_INVALID
+func (s *State) Registered(n *placementpb.Node) (record *placementpb.Node, refusal placementpb.RefusalReason) {
+	known := s.members.Get(n.GetNodeId())
+	switch {
+	case checkNode(n) != "" || !n.Started():
+		return nil, placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case len(s.members.Nodes) == 0:
+		return n, 0
+	case known == nil:
+		return nil, placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_NODE
+	case s.members.IsOther(n.NodeId, n.Incarnation):
+		return nil, placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION
 	}
-	at, found := s.find(n.NodeId)
-	if !found {
-		if len(s) > 0 {
-			return s, nil, placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_NODE
-		}
-		return Nodes{n}, n, 0
-	}
-	if s.IsOther(n.NodeId, n.Incarnation) {
-		return s, nil, placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION
-	}
-	known := s[at]
 	record = proto.CloneOf(n)
 	record.Role, record.MetaReplica, record.Draining = known.Role, known.MetaReplica, known.Draining
 	record.AutoPromote, record.Successor = known.AutoPromote, known.Successor
@@ -69,11 +37,15 @@ func (s Nodes) Register(n *placementpb.Node) (_ Nodes, record *placementpb.Node,
 		record.PeerUrls = known.PeerUrls
 	}
 	if proto.Equal(known, record) {
-		return s, nil, 0
+		return nil, 0
 	}
-	next := slices.Clone(s)
-	next[at] = record
-	return next, record, 0
+	return record, 0
+}
+
+// WithNode returns a copy of members, which ascend by id, that has a node in place of any with its id.
+func WithNode(members []*placementpb.Node, n *placementpb.Node) []*placementpb.Node {
+	at, found := slices.BinarySearchFunc(members, n, func(a, b *placementpb.Node) int { return cmp.Compare(a.NodeId, b.NodeId) })
+	return replaced(members, at, found, n)
 }
 
 // checkNode says what is wrong with a node, whoever it is of; "" if nothing is.
@@ -93,9 +65,6 @@ func checkNode(n *placementpb.Node) string {
 	return ""
 }
 
-// Nodes returns the members of the cluster.
-func (s *State) Nodes() Nodes { return s.members.Nodes }
-
 // checkNodes says whether they are a list by id.
 func checkNodes(all []*placementpb.Node) string {
 	for i, n := range all {
@@ -110,11 +79,11 @@ func checkNodes(all []*placementpb.Node) string {
 }
 
 func (s *State) registerNode(e *entry, n *placementpb.Node) error {
-	next, record, refusal := s.Nodes().Register(n)
+	record, refusal := s.Registered(n)
 	if record == nil {
 		return e.invalid("registration of node %x, refused for %s", n.GetNodeId(), refusal)
 	}
-	s.members = &placementpb.NodeList{Nodes: next, Header: s.members.Header}
+	s.members = &placementpb.NodeList{Nodes: WithNode(s.members.Nodes, record), Header: s.members.Header}
 	e.setNode(record)
 	return nil
 }

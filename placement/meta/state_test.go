@@ -157,7 +157,7 @@ func dump(s *State) string {
 	for _, a := range s.Alarms() {
 		out += fmt.Sprintf("alarm %d of %d\n", a.Kind, a.MemberId)
 	}
-	for _, n := range s.Nodes() {
+	for _, n := range s.Members().Nodes {
 		out += fmt.Sprintf("node %d %q peers=%v clients=%v version=%q incarnation=%.8q\n", n.NodeId, n.Name, n.PeerUrls, n.ClientUrls, n.Version, n.Incarnation)
 	}
 	return out

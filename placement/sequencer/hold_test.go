@@ -79,7 +79,7 @@ func BenchmarkLockHold(b *testing.B) {
 			m.ticks(ticksPerStep / 2)
 		}},
 		{"scan for a new member", 3, 5, func(m *holdMeter) {
-			if m.state.Nodes().Get(4) == nil {
+			if m.state.Members().Get(4) == nil {
 				m.tasksTaken = false
 				m.addLearner(4)
 				m.reportStores(10 * mib)

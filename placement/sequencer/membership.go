@@ -37,7 +37,7 @@ func (m *membership) asked(n *node, r *placementpb.NodeRegister) {
 		m.speech.answer(n, answer, 0)
 		return
 	}
-	_, record, refusal := m.proposed.Nodes().Register(r.Node)
+	record, refusal := m.proposed.Registered(r.Node)
 	if r.Node.NodeId != n.id { // nobody speaks for another
 		record, refusal = nil, placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	}
@@ -56,7 +56,7 @@ func (m *membership) asked(n *node, r *placementpb.NodeRegister) {
 // ProposeMembers proposes a change of the members or of the settings. Its commit ends the session of a
 // removed member.
 func (m *membership) ProposeMembers(next *placementpb.NodeList) {
-	members := m.proposed.Nodes()
+	members := m.proposed.Members().Nodes
 	m.barrier = m.change(&placementpb.MetaCommand_ChangeMembers{ChangeMembers: next}, func() {
 		for _, before := range members {
 			if n := m.sessions.get(before.NodeId); n != nil && next.Removed(n.id) {

@@ -22,7 +22,7 @@ func midRepair(t *testing.T) *elasticModel {
 func (m *elasticModel) promotes(node uint64) bool {
 	for range 50 {
 		m.askMember(placementpb.MemberRequest_ACTION_PROMOTE, node)
-		if m.state.Nodes().Get(node).Role == placementpb.MemberRole_MEMBER_ROLE_VOTER {
+		if m.state.Members().Get(node).Role == placementpb.MemberRole_MEMBER_ROLE_VOTER {
 			return true
 		}
 		m.tick()
@@ -50,7 +50,7 @@ func TestPromotionTakesOverARepairFromAMemberThatIsDown(t *testing.T) {
 	m := midRepair(t)
 	m.down[4], m.copying = true, false
 	if !m.promotes(5) || !m.ranges[1].HasVoterOn(5) {
-		t.Fatalf("node 5 is a %s beside %v", m.state.Nodes().Get(5).Role.Name(), m.ranges[1])
+		t.Fatalf("node 5 is a %s beside %v", m.state.Members().Get(5).Role.Name(), m.ranges[1])
 	}
 	m.wantVoters(3, 4)
 }

@@ -191,7 +191,7 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 
 // subscribe begins a session (R6). The newest session of a node wins.
 func (s *Sequencer) subscribe(m *placementpb.ToSequencer, sub *placementpb.Subscribe) {
-	if s.committed.Nodes().IsOther(m.NodeId, sub.Incarnation) {
+	if s.committed.Members().IsOther(m.NodeId, sub.Incarnation) {
 		// Its sessions may begin anew, too, and be below those that S knows.
 		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION)
 		return

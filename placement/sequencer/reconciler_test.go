@@ -303,14 +303,14 @@ func (m *elasticModel) until(what string, step func() bool) {
 func (m *elasticModel) addLearner(node uint64) {
 	m.until("add", func() bool {
 		m.askMember(placementpb.MemberRequest_ACTION_ADD_LEARNER, node)
-		return m.state.Nodes().Get(node) != nil
+		return m.state.Members().Get(node) != nil
 	})
 	m.subscribe(node)
 	m.until("start", func() bool {
 		m.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Node{Node: &placementpb.NodeRegister{
 			Id: 1, Node: &placementpb.Node{NodeId: node, Incarnation: incarnationOf(node)}}}})
 		m.settle()
-		return m.state.Nodes().Get(node).Started()
+		return m.state.Members().Get(node).Started()
 	})
 }
 
@@ -318,7 +318,7 @@ func (m *elasticModel) grow(node uint64) {
 	m.addLearner(node)
 	m.until("promote", func() bool {
 		m.askMember(placementpb.MemberRequest_ACTION_PROMOTE, node)
-		return m.state.Nodes().Get(node).Role == placementpb.MemberRole_MEMBER_ROLE_VOTER
+		return m.state.Members().Get(node).Role == placementpb.MemberRole_MEMBER_ROLE_VOTER
 	})
 }
 
@@ -436,7 +436,7 @@ func TestAbandonedPromotionIsUndone(t *testing.T) {
 		m.tick()
 	}
 	m.wantVoters(4, 4)
-	if !m.state.Nodes().Get(4).Role.IsLearner() {
+	if !m.state.Members().Get(4).Role.IsLearner() {
 		t.Error("the member became a voter outside a request")
 	}
 	for range 20 {

@@ -46,7 +46,7 @@ func TestNewMemberReceivesOnlyWhatFits(t *testing.T) {
 			m.copying = true
 			m.until("add", func() bool {
 				m.askMember(placementpb.MemberRequest_ACTION_ADD, 4)
-				return m.state.Nodes().Get(4) != nil
+				return m.state.Members().Get(4) != nil
 			})
 			m.subscribe(4)
 			m.send(4, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Node{Node: &placementpb.NodeRegister{

@@ -173,7 +173,7 @@ func TestStaleScanCompletesNoRemoval(t *testing.T) {
 	for range 10 {
 		m.tick()
 	}
-	if m.state.Nodes().Get(4).GetRole() != placementpb.MemberRole_MEMBER_ROLE_LEAVING {
+	if m.state.Members().Get(4).GetRole() != placementpb.MemberRole_MEMBER_ROLE_LEAVING {
 		t.Fatalf("members: %v", m.state.Members())
 	}
 	m.deaf = false
@@ -268,7 +268,7 @@ func TestWaitingRequestsAreBoundedAndRefusedByATransfer(t *testing.T) {
 	for m.settle(); m.beginTask(); {
 		m.finishTask()
 	}
-	if m.state.Nodes().Get(3).Draining {
+	if m.state.Members().Get(3).Draining {
 		t.Error("a refused request has taken effect")
 	}
 }
@@ -298,7 +298,7 @@ func TestWaitingDrainIsNotAppliedLate(t *testing.T) {
 			for c.meanwhile(m); m.beginTask(); {
 				m.finishTask()
 			}
-			if got := m.state.Nodes().Get(3).Draining; got != c.draining {
+			if got := m.state.Members().Get(3).Draining; got != c.draining {
 				t.Errorf("draining is %t", got)
 			}
 		})

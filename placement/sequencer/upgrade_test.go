@@ -73,7 +73,7 @@ func (c *upgradeCluster) subscribe(id uint64) {
 	n := c.nodes[id-1]
 	n.session++
 	c.send(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{
-		Subscribe: &placementpb.Subscribe{MaxVersion: max(n.max, 1), RevokesLeases: id == 1 || c.state.Nodes().Get(id) != nil}}})
+		Subscribe: &placementpb.Subscribe{MaxVersion: max(n.max, 1), RevokesLeases: id == 1 || c.state.Members().Get(id) != nil}}})
 	c.settle()
 }
 

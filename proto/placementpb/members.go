@@ -1,6 +1,7 @@
 package placementpb
 
 import (
+	"bytes"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,6 +44,12 @@ func (l *NodeList) Get(nodeID uint64) *Node {
 		}
 	}
 	return nil
+}
+
+// IsOther reports whether a node has another incarnation on record than this one.
+func (l *NodeList) IsOther(nodeID uint64, incarnation []byte) bool {
+	known := l.Get(nodeID).GetIncarnation()
+	return len(known) > 0 && len(incarnation) > 0 && !bytes.Equal(known, incarnation)
 }
 
 // Label names a member in a sentence.
