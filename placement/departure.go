@@ -48,22 +48,19 @@ const dismissTicks = 2
 func (s *Service) Transfer(to uint64, done func(error)) {
 	s.mu.Lock()
 	d := &s.mu.departure
-	var err error
 	switch {
 	case !s.mu.seq.Leading():
+		defer done(nil)
 	case d.phase == returning, d.phase != staying && to != 0 && to != d.to:
-		err = ErrStays
+		defer done(ErrStays)
 	default:
 		if d.phase == staying {
 			*d = departure{phase: seeking, to: to}
 		}
 		d.done = append(d.done, done)
 		s.mu.wanted = true
-		s.unlockAndDeliver()
-		return
 	}
 	s.unlockAndDeliver()
-	done(err)
 }
 
 // departLocked has a departure go on as far as the group has come.

@@ -3,16 +3,13 @@ package placement
 import (
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // Members returns the members as far as this node has applied the meta log. The result is
 // immutable.
-func (s *Service) Members() *placementpb.NodeList {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.state.Members()
-}
+func (s *Service) Members() *placementpb.NodeList { return ofState(s, (*meta.State).Members) }
 
 // reconcileLocked shows the sequencer the meta group and takes the step that it asks for.
 //

@@ -96,7 +96,8 @@ type link struct {
 	// These say that a cut that changes more than R and m is in the queue, or in the batch that is
 	// being delivered.
 	urgentQueued, urgentInBatch bool
-	question                    timeQuestion
+	// question asks for the time, and waits for the next message of its session. It may be nil.
+	question *placementpb.ToSequencer
 }
 
 // Open loads the meta state from the engine. Errors are those of meta.Load.
@@ -229,48 +230,41 @@ func (s *Service) HandOver(done func()) {
 	s.mu.seq.HandOver()
 	s.readyLocked()
 	if s.mu.seq.HandedOver() {
-		s.unlockAndDeliver()
-		done()
-		return
+		defer done()
+	} else {
+		s.mu.handedOver = append(s.mu.handedOver, done)
 	}
-	s.mu.handedOver = append(s.mu.handedOver, done)
 	s.unlockAndDeliver()
 }
 
-// Stats says how S stands.
-func (s *Service) Stats() sequencer.Stats {
+// locked returns the result of a call under the service's lock.
+func locked[T any](s *Service, f func() T) T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.seq.Stats()
+	return f()
 }
 
-// Leases says how the leases stand, as S has them; all 0 where S does not lead.
-func (s *Service) Leases() sequencer.LeaseStats {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.seq.LeaseStats()
+// ofState returns a part of the meta state, as far as this node has applied the meta log.
+func ofState[T any](s *Service, part func(*meta.State) T) T {
+	return locked(s, func() T { return part(s.mu.state) })
 }
+
+// Stats says how S stands.
+func (s *Service) Stats() sequencer.Stats { return locked(s, s.mu.seq.Stats) }
+
+// Leases says how the leases stand, as S has them; all 0 where S does not lead.
+func (s *Service) Leases() sequencer.LeaseStats { return locked(s, s.mu.seq.LeaseStats) }
 
 // ClusterID is the cluster's id, 0 before it is bootstrapped.
 func (s *Service) ClusterID() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.state.ClusterID
+	return ofState(s, func(st *meta.State) uint64 { return st.ClusterID })
 }
 
 // Version is the cluster version as far as this node has applied the meta log.
-func (s *Service) Version() placementpb.Version {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.state.Version()
-}
+func (s *Service) Version() placementpb.Version { return ofState(s, (*meta.State).Version) }
 
 // FollowState is the follow state as far as this node has applied the meta log, or nil.
-func (s *Service) FollowState() *placementpb.FollowState {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.state.Follow()
-}
+func (s *Service) FollowState() *placementpb.FollowState { return ofState(s, (*meta.State).Follow) }
 
 // readyLocked takes what S wants done: messages into the queues of their links,
 // the rest for the worker.

@@ -23,9 +23,7 @@ func (s *Service) Start(g *background.Group) {
 }
 
 func (s *Service) nextTask() *control.Task {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.seq.Control().Tasks.Next()
+	return locked(s, func() *control.Task { return s.mu.seq.Control().Tasks.Next() })
 }
 
 func (s *Service) finishTask(task *control.Task) {
