@@ -44,8 +44,6 @@ type Cluster interface {
 	Serving() bool
 	// Permits reports whether a request was authorized under the committed auth revision.
 	Permits(permit uint64) bool
-	// EachSession visits the number of each member's newest session, which is 0 before its first.
-	EachSession(visit func(nodeID, session uint64))
 	ProposeMembers(next *placementpb.NodeList)
 	// ProposeRemoval proposes members that lack a node, and ends what that node has raised or
 	// may know.
@@ -105,11 +103,10 @@ func New(cfg Config, cluster Cluster, host Ranges) *Controller {
 	return c
 }
 
-// Tick advances the clock, notes restarts, polls the ranges that are being reconfigured, and undoes
+// Tick advances the clock, polls the ranges that are being reconfigured, and undoes
 // promotions that nobody asks for any more.
 func (c *Controller) Tick() {
 	c.view.now += planner.Millis(c.view.cfg.TickMillis)
-	c.cluster.EachSession(c.view.observeStart)
 	c.reconciler.tick()
 	c.Members.tick()
 }

@@ -109,26 +109,19 @@ func (f *fitness) blame(now planner.Millis, reason, cause string) {
 // forgive ends the member's avoidance.
 func (f *fitness) forgive() { f.avoidance, f.until, f.unconnected = 0, 0, streak{} }
 
-// observeStart notes a member's restart, even if it was back too soon to count as down.
+// observeStart notes a member's restart, even if it was back too soon to count as down. That ends its avoidance.
+// Its voters still count as behind until their snapshots arrive.
 func (v *view) observeStart(nodeID, session uint64) {
 	st, start := v.stores[nodeID], capacity.StartOf(session)
-	if start == st.start {
-		return
-	}
-	if st.start != 0 {
-		st.restarted(v.now)
+	if st.start != 0 && st.start != start {
+		st.fitness.forgive()
+		// One that keeps restarting can be blamed for at least half of the time.
+		if st.retriedBy == 0 || v.now >= st.retriedBy+retryAfterRestart {
+			st.retriedBy = v.now + retryAfterRestart
+		}
 	}
 	st.start = start
 	v.stores[nodeID] = st
-}
-
-// restarted ends the member's avoidance. Its voters still count as behind until their snapshots arrive.
-func (st *store) restarted(now planner.Millis) {
-	st.fitness.forgive()
-	// One that keeps restarting can be blamed for at least half of the time.
-	if st.retriedBy == 0 || now >= st.retriedBy+retryAfterRestart {
-		st.retriedBy = now + retryAfterRestart
-	}
 }
 
 // confirms takes a node's failure to reach the member, and reports whether it is not the only one.

@@ -35,8 +35,11 @@ func (p *Presence) timeout() planner.Millis {
 	return planner.Millis(p.view.cfg.ElectionTicks) * planner.Millis(p.view.cfg.TickMillis)
 }
 
-// Heard says that a member has subscribed, or has answered a heartbeat.
-func (p *Presence) Heard(nodeID uint64) { p.last[nodeID] = sign{at: p.view.now} }
+// Heard says that a member has subscribed with a session, or has answered a heartbeat in it.
+func (p *Presence) Heard(nodeID, session uint64) {
+	p.last[nodeID] = sign{at: p.view.now}
+	p.view.observeStart(nodeID, session)
+}
 
 // Began says that a session has had its first cut, and can take heartbeats.
 func (p *Presence) Began() { p.owed = true }

@@ -214,8 +214,10 @@ func (f *following) applied(by asker, cmd *placementpb.FollowCommand, wasReadOnl
 			f.restartLeases()
 		}
 		if !f.readOnly() && f.ingested {
-			f.endSessions() // the request is repeated in the next session
-			return
+			// An ingest takes no latch, so evaluated writes and latches may rest on values that it has replaced.
+			f.endSessions(func(*node) bool { return true })
+			f.ingested = false
+			return // the request is repeated in the next session
 		}
 		result = f.status(by.id)
 	}
@@ -233,17 +235,6 @@ func (f *following) restartLeases() {
 	clear(g.closed)
 	for _, id := range slices.Sorted(maps.Keys(g.renewals)) {
 		g.reopen(id)
-	}
-}
-
-// endSessions voids all evaluated writes and latches. An ingest takes no latch, so they may rest on
-// values that it has replaced.
-func (f *following) endSessions() {
-	f.ingested = false
-	for _, n := range f.sessions.order {
-		if n.session != 0 && !n.ended {
-			f.endSession(n, n.session)
-		}
 	}
 }
 

@@ -23,7 +23,7 @@ func (m *membership) settings() *placementpb.Settings {
 // heard notes a sign of life, unless it is a standalone proxy's.
 func (m *membership) heard(n *node) {
 	if !m.isProxy(n) {
-		m.control.Presence.Heard(n.id)
+		m.control.Presence.Heard(n.id, n.session)
 	}
 }
 
@@ -56,13 +56,8 @@ func (m *membership) asked(n *node, r *placementpb.NodeRegister) {
 // ProposeMembers proposes a change of the members or of the settings. Its commit ends the session of a
 // removed member.
 func (m *membership) ProposeMembers(next *placementpb.NodeList) {
-	members := m.proposed.Members().Nodes
 	m.barrier = m.change(&placementpb.MetaCommand_ChangeMembers{ChangeMembers: next}, func() {
-		for _, before := range members {
-			if n := m.sessions.get(before.NodeId); n != nil && next.Removed(n.id) {
-				m.endSession(n, n.session)
-			}
-		}
+		m.endSessions(func(n *node) bool { return next.Removed(n.id) })
 		m.control.ReconcileSoon()
 	})
 }
@@ -81,12 +76,3 @@ func (m *membership) Records() control.Records {
 
 // Permits implements control.Cluster.
 func (m *membership) Permits(permit uint64) bool { return m.authentication.permits(permit) }
-
-// EachSession implements control.Cluster.
-func (m *membership) EachSession(visit func(nodeID, session uint64)) {
-	for _, n := range m.sessions.order {
-		if !m.isProxy(n) {
-			visit(n.id, n.session)
-		}
-	}
-}

@@ -237,6 +237,15 @@ func (c *core) endSession(n *node, session uint64) {
 	c.speech.hello(n.id, session)
 }
 
+// endSessions ends the current sessions of the nodes that match.
+func (c *core) endSessions(match func(*node) bool) {
+	for _, n := range c.sessions.order {
+		if n.session != 0 && !n.ended && match(n) {
+			c.endSession(n, n.session)
+		}
+	}
+}
+
 // sessionOver gives up what a session of the node held: its ranges, and the leases that it was revoking.
 func (c *core) sessionOver(n *node) {
 	c.registrations.sessionOver(n)

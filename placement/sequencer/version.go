@@ -52,10 +52,6 @@ func (v *clusterVersion) rotateSecret() {
 // of a proxy which connected during the raise. Their next Subscribe is refused.
 func (v *clusterVersion) propose(record *placementpb.ClusterVersion) {
 	v.change(&placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}, func() {
-		for _, n := range v.sessions.order {
-			if !n.ended && n.maxVersion != 0 && n.maxVersion < record.Number() {
-				v.endSession(n, n.session)
-			}
-		}
+		v.endSessions(func(n *node) bool { return n.maxVersion != 0 && n.maxVersion < record.Number() })
 	})
 }
