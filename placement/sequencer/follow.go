@@ -227,11 +227,7 @@ func (f *following) applied(by asker, cmd *placementpb.FollowCommand, wasReadOnl
 // restartLeases gives all leases their whole TTL, and ends the revokes that have not committed.
 func (f *following) restartLeases() {
 	g := &f.leasing
-	if f.committed.Follow().ReadOnly() {
-		g.table.Reset()
-	} else {
-		g.table.Restart()
-	}
+	g.table.Restart(!f.committed.Follow().ReadOnly())
 	clear(g.closed)
 	for _, id := range slices.Sorted(maps.Keys(g.renewals)) {
 		g.reopen(id)

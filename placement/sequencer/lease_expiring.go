@@ -179,8 +179,8 @@ func (x *expiring) again(now int64, cfg *LeaseConfig) (batches []*RevokeBatch) {
 	return batches
 }
 
-// next returns the batch whose turn it is, nil if none may begin.
-func (x *expiring) next(now int64, cfg *LeaseConfig) *RevokeBatch {
+// next begins the batches whose turn it is, and returns them.
+func (x *expiring) next(now int64, cfg *LeaseConfig) (batches []*RevokeBatch) {
 	for len(x.turns) > 0 && x.load < cfg.MaxExpiring*cfg.MaxTogether && x.begun < x.pace {
 		p := pop(&x.turns)
 		p.inTurns = false
@@ -198,18 +198,15 @@ func (x *expiring) next(now int64, cfg *LeaseConfig) *RevokeBatch {
 				b.Leases, x.in[l.id] = append(b.Leases, l), b
 			}
 		}
-		if b.size, b.left = len(b.Leases), len(b.Leases); b.size == 0 {
-			x.review(p)
-			continue
+		if b.size, b.left = len(b.Leases), len(b.Leases); b.size > 0 {
+			p.running++
+			x.running, batches = append(x.running, b), append(batches, b)
+			x.load += b.size
+			x.begun += int64(b.size)
 		}
-		p.running++
 		x.review(p)
-		x.running = append(x.running, b)
-		x.load += b.size
-		x.begun += int64(b.size)
-		return b
 	}
-	return nil
+	return batches
 }
 
 // pop removes the first element of a queue that is not empty.

@@ -13,22 +13,10 @@ func (t *LeaseTable) Adopt(id, ttl int64) {
 	t.insert(id, ttl, pairs)
 }
 
-// Reset gives every lease its whole TTL, and forgets what was noted. That includes those that have
-// expired and are not revoked yet. It is for a clock that stands still from now on.
-func (t *LeaseTable) Reset() {
-	t.reset()
-	t.setTimers()
-}
-
-// Restart is Reset for a clock that runs again. As with a new sequencer, leases that would expire
-// together are spread.
-func (t *LeaseTable) Restart() {
-	t.reset()
-	t.Restored()
-}
-
-// reset works in place, because writes pause for it at a promotion.
-func (t *LeaseTable) reset() {
+// Restart gives every lease its whole TTL, and forgets what was noted. That includes those that have expired and
+// are not revoked yet. If the clock runs from now on, leases that would expire together are spread, as with a new
+// sequencer. It works in place, because writes pause for it at a promotion.
+func (t *LeaseTable) Restart(clockRuns bool) {
 	t.timers, t.expiring, t.notes = t.timers[:0], newExpiring(), nil
 	clear(t.slow)
 	// In any order: the heap is ordered afterwards.
@@ -37,4 +25,8 @@ func (t *LeaseTable) reset() {
 		l.deadline = t.now + seconds(l.ttl) + t.cfg.ExtensionMillis + t.late()
 		t.timers.Push(l)
 	}
+	if clockRuns {
+		t.spread()
+	}
+	t.setTimers()
 }

@@ -11,7 +11,7 @@ func TestResetRevivesAndRestartSpreads(t *testing.T) {
 	for table.Expiring() == 0 {
 		table.Tick(0)
 	}
-	table.Reset()
+	table.Restart(false)
 	for _, id := range table.IDs() {
 		if l := table.Get(id); l.Expired() || table.Remaining(l) != l.ttl || id != 99 && len(l.pairs) != 1 {
 			t.Fatalf("after the reset: %+v has %d s left", l, table.Remaining(l))
@@ -19,7 +19,7 @@ func TestResetRevivesAndRestartSpreads(t *testing.T) {
 	}
 	table.Remove(table.Get(99))
 	table.Adopt(30, 4)
-	table.Restart()
+	table.Restart(true)
 	for second, want := range []int{0, 0, 0, 0, 0, 1, 11, 21, 30} {
 		for range 10 {
 			table.Tick(0)

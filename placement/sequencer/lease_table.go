@@ -158,12 +158,9 @@ func (t *LeaseTable) Restore(id, ttl, remaining int64, pairs []meta.LeasePair) {
 	t.timers.Push(l)
 }
 
-// Restored ends what Restore began. If many leases would expire together, because nobody
-// could renew them, some expire later (etcd/L9).
+// Restored ends what Restore began.
 func (t *LeaseTable) Restored() {
-	if len(t.all) >= t.cfg.SpreadAbove {
-		t.spread()
-	}
+	t.spread()
 	t.setTimers()
 }
 
@@ -174,7 +171,11 @@ func (t *LeaseTable) setTimers() {
 	heap.Init(&t.timers)
 }
 
+// spread lets some leases expire later if many would together, because nobody could renew them (etcd/L9).
 func (t *LeaseTable) spread() {
+	if len(t.all) < t.cfg.SpreadAbove {
+		return
+	}
 	window, inWindow := int64(0), 0
 	for _, o := range t.byDeadline() {
 		at := max(o.deadline, window)
@@ -305,15 +306,7 @@ func (t *LeaseTable) Tick(writes int64) (due leasesDue) {
 
 // Next returns the expired leases whose turn has come: revokes have made room for them,
 // or this is a new tick.
-func (t *LeaseTable) Next() (batches []*RevokeBatch) {
-	for {
-		b := t.expiring.next(t.now, &t.cfg)
-		if b == nil {
-			return batches
-		}
-		batches = append(batches, b)
-	}
-}
+func (t *LeaseTable) Next() []*RevokeBatch { return t.expiring.next(t.now, &t.cfg) }
 
 // Expiring is how many expired leases are not revoked yet.
 func (t *LeaseTable) Expiring() int { return t.expiring.number }

@@ -1,8 +1,6 @@
 package sequencer
 
 import (
-	"slices"
-
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -38,25 +36,17 @@ func (g *leasing) revokeFailed(id int64) {
 	by := g.closed[id].by
 	if l := g.table.Get(id); l != nil && watched(g.sessions.get(by.node)) {
 		owner := &placementpb.TxnID{NodeId: by.node, Session: by.session, Number: by.number}
-		for _, x := range g.rangesOf(g.spans(l.pairs)) {
-			if x.open {
-				g.unlatch(x, owner)
-			}
+		var last *ledger // The spans ascend, and a range may overlap several.
+		for _, s := range g.spans(l.pairs) {
+			g.directory.from(g.directory.lookup(s.Start), func(x *ledger) bool {
+				overlaps := x.desc.Span().Overlaps(rangepb.Span{Start: s.Start, End: s.End})
+				if overlaps && x.open && x != last {
+					g.unlatch(x, owner)
+					last = x
+				}
+				return overlaps
+			})
 		}
 	}
 	g.reopen(id)
-}
-
-// rangesOf returns the ranges that overlap spans, which ascend.
-func (g *leasing) rangesOf(spans []*placementpb.LeaseSpan) (ranges []*ledger) {
-	for _, s := range spans {
-		g.directory.from(g.directory.lookup(s.Start), func(x *ledger) bool {
-			overlaps := x.desc.Span().Overlaps(rangepb.Span{Start: s.Start, End: s.End})
-			if overlaps {
-				ranges = append(ranges, x)
-			}
-			return overlaps
-		})
-	}
-	return slices.Compact(ranges)
 }
