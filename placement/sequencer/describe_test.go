@@ -278,3 +278,18 @@ func describeMessage(m *placementpb.FromSequencer) string {
 	}
 	return fmt.Sprintf("%T", m.Body)
 }
+
+func (x *ledger) String() string {
+	state := "inactive"
+	switch {
+	case x.open:
+		state = "open " + x.reg.String()
+	case x.active:
+		state = "closed"
+	}
+	return fmt.Sprintf("r%d:{%q-%q} epoch=%d last=%d %s", x.id, x.desc.Start, x.desc.End, x.desc.Epoch, x.last, state)
+}
+
+func (r registration) String() string {
+	return fmt.Sprintf("n%d/%d term=%d", r.node, r.session, r.term)
+}

@@ -46,11 +46,11 @@ func (d *directory) len() int { return d.byStart.Len() }
 // insert adds a range; its id and its start are new.
 func (d *directory) insert(x *ledger) {
 	if old := d.byID[x.id]; old != nil {
-		panic(fmt.Sprintf("sequencer: insert %s over %s", x, old))
+		panic(fmt.Sprintf("sequencer: insert %v over %v", x.desc, old.desc))
 	}
 	d.byID[x.id] = x
 	if old, ok := d.byStart.ReplaceOrInsert(startEntry{x.desc.Start, x}); ok {
-		panic(fmt.Sprintf("sequencer: insert %s beside %s", x, old.ledger))
+		panic(fmt.Sprintf("sequencer: insert %v beside %v", x.desc, old.ledger.desc))
 	}
 }
 

@@ -20,8 +20,8 @@ type fastRanges struct {
 	marks map[uint64]fastMark
 	// inherited: the proposed state still has the marks of an earlier sequencer.
 	inherited bool
-	// suspended: nothing is marked, because a voter of the meta group is silent, the voters are about to change or the
-	// operator has turned fast ranges off.
+	// suspended: nothing is marked, because a voter of the meta group is silent, the voters are about to change, the
+	// operator has turned fast ranges off, or the sequencer is handing over.
 	suspended bool
 	// barrier is the newest proposal of marks.
 	barrier uint64
@@ -66,14 +66,6 @@ func (f *fastRanges) review() {
 		return x == nil || x.reg.term != m.term || !f.eligible(x)
 	})
 	if len(f.marks) < before || f.inherited {
-		f.propose()
-	}
-}
-
-// clear removes all marks. The sequencer must be serving.
-func (f *fastRanges) clear() {
-	if len(f.marks) > 0 || f.inherited {
-		clear(f.marks)
 		f.propose()
 	}
 }

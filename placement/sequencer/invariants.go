@@ -130,7 +130,7 @@ func verifyCut(d *directory, n *node, cut *placementpb.Cut) {
 			return
 		}
 		if m, ok := told.byRange[x.id]; !ok || m != x.last {
-			invariants.Failf("cut: at %d (partial: %t), node %x has the m %d (known: %t) for %v", cut.Revision, cut.Partial, n.id, m, ok, x)
+			invariants.Failf("cut: at %d (partial: %t), node %x has the m %d (known: %t) for r%d, whose m is %d", cut.Revision, cut.Partial, n.id, m, ok, x.id, x.last)
 		}
 	})
 }

@@ -58,17 +58,6 @@ type ledger struct {
 
 func newLedger(d *rangepb.RangeDescriptor) *ledger { return &ledger{id: d.RangeId, desc: d} }
 
-func (x *ledger) String() string {
-	state := "inactive"
-	switch {
-	case x.open:
-		state = "open " + x.reg.String()
-	case x.active:
-		state = "closed"
-	}
-	return fmt.Sprintf("r%d:{%q-%q} epoch=%d last=%d %s", x.id, x.desc.Start, x.desc.End, x.desc.Epoch, x.last, state)
-}
-
 // openFor says whether grants flow to the leader of the term on the session.
 func (x *ledger) openFor(n *node, session, term uint64) bool {
 	return x.open && x.reg.term == term && x.reg.session == session && x.reg.node == n.id
@@ -77,7 +66,7 @@ func (x *ledger) openFor(n *node, session, term uint64) bool {
 // mark notes the last revision assigned to the range.
 func (x *ledger) mark(revision int64) {
 	if revision < x.last {
-		panic("sequencer: m of " + x.String() + " would fall")
+		panic(fmt.Sprintf("sequencer: m of r%d would fall from %d to %d", x.id, x.last, revision))
 	}
 	x.last = revision
 }
@@ -103,10 +92,6 @@ func (x *ledger) forControl() control.Range {
 // registration is who leads a range: (e, T, session) of R3, e being S's own.
 type registration struct {
 	node, session, term uint64
-}
-
-func (r registration) String() string {
-	return fmt.Sprintf("n%d/%d term=%d", r.node, r.session, r.term)
 }
 
 // below says whether o is known to be newer: a higher term, or the same term

@@ -49,31 +49,25 @@ func (g *registrations) Leader(id uint64) uint64 {
 // proposed for it is undecided any more and it is active.
 func (g *registrations) register(n *node, r *placementpb.Register) {
 	x := g.directory.get(r.RangeId)
-	if x == nil {
-		g.speech.refuseRegister(x, n, r, "unknown range")
-		return
-	}
-	if r.Epoch > x.desc.Epoch {
-		g.speech.refuseRegister(x, n, r, "unknown epoch")
-		return
-	}
-	reg := registration{n.id, n.session, r.Term}
-	if reg.below(x.reg) || x.asking != nil && reg.below(*x.asking) {
-		g.speech.refuseRegister(x, n, r, newerLeader)
-		return
-	}
-	if r.OnlyActive && !x.active && x.asking == nil && len(g.splits.waiting[x.id]) == 0 {
+	switch reg := (registration{n.id, n.session, r.Term}); {
+	case x == nil:
+		g.speech.registered(nil, n, n.session, &placementpb.Registered{RangeId: r.RangeId, Term: r.Term, Refused: true, Reason: "unknown range"})
+	case r.Epoch > x.desc.Epoch:
+		g.refuse(x, reg, "unknown epoch")
+	case reg.below(x.reg) || x.asking != nil && reg.below(*x.asking):
+		g.refuse(x, reg, newerLeader)
+	case r.OnlyActive && !x.active && x.asking == nil && len(g.splits.waiting[x.id]) == 0:
 		// Nobody wants to write, and the word that the range sleeps may have been lost. It
 		// waits in the outbox for a deactivation under way.
 		g.speech.registered(x, n, n.session, &placementpb.Registered{
 			RangeId: x.id, Term: r.Term, R0: x.last, Epoch: x.desc.Epoch, Inactive: true})
-		return
+	default:
+		if x.asking != nil && *x.asking != reg {
+			g.refuse(x, *x.asking, newerLeader)
+		}
+		x.asking = &reg
+		g.maybeOpen(x)
 	}
-	if x.asking != nil && *x.asking != reg {
-		g.refuseAsking(x)
-	}
-	x.asking = &reg
-	g.maybeOpen(x)
 }
 
 // maybeOpen takes the step of R3 b for a registration that waits, if it can. A
@@ -93,12 +87,12 @@ func (g *registrations) maybeOpen(x *ledger) {
 		return
 	}
 	reg := *x.asking
+	x.asking = nil
 	n := g.sessions.get(reg.node)
 	if reg.below(x.reg) || n.session != reg.session {
-		g.refuseAsking(x)
+		g.refuse(x, reg, newerLeader)
 		return
 	}
-	x.asking = nil
 	// From here every other registration is closed.
 	x.reg, x.open = reg, true
 	delete(g.wakes, x.id)
@@ -154,12 +148,10 @@ func (g *registrations) wakeAll(x *ledger) {
 	}
 }
 
-// refuseAsking refuses the registration that waits: a newer one is known.
-func (g *registrations) refuseAsking(x *ledger) {
-	reg := *x.asking
-	x.asking = nil
+// refuse refuses a registration of the range. The reason is for people.
+func (g *registrations) refuse(x *ledger, reg registration, reason string) {
 	g.speech.registered(x, g.sessions.get(reg.node), reg.session, &placementpb.Registered{
-		RangeId: x.id, Term: reg.term, Refused: true, Reason: newerLeader, Epoch: x.desc.Epoch})
+		RangeId: x.id, Term: reg.term, Refused: true, Reason: reason, Epoch: x.desc.Epoch})
 }
 
 // newerLeader is why a registration is refused, for people.

@@ -217,7 +217,8 @@ func (s *Sequencer) HandOver() {
 		}
 		s.changes.oweLastCuts(s.phase == serving, s.sessions.order)
 		if s.fence.lifted() {
-			s.fast.clear() // nothing is granted any more, so the successor needs no fence
+			s.fast.suspended = true // nothing is granted any more, so the successor needs no fence
+			s.fast.review()
 		}
 		s.phase = handingOver
 		// What waits is refused first: answers about a range keep the order of

@@ -108,15 +108,6 @@ func (p *speech) registered(x *ledger, n *node, session uint64, r *placementpb.R
 	p.about(x, n, p.toSession(session, &placementpb.FromSequencer_Registered{Registered: r}))
 }
 
-// refuseRegister refuses a registration of the range, nil if S knows none.
-func (p *speech) refuseRegister(x *ledger, n *node, r *placementpb.Register, reason string) {
-	answer := &placementpb.Registered{RangeId: r.RangeId, Term: r.Term, Refused: true, Reason: reason}
-	if x != nil {
-		answer.Epoch = x.desc.Epoch
-	}
-	p.registered(x, n, n.session, answer)
-}
-
 func (p *speech) deactivated(x *ledger, n *node, d *placementpb.Deactivate, refused bool) {
 	p.about(x, n, p.to(n, &placementpb.FromSequencer_Deactivated{Deactivated: &placementpb.Deactivated{RangeId: d.RangeId, Term: d.Term, Refused: refused}}))
 }
