@@ -34,9 +34,9 @@ func (v *view) plannedMeta() planner.Group {
 	var copying, absent []*rangepb.Replica
 	for _, m := range v.members {
 		r := v.meta.Desc.ReplicaOn(m.NodeID)
-		since, copies := v.metaCopies[m.NodeID]
+		st := v.stores[m.NodeID]
 		switch {
-		case copies:
+		case st.copiesMeta:
 			copying = append(copying, r)
 		case r != nil:
 			g.Desc.Replicas = append(g.Desc.Replicas, r)
@@ -46,28 +46,12 @@ func (v *view) plannedMeta() planner.Group {
 		default:
 			absent = append(absent, &rangepb.Replica{NodeId: m.NodeID, Learner: true})
 		}
-		if m.Heard && (!copies || v.now-since < copyPatience) {
+		if m.Heard && (!st.copiesMeta || v.now-st.copiesSince < copyPatience) {
 			g.CaughtUp = append(g.CaughtUp, m.NodeID)
 		}
 	}
 	g.Desc.Replicas = slices.Concat(g.Desc.Replicas, copying, absent)
 	return g
-}
-
-// observeMetaCopies notes since when each learner of the meta group has been behind.
-func (v *view) observeMetaCopies() {
-	before := v.metaCopies
-	v.metaCopies = map[uint64]planner.Millis{}
-	for _, r := range v.meta.Desc.Replicas {
-		if !r.Learner || slices.Contains(v.meta.CaughtUp, r.NodeId) {
-			continue
-		}
-		since, ok := before[r.NodeId]
-		if !ok {
-			since = v.now
-		}
-		v.metaCopies[r.NodeId] = since
-	}
 }
 
 // compactStep turns the planner's step for a compact group, which may be nil, into the real one.

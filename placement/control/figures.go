@@ -38,6 +38,9 @@ type store struct {
 	down      bool
 	downSince planner.Millis
 	fitness   fitness
+	// copiesMeta: it has a learner of the meta group, which has been behind from copiesSince on.
+	copiesMeta  bool
+	copiesSince planner.Millis
 	// start is the number of the start to which its newest session belongs, or 0 before the first.
 	start uint64
 	// retriedBy is the time until which reports of stuck snapshots may be about an earlier start, or 0.

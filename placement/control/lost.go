@@ -24,29 +24,21 @@ func (x *rangeState) involves(nodeID uint64) bool {
 // that vote. A range without a leader cannot report whether it has applied its open intent, so the
 // voters before and after the intent both need a quorum.
 func (v *view) staysLost(x *rangeState) bool {
-	return v.lacksQuorum(x.Desc.Voters(), x.corrupt) || v.lacksQuorum(x.votersAfterIntent(), x.corrupt)
-}
-
-// votersAfterIntent returns the voters that a range has once it applies its open intent, if any.
-func (x *rangeState) votersAfterIntent() []*rangepb.Replica {
 	change := x.Intent.GetChange()
-	return slices.DeleteFunc(slices.Clone(x.Desc.Replicas), func(r *rangepb.Replica) bool {
-		if r.NodeId == change.GetNodeId() {
-			return change.Kind != rangepb.ReplicaChange_KIND_PROMOTE
+	before, after := 0, 0 // by how many the voters that may work outnumber the others
+	for _, r := range x.Desc.Replicas {
+		vote := 1
+		if v.member(r.NodeId).Stalled || slices.Contains(x.corrupt, r.ReplicaId) {
+			vote = -1
 		}
-		return r.Learner
-	})
-}
-
-// lacksQuorum reports whether too many of the voters are corrupt or on stalled members.
-func (v *view) lacksQuorum(voters []*rangepb.Replica, corrupt []uint64) bool {
-	hopeful := 0
-	for _, r := range voters {
-		if !v.member(r.NodeId).Stalled && !slices.Contains(corrupt, r.ReplicaId) {
-			hopeful++
+		if !r.Learner {
+			before += vote
+		}
+		if changes := r.NodeId == change.GetNodeId(); changes && change.Kind == rangepb.ReplicaChange_KIND_PROMOTE || !changes && !r.Learner {
+			after += vote
 		}
 	}
-	return hopeful < quorum(len(voters))
+	return min(before, after) <= 0
 }
 
 // holdings sorts the ranges that involve a node.
@@ -81,11 +73,12 @@ func (h holdings) describeLost() string {
 	return fmt.Sprintf("range %d and %d more, which have lost their quorum", h.firstLost, h.lost-1)
 }
 
-// surveyRemoval finds what the removal of a member needs to know.
-func surveyRemoval(nodeID uint64) func(*snapshot) findings {
-	return func(s *snapshot) findings {
-		return findings{quorumLost: !survivesWithout(s, nodeID), holdings: holdingsOf(s, nodeID)}
-	}
+// surveyRemoval finds what the removal of a member needs to know: whether every Raft group keeps a live
+// quorum without it, and what it holds.
+func surveyRemoval(s *snapshot, nodeID uint64) findings {
+	quorumLost := !s.metaLayout(s.members).SurvivesWithout(s.meta.Desc, nodeID) ||
+		slices.ContainsFunc(s.ranges, func(x *rangeState) bool { return !s.layout.SurvivesWithout(x.Desc, nodeID) })
+	return findings{quorumLost: quorumLost, holdings: holdingsOf(s, nodeID)}
 }
 
 // refuseLostHolder refuses to remove a member that holds a range without a quorum.

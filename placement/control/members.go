@@ -69,7 +69,7 @@ func (c *Members) decide(r *placementpb.MemberRequest, found *findings, live fun
 			return func() { reply(&placementpb.MemberResult{Id: r.Id, Jobs: jobs, Nodes: members}) }
 		}})
 	case v.survey:
-		c.Tasks.survey(surveyRemoval(r.NodeId), live, func(found *findings) { c.decide(r, found, live, reply) }, retry)
+		c.Tasks.survey(func(s *snapshot) findings { return surveyRemoval(s, r.NodeId) }, live, func(found *findings) { c.decide(r, found, live, reply) }, retry)
 	case v.member == nil:
 		answer(v)
 	case quorumRegistered(c.view.meta.Desc, c.proposed()):

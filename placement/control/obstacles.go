@@ -134,12 +134,3 @@ func rebalanceObstacle(s *snapshot) string {
 	}
 	return ""
 }
-
-// survivesWithout reports whether every Raft group keeps a live quorum without a member.
-func survivesWithout(s *snapshot, nodeID uint64) bool {
-	survives := s.metaLayout(s.members).SurvivesWithout(s.meta.Desc, nodeID)
-	for _, x := range s.ranges {
-		survives = survives && s.layout.SurvivesWithout(x.Desc, nodeID)
-	}
-	return survives
-}

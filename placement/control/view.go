@@ -34,10 +34,8 @@ type view struct {
 	// meta describes the meta group like a range. Its Desc is nil before the first Reconcile.
 	meta     planner.Group
 	metaBusy bool
-	// compactMeta says that the group is compact (compactmeta.go). metaCopies has the time since
-	// which each of its learners has been behind. The map is immutable.
+	// compactMeta says that the group is compact (compactmeta.go).
 	compactMeta bool
-	metaCopies  map[uint64]planner.Millis
 
 	// readsCountUntil is the time until which reads are part of the ranges' load.
 	readsCountUntil planner.Millis
@@ -136,7 +134,6 @@ func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaPr
 			v.meta.CaughtUp = append(v.meta.CaughtUp, n.NodeId)
 		}
 	}
-	v.observeMetaCopies()
 	for i := range members {
 		m := &members[i]
 		st := v.stores[m.NodeID]
@@ -144,6 +141,10 @@ func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaPr
 		if m.Down && !st.down || m.Heard {
 			st.down, st.downSince = m.Down, v.now
 		}
+		if !st.copiesMeta {
+			st.copiesSince = v.now
+		}
+		st.copiesMeta = v.meta.Desc.ReplicaOn(m.NodeID).GetLearner() && !slices.Contains(v.meta.CaughtUp, m.NodeID)
 		v.stores[m.NodeID] = st
 		m.Lost = !paused && v.overdue(m.NodeID)
 		m.Stalled = m.Lost || st.down && v.now-st.downSince >= stallAfter
