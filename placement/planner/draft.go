@@ -72,13 +72,12 @@ func newDraft(s *step, goals []Action) *draft {
 		ranges: s.Ranges, members: slices.Clone(s.layout.members), zones: make([]int, n), byNodes: map[nodes]*copyset{},
 		origin: make([]*copyset, len(s.Ranges)), place: make([]*copyset, len(s.Ranges)), shared: make([]int32, n*n), partners: make([]int, n),
 	}
-	holders := 0
 	for i, m := range d.members {
-		holders += count(m.Role.Votes() && !m.Lost && !m.Draining)
 		if m.Zone != "" {
 			d.zones[i] = 1 + slices.IndexFunc(d.members, func(other Member) bool { return other.Zone == m.Zone })
 		}
 	}
+	holders := countMembers(d.members, func(m *Member) bool { return m.votes() && !m.Lost && !m.Draining })
 	d.limit = newPartnerLimit(holders, s.layout.voters)
 	pursued := make([]bool, len(s.Ranges))
 	for _, a := range goals {

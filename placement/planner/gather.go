@@ -87,7 +87,7 @@ func (l *Leaders) belongsAtHome(voters []*rangepb.Replica) bool {
 	if l.fastOn != nil && (len(voters) != len(l.fastOn) || slices.ContainsFunc(voters, outside)) {
 		return false
 	}
-	return slices.ContainsFunc(voters, func(r *rangepb.Replica) bool { return r.GetNodeId() == l.home })
+	return hasVoterOn(voters, l.home)
 }
 
 func (l *Leaders) nextToHome(led []share, replicas func(uint64) []*rangepb.Replica) (Move, bool) {

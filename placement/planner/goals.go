@@ -71,11 +71,8 @@ func (b *balancer) mayAddGoals() bool {
 	return len(b.heat.strained) > 0 && !b.saturated() && !slices.ContainsFunc(b.actions, isMove)
 }
 
-func countTakers(members []Member) (takers int) {
-	for i := range members {
-		takers += count(members[i].accepts() && !members[i].Unreported)
-	}
-	return takers
+func countTakers(members []Member) int {
+	return countMembers(members, func(m *Member) bool { return m.accepts() && !m.Unreported })
 }
 
 // distance returns how many of the goal's nodes lack the range.

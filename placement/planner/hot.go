@@ -43,10 +43,7 @@ type heat struct {
 // measureHeat looks at the members that are heard. While each has every range, only leaders can move,
 // which does nothing for a disk. Whether another worker is free, a range's leader knows best (Range.Overloaded).
 func (s *step) measureHeat() (h heat) {
-	members, lackCPU := 0, 0
-	for i := range s.layout.members {
-		members += count(s.layout.members[i].accepts())
-	}
+	members, lackCPU := countMembers(s.layout.members, (*Member).accepts), 0
 	for i := range s.layout.members {
 		m := &s.layout.members[i]
 		if !m.Heard {

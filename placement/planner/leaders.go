@@ -189,27 +189,23 @@ func differ(led []share) bool {
 	return most-fewest > max(1, most/slack)
 }
 
-// next returns the move between the two nodes that differ most and have a range for it.
-func (l *Leaders) next(led []share, replicas func(uint64) []*rangepb.Replica) (Move, bool) {
-	type pair struct{ from, to share }
-	var pairs []pair
+// next returns the move between the two nodes that differ most and have a range for it. Of pairs that
+// differ as much, it takes the one with the lower ids.
+func (l *Leaders) next(led []share, replicas func(uint64) []*rangepb.Replica) (m Move, ok bool) {
+	widest := 1
 	for _, from := range led {
 		for _, to := range led {
-			if len(from.ranges)-len(to.ranges) >= 2 {
-				pairs = append(pairs, pair{from, to})
+			gap := len(from.ranges) - len(to.ranges)
+			for i := 0; gap > widest && i < len(from.ranges); i++ {
+				if id := from.ranges[i]; !l.stays(id) && hasVoterOn(replicas(id), to.node) {
+					m, ok, widest = Move{RangeID: id, From: from.node, To: to.node}, true, gap
+				}
 			}
 		}
 	}
-	// Stable: of pairs that differ as much the one with the lower ids comes first.
-	slices.SortStableFunc(pairs, func(a, b pair) int {
-		return cmp.Compare(len(b.from.ranges)-len(b.to.ranges), len(a.from.ranges)-len(a.to.ranges))
-	})
-	for _, p := range pairs {
-		for _, id := range p.from.ranges {
-			if !l.stays(id) && slices.ContainsFunc(replicas(id), func(r *rangepb.Replica) bool { return r.GetNodeId() == p.to.node }) {
-				return Move{RangeID: id, From: p.from.node, To: p.to.node}, true
-			}
-		}
-	}
-	return Move{}, false
+	return m, ok
+}
+
+func hasVoterOn(voters []*rangepb.Replica, node uint64) bool {
+	return slices.ContainsFunc(voters, func(r *rangepb.Replica) bool { return r.GetNodeId() == node })
 }

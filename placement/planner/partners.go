@@ -29,15 +29,8 @@ func smallCluster(replicas int) int { return 2*replicas + 1 }
 // WithCopysets returns the layout with partners limited, if on is set and the cluster is large
 // enough for that to matter. Nothing must have been counted yet.
 func (l Layout) WithCopysets(on bool) Layout {
-	l.copysets = on && l.voters > 1 && l.voters <= maxCopysetSize && l.votingMembers() > smallCluster(l.voters)
+	l.copysets = on && l.voters > 1 && l.voters <= maxCopysetSize && countMembers(l.members, (*Member).votes) > smallCluster(l.voters)
 	return l
-}
-
-func (l Layout) votingMembers() (n int) {
-	for i := range l.members {
-		n += count(l.members[i].Role.Votes())
-	}
-	return n
 }
 
 // memberSet is a set of indexes into Layout.members. It is a value, so that copies of a member share
@@ -92,7 +85,7 @@ func (c *Cluster) FitsCopysets() (matters, fits bool) {
 	if !l.copysets {
 		return false, true
 	}
-	limit := newPartnerLimit(l.votingMembers(), l.voters)
+	limit := newPartnerLimit(countMembers(l.members, (*Member).votes), l.voters)
 	pairs, partners := map[[2]uint64]bool{}, map[uint64]int{}
 	for i := range c.Ranges {
 		replicas := c.Ranges[i].Desc.Replicas

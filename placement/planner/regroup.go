@@ -338,23 +338,16 @@ func (g *regrouper) trim() {
 }
 
 // shelter returns the linked copyset that suits a range best, or nil.
-func (g *regrouper) shelter(i int32) *copyset {
+func (g *regrouper) shelter(i int32) (best *copyset) {
 	from, origin := g.place[i], g.origin[i]
 	for n := range g.members {
 		g.values[n] = float64(g.members[n].Bytes)/g.measures[0].scale + g.members[n].Load/g.measures[1].scale
 	}
-	var best nodes
 	bestCost := math.Inf(1)
-	consider := func(set *nodes) {
-		if cost := g.sum(set) + detourPrice*float64(origin.distance(set)); cost < bestCost && g.crowding(set) <= from.crowding && g.hasRoom(i, set) {
-			best, bestCost = *set, cost
+	for _, c := range g.sets {
+		if cost := g.sum(&c.nodes) + detourPrice*float64(origin.distance(&c.nodes)); cost < bestCost && c.crowding <= from.crowding && g.hasRoom(i, &c.nodes) {
+			best, bestCost = c, cost
 		}
 	}
-	for _, c := range g.sets {
-		consider(&c.nodes)
-	}
-	if best.size == 0 {
-		return nil
-	}
-	return g.copyset(best)
+	return best
 }

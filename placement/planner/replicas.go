@@ -171,6 +171,16 @@ func (l Layout) SurvivesWithout(desc *rangepb.RangeDescriptor, nodeID uint64) bo
 	return live > voters/2 && stayingLive+replacements > (staying+replacements)/2
 }
 
+// countMembers returns how many members have a property.
+func countMembers(members []Member, is func(*Member) bool) (n int) {
+	for i := range members {
+		n += count(is(&members[i]))
+	}
+	return n
+}
+
+func (m *Member) votes() bool { return m.Role.Votes() }
+
 func count(is bool) int {
 	if is {
 		return 1

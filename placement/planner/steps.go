@@ -129,7 +129,7 @@ func (l Layout) Next(g Group) (change *rangepb.ReplicaChange, wait bool) {
 		}
 	}
 	if c.candidates < l.voters {
-		if m := l.newHolder(&g, func(m *Member) bool { return m.Role.Votes() }); m != nil {
+		if m := l.newHolder(&g, (*Member).votes); m != nil {
 			return addition(&g, m, nil, 0), false
 		}
 		replacing = replacing || slices.ContainsFunc(l.members, func(m Member) bool {

@@ -87,10 +87,7 @@ func (c *Cluster) dividedSince(at Millis) bool {
 
 // sets returns the voting members for each replica of a range, whether they are up or not.
 func (c *Cluster) sets() float64 {
-	voters := 0
-	for i := range c.Members {
-		voters += count(c.Members[i].Role == roleVoter)
-	}
+	voters := countMembers(c.Members, func(m *Member) bool { return m.Role == roleVoter })
 	return float64(voters) / float64(max(c.Replicas, 1))
 }
 
