@@ -180,10 +180,7 @@ func (l *GRPCLink) Probe(nodeID uint64, m *placementpb.ToSequencer) {
 
 // Query implements Link: it is answered at once if the sequencer is on this node.
 func (l *GRPCLink) Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool) {
-	l.mu.RLock()
-	here := l.mu.followed == l.cfg.NodeID
-	l.mu.RUnlock()
-	if !here {
+	if followed, _ := l.Followed(); followed != l.cfg.NodeID {
 		return 0, 0, false
 	}
 	return l.cfg.Local.Query(nodeID, session, permit, ranges, marks)
@@ -203,10 +200,7 @@ func (l *GRPCLink) deliver(from uint64, m *placementpb.FromSequencer) {
 	if m.ClusterId != l.cfg.ClusterID {
 		return
 	}
-	l.mu.RLock()
-	newer := m.Epoch > l.mu.epoch
-	l.mu.RUnlock()
-	if newer {
+	if _, epoch := l.Followed(); m.Epoch > epoch {
 		l.mu.Lock()
 		l.mu.epoch, l.mu.followed = m.Epoch, from
 		l.mu.Unlock()

@@ -132,7 +132,7 @@ func TestARiderDoesNotWaitForTheStream(t *testing.T) {
 }
 
 func TestAFrameDoesNotWaitForAConversationToEnd(t *testing.T) {
-	s := NewServer(ServerConfig{})
+	s := NewServer(ServerConfig{Service: newFakeService()})
 	old := &conversation{node: 1, queue: newQueue(defaultMaxQueued), end: func(error) {}}
 	next := &conversation{node: 1, queue: newQueue(defaultMaxQueued)}
 	next.add(cutWithAppend(1), false)

@@ -30,7 +30,7 @@ type RemoteService interface {
 	ReceiveAll([]*placementpb.ToSequencer)
 	// Query is that of Link.
 	Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool)
-	// Attach makes deliver the way to a node.
+	// Attach makes deliver the way to a node. detach does nothing once that is no longer so.
 	Attach(nodeID uint64, deliver func(*placementpb.FromSequencer)) (detach func())
 }
 
@@ -72,13 +72,14 @@ type conversation struct {
 	*queue
 	// end ends the stream, with what its node is told.
 	end context.CancelCauseFunc
+	// detach is set by begin.
+	detach func()
 
 	mu struct {
 		// A message is given to the service under the lock: nothing of a conversation that
 		// is over reaches the service after what the node says in the next one.
 		sync.Mutex
-		over   bool
-		detach func()
+		over bool
 	}
 }
 
@@ -116,9 +117,6 @@ func (s *Server) Converse(g grpc.BidiStreamingServer[placementpb.ConverseRequest
 	c := &conversation{node: hello.NodeId, id: hello.Id, queue: newQueue(s.cfg.MaxQueuedBytes), end: end}
 	s.begin(c)
 	defer s.forget(c)
-	if !c.attach(s.cfg.Service) {
-		return errReplaced
-	}
 	defer c.close()
 	err = g.Send(&placementpb.ConverseResponse{Version: conversationVersion, ClusterId: s.cfg.ClusterID, NodeId: s.cfg.NodeID})
 	if err != nil {
@@ -187,20 +185,6 @@ func (s *Server) receive(g grpc.BidiStreamingServer[placementpb.ConverseRequest,
 	}
 }
 
-// attach connects the node to the service, unless the conversation is over.
-func (c *conversation) attach(to RemoteService) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.mu.over {
-		c.mu.detach = to.Attach(c.node, func(m *placementpb.FromSequencer) {
-			if _, ok := c.add(m, c.id == 0 || !m.GetCut().GetWithAppend()); !ok {
-				c.end(errSlow)
-			}
-		})
-	}
-	return !c.mu.over
-}
-
 // give gives the service a batch, unless the conversation is over.
 func (c *conversation) give(to RemoteService, batch []*placementpb.ToSequencer) bool {
 	c.mu.Lock()
@@ -216,14 +200,11 @@ func (c *conversation) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.over = true
-	if c.mu.detach != nil {
-		c.mu.detach()
-		c.mu.detach = nil
-	}
+	c.detach()
 	c.queue.end()
 }
 
-// begin makes the conversation that of its node. All before it are over when it returns.
+// begin ends the node's earlier conversations, and then attaches this one to the service.
 func (s *Server) begin(c *conversation) {
 	s.beginning.Lock()
 	defer s.beginning.Unlock()
@@ -235,6 +216,11 @@ func (s *Server) begin(c *conversation) {
 		old.close()
 		old.end(errReplaced)
 	}
+	c.detach = s.cfg.Service.Attach(c.node, func(m *placementpb.FromSequencer) {
+		if _, ok := c.add(m, c.id == 0 || !m.GetCut().GetWithAppend()); !ok {
+			c.end(errSlow)
+		}
+	})
 }
 
 func (s *Server) forget(c *conversation) {
