@@ -156,15 +156,6 @@ func (s *Service) Receive(m *placementpb.ToSequencer) {
 	s.receive([]*placementpb.ToSequencer{m})
 }
 
-// Send makes the service the client.Link of a node without peers.
-func (s *Service) Send(m *placementpb.ToSequencer) (recall func() bool) {
-	s.Receive(m)
-	return nil
-}
-
-// Probe does nothing, because such a node has no other voter to ask.
-func (s *Service) Probe(uint64, *placementpb.ToSequencer) {}
-
 // ReceiveAll is Receive for messages that have arrived together. They share the lock, a confirmation
 // round and a wake-up of the worker. The caller keeps the slice.
 func (s *Service) ReceiveAll(messages []*placementpb.ToSequencer) {

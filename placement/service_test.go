@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/support/direct"
 )
 
 // soleGroup is a meta group of one voter on an engine: what is proposed is
@@ -117,7 +118,7 @@ func open(t testing.TB, db *pebble.DB, term, session uint64, boundaries ...strin
 	n.group = &soleGroup{db: db, svc: n.svc, term: term, index: term * 1000, serving: true}
 	n.group.member = placement.NewMember(n.svc, n.group)
 	n.c = newClient(client.Config{
-		ClusterID: 7, NodeID: 1, FirstSession: session, Link: n.svc,
+		ClusterID: 7, NodeID: 1, FirstSession: session, Link: direct.Link{Service: n.svc},
 		Range: func(id uint64, m *placementpb.FromSequencer) { n.ranges(id, m) },
 		NewSession: func(_, session uint64) {
 			n.mu.Lock()

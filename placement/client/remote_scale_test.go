@@ -26,6 +26,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/support/child"
+	"github.com/hawser-kv/hawser/tests/support/direct"
 )
 
 // The cluster of BenchmarkHundredNodes. Node 0 is the sequencer's, and the first scaleVoters vote in
@@ -133,7 +134,7 @@ func startScaleSequencer(b *testing.B) string {
 	tasks := background.NewGroup(background.System{})
 	n.svc.Start(tasks)
 
-	own := newRemoteClient(scaleClient(0, n.svc))
+	own := newRemoteClient(scaleClient(0, direct.Link{Service: n.svc}))
 	n.svc.Attach(scaleNodeID(0), own.Deliver)
 	address, stopServer := serveScale(b, ServerConfig{NodeID: scaleNodeID(0), Service: n.svc})
 	stop := make(chan struct{})

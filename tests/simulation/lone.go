@@ -18,12 +18,15 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/tests/support/direct"
 )
 
 // lone is the node.Peers of a core without a network. Its owner attaches the client to the placement service.
 type lone struct{ link client.Link }
 
-func connectAlone(c *node.Core) (node.Peers, error) { return lone{c.Placement}, nil }
+func connectAlone(c *node.Core) (node.Peers, error) {
+	return lone{direct.Link{Service: c.Placement}}, nil
+}
 
 func (l lone) Sequencer() client.Link         { return l.link }
 func (lone) Followed() (nodeID, epoch uint64) { return 0, 0 }

@@ -26,6 +26,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
+	"github.com/hawser-kv/hawser/tests/support/direct"
 )
 
 // Dataless is a proxy that has no replica of any range: everything it answers comes from
@@ -103,7 +104,7 @@ func StartDataless(tb testing.TB, n *Node, opt DatalessOptions) *Dataless {
 // wire gives the proxy its own keyspace. It shares the other parts with the node, whose configuration sc is.
 func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt DatalessOptions) {
 	p.client = placementclient.New(placementclient.Config{
-		ClusterID: p.core.ClusterID, NodeID: datalessID, FirstSession: 1, Link: p.core.Placement,
+		ClusterID: p.core.ClusterID, NodeID: datalessID, FirstSession: 1, Link: direct.Link{Service: p.core.Placement},
 		Range:      func(uint64, *placementpb.FromSequencer) {}, // it has none
 		NewSession: func(_, _ uint64) {}, Heartbeat: func(uint64, *placementpb.Heartbeat) {},
 		Refused: func(reason placementpb.RefusalReason) { p.tb.Errorf("the proxy gets no session: %v", reason) },
