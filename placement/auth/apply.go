@@ -66,7 +66,7 @@ func (s *State) apply(change *placementpb.AuthChange) (*State, Rows, error) {
 }
 
 func (s *State) refuse(why placementpb.AuthRefusal) (*State, Rows, error) {
-	return s, Rows{}, &placementpb.AuthError{Refusal: why}
+	return s, Rows{}, refusal(why)
 }
 
 // next returns a copy at the next revision, to be changed.

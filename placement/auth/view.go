@@ -124,13 +124,4 @@ func (s *State) Admin(user string) error {
 	return nil
 }
 
-func refusal(why placementpb.AuthRefusal) error { return refusals[why] }
-
-// refusals are made once: a refused request allocates nothing for it.
-var refusals = func() map[placementpb.AuthRefusal]error {
-	all := map[placementpb.AuthRefusal]error{}
-	for why := range placementpb.AuthRefusal_name {
-		all[placementpb.AuthRefusal(why)] = &placementpb.AuthError{Refusal: placementpb.AuthRefusal(why)}
-	}
-	return all
-}()
+func refusal(why placementpb.AuthRefusal) error { return &placementpb.AuthError{Refusal: why} }
