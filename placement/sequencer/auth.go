@@ -37,6 +37,13 @@ func (a *authentication) permitsAll(g *placementpb.GrantRequest) bool {
 // record notes whose personal permits a committed change makes stale. It has led from old to next.
 func (a *authentication) record(change *placementpb.AuthChange, old, next *auth.State, rows auth.Rows) {
 	revision := next.Revision()
+	changed := func(users *auth.State, match func(*auth.User) bool) {
+		users.Users(func(u *auth.User) {
+			if match(u) {
+				a.history.UserChanged(u.Name, revision)
+			}
+		})
+	}
 	if old.Enabled() != next.Enabled() {
 		a.history = access.PermitSince(revision)
 	}
@@ -50,24 +57,17 @@ func (a *authentication) record(change *placementpb.AuthChange, old, next *auth.
 		if len(old.Tenants().ByName(c.Tenant.Name).GetLeaseSecret()) == 0 {
 			a.history.TenantsChanged(revision) // from now on, a lease with any id may be the tenant's
 		}
-		next.Users(func(u *auth.User) {
-			if u.Tenant == rows.Tenants[0].Id {
-				a.history.UserChanged(u.Name, revision)
-			}
-		})
+		changed(next, func(u *auth.User) bool { return u.Tenant == rows.Tenants[0].Id })
 	}
+	// A fence concerns all who can write a tenant's keys: its users, and those outside the tenants (R20).
 	if t := fenceSwitched(change.GetTenant(), old, next); t != nil {
-		a.recordFence(t, next)
+		changed(next, func(u *auth.User) bool { return u.Tenant == t.Id || u.Tenant == 0 })
 	}
 	if deleted := change.GetDeleteUser(); deleted != nil {
 		a.history.UserChanged(deleted.Name, revision)
 	}
 	// A permission that is granted may replace a wider one.
 	if role := cmp.Or(change.GetDeleteRole().GetName(), change.GetGrantPermission().GetRole(), change.GetRevokePermission().GetRole()); role != "" {
-		old.Users(func(u *auth.User) {
-			if u.Tenant == 0 && old.HasRole(u, role) {
-				a.history.UserChanged(u.Name, revision)
-			}
-		})
+		changed(old, func(u *auth.User) bool { return u.Tenant == 0 && old.HasRole(u, role) })
 	}
 }

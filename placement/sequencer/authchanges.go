@@ -73,9 +73,11 @@ func (a *authentication) complete(asked *placementpb.AuthChange) (judgedChange, 
 // propose proposes a valid change. All nodes are told of its commit, and then the one that asked (R9).
 func (a *authentication) propose(by asker, c judgedChange) {
 	old, tenant := a.proposed.Auth(), c.GetTenant()
-	a.leasing.endImport(tenant)
+	if tenant.GetAction() == placementpb.TenantChange_ACTION_END_IMPORT { // R18
+		a.leasing.restartTenant(old.Tenants().ByName(tenant.Tenant.Name).Id, false)
+	}
 	if t := fenceSwitched(tenant, old, c.next); t != nil {
-		a.leasing.restartTenant(t.Id)
+		a.leasing.restartTenant(t.Id, true)
 	}
 	a.barrier = a.change(&placementpb.MetaCommand_Auth{Auth: c.AuthChange}, func() {
 		a.record(c.AuthChange, old, c.next, c.rows)

@@ -31,16 +31,3 @@ func (b *bound) passSource(c *placementpb.TenantChange, proposals *proposals) bo
 func (o *leaseOwners) loading(id int64) bool {
 	return o.proposed.Auth().Tenants().ByID(o.tenantOf(id)).GetImport().GetLoading()
 }
-
-// endImport gives a tenant's leases their whole TTL, if a valid change ends its import.
-func (g *leasing) endImport(c *placementpb.TenantChange) {
-	if c.GetAction() != placementpb.TenantChange_ACTION_END_IMPORT {
-		return
-	}
-	tenant := g.proposed.Auth().Tenants().ByName(c.Tenant.Name)
-	for _, id := range g.ofTenant(tenant.Id) {
-		if l := g.table.Get(id); !l.Expired() && g.table.Renew(l) {
-			g.note(LeaseNote{ID: id})
-		}
-	}
-}

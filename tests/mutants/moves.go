@@ -162,12 +162,12 @@ var moveMutants = []mutant{
 	{
 		name: "fence-keeps-permits", rule: "R20",
 		change: "A write of the tenant's user that is in flight passes its fence.",
-		edits:  []edit{{"placement/sequencer/departures.go", "u.Tenant == t.Id || u.Tenant == 0", "u.Tenant == 0"}},
+		edits:  []edit{{"placement/sequencer/auth.go", "u.Tenant == t.Id || u.Tenant == 0", "u.Tenant == 0"}},
 	},
 	{
 		name: "fence-keeps-root-permit", rule: "R20",
 		change: "A write of root that is in flight passes a tenant's fence.",
-		edits:  []edit{{"placement/sequencer/departures.go", "u.Tenant == t.Id || u.Tenant == 0", "u.Tenant == t.Id"}},
+		edits:  []edit{{"placement/sequencer/auth.go", "u.Tenant == t.Id || u.Tenant == 0", "u.Tenant == t.Id"}},
 	},
 	{
 		name: "fenced-leases-expire", rule: "R20",
@@ -177,7 +177,7 @@ var moveMutants = []mutant{
 	{
 		name: "expiry-passes-fence", rule: "R20",
 		change: "A lease that has expired before the fence is revoked behind it.",
-		edits:  []edit{{"placement/sequencer/departures.go", "l.Expired() {", "l.Expired() {\n\t\t\tcontinue"}},
+		edits:  []edit{{"placement/sequencer/departures.go", "l.Expired() && fence:", "false:"}},
 	},
 	{
 		name: "fenced-tenant-gets-lease", rule: "R20",

@@ -58,7 +58,7 @@ var tenantMutants = []mutant{
 	{
 		name: "personal-permit-outlives-its-role", rule: "R9",
 		change: "A personal permit holds after a change of a role that its user has.",
-		edits:  []edit{{"placement/sequencer/auth.go", "if u.Tenant == 0 && old.HasRole(u, role) {", "if false {"}},
+		edits:  []edit{{"placement/sequencer/auth.go", "return u.Tenant == 0 && old.HasRole(u, role)", "return false"}},
 	},
 	{
 		name: "grant-checks-one-permit", rule: "R9",
@@ -99,7 +99,7 @@ var tenantMutants = []mutant{
 	{
 		name: "import-shortens-leases", rule: "R18",
 		change: "The end of an import does not renew its leases.",
-		edits:  []edit{{"placement/sequencer/imports.go", "!l.Expired() && g.table.Renew(l)", "l == nil"}},
+		edits:  []edit{{"placement/sequencer/departures.go", "!l.Expired() && g.table.Renew(l)", "fence && g.table.Renew(l)"}},
 		test:   &unitTest{"./tests/simulation", "TestImportSurvivesFailovers"},
 	},
 	{
