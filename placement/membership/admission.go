@@ -194,7 +194,7 @@ func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error
 	case other:
 		err = otherDirectoryError{node}
 	case foreign:
-		err = rivalError{node}
+		err = fmt.Errorf("node %x belongs to another cluster that was bootstrapped with the same flags; keep all data directories, and see docs/recovery.md", node)
 	case resp.StoredVersion != 0 && placementpb.Version(resp.StoredVersion) < placementpb.MinVersion:
 		// It gets no message, so it can neither elect this node nor meet a format that it does not know.
 		// A member of a migrated cluster goes on, and the sequencer tells the older one to upgrade.

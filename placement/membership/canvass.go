@@ -23,9 +23,8 @@ func (a *Admission) StartCanvass(g *background.Group, carry Carrier) {
 				continue
 			}
 			voters, accepting := a.canvass(t, carry)
-			accepting = slices.DeleteFunc(accepting, func(id uint64) bool { return !slices.Contains(voters, id) })
 			// The node itself counts, as it does among the founders.
-			if slices.Contains(voters, a.nodeID) && 1+len(accepting) > len(voters)/2 {
+			if slices.Contains(voters, a.nodeID) && most(voters, func(id uint64) bool { return id == a.nodeID || slices.Contains(accepting, id) }) {
 				a.admitVoter()
 			}
 		}

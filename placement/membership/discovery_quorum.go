@@ -24,16 +24,9 @@ func MajorityRuns(t *background.Task, ask Ask, pause time.Duration, clusterID, n
 				members = a.Members
 			}
 		}
-		runs = isMajority(members, running)
+		// One node alone is no majority: its learners would keep it from being the cluster of one that the flag asks for.
+		runs = len(running) > 1 && most(placementpb.NonLearners(members.Nodes), func(id uint64) bool { return slices.Contains(running, id) })
 		return runs
 	})
 	return runs
-}
-
-// isMajority reports whether the nodes are a majority of the voting members. One node alone never
-// is: its learners would keep it from being the cluster of one that the flag asks for.
-func isMajority(members *placementpb.NodeList, nodes []uint64) bool {
-	voters := placementpb.NonLearners(members.Nodes)
-	present := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return !slices.Contains(nodes, id) })
-	return len(nodes) > 1 && 2*len(present) > len(voters)
 }

@@ -49,22 +49,18 @@ func (a *Admission) noteRival(node uint64, rival bool) []uint64 {
 // group's voters nor one of the voting members. Votes may have moved while this node was away, so
 // the former alone proves nothing.
 func (a *Admission) NoQuorumWithout(lost []uint64) bool {
-	keepsMajority := func(voters []uint64) bool {
-		left := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return slices.Contains(lost, id) })
-		return len(left) > len(voters)/2
-	}
+	left := func(id uint64) bool { return !slices.Contains(lost, id) }
 	var members []uint64
 	for _, m := range a.cfg.Members.Known() {
 		if m.Role.Votes() {
 			members = append(members, m.NodeId)
 		}
 	}
-	return !keepsMajority(members) && !keepsMajority(a.cfg.MetaVoters())
+	return !most(members, left) && !most(a.cfg.MetaVoters(), left)
 }
 
-// rivalError says why a rival is rejected.
-type rivalError struct{ nodeID uint64 }
-
-func (e rivalError) Error() string {
-	return fmt.Sprintf("node %x belongs to another cluster that was bootstrapped with the same flags; keep all data directories, and see docs/recovery.md", e.nodeID)
+// most reports whether something holds for a majority of the voters.
+func most(voters []uint64, holds func(id uint64) bool) bool {
+	against := slices.DeleteFunc(slices.Clone(voters), holds)
+	return 2*len(against) < len(voters)
 }

@@ -266,8 +266,10 @@ func (c *Candidate) decide(t *background.Task, r round) (JoinTicket, error) {
 			return JoinTicket{}, waitf("--join names members of two clusters: %x at %s, and %x at %s", members[0].ClusterId, members[0].seed, a.ClusterId, a.seed)
 		}
 	}
-	if ticket, ok := c.seat(r); ok {
-		return ticket, c.checkSeed(ticket)
+	for _, a := range r.answers {
+		if ticket, ok := c.seatIn(a.GetAgreed()); ok { // Another founder has the agreement.
+			return ticket, c.checkSeed(ticket)
+		}
 	}
 	if len(members) > 0 {
 		return c.join(t, members)

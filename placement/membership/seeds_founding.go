@@ -148,13 +148,8 @@ func bindsToFounders(earlier *placementpb.Founding, present []*placementpb.Found
 // checkQuorumRemains returns an error if a proposal would have no quorum among the present nodes. The
 // absent ones may have one, so no other proposal is safe either.
 func checkQuorumRemains(earlier *placementpb.Founding, present []*placementpb.FoundingMember) error {
-	f, votes := Founding{Founding: earlier}, 0
-	for _, m := range present {
-		if f.BootstrapsMeta(m.NodeId) {
-			votes++
-		}
-	}
-	if votes > len(f.MetaVoters())/2 {
+	remaining := Founding{&placementpb.Founding{Members: present}}
+	if most(Founding{earlier}.MetaVoters(), func(id uint64) bool { return remaining.Member(id) != nil }) {
 		return nil
 	}
 	return waitf("the bootstrap of cluster %x had begun, and too many of its founders have lost their data directories; "+
@@ -224,16 +219,6 @@ func (c *Candidate) checkFounder(a answer) error {
 		return errors.New("only one of it and this node starts from a backup")
 	}
 	return nil
-}
-
-// seat returns this node's place in an agreement that another founder has.
-func (c *Candidate) seat(r round) (JoinTicket, bool) {
-	for _, a := range r.answers {
-		if ticket, ok := c.seatIn(a.GetAgreed()); ok {
-			return ticket, true
-		}
-	}
-	return JoinTicket{}, false
 }
 
 // seatIn returns this node's place among founders. Another node at the same URLs has none, because

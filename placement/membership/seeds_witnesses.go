@@ -43,19 +43,14 @@ func (w *witnesses) add(member witness, now time.Time) {
 	}
 }
 
-func (w *witnesses) has(member witness, now time.Time) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	at, ok := w.dialled[member]
-	return ok && now.Sub(at) <= w.validFor
-}
-
 // check returns an error if a voter of the cluster has the URLs, and too few others are witnesses.
 func (w *witnesses) check(cluster *placementpb.JoinStatus, urls []string, now time.Time) error {
 	earlier := MemberAt(cluster.Members, urls)
 	if earlier == nil || !earlier.Role.Votes() {
 		return nil
 	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	var voters, others, found int
 	for _, m := range cluster.Members.Nodes {
 		// Founders vote before they have started, and added members do not.
@@ -67,7 +62,7 @@ func (w *witnesses) check(cluster *placementpb.JoinStatus, urls []string, now ti
 			continue
 		}
 		others++
-		if w.has(witness{cluster.ClusterId, m.NodeId}, now) {
+		if at, ok := w.dialled[witness{cluster.ClusterId, m.NodeId}]; ok && now.Sub(at) <= w.validFor {
 			found++
 		}
 	}
