@@ -3,7 +3,6 @@ package auth
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -63,15 +62,15 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 		}
 		switch {
 		case old.enabled && s.personalSince != 0 && s.personalSince <= old.revision && old.revision < s.revision:
-			ended = changedUsers(old.State, s) // their rows record all that was missed (R15)
+			ended = replacedUsers(old.State, s, true) // their rows record all that was missed (R15)
 		case s.revision != old.revision || s.enabled != old.enabled:
 			all = true // what happened to users meanwhile is not known
 		default:
-			ended = replacedUsers(old.State, s) // a follower's source may be at the same revision
+			ended = replacedUsers(old.State, s, false) // a follower's source may be at the same revision
 		}
 	} else if cut.Auth != nil { // a follower has taken its source's
 		all = old.enabled && !s.enabled
-		ended = replacedUsers(old.State, s)
+		ended = replacedUsers(old.State, s, false)
 	}
 	for _, change := range cut.AuthChanges {
 		if s, _, err = s.Apply(change); err != nil {
@@ -105,22 +104,12 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 	return nil
 }
 
-// changedUsers is replacedUsers with those whose rows record a change after old, which may have been undone.
-func changedUsers(old, next *State) []string {
-	names := replacedUsers(old, next)
-	next.Users(func(u *User) {
-		if u.changed > old.revision && old.User(u.Name) != nil {
-			names = append(names, u.Name)
-		}
-	})
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-// replacedUsers returns the users of old that are gone in next, or have another password.
-func replacedUsers(old, next *State) (names []string) {
+// replacedUsers returns the users of old that are gone in next, or have another password. If next records
+// all changes since old, it adds those who have had one, which may have been undone.
+func replacedUsers(old, next *State, recorded bool) (names []string) {
 	old.Users(func(was *User) {
-		if u := next.User(was.Name); u == nil || u.NoPassword != was.NoPassword || !bytes.Equal(u.Password, was.Password) {
+		u := next.User(was.Name)
+		if u == nil || u.NoPassword != was.NoPassword || !bytes.Equal(u.Password, was.Password) || recorded && u.changed > old.revision {
 			names = append(names, was.Name)
 		}
 	})

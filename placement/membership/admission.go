@@ -72,9 +72,8 @@ type Admission struct {
 
 	mu sync.Mutex
 	// untried are the founders that have not been asked yet, unconvinced those that have not
-	// accepted this node. needed more must accept it.
+	// accepted this node.
 	untried, unconvinced []uint64
-	needed               int
 	// rivals are the members whose last answer came from another cluster with the same id.
 	rivals []uint64
 }
@@ -89,9 +88,7 @@ func NewAdmission(c AdmissionConfig) *Admission {
 	// What is on record, a majority of the meta group's voters knows. This node, if it is one of
 	// them, was perhaps one of that majority. To ask more of them would keep a new cluster
 	// waiting for nodes that it does not need.
-	voters := c.Founding.MetaVoters()
-	a.unconvinced = without(slices.Clone(voters), a.nodeID)
-	a.needed = len(voters)/2 + 1 - (len(voters) - len(a.unconvinced))
+	a.unconvinced = without(c.Founding.MetaVoters(), a.nodeID)
 	// But two that have both lost their disks do not know each other. So a node that is not on
 	// record listens to all that can be reached.
 	if !a.OnRecord() {
@@ -118,7 +115,7 @@ func (a *Admission) update(change func()) {
 			a.markAdmitted()
 		}
 		a.markReady()
-	case a.needed <= 0 && len(a.untried) == 0:
+	case len(a.untried) == 0 && most(c.Founding.MetaVoters(), func(id uint64) bool { return !slices.Contains(a.unconvinced, id) }):
 		a.markAdmitted()
 		a.markReady()
 	}
@@ -213,9 +210,8 @@ func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error
 	}
 	a.update(func() {
 		a.untried = without(a.untried, node)
-		if err == nil && slices.Contains(a.unconvinced, node) {
+		if err == nil {
 			a.unconvinced = without(a.unconvinced, node)
-			a.needed--
 		}
 	})
 	return err

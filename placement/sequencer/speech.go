@@ -41,8 +41,6 @@ type outbox struct {
 	items []reply
 	// barrier of what S says of the range from now on.
 	barrier uint64
-	// listed: it is in speech.waiting.
-	listed bool
 }
 
 // reply is a message and what it waits for.
@@ -96,11 +94,10 @@ func (p *speech) say(o *outbox, n *node, m *placementpb.FromSequencer, round uin
 		p.emit(n, m)
 		return
 	}
-	o.items = append(o.items, reply{n, m, round, o.barrier})
-	if !o.listed {
-		o.listed = true
+	if len(o.items) == 0 {
 		p.waiting = append(p.waiting, o)
 	}
+	o.items = append(o.items, reply{n, m, round, o.barrier})
 }
 
 // reply answers a node, about no range's leader, when the round is confirmed
@@ -145,7 +142,7 @@ func (p *speech) flushOutboxes() {
 			n++
 		}
 		if n == len(o.items) {
-			o.items, o.listed = o.items[:0], false
+			o.items = o.items[:0]
 		} else {
 			o.items = o.items[n:]
 			still = append(still, o)
