@@ -27,28 +27,22 @@ func (a *alarms) asked(n *node, r *placementpb.AlarmRequest) {
 	disarm := r.Action == placementpb.AlarmAction_ALARM_ACTION_DISARM
 	result := &placementpb.AlarmResult{Id: r.Id}
 	answer := &placementpb.FromSequencer_Alarm{Alarm: result}
-	next, changes := a.proposed.Alarms(), false
-	if disarm || r.Action == placementpb.AlarmAction_ALARM_ACTION_RAISE {
-		next, changes = a.proposed.Alarms().Change(r.Alarm, disarm)
-		switch {
-		case r.Alarm.GetKind() == 0:
-			result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_INVALID
-		case len(next) > meta.MaxAlarms:
-			result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_BUSY
-		}
-	}
-	if result.Refused || !changes {
-		if !result.Refused {
-			result.Alarms = a.proposed.Alarms().List()
-		}
-		a.speech.answer(n, answer, a.barrier)
+	switch next, changes := a.proposed.Alarms().Change(r.Alarm, disarm); {
+	case !disarm && r.Action != placementpb.AlarmAction_ALARM_ACTION_RAISE, !changes && r.Alarm.GetKind() != 0:
+		result.Alarms = a.proposed.Alarms().List()
+	case r.Alarm.GetKind() == 0:
+		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case len(next) > meta.MaxAlarms:
+		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_BUSY
+	default:
+		by := askerOf(n, r.Id)
+		a.barrier = a.change(&placementpb.MetaCommand_Alarm{Alarm: &placementpb.AlarmChange{Alarm: r.Alarm, Disarm: disarm}}, func() {
+			result.Changed, result.Alarms = true, next.List()
+			a.speech.acknowledge(by, answer)
+		})
 		return
 	}
-	by := askerOf(n, r.Id)
-	a.barrier = a.change(&placementpb.MetaCommand_Alarm{Alarm: &placementpb.AlarmChange{Alarm: r.Alarm, Disarm: disarm}}, func() {
-		result.Changed, result.Alarms = true, next.List()
-		a.speech.acknowledge(by, answer)
-	})
+	a.speech.answer(n, answer, a.barrier)
 }
 
 // disarmMember proposes to disarm all alarms of a member.

@@ -20,16 +20,13 @@ func newLeaseOwners(c *core) leaseOwners {
 	return leaseOwners{core: c, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}}
 }
 
-// judge returns the reason why a grant's id or tenant is not for its user, or 0 (R15).
-func (o *leaseOwners) judge(q *placementpb.LeaseGrant) placementpb.RefusalReason {
+// foreign reports whether a grant's id or tenant is not for its user (R15). So is that of a fenced tenant, whose
+// server then finds the fence (R20).
+func (o *leaseOwners) foreign(q *placementpb.LeaseGrant) bool {
 	users := o.proposed.Auth()
-	switch t := users.Tenants().ByID(q.Tenant); {
-	case q.Tenant == 0 && !users.MayGrant(q.User, q.Lease), q.Tenant != 0 && (len(t.GetLeaseSecret()) == 0 || !grantsFor(users, q.User, t)):
-		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
-	case o.fenced(tenancy.LeaseOwner(q.Lease, q.Tenant)): // its server finds the fence (R20)
-		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
-	}
-	return 0
+	t := users.Tenants().ByID(q.Tenant)
+	return q.Tenant == 0 && !users.MayGrant(q.User, q.Lease) || q.Tenant != 0 && (len(t.GetLeaseSecret()) == 0 || !grantsFor(users, q.User, t)) ||
+		o.fenced(tenancy.LeaseOwner(q.Lease, q.Tenant))
 }
 
 // grantsFor reports whether a user may grant leases of a tenant, which may be nil.

@@ -76,27 +76,25 @@ func (g *leasing) grantBarrier(l *Lease) uint64 {
 
 // grant grants a lease (etcd/L1).
 func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
-	if q.Lease == 0 || q.Ttl > MaxLeaseTTL {
-		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_INVALID, 0)
-		return
-	}
-	if g.alarms.noSpace() { // etcd/X12
-		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE, 0)
-		return
-	}
-	if reason := g.owners.judge(q); reason != 0 {
-		g.refuse(n, q.Id, reason, g.authentication.barrier)
-		return
-	}
-	if l := g.table.Get(q.Lease); l != nil {
-		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_LEASE_EXISTS, g.grantBarrier(l))
-		return
-	}
 	owner, allowed := g.owners.admit(q.User)
-	if !allowed {
+	switch existing := g.table.Get(q.Lease); {
+	case q.Lease == 0 || q.Ttl > MaxLeaseTTL:
+		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_INVALID, 0)
+	case g.alarms.noSpace(): // etcd/X12
+		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE, 0)
+	case g.owners.foreign(q):
+		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE, g.authentication.barrier)
+	case existing != nil:
+		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_LEASE_EXISTS, g.grantBarrier(existing))
+	case !allowed:
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_TOO_MANY_LEASES, 0)
-		return
+	default:
+		g.propose(n, q, owner)
 	}
+}
+
+// propose adds a lease, and answers its node when that is committed.
+func (g *leasing) propose(n *node, q *placementpb.LeaseGrant, owner uint64) {
 	g.owners.add(q.Lease, owner, q.Tenant)
 	l := g.table.Grant(q.Lease, q.Ttl)
 	l.Pending = true

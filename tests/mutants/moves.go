@@ -182,7 +182,7 @@ var moveMutants = []mutant{
 	{
 		name: "fenced-tenant-gets-lease", rule: "R20",
 		change: "A fenced tenant is granted leases.",
-		edits:  []edit{{"placement/sequencer/leaseowners.go", "case o.fenced(tenancy.LeaseOwner(q.Lease, q.Tenant)):", "case false:"}},
+		edits:  []edit{{"placement/sequencer/leaseowners.go", "o.fenced(tenancy.LeaseOwner(q.Lease, q.Tenant))", "false"}},
 	},
 	{
 		name: "fenced-tenant-reads", rule: "R20",
