@@ -37,9 +37,9 @@ import (
 )
 
 const (
-	// window is what the source may send unread on one stream: 160 MiB/s at a round trip of 50 ms.
-	window = 8 << 20
-	// smallBuffer replaces window and queueBytes for a tenant's source.
+	// largeBuffer allows 160 MiB/s at a round trip of 50 ms.
+	largeBuffer = 8 << 20
+	// smallBuffer replaces it for a tenant's source.
 	smallBuffer  = 1 << 20
 	maxEndpoints = 64
 	// These bound an attempt to connect. With clusterCheck that has two TLS handshakes, and a server allows 10 s for each.
@@ -54,32 +54,31 @@ type endpoint struct {
 	settings *adminpb.FollowSource
 	// name is as the operator gave it, and address its host and port.
 	name, address string
-	secure        bool
+	// tls is nil for plain connections. presented is set once the source has asked for the client certificate.
+	tls       *tls.Config
+	presented *atomic.Bool
+}
+
+// bufferBytes is what the source may send unread on one stream, and what the stream's queue holds besides.
+func (e endpoint) bufferBytes() int {
+	if e.settings.SmallBuffers {
+		return smallBuffer
+	}
+	return largeBuffer
 }
 
 // dial returns a connection that connects on first use and does not log in. It presents the client certificate, so
-// a request without a token may run as that user, and sets presented once the source has asked for that. With
-// checked, it does not lead to another cluster than the settings name.
-func (e endpoint) dial(presented *atomic.Bool, checked bool, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
-	s, transport, connectTimeout := e.settings, insecure.NewCredentials(), plainConnectTimeout
-	if e.secure {
-		cfg, err := tlsConfig(s, presented)
-		if err != nil {
-			return nil, err
-		}
-		transport, connectTimeout = credentials.NewTLS(cfg), secureConnectTimeout
+// a request without a token may run as that user. With checked, it does not lead to another cluster than the settings name.
+func (e endpoint) dial(checked bool, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+	transport, connectTimeout := insecure.NewCredentials(), plainConnectTimeout
+	if e.tls != nil {
+		transport, connectTimeout = credentials.NewTLS(e.tls), secureConnectTimeout
 	}
-	if checked && s.ClusterId != 0 {
+	if checked && e.settings.ClusterId != 0 {
 		transport = clusterCheck{transport, e}
-		opts = append(slices.Clip(opts), grpc.WithChainUnaryInterceptor(fromCluster(answeringCluster(s))))
-		if s.HostClusterId != 0 {
-			opts = append(opts, grpc.WithChainUnaryInterceptor(ofTenant(s.ClusterId)))
-		}
+		opts = append(slices.Clip(opts), grpc.WithChainUnaryInterceptor(fromSource(e.settings)))
 	}
-	unread := int32(window)
-	if s.SmallBuffers {
-		unread = smallBuffer
-	}
+	unread := int32(e.bufferBytes())
 	fixed := manual.NewBuilderWithScheme("source")
 	fixed.InitialState(resolver.State{Addresses: []resolver.Address{{Addr: e.address, ServerName: e.address}}})
 	return grpc.NewClient("source:///"+e.address, append([]grpc.DialOption{
@@ -118,9 +117,9 @@ func (h header) GetRequestMetadata(context.Context, ...string) (map[string]strin
 func (header) RequireTransportSecurity() bool { return false }
 
 // dialAsFollower is dial for calls under the follower's own user. It logs in when it has to.
-func (e endpoint) dialAsFollower(presented *atomic.Bool, checked bool, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+func (e endpoint) dialAsFollower(checked bool, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
 	l := &login{name: e.settings.Login, password: e.settings.Password}
-	return e.dial(presented, checked, append([]grpc.DialOption{grpc.WithChainUnaryInterceptor(l.unary), grpc.WithChainStreamInterceptor(l.stream)}, opts...)...)
+	return e.dial(checked, append([]grpc.DialOption{grpc.WithChainUnaryInterceptor(l.unary), grpc.WithChainStreamInterceptor(l.stream)}, opts...)...)
 }
 
 // clusterCheck asks an endpoint for its cluster before each connection to it is used. The answer to a
@@ -153,14 +152,17 @@ func (c clusterCheck) ClientHandshake(ctx context.Context, authority string, raw
 	return c.TransportCredentials.ClientHandshake(ctx, authority, raw)
 }
 
-// fromCluster rejects the responses of another cluster. A load balancer can lead to one although
-// clusterCheck has passed.
-func fromCluster(id uint64) grpc.UnaryClientInterceptor {
+// fromSource binds calls to the source's tenant, if it is one, and rejects the responses of another cluster. A load
+// balancer can lead to one although clusterCheck has passed.
+func fromSource(s *adminpb.FollowSource) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if s.HostClusterId != 0 {
+			ctx = ofTenant(ctx, method, s.ClusterId)
+		}
 		if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
 			return err
 		}
-		if h := wire.HeaderOf(resp); h != nil && h.ClusterId != id {
+		if h, id := wire.HeaderOf(resp), answeringCluster(s); h != nil && h.ClusterId != id {
 			return status.Errorf(codes.FailedPrecondition, "hawser: an endpoint of the source has led to cluster %x instead of %x", h.ClusterId, id)
 		}
 		return nil
@@ -182,13 +184,18 @@ func endpointsOf(s *adminpb.FollowSource) (all []endpoint, _ error) {
 		if err != nil || !isHostAndPort(u) {
 			return nil, fmt.Errorf("endpoint %d of the source is not http://HOST:PORT, https://HOST:PORT or HOST:PORT", i+1)
 		}
-		all = append(all, endpoint{s, name, net.JoinHostPort(u.Hostname(), u.Port()), u.Scheme == "https" || u.Scheme == "" && hasTLS})
-		if all[i].secure != all[0].secure {
+		e := endpoint{settings: s, name: name, address: net.JoinHostPort(u.Hostname(), u.Port()), presented: new(atomic.Bool)}
+		if u.Scheme == "https" || u.Scheme == "" && hasTLS {
+			if e.tls, err = tlsConfig(s, e.presented); err != nil {
+				return nil, err
+			}
+		}
+		if all = append(all, e); (e.tls == nil) != (all[0].tls == nil) {
 			return nil, errors.New("the endpoints of the source must all use TLS, or none of them")
 		}
 	}
 	switch {
-	case hasTLS && !all[0].secure:
+	case hasTLS && all[0].tls == nil:
 		return nil, errors.New("the source has TLS settings, but its endpoints begin with http://")
 	case s.Login == "" && s.Password != "":
 		return nil, errors.New("the source has a password but no user")

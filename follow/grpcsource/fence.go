@@ -77,12 +77,10 @@ func (s *source) fenceHawser(t *background.Task, r *adminpb.FenceRequest) error 
 }
 
 func (s *source) hawserFences(ctx context.Context) ([]uint64, error) {
-	st, err := adminpb.NewFollowClient(s.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
+	st, err := s.followStatus(ctx)
 	switch {
 	case err != nil:
 		return nil, err
-	case st.Stale:
-		return nil, errors.New("the member has no quorum")
 	case st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FENCED:
 		return []uint64{st.FenceToken}, nil
 	case st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_NONE:

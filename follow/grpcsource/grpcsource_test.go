@@ -39,14 +39,14 @@ func TestBadSettingsAreRejectedWithoutQuotingThem(t *testing.T) {
 		}
 	}
 	all, err := endpointsOf(&adminpb.FollowSource{Endpoints: []string{"[::1]:1", "https://localhost:2/"}, InsecureSkipVerify: true})
-	if err != nil || !all[0].secure || !all[1].secure || all[0].address != "[::1]:1" || all[1].address != "localhost:2" {
+	if err != nil || all[0].tls == nil || all[1].tls == nil || all[0].address != "[::1]:1" || all[1].address != "localhost:2" {
 		t.Errorf("got %v, %v", all, err)
 	}
 }
 
 func TestAResponseOfAnotherClusterIsRejected(t *testing.T) {
 	for cluster, rejected := range map[uint64]bool{7: false, 8: true} {
-		err := fromCluster(7)(t.Context(), "", nil, new(pb.PutResponse), nil, func(_ context.Context, _ string, _, resp any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
+		err := fromSource(&adminpb.FollowSource{ClusterId: 7})(t.Context(), "", nil, new(pb.PutResponse), nil, func(_ context.Context, _ string, _, resp any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
 			resp.(*pb.PutResponse).Header = &pb.ResponseHeader{ClusterId: cluster}
 			return nil
 		})
@@ -86,7 +86,7 @@ func encode(t *testing.T, responses ...*pb.WatchResponse) (messages [][]byte) {
 func receive(t *testing.T, hawser bool, messages [][]byte) (batches []standby.SourceChanges, err error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	w := &stream{member: new(member), takesProgress: hawser, watch: &replay{messages: messages}, queue: newQueue()}
+	w := &stream{member: new(member), takesProgress: hawser, watch: &replay{messages: messages}, queue: newQueue(largeBuffer)}
 	go func() { w.queue.fail(w.receive(ctx)) }()
 	background.Run(ctx, func(task *background.Task) {
 		for err == nil {
@@ -115,7 +115,7 @@ func TestALargeRevisionArrivesInBoundedBatches(t *testing.T) {
 	var got []*mvccpb.Event
 	for _, b := range batches {
 		got = append(got, b.Events...)
-		if complete := len(got) == len(want); len(b.Events)*eventOverhead > queueBytes+partBytes || complete != (b.Through == 6) {
+		if complete := len(got) == len(want); len(b.Events)*eventOverhead > largeBuffer+partBytes || complete != (b.Through == 6) {
 			t.Errorf("a batch of %d events, up to number %d, is complete through %d", len(b.Events), len(got), b.Through)
 		}
 	}

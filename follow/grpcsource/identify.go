@@ -34,7 +34,7 @@ func (s *source) Identify(t *background.Task) (standby.SourceIdentity, error) {
 	for _, m := range s.members {
 		go func() {
 			id, err := call(t, m, identifyTimeout, func(ctx context.Context) (standby.SourceIdentity, error) {
-				needsHandshake := m.secure && m.conn.GetState() != connectivity.Ready
+				needsHandshake := m.tls != nil && m.conn.GetState() != connectivity.Ready
 				id, err := m.identify(ctx)
 				if needsHandshake && ctx.Err() != nil {
 					connecting.Store(true)
@@ -115,11 +115,17 @@ func (m *member) identifyServer(ctx context.Context) (id standby.SourceIdentity,
 	}
 	m.clusterID.Store(info.ClusterId)
 	id = standby.SourceIdentity{ClusterID: info.ClusterId, Version: info.Version, Hawser: true}
-	id.Status, err = adminpb.NewFollowClient(m.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
-	if id.Status.GetStale() {
-		err = errors.New("the member has no quorum")
-	}
+	id.Status, err = m.followStatus(ctx)
 	return id, err
+}
+
+// followStatus returns a Hawser's own, linearizably.
+func (m *member) followStatus(ctx context.Context) (*adminpb.FollowStatus, error) {
+	st, err := adminpb.NewFollowClient(m.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
+	if st.GetStale() {
+		return nil, errors.New("the member has no quorum")
+	}
+	return st, err
 }
 
 func (m *member) identifyEtcd(ctx context.Context) (id standby.SourceIdentity, err error) {

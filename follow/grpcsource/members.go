@@ -1,8 +1,6 @@
 package grpcsource
 
 import (
-	"sync/atomic"
-
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -27,8 +25,8 @@ func DialMembers(settings *adminpb.FollowSource) (members []standby.Member, clos
 		}
 	}
 	for _, e := range endpoints {
-		for _, dial := range []func(*atomic.Bool, bool, ...grpc.DialOption) (*grpc.ClientConn, error){e.dial, e.dialAsFollower} {
-			conn, err := dial(new(atomic.Bool), true, opts...)
+		for _, dial := range []func(bool, ...grpc.DialOption) (*grpc.ClientConn, error){e.dial, e.dialAsFollower} {
+			conn, err := dial(true, opts...)
 			if err != nil {
 				closeAll()
 				return nil, nil, err

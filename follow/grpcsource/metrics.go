@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
@@ -28,14 +27,11 @@ const maxRescrapes = 16
 
 // sampleMetrics reads the metrics at one endpoint of the source. Unless watch is 0, it fills in those of clients, for
 // which it repeats the sample until that time has passed or a client has called.
-func (e endpoint) sampleMetrics(ctx context.Context, watch time.Duration) (_ *follow.SourceMetrics, err error) {
-	page, transport := url.URL{Scheme: "http", Host: e.address, Path: "/metrics"}, new(http.Transport)
+func (e endpoint) sampleMetrics(ctx context.Context, watch time.Duration) (*follow.SourceMetrics, error) {
+	page, transport := url.URL{Scheme: "http", Host: e.address, Path: "/metrics"}, &http.Transport{TLSClientConfig: e.tls.Clone()}
 	defer transport.CloseIdleConnections()
-	if e.secure {
+	if e.tls != nil {
 		page.Scheme = "https"
-		if transport.TLSClientConfig, err = tlsConfig(e.settings, new(atomic.Bool)); err != nil {
-			return nil, err
-		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, watch+callTimeout)
 	defer cancel()
@@ -43,7 +39,7 @@ func (e endpoint) sampleMetrics(ctx context.Context, watch time.Duration) (_ *fo
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", &page, err)
 	}
-	m := &follow.SourceMetrics{QuotaBytes: max(first.sum("etcd_server_quota_backend_bytes", nil), 0), Compactions: first.started("Compact")}
+	m := &follow.SourceMetrics{QuotaBytes: max(first.sum("etcd_server_quota_backend_bytes", nil), 0), Compactions: first.sum(startedMetric, labelled(methodLabel, "Compact"))}
 	if watch == 0 {
 		return m, nil
 	}
@@ -79,8 +75,8 @@ type keepAliveStreams struct{ least, most int64 }
 // add takes two consecutive samples, and reports whether the bounds have met.
 func (k *keepAliveStreams) add(earlier, later sample) (exact bool) {
 	const method = "LeaseKeepAlive"
-	k.most = max(min(k.most, later.started(method)-earlier.handled(method)), 0)
-	k.least = min(max(k.least, earlier.started(method)-later.handled(method)), k.most)
+	k.most = max(min(k.most, stillOpen(later, earlier, methodLabel, method)), 0)
+	k.least = min(max(k.least, stillOpen(earlier, later, methodLabel, method)), k.most)
 	return k.least == k.most
 }
 
@@ -114,6 +110,7 @@ const (
 	requestsMetric     = "etcd_server_client_requests_total"
 	startedMetric      = "grpc_server_started_total"
 	handledMetric      = "grpc_server_handled_total"
+	methodLabel        = "grpc_method"
 )
 
 // sum adds the series of a counter or gauge that have a selected label, or all if selected is nil.
@@ -126,16 +123,13 @@ func (s sample) sum(name string, selected func(*dto.LabelPair) bool) (total int6
 	return total
 }
 
-func ofMethod(method string) func(*dto.LabelPair) bool {
-	return func(l *dto.LabelPair) bool { return l.GetName() == "grpc_method" && l.GetValue() == method }
+// stillOpen returns how many calls with a label had begun in one sample, and not ended in another.
+func stillOpen(begun, ended sample, name, value string) int64 {
+	return begun.sum(startedMetric, labelled(name, value)) - ended.sum(handledMetric, labelled(name, value))
 }
 
-func (s sample) started(method string) int64 {
-	return s.sum(startedMetric, ofMethod(method))
-}
-
-func (s sample) handled(method string) int64 {
-	return s.sum(handledMetric, ofMethod(method))
+func labelled(name, value string) func(*dto.LabelPair) bool {
+	return func(l *dto.LabelPair) bool { return l.GetName() == name && l.GetValue() == value }
 }
 
 func (s sample) watchStreams() int64 { return s.sum(watchStreamsMetric, nil) }

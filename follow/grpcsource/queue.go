@@ -2,7 +2,6 @@ package grpcsource
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -11,67 +10,69 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-const (
-	// queueBytes is where the stream stops reading, and gRPC's flow control holds the source back.
-	queueBytes = 8 << 20
-	// eventOverhead is the memory of a decoded event besides its key and value.
-	eventOverhead = 256
-)
+// eventOverhead is the memory of a decoded event besides its key and value.
+const eventOverhead = 256
 
-// queue passes changes from one goroutine to one task.
+// queue passes changes from one goroutine to one task. It joins those that wait into one batch.
 type queue struct {
-	arrived background.Signal
-	emptied chan struct{}
-	limit   int
-
-	mu      sync.Mutex
-	changes standby.SourceChanges
-	bytes   int
-	err     error
+	// limit is the size at which the stream stops reading, and gRPC's flow control holds the source back.
+	limit int
+	// growing has a batch below the limit. full has no buffer, so the sender of any other batch waits.
+	growing, full chan batch
+	// err is set before growing is closed.
+	err error
 }
 
-func newQueue() *queue { return &queue{emptied: make(chan struct{}, 1), limit: queueBytes} }
+type batch struct {
+	standby.SourceChanges
+	bytes int
+}
+
+func newQueue(limit int) *queue {
+	return &queue{limit: limit, growing: make(chan batch, 1), full: make(chan batch)}
+}
 
 // add returns once the queue has room for more.
 func (q *queue) add(ctx context.Context, events []*mvccpb.Event, through int64) error {
-	q.mu.Lock()
-	q.changes = standby.SourceChanges{Events: append(q.changes.Events, events...), Through: max(q.changes.Through, through)}
-	for _, e := range events {
-		q.bytes += len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetValue()) + eventOverhead
+	var b batch
+	select {
+	case b = <-q.growing:
+	default:
 	}
-	full := q.bytes >= q.limit
-	q.mu.Unlock()
-	q.arrived.Notify()
-	if full && !background.WaitFor(ctx, q.emptied) {
+	b.Events, b.Through = append(b.Events, events...), max(b.Through, through)
+	for _, e := range events {
+		b.bytes += len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetValue()) + eventOverhead
+	}
+	to := q.growing
+	if b.bytes >= q.limit {
+		to = q.full
+	}
+	select {
+	case to <- b:
+		return nil
+	case <-ctx.Done():
 		return ctx.Err()
 	}
-	return nil
 }
 
-// fail ends the queue after what it holds.
+// fail ends the queue after what it holds. It follows the last add.
 func (q *queue) fail(err error) {
-	q.mu.Lock()
 	q.err = err
-	q.mu.Unlock()
-	q.arrived.Notify()
+	close(q.growing)
 }
 
-func (q *queue) take(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
-	for left := t.Countdown(timeout); ; {
-		q.mu.Lock()
-		changes, full, err := q.changes, q.bytes >= q.limit, q.err
-		q.changes, q.bytes = standby.SourceChanges{}, 0
-		q.mu.Unlock()
-		if full {
-			q.emptied <- struct{}{}
+// Next implements standby.SourceStream.
+func (q *queue) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
+	select {
+	case b, ok := <-q.growing:
+		if !ok {
+			return standby.SourceChanges{}, q.err
 		}
-		switch {
-		case len(changes.Events) > 0 || changes.Through > 0:
-			return changes, nil
-		case err != nil || left() <= 0:
-			return changes, err
-		case !t.Wait(&q.arrived, left()):
-			return changes, context.Canceled
-		}
+		return b.SourceChanges, nil
+	case b := <-q.full:
+		return b.SourceChanges, nil
+	case <-time.After(timeout):
+	case <-t.Context().Done():
 	}
+	return standby.SourceChanges{}, t.Context().Err()
 }

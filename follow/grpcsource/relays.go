@@ -3,7 +3,6 @@ package grpcsource
 import (
 	"context"
 
-	dto "github.com/prometheus/client_model/go"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 )
 
@@ -17,8 +16,5 @@ func (m *member) markRelay(ctx context.Context) {
 
 // relays returns the number of those streams.
 func (s sample) relays() int64 {
-	ofHealth := func(l *dto.LabelPair) bool {
-		return l.GetName() == "grpc_service" && l.GetValue() == healthpb.Health_ServiceDesc.ServiceName
-	}
-	return max(s.sum(startedMetric, ofHealth)-s.sum(handledMetric, ofHealth), 0)
+	return max(stillOpen(s, s, "grpc_service", healthpb.Health_ServiceDesc.ServiceName), 0)
 }

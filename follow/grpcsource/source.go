@@ -52,8 +52,6 @@ type member struct {
 	clusterID atomic.Uint64
 	// tenant is the cluster ID of the follower's tenant, or 0.
 	tenant atomic.Uint64
-	// presented is set once the member has asked for the client certificate.
-	presented atomic.Bool
 	// roundTrip is the duration of the last successful call of current, in nanoseconds.
 	roundTrip atomic.Int64
 }
@@ -87,7 +85,7 @@ func open(settings *adminpb.FollowSource) (*source, error) {
 // open returns the member at an endpoint. It does not connect yet, and leaves the check of the cluster to the caller.
 func (e endpoint) open() (_ *member, err error) {
 	m := &member{endpoint: e}
-	m.conn, err = e.dialAsFollower(&m.presented, false, grpc.WithChainUnaryInterceptor(m.intercept, m.withinTenant))
+	m.conn, err = e.dialAsFollower(false, grpc.WithChainUnaryInterceptor(m.intercept))
 	return m, err
 }
 
@@ -97,12 +95,23 @@ func (s *source) Close() {
 	}
 }
 
-// intercept rejects the answers of another cluster, which a new connection may have reached.
+// intercept rejects the answers of another cluster, which a new connection may have reached. Once the follower knows
+// its tenant, it binds calls to that, and has them wait for its limits, which a promotion's call for each lease would
+// always exceed.
 func (m *member) intercept(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
-		return err
+	tenant := m.tenant.Load()
+	if tenant != 0 {
+		ctx = ofTenant(ctx, method, tenant)
 	}
-	return m.checkHeader(wire.HeaderOf(resp))
+	for pause := firstLimitPause; ; pause = background.NextPause(pause, firstLimitPause, maxLimitPause) {
+		err := invoke(ctx, method, req, resp, conn, opts...)
+		if err == nil {
+			return m.checkHeader(wire.HeaderOf(resp))
+		}
+		if tenant == 0 || !hasText(err, rpctypes.ErrTooManyRequests) || !background.Sleep(ctx, pause) {
+			return err
+		}
+	}
 }
 
 func (m *member) checkHeader(h *pb.ResponseHeader) error {

@@ -7,14 +7,11 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
-	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -34,37 +31,18 @@ func (m *member) identifyTenant(ctx context.Context, clusterID uint64) (id stand
 		return id, err
 	}
 	id = standby.SourceIdentity{ClusterID: clusterID, Host: header.GetClusterId(), Hawser: true}
-	id.Status, err = adminpb.NewFollowClient(m.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
+	id.Status, err = m.followStatus(ctx)
 	return id, err
 }
 
 func (m *member) isTenant() bool { return m.tenant.Load() != 0 }
 
-// ofTenant has the source reject the calls of a user who no longer belongs to the tenant with a cluster ID.
-func ofTenant(clusterID uint64) grpc.UnaryClientInterceptor {
-	return func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if method != pb.Auth_Authenticate_FullMethodName {
-			ctx = metadata.AppendToOutgoingContext(ctx, tenancy.DepartureHeader, strconv.FormatUint(clusterID, 16))
-		}
-		return invoke(ctx, method, req, resp, conn, opts...)
+// ofTenant has the source reject a call, other than a login, of a user who no longer belongs to the tenant with a cluster ID.
+func ofTenant(ctx context.Context, method string, clusterID uint64) context.Context {
+	if method == pb.Auth_Authenticate_FullMethodName {
+		return ctx
 	}
-}
-
-// withinTenant is ofTenant for the follower's own calls, once it knows its tenant. They wait for the tenant's
-// limits, which a promotion's call for each lease would always exceed.
-func (m *member) withinTenant(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	if !m.isTenant() {
-		return invoke(ctx, method, req, resp, conn, opts...)
-	}
-	for pause := firstLimitPause; ; pause = background.NextPause(pause, firstLimitPause, maxLimitPause) {
-		err := ofTenant(m.tenant.Load())(ctx, method, req, resp, conn, invoke, opts...)
-		if !hasText(err, rpctypes.ErrTooManyRequests) {
-			return err
-		}
-		if !background.Sleep(ctx, pause) {
-			return err
-		}
-	}
+	return metadata.AppendToOutgoingContext(ctx, tenancy.DepartureHeader, strconv.FormatUint(clusterID, 16))
 }
 
 // MayFence returns the reason why a tenant would refuse a fence now.
@@ -72,7 +50,7 @@ func (s *source) MayFence(t *background.Task) error {
 	if !s.isTenant() {
 		return nil
 	}
-	st, err := send(t, s.member, callTimeout, adminpb.NewFollowClient(s.conn).GetFollowStatus, &adminpb.GetFollowStatusRequest{})
+	st, err := call(t, s.member, callTimeout, s.followStatus)
 	if obstacle := st.GetFenceObstacle(); obstacle != "" {
 		return errors.New(obstacle)
 	}

@@ -3,7 +3,6 @@ package grpcsource
 import (
 	"context"
 	"fmt"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -95,10 +94,7 @@ func (s *source) watch(t *background.Task, request *pb.WatchCreateRequest, takes
 		cancel()
 		return nil, s.explain(err)
 	}
-	w := &stream{member: s.member, takesProgress: takesProgress, watch: watch, queue: newQueue(), cancel: cancel, progress: make(chan struct{}, 1)}
-	if s.settings.SmallBuffers {
-		w.queue.limit = smallBuffer
-	}
+	w := &stream{member: s.member, takesProgress: takesProgress, watch: watch, queue: newQueue(s.bufferBytes()), cancel: cancel, progress: make(chan struct{}, 1)}
 	go func() { w.queue.fail(s.explain(w.receive(ctx))) }()
 	go w.sendProgressRequests(ctx)
 	return w, nil
@@ -107,18 +103,14 @@ func (s *source) watch(t *background.Task, request *pb.WatchCreateRequest, takes
 // stream implements standby.SourceStream.
 type stream struct {
 	*member
+	*queue
 	takesProgress bool
 	watch         pb.Watch_WatchClient
-	queue         *queue
 	cancel        context.CancelFunc
 	progress      chan struct{}
 }
 
 func (w *stream) Close() { w.cancel() }
-
-func (w *stream) Next(t *background.Task, timeout time.Duration) (standby.SourceChanges, error) {
-	return w.queue.take(t, timeout)
-}
 
 func (w *stream) RequestProgress() { background.Wake(w.progress) }
 
