@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
 )
@@ -34,22 +34,21 @@ type Member struct{ Callers, Follower grpc.ClientConnInterface }
 // one member for as long as it serves them.
 type ranking struct {
 	mu sync.Mutex
-	// failed has the number of each member's last failure, out of failures.
-	failed   []uint64
-	failures uint64
+	// order has the numbers of the members, best first.
+	order []int
 }
 
 func (r *ranking) demote(member int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.failures++
-	r.failed[member] = r.failures
+	at := slices.Index(r.order, member)
+	r.order = append(slices.Delete(r.order, at, at+1), member)
 }
 
-func (r *ranking) sort(members []int) {
+func (r *ranking) members() []int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	slices.SortStableFunc(members, func(a, b int) int { return cmp.Compare(r.failed[a], r.failed[b]) })
+	return slices.Clone(r.order)
 }
 
 // pool has a connection to each member, all with one identity.
@@ -62,9 +61,9 @@ type pool struct {
 // being made. If all have failed it returns one, whose calls fail with the reason.
 func (p pool) candidates() (members []int) {
 	connecting := false
-	for i, c := range p.conns {
+	for _, i := range p.ranking.members() {
 		state := connectivity.Ready
-		if conn, ok := c.(*grpc.ClientConn); ok {
+		if conn, ok := p.conns[i].(*grpc.ClientConn); ok {
 			if state = conn.GetState(); state == connectivity.Idle {
 				conn.Connect()
 			}
@@ -77,7 +76,6 @@ func (p pool) candidates() (members []int) {
 	if len(members) == 0 && !connecting {
 		return []int{0}
 	}
-	p.ranking.sort(members)
 	return members
 }
 
@@ -128,14 +126,14 @@ func (p pool) once(ctx context.Context, call func(grpc.ClientConnInterface) erro
 }
 
 // hedged makes a call that is safe to repeat. It asks the next member as soon as one is unavailable or
-// slow, and returns the first answer.
-func hedged[T any](ctx context.Context, p pool, call func(context.Context, grpc.ClientConnInterface) (T, error)) (result T, err error) {
+// slow, and takes the first answer.
+func (p pool) hedged(ctx context.Context, method string, req, resp proto.Message) error {
 	type answer struct {
 		member int
-		value  T
+		resp   proto.Message
 		err    error
 	}
-	err = p.untilServed(ctx, func(members []int) (err error) {
+	return p.untilServed(ctx, func(members []int) (err error) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		answers := make(chan answer, len(members))
@@ -143,10 +141,9 @@ func hedged[T any](ctx context.Context, p pool, call func(context.Context, grpc.
 		for asked, answered := 0, 0; answered < len(members); {
 			patience := background.Forever
 			if asked < len(members) {
-				m := members[asked]
+				m, own := members[asked], resp.ProtoReflect().New().Interface()
 				runtime.Go(func() {
-					value, err := call(ctx, p.conns[m])
-					answers <- answer{m, value, err}
+					answers <- answer{m, own, p.conns[m].Invoke(ctx, method, req, own)}
 					arrived <- struct{}{}
 				})
 				asked, patience = asked+1, slowAfter
@@ -159,8 +156,10 @@ func hedged[T any](ctx context.Context, p pool, call func(context.Context, grpc.
 				continue
 			}
 			a := <-answers
+			if a.err == nil {
+				proto.Merge(resp, a.resp)
+			}
 			if status.Code(a.err) != codes.Unavailable || errors.Is(a.err, ErrFenced) {
-				result = a.value
 				return a.err
 			}
 			p.ranking.demote(a.member)
@@ -170,5 +169,4 @@ func hedged[T any](ctx context.Context, p pool, call func(context.Context, grpc.
 		}
 		return err
 	})
-	return result, err
 }

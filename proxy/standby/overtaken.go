@@ -1,6 +1,9 @@
 package standby
 
-import "context"
+import (
+	"context"
+	"math"
+)
 
 // Mark counts how often the cluster has ceased to be Primary. A server can miss the mode Fenced, so
 // only the count shows that another cluster may have accepted writes during a read.
@@ -21,12 +24,7 @@ func (g *Gate) Current(ctx context.Context, began Mark) error {
 }
 
 // Complete returns ErrLoading while no data may be served.
-func (g *Gate) Complete() error {
-	if g.State().Mode == Loading {
-		return ErrLoading
-	}
-	return nil
-}
+func (g *Gate) Complete() error { return g.CompleteAt(math.MaxInt64) }
 
 // CompleteAt is Complete after a serializable read, whose replica may not have finished a load that
 // the cluster has.

@@ -3,7 +3,6 @@ package standby
 import (
 	"context"
 	"errors"
-	"io"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -63,20 +62,14 @@ type Source struct {
 
 // NewSource returns a source. It makes no call.
 func NewSource(cfg SourceConfig) *Source {
-	order := &ranking{failed: make([]uint64, len(cfg.Members))}
-	s := &Source{OwnLogin: cfg.OwnLogin, cfg: cfg, callers: pool{ranking: order}}
-	follower := Session{pool: pool{ranking: order}, metadata: requireLeader(), timeout: cfg.Timeout}
-	for _, m := range cfg.Members {
-		s.callers.conns, follower.pool.conns = append(s.callers.conns, m.Callers), append(follower.pool.conns, m.Follower)
+	ranked := new(ranking)
+	s := &Source{OwnLogin: cfg.OwnLogin, cfg: cfg, callers: pool{ranking: ranked}}
+	s.follower = Session{source: s, pool: pool{ranking: ranked}, metadata: requireLeader(), ownLogin: true}
+	for i, m := range cfg.Members {
+		ranked.order = append(ranked.order, i)
+		s.callers.conns, s.follower.pool.conns = append(s.callers.conns, m.Callers), append(s.follower.pool.conns, m.Follower)
 	}
-	s.water.copied, s.water.current = cfg.Copied, s.revision.get
-	follower.water = &s.water
-	s.follower = follower
-	s.follower.ownLogin = true
-	s.revision.query = func(ctx context.Context) (int64, error) {
-		revision, err := follower.revision(ctx)
-		return revision, s.ownFailure(err)
-	}
+	s.water.copied, s.water.current, s.revision.query = cfg.Copied, s.revision.get, s.queryRevision
 	return s
 }
 
@@ -97,23 +90,27 @@ func (s *Source) AuthOutdated(ctx context.Context, revision uint64) {
 	}
 }
 
-// ownFailure keeps a client from taking the failure of the follower's query, such as a rejected
-// login, for that of its own request.
-func (s *Source) ownFailure(err error) error {
+// queryRevision returns the source's current one. It keeps a client from taking the failure of this query, such as a
+// rejected login, for that of its own request.
+func (s *Source) queryRevision(ctx context.Context) (int64, error) {
+	session, resp := s.follower, new(pb.RangeResponse)
+	session.ownLogin = false
+	err := session.within(ctx, func(ctx context.Context) error {
+		return session.pool.hedged(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, resp)
+	})
 	if err == nil || s.cfg.IsFenced(err) || strings.HasPrefix(status.Convert(err).Message(), unreachable) {
-		return err
+		return resp.Header.GetRevision(), err
 	}
-	return status.Error(codes.Unavailable, "hawser: this follower cannot query its source: "+status.Convert(err).Message())
+	return 0, status.Error(codes.Unavailable, "hawser: this follower cannot query its source: "+status.Convert(err).Message())
 }
 
 // Session makes calls at the source under one identity.
 type Session struct {
+	source   *Source
 	pool     pool
 	metadata metadata.MD
-	timeout  time.Duration
 	// ownLogin is set if a client's calls are made as the follower's user.
 	ownLogin bool
-	water    *highWater
 }
 
 // As returns the session of a client's token, or an anonymous one if that is empty. The source
@@ -131,66 +128,27 @@ func (s *Source) As(token string) Session {
 	if token != "" {
 		md.Set(rpctypes.TokenFieldNameGRPC, token)
 	}
-	return Session{pool: s.callers, metadata: md, timeout: s.cfg.Timeout, water: &s.water}
+	return Session{source: s, pool: s.callers, metadata: md}
 }
 
 // Call makes a unary call, which takes effect at most once.
 func (s Session) Call(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
-	return s.water.check(ctx, func() (any, error) {
+	return s.source.water.check(ctx, func() (any, error) {
 		return resp, s.within(ctx, func(ctx context.Context) error {
 			return s.pool.once(ctx, func(conn grpc.ClientConnInterface) error { return conn.Invoke(ctx, method, req, resp, opts...) })
 		})
 	})
 }
 
-// revision returns the source's current one.
-func (s Session) revision(ctx context.Context) (int64, error) {
-	var resp *pb.RangeResponse
-	err := s.within(ctx, func(ctx context.Context) (err error) {
-		resp, err = hedged(ctx, s.pool, func(ctx context.Context, conn grpc.ClientConnInterface) (*pb.RangeResponse, error) {
-			return pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true})
+// KeepAlive renews a lease. A stream of one request and its response is a unary call to gRPC, so the connection
+// logs in again if it has to.
+func (s Session) KeepAlive(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
+	resp := new(pb.LeaseKeepAliveResponse)
+	return resp, s.source.water.check(ctx, func() (any, error) {
+		return resp, s.within(ctx, func(ctx context.Context) error {
+			return s.pool.hedged(ctx, pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: id}, resp)
 		})
-		return err
 	})
-	return resp.GetHeader().GetRevision(), err
-}
-
-// KeepAlive renews a lease.
-func (s Session) KeepAlive(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
-	var rejected atomic.Bool
-	renew := func(ctx context.Context, conn grpc.ClientConnInterface) (*pb.LeaseKeepAliveResponse, error) {
-		if s.ownLogin && rejected.Load() { // Only a unary call makes the connection log in again.
-			if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}); err != nil {
-				return nil, err
-			}
-		}
-		stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil && !errors.Is(err, io.EOF) {
-			return nil, err
-		}
-		if err := stream.CloseSend(); err != nil {
-			return nil, err
-		}
-		resp, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil, rpctypes.ErrGRPCStopped
-		}
-		return resp, err
-	}
-	err = s.water.check(ctx, func() (any, error) {
-		err := s.within(ctx, func(ctx context.Context) (err error) {
-			if resp, err = hedged(ctx, s.pool, renew); s.ownLogin && rejectsLogin(err) {
-				rejected.Store(true)
-				resp, err = hedged(ctx, s.pool, renew)
-			}
-			return err
-		})
-		return resp, err
-	})
-	return resp, err
 }
 
 // rejectsLogin reports whether the source did not accept a call's token or password.
@@ -200,7 +158,7 @@ func rejectsLogin(err error) bool {
 }
 
 func (s Session) within(ctx context.Context, call func(context.Context) error) error {
-	limited, cancel := background.WithTimeout(metadata.NewOutgoingContext(ctx, s.metadata), s.timeout)
+	limited, cancel := background.WithTimeout(metadata.NewOutgoingContext(ctx, s.metadata), s.source.cfg.Timeout)
 	defer cancel()
 	err := call(limited)
 	// The call has had no effect, and the member may not have applied the login yet.

@@ -54,6 +54,10 @@ func (c forwardConn) Invoke(ctx context.Context, _ string, in, out any, _ ...grp
 	return err
 }
 
+func (forwardConn) NewStream(_ context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	return nil, status.Error(codes.Unimplemented, method)
+}
+
 // serve answers reads and renewals behind a fence if the source is etcd.
 func (c forwardConn) serve(request any) (proto.Message, error) {
 	switch {
@@ -74,26 +78,6 @@ func (c forwardConn) serve(request any) (proto.Message, error) {
 	}
 	return c.read(request.(*pb.RangeRequest))
 }
-
-func (c forwardConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
-	return &renewalStream{invoke: func(in, out any) error { return c.Invoke(ctx, method, in, out) }}, nil
-}
-
-// renewalStream has one request and its response.
-type renewalStream struct {
-	grpc.ClientStream
-	invoke  func(in, out any) error
-	request any
-}
-
-func (s *renewalStream) SendMsg(m any) error {
-	s.request = m
-	return nil
-}
-
-func (*renewalStream) CloseSend() error { return nil }
-
-func (s *renewalStream) RecvMsg(m any) error { return s.invoke(s.request, m) }
 
 // relayConn implements standby.Reader, without previous values.
 type relayConn struct{ *sourceConn }
