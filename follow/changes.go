@@ -46,8 +46,8 @@ func (s *session) copyChanges(t *background.Task) (err error) {
 
 // goLive opens the stream, unless a load has, and starts the polls. from is the last applied revision, which the stream
 // repeats. Its events witness that the history is the same, and old versions of etcd lose the deletes of a watch's
-// first revision if that is compacted. compact is that of startPolls.
-func (s *session) goLive(t *background.Task, from int64, compact func(*background.Task, int64) (int64, error)) error {
+// first revision if that is compacted.
+func (s *session) goLive(t *background.Task, from int64, compact compactor) error {
 	if s.stream == nil {
 		stream, err := s.source.Watch(t, from)
 		if err != nil {
@@ -148,7 +148,9 @@ func (s *session) applyStream(t *background.Task, next func(*background.Task, ti
 
 // commit writes events, as Writer.Apply does, and wakes the tasks that wait for them.
 func (s *session) commit(t *background.Task, events []*mvccpb.Event, through int64) error {
-	s.leaseChecks.note(events)
+	for _, e := range events {
+		s.leaseChecks.note(e.Kv.Lease)
+	}
 	if err := s.writer.Apply(t, events, through); err != nil {
 		// A full disk lasts, and each session has the source count its keys and scan its history.
 		if !errors.Is(err, ErrDeposed) {

@@ -55,7 +55,7 @@ func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 		if err := c.admitUsers(t, &snapshot.Auth); err != nil {
 			return err
 		}
-		err := Load(t, c.Cluster, c.ingests, snapshot, opts)
+		err := Load(t, c.ingests, snapshot, opts)
 		if _, isLoss := errors.AsType[*LossError](err); snapshot.Lineage == Restored && errors.Is(err, ErrDiverged) && !isLoss {
 			err = fmt.Errorf("%w, so the source was restored or replaced", err)
 		}

@@ -42,17 +42,16 @@ func (s *session) sourceCompacted(t *background.Task, known int64) (compacted in
 	return max(held.Compacted, known), held, nil
 }
 
-// copyCompaction compacts as far as the source has, each tenant by itself, and returns the last revision
-// at which it has compacted all keys.
-func (c *clusterCopy) copyCompaction(t *background.Task, compacted int64) (int64, error) {
-	revision, held, err := c.sourceCompacted(t, max(compacted, 0))
-	if err != nil {
-		return compacted, err
-	}
-	if floors := held.GetFloors(); len(floors) > 0 && c.Users().Tenants().Len() > 0 {
+// compactor follows a source that has floors, and has compacted all keys at a revision which the copy has reached. It
+// takes and returns the last such revision that it has dealt with.
+type compactor func(t *background.Task, compacted, revision int64, floors placementpb.Floors) (int64, error)
+
+// copyCompaction is the compactor of a cluster. It compacts as far as the source has, each tenant by itself.
+func (c *clusterCopy) copyCompaction(t *background.Task, compacted, revision int64, floors placementpb.Floors) (int64, error) {
+	if len(floors) > 0 && c.Users().Tenants().Len() > 0 {
 		return compacted, c.copyFloors(t, floors)
 	}
-	if revision = min(revision, c.writer.Revision()); revision <= max(compacted, 0) {
+	if revision <= max(compacted, 0) {
 		return compacted, nil
 	}
 	if err := c.ingests.Ingest(t, &placementpb.Ingest{Compact: revision}); err != nil {

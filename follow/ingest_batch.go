@@ -36,20 +36,6 @@ type batch struct {
 // head is what a change must know of its key. That of a dead key is zero.
 type head struct{ created, number, lease int64 }
 
-func newBatch(w *Writer, sparse bool) *batch { return &batch{w: w, sparse: sparse} }
-
-// readApplied reads the state that the writer has left. It waits until the ranges have applied that,
-// so the writer is never more than one entry ahead of a range that it writes to.
-func readApplied[T any](t *background.Task, w *Writer, spans []mvcc.Access, eval func(mvcc.View) (T, error)) (T, error) {
-	applied := w.Revision()
-	return read(t, w.cluster.cfg.Router, spans, func(p router.Point, v mvcc.View) (none T, _ error) {
-		if p.Revision != applied {
-			return none, ErrDeposed
-		}
-		return eval(v)
-	})
-}
-
 // successor returns the first key after key.
 func successor(key []byte) []byte { return append(key[:len(key):len(key)], 0) }
 
@@ -135,19 +121,21 @@ func (b *batch) readHeads(t *background.Task, versions []mvcc.Version) error {
 	for i, key := range keys {
 		points[i] = mvcc.Access{Start: key, End: successor(key)}
 	}
-	heads, err := readApplied(t, b.w, points, func(v mvcc.View) ([]head, error) {
-		heads := make([]head, 0, len(keys))
-		err := mvcc.VisitNumbers(v, keys, func(createRevision, version, lease int64) {
+	heads := make([]head, 0, len(keys))
+	if err := b.w.View(t, points, func(v mvcc.View) error {
+		heads = heads[:0]
+		return mvcc.VisitNumbers(v, keys, func(createRevision, version, lease int64) {
 			heads = append(heads, head{createRevision, version, lease})
 		})
-		return heads, err
-	})
+	}); err != nil {
+		return err
+	}
 	for i, h := range heads {
 		if h.number != 0 {
 			b.heads[string(keys[i])] = h
 		}
 	}
-	return err
+	return nil
 }
 
 // commit makes the effects part of the history, which is then complete up to through.
@@ -199,8 +187,11 @@ func (b *batch) participants(t *background.Task) ([]*placementpb.Participant, er
 	for _, d := range dir.All()[1:] {
 		cuts = append(cuts, d.Start)
 	}
-	effects, err := readApplied(t, b.w, spans, func(v mvcc.View) ([]mvcc.Effect, error) { return mvcc.CutSpans(v, b.effects, cuts) })
-	if err != nil {
+	var effects []mvcc.Effect
+	if err := b.w.View(t, spans, func(v mvcc.View) (err error) {
+		effects, err = mvcc.CutSpans(v, b.effects, cuts)
+		return err
+	}); err != nil {
 		return nil, err
 	}
 	return divide(dir, effects, func(int) int64 { return b.revisions[0] }), nil

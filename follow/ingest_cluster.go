@@ -44,6 +44,8 @@ var errStale = errors.New("the ranges have changed")
 type Sequencer interface {
 	Follow(*placementpb.FollowRequest, func(*placementpb.FollowResult, error)) (withdraw func())
 	NewOwner() *placementpb.TxnID
+	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
+	GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 }
 
 // ClusterConfig is what a Cluster needs of its node. All fields but the last are required.
@@ -70,12 +72,6 @@ type Cluster struct {
 	changed background.Signal
 }
 
-// ClusterStatus is the cluster's state at one moment. State is nil if it never followed and was never fenced.
-type ClusterStatus struct {
-	State               *placementpb.FollowState
-	Revision, Compacted int64
-}
-
 // NewCluster returns a Cluster whose state is nil until a cut brings one.
 func NewCluster(cfg ClusterConfig) *Cluster {
 	cfg.BatchChanges = cmp.Or(cfg.BatchChanges, batchChanges)
@@ -94,22 +90,22 @@ func (c *Cluster) Cut(cut *placementpb.Cut) {
 // State returns this node's copy of the state, which may be nil. It is immutable.
 func (c *Cluster) State() *placementpb.FollowState { return c.state.Load() }
 
-// Read returns the current status. It is linearizable.
-func (c *Cluster) Read(t *background.Task) (ClusterStatus, error) {
-	res, err := c.ask(t, &placementpb.FollowRequest{})
-	return statusOf(res), err
+// Read returns the current state and revisions. It is linearizable. The state is nil if the cluster never followed and
+// was never fenced.
+func (c *Cluster) Read(t *background.Task) (*placementpb.FollowResult, error) {
+	return c.ask(t, &placementpb.FollowRequest{})
 }
 
 // Change replaces the state, if that still has next.Version. After entering a read-only mode, the
 // status has the final revision. With ErrConflict it has the current state; if an answer was lost, that
 // state may be a later change of this one. A bump above 0 is for a change to the mode NONE. It is added to the
 // revision, which is then compacted.
-func (c *Cluster) Change(t *background.Task, next *placementpb.FollowState, bump int64) (ClusterStatus, error) {
+func (c *Cluster) Change(t *background.Task, next *placementpb.FollowState, bump int64) (*placementpb.FollowResult, error) {
 	return c.change(t, &placementpb.FollowChange{State: proto.CloneOf(next), Bump: bump})
 }
 
 // TakeOver is Change that also deposes the former writer, and returns the new one.
-func (c *Cluster) TakeOver(t *background.Task, state *placementpb.FollowState) (*Writer, ClusterStatus, error) {
+func (c *Cluster) TakeOver(t *background.Task, state *placementpb.FollowState) (*Writer, *placementpb.FollowResult, error) {
 	status, err := c.change(t, &placementpb.FollowChange{State: proto.CloneOf(state), TakeOver: true})
 	if err != nil {
 		return nil, status, err
@@ -119,32 +115,13 @@ func (c *Cluster) TakeOver(t *background.Task, state *placementpb.FollowState) (
 	return w, status, nil
 }
 
-func (c *Cluster) change(t *background.Task, change *placementpb.FollowChange) (ClusterStatus, error) {
+func (c *Cluster) change(t *background.Task, change *placementpb.FollowChange) (*placementpb.FollowResult, error) {
 	if change.State == nil {
-		return ClusterStatus{}, ErrInvalidBatch
+		return nil, ErrInvalidBatch
 	}
 	id := c.cfg.Sequencer.NewOwner()
 	change.State.ChangeId = fmt.Appendf(nil, "%x.%x.%x", id.NodeId, id.Session, id.Number)
-	res, err := c.ask(t, &placementpb.FollowRequest{Change: change})
-	return statusOf(res), err
-}
-
-// View reads spans, which ascend, at the current revision. eval may run again, and must not wait. After
-// an error it may still be running.
-func (c *Cluster) View(t *background.Task, spans []mvcc.Access, eval func(revision int64, v mvcc.View) error) error {
-	_, err := read(t, c.cfg.Router, spans, func(p router.Point, v mvcc.View) (struct{}, error) { return struct{}{}, eval(p.Revision, v) })
-	return err
-}
-
-// read returns what eval makes of a linearizable view.
-func read[T any](t *background.Task, r *router.Router, spans []mvcc.Access, eval func(router.Point, mvcc.View) (T, error)) (T, error) {
-	return background.Await(t, IngestTimeout, func(done func(T, error)) func() {
-		var result T
-		return r.StartView(spans, t.Group().Exec, func(p router.Point, v mvcc.View) (err error) {
-			result, err = eval(p, v)
-			return err
-		}, func(err error) { done(result, err) })
-	})
+	return c.ask(t, &placementpb.FollowRequest{Change: change})
 }
 
 // readRange reads keys without a check of permissions.
@@ -169,10 +146,6 @@ func compact(t *background.Task, r *router.Router, request *placementpb.CompactR
 		return nil
 	}
 	return err
-}
-
-func statusOf(res *placementpb.FollowResult) ClusterStatus {
-	return ClusterStatus{State: res.GetState(), Revision: res.GetRevision(), Compacted: res.GetCompacted()}
 }
 
 // rejections has the errors that the sequencer's reasons stand for. Any other is ErrInvalidBatch.

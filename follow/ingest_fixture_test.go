@@ -85,7 +85,7 @@ func (f fixture) cluster(nodes int, opt testcluster.Options) *testcluster.Cluste
 
 func core(n *testcluster.Node) *node.Core { return n.Inside().Core() }
 
-func (f fixture) read(n *testcluster.Node) follow.ClusterStatus {
+func (f fixture) read(n *testcluster.Node) *placementpb.FollowResult {
 	f.Helper()
 	status, err := core(n).Follow.Read(f.task)
 	f.must(err)
@@ -101,7 +101,7 @@ func (f fixture) next(n *testcluster.Node, mode placementpb.FollowMode) *placeme
 	return state
 }
 
-func (f fixture) change(n *testcluster.Node, mode placementpb.FollowMode) follow.ClusterStatus {
+func (f fixture) change(n *testcluster.Node, mode placementpb.FollowMode) *placementpb.FollowResult {
 	f.Helper()
 	status, err := core(n).Follow.Change(f.task, f.next(n, mode), 0)
 	f.must(err)

@@ -123,16 +123,17 @@ func (r *largeRevision) deletesAll(t *background.Task, span rangepb.Span, run []
 	for i := range run {
 		keys[i] = run[i].Key
 	}
-	same, err := readApplied(t, r.w, []mvcc.Access{{Start: span.Start, End: span.End}}, func(v mvcc.View) (bool, error) {
-		seen, same := 0, true
-		err := v.Scan(span.Start, span.End, mvcc.ScanOptions{KeysOnly: true, Plain: true, Limit: int64(len(keys)) + 1}, func(kv *mvccpb.KeyValue) (bool, error) {
+	var seen int
+	var same bool
+	err := r.w.View(t, []mvcc.Access{{Start: span.Start, End: span.End}}, func(v mvcc.View) error {
+		seen, same = 0, true
+		return v.Scan(span.Start, span.End, mvcc.ScanOptions{KeysOnly: true, Plain: true, Limit: int64(len(keys)) + 1}, func(kv *mvccpb.KeyValue) (bool, error) {
 			same = seen < len(keys) && bytes.Equal(kv.Key, keys[seen])
 			seen++
 			return same, nil
 		})
-		return same && seen == len(keys), err
 	})
-	return err == nil && same && !slices.ContainsFunc(r.effects, func(e mvcc.Effect) bool {
+	return err == nil && same && seen == len(keys) && !slices.ContainsFunc(r.effects, func(e mvcc.Effect) bool {
 		return span.Contains(e.Key) || e.IsSpan() && span.Overlaps(spanOf(&e))
 	}), err
 }

@@ -12,10 +12,8 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proxy/router"
 )
-
-// UnknownTTL is the TTL of a lease that is known only from its keys.
-const UnknownTTL = placementpb.UnknownLeaseTTL
 
 // Bounds of one entry of the meta log. Only a single revision may exceed the first two.
 const (
@@ -40,6 +38,26 @@ type Writer struct {
 
 // Revision returns the last revision that was applied.
 func (w *Writer) Revision() int64 { return w.revision.Load() }
+
+// Read is Cluster.Read.
+func (w *Writer) Read(t *background.Task) (*placementpb.FollowResult, error) {
+	return w.cluster.Read(t)
+}
+
+// View reads spans, which ascend, in the state that the writer has left. It waits until the ranges have applied that,
+// so the writer is never more than one entry ahead of a range that it writes to. eval may run again, and must not
+// wait. After an error it may still be running.
+func (w *Writer) View(t *background.Task, spans []mvcc.Access, eval func(mvcc.View) error) error {
+	applied := w.Revision()
+	return background.AwaitErr(t, IngestTimeout, func(done func(error)) func() {
+		return w.cluster.cfg.Router.StartView(spans, t.Group().Exec, func(p router.Point, v mvcc.View) error {
+			if p.Revision != applied {
+				return ErrDeposed
+			}
+			return eval(v)
+		}, done)
+	})
+}
 
 // Apply applies events, which are in the source's order, and skips those at or below Revision. All
 // revisions up to through are then complete. Events above through are the first part of one revision,
@@ -129,12 +147,12 @@ func (w *Writer) advance(t *background.Task, versions []mvcc.Version, through in
 			w.open = nil
 			continue
 		}
-		n := w.batchOf(versions, through)
+		b, n := &batch{w: w, sparse: sparse}, w.batchOf(versions, through)
 		if n == 0 {
-			w.open = &largeRevision{batch: newBatch(w, sparse), last: versions[0].Place}
+			w.open = &largeRevision{batch: b, last: versions[0].Place}
 			continue
 		}
-		b, last := newBatch(w, sparse), versions[n-1].Revision
+		last := versions[n-1].Revision
 		if n == len(versions) {
 			last = through
 		}
@@ -149,7 +167,7 @@ func (w *Writer) advance(t *background.Task, versions []mvcc.Version, through in
 	if through <= w.Revision() {
 		return nil
 	}
-	return newBatch(w, sparse).commit(t, through)
+	return (&batch{w: w}).commit(t, through)
 }
 
 // countOf returns how many of the first versions have the revision.

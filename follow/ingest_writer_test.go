@@ -368,7 +368,7 @@ func TestLeasesWaitForThePromotion(t *testing.T) {
 		f.is("a TTL of 0", w.SetLeases(f.task, []follow.Lease{{ID: 1}}), follow.ErrInvalidBatch)
 		f.must(w.Apply(f.task, events(putEvent("a", 2, 2, 1, -1)), 2))
 		f.must(w.SetLeases(f.task, []follow.Lease{{ID: 2, TTL: 5000}, {ID: 3, TTL: 5000}}))
-		asOf := leases(follow.Lease{ID: -1, TTL: follow.UnknownTTL}, follow.Lease{ID: 2, TTL: 5000}, follow.Lease{ID: 3, TTL: 5000})
+		asOf := leases(follow.Lease{ID: -1, TTL: placementpb.UnknownLeaseTTL}, follow.Lease{ID: 2, TTL: 5000}, follow.Lease{ID: 3, TTL: 5000})
 		f.must(w.SetLeases(f.task, []follow.Lease{{ID: -1, TTL: 300}}))
 		f.must(w.Apply(f.task, events(putEvent("b", 3, 3, 1, 2)), 3))
 		f.must(w.DropLeases(f.task, []int64{3, 2, 3, 44}, asOf))

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -28,23 +27,10 @@ type leaseChecks struct {
 	turn int
 }
 
-func (c *leaseChecks) note(events []*mvccpb.Event) {
+// note takes the lease of a put, which may be 0.
+func (c *leaseChecks) note(id int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, e := range events {
-		c.add(e.Kv.Lease)
-	}
-}
-
-func (c *leaseChecks) putBack(named map[int64]bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(named)) {
-		c.add(id)
-	}
-}
-
-func (c *leaseChecks) add(id int64) {
 	if id == 0 || len(c.named) == maxNamedLeases {
 		return
 	}
@@ -79,7 +65,9 @@ func (s *session) copyLeases(t *background.Task, all bool) (_ int, err error) {
 	named := s.leaseChecks.take()
 	defer func() {
 		if err != nil {
-			s.leaseChecks.putBack(named)
+			for _, id := range slices.Sorted(maps.Keys(named)) {
+				s.leaseChecks.note(id)
+			}
 		}
 	}()
 	local, asOf, err := s.writer.Leases(t)
@@ -133,7 +121,7 @@ func (s *session) addLeases(t *background.Task, local []Lease, listed []int64, a
 	}
 	var unknown []int64
 	for _, id := range listed {
-		if l, ok := known[id]; !ok || l.TTL == UnknownTTL || again(id) {
+		if l, ok := known[id]; !ok || l.TTL == placementpb.UnknownLeaseTTL || again(id) {
 			unknown = append(unknown, id)
 		}
 	}

@@ -34,15 +34,11 @@ func (e *LossError) Error() string {
 
 func (*LossError) Unwrap() error { return ErrDiverged }
 
-// LoadCluster is the part of Cluster that a load uses.
-type LoadCluster interface {
-	Read(t *background.Task) (ClusterStatus, error)
-	View(t *background.Task, spans []mvcc.Access, eval func(revision int64, v mvcc.View) error) error
-}
-
 // LoadWriter is the part of Writer that a load uses.
 type LoadWriter interface {
 	Revision() int64
+	Read(t *background.Task) (*placementpb.FollowResult, error)
+	View(t *background.Task, spans []mvcc.Access, eval func(mvcc.View) error) error
 	Ingest(t *background.Task, in *placementpb.Ingest) error
 	ApplyVersions(t *background.Task, versions []mvcc.Version, through int64) error
 	Leases(t *background.Task) (all []Lease, asOf int64, err error)
@@ -53,9 +49,9 @@ type LoadWriter interface {
 // Load brings a follower to the state of a snapshot, from any earlier state of the same source or
 // from an interrupted Load. It compares all of the follower's keys with the snapshot before it
 // changes anything. Errors: ErrOldSnapshot, ErrDiverged, ErrLostWrites, *LossError,
-// scratch.ErrNoSpace, and those of cluster and w.
-func Load(t *background.Task, cluster LoadCluster, w LoadWriter, s *Snapshot, opts LoadOptions) error {
-	status, err := cluster.Read(t)
+// scratch.ErrNoSpace, and those of w.
+func Load(t *background.Task, w LoadWriter, s *Snapshot, opts LoadOptions) error {
+	status, err := w.Read(t)
 	if err != nil {
 		return err
 	}
@@ -77,7 +73,7 @@ func Load(t *background.Task, cluster LoadCluster, w LoadWriter, s *Snapshot, op
 	if floored {
 		c.compacted = mvcc.MinThresholds(c.compacted, set.ByKey(c.tenants))
 	}
-	if err := c.run(t, cluster, opts); err != nil {
+	if err := c.run(t, w, opts); err != nil {
 		return opts.explain(err)
 	}
 	if restored := s.Lineage == Restored || s.Lineage == Unsuspected && c.outcounted; restored && c.replaced.Keys > 0 {
@@ -100,14 +96,14 @@ func Load(t *background.Task, cluster LoadCluster, w LoadWriter, s *Snapshot, op
 			return err
 		}
 	}
-	if err := replay(t, w, s, p, opts.batchBytes(), opts.begin(t.Context(), Applying, c.newerBytes)); err != nil {
+	if err := opts.during(t.Context(), Applying, c.newerBytes, func(step loadStep) error { return replay(t, w, s, p, opts.batchBytes(), step) }); err != nil {
 		return opts.explain(err)
 	}
 	if err := dropEndedLeases(t, w, s.Leases); err != nil {
 		return err
 	}
 	if floored {
-		if done, err := setFloors(t, cluster, w, set, c.tenants); done || err != nil {
+		if done, err := setFloors(t, w, set, c.tenants); done || err != nil {
 			return err
 		}
 	}
@@ -123,12 +119,12 @@ func Load(t *background.Task, cluster LoadCluster, w LoadWriter, s *Snapshot, op
 
 // setFloors compacts each key at its floor, and reports whether the sequencer has ended the load with that.
 // It has not if it cannot take all floors.
-func setFloors(t *background.Task, cluster LoadCluster, w LoadWriter, set tenancy.Floors, tenants *placementpb.TenantSet) (done bool, _ error) {
+func setFloors(t *background.Task, w LoadWriter, set tenancy.Floors, tenants *placementpb.TenantSet) (done bool, _ error) {
 	if err := w.Ingest(t, &placementpb.Ingest{Floors: set.List(tenants), Compact: max(set.Current.Lowest(tenants), 0)}); err != nil {
 		return false, err
 	}
-	status, err := cluster.Read(t)
-	return status.State.GetIncompleteUntil() == 0, err
+	status, err := w.Read(t)
+	return status.GetState().GetIncompleteUntil() == 0, err
 }
 
 // dropEndedLeases removes the leases that the snapshot lacks: older ones of the follower, and

@@ -40,8 +40,8 @@ type comparison struct {
 
 	// tenants are the snapshot's.
 	tenants *placementpb.TenantSet
-	// newerBytes is the size of the snapshot's versions above applied.
-	newerBytes int64
+	// newerBytes is the size of the snapshot's versions above applied, and sortedBytes that of the sorted records.
+	newerBytes, sortedBytes int64
 	// spread counts the calls of anyRevision.
 	spread int64
 	// replaced has the follower's keys that the source has deleted or changed in its compacted revisions, or has lost.
@@ -51,50 +51,44 @@ type comparison struct {
 	outcounted bool
 }
 
-func (c *comparison) run(t *background.Task, cluster LoadCluster, opts LoadOptions) error {
+func (c *comparison) run(t *background.Task, w LoadWriter, opts LoadOptions) error {
 	sorter := opts.newSorter()
 	defer sorter.Close() // Only scratch space is at stake.
-	sorted, err := c.sortByKey(sorter, opts.begin(t.Context(), Reading, c.snapshot.Bytes))
-	if err != nil {
+	if err := opts.during(t.Context(), Reading, c.snapshot.Bytes, func(step loadStep) error { return c.sortByKey(sorter, step) }); err != nil {
 		return err
 	}
-	m := opts.begin(t.Context(), Comparing, sorted)
 	local := tenancy.NewListing(firstKey, func(from []byte, _ int64) (*pb.RangeResponse, error) {
-		return localPage(t, cluster, c.applied, from, opts.batchBytes())
+		return localPage(t, w, from, opts.batchBytes())
 	})
 	onlyLocal := func(kv *mvccpb.KeyValue) error { return c.join(kv, nil) }
 	var v mvcc.Version
 	var lastKey []byte
-	err = sorter.Each(func(key, row []byte) error {
-		if err := cmp.Or(v.DecodeRow(key, row), m.step(len(key)+len(row))); err != nil {
-			return err
+	return opts.during(t.Context(), Comparing, c.sortedBytes, func(step loadStep) error {
+		err := sorter.Each(func(key, row []byte) error {
+			if err := cmp.Or(v.DecodeRow(key, row), step(len(key)+len(row))); err != nil {
+				return err
+			}
+			if bytes.Equal(v.Key, lastKey) {
+				return c.omit(&v) // The source's compaction has not removed it yet.
+			}
+			lastKey = append(lastKey[:0], v.Key...)
+			kv, err := local.Seek(v.Key, onlyLocal)
+			if err != nil {
+				return err
+			}
+			return c.join(kv, &v)
+		})
+		if err == nil {
+			_, err = local.Seek(nil, onlyLocal)
 		}
-		if bytes.Equal(v.Key, lastKey) {
-			return c.omit(&v) // The source's compaction has not removed it yet.
-		}
-		lastKey = append(lastKey[:0], v.Key...)
-		kv, err := local.Seek(v.Key, onlyLocal)
-		if err != nil {
-			return err
-		}
-		return c.join(kv, &v)
+		return err
 	})
-	if err == nil {
-		_, err = local.Seek(nil, onlyLocal)
-	}
-	if err == nil {
-		m.finish()
-	}
-	return err
 }
 
-// localPage reads about pageBytes of the follower's live keys. It must still be at the revision applied.
-func localPage(t *background.Task, cluster LoadCluster, applied int64, from []byte, pageBytes int) (*pb.RangeResponse, error) {
+// localPage reads about pageBytes of the follower's live keys.
+func localPage(t *background.Task, w LoadWriter, from []byte, pageBytes int) (*pb.RangeResponse, error) {
 	page := new(pb.RangeResponse)
-	return page, cluster.View(t, []mvcc.Access{{Start: from}}, func(revision int64, v mvcc.View) error {
-		if revision != applied {
-			return fmt.Errorf("%w: the revision changed from %d to %d during a load", ErrDeposed, applied, revision)
-		}
+	return page, w.View(t, []mvcc.Access{{Start: from}}, func(v mvcc.View) error {
 		page.Reset()
 		size := 0
 		return v.Scan(from, nil, mvcc.ScanOptions{Limit: pageKeys, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
@@ -107,16 +101,16 @@ func localPage(t *background.Task, cluster LoadCluster, applied int64, from []by
 
 // sortByKey sorts the versions up to the follower's revision or the compacted one, whichever is
 // higher, newest first within a key. A value is replaced by its hash if the follower must have it,
-// and dropped otherwise. It returns the size of the records.
-func (c *comparison) sortByKey(sorter *scratch.Sorter, m *meter) (size int64, err error) {
+// and dropped otherwise.
+func (c *comparison) sortByKey(sorter *scratch.Sorter, step loadStep) error {
 	var key, row []byte
 	var sum [sha256.Size]byte
-	err = c.snapshot.Versions(func(v *mvcc.Version) error {
+	return c.snapshot.Versions(func(v *mvcc.Version) error {
 		n := len(v.Key) + len(v.Value)
 		if v.Revision > c.applied {
 			c.newerBytes += int64(n)
 		}
-		if err := m.step(n); err != nil || v.Revision > max(c.applied, c.compacted.At(v.Key)) {
+		if err := step(n); err != nil || v.Revision > max(c.applied, c.compacted.At(v.Key)) {
 			return err
 		}
 		short := *v
@@ -125,13 +119,9 @@ func (c *comparison) sortByKey(sorter *scratch.Sorter, m *meter) (size int64, er
 			short.Value = sum[:]
 		}
 		key, row = short.AppendRow(key[:0], row[:0])
-		size += int64(len(key) + len(row))
+		c.sortedBytes += int64(len(key) + len(row))
 		return sorter.Add(key, row)
 	})
-	if err == nil {
-		m.finish()
-	}
-	return size, err
 }
 
 // join takes a key as the follower has it, and its newest sorted version. Either may be nil.

@@ -195,7 +195,7 @@ func (f *loadFollower) load(s *Snapshot, opts LoadOptions) (err error) {
 		opts.Progress = unreported
 	}
 	f.partial = nil
-	background.Run(f.t.Context(), func(t *background.Task) { err = Load(t, f, f, s, opts) })
+	background.Run(f.t.Context(), func(t *background.Task) { err = Load(t, f, s, opts) })
 	return err
 }
 
@@ -217,17 +217,17 @@ func (f *loadFollower) commit(change func()) error {
 
 func (f *loadFollower) Revision() int64 { return f.revision }
 
-func (f *loadFollower) Read(*background.Task) (ClusterStatus, error) {
-	return ClusterStatus{State: &placementpb.FollowState{IncompleteUntil: f.until, FlooredTo: f.flooredTo}, Revision: f.revision, Compacted: f.compacted}, nil
+func (f *loadFollower) Read(*background.Task) (*placementpb.FollowResult, error) {
+	return &placementpb.FollowResult{State: &placementpb.FollowState{IncompleteUntil: f.until, FlooredTo: f.flooredTo}, Revision: f.revision, Compacted: f.compacted}, nil
 }
 
-func (f *loadFollower) View(_ *background.Task, _ []mvcc.Access, eval func(int64, mvcc.View) error) error {
+func (f *loadFollower) View(_ *background.Task, _ []mvcc.Access, eval func(mvcc.View) error) error {
 	v, err := f.store.View(f.revision)
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	return eval(f.revision, v)
+	return eval(v)
 }
 
 // Ingest takes one part at a time.
@@ -297,7 +297,7 @@ func (f *loadFollower) apply(versions []mvcc.Version) error {
 		f.revision, f.largest = revision, max(f.largest, len(versions))
 		for _, v := range versions {
 			if v.Lease != 0 && f.leases[v.Lease] == 0 {
-				f.leases[v.Lease] = UnknownTTL
+				f.leases[v.Lease] = placementpb.UnknownLeaseTTL
 			}
 		}
 	})

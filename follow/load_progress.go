@@ -22,35 +22,23 @@ type LoadProgress struct {
 
 const loadReportBytes = 1 << 20
 
-// meter reports the progress of one stage and notices cancellation.
-type meter struct {
-	ctx    context.Context
-	notify func(LoadProgress)
-	LoadProgress
-	reported int64
-}
+// loadStep counts finished bytes. Its error means that the work must stop.
+type loadStep = func(bytes int) error
 
-func (o LoadOptions) begin(ctx context.Context, stage LoadStage, total int64) *meter {
-	m := &meter{ctx: ctx, notify: o.Progress, LoadProgress: LoadProgress{Stage: stage, Total: total}}
-	m.report()
-	return m
-}
-
-func (m *meter) step(bytes int) error {
-	if m.Done += int64(bytes); m.Done-m.reported < loadReportBytes {
-		return nil
+// during runs the work of a stage, and reports its progress. total may be an estimate.
+func (o LoadOptions) during(ctx context.Context, stage LoadStage, total int64, work func(loadStep) error) error {
+	var done, reported int64
+	o.Progress(LoadProgress{stage, 0, total})
+	err := work(func(bytes int) error {
+		if done += int64(bytes); done-reported < loadReportBytes {
+			return nil
+		}
+		reported, total = done, max(total, done)
+		o.Progress(LoadProgress{stage, done, total})
+		return ctx.Err()
+	})
+	if total = max(total, done); err == nil {
+		o.Progress(LoadProgress{stage, total, total})
 	}
-	m.report()
-	return m.ctx.Err()
-}
-
-// finish reports the end of the stage, whose total may have been an estimate.
-func (m *meter) finish() {
-	m.Done = max(m.Done, m.Total)
-	m.report()
-}
-
-func (m *meter) report() {
-	m.reported, m.Total = m.Done, max(m.Total, m.Done)
-	m.notify(m.LoadProgress)
+	return err
 }

@@ -51,20 +51,19 @@ func (o LoadOptions) explain(err error) error {
 	return err
 }
 
+// download fills the file, and returns its size. Each part tells the total anew.
 func download(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), file *scratch.File, opts LoadOptions) (size int64, err error) {
-	m := opts.begin(ctx, Downloading, 0)
-	var nextCheck int64
-	for {
+	opts.Progress(LoadProgress{Stage: Downloading})
+	for nextCheck := int64(0); ctx.Err() == nil; {
 		part, err := recv()
 		if errors.Is(err, io.EOF) {
-			m.finish()
 			return size, nil
 		} else if err != nil {
 			return 0, err
 		}
-		left := int64(len(part.Blob)) + int64(min(part.RemainingBytes, math.MaxInt64/4))
-		if m.Total = size + left; size >= nextCheck {
-			if err := opts.Space.Require(left); err != nil {
+		total := size + int64(len(part.Blob)) + int64(min(part.RemainingBytes, math.MaxInt64/4))
+		if size >= nextCheck {
+			if err := opts.Space.Require(total - size); err != nil {
 				return 0, fmt.Errorf("store the source's snapshot: %w", err)
 			}
 			nextCheck = size + spaceCheckBytes
@@ -73,10 +72,9 @@ func download(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, 
 			return 0, err
 		}
 		size += int64(len(part.Blob))
-		if err := m.step(len(part.Blob)); err != nil {
-			return 0, err
-		}
+		opts.Progress(LoadProgress{Downloading, size, total})
 	}
+	return 0, ctx.Err()
 }
 
 func open(ctx context.Context, file *scratch.File, size int64, opts LoadOptions) (_ *Snapshot, err error) {
@@ -93,11 +91,9 @@ func open(ctx context.Context, file *scratch.File, size int64, opts LoadOptions)
 	if err != nil {
 		return nil, err
 	}
-	m := opts.begin(ctx, Verifying, size)
-	if err := r.VerifyChecksum(m.step); err != nil {
+	if err := opts.during(ctx, Verifying, size, r.VerifyChecksum); err != nil {
 		return nil, err
 	}
-	m.finish()
 	state, err := r.State()
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 const versionWeight = 256
 
 // replay applies the snapshot's versions above the follower's revision, as the plan edits them.
-func replay(t *background.Task, w LoadWriter, s *Snapshot, p *plan, batchBytes int, m *meter) error {
+func replay(t *background.Task, w LoadWriter, s *Snapshot, p *plan, batchBytes int, step loadStep) error {
 	pull, stop := iter.Pull2(p.edits())
 	defer stop()
 	r, applied := &replayer{task: t, writer: w, pull: pull, batchBytes: batchBytes}, w.Revision()
@@ -26,7 +26,7 @@ func replay(t *background.Task, w LoadWriter, s *Snapshot, p *plan, batchBytes i
 		if v.Revision <= applied {
 			return nil
 		}
-		if err := m.step(len(v.Key) + len(v.Value)); err != nil {
+		if err := step(len(v.Key) + len(v.Value)); err != nil {
 			return err
 		}
 		return r.take(v)
@@ -36,9 +36,6 @@ func replay(t *background.Task, w LoadWriter, s *Snapshot, p *plan, batchBytes i
 	}
 	if err == nil && s.Revision > applied {
 		err = r.flush(s.Revision)
-	}
-	if err == nil {
-		m.finish()
 	}
 	return err
 }

@@ -81,7 +81,7 @@ type LoadOptions struct {
 	BatchBytes int
 	// SkipVersionCheck is that of etcdfile.ReadOptions.
 	SkipVersionCheck bool
-	// Progress is called at the start and end of each stage and about once per MiB.
+	// Progress is called at the start and end of each stage and at least about once per MiB.
 	Progress func(LoadProgress)
 }
 

@@ -246,7 +246,7 @@ func TestLoadStopsWithItsTask(t *testing.T) {
 	defer cancel()
 	background.Run(ctx, func(task *background.Task) {
 		task.Group().Stop()
-		if err := Load(task, f, f, largeSource().current(), LoadOptions{Progress: unreported}); !errors.Is(err, context.Canceled) || f.changes != 0 {
+		if err := Load(task, f, largeSource().current(), LoadOptions{Progress: unreported}); !errors.Is(err, context.Canceled) || f.changes != 0 {
 			t.Errorf("%v after %d changes", err, f.changes)
 		}
 	})

@@ -31,9 +31,8 @@ func (s *session) pollRevision(t *background.Task) error {
 	return nil
 }
 
-// startPolls copies the leases and the compactions, which no watch reports. compact takes and returns the last
-// revision at which the source has compacted all keys.
-func (s *session) startPolls(t *background.Task, compact func(*background.Task, int64) (int64, error)) {
+// startPolls copies the leases and the compactions, which no watch reports.
+func (s *session) startPolls(t *background.Task, compact compactor) {
 	s.spawn(t, s.report)
 	s.poll(t, jobLeases, func(t *background.Task) (time.Duration, error) {
 		release, ok := s.take(t, &s.leasesTurn)
@@ -47,11 +46,14 @@ func (s *session) startPolls(t *background.Task, compact func(*background.Task, 
 
 	compacted := s.first.Compacted
 	s.poll(t, jobUpkeep, func(t *background.Task) (time.Duration, error) {
-		err := s.checkMarks(t)
+		if err := s.checkMarks(t); err != nil {
+			return 0, err
+		}
+		revision, held, err := s.sourceCompacted(t, max(compacted, 0))
 		if err != nil {
 			return 0, err
 		}
-		if compacted, err = compact(t, compacted); err != nil {
+		if compacted, err = compact(t, compacted, min(revision, s.writer.Revision()), held.GetFloors()); err != nil {
 			return 0, err
 		}
 		return 0, s.checkBacklog(t, compacted)

@@ -35,8 +35,6 @@ type attempt struct {
 	token uint64
 	// final is the fenced source's last revision.
 	final int64
-	// held, fenced and drained are when those steps ended.
-	held, fenced, drained time.Time
 	// releaseLeases ends the turn that fence has taken.
 	releaseLeases func()
 }
@@ -131,17 +129,14 @@ func (a *attempt) fence(t *background.Task) (err error) {
 			return err
 		}
 	}
-	a.held = t.Now()
 	if err := a.source.Fence(t, a.token); err != nil {
 		return fmt.Errorf("fence the source: %w", err)
 	}
-	a.fenced = t.Now()
 	// A long list of leases is the slowest part of the pause, so it overlaps the drain.
 	leases := beside(t, a.session, a.listLeases)
 	if a.final, err = a.drain(t); err != nil {
 		return err
 	}
-	a.drained = t.Now()
 	if key := a.lastKey.Load(); key != nil {
 		// The copy of a tenant may have skipped final, which can be a neighbour's revision.
 		if _, err := a.comparePage(t, *key, sampleKeys, a.writer.Revision()); err != nil {
@@ -171,7 +166,6 @@ func (a *attempt) confirm(t *background.Task) (err error) {
 
 // commit makes the target writable. cutover is nil unless that is a tenant which keeps the source's mod revisions.
 func (a *attempt) commit(t *background.Task, cutover *placementpb.Cutover) error {
-	checked := t.Now()
 	if err := a.advance(t, func(d *draft, p *adminpb.FollowPromotion) {
 		d.leave(modeNone)
 		d.state.Cutover, d.record.LastChange = cutover, nil
@@ -181,8 +175,7 @@ func (a *attempt) commit(t *background.Task, cutover *placementpb.Cutover) error
 	}); err != nil {
 		return err
 	}
-	a.Logger.Info("promoted this cluster", zap.Int64("revision", a.final), zap.Duration("fence", a.fenced.Sub(a.held)),
-		zap.Duration("drain", a.drained.Sub(a.fenced)), zap.Duration("compare", checked.Sub(a.drained)), zap.Duration("commit", t.Now().Sub(checked)))
+	a.Logger.Info("promoted this cluster", zap.Int64("revision", a.final))
 	if !a.identity.Hawser && FenceSuspendsAuth(a.identity.Version) && RecordOf(a.Cluster.State()).AuthEnabled {
 		a.Logger.Warn("the fenced etcd lets any client change its users and roles; stop it now", zap.String("version", storable(a.identity.Version)))
 	}

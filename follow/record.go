@@ -60,7 +60,7 @@ type draft struct {
 var errUnchanged = errors.New("unchanged")
 
 // update commits an edit by compare-and-swap, and repeats it after a conflict.
-func update(t *background.Task, cluster *Cluster, edit func(*draft) error) (ClusterStatus, error) {
+func update(t *background.Task, cluster *Cluster, edit func(*draft) error) (*placementpb.FollowResult, error) {
 	current, err := cluster.Read(t)
 	for err == nil {
 		d := draft{state: new(placementpb.FollowState), record: RecordOf(current.State), revision: current.Revision}

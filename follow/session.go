@@ -24,7 +24,7 @@ type session struct {
 	// read reads the copy at a revision of the source.
 	read func(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// first and record are as of the takeover.
-	first  ClusterStatus
+	first  *placementpb.FollowResult
 	record *adminpb.FollowRecord
 	source Source
 	// identity is set before any task but the first starts, and stream before live.
@@ -62,7 +62,7 @@ type session struct {
 }
 
 // newSession returns the session of a writer that has just taken over.
-func (f *follower) newSession(t *background.Task, writer *Writer, first ClusterStatus) *session {
+func (f *follower) newSession(t *background.Task, writer *Writer, first *placementpb.FollowResult) *session {
 	s := &session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: &f.Cluster.changed, backoffs: &f.backoffs}
 	now := t.Now()
 	s.marks.Store(s.record.Marks)

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -51,7 +52,7 @@ type candidate struct {
 	settings *adminpb.FollowSource
 	// revision is the source's, and before the target's state at the time of the request.
 	revision int64
-	before   ClusterStatus
+	before   *placementpb.FollowResult
 	marks    Marks
 }
 

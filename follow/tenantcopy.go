@@ -88,28 +88,15 @@ func (c *tenantCopy) loadSnapshot(t *background.Task) error {
 		if err := c.beginWriting(t); err != nil {
 			return err
 		}
-		return c.write(t, snapshot, opts)
+		last, err := c.keys.Load(t, snapshot, opts, c.first.State.Mode != modeLoading)
+		if err != nil {
+			return fmt.Errorf("load the snapshot: %w", err)
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.earlier = last // A Hawser's revision rises without a change, so its stream may not have the last one.
+		return nil
 	})
-}
-
-// write loads a snapshot, and finds the source's last change. A Hawser's revision rises without one, so its stream may not have it.
-func (c *tenantCopy) write(t *background.Task, snapshot *Snapshot, opts LoadOptions) error {
-	var last tenancy.CutoverTracker
-	noting := *snapshot
-	noting.Versions = func(visit func(*mvcc.Version) error) error {
-		last = tenancy.CutoverTracker{}
-		return snapshot.Versions(func(v *mvcc.Version) error {
-			last.Note(v.Revision, v.Key)
-			return visit(v)
-		})
-	}
-	if err := c.keys.Load(t, &noting, opts, c.first.State.Mode != modeLoading); err != nil {
-		return fmt.Errorf("load the snapshot: %w", err)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.earlier = last.Cutover(max(snapshot.Compacted, emptyRevision), snapshot.Revision, true)
-	return nil
 }
 
 // replay takes a backlog from a snapshot.
@@ -129,7 +116,7 @@ func (c *tenantCopy) apply(t *background.Task, witnessed bool) error {
 	c.mu.Lock()
 	c.from = from
 	c.mu.Unlock()
-	if err := c.goLive(t, from, c.checkFloors); err != nil {
+	if err := c.goLive(t, from, checkFloors); err != nil {
 		return err
 	}
 	return c.applyStream(t, c.nextNoted, from, witnessed, func(batch standby.SourceChanges, arrived time.Time) error {
@@ -141,18 +128,14 @@ func (c *tenantCopy) apply(t *background.Task, witnessed bool) error {
 	})
 }
 
-// checkFloors takes the place of a compaction, which is left to tenantWriter.Trim. Floors show that the source has got tenants.
-func (c *tenantCopy) checkFloors(t *background.Task, compacted int64) (int64, error) {
-	revision, held, err := c.sourceCompacted(t, max(compacted, 0))
-	if err != nil {
-		return compacted, err
-	}
-	for tenant := range held.GetFloors() {
+// checkFloors is the compactor of a tenant, which leaves that work to tenantWriter.Trim. Floors show that the source has got tenants.
+func checkFloors(_ *background.Task, compacted, revision int64, floors placementpb.Floors) (int64, error) {
+	for tenant := range floors {
 		if tenant != 0 {
 			return compacted, ErrShared
 		}
 	}
-	return max(min(revision, c.keys.Revision()), compacted), nil
+	return max(revision, compacted), nil
 }
 
 // awaitLoadTurn takes the turn for a download and its load, so that those of many tenants do not add up.

@@ -35,19 +35,23 @@ func (n *CopyNode) Pacer(t *background.Task) *background.Pacer {
 
 // Load brings the tenant to the live keys and the leases of a snapshot, and writes only the differences. It changes
 // nothing, not even the cluster's revision, if they do not fit or contradict the copy.
-// unattended is set unless the operator has asked for the load.
-func (c *tenantWriter) Load(t *background.Task, s *Snapshot, opts LoadOptions, unattended bool) error {
+// unattended is set unless the operator has asked for the load. It returns the snapshot's cutover.
+func (c *tenantWriter) Load(t *background.Task, s *Snapshot, opts LoadOptions, unattended bool) (*placementpb.Cutover, error) {
 	if s.Revision < c.Revision() {
-		return ErrOldSnapshot
+		return nil, ErrOldSnapshot
 	}
 	keys := backup.NewSortedVersions(opts.space(), min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))
 	defer keys.Close() // Only scratch space is at stake.
 	opts.Progress(LoadProgress{Stage: Reading})
 	step := c.pacedStep(t)
-	if err := s.Versions(func(v *mvcc.Version) error { return cmp.Or(step(0), keys.Add(v)) }); err != nil {
-		return err
+	var last tenancy.CutoverTracker
+	if err := s.Versions(func(v *mvcc.Version) error {
+		last.Note(v.Revision, v.Key)
+		return cmp.Or(step(0), keys.Add(v))
+	}); err != nil {
+		return nil, err
 	}
-	return c.change(t, func() error {
+	return last.Cutover(max(s.Compacted, emptyRevision), s.Revision, true), c.change(t, func() error {
 		size, err := c.survey(t, s, keys)
 		if err != nil {
 			return err
@@ -61,7 +65,7 @@ func (c *tenantWriter) Load(t *background.Task, s *Snapshot, opts LoadOptions, u
 		if err := c.grant(t, s.Leases); err != nil {
 			return err
 		}
-		if err := c.fill(t, keys, size.Revision, opts.begin(t.Context(), Applying, size.Bytes)); err != nil {
+		if err := opts.during(t.Context(), Applying, size.Bytes, func(step loadStep) error { return c.fill(t, keys, s.Revision, step) }); err != nil {
 			return err
 		}
 		c.ahead = s.Revision
@@ -71,7 +75,7 @@ func (c *tenantWriter) Load(t *background.Task, s *Snapshot, opts LoadOptions, u
 }
 
 // pacedStep returns the step of a loop over a snapshot, which rests for other tenants and notices the task's end.
-func (c *tenantWriter) pacedStep(t *background.Task) func(bytes int) error {
+func (c *tenantWriter) pacedStep(t *background.Task) loadStep {
 	pacer := c.move.Pacer(t)
 	return func(int) error {
 		pacer.Rest()
@@ -129,10 +133,10 @@ func (c *tenantWriter) prepare(t *background.Task, size sourceSize, unattended b
 }
 
 // fill writes the differences from a snapshot at a revision.
-func (c *tenantWriter) fill(t *background.Task, keys *backup.SortedVersions, revision int64, m *meter) error {
+func (c *tenantWriter) fill(t *background.Task, keys *backup.SortedVersions, revision int64, step loadStep) error {
 	loader := c.replacer(t, revision)
 	if err := keys.Live(revision, c.pacedStep(t), func(v *mvcc.Version) error {
-		return cmp.Or(m.step(len(v.Key)+len(v.Value)), loader.Add(backup.ChangeOf(v)))
+		return cmp.Or(step(len(v.Key)+len(v.Value)), loader.Add(backup.ChangeOf(v)))
 	}); err != nil {
 		return err
 	}

@@ -30,16 +30,9 @@ const (
 // errReload means that the copy can continue only from a new snapshot.
 var errReload = errors.New("the tenant must be loaded again")
 
-// CopySequencer adds the requests that only the copy of a tenant makes.
-type CopySequencer interface {
-	Sequencer
-	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
-	GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
-}
-
 // CopyNode is what all the copies on one node share. It is safe for concurrent use.
 type CopyNode struct {
-	Sequencer CopySequencer
+	Sequencer Sequencer
 	Router    *router.Router
 	Admission *admission.Controller
 	Quotas    *quota.PrefixGate

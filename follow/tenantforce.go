@@ -110,10 +110,10 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 
 // haltIfSourceIsLost ends following and forwarding. As for a cluster, both this node and the follower task must find
 // the source silent, unless it is another cluster or behind the checkpoint.
-func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.FollowState) (ClusterStatus, error) {
+func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.FollowState) (*placementpb.FollowResult, error) {
 	replaced, err := g.probe(t, state)
 	if err == nil || errors.Is(err, ErrDenied) || errors.Is(err, errRestored) {
-		return ClusterStatus{}, errTenantSourceAnswers
+		return nil, errTenantSourceAnswers
 	}
 	tooEarly := refuse("the follower task has not reported that the source is silent; try again in a few seconds")
 	for left := t.Countdown(goneTimeout); ; {

@@ -129,8 +129,8 @@ func (f *follower) load(source *clientv3.Client, whole bool) {
 	if !whole {
 		w, want, opts.BatchBytes = interrupting{f.writer}, errInterrupted, 2<<10
 	}
-	if err := f.do(func(task *background.Task, c *follow.Cluster) error {
-		return follow.Load(task, c, w, snapshot, opts)
+	if err := f.do(func(task *background.Task, _ *follow.Cluster) error {
+		return follow.Load(task, w, snapshot, opts)
 	}); !errors.Is(err, want) {
 		f.t.Fatalf("the load returned %v, want %v", err, want)
 	}
@@ -217,7 +217,7 @@ func TestBackupsOfAFollower(t *testing.T) {
 	// The lease's TTL comes after its keys.
 	writeHistory(t, source, 3, 20)
 	f.load(source, true)
-	for _, ttl := range []int64{follow.UnknownTTL, leaseTTL} {
+	for _, ttl := range []int64{placementpb.UnknownLeaseTTL, leaseTTL} {
 		check(t, f.do(func(task *background.Task, _ *follow.Cluster) error {
 			return f.writer.SetLeases(task, []follow.Lease{{ID: int64(usedLease), TTL: ttl}})
 		}))
