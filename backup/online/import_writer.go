@@ -1,17 +1,15 @@
 package online
 
 import (
-	"cmp"
 	"context"
 	"slices"
-	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
@@ -38,13 +36,11 @@ type importWriter struct {
 
 func (w *importWriter) write(ctx context.Context, s *ImportSource) error {
 	for leases := range slices.Chunk(s.Leases, grantsInFlight) {
-		errs := make([]error, len(leases))
-		var grants sync.WaitGroup
-		for i, l := range leases {
-			grants.Go(func() { errs[i] = w.grant(ctx, l) })
+		var grants errgroup.Group
+		for _, l := range leases {
+			grants.Go(func() error { return w.grant(ctx, l.ID, l.TTL) })
 		}
-		grants.Wait()
-		if err := cmp.Or(errs...); err != nil {
+		if err := grants.Wait(); err != nil {
 			return err
 		}
 	}
@@ -56,9 +52,9 @@ func (w *importWriter) write(ctx context.Context, s *ImportSource) error {
 	return loader.Finish()
 }
 
-func (w *importWriter) grant(ctx context.Context, l etcdfile.Lease) error {
-	stored := tenancy.LeaseMappingOf(w.tenant).Stored(l.ID)
-	_, err := importCall(ctx, w.ImportTarget, pb.NewLeaseClient(w.Conn).LeaseGrant, tenancy.WithLeaseOwner(&pb.LeaseGrantRequest{ID: stored, TTL: l.TTL}, tenancy.LeaseOwnerToRecord(w.tenant, stored)))
+func (w *importWriter) grant(ctx context.Context, id, ttl int64) error {
+	stored := tenancy.LeaseMappingOf(w.tenant).Stored(id)
+	_, err := importCall(ctx, w.ImportTarget, pb.NewLeaseClient(w.Conn).LeaseGrant, tenancy.WithLeaseOwner(&pb.LeaseGrantRequest{ID: stored, TTL: ttl}, tenancy.LeaseOwnerToRecord(w.tenant, stored)))
 	if rpctypes.Error(err) == rpctypes.ErrLeaseExist { // a repeat
 		return nil
 	}

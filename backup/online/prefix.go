@@ -11,7 +11,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/backup"
@@ -106,7 +105,6 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 		return PrefixResult{}, err
 	}
 	r := &prefixRestore{PrefixOptions: opts, Operator: operator, cluster: c, kv: pb.NewKVClient(c.Conn), move: m}
-	r.leases = restoredLeases{cluster: c, all: map[int64]lease{}, present: map[int64]bool{}}
 	plan := NewRewrite(opts.Space, opts.NamesAll)
 	defer plan.Close()
 	if err := r.plan(ctx, p, plan); err != nil {
@@ -119,7 +117,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	// Only Yes covers a key that is written after the plan was made.
 	guarded := !r.overwrites() || !opts.Yes
 	w := Rewriter{
-		KV: r.kv, Timeout: c.Timeout, Leases: &r.leases, After: r.compared, Guarded: guarded, ForceLarge: true,
+		KV: r.kv, Timeout: c.Timeout, Leases: r.leases, After: r.compared, Guarded: guarded, ForceLarge: true,
 		Progress: func(fraction float64) { r.Progress(backup.Loading, fraction) },
 	}
 	done, err := w.Write(ctx, plan, SparesNone)
@@ -141,7 +139,7 @@ type prefixRestore struct {
 	cluster Cluster
 	kv      pb.KVClient
 	move    move
-	leases  restoredLeases
+	leases  *restoredLeases
 	// compared is the revision of the last keys that were read from the cluster.
 	compared int64
 	// exposures are the risks that the keys get new readers.
@@ -195,15 +193,14 @@ func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *Rewrit
 			return err
 		}
 	}
-	ids, err := newLeaseIDs(ctx, r.cluster, p, sorted, r.ToTenant != "" || !bytes.Equal(r.move.from, r.move.to))
-	if err != nil {
+	if r.leases, err = newRestoredLeases(ctx, r.cluster, p, sorted, r.ToTenant != "" || !bytes.Equal(r.move.from, r.move.to)); err != nil {
 		return err
 	}
-	return r.compare(ctx, sorted, existing, ids, plan)
+	return r.compare(ctx, sorted, existing, plan)
 }
 
 // compare adds a step for each key of the backup and, with Replace, for each other key that exists.
-func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, existing *tenancy.Listing, ids *leaseIDs, plan *Rewrite) error {
+func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, existing *tenancy.Listing, plan *Rewrite) error {
 	other := func(kv *mvccpb.KeyValue) error {
 		if r.Existing != Replace {
 			return nil
@@ -217,17 +214,15 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 			r.Warn(fmt.Sprintf("Key %.200q was left out, because nothing remains of it without the prefix", v.Key))
 			return nil
 		}
-		l, err := ids.of(ctx, key, v.Lease, ttl)
+		leaseID, err := r.leases.choose(ctx, key, v.Lease, ttl)
 		if err != nil {
 			return err
 		}
-		_, l.isUnknown = slices.BinarySearch(sorted.UnknownLeases, v.Lease)
-		r.leases.all[l.id] = l
 		present, err := existing.Seek(key, other)
 		if err != nil {
 			return err
 		}
-		step := Step{Action: ActionKeep, Key: key, Value: v.Value, Lease: l.id, Seen: present.GetModRevision()}
+		step := Step{Action: ActionKeep, Key: key, Value: v.Value, Lease: leaseID, Seen: present.GetModRevision()}
 		if present == nil {
 			step.Action = ActionCreate
 		} else if r.overwrites() {
@@ -296,33 +291,3 @@ func (c Cluster) checkReaders(ctx context.Context, p *archive.Point, sorted *bac
 	}
 	return nil
 }
-
-// restoredLeases implements RewriteLeases. It grants a lease unless the cluster has one with that ID.
-type restoredLeases struct {
-	cluster Cluster
-	// all are those of the plan. The present ones are known to have existed during the restore.
-	all     map[int64]lease
-	present map[int64]bool
-	// count is the number that the restore has granted. grantedUnknown are those of them with an unknown TTL.
-	count          int64
-	grantedUnknown []int64
-}
-
-func (r *restoredLeases) Usable(ctx context.Context, id int64) (bool, error) {
-	if r.present[id] {
-		return true, nil
-	}
-	l := r.all[id]
-	_, err := call(ctx, r.cluster, pb.NewLeaseClient(r.cluster.Conn).LeaseGrant, tenancy.WithLeaseOwner(&pb.LeaseGrantRequest{ID: id, TTL: l.ttl}, l.record))
-	if err == nil {
-		if r.count++; l.isUnknown {
-			r.grantedUnknown = append(r.grantedUnknown, id)
-		}
-	} else if rpctypes.Error(err) != rpctypes.ErrLeaseExist {
-		return false, err
-	}
-	r.present[id] = true
-	return true, nil
-}
-
-func (r *restoredLeases) Forget() { clear(r.present) }

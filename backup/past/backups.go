@@ -194,15 +194,15 @@ func (m *meter) advance(n int64) {
 	}
 }
 
-// readFile visits the versions of the source's keys in one file, up to a revision and in no order. They may be used
+// readFile visits the wanted versions of the source's keys in one file, up to a revision and in no order. They may be used
 // only if it returns nil.
-func (s *Source) readFile(ctx context.Context, f *archive.File, upTo int64, m *meter, visit func(*mvcc.Version) error) error {
+func (s *Source) readFile(ctx context.Context, f *archive.File, upTo int64, m *meter, wanted func(*mvcc.Version) bool, visit func(*mvcc.Version) error) error {
 	point := archive.Point{Revision: upTo, Files: []*archive.File{f}}
 	return point.Versions(func(bytes int) error {
 		m.advance(int64(bytes))
 		return ctx.Err()
 	}, func(v *mvcc.Version) error {
-		if !s.cfg.Keys.Includes(v.Key) {
+		if !s.cfg.Keys.Includes(v.Key) || !wanted(v) {
 			return nil
 		}
 		return visit(v)

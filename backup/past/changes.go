@@ -66,22 +66,19 @@ func (s *Source) savedChanges(ctx context.Context, opts ChangesOptions, visit fu
 		m.total += p.file.Size
 		upTo = p.after
 	}
-	sorted := sortedChanges{sorter: s.newSorter(), values: opts.Values}
-	defer sorted.sorter.Close()
-	upTo := opts.UpTo
-	for _, p := range parts {
-		err := s.readFile(ctx, p.file, upTo, m, func(v *mvcc.Version) error {
-			if v.Revision <= max(p.after, opts.After) || opts.DeletesOnly && !v.Tombstone || opts.putsOnly && v.Tombstone {
-				return nil
+	return s.sortVersions(oldestFirst, opts.Values, visit, func(found func(*mvcc.Version) error) error {
+		upTo := opts.UpTo
+		for _, p := range parts {
+			wanted := func(v *mvcc.Version) bool {
+				return v.Revision > max(p.after, opts.After) && !(opts.DeletesOnly && !v.Tombstone || opts.putsOnly && v.Tombstone)
 			}
-			return sorted.add(v)
-		})
-		if err != nil {
-			return err
+			if err := s.readFile(ctx, p.file, upTo, m, wanted, found); err != nil {
+				return err
+			}
+			upTo = p.after
 		}
-		upTo = p.after
-	}
-	return sorted.each(visit)
+		return nil
+	})
 }
 
 // watch is Changes from the cluster. It merges the changes of the spans.

@@ -85,15 +85,11 @@ func (w *versionWalk) ofSeveralKeys(ctx context.Context) error {
 		w.After = w.KeptAfter()
 		w.cfg.Warn(fmt.Sprintf("The versions up to %s are compacted. Give --since to search the backups for them.", w.Describe(w.After)))
 	}
-	sorted := sortedChanges{sorter: w.newSorter(), newestFirst: true, values: w.Values}
-	defer sorted.sorter.Close()
-	err := w.Changes(ctx, ChangesOptions{After: w.After, UpTo: w.UpTo, Values: true}, func(c Change) error {
-		return sorted.add(&mvcc.Version{Place: mvcc.Place{Revision: c.Revision}, Key: c.Key, Number: c.Version, Lease: c.Lease, Value: c.Value})
+	return w.sortVersions(newestFirst, w.Values, w.take, func(found func(*mvcc.Version) error) error {
+		return w.Changes(ctx, ChangesOptions{After: w.After, UpTo: w.UpTo, Values: true}, func(c Change) error {
+			return found(&mvcc.Version{Place: mvcc.Place{Revision: c.Revision}, Key: c.Key, Number: c.Version, Lease: c.Lease, Value: c.Value})
+		})
 	})
-	if err != nil {
-		return err
-	}
-	return sorted.each(w.take)
 }
 
 func (w *versionWalk) inCluster(ctx context.Context) error {
@@ -180,18 +176,10 @@ func (w *versionWalk) unlessUnasked(ctx context.Context, err error) error {
 
 // inFile takes a file's versions. A full backup also has the one that was current when its history began.
 func (w *versionWalk) inFile(ctx context.Context, p part) error {
-	sorted := sortedChanges{sorter: w.newSorter(), newestFirst: true, values: w.Values}
-	defer sorted.sorter.Close()
 	m := &meter{progress: w.cfg.Progress, stage: backup.Reading, least: minMeteredBytes, total: p.file.Size}
-	err := w.readFile(ctx, p.file, w.UpTo, m, func(v *mvcc.Version) error {
-		if !bytes.Equal(v.Key, w.Key) {
-			return nil
-		}
-		return sorted.add(v)
+	err := w.sortVersions(newestFirst, w.Values, w.take, func(found func(*mvcc.Version) error) error {
+		return w.readFile(ctx, p.file, w.UpTo, m, func(v *mvcc.Version) bool { return bytes.Equal(v.Key, w.Key) }, found)
 	})
-	if err == nil {
-		err = sorted.each(w.take)
-	}
 	w.UpTo = min(w.UpTo, p.after)
 	return err
 }
