@@ -15,22 +15,19 @@ import (
 
 // Result translates the finished result of a request. ErrBehind, ErrForeignKey.
 func (s Space) Result(r *mvcc.Result) (err error) {
-	var header *pb.ResponseHeader
 	switch {
 	case s.t == nil:
 		return nil
 	case r.Range != nil:
-		header, err = r.Range.Header, s.Range(r.Range)
+		err = s.Range(r.Range)
 	case r.Put != nil:
-		header = r.Put.Header
-		r.Put.PrevKv, err = s.keyValue(r.Put.PrevKv)
+		r.Put.PrevKv, err = s.Row(r.Put.PrevKv)
 	case r.DeleteRange != nil:
-		header = r.DeleteRange.Header
 		r.DeleteRange.PrevKvs, err = s.keyValues(r.DeleteRange.PrevKvs)
 	case r.Txn != nil:
-		header, err = r.Txn.Header, s.txnResponse(r.Txn)
+		err = s.txnResponse(r.Txn)
 	}
-	if err == nil && !r.Changes() && header.GetRevision() < s.t.Created {
+	if err == nil && !r.Changes() && r.Response().GetHeader().GetRevision() < s.t.Created {
 		return ErrBehind
 	}
 	return err
@@ -50,7 +47,7 @@ func (s Space) txnResponse(t *pb.TxnResponse) (err error) {
 		case *pb.ResponseOp_ResponseRange:
 			err = s.Range(u.ResponseRange)
 		case *pb.ResponseOp_ResponsePut:
-			u.ResponsePut.PrevKv, err = s.keyValue(u.ResponsePut.PrevKv)
+			u.ResponsePut.PrevKv, err = s.Row(u.ResponsePut.PrevKv)
 		case *pb.ResponseOp_ResponseDeleteRange:
 			u.ResponseDeleteRange.PrevKvs, err = s.keyValues(u.ResponseDeleteRange.PrevKvs)
 		case *pb.ResponseOp_ResponseTxn:
@@ -79,17 +76,11 @@ func (s Space) Version(v *mvcc.Version) (visible bool) {
 	return ok && !(v.Tombstone && v.Revision <= s.t.GetCreated())
 }
 
-// Row translates a version of an event, or a row on its way to a scratch file, whose placeholder Result leaves alone.
+// Row translates a key-value, which may be nil: one of a response or an event, or a row on its way to a scratch file,
+// whose placeholder Result leaves alone.
 func (s Space) Row(stored *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
-	if s.t == nil {
+	if s.t == nil || stored == nil {
 		return stored, nil
-	}
-	return s.keyValue(stored)
-}
-
-func (s Space) keyValue(stored *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
-	if stored == nil {
-		return nil, nil
 	}
 	kv := new(mvccpb.KeyValue)
 	return kv, s.fill(kv, stored)
