@@ -25,8 +25,8 @@ type backups struct {
 	// location is empty if none is known.
 	location string
 	own      []*archive.Backup
-	// first has, for each of own, the oldest revision at which it has the source's keys.
-	first map[*archive.Backup]int64
+	// kept has, for each of own, the oldest and the newest revision at which it has the source's keys.
+	kept [][2]int64
 	// fulls and increments ascend by their last revision.
 	fulls, increments []part
 	// scheduled is the revision that the scheduled backups had reached before these were listed.
@@ -46,7 +46,7 @@ func (s *Source) listBackups(ctx context.Context) (*backups, error) {
 	if s.backups != nil {
 		return s.backups, nil
 	}
-	b := &backups{location: cmp.Or(s.cfg.Location, s.cluster.BackupUrl), first: map[*archive.Backup]int64{}}
+	b := &backups{location: cmp.Or(s.cfg.Location, s.cluster.BackupUrl)}
 	b.scheduled = s.cluster.ScheduledBackups.GetRevision()
 	if b.location != "" {
 		catalog, err := s.cfg.List(ctx, b.location)
@@ -131,7 +131,7 @@ func (s *Source) online() online.Cluster {
 
 func (b *backups) add(own *archive.Backup, first int64) {
 	b.own = append(b.own, own)
-	b.first[own] = first
+	b.kept = append(b.kept, [2]int64{first, own.Last().Revision})
 	b.fulls = append(b.fulls, part{own.Files[0], first - 1})
 	for _, f := range own.Files[1:] {
 		if f.Revision > f.After {
@@ -158,11 +158,7 @@ func (b *backups) at(revision int64) (_ part, covers bool) {
 
 // coverage lists the revisions at which the backups have the source's keys.
 func (b *backups) coverage() string {
-	var spans [][2]int64
-	for _, own := range b.own {
-		spans = append(spans, [2]int64{b.first[own], own.Last().Revision})
-	}
-	slices.SortFunc(spans, func(x, y [2]int64) int { return cmp.Compare(x[0], y[0]) })
+	spans := slices.SortedFunc(slices.Values(b.kept), func(x, y [2]int64) int { return cmp.Compare(x[0], y[0]) })
 	var texts []string
 	for i := 0; i < len(spans); {
 		first, last := spans[i][0], spans[i][1]

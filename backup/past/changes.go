@@ -92,20 +92,18 @@ func (s *Source) watch(ctx context.Context, opts ChangesOptions, visit func(Chan
 	if len(s.cover.spans) == 1 {
 		return s.watchSpan(ctx, s.cover.spans[0], opts, selected)
 	}
+	var all cursors
+	defer all.close()
 	var watches []*cursor[Change]
 	for _, span := range s.cover.spans {
-		w := newCursor(func(visit func(*Change) error) error {
+		watches = append(watches, newCursor(&all, func(visit func(*Change) error) error {
 			return s.watchSpan(ctx, span, opts, func(c Change) error { return visit(&c) })
-		})
-		defer w.close()
-		watches = append(watches, w)
+		}))
 	}
-	for {
+	for all.err == nil {
 		var oldest *cursor[Change]
 		for _, w := range watches {
-			if w.err != nil {
-				return w.err
-			} else if w.head != nil && (oldest == nil || w.head.Revision < oldest.head.Revision) {
+			if w.head != nil && (oldest == nil || w.head.Revision < oldest.head.Revision) {
 				oldest = w
 			}
 		}
@@ -117,6 +115,7 @@ func (s *Source) watch(ctx context.Context, opts ChangesOptions, visit func(Chan
 		}
 		oldest.advance()
 	}
+	return all.err
 }
 
 // watchOnce is watchSpan on one stream. An ordinary watch gets the user's permissions, limits and fair share.

@@ -2,47 +2,55 @@ package past
 
 import (
 	"bytes"
-	"errors"
+	"cmp"
 	"iter"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// cursor reads a scan one item at a time, so that several can be merged. The zero value has no items.
+// cursors are those of one merge. They fail and close together.
+type cursors struct {
+	// err is the first failure. A cursor that has failed looks like one at its end.
+	err   error
+	stops []func()
+}
+
+func (all *cursors) close() {
+	for _, stop := range all.stops {
+		stop()
+	}
+}
+
+// cursor reads a scan one item at a time, so that several can be merged. nil has no items.
 type cursor[T any] struct {
-	// head is nil at the end, and after an error.
+	// head is nil at the end.
 	head *T
-	err  error
 	next func() (*T, bool)
-	stop func()
 }
 
 // keyCursor reads keys in ascending order.
 type keyCursor = cursor[mvccpb.KeyValue]
 
-var errStopped = errors.New("the cursor is closed")
-
-func newCursor[T any](each func(visit func(*T) error) error) *cursor[T] {
-	c := new(cursor[T])
-	c.next, c.stop = iter.Pull(func(yield func(*T) bool) {
-		c.err = each(func(item *T) error {
+// newCursor starts a scan, unless another has failed.
+func newCursor[T any](all *cursors, each func(visit func(*T) error) error) *cursor[T] {
+	if all.err != nil {
+		return nil
+	}
+	next, stop := iter.Pull(func(yield func(*T) bool) {
+		err := each(func(item *T) error {
 			if !yield(item) {
-				return errStopped
+				return errEnough
 			}
 			return nil
 		})
+		all.err = cmp.Or(all.err, err)
 	})
-	c.advance()
-	return c
+	all.stops = append(all.stops, stop)
+	head, _ := next()
+	return &cursor[T]{head, next}
 }
 
 func (c *cursor[T]) advance() { c.head, _ = c.next() }
-
-func (c *cursor[T]) close() {
-	if c.stop != nil {
-		c.stop()
-	}
-}
 
 // keyed is a pointer to an item with a key.
 type keyed[T any] interface {
@@ -50,21 +58,20 @@ type keyed[T any] interface {
 	GetKey() []byte
 }
 
-// seek passes the items below a key, and returns the one with that key if the scan has it.
-func seek[T any, P keyed[T]](c *cursor[T], key []byte) *T {
-	for c.head != nil && bytes.Compare(P(c.head).GetKey(), key) < 0 {
-		c.advance()
-	}
-	if c.head != nil && bytes.Equal(P(c.head).GetKey(), key) {
-		return c.head
+// keyFrom passes the items below a key, and returns the key of the next one or nil.
+func keyFrom[T any, P keyed[T]](c *cursor[T], key []byte) []byte {
+	for ; c != nil && c.head != nil; c.advance() {
+		if next := P(c.head).GetKey(); bytes.Compare(next, key) >= 0 {
+			return next
+		}
 	}
 	return nil
 }
 
-// keyFrom passes the items below a key, and returns the key of the next one or nil.
-func keyFrom[T any, P keyed[T]](c *cursor[T], key []byte) []byte {
-	if seek[T, P](c, key); c.head == nil {
+// seek passes the items below a key, and returns the one with that key if the scan has it.
+func seek[T any, P keyed[T]](c *cursor[T], key []byte) *T {
+	if next := keyFrom[T, P](c, key); next == nil || !bytes.Equal(next, key) {
 		return nil
 	}
-	return P(c.head).GetKey()
+	return c.head
 }

@@ -68,18 +68,10 @@ func (s *Source) FindDeletion(ctx context.Context, after, upTo int64) (found Del
 	return Deletion{}, err
 }
 
-// undeleted finds the versions of keys from before their deletion began. It is asked in key order.
-type undeleted struct {
-	s            *Source
-	checkReaders bool
-	// saved has such versions from the backups, by the revision up to which they were sought.
-	saved map[int64]*keyCursor
-}
-
-// find returns a key's newest put up to a revision, except those during the deletion of a Kubernetes object. It
-// returns nil if none is kept. The result is valid until the next call.
-func (u *undeleted) find(ctx context.Context, key []byte, upTo int64) (*mvccpb.KeyValue, error) {
-	s := u.s
+// findUndeleted returns a key's newest put up to a revision, except those during the deletion of a Kubernetes object. It
+// is asked in key order, and returns nil if none is kept. The result is valid until the next call.
+func (m *merge) findUndeleted(ctx context.Context, key []byte, upTo int64) (*mvccpb.KeyValue, error) {
+	s := m.s
 	request := &adminpb.KeyVersionsRequest{Key: key, UpTo: upTo, Limit: deletionVersions, Values: true}
 	for more := upTo >= s.cluster.OldestState; more; {
 		page, err := s.readVersions(ctx, request)
@@ -97,31 +89,27 @@ func (u *undeleted) find(ctx context.Context, key []byte, upTo int64) (*mvccpb.K
 	if !s.isCompacted() {
 		return nil, nil
 	}
-	saved := u.savedUpTo(ctx, min(upTo, s.cluster.OldestState))
-	found := seek(saved, key)
-	if errors.Is(saved.err, ErrNotKept) {
-		return nil, nil
+	upTo = min(upTo, s.cluster.OldestState)
+	if m.undeleted[upTo] == nil {
+		m.undeleted[upTo] = newCursor(&m.cursors, s.savedUndeleted(ctx, upTo, !m.opts.AllowExposedKeys))
 	}
-	return found, saved.err
+	found := seek(m.undeleted[upTo], key)
+	return found, m.err
 }
 
-func (u *undeleted) savedUpTo(ctx context.Context, revision int64) *keyCursor {
-	if u.saved[revision] == nil {
-		u.saved[revision] = newCursor(func(visit func(*mvccpb.KeyValue) error) error {
-			return u.s.withSaved(ctx, revision, u.checkReaders, func(sorted *backup.Restore) error {
-				var kv mvccpb.KeyValue
-				return sorted.NewestPuts(ctx, func(v *mvcc.Version) bool { return !kube.IsBeingDeleted(v.Value) }, func(v *mvcc.Version) error {
-					v.KeyValue(&kv)
-					return visit(&kv)
-				})
+// savedUndeleted returns what findUndeleted looks for in the backups, for all keys. It has none if they lack the revision.
+func (s *Source) savedUndeleted(ctx context.Context, revision int64, checkReaders bool) scan {
+	return func(visit func(*mvccpb.KeyValue) error) error {
+		err := s.withSaved(ctx, revision, checkReaders, func(sorted *backup.Restore) error {
+			var kv mvccpb.KeyValue
+			return sorted.NewestPuts(ctx, func(v *mvcc.Version) bool { return !kube.IsBeingDeleted(v.Value) }, func(v *mvcc.Version) error {
+				v.KeyValue(&kv)
+				return visit(&kv)
 			})
 		})
-	}
-	return u.saved[revision]
-}
-
-func (u *undeleted) close() {
-	for _, c := range u.saved {
-		c.close()
+		if errors.Is(err, ErrNotKept) {
+			return nil
+		}
+		return err
 	}
 }

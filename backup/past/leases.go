@@ -2,7 +2,6 @@ package past
 
 import (
 	"context"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -18,32 +17,27 @@ const (
 
 // liveLeases implements online.RewriteLeases. It grants nothing: a key whose lease has ended was meant to go.
 type liveLeases struct {
-	s     *Source
-	known map[int64]bool
-	// all is sorted. It is valid if listed is set.
-	all            []int64
+	s *Source
+	// known has every live lease if listed is set.
+	known          map[int64]bool
 	listed, denied bool
 }
 
 func (l *liveLeases) Usable(ctx context.Context, id int64) (bool, error) {
-	if live, ok := l.known[id]; ok {
+	if live, ok := l.known[id]; ok || l.listed {
 		return live, nil
 	}
 	client := pb.NewLeaseClient(l.s.cfg.Conn)
-	if len(l.known) >= singleQueries && !l.listed && !l.denied {
+	if len(l.known) >= singleQueries && !l.denied {
 		list, err := call(ctx, l.s, client.LeaseLeases, new(pb.LeaseLeasesRequest))
-		if l.denied = status.Code(err) == codes.PermissionDenied; err != nil && !l.denied {
-			return false, err
-		}
 		for _, lease := range list.GetLeases() {
-			l.all = append(l.all, lease.ID)
+			if _, asked := l.known[lease.ID]; !asked {
+				l.known[lease.ID] = true
+			}
 		}
-		slices.Sort(l.all)
-		l.listed = !l.denied
-	}
-	if l.listed {
-		_, live := slices.BinarySearch(l.all, id)
-		return live, nil
+		if l.listed, l.denied = err == nil, status.Code(err) == codes.PermissionDenied; !l.denied {
+			return l.known[id], err
+		}
 	}
 	lease, err := call(ctx, l.s, client.LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
 	if err != nil {

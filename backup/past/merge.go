@@ -2,7 +2,6 @@ package past
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,9 +16,11 @@ import (
 // merge fills a plan, in one pass over the keys at several revisions.
 type merge struct {
 	*Undo
+	cursors
 	// only is nil unless the plan repairs an earlier one.
-	only      *repair
-	undeleted undeleted
+	only *repair
+	// undeleted has the backups' versions from before their deletion began, by the revision up to which they were sought.
+	undeleted map[int64]*keyCursor
 	// earlier has the keys at To, beforeDeletion those before a namespace's deletion, and mistake those at Until.
 	earlier, beforeDeletion, mistake, present *keyCursor
 	// deletedLater has the keys that were deleted after Until, or in a repair since the first plan.
@@ -40,24 +41,9 @@ type keyStates struct {
 	deletedEarly bool
 }
 
-func (m *merge) err() error {
-	return cmp.Or(m.earlier.err, m.beforeDeletion.err, m.edited.err, m.mistake.err, m.present.err, m.deletedLater.err, m.deletedEarly.err)
-}
-
 // run adds a step for each key that needs one.
 func (m *merge) run(ctx context.Context) error {
-	cursors := []**keyCursor{&m.earlier, &m.beforeDeletion, &m.mistake, &m.present, &m.deletedLater, &m.deletedEarly}
-	for _, c := range cursors {
-		*c = new(keyCursor)
-	}
-	m.edited = new(cursor[edits])
-	defer func() {
-		for _, c := range cursors {
-			(*c).close()
-		}
-		m.edited.close()
-		m.undeleted.close()
-	}()
+	defer m.close()
 	if err := m.open(ctx); err != nil {
 		return err
 	}
@@ -69,7 +55,7 @@ func (m *merge) run(ctx context.Context) error {
 			}
 		}
 		if key == nil {
-			return m.err()
+			return m.err
 		}
 		from = append(from[:0], key...)
 		k := keyStates{
@@ -77,9 +63,8 @@ func (m *merge) run(ctx context.Context) error {
 			mistake: seek(m.mistake, from), present: seek(m.present, from),
 			deletedLater: seek(m.deletedLater, from) != nil, deletedEarly: seek(m.deletedEarly, from) != nil,
 		}
-		// A cursor that has failed looks like one without the key.
-		if err := m.err(); err != nil {
-			return err
+		if m.err != nil {
+			return m.err
 		}
 		if err := m.add(ctx, &k); err != nil {
 			return err
@@ -100,36 +85,33 @@ func (m *merge) open(ctx context.Context) error {
 	scanned := &meter{progress: s.cfg.Progress, stage: comparing, least: minMeteredKeys}
 	keysAt := func(revision int64, checkReaders bool) *keyCursor {
 		if few {
-			return newCursor(s.stateOf(ctx, changed, revision))
+			return newCursor(&m.cursors, s.stateOf(ctx, changed, revision))
 		}
-		return newCursor(s.state(ctx, revision, scanned, checkReaders))
+		return newCursor(&m.cursors, s.state(ctx, revision, scanned, checkReaders))
 	}
-	if began := opts.Deletion.Began; began != 0 {
+	began := opts.Deletion.Began
+	if began != 0 {
 		m.beforeDeletion = keysAt(began-1, !opts.AllowExposedKeys)
 	}
-	if began := opts.Deletion.Began; m.err() == nil && (began == 0 || opts.To < began-1) {
+	if m.err == nil && (began == 0 || opts.To < began-1) {
 		m.earlier = keysAt(opts.To, !opts.AllowExposedKeys)
-		if began != 0 && errors.Is(m.earlier.err, ErrNotKept) {
+		if began != 0 && errors.Is(m.err, ErrNotKept) {
 			s.cfg.Warn(fmt.Sprintf("The history is kept only from %s on, so objects that were deleted before the namespace do not come back.", s.Describe(min(s.cluster.OldestState, began-1))))
-			m.earlier = new(keyCursor)
-		} else if began != 0 && m.only == nil && m.err() == nil {
-			m.deletedEarly = newCursor(s.deleted(ctx, opts.To, began-1))
+			m.err = nil
+		} else if began != 0 && m.only == nil {
+			m.deletedEarly = newCursor(&m.cursors, s.deleted(ctx, opts.To, began-1))
 		}
 	}
-	if m.err() == nil {
-		m.edited = m.openEdits(ctx)
-	}
-	if m.err() == nil {
-		m.mistake = keysAt(until, false)
-		m.present = m.mistake
-	}
-	if m.err() == nil && until < s.Revision() {
+	m.edited = m.openEdits(ctx)
+	m.mistake = keysAt(until, false)
+	m.present = m.mistake
+	if until < s.Revision() {
 		m.present = keysAt(s.Revision(), false)
-		m.deletedLater = newCursor(s.deleted(ctx, until, s.Revision()))
-	} else if m.err() == nil && m.only != nil {
-		m.deletedLater = newCursor(s.deleted(ctx, m.only.after, until))
+		m.deletedLater = newCursor(&m.cursors, s.deleted(ctx, until, s.Revision()))
+	} else if m.only != nil {
+		m.deletedLater = newCursor(&m.cursors, s.deleted(ctx, m.only.after, until))
 	}
-	return m.err()
+	return m.err
 }
 
 // openEdits reads the changes, if the states at To and Until do not say what to go back to.
@@ -138,7 +120,7 @@ func (m *merge) openEdits(ctx context.Context) *cursor[edits] {
 	window := ChangesOptions{After: opts.To, UpTo: opts.Until}
 	switch {
 	case opts.Selective:
-		return newCursor(m.s.edits(ctx, window, func(c *Change) Verdict {
+		return newCursor(&m.cursors, m.s.edits(ctx, window, func(c *Change) Verdict {
 			if opts.DeletedOnly && !c.IsDeletion() {
 				return Good
 			}
@@ -147,9 +129,9 @@ func (m *merge) openEdits(ctx context.Context) *cursor[edits] {
 	case opts.DeletedOnly && opts.Deletion.Began == 0:
 		// A key that was put in the last revision is not absent.
 		window.UpTo, window.putsOnly = opts.Until-1, true
-		return newCursor(m.s.edits(ctx, window, func(*Change) Verdict { return Good }))
+		return newCursor(&m.cursors, m.s.edits(ctx, window, func(*Change) Verdict { return Good }))
 	}
-	return new(cursor[edits])
+	return nil
 }
 
 // sameContent ignores the revisions, which an undo cannot bring back.
@@ -238,7 +220,7 @@ func (m *merge) targetOf(ctx context.Context, k *keyStates) (target *mvccpb.KeyV
 	case k.beforeDeletion != nil:
 		target, upTo = k.beforeDeletion, began-1
 	case began != 0 && (target != nil || k.deletedEarly): // It was deleted before the namespace, with its last value.
-		last, err := m.undeleted.find(ctx, k.key, began-1)
+		last, err := m.findUndeleted(ctx, k.key, began-1)
 		if err != nil || last != nil && (target != nil || m.opts.DeletedOnly) {
 			return last, true, err
 		}
@@ -251,6 +233,6 @@ func (m *merge) targetOf(ctx context.Context, k *keyStates) (target *mvccpb.KeyV
 	if target == nil || !isGone(target) || began == 0 && sameContent(target, k.mistake) {
 		return target, true, nil
 	}
-	target, err = m.undeleted.find(ctx, k.key, upTo)
+	target, err = m.findUndeleted(ctx, k.key, upTo)
 	return target, target != nil, err
 }

@@ -145,9 +145,7 @@ func (s *Source) withSaved(ctx context.Context, revision int64, checkReaders boo
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(b.own, func(own *archive.Backup) bool {
-		return b.first[own] <= revision && revision <= own.Last().Revision
-	}) {
+	if !slices.ContainsFunc(b.kept, func(kept [2]int64) bool { return kept[0] <= revision && revision <= kept[1] }) {
 		return s.notKept(revision, revision)
 	}
 	point, err := (&archive.Catalog{Backups: b.own}).Find(archive.Selector{Revision: revision, Keys: s.cover.inBackup()})

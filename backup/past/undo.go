@@ -60,7 +60,7 @@ func (s *Source) PlanUndo(ctx context.Context, opts UndoOptions) (*Undo, error) 
 func (s *Source) plan(ctx context.Context, opts UndoOptions, only *repair) (*Undo, error) {
 	u := &Undo{Rewrite: online.NewRewrite(s.cfg.Space, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}, outside: outside{}, repair: repair{after: s.Revision()}}
 	u.removals.objects = map[Namespace]int{}
-	m := &merge{Undo: u, only: only, undeleted: undeleted{s: s, checkReaders: !opts.AllowExposedKeys, saved: map[int64]*keyCursor{}}}
+	m := &merge{Undo: u, only: only, undeleted: map[int64]*keyCursor{}}
 	if err := m.run(ctx); err != nil {
 		_ = u.Close() // Only scratch space is at stake.
 		return nil, err
@@ -91,11 +91,12 @@ func (u *Undo) Write(ctx context.Context) (online.RewriteResult, error) {
 		if err != nil {
 			return online.RewriteResult{}, err
 		}
-		deleted := newCursor(later.deleted(ctx, s.Revision(), later.Revision()))
-		defer deleted.close()
+		var all cursors
+		defer all.close()
+		deleted := newCursor(&all, later.deleted(ctx, s.Revision(), later.Revision()))
 		spares = func(key []byte) (bool, error) {
 			found := seek(deleted, key) != nil
-			return found, deleted.err
+			return found, all.err
 		}
 	}
 	done, err := w.Write(ctx, u.Rewrite, spares)
