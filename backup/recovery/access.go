@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"maps"
 	"math"
 	"slices"
 
@@ -108,11 +107,5 @@ func (a *accessAudit) visit(v *mvcc.Version) {
 		case g.Since > a.kept:
 			a.ifDropped[g.User] = g
 		}
-	}
-}
-
-func (a *accessAudit) endPiece(dropped int64) {
-	if dropped > 0 {
-		maps.Copy(a.exposed, a.ifDropped)
 	}
 }

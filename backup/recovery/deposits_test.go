@@ -54,7 +54,7 @@ func TestDecisionCountsOnlyWithItsDeposit(t *testing.T) {
 		check(t, err)
 		keys := ""
 		for _, p := range e.pieces {
-			_, err := e.scan(context.Background(), p, end, func(v *mvcc.Version) error { keys += string(v.Key); return nil })
+			err := e.scan(context.Background(), p, end, func(int64) {}, func(v *mvcc.Version) error { keys += string(v.Key); return nil })
 			check(t, err)
 		}
 		if end != c.end || proven != c.end || keys != c.keys {

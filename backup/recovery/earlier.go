@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
@@ -87,11 +88,7 @@ func (e *earlierMarks) write(w pebble.Writer, rangeID uint64) error {
 	}
 	row := earlierRows.Begin(nil)
 	for _, m := range e.marks {
-		var superseded uint64
-		if m.superseded {
-			superseded = 1
-		}
-		row = appendVarints(row, m.epoch, uint64(m.after), uint64(m.upTo), superseded)
+		row = appendVarints(row, m.epoch, uint64(m.after), uint64(m.upTo), protowire.EncodeBool(m.superseded))
 	}
 	return w.Set(key, earlierRows.Seal(row, 0, key), pebble.NoSync)
 }

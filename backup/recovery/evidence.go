@@ -175,23 +175,18 @@ func (e *evidence) isVoid(t *placementpb.Transaction) (bool, error) {
 // index cannot show that it has not, so the versions of the span are read instead.
 func hasApplied(source *heldReplica, span rangepb.Span, revision int64) (found bool, err error) {
 	if !source.on.partialIndex {
-		return hasRevision(source.on.DB, revision)
+		lower, upper := mvcc.EventSpan(revision, revision)
+		it, err := source.on.DB.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+		if err != nil {
+			return false, err
+		}
+		return it.First(), it.Close()
 	}
 	err = eachStored(context.Background(), &piece{Span: span, source: source}, func(v *mvcc.Version) error {
 		found = found || v.Revision == revision
 		return nil
 	})
 	return found, err
-}
-
-// hasRevision reports whether an engine has applied a change at a revision.
-func hasRevision(db pebble.Reader, revision int64) (bool, error) {
-	lower, upper := mvcc.EventSpan(revision, revision)
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return false, err
-	}
-	return it.First(), it.Close()
 }
 
 // readTransactions collects the decided effects.

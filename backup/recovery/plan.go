@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -48,7 +49,7 @@ type Plan struct {
 	// Dropped counts the changes that survivors hold above Revision, and LostChanges those of them that
 	// may have been acknowledged.
 	Dropped, LostChanges int64
-	// Unacknowledged are revisions that no client has seen succeed.
+	// Unacknowledged are revisions that no client has seen succeed, ascending.
 	Unacknowledged []int64
 	// Keys and Bytes measure the recovered state.
 	Keys, Bytes int64
@@ -66,8 +67,8 @@ type Plan struct {
 
 	options  Options
 	evidence *evidence
-	// lastKept is the revision of the newest change in the recovered state.
-	lastKept int64
+	// readAt is the revision at which the pieces are read, and lastKept that of the newest change up to there.
+	readAt, lastKept int64
 	// exposed users need consent, and assumed ones get a warning.
 	exposed, assumed access.ExposureReport
 	// ttls and leaseTenants are by the IDs of leases.
@@ -158,9 +159,9 @@ func (p *Plan) chooseRevision() (err error) {
 		return err
 	}
 	p.Revision, p.Newest, p.Compacted = p.Consistent, e.newest, e.floor
-	p.Unacknowledged = e.unacknowledged
+	p.Unacknowledged, p.readAt = e.unacknowledged, p.Consistent
 	if p.options.KeepNewest {
-		p.Revision = p.Newest
+		p.Revision, p.readAt = p.Newest, math.MaxInt64
 	}
 	p.MetaDir, p.MetaCurrent = e.meta.on.Dir, e.meta.hasQuorum
 	for _, n := range e.meta.state.Members().Nodes {
@@ -190,7 +191,8 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 	audit := newAccessAudit(p)
 	for _, piece := range p.evidence.pieces {
 		audit.beginPiece(piece)
-		seen, err := p.scan(ctx, piece, func(v *mvcc.Version) error {
+		droppedBefore := p.Dropped
+		err := p.evidence.scan(ctx, piece, p.readAt, p.count, func(v *mvcc.Version) error {
 			audit.visit(v)
 			p.Keys++
 			p.Bytes += int64(len(v.Key) + len(v.Value))
@@ -202,10 +204,9 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 		if err != nil {
 			return piece, err
 		}
-		audit.endPiece(seen.dropped)
-		p.Dropped += seen.dropped
-		p.LostChanges += seen.lost
-		p.lastKept = max(p.lastKept, seen.lastKept)
+		if p.Dropped > droppedBefore {
+			maps.Copy(audit.exposed, audit.ifDropped)
+		}
 	}
 	// In any order: they go into a map.
 	for id, prefix := range unknown {
@@ -217,15 +218,16 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 	return nil, nil
 }
 
-func (p *Plan) scan(ctx context.Context, piece *piece, visit func(*mvcc.Version) error) (tally, error) {
-	if piece.source == nil {
-		return tally{}, nil
+// count takes the revision of a change that a survivor holds.
+func (p *Plan) count(revision int64) {
+	if revision <= p.readAt {
+		p.lastKept = max(p.lastKept, revision)
+		return
 	}
-	revision := p.Revision
-	if p.options.KeepNewest {
-		revision = math.MaxInt64
+	p.Dropped++
+	if _, harmless := slices.BinarySearch(p.Unacknowledged, revision); !harmless {
+		p.LostChanges++
 	}
-	return p.evidence.scan(ctx, piece, revision, visit)
 }
 
 // Lost returns the spans of which no survivor has a replica.
@@ -250,7 +252,7 @@ func (p *Plan) State(ctx context.Context) (*backup.Source, error) {
 	}
 	s.Each = func(visit func(*mvcc.Version) error) error {
 		for _, piece := range e.pieces {
-			if _, err := p.scan(ctx, piece, visit); err != nil {
+			if err := e.scan(ctx, piece, p.readAt, func(int64) {}, visit); err != nil {
 				return err
 			}
 		}

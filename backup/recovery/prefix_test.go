@@ -78,7 +78,7 @@ func TestProvenTransactionIsKeptBesideASplitOrMerge(t *testing.T) {
 				check(t, err)
 				var got []string
 				for _, p := range e.pieces {
-					_, err := e.scan(t.Context(), p, proven, func(v *mvcc.Version) error {
+					err := e.scan(t.Context(), p, proven, func(int64) {}, func(v *mvcc.Version) error {
 						got = append(got, string(v.Key))
 						return nil
 					})

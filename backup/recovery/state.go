@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -16,33 +15,12 @@ type readError struct{ error }
 
 func (e readError) Unwrap() error { return e.error }
 
-// tally sums up the changes of a piece on either side of a revision. A span deletion counts as one.
-type tally struct {
-	revision int64
-	// unacknowledged is that of the evidence.
-	unacknowledged []int64
-	// dropped counts the changes above revision, and lost those of them that may have been acknowledged.
-	dropped, lost int64
-	// lastKept is the revision of the newest other change.
-	lastKept int64
-}
-
-// add takes the revision of a change, and reports whether that is kept.
-func (t *tally) add(revision int64) (kept bool) {
-	if revision <= t.revision {
-		t.lastKept = max(t.lastKept, revision)
-		return true
+// scan visits the keys of a piece that are live at a revision, in order. count is told the revision of each
+// change, also of the later ones. A span deletion counts as one.
+func (e *evidence) scan(ctx context.Context, p *piece, revision int64, count func(revision int64), visit func(*mvcc.Version) error) error {
+	if p.source == nil {
+		return nil
 	}
-	t.dropped++
-	if _, harmless := slices.BinarySearch(t.unacknowledged, revision); !harmless {
-		t.lost++
-	}
-	return false
-}
-
-// scan visits the keys of a piece that are live at a revision, in order.
-func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit func(*mvcc.Version) error) (seen tally, err error) {
-	seen = tally{revision: revision, unacknowledged: e.unacknowledged}
 	var logged changes
 	logged.include(&p.source.tail, p.Span, 0)
 	logged.include(&p.source.on.pending, p.Span, 0)
@@ -50,12 +28,12 @@ func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit fun
 	logged.sort()
 	logged.dropCopies()
 	for _, d := range logged.spans {
-		seen.add(d.Revision)
+		count(d.Revision)
 	}
 	// done is the last key whose state at the revision was seen.
 	var done []byte
 	take := func(v *mvcc.Version) error {
-		if !seen.add(v.Revision) || bytes.Equal(v.Key, done) {
+		if count(v.Revision); v.Revision > revision || bytes.Equal(v.Key, done) {
 			return nil
 		}
 		if done = append(done[:0], v.Key...); v.Tombstone || logged.hides(v, revision) {
@@ -70,7 +48,7 @@ func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit fun
 		}
 		return err
 	}
-	err = eachStored(ctx, p, func(v *mvcc.Version) error {
+	err := eachStored(ctx, p, func(v *mvcc.Version) error {
 		if err := takeLogged(v); err != nil {
 			return err
 		}
@@ -79,7 +57,7 @@ func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit fun
 	if err == nil {
 		err = takeLogged(nil)
 	}
-	return seen, err
+	return err
 }
 
 // eachStored visits the version rows of a piece.
