@@ -27,8 +27,8 @@ import (
 // saveAttempts bounds how often a save starts over because a node that sent data failed.
 const saveAttempts = 3
 
-// Config connects a Saver to its node. All fields are required.
-type Config struct {
+// Saver builds etcd snapshots of the cluster. Saves take turns, so that memory stays bounded. All fields are required.
+type Saver struct {
 	Engine *engine.Engine
 	// Scratch is where snapshots are built.
 	Scratch scratch.Space
@@ -48,17 +48,10 @@ type Config struct {
 	Logger          *zap.Logger
 	// AllowExposedKeys accepts snapshots whose users might read keys that they never had access to.
 	AllowExposedKeys bool
-}
 
-// Saver builds etcd snapshots of the cluster. Saves take turns, so that memory stays bounded.
-type Saver struct {
-	cfg Config
 	// busy is held while a snapshot is being built.
 	busy background.Lock
 }
-
-// NewSaver returns the saver of a node.
-func NewSaver(cfg Config) *Saver { return &Saver{cfg: cfg} }
 
 // Save builds a snapshot of the cluster's current state. If there is no quorum and allowLocal is
 // set, it saves what a recovery from this node alone would keep. It refuses the risks that the caller
@@ -87,13 +80,13 @@ func (s *Saver) save(ctx context.Context, pause func(), open func(context.Contex
 		if err != nil {
 			return nil, err
 		}
-		file, err := backup.Save(ctx, source, s.cfg.Scratch, pause)
+		file, err := backup.Save(ctx, source, s.Scratch, pause)
 		switch {
 		case err == nil:
 			return file, nil
 		case errors.Is(err, scratch.ErrNoSpace), capacity.IsShortage(err):
 			return nil, status.Errorf(codes.ResourceExhausted, "hawser: cannot build the snapshot: %v", err)
-		case !errors.Is(err, s.cfg.SourceLost) || attempt == saveAttempts:
+		case !errors.Is(err, s.SourceLost) || attempt == saveAttempts:
 			return nil, integrity.ClientError(err)
 		}
 	}

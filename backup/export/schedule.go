@@ -156,26 +156,28 @@ func (s *scheduler) tend(now time.Time) placementpb.BackupPolicy {
 	return policy
 }
 
-// due returns when the next backup begins. A jump of the date brings it forward. A floor beyond the last
-// one does so only as far as its hold needs, because some tenant may compact in every second.
+// due returns when the next backup begins. A jump of the date brings it forward, and so does a compaction beyond the
+// last one. A floor beyond it does so only as far as its hold needs, because some tenant may compact in every second.
 func (s *scheduler) due(policy placementpb.BackupPolicy, now time.Time) time.Time {
 	m := s.term
 	expected := m.beganDate.Add(now.Sub(m.began))
-	if m.pause == 0 && s.cfg.Date(now).Sub(expected).Abs() > maxDateJump {
+	wait := min(policy.Interval, cmp.Or(m.promised, policy.Interval))
+	switch {
+	case m.pause > 0:
+		return m.retry.Add(min(policy.Interval-m.pause, 0)) // The interval may have been lowered.
+	case s.cfg.Date(now).Sub(expected).Abs() > maxDateJump:
 		return m.began.Add(min(policy.Interval, minPause))
+	case s.cfg.Progress.compacted.Load() > m.revision:
+		wait = policy.PauseAfterCompaction(true)
 	}
-	due := m.due(policy, s.cfg.Progress.compacted.Load())
-	if m.pause > 0 || s.cfg.HighestFloor() <= m.revision {
-		return due
+	switch {
+	case s.cfg.HighestFloor() <= m.revision:
+	case s.cfg.SpaceIsShort():
+		wait = min(wait, minPause)
+	default:
+		wait = min(wait, policy.PauseAfterCompaction(false))
 	}
-	wait := policy.PauseAfterCompaction(false)
-	if s.cfg.SpaceIsShort() {
-		wait = minPause
-	}
-	if early := m.began.Add(wait); early.Before(due) {
-		return early
-	}
-	return due
+	return m.began.Add(wait)
 }
 
 // follow begins and ends terms.
@@ -199,19 +201,6 @@ func (s *scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
 	if last := time.UnixMilli(state.GetSuccessUnixMs()); old == nil && state.GetError() == "" && !last.After(date) {
 		s.term.began, s.term.beganDate = clock.Local(last, date, now), last
 	}
-}
-
-// due returns when the next backup begins. A compaction beyond the last one brings it forward.
-func (m *term) due(policy placementpb.BackupPolicy, compacted int64) time.Time {
-	switch {
-	case m.pause > policy.Interval: // The interval was lowered.
-		return m.retry.Add(policy.Interval - m.pause)
-	case m.pause > 0:
-		return m.retry
-	case compacted > m.revision:
-		return m.began.Add(policy.PauseAfterCompaction(true))
-	}
-	return m.began.Add(min(policy.Interval, cmp.Or(m.promised, policy.Interval)))
 }
 
 // attempt runs a backup or a pruning in a task of its own, and tends meanwhile. It reports whether the term has

@@ -18,24 +18,19 @@ const (
 	maxHeld = 1024
 )
 
-// HoldConfig is what a Hold needs.
-type HoldConfig struct {
+// Hold stands between the compactions of the keyspace and a node's compactor. Clients see a
+// compaction at once, but its history stays until a backup covers it or the bound has passed. It is
+// safe for concurrent use.
+type Hold struct {
 	Progress *ScheduleProgress
 	Policy   func() placementpb.BackupPolicy
 	// Pressed reports whether a request waits for the removal of history, or space is short.
 	Pressed func() bool
 	// Release lets the node remove the history below a revision. It may get revisions out of order.
 	Release func(revision int64)
-	// Tick is the time between two calls of Hold.Tick.
-	Tick   time.Duration
-	Logger *zap.Logger
-}
-
-// Hold stands between the compactions of the keyspace and a node's compactor. Clients see a
-// compaction at once, but its history stays until a backup covers it or the bound has passed. It is
-// safe for concurrent use.
-type Hold struct {
-	cfg HoldConfig
+	// Interval is the time between two calls of Tick.
+	Interval time.Duration
+	Logger   *zap.Logger
 
 	mu sync.Mutex
 	// now is the time since the start, counted in ticks.
@@ -51,9 +46,6 @@ type compaction struct {
 	revision int64
 	since    time.Duration
 }
-
-// NewHold returns a Hold without compactions.
-func NewHold(cfg HoldConfig) *Hold { return &Hold{cfg: cfg} }
 
 // Request takes the compacted revision of a cut.
 func (h *Hold) Request(revision int64) {
@@ -73,7 +65,7 @@ func (h *Hold) Request(revision int64) {
 }
 
 // Tick passes one tick.
-func (h *Hold) Tick() { h.release(h.cfg.Tick) }
+func (h *Hold) Tick() { h.release(h.Interval) }
 
 func (h *Hold) release(passed time.Duration) {
 	h.mu.Lock()
@@ -83,21 +75,21 @@ func (h *Hold) release(passed time.Duration) {
 	if !waiting {
 		return
 	}
-	policy := h.cfg.Policy()
+	policy := h.Policy()
 	bound := policy.Hold
 	if policy.URL == "" {
 		bound = 0
-	} else if h.cfg.Pressed() {
+	} else if h.Pressed() {
 		bound = min(bound, pressedHold)
 	}
-	covered := h.cfg.Progress.State().Of(policy.URL).GetRevision()
+	covered := h.Progress.State().Of(policy.URL).GetRevision()
 	revision, overtakes := h.take(covered, bound)
 	if overtakes {
-		h.cfg.Logger.Warn("compaction no longer waits for the scheduled backup; the next one may be full",
+		h.Logger.Warn("compaction no longer waits for the scheduled backup; the next one may be full",
 			zap.Int64("compact-revision", revision), zap.Int64("backup-revision", covered), zap.Duration("waited", bound))
 	}
 	if revision > 0 {
-		h.cfg.Release(revision)
+		h.Release(revision)
 	}
 }
 

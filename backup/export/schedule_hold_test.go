@@ -14,10 +14,10 @@ func TestHoldReleasesWhatIsCoveredOrOverdue(t *testing.T) {
 	var progress ScheduleProgress
 	var released int64
 	pressed := false
-	h := NewHold(HoldConfig{
+	h := &Hold{
 		Progress: &progress, Policy: func() placementpb.BackupPolicy { return policy }, Pressed: func() bool { return pressed },
-		Release: func(revision int64) { released = revision }, Tick: time.Second, Logger: zap.NewNop(),
-	})
+		Release: func(revision int64) { released = revision }, Interval: time.Second, Logger: zap.NewNop(),
+	}
 	after := func(seconds int, want int64, why string) {
 		t.Helper()
 		for range seconds {

@@ -31,7 +31,7 @@ var errNoQuorum = status.Error(codes.Unavailable, "hawser: this member does not 
 // up with errNoQuorum when the sequencer is lost, or a range that lacks a quorum may be what holds
 // up the pin.
 func (s *Saver) openCurrent(ctx context.Context) (*backup.Source, error) {
-	lost := s.cfg.ContactLost()
+	lost := s.ContactLost()
 	if lost.Err() != nil {
 		return nil, errNoQuorum
 	}
@@ -41,8 +41,8 @@ func (s *Saver) openCurrent(ctx context.Context) (*backup.Source, error) {
 	watching, opened := context.WithCancel(lost)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		for background.Sleep(watching, s.cfg.ElectionTimeout) {
-			if !pinned.Load() && slices.ContainsFunc(s.cfg.Ranges(), s.lacksQuorum) {
+		for background.Sleep(watching, s.ElectionTimeout) {
+			if !pinned.Load() && slices.ContainsFunc(s.Ranges(), s.lacksQuorum) {
 				giveUp(errNoQuorum)
 			}
 		}
@@ -71,12 +71,12 @@ const (
 // while it holds a pin. etcd's format cannot show that a grant is newer than the keys, so it starts over then (R16).
 func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source, err error) {
 	for attempt := 1; ; attempt++ {
-		source, err := s.cfg.Pin(ctx)
+		source, err := s.Pin(ctx)
 		if err != nil {
 			return nil, err
 		}
 		pinned.Store(true)
-		if source.Auth, err = s.cfg.Auth.current(ctx); err != nil {
+		if source.Auth, err = s.Auth.current(ctx); err != nil {
 			return nil, errors.Join(err, source.Close())
 		}
 		later := access.ExposureReport{}
@@ -87,9 +87,9 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 		}
 		if len(later) == 0 || attempt == pinAttempts && s.consent(ctx).AllowExposedKeys {
 			if len(later) > 0 {
-				s.cfg.Logger.Warn("saving a snapshot whose users are newer than its keys", zap.Stringer("users", later))
+				s.Logger.Warn("saving a snapshot whose users are newer than its keys", zap.Stringer("users", later))
 			}
-			if source.Leases, source.LeaseTenants, err = s.cfg.Leases.read(ctx, func(uint64) bool { return true }); err != nil {
+			if source.Leases, source.LeaseTenants, err = s.Leases.read(ctx, func(uint64) bool { return true }); err != nil {
 				return nil, errors.Join(err, source.Close())
 			}
 			return source, nil
@@ -107,7 +107,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 func (s *Saver) lacksQuorum(d *rangepb.RangeDescriptor) bool {
 	down, voters := 0, d.Voters()
 	for _, r := range voters {
-		if r.NodeId != s.cfg.Engine.Identity.NodeID && s.cfg.Unreachable(r.NodeId) {
+		if r.NodeId != s.Engine.Identity.NodeID && s.Unreachable(r.NodeId) {
 			down++
 		}
 	}
@@ -117,7 +117,7 @@ func (s *Saver) lacksQuorum(d *rangepb.RangeDescriptor) bool {
 // consent returns the risks that the caller or the member's flag accepts.
 func (s *Saver) consent(ctx context.Context) risk.Consent {
 	consent := ConsentOf(ctx)
-	consent.AllowExposedKeys = consent.AllowExposedKeys || s.cfg.AllowExposedKeys
+	consent.AllowExposedKeys = consent.AllowExposedKeys || s.AllowExposedKeys
 	// Other members may be serving what this one lacks, and only a recovery reads them all.
 	consent.AllowEmptySpans, consent.AllowOldMeta = false, false
 	consent.AllowSecondPrimary = true // A snapshot starts no cluster, and never records that its source is read-only.
@@ -132,7 +132,7 @@ func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
 	opts := recovery.Options{Consent: s.consent(ctx), CheckFirst: true}
 	source, newest, err := s.planLocal(ctx, opts)
 	if risk.Needs(err, risk.AllowLostWrites) {
-		if !background.Sleep(ctx, s.cfg.ElectionTimeout) {
+		if !background.Sleep(ctx, s.ElectionTimeout) {
 			return nil, ctx.Err()
 		}
 		opts.Due = newest
@@ -163,7 +163,7 @@ func describeForRecover(risks []risk.Risk) string {
 // planLocal reads the engine as a crash at this moment would leave it. With a refusal of the plan, it
 // returns the newest revision in the engine.
 func (s *Saver) planLocal(ctx context.Context, opts recovery.Options) (_ *backup.Source, newest int64, err error) {
-	e := s.cfg.Engine
+	e := s.Engine
 	view, err := engine.Freeze(e.DB)
 	if err != nil {
 		return nil, 0, err
@@ -182,7 +182,7 @@ func (s *Saver) planLocal(ctx context.Context, opts recovery.Options) (_ *backup
 	if err != nil {
 		return nil, plan.Newest, err
 	}
-	s.cfg.Logger.Warn("saving a snapshot from this member's data without a quorum; it has no history, and lacks writes that only other members have",
+	s.Logger.Warn("saving a snapshot from this member's data without a quorum; it has no history, and lacks writes that only other members have",
 		zap.Int64("last-kept-revision", plan.Revision), zap.Int64("proven-revision", plan.Proven), zap.Int64("newest-revision", plan.Newest),
 		zap.Int64("dropped-changes", plan.Dropped), zap.Int64("snapshot-revision", state.Revision), zap.Strings("warnings", plan.Warnings))
 	state.Close = view.Close

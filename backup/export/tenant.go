@@ -34,7 +34,7 @@ func (s *Saver) SaveTenant(ctx context.Context, t Tenant, pause func()) (*etcdfi
 
 func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, error) {
 	lookUp := func() (*placementpb.Tenant, error) {
-		state, err := s.cfg.Auth.current(ctx)
+		state, err := s.Auth.current(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -51,7 +51,7 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 	if err != nil {
 		return nil, err
 	}
-	own, _, err := s.cfg.Leases.read(ctx, func(owner uint64) bool { return owner == t.Id })
+	own, _, err := s.Leases.read(ctx, func(owner uint64) bool { return owner == t.Id })
 	if err == nil {
 		t, err = lookUp() // otherwise the pinned keys may be a successor's, or need a new lease secret
 	}
@@ -86,7 +86,7 @@ func (s *Saver) translate(ctx context.Context, source *backup.Source, of Tenant,
 			}
 			if newest && !asked[lease] && own[lease] == 0 && placementpb.LeaseBlock(lease) != t.Id {
 				asked[lease] = true
-				if ttl, err := s.cfg.Leases.TTL(ctx, lease); err == nil {
+				if ttl, err := s.Leases.TTL(ctx, lease); err == nil {
 					source.Leases[v.Lease] = ttl
 				} else if !errors.Is(err, mvcc.ErrLeaseNotFound) {
 					return err

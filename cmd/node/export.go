@@ -20,7 +20,7 @@ import (
 // newSaver returns what builds a node's snapshots.
 func newSaver(c *Core) *export.Saver {
 	local := export.ForScan(c.engine, c.Ranges.PinVersions)
-	return export.NewSaver(export.Config{
+	return &export.Saver{
 		Engine: c.engine, Scratch: c.scratch.forWork(), SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
 		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log, AllowExposedKeys: c.cfg.allowExposedKeys,
 		Pin:  func(ctx context.Context) (*backup.Source, error) { return pinSnapshot(ctx, c, local) },
@@ -38,7 +38,7 @@ func newSaver(c *Core) *export.Saver {
 		Unreachable: func(node uint64) bool {
 			return !c.peers.Linked(node) || c.Keyspace.Ranges.Silent(node)
 		},
-	})
+	}
 }
 
 // pinSnapshot pins each key's history above its floor. etcd knows one compacted revision, which must be the highest (R17).

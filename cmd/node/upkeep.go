@@ -40,10 +40,10 @@ func (c *Core) newUpkeep() *upkeep {
 			},
 		},
 	}
-	u.backupHold = export.NewHold(export.HoldConfig{
-		Progress: &c.BackupProgress, Policy: c.backupPolicy, Release: u.Compactor.Request, Tick: c.cfg.Tick, Logger: c.log,
+	u.backupHold = &export.Hold{
+		Progress: &c.BackupProgress, Policy: c.backupPolicy, Release: u.Compactor.Request, Interval: c.cfg.Tick, Logger: c.log,
 		Pressed: func() bool { return c.Compactor.Awaited() || c.reclaimer.Urgent() },
-	})
+	}
 	return u
 }
 
