@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
@@ -123,18 +124,10 @@ func (r *Restore) read(ctx context.Context, file *etcdfile.Reader) error {
 		return r.readContent(ctx, file)
 	}
 	// The two passes run side by side, and a wrong checksum explains any error in the content.
-	reading, stop := context.WithCancel(ctx)
-	defer stop()
-	verified := make(chan error, 1)
-	go func() {
-		err := file.VerifyChecksum(func(int) error { return ctx.Err() })
-		if err != nil {
-			stop()
-		}
-		verified <- err
-	}()
+	verifier, reading := errgroup.WithContext(ctx)
+	verifier.Go(func() error { return file.VerifyChecksum(func(int) error { return ctx.Err() }) })
 	err := r.readContent(reading, file)
-	return cmp.Or(<-verified, err)
+	return cmp.Or(verifier.Wait(), err)
 }
 
 func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error {

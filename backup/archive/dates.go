@@ -19,20 +19,16 @@ type timeline []*File
 // were merged from several. It reads nothing, so an outline has only its ends there.
 func timelinesOf(backups []*Backup) (all []timeline) {
 	merged := slices.ContainsFunc(backups, func(b *Backup) bool { return b.merged })
-	positions := make(map[history]int)
 	for _, b := range backups {
 		if len(b.Files) == 0 {
 			continue
 		}
-		var h history
-		if merged {
-			h = b.Last().history()
-		}
-		if _, known := positions[h]; !known {
-			positions[h] = len(all)
+		i := slices.IndexFunc(all, func(files timeline) bool { return !merged || files[len(files)-1].history() == b.Last().history() })
+		if i < 0 {
+			i = len(all)
 			all = append(all, nil)
 		}
-		all[positions[h]] = append(all[positions[h]], b.Files...)
+		all[i] = append(all[i], b.Files...)
 	}
 	for _, files := range all {
 		slices.SortFunc(files, func(a, b *File) int {
@@ -65,36 +61,26 @@ func (files timeline) behind(now time.Time) []*File {
 	return rivals
 }
 
-// doubt returns why the date of each file cannot be trusted, or nil. Of two dates that contradict each
+// doubt returns why the date of each file cannot be trusted, or "". Of two dates that contradict each
 // other, nothing shows which is wrong.
-func (files timeline) doubt(now time.Time) []*dateConflict {
-	conflicts := make([]*dateConflict, len(files))
+func (files timeline) doubt(now time.Time) []string {
+	conflicts := make([]string, len(files))
 	rivals := files.behind(now)
 	var earliest *File
 	for i, f := range slices.Backward(files) {
 		switch {
 		case f.datedAfter(now):
-			conflicts[i] = &dateConflict{earlier: f}
+			conflicts[i] = describeDate(f) + " lies in the future by this machine's clock"
 		case rivals[i] != nil:
-			conflicts[i] = &dateConflict{rivals[i], f}
+			conflicts[i] = describeDate(rivals[i]) + " was saved before " + describeDate(f)
 		case earliest != nil && f.datedAfter(earliest.Time):
-			conflicts[i] = &dateConflict{f, earliest}
+			conflicts[i] = describeDate(f) + " was saved before " + describeDate(earliest)
 		}
 		if earliest == nil || f.Time.Before(earliest.Time) {
 			earliest = f
 		}
 	}
 	return conflicts
-}
-
-// dateConflict is two files of which the earlier has the later date. later is nil for the present.
-type dateConflict struct{ earlier, later *File }
-
-func (c *dateConflict) String() string {
-	if c.later == nil {
-		return fmt.Sprintf("%s lies in the future by this machine's clock", describeDate(c.earlier))
-	}
-	return fmt.Sprintf("%s was saved before %s", describeDate(c.earlier), describeDate(c.later))
 }
 
 func describeDate(f *File) string {
@@ -110,7 +96,7 @@ func (files timeline) upTo(t, now time.Time) (timeline, error) {
 	conflicts := files.doubt(now)
 	end := 0
 	for i, f := range files {
-		if conflicts[i] != nil {
+		if conflicts[i] != "" {
 			continue
 		}
 		if f.Time.After(t) {
@@ -120,7 +106,7 @@ func (files timeline) upTo(t, now time.Time) (timeline, error) {
 	}
 	// Commands print a date rounded up to a millisecond, and that names the file.
 	named := end > 0 && t.Sub(files[end-1].Time) < time.Millisecond
-	if end == len(files) || conflicts[end] == nil || named {
+	if end == len(files) || conflicts[end] == "" || named {
 		return files[:end], nil
 	}
 	advice := "choose with --revision or --backup"

@@ -5,9 +5,7 @@ package archive
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -35,11 +33,6 @@ func lockScope(dir *os.File) string {
 		return ""
 	}
 	return fmt.Sprintf("%s %d %d", kernel, stat.Dev, stat.Ino)
-}
-
-func ownerOf(info fs.FileInfo) owner {
-	stat := info.Sys().(*syscall.Stat_t)
-	return owner{uid: int(stat.Uid), gid: int(stat.Gid)}
 }
 
 // syncDir accepts a file system that cannot sync directories.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 )
 
 // directory is a Store in the file system. Its reads end with ctx.
@@ -92,8 +93,8 @@ type lockedDirectory struct {
 	partialPrefix string
 	// created are the directories that Lock has made, from the innermost on.
 	created []string
-	// owner gets the new files, unless it is root.
-	owner owner
+	// uid and gid own the new files, unless uid is root's.
+	uid, gid int
 }
 
 // Lock creates the directory if needed.
@@ -128,12 +129,14 @@ func (d *lockedDirectory) Create(name string) (Upload, error) {
 	if strings.HasSuffix(name, fileName("", 0)) {
 		_ = d.removeAbandoned(false) // A follower locks only once. The next Lock reports a failure.
 	}
-	file, err := d.createPartial()
+	file, err := os.CreateTemp(d.path, d.partialPrefix)
 	if err != nil {
 		return nil, writeError(err)
 	}
+	// NFS shows other machines the locks of files, though not those of directories.
+	_, _ = lockExclusive(file) // Its name and its age protect it too.
 	partial := &partialFile{dir: d, name: name, file: file}
-	if err := d.owner.give(file); err != nil {
+	if err := d.give(file); err != nil {
 		partial.Discard()
 		return nil, err
 	}
@@ -167,17 +170,18 @@ func (d *lockedDirectory) publish(temporary, name string) error {
 
 // partialFile is the Upload of a directory.
 type partialFile struct {
-	dir    *lockedDirectory
-	name   string
-	file   *os.File
-	size   int64
-	syncer syncer
+	dir  *lockedDirectory
+	name string
+	file *os.File
+	// unsynced bytes were written since the last sync. fastest is the duration of the fastest sync, 0 before the first.
+	unsynced int64
+	fastest  time.Duration
 }
 
 func (p *partialFile) Write(b []byte) (int, error) {
 	n, err := p.file.Write(b)
-	if p.size += int64(n); err == nil {
-		err = p.syncer.grown(p.file, p.size)
+	if p.unsynced += int64(n); err == nil {
+		err = p.syncIfDue()
 	}
 	return n, writeError(err)
 }

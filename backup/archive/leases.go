@@ -7,19 +7,16 @@ import (
 	"slices"
 )
 
-// FindTTLs returns the TTLs that the directory has for leases which are not in the point's state.
+// FindTTLs returns the TTLs that the directory has for leases which are not in the point's state. ids must ascend.
 // A lease ID can be granted again, so the point's own files come first, newest first, and then those
 // of otherFiles. It passes over damage in those.
 func (p *Point) FindTTLs(ctx context.Context, ids []int64) (map[int64]int64, error) {
 	files := slices.Clone(p.Files)
 	slices.Reverse(files)
-	wanted, found := make(map[int64]bool, len(ids)), make(map[int64]int64)
-	for _, id := range ids {
-		wanted[id] = true
-	}
+	found := make(map[int64]int64)
 	search := func(files []*File, own bool) error {
 		for _, f := range files {
-			if len(wanted) == 0 || ctx.Err() != nil {
+			if len(found) == len(ids) || ctx.Err() != nil {
 				break
 			}
 			var granted State
@@ -29,15 +26,14 @@ func (p *Point) FindTTLs(ctx context.Context, ids []int64) (map[int64]int64, err
 				return err
 			}
 			for id, ttl := range granted.Leases {
-				if wanted[id] {
+				if _, wanted := slices.BinarySearch(ids, id); wanted && found[id] == 0 {
 					found[id] = ttl
-					delete(wanted, id)
 				}
 			}
 		}
 		return ctx.Err()
 	}
-	if err := search(files, true); err != nil || len(wanted) == 0 {
+	if err := search(files, true); err != nil || len(found) == len(ids) {
 		return found, err
 	}
 	others, err := p.otherFiles()

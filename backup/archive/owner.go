@@ -7,10 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 )
-
-// owner is the user and group of a file. The zero value is root's.
-type owner struct{ uid, gid int }
 
 func (d *lockedDirectory) KeepOwner(orDirectory bool) error {
 	if os.Geteuid() != 0 {
@@ -40,7 +38,7 @@ func (d *lockedDirectory) adoptDirectoryOwner() error {
 		return err
 	}
 	for _, path := range d.created {
-		if err := os.Lchown(path, d.owner.uid, d.owner.gid); err != nil && d.owner.uid != 0 {
+		if err := os.Lchown(path, d.uid, d.gid); err != nil && d.uid != 0 {
 			return err
 		}
 	}
@@ -84,23 +82,23 @@ func (d *lockedDirectory) adoptOwnerOf(path string) error {
 	} else if err != nil {
 		return err
 	}
-	if o := ownerOf(info); o.uid != 0 {
-		d.owner = o
+	if stat := info.Sys().(*syscall.Stat_t); stat.Uid != 0 {
+		d.uid, d.gid = int(stat.Uid), int(stat.Gid)
 	}
 	return nil
 }
 
 // give changes the owner of a new file, unless the file system has already chosen that user.
-func (o owner) give(file *os.File) error {
-	if o.uid == 0 {
+func (d *lockedDirectory) give(file *os.File) error {
+	if d.uid == 0 {
 		return nil
 	}
 	info, err := file.Stat()
-	if err != nil || ownerOf(info).uid == o.uid {
+	if err != nil || int(info.Sys().(*syscall.Stat_t).Uid) == d.uid {
 		return err
 	}
-	if err := file.Chown(o.uid, o.gid); err != nil {
-		return fmt.Errorf("the location belongs to user %d, so run the command as that user: %w", o.uid, err)
+	if err := file.Chown(d.uid, d.gid); err != nil {
+		return fmt.Errorf("the location belongs to user %d, so run the command as that user: %w", d.uid, err)
 	}
 	return nil
 }

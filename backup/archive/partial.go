@@ -24,16 +24,6 @@ func partialPrefixOf(lockScope string) string {
 	return fmt.Sprintf("%s%x-", partialPrefix, sum[:8])
 }
 
-// createPartial returns a new unfinished file. It is locked, because NFS shows other machines the
-// locks of files, though not those of directories.
-func (d *lockedDirectory) createPartial() (*os.File, error) {
-	f, err := os.CreateTemp(d.path, d.partialPrefix)
-	if err == nil {
-		_, _ = lockExclusive(f) // Its name and its age protect it too.
-	}
-	return f, err
-}
-
 // removeAbandoned removes the unfinished files that no writer can still need: old ones, and with
 // predecessors those of earlier holders of the directory's lock.
 func (d *lockedDirectory) removeAbandoned(predecessors bool) error {

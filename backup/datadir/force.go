@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -142,17 +143,11 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 func StoredMembers(s *engine.Stopped) (*placementpb.NodeList, error) {
 	f, _, err := membership.ReadFounding(s.DB, s.Identity.NodeID)
 	if errors.As(err, new(*meta.CorruptError)) {
-		return nil, fmt.Errorf("%s: %w: %w", s.Dir(), raftlog.ErrCorrupt, err)
+		err = fmt.Errorf("%w: %w", raftlog.ErrCorrupt, err)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", s.Dir(), err)
-	}
-	state, err := meta.Load(s.DB)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", s.Dir(), err)
-	}
-	record, err := membership.OpenRecord(s.DB)
-	if err != nil {
+	state, stateErr := meta.Load(s.DB)
+	record, recordErr := membership.OpenRecord(s.DB)
+	if err := cmp.Or(err, stateErr, recordErr); err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Dir(), err)
 	}
 	if list := record.Newest(state.Members()); len(list.Nodes) > 0 && list.Generation() >= f.List().Generation() {

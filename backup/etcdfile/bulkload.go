@@ -67,7 +67,9 @@ func (l *bulkLoader) add(flags uint32, key, value []byte) {
 		l.err = cmp.Or(l.err, fmt.Errorf("the row %.40q is out of order", key))
 		return
 	case order == 0:
-		l.dropLast()
+		last := l.leaf[len(l.leaf)-1]
+		l.leaf = l.leaf[:len(l.leaf)-1]
+		l.data = l.data[:len(l.data)-int(last.keyBytes+last.valueBytes)]
 	}
 	if len(l.leaf) >= 2 && elementBytes+len(key)+len(value) > l.padding(l.leafBytes()) {
 		l.endLeaf()
@@ -82,13 +84,6 @@ func (l *bulkLoader) addAll(flags uint32, rows map[string][]byte) {
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
 		l.add(flags, []byte(key), rows[key])
 	}
-}
-
-// dropLast removes the row that was just added.
-func (l *bulkLoader) dropLast() {
-	last := l.leaf[len(l.leaf)-1]
-	l.leaf = l.leaf[:len(l.leaf)-1]
-	l.data = l.data[:len(l.data)-int(last.keyBytes+last.valueBytes)]
 }
 
 // padding returns the bytes from an offset to the next page boundary. The page size is a power of two.

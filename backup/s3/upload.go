@@ -72,7 +72,7 @@ type upload struct {
 	// parts are those that were sent, or are being sent. sent is their size.
 	parts []types.CompletedPart
 	sent  int64
-	// tail is the end of the parts.
+	// tail is the end of all that was written.
 	tail []byte
 	// sender sends the last part.
 	sender errgroup.Group
@@ -92,6 +92,8 @@ func (u *upload) Write(b []byte) (int, error) {
 	if u.err != nil {
 		return 0, u.err
 	}
+	u.tail = append(u.tail, b[max(len(b)-tailBytes, 0):]...)
+	u.tail = u.tail[max(len(u.tail)-tailBytes, 0):]
 	return len(b), nil
 }
 
@@ -107,7 +109,7 @@ func (u *upload) sendPart() error {
 			return err
 		}
 	}
-	u.tail, u.sent = u.lastBytes(), u.sent+int64(len(u.filling))
+	u.sent += int64(len(u.filling))
 	u.filling, u.sending = u.sending[:0], u.filling
 	u.parts = append(u.parts, types.CompletedPart{PartNumber: new(int32(len(u.parts) + 1))})
 	part, content := &u.parts[len(u.parts)-1], u.sending
@@ -156,12 +158,6 @@ func (u *upload) complete(ctx context.Context) error {
 	return err
 }
 
-// lastBytes returns the end of all that was written.
-func (u *upload) lastBytes() []byte {
-	tail := append(bytes.Clone(u.tail), u.filling[max(len(u.filling)-tailBytes, 0):]...)
-	return tail[max(len(tail)-tailBytes, 0):]
-}
-
 func (u *upload) Commit() error {
 	s := u.session.store
 	if u.err == nil && u.id != "" {
@@ -198,7 +194,7 @@ func (u *upload) Commit() error {
 
 // checkStored accepts a refused commit if an attempt whose answer was lost has stored the file.
 func (u *upload) checkStored(refusal error) error {
-	s, want := u.session.store, u.lastBytes()
+	s, want := u.session.store, u.tail
 	r, err := s.Open(u.name, u.sent+int64(len(u.filling)-len(want)), int64(len(want))+1)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s.explain(nil, "write", u.name, refusal)
