@@ -2,6 +2,7 @@ package scratch
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -110,7 +111,12 @@ func (b *batch) abbreviate(entries []entry) bool {
 func (b *batch) sortDigits(entries []entry, bits uint) {
 	switch {
 	case len(entries) < minRadixEntries:
-		b.insertionSort(entries)
+		slices.SortFunc(entries, func(x, y entry) int {
+			if x.digits != y.digits {
+				return cmp.Compare(x.digits, y.digits)
+			}
+			return bytes.Compare(b.key(x), b.key(y))
+		})
 		return
 	case bits == 0:
 		b.sort(entries)
@@ -137,18 +143,5 @@ func (b *batch) sortDigits(entries []entry, bits uint) {
 			b.sortDigits(entries[start:end], shift)
 		}
 		start = end
-	}
-}
-
-func (b *batch) insertionSort(entries []entry) {
-	for i, e := range entries {
-		for ; i > 0; i-- {
-			before := entries[i-1]
-			if before.digits < e.digits || before.digits == e.digits && bytes.Compare(b.key(before), b.key(e)) <= 0 {
-				break
-			}
-			entries[i] = before
-		}
-		entries[i] = e
 	}
 }

@@ -81,7 +81,7 @@ func (f *runFile) writeBatch(b *batch) error {
 }
 
 // merge visits the records of some runs in key order.
-func (f *runFile) merge(runs []extent, memoryBytes int, visit func(key, value []byte) error) error {
+func (f *runFile) merge(runs []extent, memoryBytes int, visit func(record) error) error {
 	if err := f.out.Flush(); err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (f *runFile) merge(runs []extent, memoryBytes int, visit func(key, value []
 		top := heap[0]
 		r, err := top.take(&large)
 		if err == nil {
-			err = visit(r.key(), r.value())
+			err = visit(r)
 		}
 		if err != nil {
 			return err
@@ -175,16 +175,12 @@ func (r *runReader) take(large *[]byte) (record, error) {
 	return taken, nil
 }
 
-// need makes the window at least n bytes long.
+// need makes the window at least n bytes long. It moves a shorter one to the start of a buffer, which grows to
+// n bytes if necessary, and fills the rest.
 func (r *runReader) need(n int, buffer *[]byte) error {
 	if n <= len(r.window) {
 		return nil
 	}
-	return r.refill(n, buffer)
-}
-
-// refill moves the window to the start of a buffer, which grows to n bytes if necessary, and fills the rest.
-func (r *runReader) refill(n int, buffer *[]byte) error {
 	if int64(n) > r.left() {
 		return ErrCorrupt
 	}

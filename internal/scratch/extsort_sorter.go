@@ -114,8 +114,9 @@ func (s *Sorter) Each(visit func(key, value []byte) error) error {
 }
 
 func (s *Sorter) each(visit func(key, value []byte) error) error {
+	visitRecord := func(r record) error { return visit(r.key(), r.value()) }
 	if s.runs == nil {
-		return s.batch.each(func(r record) error { return visit(r.key(), r.value()) })
+		return s.batch.each(visitRecord)
 	}
 	if len(s.batch.entries) > 0 {
 		if err := s.spill(); err != nil {
@@ -132,7 +133,7 @@ func (s *Sorter) each(visit func(key, value []byte) error) error {
 			return err
 		}
 	}
-	return s.runs.merge(s.runs.runs, s.memoryBytes/2, visit)
+	return s.runs.merge(s.runs.runs, s.memoryBytes/2, visitRecord)
 }
 
 // mergePass replaces each group of fanIn runs with one run, in a new file.
@@ -145,13 +146,8 @@ func (s *Sorter) mergePass(fanIn int) error {
 	if err != nil {
 		return err
 	}
-	var buffer record
 	for runs := range slices.Chunk(old.runs, fanIn) {
-		err := old.merge(runs, s.memoryBytes/2, func(key, value []byte) error {
-			buffer = appendRecord(buffer[:0], key, value)
-			return merged.write(buffer)
-		})
-		if err != nil {
+		if err := old.merge(runs, s.memoryBytes/2, merged.write); err != nil {
 			return errors.Join(err, merged.file.Close())
 		}
 		merged.endRun()

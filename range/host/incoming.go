@@ -219,7 +219,7 @@ func (i *IncomingSnapshot) reserve(h *snapshot.Header) error {
 			return fmt.Errorf("%w: range %d is being stopped", snapshot.ErrOverlap, i.in.Absorbs)
 		}
 	}
-	if err := i.s.spans.ReserveAbsorbing(h.Group, h.Span, i.in.Absorbs); err != nil {
+	if err := i.s.spans.Reserve(h.Group, h.Span, i.in.Absorbs); err != nil {
 		var held *snapshot.HeldError
 		switch {
 		case !errors.As(err, &held), i.s.h.Readers.Retired(held.RangeID):

@@ -25,10 +25,6 @@ type indexWriter struct {
 	bytes  int
 }
 
-func newIndexWriter(in *Incoming, db *pebble.DB) *indexWriter {
-	return &indexWriter{in: in, db: db, sorter: scratch.NewSorterWith(in.createScratch, in.SortBytes)}
-}
-
 // Set copies a row. Rows may come in any order.
 func (w *indexWriter) Set(key, value []byte) error {
 	w.bytes += len(key) + len(value)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
+	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -205,7 +206,7 @@ func (in *Incoming) writeGroupTable(groups []uint64, rows []raftlog.Row) (path s
 // tries again without any, as Recover does.
 func (in *Incoming) derive(db *pebble.DB, r *mvcc.Replacement) error {
 	r.Rest = in.Rest
-	index := newIndexWriter(in, db)
+	index := &indexWriter{in: in, db: db, sorter: scratch.NewSorterWith(in.createScratch, in.SortBytes)}
 	fast := *r
 	fast.Outline, fast.Index = &in.outline, index
 	if in.patch != nil {

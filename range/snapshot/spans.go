@@ -61,10 +61,6 @@ func (e *HeldError) Error() string {
 
 func (e *HeldError) Unwrap() error { return ErrOverlap }
 
-// Reserve keeps a span for a snapshot of a range, until Release. Errors: *HeldError, and
-// ErrOverlap for another snapshot, also if one of that range is being received already.
-func (s *Spans) Reserve(id uint64, span rangepb.Span) error { return s.ReserveAbsorbing(id, span, 0) }
-
 // Reserved reports whether a range has a reservation.
 func (s *Spans) Reserved(id uint64) bool {
 	s.mu.Lock()
@@ -73,9 +69,10 @@ func (s *Spans) Reserved(id uint64) bool {
 	return ok
 }
 
-// ReserveAbsorbing is Reserve for a snapshot that also replaces the replica of the range absorbed.
+// Reserve keeps a span, until Release, for a snapshot of a range that may also replace absorbed ones.
+// Errors: *HeldError, and ErrOverlap for another snapshot, also if one of that range is being received already.
 // Of several replicas in the way, the error names the lowest id, so that a simulation replays.
-func (s *Spans) ReserveAbsorbing(id uint64, span rangepb.Span, absorbed uint64) error {
+func (s *Spans) Reserve(id uint64, span rangepb.Span, absorbed ...uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.reserved[id]; ok {
@@ -88,7 +85,7 @@ func (s *Spans) ReserveAbsorbing(id uint64, span rangepb.Span, absorbed uint64) 
 	}
 	var held *HeldError
 	for other, has := range s.owned() { // in any order: the lowest id wins
-		if other != id && other != absorbed && has.Overlaps(span) && (held == nil || other < held.RangeID) {
+		if other != id && !slices.Contains(absorbed, other) && has.Overlaps(span) && (held == nil || other < held.RangeID) {
 			held = &HeldError{RangeID: other, Has: has, Of: id, Span: span}
 		}
 	}
