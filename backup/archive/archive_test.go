@@ -57,7 +57,7 @@ func writeBackup(t testing.TB, d *Dir, lineage string, compacted int64, revision
 	t.Helper()
 	next := int64(2)
 	for _, revision := range revisions {
-		w := writerAfter(d, head)
+		w := writerAfter(t, d, head)
 		for ; next <= revision; next++ {
 			check(t, w.Add(versionAt(next)))
 		}
@@ -225,7 +225,7 @@ func TestTwoWriters(t *testing.T) {
 	// A writer on another machine may not see the lock.
 	head := writeBackup(t, d, "", -1, 4)
 	for i, want := range []error{nil, ErrBusy} {
-		if _, err := writerAfter(d, head).Commit(head, Summary{ClusterID: 1, Revision: 5}, stateAt(int64(5+i))); !errors.Is(err, want) {
+		if _, err := writerAfter(t, d, head).Commit(head, Summary{ClusterID: 1, Revision: 5}, stateAt(int64(5+i))); !errors.Is(err, want) {
 			t.Errorf("writer %d: %v", i, err)
 		}
 	}
@@ -237,7 +237,7 @@ func TestTwoWriters(t *testing.T) {
 func TestUnfinishedFileIsIgnoredAndRemoved(t *testing.T) {
 	dir := t.TempDir()
 	d := lock(t, dir)
-	w := d.NewWriter()
+	w := writerAfter(t, d, nil)
 	defer w.Discard()
 	check(t, errors.Join(w.Add(versionAt(2)), w.flush(), partialOf(w).Close(), d.Close()))
 	if _, err := List(dir); !errors.Is(err, ErrNotCovered) {
@@ -268,9 +268,11 @@ func TestWitnessesAreTheNewestVersionsInAnyOrder(t *testing.T) {
 }
 
 // writerAfter returns the writer of the file that follows parent, or of a full backup if that is nil.
-func writerAfter(d *Dir, parent *Head) *Writer {
-	if parent == nil {
-		return d.NewWriter()
+func writerAfter(t testing.TB, d *Dir, parent *Head) *Writer {
+	if parent != nil {
+		return d.NewIncrement(parent)
 	}
-	return d.NewIncrement(parent)
+	w, err := d.NewWriter()
+	check(t, err)
+	return w
 }

@@ -24,7 +24,16 @@ type Backup struct {
 	objects []Object
 	// outlined is set while Files has only the first and the last file, or none; see Location.Find.
 	outlined bool
-	extent
+	// number is that in the ID. It does not show the age: it restarts in each directory, and a bucket may hold the
+	// files of several.
+	number int
+	// first and last are the outermost files that can be read, also beyond a gap. They are nil
+	// if there is none.
+	first, last *File
+	// unread is why a file that may be intact was passed over. The backup may then end later than last.
+	unread error
+	// merged is true if the location shows that a number was given out twice, in several directories.
+	merged bool
 }
 
 // Last returns the last of Files, which must not be empty.
@@ -70,11 +79,10 @@ type Catalog struct {
 
 // List reads the summaries of all files. Errors: ErrNotCovered if there is no backup.
 func (l Location) List() (*Catalog, error) {
-	backups, strays, err := l.survey()
+	c, _, err := l.survey()
 	if err != nil {
 		return nil, err
 	}
-	c := &Catalog{Backups: rank(backups).order, Strays: strays, now: time.Now()}
 	for _, b := range c.Backups {
 		if err := b.complete(); err != nil {
 			return nil, err
@@ -98,7 +106,7 @@ func (l *Location) scan() (backups []*Backup, strays []string, _ error) {
 		case m != nil && last >= 0 && backups[last].ID == m[1]:
 			backups[last].objects = append(backups[last].objects, o)
 		case m != nil:
-			backups = append(backups, &Backup{ID: m[1], location: l, objects: []Object{o}, outlined: true, extent: extent{number: numberOf(m[1])}})
+			backups = append(backups, &Backup{ID: m[1], location: l, objects: []Object{o}, outlined: true, number: numberOf(m[1])})
 		case strings.HasSuffix(o.Name, suffix) && !strings.HasPrefix(o.Name, "."):
 			strays = append(strays, o.Name)
 		}

@@ -191,7 +191,7 @@ func TestSmallStepBackRefusesNothing(t *testing.T) {
 	var head *Head
 	for i, date := range []time.Time{timeOf(10), timeOf(10).Add(-200 * time.Millisecond)} {
 		var err error
-		head, err = writerAfter(d, head).Commit(head, Summary{Revision: int64(2 + i), Time: date}, State{})
+		head, err = writerAfter(t, d, head).Commit(head, Summary{Revision: int64(2 + i), Time: date}, State{})
 		check(t, err)
 	}
 	if got, err := findAt(t, dir, 11); got != 3 {
@@ -204,7 +204,7 @@ func TestTTLIsTakenFromTheNearestRevision(t *testing.T) {
 	dir := t.TempDir()
 	d := lock(t, dir)
 	write := func(parent *Head, revision, date int64, leases map[int64]int64) *Head {
-		head, err := writerAfter(d, parent).Commit(parent, Summary{Lineage: "x", Revision: revision, Compacted: revision, Time: timeOf(date)}, State{Leases: leases})
+		head, err := writerAfter(t, d, parent).Commit(parent, Summary{Lineage: "x", Revision: revision, Compacted: revision, Time: timeOf(date)}, State{Leases: leases})
 		check(t, err)
 		return head
 	}

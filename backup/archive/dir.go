@@ -36,11 +36,11 @@ func (l Location) Lock() (*Dir, error) {
 // the summaries and states of the files, but does not read their versions, and decrypts nothing.
 // Errors: ErrNotCovered if there is no backup, ErrDamaged.
 func (d *Dir) Head() (*Head, error) {
-	backups, _, err := d.location.survey()
+	_, leading, err := d.location.survey()
 	if err != nil {
 		return nil, err
 	}
-	b := slices.MaxFunc(rank(backups).leading, func(a, b *Backup) int { return cmp.Compare(a.ID, b.ID) })
+	b := slices.MaxFunc(leading, func(a, b *Backup) int { return cmp.Compare(a.ID, b.ID) })
 	if err := b.complete(); err != nil || b.Problem != nil {
 		return nil, cmp.Or(err, b.Problem)
 	}

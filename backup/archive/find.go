@@ -3,28 +3,23 @@ package archive
 import (
 	"fmt"
 	"slices"
-	"time"
 )
 
 // Find is Catalog.Find for the location's backups. It reads both ends of each backup, and the files
 // in between only where the result depends on them, so its work does not grow with the retained
 // increments. Errors: ErrNotCovered, ErrDamaged, and ErrEmpty if Selector.Without leaves no backup.
 func (l Location) Find(s Selector) (*Point, error) {
-	backups, _, err := l.survey()
+	c, _, err := l.survey()
 	if err != nil {
 		return nil, err
 	}
-	c := &Catalog{now: time.Now()}
-	for _, b := range rank(backups).order {
-		if s.Without != 0 && b.last != nil && b.last.ClusterID == s.Without {
-			continue
-		}
+	c.Backups = slices.DeleteFunc(c.Backups, func(b *Backup) bool { return s.Without != 0 && b.last != nil && b.last.ClusterID == s.Without })
+	for _, b := range c.Backups {
 		if len(b.Files) == 0 || !s.Time.IsZero() && !b.endsShowDates(s.Time, c.now.Add(dateSlack)) {
 			if err := b.complete(); err != nil {
 				return nil, err
 			}
 		}
-		c.Backups = append(c.Backups, b)
 	}
 	if len(c.Backups) == 0 {
 		return nil, fmt.Errorf("%w in %s but those of cluster %x", ErrEmpty, l.Store, s.Without)

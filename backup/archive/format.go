@@ -263,14 +263,11 @@ func (s *State) apply(changes []byte, encrypted bool) bool {
 		s.Auth, s.sealed = nil, users
 	}
 	if s.Leases == nil {
-		s.Leases = make(map[int64]int64)
+		s.Leases, s.LeaseTenants = make(map[int64]int64), make(map[int64]uint64)
 	}
 	for previous := int64(0); len(d.Rest) > 0; {
 		id, ttl := d.number(), d.number()
 		if delete(s.LeaseTenants, id); id == previous && ttl > 0 && s.Leases[id] > 0 {
-			if s.LeaseTenants == nil {
-				s.LeaseTenants = make(map[int64]uint64)
-			}
 			s.LeaseTenants[id] = uint64(s.Leases[id])
 		}
 		switch previous = id; {

@@ -45,7 +45,7 @@ func FuzzPayloads(f *testing.F) {
 	dir := f.TempDir()
 	d := lock(f, dir)
 	f.Fuzz(func(t *testing.T, versions, state, summary []byte) {
-		w := d.NewWriter()
+		w := writerAfter(t, d, nil)
 		defer w.Discard()
 		w.block = bytes.Clone(versions)
 		check(t, w.flush())

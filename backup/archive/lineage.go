@@ -31,13 +31,13 @@ func (s *Summary) history() history { return history{s.ClusterID, s.Lineage} }
 
 // ranked returns the outlines of the location's backups from the oldest to the newest, or none.
 func (d *Dir) ranked() ([]*Backup, error) {
-	all, _, err := d.location.survey()
+	c, _, err := d.location.survey()
 	if errors.Is(err, ErrNotCovered) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	return rank(all).order, nil
+	return c.Backups, nil
 }
 
 // Lineages returns those that have a readable file, the newest first.

@@ -14,26 +14,13 @@ import (
 	"github.com/hawser-kv/hawser/internal/durable"
 )
 
-// extent is what the summaries of a backup say about its age. The number in an ID is not enough: it
-// restarts in each directory, and a bucket may hold the files of several.
-type extent struct {
-	number int
-	// first and last are the outermost files that can be read, also beyond a gap. They are nil
-	// if there is none.
-	first, last *File
-	// unread is why a file that may be intact was passed over. The backup may then end later than last.
-	unread error
-	// merged is true if the location shows that a number was given out twice, in several directories.
-	merged bool
-}
-
 func numberOf(id string) int {
 	digits, _, _ := strings.Cut(id, "-")
 	number, _ := strconv.Atoi(digits) // It is 0 for a lineage that is no ID.
 	return number
 }
 
-// outline finds the backup's extent, for which it reads two files of an intact chain. They become its Files,
+// outline finds the backup's ends, for which it reads two files of an intact chain. They become its Files,
 // unless the names or these two show a problem.
 func (b *Backup) outline() (err error) {
 	read := func(o Object) *File {
@@ -77,42 +64,34 @@ func outlineAll(all []*Backup) error {
 	return nil
 }
 
-// claims reports whether two of the revision, the time and the number say that e is newer than
+// claims reports whether two of the revision, the time and the number say that b is newer than
 // other. Each alone can mislead: after a rollback, with a wrong clock, and in merged directories. The
 // first two can mislead together, so they overrule the number only in a directory that is known to be merged.
-func (e extent) claims(other extent) bool {
-	a, b := e.last, other.last
-	higher := a.ClusterID == b.ClusterID && a.Revision >= b.Revision
-	numbered := e.number > other.number
+func (b *Backup) claims(other *Backup) bool {
+	own, rival := b.last, other.last
+	higher := own.ClusterID == rival.ClusterID && own.Revision >= rival.Revision
+	numbered := b.number > other.number
 	switch {
-	case higher && a.Time.After(b.Time) && (numbered || e.merged):
+	case higher && own.Time.After(rival.Time) && (numbered || b.merged):
 		return true
-	case a.history() == b.history():
+	case own.history() == rival.history():
 		return higher && numbered
 	}
-	return numbered && e.first.Time.After(b.Time)
+	return numbered && b.first.Time.After(rival.Time)
 }
 
-// supersedes reports whether e is newer than other beyond doubt. Both must have summaries.
-func (e extent) supersedes(other extent) bool { return e.claims(other) && !other.claims(e) }
+// supersedes reports whether b is newer than other beyond doubt. Both must have summaries.
+func (b *Backup) supersedes(other *Backup) bool { return b.claims(other) && !other.claims(b) }
 
 // describe names a backup that has summaries.
 func (b *Backup) describe() string {
 	return fmt.Sprintf("%s (cluster %x, revision %d, saved at %s)", b.ID, b.last.ClusterID, b.last.Revision, b.last.Time.UTC().Format(time.RFC3339))
 }
 
-// ranking orders the backups of a directory.
-type ranking struct {
-	// order has them from the oldest to the newest.
-	order []*Backup
-	// leading are those of order that no other backup supersedes. The newest is known if there is
-	// only one.
-	leading []*Backup
-}
-
-// rank puts a backup without summaries last, unless another followed it in its own directory: the
+// rank orders backups from the oldest to the newest. leading are those that no other supersedes, and the newest
+// is known if there is only one. It puts a backup without summaries last, unless another followed it in its own directory: the
 // next number exists, and nothing shows that its own number was given out twice.
-func rank(all []*Backup) (r ranking) {
+func rank(all []*Backup) (order, leading []*Backup) {
 	var known, followed, unknown []*Backup
 	owners := ownersOf(all)
 	for _, b := range all {
@@ -133,18 +112,17 @@ func rank(all []*Backup) (r ranking) {
 	})
 	// Correct the order where clocks differed. supersedes is only a partial order, so no sort can.
 	for i := range known {
-		for j := i; j > 0 && known[j-1].supersedes(known[j].extent); j-- {
+		for j := i; j > 0 && known[j-1].supersedes(known[j]); j-- {
 			known[j-1], known[j] = known[j], known[j-1]
 		}
 	}
 	for i, b := range known {
-		superseded := slices.ContainsFunc(known[i+1:], func(later *Backup) bool { return later.supersedes(b.extent) })
-		if !superseded || b.supersedes(known[len(known)-1].extent) {
-			r.leading = append(r.leading, b)
+		superseded := slices.ContainsFunc(known[i+1:], func(later *Backup) bool { return later.supersedes(b) })
+		if !superseded || b.supersedes(known[len(known)-1]) {
+			leading = append(leading, b)
 		}
 	}
-	r.order, r.leading = slices.Concat(followed, known, unknown), append(r.leading, unknown...)
-	return r
+	return slices.Concat(followed, known, unknown), append(leading, unknown...)
 }
 
 // ownersOf returns the ID that has each number, among the backups and their lineages, or "" if several have it.
@@ -169,14 +147,14 @@ func ownersOf(all []*Backup) map[int]string {
 // newest returns the backup that a restore takes, or one without summaries that may be the newest.
 // Errors: ErrAmbiguous if their order is unclear, or if they are of several clusters.
 func newest(all []*Backup) (*Backup, error) {
-	r := rank(all)
-	latest := r.leading[len(r.leading)-1]
+	order, leading := rank(all)
+	latest := leading[len(leading)-1]
 	if latest.last == nil {
 		return latest, nil
 	}
-	rivals := rivalsOf(latest, r.order)
-	if len(rivals) == 0 && len(r.leading) > 1 {
-		rivals = []*Backup{r.leading[len(r.leading)-2]}
+	rivals := rivalsOf(latest, order)
+	if len(rivals) == 0 && len(leading) > 1 {
+		rivals = []*Backup{leading[len(leading)-2]}
 	}
 	if len(rivals) > 0 {
 		return nil, ambiguous(latest, rivals)
@@ -184,10 +162,12 @@ func newest(all []*Backup) (*Backup, error) {
 	return latest, nil
 }
 
-// survey is like scan, and also outlines each backup.
-func (l *Location) survey() (backups []*Backup, strays []string, err error) {
-	if backups, strays, err = l.scan(); err == nil {
-		err = outlineAll(backups)
+// survey returns a catalog of outlines, and its leading backups as rank does. Errors are those of scan.
+func (l *Location) survey() (_ *Catalog, leading []*Backup, _ error) {
+	all, strays, err := l.scan()
+	if err := cmp.Or(err, outlineAll(all)); err != nil {
+		return nil, nil, err
 	}
-	return backups, strays, err
+	order, leading := rank(all)
+	return &Catalog{Backups: order, Strays: strays, now: time.Now()}, leading, nil
 }

@@ -41,7 +41,7 @@ func fillBucket(t *testing.T, backups []saved) (bucket string, ids []string) {
 		for _, f := range b.files {
 			var err error
 			s := Summary{Lineage: lineages[b.directory], ClusterID: b.cluster, Revision: f[0], Time: timeOf(f[1]), Forked: b.forked}
-			w := writerAfter(dirs[b.directory], head)
+			w := writerAfter(t, dirs[b.directory], head)
 			w.TakesOver = b.takesOver
 			head, err = w.Commit(head, s, State{})
 			if check(t, err); !b.pruned {
@@ -138,7 +138,7 @@ func TestTTLsAreFoundInAnyFile(t *testing.T) {
 	d, revision := lock(t, dir), int64(1)
 	write := func(parent *Head, leases map[int64]int64) *Head {
 		revision++
-		head, err := writerAfter(d, parent).Commit(parent, Summary{Lineage: "x", Revision: revision, Compacted: revision, Time: timeOf(revision)}, State{Leases: leases})
+		head, err := writerAfter(t, d, parent).Commit(parent, Summary{Lineage: "x", Revision: revision, Compacted: revision, Time: timeOf(revision)}, State{Leases: leases})
 		check(t, err)
 		return head
 	}
@@ -179,7 +179,7 @@ func TestUnfinishedFileOfAWriterBeyondTheLockIsKept(t *testing.T) {
 			if c.prefix != "" {
 				first.Session.(*lockedDirectory).partialPrefix = c.prefix
 			}
-			w := first.NewWriter()
+			w := writerAfter(t, first, nil)
 			defer w.Discard()
 			check(t, errors.Join(w.Add(versionAt(2)), w.flush(), first.Close()))
 			if !c.fileLocked {

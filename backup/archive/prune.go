@@ -27,7 +27,8 @@ func (d *Dir) Prune(before, now time.Time, lineage string) (removed []string, _ 
 		return nil, err
 	}
 	var problem error
-	order := slices.DeleteFunc(rank(all).order, func(b *Backup) bool {
+	order, _ := rank(all)
+	order = slices.DeleteFunc(order, func(b *Backup) bool {
 		foreign := b.last != nil && lineage != "" && b.last.Lineage != lineage
 		if b.unread != nil && !foreign {
 			problem = fmt.Errorf("backup %s was not removed: %w", b.ID, b.unread)
@@ -40,7 +41,7 @@ func (d *Dir) Prune(before, now time.Time, lineage string) (removed []string, _ 
 	for at, keeper := range slices.Backward(order) {
 		older := slices.DeleteFunc(slices.Clone(order[:at]), func(b *Backup) bool {
 			return gone[b] || b.last.history() != keeper.last.history() ||
-				!keeper.supersedes(b.extent) || b.last.Time.After(before) && !b.last.Time.After(present)
+				!keeper.supersedes(b) || b.last.Time.After(before) && !b.last.Time.After(present)
 		})
 		if gone[keeper] || keeper.first.Time.After(before) || len(older) == 0 {
 			continue

@@ -54,7 +54,7 @@ func save(t *testing.T, l archive.Location, lineage string, revisions ...int64) 
 	t.Helper()
 	for i, revision := range revisions {
 		d := must(l.Lock())(t)
-		w := d.NewWriter()
+		w := must(d.NewWriter())(t)
 		if i > 0 {
 			head = must(d.Head())(t)
 			if !head.State.Equal(stateOf(revisions[i-1])) || head.State.Equal(archive.State{Leases: head.State.Leases}) {

@@ -25,8 +25,7 @@ type Writer struct {
 	// TakesOver makes a full backup its own Summary.TookOver.
 	TakesOver bool
 
-	dir *Dir
-	// backup is empty until the ID of a new backup is needed.
+	dir      *Dir
 	backup   string
 	sequence int
 	// file has no upload until the first block is written.
@@ -52,8 +51,11 @@ func (o *output) Write(b []byte) (int, error) {
 	return o.upload.Write(b)
 }
 
-// NewWriter returns the writer of a full backup.
-func (d *Dir) NewWriter() *Writer { return d.newWriter("", 0) }
+// NewWriter returns the writer of a full backup, and chooses its ID.
+func (d *Dir) NewWriter() (*Writer, error) {
+	id, err := d.newID()
+	return d.newWriter(id, 0), err
+}
 
 // NewIncrement returns the writer of the file that follows parent.
 func (d *Dir) NewIncrement(parent *Head) *Writer {
@@ -65,19 +67,7 @@ func (d *Dir) newWriter(backup string, sequence int) *Writer {
 }
 
 // Next returns the writer of the file that will follow this one.
-func (w *Writer) Next() (*Writer, error) {
-	if err := w.chooseID(); err != nil {
-		return nil, err
-	}
-	return w.dir.newWriter(w.backup, w.sequence+1), nil
-}
-
-func (w *Writer) chooseID() (err error) {
-	if w.backup == "" {
-		w.backup, err = w.dir.newID()
-	}
-	return err
-}
+func (w *Writer) Next() *Writer { return w.dir.newWriter(w.backup, w.sequence+1) }
 
 // Versions returns the number of versions that were added.
 func (w *Writer) Versions() int64 { return w.versions }
@@ -102,9 +92,6 @@ func (w *Writer) Add(v *mvcc.Version) error {
 
 // begin starts the upload.
 func (w *Writer) begin() (err error) {
-	if err := w.chooseID(); err != nil {
-		return err
-	}
 	if w.file.upload, err = w.dir.Create(fileName(w.backup, w.sequence)); err != nil {
 		return err
 	}
@@ -165,7 +152,7 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 	defer w.Discard()
 	var old State
 	started, marks := s.Time, s.Marks
-	if err := w.flush(); err != nil { // The file then has its name.
+	if err := w.flush(); err != nil {
 		return nil, err
 	}
 	if parent == nil {

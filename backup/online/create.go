@@ -273,13 +273,13 @@ func (j *job) commit(ctx context.Context, in *increment) error {
 }
 
 func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
-	full := draft{Writer: j.dir.NewWriter()}
-	defer full.Discard()
-	full.TakesOver = j.TakeOver
-	next, err := full.Next()
+	w, err := j.dir.NewWriter()
 	if err != nil {
 		return err
 	}
+	full, next := draft{Writer: w}, w.Next()
+	defer full.Discard()
+	full.TakesOver = j.TakeOver
 	var state archive.State
 	var later *increment
 	var caughtUp bool

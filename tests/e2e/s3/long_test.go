@@ -67,7 +67,7 @@ func largeFileNeedsLittleMemory(p place) {
 		runtime.ReadMemStats(&stats)
 		return int64(stats.HeapAlloc)
 	}
-	w, before := p.lock().NewWriter(), heap()
+	w, before := must(p.lock().NewWriter())(p), heap()
 	defer w.Discard()
 	check(p, fill(w, 2, megabytes))
 	grown := heap() - before

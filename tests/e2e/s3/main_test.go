@@ -115,11 +115,11 @@ var megabyte = testcluster.Incompressible(1 << 20)
 
 const largeFile = 17
 
-func newWriter(d *archive.Dir, parent *archive.Head) *archive.Writer {
+func newWriter(d *archive.Dir, parent *archive.Head) (*archive.Writer, error) {
 	if parent == nil {
 		return d.NewWriter()
 	}
-	return d.NewIncrement(parent)
+	return d.NewIncrement(parent), nil
 }
 
 // fill adds a small version and some large ones.
@@ -142,7 +142,10 @@ func commit(w *archive.Writer, parent *archive.Head, revision int64) (*archive.H
 
 // write adds a file that ends with a revision.
 func write(d *archive.Dir, parent *archive.Head, revision int64, megabytes int) (*archive.Head, error) {
-	w := newWriter(d, parent)
+	w, err := newWriter(d, parent)
+	if err != nil {
+		return nil, err
+	}
 	defer w.Discard()
 	if err := fill(w, revision, megabytes); err != nil {
 		return nil, err

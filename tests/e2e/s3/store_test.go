@@ -264,7 +264,7 @@ func racingWriters(p place) {
 func pausedWriter(p place) {
 	old := p.lock()
 	first := must(write(old, nil, 2, 0))(p)
-	small, large := old.NewIncrement(first), old.NewWriter()
+	small, large := old.NewIncrement(first), must(old.NewWriter())(p)
 	defer small.Discard()
 	defer large.Discard()
 	check(p, errors.Join(fill(small, 3, 0), fill(large, 3, 9)))
