@@ -40,26 +40,18 @@ func (a Auth) current(ctx context.Context) (*auth.State, error) {
 	}
 }
 
-// BackupState reads what a backup keeps besides keys and leases.
-type BackupState struct {
-	Auth Auth
-	// Members and Policy return the server's copies, which follow the cuts.
-	Members func() *placementpb.NodeList
-	Policy  func() *placementpb.Policy
-}
-
 // Snapshot returns users, roles and the configuration, with every change acknowledged before the
-// call: the cuts that show those precede the sequencer's answer.
-func (b BackupState) Snapshot(ctx context.Context) (*placementpb.AuthSnapshot, error) {
-	state, err := b.Auth.current(ctx)
+// call: the cuts that show those precede the sequencer's answer. members and policies return the server's copies.
+func (a Auth) Snapshot(ctx context.Context, members func() *placementpb.NodeList, policies func() *placementpb.Policy) (*placementpb.AuthSnapshot, error) {
+	state, err := a.current(ctx)
 	if err != nil {
 		return nil, err
 	}
 	// The copies are read one after the other, so a limit may be of a user that the state lacks.
-	policy := b.Policy()
+	policy := policies()
 	limits := slices.DeleteFunc(slices.Clone(policy.GetLimits()), func(l *placementpb.UserLimit) bool { return state.User(l.User) == nil })
 	all := state.Snapshot()
-	all.Configuration = backup.NewConfiguration(b.Members(), &placementpb.Policy{Quotas: policy.GetQuotas(), Limits: limits})
+	all.Configuration = backup.NewConfiguration(members(), &placementpb.Policy{Quotas: policy.GetQuotas(), Limits: limits})
 	return all, nil
 }
 

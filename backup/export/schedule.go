@@ -18,7 +18,7 @@ import (
 )
 
 // A cluster takes its own backups (docs/reference/scheduled-backups.md).
-// The sequencer's node writes them ([StartSchedule]), so the meta group's election also chooses the
+// The sequencer's node writes them ([Scheduler]), so the meta group's election also chooses the
 // writer. A former writer may go on for a moment, and the location's lock keeps the two apart. The
 // results are replicated, and reach every node with its cuts ([ScheduleProgress]). Each node keeps the
 // history that the next increment needs ([Hold]).
@@ -58,8 +58,9 @@ func (p *ScheduleProgress) Cut(cut *placementpb.Cut) {
 // State returns the state, or nil. The result is immutable.
 func (p *ScheduleProgress) State() *placementpb.BackupState { return p.state.Load() }
 
-// ScheduleConfig is what the scheduler needs.
-type ScheduleConfig struct {
+// Scheduler decides when this node writes and prunes backups. Its task never waits for a store, so
+// it can end an attempt that has lost its purpose.
+type Scheduler struct {
 	NodeID   uint64
 	Access   ScheduleAccess
 	Progress *ScheduleProgress
@@ -75,12 +76,7 @@ type ScheduleConfig struct {
 	HighestFloor func() int64
 	SpaceIsShort func() bool
 	Logger       *zap.Logger
-}
 
-// scheduler decides when this node writes and prunes backups. Its task never waits for a store, so
-// it can end an attempt that has lost its purpose.
-type scheduler struct {
-	cfg ScheduleConfig
 	// term is nil unless this node is the writer.
 	term *term
 }
@@ -109,17 +105,16 @@ type term struct {
 	expiry   clock.Expiry
 }
 
-// StartSchedule starts the scheduler's task.
-func StartSchedule(g *background.Group, cfg ScheduleConfig) {
-	s := &scheduler{cfg: cfg}
+// Start starts the scheduler's task.
+func (s Scheduler) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
-		for t.Wait(&cfg.Progress.changed, s.step(t)) {
+		for t.Wait(&s.Progress.changed, s.step(t)) {
 		}
 	})
 }
 
 // step does what is due, and returns the longest time until the next step.
-func (s *scheduler) step(t *background.Task) time.Duration {
+func (s *Scheduler) step(t *background.Task) time.Duration {
 	now := t.Now()
 	policy := s.tend(now)
 	switch {
@@ -141,38 +136,38 @@ func (s *scheduler) step(t *background.Task) time.Duration {
 
 // tend returns the current policy, and brings the term in line with it. It repeats the term's report, and renews
 // the hold, which a cluster that has just got its first tenant lacks, or ends it.
-func (s *scheduler) tend(now time.Time) placementpb.BackupPolicy {
-	policy := s.cfg.Policy()
+func (s *Scheduler) tend(now time.Time) placementpb.BackupPolicy {
+	policy := s.Policy()
 	s.follow(policy, now)
-	switch holds := s.cfg.Holds; {
-	case policy.URL == "" && s.cfg.Leads():
+	switch holds := s.Holds; {
+	case policy.URL == "" && s.Leads():
 		holds.Release(holder)
 	case s.term != nil && s.term.revision > 0:
 		holds.Keep(holder, s.term.revision)
 	}
-	if state := s.cfg.Progress.State(); s.term != nil && !proto.Equal(state.After(s.term.report, s.cfg.NodeID), state) {
-		s.cfg.Report(s.term.report)
+	if state := s.Progress.State(); s.term != nil && !proto.Equal(state.After(s.term.report, s.NodeID), state) {
+		s.Report(s.term.report)
 	}
 	return policy
 }
 
 // due returns when the next backup begins. A jump of the date brings it forward, and so does a compaction beyond the
 // last one. A floor beyond it does so only as far as its hold needs, because some tenant may compact in every second.
-func (s *scheduler) due(policy placementpb.BackupPolicy, now time.Time) time.Time {
+func (s *Scheduler) due(policy placementpb.BackupPolicy, now time.Time) time.Time {
 	m := s.term
 	expected := m.beganDate.Add(now.Sub(m.began))
 	wait := min(policy.Interval, cmp.Or(m.promised, policy.Interval))
 	switch {
 	case m.pause > 0:
 		return m.retry.Add(min(policy.Interval-m.pause, 0)) // The interval may have been lowered.
-	case s.cfg.Date(now).Sub(expected).Abs() > maxDateJump:
+	case s.Date(now).Sub(expected).Abs() > maxDateJump:
 		return m.began.Add(min(policy.Interval, minPause))
-	case s.cfg.Progress.compacted.Load() > m.revision:
+	case s.Progress.compacted.Load() > m.revision:
 		wait = policy.PauseAfterCompaction(true)
 	}
 	switch {
-	case s.cfg.HighestFloor() <= m.revision:
-	case s.cfg.SpaceIsShort():
+	case s.HighestFloor() <= m.revision:
+	case s.SpaceIsShort():
 		wait = min(wait, minPause)
 	default:
 		wait = min(wait, policy.PauseAfterCompaction(false))
@@ -181,19 +176,19 @@ func (s *scheduler) due(policy placementpb.BackupPolicy, now time.Time) time.Tim
 }
 
 // follow begins and ends terms.
-func (s *scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
+func (s *Scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
 	old := s.term
 	switch {
-	case policy.URL == "" || !s.cfg.Leads():
+	case policy.URL == "" || !s.Leads():
 		s.term = nil
 		return
 	case old != nil && old.writer.url == policy.URL && old.writer.recipients == policy.Recipients:
 		return
 	}
-	state := s.cfg.Progress.State().Of(policy.URL)
-	date := s.cfg.Date(now)
+	state := s.Progress.State().Of(policy.URL)
+	date := s.Date(now)
 	s.term = &term{
-		writer:   &writer{url: policy.URL, recipients: policy.Recipients, access: s.cfg.Access, log: s.cfg.Logger},
+		writer:   &writer{url: policy.URL, recipients: policy.Recipients, access: s.Access, log: s.Logger},
 		report:   &placementpb.BackupReport{Url: policy.URL, UnixMs: date.UnixMilli()},
 		revision: state.GetRevision(), file: state.GetFile(), promised: time.Duration(state.GetIntervalMs()) * time.Millisecond,
 	}
@@ -205,17 +200,17 @@ func (s *scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
 
 // attempt runs a backup or a pruning in a task of its own, and tends meanwhile. It reports whether the term has
 // lasted. If not, work was cancelled, and its results must not be read.
-func (s *scheduler) attempt(t *background.Task, work func(context.Context, *background.Task)) (lasted bool) {
+func (s *Scheduler) attempt(t *background.Task, work func(context.Context, *background.Task)) (lasted bool) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var done atomic.Bool
 	t.Group().Go(func(t *background.Task) {
 		work(ctx, t)
 		done.Store(true)
-		s.cfg.Progress.changed.Notify()
+		s.Progress.changed.Notify()
 	})
 	m := s.term
-	for !done.Load() && t.Wait(&s.cfg.Progress.changed, poll) {
+	for !done.Load() && t.Wait(&s.Progress.changed, poll) {
 		if s.tend(t.Now()); s.term != m {
 			cancel()
 		}
@@ -224,10 +219,10 @@ func (s *scheduler) attempt(t *background.Task, work func(context.Context, *back
 }
 
 // backUp adds a file, and makes the result the term's report.
-func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) {
+func (s *Scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) {
 	m := s.term
 	m.began, m.prunable = t.Now(), false
-	m.beganDate = s.cfg.Date(m.began)
+	m.beganDate = s.Date(m.began)
 	var file *archive.File
 	var err error
 	if !s.attempt(t, func(ctx context.Context, t *background.Task) {
@@ -248,15 +243,15 @@ func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 	m.report.Error = errorText(err)
 	m.pause = background.NextPause(m.pause, minPause, policy.Interval)
 	if m.retry = t.Now().Add(m.pause); m.report.Error != previous {
-		s.cfg.Logger.Warn("scheduled backup failed; retrying", zap.String("url", policy.URL), zap.Error(err))
+		s.Logger.Warn("scheduled backup failed; retrying", zap.String("url", policy.URL), zap.Error(err))
 	}
 }
 
 // prune removes the expired backups, and adds a failure to the term's report.
-func (s *scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
+func (s *Scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
 	m := s.term
 	m.pruned, m.prunable = t.Now(), false
-	date := s.cfg.Date(m.pruned)
+	date := s.Date(m.pruned)
 	before := m.expiry.Cutoff(date, m.pruned, policy.Retention)
 	var err error
 	if !s.attempt(t, func(ctx context.Context, t *background.Task) { err = m.writer.prune(ctx, t, before, date) }) {
@@ -264,7 +259,7 @@ func (s *scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
 	}
 	if m.pruneErr = ""; err != nil {
 		m.pruneErr = "cannot remove expired backups: " + errorText(err)
-		s.cfg.Logger.Warn("failed to remove expired backups", zap.String("url", policy.URL), zap.Error(err))
+		s.Logger.Warn("failed to remove expired backups", zap.String("url", policy.URL), zap.Error(err))
 	}
 	if err != nil && !errors.Is(err, archive.ErrDamaged) {
 		m.pruned = time.Time{} // Try again after the next backup.

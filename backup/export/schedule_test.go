@@ -73,7 +73,7 @@ func startEmptyClusterEvery(t *testing.T, id uint64, bucket *memstore.Bucket, in
 		}
 		return nil
 	})
-	StartSchedule(g, ScheduleConfig{
+	Scheduler{
 		NodeID: 1, Progress: &c.progress, Leads: func() bool { return !c.follows.Load() }, Date: c.date, Logger: zap.NewNop(),
 		Holds: tenancy.NewHoldCopy(tenancy.HoldConfig{Possible: func() bool { return false }}), HighestFloor: func() int64 { return -1 }, SpaceIsShort: func() bool { return false },
 		Policy: func() placementpb.BackupPolicy {
@@ -89,7 +89,7 @@ func startEmptyClusterEvery(t *testing.T, id uint64, bucket *memstore.Bucket, in
 				c.progress.Cut(&placementpb.Cut{Backup: c.progress.State().After(r, 1)})
 			}
 		},
-	})
+	}.Start(g)
 	c.progress.Cut(&placementpb.Cut{Nodes: &placementpb.NodeList{}})
 	return c
 }

@@ -22,8 +22,8 @@ type evidence struct {
 	replicas []*heldReplica
 	meta     *metaGroup
 	pieces   pieces
-	// descriptors are all that were seen, by range and epoch.
-	descriptors map[rangeEpoch]*rangepb.RangeDescriptor
+	// byEpoch has the pieces of each descriptor that was seen.
+	byEpoch map[rangeEpoch]pieces
 
 	// decided has the effects of the transactions that the meta group knows.
 	decided changes
@@ -36,8 +36,6 @@ type evidence struct {
 	whole []int64
 	// partial are revisions of which a log or a pending deletion has some changes, ascending.
 	partial []int64
-	// unacknowledged are revisions that no client has seen succeed, ascending.
-	unacknowledged []int64
 	// unknownTxn is the lowest revision of a transaction that the meta group's replica may have missed.
 	unknownTxn int64
 	// newest is the highest revision that a survivor has resolved, decided or compacted.
@@ -82,7 +80,6 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 	e.stopBeforeLostDeposits()
 	e.readMarks()
 	e.countQuorums()
-	e.readAbandoned()
 	return e, nil
 }
 
@@ -115,9 +112,9 @@ func (e *evidence) tile() {
 			all = append(all, st.desc)
 		}
 	}
-	e.pieces, e.descriptors = cutAt(all), make(map[rangeEpoch]*rangepb.RangeDescriptor, len(all))
+	e.pieces, e.byEpoch = cutAt(all), make(map[rangeEpoch]pieces, len(all))
 	for _, d := range all {
-		e.descriptors[rangeEpoch{d.RangeId, d.Epoch}] = d
+		e.byEpoch[rangeEpoch{d.RangeId, d.Epoch}] = e.pieces.of(d)
 	}
 	for _, s := range e.survivors {
 		e.pieces.choose(s)
@@ -296,11 +293,10 @@ func (e *evidence) readMarks() {
 	for _, s := range e.survivors {
 		stored = stored || s.cut > 0
 		for _, m := range s.marks {
-			d := e.descriptors[rangeEpoch{m.rangeID, m.epoch}]
-			if d == nil || m.last == 0 {
+			if m.last == 0 {
 				continue
 			}
-			for _, p := range e.pieces.of(d) {
+			for _, p := range e.byEpoch[rangeEpoch{m.rangeID, m.epoch}] {
 				p.proven, p.behind = append(p.proven, quiet{m.last, s.cut}, m.before), max(p.behind, m.last)
 			}
 		}
@@ -325,29 +321,28 @@ func (e *evidence) readEarlierMarks(s *survivor) {
 	// In any order: reach tries all intervals.
 	for id, marks := range s.earlier {
 		for _, m := range marks {
-			if d := e.descriptors[rangeEpoch{id, m.epoch}]; d != nil {
-				for _, p := range e.pieces.of(d) {
-					p.proven = append(p.proven, m.quiet)
-				}
+			for _, p := range e.byEpoch[rangeEpoch{id, m.epoch}] {
+				p.proven = append(p.proven, m.quiet)
 			}
 		}
 	}
 }
 
-// readAbandoned collects the revisions that their leaders gave up. One that a later leader's log has may
+// abandoned returns the revisions that their leaders gave up, ascending. One that a later leader's log has may
 // have reached readers, so it does not count.
-func (e *evidence) readAbandoned() {
+func (e *evidence) abandoned() (revisions []int64) {
 	for _, r := range e.replicas {
 		if p := e.pieces.at(r.applied.Start); p.source != nil && p.rangeID == r.applied.RangeId && p.source.lastTerm == r.lastTerm {
-			e.unacknowledged = append(e.unacknowledged, r.abandoned...)
+			revisions = append(revisions, r.abandoned...)
 		}
 	}
 	for _, step := range stepsIn(e.meta.abandoned...) {
 		if _, logged := slices.BinarySearch(e.partial, step.Revision); !logged {
-			e.unacknowledged = append(e.unacknowledged, step.Revision)
+			revisions = append(revisions, step.Revision)
 		}
 	}
-	slices.Sort(e.unacknowledged)
+	slices.Sort(revisions)
+	return revisions
 }
 
 // countQuorums finds the ranges that have lost nothing: a majority of their replicas has every

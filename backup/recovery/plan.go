@@ -159,7 +159,7 @@ func (p *Plan) chooseRevision() (err error) {
 		return err
 	}
 	p.Revision, p.Newest, p.Compacted = p.Consistent, e.newest, e.floor
-	p.Unacknowledged, p.readAt = e.unacknowledged, p.Consistent
+	p.Unacknowledged, p.readAt = e.abandoned(), p.Consistent
 	if p.options.KeepNewest {
 		p.Revision, p.readAt = p.Newest, math.MaxInt64
 	}

@@ -83,14 +83,14 @@ func (n *process) setInitialRecipients(ctx context.Context) error {
 }
 
 func startBackups(c *Core, g *background.Group) {
-	export.StartSchedule(g, export.ScheduleConfig{
+	export.Scheduler{
 		NodeID: c.NodeID, Access: c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
 		Holds: c.Holds, HighestFloor: c.highestFloor, SpaceIsShort: c.reclaimer.Urgent, Date: c.clock.Date,
 		Leads: func() bool { return c.leads() && c.Version.Known() },
 		Report: func(r *placementpb.BackupReport) {
 			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_BackupReport{BackupReport: r}})
 		},
-	})
+	}.Start(g)
 }
 
 // BackupState implements proxy.Cluster.

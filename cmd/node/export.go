@@ -72,9 +72,11 @@ func acceptsLocalSnapshot(ctx context.Context) bool {
 
 // BackupSource returns what backups read.
 func (f *Frontend) BackupSource() proxy.BackupSource {
-	state := export.BackupState{Auth: export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}, Members: f.Members.List, Policy: f.Policy.Current}
+	users := export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}
 	return proxy.BackupSource{
-		Keyspace: f.Keyspace, LocalPin: f.local.pin, Auth: state.Snapshot,
-		Floors: f.floorsAt, Holds: f.Holds,
+		Keyspace: f.Keyspace, LocalPin: f.local.pin, Floors: f.floorsAt, Holds: f.Holds,
+		Auth: func(ctx context.Context) (*placementpb.AuthSnapshot, error) {
+			return users.Snapshot(ctx, f.Members.List, f.Policy.Current)
+		},
 	}
 }
