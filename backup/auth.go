@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -48,9 +49,7 @@ func exportAuth(s *auth.State) etcdfile.Auth {
 		}
 		out.Roles = append(out.Roles, role)
 	})
-	for _, t := range s.Tenants().All() {
-		out.Roles = append(out.Roles, tenants[t.Id])
-	}
+	out.Roles = slices.AppendSeq(out.Roles, maps.Values(tenants)) // in any order: they are sorted next
 	slices.SortFunc(out.Roles, func(a, b *authpb.Role) int { return bytes.Compare(a.Name, b.Name) })
 	return out
 }

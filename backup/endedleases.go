@@ -23,11 +23,10 @@ const DefaultUnknownLeaseTTL = 600
 // written. Their TTLs depend on other files than the point's, so they enter the fingerprint.
 func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, state archive.State) error {
 	ended := tenancy.UsesLease{}
-	err := r.versions.Live(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
+	err := r.eachKey(ctx, p, func(v *mvcc.Version) {
 		if v.Lease != 0 && state.Leases[v.Lease] == 0 {
 			ended.Add(v.Lease, v.Key)
 		}
-		return nil
 	})
 	if err != nil || len(ended) == 0 {
 		return err

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
@@ -27,40 +26,29 @@ const (
 	tableSyncBytes = 2 << 20
 )
 
-// Target is the new engine that a restore fills.
-type Target struct {
-	DB *pebble.DB
-	// Options are those that DB was opened with.
-	Options *pebble.Options
-	Store   *mvcc.Store
-	// FS and Dir say where tables are built. Dir must be on the engine's file system.
-	FS  vfs.FS
-	Dir string
-}
-
 // Load cuts the versions into ranges and ingests them into a new engine, with their events, lease
-// index and key counts. A member without replicas passes a nil target and only learns the ranges.
-// After an error the engine must be discarded.
-func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
+// index and key counts. It builds tables in the engine's directory on fs. A member without replicas passes
+// a nil store and only learns the ranges. After an error the engine must be discarded.
+func (r *Restore) Load(ctx context.Context, fs vfs.FS, e *engine.Engine, store *mvcc.Store) (err error) {
 	l := &loader{
-		Restore: r, target: target, retention: mvcc.Retention{Revision: r.Meta.Revision, Compacted: r.Meta.Compacted},
+		Restore: r, engine: e, store: store, retention: mvcc.Retention{Revision: r.Meta.Revision, Compacted: r.Meta.Compacted},
 		leases: make(map[int64]*meta.RestoredLease, len(r.Meta.Leases)),
 	}
 	for i := range r.Meta.Leases {
 		l.leases[r.Meta.Leases[i].ID] = &r.Meta.Leases[i]
 	}
-	if target != nil {
-		if err := target.Store.SetForgotten(r.Meta.Compacted); err != nil {
+	if store != nil {
+		if err := store.SetForgotten(r.Meta.Compacted); err != nil {
 			return err
 		}
-		opts := target.Options.Clone()
+		opts := e.Options.Clone()
 		opts.EnsureDefaults()
 		l.tables = engine.Tables{
-			FS: target.FS, Prefix: target.FS.PathJoin(target.Dir, "ingest"), BytesPerSync: tableSyncBytes,
-			Options: opts.MakeWriterOptions(len(opts.Levels)-1, target.DB.TableFormat()),
+			FS: fs, Prefix: fs.PathJoin(e.Dir(), "ingest"), BytesPerSync: tableSyncBytes,
+			Options: opts.MakeWriterOptions(len(opts.Levels)-1, e.DB.TableFormat()),
 		}
 		l.derived = scratch.NewSorter(r.space, scratch.DefaultSortBytes)
-		l.deriver = target.Store.NewDeriver()
+		l.deriver = store.NewDeriver()
 		l.outline.Create = l.createScratch
 		defer l.outline.Close()
 		defer func() { err = errors.Join(err, l.tables.CloseTable(), l.derived.Close()) }()
@@ -70,16 +58,16 @@ func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(l.checkFollows(nil), l.endRange(nil), r.versions.Close()); err != nil || target == nil {
+	if err := errors.Join(l.checkFollows(nil), l.endRange(nil), r.versions.Close()); err != nil || store == nil {
 		return err
 	}
 	if err := l.derived.Each(func(key, value []byte) error { return cmp.Or(ctx.Err(), l.set(key, value)) }); err != nil {
 		return err
 	}
-	if err := l.tables.Ingest(target.DB); err != nil {
+	if err := l.tables.Ingest(e.DB); err != nil {
 		return err
 	}
-	return r.storeThresholds(target.DB)
+	return r.storeThresholds(e.DB)
 }
 
 // loader takes version rows in the engine's order: by key, newest first.
@@ -93,8 +81,9 @@ type loader struct {
 	rangeStart     []byte
 	rangeBytes     int64
 
-	// target and derived are nil on a member without replicas.
-	target *Target
+	engine *engine.Engine
+	// store and derived are nil on a member without replicas.
+	store  *mvcc.Store
 	tables engine.Tables
 	// room is how much may be written before the free space is checked again.
 	room    int
@@ -127,7 +116,7 @@ func (l *loader) add(key, row []byte) error {
 	l.noteLostSource(v)
 	l.rangeBytes += int64(len(v.Key)+len(v.Value)) + versionWeight
 	l.current, l.newer = l.newer, l.current
-	if l.target == nil {
+	if l.store == nil {
 		return nil
 	}
 	if err := l.deriver.Rows(key, row, l.addDerived); err != nil {
@@ -232,15 +221,15 @@ func (l *loader) beginKey(v *mvcc.Version) error {
 
 // endRange ingests and counts the current range. end is nil for the end of the keyspace.
 func (l *loader) endRange(end []byte) error {
-	if l.target == nil {
+	if l.store == nil {
 		return nil
 	}
 	l.room = 0 // The counts take space too.
-	if err := l.tables.Ingest(l.target.DB); err != nil {
+	if err := l.tables.Ingest(l.engine.DB); err != nil {
 		return err
 	}
 	versions := l.outline
 	defer versions.Close()
 	l.outline = mvcc.Outline{Create: l.createScratch}
-	return l.target.Store.Loaded(l.rangeStart, end, &versions)
+	return l.store.Loaded(l.rangeStart, end, &versions)
 }

@@ -88,8 +88,8 @@ func (r *Restore) checkAccess(ctx context.Context, p *archive.Point, saved *auth
 		return err
 	}
 	readers, later, exposed := access.NewReaders(a.date(grants), 0), access.ExposureReport{}, access.ExposureReport{}
-	if err := r.eachKey(ctx, p, func(key []byte) {
-		for _, g := range readers.Of(key) {
+	if err := r.eachKey(ctx, p, func(v *mvcc.Version) {
+		for _, g := range readers.Of(v.Key) {
 			if g.Since > p.Revision || g.Undated {
 				later[g.User] = g
 			}
@@ -138,11 +138,11 @@ func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current fu
 	grants = slices.DeleteFunc(grants, func(g access.Grant) bool { return saved.Admin(g.User) == nil })
 	now, perhaps, surely := access.NewReaders(grants, 0), access.NewReaders(possible, 0), access.NewReaders(proven, 0)
 	exposed, undated := access.ExposureReport{}, access.ExposureReport{}
-	if err := r.eachKey(ctx, p, func(key []byte) {
-		for _, g := range now.Of(key) {
-			if !perhaps.Include(g.User, key) {
+	if err := r.eachKey(ctx, p, func(v *mvcc.Version) {
+		for _, g := range now.Of(v.Key) {
+			if !perhaps.Include(g.User, v.Key) {
 				exposed[g.User] = g
-			} else if !surely.Include(g.User, key) {
+			} else if !surely.Include(g.User, v.Key) {
 				undated[g.User] = g
 			}
 		}
@@ -154,9 +154,9 @@ func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current fu
 }
 
 // eachKey visits the keys that exist at the point, in order.
-func (r *Restore) eachKey(ctx context.Context, p *archive.Point, visit func(key []byte)) error {
+func (r *Restore) eachKey(ctx context.Context, p *archive.Point, visit func(*mvcc.Version)) error {
 	return r.versions.Live(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
-		visit(v.Key)
+		visit(v)
 		return nil
 	})
 }

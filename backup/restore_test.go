@@ -5,13 +5,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/range/engine"
 )
 
 // versionList is a set of pinned versions in the engine's order.
@@ -28,10 +28,6 @@ func (l versionList) Each(visit func(key, row []byte) error) error {
 	}
 	return nil
 }
-
-type quietLogger struct{ pebble.Logger }
-
-func (quietLogger) Infof(string, ...any) {}
 
 // saveAndLoad takes versions through a snapshot into a new store, with one range per key.
 func saveAndLoad(t *testing.T, versions versionList, compacted int64) (*Restore, *mvcc.Store, error) {
@@ -55,18 +51,16 @@ func saveAndLoad(t *testing.T, versions versionList, compacted int64) (*Restore,
 	}
 	defer r.Close()
 	fs := vfs.NewMem()
-	target := &Target{FS: fs, Options: mvcc.EngineOptions(fs)}
-	target.Options.Logger = quietLogger{pebble.DefaultLogger}
-	target.DB, err = pebble.Open("engine", target.Options)
+	e, err := engine.Open(engine.Standalone(engine.Config{FS: fs, Dir: "data", CacheBytes: 16 << 20, NewIDs: func() (uint64, uint64) { return 1, 1 }}))
 	must(err)
-	t.Cleanup(func() { must(target.DB.Close()) })
-	target.Store, err = mvcc.Open(target.DB, mvcc.NoHost, mvcc.Options{RecentBytes: 1 << 20})
+	t.Cleanup(func() { must(e.Close()) })
+	store, err := mvcc.Open(e.DB, mvcc.NoHost, mvcc.Options{RecentBytes: 1 << 20})
 	must(err)
-	if err := r.Load(t.Context(), target); err != nil {
+	if err := r.Load(t.Context(), fs, e, store); err != nil {
 		return nil, nil, err
 	}
-	must(target.Store.Close())
-	store, err := mvcc.Open(target.DB, mvcc.NoHost, mvcc.Options{RecentBytes: 1 << 20})
+	must(store.Close())
+	store, err = mvcc.Open(e.DB, mvcc.NoHost, mvcc.Options{RecentBytes: 1 << 20})
 	must(err)
 	return r, store, nil
 }

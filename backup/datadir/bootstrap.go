@@ -81,21 +81,13 @@ func (s Bootstrap) begin(m Founder) error {
 	if err := f.Check(m.NodeID); err != nil {
 		return fmt.Errorf("a new cluster: %w", err)
 	}
-	b := e.DB.NewBatch()
-	defer func() { _ = b.Close() }() // committed or given up
-	if f.BootstrapsMeta(m.NodeID) {
-		if err := raftlog.Bootstrap(e.DB, b, durable.MetaGroupID, f.MetaReplicas(), nil); err != nil {
-			if errors.Is(err, raftlog.ErrExists) {
-				err = fmt.Errorf("%w: no applied state: %w", raftlog.ErrCorrupt, err)
-			}
-			return s.Explain(MetaPart, err)
+	return m.write(e, f.FirstRanges(e.Identity.ClusterID, s.Boundaries), meta.FirstRevision, func(b *pebble.Batch) error {
+		err := raftlog.Bootstrap(e.DB, b, durable.MetaGroupID, f.MetaReplicas(), nil)
+		if err == nil {
+			return nil
+		} else if errors.Is(err, raftlog.ErrExists) {
+			err = fmt.Errorf("%w: no applied state: %w", raftlog.ErrCorrupt, err)
 		}
-	}
-	if err := m.stageRanges(e, b, f.FirstRanges(e.Identity.ClusterID, s.Boundaries), meta.FirstRevision); err != nil {
-		return err
-	}
-	if err := b.Commit(pebble.Sync); err != nil {
-		return fmt.Errorf("%s: first write: %w", e.Dir(), err)
-	}
-	return nil
+		return s.Explain(MetaPart, err)
+	})
 }

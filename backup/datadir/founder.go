@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -49,25 +50,29 @@ func (m Founder) clusterID(fingerprint [sha256.Size]byte) uint64 {
 	return max(binary.BigEndian.Uint64(sum[:])>>1, 1)
 }
 
-// stage writes what a bootstrap does, for a cluster that starts at a snapshot's revision.
-func (m Founder) stage(e *engine.Engine, b *pebble.Batch, r *backup.Restore) error {
+// writeRestored does what a bootstrap does, for a cluster that starts at a snapshot's revision.
+func (m Founder) writeRestored(e *engine.Engine, r *backup.Restore) error {
 	f := m.founding()
 	first := f.FirstRanges(e.Identity.ClusterID, r.Boundaries)
 	for _, d := range first.Ranges[1:] {
 		d.AutomaticStart = true
 	}
+	return m.write(e, first, r.Meta.Revision, func(b *pebble.Batch) error {
+		return errors.Join(raftlog.Bootstrap(e.DB, b, durable.MetaGroupID, f.MetaReplicas(), nil), meta.StageRestored(b, first, &r.Meta))
+	})
+}
+
+// write durably commits the founders, and the member's replicas of the first ranges. It calls stageMeta if the member
+// begins in the meta group. A node that joins is in none of these, and gets all its replicas as snapshots.
+func (m Founder) write(e *engine.Engine, first *placementpb.Bootstrap, revision int64, stageMeta func(*pebble.Batch) error) error {
+	f, b := m.founding(), e.DB.NewBatch()
+	defer b.Close()
 	if f.BootstrapsMeta(m.NodeID) {
-		if err := errors.Join(raftlog.Bootstrap(e.DB, b, durable.MetaGroupID, f.MetaReplicas(), nil), meta.StageRestored(b, first, &r.Meta)); err != nil {
+		if err := stageMeta(b); err != nil {
 			return err
 		}
 	}
-	return m.stageRanges(e, b, first, r.Meta.Revision)
-}
-
-// stageRanges writes the founders, and the member's replicas of the first ranges. A node that
-// joins is in none of these, and gets all its replicas as snapshots.
-func (m Founder) stageRanges(e *engine.Engine, b *pebble.Batch, first *placementpb.Bootstrap, revision int64) error {
-	if f := m.founding(); f.Several() {
+	if f.Several() {
 		if err := f.Stage(b); err != nil {
 			return err
 		}
@@ -76,6 +81,9 @@ func (m Founder) stageRanges(e *engine.Engine, b *pebble.Batch, first *placement
 		if _, err := replica.Stage(e.DB, b, m.NodeID, d, revision); err != nil {
 			return err
 		}
+	}
+	if err := b.Commit(pebble.Sync); err != nil {
+		return fmt.Errorf("%s: first write: %w", e.Dir(), err)
 	}
 	return nil
 }

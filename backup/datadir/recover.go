@@ -25,21 +25,18 @@ func PlanRecovery(ctx context.Context, dirs []string, opts recovery.Options) (*R
 // PlanRecoveryOn is PlanRecovery on a given file system.
 func PlanRecoveryOn(ctx context.Context, fs vfs.FS, dirs []string, opts recovery.Options) (_ *Recovery, err error) {
 	r := &Recovery{}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, r.Close())
-		}
-	}()
 	var survivors []recovery.Survivor
 	for _, dir := range dirs {
 		s, err := engine.OpenStopped(fs, dir)
 		if err != nil {
-			return nil, err
+			return nil, errors.Join(err, r.Close())
 		}
 		r.stopped, survivors = append(r.stopped, s), append(survivors, survivorOf(s))
 	}
-	r.Plan, err = recovery.NewPlan(ctx, survivors, opts)
-	return r, err
+	if r.Plan, err = recovery.NewPlan(ctx, survivors, opts); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
 }
 
 func survivorOf(s *engine.Stopped) recovery.Survivor {

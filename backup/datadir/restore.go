@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/backup"
@@ -57,9 +56,6 @@ type Restored struct {
 	// UnknownLeases is as in backup.Restore.
 	UnknownLeases []int64
 }
-
-// ErrNotEmpty means that the target of a restore holds files.
-var ErrNotEmpty = engine.ErrNotEmpty
 
 // Restore creates a data directory from an etcd snapshot. After an error the directory is as it was.
 func Restore(ctx context.Context, path string, target Target) (Restored, error) {
@@ -176,19 +172,14 @@ func (j *restoreJob) fill(ctx context.Context, e *engine.Engine, r *backup.Resto
 	if err != nil {
 		return err
 	}
-	var target *backup.Target
+	var filled *mvcc.Store
 	if j.Founder.hasReplicas() {
-		target = &backup.Target{DB: e.DB, Options: e.Options, Store: store, FS: j.fs(), Dir: e.Dir()}
+		filled = store
 	}
-	if err := cmp.Or(r.Load(ctx, target), store.Close()); err != nil {
+	if err := cmp.Or(r.Load(ctx, j.fs(), e, filled), store.Close()); err != nil {
 		return err
 	}
-	b := e.DB.NewBatch()
-	defer b.Close()
-	if err := j.Founder.stage(e, b, r); err != nil {
-		return err
-	}
-	if err := b.Commit(pebble.Sync); err != nil {
+	if err := j.Founder.writeRestored(e, r); err != nil {
 		return err
 	}
 	return e.Complete()

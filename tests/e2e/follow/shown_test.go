@@ -132,7 +132,7 @@ func (r rig) wantSnapshotShown(c *clientv3.Client) {
 		r.Cleanup(func() { _ = restore.Close() }) // Only scratch space is at stake.
 		return restore
 	}
-	r.must(nil, read().Load(r.ctx, nil))
+	r.must(nil, read().Load(r.ctx, nil, nil, nil))
 	var live []*mvccpb.KeyValue
 	r.must(nil, read().LiveKeys(r.ctx, func(v *mvcc.Version, _ int64) error {
 		live = append(live, &mvccpb.KeyValue{
