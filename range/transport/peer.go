@@ -52,8 +52,7 @@ type peer struct {
 		unsent  bool
 		bulk    bulkQueue
 		repeats repeats
-		// sending counts the messages that are taken and not done. sendingSince is the oldest queuedAt among them, or 0.
-		sending      int
+		// sendingSince is the oldest queuedAt among the messages that are taken and not done, or 0.
 		sendingSince time.Duration
 	}
 	up atomic.Bool
@@ -165,7 +164,6 @@ func (p *peer) take() []outgoing {
 	if len(taken) > 0 && p.mu.sendingSince == 0 {
 		p.mu.sendingSince = taken[0].queuedAt
 	}
-	p.mu.sending += len(taken)
 	p.mu.waiting, p.mu.spare, p.mu.unsent = p.mu.spare, nil, false
 	return taken
 }
@@ -184,18 +182,20 @@ func (p *peer) recycle(taken []outgoing) {
 	p.mu.Unlock()
 }
 
-// done ends the time in the queue of messages that were sent or dropped.
-func (p *peer) done(msgs []outgoing, sent bool) {
+// done ends the time in the queue of the first n messages that were taken, which were sent or dropped. The
+// delay then dates from the others.
+func (p *peer) done(taken []outgoing, n int, sent bool) {
+	var oldest outgoing
+	if n < len(taken) {
+		oldest = slices.MinFunc(taken[n:], func(a, b outgoing) int { return cmp.Compare(a.queuedAt, b.queuedAt) })
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, o := range msgs {
+	for _, o := range taken[:n] {
 		p.mu.bytes -= o.size
 		p.mu.repeats.left(o, sent)
 	}
-	p.mu.sending -= len(msgs)
-	if p.mu.sending == 0 {
-		p.mu.sendingSince = 0
-	}
+	p.mu.sendingSince = oldest.queuedAt
 }
 
 // sendAll sends what is queued, in frames.
@@ -208,22 +208,13 @@ func (p *peer) sendAll(s grpc.ClientStream) error {
 			p.drop(taken)
 			return err
 		}
-		p.done(taken[:n], true)
+		p.done(taken, n, true)
 		clear(taken[:n])
 		if taken = taken[n:]; len(taken) > 0 {
 			taken = appendsLast(append(taken, p.take()...))
-			p.stillSending(taken)
 		}
 	}
 	return nil
-}
-
-// stillSending dates the delay from the messages that are left after a frame.
-func (p *peer) stillSending(left []outgoing) {
-	oldest := slices.MinFunc(left, func(a, b outgoing) int { return cmp.Compare(a.queuedAt, b.queuedAt) })
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.mu.sendingSince = oldest.queuedAt
 }
 
 // sendFrame sends messages as one frame, with the riders that wait, and counts them.
@@ -258,19 +249,16 @@ func frameLength(msgs []outgoing, target int) int {
 // appendsLast moves heartbeats, votes and responses ahead of a backlog of appends. Both kinds
 // keep their own order.
 func appendsLast(msgs []outgoing) []outgoing {
+	appends := msgs[:0]
 	var others []outgoing
-	end := len(msgs)
-	for _, o := range slices.Backward(msgs) {
+	for _, o := range msgs {
 		if o.m.GetType() == raftpb.MsgApp {
-			end--
-			msgs[end] = o
+			appends = append(appends, o)
 		} else {
 			others = append(others, o)
 		}
 	}
-	slices.Reverse(others)
-	copy(msgs, others)
-	return msgs
+	return slices.Insert(appends, 0, others...)
 }
 
 // dropQueued empties both queues while there is no stream.
@@ -282,7 +270,7 @@ func (p *peer) dropQueued() {
 // drop gives up messages that were taken from the queue.
 func (p *peer) drop(msgs []outgoing) {
 	p.report(msgs)
-	p.done(msgs, false)
+	p.done(msgs, len(msgs), false)
 }
 
 // report counts dropped messages and tells Raft once for each replica.

@@ -164,14 +164,12 @@ func answer(s grpc.ClientStream, failed error) error {
 }
 
 // takeSnapshot takes one snapshot of another node.
-func (t *Transport) takeSnapshot(s grpc.ServerStream) (err error) {
+func (t *Transport) takeSnapshot(s grpc.ServerStream) error {
 	var node uint64
 	if err := t.receiveFrame(s, &node); err != nil {
 		return err
 	}
-	r := reception{t: t, from: node}
-	err = receive(s, &r)
-	if r.close(err); err != nil {
+	if err := t.receiveSnapshot(s, node); err != nil {
 		if _, ok := status.FromError(err); ok {
 			return err
 		}
@@ -180,53 +178,69 @@ func (t *Transport) takeSnapshot(s grpc.ServerStream) (err error) {
 	return t.sendHello(s, node)
 }
 
-// receive passes on the chunks of a stream, and its end. It gives up on a silent or superseded sender.
-func receive(s grpc.ServerStream, into *reception) error {
-	type received struct {
-		m   message
-		err error
+// receiveSnapshot gives the chunks of a stream to a sink, and returns when the snapshot is installed or nobody
+// wants it. It takes its slot and its sink after the first chunk, which says whether it is urgent.
+func (t *Transport) receiveSnapshot(s grpc.ServerStream, from uint64) (err error) {
+	chunk, ended, err := t.nextChunk(s, from, nil)
+	if err != nil {
+		return err
 	}
-	chunks := make(chan received)
-	ctx, cancel := context.WithCancel(s.Context())
-	defer cancel()
-	go func() { // it ends with the stream at the latest, which ends with this call
-		for {
-			var r received
-			r.err = s.RecvMsg((*chunkMessage)(&r.m))
-			select {
-			case chunks <- r:
-			case <-ctx.Done():
-				r.m.free()
-				return
+	slots := t.receiving
+	if !ended && len(chunk.data()) == 0 {
+		slots = t.receivingUrgent
+	}
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	default:
+		return errReceiverBusy
+	}
+	sink, err := t.cfg.Snapshots(from)
+	if err != nil {
+		return err
+	}
+	for urgent := false; err == nil && !ended; {
+		switch data := chunk.data(); {
+		case len(data) == 0: // The rest is urgent.
+			urgent = true
+			sink.Expedite()
+		case urgent:
+			if err = sink.Take(data); err == nil {
+				t.precedence.flowing()
 			}
-			if r.err != nil {
-				return
+		default:
+			if err = t.precedence.giveWay(s.Context(), sink.Obsolete()); err == nil {
+				err = sink.Take(data)
 			}
 		}
-	}()
-	silence := time.NewTimer(snapshotSilence)
-	defer silence.Stop()
-	for {
-		select {
-		case <-into.obsolete():
-			return status.Error(codes.Aborted, "a later leader sends this snapshot")
-		case <-silence.C:
-			return status.Errorf(codes.DeadlineExceeded, "no chunk of a snapshot for %s", snapshotSilence)
-		case <-ctx.Done():
-			return status.FromContextError(ctx.Err()).Err()
-		case r := <-chunks:
-			if errors.Is(r.err, io.EOF) {
-				return into.finish(s.Context())
-			}
-			if r.err != nil {
-				return r.err
-			}
-			err := into.take(ctx, r.m.data())
-			r.m.free()
-			if err != nil {
-				return err
-			}
-			silence.Reset(snapshotSilence)
+		if chunk.free(); err == nil {
+			chunk, ended, err = t.nextChunk(s, from, sink.Obsolete())
 		}
 	}
+	if err == nil {
+		err = sink.Finish(s.Context())
+	}
+	if err != nil {
+		sink.Abort(err)
+	}
+	return err
+}
+
+// nextChunk receives a chunk, or the end of the stream. It gives up on a silent sender, and once obsolete is closed.
+// After an error the stream must end.
+func (t *Transport) nextChunk(s grpc.ServerStream, from uint64, obsolete <-chan struct{}) (chunk *message, ended bool, err error) {
+	m, received := new(message), make(chan error, 1)
+	go func() { received <- s.RecvMsg((*chunkMessage)(m)) }() // It ends with the stream at the latest.
+	select {
+	case <-obsolete:
+		return nil, false, status.Error(codes.Aborted, "a later leader sends this snapshot")
+	case <-time.After(snapshotSilence):
+		return nil, false, status.Errorf(codes.DeadlineExceeded, "no chunk of a snapshot for %s", snapshotSilence)
+	case err = <-received:
+	}
+	if errors.Is(err, io.EOF) {
+		return nil, true, nil
+	}
+	t.received(from, len(m.data()))
+	return m, false, err
 }
