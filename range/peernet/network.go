@@ -79,11 +79,11 @@ type Network struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
-	mu       sync.Mutex
-	peers    map[uint64]*peer
-	table    RouteTable
-	sessions map[sessionID]*inbound
-	dialled  map[sessionID]*session
+	mu    sync.Mutex
+	peers map[uint64]*peer
+	table RouteTable
+	// sessions are the open ones, whichever end has dialled.
+	sessions map[sessionID]*session
 }
 
 // peer is another member. Network.mu guards its mutable fields.
@@ -128,7 +128,7 @@ func newDialler(cfg Config) *Network {
 func New(cfg Config) *Network {
 	n := newDialler(cfg)
 	n.warnings.Interval, n.table.Self = time.Minute, cfg.NodeID
-	n.peers, n.sessions, n.dialled = make(map[uint64]*peer), make(map[sessionID]*inbound), make(map[sessionID]*session)
+	n.peers, n.sessions = make(map[uint64]*peer), make(map[sessionID]*session)
 	n.turns.taken = make(chan struct{}, maxTurns)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.running.Go(n.keepRoutes)

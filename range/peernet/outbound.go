@@ -61,15 +61,10 @@ func (n *Network) openSession(ctx context.Context, p *peer, path *path) (net.Con
 	if err := n.greet(ctx, conn, hello{Purpose: purposeOpen, To: p.id, Session: id}); err != nil {
 		return nil, err
 	}
-	s := n.newWatchedSession(conn, p.id, true)
-	n.mu.Lock()
-	n.dialled[id] = s
-	n.mu.Unlock()
-	context.AfterFunc(s.ctx, func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		delete(n.dialled, id)
-	})
+	s := n.watchSession(conn, id, p.id, true)
+	if s == nil {
+		return nil, errors.Join(refusedSession, conn.Close())
+	}
 	s.acknowledge()
 	go n.follow(s, id, p, path)
 	return s, nil

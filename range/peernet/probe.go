@@ -27,8 +27,8 @@ func (n *Network) keepRoutes() {
 	beat := n.cfg.Grid.Beat(time.Now(), n.tick)
 	timer := time.NewTimer(time.Until(beat.Next()))
 	defer timer.Stop()
-	relayed := make(map[uint64]bool) // since the last direct route
-	var excused time.Duration        // for how long the table has had no tick
+	relayed := make(map[uint64]bool)
+	var excused time.Duration // for how long the table has had no tick
 	for {
 		select {
 		case <-n.ctx.Done():
@@ -49,7 +49,10 @@ func (n *Network) keepRoutes() {
 				n.table.Observe(id, p.activity.take())
 			}
 			changes, excused = n.table.Tick(), 0
-			n.tickSessionsLocked()
+			// The watchdogs share the table's ticks, which slow down during large writes and when CPU is short.
+			for _, s := range n.sessions {
+				s.watchdog.tick(s)
+			}
 		}
 		for _, c := range changes {
 			if c.From.Via != c.To.Via {
@@ -61,24 +64,21 @@ func (n *Network) keepRoutes() {
 		}
 		n.mu.Unlock()
 		for _, c := range changes {
-			n.announce(c, relayed[c.Peer])
-			switch c.To.Kind {
-			case Relayed:
-				relayed[c.Peer] = true
-			case Direct:
-				delete(relayed, c.Peer)
-			}
+			n.announce(c, relayed)
 		}
 	}
 }
 
-func (n *Network) announce(c RouteChange, wasRelayed bool) {
+// announce logs a change, and keeps the set of the peers that were relayed since their last direct route.
+func (n *Network) announce(c RouteChange, relayed map[uint64]bool) {
 	peer := zap.String("peer", fmt.Sprintf("%x", c.Peer))
 	switch {
 	case c.To.Kind == Relayed:
+		relayed[c.Peer] = true
 		n.cfg.Logger.Warn("a peer does not answer directly, so its traffic is relayed; check the network between the two nodes",
 			peer, zap.String("relay", fmt.Sprintf("%x", c.To.Via)))
-	case wasRelayed && c.To.Kind == Direct:
+	case relayed[c.Peer] && c.To.Kind == Direct:
+		delete(relayed, c.Peer)
 		n.cfg.Logger.Info("a peer answers directly again, so its traffic is no longer relayed", peer)
 	case c.From.Kind == Relayed:
 		n.cfg.Logger.Warn("a peer is no longer reachable through a relay; check that it runs", peer)

@@ -8,7 +8,7 @@ import (
 
 // recallWhenStalled asks the dialler of a session for a new carrier after each alarm, until the session
 // ends. A dialler that only listens, as to a feed, cannot tell a dropped carrier from an idle one.
-func (n *Network) recallWhenStalled(in *inbound, id sessionID) {
+func (n *Network) recallWhenStalled(in *session, id sessionID) {
 	for {
 		select {
 		case <-in.ctx.Done():
@@ -22,7 +22,7 @@ func (n *Network) recallWhenStalled(in *inbound, id sessionID) {
 		// This direction may still work, and it is the only way to a standalone proxy.
 		c.recalled.Store(true)
 		in.acknowledgeSoon()
-		p, err := n.peer(in.from)
+		p, err := n.peer(in.node)
 		if err != nil {
 			continue
 		}
@@ -40,10 +40,8 @@ func (n *Network) answerRecall(conn net.Conn, h hello) error {
 	if err := n.checkTarget(conn, h); err != nil {
 		return err
 	}
-	n.mu.Lock()
-	s := n.dialled[h.Session]
-	n.mu.Unlock()
-	if s == nil {
+	s := n.session(h.Session)
+	if s == nil || !s.dialler {
 		return reply(conn, refusedSession)
 	}
 	if c := s.current(); c.number <= h.Carrier {

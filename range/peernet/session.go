@@ -43,6 +43,8 @@ var errSegment = errors.New("peernet: the peer violated the session protocol")
 // process must be noticed at once. An expired deadline ends it, too.
 type session struct {
 	local, remote net.Addr
+	// node is the other end, or 0 for a standalone proxy.
+	node uint64
 	// ctx ends with the session; its cause is the error of all later calls.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -74,6 +76,11 @@ type session struct {
 		base     uint64
 	}
 	end atomic.Uint64 // the position after the last segment
+	// resumed orders the moves at the accepting end, and has the hello.Carrier of the last one.
+	resumed struct {
+		sync.Mutex
+		carrier uint64
+	}
 }
 
 type carrier struct {

@@ -1,6 +1,7 @@
 package peernet
 
 import (
+	"context"
 	"net"
 	"time"
 
@@ -33,17 +34,38 @@ type watchdog struct {
 	doublings int
 }
 
-// newWatchedSession returns one end of a session with a node, which is 0 for a standalone proxy. The caller has it
-// ticked, and calls acknowledge after the handshake, so that the notice precedes all data.
-func (n *Network) newWatchedSession(conn net.Conn, node uint64, dialler bool) *session {
+// watchSession returns one end of a session with a node, and has it ticked until it ends. It returns nil if the
+// ID is taken. The caller calls acknowledge after the handshake, so that the notice precedes all data.
+func (n *Network) watchSession(conn net.Conn, id sessionID, node uint64, dialler bool) *session {
 	s := newSession(conn, n.cfg.Meter)
-	s.dialler = dialler
+	s.node, s.dialler = node, dialler
 	if n.cfg.NodeID != 0 { // A standalone proxy has no link to measure.
 		s.marks.peer = node
 	}
+	if node == 0 && !dialler {
+		s.remote = ProxyAddr{s.remote}
+	}
 	s.acks.grid = n.cfg.Grid
 	s.watchdog.ackDelay, s.watchdog.alarm = ackTicks*n.tick, make(chan struct{}, 1)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.sessions[id] != nil {
+		return nil
+	}
+	n.sessions[id] = s
+	context.AfterFunc(s.ctx, func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		delete(n.sessions, id)
+	})
 	return s
+}
+
+// session returns the open session with an ID, or nil.
+func (n *Network) session(id sessionID) *session {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.sessions[id]
 }
 
 // tick advances the watchdog of s. It does not block, and calls must not overlap.
@@ -73,15 +95,4 @@ func (w *watchdog) recall(c *carrier) {
 // stalled reports whether the cause of an alarm still holds for c.
 func (w *watchdog) stalled(c *carrier) bool {
 	return c.recalled.Load() || c.silentTicks.Load() >= stallTicks
-}
-
-// tickSessionsLocked advances all watchdogs. They share the route table's ticks, which slow down
-// during large writes and when CPU is short.
-func (n *Network) tickSessionsLocked() {
-	for _, s := range n.dialled {
-		s.watchdog.tick(s)
-	}
-	for _, in := range n.sessions {
-		in.watchdog.tick(in.session)
-	}
 }
