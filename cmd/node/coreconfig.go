@@ -202,7 +202,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Backups:  backupAccessOf(n.process),
 		Heap:     c.Heap,
 		Store: store.Config{
-			Shards: c.Shards, MetaShard: true, Grid: n.tasks.Grid(),
+			Shards: c.Shards, Grid: n.tasks.Grid(),
 			Reserve: func() uint64 {
 				if n.core == nil {
 					return capacity.SpaceReserve

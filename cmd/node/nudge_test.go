@@ -57,15 +57,18 @@ func openDriven(t *testing.T, tune ...func(*CoreConfig)) *drivenCore {
 func (d *drivenCore) settle() {
 	d.t.Helper()
 	for again := true; again; {
-		worked, err := d.Store.RunRound(0)
-		if err != nil {
-			d.t.Fatal(err)
+		again = false
+		for worker := range d.Store.Workers() {
+			worked, err := d.Store.RunRound(worker)
+			if err != nil {
+				d.t.Fatal(err)
+			}
+			synced, err := d.Store.SyncNext(worker)
+			if err != nil {
+				d.t.Fatal(err)
+			}
+			again = again || worked || synced
 		}
-		synced, err := d.Store.SyncNext(0)
-		if err != nil {
-			d.t.Fatal(err)
-		}
-		again = worked || synced
 	}
 	d.Watch.Step()
 	for d.Watch.ReadHistory() {

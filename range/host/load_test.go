@@ -123,11 +123,11 @@ func TestDamagedRangesAreToldOnce(t *testing.T) {
 
 // When a node dies, thousands of ranges that sleep must not wake to elect a leader.
 func TestNodeThatIsGoneLoadsNoRange(t *testing.T) {
-	h := newReceiver(t, descriptor(1, "", "")).Host
+	h := newReceiver(t, descriptor(1, "", ""))
 	h.NodeGone(2)
 	h.NodeBack(2)
-	if _, err := h.Store.RunRound(0); err != nil || len(h.Loaded()) > 0 || h.Store.Stats().Loads != 1 {
-		t.Errorf("more than the meta group was loaded: %+v, %v", h.Store.Stats(), err)
+	if h.run(); len(h.Loaded()) > 0 || h.Store.Stats().Loads != 1 {
+		t.Errorf("more than the meta group was loaded: %+v", h.Store.Stats())
 	}
 }
 

@@ -190,11 +190,14 @@ func streamOfSize(t *testing.T, d *rangepb.RangeDescriptor, key string, diskByte
 func (r *receiver) run() {
 	r.t.Helper()
 	for again := true; again; {
-		worked, err := r.Store.RunRound(0)
-		must(r.t, err)
-		synced, err := r.Store.SyncNext(0)
-		must(r.t, err)
-		again = worked || synced
+		again = false
+		for worker := range r.Store.Workers() {
+			worked, err := r.Store.RunRound(worker)
+			must(r.t, err)
+			synced, err := r.Store.SyncNext(worker)
+			must(r.t, err)
+			again = again || worked || synced
+		}
 	}
 }
 

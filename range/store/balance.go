@@ -1,11 +1,5 @@
 package store
 
-import (
-	"maps"
-	"sync"
-	"sync/atomic"
-)
-
 const (
 	// Workers measure their load and shed some of it in alternate phases of phaseTicks, so that each
 	// compares figures of the same period.
@@ -13,31 +7,6 @@ const (
 	// itemBytes is the work of handling one inbox item.
 	itemBytes = 1 << 10
 )
-
-// assignment records the ranges that have left the worker that their id selects.
-type assignment struct {
-	// moving admits one move at a time. Only its holder may lock two shards.
-	moving sync.Mutex
-	// moved is copied on write, under moving and the locks of both shards.
-	moved atomic.Pointer[map[uint64]*shard]
-}
-
-// get returns the worker that a range has moved to, or nil.
-func (a *assignment) get(id uint64) *shard {
-	if moved := a.moved.Load(); moved != nil {
-		return (*moved)[id]
-	}
-	return nil
-}
-
-func (a *assignment) set(id uint64, to *shard) {
-	moved := map[uint64]*shard{}
-	if old := a.moved.Load(); old != nil {
-		maps.Copy(moved, *old)
-	}
-	moved[id] = to
-	a.moved.Store(&moved)
-}
 
 // balance runs between rounds, and reports whether it has given a range to another worker.
 func (s *shard) balance() (moved bool) {
@@ -67,8 +36,8 @@ func (s *shard) measure() {
 
 // shed gives one range to the idlest worker, if that has at most two thirds of this one's workload.
 func (s *shard) shed() (moved bool) {
-	s.store.assignment.moving.Lock()
-	defer s.store.assignment.moving.Unlock()
+	s.store.moving.Lock()
+	defer s.store.moving.Unlock()
 	to := s
 	for _, other := range s.store.shards[:s.store.cfg.Shards] {
 		if other.workload.Load() < to.workload.Load() && !other.stalled() {
@@ -96,7 +65,7 @@ func bestToMove(slots []*slot, gap int64) (best *slot) {
 	bestGain := gap / 64
 	for _, sl := range slots {
 		gain := min(sl.workload, gap-sl.workload)
-		if gain > bestGain && 4*sl.workload <= 3*gap && sl.id != metaGroup {
+		if gain > bestGain && 4*sl.workload <= 3*gap {
 			best = sl
 			bestGain = gain
 		}

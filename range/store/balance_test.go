@@ -65,13 +65,19 @@ func TestRangesMoveByLoad(t *testing.T) {
 		{"they part beside a hotter one", 3, []int{3: 200, 1: 50, 4: 50}, []int{200, 50, 50}},
 		{"a light load stays", 3, []int{3: 4, 6: 4}, []int{8, 0, 0}},
 		{"a stalled worker gets nothing", 1, []int{3: 50, 6: 50}, []int{100, 0, 0}},
-		{"the meta group stays", 3, []int{metaGroup: 50, 3: 60}, []int{50, 60, 0}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := newLoadedStore(t, 3, c.items).run(5, c.running); !slices.Equal(got, c.want) {
+			if got := newLoadedStore(t, 3, c.items).run(5, c.running); !slices.Equal(got[:3], c.want) {
 				t.Errorf("the workers have %v, want %v", got, c.want)
 			}
 		})
+	}
+}
+
+func TestMetaGroupKeepsItsWorkerToItself(t *testing.T) {
+	got := newLoadedStore(t, 2, []int{metaGroup: 200, 1: 50, 2: 50, 4: 50}).run(5, 3)
+	if got[2] != 200 {
+		t.Errorf("the workers have %v", got)
 	}
 }
 
@@ -85,9 +91,9 @@ func TestMovesEndUnderSteadyLoad(t *testing.T) {
 		workers := 2 + rng.IntN(4)
 		s := newLoadedStore(t, workers, items)
 		before, after := s.run(0, workers), s.run(15, workers)
-		settled := s.assignment.moved.Load()
+		settled := s.moved.Load()
 		s.run(15, workers)
-		if s.assignment.moved.Load() != settled || slices.Max(after) > slices.Max(before) {
+		if s.moved.Load() != settled || slices.Max(after) > slices.Max(before) {
 			t.Errorf("seed %d: the workers had %v, then %v, and now %v", seed, before, after, s.run(0, workers))
 		}
 	}

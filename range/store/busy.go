@@ -7,16 +7,10 @@ import "time"
 func (s *Store) Busy() []time.Duration {
 	busy := make([]time.Duration, s.cfg.Shards)
 	for i := range busy {
-		busy[i] = time.Duration(s.busy[i].Load())
+		busy[i] = time.Duration(s.shards[i].counters.busy.Load())
 	}
 	return busy
 }
 
 // WorkerOf returns the index of a range's worker in Busy.
 func (s *Store) WorkerOf(rangeID uint64) int { return s.shardOf(rangeID).index }
-
-// roundEnded records the duration of a round that did work.
-func (s *shard) roundEnded(took time.Duration) {
-	s.store.busy[s.index].Add(int64(took))
-	s.store.cfg.Timings.Round(took)
-}

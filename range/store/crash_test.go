@@ -45,12 +45,12 @@ func (c *crashRun) step() error {
 		}
 		s.Post(c.rng.Uint64N(crashGroups), errAsleep)
 	case 4, 5:
-		_, err := s.SyncNext(0)
+		_, err := s.SyncNext(c.rng.IntN(s.Workers()))
 		return err
 	case 6: // its end is reported later, or not before the crash
 		return s.SyncLog()
 	default:
-		_, err := s.RunRound(0)
+		_, err := s.RunRound(c.rng.IntN(s.Workers()))
 		return err
 	}
 	return nil

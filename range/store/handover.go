@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -36,7 +37,9 @@ func (s *shard) handOver(sl *slot, to *shard) (moved bool) {
 	to.workload.Add(sl.workload)
 	to.mu.slots[sl.id] = sl
 	to.queueLocked(sl)
-	s.store.assignment.set(sl.id, to)
+	all := maps.Clone(*s.store.moved.Load())
+	all[sl.id] = to
+	s.store.moved.Store(&all)
 	background.Wake(to.wake)
 	return true
 }

@@ -57,9 +57,11 @@ func TestHeartbeatsContinueWhileALargeEntryOccupiesTheWorkers(t *testing.T) {
 			s, err := open(Config{DB: db, Shards: 1, Transport: &sent, Loader: func(id uint64) (Member, error) { return members[id], nil }})
 			must(t, err)
 			work := func() {
-				for worked := true; worked; {
-					worked, err = s.RunRound(0)
-					must(t, err)
+				for worker := range s.Workers() {
+					for worked := true; worked; {
+						worked, err = s.RunRound(worker)
+						must(t, err)
+					}
 				}
 			}
 			// stall passes ticks without a round and returns what is sent in the last one.
@@ -87,9 +89,9 @@ func TestHeartbeatsContinueWhileALargeEntryOccupiesTheWorkers(t *testing.T) {
 			if got := stall(1); got != nil {
 				t.Errorf("the worker is not late, but %v was sent", got)
 			}
-			want := []string{`0: MsgHeartbeat 1>2 term 7 ""`, `1: MsgHeartbeatResp 1>2 term 7 ""`}
+			want := []string{`1: MsgHeartbeatResp 1>2 term 7 ""`, `0: MsgHeartbeat 1>2 term 7 ""`}
 			if name == "sent" { // the append counts as a heartbeat
-				want = append(want, `1: MsgHeartbeat 0>0 term 0 ""`)
+				want = slices.Insert(want, 1, `1: MsgHeartbeat 0>0 term 0 ""`)
 			}
 			if got := stall(15); !slices.Equal(got, want) {
 				t.Errorf("got %v, want %v", got, want)
@@ -214,7 +216,7 @@ func TestTheHeartbeatsOfAllWorkersLeaveTogether(t *testing.T) {
 			db := openDB(t, vfs.NewMem())
 			defer func() { must(t, db.Close()) }()
 			var flushed flushedBatches
-			s, err := open(Config{DB: db, Shards: 1, MetaShard: true, Transport: &flushed,
+			s, err := open(Config{DB: db, Shards: 1, Transport: &flushed,
 				Loader: func(uint64) (Member, error) { return &beating{kind: raftpb.MsgHup}, nil }})
 			must(t, err)
 			s.Post(1, []*raftpb.Message{tt.first})
@@ -240,7 +242,7 @@ func TestAnEmptyWorkerNeitherRepeatsNorHoldsHeartbeats(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer func() { must(t, db.Close()) }()
 	var flushed flushedBatches
-	s, err := open(Config{DB: db, Shards: 1, MetaShard: true, Transport: &flushed,
+	s, err := open(Config{DB: db, Shards: 1, Transport: &flushed,
 		Loader: func(uint64) (Member, error) { return &beating{kind: raftpb.MsgHup}, nil }})
 	must(t, err)
 	heartbeat := []*raftpb.Message{{Type: raftpb.MsgHeartbeat.Enum()}}

@@ -17,7 +17,7 @@ import (
 // Start. An error is the store's fault, after which everything is refused.
 //
 // The order within a round: callbacks of batches that have become durable,
-// ticks, passes over the ready members (the meta group first in each), messages,
+// ticks, passes over the ready members, messages,
 // one commit, callbacks of the commit.
 func (s *Store) RunRound(shard int) (worked bool, err error) {
 	return s.shards[shard].run()
@@ -88,7 +88,7 @@ func (s *shard) doRound() (worked bool, err error) {
 	if r.Batch == nil {
 		r.Batch = s.store.cfg.DB.NewBatch()
 	}
-	for range s.store.cfg.MaxPasses {
+	for pass := 0; pass < s.store.cfg.MaxPasses && r.Batch.Len() < s.store.cfg.MaxBatchBytes; pass++ {
 		s.takeReady()
 		if len(s.taken) == 0 {
 			break
@@ -102,9 +102,6 @@ func (s *shard) doRound() (worked bool, err error) {
 			s.visit(sl)
 		}
 		clear(s.taken)
-		if r.Batch.Len() >= s.store.cfg.MaxBatchBytes {
-			break
-		}
 	}
 	if !worked {
 		s.send(r)
@@ -139,20 +136,23 @@ func (s *shard) commit(r *Round) error {
 		}
 		s.counters.commits.Add(1)
 		s.counters.batchBytes.Add(uint64(r.Batch.Len()))
-		began = s.now()
+		began = time.Now()
 		if err := s.write(r.Batch, sync); err != nil {
 			return fmt.Errorf("commit: %w", err)
 		}
-		s.took(s.store.cfg.Timings.Write, began)
+		if s.toSync != nil { // under Start
+			s.store.cfg.Timings.Write(time.Since(began))
+		}
 	}
 	durable := append([]slotFunc(nil), r.durable...)
 	switch {
 	case sync:
 		s.counters.syncs.Add(1)
-		s.syncing = append(s.syncing, &pendingSync{batch: r.Batch, durable: durable})
+		p := &pendingSync{batch: r.Batch, began: began, durable: durable}
+		s.syncing = append(s.syncing, p)
 		s.counters.syncing.Store(int64(len(s.syncing)))
 		if s.toSync != nil {
-			s.toSync <- syncing{r.Batch, began}
+			s.toSync <- p
 		}
 		r.Batch = nil
 	case len(s.syncing) > 0:
@@ -359,7 +359,7 @@ func (s *shard) shut(err error) {
 		}
 	}
 	clear(s.mu.slots)
-	s.mu.ready, s.mu.metaReady = nil, false
+	s.mu.ready = nil
 	s.mu.Unlock()
 	for len(s.loaded) > 0 {
 		s.close(s.loaded[0], err)

@@ -5,7 +5,6 @@ import (
 	"runtime/pprof"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 )
 
@@ -17,7 +16,7 @@ func (s *Store) Start(ctx context.Context) {
 	}
 	ctx, s.stop = context.WithCancel(ctx)
 	for _, sh := range s.shards {
-		sh.toSync = make(chan syncing, syncQueue)
+		sh.toSync = make(chan *pendingSync, syncQueue)
 		s.workers.Go(func() { sh.waitForSyncs() })
 		s.workers.Go(func() { pprof.Do(ctx, sh.profileLabels(), sh.work) })
 	}
@@ -87,13 +86,15 @@ func (s *shard) work(ctx context.Context) {
 	defer close(s.toSync)
 	loop := s.store.cfg.Pacer.NewLoop()
 	for {
-		began := s.now()
+		began := time.Now()
 		worked, err := s.run()
 		if err != nil {
 			return // run has shut the shard
 		}
 		if worked {
-			s.took(s.roundEnded, began)
+			took := time.Since(began)
+			s.counters.busy.Add(int64(took))
+			s.store.cfg.Timings.Round(took)
 		}
 		if ctx.Err() != nil {
 			s.drain()
@@ -117,28 +118,8 @@ func (s *shard) work(ctx context.Context) {
 func (s *shard) waitForSyncs() {
 	for b := range s.toSync {
 		err := b.batch.SyncWait()
-		s.took(s.store.cfg.Timings.Commit, b.began)
+		s.store.cfg.Timings.Commit(time.Since(b.began))
 		s.syncDone(err)
-	}
-}
-
-// syncing is a batch whose sync is waited for.
-type syncing struct {
-	batch *pebble.Batch
-	began time.Time // of its write; see now
-}
-
-// now is the time for took: zero if the store is driven from outside.
-func (s *shard) now() time.Time {
-	if s.toSync == nil {
-		return time.Time{}
-	}
-	return time.Now()
-}
-
-func (s *shard) took(tell func(time.Duration), began time.Time) {
-	if !began.IsZero() {
-		tell(time.Since(began))
 	}
 }
 

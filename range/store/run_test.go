@@ -22,7 +22,7 @@ func TestStopAnswersEverybody(t *testing.T) {
 	begin(t, db, 0, 1, 2, 3, 4)
 	r := newRig(t, db, func(c *Config) {
 		c.ManualSync = false
-		c.Shards, c.MetaShard = 2, true
+		c.Shards = 2
 		c.TickInterval = time.Millisecond
 	})
 	var mu sync.Mutex

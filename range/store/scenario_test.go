@@ -39,7 +39,7 @@ import (
 //	crash                  prints the rows that are left when the machine stops
 //	                       now, and everything goes on
 //
-// Group 0 is the meta group. Printed is what happens, in order.
+// Printed is what happens, in order.
 func TestRounds(t *testing.T) {
 	datadriven.Walk(t, "testdata/rounds", func(t *testing.T, path string) {
 		p := &rounds{t: t}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
@@ -28,14 +29,12 @@ type shard struct {
 	mu struct {
 		sync.Mutex
 		slots map[uint64]*slot
-		// ready holds slots to be flushed, in order, each once; the meta group
-		// is in metaReady instead.
-		ready     []*slot
-		metaReady bool
-		ticks     int // ticks to be delivered
-		synced    int // batches at the front of syncing whose sync has ended
-		syncErr   error
-		refusing  error // what post answers; nil while the shard works
+		// ready holds slots to be flushed, in order, each once.
+		ready    []*slot
+		ticks    int // ticks to be delivered
+		synced   int // batches at the front of syncing whose sync has ended
+		syncErr  error
+		refusing error // what post answers; nil while the shard works
 	}
 
 	heartbeats heartbeats
@@ -71,10 +70,11 @@ type shard struct {
 	round    Round
 	taken    []*slot // of one pass; kept for its array
 	items    []any   // likewise
-	toSync   chan syncing
+	toSync   chan *pendingSync
 	counters struct {
 		rounds, commits, syncs, batchBytes, loads, unloads atomic.Uint64
 		loaded, syncing                                    atomic.Int64
+		busy                                               atomic.Int64 // nanoseconds in rounds
 	}
 }
 
@@ -102,8 +102,10 @@ type slot struct {
 	carried  []slotFunc // the OnDurable callbacks that came along
 }
 
+// pendingSync is a batch whose sync is in flight.
 type pendingSync struct {
 	batch   *pebble.Batch
+	began   time.Time // of its write
 	durable []slotFunc
 	// onDisk: a sync covers the batch, and SyncNext was not called for it yet.
 	// Only under ManualSync.
@@ -144,15 +146,10 @@ func (s *shard) post(id uint64, ev any) error {
 }
 
 func (s *shard) queueLocked(sl *slot) {
-	if sl.queued {
-		return
+	if !sl.queued {
+		sl.queued = true
+		s.mu.ready = append(s.mu.ready, sl)
 	}
-	sl.queued = true
-	if sl.id == metaGroup {
-		s.mu.metaReady = true
-		return
-	}
-	s.mu.ready = append(s.mu.ready, sl)
 }
 
 func (s *shard) queue(sl *slot) {
@@ -161,40 +158,26 @@ func (s *shard) queue(sl *slot) {
 	s.mu.Unlock()
 }
 
-// takeReady moves the ready slots to s.taken, the meta group first.
+// takeReady moves the ready slots to s.taken, which the last pass has cleared.
 func (s *shard) takeReady() {
-	s.taken = s.taken[:0]
 	s.mu.Lock()
-	if s.mu.metaReady {
-		s.mu.metaReady = false
-		s.taken = append(s.taken, s.mu.slots[metaGroup])
-	}
-	s.taken = append(s.taken, s.mu.ready...)
-	clear(s.mu.ready)
-	s.mu.ready = s.mu.ready[:0]
+	defer s.mu.Unlock()
+	s.taken, s.mu.ready = s.mu.ready, s.taken[:0]
 	for _, sl := range s.taken {
 		sl.queued = false
 	}
-	s.mu.Unlock()
 }
 
 // putBack returns slots that had no turn to the front of the ready list.
 func (s *shard) putBack(rest []*slot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var front []*slot
+	later := s.mu.ready
+	s.mu.ready = nil
 	for _, sl := range rest {
-		if sl.queued {
-			continue // something came for it meanwhile: it is in the list
-		}
-		if sl.id == metaGroup {
-			s.queueLocked(sl)
-			continue
-		}
-		sl.queued = true
-		front = append(front, sl)
+		s.queueLocked(sl) // One for which something came meanwhile stays where it is.
 	}
-	s.mu.ready = append(front, s.mu.ready...)
+	s.mu.ready = append(s.mu.ready, later...)
 }
 
 // visit gives a slot its turn: loads its member, hands it its items, flushes.

@@ -8,31 +8,29 @@ import (
 )
 
 // TestRangesAreSpreadEvenly: whatever the ranges that are there, as long as their ids
-// were given out in order, no worker has many more than another, and with a worker of
-// its own the meta group shares with none.
+// were given out in order, no worker has many more than another, and the meta
+// group shares with none.
 func TestRangesAreSpreadEvenly(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	for _, shards := range []int{1, 2, 4, 7} {
-		for _, meta := range []bool{false, true} {
-			r := newRig(t, db, func(c *Config) { c.Shards, c.MetaShard = shards, meta })
-			counts := map[*shard]int{}
-			const ranges = 1000
-			for id := uint64(1); id <= ranges; id++ {
-				counts[r.store.shardOf(id)]++
-			}
-			if len(counts) != shards {
-				t.Fatalf("%d shards, %d have ranges", shards, len(counts))
-			}
-			for s, n := range counts {
-				if n > ranges/shards+1 {
-					t.Errorf("%d shards: number %d has %d of %d ranges", shards, s.index, n, ranges)
-				}
-			}
-			if alone := counts[r.store.shardOf(metaGroup)] == 0; alone != meta {
-				t.Errorf("%d shards: the meta group is alone: %v", shards, alone)
-			}
-			r.store.Stop()
+		r := newRig(t, db, func(c *Config) { c.Shards = shards })
+		counts := map[*shard]int{}
+		const ranges = 1000
+		for id := uint64(1); id <= ranges; id++ {
+			counts[r.store.shardOf(id)]++
 		}
+		if len(counts) != shards {
+			t.Fatalf("%d shards, %d have ranges", shards, len(counts))
+		}
+		for s, n := range counts {
+			if n > ranges/shards+1 {
+				t.Errorf("%d shards: number %d has %d of %d ranges", shards, s.index, n, ranges)
+			}
+		}
+		if counts[r.store.shardOf(metaGroup)] != 0 {
+			t.Errorf("%d shards: the meta group is not alone", shards)
+		}
+		r.store.Stop()
 	}
 }
 
@@ -60,7 +58,7 @@ func TestMetaGroupDoesNotWaitForARange(t *testing.T) {
 	flushed := make(chan uint64)
 	r := newRig(t, db, func(c *Config) {
 		c.ManualSync = false
-		c.Shards, c.MetaShard = 2, true
+		c.Shards = 2
 	})
 	r.store.cfg.Loader = func(id uint64) (Member, error) {
 		if id == busy {

@@ -21,7 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
-// metaGroup is the slot that always goes first.
+// metaGroup has a worker of its own, with the index Config.Shards, so that its work never waits behind that of a range.
 const metaGroup = durable.MetaGroupID
 
 var (
@@ -55,10 +55,6 @@ type Config struct {
 	// BusyBytes is the work in ten ticks from which a worker gives ranges to idler ones.
 	// Default 4 MiB, or a few thousand small writes.
 	BusyBytes int64
-	// MetaShard gives the meta group a worker of its own, with the index Shards, so
-	// that its work never waits behind that of a range. Else it is the first
-	// shard's, where it goes first in each pass.
-	MetaShard bool
 	// TickInterval is the time between two ticks. Default 100 ms.
 	TickInterval time.Duration
 	// Grid aligns the ticks with the node's other periodic work.
@@ -120,11 +116,13 @@ func (c *Config) ensureDefaults() {
 
 // Store hosts the members of a node.
 type Store struct {
-	cfg        Config
-	shards     []*shard
-	assignment assignment
-	// busy has the nanoseconds that each shard has spent in rounds.
-	busy []atomic.Int64
+	cfg    Config
+	shards []*shard
+	// moved has the ranges that have left the worker that their id selects. It is copied on write, under
+	// moving and the locks of both shards.
+	moved atomic.Pointer[map[uint64]*shard]
+	// moving admits one move at a time. Only its holder may lock two shards.
+	moving sync.Mutex
 
 	// unflushed says that the transport has heartbeats that wait for another worker's round.
 	unflushed atomic.Bool
@@ -143,8 +141,9 @@ type Store struct {
 // RunRound, Tick and, under ManualSync, SyncNext from one thread.
 func Open(cfg Config) (*Store, error) {
 	cfg.ensureDefaults()
-	s := &Store{cfg: cfg, busy: make([]atomic.Int64, cfg.workers())}
-	for i := range cfg.workers() {
+	s := &Store{cfg: cfg}
+	s.moved.Store(&map[uint64]*shard{})
+	for i := range cfg.Shards + 1 {
 		s.shards = append(s.shards, newShard(s, i))
 	}
 	if err := s.PollSpace(); err != nil {
@@ -153,23 +152,16 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-func (c *Config) workers() int {
-	if c.MetaShard {
-		return c.Shards + 1
-	}
-	return c.Shards
-}
-
 // Workers is the number of shards, that of the meta group included: RunRound and
 // SyncNext take an index below it.
 func (s *Store) Workers() int { return len(s.shards) }
 
 // shardOf returns a group's worker. That stays true on the worker itself, and under its lock.
 func (s *Store) shardOf(id uint64) *shard {
-	if id == metaGroup && s.cfg.MetaShard {
+	if id == metaGroup {
 		return s.shards[s.cfg.Shards]
 	}
-	if sh := s.assignment.get(id); sh != nil {
+	if sh := (*s.moved.Load())[id]; sh != nil {
 		return sh
 	}
 	return s.shards[id%uint64(s.cfg.Shards)]

@@ -20,7 +20,7 @@ func TestRangesShareOneBatchAndOneSync(t *testing.T) {
 	defer db.Close()
 	var ids []uint64
 	for id := range uint64(50) {
-		ids = append(ids, id)
+		ids = append(ids, id+1)
 	}
 	begin(t, db, ids...)
 	r := newRig(t, db, nil)
@@ -115,18 +115,22 @@ func TestConcurrentProposalsShareEntries(t *testing.T) {
 	}
 }
 
-func TestMetaGroupGoesFirst(t *testing.T) {
+func TestMetaGroupAppendsWhateverSyncsAreInFlight(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer db.Close()
-	begin(t, db, 0, 1, 2, 3)
+	begin(t, db, metaGroup)
 	r := newRig(t, db, nil)
 	defer r.store.Stop()
-	for _, id := range []uint64{3, 1, 2, 0} {
-		r.store.Load(id)
-	}
+	r.store.Load(metaGroup)
 	r.run()
-	if fmt.Sprint(r.visits) != "[0 3 1 2]" {
-		t.Errorf("order of visits %v", r.visits)
+	want := r.store.cfg.MaxSyncs + 2
+	for range want {
+		r.put(metaGroup, "x")
+		_, err := r.store.RunRound(r.store.WorkerOf(metaGroup))
+		must(t, err)
+	}
+	if got := r.store.Stats().Syncing; got != want {
+		t.Errorf("%d syncs are in flight, want %d", got, want)
 	}
 }
 
@@ -446,16 +450,16 @@ func TestPanicInMemberEndsTheRound(t *testing.T) {
 func TestItemsPostedMeanwhileAreInTheSameRound(t *testing.T) {
 	db := openDB(t, vfs.NewMem())
 	defer db.Close()
-	begin(t, db, 0, 1)
+	begin(t, db, 1, 2)
 	r := newRig(t, db, nil)
 	defer r.store.Stop()
-	r.store.Load(0)
+	r.store.Load(2)
 	r.store.Load(1)
 	r.run()
 	before := r.store.Stats()
 	p := &put{text: "back"}
 	r.store.Post(1, func(*Round) {
-		r.store.Post(0, func(*Round) { r.store.Post(1, p) })
+		r.store.Post(2, func(*Round) { r.store.Post(1, p) })
 	})
 	_, err := r.store.RunRound(0)
 	must(t, err)

@@ -298,17 +298,19 @@ func (r *rig) load(id uint64) (Member, error) {
 // run goes on until nothing is left to do, syncs included.
 func (r *rig) run() {
 	r.t.Helper()
-	for {
-		worked, err := r.store.RunRound(0)
-		must(r.t, err)
-		if worked {
-			continue
-		}
-		if synced, err := r.store.SyncNext(0); err != nil || !synced {
-			must(r.t, err)
-			return
-		}
+	for r.runWorker(0) || r.runWorker(r.store.WorkerOf(metaGroup)) {
 	}
+}
+
+// runWorker does a round or else ends a sync, and reports whether there was either.
+func (r *rig) runWorker(worker int) bool {
+	r.t.Helper()
+	worked, err := r.store.RunRound(worker)
+	if err == nil && !worked {
+		worked, err = r.store.SyncNext(worker)
+	}
+	must(r.t, err)
+	return worked
 }
 
 func (r *rig) put(id uint64, text string) *put {

@@ -24,10 +24,10 @@ func TestTimingsAreToldUnderStartAlone(t *testing.T) {
 	timings := Timings{Write: count(&writes), Commit: count(&commits), Round: count(&rounds)}
 	for _, manual := range []bool{true, false} {
 		db := openDB(t, vfs.NewMem())
-		begin(t, db, 0)
+		begin(t, db, 1)
 		r := newRig(t, db, func(c *Config) { c.ManualSync, c.Timings = manual, timings })
 		answer := make(chan error, 1)
-		post := func() { r.store.Post(0, &put{text: "x", done: func(p *put) { answer <- p.err }}) }
+		post := func() { r.store.Post(1, &put{text: "x", done: func(p *put) { answer <- p.err }}) }
 		if manual {
 			post()
 			for len(answer) == 0 {

@@ -134,7 +134,7 @@ func (n *simNode) config() node.CoreConfig {
 			Leases: node.LeaseConfig(10 * tickInterval),
 		},
 		Store: store.Config{
-			ManualSync: true, Shards: w.opt.Shards, MetaShard: true,
+			ManualSync: true, Shards: w.opt.Shards,
 			BusyBytes: 1, // Ranges move between workers under any load.
 			Reserve:   func() uint64 { return capacity.SpaceReserve },
 			FreeBytes: func() (uint64, error) {
