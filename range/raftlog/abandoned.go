@@ -28,7 +28,7 @@ func abandonedKey(id uint64) []byte {
 // StageAbandoned replaces the group's record. It needs no sync, since a recovery asks for consent without it.
 func (l *Log) StageAbandoned(b *pebble.Batch, a Abandoned) error {
 	key := abandonedKey(l.id)
-	return b.Set(key, rows.Seal(beginRow(nil, a.Term, a.After), 0, key), nil)
+	return b.Set(key, appendNumbers(nil, key, a.Term, a.After), nil)
 }
 
 // ReadAbandoned returns the group's record. It returns the zero value if there is no readable one, or if

@@ -110,7 +110,7 @@ func (l *Log) loadState() error {
 	if err != nil {
 		return err
 	}
-	if l.trunc, err = decodePosition(key, row); err != nil {
+	if err := decodeNumbers(key, row, &l.trunc.index, &l.trunc.term); err != nil {
 		return err
 	}
 	if key, row, err = mustRow(l.db, l.id, durable.KindApplied); err != nil {
@@ -166,7 +166,7 @@ func (l *Log) loadEntries() error {
 			l.rowSums.note(index, row)
 		}
 		if index <= l.applied.index {
-			l.dropTail(index)
+			l.dropTail(index, 0)
 		}
 		return nil
 	}

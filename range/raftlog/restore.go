@@ -44,7 +44,7 @@ func RestoredRows(id, index, term uint64, hs HardState) []Row {
 	hsKey, truncKey := durable.GroupKey(id, durable.KindHardState), durable.GroupKey(id, durable.KindTruncated)
 	return []Row{
 		{hsKey, appendHardState(nil, hsKey, hs)},
-		{truncKey, appendPosition(nil, truncKey, position{index, term})},
+		{truncKey, appendNumbers(nil, truncKey, index, term)},
 	}
 }
 
@@ -64,8 +64,6 @@ func (l *Log) Restored(index, term uint64, hs HardState) error {
 	l.Close()
 	*l = *fresh
 	l.hs.Commit = max(hs.Commit, index)
-	if budget != nil {
-		l.UseBudget(budget)
-	}
+	l.UseBudget(budget)
 	return nil
 }

@@ -51,6 +51,11 @@ func beginRow(dst []byte, numbers ...uint64) []byte {
 	return dst
 }
 
+// appendNumbers appends a whole row that has only numbers.
+func appendNumbers(dst, key []byte, numbers ...uint64) []byte {
+	return rows.Seal(beginRow(dst, numbers...), len(dst), key)
+}
+
 // openNumbers checks a row, and decodes the numbers that begin it. It returns the rest, which aliases row.
 func openNumbers(key, row []byte, numbers ...*uint64) ([]byte, error) {
 	payload, err := openRow(key, row)
@@ -80,7 +85,7 @@ type HardState struct {
 }
 
 func appendHardState(dst, key []byte, hs HardState) []byte {
-	return rows.Seal(beginRow(dst, hs.Term, hs.Vote, hs.Commit), len(dst), key)
+	return appendNumbers(dst, key, hs.Term, hs.Vote, hs.Commit)
 }
 
 func decodeHardState(key, row []byte) (hs HardState, err error) {
@@ -91,15 +96,6 @@ func decodeHardState(key, row []byte) (hs HardState, err error) {
 // position is a place in the log.
 type position struct {
 	index, term uint64
-}
-
-func appendPosition(dst, key []byte, at position) []byte {
-	return rows.Seal(beginRow(dst, at.index, at.term), len(dst), key)
-}
-
-func decodePosition(key, row []byte) (at position, err error) {
-	err = decodeNumbers(key, row, &at.index, &at.term)
-	return at, err
 }
 
 // Applied is the applied state of a group: the last applied entry and what the

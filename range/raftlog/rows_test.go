@@ -156,8 +156,8 @@ func FuzzRows(f *testing.F) {
 				t.Errorf("hard state %+v: %+v, %v", hs, again, err)
 			}
 		}
-		if at, err := decodePosition(key, row); err == nil {
-			if again, err := decodePosition(key, appendPosition(nil, key, at)); err != nil || again != at {
+		if at, again := (position{}), (position{}); decodeNumbers(key, row, &at.index, &at.term) == nil {
+			if err := decodeNumbers(key, appendNumbers(nil, key, at.index, at.term), &again.index, &again.term); err != nil || again != at {
 				t.Errorf("position %+v: %+v, %v", at, again, err)
 			}
 		}

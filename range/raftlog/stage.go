@@ -3,6 +3,7 @@ package raftlog
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
@@ -69,27 +70,17 @@ func (l *Log) push(e *raftpb.Entry, size uint32) {
 
 // cut removes the entries from index on, in memory.
 func (l *Log) cut(index uint64) {
-	keep := int(index - l.trunc.index - 1)
-	tailKeep := 0
-	if first := l.tailFirst(); index > first {
-		tailKeep = int(index - first)
-	}
-	for i, size := range l.sizes[keep:] {
-		l.bytes -= uint64(size)
-		if l.trunc.index+1+uint64(keep+i) >= l.tailFirst() {
-			l.tailBytes -= uint64(size)
+	for ; l.last >= index; l.last-- {
+		size := uint64(l.sizes[len(l.sizes)-1])
+		l.sizes = l.sizes[:len(l.sizes)-1]
+		l.bytes -= size
+		if n := len(l.tail); n > 0 {
+			l.tail = slices.Delete(l.tail, n-1, n)
+			l.tailBytes -= size
 		}
 	}
-	clear(l.tail[tailKeep:])
-	l.tail = l.tail[:tailKeep]
-	l.sizes = l.sizes[:keep]
-	l.last = index - 1
-	for l.terms[len(l.terms)-1].index > l.last {
-		l.terms = l.terms[:len(l.terms)-1]
-	}
-	for n := len(l.confChanges); n > 0 && l.confChanges[n-1] > l.last; n-- {
-		l.confChanges = l.confChanges[:n-1]
-	}
+	l.terms = slices.DeleteFunc(l.terms, func(p position) bool { return p.index > l.last })
+	l.confChanges = slices.DeleteFunc(l.confChanges, func(i uint64) bool { return i > l.last })
 }
 
 func (l *Log) deleteEntry(b *pebble.Batch, index uint64) error {
@@ -151,18 +142,11 @@ func (l *Log) StageHardState(b *pebble.Batch) error {
 	// a follower can know of a commit whose entries come with this very batch.
 	row := l.hs
 	row.Commit = min(row.Commit, l.last)
-	l.wrote(row.Commit)
+	l.written = max(l.written, row.Commit)
+	l.confChanges = slices.DeleteFunc(l.confChanges, func(i uint64) bool { return i <= l.written })
 	l.keyBuf = durable.AppendGroupKey(l.keyBuf[:0], l.id, durable.KindHardState)
 	l.rowBuf = appendHardState(l.rowBuf[:0], l.keyBuf, row)
 	return b.Set(l.keyBuf, l.rowBuf, nil)
-}
-
-// wrote notes the commit index that a HardState row names.
-func (l *Log) wrote(commit uint64) {
-	l.written = max(l.written, commit)
-	for len(l.confChanges) > 0 && l.confChanges[0] <= l.written {
-		l.confChanges = l.confChanges[1:]
-	}
 }
 
 // WrittenCommit returns the commit index that the newest staged HardState row names.
@@ -202,7 +186,7 @@ func (l *Log) Release(index, keep uint64) {
 	}
 	l.released = index
 	if l.tailBytes > keep {
-		l.dropTailKeeping(index, keep)
+		l.dropTail(index, keep)
 	}
 	l.account()
 }
@@ -211,12 +195,9 @@ func (l *Log) Release(index, keep uint64) {
 // the engine.
 func (l *Log) DropAppliedTail() { l.Release(l.released, 0) }
 
-// dropTail removes the entries up to index from the tail.
-func (l *Log) dropTail(index uint64) { l.dropTailKeeping(index, 0) }
-
-// dropTailKeeping removes entries up to index from the tail until it has no
+// dropTail removes entries up to index from the tail until it has no
 // more than keep bytes.
-func (l *Log) dropTailKeeping(index, keep uint64) {
+func (l *Log) dropTail(index, keep uint64) {
 	n := 0
 	for i := l.tailFirst(); i <= index && n < len(l.tail) && l.tailBytes > keep; i++ {
 		l.tailBytes -= uint64(l.sizes[i-l.trunc.index-1])
@@ -253,22 +234,15 @@ func (l *Log) Truncate(b *pebble.Batch, index uint64) error {
 	if err := l.deleteEntries(b, l.trunc.index+1, index+1); err != nil {
 		return err
 	}
-	l.dropTail(index)
-	n := int(index - l.trunc.index)
-	for _, size := range l.sizes[:n] {
-		l.bytes -= uint64(size)
-	}
-	l.sizes = l.sizes[n:]
+	l.dropTail(index, 0)
+	l.bytes -= l.BytesTo(index)
+	l.sizes = l.sizes[index-l.trunc.index:]
 	l.trunc = position{index, term}
-	first := 0
-	for first+1 < len(l.terms) && l.terms[first+1].index <= index {
-		first++
-	}
-	l.terms = append(l.terms[:0], l.terms[first:]...)
-	l.terms[0] = l.trunc
+	l.terms = slices.DeleteFunc(l.terms, func(p position) bool { return p.index <= index })
+	l.terms = slices.Insert(l.terms, 0, l.trunc)
 	l.account()
 	l.keyBuf = durable.AppendGroupKey(l.keyBuf[:0], l.id, durable.KindTruncated)
-	l.rowBuf = appendPosition(l.rowBuf[:0], l.keyBuf, l.trunc)
+	l.rowBuf = appendNumbers(l.rowBuf[:0], l.keyBuf, index, term)
 	return b.Set(l.keyBuf, l.rowBuf, nil)
 }
 
