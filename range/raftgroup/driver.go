@@ -160,7 +160,9 @@ func (d *Driver) Advance(b *pebble.Batch, r Round) (Work, error) {
 		// A closure over w would move every Work to the heap.
 		sync, answers, applied, written := w.NeedsSync, w.WhenDurable, w.appliedIndex, w.written
 		r.OnDurable(func() {
-			d.durable(Work{NeedsSync: sync, WhenDurable: answers, appliedIndex: applied, written: written})
+			// A fault sticks in the group, and the next Begin reports it.
+			send, _ := d.group.Durable(Work{NeedsSync: sync, WhenDurable: answers, appliedIndex: applied, written: written})
+			d.promises = adopt(d.promises, send)
 		})
 	}
 	for _, m := range w.Snapshots {
@@ -185,13 +187,5 @@ func (d *Driver) judge() {
 	// While there is more to do the batch was full before raft had its turn.
 	if !d.group.HasReady() && d.group.Restoring() == nil {
 		d.giveBack(nil)
-	}
-}
-
-// durable tells raft that a batch is on disk. A fault sticks in the group, and
-// the next Begin reports it.
-func (d *Driver) durable(w Work) {
-	if send, err := d.group.Durable(w); err == nil {
-		d.promises = adopt(d.promises, send)
 	}
 }

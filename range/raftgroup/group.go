@@ -289,11 +289,7 @@ func (g *Group) Step(m *raftpb.Message) error {
 	if news := g.commitNews(g.log, m); news != nil && g.restoring == nil {
 		m = news
 	}
-	err := g.step(m)
-	if errors.Is(err, raft.ErrProposalDropped) {
-		return ErrNotLeader
-	}
-	return err
+	return g.step(m)
 }
 
 // Tick says that a tick's time has passed. Time means nothing to a leader that is
@@ -354,26 +350,17 @@ func (g *Group) ReadIndex(ctx []byte) error {
 // several whoever's election timeout ends first does, this replica included. What
 // was proposed may still be committed; a transfer under way is given up. If raft
 // does not lead any more nothing happens.
-func (g *Group) Resign() (err error) {
-	if g.failed != nil {
-		return g.failed
-	}
-	defer g.guard(&err)
+func (g *Group) Resign() error {
 	st := g.rn.BasicStatus()
 	if st.RaftState != raft.StateLeader {
-		return nil
+		return g.failed
 	}
-	g.dirty = true
 	// raft has no call for it, but any word of a later term ends a leader's.
-	if err := g.rn.Step(&raftpb.Message{
-		Type: raftpb.MsgHeartbeatResp.Enum(), From: new(g.replica), To: new(g.replica), Term: new(st.HardState.GetTerm() + 1),
-	}); err != nil {
-		return fmt.Errorf("group %d: resign: %w", g.id, err)
+	err := g.step(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(g.replica), To: new(g.replica), Term: new(st.HardState.GetTerm() + 1)})
+	if err != nil || !g.onlyVoter {
+		return err
 	}
-	if g.onlyVoter {
-		return g.Campaign()
-	}
-	return nil
+	return g.Campaign()
 }
 
 // ForgetLeader makes a follower forget its leader, whose node is known to be

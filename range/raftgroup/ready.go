@@ -66,11 +66,8 @@ func (g *Group) HasReady() bool { return g.failed == nil && g.dirty && !g.restor
 // concerns this group alone: its rows in b are a whole prefix of what raft
 // wanted. After any other error b must not be committed.
 func (g *Group) Ready(b *pebble.Batch) (w Work, err error) {
-	if g.failed != nil {
-		return Work{}, g.failed
-	}
 	if !g.HasReady() {
-		return Work{}, nil
+		return Work{}, g.failed
 	}
 	defer g.guard(&err)
 	if err := g.stage(b, &w); err != nil {
