@@ -93,7 +93,7 @@ func (l *leader) say(a *answers) {
 	if l.term != 0 && l.term == a.term {
 		l.proposals.finish(a.finished, l.state.visible.resolved)
 		for _, metaIndex := range a.reports {
-			l.reg.report(metaIndex, l.followersBehind())
+			l.report(metaIndex)
 		}
 		l.ingests = append(l.ingests, a.ingests...)
 		l.reportIngests()

@@ -34,8 +34,9 @@ type applier struct {
 	deposits deposit.Set
 	// outcome gathers what the entries since the last takeOutcome did.
 	outcome outcome
-	// commands is scratch for Apply.
-	commands []decodedCommand
+	// commands is scratch for Apply, and row for AppliedState.
+	commands []command
+	row      rangepb.RangeState
 }
 
 // newApplier returns the applier of a range whose rows say saved; term is that of
@@ -91,19 +92,16 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 	commands := a.commands[:0]
 	for {
 		c, ok, err := e.next()
+		if ok && (c.kind == commandWrite || c.kind == commandTxn) {
+			err = a.decodeEffects(&c)
+		}
 		if err != nil {
 			return fmt.Errorf("%w: entry %d: %w", ErrCorrupt, index, err)
 		}
 		if !ok {
 			break
 		}
-		d := decodedCommand{command: c}
-		if c.kind == commandWrite || c.kind == commandTxn {
-			if err := a.decodeEffects(&d); err != nil {
-				return fmt.Errorf("%w: entry %d: %w", ErrCorrupt, index, err)
-			}
-		}
-		commands = append(commands, d)
+		commands = append(commands, c)
 	}
 	a.commands = commands
 	done.commands = len(commands)
@@ -139,22 +137,18 @@ func (a *applier) NeedsCommitted(data []byte) bool {
 	e, err := openEntry(data)
 	for ok := err == nil; ok; {
 		var c command
-		if c, ok, err = e.next(); ok && err == nil && mvcc.MayHaveSpan(c.effects) {
+		if c, ok, _ = e.next(); ok && mvcc.MayHaveSpan(c.effects) {
 			return true
 		}
-		ok = ok && err == nil
 	}
 	return false // Apply finds what is wrong with it
 }
 
-// decodedCommand is a command with its effects.
-type decodedCommand struct {
-	command
-	decoded []mvcc.Effect
-}
-
 // AppliedState implements raftgroup.Machine.
-func (a *applier) AppliedState(dst []byte) []byte { return appendRangeState(dst, a.staged.resolved) }
+func (a *applier) AppliedState(dst []byte) []byte {
+	a.row.Format, a.row.Resolved = rangeStateFormat, a.staged.resolved
+	return appendMessage(dst, &a.row)
+}
 
 // takeOutcome returns what the entries since the last call did. It counts as visible
 // when committed is called with it.
@@ -186,7 +180,7 @@ func reads(kind commandKind, effects []mvcc.Effect) bool {
 
 // applyCommand applies one command, or says why it refuses it, as every replica does. A clipped
 // replica skips the keys that it has given up. After a shortage nothing has changed.
-func (a *applier) applyCommand(b *pebble.Batch, c *decodedCommand) (refused string, err error) {
+func (a *applier) applyCommand(b *pebble.Batch, c *command) (refused string, err error) {
 	switch c.kind {
 	case commandDeposit:
 		return "", a.addDeposit(b, c.deposit)
@@ -228,7 +222,7 @@ func (a *applier) applyCommand(b *pebble.Batch, c *decodedCommand) (refused stri
 			a.outcome.events = append(a.outcome.events, mvcc.EventOf(c.decoded[i], c.revision))
 		}
 	case commandSplit:
-		if err := a.applySplit(b, &c.command); err != nil {
+		if err := a.applySplit(b, c); err != nil {
 			return "", err
 		}
 	case commandMerge:

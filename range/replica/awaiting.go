@@ -3,6 +3,7 @@ package replica
 import (
 	"container/heap"
 	"fmt"
+	"slices"
 )
 
 // awaiter is one read that waits.
@@ -67,29 +68,28 @@ func (s *readState) release(resolved int64, newSpan bool) {
 	}
 }
 
+// expire ends the reads that have waited since before a tick.
 func (s *readState) expire(before int64) {
-	var old []awaiter
-	s.mu.Lock()
-	keep := func(ws []awaiter) []awaiter {
-		kept := ws[:0]
-		for _, w := range ws {
-			if w.since < before {
-				old = append(old, w)
-			} else {
-				kept = append(kept, w)
-			}
-		}
-		clear(ws[len(kept):])
-		return kept
-	}
-	s.mu.early = keep(s.mu.early)
-	s.mu.waiters = keep(s.mu.waiters)
-	heap.Init(&s.mu.waiters)
-	s.awaiting.Add(int64(-len(old)))
-	s.mu.Unlock()
-	for _, w := range old {
+	for _, w := range s.takeWaiters(before) {
 		w.done(fmt.Errorf("%w: range %d: %d, resolved %d", ErrAwaitExpired, s.rangeID, w.revision, s.resolved.Load()))
 	}
+}
+
+// takeWaiters removes and returns the reads that have waited since before a tick.
+func (s *readState) takeWaiters(before int64) (taken []awaiter) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	take := func(w awaiter) bool {
+		if w.since < before {
+			taken = append(taken, w)
+		}
+		return w.since < before
+	}
+	s.mu.early = slices.DeleteFunc(s.mu.early, take)
+	s.mu.waiters = slices.DeleteFunc(s.mu.waiters, take)
+	heap.Init(&s.mu.waiters)
+	s.awaiting.Add(int64(-len(taken)))
+	return taken
 }
 
 // Before puts the lowest revision first in the heap of waiters.

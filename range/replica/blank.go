@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -101,8 +102,6 @@ func (p *Blank) Handle(ev any) {
 	case Stop:
 		p.reload = true
 		ev.Heard(nil)
-	case *AskStatus:
-		ev.Done(Status{Raft: p.group.Status()}, ErrNoReplica)
 	default: // Requests are refused, and the rest is for others that have the range.
 		store.Refuse(ev, ErrNoReplica)
 	}
@@ -137,12 +136,7 @@ func (p *Blank) Tick() {
 func (p *Blank) WantsTicks() bool { return p.group.Leader() != 0 }
 
 // Close ends it.
-func (p *Blank) Close(err error) {
-	if err == nil {
-		err = ErrNoReplica
-	}
-	p.raft.Close(err)
-}
+func (p *Blank) Close(err error) { p.raft.Close(cmp.Or(err, ErrNoReplica)) }
 
 // blankMachine is the state machine of a replica without entries.
 type blankMachine struct{}

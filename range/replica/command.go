@@ -51,6 +51,8 @@ type command struct {
 	// effects is mvcc's encoding; it aliases the entry. Write and txn only. A txn may have a
 	// reference to a deposit instead.
 	effects []byte
+	// decoded are the effects as a list. The applier fills them in, and a write that is being proposed has only them.
+	decoded []mvcc.Effect
 	// metaIndex is the index of the deciding entry in the meta log. Txn, split
 	// and merge only.
 	metaIndex uint64
@@ -109,17 +111,6 @@ func appendEntryHeader(dst []byte, h entryHeader) []byte {
 	return binary.AppendUvarint(dst, h.seq)
 }
 
-// appendWrite appends a write command whose effects are not encoded yet.
-func appendWrite(dst []byte, revision int64, effects []mvcc.Effect) []byte {
-	dst = append(dst, byte(commandWrite))
-	dst = binary.AppendUvarint(dst, uint64(revision))
-	at := len(dst)
-	dst = append(dst, 0, 0, 0, 0)
-	dst = mvcc.AppendEffects(dst, effects)
-	binary.BigEndian.PutUint32(dst[at:], uint32(len(dst)-at-4))
-	return dst
-}
-
 // appendCommand appends a command to an entry.
 func appendCommand(dst []byte, c command) []byte {
 	dst = append(dst, byte(c.kind))
@@ -132,22 +123,28 @@ func appendCommand(dst []byte, c command) []byte {
 	}
 	at := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
-	if c.kind == commandSplit || c.kind == commandMerge {
-		body := proto.Message(c.split)
-		if c.kind == commandMerge {
-			body = c.merge
-		}
-		out, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, body)
-		if err != nil {
-			panic(fmt.Sprintf("replica: encode %s: %v", c.kind, err))
-		}
-		dst = out
-	} else if c.kind == commandDeposit || c.kind == commandDiscard {
+	switch {
+	case c.kind == commandSplit:
+		dst = appendMessage(dst, c.split)
+	case c.kind == commandMerge:
+		dst = appendMessage(dst, c.merge)
+	case c.kind == commandDeposit || c.kind == commandDiscard:
 		dst = c.deposit.Append(dst)
-	} else {
+	case c.kind == commandWrite && c.effects == nil:
+		dst = mvcc.AppendEffects(dst, c.decoded)
+	default:
 		dst = append(dst, c.effects...)
 	}
 	binary.BigEndian.PutUint32(dst[at:], uint32(len(dst)-at-4))
+	return dst
+}
+
+// appendMessage appends a message that is to be stored. Only a string that is not UTF-8 could fail, and these have none.
+func appendMessage(dst []byte, m proto.Message) []byte {
+	dst, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, m)
+	if err != nil {
+		panic(fmt.Sprintf("replica: encode %T: %v", m, err))
+	}
 	return dst
 }
 

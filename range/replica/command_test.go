@@ -32,6 +32,10 @@ func testEntry() []byte {
 	return appendCommand(e, command{kind: commandSplit, revision: 10, metaIndex: 45, split: testSplit()})
 }
 
+func appendWrite(dst []byte, revision int64, effects []mvcc.Effect) []byte {
+	return appendCommand(dst, command{kind: commandWrite, revision: revision, decoded: effects})
+}
+
 func decodeAll(data []byte) (entryHeader, []command, error) {
 	r, err := openEntry(data)
 	if err != nil {

@@ -1,8 +1,9 @@
 package replica
 
 import (
+	"cmp"
+
 	"github.com/cockroachdb/pebble/v2"
-	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -97,10 +98,7 @@ type EventSink interface {
 
 // Round is what a replica needs of a round of the store (store.Round).
 type Round interface {
-	NeedSync()
-	OnCommitted(fn func())
-	OnDurable(fn func())
-	Send(msgs []*raftpb.Message)
+	raftgroup.Round
 	CanPropose() bool
 	LowSpace() bool
 	Again()
@@ -159,28 +157,18 @@ type Limits struct {
 
 // EnsureDefaults fills the zero fields. The replicas need it to have run.
 func (l *Limits) EnsureDefaults() {
-	for _, f := range []struct {
-		field *int
-		value int
-	}{
-		{&l.MaxQueued, 5000},
-		{&l.MaxQueuedBytes, 64 << 20},
-		{&l.MaxInflightBytes, 16 << 20},
-		{&l.TargetEntryBytes, 256 << 10},
-		{&l.IdleTicks, 300},
-		{&l.SilentTicks, 50},
-		{&l.RetryTicks, 5},
-		{&l.AbdicateTicks, 10},
-		{&l.WaitTicks, 100},
-		{&l.HoldTicks, 56},
-		{&l.TickMillis, 100},
-		{&l.MaxEvaluationRows, 2000},
-		{&l.MaxEvaluationBytes, 1 << 20},
-		{&l.MaxDeletedKeys, 4096},
-	} {
-		if *f.field <= 0 {
-			*f.field = f.value
-		}
-	}
-	l.TargetEntryBytes = min(l.TargetEntryBytes, maxTargetEntryBytes)
+	l.MaxQueued = cmp.Or(l.MaxQueued, 5000)
+	l.MaxQueuedBytes = cmp.Or(l.MaxQueuedBytes, 64<<20)
+	l.MaxInflightBytes = cmp.Or(l.MaxInflightBytes, 16<<20)
+	l.TargetEntryBytes = min(cmp.Or(l.TargetEntryBytes, 256<<10), maxTargetEntryBytes)
+	l.IdleTicks = cmp.Or(l.IdleTicks, 300)
+	l.SilentTicks = cmp.Or(l.SilentTicks, 50)
+	l.RetryTicks = cmp.Or(l.RetryTicks, 5)
+	l.AbdicateTicks = cmp.Or(l.AbdicateTicks, 10)
+	l.WaitTicks = cmp.Or(l.WaitTicks, 100)
+	l.HoldTicks = cmp.Or(l.HoldTicks, 56)
+	l.TickMillis = cmp.Or(l.TickMillis, 100)
+	l.MaxEvaluationRows = cmp.Or(l.MaxEvaluationRows, 2000)
+	l.MaxEvaluationBytes = cmp.Or(l.MaxEvaluationBytes, 1<<20)
+	l.MaxDeletedKeys = cmp.Or(l.MaxDeletedKeys, 4096)
 }

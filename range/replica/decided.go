@@ -9,7 +9,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // handleDecided takes an entry that the meta log has decided, in order with the
@@ -34,12 +33,8 @@ func (l *leader) handleDecided(d *placementpb.Decided) {
 // takeDecided stages a decided entry that the log lacks. Of a transaction with several
 // revisions the log may have the first ones: a leader before this one put them there.
 func (l *leader) takeDecided(d *placementpb.Decided) {
-	if s := d.GetSplit(); s != nil {
-		l.takeSplit(d, s)
-		return
-	}
-	if m := d.GetMerge(); m != nil {
-		l.takeMerge(d, m)
+	if d.GetSplit() != nil || d.GetMerge() != nil {
+		l.takeSpanChange(d)
 		return
 	}
 	t := d.GetTxn()
@@ -96,20 +91,20 @@ func stepsOf(d *placementpb.Decided) []*placementpb.Step {
 	return d.GetTxn().Steps
 }
 
-// takeSplit stages a split (R11). From here on the log belongs to the left
-// range: what was meant for the keys that move is refused with the new
-// descriptor. Writes that are granted came before the split.
-func (l *leader) takeSplit(d *placementpb.Decided, s *placementpb.DecidedSplit) {
-	if d.Revision < l.proposals.revision || s.Left == nil || s.Right == nil || s.Left.RangeId != l.rangeID {
-		l.distrust("a split that does not fit", zap.Stringer("split", d))
+// takeSpanChange stages a split or a merge (R11). From here on the log belongs to the new descriptor, with which
+// the requests that do not fit it are refused. Writes that are granted came before the change.
+func (l *leader) takeSpanChange(d *placementpb.Decided) {
+	c := command{kind: commandSplit, revision: d.Revision, metaIndex: d.MetaIndex, split: d.GetSplit(), merge: d.GetMerge()}
+	desc, fits := d.NewDescriptor(), c.split.GetRight() != nil
+	if m := c.merge; m != nil {
+		// The log's descriptor lacks the replica changes of this leadership, so only spans are compared.
+		c.kind, fits = commandMerge, m.Right != nil && l.proposals.desc.Span().Meets(m.Right.Span())
+	}
+	if !fits || d.Revision < l.proposals.revision || desc.GetRangeId() != l.rangeID {
+		l.distrust(fmt.Sprintf("a %s that does not fit", c.kind), zap.Stringer(c.kind.String(), d))
 		return
 	}
-	l.proposals.stage(command{kind: commandSplit, revision: d.Revision, metaIndex: d.MetaIndex, split: s}, proposed{decided: &decided{metaIndex: d.MetaIndex, left: s.Left}})
-	l.takeDescriptor(s.Left)
-}
-
-// takeDescriptor refuses the requests that do not fit the descriptor that was just staged.
-func (l *leader) takeDescriptor(desc *rangepb.RangeDescriptor) {
+	l.proposals.stage(c, proposed{decided: &decided{metaIndex: d.MetaIndex, left: desc}})
 	for q := range l.requests.live.all {
 		switch q.stage {
 		case stageWaiting, stageSettling:
@@ -139,7 +134,7 @@ func (l *leader) reportIngests() {
 		return
 	}
 	for _, metaIndex := range l.ingests {
-		l.reg.report(metaIndex, l.followersBehind())
+		l.report(metaIndex)
 	}
 	l.ingests = nil
 }
@@ -152,6 +147,6 @@ func (l *leader) reportIfVisible(d *placementpb.Decided) {
 		visible = l.state.visible.desc.Epoch >= desc.Epoch
 	}
 	if visible {
-		l.reg.report(d.MetaIndex, l.followersBehind())
+		l.report(d.MetaIndex)
 	}
 }

@@ -125,7 +125,7 @@ func (a *applier) loadDeposits() (err error) {
 
 // decodeEffects decodes what a command writes. A reference is resolved here, before its entry is applied:
 // the deposit was committed before its transaction was, so it is in an earlier entry.
-func (a *applier) decodeEffects(c *decodedCommand) (err error) {
+func (a *applier) decodeEffects(c *command) (err error) {
 	encoded := c.effects
 	if c.kind == commandTxn && deposit.IsReference(encoded) {
 		if c.deposit, err = a.deposits.Resolve(encoded); err != nil {

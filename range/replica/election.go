@@ -39,7 +39,7 @@ func (e *election) need(tick uint64) {
 		return
 	}
 	e.needed = true
-	e.campaignAt = max(e.campaignAt, tick+uint64(e.turn()*e.env.Limits.RetryTicks))
+	e.campaignAt = max(e.campaignAt, tick+uint64(e.turn(0)*e.env.Limits.RetryTicks))
 }
 
 // maybeCampaign starts an election, if a leader is needed and it is time.
@@ -53,7 +53,7 @@ func (e *election) maybeCampaign(tick uint64) {
 		return
 	}
 	// Each replica has another period, so that two which collide part again.
-	e.campaignAt = tick + uint64(e.env.Limits.RetryTicks*(len(e.replicas())+e.turn()))
+	e.campaignAt = tick + uint64(e.env.Limits.RetryTicks*(len(e.replicas())+e.turn(0)))
 	if err := e.group.Campaign(); err != nil {
 		e.log.Warn("cannot campaign", zap.Error(err))
 	}
@@ -119,25 +119,19 @@ func (e *election) position() int {
 	return slices.IndexFunc(e.replicas(), func(rep *rangepb.Replica) bool { return rep.NodeId == e.env.NodeID })
 }
 
-// turn is the place of this replica when all campaign whose nodes are not gone.
-func (e *election) turn() (turn int) {
-	desc := e.state.visible.desc
+// turn is the place of this replica when all campaign whose nodes are not gone, except the replica absent, which may be 0.
+func (e *election) turn(absent uint64) (turn int) {
+	desc, home := e.state.visible.desc, e.env.Home()
 	at := slices.Index(desc.Replicas, desc.ReplicaOn(e.env.NodeID))
 	if at < 0 {
 		return 0
 	}
 	for i, rep := range desc.Replicas {
-		if e.before(desc, i, at) && !slices.Contains(e.gone, rep.NodeId) {
+		if desc.TurnAfter(home, i) < desc.TurnAfter(home, at) && rep.ReplicaId != absent && !slices.Contains(e.gone, rep.NodeId) {
 			turn++
 		}
 	}
 	return turn
-}
-
-// before reports whether the replica at one place campaigns before that at another.
-func (e *election) before(desc *rangepb.RangeDescriptor, place, other int) bool {
-	home := e.env.Home()
-	return desc.TurnAfter(home, place) < desc.TurnAfter(home, other)
 }
 
 // hears says whether this leader has reason to believe that a node is there. Raft tells

@@ -52,8 +52,9 @@ func (l *leader) evaluate(round Round) {
 		}
 	}
 	l.grants.ask(func(r *placementpb.GrantRequest) {
+		r.RangeId, r.Epoch, r.Term = l.rangeID, l.proposals.desc.Epoch, l.term
 		r.FollowersBehind = l.followersBehind()
-		l.reg.ask(l.proposals.desc.Epoch, r)
+		l.reg.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Grant{Grant: r}})
 	})
 }
 

@@ -5,11 +5,8 @@ import (
 	"cmp"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
@@ -62,13 +59,6 @@ func anyPairConflicts(some, others []mvcc.Access) bool {
 		}
 	}
 	return false
-}
-
-func verifyRangeState(got []byte, resolved int64) {
-	want, err := proto.Marshal(&rangepb.RangeState{Format: rangeStateFormat, Resolved: resolved})
-	if err != nil || !bytes.Equal(got, want) {
-		invariants.Failf("encoding: the range state at %d is %x, and protobuf encodes %x: %v", resolved, got, want, err)
-	}
 }
 
 // verifyFirstDeposit checks that an owner has one deposit at a time, so that its reference is unambiguous.

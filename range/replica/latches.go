@@ -117,7 +117,8 @@ func (l *leader) askAboutSilent() {
 		}
 		q.arrived = l.tick
 		l.log.Info("transaction has held a latch too long; requesting an abort", zap.Any("owner", q.owner))
-		l.reg.abort(q.latch.Owner)
+		abort := &placementpb.TxnAbort{Owner: q.latch.Owner, RangeId: l.rangeID}
+		l.reg.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_TxnAbort{TxnAbort: abort}})
 	}
 	for _, node := range unheard {
 		l.requests.dropWaitingLatches(node)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 
 	"go.uber.org/zap"
@@ -91,7 +92,7 @@ func newLeader(env *Env, rangeID uint64, log *zap.Logger, group *raftgroup.Group
 	e := &election{env: env, log: log, group: group, state: state, term: group.Term()}
 	l := &leader{
 		env: env, rangeID: rangeID, limits: &env.Limits, log: log, group: group, state: state, latest: env.MVCC.Latest(),
-		requests: newRequests(rangeID), election: e, transfer: transfer{election: e}, hold: hold{throttle: throttle{pressure: env.Pressure}},
+		requests: newRequests(rangeID), election: e, hold: hold{throttle: throttle{pressure: env.Pressure}},
 		work: work{worker: env.Worker, rangeID: rangeID},
 	}
 	l.progress = l.work.progress
@@ -143,12 +144,8 @@ func (l *leader) timePassed() {
 	l.sleep.idleTicks++
 }
 
-// fail says that the replica must stop.
-func (l *leader) fail(err error) {
-	if l.fault == nil {
-		l.fault = err
-	}
-}
+// fail says that the replica must stop, unless err is nil.
+func (l *leader) fail(err error) { l.fault = cmp.Or(l.fault, err) }
 
 // lookAtLeadership follows raft: this replica was elected, serves, or has lost
 // its place.
@@ -168,7 +165,7 @@ func (l *leader) lookAtLeadership() {
 	if l.term == 0 {
 		l.leadership = leadership{
 			term: term, grants: grantQueue{nextSeq: 1},
-			reg:       registration{link: l.env.Link, rangeID: l.rangeID, term: term},
+			reg:       registration{link: l.env.Link},
 			proposals: newProposals(term, l.limits.TargetEntryBytes),
 		}
 		l.sleep.idleTicks, l.sleep.deactivating = 0, false
@@ -210,8 +207,8 @@ func (l *leader) lose() {
 		}
 	}
 	l.leadership, l.requests.unlatched = leadership{}, nil
-	l.transfer.lost()
-	l.wake() // another leads, or is about to
+	l.transfer.phase = min(l.transfer.phase, transferAsked) // Should it lead again, a transfer begins anew.
+	l.wake()                                                // another leads, or is about to
 }
 
 // handleWrite queues a write, or refuses it if the queue or the disk is full. A write waits for the link

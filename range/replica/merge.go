@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/durable"
@@ -26,18 +25,6 @@ type Merges interface {
 
 // Unblock says that a merge that was waiting may now be applied. It is an inbox item.
 type Unblock struct{}
-
-// takeMerge stages a merge. Like a split, it ends the latches that wait under the old epoch.
-func (l *leader) takeMerge(d *placementpb.Decided, m *placementpb.Merge) {
-	// The log's descriptor lacks the replica changes of this leadership, so only spans are compared.
-	if d.Revision < l.proposals.revision || m.Merged.GetRangeId() != l.rangeID || m.Right == nil || !l.proposals.desc.Span().Meets(m.Right.Span()) {
-		l.distrust("a merge that does not fit", zap.Stringer("merge", d))
-		return
-	}
-	l.proposals.stage(command{kind: commandMerge, revision: d.Revision, metaIndex: d.MetaIndex, merge: m},
-		proposed{decided: &decided{metaIndex: d.MetaIndex, left: m.Merged}})
-	l.takeDescriptor(m.Merged)
-}
 
 // widening reports whether the log has a merge that is not visible yet. Until then the new
 // keys belong to another replica, so the leader evaluates nothing.
@@ -68,14 +55,7 @@ func (a *applier) applyMerge(b *pebble.Batch, m *placementpb.Merge) error {
 		applied.merge = proto.CloneOf(m)
 		applied.merge.Right.End = end
 	}
-	merged, clipped := ClipDescriptor(m.Merged, end)
-	if err := stageDescriptor(b, merged, clipped); err != nil {
-		return err
-	}
-	a.outcome.splits = append(a.outcome.splits, applied)
-	a.staged.desc, a.staged.clipped = merged, clipped
-	a.outcome.needSync = true
-	return nil
+	return a.changeSpan(b, m.Merged, end, applied)
 }
 
 // absorb stages the end of the right replica of a merge, and returns where its keys end.

@@ -110,17 +110,15 @@ func (p *proposals) stage(c command, what proposed) *proposal {
 	}
 	e := p.building
 	if e == nil {
-		e = &proposal{seq: p.nextSeq, data: p.takeBuffer()}
+		e = &proposal{seq: p.nextSeq, data: p.buffer[:0]}
+		p.buffer = nil
 		p.nextSeq++
 		e.data = appendEntryHeader(e.data, entryHeader{term: p.term, epoch: p.desc.Epoch, seq: e.seq})
 		p.building = e
 	}
 	before := len(e.data)
-	if what.request != nil {
-		e.data = appendWrite(e.data, c.revision, what.request.result.Effects)
-	} else {
-		e.data = appendCommand(e.data, c)
-	}
+	c.decoded = what.effects()
+	e.data = appendCommand(e.data, c)
 	e.items = append(e.items, what)
 	bytes := len(e.data) - before + mvcc.SavedBytes(what.effects()) // the values take memory too
 	if what.deposit != nil && what.decided != nil {
@@ -260,12 +258,6 @@ func (p *proposals) finish(n int, resolved int64) {
 
 // maxSpareBytes bounds the buffer that is kept for the next entry.
 const maxSpareBytes = 1 << 20
-
-func (p *proposals) takeBuffer() []byte {
-	b := p.buffer
-	p.buffer = nil
-	return b[:0]
-}
 
 func (p *proposals) returnBuffer(b []byte) {
 	if cap(b) <= maxSpareBytes && cap(b) > cap(p.buffer) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -41,10 +42,10 @@ type Readers struct {
 	}
 	ticks atomic.Int64
 	// replacements counts the calls of Replacing. whole: the replicas that are here are
-	// known to have every key. here are their spans, nil if they are not known: see Have.
+	// known to have every key. here is the union of their spans, nil if it is not known: see Have.
 	replacements atomic.Int64
 	whole        atomic.Bool
-	here         atomic.Pointer[spansHere]
+	here         atomic.Pointer[[]rangepb.Span]
 }
 
 // maxAwaiting bounds the reads that wait at one range.
@@ -183,23 +184,21 @@ func (r *Readers) Descriptor(rangeID uint64) *rangepb.RangeDescriptor {
 // Leader returns the replica that leads the range as far as the one here knows, 0 if it
 // knows of none, sleeps, or there is none here.
 func (r *Readers) Leader(rangeID uint64) (replicaID uint64) {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	if s := r.mu.ranges[rangeID]; s != nil {
-		return s.leader.Load()
-	}
-	return 0
+	return r.published(rangeID).leader.Load()
 }
 
 // LedIn returns the Raft term in which the replica here leads the range, 0 if it does not.
-func (r *Readers) LedIn(rangeID uint64) (term uint64) {
+func (r *Readers) LedIn(rangeID uint64) (term uint64) { return r.published(rangeID).ledIn.Load() }
+
+// published returns the state of a range without I/O, or else unknownRange.
+func (r *Readers) published(rangeID uint64) *readState {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if s := r.mu.ranges[rangeID]; s != nil {
-		return s.ledIn.Load()
-	}
-	return 0
+	return cmp.Or(r.mu.ranges[rangeID], &unknownRange)
 }
+
+// unknownRange stays empty.
+var unknownRange readState
 
 // Tick expires reads that have waited for more than maxTicks calls of Tick, with
 // ErrAwaitExpired, or for a little more: it does not look at all ranges in each tick, which
@@ -230,10 +229,7 @@ func (r *Readers) Tick(maxTicks int) {
 
 // Expire fails all reads that wait for a range, with ErrAwaitExpired.
 func (r *Readers) Expire(rangeID uint64) {
-	r.mu.RLock()
-	s := r.mu.ranges[rangeID]
-	r.mu.RUnlock()
-	if s != nil {
+	if s := r.published(rangeID); s.awaiting.Load() > 0 {
 		s.expire(r.ticks.Load() + 1)
 	}
 }
@@ -260,9 +256,7 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 	if s != nil && s.desc.Load() != nil {
 		return s, nil
 	}
-	snap := r.db.NewSnapshot()
-	saved, err := Load(snap, rangeID)
-	err = errors.Join(err, snap.Close())
+	saved, err := r.load(rangeID)
 	switch {
 	case errors.Is(err, ErrNoReplica):
 		if s != nil && s.failed.Load() {
@@ -270,11 +264,7 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 		}
 		return r.newReadState(rangeID), nil
 	case err != nil:
-		if capacity.IsShortage(err) {
-			return nil, err
-		}
-		r.begin(rangeID, nil).fail()
-		return nil, fmt.Errorf("%w: %w", ErrFailed, err)
+		return nil, err
 	}
 	r.mu.Lock()
 	if r.mu.removals != removals {
@@ -282,6 +272,17 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 		return r.state(rangeID) // the rows that were read may be gone
 	}
 	return r.beginAndUnlock(rangeID, &saved), nil
+}
+
+// load reads the rows of a replica. Errors: ErrNoReplica, a shortage, or ErrFailed, after which the range is lost.
+func (r *Readers) load(rangeID uint64) (Saved, error) {
+	snap := r.db.NewSnapshot()
+	saved, err := Load(snap, rangeID)
+	if err = errors.Join(err, snap.Close()); err == nil || errors.Is(err, ErrNoReplica) || capacity.IsShortage(err) {
+		return saved, err
+	}
+	r.Lose(rangeID)
+	return saved, fmt.Errorf("%w: %w", ErrFailed, err)
 }
 
 func (r *Readers) newReadState(rangeID uint64) *readState {
@@ -376,12 +377,7 @@ func (s *readState) fail() {
 
 // refuse ends all reads that wait.
 func (s *readState) refuse(err error) {
-	s.mu.Lock()
-	waiters := append(s.mu.early, s.mu.waiters...)
-	s.mu.early, s.mu.waiters = nil, nil
-	s.awaiting.Add(int64(-len(waiters)))
-	s.mu.Unlock()
-	for _, w := range waiters {
+	for _, w := range s.takeWaiters(math.MaxInt64) {
 		w.done(err)
 	}
 }

@@ -37,7 +37,7 @@ func (l *leader) handleReplicaPoll(m *placementpb.ReplicaPoll) {
 		l.proposeIntent(in)
 	}
 	if m.HandOver {
-		l.transfer.ask(&Transfer{Done: func(error) {}}, l.tick)
+		l.askTransfer(&Transfer{Done: func(error) {}})
 	}
 	l.reportReplicas()
 }
@@ -70,7 +70,7 @@ func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
 		in = &placementpb.ReplicaIntent{RangeId: in.RangeId, Version: in.Version}
 	case safe:
 		// The next leader demotes this replica, so no write has an ambiguous result.
-		l.transfer.ask(&Transfer{Node: l.successor(desc), Done: func(error) {}}, l.tick)
+		l.askTransfer(&Transfer{Node: l.successor(desc), Done: func(error) {}})
 		return
 	default:
 		return

@@ -7,10 +7,9 @@ import (
 )
 
 // registration is the leader's (e, T, session) with the sequencer, how far it has come
-// (R3), and what the leader says under it.
+// (R3).
 type registration struct {
-	link          SequencerLink
-	rangeID, term uint64
+	link SequencerLink
 
 	phase          regPhase
 	e, session     uint64 // 0 while the node has no session
@@ -46,34 +45,8 @@ func (g *registration) send(m *placementpb.ToSequencer) {
 	g.link.Send(m)
 }
 
-// register asks for the registration of a range with an epoch; with onlyActive, if it is
-// active.
-func (g *registration) register(epoch uint64, onlyActive bool) {
-	g.phase = regAsked
-	g.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Register{Register: &placementpb.Register{
-		RangeId: g.rangeID, Epoch: epoch, Term: g.term, OnlyActive: onlyActive}}})
-}
-
-// ask asks for the revisions of writes of a range with an epoch.
-func (g *registration) ask(epoch uint64, r *placementpb.GrantRequest) {
-	r.RangeId, r.Epoch, r.Term = g.rangeID, epoch, g.term
-	g.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Grant{Grant: r}})
-}
-
-// report says that a decided entry is committed in the log (R7).
-func (g *registration) report(metaIndex uint64, followersBehind bool) {
-	g.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Report{Report: &placementpb.Report{
-		RangeId: g.rangeID, MetaIndex: metaIndex, FollowersBehind: followersBehind}}})
-}
-
-// abort asks for the end of the owner of a latch, if it has not committed (R7).
-func (g *registration) abort(owner *placementpb.TxnID) {
-	g.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_TxnAbort{TxnAbort: &placementpb.TxnAbort{
-		Owner: owner, RangeId: g.rangeID}}})
-}
-
-// deactivate asks to put the range to sleep (R10).
-func (g *registration) deactivate(resolved int64) {
-	g.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deactivate{Deactivate: &placementpb.Deactivate{
-		RangeId: g.rangeID, Term: g.term, Resolved: resolved}}})
+// report tells the sequencer that a decided entry is committed in the log (R7).
+func (l *leader) report(metaIndex uint64) {
+	report := &placementpb.Report{RangeId: l.rangeID, MetaIndex: metaIndex, FollowersBehind: l.followersBehind()}
+	l.reg.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Report{Report: report}})
 }

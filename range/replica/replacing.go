@@ -3,8 +3,8 @@ package replica
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"slices"
+	"sort"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -58,9 +58,7 @@ func (r *Readers) Replacements() int64 { return r.replacements.Load() }
 // snapshot or removal. It returns them, ErrNoReplica if there are none, or ErrFailed if they are
 // damaged. After a shortage nobody reads the range, and Replaced is called again.
 func (r *Readers) Replaced(rangeID uint64) (Saved, error) {
-	snap := r.db.NewSnapshot()
-	saved, err := Load(snap, rangeID)
-	err = errors.Join(err, snap.Close())
+	saved, err := r.load(rangeID)
 	switch {
 	case errors.Is(err, ErrNoReplica):
 		s := r.begin(rangeID, nil)
@@ -72,18 +70,16 @@ func (r *Readers) Replaced(rangeID uint64) (Saved, error) {
 		s.replacing.Store(false)
 		r.refuseIfMerged(s)
 		r.drop(s)
-		return saved, err
-	case capacity.IsShortage(err):
-		return saved, err
-	case err != nil:
-		r.begin(rangeID, nil).fail()
-		return saved, fmt.Errorf("%w: %w", ErrFailed, err)
+	case err == nil:
+		s := r.begin(rangeID, &saved)
+		s.set(saved.Descriptor, saved.Resolved) // First, because nobody may read what is there now with the span of before.
+		s.replacing.Store(false)
+		s.release(saved.Resolved, true)
+		r.mu.Lock()
+		r.changedLocked()
+		r.mu.Unlock()
 	}
-	r.begin(rangeID, &saved).replaced(saved)
-	r.mu.Lock()
-	r.changedLocked()
-	r.mu.Unlock()
-	return saved, nil
+	return saved, err
 }
 
 // Spans returns the spans of the replicas that are here, by their ranges, of one moment: a
@@ -113,44 +109,29 @@ func (r *Readers) Have(spans []rangepb.Span) bool {
 	defer r.mu.RUnlock()
 	here := r.here.Load()
 	if here == nil {
-		here = &spansHere{}
-		for _, s := range r.mu.ranges { // in any order: sorted below
+		var all []rangepb.Span
+		for _, s := range r.mu.ranges { // in any order: Union sorts
 			if d := s.desc.Load(); d != nil && !s.replacing.Load() && !s.retired.Load() {
-				*here = append(*here, d.Span())
+				all = append(all, d.Span())
 			}
 		}
-		slices.SortFunc(*here, func(a, b rangepb.Span) int { return bytes.Compare(a.Start, b.Start) })
+		here = new(rangepb.Union(all))
 		r.here.Store(here)
-		if here.cover(rangepb.Span{}) {
+		if covers(*here, rangepb.Span{}) {
 			r.whole.Store(true)
-			return true
 		}
 	}
-	return !slices.ContainsFunc(spans, func(s rangepb.Span) bool { return !s.IsEmpty() && !here.cover(s) })
+	return !slices.ContainsFunc(spans, func(s rangepb.Span) bool { return !s.IsEmpty() && !covers(*here, s) })
 }
 
 // changedLocked says that a range began here, or that its data is or was being replaced: r.mu
 // is held for writing. Splits move keys between replicas that are here.
 func (r *Readers) changedLocked() { r.here.Store(nil) }
 
-// spansHere are the spans of replicas, in the order of their starts.
-type spansHere []rangepb.Span
-
-// cover reports whether they have all keys of a span.
-func (h spansHere) cover(span rangepb.Span) bool {
-	for at := span.Start; ; {
-		i, found := slices.BinarySearchFunc(h, at, func(s rangepb.Span, key []byte) int { return bytes.Compare(s.Start, key) })
-		if !found {
-			i-- // the last one that begins before it
-		}
-		switch {
-		case i < 0 || !h[i].Contains(at):
-			return false
-		case h[i].Covers(rangepb.Span{Start: at, End: span.End}):
-			return true
-		}
-		at = h[i].End
-	}
+// covers reports whether a result of rangepb.Union has all keys of a span.
+func covers(union []rangepb.Span, span rangepb.Span) bool {
+	after := sort.Search(len(union), func(i int) bool { return bytes.Compare(union[i].Start, span.Start) > 0 })
+	return after > 0 && union[after-1].Covers(span)
 }
 
 // Know makes a replica that is here known. One that is damaged stays unknown: nobody will
@@ -160,14 +141,4 @@ func (r *Readers) Know(rangeID uint64) error {
 		return err
 	}
 	return nil
-}
-
-// replaced is publish for the state that a snapshot has brought.
-func (s *readState) replaced(saved Saved) {
-	// Nobody may read with the span of before what is there now.
-	s.set(saved.Descriptor, saved.Resolved)
-	s.replacing.Store(false)
-	if s.awaiting.Load() > 0 {
-		s.release(saved.Resolved, true)
-	}
 }

@@ -10,6 +10,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -102,7 +103,7 @@ func (r *Replica) String() string { return r.leader.String() }
 // raftgroup.Sent, Replaced, Stop, Unblock or Begun.
 func (r *Replica) Handle(ev any) {
 	if r.failed != nil {
-		r.refuse(ev)
+		store.Refuse(ev, r.failed)
 		return
 	}
 	r.leader.sleep.came()
@@ -116,20 +117,18 @@ func (r *Replica) Handle(ev any) {
 	case *deposit.Request:
 		r.leader.handleDeposit(ev, false)
 	case *Transfer:
-		r.leader.transfer.ask(ev, r.leader.tick)
+		r.leader.askTransfer(ev)
 	case Nudge:
 		r.leader.handleNudge()
 	case Wake:
 		r.leader.needForWrite()
 		r.leader.sleep.wanted = true
 	case Unreachable:
-		if err := r.group.ReportUnreachable(ev.ReplicaID); err != nil {
-			r.fail(err)
-		}
+		r.check(r.group.ReportUnreachable(ev.ReplicaID))
 	case NodeGone:
 		r.NodeGone(ev)
 	case Damage:
-		r.fail(fmt.Errorf("%w: found by a reader: %w", ErrCorrupt, ev.Err))
+		r.check(fmt.Errorf("%w: found by a reader: %w", ErrCorrupt, ev.Err))
 	case Replaced:
 		r.leader.wake()                                   // others have woken it, or somebody waits for it
 		r.reload = r.reload || r.group.Restoring() != nil // else it was loaded meanwhile
@@ -168,26 +167,15 @@ func (r *Replica) Handle(ev any) {
 	default:
 		panic(fmt.Sprintf("replica: range %d: inbox item %T", r.rangeID, ev))
 	}
-	r.lookAtFault()
+	r.check(r.leader.fault)
 }
 
 // NodeGone takes the word that a node is gone, or back, also before anything else comes.
 func (r *Replica) NodeGone(ev NodeGone) {
 	r.leader.election.nodeGone(ev)
 	if id := r.leader.election.replicaOn(ev.NodeID); id != 0 {
-		if err := r.group.ReplicaGone(id, !ev.Back); err != nil {
-			r.fail(err)
-		}
+		r.check(r.group.ReplicaGone(id, !ev.Back))
 	}
-}
-
-// refuse answers for a replica that has stopped.
-func (r *Replica) refuse(ev any) {
-	if ask, ok := ev.(*AskStatus); ok {
-		ask.Done(r.Status(), r.failed)
-		return
-	}
-	store.Refuse(ev, r.failed)
 }
 
 // Flush does what items, ticks and durable batches since the last Flush ask
@@ -198,22 +186,17 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 		return
 	}
 	round = r.leader.hold.throttle.reporting(round)
-	if err := r.raft.Begin(round); err != nil {
-		r.fail(err)
-	}
-	if r.failed == nil {
+	if r.check(r.raft.Begin(round)) {
 		r.leader.beforeRaft(round)
 		r.raft.SetHeldBack(r.leader.disk.heldBack)
 		r.advance(b, round)
-		r.lookAtFault()
 	}
-	if r.failed == nil {
+	if r.check(r.leader.fault) {
 		r.leader.afterRaft()
 		r.answerMergePoll(b, round)
 		r.answerFencePoll()
-		r.lookAtFault()
 	}
-	if r.failed != nil {
+	if !r.check(r.leader.fault) {
 		r.read.noLeader()
 		round.Fail(r.failed)
 		return
@@ -227,11 +210,7 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 		return
 	}
 	r.read.leader.Store(r.group.Leader())
-	if r.group.IsLeader() {
-		r.read.ledIn.Store(r.group.Term())
-	} else {
-		r.read.ledIn.Store(0)
-	}
+	r.read.ledIn.Store(r.leader.term)
 }
 
 // advance gives raft its turn.
@@ -239,14 +218,11 @@ func (r *Replica) advance(b *pebble.Batch, round Round) {
 	began := r.leader.proposals.stamp()
 	work, err := r.raft.Advance(b, round)
 	if err != nil {
-		r.fail(err)
+		r.check(err)
 		if !damaged(err) {
 			round.FailStore(err)
 		}
 		return
-	}
-	if r.group.HasReady() {
-		round.Again() // the batch is full
 	}
 	if !work.Applied {
 		return
@@ -256,8 +232,7 @@ func (r *Replica) advance(b *pebble.Batch, round Round) {
 		round.NeedSync()
 	}
 	a, err := r.leader.proposals.match(o.entries)
-	if err != nil {
-		r.fail(err)
+	if !r.check(err) {
 		return
 	}
 	a.applying(began)
@@ -275,12 +250,8 @@ func (r *Replica) advance(b *pebble.Batch, round Round) {
 // committed runs when the batch with applied entries is visible: it publishes,
 // tells the watchers, and answers.
 func (r *Replica) committed(o *outcome, a *answers) {
-	if r.failed != nil {
-		return
-	}
 	before := r.applier.visible
-	if err := r.applier.committed(o); err != nil {
-		r.fail(err)
+	if r.failed != nil || !r.check(r.applier.committed(o)) {
 		return
 	}
 	for i := range o.began {
@@ -309,30 +280,20 @@ func damaged(err error) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, raftlog.ErrCorrupt)
 }
 
-// lookAtFault stops the replica if the leader has found what must stop it.
-func (r *Replica) lookAtFault() {
-	if err := r.leader.fault; err != nil {
-		r.fail(err)
+// check stops the replica at its first error: it serves nothing any more, and the store closes it. It reports
+// whether the replica still runs.
+func (r *Replica) check(err error) bool {
+	if err != nil && r.failed == nil {
+		r.log.Error("replica failed", zap.Stringer("state", r), zap.Error(err))
+		r.failed = fmt.Errorf("%w: range %d: %w", ErrFailed, r.rangeID, err)
+		r.read.fail()
 	}
-}
-
-// fail stops the replica: it serves nothing any more. The store closes it.
-func (r *Replica) fail(err error) {
-	if r.failed != nil {
-		return
-	}
-	r.log.Error("replica failed", zap.Stringer("state", r), zap.Error(err))
-	r.failed = fmt.Errorf("%w: range %d: %w", ErrFailed, r.rangeID, err)
-	r.read.fail()
+	return r.failed == nil
 }
 
 // Tick says that one heartbeat interval has passed. The carrier hears if writes wait for a snapshot.
 func (r *Replica) Tick() {
-	if r.failed != nil {
-		return
-	}
-	if err := r.group.Tick(); err != nil {
-		r.fail(err)
+	if r.failed != nil || !r.check(r.group.Tick()) {
 		return
 	}
 	r.leader.timePassed()
@@ -349,12 +310,8 @@ func (r *Replica) WantsTicks() bool { return !r.leader.mayUnload() && r.failed =
 // ErrUnknownFate what is proposed. err nil: it was put to sleep and holds
 // nothing.
 func (r *Replica) Close(err error) {
-	if err == nil {
-		err = ErrDropped
-	}
-	if r.failed == nil {
-		r.failed = err
-	}
+	err = cmp.Or(err, ErrDropped)
+	r.failed = cmp.Or(r.failed, err)
 	r.read.noLeader()
 	r.leader.requests.close(err)
 	r.leader.transfer.end(err)

@@ -9,12 +9,7 @@ import (
 // Known returns the descriptor of a local replica, or nil. Unlike Descriptor it does no I/O, so
 // it needs an earlier Know for a replica from before the start.
 func (r *Readers) Known(rangeID uint64) *rangepb.RangeDescriptor {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	if s := r.mu.ranges[rangeID]; s != nil {
-		return s.desc.Load()
-	}
-	return nil
+	return r.published(rangeID).desc.Load()
 }
 
 // Retire ends the reading of a replica that was removed from its range. Waiting and later reads
@@ -34,12 +29,7 @@ func (r *Readers) Retire(rangeID uint64) {
 }
 
 // Retired reports whether a range has a local replica that waits to be erased.
-func (r *Readers) Retired(rangeID uint64) bool {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	s := r.mu.ranges[rangeID]
-	return s != nil && s.retired.Load()
-}
+func (r *Readers) Retired(rangeID uint64) bool { return r.published(rangeID).retired.Load() }
 
 // Erased forgets that a replica was retired or corrupt. Its rows must be gone.
 func (r *Readers) Erased(rangeID uint64) {

@@ -6,12 +6,10 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/durable"
-	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -43,7 +41,8 @@ func Stage(r pebble.Reader, b *pebble.Batch, nodeID uint64, desc *rangepb.RangeD
 		return false, nil
 	}
 	voters, learners := desc.ReplicaIDs()
-	if err := raftlog.BootstrapWithLearners(r, b, desc.RangeId, voters, learners, appendRangeState(nil, resolved)); err != nil {
+	state := appendMessage(nil, &rangepb.RangeState{Format: rangeStateFormat, Resolved: resolved})
+	if err := raftlog.BootstrapWithLearners(r, b, desc.RangeId, voters, learners, state); err != nil {
 		return false, fmt.Errorf("replica: begin range %d: %w", desc.RangeId, err)
 	}
 	return true, stageDescriptor(b, desc, false)
@@ -153,20 +152,6 @@ func DecodeDescriptor(key, row []byte) (*rangepb.RangeDescriptor, error) {
 // rangeStateFormat is the version of RangeState, the range's part of the
 // applied state.
 const rangeStateFormat = 1
-
-// appendRangeState encodes a rangepb.RangeState, without reflection because every apply writes one.
-func appendRangeState(dst []byte, resolved int64) []byte {
-	const formatField, resolvedField = 1, 2
-	start := len(dst)
-	dst = protowire.AppendVarint(protowire.AppendTag(dst, formatField, protowire.VarintType), rangeStateFormat)
-	if resolved != 0 {
-		dst = protowire.AppendVarint(protowire.AppendTag(dst, resolvedField, protowire.VarintType), uint64(resolved))
-	}
-	if invariants.Enabled {
-		verifyRangeState(dst[start:], resolved)
-	}
-	return dst
-}
 
 func decodeRangeState(b []byte) (resolved int64, err error) {
 	var st rangepb.RangeState

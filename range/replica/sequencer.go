@@ -29,13 +29,15 @@ func (l *leader) lookAtSession() {
 		}
 		l.dropRegistration()
 		l.held = nil
-		l.reg = registration{link: l.env.Link, rangeID: l.rangeID, term: l.term, e: e, session: session}
+		l.reg = registration{link: l.env.Link, e: e, session: session}
 	}
 	if l.reg.phase == regInactive && l.sleep.wanted {
 		l.reg.phase = regNone
 	}
 	if l.reg.phase == regNone && !l.sleep.asleep && l.tick >= l.reg.notBefore && !l.group.Sleep.Recalling() {
-		l.reg.register(l.logDescriptor().Epoch, !l.sleep.wanted)
+		l.reg.phase = regAsked
+		ask := &placementpb.Register{RangeId: l.rangeID, Epoch: l.logDescriptor().Epoch, Term: l.term, OnlyActive: !l.sleep.wanted}
+		l.reg.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Register{Register: ask}})
 	}
 }
 

@@ -69,7 +69,8 @@ func (l *leader) maybeSleep() {
 	case l.reg.phase == regOpen && !l.sleep.deactivating && l.sleep.idleTicks >= l.limits.IdleTicks:
 		if l.group.Sleep.Settled() {
 			l.sleep.deactivating, l.sleep.wanted = true, false
-			l.reg.deactivate(l.proposals.revision)
+			ask := &placementpb.Deactivate{RangeId: l.rangeID, Term: l.term, Resolved: l.proposals.revision}
+			l.reg.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deactivate{Deactivate: ask}})
 		}
 	case l.reg.phase == regInactive && !l.sleep.wanted:
 		if l.group.Sleep.Settled() {

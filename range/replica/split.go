@@ -25,12 +25,17 @@ func (a *applier) applySplit(b *pebble.Batch, c *command) error {
 			return err
 		}
 	}
-	left, clipped := ClipDescriptor(s.Left, held.End)
-	if err := stageDescriptor(b, left, clipped); err != nil {
+	return a.changeSpan(b, s.Left, held.End, appliedSplit{before: held, revision: c.revision})
+}
+
+// changeSpan stages the descriptor that a split or a merge leaves, for a node that has the keys before end.
+func (a *applier) changeSpan(b *pebble.Batch, desc *rangepb.RangeDescriptor, end []byte, change appliedSplit) error {
+	desc, clipped := ClipDescriptor(desc, end)
+	if err := stageDescriptor(b, desc, clipped); err != nil {
 		return err
 	}
-	a.outcome.splits = append(a.outcome.splits, appliedSplit{before: held, revision: c.revision})
-	a.staged.desc, a.staged.clipped = left, clipped
+	a.outcome.splits = append(a.outcome.splits, change)
+	a.staged.desc, a.staged.clipped = desc, clipped
 	a.outcome.needSync = true
 	return nil
 }

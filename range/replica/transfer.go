@@ -6,7 +6,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 )
 
@@ -45,8 +44,7 @@ var (
 // then raft has the heir campaign (*offered*). Requests that come meanwhile wait here,
 // and are sent to the next leader as soon as it is known.
 type transfer struct {
-	election *election
-	phase    transferPhase
+	phase transferPhase
 	// to is the node that was asked for, 0 for any; heir the replica that was chosen.
 	to, heir uint64
 	// began is the tick in which it was asked for, and then that of the offer.
@@ -70,87 +68,70 @@ const latchPart = 4
 // under says that a transfer is under way.
 func (t *transfer) under() bool { return t.phase != transferNone }
 
-// ask begins a transfer, or joins the one under way.
-func (t *transfer) ask(a *Transfer, tick uint64) {
-	e := t.election
-	switch {
-	case !e.group.IsLeader():
-		a.Refuse(e.notLeader())
-	case a.Node == e.env.NodeID:
+// askTransfer begins a transfer, or joins the one under way.
+func (l *leader) askTransfer(a *Transfer) {
+	switch t := &l.transfer; {
+	case !l.group.IsLeader():
+		a.Refuse(l.notLeader(l.group.Leader()))
+	case a.Node == l.env.NodeID:
 		a.Refuse(nil)
 	case t.under() && a.Node != 0 && a.Node != t.to:
 		a.Refuse(fmt.Errorf("%w: it is on its way to another node", ErrKept))
-	case e.group.SoleVoter() || a.Node != 0 && !e.state.visible.desc.HasVoterOn(a.Node):
+	case l.group.SoleVoter() || a.Node != 0 && !l.state.visible.desc.HasVoterOn(a.Node):
 		a.Refuse(fmt.Errorf("%w: node %x", ErrNoHeir, a.Node))
-	default:
-		if !t.under() {
-			t.phase, t.to, t.began = transferAsked, a.Node, tick
-		}
+	case t.under():
 		t.done = append(t.done, a.Done)
+	default:
+		*t = transfer{phase: transferAsked, to: a.Node, began: l.tick, done: []func(error){a.Done}}
 	}
 }
 
-// lost says that this replica leads no more. Should it lead again, the transfer begins anew.
-func (t *transfer) lost() {
-	if t.under() {
-		t.phase = transferAsked
-	}
-}
-
-// follow waits for the next leader, at a replica that does not lead.
-func (t *transfer) follow(tick uint64) {
-	e := t.election
-	leader := e.group.Leader()
-	switch {
+// lookAtTransfer has a transfer go on. A replica that no longer leads waits for the next leader.
+func (l *leader) lookAtTransfer() {
+	switch t, leader := &l.transfer, l.group.Leader(); {
 	case !t.under():
-	case leader != 0 && (t.to == 0 || leader == e.replicaOn(t.to)):
+	case l.term != 0:
+		l.stepTransfer()
+	case leader != 0 && (t.to == 0 || leader == l.election.replicaOn(t.to)):
 		t.end(nil)
-	case leader != 0 || tick >= t.began+2*uint64(e.env.Limits.AbdicateTicks):
-		t.end(e.notLeader())
+	case leader != 0 || l.tick >= t.began+2*uint64(l.limits.AbdicateTicks):
+		t.end(l.notLeader(leader))
 	}
 }
 
-// step takes the next step of a transfer that is under way, if what the leader has in its hands allows
-// that. The error is a fault of the group.
-func (t *transfer) step(l *leader) error {
-	tick := l.tick
-	g, patience, waited := t.election.group, uint64(t.election.env.Limits.AbdicateTicks), tick-t.began
-	if t.phase == transferAsked && g.AwaitsSnapshot() {
+// stepTransfer takes the next step of a transfer, if what the leader has in its hands allows that.
+func (l *leader) stepTransfer() {
+	t, patience := &l.transfer, uint64(l.limits.AbdicateTicks)
+	switch waited := l.tick - t.began; {
+	case t.phase == transferAsked && l.group.AwaitsSnapshot():
 		t.end(ErrKept) // the next leader would begin the snapshot again
-		return nil
-	}
-	if waited >= patience {
-		t.election.log.Warn("range leadership transfer timed out", zap.Uint64("to", t.heir))
-		offered := t.phase == transferOffered
+	case waited >= patience:
+		l.log.Warn("range leadership transfer timed out", zap.Uint64("to", t.heir))
+		if t.phase == transferOffered {
+			l.fail(l.group.TransferLeader(raftgroup.Keep))
+		}
 		t.end(ErrKept)
-		if offered {
-			return g.TransferLeader(raftgroup.Keep)
+	case t.phase == transferAsked && !l.sleep.deactivating:
+		heir, near, _ := l.group.Heir(l.election.replicaOn(t.to))
+		if near && (l.requests.givenLatches() == 0 || waited >= patience/latchPart) {
+			t.phase, t.heir = transferDraining, heir
 		}
-		return nil
-	}
-	if t.phase == transferAsked && !l.sleep.deactivating {
-		heir, near, _ := g.Heir(t.election.replicaOn(t.to))
-		if !near || l.requests.givenLatches() > 0 && waited < patience/latchPart {
-			return nil
-		}
-		t.phase, t.heir = transferDraining, heir
 	}
 	if t.phase != transferDraining || l.grants.queue.len() > 0 || !l.proposals.none() {
-		return nil
-	}
-	if _, _, caughtUp := g.Heir(t.heir); !caughtUp {
-		return nil
+		return
 	}
 	// The heir gets a whole election timeout. If it campaigned after this leader went on, the writes
 	// since then would have an unknown fate.
-	t.phase, t.began = transferOffered, tick
-	return g.TransferLeader(t.heir)
+	if _, _, caughtUp := l.group.Heir(t.heir); caughtUp {
+		t.phase, t.began = transferOffered, l.tick
+		l.fail(l.group.TransferLeader(t.heir))
+	}
 }
 
 // end answers who asked.
 func (t *transfer) end(err error) {
 	done := t.done
-	*t = transfer{election: t.election}
+	*t = transfer{}
 	for _, f := range done {
 		f(err)
 	}
@@ -159,23 +140,4 @@ func (t *transfer) end(err error) {
 // replicaOn returns the id of the replica on a node, 0 if it has none.
 func (e *election) replicaOn(node uint64) uint64 {
 	return e.state.visible.desc.ReplicaOn(node).GetReplicaId()
-}
-
-// notLeader says who leads, as far as is known.
-func (e *election) notLeader() error {
-	return &rangepb.Error{Kind: rangepb.NotLeader, RangeID: e.state.visible.desc.RangeId, Leader: e.group.Leader()}
-}
-
-// lookAtTransfer has a transfer go on.
-func (l *leader) lookAtTransfer() {
-	if l.term == 0 {
-		l.transfer.follow(l.tick)
-		return
-	}
-	if !l.transfer.under() {
-		return
-	}
-	if err := l.transfer.step(l); err != nil {
-		l.fail(err)
-	}
 }
