@@ -75,7 +75,7 @@ var ErrMissing = errors.New("deposit: missing (I9)")
 // it is erased with the replica.
 const rowFormat = 1
 
-var rows = durable.Rows{Format: rowFormat, BigEndian: true}
+var rows = durable.Rows{Format: rowFormat, BigEndian: true, Corrupt: ErrMalformed}
 
 func rowKey(rangeID uint64, o Owner) []byte {
 	return o.append(durable.GroupKey(rangeID, durable.KindState))
@@ -93,26 +93,18 @@ func DeleteRow(b *pebble.Batch, rangeID uint64, o Owner) error {
 }
 
 // Load reads the stored deposits of a range. The error of a damaged row wraps ErrMalformed.
-func Load(r pebble.Reader, rangeID uint64) (s Set, _ error) {
-	if err := pebblerow.Visit(r, durable.GroupKey(rangeID, durable.KindState), durable.GroupKey(rangeID, durable.KindState+1), func(key, row []byte) error {
-		d, err := decodeRow(key, row)
-		if err == nil {
-			s.Add(d)
+func Load(r pebble.Reader, rangeID uint64) (s Set, err error) {
+	err = pebblerow.Visit(r, durable.GroupKey(rangeID, durable.KindState), durable.GroupKey(rangeID, durable.KindState+1), func(key, row []byte) error {
+		payload, err := rows.Open("deposit row", key, row)
+		if err != nil {
+			return err
 		}
+		d, err := Decode(bytes.Clone(payload))
+		s.Add(d)
 		return err
-	}); err != nil {
+	})
+	if err != nil {
 		return Set{}, err
 	}
 	return s, nil
-}
-
-func decodeRow(key, row []byte) (Deposit, error) {
-	payload, err := rows.Open("deposit row", key, row)
-	if damaged := (*durable.DamagedError)(nil); errors.As(err, &damaged) {
-		return Deposit{}, fmt.Errorf("%w: row %x: %s", ErrMalformed, key, damaged.Reason)
-	}
-	if err != nil {
-		return Deposit{}, err
-	}
-	return Decode(bytes.Clone(payload))
 }

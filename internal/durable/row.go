@@ -6,18 +6,13 @@ import (
 	"hash/crc32"
 )
 
-// DamagedError is returned by Rows.Open for a row that is not what Seal made. Who
-// opens rows names them in an error for damage of its own.
+// DamagedError is returned by Rows.Open for a row that is not what Seal made, unless Rows.Corrupt is set.
 type DamagedError struct {
 	// Reason is for people.
 	Reason string
 }
 
 func (e *DamagedError) Error() string { return "damaged: " + e.Reason }
-
-func damaged(format string, args ...any) error {
-	return &DamagedError{Reason: fmt.Sprintf(format, args...)}
-}
 
 // Rows is a kind of sealed rows:
 //
@@ -30,6 +25,8 @@ type Rows struct {
 	Format byte
 	// BigEndian is the order of the checksum's bytes; it is part of the format.
 	BigEndian bool
+	// Corrupt is the owner's error for damage, or nil.
+	Corrupt error
 }
 
 // RowOverhead is what sealing adds to a payload, in bytes.
@@ -51,9 +48,16 @@ func (r Rows) Seal(dst []byte, start int, key []byte) []byte {
 	return binary.LittleEndian.AppendUint32(dst, sum)
 }
 
-// Open checks a row and returns its payload, which aliases row. Errors: a
-// *DamagedError; a *NewerFormatError, in which what names the kind of row.
+// Open checks a row and returns its payload, which aliases row. Errors: Corrupt or else a
+// *DamagedError, and a *NewerFormatError. what names the kind of row in them.
 func (r Rows) Open(what string, key, row []byte) ([]byte, error) {
+	damaged := func(format string, args ...any) error {
+		reason := fmt.Sprintf(format, args...)
+		if r.Corrupt != nil {
+			return fmt.Errorf("%w: %s %x: %s", r.Corrupt, what, key, reason)
+		}
+		return &DamagedError{Reason: reason}
+	}
 	if len(row) < RowOverhead {
 		return nil, damaged("%d bytes long", len(row))
 	}

@@ -29,18 +29,7 @@ var ErrExists = errors.New("raftlog: group exists")
 const rowFormat = 1
 
 // rows says how they are sealed.
-var rows = durable.Rows{Format: rowFormat}
-
-// openRow checks a row and returns its payload, which aliases row. Errors:
-// ErrCorrupt, *durable.NewerFormatError.
-func openRow(key, row []byte) ([]byte, error) {
-	payload, err := rows.Open("row", key, row)
-	var damaged *durable.DamagedError
-	if errors.As(err, &damaged) {
-		return nil, fmt.Errorf("row %x: %s: %w", key, damaged.Reason, ErrCorrupt)
-	}
-	return payload, err
-}
+var rows = durable.Rows{Format: rowFormat, Corrupt: ErrCorrupt}
 
 // beginRow begins a row with some numbers. The caller may append more, and seals it.
 func beginRow(dst []byte, numbers ...uint64) []byte {
@@ -58,7 +47,7 @@ func appendNumbers(dst, key []byte, numbers ...uint64) []byte {
 
 // openNumbers checks a row, and decodes the numbers that begin it. It returns the rest, which aliases row.
 func openNumbers(key, row []byte, numbers ...*uint64) ([]byte, error) {
-	payload, err := openRow(key, row)
+	payload, err := rows.Open("row", key, row)
 	r := wire.Reader{Rest: payload}
 	for _, n := range numbers {
 		*n = r.Uvarint()
@@ -126,7 +115,7 @@ func appendConfState(dst, key []byte, cs *raftpb.ConfState) ([]byte, error) {
 }
 
 func decodeConfState(key, row []byte) (*raftpb.ConfState, error) {
-	p, err := openRow(key, row)
+	p, err := rows.Open("row", key, row)
 	if err != nil {
 		return nil, err
 	}

@@ -102,12 +102,12 @@ func Load(r pebble.Reader, rangeID uint64) (Saved, error) {
 const descriptorFormat = 1
 
 // descriptorRows says how it is sealed. The payload is the RangeDescriptor.
-var descriptorRows = durable.Rows{Format: descriptorFormat, BigEndian: true}
+var descriptorRows = durable.Rows{Format: descriptorFormat, BigEndian: true, Corrupt: ErrCorrupt}
 
 // clipFormat is all that marks the descriptor of a clipped replica, so the mark travels in snapshots.
 const clipFormat = 2
 
-var clipRows = durable.Rows{Format: clipFormat, BigEndian: true}
+var clipRows = durable.Rows{Format: clipFormat, BigEndian: true, Corrupt: ErrCorrupt}
 
 func isClipRow(row []byte) bool { return len(row) > 0 && row[0] == clipFormat }
 
@@ -138,7 +138,7 @@ func DecodeDescriptor(key, row []byte) (*rangepb.RangeDescriptor, error) {
 	if isClipRow(row) {
 		rows = clipRows
 	}
-	payload, err := openRow(rows, "descriptor row", key, row)
+	payload, err := rows.Open("descriptor row", key, row)
 	if err != nil {
 		return nil, err
 	}
@@ -168,13 +168,4 @@ func decodeRangeState(b []byte) (resolved int64, err error) {
 		return 0, fmt.Errorf("%w: resolved revision %d", ErrCorrupt, st.Resolved)
 	}
 	return st.Resolved, nil
-}
-
-// openRow is rows.Open, with ErrCorrupt for damage.
-func openRow(rows durable.Rows, what string, key, row []byte) ([]byte, error) {
-	payload, err := rows.Open(what, key, row)
-	if damaged, ok := errors.AsType[*durable.DamagedError](err); ok {
-		return nil, fmt.Errorf("%w: %s %x: %s", ErrCorrupt, what, key, damaged.Reason)
-	}
-	return payload, err
 }

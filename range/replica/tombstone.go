@@ -43,7 +43,7 @@ func (t Tombstone) IsMergedAway() bool { return t.MinReplicaID == math.MaxUint64
 // No release wrote format 1, which had no epoch.
 const tombstoneFormat = 2
 
-var tombstoneRows = durable.Rows{Format: tombstoneFormat, BigEndian: true}
+var tombstoneRows = durable.Rows{Format: tombstoneFormat, BigEndian: true, Corrupt: ErrCorrupt}
 
 // Allows reports whether the replica may be on this node.
 func (t Tombstone) Allows(replicaID uint64) bool { return replicaID >= t.MinReplicaID }
@@ -81,7 +81,7 @@ func Tombstones(r pebble.Reader) (all []Tombstone, _ error) {
 }
 
 func decodeTombstone(key, row []byte) (Tombstone, error) {
-	payload, err := openRow(tombstoneRows, "tombstone row", key, row)
+	payload, err := tombstoneRows.Open("tombstone row", key, row)
 	switch {
 	case err != nil:
 		return Tombstone{}, err
