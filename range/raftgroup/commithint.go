@@ -20,10 +20,9 @@ func (g *Group) hintCommit(m *raftpb.Message) {
 		return
 	}
 	if term, err := g.log.Term(g.committed); err == nil {
-		g.others.countered = append(g.others.countered, &raftpb.Message{
+		g.post(&raftpb.Message{
 			Type: raftpb.MsgHeartbeatResp.Enum(), From: m.To, To: m.From, Term: new(g.term), Commit: new(g.committed), LogTerm: &term,
 		})
-		g.dirty = true
 	}
 }
 

@@ -42,7 +42,7 @@ func TestNoCommitHintWhileASnapshotIsInstalled(t *testing.T) {
 	hints := func() bool {
 		preVote := &raftpb.Message{Type: raftpb.MsgPreVote.Enum(), Term: new(term + 2), Index: &index, LogTerm: &term}
 		// No Ready happens during an installation, so the hint would still be queued.
-		return slices.ContainsFunc(append(nd.receive(preVote), nd.g.others.countered...), isCommitHint)
+		return slices.ContainsFunc(append(nd.receive(preVote), nd.g.own...), isCommitHint)
 	}
 	if !hints() {
 		t.Fatal("a learner must answer a pre-vote with a hint")

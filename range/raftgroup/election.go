@@ -114,13 +114,6 @@ func fromLeader(m *raftpb.Message) bool {
 	return false
 }
 
-// others are what a replica knows of the other replicas of its group.
-type others struct {
-	gone []uint64 // those whose nodes are gone
-	// countered are the answers to pre-votes that raft does not make (counter, hintCommit), to be sent.
-	countered []*raftpb.Message
-}
-
 // ReplicaGone says that the node of another replica is gone, or that it is back. A leader
 // that is gone is forgotten at once, and those that are left stand for election: one of
 // them now, each further one a tick later. Should the leader live after all, nothing comes
@@ -128,16 +121,16 @@ type others struct {
 // the start of all nodes, does not wait for its timeout either when another one is back: it
 // may have been missing for a majority.
 func (g *Group) ReplicaGone(replica uint64, gone bool) error {
-	g.others.gone = slices.DeleteFunc(g.others.gone, func(id uint64) bool { return id == replica })
+	g.gone = slices.DeleteFunc(g.gone, func(id uint64) bool { return id == replica })
 	if !gone {
 		if g.failed == nil && g.rn.BasicStatus().Lead == raft.None && !g.log.Blank() {
-			if turn, candidates := g.others.turn(g.rn, g.id, g.replica); candidates > 0 {
+			if turn, candidates := g.turn(); candidates > 0 {
 				g.election.hasten(turn, candidates)
 			}
 		}
 		return g.failed
 	}
-	g.others.gone = append(g.others.gone, replica)
+	g.gone = append(g.gone, replica)
 	if g.vote == replica {
 		g.election.pledged = 0
 	}
@@ -147,7 +140,7 @@ func (g *Group) ReplicaGone(replica uint64, gone bool) error {
 	if err := g.ForgetLeader(); err != nil {
 		return err
 	}
-	turn, candidates := g.others.turn(g.rn, g.id, g.replica)
+	turn, candidates := g.turn()
 	if candidates == 0 {
 		return nil // it does not vote itself
 	}
@@ -162,15 +155,15 @@ func (g *Group) ReplicaGone(replica uint64, gone bool) error {
 // late says that a leader's message was under way when its node went. It is not heard in the tick
 // in which that is told: this replica would believe in the leader for an election timeout. If
 // only a connection broke, the next heartbeat is.
-func (o *others) late(t *electionTimer, m *raftpb.Message) bool {
-	return t.haste == t.ticks && slices.Contains(o.gone, m.GetFrom())
+func (g *Group) late(m *raftpb.Message) bool {
+	return g.election.haste == g.election.ticks && slices.Contains(g.gone, m.GetFrom())
 }
 
 // counter answers a request for a pre-vote with one for the sender's, and reports whether it
 // has. Two replicas that are left of three, and stand at the same moment, would each get the
 // other's pre-vote, then vote for themselves, and nobody would lead until a timeout has passed. So
 // the one whose turn is earlier has the other vote for it, unless the other's log is ahead.
-func (o *others) counter(g *Group, m *raftpb.Message) bool {
+func (g *Group) counter(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgPreVote || g.state != raft.StatePreCandidate || m.GetTerm() != g.term+1 || g.election.elapsed >= hasteTicks {
 		return false
 	}
@@ -181,10 +174,10 @@ func (o *others) counter(g *Group, m *raftpb.Message) bool {
 	}
 	// Of two that count each other among those that are left only one comes first, so they do
 	// not answer each other's answers.
-	if turn, candidates := o.turn(g.rn, g.id, g.replica); turn != 0 || candidates != 2 || slices.Contains(o.gone, m.GetFrom()) {
+	if turn, candidates := g.turn(); turn != 0 || candidates != 2 || slices.Contains(g.gone, m.GetFrom()) {
 		return false
 	}
-	o.countered = append(o.countered, &raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: &g.replica, To: m.From, Term: m.Term, LogTerm: &term, Index: &index})
+	g.post(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: &g.replica, To: m.From, Term: m.Term, LogTerm: &term, Index: &index})
 	return true
 }
 
@@ -201,27 +194,27 @@ func (g *Group) ElectionTicks() int { return g.election.ticks }
 // standTicks is half of the shortest election timeout by default.
 const standTicks = defaultElection / 2
 
-// turn is how many voters whose nodes are not gone stand for election before self, and how
+// turn is how many voters whose nodes are not gone stand for election before this one, and how
 // many there are. The order is that of the ids, and begins elsewhere in each group, so that
 // the leaders of a node that dies are spread over the others (rangepb.RangeDescriptor.Turn).
-func (o *others) turn(rn *raft.RawNode, group, self uint64) (turn, candidates int) {
+func (g *Group) turn() (turn, candidates int) {
 	var voters []uint64
-	rn.WithProgress(func(id uint64, typ raft.ProgressType, _ tracker.Progress) {
+	g.rn.WithProgress(func(id uint64, typ raft.ProgressType, _ tracker.Progress) {
 		if typ == raft.ProgressTypePeer {
 			voters = append(voters, id)
 		}
 	})
-	if !slices.Contains(voters, self) {
+	if !slices.Contains(voters, g.replica) {
 		return 0, 0
 	}
-	first := int(group % uint64(len(voters)))
+	first := int(g.id % uint64(len(voters)))
 	before := true
 	for _, id := range slices.Concat(voters[first:], voters[:first]) {
-		if slices.Contains(o.gone, id) {
+		if slices.Contains(g.gone, id) {
 			continue
 		}
 		candidates++
-		if before = before && id != self; before {
+		if before = before && id != g.replica; before {
 			turn++
 		}
 	}

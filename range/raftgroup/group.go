@@ -83,7 +83,10 @@ type Group struct {
 	// election is the clock of followers and candidates. vote is the last seen.
 	election electionTimer
 	vote     uint64
-	others   others
+	// gone are the other replicas whose nodes are gone.
+	gone []uint64
+	// own are the messages for the next Ready that raft has not made.
+	own []*raftpb.Message
 	// Sleep is how the group goes to sleep.
 	Sleep Sleep
 	// unsynced counts the Works that need a sync and were not reported durable;
@@ -221,6 +224,9 @@ func (g *Group) giveAsLeader(call func() error) error {
 // step gives raft a message, or the reason why not.
 func (g *Group) step(m *raftpb.Message) error { return g.give(func() error { return g.rn.Step(m) }) }
 
+// post has the next Ready send a message that raft has not made.
+func (g *Group) post(m *raftpb.Message) { g.own, g.dirty = append(g.own, m), true }
+
 // Campaign starts an election, unless another replica has the vote of this one and may
 // still win.
 func (g *Group) Campaign() error {
@@ -273,17 +279,13 @@ func (g *Group) Step(m *raftpb.Message) error {
 	}
 	g.hintCommit(m)
 	if fromLeader(m) && m.GetTerm() >= g.term {
-		if g.others.late(&g.election, m) {
+		if g.late(m) {
 			return nil
 		}
 		g.election.heard()
 		g.cut.hearFirstIndex(m)
 	}
-	if g.Sleep.heard(m) {
-		return nil
-	}
-	if g.others.counter(g, m) {
-		g.dirty = true
+	if g.Sleep.heard(m) || g.counter(m) {
 		return nil
 	}
 	if news := g.commitNews(g.log, m); news != nil && g.restoring == nil {

@@ -73,8 +73,8 @@ func (g *Group) Ready(b *pebble.Batch) (w Work, err error) {
 	if err := g.stage(b, &w); err != nil {
 		return Work{}, g.fail(err)
 	}
-	w.Send = append(w.Send, g.others.countered...)
-	g.others.countered = nil
+	w.Send = append(w.Send, g.own...)
+	g.own = nil
 	g.announceFirstIndex(w.Send)
 	w.Urgent = g.newlyUrgent(w.Snapshots)
 	w.appliedIndex, _ = g.log.Applied()

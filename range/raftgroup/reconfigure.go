@@ -32,7 +32,7 @@ func (g *Group) Progress() []*rangepb.ReplicaProgress {
 			r.Heard = other.heard && !r.Down
 			r.Late = other.silent > max(g.election.ticks/3, 1)
 			if r.Learner && p.State == tracker.StateSnapshot {
-				r.Down = slices.Contains(g.others.gone, id)
+				r.Down = slices.Contains(g.gone, id)
 			}
 			r.CaughtUp = p.State == tracker.StateReplicate && p.Match+nearEntries >= g.committed
 			if r.Learner && p.Match < g.marks.older { // As a voter it could delay commits by as much.

@@ -38,7 +38,7 @@ const lateTicks = 3
 // so that raft does not step down for want of a quorum.
 func (g *Group) tickLeader() {
 	if !slices.ContainsFunc(g.Sleep.others, func(o sleeper) bool {
-		return o.silent >= lateTicks && g.slack.excuses(o.silent, g.election.ticks) && !slices.Contains(g.others.gone, o.id)
+		return o.silent >= lateTicks && g.slack.excuses(o.silent, g.election.ticks) && !slices.Contains(g.gone, o.id)
 	}) {
 		g.rn.Tick()
 		return

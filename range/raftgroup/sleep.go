@@ -38,8 +38,6 @@ type Sleep struct {
 	question *raftpb.Message
 	// told: the leader has said good night, and nothing else since.
 	told bool
-	// out are messages for the next Ready.
-	out []*raftpb.Message
 }
 
 // sleeper is what a leader knows of another replica.
@@ -133,7 +131,7 @@ func (s *Sleep) Recalling() bool {
 
 // Busy says that the replica has something to do before it can sleep.
 func (s *Sleep) Busy() bool {
-	return s.question != nil || len(s.out) > 0 || s.begun && s.ticks < s.g.election.ticks && slices.ContainsFunc(s.others, func(o sleeper) bool {
+	return s.question != nil || len(s.g.own) > 0 || s.begun && s.ticks < s.g.election.ticks && slices.ContainsFunc(s.others, func(o sleeper) bool {
 		return s.up(&o) && !o.asleep
 	})
 }
@@ -152,7 +150,7 @@ func (s *Sleep) Alone() bool {
 func (s *Sleep) Hears(id uint64) bool { return s.up(s.other(id)) }
 
 func (s *Sleep) up(o *sleeper) bool {
-	return o.silent < s.g.election.ticks && !slices.Contains(s.g.others.gone, o.id)
+	return o.silent < s.g.election.ticks && !slices.Contains(s.g.gone, o.id)
 }
 
 // each visits the other replicas of the configuration.
@@ -207,13 +205,12 @@ func (s *Sleep) say(to, index, term uint64) {
 	if term != 0 {
 		m.LogTerm = new(term)
 	}
-	s.out = append(s.out, m)
-	s.g.dirty = true
+	s.g.post(m)
 }
 
 // restart says that the replica leads from now on, or does no more.
 func (s *Sleep) restart() {
-	*s = Sleep{g: s.g, out: s.out, question: s.question}
+	*s = Sleep{g: s.g, question: s.question}
 	s.g.election.silence = 0
 }
 
@@ -265,8 +262,7 @@ func (s *Sleep) heard(m *raftpb.Message) (ours bool) {
 	return s.begun
 }
 
-// ready answers the leader's question, if it can, and gives w what there is to send. It asks
-// for the sync of a batch that what is applied waits for.
+// ready answers the leader's question, if it can. It asks for the sync of a batch that what is applied waits for.
 func (s *Sleep) ready(b *pebble.Batch, w *Work) error {
 	g := s.g
 	if err := s.answer(); err != nil {
@@ -281,8 +277,6 @@ func (s *Sleep) ready(b *pebble.Batch, w *Work) error {
 		w.NeedsSync = true
 	}
 	s.sync = s.sync && g.durableApplied < applied
-	w.Send = append(w.Send, s.out...)
-	s.out = nil
 	return nil
 }
 
@@ -309,7 +303,7 @@ func (s *Sleep) answer() error {
 	}
 	s.told = q.GetLogTerm() == term && q.GetIndex() == last
 	if s.told || q.GetLogTerm() == 0 {
-		s.out = append(s.out, &raftpb.Message{
+		g.own = append(g.own, &raftpb.Message{
 			Type: raftpb.MsgHeartbeatResp.Enum(), From: new(g.replica), To: q.From, Term: new(g.term), Index: q.Index, LogTerm: q.LogTerm,
 		})
 	}

@@ -25,7 +25,7 @@ func (g *Group) Heir(to uint64) (heir uint64, near, caughtUp bool) {
 	last, _ := g.log.LastIndex()
 	var match uint64
 	g.rn.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
-		if id == g.replica || typ != raft.ProgressTypePeer || !p.RecentActive || slices.Contains(g.others.gone, id) || to != 0 && id != to ||
+		if id == g.replica || typ != raft.ProgressTypePeer || !p.RecentActive || slices.Contains(g.gone, id) || to != 0 && id != to ||
 			heir != 0 && p.Match <= match {
 			return
 		}
