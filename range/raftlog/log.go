@@ -114,14 +114,10 @@ func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, 
 		}
 	}
 	csKey := durable.GroupKey(id, durable.KindConfState)
-	csRow, err := appendConfState(nil, csKey, &raftpb.ConfState{Voters: voters, Learners: learners})
-	if err != nil {
-		return err
-	}
 	truncKey, appliedKey := durable.GroupKey(id, durable.KindTruncated), durable.GroupKey(id, durable.KindApplied)
 	applied := append(beginRow(nil, InitialIndex, InitialTerm), machine...)
 	return errors.Join(
-		b.Set(csKey, csRow, nil),
+		b.Set(csKey, confStateRow(csKey, &raftpb.ConfState{Voters: voters, Learners: learners}), nil),
 		b.Set(truncKey, appendNumbers(nil, truncKey, InitialIndex, InitialTerm), nil),
 		b.Set(appliedKey, rows.Seal(applied, 0, appliedKey), nil),
 	)

@@ -104,14 +104,9 @@ func DecodeApplied(key, row []byte) (a Applied, err error) {
 	return a, err
 }
 
-func appendConfState(dst, key []byte, cs *raftpb.ConfState) ([]byte, error) {
-	start := len(dst)
-	dst = rows.Begin(dst)
-	dst, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, cs)
-	if err != nil {
-		return nil, fmt.Errorf("encode conf state %v: %w", cs, err)
-	}
-	return rows.Seal(dst, start, key), nil
+func confStateRow(key []byte, cs *raftpb.ConfState) []byte {
+	row, _ := proto.MarshalOptions{Deterministic: true}.MarshalAppend(rows.Begin(nil), cs) // Numbers always encode.
+	return rows.Seal(row, 0, key)
 }
 
 func decodeConfState(key, row []byte) (*raftpb.ConfState, error) {

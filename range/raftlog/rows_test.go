@@ -123,8 +123,7 @@ func TestRowsThatContradictEachOtherAreDetected(t *testing.T) {
 		"committed beyond the end":    hard(HardState{Term: 5, Commit: 5}),
 		"term below the log's":        hard(HardState{Term: 4, Commit: 2}),
 		"no voters": set(durable.KindConfState, func(key []byte) []byte {
-			row, _ := appendConfState(nil, key, &raftpb.ConfState{})
-			return row
+			return confStateRow(key, &raftpb.ConfState{})
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -168,8 +167,7 @@ func FuzzRows(f *testing.F) {
 			}
 		}
 		if cs, err := decodeConfState(key, row); err == nil {
-			again, err := appendConfState(nil, key, cs)
-			must(t, err)
+			again := confStateRow(key, cs)
 			if b, err := decodeConfState(key, again); err != nil || !proto.Equal(cs, b) {
 				t.Errorf("conf state %v: %v, %v", cs, b, err)
 			}

@@ -156,11 +156,7 @@ func (l *Log) WrittenCommit() uint64 { return l.written }
 func (l *Log) SetConfState(b *pebble.Batch, cs *raftpb.ConfState) error {
 	l.cs = cs
 	key := durable.GroupKey(l.id, durable.KindConfState)
-	row, err := appendConfState(nil, key, cs)
-	if err != nil {
-		return err
-	}
-	return b.Set(key, row, nil)
+	return b.Set(key, confStateRow(key, cs), nil)
 }
 
 // SetApplied stages the applied state; machine appends the state machine's

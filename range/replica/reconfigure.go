@@ -75,11 +75,7 @@ func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
 	default:
 		return
 	}
-	context, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{changeFormat}, in)
-	if err == nil {
-		err = l.group.ChangeReplica(in.Change, context)
-	}
-	if err != nil {
+	if err := l.group.ChangeReplica(in.Change, appendMessage([]byte{changeFormat}, in)); err != nil {
 		l.log.Debug("replica change not proposed", zap.Error(err)) // the next poll retries
 	}
 }

@@ -112,23 +112,16 @@ var clipRows = durable.Rows{Format: clipFormat, BigEndian: true, Corrupt: ErrCor
 func isClipRow(row []byte) bool { return len(row) > 0 && row[0] == clipFormat }
 
 // DescriptorRow returns the row of the descriptor of a replica, which may be clipped.
-func DescriptorRow(desc *rangepb.RangeDescriptor, clipped bool) (raftlog.Row, error) {
+func DescriptorRow(desc *rangepb.RangeDescriptor, clipped bool) raftlog.Row {
 	key, rows := durable.GroupKey(desc.RangeId, durable.KindDescriptor), descriptorRows
 	if clipped {
 		rows = clipRows
 	}
-	row, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(rows.Begin(nil), desc)
-	if err != nil {
-		return raftlog.Row{}, fmt.Errorf("replica: encode descriptor of range %d: %w", desc.RangeId, err)
-	}
-	return raftlog.Row{Key: key, Value: rows.Seal(row, 0, key)}, nil
+	return raftlog.Row{Key: key, Value: rows.Seal(appendMessage(rows.Begin(nil), desc), 0, key)}
 }
 
 func stageDescriptor(b *pebble.Batch, desc *rangepb.RangeDescriptor, clipped bool) error {
-	row, err := DescriptorRow(desc, clipped)
-	if err != nil {
-		return err
-	}
+	row := DescriptorRow(desc, clipped)
 	return b.Set(row.Key, row.Value, nil)
 }
 

@@ -19,15 +19,11 @@ func (in *Incoming) removeFrom(db *pebble.DB, store *mvcc.Store, end []byte) err
 	if !clipped || kept.Span().IsEmpty() {
 		panic(fmt.Sprintf("snapshot: clip of %v at %q", d, end))
 	}
-	row, err := replica.DescriptorRow(kept, true)
-	if err != nil {
-		return err
-	}
 	if err := store.EnsureBoundary(end); err != nil {
 		return err
 	}
 	in.header = &Header{Group: d.RangeId, HasData: true, Span: rangepb.Span{Start: end, End: d.Span().End}}
-	return in.install(db, store, []raftlog.Row{row})
+	return in.install(db, store, []raftlog.Row{replica.DescriptorRow(kept, true)})
 }
 
 // clipStream narrows the stream to what ClipAt allows, and returns the descriptor row to install.
@@ -39,6 +35,5 @@ func (in *Incoming) clipStream(d *rangepb.RangeDescriptor, row []byte) ([]byte, 
 	}
 	in.header.Span = kept.Span()
 	_, in.keptUpper = mvcc.VersionSpan(kept.Start, kept.End)
-	clippedRow, err := replica.DescriptorRow(kept, true)
-	return clippedRow.Value, err
+	return replica.DescriptorRow(kept, true).Value, nil
 }
