@@ -41,7 +41,7 @@ func openStorage(cfg *CoreConfig, e *engine.Engine) (_ *storage, err error) {
 	if err := migrate.Run(e, e.DB, cfg.Logger); err != nil {
 		return nil, fmt.Errorf("%s: %w", e.Dir(), err)
 	}
-	s := &storage{engine: e, DB: e.DB, Integrity: integrity.NewMonitor(e, cfg.Logger)}
+	s := &storage{engine: e, DB: e.DB, Integrity: integrity.NewMonitor(e, cfg.Logger, cfg.Now)}
 	node := mvcc.Host{IndexComplete: s.Integrity.Compactions.Complete, FiltersExceedCache: e.FiltersExceedCache}
 	node.OnMismatch = func(m mvcc.Mismatch) {
 		if s.Integrity.Mismatches.Note(m); cfg.Simulation != nil {

@@ -30,16 +30,10 @@ func pauseOf(t *background.Task, p *background.Pacer) func() error {
 	}
 }
 
-// derived has the store compare its derived state with the versions, and rebuild what differs.
-type derived struct {
-	cfg    *Config
-	engine *engine.Engine
-	index  *Index
-}
-
-// check covers a piece of a local replica, which is complete at rev once it has resolved p.Resolve.
-func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace *background.Pacer) (found int, err error) {
-	readers, began := x.cfg.Ranges.Readers, t.Now()
+// checkDerived has the store compare the derived state of a piece with the versions, and rebuild what differs. The
+// piece is of a local replica, which is complete at rev once it has resolved p.Resolve.
+func (m *Monitor) checkDerived(t *background.Task, p rangepb.Piece, rev int64, pace *background.Pacer) (found int, err error) {
+	readers, began := m.cfg.Ranges.Readers, t.Now()
 	for from, retries := p.Start, 0; ; {
 		// The revision comes first: a split after it only makes the span smaller.
 		complete, _ := readers.Resolved(p.RangeID)
@@ -51,18 +45,18 @@ func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace *ba
 			complete = max(complete, rev)
 		}
 		rest := rangepb.Piece{RangeID: p.RangeID, Epoch: p.Epoch, Start: from, End: p.End}
-		next, n, err := x.cfg.Ranges.ScrubStep(rest, complete, pauseOf(t, pace))
+		next, n, err := m.cfg.Ranges.ScrubStep(rest, complete, pauseOf(t, pace))
 		switch found += n; {
 		case errors.Is(err, mvcc.ErrScrubLater) && retries < maxStepRetries:
-			if at, err := x.cfg.Query(t, d); err == nil && !at.Refused && len(at.Marks) == 1 {
+			if at, err := m.cfg.Query(t, d); err == nil && !at.Refused && len(at.Marks) == 1 {
 				rev, p.Resolve = at.Revision, min(at.Revision, at.Marks[0])
 			}
 			t.Sleep(stepRetryPause << retries)
 			retries++
 			pace.Begin()
 		case err != nil:
-			if !x.cfg.Ranges.Damaged.Has(p.RangeID) {
-				x.suspect(err)
+			if !m.cfg.Ranges.Damaged.Has(p.RangeID) {
+				m.suspect(err)
 			}
 			return found, err
 		case next == nil:
@@ -80,16 +74,16 @@ func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace *ba
 }
 
 // suspect has the revision index checked if err is corruption outside the versions.
-func (x *derived) suspect(err error) {
+func (m *Monitor) suspect(err error) {
 	if of := new(mvcc.KeyError); engine.IsDamage(err) && !errors.As(err, &of) {
-		x.index.Suspect()
+		m.Index.Suspect()
 	}
 }
 
-// shared checks what belongs to no range.
-func (x *derived) shared(t *background.Task, pace *background.Pacer) (found int, err error) {
-	readers, served := x.cfg.Ranges.Readers, x.cfg.served()
-	found, err = x.cfg.Store.Scrubber.Shared(func(key []byte) int64 {
+// checkShared is checkDerived for what belongs to no range.
+func (m *Monitor) checkShared(t *background.Task, pace *background.Pacer) (found int, err error) {
+	readers, served := m.cfg.Ranges.Readers, m.Scrub.Replicas()
+	found, err = m.cfg.Store.Scrubber.Shared(func(key []byte) int64 {
 		i := sort.Search(len(served), func(i int) bool { return bytes.Compare(served[i].Start, key) > 0 }) - 1
 		if i < 0 || !served[i].Span().Contains(key) {
 			return 0
@@ -104,21 +98,21 @@ func (x *derived) shared(t *background.Task, pace *background.Pacer) (found int,
 	if of := new(mvcc.KeyError); engine.IsDamage(err) && errors.As(err, &of) {
 		return found, nil // the check of the key's own range reports it
 	}
-	x.suspect(err)
+	m.suspect(err)
 	return found, err
 }
 
 // rebuildDistrusted rebuilds the counts that are known to be wrong. Reads scan there until then, so
 // it does not wait for the scrub's budget.
-func (x *derived) rebuildDistrusted(t *background.Task) {
-	spans, dir := x.cfg.Store.Scrubber.Distrusted(), x.cfg.Directory()
+func (m *Monitor) rebuildDistrusted(t *background.Task) {
+	spans, dir := m.cfg.Store.Scrubber.Distrusted(), m.cfg.Directory()
 	if len(spans) == 0 || dir == nil {
 		return
 	}
 	for _, span := range spans {
 		for _, p := range dir.Pieces([]mvcc.Access{span}) {
 			// What fails, or has no replica here, stays distrusted and is tried again.
-			_, _ = x.check(t, p, 0, x.engine.Breaks())
+			_, _ = m.checkDerived(t, p, 0, m.engine.Breaks())
 		}
 	}
 }

@@ -3,6 +3,7 @@ package integrity
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
@@ -23,7 +24,7 @@ func TestSuspicionIsRememberedOnlyIfStored(t *testing.T) {
 		if diskFails {
 			e.Fault.Set(errors.New("the disk has failed"))
 		}
-		index := &NewMonitor(e, zap.NewNop()).Index
+		index := &NewMonitor(e, zap.NewNop(), time.Now).Index
 		if index.Suspect(); index.suspected.Load() == diskFails {
 			t.Errorf("disk fails: %v, but remembered: %v", diskFails, diskFails)
 		}

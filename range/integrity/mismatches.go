@@ -19,18 +19,18 @@ type Mismatches struct {
 	log    *zap.Logger
 	limit  logging.Limiter
 	rescue *rescue
+	now    func() time.Time
 
 	mu struct {
 		sync.Mutex
 		counts map[mvcc.MismatchKind]uint64
-		// now is nil until the node's tasks start.
-		now func() time.Time
 	}
 }
 
 // Note is mvcc.Host.OnMismatch.
 func (m *Mismatches) Note(x mvcc.Mismatch) {
-	if suppressed, ok := m.limit.AllowCounted(string(x.Kind), m.add(x.Kind)); ok {
+	m.add(x.Kind)
+	if suppressed, ok := m.limit.AllowCounted(string(x.Kind), m.now()); ok {
 		m.log.Warn("derived state differs from the versions; rebuilding it", zap.String("kind", string(x.Kind)),
 			zap.String("start", adminpb.KeyText(x.Start)), zap.String("end", adminpb.KeyText(x.End)),
 			zap.String("detail", x.Detail), zap.Int("suppressed", suppressed))
@@ -40,22 +40,10 @@ func (m *Mismatches) Note(x mvcc.Mismatch) {
 	}
 }
 
-func (m *Mismatches) add(kind mvcc.MismatchKind) (now time.Time) {
+func (m *Mismatches) add(kind mvcc.MismatchKind) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.mu.counts == nil {
-		m.mu.counts = map[mvcc.MismatchKind]uint64{}
-	}
-	if m.mu.counts[kind]++; m.mu.now != nil {
-		now = m.mu.now()
-	}
-	return now
-}
-
-func (m *Mismatches) setClock(now func() time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.mu.now = now
+	m.mu.counts[kind]++
 }
 
 // Count returns the mismatches of a kind since the start.

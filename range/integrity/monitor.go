@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 )
@@ -38,20 +39,13 @@ type Routes interface {
 	Nudge(rangeID uint64)
 }
 
-// Compactor removes the garbage of compactions.
-type Compactor interface {
-	Await(want mvcc.Thresholds, done func(error)) (cancel func())
-	AwaitStep()
-	IsRemoving(start, end []byte) bool
-}
-
 // Config connects a Monitor to the rest of its node. All fields are required.
 type Config struct {
 	ClusterID       uint64
 	ElectionTimeout time.Duration
 	Store           *mvcc.Store
 	Ranges          *host.Host
-	Compactor       Compactor
+	Compactor       *compactor.Compactor
 	Routes          Routes
 	Alarms          Alarms
 	// Directory returns nil before the first cut.
@@ -96,9 +90,10 @@ type Monitor struct {
 
 // NewMonitor returns the monitor of an engine. Until Connect, only Index, Mismatches and Reroute
 // may be used.
-func NewMonitor(e *engine.Engine, log *zap.Logger) *Monitor {
+func NewMonitor(e *engine.Engine, log *zap.Logger, now func() time.Time) *Monitor {
 	m := &Monitor{Index: Index{engine: e, log: log}, engine: e, log: log, rescue: rescue{engine: e}}
 	m.Mismatches.log, m.Mismatches.rescue, m.Mismatches.limit.Interval = log, &m.rescue, mismatchLogInterval
+	m.Mismatches.now, m.Mismatches.mu.counts = now, map[mvcc.MismatchKind]uint64{}
 	m.rescue.load()
 	return m
 }
@@ -109,8 +104,7 @@ func (m *Monitor) Connect(cfg Config) {
 	if m.Index.Rebuilt() {
 		m.rescue.note()
 	}
-	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
-	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
+	m.Hasher.m, m.Scrub.m = m, m
 	m.Scrub.Journal = openScrubJournal(m.engine.DB, m.engine.Fault.Write)
 	m.Scrub.Budget.Quota, m.Scrub.Budget.Yield = cfg.CPUQuota, cfg.Yield
 	m.Compactions.cfg = m.cfg
@@ -118,9 +112,8 @@ func (m *Monitor) Connect(cfg Config) {
 
 // Start starts the tasks that keep the alarm and rebuild derived state.
 func (m *Monitor) Start(g *background.Group) {
-	m.Mismatches.setClock(g.Now)
 	m.keepAlarm(g)
-	g.Every(distrustInterval, m.Scrub.derived.rebuildDistrusted)
+	g.Every(distrustInterval, m.rebuildDistrusted)
 	g.Go(m.Scrub.summarize)
 	g.Go(m.reindex)
 }

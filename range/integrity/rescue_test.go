@@ -2,6 +2,7 @@ package integrity
 
 import (
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
@@ -19,10 +20,10 @@ func TestRescueIsRememberedUntilTheAlarmIsDisarmed(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = e.Close() })
 	core, logs := observer.New(zap.WarnLevel)
-	m := NewMonitor(e, zap.New(core))
+	m := NewMonitor(e, zap.New(core), time.Now)
 	expect := func(when string, want int64) {
 		t.Helper()
-		if got := NewMonitor(e, zap.NewNop()).rescue.count.Load(); got != want {
+		if got := NewMonitor(e, zap.NewNop(), time.Now).rescue.count.Load(); got != want {
 			t.Errorf("a restart %s finds %d rescues", when, got)
 		}
 	}

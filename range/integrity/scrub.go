@@ -35,8 +35,7 @@ type Scrub struct {
 	// Summary is the newest one for the status, or nil.
 	Summary atomic.Pointer[placementpb.ScrubSummary]
 
-	cfg     *Config
-	derived derived
+	m *Monitor
 }
 
 // Start starts the tasks that check each key once per interval. check checks the part of a range that begins at a key,
@@ -56,10 +55,8 @@ func (s *Scrub) StartGovernor(g *background.Group, interval time.Duration, maxSh
 }
 
 // Replicas returns the local replicas that serve, in key order.
-func (s *Scrub) Replicas() []*rangepb.RangeDescriptor { return s.cfg.served() }
-
-func (c *Config) served() []*rangepb.RangeDescriptor {
-	all := c.Ranges.Readers.AppendServed(nil)
+func (s *Scrub) Replicas() []*rangepb.RangeDescriptor {
+	all := s.m.cfg.Ranges.Readers.AppendServed(nil)
 	slices.SortFunc(all, func(a, b *rangepb.RangeDescriptor) int {
 		return cmp.Or(bytes.Compare(a.Start, b.Start), cmp.Compare(a.RangeId, b.RangeId))
 	})
@@ -68,29 +65,29 @@ func (c *Config) served() []*rangepb.RangeDescriptor {
 
 // Part returns the span of about maxBytes that begins at a key of a local replica. 0 is the default size.
 func (s *Scrub) Part(t *background.Task, rangeID uint64, from []byte, maxBytes int) (rangepb.Span, error) {
-	d := s.cfg.Ranges.Readers.Descriptor(rangeID)
-	if d == nil || !d.Span().Contains(from) || s.cfg.Directory() == nil {
+	d := s.m.cfg.Ranges.Readers.Descriptor(rangeID)
+	if d == nil || !d.Span().Contains(from) || s.m.cfg.Directory() == nil {
 		return rangepb.Span{}, errRangeChanged
 	}
-	pace := s.Budget.Pace(t)
-	defer pace.End()
+	pace, paid := s.Budget.Pace(t)
+	defer paid()
 	rest := rangepb.Piece{RangeID: rangeID, Epoch: d.Epoch, Start: from, End: d.Span().End}
-	end, err := s.cfg.Ranges.PartEnd(rest, cmp.Or(maxBytes, defaultPartBytes), pace.Rest)
+	end, err := s.m.cfg.Ranges.PartEnd(rest, cmp.Or(maxBytes, defaultPartBytes), pace.Rest)
 	return rangepb.Span{Start: from, End: end}, err
 }
 
 // Shared checks the derived state that belongs to no range.
 func (s *Scrub) Shared(t *background.Task) error {
-	pace := s.Budget.Pace(t)
-	defer pace.End()
-	_, err := s.derived.shared(t, pace.Pacer)
+	pace, paid := s.Budget.Pace(t)
+	defer paid()
+	_, err := s.m.checkShared(t, pace)
 	return err
 }
 
 // summarize keeps the summary, which is asked for too often to be computed each time.
 func (s *Scrub) summarize(t *background.Task) {
 	for {
-		sum, all := &placementpb.ScrubSummary{}, s.cfg.Ranges.Readers.AppendServed(nil)
+		sum, all := &placementpb.ScrubSummary{}, s.m.cfg.Ranges.Readers.AppendServed(nil)
 		for _, d := range all {
 			if passed := s.Journal.PassedUnixMilli(d.Span()); passed == 0 {
 				sum.PendingReplicas++

@@ -72,26 +72,14 @@ func (b *ScrubBudget) charge(began time.Time, cost time.Duration) time.Time {
 	return b.mu.paidAt
 }
 
-// ScrubPace is one task's use of a ScrubBudget.
-type ScrubPace struct {
-	*background.Pacer
-	budget *ScrubBudget
-	task   *background.Task
-}
-
-// Pace returns the pace of a scan that begins now.
-func (b *ScrubBudget) Pace(t *background.Task) *ScrubPace {
-	p := &ScrubPace{budget: b, task: t}
-	p.Pacer = background.NewPacer(slice, t.Now, func(worked time.Duration) { p.pay(worked, 0) })
-	return p
-}
-
-// End pays for the last slice of a scan.
-func (p *ScrubPace) End() { p.pay(p.Worked(), messageCost) }
-
-// pay charges the budget for a slice that has just ended, and sleeps until it allows the next.
-func (p *ScrubPace) pay(worked, extra time.Duration) {
-	now, cost := p.task.Now(), min(worked, longSlice+worked/waitDiscount)
-	rest := p.budget.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now)
-	p.task.Sleep(max(rest, p.budget.Yield(cost)))
+// Pace returns the pace of a scan that begins now. After each slice it charges the budget, and sleeps until that
+// allows the next. end pays for the last one.
+func (b *ScrubBudget) Pace(t *background.Task) (pace *background.Pacer, end func()) {
+	pay := func(worked, extra time.Duration) {
+		now, cost := t.Now(), min(worked, longSlice+worked/waitDiscount)
+		rest := b.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now)
+		t.Sleep(max(rest, b.Yield(cost)))
+	}
+	pace = background.NewPacer(slice, t.Now, func(worked time.Duration) { pay(worked, 0) })
+	return pace, func() { pay(pace.Worked(), messageCost) }
 }

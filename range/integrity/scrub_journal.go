@@ -34,8 +34,12 @@ type part struct {
 // ScrubJournal remembers when the keys of this node were checked. It goes by keys, so splits and merges
 // do not concern it. It is safe for concurrent use.
 type ScrubJournal struct {
-	rows rows
-	mu   struct {
+	db    *pebble.DB
+	guard func(write func() error) error
+	// writing orders the writes and guards synced. It is apart from mu, so that the status never waits for the disk.
+	writing sync.Mutex
+	synced  time.Time
+	mu      struct {
 		sync.Mutex
 		// parts are in key order, and the first has the empty key.
 		parts  []part
@@ -83,9 +87,7 @@ func (j *ScrubJournal) PassedUnixMilli(s rangepb.Span) int64 {
 
 // Record notes the check of a span.
 func (j *ScrubJournal) Record(s rangepb.Span, now time.Time, passed bool) {
-	j.rows.write(now, func(b *pebble.Batch) (err error) {
-		j.mu.Lock()
-		defer j.mu.Unlock()
+	j.write(now, func(b *pebble.Batch) (err error) {
 		all := j.mu.parts
 		first, end := j.overlapLocked(s)
 		added := []part{{bytes.Clone(s.Start), times{passed: oldestPass(all[first:end])}.after(now, passed)}}
@@ -113,9 +115,7 @@ func (j *ScrubJournal) sharedTimes() times {
 }
 
 func (j *ScrubJournal) recordShared(now time.Time, passed bool) {
-	j.rows.write(now, func(b *pebble.Batch) error {
-		j.mu.Lock()
-		defer j.mu.Unlock()
+	j.write(now, func(b *pebble.Batch) error {
 		j.mu.shared = j.mu.shared.after(now, passed)
 		return stageTimes(b, sharedKey, j.mu.shared)
 	})

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -48,7 +47,7 @@ func timesOf(key, value []byte) times {
 // openScrubJournal reads a node's journal. An unreadable one is empty, which only brings the next pass
 // forward. guard runs each write to the engine.
 func openScrubJournal(db *pebble.DB, guard func(write func() error) error) *ScrubJournal {
-	j := &ScrubJournal{rows: rows{db: db, guard: guard}}
+	j := &ScrubJournal{db: db, guard: guard}
 	j.mu.parts = []part{{}}
 	err := pebblerow.Visit(db, sharedKey, rowsEnd, func(key, value []byte) error {
 		x := timesOf(key, value)
@@ -68,24 +67,17 @@ func openScrubJournal(db *pebble.DB, guard func(write func() error) error) *Scru
 	return j
 }
 
-// rows stores a journal. It has a lock of its own, so that the status never waits for the disk.
-type rows struct {
-	db    *pebble.DB
-	guard func(write func() error) error
-
-	mu     sync.Mutex
-	synced time.Time
-}
-
-// write commits what change stages, in the order in which the changes are made.
-func (r *rows) write(now time.Time, change func(*pebble.Batch) error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+// write commits what change stages under mu, in the order in which the changes are made.
+func (j *ScrubJournal) write(now time.Time, change func(*pebble.Batch) error) {
+	j.writing.Lock()
+	defer j.writing.Unlock()
 	b, opts := new(pebble.Batch), pebble.NoSync
+	j.mu.Lock()
 	err := change(b)
-	if now.Sub(r.synced) >= syncInterval {
-		r.synced, opts = now, pebble.Sync
+	j.mu.Unlock()
+	if now.Sub(j.synced) >= syncInterval {
+		j.synced, opts = now, pebble.Sync
 	}
 	// A failure is a fault of the engine, which the node reports.
-	_ = r.guard(func() error { return errors.Join(err, r.db.Apply(b, opts)) })
+	_ = j.guard(func() error { return errors.Join(err, j.db.Apply(b, opts)) })
 }

@@ -75,7 +75,7 @@ func TestEveryPartIsCheckedAboutOncePerInterval(t *testing.T) {
 		uptime time.Duration
 	}{"all up": {3, days * 24 * time.Hour}, "one down": {2, days * 24 * time.Hour}, "restarts within a range": {3, 6 * time.Minute}} {
 		bubble.Test(t, func(t *testing.T) {
-			j := &ScrubJournal{rows: rows{guard: func(func() error) error { return nil }}}
+			j := &ScrubJournal{guard: func(func() error) error { return nil }}
 			j.mu.parts = []part{{}}
 			var mu sync.Mutex
 			var checks [parts]int
@@ -124,7 +124,7 @@ func TestScansShareOneBudget(t *testing.T) {
 			runFor(time.Minute, func(g *background.Group) {
 				for range scans {
 					g.Go(func(t *background.Task) {
-						for pace := b.Pace(t); t.Sleep(slice / 3); { // the sleep stands for work
+						for pace, _ := b.Pace(t); t.Sleep(slice / 3); { // the sleep stands for work
 							pace.Rest()
 						}
 					})
@@ -142,7 +142,7 @@ func TestALongWaitCostsLessThanWork(t *testing.T) {
 		b := ScrubBudget{Yield: noRest}
 		runFor(time.Minute, func(g *background.Group) {
 			g.Go(func(t *background.Task) {
-				pace := b.Pace(t)
+				pace, _ := b.Pace(t)
 				t.Sleep(80 * time.Millisecond)
 				pace.Rest()
 			})
@@ -155,7 +155,7 @@ func TestALongWaitCostsLessThanWork(t *testing.T) {
 
 func TestAGrowingRangeHoldsUpNoOther(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		j := &ScrubJournal{rows: rows{guard: func(func() error) error { return nil }}}
+		j := &ScrubJournal{guard: func(func() error) error { return nil }}
 		j.mu.parts = []part{{}}
 		checked := map[uint64]bool{}
 		runFor(3*maxTurn, ScrubSchedule{
