@@ -28,7 +28,9 @@ func (h *Host) Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.R
 		}
 		done(res, a)
 	}}
-	h.postWrite(rangeID, w)
+	if !h.enqueueIfCold(rangeID, w) {
+		h.Store.Post(rangeID, w)
+	}
 }
 
 // Latch posts a latch to the range's leader.

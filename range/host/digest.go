@@ -109,11 +109,8 @@ func (h *Host) MarkCorrupt(rangeID, replicaID, epoch uint64) error {
 func (h *Host) stopSuccessors(diverged *rangepb.RangeDescriptor) {
 	spans := h.Readers.Spans()
 	for _, id := range slices.Sorted(maps.Keys(spans)) {
-		if id == diverged.RangeId || !spans[id].Overlaps(diverged.Span()) || h.Damaged.Has(id) {
-			continue
-		}
 		own := h.Readers.Known(id).ReplicaOn(h.cfg.NodeID)
-		if own == nil {
+		if id == diverged.RangeId || !spans[id].Overlaps(diverged.Span()) || h.Damaged.Has(id) || own == nil {
 			continue
 		}
 		h.Snapshots.cfg.Background(func() {

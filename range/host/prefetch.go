@@ -61,13 +61,7 @@ func (h *Host) StartPrefetch(g *background.Group) {
 // Prefetched returns the number of writes whose cold reads were done ahead.
 func (h *Host) Prefetched() uint64 { return h.prefetch.done.Load() }
 
-// postWrite never blocks.
-func (h *Host) postWrite(rangeID uint64, w *replica.Write) {
-	if !h.enqueueIfCold(rangeID, w) {
-		h.Store.Post(rangeID, w)
-	}
-}
-
+// enqueueIfCold takes a write whose keys are to be read first, and reports whether it has. It never blocks.
 func (h *Host) enqueueIfCold(rangeID uint64, w *replica.Write) bool {
 	q := &h.prefetch
 	if q.group.Load() == nil {

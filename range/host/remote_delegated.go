@@ -30,42 +30,34 @@ func (s *Server) checkWrite(m *rangepb.WriteRequest) error {
 // returns why the message is malformed, or calls done once.
 func (s *Server) submit(m *rangepb.WriteRequest, timing *background.Stopwatch, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
 	timing.Enter(background.StageQueue)
-	if m.GetDelegated() {
-		return s.submitDelegated(m, timing, done)
-	}
-	req, err := rangewire.WriteOf(m)
-	if err != nil {
-		return err
-	}
-	req.Stages = timing
-	answered := done
-	if m.GetAnswerNoEffect() {
-		answered = func(res *mvcc.Result, a rangepb.WriteAnswer) {
-			if a.NoEffect && a.Err == nil {
-				s.delegated.AnswerNoEffect(req, done)
-				return
-			}
-			done(res, a)
-		}
-	}
-	s.cfg.Ranges.Write(m.GetRangeId(), m.GetEpoch(), req, answered)
-	return nil
-}
-
-func (s *Server) submitDelegated(m *rangepb.WriteRequest, timing *background.Stopwatch, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
 	decode := rangewire.WriteOf
-	switch b := m.GetRequest().(type) {
-	case *rangepb.WriteRequest_RevokeLease:
-		s.delegated.Revoke(m.GetPermit(), b.RevokeLease, timing, func(a rangepb.WriteAnswer) { done(nil, a) })
-		return nil
-	case *rangepb.WriteRequest_Range:
-		decode = rangewire.GetOf
+	if m.GetDelegated() {
+		switch b := m.GetRequest().(type) {
+		case *rangepb.WriteRequest_RevokeLease:
+			s.delegated.Revoke(m.GetPermit(), b.RevokeLease, timing, func(a rangepb.WriteAnswer) { done(nil, a) })
+			return nil
+		case *rangepb.WriteRequest_Range:
+			decode = rangewire.GetOf
+		}
 	}
 	req, err := decode(m)
 	if err != nil {
 		return err
 	}
 	req.Stages = timing
-	s.delegated.Run(req, done)
+	switch {
+	case m.GetDelegated():
+		s.delegated.Run(req, done)
+	case m.GetAnswerNoEffect():
+		s.cfg.Ranges.Write(m.GetRangeId(), m.GetEpoch(), req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+			if a.NoEffect && a.Err == nil {
+				s.delegated.AnswerNoEffect(req, done)
+			} else {
+				done(res, a)
+			}
+		})
+	default:
+		s.cfg.Ranges.Write(m.GetRangeId(), m.GetEpoch(), req, done)
+	}
 	return nil
 }

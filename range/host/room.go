@@ -33,22 +33,14 @@ type claim struct {
 	returned bool
 }
 
-// attempt identifies the snapshots of a range that need about the same space.
-type attempt struct {
-	span rangepb.Span
-	// resolved is that of the local replica, or 0.
-	resolved int64
-}
-
 // shortfall corrects the sender's estimate, so that the same snapshot is not written in vain again.
 type shortfall struct {
-	attempt
+	// Snapshots need about the same space while they cover span, and the local replica has resolved the same, or is absent.
+	span               rangepb.Span
+	resolved           int64
 	announced, written int64
 	patched            bool
 }
-
-// need is the bytes that a snapshot would write as a whole copy, and as a patch.
-type need struct{ whole, patch int64 }
 
 // admit claims the space of a snapshot, and chooses how it is written. Errors: capacity.ErrSnapshotTooLarge,
 // errRoomClaimed, those of snapshot.Incoming.Patch.
@@ -56,16 +48,16 @@ func (i *IncomingSnapshot) admit(h *snapshot.Header) error {
 	s := i.s
 	local := s.h.Readers.Known(h.Group)
 	canPatch := local != nil && local.Span().Covers(h.Span)
-	n := i.need(h, canPatch)
+	whole, patch := i.need(h, canPatch)
 	ample, available := s.h.Store.Disk().SnapshotRoom(false), i.available(h)
 	borrowed := int64(s.BorrowedBytes())
 
 	s.room.Lock()
 	claimed := s.room.claimedLocked(i.urgent)
-	patches := canPatch && (i.PrefersPatch || n.whole > ample-claimed)
-	c := &claim{expected: n.whole, urgent: i.urgent, returned: local != nil && !patches}
+	patches := canPatch && (i.PrefersPatch || whole > ample-claimed)
+	c := &claim{expected: whole, urgent: i.urgent, returned: local != nil && !patches}
 	if patches {
-		c.expected = n.patch
+		c.expected = patch
 	}
 	fits := c.expected <= available-claimed
 	if fits {
@@ -85,31 +77,25 @@ func (i *IncomingSnapshot) admit(h *snapshot.Header) error {
 	return nil
 }
 
-// need estimates the space of a snapshot. It errs on the low side, because an attempt corrects that.
-func (i *IncomingSnapshot) need(h *snapshot.Header, canPatch bool) need {
-	n := need{whole: h.DiskBytes - h.DiskBytes/8}
-	if canPatch && n.whole > 0 {
-		n.patch = max(n.whole-i.s.diskBytes(h.Span), 0)
+// need estimates the bytes that a snapshot would write as a whole copy, and as a patch. It errs on the low side,
+// because an attempt corrects that.
+func (i *IncomingSnapshot) need(h *snapshot.Header, canPatch bool) (whole, patch int64) {
+	if whole = h.DiskBytes - h.DiskBytes/8; canPatch && whole > 0 {
+		patch = max(whole-i.s.diskBytes(h.Span), 0)
 	}
-	now := i.attempt(h)
+	resolved, _ := i.s.h.Readers.Resolved(h.Group)
 	i.s.room.Lock()
 	last, failed := i.s.room.shortfalls[h.Group]
 	i.s.room.Unlock()
-	if !failed || last.resolved != now.resolved || !now.span.Covers(last.span) {
-		return n
+	if !failed || last.resolved != resolved || !h.Span.Covers(last.span) {
+		return whole, patch
 	}
 	shrunk := max(last.announced-h.DiskBytes, 0)
 	least := last.written + last.written/8 - shrunk
-	n.whole = max(n.whole, least)
 	if last.patched {
-		n.patch = max(n.patch, least)
+		patch = max(patch, least)
 	}
-	return n
-}
-
-func (i *IncomingSnapshot) attempt(h *snapshot.Header) attempt {
-	resolved, _ := i.s.h.Readers.Resolved(h.Group)
-	return attempt{span: h.Span, resolved: resolved}
+	return max(whole, least), patch
 }
 
 // available returns how many more bytes a snapshot may write. One that only adds a replica gets less.
@@ -138,9 +124,9 @@ func (i *IncomingSnapshot) checkRoom(h *snapshot.Header, written int64) error {
 		return nil
 	}
 	if c != nil {
-		s := shortfall{attempt: i.attempt(h), announced: h.DiskBytes, written: written, patched: i.patches}
+		resolved, _ := i.s.h.Readers.Resolved(h.Group)
 		r.Lock()
-		r.shortfalls[h.Group] = s
+		r.shortfalls[h.Group] = shortfall{span: h.Span, resolved: resolved, announced: h.DiskBytes, written: written, patched: i.patches}
 		r.Unlock()
 	}
 	return fmt.Errorf("%w: the disk is nearly full", capacity.ErrSnapshotTooLarge)

@@ -13,8 +13,8 @@ import (
 type roster struct {
 	mu struct {
 		sync.Mutex
-		// loaded has, for each replica in memory, what waits for it to leave, or nil.
-		loaded map[uint64]func()
+		// loaded has, for each replica in memory, what waits for it to leave.
+		loaded map[uint64][]func()
 		// awaited are the ranges without a replica here that somebody waits for, oldest first. The host
 		// loads them when a split has begun them.
 		awaited []uint64
@@ -32,7 +32,7 @@ const maxAwaited = 1024
 
 func newRoster() *roster {
 	r := &roster{}
-	r.mu.loaded = make(map[uint64]func())
+	r.mu.loaded = make(map[uint64][]func())
 	r.mu.called = make(map[uint64]uint64)
 	r.mu.requests = make(map[uint64]*raftpb.Message)
 	return r
@@ -48,10 +48,10 @@ func (r *roster) load(id uint64) {
 // unload notes that it is not any more.
 func (r *roster) unload(id uint64) {
 	r.mu.Lock()
-	then := r.mu.loaded[id]
+	waiting := r.mu.loaded[id]
 	delete(r.mu.loaded, id)
 	r.mu.Unlock()
-	if then != nil {
+	for _, then := range waiting {
 		then()
 	}
 }
@@ -60,12 +60,9 @@ func (r *roster) unload(id uint64) {
 // there.
 func (r *roster) whenUnloaded(id uint64, then func()) {
 	r.mu.Lock()
-	before, loaded := r.mu.loaded[id]
-	switch {
-	case before != nil:
-		r.mu.loaded[id] = func() { before(); then() }
-	case loaded:
-		r.mu.loaded[id] = then
+	waiting, loaded := r.mu.loaded[id]
+	if loaded {
+		r.mu.loaded[id] = append(waiting, then)
 	}
 	r.mu.Unlock()
 	if !loaded {

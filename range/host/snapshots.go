@@ -269,11 +269,9 @@ func (s *Snapshots) complete(group uint64, why error) error {
 		}
 		return err
 	default:
-		if why == nil {
-			h.log.Info("installed a snapshot", zap.Uint64("range", group), zap.Int64("resolved", saved.Resolved))
-		}
 		s.cfg.Installed()
 		if why == nil {
+			h.log.Info("installed a snapshot", zap.Uint64("range", group), zap.Int64("resolved", saved.Resolved))
 			h.Eraser.note(group) // the replica may have been removed meanwhile
 		}
 		// There may have been events in between: they are in the history.

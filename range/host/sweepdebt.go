@@ -3,7 +3,6 @@ package host
 import (
 	"encoding/binary"
 	"sync"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -33,8 +32,6 @@ type sweepDebt struct {
 	bytes uint64
 	// dropping is the part of bytes whose drops are in flight. sweeping is the part that the current pass covers.
 	dropping, sweeping uint64
-	// recorded is set once needsRecord has reported true.
-	recorded atomic.Bool
 }
 
 // load reads the debt of a node that may have dropped keys, and reports whether it has any.
@@ -53,12 +50,8 @@ func (d *sweepDebt) load(db pebble.Reader) bool {
 	return d.bytes > 0
 }
 
-// needsRecord reports true once. A start without the row would sweep
-// the whole indexes of a node that has only merged ranges, or never had some of them.
-func (d *sweepDebt) needsRecord() bool {
-	return !d.recorded.Load() && !d.recorded.Swap(true)
-}
-
+// record writes the row. A start without it would sweep the whole indexes of a node that has only merged
+// ranges, or never had some of them.
 func (d *sweepDebt) record(e *engine.Engine) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -2,6 +2,7 @@ package host
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"go.uber.org/zap"
@@ -32,14 +33,14 @@ type sweeper struct {
 	inPass atomic.Bool
 	at     mvcc.IndexSweep
 
-	debt sweepDebt
+	debt      sweepDebt
+	firstTick sync.Once
 }
 
 // tick continues the current pass in the background, or begins one.
 func (s *sweeper) tick() {
-	if cfg := s.h.Snapshots.cfg; s.debt.needsRecord() {
-		cfg.Background(func() { s.debt.record(cfg.Engine) })
-	}
+	cfg := s.h.Snapshots.cfg
+	s.firstTick.Do(func() { cfg.Background(func() { s.debt.record(cfg.Engine) }) })
 	if s.recheckIn.Add(-1) == 0 {
 		s.wanted.Store(true)
 	}
@@ -51,44 +52,42 @@ func (s *sweeper) tick() {
 	if slices.ContainsFunc(damaged, func(id uint64) bool { return s.h.Readers.Known(id) == nil }) || s.busy.Swap(true) {
 		return
 	}
-	s.h.Snapshots.cfg.Background(func() {
+	cfg.Background(func() {
 		defer s.busy.Store(false)
-		if err := s.work(); err != nil {
+		ended, err := s.work()
+		if err != nil {
 			s.h.log.Warn("failed to remove the index rows of erased replicas", zap.Error(err))
-			s.inPass.Store(false)
 		}
+		s.inPass.Store(!ended && err == nil)
 	})
 }
 
 func (s *sweeper) idle() bool { return !s.wanted.Load() && !s.inPass.Load() }
 
-// work does some steps of a pass, and records its end.
-func (s *sweeper) work() (err error) {
+// work does some steps of a pass, and reports whether that has ended or was put off.
+func (s *sweeper) work() (ended bool, err error) {
 	if !s.inPass.Swap(true) {
 		s.wanted.Store(false)
 		s.at = mvcc.IndexSweep{}
 		s.recheckIn.Store(0)
 		if !s.debt.beginPass(s.h.cfg.DB) {
 			s.recheckIn.Store(sweepRecheckTicks)
-			s.inPass.Store(false)
-			return nil
+			return true, nil
 		}
 	}
 	breaks := s.h.Snapshots.cfg.Engine.Breaks()
 	var claims snapshot.Claims
 	for range sweepStepsPerTick {
-		done := false
-		s.h.Snapshots.spans.Freeze(&claims, func() { done, err = s.step(&s.at, claims.Unclaimed) })
-		if done && err == nil {
-			err = s.debt.endPass(s.h.Snapshots.cfg.Engine)
+		s.h.Snapshots.spans.Freeze(&claims, func() { ended, err = s.step(&s.at, claims.Unclaimed) })
+		if err != nil {
+			return false, err
 		}
-		if done || err != nil {
-			s.inPass.Store(false)
-			return err
+		if ended {
+			return true, s.debt.endPass(s.h.Snapshots.cfg.Engine)
 		}
 		breaks.Rest()
 	}
-	return nil
+	return false, nil
 }
 
 func (s *sweeper) step(at *mvcc.IndexSweep, stale func(key []byte) bool) (done bool, err error) {

@@ -24,20 +24,18 @@ func (h *Host) pinAbove(rev int64, floors mvcc.Thresholds, pieces []rangepb.Piec
 	var failed error
 	err = h.Readers.Steady(pieces, func() error {
 		pinned, failed = h.cfg.MVCC.PinAbove(accessesOf(pieces), rev, floors)
-		return nil
+		return failed
 	}, func() error {
 		if failed != nil {
 			return nil
 		}
 		return pinned.Close()
 	})
-	switch {
-	case err != nil:
+	if errors.Is(err, mvcc.ErrPending) {
+		h.awaitDeletions(rev)
+	}
+	if err != nil {
 		return nil, h.viewError(pieces, err)
-	case errors.Is(failed, mvcc.ErrPending):
-		return nil, h.viewError(pieces, h.hashError(rev, pieces[0].Start, pieces, failed)) // This hurries the materialiser.
-	case failed != nil:
-		return nil, h.viewError(pieces, failed)
 	}
 	return pinned, nil
 }
