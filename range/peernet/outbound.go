@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // Dial opens a stream to a peer, which follows the route to that peer. A stream to a gRPC proxy, or to a release before 0.4.0,
@@ -113,11 +115,7 @@ func (n *Network) follow(s *session, id sessionID, p *peer, on *path) {
 			return
 		}
 		pause = n.longer(pause)
-		select {
-		case <-time.After(pause):
-		case <-next.ctx.Done():
-		case <-ctx.Done():
-		}
+		background.RuntimeOf(ctx).Receive(ctx, next.ctx.Done(), pause)
 	}
 }
 

@@ -158,10 +158,7 @@ func (n *Network) probe(ctx context.Context, p *peer, conn net.Conn) {
 			if _, err := conn.Write(appendIDs([]byte{byte(len(sought))}, sought)); err != nil {
 				return // reading fails, too
 			}
-			select {
-			case <-p.due:
-			case <-ctx.Done():
-			}
+			background.WaitFor(ctx, p.due)
 		}
 	})
 	for reader := bufio.NewReader(conn); ; {

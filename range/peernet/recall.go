@@ -4,17 +4,14 @@ import (
 	"context"
 	"errors"
 	"net"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // recallWhenStalled asks the dialler of a session for a new carrier after each alarm, until the session
 // ends. A dialler that only listens, as to a feed, cannot tell a dropped carrier from an idle one.
 func (n *Network) recallWhenStalled(in *session, id sessionID) {
-	for {
-		select {
-		case <-in.ctx.Done():
-			return
-		case <-in.watchdog.alarm:
-		}
+	for background.WaitFor(in.ctx, in.watchdog.alarm) {
 		c := in.current()
 		if !in.watchdog.stalled(c) {
 			continue

@@ -112,10 +112,7 @@ func (p *peer) streamControl(ctx context.Context) (opened bool) {
 			p.report(taken)
 			return true
 		}
-		clear(taken)
-		if taken = taken[:0]; cap(taken) > maxSpare {
-			taken = nil
-		}
+		taken = recycled(taken)
 		if !background.WaitFor(ctx, p.control.wake) {
 			return true
 		}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 )
 
@@ -32,14 +33,8 @@ func (p *pace) rest(worked time.Duration, u Urgency) time.Duration {
 // waitUnless waits for at least rest and until n more bytes may go, or until their snapshot is urgent.
 func (p *pace) waitUnless(ctx context.Context, n int, rest time.Duration, u Urgency) error {
 	now := time.Now()
-	select {
-	case <-time.After(max(p.reserve(now, n).Sub(now), rest)):
-		return nil
-	case <-u.Begun:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	background.RuntimeOf(ctx).Receive(ctx, u.Begun, max(p.reserve(now, n).Sub(now), rest))
+	return ctx.Err()
 }
 
 // reserve returns when n more bytes may go.

@@ -47,9 +47,7 @@ type peer struct {
 	mu struct {
 		sync.Mutex
 		waiting []outgoing
-		spare   []outgoing // the next array of waiting
-		bytes   int        // of waiting and of what is being sent
-		unsent  bool
+		bytes   int // of waiting and of what is being sent
 		bulk    bulkQueue
 		repeats repeats
 		// sendingSince is the oldest queuedAt among the messages that are taken and not done, or 0.
@@ -141,45 +139,40 @@ func (p *peer) enqueueLocked(o outgoing) {
 	p.mu.waiting = append(p.mu.waiting, o)
 	p.mu.bytes += o.size
 	p.mu.repeats.queued(o)
-	p.mu.unsent = true
 }
 
-// flush wakes the senders for which something was queued since the last time.
+// flush wakes the senders for which something is queued.
 func (p *peer) flush() {
 	p.control.flush()
 	p.mu.Lock()
-	unsent := p.mu.unsent
-	p.mu.unsent = false
-	p.mu.Unlock()
-	if unsent {
+	defer p.mu.Unlock()
+	if len(p.mu.waiting) > 0 {
 		background.Wake(p.wake)
 	}
 }
 
-// take empties the queue. What it returned counts as queued until it is done.
-func (p *peer) take() []outgoing {
+// take empties the queue, which continues in spare. What it returned counts as queued until it is done.
+func (p *peer) take(spare []outgoing) []outgoing {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	taken := p.mu.waiting
 	if len(taken) > 0 && p.mu.sendingSince == 0 {
 		p.mu.sendingSince = taken[0].queuedAt
 	}
-	p.mu.waiting, p.mu.spare, p.mu.unsent = p.mu.spare, nil, false
+	p.mu.waiting = spare
 	return taken
 }
 
 // maxSpare bounds the array that a queue keeps after a burst.
 const maxSpare = 1024
 
-// recycle takes back the array that take has returned.
-func (p *peer) recycle(taken []outgoing) {
+// recycled returns the emptied array of messages that are done, unless it is large.
+func recycled(taken []outgoing) []outgoing {
 	if cap(taken) > maxSpare {
-		return
+		return nil
 	}
 	clear(taken[:cap(taken)])
-	p.mu.Lock()
-	p.mu.spare = taken[:0]
-	p.mu.Unlock()
+	return taken[:0]
 }
 
 // done ends the time in the queue of the first n messages that were taken, which were sent or dropped. The
@@ -198,10 +191,8 @@ func (p *peer) done(taken []outgoing, n int, sent bool) {
 	p.mu.sendingSince = oldest.queuedAt
 }
 
-// sendAll sends what is queued, in frames.
-func (p *peer) sendAll(s grpc.ClientStream) error {
-	taken := p.take()
-	defer p.recycle(taken)
+// sendAll sends messages that were taken, in frames, and those that are queued between two frames.
+func (p *peer) sendAll(s grpc.ClientStream, taken []outgoing) error {
 	for len(taken) > 0 {
 		n := frameLength(taken, p.t.cfg.targetFrameBytes)
 		if err := p.sendFrame(s, taken[:n]); err != nil {
@@ -211,7 +202,7 @@ func (p *peer) sendAll(s grpc.ClientStream) error {
 		p.done(taken, n, true)
 		clear(taken[:n])
 		if taken = taken[n:]; len(taken) > 0 {
-			taken = appendsLast(append(taken, p.take()...))
+			taken = appendsLast(append(taken, p.take(nil)...))
 		}
 	}
 	return nil
@@ -263,7 +254,7 @@ func appendsLast(msgs []outgoing) []outgoing {
 
 // dropQueued empties both queues while there is no stream.
 func (p *peer) dropQueued() {
-	p.drop(p.take())
+	p.drop(p.take(nil))
 	p.dropBulk()
 }
 

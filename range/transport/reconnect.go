@@ -89,8 +89,9 @@ func (p *peer) stream() error {
 		cancel(nil)
 		others.Wait()
 	}()
-	for background.WaitFor(ctx, p.wake) {
-		if err := p.sendAll(s); err != nil {
+	for taken := []outgoing(nil); background.WaitFor(ctx, p.wake); taken = recycled(taken) {
+		taken = p.take(taken)
+		if err := p.sendAll(s, taken); err != nil {
 			background.Sleep(ctx, time.Second) // for the receiver's reason, which says more
 			return cmp.Or(context.Cause(ctx), err)
 		}

@@ -50,11 +50,7 @@ func (p *precedence) giveWay(ctx context.Context, enough <-chan struct{}) error 
 		if until == nil || time.Until(*until) <= 0 {
 			break
 		}
-		select {
-		case <-time.After(time.Until(*until)):
-		case <-enough:
-			return nil
-		case <-ctx.Done():
+		if background.RuntimeOf(ctx).Receive(ctx, enough, time.Until(*until)) || ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
