@@ -24,8 +24,10 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -75,7 +77,7 @@ func ownCopy(ctx context.Context) context.Context {
 
 // stream receives the versions above a revision, or all of them if after is 0. It calls begin
 // before the first one.
-func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.BackupHeader) error, visit func(*adminpb.BackupVersion) error) error {
+func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.BackupHeader) error, visit func(*mvcc.Version) error) error {
 	if c.OfTenant && after == 0 {
 		return c.streamSnapshot(ctx, begin, visit)
 	}
@@ -100,13 +102,21 @@ func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.Ba
 			begun, err = true, begin(m.Header)
 		}
 		for i := 0; i < len(m.GetVersions()) && err == nil; i++ {
-			err = visit(m.Versions[i])
+			err = visit(versionOf(m.Versions[i]))
 		}
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return err
+}
+
+func versionOf(v *adminpb.BackupVersion) *mvcc.Version {
+	return &mvcc.Version{
+		Place: mvcc.Place{Revision: v.GetRevision(), Sub: v.GetSubRevision()}, Tombstone: v.GetTombstone(), Key: v.GetKey(), Value: v.GetValue(),
+		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(), Origin: wire.Origin(min(v.GetOrigin(), uint32(wire.ImportReplaced))),
+		SourceRevision: v.GetSourceRevision(),
+	}
 }
 
 // leases returns the TTL of every lease, and the tenants that they record. It takes both from an earlier state,

@@ -8,7 +8,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // draft is a file that is not committed yet.
@@ -16,14 +15,6 @@ type draft struct {
 	*archive.Writer
 	// header is that of the last stream.
 	header *adminpb.BackupHeader
-}
-
-func (d *draft) add(v *adminpb.BackupVersion) error {
-	return d.Add(&mvcc.Version{
-		Place: mvcc.Place{Revision: v.GetRevision(), Sub: v.GetSubRevision()}, Tombstone: v.GetTombstone(), Key: v.GetKey(), Value: v.GetValue(),
-		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(), Origin: wire.Origin(min(v.GetOrigin(), uint32(wire.ImportReplaced))),
-		SourceRevision: v.GetSourceRevision(),
-	})
 }
 
 func (d *draft) summary() archive.Summary {
@@ -51,12 +42,12 @@ func (in *increment) fetch(ctx context.Context, c Cluster, progress func(*archiv
 	err := c.stream(ctx, old.Revision, func(h *adminpb.BackupHeader) error {
 		in.header = h
 		return sameCluster(h.ClusterId, old.ClusterId)
-	}, func(v *adminpb.BackupVersion) error {
-		if v.GetLease() != 0 {
+	}, func(v *mvcc.Version) error {
+		if v.Lease != 0 {
 			in.attached[v.Lease] = true
 		}
 		progress(in.Writer)
-		return in.add(v)
+		return in.Add(v)
 	})
 	return asBreak(err, old.Revision)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -296,9 +297,9 @@ func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
 		fetching.Go(func() { caughtUp = later.catchUp(fetchCtx, j.cluster, j.Interval, copied) })
 		state.Leases, state.LeaseTenants, err = j.cluster.leases(ctx, archive.State{}, nil)
 		return err
-	}, func(v *adminpb.BackupVersion) error {
+	}, func(v *mvcc.Version) error {
 		j.progress(full.Writer)
-		return full.add(v)
+		return full.Add(v)
 	})
 	if err != nil {
 		return err

@@ -23,7 +23,7 @@ import (
 const snapshotSilence = 30 * time.Minute
 
 // streamSnapshot is stream for a tenant's full backup, which is made from its snapshot.
-func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupHeader) error, visit func(*adminpb.BackupVersion) error) error {
+func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupHeader) error, visit func(*mvcc.Version) error) error {
 	file, err := scratch.Temporary(".").Create()
 	if err != nil {
 		return err
@@ -44,13 +44,7 @@ func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupH
 	if err := begin(header); err != nil {
 		return err
 	}
-	return reader.Versions(func(v *mvcc.Version) error {
-		return cmp.Or(ctx.Err(), visit(&adminpb.BackupVersion{
-			Key: v.Key, Value: v.Value, Revision: v.Revision, SubRevision: v.Sub,
-			Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease, Origin: uint32(v.Origin),
-			SourceRevision: v.SourceRevision,
-		}))
-	})
+	return reader.Versions(func(v *mvcc.Version) error { return cmp.Or(ctx.Err(), visit(v)) })
 }
 
 // DownloadSnapshot writes a snapshot with its checksum, and returns its size.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -29,11 +30,11 @@ func (c Cluster) Continues(ctx context.Context, last *archive.File) error {
 	found := errors.New("found the last change")
 	err := c.stream(ctx, last.Revision-1, func(h *adminpb.BackupHeader) error {
 		return sameCluster(h.ClusterId, last.ClusterID)
-	}, func(v *adminpb.BackupVersion) error {
+	}, func(v *mvcc.Version) error {
 		switch { // Changes come in the order of their revisions.
 		case v.Revision != last.Revision:
 			return otherHistory(last.Revision)
-		case last.MatchesChange(v.Key, v.Version, v.Value):
+		case last.MatchesChange(v.Key, v.Number, v.Value):
 			return found
 		}
 		return nil
