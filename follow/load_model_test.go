@@ -142,7 +142,7 @@ func (s *source) current() *Snapshot { return s.snapshot(s.compacted, true) }
 
 var errInterrupted = errors.New("interrupted")
 
-// loadFollower implements LoadCluster and LoadWriter on a real store, with the checks of Writer.
+// loadFollower implements LoadWriter on a real store, with the checks of Writer.
 type loadFollower struct {
 	t     *testing.T
 	db    *pebble.DB
