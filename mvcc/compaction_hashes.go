@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"slices"
 	"sync"
 )
 
@@ -35,17 +34,19 @@ type CompactionHashes struct {
 
 	mu struct {
 		sync.Mutex
-		observed  bool
-		compacted int64
-		// recent holds the revisions of the last compactions, with or without a hash.
-		recent []int64
-		// Both ascend, and all that are done precede those that are pending.
-		done, pending []CompactionHash
+		// recent are the last compactions in ascending order, with or without a hash.
+		recent []*observedCompaction
 	}
 }
 
+// observedCompaction has its Hash if computed is set. The lock guards these two and pending.
+type observedCompaction struct {
+	CompactionHash
+	pending, computed bool
+}
+
 type compactionWalk struct {
-	of           CompactionHash
+	of           *observedCompaction
 	hasher       *Hasher
 	sorter       Sorter // nil in the first walk
 	next         []byte // the key at which the next step starts
@@ -57,21 +58,21 @@ type compactionWalk struct {
 func (c *CompactionHashes) Observe(compacted int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case !c.mu.observed:
-	case compacted <= c.mu.compacted:
-		return
-	case compacted == 0: // removes nothing, so no Step follows
-		c.mu.done = append(c.mu.done, CompactionHash{Hash: NewHasher(0).Sum(), Previous: c.mu.compacted})
-	default:
-		c.mu.pending = append(c.mu.pending, CompactionHash{Revision: compacted, Previous: c.mu.compacted})
+	o := &observedCompaction{CompactionHash: CompactionHash{Revision: compacted}}
+	if n := len(c.mu.recent); n > 0 {
+		o.Previous = c.mu.recent[n-1].Revision
+		switch {
+		case compacted <= o.Previous:
+			return
+		case compacted == 0: // removes nothing, so no Step follows
+			o.Hash, o.computed = NewHasher(0).Sum(), true
+		default:
+			o.pending = true
+		}
 	}
-	c.mu.observed, c.mu.compacted = true, compacted
-	if c.mu.recent = append(c.mu.recent, compacted); len(c.mu.recent) > keptCompactionHashes {
+	if c.mu.recent = append(c.mu.recent, o); len(c.mu.recent) > keptCompactionHashes {
 		c.mu.recent = c.mu.recent[1:]
 	}
-	displaced := func(h CompactionHash) bool { return h.Revision < c.mu.recent[0] }
-	c.mu.done, c.mu.pending = slices.DeleteFunc(c.mu.done, displaced), slices.DeleteFunc(c.mu.pending, displaced)
 }
 
 // Get returns the hash of the compaction at rev, or nil. pending reports that it is still to
@@ -79,12 +80,13 @@ func (c *CompactionHashes) Observe(compacted int64) {
 func (c *CompactionHashes) Get(rev int64) (h *CompactionHash, pending bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at := func(h CompactionHash) bool { return h.Revision == rev }
-	if i := slices.IndexFunc(c.mu.done, at); i >= 0 {
-		found := c.mu.done[i]
-		return &found, false
+	for _, o := range c.mu.recent {
+		if o.Revision == rev && o.computed {
+			return new(o.CompactionHash), false
+		}
+		pending = pending || o.Revision == rev && o.pending
 	}
-	return nil, slices.ContainsFunc(c.mu.pending, at)
+	return nil, pending
 }
 
 // Step does a bounded part of the hashing that must precede SetForgotten(rev), and reports
@@ -93,13 +95,14 @@ func (c *CompactionHashes) Get(rev int64) (h *CompactionHash, pending bool) {
 // whole reports whether the store has the whole keyspace, and its caller wants it hashed. A sorter
 // limits a long history to two walks.
 func (c *CompactionHashes) Step(rev int64, whole func() bool, newSorter func() Sorter) (more bool) {
-	next, ok := c.oldestPending(rev)
-	if !ok {
+	next := c.oldestPending(rev)
+	if c.walk != nil && c.walk.of != next { // newer ones have displaced it
 		c.dropWalk()
+	}
+	if next == nil {
 		return false
 	}
-	if c.walk == nil || c.walk.of != next {
-		c.dropWalk()
+	if c.walk == nil {
 		c.walk = &compactionWalk{of: next, hasher: NewHasher(0), replacements: c.store.replacements.Load()}
 		if !c.store.smallEnoughToHash() {
 			return c.finish(rev, false)
@@ -134,36 +137,32 @@ func (c *CompactionHashes) Step(rev int64, whole func() bool, newSorter func() S
 }
 
 func (c *CompactionHashes) dropWalk() {
-	if c.walk != nil && c.walk.sorter != nil {
+	if c.walk.sorter != nil {
 		_ = c.walk.sorter.Close() // Its content is discarded.
 	}
 	c.walk = nil
 }
 
-func (c *CompactionHashes) oldestPending(upTo int64) (h CompactionHash, ok bool) {
+// oldestPending returns the next compaction to hash at or below a revision, or nil.
+func (c *CompactionHashes) oldestPending(upTo int64) *observedCompaction {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.mu.pending) == 0 || c.mu.pending[0].Revision > upTo {
-		return h, false
+	for _, o := range c.mu.recent {
+		if o.pending && o.Revision <= upTo {
+			return o
+		}
 	}
-	return c.mu.pending[0], true
+	return nil
 }
 
 // finish ends the walk and reports whether another hash up to rev is pending.
 func (c *CompactionHashes) finish(rev int64, computed bool) (more bool) {
-	w := c.walk
-	c.dropWalk()
+	o := c.walk.of
 	c.mu.Lock()
-	if len(c.mu.pending) > 0 && c.mu.pending[0] == w.of { // or newer ones have displaced it
-		c.mu.pending = c.mu.pending[1:]
-		if computed {
-			w.of.Hash = w.hasher.Sum()
-			c.mu.done = append(c.mu.done, w.of)
-		}
-	}
+	o.Hash, o.computed, o.pending = c.walk.hasher.Sum(), computed, false
 	c.mu.Unlock()
-	_, more = c.oldestPending(rev)
-	return more
+	c.dropWalk()
+	return c.oldestPending(rev) != nil
 }
 
 func (s *Store) smallEnoughToHash() bool {

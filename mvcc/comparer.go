@@ -53,24 +53,21 @@ func separator(dst, a, b []byte) []byte {
 	if i >= len(a) || i >= len(b) || i >= splitKey(a) || i >= splitKey(b) {
 		return append(dst, a...)
 	}
-	if a[i] < b[i] && a[i]+1 < b[i] {
-		dst = append(dst, a[:i]...)
-		return closeShort(append(dst, a[i]+1), a[0])
+	if a[i] >= b[i] || a[i]+1 == b[i] {
+		// b's byte is the very next one: a[:i+1] must stay, so that the separator
+		// is below b; grow the first later byte of a's prefix that can grow.
+		i++
 	}
-	// b's byte is the very next one: a[:i+1] must stay, so that the separator
-	// is below b; grow the first later byte of a's prefix that can grow.
-	for j := i + 1; j < splitKey(a); j++ {
-		if a[j] != 0xff {
-			dst = append(dst, a[:j]...)
-			return closeShort(append(dst, a[j]+1), a[0])
-		}
-	}
-	return append(dst, a...)
+	return separatorFrom(dst, a, i)
 }
 
 // successor appends a short key >= a.
-func successor(dst, a []byte) []byte {
-	for i := 0; i < splitKey(a); i++ {
+func successor(dst, a []byte) []byte { return separatorFrom(dst, a, 0) }
+
+// separatorFrom appends a up to the first byte of its prefix, from the index i on, that can grow, and that
+// byte plus one. It appends all of a if there is none.
+func separatorFrom(dst, a []byte, i int) []byte {
+	for ; i < splitKey(a); i++ {
 		if a[i] != 0xff {
 			dst = append(dst, a[:i]...)
 			return closeShort(append(dst, a[i]+1), a[0])
