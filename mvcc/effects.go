@@ -110,9 +110,16 @@ const (
 	effectSpanEnd
 	effectCompressed
 
-	spanEffectFlags  = effectSpan | effectSpanEnd
-	knownEffectFlags = effectTombstone | effectOldCreate | effectLease | effectOldLease | effectPrior | spanEffectFlags
+	spanEffectFlags = effectSpan | effectSpanEnd
 )
+
+// unknownEffectFlags are those that a format does not allow.
+var unknownEffectFlags = [sourceEffectsFormat + 1]byte{
+	effectsFormatBefore:     effectPrior | spanEffectFlags | effectCompressed,
+	effectsFormat:           spanEffectFlags | effectCompressed,
+	spanEffectsFormat:       effectCompressed,
+	compressedEffectsFormat: spanEffectFlags,
+}
 
 // minEffectBytes is the size of the smallest effect; it bounds what a decoder
 // allocates for a given input.
@@ -156,82 +163,58 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 	dst = append(dst, format)
 	dst = binary.AppendUvarint(dst, uint64(len(effs)))
 	for i := range effs {
-		e := &effs[i]
-		if e.IsSpan() {
-			dst = e.appendSpan(dst)
-			continue
-		}
-		var flags byte
-		if e.Tombstone {
-			flags |= effectTombstone
-		}
-		if e.CreateRevision != 0 {
-			flags |= effectOldCreate
-		}
-		if e.Lease != 0 {
-			flags |= effectLease
-		}
-		if e.OldLease != 0 {
-			flags |= effectOldLease
-		}
-		if e.Prior.Revision != 0 {
-			flags |= effectPrior
-		}
-		value := e.Value
-		if e.compressed != nil && format >= compressedEffectsFormat {
-			flags, value = flags|effectCompressed, e.compressed
-		}
-		dst = append(dst, flags)
-		dst = binary.AppendUvarint(dst, uint64(e.Sub))
-		dst = protowire.AppendBytes(dst, e.Key)
-		if e.CreateRevision != 0 {
-			dst = binary.AppendUvarint(dst, uint64(e.CreateRevision))
-		}
-		if !e.Tombstone {
-			dst = binary.AppendUvarint(dst, uint64(e.Version))
-			if format >= importEffectsFormat {
-				dst = append(dst, byte(e.Origin))
-			}
-			if format == sourceEffectsFormat {
-				dst = binary.AppendUvarint(dst, uint64(e.SourceRevision))
-			}
-		}
-		if e.Lease != 0 {
-			dst = binary.AppendUvarint(dst, uint64(e.Lease))
-		}
-		if e.OldLease != 0 {
-			dst = binary.AppendUvarint(dst, uint64(e.OldLease))
-		}
-		if e.Prior.Revision != 0 {
-			dst = binary.AppendUvarint(dst, uint64(e.Prior.Revision))
-			dst = binary.AppendUvarint(dst, uint64(e.Prior.Sub))
-		}
-		if !e.Tombstone {
-			dst = protowire.AppendBytes(dst, value)
-		}
+		dst = effs[i].appendTo(dst, format)
 	}
 	return dst
 }
 
-func (e *Effect) appendSpan(dst []byte) []byte {
-	flags := effectTombstone | effectSpan
-	if e.End != nil {
-		flags |= effectSpanEnd
+// appendTo appends the effect in a format. Each optional field sets its flag.
+func (e *Effect) appendTo(dst []byte, format byte) []byte {
+	flags := len(dst)
+	optional := func(flag byte, n int64) {
+		if n != 0 {
+			dst[flags] |= flag
+			dst = binary.AppendUvarint(dst, uint64(n))
+		}
 	}
-	dst = append(dst, flags)
-	dst = binary.AppendUvarint(dst, uint64(e.Sub))
+	dst = binary.AppendUvarint(append(dst, 0), uint64(e.Sub))
 	dst = protowire.AppendBytes(dst, e.Key)
-	dst = binary.AppendUvarint(dst, uint64(e.Count))
-	if e.End != nil {
+	optional(effectSpan, e.Count)
+	if e.IsSpan() && e.End != nil {
+		dst[flags] |= effectSpanEnd
 		dst = protowire.AppendBytes(dst, e.End)
 	}
-	return dst
+	optional(effectOldCreate, e.CreateRevision)
+	if !e.Tombstone {
+		dst = binary.AppendUvarint(dst, uint64(e.Version))
+		if format >= importEffectsFormat {
+			dst = append(dst, byte(e.Origin))
+		}
+		if format == sourceEffectsFormat {
+			dst = binary.AppendUvarint(dst, uint64(e.SourceRevision))
+		}
+	}
+	optional(effectLease, e.Lease)
+	optional(effectOldLease, e.OldLease)
+	optional(effectPrior, e.Prior.Revision)
+	if e.Prior.Revision != 0 {
+		dst = binary.AppendUvarint(dst, uint64(e.Prior.Sub))
+	}
+	switch {
+	case e.Tombstone:
+		dst[flags] |= effectTombstone
+		return dst
+	case e.compressed != nil && format >= compressedEffectsFormat:
+		dst[flags] |= effectCompressed
+		return protowire.AppendBytes(dst, e.compressed)
+	}
+	return protowire.AppendBytes(dst, e.Value)
 }
 
 // DecodeEffects decodes what AppendEffects made. Keys and values may alias b. Errors:
 // ErrCorruptEffects, *durable.NewerFormatError.
 func DecodeEffects(b []byte) ([]Effect, error) {
-	d := effectDecoder{Reader: wire.Reader{Rest: b}, known: knownEffectFlags}
+	d := effectDecoder{Reader: wire.Reader{Rest: b}}
 	format := d.Byte()
 	d.format = format
 	if !d.Bad && format > sourceEffectsFormat {
@@ -240,16 +223,7 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 	if d.Bad || format < effectsFormatBefore {
 		return nil, fmt.Errorf("%w: format %d of %d bytes", ErrCorruptEffects, format, len(b))
 	}
-	switch b[0] {
-	case effectsFormatBefore:
-		d.known &^= effectPrior | spanEffectFlags
-	case effectsFormat:
-		d.known &^= spanEffectFlags
-	case compressedEffectsFormat:
-		d.known = d.known&^spanEffectFlags | effectCompressed
-	case importEffectsFormat, sourceEffectsFormat:
-		d.known |= effectCompressed
-	}
+	d.unknown = unknownEffectFlags[format]
 	n := d.Uvarint()
 	if d.Bad || n > uint64(len(d.Rest)/minEffectBytes) {
 		return nil, fmt.Errorf("%w: %d effects in %d bytes", ErrCorruptEffects, n, len(b))
@@ -269,7 +243,7 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 // EncodedWeight returns the EffectsWeight of encoded effects without decompressing a value. Of
 // effects that DecodeEffects rejects, it counts those before the fault.
 func EncodedWeight(b []byte) (weight int64) {
-	d := effectDecoder{Reader: wire.Reader{Rest: b}, known: knownEffectFlags | effectCompressed, leaveCompressed: true}
+	d := effectDecoder{Reader: wire.Reader{Rest: b}, leaveCompressed: true}
 	d.format = d.Byte()
 	for n := d.Uvarint(); n > 0; n-- {
 		var e Effect
@@ -287,8 +261,8 @@ func EncodedWeight(b []byte) (weight int64) {
 // effectDecoder reads effects. An invalid one sets Bad too.
 type effectDecoder struct {
 	wire.Reader
-	known  byte // flags of the format
-	format byte
+	unknown byte // flags that the format lacks
+	format  byte
 	// leaveCompressed leaves the compressed form in an effect's Value.
 	leaveCompressed bool
 }
@@ -299,15 +273,18 @@ func (d *effectDecoder) effect(e *Effect) {
 	e.Sub = uint32(sub)
 	e.Key = d.Bytes()
 	e.Tombstone = flags&effectTombstone != 0
+	d.Bad = d.Bad || flags&d.unknown != 0 || sub > math.MaxUint32 || len(e.Key) == 0
 	if flags&effectSpan != 0 {
 		d.span(e, flags)
-		d.Bad = d.Bad || flags&^d.known != 0 || len(e.Key) == 0
 		return
 	}
-	if flags&effectOldCreate != 0 {
-		e.CreateRevision = d.nonZero()
-		d.Bad = d.Bad || e.Tombstone || e.CreateRevision < 0
+	optional := func(flag byte) int64 {
+		if flags&flag == 0 {
+			return 0
+		}
+		return d.nonZero()
 	}
+	e.CreateRevision = optional(effectOldCreate)
 	if !e.Tombstone {
 		e.Version = d.nonZero()
 		if d.format >= importEffectsFormat {
@@ -319,15 +296,9 @@ func (d *effectDecoder) effect(e *Effect) {
 		}
 		d.Bad = d.Bad || e.Version < 0 || e.Origin > wire.ImportReplaced
 	}
-	if flags&effectLease != 0 {
-		e.Lease = d.nonZero()
-		d.Bad = d.Bad || e.Tombstone
-	}
-	if flags&effectOldLease != 0 {
-		e.OldLease = d.nonZero()
-	}
-	if flags&effectPrior != 0 {
-		e.Prior.Revision = d.nonZero()
+	e.Lease = optional(effectLease)
+	e.OldLease = optional(effectOldLease)
+	if e.Prior.Revision = optional(effectPrior); e.Prior.Revision != 0 {
 		priorSub := d.Uvarint()
 		e.Prior.Sub = uint32(priorSub)
 		d.Bad = d.Bad || e.creates() || e.Prior.Revision < 0 || e.Prior.Revision == ownRevision || priorSub > math.MaxUint32
@@ -343,7 +314,7 @@ func (d *effectDecoder) effect(e *Effect) {
 		e.Value, err = e.compressed.appendTo(nil)
 		d.Bad = d.Bad || err != nil || len(e.compressed) > len(e.Value)
 	}
-	d.Bad = d.Bad || flags&^d.known != 0 || flags&effectSpanEnd != 0 || sub > math.MaxUint32 || len(e.Key) == 0
+	d.Bad = d.Bad || flags&effectSpanEnd != 0 || e.CreateRevision < 0 || e.Tombstone && flags&(effectOldCreate|effectLease) != 0
 }
 
 func (d *effectDecoder) span(e *Effect, flags byte) {

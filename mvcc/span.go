@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -31,67 +32,50 @@ func (e *evaluator) deleteSpan(v View, d *pb.DeleteRangeRequest, start, end []by
 			return err
 		}
 	}
-	var own [][]byte
-	var spans []Effect
-	for _, eff := range e.result.Effects {
-		switch {
-		case eff.IsSpan():
-			spans = append(spans, eff)
-		case bytes.Compare(eff.Key, start) >= 0 && (end == nil || bytes.Compare(eff.Key, end) < 0):
-			own = append(own, eff.Key)
-		}
-	}
-	slices.SortFunc(own, bytes.Compare)
-	own = slices.CompactFunc(own, bytes.Equal)
-	slices.SortFunc(spans, func(a, b Effect) int { return bytes.Compare(a.Key, b.Key) })
-	for _, key := range own {
-		if err := e.deleteGaps(start, key, spans); err != nil {
+	for _, own := range e.touchedIn(start, end) {
+		if err := e.deleteUntouched(start, own.Key); err != nil {
 			return err
 		}
-		if err := e.deleteIfLive(v, key); err != nil {
-			return err
+		next := own.End
+		if !own.IsSpan() {
+			if err := e.deleteIfLive(v, own.Key); err != nil {
+				return err
+			}
+			next = append(bytes.Clone(own.Key), 0)
 		}
-		start = append(bytes.Clone(key), 0)
+		if start != nil && !emptyInterval(start, next) {
+			start = next
+		}
 	}
-	return e.deleteGaps(start, end, spans)
+	return e.deleteUntouched(start, end)
 }
 
-// deleteGaps deletes what of [start, end) is in none of the spans, which are in key
-// order and apart. The request has touched nothing there.
-func (e *evaluator) deleteGaps(start, end []byte, spans []Effect) error {
-	gap := func(start, end []byte) error {
-		if emptyInterval(start, end) {
-			return nil
-		}
-		n, err := e.base.Count(start, end)
-		if err != nil {
-			return err
-		}
-		one := []Effect{{Key: bytes.Clone(start), End: bytes.Clone(end), Sub: e.sub, Tombstone: true, Count: usableCount(n, e.sub)}}
-		if err := recountEmpty(e.base, one); err != nil || one[0].Count == 0 {
-			return err
-		}
-		return e.add(one[0])
-	}
-	for i := range spans {
-		s := &spans[i]
-		if s.End != nil && bytes.Compare(s.End, start) <= 0 {
-			continue
-		}
-		if end != nil && bytes.Compare(s.Key, end) >= 0 {
-			break
-		}
-		if err := gap(start, s.Key); err != nil {
-			return err
-		}
-		if s.End == nil {
-			return nil
-		}
-		if bytes.Compare(s.End, start) > 0 {
-			start = s.End
+// touchedIn returns the request's effects on keys of [start, end), in key order, with one for each single key.
+func (e *evaluator) touchedIn(start, end []byte) (touched []Effect) {
+	for _, eff := range e.result.Effects {
+		reaches := bytes.Compare(eff.Key, start) >= 0 || eff.IsSpan() && !emptyInterval(start, eff.End)
+		if reaches && !emptyInterval(eff.Key, end) {
+			touched = append(touched, eff)
 		}
 	}
-	return gap(start, end)
+	slices.SortFunc(touched, func(a, b Effect) int { return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Count, b.Count)) })
+	return slices.CompactFunc(touched, func(a, b Effect) bool { return bytes.Equal(a.Key, b.Key) && !a.IsSpan() && !b.IsSpan() })
+}
+
+// deleteUntouched deletes [start, end), where the request has touched nothing. A nil bound is the end of the keyspace.
+func (e *evaluator) deleteUntouched(start, end []byte) error {
+	if start == nil || emptyInterval(start, end) {
+		return nil
+	}
+	n, err := e.base.Count(start, end)
+	if err != nil {
+		return err
+	}
+	one := []Effect{{Key: bytes.Clone(start), End: bytes.Clone(end), Sub: e.sub, Tombstone: true, Count: usableCount(n, e.sub)}}
+	if err := recountEmpty(e.base, one); err != nil || one[0].Count == 0 {
+		return err
+	}
+	return e.add(one[0])
 }
 
 // HasSpan says whether a span is deleted. Before such effects are applied, all that was
