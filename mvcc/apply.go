@@ -28,7 +28,7 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 	s.counts.tend(len(effs))
 	var few [4]counts.Change
 	changes := few[:0]
-	var spans []dyingSpan
+	var spans []pendingDeletion
 	for i := range effs {
 		e := &effs[i]
 		e.check(rev)
@@ -37,13 +37,13 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 		}
 		switch {
 		case e.IsSpan():
-			d := dyingSpan{pendingDeletion: newPending(rev, e)}
+			d := newPending(rev, e)
 			changes = append(changes, d.change(s.counts.keys()))
-			var err error
-			if d.again, err = s.hasDeletion(&d.pendingDeletion); err != nil {
+			if again, err := s.hasDeletion(&d); err != nil {
 				return err
+			} else if !again {
+				spans = append(spans, d)
 			}
-			spans = append(spans, d)
 		case e.Tombstone:
 			changes = append(changes, counts.Change{Key: e.Key, Delta: -1})
 		case e.creates():
@@ -53,10 +53,14 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 	if err := s.counts.index.Apply(b, rev, changes); err != nil {
 		return fmt.Errorf("mvcc: count the keys that go at %d: %w", rev, err)
 	}
-	for i := range spans {
-		if err := s.stageSpan(b, &spans[i]); err != nil {
-			return fmt.Errorf("mvcc: stage deletion from %q at %d: %w", spans[i].start, rev, err)
+	if HasSpan(effs) {
+		s.recent.drop(rev) // A view of before may still offer a version that is dead now.
+	}
+	for _, d := range spans {
+		if err := b.Set(d.key(), d.value(), nil); err != nil {
+			return fmt.Errorf("mvcc: stage deletion from %q at %d: %w", d.start, rev, err)
 		}
+		s.pending.set(d, true) // Readers see it before the commit, but nobody reads at its revision yet.
 	}
 	for i := range effs {
 		if e := &effs[i]; !e.IsSpan() {
@@ -82,7 +86,7 @@ func (s *Store) stagePoint(b *pebble.Batch, rev int64, e *Effect) error {
 	if err != nil {
 		return err
 	}
-	s.recent.putOver(e.Prior, e.Key, rev, e.Sub, row)
+	s.recent.put(e.Prior, e.Key, rev, e.Sub, row)
 	if err := s.reader.heads.stage(b, rev, e, len(row)); err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/golang/snappy"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
@@ -74,7 +75,7 @@ func compress(value []byte) compressedValue {
 		return nil
 	}
 	padding := max(len(value)/maxCompressionRatio-len(block), 0)
-	c := make([]byte, uvarintLen(uint64(padding))+padding+len(block))
+	c := make([]byte, protowire.SizeVarint(uint64(padding))+padding+len(block))
 	copy(c[binary.PutUvarint(c, uint64(padding))+padding:], block)
 	return c
 }

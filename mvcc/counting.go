@@ -140,8 +140,8 @@ func (c *cursor) history(from, lastImport int64, gaps *gaps, fn func(key []byte,
 	steps := 0
 	var r row
 	for ok := c.it.First(); c.onVersion(ok, &r); {
-		prefix, rev, sub := r.prefix, r.modRevision, c.sub
-		v, err := c.readVersion(prefix, Place{rev, sub}, withoutValue)
+		prefix, rev, v := r.prefix, r.modRevision, &r.version
+		err := c.readVersion(&r, withoutValue)
 		if err != nil {
 			return fmt.Errorf("mvcc: history: %w", err)
 		}
@@ -165,20 +165,16 @@ func (c *cursor) history(from, lastImport int64, gaps *gaps, fn func(key []byte,
 			}
 		case v.createRevision != created:
 			created, steps = v.createRevision, 0
-			if c.pending != nil {
-				ended := c.pending.kills(prefix, rev, until)
-				if ended != 0 && ended <= after {
-					ok = c.it.NextPrefix()
-					continue
+			if ended := c.pending.kills(prefix, rev, until); ended > max(after, 0) {
+				if err := fn(key, ended, -1); err != nil {
+					return err
 				}
-				if ended != 0 {
-					if err := fn(key, ended, -1); err != nil {
-						return err
-					}
-				}
+			} else if ended != 0 {
+				ok = c.it.NextPrefix()
+				continue
 			}
 			if after < lastImport && created <= lastImport {
-				if created, err = c.stepToCreation(v, Place{rev, sub}, after); err != nil {
+				if created, err = c.stepToCreation(r, after); err != nil {
 					return fmt.Errorf("mvcc: history: %w", err)
 				}
 				stepped = true

@@ -17,12 +17,11 @@ import (
 type cursor struct {
 	it     *pebble.Iterator
 	seek   []byte // key of the last seek
-	row    []byte // of the version that was read last, with sub
-	sub    uint32
+	row    []byte // of the version that was read last
 	prefix []byte // prefix of the user key that a scan is at
 	arena  arena
-	// pending is what was pending before the iterator was opened, or nil.
-	pending *pendingList
+	// pending is what was pending before the iterator was opened.
+	pending pendingList
 	// heads: the store may have head rows. partial: row lacks its value.
 	heads, partial bool
 	hint           hint
@@ -38,92 +37,105 @@ type cursor struct {
 	nameEnds      []int
 }
 
-// seekVersion moves to the newest version of key at or below rev. The row
-// aliases the engine's memory until the cursor moves; there is none if what it
-// returns is a tombstone that is pending.
-func (c *cursor) seekVersion(key []byte, rev int64, need detail) (v version, modRevision int64, found bool, err error) {
+// seekVersion moves to the newest version of key at or below rev. If there is none, it returns a
+// tombstone at revision 0. c.row is nil if it returns a tombstone that is pending.
+func (c *cursor) seekVersion(key []byte, rev int64, need detail) (r row, err error) {
 	c.seek = appendVersionKey(c.seek[:0], key, rev, math.MaxUint32)
+	var found bool
 	if need == withValue || !c.heads {
 		found = c.it.SeekPrefixGE(c.seek)
 	} else {
 		found, err = c.seekPastHead()
 	}
-	if !found {
-		if err := cmp.Or(err, c.it.Error()); err != nil {
-			return v, 0, false, fmt.Errorf("mvcc: read key %q: %w", key, err)
-		}
-		return v, 0, false, nil
+	if found {
+		return c.current(key, rev, need)
 	}
-	return c.current(key, rev, need)
+	if err = cmp.Or(err, c.it.Error()); err != nil {
+		err = fmt.Errorf("mvcc: read key %q: %w", key, err)
+	}
+	return tombstoneAt(0), err
 }
 
 // current is seekVersion once the iterator is at that version, after a seek of the key.
-func (c *cursor) current(key []byte, rev int64, need detail) (v version, modRevision int64, found bool, err error) {
-	prefix, modRevision, sub, ok := splitVersionKey(c.it.Key())
-	if !ok {
-		return v, 0, false, fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())
+func (c *cursor) current(key []byte, rev int64, need detail) (r row, err error) {
+	if r, err = rowOfKey(c.it.Key()); err == nil {
+		err = c.readVersion(&r, need)
 	}
-	c.sub = sub
-	v, err = c.readVersion(prefix, Place{modRevision, sub}, need)
 	if err != nil {
-		return v, 0, false, fmt.Errorf("mvcc: key %q: %w", key, err)
+		return tombstoneAt(0), fmt.Errorf("mvcc: key %q: %w", key, err)
 	}
-	if c.pending != nil && !v.tombstone {
-		if at := c.pending.kills(c.seek[:len(c.seek)-suffixLen], modRevision, rev); at != 0 {
-			c.row = nil
-			return version{tombstone: true}, at, true, nil
-		}
+	if at := c.pending.kills(r.prefix, r.modRevision, rev); at != 0 && !r.tombstone {
+		c.row = nil
+		return tombstoneAt(at), nil
 	}
-	return v, modRevision, true, nil
+	return r, nil
 }
 
 // get returns the key-value of key at rev, nil if it is not live.
 func (c *cursor) get(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-	v, modRevision, found, err := c.seekVersion(key, rev, withValue)
-	if err != nil || !found || v.tombstone {
+	r, err := c.seekVersion(key, rev, withValue)
+	if err != nil {
 		return nil, err
 	}
-	return newKeyValue(key, &v, modRevision)
+	return r.keyValue(key)
 }
 
-func (c *cursor) head(key []byte, rev int64) (Head, error) {
-	v, modRevision, found, err := c.seekVersion(key, rev, withoutValue)
-	if err != nil || !found || v.tombstone {
-		return Head{}, err
+// keyValue returns a copy of the version of a key, or nil if it is a tombstone.
+func (r *row) keyValue(key []byte) (*mvccpb.KeyValue, error) {
+	if r.tombstone {
+		return nil, nil
 	}
-	return v.head(Place{modRevision, c.sub}), nil
-}
-
-func newKeyValue(key []byte, v *version, modRevision int64) (*mvccpb.KeyValue, error) {
 	n := len(key)
-	data, err := v.appendValue(append(make([]byte, 0, n+v.valueLen()), key...))
+	data, err := r.appendValue(append(make([]byte, 0, n+r.valueLen()), key...))
 	if err != nil {
-		return nil, fmt.Errorf("mvcc: key %q at %d: %w", key, modRevision, err)
+		return nil, fmt.Errorf("mvcc: key %q at %d: %w", key, r.modRevision, err)
 	}
 	kv := &mvccpb.KeyValue{
 		Key:            data[:n:n],
-		CreateRevision: v.createRevision,
-		ModRevision:    modRevision,
-		Version:        v.version,
-		Lease:          v.lease,
+		CreateRevision: r.createRevision,
+		ModRevision:    r.modRevision,
+		Version:        r.version.version,
+		Lease:          r.lease,
 	}
 	if len(data) > n {
 		kv.Value = data[n:]
 	}
-	wire.SetSource(kv, v.sourceRevision)
+	wire.SetSource(kv, r.sourceRevision)
 	return kv, nil
 }
 
-// row is a version that a scan is at. All of it is good until the cursor
+// row is a version that a read has found. All of it is good until the cursor
 // moves.
 type row struct {
 	prefix      []byte // of the version key; the user key is in it
 	modRevision int64
+	sub         uint32
 	version
 }
 
+func tombstoneAt(rev int64) row { return row{modRevision: rev, version: version{tombstone: true}} }
+
+// rowOfKey decodes a version key. The row's version is left to the caller.
+func rowOfKey(key []byte) (r row, err error) {
+	var ok bool
+	if r.prefix, r.modRevision, r.sub, ok = splitVersionKey(key); !ok {
+		err = fmt.Errorf("%w: version key %x", errCorruptRow, key)
+	}
+	return r, err
+}
+
+// decodeRow decodes the key and the value of a version row.
+func decodeRow(key, value []byte) (r row, err error) {
+	if r, err = rowOfKey(key); err == nil {
+		r.version, err = decodeVersionValue(value, r.modRevision)
+	}
+	return r, err
+}
+
+func (r *row) place() Place { return Place{r.modRevision, r.sub} }
+
 // onVersion is the condition of a loop over versions. valid is the result of the iterator's last move. It passes
-// head rows, and decodes the key of the version that follows into r and c.sub. After false, call scanError.
+// head rows, and decodes the key of the version that follows into r. After false, call scanError.
 func (c *cursor) onVersion(valid bool, r *row) bool {
 	for valid && IsHeadKey(c.it.Key()) {
 		valid, c.failed = c.passHead()
@@ -131,7 +143,7 @@ func (c *cursor) onVersion(valid bool, r *row) bool {
 	if !valid {
 		return false
 	}
-	if r.prefix, r.modRevision, c.sub, valid = splitVersionKey(c.it.Key()); !valid {
+	if r.prefix, r.modRevision, r.sub, valid = splitVersionKey(c.it.Key()); !valid {
 		c.failed = fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())
 	}
 	return valid
@@ -170,11 +182,10 @@ func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (mor
 			ok = c.it.SeekGE(c.seek)
 			continue
 		}
-		var err error
-		if r.version, err = c.readVersion(r.prefix, Place{r.modRevision, c.sub}, need); err != nil {
+		if err := c.readVersion(&r, need); err != nil {
 			return fmt.Errorf("mvcc: scan at %s: %w", formatKey(c.it.Key()), err)
 		}
-		if c.pending != nil && c.pending.kills(r.prefix, r.modRevision, rev) != 0 {
+		if c.pending.kills(r.prefix, r.modRevision, rev) != 0 {
 			r.tombstone = true
 		}
 		if !r.tombstone {
@@ -206,14 +217,14 @@ func (c *cursor) scanKeyValues(rev int64, opt ScanOptions, fn func(*mvccpb.KeyVa
 	if opt.KeysOnly || filtered {
 		need = withoutValue
 	}
-	return c.scan(rev, opt, need, func(r row) (_ bool, err error) {
+	return c.scan(rev, opt, need, func(r row) (bool, error) {
 		switch {
 		case !filtered:
 		case !revisionsPass(r.createRevision, opt.Select.Revisions.Choose(r.modRevision, r.sourceRevision), opt.Select.Range):
 			r.value = nil
 			r.compressed = false
 		case c.partial:
-			if r.version, err = c.readVersion(r.prefix, c.hint.at, withValue); err != nil {
+			if err := c.readVersion(&r, withValue); err != nil {
 				return false, fmt.Errorf("mvcc: scan at %s: %w", formatKey(c.it.Key()), err)
 			}
 		}

@@ -18,28 +18,28 @@ func (s *Store) DamageForTesting(kind MismatchKind, key []byte, variant int) (da
 		return false, err
 	}
 	defer func() { err = s.reader.releaseAfter(c, err) }()
-	v, rev, found, err := c.seekVersion(key, latestRevision, withValue)
-	if err != nil || !found || v.tombstone {
+	v, err := c.seekVersion(key, latestRevision, withValue)
+	if err != nil || v.tombstone {
 		return false, err
 	}
-	wrong := v
+	wrong, rev := v.version, v.modRevision
 	wrong.version++
 	switch {
 	case kind == MismatchEvents && rev > s.reader.gaps.byKey().At(key):
-		return true, damageEvent(s.db, key, Place{rev, c.sub}, variant)
+		return true, damageEvent(s.db, key, v.place(), variant)
 	case kind == MismatchLeases && v.lease != 0:
 		return true, s.db.Delete(appendLeaseKey(nil, v.lease, key), pebble.NoSync)
 	case kind == MismatchHeads && c.heads:
-		row := appendHeadValue(nil, wrong, Place{rev, c.sub})
+		row := appendHeadValue(nil, wrong, v.place())
 		if variant%2 == 1 {
 			row = row[:1]
 		}
 		return true, s.db.Set(appendHeadKey(nil, key), row, pebble.NoSync)
 	case kind == MismatchRecent:
-		if _, cached, _ := s.recent.head(key, latestRevision); cached.Revision == rev {
-			s.recent.put(key, rev, c.sub, appendVersionValue(nil, &wrong, rev))
+		if cached, _ := s.recent.read(nil, key, latestRevision, withoutValue); cached.modRevision == rev {
+			s.recent.put(Place{}, key, rev, v.sub, appendVersionValue(nil, &wrong, rev))
 		}
-		return s.recent.contradicts(key, Place{rev, c.sub}, c.row), nil
+		return s.recent.contradicts(key, v.place(), c.row), nil
 	}
 	return false, nil
 }

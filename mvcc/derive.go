@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"fmt"
 )
 
 // Deriver makes, from version rows alone, the rows that Apply writes beside
@@ -42,35 +41,31 @@ func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) error
 
 // rows is Rows for a row of rowBytes whose value may be cut off.
 func (d *Deriver) rows(key, row []byte, rowBytes int, set func(key, value []byte) error) error {
-	prefix, rev, sub, ok := splitVersionKey(key)
-	if !ok {
-		return fmt.Errorf("%w: version key %x", errCorruptRow, key)
-	}
-	v, err := decodeVersionValue(row, rev)
+	r, err := decodeRow(key, row)
 	if err != nil {
 		return err
 	}
-	if err := d.lastImport.cover(v.origin, rev); err != nil {
+	if err := d.lastImport.cover(r.origin, r.modRevision); err != nil {
 		return err
 	}
-	d.key = appendEventKey(d.key[:0], rev, sub, nil)
-	if d.key, err = appendUserKey(d.key, prefix); err != nil {
+	d.key = appendEventKey(d.key[:0], r.modRevision, r.sub, nil)
+	if d.key, err = appendUserKey(d.key, r.prefix); err != nil {
 		return err
 	}
-	d.value = appendEventValue(d.value[:0], rev, eventValue{kind: v.eventKind()})
+	d.value = appendEventValue(d.value[:0], r.modRevision, eventValue{kind: r.eventKind()})
 	if err := set(d.key, d.value); err != nil {
 		return err
 	}
-	newest := !bytes.Equal(prefix, d.prefix)
-	d.prefix = append(d.prefix[:0], prefix...)
+	newest := !bytes.Equal(r.prefix, d.prefix)
+	d.prefix = append(d.prefix[:0], r.prefix...)
 	if !newest {
 		return nil
 	}
-	if err := d.head(rowBytes, v, Place{rev, sub}, set); err != nil || v.lease == 0 {
+	if err := d.head(rowBytes, r.version, r.place(), set); err != nil || r.lease == 0 {
 		return err
 	}
-	d.key = appendLeaseKey(d.key[:0], v.lease, nil)
-	if d.key, err = appendUserKey(d.key, prefix); err != nil {
+	d.key = appendLeaseKey(d.key[:0], r.lease, nil)
+	if d.key, err = appendUserKey(d.key, r.prefix); err != nil {
 		return err
 	}
 	return set(d.key, leaseRow)

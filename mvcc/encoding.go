@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"math/bits"
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/wire"
@@ -216,20 +215,11 @@ func appendVersionValue(dst []byte, v *version, rev int64) []byte {
 
 // versionValueLen is the length of what appendVersionValue appends.
 func versionValueLen(v *version, rev int64) int {
-	if v.tombstone {
-		return 1
-	}
-	n := 1 + uvarintLen(uint64(rev-v.createRevision)) + uvarintLen(uint64(v.version)) + len(v.value)
-	if v.lease != 0 {
-		n += uvarintLen(uint64(v.lease))
-	}
-	if v.sourceRevision != 0 {
-		n += uvarintLen(v.sourceNumber())
-	}
-	return n
+	var few [recentHeadBytes]byte
+	head := *v
+	head.value = nil
+	return len(appendVersionValue(few[:0], &head, rev)) + len(v.value)
 }
-
-func uvarintLen(x uint64) int { return (bits.Len64(x|1) + 6) / 7 }
 
 // decodeVersionValue decodes the row of the version written at rev.
 func decodeVersionValue(row []byte, rev int64) (v version, err error) {
@@ -249,35 +239,21 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 		v.tombstone = true
 		return v, nil
 	}
-	rest := row[1:]
-	age, n := binary.Uvarint(rest)
-	if n <= 0 || age > uint64(rev) {
-		return v, fmt.Errorf("%w: create revision of a version at %d", errCorruptRow, rev)
-	}
-	rest = rest[n:]
-	ver, n := binary.Uvarint(rest)
-	if n <= 0 || int64(ver) <= 0 {
-		return v, fmt.Errorf("%w: version number at revision %d", errCorruptRow, rev)
-	}
-	rest = rest[n:]
+	rest := wire.Reader{Rest: row[1:]}
+	age := rest.Uvarint()
+	v.createRevision, v.version = rev-int64(age), int64(rest.Uvarint())
+	ok := age <= uint64(rev) && v.version > 0
 	if head&flagLease != 0 {
-		lease, n := binary.Uvarint(rest)
-		if n <= 0 || lease == 0 {
-			return v, fmt.Errorf("%w: lease of a version at %d", errCorruptRow, rev)
-		}
-		rest = rest[n:]
-		v.lease = int64(lease)
+		v.lease = int64(rest.Uvarint())
+		ok = ok && v.lease != 0
 	}
-	v.createRevision = rev - int64(age)
-	v.version = int64(ver)
 	if v.origin == originWithSource {
-		source, n := binary.Uvarint(rest)
-		if n <= 0 || !v.takeSourceNumber(source, rev) {
-			return v, fmt.Errorf("%w: source revision of a version at %d", errCorruptRow, rev)
-		}
-		rest = rest[n:]
+		ok = ok && v.takeSourceNumber(rest.Uvarint(), rev)
 	}
-	v.value = rest
+	if !ok || rest.Bad {
+		return version{}, fmt.Errorf("%w: numbers of the version at %d", errCorruptRow, rev)
+	}
+	v.value = rest.Rest
 	return v, nil
 }
 

@@ -172,20 +172,16 @@ func (c *cursor) event(key []byte, rev int64, sub uint32) (ev Event, ok bool, er
 	if !c.it.SeekPrefixGE(c.seek) || !bytes.Equal(c.it.Key(), c.seek) {
 		return ev, false, c.it.Error()
 	}
-	row, err := c.it.ValueAndErr()
-	if err != nil {
+	r := row{modRevision: rev}
+	if err := c.readVersion(&r, withValue); err != nil {
 		return ev, false, fmt.Errorf("mvcc: event of %q at %d: %w", key, rev, err)
 	}
-	v, err := decodeVersionValue(row, rev)
-	if err != nil {
-		return ev, false, err
-	}
-	if ev.Delete = v.tombstone; ev.Delete {
+	if ev.Delete = r.tombstone; ev.Delete {
 		ev.Kv = &mvccpb.KeyValue{Key: bytes.Clone(key), ModRevision: rev}
-	} else if ev.Kv, err = newKeyValue(key, &v, rev); err != nil {
+	} else if ev.Kv, err = r.keyValue(key); err != nil {
 		return ev, false, err
 	}
-	ev.Origin = v.origin
+	ev.Origin = r.origin
 	ev.Origin.Mark(ev.Kv)
 	return ev, true, nil
 }
@@ -196,13 +192,12 @@ func (c *cursor) before(key []byte, rev int64) (kv *mvccpb.KeyValue, err error) 
 		defer c.verifyBefore(key, rev, &kv, &err)
 	}
 	for c.it.Next() {
-		v, modRevision, _, err := c.current(key, rev-1, withValue)
-		switch {
-		case err == nil && modRevision >= rev: // a transaction has changed the key twice
-		case err != nil || v.tombstone:
+		r, err := c.current(key, rev-1, withValue)
+		if err != nil {
 			return nil, err
-		default:
-			return newKeyValue(key, &v, modRevision)
+		}
+		if r.modRevision < rev { // or a transaction has changed the key twice
+			return r.keyValue(key)
 		}
 	}
 	return nil, c.it.Error()

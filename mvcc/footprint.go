@@ -35,7 +35,7 @@ func (s *Store) ScanFootprints(start, end []byte, visit func(key []byte, f Footp
 				return err
 			}
 			c.prefix = append(c.prefix[:0], r.prefix...)
-			dying := c.pending != nil && c.pending.kills(r.prefix, r.modRevision, latestRevision) != 0
+			dying := c.pending.kills(r.prefix, r.modRevision, latestRevision) != 0
 			f := Footprint{Newest: r.modRevision, Deleted: dying || c.isTombstone()}
 			for ; ok && bytes.Equal(r.prefix, c.prefix); ok = c.onVersion(c.it.Next(), &r) {
 				size, saved := c.footprint()

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -76,19 +75,18 @@ func (g *garbage) removeBefore(e namedVersion) error {
 	it := g.versions.it
 	g.key = appendVersionKey(g.key[:0], e.key, e.rev, e.sub)
 	for ok := it.SeekPrefixGE(g.key); ok; ok = it.Next() {
-		k := it.Key()
-		_, rev, sub, isVersion := splitVersionKey(k)
-		if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, k)
+		r, err := rowOfKey(it.Key())
+		if err != nil {
+			return err
 		}
-		if rev == e.rev && sub == e.sub {
+		if r.place() == (Place{e.rev, e.sub}) {
 			continue
 		}
-		if err := g.batch.Delete(k, nil); err != nil {
+		if err := g.batch.Delete(it.Key(), nil); err != nil {
 			return err
 		}
 		g.removed++
-		if rev >= g.pass.first {
+		if r.modRevision >= g.pass.first {
 			break
 		}
 	}

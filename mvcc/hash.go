@@ -118,18 +118,18 @@ func (c *cursor) hashVersions(w hashWalk) (next []byte, err error) {
 			}
 		}
 		at := r.modRevision
-		if at <= w.rev && w.h.wants(Place{at, c.sub}) {
-			v, err := c.readVersion(r.prefix, Place{at, c.sub}, withValue)
-			if err == nil && v.compressed {
-				c.copied, err = v.appendValue(c.copied[:0])
-				v.value = c.copied
+		if at <= w.rev && w.h.wants(r.place()) {
+			err := c.readVersion(&r, withValue)
+			if err == nil && r.compressed {
+				c.copied, err = r.appendValue(c.copied[:0])
+				r.value = c.copied
 			}
 			if err != nil {
 				return nil, fmt.Errorf("mvcc: hash: %w", err)
 			}
-			if at > w.compactRev || !v.tombstone {
-				hashed = appendHashedRow(hashed[:0], key, &v, at, c.sub)
-				e := HashEntry{Revision: at, Sub: c.sub, CRC: crc32.Checksum(hashed, castagnoli), Len: uint32(len(hashed)), Live: !seen && !v.tombstone}
+			if at > w.compactRev || !r.tombstone {
+				hashed = appendHashedRow(hashed[:0], key, &r.version, at, r.sub)
+				e := HashEntry{Revision: at, Sub: r.sub, CRC: crc32.Checksum(hashed, castagnoli), Len: uint32(len(hashed)), Live: !seen && !r.tombstone}
 				e.OnlyIfEmpty = at <= w.compactRev && !e.Live
 				w.add(e)
 				w.limit--

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
+	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // A head row repeats everything but the value of a key's last large version, so that it can be read
@@ -51,14 +52,12 @@ func appendHeadValue(dst []byte, v version, at Place) []byte {
 
 // decodeHeadValue returns the place that a head row names, and that version's row without its value.
 func decodeHeadValue(value []byte) (at Place, row []byte, err error) {
-	if len(value) > 0 && value[0] == headFormat {
-		rev, n := binary.Uvarint(value[1:])
-		rest := value[1+max(n, 0):]
-		if sub, m := binary.Uvarint(rest); n > 0 && m > 0 && rev <= math.MaxInt64 && sub <= math.MaxUint32 {
-			return Place{int64(rev), uint32(sub)}, rest[m:], nil
-		}
+	r := wire.Reader{Rest: value}
+	format, rev, sub := r.Byte(), r.Uvarint(), r.Uvarint()
+	if r.Bad || format != headFormat || rev > math.MaxInt64 || sub > math.MaxUint32 {
+		return Place{}, nil, fmt.Errorf("%w: head row %x", errCorruptRow, value)
 	}
-	return Place{}, nil, fmt.Errorf("%w: head row %x", errCorruptRow, value)
+	return Place{int64(rev), uint32(sub)}, r.Rest, nil
 }
 
 // headRows knows whether the store has head rows. A store without large values has none, and pays
@@ -156,21 +155,22 @@ func (c *cursor) passHead() (ok bool, err error) {
 	return c.it.SeekGE(c.seek), nil
 }
 
-// readVersion decodes the version that the cursor is at, and sets c.row and c.partial.
-func (c *cursor) readVersion(prefix []byte, at Place, need detail) (v version, err error) {
+// readVersion decodes the version that the cursor is at into r, which has its key. It sets c.row and c.partial.
+func (c *cursor) readVersion(r *row, need detail) (err error) {
 	if need == livenessOnly {
 		if value := c.it.LazyValue(); value.Len() >= LargeRowBytes {
-			c.row, c.partial = nil, true
-			return version{}, nil
+			c.row, c.partial, r.version = nil, true, version{}
+			return nil
 		}
 	}
-	c.row, c.partial = c.hint.row, need != withValue && at == c.hint.at && bytes.Equal(prefix, c.hint.prefix)
+	c.row, c.partial = c.hint.row, need != withValue && r.place() == c.hint.at && bytes.Equal(r.prefix, c.hint.prefix)
 	if !c.partial {
 		if c.row, err = c.it.ValueAndErr(); err != nil {
-			return v, err
+			return err
 		}
 	}
-	return decodeVersionValue(c.row, at.Revision)
+	r.version, err = decodeVersionValue(c.row, r.modRevision)
+	return err
 }
 
 // seekPastHead is SeekPrefixGE(c.seek) that reads the key's head row on the way.

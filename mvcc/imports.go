@@ -58,26 +58,25 @@ func (l *lastImport) cover(origin wire.Origin, rev int64) error {
 // stepToCreation moves the cursor from a put of the key c.prefix to the one that created the key in this store, or
 // to the first at or below after. It returns that version's revision. Like the history of any other key, it
 // does not rely on version numbers.
-func (c *cursor) stepToCreation(v version, at Place, after int64) (_ int64, err error) {
-	for at.Revision > after && v.origin != wire.ImportAdded && v.createRevision != at.Revision {
-		var prefix []byte
-		var older Place
+func (c *cursor) stepToCreation(r row, after int64) (int64, error) {
+	for r.modRevision > after && r.origin != wire.ImportAdded && r.createRevision != r.modRevision {
+		var older row
 		if c.it.Next() {
-			prefix, older.Revision, older.Sub, _ = splitVersionKey(c.it.Key())
+			older, _ = rowOfKey(c.it.Key())
 		} else if err := c.it.Error(); err != nil {
 			return 0, err
 		}
-		if !bytes.Equal(prefix, c.prefix) { // A compaction has removed the rest.
-			c.seek = appendVersionSuffix(append(c.seek[:0], c.prefix...), at.Revision, at.Sub)
+		if !bytes.Equal(older.prefix, c.prefix) { // A compaction has removed the rest.
+			c.seek = appendVersionSuffix(append(c.seek[:0], c.prefix...), r.modRevision, r.sub)
 			c.it.SeekGE(c.seek)
 			return after, c.it.Error()
 		}
-		if v, err = c.readVersion(prefix, older, withoutValue); err != nil {
+		r = older
+		if err := c.readVersion(&r, withoutValue); err != nil {
 			return 0, err
 		}
-		at = older
 	}
-	return at.Revision, nil
+	return r.modRevision, nil
 }
 
 // adopt gives the effect of an import's put the source's numbers, and reports whether the key lacks them. old is

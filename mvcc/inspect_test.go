@@ -82,3 +82,15 @@ func (c *liveCounts) commitNotes(f func(b *pebble.Batch) error) (err error) {
 func (s *Store) PinVersions(spans []Access, rev, compacted int64) (PinnedVersions, error) {
 	return s.PinAbove(spans, rev, UniformThresholds(compacted))
 }
+
+// get is read for rows that need not be versions.
+func (c *recent) get(dst, key []byte, rev int64) (row []byte, modRevision int64, ok bool) {
+	s, h := c.shard(key)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e, ok := s.findAt(h, key, rev)
+	if !ok || !e.answers(withValue) {
+		return dst, 0, false
+	}
+	return append(dst, e.row...), e.rev, true
+}

@@ -169,15 +169,11 @@ func (r *plainReader) step() (plainKey, error) {
 	if r.need == livenessOnly {
 		return plainKey{&mvccpb.KeyValue{Key: key, ModRevision: rev}, sub}, nil
 	}
-	row, err := it.ValueAndErr()
-	if err != nil {
+	found := row{modRevision: rev}
+	if err := r.c.readVersion(&found, withValue); err != nil {
 		return plainKey{}, err
 	}
-	v, err := decodeVersionValue(row, rev)
-	if err != nil {
-		return plainKey{}, err
-	}
-	kv, err := newKeyValue(key, &v, rev)
+	kv, err := found.keyValue(key)
 	return plainKey{kv, sub}, err
 }
 
@@ -186,7 +182,7 @@ func (r *plainReader) hides(key []byte, rev int64) bool {
 	if _, ok := r.touched[string(key)]; ok || slices.ContainsFunc(r.deleted, func(s overlaySpan) bool { return s.contains(key) }) {
 		return true
 	}
-	return r.c.pending != nil && slices.ContainsFunc(*r.c.pending, func(p pendingDeletion) bool {
+	return slices.ContainsFunc(r.c.pending, func(p pendingDeletion) bool {
 		return rev < p.rev && p.rev <= r.rev && inSpans([]Access{{Start: p.start, End: p.end}}, key)
 	})
 }

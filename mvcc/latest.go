@@ -27,35 +27,35 @@ func (s *Store) Latest() *Latest { return &Latest{s, latestRevision} }
 func (l *Latest) Revision() int64 { return l.rev }
 
 // Get implements View.
-func (l *Latest) Get(key []byte) (*mvccpb.KeyValue, error) {
-	if kv, ok, err := l.s.reader.recentGet(key, l.rev); ok || err != nil {
+func (l *Latest) Get(key []byte) (kv *mvccpb.KeyValue, err error) {
+	var few [recentRowBytes]byte
+	if r, ok := l.s.reader.recentRow(few[:0], key, l.rev, withValue); ok {
+		kv, err = r.keyValue(key)
 		return kv, errors.Join(err, l.s.reader.checkKey(l.rev, key))
 	}
-	c, err := l.s.reader.openKeyAt(l.rev, key)
-	if err != nil {
-		return nil, err
-	}
-	kv, err := c.get(key, l.rev)
-	return kv, l.s.reader.releaseAfter(c, err)
+	err = l.s.reader.seekKey(key, l.rev, withValue, func(r row) (err error) {
+		kv, err = r.keyValue(key)
+		return err
+	})
+	return kv, err
 }
 
 // Batch implements View.
 func (l *Latest) Batch() BatchReader { return OneByOne{View: l} }
 
 // Head reads the engine only if the recent versions have neither the key nor its absence.
-func (l *Latest) Head(key []byte) (Head, error) {
-	if h, ok := l.s.reader.recentHead(key, l.rev); ok {
-		return h, l.s.reader.checkKey(l.rev, key)
+func (l *Latest) Head(key []byte) (h Head, err error) {
+	if r, ok := l.s.reader.recentRow(nil, key, l.rev, withoutValue); ok {
+		return r.head(r.place()), l.s.reader.checkKey(l.rev, key)
 	}
 	if l.rev == latestRevision && l.s.recent.isAbsent(key) {
 		return Head{}, nil
 	}
-	c, err := l.s.reader.openKeyAt(l.rev, key)
-	if err != nil {
-		return Head{}, err
-	}
-	h, err := c.head(key, l.rev)
-	return h, l.s.reader.releaseAfter(c, err)
+	err = l.s.reader.seekKey(key, l.rev, withoutValue, func(r row) error {
+		h = r.head(r.place())
+		return nil
+	})
+	return h, err
 }
 
 // Scan implements View.

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -112,7 +113,7 @@ func (s *Store) Block(e *SpanError) {
 			p.blocked = true
 		}
 	}
-	s.pending.store(list)
+	s.pending.list.Store(&list)
 }
 
 // commit makes the step seen.
@@ -164,7 +165,7 @@ func (m *materialising) stage(maxKeys int) error {
 			if len(m.keys) == maxKeys {
 				return false, ErrTooWide
 			}
-			return true, m.end(r, c.sub)
+			return true, m.end(r)
 		})
 		if m.done = err == nil; !errors.Is(err, ErrTooWide) {
 			return err
@@ -189,7 +190,7 @@ func (m *materialising) stage(maxKeys int) error {
 const deadSteps = 4
 
 // end stages the end of a key whose newest version before is r.
-func (m *materialising) end(r row, sub uint32) error {
+func (m *materialising) end(r row) error {
 	p := &m.p
 	key, err := appendUserKey(nil, r.prefix)
 	if err != nil {
@@ -201,14 +202,9 @@ func (m *materialising) end(r row, sub uint32) error {
 			return err
 		}
 	}
-	e := Effect{Key: key, Sub: p.takeSub(putAgain), OldLease: r.lease, Tombstone: true, Prior: Place{r.modRevision, sub}}
-	if _, err := stageVersion(m.b, p.rev, &e); err != nil {
-		return err
-	}
-	if err := m.s.reader.heads.stage(m.b, p.rev, &e, len(tombstoneRow)); err != nil {
-		return err
-	}
-	if err := stageEvent(m.b, p.rev, &e); err != nil {
+	e := Effect{Key: key, Sub: p.takeSub(putAgain), OldLease: r.lease, Tombstone: true, Prior: r.place()}
+	_, err = stageVersion(m.b, p.rev, &e)
+	if err = cmp.Or(err, m.s.reader.heads.stage(m.b, p.rev, &e, len(tombstoneRow)), stageEvent(m.b, p.rev, &e)); err != nil {
 		return err
 	}
 	m.keys = append(m.keys, materialised{key, e.Sub})
@@ -216,14 +212,14 @@ func (m *materialising) end(r row, sub uint32) error {
 }
 
 // hasVersion reports whether a key has a version at the deletion's revision.
-func (m *materialising) hasVersion(key []byte) (bool, error) {
-	c, err := m.s.reader.openCursor(nil, nil, true)
-	if err != nil {
-		return false, err
-	}
-	c.pending = nil
-	_, rev, _, err := c.seekVersion(key, m.p.rev, livenessOnly)
-	return rev == m.p.rev, m.s.reader.releaseAfter(c, err)
+func (m *materialising) hasVersion(key []byte) (has bool, err error) {
+	err = m.s.reader.withCursor(nil, nil, true, func(c *cursor) error {
+		c.pending = nil
+		r, err := c.seekVersion(key, m.p.rev, livenessOnly)
+		has = r.modRevision == m.p.rev
+		return err
+	})
+	return has, err
 }
 
 // leave removes the key from the index of its lease, unless it was attached to it
@@ -232,14 +228,14 @@ func (m *materialising) leave(e *Effect) error {
 	if e.OldLease == 0 {
 		return nil
 	}
-	v, at, known := m.s.recent.head(e.Key, latestRevision)
+	v, known := m.s.recent.read(nil, e.Key, latestRevision, withoutValue)
 	switch {
-	case at.Revision <= m.p.rev: // not there, or what dies
+	case v.modRevision <= m.p.rev: // not there, or what dies
 		h, err := m.s.Latest().Head(e.Key)
 		if err != nil {
 			return err
 		}
-		v.lease, known = h.lease, true
+		v.lease = h.lease
 	case !known:
 		return nil // staged, and too large to be kept
 	}

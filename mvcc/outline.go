@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"fmt"
 )
 
 // An outline must hold all of a version's row but the value.
@@ -34,21 +33,17 @@ func (s outlineScanner) History(start, end []byte, from int64, fn func(key []byt
 	var floor, created int64
 	var done bool // the key's state at its floor is known
 	return s.versions.Each(func(k, head []byte, _ int) error {
-		prefix, rev, _, ok := splitVersionKey(k)
-		if !ok {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, k)
-		}
-		v, err := decodeVersionValue(head, rev)
-		if err == nil && !bytes.Equal(prefix, current) {
-			current = append(current[:0], prefix...)
-			key, err = appendUserKey(key[:0], prefix)
+		v, err := decodeRow(k, head)
+		if err == nil && !bytes.Equal(v.prefix, current) {
+			current = append(current[:0], v.prefix...)
+			key, err = appendUserKey(key[:0], v.prefix)
 			floor, created, done = max(from, s.r.gaps.byKey().At(key)), -1, false
 		}
 		switch {
 		case err != nil || done:
 		case v.tombstone:
-			if created, done = -1, rev <= floor; !done {
-				err = fn(key, rev, -1)
+			if created, done = -1, v.modRevision <= floor; !done {
+				err = fn(key, v.modRevision, -1)
 			}
 		case v.createRevision <= floor:
 			done, err = true, fn(key, from, +1)

@@ -296,15 +296,12 @@ func (v *overlayView) Head(key []byte) (h Head, err error) {
 		defer v.plain().verifyHead(key, &h, &err)
 	}
 	e, rev := v.lookup(key)
-	switch {
-	case e == nil:
+	if e == nil {
 		h, err := v.base.Head(key)
 		if h.version > 0 && v.ended(key, h.modRevision) {
 			h = Head{}
 		}
 		return h, err
-	case e.Tombstone:
-		return Head{}, nil
 	}
 	newest := e.version(rev)
 	h = newest.head(Place{rev, e.Sub})

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc/counts"
@@ -39,7 +40,7 @@ import (
 // or in both. Who needs the rows themselves (the revision index, the hash, a
 // compaction) has to wait: see EventsComplete and ErrPending.
 type pendings struct {
-	// list is in the order of revision and sub; nil if there is none, nearly always.
+	// list is in the order of revision and sub, and nearly always empty.
 	// Nobody changes a list that was stored.
 	list atomic.Pointer[pendingList]
 
@@ -52,12 +53,7 @@ type pendings struct {
 type pendingList []pendingDeletion
 
 // all returns the list, which must not be changed.
-func (p *pendings) all() pendingList {
-	if list := p.list.Load(); list != nil {
-		return *list
-	}
-	return nil
-}
+func (p *pendings) all() pendingList { return *p.list.Load() }
 
 // pendingDeletion is what is left of the deletion of a span.
 type pendingDeletion struct {
@@ -116,34 +112,24 @@ func (p *pendingDeletion) value() []byte {
 	}
 	v := binary.AppendUvarint([]byte{format}, uint64(p.next))
 	v = binary.AppendUvarint(v, uint64(p.left))
-	v = binary.AppendUvarint(v, uint64(len(p.start)))
-	v = append(v, p.start...)
-	return append(v, p.end...)
+	return append(protowire.AppendBytes(v, p.start), p.end...)
 }
 
 // decodePending reads a row; rest is its key behind the name.
 func decodePending(rest, row []byte) (p pendingDeletion, err error) {
-	bad := func() (pendingDeletion, error) {
-		return p, fmt.Errorf("%w: pending deletion %x: %x", errCorruptRow, rest, row)
-	}
-	if len(rest) != 12 || len(row) == 0 || row[0] != pendingFormat && row[0] != pendingFormatToEnd {
-		return bad()
-	}
-	p.rev, p.sub = int64(binary.BigEndian.Uint64(rest)), binary.BigEndian.Uint32(rest[8:])
-	d := wire.Reader{Rest: row[1:]}
-	next, left, start := d.Uvarint(), d.Uvarint(), d.Bytes()
-	if d.Bad || p.rev <= 0 || next > math.MaxUint32 || uint32(next) < p.sub || left > math.MaxUint32 || len(start) == 0 {
-		return bad()
+	d := wire.Reader{Rest: row}
+	format, next, left, start := d.Byte(), d.Uvarint(), d.Uvarint(), d.Bytes()
+	if len(rest) == 12 {
+		p.rev, p.sub = int64(binary.BigEndian.Uint64(rest)), binary.BigEndian.Uint32(rest[8:])
 	}
 	p.next, p.left = uint32(next), int64(left)
-	if row[0] == pendingFormat {
+	if format == pendingFormat {
 		p.end = bytes.Clone(d.Rest)
-	} else if len(d.Rest) > 0 {
-		return bad()
 	}
 	p.begin(start)
-	if emptyInterval(p.start, p.end) {
-		return bad()
+	whole := format == pendingFormat && !d.Bad || format == pendingFormatToEnd && d.Done()
+	if !whole || p.rev <= 0 || next > math.MaxUint32 || p.next < p.sub || left > math.MaxUint32 || len(start) == 0 || emptyInterval(p.start, p.end) {
+		return p, fmt.Errorf("%w: pending deletion %x: %x", errCorruptRow, rest, row)
 	}
 	return p, nil
 }
@@ -156,9 +142,9 @@ func (p *pendingDeletion) covers(prefix []byte) bool {
 // kills returns the revision at which a version of the key with the prefix was
 // deleted, of those up to readRev; 0 if it was not. It is for the newest version at
 // or below readRev.
-func (l *pendingList) kills(prefix []byte, rev, readRev int64) int64 {
-	for i := range *l {
-		p := &(*l)[i]
+func (l pendingList) kills(prefix []byte, rev, readRev int64) int64 {
+	for i := range l {
+		p := &l[i]
 		if p.rev > readRev {
 			return 0
 		}
@@ -170,9 +156,9 @@ func (l *pendingList) kills(prefix []byte, rev, readRev int64) int64 {
 }
 
 // killsKey is kills for a user key.
-func (l *pendingList) killsKey(key []byte, rev, readRev int64) bool {
+func (l pendingList) killsKey(key []byte, rev, readRev int64) bool {
 	var few [128]byte
-	return l.kills(appendVersionPrefix(few[:0], key), rev, readRev) != 0
+	return len(l) > 0 && l.kills(appendVersionPrefix(few[:0], key), rev, readRev) != 0
 }
 
 // readPending returns the deletions that an engine has stored, up to the first unreadable one.
@@ -185,15 +171,6 @@ func readPending(r pebble.Reader) (list pendingList, err error) {
 		return err
 	})
 	return list, err
-}
-
-// store makes a list the current one.
-func (p *pendings) store(list pendingList) {
-	if len(list) == 0 {
-		p.list.Store(nil)
-	} else {
-		p.list.Store(&list)
-	}
 }
 
 // set replaces what is known of a deletion, or drops it.
@@ -215,28 +192,7 @@ func (p *pendings) set(d pendingDeletion, keep bool) {
 		d.blocked = list[:i].blocks(&d)
 		list = slices.Insert(list, i, d)
 	}
-	p.store(list)
-}
-
-// dyingSpan is the deletion of a span that is being applied; again: the engine has it.
-type dyingSpan struct {
-	pendingDeletion
-	again bool
-}
-
-// stageSpan stages the deletion of a span, which readers at its revision see from
-// now on. They see it before the batch is committed: nobody reads at that revision yet.
-func (s *Store) stageSpan(b *pebble.Batch, d *dyingSpan) error {
-	// A view of before may still offer a version that is dead now.
-	s.recent.drop(d.rev)
-	if d.again {
-		return nil
-	}
-	if err := b.Set(d.key(), d.value(), nil); err != nil {
-		return err
-	}
-	s.pending.set(d.pendingDeletion, true)
-	return nil
+	p.list.Store(&list)
 }
 
 // hasDeletion says whether the engine had the deletion of a span when it was opened:
@@ -315,13 +271,13 @@ func (s *Store) PendingSpans() int {
 
 // PendingFrom returns the revision of the oldest deletion that is not written out,
 // blocked or not, math.MaxInt64 if all are.
-func (s *Store) PendingFrom() int64 { return s.pending.list.Load().from(nil, nil, 0) }
+func (s *Store) PendingFrom() int64 { return s.pending.all().from(nil, nil, 0) }
 
 // EventsComplete returns the revision up to which the revision index has all events
 // above after of the keys of [start, end), end empty for the end of the keyspace, that
 // were applied: math.MaxInt64 if nothing is pending there.
 func (s *Store) EventsComplete(start, end []byte, after int64) int64 {
-	if rev := s.pending.list.Load().from(start, end, after); rev != latestRevision {
+	if rev := s.pending.all().from(start, end, after); rev != latestRevision {
 		return rev - 1
 	}
 	return latestRevision
@@ -329,12 +285,9 @@ func (s *Store) EventsComplete(start, end []byte, after int64) int64 {
 
 // from returns the revision of the oldest deletion above after of keys in
 // [start, end), end empty for the end of the keyspace, latestRevision if there is none.
-func (l *pendingList) from(start, end []byte, after int64) int64 {
-	if l == nil {
-		return latestRevision
-	}
-	for i := range *l {
-		p := &(*l)[i]
+func (l pendingList) from(start, end []byte, after int64) int64 {
+	for i := range l {
+		p := &l[i]
 		if p.rev > after && p.touches(start, end) {
 			return p.rev
 		}

@@ -19,8 +19,7 @@ type pendingLeases struct {
 // attaching takes note of an effect that attaches a key to a lease, before its batch is
 // committed.
 func (p *pendings) attaching(rev int64, e *Effect) {
-	list := p.list.Load()
-	if list == nil || e.Lease == 0 || !list.killsKey(e.Key, 0, rev-1) {
+	if e.Lease == 0 || !p.all().killsKey(e.Key, 0, rev-1) {
 		return
 	}
 	row := appendLeaseKey(nil, e.Lease, e.Key)

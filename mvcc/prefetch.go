@@ -79,26 +79,23 @@ func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
 	cleared := s.recent.cleared.Load()
 	if len(reads) >= minGapReads && s.inOneGap(reads) {
 		for _, r := range reads {
-			s.recent.offerAbsent(r.Key, resolved, cleared)
+			s.recent.offer(recentEntry{key: r.Key}, resolved, cleared)
 		}
 		return
 	}
-	c, err := s.reader.openCursor(nil, nil, true)
-	if err != nil {
-		return
-	}
-	for _, r := range reads {
-		_, rev, found, err := c.seekVersion(r.Key, latestRevision, r.need)
-		if err != nil {
-			break
+	_ = s.reader.withCursor(nil, nil, true, func(c *cursor) error {
+		for _, r := range reads {
+			switch found, err := c.seekVersion(r.Key, latestRevision, r.need); {
+			case err != nil:
+				return err
+			case found.modRevision == 0:
+				s.recent.offer(recentEntry{key: r.Key}, resolved, cleared)
+			case c.row != nil && found.modRevision <= resolved:
+				s.recent.offer(c.entry(r.Key, found), resolved, cleared)
+			}
 		}
-		if !found {
-			s.recent.offerAbsent(r.Key, resolved, cleared)
-		} else if c.row != nil && rev <= resolved {
-			s.recent.offer(r.Key, rev, c, resolved, cleared)
-		}
-	}
-	_ = s.reader.release(c)
+		return nil
+	})
 }
 
 // minGapReads lookups in Bloom filters cost more than one seek, which reads a block on every level.

@@ -2,13 +2,11 @@ package mvcc
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 // reader is what every read of versions rests on, in this order: what is pending is
@@ -43,7 +41,12 @@ func (r *reader) withSpan(start, end []byte, read func(*cursor) error) error {
 		return nil
 	}
 	lower, upper := VersionSpan(start, end)
-	c, err := r.openCursor(lower, upper, false)
+	return r.withCursor(lower, upper, false, read)
+}
+
+// withCursor calls read with a cursor of openCursor.
+func (r *reader) withCursor(lower, upper []byte, pointReads bool, read func(*cursor) error) error {
+	c, err := r.openCursor(lower, upper, pointReads)
 	if err != nil {
 		return err
 	}
@@ -61,16 +64,15 @@ func (r *reader) withSpanAt(rev int64, start, end []byte, read func(*cursor) err
 	})
 }
 
-// openKeyAt returns a cursor for a point read at a revision, which the caller releases. ErrCompacted as for withSpanAt.
-func (r *reader) openKeyAt(rev int64, key []byte) (*cursor, error) {
-	c, err := r.openCursor(nil, nil, true)
-	if err != nil {
-		return nil, err
-	}
-	if err := r.checkKey(rev, key); err != nil {
-		return nil, errors.Join(err, r.release(c))
-	}
-	return c, nil
+// seekKey calls use with the version of a key at a revision, from the engine. ErrCompacted as for withSpanAt.
+func (r *reader) seekKey(key []byte, rev int64, need detail, use func(row) error) error {
+	return r.withCursor(nil, nil, true, func(c *cursor) error {
+		if err := r.checkKey(rev, key); err != nil {
+			return err
+		}
+		found, err := c.seekVersion(key, rev, need)
+		return cmp.Or(err, use(found))
+	})
 }
 
 // openCursor returns a cursor over the engine's state of now. Point reads want
@@ -78,7 +80,7 @@ func (r *reader) openKeyAt(rev int64, key []byte) (*cursor, error) {
 // not exist, which is what most first puts of a key meet. But a filter that is not cached
 // costs up to a megabyte, many times that block.
 func (r *reader) openCursor(lower, upper []byte, pointReads bool) (*cursor, error) {
-	pending := r.pending.list.Load() // before the iterator: see pendings
+	pending := r.pending.all() // before the iterator: see pendings
 	lastFilters := pointReads && !r.filtersExceedCache()
 	it, err := r.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: lastFilters})
 	if err != nil {
@@ -131,31 +133,11 @@ func (r *reader) checkAnyKey(rev int64) error {
 	return nil
 }
 
-// recentGet answers a read of key at rev from the recent versions. ok is false
-// if they do not tell.
-func (r *reader) recentGet(key []byte, rev int64) (kv *mvccpb.KeyValue, ok bool, err error) {
-	var few [512]byte
-	pending := r.pending.list.Load() // before the look: see pendings
-	row, modRevision, ok := r.recent.get(few[:0], key, rev)
-	if !ok {
-		return nil, false, nil
-	}
-	v, err := decodeVersionValue(row, modRevision)
-	if err != nil {
-		return nil, false, err
-	}
-	if v.tombstone || pending != nil && pending.killsKey(key, modRevision, rev) {
-		return nil, true, nil
-	}
-	kv, err = newKeyValue(key, &v, modRevision)
-	return kv, err == nil, err
-}
-
-func (r *reader) recentHead(key []byte, rev int64) (h Head, ok bool) {
-	pending := r.pending.list.Load() // before the look: see pendings
-	v, at, ok := r.recent.head(key, rev)
-	if !ok || v.tombstone || pending != nil && pending.killsKey(key, at.Revision, rev) {
-		return Head{}, ok
-	}
-	return v.head(at), true
+// recentRow answers a read of key at rev from the recent versions, and copies the value to buffer if it is
+// needed. ok is false if they do not tell.
+func (r *reader) recentRow(buffer, key []byte, rev int64, need detail) (found row, ok bool) {
+	pending := r.pending.all() // before the look: see pendings
+	found, ok = r.recent.read(buffer, key, rev, need)
+	found.tombstone = found.tombstone || ok && pending.killsKey(key, found.modRevision, rev)
+	return found, ok
 }

@@ -53,6 +53,8 @@ const (
 	// recentHeadBytes is enough for all of a row but the value. The longest is that of an imported version,
 	// whose version number and source revision take up to 8 bytes each (wire.MaxImportNumber).
 	recentHeadBytes = 1 + (binary.MaxVarintLen64 - 1) + 8 + binary.MaxVarintLen64 + 8
+	// recentRowBytes of a row are copied without an allocation.
+	recentRowBytes = 512
 	// minLivePercent of a ring must be live for it to grow.
 	minLivePercent = 60
 	// A hit saves one iterator, whatever the entry's size. So a ring of entries above smallEntryBytes
@@ -110,6 +112,15 @@ type recentEntry struct {
 
 func (e recentEntry) size() int { return recentHeaderBytes + len(e.key) + len(e.row) }
 
+func (e recentEntry) answers(need detail) bool {
+	return len(e.row) > 0 && (need != withValue || !e.partial)
+}
+
+// entry returns the version r of a key, which the cursor has just read.
+func (c *cursor) entry(key []byte, r row) recentEntry {
+	return recentEntry{key: key, rev: r.modRevision, sub: r.sub, row: c.row, partial: c.partial}
+}
+
 func newRecent(bytes int64) *recent {
 	c := &recent{seed: maphash.MakeSeed(), mask: math.MaxUint64}
 	// Places have 32 bits.
@@ -139,16 +150,26 @@ func (c *recent) hash(key []byte) uint64 {
 	return h.Sum64()
 }
 
-// get appends the row of the version of key at rev to dst. ok is false if that is not known.
-func (c *recent) get(dst, key []byte, rev int64) (row []byte, modRevision int64, ok bool) {
+// read returns the version of key at rev, without its prefix. It copies the value to the empty buffer if it is needed.
+// ok is false if the version is not known. Its place is set if the key is here, even then.
+func (c *recent) read(buffer, key []byte, rev int64, need detail) (r row, ok bool) {
 	s, h := c.shard(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, ok := s.findAt(h, key, rev)
-	if !ok || len(e.row) == 0 || e.partial {
-		return dst, 0, false
+	if !ok {
+		return r, false
 	}
-	return append(dst, e.row...), e.rev, true
+	if r.modRevision, r.sub = e.rev, e.sub; !e.answers(need) {
+		return r, false
+	}
+	var err error
+	r.version, err = decodeVersionValue(e.row, e.rev)
+	if need == withValue {
+		buffer = append(buffer, r.value...)
+	}
+	r.value = buffer // the chunk may be reused
+	return r, err == nil
 }
 
 // has reports whether a read of the newest version of key would be answered.
@@ -157,24 +178,7 @@ func (c *recent) has(key []byte, need detail) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, ok := s.find(h, key)
-	return ok && len(e.row) > 0 && (need != withValue || !e.partial)
-}
-
-// head is get without the value. at is set if the key is here, even if its row is not known.
-func (c *recent) head(key []byte, rev int64) (v version, at Place, known bool) {
-	s, h := c.shard(key)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e, ok := s.findAt(h, key, rev)
-	if !ok {
-		return version{}, Place{}, false
-	}
-	if known = len(e.row) > 0; known {
-		var err error
-		v, err = decodeVersionValue(e.row, e.rev)
-		v.value, known = nil, err == nil // the chunk may be reused
-	}
-	return v, Place{e.rev, e.sub}, known
+	return ok && e.answers(need)
 }
 
 // supersede says that key has a tombstone, which may not be its newest version.
@@ -183,7 +187,7 @@ func (c *recent) supersede(key []byte, rev int64, sub uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e, ok := s.find(h, key); ok && e.rev < rev {
-		s.put(h, key, rev, sub, tombstoneRow, false, recentLink{})
+		s.put(h, recentEntry{key: key, rev: rev, sub: sub, row: tombstoneRow})
 	}
 }
 
@@ -198,28 +202,17 @@ func (c *recent) drop(rev int64) {
 	}
 }
 
-// put takes in a version that is staged.
-func (c *recent) put(key []byte, rev int64, sub uint32, row []byte) {
-	if rev <= c.known {
-		row = nil
-	}
-	s, h := c.shard(key)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.put(h, key, rev, sub, row, false, recentLink{})
-}
-
-// offer takes in the newest version of a key as the cursor of a view at readRev
+// offer takes in the newest version of a key, or its absence, as a view at readRev
 // found it. The view was made when clear had been called so often.
-func (c *recent) offer(key []byte, rev int64, found *cursor, readRev int64, cleared uint64) {
-	s, h := c.shard(key)
+func (c *recent) offer(e recentEntry, readRev int64, cleared uint64) {
+	s, h := c.shard(e.key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.dropped <= readRev && cleared == c.cleared.Load() && recentHeaderBytes+len(key)+min(len(found.row), recentHeadBytes) <= s.maxBytes() {
-		if rev != 0 {
+	if s.dropped <= readRev && cleared == c.cleared.Load() && recentHeaderBytes+len(e.key)+min(len(e.row), recentHeadBytes) <= s.maxBytes() {
+		if e.rev != 0 {
 			s.missed++
 		}
-		s.put(h, key, rev, found.sub, found.row, found.partial, recentLink{})
+		s.put(h, e)
 	}
 }
 
@@ -305,30 +298,29 @@ func (s *recentShard) find(h uint64, key []byte) (recentEntry, bool) {
 	return e, string(e.key) == string(key)
 }
 
-func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byte, partial bool, prior recentLink) {
-	s.highest = max(s.highest, rev)
-	if len(row) > recentHeadBytes && recentHeaderBytes+len(key)+len(row) > s.maxBytes() {
-		row, partial = row[:recentHeadBytes], true
+// put adds an entry, unless the shard has a newer one of its key. It keeps only the head of a large row.
+func (s *recentShard) put(h uint64, e recentEntry) {
+	s.highest = max(s.highest, e.rev)
+	if len(e.row) > recentHeadBytes && e.size() > s.maxBytes() {
+		e.row, e.partial = e.row[:recentHeadBytes], true
 	}
 	if place, ok := s.index.get(h); ok {
-		e := s.entry(place)
-		switch {
-		case string(e.key) != string(key): // the same hash: the last one is found
-			s.dropped = max(s.dropped, e.rev)
-		case e.rev > rev || e.rev == rev && e.sub > sub:
-			return
-		case e.rev == rev && e.sub == sub && partial && len(e.row) > 0:
+		old := s.entry(place)
+		switch order := (Place{old.rev, old.sub}).compare(Place{e.rev, e.sub}); {
+		case string(old.key) != string(e.key): // the same hash: the last one is found
+			s.dropped = max(s.dropped, old.rev)
+		case order > 0, order == 0 && e.partial && len(old.row) > 0:
 			return
 		}
 	}
-	n := recentHeaderBytes + len(key) + len(row)
+	if e.size() > s.maxBytes() {
+		e.row = nil
+	}
+	n := e.size()
 	if n > s.maxBytes() {
-		row = nil
-		if n = recentHeaderBytes + len(key); n > s.maxBytes() {
-			// A huge key is never here: as if it had been displaced at once.
-			s.dropped = max(s.dropped, rev)
-			return
-		}
+		// A huge key is never here: as if it had been displaced at once.
+		s.dropped = max(s.dropped, e.rev)
+		return
 	}
 	chunk := s.room(n)
 	if place, ok := s.index.get(h); ok {
@@ -338,17 +330,17 @@ func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byt
 	s.added++
 	s.index.set(h, uint32(s.at*s.chunkBytes+len(*chunk)))
 	b := binary.LittleEndian.AppendUint64(*chunk, h)
-	b = binary.LittleEndian.AppendUint64(b, uint64(rev))
-	b = binary.LittleEndian.AppendUint32(b, sub)
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(key)))
-	rowLen := uint32(len(row))
-	if partial {
+	b = binary.LittleEndian.AppendUint64(b, uint64(e.rev))
+	b = binary.LittleEndian.AppendUint32(b, e.sub)
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(e.key)))
+	rowLen := uint32(len(e.row))
+	if e.partial {
 		rowLen |= partialBit
 	}
 	b = binary.LittleEndian.AppendUint32(b, rowLen)
-	b = binary.LittleEndian.AppendUint32(b, prior.place)
-	b = binary.LittleEndian.AppendUint32(b, prior.serial)
-	*chunk = append(append(b, key...), row...)
+	b = binary.LittleEndian.AppendUint32(b, e.prior.place)
+	b = binary.LittleEndian.AppendUint32(b, e.prior.serial)
+	*chunk = append(append(b, e.key...), e.row...)
 }
 
 // room returns the chunk that has room for n bytes at its end; it may drop the

@@ -5,14 +5,6 @@ package mvcc
 // It holds only for the newest state: an older view may see versions that were removed since, and
 // takes the entry for that of an unknown key.
 
-// offerAbsent is offer for a key of which no version was found.
-func (c *recent) offerAbsent(key []byte, readRev int64, cleared uint64) {
-	c.offer(key, 0, &noVersion, readRev, cleared)
-}
-
-// noVersion is a cursor that has found nothing. It is never changed.
-var noVersion cursor
-
 // isAbsent reports whether key is known to have no version.
 func (c *recent) isAbsent(key []byte) bool {
 	s, h := c.shard(key)

@@ -13,21 +13,21 @@ type recentLink struct{ place, serial uint32 }
 // maxLinks bounds the work of a read that is far behind a hot key.
 const maxLinks = 8
 
-// putOver is put for a version that supersedes prior.
-func (c *recent) putOver(prior Place, key []byte, rev int64, sub uint32, row []byte) {
-	if prior == (Place{}) || rev <= c.known {
-		c.put(key, rev, sub, row)
-		return
-	}
+// put takes in a version that is staged. prior is the one that it supersedes, if that is known.
+func (c *recent) put(prior Place, key []byte, rev int64, sub uint32, row []byte) {
 	s, h := c.shard(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var link recentLink
-	if e, ok := s.find(h, key); ok && prior == (Place{e.rev, e.sub}) {
-		place, _ := s.index.get(h)
-		link = recentLink{place, s.serials[int(place)/s.chunkBytes]}
+	e := recentEntry{key: key, rev: rev, sub: sub, row: row}
+	if rev <= c.known {
+		e.row = nil
+	} else if prior != (Place{}) {
+		if old, ok := s.find(h, key); ok && prior == (Place{old.rev, old.sub}) {
+			place, _ := s.index.get(h)
+			e.prior = recentLink{place, s.serials[int(place)/s.chunkBytes]}
+		}
 	}
-	s.put(h, key, rev, sub, row, false, link)
+	s.put(h, e)
 }
 
 // findAt returns the entry that is the state of key at rev.

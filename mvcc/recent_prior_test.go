@@ -34,7 +34,7 @@ func TestLinkedEntriesAreTheStateAtTheRevision(t *testing.T) {
 			prior.Revision = all[len(all)-1]
 		}
 		written[key] = append(written[key], rev)
-		c.putOver(prior, []byte(key), rev, 0, fmt.Appendf(make([]byte, rng.IntN(60)), "%s@%d", key, rev))
+		c.put(prior, []byte(key), rev, 0, fmt.Appendf(make([]byte, rng.IntN(60)), "%s@%d", key, rev))
 
 		at, want := rev-rng.Int64N(600), int64(0)
 		for _, r := range written[key] {

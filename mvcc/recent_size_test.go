@@ -12,7 +12,7 @@ func TestRecentGrowsWithItsKeysNotWithItsWrites(t *testing.T) {
 	var rev int64
 	newest := make(map[int]int64)
 	key := func(i int) []byte { return fmt.Appendf(nil, "key-%08d", i) }
-	put := func(i int) { rev++; newest[i] = rev; copy(row, key(i)); c.put(key(i), rev, 0, row) }
+	put := func(i int) { rev++; newest[i] = rev; copy(row, key(i)); c.put(Place{}, key(i), rev, 0, row) }
 	check := func(keys, minFound, maxBytes int) {
 		t.Helper()
 		var found, size int
@@ -76,9 +76,9 @@ func TestLargeVersionsGrowRecentOnlyIfReadersMissThem(t *testing.T) {
 			i := rng.IntN(keys)
 			key := fmt.Appendf(nil, "key-%08d", i)
 			if rev%c.readEvery == 0 && newest[i] != 0 && !cache.has(key, withValue) {
-				cache.offer(key, newest[i], &cursor{row: row}, rev-1, 0)
+				cache.offer(recentEntry{key: key, rev: newest[i], row: row}, rev-1, 0)
 			}
-			cache.put(key, rev, 0, row)
+			cache.put(Place{}, key, rev, 0, row)
 			newest[i] = rev
 		}
 		var size int

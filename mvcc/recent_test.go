@@ -85,7 +85,7 @@ func checkRecent(t *testing.T, c *recent, rng *rand.Rand) (hits int) {
 					row = make([]byte, 500) // does not fit where there is little room
 				}
 				m.versions[key] = append(m.versions[key], stagedVersion{rev, sub, row})
-				c.put([]byte(key), rev, sub, row)
+				c.put(Place{}, []byte(key), rev, sub, row)
 			}
 		case 2: // commit some of it
 			m.visible += rng.Int64N(rev - m.visible + 1)
@@ -102,7 +102,7 @@ func checkRecent(t *testing.T, c *recent, rng *rand.Rand) (hits int) {
 			}
 			// As StateView.seek: the newest that the engine shows.
 			if newest, found := m.at(key, m.visible); found && newest.rev <= readRev {
-				c.offer([]byte(key), newest.rev, &cursor{sub: newest.sub, row: newest.row}, readRev, c.cleared.Load())
+				c.offer(recentEntry{key: []byte(key), rev: newest.rev, sub: newest.sub, row: newest.row}, readRev, c.cleared.Load())
 			}
 		}
 	}
@@ -113,17 +113,17 @@ func checkRecent(t *testing.T, c *recent, rng *rand.Rand) (hits int) {
 func TestClearedRecentVersionsStayAway(t *testing.T) {
 	c := newRecent(DefaultRecentBytes)
 	key := []byte("key")
-	c.put(key, 5, 0, []byte("row"))
+	c.put(Place{}, key, 5, 0, []byte("row"))
 	before := c.cleared.Load()
 	c.clear()
 	if _, _, ok := c.get(nil, key, 9); ok {
 		t.Error("answered after clear")
 	}
-	c.offer(key, 5, &cursor{row: []byte("row")}, 9, before)
+	c.offer(recentEntry{key: key, rev: 5, row: []byte("row")}, 9, before)
 	if _, _, ok := c.get(nil, key, 9); ok {
 		t.Error("took an offer of a view from before clear")
 	}
-	c.offer(key, 6, &cursor{row: []byte("new")}, 9, c.cleared.Load())
+	c.offer(recentEntry{key: key, rev: 6, row: []byte("new")}, 9, c.cleared.Load())
 	if row, rev, ok := c.get(nil, key, 9); !ok || rev != 6 || string(row) != "new" {
 		t.Errorf("answered %q at %d, %t", row, rev, ok)
 	}
@@ -139,12 +139,12 @@ func TestClearingASpanKeepsTheOtherKeys(t *testing.T) {
 		c := newRecent(DefaultRecentBytes)
 		c.fixed = true
 		for i := range 2 * keys {
-			c.put(key(i%keys), int64(i+1), 0, []byte("row"))
+			c.put(Place{}, key(i%keys), int64(i+1), 0, []byte("row"))
 		}
 		before := c.cleared.Load()
 		c.clearSpan(key(span.from), span.end)
 		for i := range keys {
-			c.offer(key(i), 1, &cursor{row: []byte("old")}, 2*keys, before)
+			c.offer(recentEntry{key: key(i), rev: 1, row: []byte("old")}, 2*keys, before)
 			_, rev, ok := c.get(nil, key(i), 2*keys)
 			if want := i < span.from || i >= span.to; ok != want || ok && rev != int64(keys+i+1) {
 				t.Fatalf("after clearing %v, key %d is known: %t, at revision %d", span, i, ok, rev)
@@ -158,7 +158,7 @@ func TestClearingManySpansVisitsAnEntryABoundedNumberOfTimes(t *testing.T) {
 	const keys, spans, maxVisits = 1000, 500, 64
 	c := newRecent(DefaultRecentBytes)
 	for i := range keys {
-		c.put(fmt.Appendf(nil, "kept/%d", i), int64(i+1), 0, []byte("row"))
+		c.put(Place{}, fmt.Appendf(nil, "kept/%d", i), int64(i+1), 0, []byte("row"))
 	}
 	visits := 0
 	for i := range spans {
@@ -241,7 +241,7 @@ func BenchmarkRecent(b *testing.B) {
 	row := make([]byte, 264)
 	for i := range keys {
 		keys[i] = benchKey(i * 7919 % benchKeys)
-		c.put(keys[i], int64(i+1), 0, row)
+		c.put(Place{}, keys[i], int64(i+1), 0, row)
 	}
 	b.Run("get", func(b *testing.B) {
 		b.ReportAllocs()
@@ -255,7 +255,7 @@ func BenchmarkRecent(b *testing.B) {
 	b.Run("put", func(b *testing.B) {
 		b.ReportAllocs()
 		for i := range b.N {
-			c.put(keys[i*7919%held], int64(held+i+1), 0, row)
+			c.put(Place{}, keys[i*7919%held], int64(held+i+1), 0, row)
 		}
 	})
 }
@@ -263,9 +263,9 @@ func BenchmarkRecent(b *testing.B) {
 // A clear may come between the staging of a version and its commit.
 func TestRecentTakesNoOlderVersionAfterAClear(t *testing.T) {
 	c, key := newRecent(1<<20), []byte("k")
-	c.put(key, 6, 0, []byte("staged"))
+	c.put(Place{}, key, 6, 0, []byte("staged"))
 	c.clear()
-	c.offer(key, 5, &cursor{row: []byte("old")}, 5, c.cleared.Load())
+	c.offer(recentEntry{key: key, rev: 5, row: []byte("old")}, 5, c.cleared.Load())
 	if row, _, ok := c.get(nil, key, 6); ok {
 		t.Errorf("a reader at 6 gets %q", row)
 	}

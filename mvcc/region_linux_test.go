@@ -13,7 +13,7 @@ func TestReleasedRecentVersionsHoldNoPages(t *testing.T) {
 	region := c.shards[0].region
 	for round := range int64(2) {
 		for i := range int64(20_000) {
-			c.put(fmt.Append(nil, i), round*20_000+i+1, 0, row)
+			c.put(Place{}, fmt.Append(nil, i), round*20_000+i+1, 0, row)
 		}
 		if got, _, _ := c.get(nil, []byte("19999"), 40_000); !bytes.Equal(got, row) || !bytes.Contains(region.bytes, row) {
 			t.Fatalf("round %d: the region does not hold the last version", round)

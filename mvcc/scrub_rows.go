@@ -3,7 +3,6 @@ package mvcc
 import (
 	"bytes"
 	"errors"
-	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -96,15 +95,11 @@ func (r *rowScrub) visit() (err error) {
 		}
 		return nil
 	}
-	_, rev, sub, ok := splitVersionKey(k)
-	if !ok {
-		return r.unreadable(fmt.Errorf("%w: version key %x", errCorruptRow, k))
-	}
-	v, err := decodeVersionValue(row, rev)
+	found, err := decodeRow(k, row)
 	if err != nil {
 		return r.unreadable(err)
 	}
-	at := Place{rev, sub}
+	v, at := found.version, found.place()
 	r.checkHead(v, at)
 	r.checkRecent(row, at)
 	if r.above == (Place{}) {
@@ -132,7 +127,7 @@ func (r *rowScrub) checkHead(v version, at Place) {
 // checkRecent compares a version with what the recent versions show at its revision.
 func (r *rowScrub) checkRecent(row []byte, at Place) {
 	// The tombstone of a span deletion reaches the engine before the recent versions.
-	dying := r.versions.pending != nil || r.s.pending.list.Load() != nil
+	dying := len(r.versions.pending)+len(r.s.pending.all()) > 0
 	if at.Revision > r.complete || at.Revision == r.above.Revision || dying && bytes.Equal(row, tombstoneRow) {
 		return
 	}
@@ -162,7 +157,7 @@ func (c *recent) contradicts(key []byte, at Place, row []byte) bool {
 
 // checkLease checks the lease row of a key's newest version. Readers ignore surplus rows.
 func (r *rowScrub) checkLease(v version, at Place) error {
-	if pending := r.versions.pending; v.lease == 0 || pending != nil && pending.kills(r.prefix, at.Revision, latestRevision) != 0 {
+	if v.lease == 0 || r.versions.pending.kills(r.prefix, at.Revision, latestRevision) != 0 {
 		return nil
 	}
 	r.scratch = appendLeaseKey(r.scratch[:0], v.lease, r.key)

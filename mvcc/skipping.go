@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -160,16 +161,16 @@ func (s *skippingScan) lookUp(part counts.Part) error {
 	if s.opt.KeysOnly {
 		need = withoutValue
 	}
+	c.copied = slices.Grow(c.copied[:0], maxRecentBytes)
 	misses := 0
 	for i, key := range part.Keys {
-		r, hit, err := s.readRecent(key)
+		var err error
+		r, hit := s.store.reader.recentRow(c.copied, key, s.at.Revision, need)
 		if !hit {
 			if misses++; !part.Sparse && misses > freeMisses+i/2 {
 				return s.iterate(key, part.End, false)
 			}
-			var found bool
-			r.version, r.modRevision, found, err = c.seekVersion(key, s.at.Revision, need)
-			r.tombstone = r.tombstone || !found
+			r, err = c.seekVersion(key, s.at.Revision, need)
 		}
 		if err = cmp.Or(err, s.opt.step()); err != nil {
 			return err
@@ -192,21 +193,4 @@ func (s *skippingScan) lookUp(part counts.Part) error {
 		}
 	}
 	return nil
-}
-
-// readRecent returns the version of a key at the scan's revision, if the recent versions have it.
-func (s *skippingScan) readRecent(key []byte) (r row, hit bool, err error) {
-	c, rev := s.c, s.at.Revision
-	pending := s.store.pending.list.Load() // before the look: see pendings
-	if s.opt.KeysOnly {
-		var at Place
-		r.version, at, hit = s.store.recent.head(key, rev)
-		r.modRevision = at.Revision
-	} else if c.copied, r.modRevision, hit = s.store.recent.get(c.copied[:0], key, rev); hit {
-		r.version, err = decodeVersionValue(c.copied, r.modRevision)
-	}
-	if hit && pending != nil && pending.killsKey(key, r.modRevision, rev) {
-		r.tombstone = true
-	}
-	return r, hit, err
 }

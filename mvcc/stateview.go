@@ -98,16 +98,12 @@ func (n *StateView) Get(key []byte) (kv *mvccpb.KeyValue, err error) {
 	if invariants.Enabled {
 		defer n.plain().verifyGet(key, &kv, &err)
 	}
-	if n.readsRecent(key) {
-		if kv, ok, err := n.s.reader.recentGet(key, n.rev); ok || err != nil {
-			return kv, err
-		}
-	}
-	v, modRevision, found, err := n.seek(key, withValue)
-	if err != nil || !found || v.tombstone {
+	var few [recentRowBytes]byte
+	r, err := n.read(few[:0], key, withValue)
+	if err != nil {
 		return nil, err
 	}
-	return newKeyValue(key, &v, modRevision)
+	return r.keyValue(key)
 }
 
 // Batch implements View.
@@ -117,39 +113,36 @@ func (n *StateView) Head(key []byte) (h Head, err error) {
 	if invariants.Enabled {
 		defer n.plain().verifyHead(key, &h, &err)
 	}
-	if n.readsRecent(key) {
-		if h, ok := n.s.reader.recentHead(key, n.rev); ok {
-			return h, nil
-		}
-	}
-	v, modRevision, found, err := n.seek(key, withoutValue)
-	if err != nil || !found || v.tombstone {
-		return Head{}, err
-	}
-	return v.head(Place{modRevision, n.base.gets.sub}), nil
+	r, err := n.read(nil, key, withoutValue)
+	return r.head(r.place()), err
 }
 
 // usesRecent: the newest state of the time when the view was made is not
 // that of now.
 func (n *StateView) usesRecent() bool { return n.base.rev != latestRevision }
 
-// readsRecent reports whether the recent versions may answer for a key. The newest version of a
+// read returns the version of a key, from the recent versions if they may answer. The newest version of a
 // latched key is the pinned one. Such a view still offers nothing, since it may have lost its latch.
-func (n *StateView) readsRecent(key []byte) bool {
+func (n *StateView) read(buffer, key []byte, need detail) (row, error) {
 	if invariants.Enabled && n.latched && !n.usesRecent() {
 		n.verifyLatched(key)
 	}
-	return (n.usesRecent() || n.latched) && !n.hides(key)
+	if (n.usesRecent() || n.latched) && !n.hides(key) {
+		if r, ok := n.s.reader.recentRow(buffer, key, n.rev, need); ok {
+			return r, nil
+		}
+	}
+	return n.seek(key, need)
 }
 
 // verifyLatched checks that a live recent version is the pinned one, or a later one after a lost latch.
 func (n *StateView) verifyLatched(key []byte) {
-	got, _ := n.s.reader.recentHead(key, n.rev)
-	v, rev, found, err := n.seek(key, withoutValue)
-	if err != nil || !found || got.modRevision == 0 || got.modRevision > rev || n.steady() != nil {
+	recent, ok := n.s.reader.recentRow(nil, key, n.rev, withoutValue)
+	pinned, err := n.seek(key, withoutValue)
+	if err != nil || !ok || recent.tombstone || recent.modRevision > pinned.modRevision || n.steady() != nil {
 		return
 	}
-	if want := v.head(Place{rev, n.gets.sub}); got != want {
+	if got, want := recent.head(recent.place()), pinned.head(pinned.place()); got != want {
 		invariants.Failf("get of the latched key %q returns %+v; the versions have %+v", key, got, want)
 	}
 }
@@ -159,28 +152,25 @@ func (n *StateView) hides(key []byte) bool { return n.base.thresholds.HidesKey(n
 
 // seek reads the newest version of key at or below the revision from the engine.
 // If it is the newest of all, the recent versions learn it.
-func (n *StateView) seek(key []byte, need detail) (v version, modRevision int64, found bool, err error) {
+func (n *StateView) seek(key []byte, need detail) (row, error) {
 	b := n.base
 	if err := b.pin(); err != nil {
-		return v, 0, false, err
+		return tombstoneAt(0), err
 	}
 	if n.hides(key) {
-		return v, 0, false, ErrCompacted
+		return tombstoneAt(0), ErrCompacted
 	}
 	if !n.usesRecent() {
 		return b.gets.seekVersion(key, n.rev, need)
 	}
-	v, modRevision, found, err = b.gets.seekVersion(key, latestRevision, need)
-	if err != nil || !found {
-		return v, 0, false, err
-	}
-	if modRevision > n.rev {
+	r, err := b.gets.seekVersion(key, latestRevision, need)
+	if r.modRevision > n.rev {
 		return b.gets.seekVersion(key, n.rev, need)
 	}
-	if b.gets.row != nil { // or it is a tombstone that is pending
-		n.s.recent.offer(key, modRevision, b.gets, n.rev, b.cleared)
+	if r.modRevision != 0 && b.gets.row != nil { // or it is a tombstone that is pending
+		n.s.recent.offer(b.gets.entry(key, r), n.rev, b.cleared)
 	}
-	return v, modRevision, true, nil
+	return r, err
 }
 
 // Scan implements View.

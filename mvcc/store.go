@@ -136,7 +136,7 @@ func Open(db *pebble.DB, host Host, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.pending.store(pending)
+	s.pending.list.Store(&pending)
 	if s.recent.known, err = s.lastRevision(); err != nil {
 		return nil, err
 	}
@@ -189,19 +189,16 @@ func (s *Store) readFormat() (byte, error) {
 // pending deletion. Events outlive their versions only, so no version is newer.
 func (s *Store) lastRevision() (rev int64, err error) {
 	lower, upper := EventSpan(0, latestRevision)
-	c, err := s.reader.openCursor(lower, upper, false)
-	if err != nil {
-		return 0, err
+	err = s.reader.withCursor(lower, upper, false, func(c *cursor) (err error) {
+		if c.it.Last() {
+			rev, _, _, err = splitEventKey(c.it.Key())
+		}
+		return cmp.Or(err, c.it.Error())
+	})
+	for _, p := range s.pending.all() {
+		rev = max(rev, p.rev)
 	}
-	if c.it.Last() {
-		rev, _, _, err = splitEventKey(c.it.Key())
-	} else {
-		err = c.it.Error()
-	}
-	if list := s.pending.list.Load(); list != nil {
-		rev = max(rev, (*list)[len(*list)-1].rev)
-	}
-	return rev, s.reader.releaseAfter(c, err)
+	return rev, err
 }
 
 // metaRow returns a copy of a row, nil if there is none.

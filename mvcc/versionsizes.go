@@ -21,7 +21,7 @@ func (v versionSizes) Scan(start, end []byte, visit func(revision, superseded, b
 				current, superseded = append(current[:0], r.prefix...), 0
 			}
 			tombstone := c.isTombstone()
-			if c.pending != nil && !tombstone {
+			if !tombstone {
 				superseded = cmp.Or(c.pending.kills(r.prefix, r.modRevision, cmp.Or(superseded, latestRevision)), superseded)
 			}
 			size, _ := c.footprint()

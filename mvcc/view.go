@@ -114,8 +114,11 @@ func HeadByGet(v View, key []byte) (Head, error) {
 	return HeadOf(kv), err
 }
 
-// head of a live version at a place.
+// head returns the head of a version at a place, which is zero for a tombstone.
 func (v *version) head(at Place) Head {
+	if v.tombstone {
+		return Head{}
+	}
 	return Head{v.createRevision, at.Revision, v.version, v.lease, at, v.sourceRevision}
 }
 

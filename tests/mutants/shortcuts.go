@@ -113,7 +113,7 @@ var shortcutMutants = []mutant{
 	{
 		name: "absence-hides-staged-version", rule: shortcutRule,
 		change: "A key is cached as absent although its staged version was evicted.",
-		edits:  []edit{{"mvcc/recent_absent.go", "&noVersion, readRev,", "&noVersion, latestRevision,"}},
+		edits:  []edit{{"mvcc/recent.go", "if s.dropped <= readRev &&", "if (s.dropped <= readRev || e.rev == 0) &&"}},
 		test:   &unitTest{"./mvcc", "TestPrefetchedAbsenceEndsWithTheFirstVersion"},
 	},
 	{
@@ -125,12 +125,12 @@ var shortcutMutants = []mutant{
 	{
 		name: "link-skips-a-version", rule: shortcutRule,
 		change: "A cached version links to the one before its prior.",
-		edits:  []edit{{"mvcc/recent_prior.go", "\ts.put(h, key, rev, sub, row, false, link)", "\tif e, ok := s.find(h, key); ok && e.prior.serial != 0 { link = e.prior }; s.put(h, key, rev, sub, row, false, link)"}},
+		edits:  []edit{{"mvcc/recent_prior.go", "\ts.put(h, e)", "\tif old, ok := s.find(h, key); ok && old.prior.serial != 0 && e.row != nil && prior != (Place{}) { e.prior = old.prior }; s.put(h, e)"}},
 	},
 	{
 		name: "head-row-names-any-version", rule: shortcutRule,
 		change: "A head row answers for every version of its key.",
-		edits:  []edit{{"mvcc/heads.go", "at == c.hint.at &&", "c.hint.at != Place{} &&"}},
+		edits:  []edit{{"mvcc/heads.go", "r.place() == c.hint.at &&", "c.hint.at != Place{} &&"}},
 	},
 	{
 		name: "prior-loses-its-sub", rule: shortcutRule,
