@@ -18,8 +18,8 @@ type census struct {
 	filterBytes int64
 	// complete is set if all SSTables had their statistics, which Pebble loads in the background.
 	complete bool
-	// inline is set if some hold large values themselves.
-	inline bool
+	// inline are those that hold large values themselves, by file number.
+	inline map[uint64]bool
 
 	// These were the engine's state then.
 	ingests, tableBytes uint64
@@ -31,7 +31,7 @@ type census struct {
 func (c census) outdated(m *pebble.Metrics) bool {
 	size := m.Table.Local.LiveSize
 	return !c.complete || m.Ingest.Count != c.ingests ||
-		c.inline && m.Compact.Count != c.compactions ||
+		len(c.inline) > 0 && m.Compact.Count != c.compactions ||
 		max(size, c.tableBytes)-min(size, c.tableBytes) > c.tableBytes/censusShare
 }
 
@@ -39,14 +39,16 @@ func (c census) outdated(m *pebble.Metrics) bool {
 func takeCensus(levels [][]pebble.SSTableInfo, m *pebble.Metrics) census {
 	c := census{
 		complete: m.Flush.NumInProgress == 0, // it may have begun before values were separated
-		ingests:  m.Ingest.Count, tableBytes: m.Table.Local.LiveSize, compactions: m.Compact.Count,
+		ingests:  m.Ingest.Count, tableBytes: m.Table.Local.LiveSize, compactions: m.Compact.Count, inline: map[uint64]bool{},
 	}
 	for _, level := range levels {
 		for _, t := range level {
 			if hasVersions(t) {
 				c.filterBytes += int64(t.TableStats.NumEntries) * filterBitsPerRow / 8
 				c.complete = c.complete && t.TableStats.NumEntries > 0
-				c.inline = c.inline || hasInlineValues(t)
+				if hasInlineValues(t) {
+					c.inline[uint64(t.FileNum)] = true
+				}
 			}
 		}
 	}

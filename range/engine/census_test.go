@@ -3,6 +3,7 @@ package engine
 import (
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -84,7 +85,7 @@ func TestSmallChangesDoNotListAllSSTables(t *testing.T) {
 		s.must(s.Flush(t.Context()))
 		tender.step(tender.surveyed.Add(time.Second))
 	}
-	if tender.census != first {
+	if !reflect.DeepEqual(tender.census, first) {
 		t.Errorf("listed again: %+v, then %+v", first, tender.census)
 	}
 }

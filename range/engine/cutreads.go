@@ -83,63 +83,49 @@ func (c *cuts) halt(r failedRead, err error) error {
 
 func isSSTable(name string) bool { return isTable(name) && !isBlob(name) }
 
-// cutFS reports the failed reads of tables. One that a cut may have made is first repeated.
-type cutFS struct {
-	vfs.FS
-	cuts *cuts
+// watch returns fs with the failed reads of its tables reported. One that a cut may have made is first repeated.
+func (c *cuts) watch(fs vfs.FS) vfs.FS {
+	return &tableFS{fs, func(f *tableFile, p []byte, offset int64) (int, error) {
+		n, err := f.File.ReadAt(p, offset)
+		read := failedRead{f.name, offset, int64(len(p))}
+		if err == nil || errors.Is(err, io.EOF) || !c.failed(read) {
+			return n, err
+		}
+		if n, err = f.File.ReadAt(p, offset); err != nil {
+			return n, c.halt(read, err)
+		}
+		return n, nil
+	}}
 }
 
-func (fs cutFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+// repeat returns fs with a failure of each read of a table that overlaps r.
+func (r failedRead) repeat(fs vfs.FS) vfs.FS {
+	return &tableFS{fs, func(f *tableFile, p []byte, offset int64) (int, error) {
+		if offset < r.offset+r.length && r.offset < offset+int64(len(p)) {
+			return 0, errors.New("this read has just failed")
+		}
+		return f.File.ReadAt(p, offset)
+	}}
+}
+
+// tableFS leaves the reads of its SSTables to a function.
+type tableFS struct {
+	vfs.FS
+	readAt func(f *tableFile, p []byte, offset int64) (int, error)
+}
+
+func (fs *tableFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.Open(name, opts...)
 	if err != nil || !isSSTable(name) {
 		return f, err
 	}
-	return &cutFile{f, fs.cuts, name}, nil
+	return &tableFile{f, fs, name}, nil
 }
 
-type cutFile struct {
+type tableFile struct {
 	vfs.File
-	cuts *cuts
+	fs   *tableFS
 	name string
 }
 
-func (f *cutFile) ReadAt(p []byte, offset int64) (int, error) {
-	n, err := f.File.ReadAt(p, offset)
-	if err == nil || errors.Is(err, io.EOF) {
-		return n, err
-	}
-	read := failedRead{f.name, offset, int64(len(p))}
-	if !f.cuts.failed(read) {
-		return n, err
-	}
-	if n, err = f.File.ReadAt(p, offset); err != nil {
-		return n, f.cuts.halt(read, err)
-	}
-	return n, nil
-}
-
-// repeatFS fails a read of its files that overlaps one that has failed before.
-type repeatFS struct {
-	vfs.FS
-	failed failedRead
-}
-
-func (fs repeatFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	f, err := fs.FS.Open(name, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return repeatFile{f, fs.failed}, nil
-}
-
-type repeatFile struct {
-	vfs.File
-	failed failedRead
-}
-
-func (f repeatFile) ReadAt(p []byte, offset int64) (int, error) {
-	if offset < f.failed.offset+f.failed.length && f.failed.offset < offset+int64(len(p)) {
-		return 0, errors.New("this read has just failed")
-	}
-	return f.File.ReadAt(p, offset)
-}
+func (f *tableFile) ReadAt(p []byte, offset int64) (int, error) { return f.fs.readAt(f, p, offset) }

@@ -358,7 +358,7 @@ func TestLogsLeaveTablesSomeDescriptors(t *testing.T) {
 func TestLogUsedAgainWithoutADescriptor(t *testing.T) {
 	fs := &limitedFS{FS: vfs.NewMem()}
 	fs.limit.Store(spareDescriptors)
-	l, err := newLogFiles(newSpareFS(fs, "", zap.NewNop()), "", 1<<20)
+	l, err := newLogFiles(newSpareFS(fs, "", zap.NewNop()), "", 1<<20, &walPriority{now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -114,9 +113,8 @@ type Engine struct {
 	cfg    Config
 	dir    *dataDir
 	halter halter
-	// clusterVersion is that of the directory. raising orders those who raise it.
+	// clusterVersion is that of the directory.
 	clusterVersion atomic.Uint32
-	raising        sync.Mutex
 	logs           *logFiles
 	cuts           cuts
 	spare          *spareFS
@@ -166,8 +164,8 @@ func Open(cfg Config) (_ *Engine, err error) {
 	e.halter.survived = func(err error) { e.Fault.Set(err) }
 	e.cuts.halter, e.cuts.needs = &e.halter, e.cutNeeds
 	dir.fs = haltFS{withEngineLock(cfg.FS), &e.halter}
-	cfg.FS = cutFS{dir.fs, &e.cuts}
-	e.setFormat(dir.id.Format)
+	cfg.FS = e.cuts.watch(dir.fs)
+	e.clusterVersion.Store(versionOf(dir.id.Format))
 	if err := e.Fault.Write(func() error { return e.open(cfg) }); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}

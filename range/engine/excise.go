@@ -45,7 +45,7 @@ func (e *Engine) GuardExcise(span pebble.KeyRange, excise func() error) error {
 // cutNeeds reports whether the cut of a span makes a read that has failed, or fails otherwise in
 // that table.
 func (e *Engine) cutNeeds(span pebble.KeyRange, r failedRead) bool {
-	return e.checkCuts(repeatFS{e.dir.fs, r}, span.Start, span.End, e.dir.fs.PathBase(r.path)) != nil
+	return e.checkCuts(r.repeat(e.dir.fs), span.Start, span.End, e.dir.fs.PathBase(r.path)) != nil
 }
 
 // CutError reports that a table cannot be read at a bound of an excise.
@@ -64,7 +64,7 @@ func (e *CutError) Unwrap() error { return e.error }
 // table is a *CutError.
 func (e *Engine) CheckExcise(lower, upper []byte) (err error) {
 	for range 3 { // an LSM compaction may remove a listed table
-		if err = e.checkCuts(cutFS{e.dir.fs, &e.cuts}, lower, upper, ""); !errors.Is(err, os.ErrNotExist) {
+		if err = e.checkCuts(e.cuts.watch(e.dir.fs), lower, upper, ""); !errors.Is(err, os.ErrNotExist) {
 			break
 		}
 	}

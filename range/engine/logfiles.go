@@ -31,6 +31,8 @@ const (
 // as it ever was, and give none up.
 type logFiles struct {
 	vfs.FS
+	// priority times their writes and syncs.
+	priority *walPriority
 	// synced is nil if no notes are made.
 	synced *syncedTable
 	// maxSpareBytes bounds what is kept: one huge write must not leave a huge file.
@@ -59,8 +61,8 @@ func isLog(name string) bool   { return strings.HasSuffix(name, ".log") }
 func isTable(name string) bool { return strings.HasSuffix(name, ".sst") || isBlob(name) }
 
 // newLogFiles returns fs with an eye on the logs in dir, which may not exist.
-func newLogFiles(fs vfs.FS, dir string, maxSpareBytes int64) (*logFiles, error) {
-	l := &logFiles{FS: fs, maxSpareBytes: maxSpareBytes}
+func newLogFiles(fs vfs.FS, dir string, maxSpareBytes int64, priority *walPriority) (*logFiles, error) {
+	l := &logFiles{FS: fs, maxSpareBytes: maxSpareBytes, priority: priority}
 	l.mu.sizes = make(map[string]*int64)
 	logs, err := listLogs(fs, dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -234,7 +236,7 @@ func (f *openLog) Write(p []byte) (int, error) {
 			f.ahead = false // the write itself tells what is wrong
 		}
 	}
-	n, err := f.File.Write(p)
+	n, err := f.files.priority.write(f.File, p)
 	f.written += int64(n)
 	f.grow(f.written)
 	if at := f.files.flushAt.Load(); at > 0 && f.written >= at && !f.full {
@@ -257,7 +259,7 @@ func (f *openLog) grow(to int64) {
 
 func (f *openLog) Sync() error { return f.note(f.File.Sync()) }
 
-func (f *openLog) SyncData() error { return f.note(f.File.SyncData()) }
+func (f *openLog) SyncData() error { return f.note(f.files.priority.sync(f.File)) }
 
 // note takes the result of a sync, and returns it.
 func (f *openLog) note(err error) error {

@@ -22,14 +22,14 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	e.pace = newPacer(c.Background)
 	if c.Simulated {
 		e.pace.sleep = func(time.Duration) {}
-		e.pace.untimed = true
+		e.pace.wal.now = func() time.Time { return time.Time{} }
 	}
 	l := newLogger(c.Logger)
 	l.halter = &e.halter
 	blobs := &blobFS{FS: pacedFS{markerFS{e.spare}, e.pace}, log: l}
 	// A log holds less than the memtable, but a large write is not in that.
 	var err error
-	if e.logs, err = newLogFiles(blobs, e.dir.enginePath(), 2*c.MemTableBytes); err != nil {
+	if e.logs, err = newLogFiles(blobs, e.dir.enginePath(), 2*c.MemTableBytes, &e.pace.wal); err != nil {
 		return nil, fmt.Errorf("%s: %w", e.dir.path, err)
 	}
 	o := mvcc.EngineOptions(e.logs)

@@ -55,9 +55,7 @@ type pacer struct {
 	sleep  func(time.Duration)
 	wal    walPriority
 	budget *capacity.WorkBudget
-	// untimed leaves the WAL without priority, for a disk whose time is not real.
-	untimed bool
-	mu      struct {
+	mu     struct {
 		sync.Mutex
 		looked          time.Time
 		flushes, merges bool
@@ -65,7 +63,7 @@ type pacer struct {
 }
 
 func newPacer(budget *capacity.WorkBudget) *pacer {
-	return &pacer{now: time.Now, sleep: time.Sleep, budget: budget}
+	return &pacer{now: time.Now, sleep: time.Sleep, budget: budget, wal: walPriority{now: time.Now}}
 }
 
 // opened starts pacing the flushes and LSM compactions of db, except while they are behind. Memtables count
@@ -138,26 +136,13 @@ func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 	}
 	f, err := p.FS.Create(name, c)
 	if err != nil || !isOutput {
-		return p.timeIfWAL(f, name, err)
+		return f, err
 	}
 	return &pacedFile{File: bufferTable(f), pace: p.pacer, category: c, work: background.NewPacer(paceWork, p.now, func(worked time.Duration) {
 		if p.mayRest(c) {
 			p.sleep(p.budget.ChargeEngine(worked))
 		}
 	})}, nil
-}
-
-// ReuseForWrite begins a WAL in an old one's file.
-func (p pacedFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := p.FS.ReuseForWrite(oldname, newname, c)
-	return p.timeIfWAL(f, newname, err)
-}
-
-func (p pacedFS) timeIfWAL(f vfs.File, name string, err error) (vfs.File, error) {
-	if err != nil || p.untimed || !isLog(name) {
-		return f, err
-	}
-	return timedWAL{f, p.pacer}, nil
 }
 
 // pacedFile is a table that is written. The engine prepares one block while another is

@@ -164,28 +164,18 @@ func (s *separation) compactionEnded(info pebble.CompactionInfo) {
 	delete(s.converting, info.JobID)
 }
 
-// survey notes which SSTables hold large values themselves.
-func (s *separation) survey(levels [][]pebble.SSTableInfo) {
-	inline := make(map[uint64]bool)
-	for _, level := range levels {
-		for _, t := range level {
-			if hasInlineValues(t) {
-				inline[uint64(t.FileNum)] = true
-			}
-		}
-	}
+// noteInline takes the SSTables that hold large values themselves.
+func (s *separation) noteInline(tables map[uint64]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.inline = inline
+	s.inline = tables
 }
 
+// hasInlineValues reports whether an SSTable of versions holds large values itself.
 func hasInlineValues(t pebble.SSTableInfo) bool {
 	stats := t.TableStats
-	if stats.NumEntries == 0 || !hasVersions(t) {
-		return false
-	}
 	large := stats.NumEntries * mvcc.LargeRowBytes
-	if stats.RawValueSize < large {
+	if large == 0 || stats.RawValueSize < large {
 		return false
 	}
 	// The raw size includes separated values, and the file size does not.

@@ -209,7 +209,7 @@ func TestIngestedValuesAreSeparatedByTheirFirstLSMCompaction(t *testing.T) {
 	s.must(s.DB.Ingest(t.Context(), []string{"ingest.sst"}))
 	s.eventually("the ingested table is not noticed", func() bool {
 		tender.survey(s.DB.Metrics())
-		return tender.census.inline
+		return len(tender.census.inline) > 0
 	})
 	s.put(100)
 	s.must(s.Defragment(t.Context()))

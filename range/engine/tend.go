@@ -166,5 +166,5 @@ func (t *tender) survey(m *pebble.Metrics) {
 		return
 	}
 	t.census = takeCensus(levels, m)
-	e.separation.survey(levels)
+	e.separation.noteInline(t.census.inline)
 }

@@ -21,9 +21,6 @@ func formatFor(clusterVersion uint32) int {
 	return dataFormat + int(clusterVersion) - 1
 }
 
-// setFormat notes the format that the directory durably has.
-func (e *Engine) setFormat(format int) { e.clusterVersion.Store(versionOf(format)) }
-
 // versionOf is the inverse of formatFor.
 func versionOf(format int) uint32 { return uint32(max(format, dataFormat) - dataFormat + 1) }
 
@@ -38,10 +35,8 @@ func StoredVersion(fs vfs.FS, dir string) (uint32, error) {
 func (e *Engine) ClusterVersion() uint32 { return e.clusterVersion.Load() }
 
 // RaiseClusterVersion durably marks the data directory so that releases without support for
-// the cluster version refuse it. It cannot be undone. Safe for concurrent use.
+// the cluster version refuse it. It cannot be undone. Only the migration at a start calls it.
 func (e *Engine) RaiseClusterVersion(version uint32) error {
-	e.raising.Lock()
-	defer e.raising.Unlock()
 	switch {
 	case version <= e.ClusterVersion():
 		return nil
@@ -53,6 +48,6 @@ func (e *Engine) RaiseClusterVersion(version uint32) error {
 	if err := writeIdentity(e.dir.fs, e.dir.path, id.sealed()); err != nil {
 		return err
 	}
-	e.setFormat(id.Format)
+	e.clusterVersion.Store(version)
 	return nil
 }

@@ -24,6 +24,9 @@ const (
 // walPriority limits the writers of tables while the WAL waits for the disk's bandwidth. At full speed
 // they would delay every commit of the node by seconds. It is safe for concurrent use.
 type walPriority struct {
+	// now returns the zero time for a disk whose time is not real, so that the WAL is never busy.
+	now func() time.Time
+
 	mu sync.Mutex
 	// busySince is the start of the WAL's write or sync in progress, or zero. An idle WAL holds nobody
 	// back, because its writers may be waiting for a flush.
@@ -41,30 +44,38 @@ type walCycle struct {
 
 func (c walCycle) slow() bool { return c.took >= slowCycle && c.bytes >= minCycleBytes }
 
-func (w *walPriority) begin(now time.Time) {
+func (w *walPriority) begin() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.busySince = now
+	w.busySince = w.now()
 }
 
-func (w *walPriority) wrote(now time.Time, bytes int) {
+// write writes to the WAL. Pebble makes one write or sync at a time.
+func (w *walPriority) write(wal vfs.File, b []byte) (int, error) {
+	w.begin()
+	bytes, err := wal.Write(b)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.current.took += now.Sub(w.busySince)
+	w.current.took += w.now().Sub(w.busySince)
 	w.current.bytes += bytes
 	w.busySince = time.Time{}
 	if w.current.slow() || w.last.slow() {
 		w.flushCredit = min(w.flushCredit+flushShare*float64(bytes), maxCredit)
 		w.compactionCredit = min(w.compactionCredit+compactionShare*float64(bytes), maxCredit)
 	}
+	return bytes, err
 }
 
-func (w *walPriority) synced(now time.Time) {
+// sync syncs the WAL, which ends a cycle.
+func (w *walPriority) sync(wal vfs.File) error {
+	w.begin()
+	err := wal.SyncData()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.current.took += now.Sub(w.busySince)
+	w.current.took += w.now().Sub(w.busySince)
 	w.last, w.current = w.current, walCycle{}
 	w.busySince = time.Time{}
+	return err
 }
 
 // admit reports whether the writer of a table may write some bytes now, and if so counts them.
@@ -83,24 +94,4 @@ func (w *walPriority) admit(c vfs.DiskWriteCategory, bytes int) bool {
 	}
 	*credit = max(*credit-float64(bytes), -maxCredit)
 	return true
-}
-
-// timedWAL tells a pacer of its writes and syncs. Pebble makes one at a time.
-type timedWAL struct {
-	vfs.File
-	pace *pacer
-}
-
-func (f timedWAL) Write(b []byte) (int, error) {
-	f.pace.wal.begin(f.pace.now())
-	n, err := f.File.Write(b)
-	f.pace.wal.wrote(f.pace.now(), n)
-	return n, err
-}
-
-func (f timedWAL) SyncData() error {
-	f.pace.wal.begin(f.pace.now())
-	err := f.File.SyncData()
-	f.pace.wal.synced(f.pace.now())
-	return err
 }

@@ -38,13 +38,13 @@ func TestTablesGiveWayToAWALThatLacksBandwidth(t *testing.T) {
 			if c.hurried {
 				defer p.hurry()()
 			}
-			fs := pacedFS{errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			fs, _ := newLogFiles(pacedFS{errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind == errorfs.OpFileWrite && isLog(op.Path) {
 					<-time.After(c.syncTime)
 				}
 				return nil
-			})), p}
-			wal, _ := fs.Create("000001.log", vfs.WriteCategoryUnspecified) // memory does not fail
+			})), p}, "", 0, &p.wal) // memory does not fail
+			wal, _ := fs.Create("000001.log", vfs.WriteCategoryUnspecified)
 			table, _ := fs.Create("000002.sst", c.category)
 			var done atomic.Bool
 			var logging sync.WaitGroup
