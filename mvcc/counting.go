@@ -34,16 +34,15 @@ type liveCounts struct {
 
 // load reads the count index. It counts a bounded number of keys for corrupt rows, and all keys if there are no rows.
 func (c *liveCounts) load(opts counts.Options, onMismatch func(Mismatch)) error {
-	x, err := counts.Load(c.reader.db, c.reader.forgotten.Load(), opts)
+	host := counts.Host{HasTombstones: c.hasTombstones, OnMismatch: func(start, end []byte, detail string) {
+		onMismatch(Mismatch{Kind: MismatchCounts, Start: start, End: end, Detail: detail})
+	}}
+	x, err := counts.Load(c.reader.db, c.reader.forgotten.Load(), host, opts)
 	if pebble.IsCorruptionError(err) {
-		onMismatch(Mismatch{Kind: MismatchCounts, Detail: err.Error()})
+		host.OnMismatch(nil, nil, err.Error())
 	} else if err != nil {
 		return err
 	}
-	x.OnMismatch(func(start, end []byte, detail string) {
-		onMismatch(Mismatch{Kind: MismatchCounts, Start: start, End: end, Detail: detail})
-	})
-	x.SetHost(c)
 	c.index = x
 	return x.Recover(c.keys())
 }

@@ -15,8 +15,8 @@ func hiddenRows(it *pebble.Iterator) int64 {
 	return int64(steps[pebble.InternalIterCall] - steps[pebble.InterfaceCall])
 }
 
-// HasTombstones is for counts.Index.SetHost. Dead keys that a pass has yet to remove count too.
-func (c *liveCounts) HasTombstones(start, end []byte, keys int64) bool {
+// hasTombstones is for counts.Host. Dead keys that a pass has yet to remove count too.
+func (c *liveCounts) hasTombstones(start, end []byte, keys int64) bool {
 	limit := 2*keys + minHiddenRows
 	var rows int64
 	err := c.reader.withSpan(start, end, func(c *cursor) error {

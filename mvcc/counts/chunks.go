@@ -34,8 +34,6 @@ type chunks struct {
 // reach reports whether the chunks have what a count at rev needs.
 func (c chunks) reach(rev int64) bool { return c.current && c.from <= rev && c.first < c.next }
 
-func (x *Index) storesHistory() bool { return x.host != nil }
-
 func chunkKey(id uint64, number int64) []byte {
 	key := binary.BigEndian.AppendUint64(durable.MVCCMeta(chunkPrefix), id)
 	return binary.BigEndian.AppendUint64(key, uint64(number))

@@ -14,20 +14,14 @@ import (
 	"github.com/hawser-kv/hawser/internal/durable"
 )
 
-// historyHost stores history, and has no LSM tombstones.
-type historyHost struct{}
-
-func (historyHost) HasTombstones(_, _ []byte, _ int64) bool { return false }
-
-// reopen loads an index that stores history, as after a crash. It returns how many creations and
+// reopen loads an index with its history, as after a crash. It returns how many creations and
 // deletions the start has read from the keys, and the corruption that it met.
 func (s *stored) reopen(opts Options) (read int, corruption error) {
 	s.Helper()
-	s.x, corruption = Load(s.e.db, s.x.Forgotten(), opts)
+	s.x, corruption = Load(s.e.db, s.x.Forgotten(), quietHost, opts)
 	if !pebble.IsCorruptionError(corruption) {
 		s.must(corruption)
 	}
-	s.x.SetHost(historyHost{})
 	scan := &changeTally{Scanner: s.keys}
 	s.must(s.x.Recover(scan))
 	s.x.check(s)

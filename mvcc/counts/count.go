@@ -66,44 +66,28 @@ func (x *Index) sum(all span, rev int64, edges []edge) (n int64, _ []edge, next 
 }
 
 // sum adds up the trusted runs that lie in s and appends what is left of the others to edges.
-func (d *directory) sum(s span, rev int64, edges []edge) (int64, []edge) {
-	var n int64
-	for pi := d.page(s.start); pi < len(d.pages); pi++ {
-		p := d.pages[pi]
-		first := p.runs[0].start
-		if s.end != nil && bytes.Compare(first, s.end) >= 0 {
-			break
-		}
-		whole := s.covers(span{first, d.pageEnd(pi)})
-		p.mu.Lock()
-		if whole && !p.distrusted && !p.lacks(rev) {
+func (d *directory) sum(s span, rev int64, edges []edge) (n int64, _ []edge) {
+	for pi, p := range d.pagesIn(s) {
+		if s.covers(span{p.runs[0].start, d.pageEnd(pi)}) && !p.distrusted && !p.lacks(rev) {
 			n += p.countAt(rev)
-		} else {
-			for i := p.find(s.start); i < len(p.runs); i++ {
-				r := p.runs[i]
-				if s.end != nil && bytes.Compare(r.start, s.end) >= 0 {
-					break
+			continue
+		}
+		for r, end := range d.runsIn(pi, s) {
+			switch some, all := r.within(s, end); {
+			case r.distrusted() || r.lacks(rev):
+				e := edge{span: s.within(r.start, end)}
+				if !r.distrusted() && s.covers(span{r.start, end}) {
+					e.recall = r.recall()
 				}
-				end := d.runEnd(location{pi, i})
-				if r.distrusted() || r.lacks(rev) {
-					e := edge{span: s.within(r.start, end)}
-					if !r.distrusted() && s.covers(span{r.start, end}) {
-						e.recall = r.recall()
-					}
-					edges = append(edges, e)
-					continue
-				}
-				switch r.within(s, end) {
-				case allOf:
-					n += r.countAt(rev)
-				case someOf:
-					var m int64
-					m, edges = r.sumPart(s, end, rev, edges)
-					n += m
-				}
+				edges = append(edges, e)
+			case all:
+				n += r.countAt(rev)
+			case some:
+				var m int64
+				m, edges = r.sumPart(s, end, rev, edges)
+				n += m
 			}
 		}
-		p.mu.Unlock()
 	}
 	return n, edges
 }

@@ -121,12 +121,8 @@ func fold(changes []keyChange, forgotten int64) (count int64, h history) {
 	return count, historyOf(later)
 }
 
-// agrees says whether parts, taken together, are what r says from the revision forgotten on.
-func agrees(r *run, parts []part, forgotten int64) bool {
-	var all []keyChange
-	for _, p := range parts {
-		all = append(all, p.changes...)
-	}
-	count, h := fold(all, forgotten)
+// agrees says whether changes are what r says from the revision forgotten on.
+func agrees(r *run, changes []keyChange, forgotten int64) bool {
+	count, h := fold(changes, forgotten)
 	return count == r.count && r.hist.equalAfter(&h, forgotten)
 }

@@ -44,10 +44,14 @@ func TestCutterLosesNothing(t *testing.T) {
 		}
 		r := &run{hist: h}
 		r.count, _ = fold(changes, cut.forgotten)
-		if parts := cut.partition(changes, splitParts); !agrees(r, parts, cut.forgotten) {
+		var rejoined []keyChange
+		for _, p := range cut.partition(changes, splitParts) {
+			rejoined = append(rejoined, p.changes...)
+		}
+		if !agrees(r, rejoined, cut.forgotten) {
 			t.Fatal("the parts do not agree with the whole")
 		}
-		if len(changes) > 0 && agrees(r, []part{{nil, changes[1:]}}, cut.forgotten) {
+		if len(changes) > 0 && agrees(r, changes[1:], cut.forgotten) {
 			t.Fatal("parts agree that lack a change")
 		}
 	}

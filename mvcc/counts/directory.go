@@ -3,6 +3,7 @@ package counts
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"sort"
@@ -170,14 +171,35 @@ func (d *directory) succeed(old, runs []*run) {
 
 // each visits the runs that overlap s, with their ends. It holds the lock of their page.
 func (d *directory) each(s span, fn func(p *page, r *run, end []byte)) {
-	for at := d.find(s.start); at.page < len(d.pages); at = d.next(at) {
+	for at := d.find(s.start); at.page < len(d.pages) && s.reaches(d.at(at).start); at = d.next(at) {
 		p, r := d.pages[at.page], d.at(at)
-		if s.end != nil && bytes.Compare(r.start, s.end) >= 0 {
-			return
-		}
 		p.mu.Lock()
 		fn(p, r, d.runEnd(at))
 		p.mu.Unlock()
+	}
+}
+
+// pagesIn visits the pages that overlap s, with their indexes. It holds the lock of each.
+func (d *directory) pagesIn(s span) iter.Seq2[int, *page] {
+	return func(yield func(int, *page) bool) {
+		for pi, more := d.page(s.start), true; more && pi < len(d.pages) && s.reaches(d.pages[pi].runs[0].start); pi++ {
+			p := d.pages[pi]
+			p.mu.Lock()
+			more = yield(pi, p)
+			p.mu.Unlock()
+		}
+	}
+}
+
+// runsIn visits the runs of a page that overlap s, with their ends.
+func (d *directory) runsIn(pi int, s span) iter.Seq2[*run, []byte] {
+	return func(yield func(*run, []byte) bool) {
+		p := d.pages[pi]
+		for i := p.find(s.start); i < len(p.runs) && s.reaches(p.runs[i].start); i++ {
+			if !yield(p.runs[i], d.runEnd(location{pi, i})) {
+				return
+			}
+		}
 	}
 }
 

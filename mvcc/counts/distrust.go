@@ -8,18 +8,12 @@ import (
 // neither split by size nor merged. It goes on recording the changes above its revision of doubt,
 // so Verify can rebuild it from the keys up to any later revision while writes continue.
 
-// OnMismatch sets the function that is told when the counts of [start, end) differ from the keys. It runs
-// under the index's locks. Call OnMismatch before the index is used.
-func (x *Index) OnMismatch(report func(start, end []byte, detail string)) { x.report = report }
-
 func (r *run) distrusted() bool { return r.doubt > 0 }
 
 // reportLocked reports a mismatch in r.
 func (x *Index) reportLocked(r *run, detail string) {
-	if x.report != nil {
-		_, end, _ := x.mu.dir.locate(r)
-		x.report(r.start, end, detail)
-	}
+	_, end, _ := x.mu.dir.locate(r)
+	x.host.OnMismatch(r.start, end, detail)
 }
 
 // distrustLocked gives up what r knows of revisions up to rev and up to its newest change. It reports a
@@ -37,11 +31,7 @@ func (x *Index) distrustLocked(p *page, r *run, rev int64, detail string) {
 
 // distrust is distrustLocked for a run that may have gone.
 func (x *Index) distrust(r *run, detail string) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if at, _, ok := x.mu.dir.locate(r); ok {
-		x.distrustLocked(x.mu.dir.pages[at.page], r, 0, detail)
-	}
+	x.withRun(r, func(p *page, _ []byte) { x.distrustLocked(p, r, 0, detail) })
 }
 
 // Distrusted returns the spans of the distrusted runs, in key order.

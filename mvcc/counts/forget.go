@@ -23,9 +23,7 @@ func (x *Index) ForgetSpan(start, end []byte, lowest func(start, end []byte) int
 		x.mu.RLock()
 		s := x.mu.dir.head(span{start, end}, 1)
 		x.mu.RUnlock()
-		if x.host != nil {
-			x.releaseTombstoned(s)
-		}
+		x.releaseTombstoned(s)
 		if x.foldRuns(s, lowest) {
 			x.mu.Lock()
 			x.mu.dir.merge(s, x.runKeys/2)
@@ -46,9 +44,6 @@ func (x *Index) foldRuns(s span, lowest func(start, end []byte) int64) (canMerge
 		r.lists.dropAll() // the history that made them worthwhile is about to go
 		if r.hist.oldest() != 0 || r.loaded > noHistory || r.settled < r.asOf {
 			cutter{runKeys: x.runKeys, forgotten: lowest(r.start, end)}.fold(r)
-		}
-		if x.host == nil {
-			r.removed = 0
 		}
 		p.removed = p.removed || r.removed > 0
 	})

@@ -49,15 +49,13 @@ type Options struct {
 	HistoryBytes int64
 }
 
-// host tells an Index about its engine.
-type host interface {
+// Host connects an Index to its store. All fields are required.
+type Host struct {
 	// HasTombstones reports whether a scan of [start, end) steps over many more rows than so many keys explain.
-	HasTombstones(start, end []byte, keys int64) bool
+	HasTombstones func(start, end []byte, keys int64) bool
+	// OnMismatch is told when the counts of [start, end) differ from the keys. It runs under the index's locks.
+	OnMismatch func(start, end []byte, detail string)
 }
-
-// SetHost is called before the index is used. Without a host, the index stores no history, and assumes
-// that a compaction leaves no LSM tombstones.
-func (x *Index) SetHost(h host) { x.host = h }
 
 // Scanner looks at the keys themselves. It sees at least everything that was
 // committed to the engine when it is called.
@@ -97,9 +95,8 @@ type Change struct {
 type Index struct {
 	runKeys int64
 	opts    Options
-	report  func(start, end []byte, detail string) // may be nil
 	engine  *pebble.DB
-	host    host // may be nil
+	host    Host
 
 	stepCharges   stepCharges
 	restructureMu sync.Mutex

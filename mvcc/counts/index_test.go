@@ -494,6 +494,9 @@ func (h *historyTest) crash() {
 		h.t.Fatal(err)
 	}
 
+	if h.rng.IntN(2) == 0 {
+		h.e.dropHistory(h.t)
+	}
 	var scans int
 	if h.x, scans = h.e.load(h.t, h.forgotten, h.opts, h.m); scans > 0 && !h.replacing {
 		h.t.Fatalf("a start read the keys of %d spans", scans)

@@ -39,7 +39,7 @@ func New(opts Options) *Index {
 	if err != nil {
 		panic(err)
 	}
-	x, err := Load(db, 0, opts)
+	x, err := Load(db, 0, quietHost, opts)
 	if err != nil {
 		panic(err)
 	}
@@ -69,3 +69,17 @@ func (x *Index) Stats() (s Stats) {
 	})
 	return s
 }
+
+// noThresholds are those of a store that has removed no history.
+type noThresholds struct{}
+
+func (noThresholds) Hides(int64, []byte, []byte) bool { return false }
+
+// quietHost has no LSM tombstones, and ignores mismatches.
+var quietHost = Host{
+	HasTombstones: func(_, _ []byte, _ int64) bool { return false },
+	OnMismatch:    func(_, _ []byte, _ string) {},
+}
+
+// OnMismatch replaces the function of the host.
+func (x *Index) OnMismatch(report func(start, end []byte, detail string)) { x.host.OnMismatch = report }

@@ -26,7 +26,6 @@ func BenchmarkHundredMillionKeys(b *testing.B) {
 			defer e.db.Close()
 			opts := Options{MemoryBytes: 256 << 20}
 			x := New(opts)
-			x.SetHost(historyHost{})
 			for i := range int64(runs) {
 				r := &run{count: runKeys, weight: runKeys, storage: storage{id: uint64(i + 1)}}
 				place := i * 7919 % runs

@@ -17,8 +17,8 @@ import (
 //
 // With an error of corruption, such as ErrCorrupt, the index is usable too: it distrusts the runs
 // that are affected, or all keys if the rows do not say which those are.
-func Load(engine *pebble.DB, forgotten int64, opts Options) (*Index, error) {
-	x := &Index{runKeys: cmp.Or(max(int64(opts.RunKeys), 0), DefaultRunKeys), opts: opts, engine: engine}
+func Load(engine *pebble.DB, forgotten int64, host Host, opts Options) (*Index, error) {
+	x := &Index{runKeys: cmp.Or(max(int64(opts.RunKeys), 0), DefaultRunKeys), opts: opts, engine: engine, host: host}
 	x.mu.forgotten = forgotten
 	stored, err := hasRows(engine, rowsPrefix)
 	var earlier bool

@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/internal/durable"
 )
 
 // model is the keyspace as a plain list of changes. It is also the Scanner: it
@@ -259,10 +261,22 @@ func (e *engine) checkpoint(t testing.TB, x *Index) {
 	}
 }
 
+// dropHistory leaves the rows as a cluster below version 6 has stored them.
+func (e *engine) dropHistory(t testing.TB) {
+	t.Helper()
+	counts, chunks := durable.MVCCMeta(countPrefix), durable.MVCCMeta(chunkPrefix)
+	e.commit(t, func(b *pebble.Batch) error {
+		return errors.Join(b.DeleteRange(chunks, prefixEnd(chunks), nil), VisitRows(e.db, counts, func(id, row []byte) error {
+			history, _ := cutRow(row, new(int64), new(int64), new(int64))
+			return b.Set(slices.Concat(counts, id), row[:len(row)-len(history)], nil)
+		}))
+	})
+}
+
 // load returns the stored index, for which every mismatch is a failure, and how often it had to read keys.
 func (e *engine) load(t testing.TB, forgotten int64, opts Options, keys Scanner) (x *Index, scans int) {
 	t.Helper()
-	x, err := Load(e.db, forgotten, opts)
+	x, err := Load(e.db, forgotten, quietHost, opts)
 	if err != nil {
 		t.Fatal(err)
 	}

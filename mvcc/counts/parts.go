@@ -96,13 +96,12 @@ func (x *Index) RunKeys() int64 { return x.runKeys }
 
 // describesLocked reports whether the runs describe s as the reader sees it.
 func (x *Index) describesLocked(s span, at Reading) bool {
-	return at.Revision >= x.mu.forgotten && at.Resets == x.resets.Load() &&
-		!at.Thresholds.Hides(at.Revision, s.start, s.end) &&
-		!slices.ContainsFunc(x.mu.invalid.open, s.overlaps)
+	return !at.Thresholds.Hides(at.Revision, s.start, s.end) && x.followsLocked(s, at.Revision, at.Resets)
 }
 
-func (s span) overlaps(o span) bool {
-	return (s.end == nil || bytes.Compare(o.start, s.end) < 0) && (o.end == nil || bytes.Compare(s.start, o.end) < 0)
+// followsLocked reports whether the runs of s are valid at rev, and were not reset since Resets had a value.
+func (x *Index) followsLocked(s span, rev, resets int64) bool {
+	return rev >= x.mu.forgotten && resets == x.resets.Load() && !slices.ContainsFunc(x.mu.invalid.open, s.overlaps)
 }
 
 // NextPart returns the first part of [start, end), which is not empty, that may have live keys: no
@@ -135,42 +134,34 @@ func (x *Index) nextCandidate(start, end []byte, at Reading) (part Part, lacking
 	if !x.describesLocked(s, at) {
 		return Part{Start: start, End: end}, nil, true
 	}
-	d := &x.mu.dir
-	for pi := d.page(start); pi < len(d.pages); pi++ {
-		p := d.pages[pi]
-		if end != nil && bytes.Compare(p.runs[0].start, end) >= 0 {
-			break
-		}
-		p.mu.Lock()
-		if at.Confirmed || p.distrusted || p.count > 0 || p.asOf > at.Revision {
-			for i := p.find(start); i < len(p.runs) && !ok; i++ {
-				r := p.runs[i]
-				if end != nil && bytes.Compare(r.start, end) >= 0 {
-					break
-				}
-				switch {
-				case at.Confirmed || r.distrusted():
-					ok = !r.vacantAt(at.Revision)
-				case r.lacks(at.Revision):
-					ok = true
-					lacking = r.recall()
-				default:
-					ok = r.countAt(at.Revision) > 0
-				}
-				if ok {
-					part = r.lists.first(s.within(r.start, d.runEnd(location{pi, i})), at.Revision)
-				}
-			}
-		}
-		p.mu.Unlock()
-		if ok {
-			break
-		}
-	}
+	part, lacking, ok = x.mu.dir.firstLive(s, at)
 	if !x.describesLocked(s, at) { // a page may have been folded meanwhile
 		return Part{Start: start, End: end}, nil, true
 	}
 	return part, lacking, ok
+}
+
+// firstLive is nextCandidate for a span that the runs describe.
+func (d *directory) firstLive(s span, at Reading) (part Part, lacking *recall, ok bool) {
+	for pi, p := range d.pagesIn(s) {
+		if !at.Confirmed && !p.distrusted && p.count <= 0 && p.asOf <= at.Revision {
+			continue
+		}
+		for r, end := range d.runsIn(pi, s) {
+			switch {
+			case at.Confirmed || r.distrusted():
+				ok = !r.vacantAt(at.Revision)
+			case r.lacks(at.Revision):
+				ok, lacking = true, r.recall()
+			default:
+				ok = r.countAt(at.Revision) > 0
+			}
+			if ok {
+				return r.lists.first(s.within(r.start, end), at.Revision), lacking, true
+			}
+		}
+	}
+	return Part{}, nil, false
 }
 
 // first returns the beginning of s, up to where it changes between listed and not listed.
@@ -231,8 +222,3 @@ func (x *Index) Remember(part Part, at Reading) {
 	r.lists = append(r.lists, l)
 	l.total.Add(l.size)
 }
-
-// noThresholds are those of a store that has removed no history.
-type noThresholds struct{}
-
-func (noThresholds) Hides(int64, []byte, []byte) bool { return false }

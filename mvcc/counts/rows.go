@@ -113,8 +113,7 @@ func (r *run) stageStart(b *pebble.Batch) error {
 // stageCountLocked writes the count row and the chunks of r, or removes them if r is distrusted.
 func (x *Index) stageCountLocked(b *pebble.Batch, p *page, r *run) (err error) {
 	r.dirty = false
-	withHistory := x.storesHistory()
-	if !r.chunks.current || r.distrusted() || !withHistory {
+	if !r.chunks.current || r.distrusted() {
 		if err := r.chunks.stageRemoval(b, r.id); err != nil {
 			return err
 		}
@@ -125,12 +124,9 @@ func (x *Index) stageCountLocked(b *pebble.Batch, p *page, r *run) (err error) {
 		return b.Delete(slices.Clone(key), nil)
 	}
 	var rowRoom [160]byte
-	row := appendRow(rowRoom[:0], r.asOf, r.count, r.weight)
-	if withHistory {
-		row, err = x.stageHistoryLocked(b, p, r, row)
-		if err != nil {
-			return err
-		}
+	row, err := x.stageHistoryLocked(b, p, r, appendRow(rowRoom[:0], r.asOf, r.count, r.weight))
+	if err != nil {
+		return err
 	}
 	op := b.SetDeferred(len(key), len(row))
 	copy(op.Key, key)

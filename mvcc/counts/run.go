@@ -151,32 +151,17 @@ func (r *run) countAt(rev int64) int64 {
 	return r.count - r.hist.after(rev)
 }
 
-type portion int
-
-const (
-	noneOf portion = iota
-	someOf
-	allOf
-)
-
-// within says how much of what the run knows lies in s, which overlaps it. end is that of the run.
-func (r *run) within(s span, end []byte) portion {
-	if r.loaded != 0 {
-		if s.covers(span{r.start, end}) {
-			return allOf
-		}
-		return someOf
+// within says whether some or all of what the run knows lies in s, which overlaps it. end is that of the run.
+func (r *run) within(s span, end []byte) (some, all bool) {
+	switch {
+	case r.loaded != 0:
+		return true, s.covers(span{r.start, end})
+	case r.maxKey == nil:
+		return false, false
+	case bytes.Compare(s.start, r.minKey) <= 0 && s.reaches(r.maxKey):
+		return true, true
 	}
-	if r.maxKey == nil {
-		return noneOf
-	}
-	if bytes.Compare(s.start, r.maxKey) > 0 || s.end != nil && bytes.Compare(s.end, r.minKey) <= 0 {
-		return noneOf
-	}
-	if bytes.Compare(s.start, r.minKey) <= 0 && (s.end == nil || bytes.Compare(r.maxKey, s.end) < 0) {
-		return allOf
-	}
-	return someOf
+	return bytes.Compare(s.start, r.maxKey) <= 0 && s.reaches(r.minKey), false
 }
 
 // unrecorded returns the newest change that is not recorded for a split of the run.

@@ -118,6 +118,7 @@ func TestRunsOfDeadKeysAreMergedWhenTheyAreForgotten(t *testing.T) {
 		}
 	}
 	x.Forget(rev)
+	x.Forget(rev + 1) // It finds their LSM tombstones gone.
 	x.check(t)
 	s := x.Stats()
 	if before < 100 || s.Runs > 5 || s.HistoryBytes != 0 || s.LiveKeys != 50 {

@@ -5,9 +5,12 @@ import "bytes"
 // span is the keys of [start, end); end nil is the end of the keyspace.
 type span struct{ start, end []byte }
 
-func (s span) holds(key []byte) bool {
-	return bytes.Compare(s.start, key) <= 0 && (s.end == nil || bytes.Compare(key, s.end) < 0)
-}
+func (s span) holds(key []byte) bool { return bytes.Compare(s.start, key) <= 0 && s.reaches(key) }
+
+// reaches reports whether key lies before the end of s.
+func (s span) reaches(key []byte) bool { return s.end == nil || bytes.Compare(key, s.end) < 0 }
+
+func (s span) overlaps(o span) bool { return s.reaches(o.start) && o.reaches(s.start) }
 
 func (s span) equal(o span) bool { return bytes.Equal(s.start, o.start) && sameEnd(s.end, o.end) }
 

@@ -1,16 +1,23 @@
 package counts
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // spanAnchor is the anchor of a run whose newest change is the death of a span,
 // which names no key: any deletion at that revision shows it. Whoever applies such
 // a change has committed all that was before it in the range.
 const spanAnchor = 0
 
-// dyingPart is the part of a run in a span that dies, whose keys have to be counted.
+// dyingPart is what a run has of a span that dies.
 type dyingPart struct {
-	span
-	of   *Change
+	of *Change
+	p  *page
+	r  *run
+	// edge is the part of the run whose live keys have to be counted. It has no start if all that the run knows
+	// dies, as in every distrusted run.
+	edge span
 	live int64
 }
 
@@ -29,11 +36,13 @@ func (x *Index) applySpans(rev int64, all []Change) error {
 		return nil
 	}
 	for {
-		edges := x.spanEdges(changes, rev)
+		x.mu.RLock()
+		edges := slices.DeleteFunc(x.dyingLocked(changes, rev), dyingPart.isWhole)
+		x.mu.RUnlock()
 		for i := range edges {
 			e := &edges[i]
 			var err error
-			if e.live, err = e.of.Live(e.start, e.end); err != nil {
+			if e.live, err = e.of.Live(e.edge.start, e.edge.end); err != nil {
 				return err
 			}
 		}
@@ -43,35 +52,26 @@ func (x *Index) applySpans(rev int64, all []Change) error {
 	}
 }
 
-// spanEdges returns the parts of runs in the spans that have to be counted.
-func (x *Index) spanEdges(changes []Change, rev int64) (edges []dyingPart) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	x.eachDyingLocked(changes, func(c *Change, _ *page, r *run, part span) {
-		if part.start != nil && !r.knows(rev) {
-			edges = append(edges, dyingPart{span: part, of: c})
-		}
-	})
-	return edges
-}
+func (d dyingPart) isWhole() bool { return d.edge.start == nil }
 
-// eachDyingLocked visits the runs with keys in the spans that die, of what is valid. It passes the part of
-// the run that lies in the span, or a part without start for all that the run knows, as for every distrusted run.
-func (x *Index) eachDyingLocked(changes []Change, fn func(c *Change, p *page, r *run, part span)) {
+// dyingLocked lists the runs with keys in the spans that die, of what is valid and does not know rev yet.
+func (x *Index) dyingLocked(changes []Change, rev int64) (parts []dyingPart) {
 	for i := range changes {
 		c := &changes[i]
 		valid, _ := x.mu.invalid.cut(span{c.Key, c.End})
 		for _, s := range valid {
 			x.mu.dir.each(s, func(p *page, r *run, end []byte) {
-				switch within := r.within(s, end); {
-				case within == allOf || r.distrusted():
-					fn(c, p, r, span{})
-				case within == someOf:
-					fn(c, p, r, s.within(r.start, end))
+				switch some, all := r.within(s, end); {
+				case r.knows(rev):
+				case all || r.distrusted():
+					parts = append(parts, dyingPart{of: c, p: p, r: r, live: r.count})
+				case some:
+					parts = append(parts, dyingPart{of: c, p: p, r: r, edge: s.within(r.start, end)})
 				}
 			})
 		}
 	}
+	return parts
 }
 
 // endSpans takes from each run what dies. It reports false, and changes nothing, if the edges
@@ -79,44 +79,31 @@ func (x *Index) eachDyingLocked(changes []Change, fn func(c *Change, p *page, r 
 func (x *Index) endSpans(changes []Change, rev int64, edges []dyingPart) (done bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	type ending struct {
-		p    *page
-		r    *run
-		dies int64
-		span span // of the deletion
-	}
-	var endings []ending
-	n := 0
-	same := true
-	x.eachDyingLocked(changes, func(c *Change, p *page, r *run, part span) {
-		switch {
-		case r.knows(rev):
-		case part.start == nil:
-			endings = append(endings, ending{p, r, r.count, span{c.Key, c.End}})
-		case n < len(edges) && edges[n].of == c && edges[n].equal(part):
-			endings = append(endings, ending{p, r, edges[n].live, span{c.Key, c.End}})
-			n++
-		default:
-			same = false
+	parts := x.dyingLocked(changes, rev)
+	for i, e := range parts {
+		if e.isWhole() {
+			continue
 		}
-	})
-	if !same || n != len(edges) {
+		if len(edges) == 0 || edges[0].of != e.of || !edges[0].edge.equal(e.edge) {
+			return false
+		}
+		parts[i].live, edges = edges[0].live, edges[1:]
+	}
+	if len(edges) > 0 {
 		return false
 	}
-	for _, e := range endings {
-		r, p := e.r, e.p
-		if e.dies == 0 && !r.distrusted() {
-			continue
+	for _, e := range parts {
+		switch r, p := e.r, e.p; {
+		case e.live == 0 && !r.distrusted():
+		case r.distrusted() || rev < r.asOf || e.live > r.count:
+			x.distrustLocked(p, r, rev, fmt.Sprintf("revision %d deletes %d keys, but %d were counted at %d", rev, e.live, r.count, r.asOf))
+		default:
+			r.end(rev, e.live)
+			_, end, _ := x.mu.dir.locate(r)
+			r.vacant = span{e.of.Key, e.of.End}.covers(span{r.start, end})
+			p.count -= e.live
+			p.asOf = max(p.asOf, rev)
 		}
-		if r.distrusted() || rev < r.asOf || e.dies > r.count {
-			x.distrustLocked(p, r, rev, fmt.Sprintf("revision %d deletes %d keys, but %d were counted at %d", rev, e.dies, r.count, r.asOf))
-			continue
-		}
-		r.end(rev, e.dies)
-		_, end, _ := x.mu.dir.locate(r)
-		r.vacant = e.span.covers(span{r.start, end})
-		p.count -= e.dies
-		p.asOf = max(p.asOf, rev)
 	}
 	return true
 }

@@ -120,7 +120,7 @@ func (x *Index) splitRun(r *run, at []byte, committed bool, scan Scanner) (done 
 	} else {
 		parts = cut.partition(changes, splitParts)
 	}
-	if !agrees(r, parts, max(floor, r.loaded)) {
+	if !agrees(r, changes, max(floor, r.loaded)) {
 		return false, nil
 	}
 	var runs []*run

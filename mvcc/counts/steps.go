@@ -84,11 +84,8 @@ func (r *run) sumPart(s span, end []byte, rev int64, edges []edge) (n int64, _ [
 		return 0, append(edges, edge{span: s, learn: learn})
 	}
 	before := len(edges)
-	for i := max(r.steps.find(s.start), 0); i < len(r.steps); i++ {
+	for i := max(r.steps.find(s.start), 0); i < len(r.steps) && s.reaches(r.steps[i].start); i++ {
 		t, all := &r.steps[i], r.steps.all(i, end)
-		if s.end != nil && bytes.Compare(t.start, s.end) >= 0 {
-			break
-		}
 		e := edge{span: s.within(all.start, all.end)}
 		switch {
 		case t.count == unknownCount:

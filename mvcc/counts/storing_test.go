@@ -50,9 +50,10 @@ func (s *stored) create(rev int64, keys ...string) {
 
 func (s *stored) split(key string) { s.must(s.x.EnsureBoundary([]byte(key), s.keys)) }
 
-// restart loads the index as after a crash, compares it with the keys, and returns how often the start read them.
+// restart loads the index without its history, as after a crash and an upgrade, compares it with the keys, and returns how often the start read them.
 func (s *stored) restart() (scans int) {
 	s.Helper()
+	s.e.dropHistory(s)
 	s.x, scans = s.e.load(s, s.x.Forgotten(), Options{RunKeys: storedRunKeys}, s.keys)
 	if got, want := mustCount(s, s.x, nil, nil, newest, s.keys), s.keys.count(nil, nil, newest); got != want {
 		s.Errorf("%d keys are counted, want %d", got, want)
@@ -134,7 +135,7 @@ func TestARepairSurvivesACrash(t *testing.T) {
 	s.create(2, "a", "b")
 	s.x.DamageForTesting([]byte("a"), 0)
 	s.create(4, "c")
-	s.x.OnMismatch(nil)
+	s.x.OnMismatch(quietHost.OnMismatch)
 	if _, differed, err := s.x.Verify([]byte("a"), 4, s.keys); !differed || err != nil {
 		t.Fatalf("the damage is found: %t, %v", differed, err)
 	}
@@ -290,7 +291,7 @@ func FuzzLoad(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key, row []byte) {
 		s := newStored(t)
 		s.must(s.e.db.Set(append(durable.MVCCMeta(rowsPrefix), key...), row, nil))
-		x, err := Load(s.e.db, 0, Options{})
+		x, err := Load(s.e.db, 0, quietHost, Options{})
 		if !errors.Is(err, ErrCorrupt) {
 			s.must(err)
 		}

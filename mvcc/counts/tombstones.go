@@ -1,7 +1,5 @@
 package counts
 
-import "bytes"
-
 // A compaction turns dead keys into LSM tombstones. An iterator steps over those inside one call, where a
 // scan can neither count them nor stop. So a run remembers how many keys it has lost that way, and stays
 // apart from its neighbours until the engine has dropped the tombstones.
@@ -23,38 +21,22 @@ func (x *Index) tombstoned(r *run) bool {
 func (x *Index) CleanUntil(start, end []byte) (key []byte, ok bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	d := &x.mu.dir
-	for i, p := range d.pages[d.page(start):] {
-		first := p.runs[0].start
-		if end != nil && bytes.Compare(first, end) >= 0 {
-			break
+	d, s := &x.mu.dir, span{start, end}
+	limit := d.page(start) + lookaheadPages
+	for pi, p := range d.pagesIn(s) {
+		if pi == limit {
+			return p.runs[0].start, true
 		}
-		if i == lookaheadPages {
-			return first, true
+		if !p.removed {
+			continue
 		}
-		if r := x.firstTombstoned(p, span{start, end}); r != nil {
-			return span{start, end}.within(r.start, nil).start, true
+		for r := range d.runsIn(pi, s) {
+			if x.tombstoned(r) {
+				return s.within(r.start, nil).start, true
+			}
 		}
 	}
 	return nil, false
-}
-
-// firstTombstoned returns the first tombstoned run of p that overlaps s, or nil.
-func (x *Index) firstTombstoned(p *page, s span) *run {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.removed {
-		return nil
-	}
-	for _, r := range p.runs[p.find(s.start):] {
-		if s.end != nil && bytes.Compare(r.start, s.end) >= 0 {
-			break
-		}
-		if x.tombstoned(r) {
-			return r
-		}
-	}
-	return nil
 }
 
 // CleanFrom is CleanUntil for a descending scan: it may iterate from end down to key. ok is false if

@@ -32,21 +32,20 @@ func (x *Index) maybeRecall(e edge, scan Scanner) {
 func (x *Index) verify(r *run, rev int64, scan Scanner) (end []byte, differed bool, err error) {
 	x.mu.RLock()
 	_, end, ok := x.mu.dir.locate(r)
-	at := Reading{Thresholds: noThresholds{}, Revision: x.mu.forgotten, Resets: x.resets.Load()}
+	f := found{span: span{r.start, end}, forgotten: x.mu.forgotten, resets: x.resets.Load()}
 	x.mu.RUnlock()
 	if !ok {
 		return nil, false, ErrUnsettled
 	}
-	f := found{span: span{r.start, end}}
-	if f.changes, err = scanChanges(scan, f.start, f.end, at.Revision); err != nil {
+	if f.changes, err = scanChanges(scan, f.start, f.end, f.forgotten); err != nil {
 		return nil, false, err
 	}
-	f.floor = max(at.Revision, scan.GapFloor(f.start, f.end))
+	f.floor = max(f.forgotten, scan.GapFloor(f.start, f.end))
 	f.upTo = max(rev, f.floor)
 	f.changes = slices.DeleteFunc(f.changes, func(c keyChange) bool { return c.rev > f.upTo })
 	f.count, f.hist = fold(f.changes, f.floor)
 	f.live = liveKeys(f.changes)
-	differed, err = x.reconcile(r, &f, rev, at, scan)
+	differed, err = x.reconcile(r, &f, rev, scan)
 	if differed && !f.uncounted { // an uncounted run has no row
 		// Only the range's own batches may correct its rows, so the next start counts these keys.
 		err = errors.Join(err, x.engine.Set(invalidKey(f.span), invalidRow, pebble.NoSync))
@@ -57,9 +56,11 @@ func (x *Index) verify(r *run, rev int64, scan Scanner) (end []byte, differed bo
 // found is what the keys of a run show of the revisions from floor to upTo.
 type found struct {
 	span
-	floor, upTo int64
-	changes     []keyChange // in key order
-	hist        history
+	// forgotten and resets are those of the index before the keys were read.
+	forgotten, resets int64
+	floor, upTo       int64
+	changes           []keyChange // in key order
+	hist              history
 	// count and live are the state at upTo.
 	count int64
 	live  [][]byte
@@ -89,11 +90,11 @@ func (f *found) liveIn(s span) [][]byte {
 }
 
 // reconcile makes r agree with f, unless the index has changed since the keys were read.
-func (x *Index) reconcile(r *run, f *found, rev int64, at Reading, scan Scanner) (differed bool, err error) {
+func (x *Index) reconcile(r *run, f *found, rev int64, scan Scanner) (differed bool, err error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	loc, end, ok := x.mu.dir.locate(r)
-	if !ok || !sameEnd(end, f.end) || !x.describesLocked(f.span, at) {
+	if !ok || !sameEnd(end, f.end) || !x.followsLocked(f.span, f.forgotten, f.resets) {
 		return false, ErrUnsettled
 	}
 	p := x.mu.dir.pages[loc.page]
