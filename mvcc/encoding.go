@@ -239,21 +239,35 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 		v.tombstone = true
 		return v, nil
 	}
-	rest := wire.Reader{Rest: row[1:]}
-	age := rest.Uvarint()
-	v.createRevision, v.version = rev-int64(age), int64(rest.Uvarint())
-	ok := age <= uint64(rev) && v.version > 0
+	rest := row[1:]
+	age, n := binary.Uvarint(rest)
+	if n <= 0 || age > uint64(rev) {
+		return v, fmt.Errorf("%w: create revision of a version at %d", errCorruptRow, rev)
+	}
+	rest = rest[n:]
+	ver, n := binary.Uvarint(rest)
+	if n <= 0 || int64(ver) <= 0 {
+		return v, fmt.Errorf("%w: version number at revision %d", errCorruptRow, rev)
+	}
+	rest = rest[n:]
 	if head&flagLease != 0 {
-		v.lease = int64(rest.Uvarint())
-		ok = ok && v.lease != 0
+		lease, n := binary.Uvarint(rest)
+		if n <= 0 || lease == 0 {
+			return v, fmt.Errorf("%w: lease of a version at %d", errCorruptRow, rev)
+		}
+		rest = rest[n:]
+		v.lease = int64(lease)
 	}
+	v.createRevision = rev - int64(age)
+	v.version = int64(ver)
 	if v.origin == originWithSource {
-		ok = ok && v.takeSourceNumber(rest.Uvarint(), rev)
+		source, n := binary.Uvarint(rest)
+		if n <= 0 || !v.takeSourceNumber(source, rev) {
+			return v, fmt.Errorf("%w: source revision of a version at %d", errCorruptRow, rev)
+		}
+		rest = rest[n:]
 	}
-	if !ok || rest.Bad {
-		return version{}, fmt.Errorf("%w: numbers of the version at %d", errCorruptRow, rev)
-	}
-	v.value = rest.Rest
+	v.value = rest
 	return v, nil
 }
 

@@ -16,7 +16,7 @@ func (s *Store) Loaded(start, end []byte, versions *Outline) error {
 	if err := s.counts.index.Invalidate(b, start, end); err != nil {
 		return err
 	}
-	if err := s.counts.index.Reset(start, end, s.outlined(start, end, versions)); err != nil {
+	if err := s.counts.index.Reset(start, end, s.outlined(start, end, versions, func() {})); err != nil {
 		return fmt.Errorf("mvcc: count [%q, %q): %w", start, end, err)
 	}
 	return nil

@@ -13,19 +13,28 @@ type outlineScanner struct {
 	start, end []byte
 	// versions may be nil or incomplete. The engine is read then.
 	versions *Outline
+	// rest is called between the steps of a long history.
+	rest func()
 }
 
 // outlined returns a scanner for versions that were just ingested as all of [start, end).
-func (s *Store) outlined(start, end []byte, versions *Outline) outlineScanner {
+func (s *Store) outlined(start, end []byte, versions *Outline, rest func()) outlineScanner {
 	if len(s.PendingIn(start, end)) > 0 { // only a cursor knows which versions they hide
 		versions = nil
 	}
-	return outlineScanner{s.counts.keys(), start, end, versions}
+	return outlineScanner{s.counts.keys(), start, end, versions, rest}
 }
 
 // History implements counts.Scanner. It reports what cursor.history does, and leaves it to that if
 // create revisions may be those of an import.
-func (s outlineScanner) History(start, end []byte, from int64, fn func(key []byte, rev int64, delta int) error) error {
+func (s outlineScanner) History(start, end []byte, from int64, visit func(key []byte, rev int64, delta int) error) error {
+	changes := 0
+	fn := func(key []byte, rev int64, delta int) error {
+		if changes++; changes%restEveryChanges == 0 {
+			s.rest()
+		}
+		return visit(key, rev, delta)
+	}
 	if !s.versions.Complete() || from < s.r.lastImport.revision.Load() || !bytes.Equal(start, s.start) || !bytes.Equal(end, s.end) {
 		return s.keyScanner.History(start, end, from, fn)
 	}

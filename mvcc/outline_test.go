@@ -35,7 +35,7 @@ func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
 		must(t, r.eachVersion(func(key, row []byte, size int) error {
 			return d.rows(key, row, size, func(k, v []byte) error { _, err := fmt.Fprintf(&out, "%x=%x\n", k, v); return err })
 		}))
-		must(t, h.s.outlined(nil, nil, r.Outline).History(nil, nil, from, func(key []byte, rev int64, delta int) error {
+		must(t, h.s.outlined(nil, nil, r.Outline, func() {}).History(nil, nil, from, func(key []byte, rev int64, delta int) error {
 			_, err := fmt.Fprintln(&out, key, rev, delta)
 			return err
 		}))

@@ -58,20 +58,16 @@ func ascendsByKey(r *pb.RangeRequest) bool {
 	return r.GetSortTarget() == pb.RangeRequest_KEY && r.GetSortOrder() != pb.RangeRequest_DESCEND
 }
 
-// planRange returns the plan of a checked request.
+// planRange returns the plan of a checked request. That of one key has no Start and End, which a get does not need.
 func planRange(r query) rangePlan {
-	p := planRows(r)
-	p.Start, p.End = interval(r.GetKey(), r.GetRangeEnd())
-	return p
-}
-
-// planRows is planRange without Start and End, which a get does not need.
-func planRows(r query) rangePlan {
 	p := rangePlan{
 		Revision:  max(r.GetRevision(), 0),
 		KeysOnly:  r.GetKeysOnly() && r.GetSortTarget() != pb.RangeRequest_VALUE,
 		CountOnly: r.GetCountOnly(),
 		req:       r,
+	}
+	if len(r.GetRangeEnd()) > 0 {
+		p.Start, p.End = interval(r.Key, r.RangeEnd)
 	}
 	if limit := r.GetLimit(); limit > 0 && isKeyOrder(r.GetSortTarget(), r.GetSortOrder()) && !hasFilters(r.RangeRequest) {
 		p.Limit = min(limit, math.MaxInt64-1) + 1 // one more than asked for tells whether there is more
@@ -142,10 +138,7 @@ func (p *rangePlan) assemble(resp *pb.RangeResponse, piece rangePiece) {
 // response; nil: no bounds.
 func EvaluateRange(v View, req *Request, response Holder) (*pb.RangeResponse, error) {
 	r := query{req.Range, req.Revisions}
-	p := planRows(r)
-	if len(r.GetRangeEnd()) > 0 {
-		p = planRange(r)
-	}
+	p := planRange(r)
 	p.response = response
 	at, err := r.viewIn(v)
 	if err != nil {

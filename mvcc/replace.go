@@ -82,7 +82,7 @@ func (r *Replacement) Finish() error {
 	if err == nil {
 		r.s.recent.clearSpan(r.start, r.end)
 		r.s.compaction.again(r.start, r.end)
-		err = r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.outlined(r.start, r.end, r.Outline), r.Rest})
+		err = r.s.counts.index.Reset(r.start, r.end, r.s.outlined(r.start, r.end, r.Outline, r.Rest))
 	}
 	if err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
@@ -90,24 +90,8 @@ func (r *Replacement) Finish() error {
 	return nil
 }
 
-// restingScanner calls rest between the steps of a long history.
-type restingScanner struct {
-	outlineScanner
-	rest func()
-}
-
 // restEveryChanges take about a millisecond.
 const restEveryChanges = 2048
-
-func (s restingScanner) History(start, end []byte, after int64, fn func(key []byte, rev int64, delta int) error) error {
-	changes := 0
-	return s.outlineScanner.History(start, end, after, func(key []byte, rev int64, delta int) error {
-		if changes++; changes%restEveryChanges == 0 {
-			s.rest()
-		}
-		return fn(key, rev, delta)
-	})
-}
 
 // deriveRows writes the events, the head rows and the lease index of the versions. Those below the
 // GC threshold get events too: old index rows remain, and compaction needs a key's events to have no gap.

@@ -72,29 +72,21 @@ type revoking struct {
 }
 
 // deleteAll deletes the keys, as spans where enough of them have no other key among them.
-func (r *revoking) deleteAll() error {
-	for i := 0; i < len(r.keys); {
+func (r *revoking) deleteAll() (err error) {
+	for i, end := 0, 0; i < len(r.keys) && err == nil; i = end {
 		j, enough := r.shortestSpan(i)
 		if enough {
-			end, err := r.adjacent(i)
-			if err != nil {
+			if end, err = r.adjacent(i); err != nil {
 				return err
 			}
-			if end >= j {
-				if err := r.deleteRun(i, end); err != nil {
-					return err
-				}
-				i = end
-				continue
-			}
 		}
-		// Going on to j bounds the number of scans, however the keys are interleaved.
-		if err := r.deleteEach(i, j); err != nil {
-			return err
+		if end >= j {
+			err = r.deleteRun(i, end)
+		} else { // Going on to j bounds the number of scans, however the keys are interleaved.
+			end, err = j, r.deleteEach(i, j)
 		}
-		i = j
 	}
-	return nil
+	return err
 }
 
 // deleteRun deletes the adjacent keys [i, end), with at most one span in each latched span.

@@ -61,7 +61,7 @@ func (sc Scrubber) step(from, end []byte, complete int64, pause func() error, la
 	default:
 		end = next
 	}
-	err = scrubRows(repairs, from, end, complete)
+	err = s.reader.withSpan(from, end, func(c *cursor) error { return scrubRows(repairs, c, from, complete) })
 	if found += repairs.found; err != nil || last || repairs.found == 0 {
 		return next, found, err
 	}

@@ -33,16 +33,9 @@ type rowScrub struct {
 	scratch   []byte
 }
 
-// scrubRows scrubs the keys of [start, end).
-func scrubRows(repairs *repairs, start, end []byte, complete int64) (err error) {
-	s := repairs.s
-	lower, upper := VersionSpan(start, end)
-	c, err := s.reader.openCursor(lower, upper, false)
-	if err != nil {
-		return err
-	}
-	defer func() { err = s.reader.releaseAfter(c, err) }()
-	r := rowScrub{repairs: repairs, versions: c, thresholds: s.reader.gaps.byKey(), complete: complete, key: bytes.Clone(start)}
+// scrubRows scrubs the keys within the bounds of a cursor, which begin at start.
+func scrubRows(repairs *repairs, c *cursor, start []byte, complete int64) (err error) {
+	r := rowScrub{repairs: repairs, versions: c, thresholds: repairs.s.reader.gaps.byKey(), complete: complete, key: bytes.Clone(start)}
 	if r.index, err = c.it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{}}); err != nil {
 		return err
 	}

@@ -2,9 +2,10 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
-	"sort"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -82,6 +83,7 @@ type spilledRange struct {
 // spillRows fills resp from a view at the request's revision.
 func spillRows(v View, r query, env Env, resp *pb.RangeResponse) (err error) {
 	p := planRange(r)
+	p.Start, p.End = interval(r.GetKey(), r.GetRangeEnd()) // one key may be counted too
 	p.response = env.Response
 	if p.CountOnly {
 		resp.Count, err = v.Count(p.Start, p.End)
@@ -220,13 +222,12 @@ func (s *stagedRows) rank(kv *mvccpb.KeyValue) uint64 {
 }
 
 // row reads a row. After the first error, which it leaves in s.err, it reads no more.
-func (s *stagedRows) row(i int) (kv *mvccpb.KeyValue) {
-	position := s.index[i].position
-	if position < 0 {
-		return s.own[^position]
+func (s *stagedRows) row(r stagedRow) (kv *mvccpb.KeyValue) {
+	if r.position < 0 {
+		return s.own[^r.position]
 	}
 	if s.err == nil {
-		kv, s.err = s.env.Spill.Staged(position)
+		kv, s.err = s.env.Spill.Staged(r.position)
 	}
 	if s.err == nil {
 		s.err = pace(pacerOf(s.env.Response), kv)
@@ -234,30 +235,27 @@ func (s *stagedRows) row(i int) (kv *mvccpb.KeyValue) {
 	return kv
 }
 
-func (s *stagedRows) Len() int      { return len(s.index) }
-func (s *stagedRows) Swap(i, j int) { s.index[i], s.index[j] = s.index[j], s.index[i] }
-
-func (s *stagedRows) Less(i, j int) bool {
-	if s.index[i].rank != s.index[j].rank || s.req.GetSortTarget() != pb.RangeRequest_VALUE {
-		return s.index[i].rank < s.index[j].rank
+// compare is the order of the request.
+func (s *stagedRows) compare(a, b stagedRow) int {
+	if s.req.GetSortOrder() == pb.RangeRequest_DESCEND {
+		a, b = b, a
 	}
-	return bytes.Compare(s.row(i).GetValue(), s.row(j).GetValue()) < 0
+	if a.rank != b.rank || s.req.GetSortTarget() != pb.RangeRequest_VALUE {
+		return cmp.Compare(a.rank, b.rank)
+	}
+	return bytes.Compare(s.row(a).GetValue(), s.row(b).GetValue())
 }
 
 // drain sorts the rows and adds them to the response.
 func (s *stagedRows) drain(out *spilledRange) error {
-	var order sort.Interface = s
-	if s.req.GetSortOrder() == pb.RangeRequest_DESCEND {
-		order = sort.Reverse(s)
-	}
 	cut := s.limit > 0 && int64(len(s.index)) > s.limit
 	if cut && (len(s.index) > fullSortRows || s.sortBytes > fullSortBytes) {
-		sort.Stable(order)
+		slices.SortStableFunc(s.index, s.compare)
 	} else {
-		sort.Sort(order)
+		slices.SortFunc(s.index, s.compare)
 	}
 	for i := 0; i < len(s.index) && !out.resp.More; i++ {
-		kv := s.row(i)
+		kv := s.row(s.index[i])
 		if s.err != nil {
 			return s.err
 		}

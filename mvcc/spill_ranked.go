@@ -87,7 +87,7 @@ func (l *lateValues) flush() error {
 	}
 	for _, key := range l.keys {
 		i, _ := slices.BinarySearchFunc(ascending, key, bytes.Compare)
-		kv := staged.row(i)
+		kv := staged.row(staged.index[i])
 		if staged.err != nil {
 			return staged.err
 		}
@@ -107,13 +107,13 @@ func (l *lateValues) stage(keys [][]byte) (*stagedRows, error) {
 	opt := ScanOptions{Pacer: pacerOf(l.env.Response), Select: &Selection{Keys: keys}}
 	err := l.view.Scan(keys[0], l.end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 		err := pace(opt.Pacer, kv)
-		if err == nil && bytes.Equal(kv.Key, keys[staged.Len()]) {
+		if err == nil && bytes.Equal(kv.Key, keys[len(staged.index)]) {
 			err = staged.add(kv)
 		}
-		return staged.Len() < len(keys), err
+		return len(staged.index) < len(keys), err
 	})
-	if err == nil && staged.Len() < len(keys) {
-		err = fmt.Errorf("mvcc: a second scan found %d of %d sorted keys", staged.Len(), len(keys))
+	if err == nil && len(staged.index) < len(keys) {
+		err = fmt.Errorf("mvcc: a second scan found %d of %d sorted keys", len(staged.index), len(keys))
 	}
 	return staged, err
 }
