@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -124,18 +123,11 @@ func (c *compaction) collect(p *pass, maxEvents int) (err error) {
 	}
 	step := p.nextStep(max(maxEvents, 1))
 	g := garbage{c: c, pass: p, batch: c.reader.db.NewBatch()}
-	defer func() { err = errors.Join(err, g.close()) }()
-	for rest := step; len(rest) > 0; {
-		n := 1
-		for n < len(rest) && bytes.Equal(rest[n].key, rest[0].key) {
-			n++
-		}
-		if err := g.ofKey(rest[:n]); err != nil {
-			return err
-		}
-		rest = rest[n:]
-	}
-	if err := g.batch.Commit(pebble.NoSync); err != nil {
+	defer func() { err = errors.Join(err, g.batch.Close()) }()
+	if err := c.reader.withCursor(nil, nil, false, func(versions *cursor) error {
+		g.versions = versions
+		return g.commit(step)
+	}); err != nil {
 		return err
 	}
 	c.removed.Add(g.removed)

@@ -166,7 +166,7 @@ func (c *CompactionHashes) finish(rev int64, computed bool) (more bool) {
 }
 
 func (s *Store) smallEnoughToHash() bool {
-	keys, countErr := s.counts.count(nil, nil, latestRevision)
+	keys, countErr := s.counts.count(s.counts.keys(), nil, nil, latestRevision)
 	bytes, sizeErr := s.db.EstimateDiskUsage(VersionSpan(nil, nil))
 	return countErr == nil && sizeErr == nil && keys <= maxCompactionHashKeys && bytes <= MaxCompactionHashBytes
 }

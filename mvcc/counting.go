@@ -63,13 +63,8 @@ func (c *liveCounts) tend(effects int) {
 	}
 }
 
-// count returns the number of keys in [start, end) that are live at rev.
-func (c *liveCounts) count(start, end []byte, rev int64) (int64, error) {
-	return c.countWith(c.keys(), start, end, rev)
-}
-
-// countWith is count with a choice of how to look at keys.
-func (c *liveCounts) countWith(keys counts.Scanner, start, end []byte, rev int64) (int64, error) {
+// count returns the number of keys in [start, end) that are live at rev. It looks at keys through the scanner.
+func (c *liveCounts) count(keys counts.Scanner, start, end []byte, rev int64) (int64, error) {
 	hidden := func() bool { return !emptyInterval(start, end) && c.reader.gaps.Hides(rev, start, end) }
 	if hidden() {
 		return 0, ErrCompacted

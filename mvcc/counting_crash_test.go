@@ -90,7 +90,7 @@ func (s *skewedStore) compare(from string) {
 		floor := s.s.Floor(span.Start, span.End)
 		for _, rev := range []int64{floor, floor + s.rng.Int64N(100), 1 << 20} {
 			want, scanErr := s.s.counts.keys().CountAt(span.Start, span.End, rev, 0, nil)
-			got, err := s.s.counts.count(span.Start, span.End, rev)
+			got, err := s.s.counts.count(s.s.counts.keys(), span.Start, span.End, rev)
 			s.must(scanErr, err)
 			if got != want {
 				s.t.Fatalf("the count of [%q, %q) at revision %d is %d, want %d", span.Start, span.End, rev, got, want)

@@ -21,18 +21,6 @@ func (s *Store) NewDeriver() Deriver {
 	return Deriver{heads: &s.reader.heads, lastImport: &s.reader.lastImport}
 }
 
-func (d *Deriver) head(rowBytes int, v version, at Place, set func(key, value []byte) error) error {
-	if d.heads == nil {
-		return nil
-	}
-	if wanted, err := d.heads.wanted(rowBytes); !wanted {
-		return err
-	}
-	d.key = append(append(d.key[:0], d.prefix...), headSuffix[:]...)
-	d.value = appendHeadValue(d.value[:0], v, at)
-	return set(d.key, d.value)
-}
-
 // Rows calls set for each row that belongs to a version row; key and value are
 // good during the call. Any other row is corrupt.
 func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) error {
@@ -61,7 +49,13 @@ func (d *Deriver) rows(key, row []byte, rowBytes int, set func(key, value []byte
 	if !newest {
 		return nil
 	}
-	if err := d.head(rowBytes, r.version, r.place(), set); err != nil || r.lease == 0 {
+	wanted, err := d.heads.wanted(rowBytes)
+	if wanted {
+		d.key = append(append(d.key[:0], d.prefix...), headSuffix[:]...)
+		d.value = appendHeadValue(d.value[:0], r.version, r.place())
+		err = set(d.key, d.value)
+	}
+	if err != nil || r.lease == 0 {
 		return err
 	}
 	d.key = appendLeaseKey(d.key[:0], r.lease, nil)

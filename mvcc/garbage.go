@@ -1,7 +1,7 @@
 package mvcc
 
 import (
-	"errors"
+	"bytes"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -14,16 +14,23 @@ type garbage struct {
 	pass     *pass
 	batch    *pebble.Batch
 	key      []byte
-	versions *cursor // opened when first needed
-	removed  uint64  // versions
+	versions *cursor
+	removed  uint64 // versions
 }
 
-func (g *garbage) close() error {
-	err := g.batch.Close()
-	if g.versions != nil {
-		err = errors.Join(err, g.c.reader.release(g.versions))
+// commit removes the garbage of a step's events, which are in the order of a window.
+func (g *garbage) commit(step []namedVersion) error {
+	for len(step) > 0 {
+		n := 1
+		for n < len(step) && bytes.Equal(step[n].key, step[0].key) {
+			n++
+		}
+		if err := g.ofKey(step[:n]); err != nil {
+			return err
+		}
+		step = step[n:]
 	}
-	return err
+	return g.batch.Commit(pebble.NoSync)
 }
 
 // ofKey stages the removal of what the events of one key in a step, oldest first, make garbage: all
@@ -64,13 +71,6 @@ func (g *garbage) remove(key []byte, at Place) error {
 // before that are named by events of their own, which had their turn, unless they
 // are older than the index: nothing else will name those, so they go, too.
 func (g *garbage) removeBefore(e namedVersion) error {
-	if g.versions == nil {
-		c, err := g.c.reader.openCursor(nil, nil, false)
-		if err != nil {
-			return err
-		}
-		g.versions = c
-	}
 	g.c.lookups++
 	it := g.versions.it
 	g.key = appendVersionKey(g.key[:0], e.key, e.rev, e.sub)

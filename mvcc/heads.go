@@ -68,11 +68,11 @@ type headRows struct {
 	starting sync.Mutex
 }
 
-// wanted reports whether a version row of this size gets a head row. Before the first one it raises
+// wanted reports whether a version row of this size gets a head row; never if h is nil. Before the first one it raises
 // the store's format. That needs no fsync, because the WAL keeps the order.
 func (h *headRows) wanted(rowBytes int) (bool, error) {
 	switch {
-	case rowBytes < LargeRowBytes:
+	case rowBytes < LargeRowBytes || h == nil:
 		return false, nil
 	case h.exist.Load():
 		return true, nil

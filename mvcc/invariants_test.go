@@ -45,7 +45,7 @@ func TestInvariantsFindDamage(t *testing.T) {
 				h.put(fmt.Sprint("k", i), strings.Repeat("v", LargeRowBytes))
 			}
 			h.do(&Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("k0")}})
-			if done, err := h.s.DamageForTesting(c.kind, key, c.variant); !done || err != nil {
+			if done, err := h.s.damage(c.kind, key, c.variant); !done || err != nil {
 				t.Fatalf("%s: damaged: %t, %v", c.kind, done, err)
 			}
 			h.s.damaged.Store(false)

@@ -76,7 +76,9 @@ func (l *Latest) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyVal
 }
 
 // Count implements View.
-func (l *Latest) Count(start, end []byte) (int64, error) { return l.s.counts.count(start, end, l.rev) }
+func (l *Latest) Count(start, end []byte) (int64, error) {
+	return l.s.counts.count(l.s.counts.keys(), start, end, l.rev)
+}
 
 // At implements View.
 func (l *Latest) At(rev int64) (View, error) {

@@ -180,7 +180,7 @@ func TestDamageInARunThatIsCutConcernsNoOtherRange(t *testing.T) {
 	if !h.s.counts.index.NeedsMaintenance() {
 		t.Error("no run was to be cut: the test shows nothing")
 	}
-	if n, err := h.s.counts.count([]byte("a"), []byte("m"), h.rev); err != nil || n == 0 {
+	if n, err := h.s.counts.count(h.s.counts.keys(), []byte("a"), []byte("m"), h.rev); err != nil || n == 0 {
 		t.Errorf("%d keys, %v", n, err)
 	}
 }

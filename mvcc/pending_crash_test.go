@@ -40,7 +40,7 @@ func TestCrashesAroundALargeDeletionKeepTheCounts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := s.counts.count([]byte{}, nil, rev)
+			got, err := s.counts.count(s.counts.keys(), []byte{}, nil, rev)
 			if err != nil || got != want[rev] || scanned != want[rev] {
 				t.Fatalf("at %d: count %d (%v), keys %d, want %d", rev, got, err, scanned, want[rev])
 			}

@@ -101,7 +101,7 @@ func TestCountsOfLargeDeletions(t *testing.T) {
 						n++
 					}
 				}
-				if got, err := h.s.counts.count([]byte(key(span[0])), []byte(key(span[1])), rev); err != nil || got != n {
+				if got, err := h.s.counts.count(h.s.counts.keys(), []byte(key(span[0])), []byte(key(span[1])), rev); err != nil || got != n {
 					t.Fatalf("%s: %d keys in %v at %d, want %d (%v)", when, got, span, rev, n, err)
 				}
 			}

@@ -57,7 +57,7 @@ func TestRebuildIndexOnline(t *testing.T) {
 			t.Fatalf("%d events up to %d: %v", n, last, err)
 		}
 		for at := int64(compacted); at <= last; at += 5 {
-			if n, err := s.counts.count(nil, nil, at); err != nil || int(n) != counts[at] {
+			if n, err := s.counts.count(s.counts.keys(), nil, nil, at); err != nil || int(n) != counts[at] {
 				t.Fatalf("%d keys at %d, want %d: %v", n, at, counts[at], err)
 			}
 		}

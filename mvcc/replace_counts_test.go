@@ -62,7 +62,7 @@ func TestCountsAfterANarrowerSnapshot(t *testing.T) {
 				replaceVersions(t, s, source.s, "a", "m", "z")
 				for i, how := range []string{first, "restart", "restart"} {
 					reopen(how)
-					if n, err := s.counts.count(nil, nil, latestRevision); n != 1 || err != nil {
+					if n, err := s.counts.count(s.counts.keys(), nil, nil, latestRevision); n != 1 || err != nil {
 						t.Fatalf("after start %d the count is %d (%v), want 1", i+1, n, err)
 					}
 				}
@@ -117,7 +117,7 @@ func TestCountsFollowChangesBelowAGap(t *testing.T) {
 			for rev := int64(floor); rev <= last; rev++ {
 				start := []byte(key())
 				want, scanErr := h.s.counts.keys().CountAt(start, nil, rev, 0, nil)
-				got, err := h.s.counts.count(start, nil, rev)
+				got, err := h.s.counts.count(h.s.counts.keys(), start, nil, rev)
 				if err = errors.Join(err, scanErr); got != want || err != nil {
 					t.Fatalf("the count from %q at revision %d is %d (%v), want %d", start, rev, got, err, want)
 				}
@@ -151,7 +151,7 @@ func TestCountsOfASplitBelowAGapSurviveACrash(t *testing.T) {
 	putAt(20, "y")
 	s, err := Open(h.s.db, NoHost, Options{})
 	must(err)
-	if n, err := s.counts.count(nil, nil, 45); n != 5 || err != nil {
+	if n, err := s.counts.count(s.counts.keys(), nil, nil, 45); n != 5 || err != nil {
 		t.Errorf("the count is %d (%v), want 5", n, err)
 	}
 }

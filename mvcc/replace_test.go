@@ -91,7 +91,7 @@ func TestReplacementWithALowerFloorCanSplit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n, err := h.s.counts.count([]byte("a"), nil, 6); n != 2 || err != nil || h.s.Floor(nil, nil) != 6 {
+	if n, err := h.s.counts.count(h.s.counts.keys(), []byte("a"), nil, 6); n != 2 || err != nil || h.s.Floor(nil, nil) != 6 {
 		t.Errorf("%d keys at revision 6, and the GC threshold %d: %v", n, h.s.Floor(nil, nil), err)
 	}
 	if err := h.s.EnsureBoundary([]byte("b")); err != nil {

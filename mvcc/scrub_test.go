@@ -77,7 +77,7 @@ func (d *derivedStore) must(errs ...error) {
 
 func (d *derivedStore) damage(kind MismatchKind, key, variant int) {
 	d.t.Helper()
-	if ok, err := d.s.DamageForTesting(kind, derivedKey(key), variant); !ok || err != nil {
+	if ok, err := d.s.damage(kind, derivedKey(key), variant); !ok || err != nil {
 		d.t.Fatalf("%s of key %d is not damaged: %v", kind, key, err)
 	}
 }

@@ -85,7 +85,7 @@ func TestShortageBeforeADeletion(t *testing.T) {
 			if !errors.Is(err, syscall.EMFILE) || !b.Empty() || s.Pending() != 0 {
 				t.Errorf("from the read %d on: %v, %d bytes are staged, %d keys pending", from, err, b.Len(), s.Pending())
 			}
-			if n, err := s.counts.count([]byte("a"), []byte("zz"), h.rev+1); n != keys || err != nil {
+			if n, err := s.counts.count(s.counts.keys(), []byte("a"), []byte("zz"), h.rev+1); n != keys || err != nil {
 				t.Errorf("from the read %d on: %d keys are counted, %v", from, n, err)
 			}
 			if err := s.Apply(b, h.rev+1, result.Effects); err != nil {
@@ -95,10 +95,10 @@ func TestShortageBeforeADeletion(t *testing.T) {
 		if err := errors.Join(b.Commit(pebble.NoSync), b.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := s.counts.count([]byte("a"), []byte("zz"), h.rev+1); n != left || err != nil {
+		if n, err := s.counts.count(s.counts.keys(), []byte("a"), []byte("zz"), h.rev+1); n != left || err != nil {
 			t.Errorf("from the read %d on: %d keys are left, want %d, %v", from, n, left, err)
 		}
-		if n, err := s.counts.count([]byte("k000"), []byte("k300"), h.rev+1); n != 10+12 || err != nil {
+		if n, err := s.counts.count(s.counts.keys(), []byte("k000"), []byte("k300"), h.rev+1); n != 10+12 || err != nil {
 			t.Errorf("from the read %d on: %d keys are left of the first, %v", from, n, err)
 		}
 		if err := db.Close(); err != nil {

@@ -243,7 +243,7 @@ func (n *StateView) Count(start, end []byte) (count int64, err error) {
 	if n.rev != latestRevision {
 		keys = viewKeys{n.s.counts.keys(), n}
 	}
-	count, err = n.s.counts.countWith(keys, start, end, n.rev)
+	count, err = n.s.counts.count(keys, start, end, n.rev)
 	return count, cmp.Or(n.steady(), err)
 }
 

@@ -177,7 +177,7 @@ func (d *damager) damageRows(n *simNode, r *rangepb.RangeDescriptor, key []byte)
 	} else if err != nil {
 		return err
 	}
-	if done, err := n.core.MVCC.DamageForTesting(kind, key, variant); !done || err != nil {
+	if done, err := n.damage(kind, key, variant); !done || err != nil {
 		return err
 	}
 	w.stats.Sightings[rowDamages[i].sighting]++
