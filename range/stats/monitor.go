@@ -121,8 +121,10 @@ type Monitor struct {
 	unreadable map[string]int
 	usage      Usage
 	durations  [windowTicks]time.Duration
-	reporter   reporter
-	checkpoint *checkpoint
+	// session is that of the last report, and nextReported the position of the replica at which a full one stopped.
+	session      [2]uint64
+	nextReported int
+	checkpoint   *checkpoint
 	// replay is nil once it has ended.
 	replay *replay
 

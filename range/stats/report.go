@@ -13,13 +13,6 @@ const (
 	rateShare = 10
 )
 
-// reporter is the progress of the reports in one session.
-type reporter struct {
-	session [2]uint64
-	// next is the position of the replica at which a full report stopped.
-	next int
-}
-
 // updateSizes brings the size of every replica up to date.
 func (m *Monitor) updateSizes() {
 	m.sizes.measure(m.replicas)
@@ -51,8 +44,8 @@ func (m *Monitor) report(periodic bool) {
 	if !ok {
 		return
 	}
-	if session != m.reporter.session {
-		m.reporter = reporter{session: session}
+	if session != m.session {
+		m.session, m.nextReported = session, 0
 		for _, r := range m.replicas {
 			r.reported = nil
 		}
@@ -66,9 +59,9 @@ func (m *Monitor) report(periodic bool) {
 	}
 	var ranges []*placementpb.RangeStats
 	for i := range m.replicas {
-		at := (m.reporter.next + i) % len(m.replicas)
+		at := (m.nextReported + i) % len(m.replicas)
 		if len(ranges) == maxReportRanges {
-			m.reporter.next = at
+			m.nextReported = at
 			break
 		}
 		r := m.replicas[at]
