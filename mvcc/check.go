@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"maps"
 
 	"github.com/hawser-kv/hawser/mvcc/spans"
 
@@ -141,27 +142,19 @@ func checkOverlaps(ops []*pb.RequestOp) (written, error) {
 		}
 	}
 	for _, op := range ops {
-		o, ok := op.GetRequest().(*pb.RequestOp_RequestTxn)
-		if !ok {
+		txn := op.GetRequestTxn()
+		if txn == nil {
 			continue
 		}
-		then, err := checkOverlaps(o.RequestTxn.GetSuccess())
-		if err != nil {
+		then, thenErr := checkOverlaps(txn.Success)
+		otherwise, otherwiseErr := checkOverlaps(txn.Failure)
+		if err := cmp.Or(thenErr, otherwiseErr); err != nil {
 			return w, err
 		}
-		otherwise, err := checkOverlaps(o.RequestTxn.GetFailure())
-		if err != nil {
-			return w, err
-		}
+		maps.Copy(then.puts, otherwise.puts) // Only one branch runs, so both may put the same key.
 		// In any order: the answer is the same for every key.
 		for k := range then.puts {
 			if !w.put(k) {
-				return w, ErrDuplicateKey
-			}
-		}
-		// In any order, likewise. Only one branch runs, so both may put the same key.
-		for k := range otherwise.puts {
-			if _, ok := then.puts[k]; !ok && !w.put(k) {
 				return w, ErrDuplicateKey
 			}
 		}

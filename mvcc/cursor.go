@@ -71,15 +71,6 @@ func (c *cursor) current(key []byte, rev int64, need detail) (r row, err error) 
 	return r, nil
 }
 
-// get returns the key-value of key at rev, nil if it is not live.
-func (c *cursor) get(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-	r, err := c.seekVersion(key, rev, withValue)
-	if err != nil {
-		return nil, err
-	}
-	return r.keyValue(key)
-}
-
 // keyValue returns a copy of the version of a key, or nil if it is a tombstone.
 func (r *row) keyValue(key []byte) (*mvccpb.KeyValue, error) {
 	if r.tombstone {

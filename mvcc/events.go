@@ -205,7 +205,8 @@ func (c *cursor) before(key []byte, rev int64) (kv *mvccpb.KeyValue, err error) 
 
 // verifyBefore compares the result of before with a seek.
 func (c *cursor) verifyBefore(key []byte, rev int64, got **mvccpb.KeyValue, failed *error) {
-	if want, err := c.get(key, rev-1); *failed == nil && err == nil && !equalKeyValues(*got, want, false) {
+	r, seekErr := c.seekVersion(key, rev-1, withValue)
+	if want, err := r.keyValue(key); errors.Join(*failed, seekErr, err) == nil && !equalKeyValues(*got, want, false) {
 		invariants.Failf("the row before %q at %d has %s, and a seek finds %s", key, rev, formatKeyValue(*got), formatKeyValue(want))
 	}
 }

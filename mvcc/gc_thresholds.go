@@ -84,7 +84,7 @@ func (b thresholdsBuilder) thresholds() Thresholds {
 	return t
 }
 
-// index returns the step of a key. There are steps.
+// index returns the step of a key, or -1 if there are none.
 func (t Thresholds) index(key []byte) int {
 	return sort.Search(len(t.steps), func(i int) bool { return bytes.Compare(t.steps[i].start, key) > 0 }) - 1
 }
@@ -103,21 +103,14 @@ func (t Thresholds) Spans(start, end []byte) iter.Seq[ThresholdSpan] {
 		if len(end) == 0 {
 			end = nil
 		}
-		if t.steps == nil {
-			yield(ThresholdSpan{start, end, t.lowest})
-			return
-		}
-		from := start
-		for i := t.index(start); ; i++ {
-			if i == len(t.steps)-1 || end != nil && bytes.Compare(end, t.steps[i+1].start) <= 0 {
-				yield(ThresholdSpan{from, end, t.steps[i].revision})
+		rest := ThresholdSpan{start, end, t.At(start)}
+		for i := t.index(start) + 1; i < len(t.steps) && !emptyInterval(t.steps[i].start, end); i++ {
+			if !yield(ThresholdSpan{rest.Start, t.steps[i].start, rest.Revision}) {
 				return
 			}
-			if !yield(ThresholdSpan{from, t.steps[i+1].start, t.steps[i].revision}) {
-				return
-			}
-			from = t.steps[i+1].start
+			rest.Start, rest.Revision = t.steps[i].start, t.steps[i].revision
 		}
+		yield(rest)
 	}
 }
 

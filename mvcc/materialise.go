@@ -141,15 +141,10 @@ type materialising struct {
 	s    *Store
 	b    *pebble.Batch
 	p    pendingDeletion
-	keys []materialised
+	keys []namedVersion // the tombstones
 	// leases are the rows of the lease index that are to go.
 	leases [][]byte
 	done   bool // nothing of the span is left
-}
-
-type materialised struct {
-	key []byte
-	sub uint32
 }
 
 // stage stages the rows of the next keys but for the lease index, and moves the deletion behind them. It deletes
@@ -207,7 +202,7 @@ func (m *materialising) end(r row) error {
 	if err = cmp.Or(err, m.s.reader.heads.stage(m.b, p.rev, &e, len(tombstoneRow)), stageEvent(m.b, p.rev, &e)); err != nil {
 		return err
 	}
-	m.keys = append(m.keys, materialised{key, e.Sub})
+	m.keys = append(m.keys, namedVersion{key: key, rev: p.rev, sub: e.Sub})
 	return m.leave(&e)
 }
 

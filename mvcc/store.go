@@ -77,8 +77,6 @@ type Store struct {
 	GC GCStore
 	// Scrubber checks and repairs the derived state.
 	Scrubber Scrubber
-	// Sizes reads the size and the lifetime of each version.
-	Sizes versionSizes
 
 	db *pebble.DB
 
@@ -108,7 +106,6 @@ func Open(db *pebble.DB, host Host, opts Options) (*Store, error) {
 		s.panicOnMismatch()
 	}
 	s.CompactionHashes.store, s.Scrubber.s = s, s
-	s.Sizes.store = s
 	s.reader.filtersExceedCache = host.FiltersExceedCache
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
 	s.counts.reader = &s.reader

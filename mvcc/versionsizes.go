@@ -5,14 +5,11 @@ import (
 	"cmp"
 )
 
-// versionSizes reads what the versions take in the engine, as ScanFootprints does for whole keys.
-type versionSizes struct{ store *Store }
-
-// Scan visits all stored versions of [start, end), whatever the GC threshold. A nil end is the end of
+// ScanSizes visits all stored versions of [start, end), whatever the GC threshold. A nil end is the end of
 // the keyspace. superseded is the revision of the key's next change, which may be a pending deletion,
 // or 0. It fetches no value that is stored out of line.
-func (v versionSizes) Scan(start, end []byte, visit func(revision, superseded, bytes int64, tombstone bool)) error {
-	return v.store.reader.withSpan(start, end, func(c *cursor) error {
+func (s *Store) ScanSizes(start, end []byte, visit func(revision, superseded, bytes int64, tombstone bool)) error {
+	return s.reader.withSpan(start, end, func(c *cursor) error {
 		var r row
 		var current []byte
 		var superseded int64

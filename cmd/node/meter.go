@@ -46,7 +46,7 @@ func (s *session) tenants() *placementpb.TenantSet { return s.Auth.View().Tenant
 // newMeter returns the meter of a node's replicas.
 func newMeter(c *Core) *usage.Meter {
 	return &usage.Meter{
-		ClusterID: c.ClusterID, Buckets: c.Statistics.Monitor, View: c.MVCC.View, Scan: c.MVCC.Sizes.Scan,
+		ClusterID: c.ClusterID, Buckets: c.Statistics.Monitor, View: c.MVCC.View, Scan: c.MVCC.ScanSizes,
 		Replacements: func() int64 { return c.Ranges.Readers.Replacements() },
 		// After a split, the span may take two replicas.
 		Resolved: func(rangeID, epoch uint64, span rangepb.Span) (int64, bool) {

@@ -163,7 +163,7 @@ func TestFloorOfASnapshot(t *testing.T) {
 	if rows := b.rows([]byte{6, 'g'}, []byte{6, 'h'}); strings.Contains(rows, fmt.Sprintf("%x", "gap.")) {
 		t.Errorf("rows of gaps are left: %s", rows)
 	}
-	if left, err := history.Garbage(b.store.GC, b.store.Sizes); err != nil || left != 0 {
+	if left, err := history.Garbage(b.store); err != nil || left != 0 {
 		t.Errorf("%d versions are garbage, %v", left, err)
 	}
 	a.compact(110)

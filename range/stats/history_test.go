@@ -35,7 +35,7 @@ func (f *fixture) withTenants(n int) (tenants []*placementpb.Tenant) {
 func (f *fixture) measureHistory(method placementpb.MeasureHistoryRequest_Method, spans ...*placementpb.HistorySpan) (_ []*placementpb.SpanHistory, scanned int) {
 	meter := f.meter()
 	meter.Scan = func(start, end []byte, visit func(revision, superseded, bytes int64, tombstone bool)) error {
-		return f.Sizes.Scan(start, end, func(revision, superseded, bytes int64, tombstone bool) {
+		return f.ScanSizes(start, end, func(revision, superseded, bytes int64, tombstone bool) {
 			scanned++
 			visit(revision, superseded, bytes, tombstone)
 		})

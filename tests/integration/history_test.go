@@ -40,7 +40,7 @@ func awaitRemoved(t *testing.T, n *testcluster.Node, key string, revision int64)
 func wantNoGarbage(t *testing.T, n *testcluster.Node, key string, revision int64) {
 	t.Helper()
 	store := n.Inside().Core().MVCC
-	if garbage, err := history.Garbage(store.GC, store.Sizes); garbage > 0 || err != nil || store.GC.Thresholds().At([]byte(key)) != revision {
+	if garbage, err := history.Garbage(store); garbage > 0 || err != nil || store.GC.Thresholds().At([]byte(key)) != revision {
 		t.Fatalf("after a compaction of %q at %d, the GC thresholds are %v, and %d versions below them are left: %v", key, revision, store.GC.Thresholds(), garbage, err)
 	}
 }

@@ -158,7 +158,7 @@ func (n *simNode) finish(last, compacted int64) error {
 		}
 		left := before
 		if !n.down && n.w.fail == nil {
-			garbage, _ := history.Garbage(n.core.MVCC.GC, n.core.MVCC.Sizes) // 0 after an error
+			garbage, _ := history.Garbage(n.core.MVCC) // 0 after an error
 			// Between two passes there is no garbage, because the next one has not raised the threshold yet.
 			notBegun := max(n.core.Compactor.Wanted()-n.core.MVCC.Forgotten(), 0)
 			left = []int64{n.core.MVCC.Pending(), notBegun, int64(garbage)}

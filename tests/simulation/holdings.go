@@ -121,7 +121,7 @@ func (n *simNode) checkGarbage() error {
 	if c.MVCC.GC.Thresholds().Exceeds(c.MVCC.GC.Removed()) || len(damaged) > 0 || !c.Ranges.Eraser.Idle() {
 		return nil
 	}
-	left, err := history.Garbage(c.MVCC.GC, c.MVCC.Sizes)
+	left, err := history.Garbage(c.MVCC)
 	if err == nil && left != 0 {
 		err = fmt.Errorf("node %d: %d versions are left by the compaction at %v", n.index, left, c.MVCC.GC.Thresholds())
 	}

@@ -74,7 +74,7 @@ func TestCompactionsDuringAMove(t *testing.T) {
 			compact()
 		})
 		must(t, c.until("the compaction", 3*time.Second, func() bool { compact(); return !to.core.Compactor.Waiting() }))
-		left, err := history.Garbage(to.core.MVCC.GC, to.core.MVCC.Sizes)
+		left, err := history.Garbage(to.core.MVCC)
 		must(t, err)
 		return left
 	}

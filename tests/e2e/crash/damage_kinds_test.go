@@ -109,7 +109,7 @@ func awaitHealthy(t *testing.T, n *testcluster.Node) {
 	must(t, err)
 	_, err = cl.Compact(within(t), put.Header.Revision, clientv3.WithCompactPhysical())
 	must(t, err)
-	if left, err := history.Garbage(core.MVCC.GC, core.MVCC.Sizes); err != nil || left != 0 {
+	if left, err := history.Garbage(core.MVCC); err != nil || left != 0 {
 		t.Errorf("a compaction leaves %d versions: %v", left, err)
 	}
 	if err := defragment(t, n); err != nil {
@@ -157,7 +157,7 @@ func TestCompactionResumesAfterTheIndexIsRebuilt(t *testing.T) {
 	_, err = cl.Compact(within(t), put.Header.Revision)
 	must(t, err)
 	await(t, "the compaction", func() bool { return core.Compactor.Removed() >= put.Header.Revision && len(core.Alarms.Raised()) == 0 })
-	left, err := history.Garbage(core.MVCC.GC, core.MVCC.Sizes)
+	left, err := history.Garbage(core.MVCC)
 	if _, outside := core.Damaged(); err != nil || left != 0 || outside || !core.Integrity.Index.Rebuilt() {
 		t.Errorf("%d versions are left; corrupt: %t; %v", left, outside, err)
 	}

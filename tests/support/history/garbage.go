@@ -2,16 +2,11 @@ package history
 
 import "github.com/hawser-kv/hawser/mvcc"
 
-// Versions is mvcc.Store.Sizes.
-type Versions interface {
-	Scan(start, end []byte, visit func(revision, superseded, bytes int64, tombstone bool)) error
-}
-
 // Garbage returns the number of a store's versions that no read at or above their GC threshold can see: none once a
 // pass has reached all thresholds.
-func Garbage(store mvcc.GCStore, versions Versions) (n int64, err error) {
-	for s := range store.Thresholds().Spans(nil, nil) {
-		if err := versions.Scan(s.Start, s.End, func(revision, superseded, _ int64, tombstone bool) {
+func Garbage(store *mvcc.Store) (n int64, err error) {
+	for s := range store.GC.Thresholds().Spans(nil, nil) {
+		if err := store.ScanSizes(s.Start, s.End, func(revision, superseded, _ int64, tombstone bool) {
 			if superseded != 0 && superseded <= s.Revision || tombstone && revision < s.Revision {
 				n++
 			}
