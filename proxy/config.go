@@ -95,11 +95,9 @@ type Storage interface {
 	// CompactionHash returns the hash that was taken before a recent compaction at rev, or nil. compacted is
 	// the compacted revision if the caller knows it, and otherwise 0.
 	CompactionHash(ctx context.Context, rev, compacted int64) (*mvcc.CompactionHash, error)
-	// SaveSnapshot builds a snapshot of the whole cluster at its current revision. It calls pause
-	// between short steps of the work.
-	SaveSnapshot(ctx context.Context, pause func()) (SnapshotFile, error)
-	// SaveTenantSnapshot is SaveSnapshot for the keys and leases of one tenant, as it sees them.
-	SaveTenantSnapshot(ctx context.Context, tenant uint64, pause func()) (SnapshotFile, error)
+	// SaveSnapshot builds a snapshot at the current revision: of the keys and leases of one tenant, as it sees them, or
+	// with 0 of the whole cluster. It calls pause between short steps of the work.
+	SaveSnapshot(ctx context.Context, tenant uint64, pause func()) (SnapshotFile, error)
 	// ProbeRead is the read of the liveness checks. It must not depend on another node.
 	ProbeRead() error
 	// LocalLeases returns the leases that the node knows, or nil if it keeps none.

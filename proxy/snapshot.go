@@ -46,14 +46,9 @@ func (s *maintenanceServer) serveSnapshot(c *caller, stream pb.Maintenance_Snaps
 }
 
 // sendSnapshot fails if a tenant's user has left while the file was built, because that may have later writes.
-func (s *maintenanceServer) sendSnapshot(c *caller, stream pb.Maintenance_SnapshotServer) (err error) {
-	var file SnapshotFile
+func (s *maintenanceServer) sendSnapshot(c *caller, stream pb.Maintenance_SnapshotServer) error {
 	pace, tenant := newBulkPacer(s.Admission), c.space.ID()
-	if tenant == 0 {
-		file, err = s.Storage.SaveSnapshot(stream.Context(), pace.Rest)
-	} else {
-		file, err = s.Storage.SaveTenantSnapshot(stream.Context(), tenant, pace.Rest)
-	}
+	file, err := s.Storage.SaveSnapshot(stream.Context(), tenant, pace.Rest)
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,7 @@ type closingFile struct {
 	closed atomic.Bool
 }
 
-func (s *snapshotAfter) SaveTenantSnapshot(context.Context, uint64, func()) (SnapshotFile, error) {
+func (s *snapshotAfter) SaveSnapshot(context.Context, uint64, func()) (SnapshotFile, error) {
 	s.during()
 	return &s.file, nil
 }

@@ -60,8 +60,8 @@ func pinSnapshot(ctx context.Context, c *Core, local export.PinFunc) (*backup.So
 }
 
 // SaveSnapshot implements proxy.Storage.
-func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
-	return c.saver.Save(ctx, acceptsLocalSnapshot(ctx), pause)
+func (c *Core) SaveSnapshot(ctx context.Context, tenant uint64, pause func()) (proxy.SnapshotFile, error) {
+	return c.saveSnapshot(ctx, tenant, acceptsLocalSnapshot(ctx), pause)
 }
 
 // acceptsLocalSnapshot reports whether the caller may get a snapshot that was made without a quorum.

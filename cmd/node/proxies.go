@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
 )
 
 // Describe implements placementpb.ProxiesServer.
@@ -37,13 +36,7 @@ func (s peerServer) Snapshot(r *placementpb.ProxySnapshotRequest, stream grpc.Se
 	if r.ClusterId != s.core.ClusterID {
 		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x; if the cluster was restored or forced anew, restart the proxy", s.core.ClusterID, r.ClusterId)
 	}
-	var file proxy.SnapshotFile
-	var err error
-	if r.Tenant != 0 {
-		file, err = s.core.SaveTenantSnapshot(stream.Context(), r.Tenant, runtime.Gosched)
-	} else {
-		file, err = s.core.saver.Save(stream.Context(), r.AllowLocal, runtime.Gosched)
-	}
+	file, err := s.core.saveSnapshot(stream.Context(), r.Tenant, r.AllowLocal, runtime.Gosched)
 	if err != nil {
 		return err
 	}

@@ -82,13 +82,8 @@ func (s proxyStorage) CompactionHash(ctx context.Context, rev, compacted int64) 
 	return checkClientOf(f).CompactionHash(ctx, f.Members.Known(), rev, compacted), nil
 }
 
-// SaveSnapshot has a member build the snapshot.
-func (s proxyStorage) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
-	return s.SaveTenantSnapshot(ctx, 0, pause)
-}
-
-// SaveTenantSnapshot is SaveSnapshot for a tenant, or with 0 for the cluster. The sequencer's node is asked last.
-func (s proxyStorage) SaveTenantSnapshot(ctx context.Context, tenant uint64, _ func()) (_ proxy.SnapshotFile, err error) {
+// SaveSnapshot has a member build the snapshot. The sequencer's node is asked last.
+func (s proxyStorage) SaveSnapshot(ctx context.Context, tenant uint64, _ func()) (_ proxy.SnapshotFile, err error) {
 	c := s.p.front
 	var nodes []uint64
 	for _, m := range c.Members.Known() {

@@ -14,8 +14,11 @@ import (
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
-// SaveTenantSnapshot implements proxy.Storage.
-func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) (proxy.SnapshotFile, error) {
+// saveSnapshot builds the snapshot of a tenant, or with 0 that of the cluster, which needs no quorum if allowLocal is set.
+func (c *Core) saveSnapshot(ctx context.Context, id uint64, allowLocal bool, pause func()) (proxy.SnapshotFile, error) {
+	if id == 0 {
+		return c.saver.Save(ctx, allowLocal, pause)
+	}
 	return c.saver.SaveTenant(ctx, export.Tenant{
 		ID: id,
 		Pin: func(ctx context.Context, t *placementpb.Tenant) (revision, compacted int64, _ mvcc.PinnedVersions, _ error) {
