@@ -63,8 +63,9 @@ type Ranges interface {
 	Activate(id uint64)
 	// BeginIntent proposes a change of replicas (R12), unless the range cannot take one now.
 	BeginIntent(id uint64, change *rangepb.ReplicaChange) bool
-	// PollReplicas sends the leader the committed intent, if any, and asks for a report.
-	PollReplicas(id uint64)
+	// PollReplicas sends the leader the committed intent, if any, and asks for a report. With handOver, the leader
+	// should let another voter try to reach a learner. It reports whether there was a leader to ask.
+	PollReplicas(id uint64, handOver bool) bool
 	// OrderSplit asks one of the nodes for a boundary, the leader if possible, and reports
 	// whether any could be asked.
 	OrderSplit(id uint64, nodes []uint64, byLoad bool, parts int) bool

@@ -271,14 +271,6 @@ func (d *Directory) judgeLearners(x *rangeEntry, progress []*rangepb.ReplicaProg
 	}
 }
 
-// TakeHandOver reports, once, that a range's leader should let another voter try to reach a learner.
-func (d *Directory) TakeHandOver(id uint64) bool {
-	x := d.table.get(id)
-	due := x.handOver
-	x.handOver = false
-	return due
-}
-
 // exceptUnfit qualifies the statement that no live node can take a replica.
 func (v *view) exceptUnfit() string {
 	if i := slices.IndexFunc(v.members, func(m planner.Member) bool { return m.Unfit && m.Heard }); i >= 0 {

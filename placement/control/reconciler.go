@@ -155,8 +155,8 @@ func (r *reconciler) tick() {
 
 // advance takes the next step for a range that has a place, and polls its leader.
 func (r *reconciler) advance(x *rangeEntry) {
-	if r.plan(x) {
-		r.host.PollReplicas(x.id())
+	if r.plan(x) && r.host.PollReplicas(x.id(), x.handOver) {
+		x.handOver = false
 	}
 }
 

@@ -103,7 +103,7 @@ type rangeEntry struct {
 	ticks, silence int
 	// unresponsive: that silence was too long, so the range queues behind the others.
 	unresponsive bool
-	// learners and handOver belong to judgeLearners.
+	// learners belongs to judgeLearners, which sets handOver for the next poll.
 	learners []learnerWatch
 	handOver bool
 }

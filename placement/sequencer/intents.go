@@ -43,18 +43,19 @@ func (s *intents) entry() *placementpb.ChangeReplicas {
 
 // PollReplicas polls the registered leader. If that stays silent, all replicas are woken:
 // it may have stopped while the others sleep without a leader.
-func (s *intents) PollReplicas(id uint64) {
+func (s *intents) PollReplicas(id uint64, handOver bool) bool {
 	x := s.directory.get(id)
 	if !x.open || !s.speech.settled(x.intentBarrier) {
-		return
+		return false
 	}
-	poll := &placementpb.ReplicaPoll{RangeId: id, Intent: x.intent, HandOver: s.control.Directory.TakeHandOver(id)}
+	poll := &placementpb.ReplicaPoll{RangeId: id, Intent: x.intent, HandOver: handOver}
 	s.toLeader(x, &placementpb.FromSequencer_ReplicaPoll{ReplicaPoll: poll})
 	if x.unansweredPolls >= s.cfg.WakeTicks {
 		x.unansweredPolls = 0
 		s.registrations.wakeAll(x)
 	}
 	x.unansweredPolls++
+	return true
 }
 
 // reported takes a leader's report. Its descriptor is committed in the range's log,
