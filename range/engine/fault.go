@@ -30,11 +30,10 @@ var ErrNoSpace = errors.New("engine: no space left")
 // error is the fault, with ErrNoSpace in its chain if the disk is full; of later
 // ones only counts whether they left locks held.
 func (f *Fault) Set(err error) (first bool) {
-	var fatal *FatalError
-	locked := errors.As(err, &fatal) && fatal.Locked
+	locked := errors.As(err, new(*FatalError))
 	if errors.Is(err, syscall.ENOSPC) {
 		err = fmt.Errorf("%w: %w", ErrNoSpace, err)
-	} else if fatal == nil {
+	} else if !locked {
 		err = fmt.Errorf("engine: %w", err)
 	}
 	if first = f.first.CompareAndSwap(nil, &err); first {

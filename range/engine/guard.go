@@ -46,13 +46,12 @@ func (l logger) Fatalf(format string, args ...any) {
 	panic(first)
 }
 
-// FatalError is the error that has halted an engine.
+// FatalError is the error that has halted an engine. Pebble may hold locks for good, so writing to it or
+// closing it may never return.
 type FatalError struct {
 	Message string
 	// Cause is the error that the engine named, nil if it named none.
 	Cause error
-	// Locked: Pebble may hold locks for good, so writing to it or closing it may never return.
-	Locked bool
 }
 
 func (e *FatalError) Error() string { return "engine: " + e.Message }

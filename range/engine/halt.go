@@ -23,7 +23,7 @@ type halter struct {
 // halt stops all writes and ends the process. If the process goes on, it returns the first fatal
 // error. The caller may hold any lock.
 func (h *halter) halt(message string, cause error) *FatalError {
-	h.cause.CompareAndSwap(nil, &FatalError{Message: message, Cause: cause, Locked: true})
+	h.cause.CompareAndSwap(nil, &FatalError{Message: message, Cause: cause})
 	first := h.cause.Load()
 	// Later callers wait here, so that no panic or orderly stop races with the exit.
 	h.once.Do(func() {

@@ -149,7 +149,7 @@ func TestPebblePanicsWithTheErrorOfTheWAL(t *testing.T) {
 		return nil
 	})
 	var fatal *FatalError
-	if !errors.As(err, &fatal) || !fatal.Locked || !errors.Is(err, errorfs.ErrInjected) {
+	if !errors.As(err, &fatal) || !errors.Is(err, errorfs.ErrInjected) {
 		t.Errorf("%v", err)
 	}
 }

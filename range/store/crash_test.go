@@ -165,7 +165,7 @@ func (f *faultyDisk) inject(op errorfs.Op) error {
 	}
 	switch op.Kind {
 	case errorfs.OpFileWrite, errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo, errorfs.OpFileFlush, errorfs.OpFileWriteAt, errorfs.OpFilePreallocate:
-		return &engine.FatalError{Message: f.err.Error(), Cause: f.err, Locked: true} // as in an Engine
+		return &engine.FatalError{Message: f.err.Error(), Cause: f.err} // as in an Engine
 	}
 	return nil
 }

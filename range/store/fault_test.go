@@ -20,7 +20,7 @@ func fillLog(t *testing.T) (db *pebble.DB, fill func() error) {
 	var broken atomic.Bool
 	db = openDB(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if broken.Load() && op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".log") {
-			return &engine.FatalError{Message: "write the WAL", Cause: errorfs.ErrInjected, Locked: true} // as in an Engine
+			return &engine.FatalError{Message: "write the WAL", Cause: errorfs.ErrInjected} // as in an Engine
 		}
 		return nil
 	})))

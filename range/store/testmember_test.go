@@ -326,7 +326,7 @@ func (quietLogger) Infof(string, ...any)  {}
 func (quietLogger) Errorf(string, ...any) {}
 
 func (quietLogger) Fatalf(format string, args ...any) {
-	fatal := &engine.FatalError{Message: fmt.Sprintf(format, args...), Locked: true}
+	fatal := &engine.FatalError{Message: fmt.Sprintf(format, args...)}
 	for _, arg := range args {
 		if err, ok := arg.(error); ok {
 			fatal.Cause = err
