@@ -14,7 +14,7 @@ import (
 // These are from the formats of mvcc's rows (mvcc/encoding.go, mvcc/heads.go, mvcc/store.go).
 const (
 	putEvent, deleteEvent, putEventWithPrior = 0x12, 0x13, 0x22
-	headRowFormat, storeFormatWithHeads      = 1, 5
+	headRowStart, storeWithHeads             = 1, 5
 )
 
 // damage makes derived state of one kind wrong at a key without a pending deletion, in a way that variant
@@ -73,11 +73,11 @@ func damageHead(db *pebble.DB, v mvcc.Version, variant int) (damaged bool, err e
 		return false, err
 	}
 	defer closer.Close()
-	if format[0] < storeFormatWithHeads {
+	if format[0] < storeWithHeads {
 		return false, nil
 	}
 	v.Number++
-	head := binary.AppendUvarint([]byte{headRowFormat}, uint64(v.Revision))
+	head := binary.AppendUvarint([]byte{headRowStart}, uint64(v.Revision))
 	key, head := v.AppendRow(nil, binary.AppendUvarint(head, uint64(v.Sub)))
 	if variant%2 == 1 {
 		head = head[:1]
