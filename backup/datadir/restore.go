@@ -57,6 +57,9 @@ type Restored struct {
 	UnknownLeases []int64
 }
 
+// ErrNotEmpty means that the target of a restore holds files.
+var ErrNotEmpty = engine.ErrNotEmpty
+
 // Restore creates a data directory from an etcd snapshot. After an error the directory is as it was.
 func Restore(ctx context.Context, path string, target Target) (Restored, error) {
 	file, err := os.Open(path)

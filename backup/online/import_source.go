@@ -15,7 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
@@ -25,7 +24,7 @@ type ImportSource struct {
 	Revision int64
 	// Keys counts the keys, and Bytes their size with their values.
 	Keys, Bytes int64
-	Leases      []meta.RestoredLease
+	Leases      []etcdfile.Lease
 	// Warnings say what an import leaves out.
 	Warnings []string
 	// cutover is encoded. It is empty after a bump, because clients may then know changes that the snapshot lacks.
@@ -52,11 +51,14 @@ func ReadImport(ctx context.Context, file *etcdfile.Reader, space scratch.Space,
 	if n := r.Meta.Auth.Tenants().Len(); n > 0 {
 		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot has the keys of %d tenants, which the new tenant's users could all read; save it as a user of one tenant", n)
 	}
-	s := &ImportSource{Revision: r.Meta.Revision, Leases: r.Meta.Leases, Warnings: r.Warnings, users: auth.NewView(r.Meta.Auth), sorted: r}
+	s := &ImportSource{Revision: r.Meta.Revision, Warnings: r.Warnings, users: auth.NewView(r.Meta.Auth), sorted: r}
 	if opts.BumpRevision == 0 {
 		if s.cutover, err = cutoverOf(ctx, file); err != nil {
 			return nil, err
 		}
+	}
+	for _, l := range r.Meta.Leases {
+		s.Leases = append(s.Leases, etcdfile.Lease{ID: l.ID, TTL: l.TTL})
 	}
 	if users, _ := r.Meta.Auth.Len(); users > 0 {
 		s.Warnings = append(s.Warnings, "The snapshot's users and roles are not imported; every user of the tenant can read all its keys")

@@ -10,9 +10,9 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/past"
-	"github.com/hawser-kv/hawser/range/engine"
 )
 
 // exitDamagedBackup means that a file of a backup is truncated, altered, missing or foreign.
@@ -49,7 +49,7 @@ func withBackupExitCode(err error) error {
 		return &exitError{exitNoAnswer, err}
 	case errors.Is(err, archive.ErrDenied), errors.Is(err, archive.ErrKey):
 		return &exitError{exitDenied, err}
-	case errors.Is(err, archive.ErrBusy), errors.Is(err, online.ErrPrefixNotEmpty), errors.Is(err, engine.ErrNotEmpty):
+	case errors.Is(err, archive.ErrBusy), errors.Is(err, online.ErrPrefixNotEmpty), errors.Is(err, datadir.ErrNotEmpty):
 		return &exitError{exitPrecondition, err}
 	}
 	return err

@@ -18,7 +18,6 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 )
@@ -39,13 +38,20 @@ type Routes interface {
 	Nudge(rangeID uint64)
 }
 
+// Compactor removes the garbage of compactions.
+type Compactor interface {
+	Await(want mvcc.Thresholds, done func(error)) (cancel func())
+	AwaitStep()
+	IsRemoving(start, end []byte) bool
+}
+
 // Config connects a Monitor to the rest of its node. All fields are required.
 type Config struct {
 	ClusterID       uint64
 	ElectionTimeout time.Duration
 	Store           *mvcc.Store
 	Ranges          *host.Host
-	Compactor       *compactor.Compactor
+	Compactor       Compactor
 	Routes          Routes
 	Alarms          Alarms
 	// Directory returns nil before the first cut.
