@@ -23,7 +23,7 @@ func TestPowerCut(t *testing.T) {
 	s := newStage(t)
 	s.installPackage()
 	s.run(unitState+"; stat -c '%U %a' /var/lib/hawser", "ActiveState=inactive.*hawser 700")
-	s.run(s.block("production", "systemctl enable")+startControl, "")
+	s.run("systemctl enable --now --no-block hawser\n"+startControl, "")
 	s.await(unitState, "ActiveState=active")
 	s.run("hawser range split m; sync; sysctl vm.dirty_writeback_centisecs=0", "")
 

@@ -96,9 +96,10 @@ func (s *stage) installTool(tool etcdtools.Tool) {
 	s.run("cp /host/"+filepath.Base(path)+" /usr/local/bin", "")
 }
 
-// installPackage follows the production guide. The host has done the build.
+// installPackage follows the production guide, and answers apt's question. The host has done the build.
 func (s *stage) installPackage() {
 	s.t.Helper()
+	s.run(`echo 'APT::Get::Assume-Yes "true";' >/etc/apt/apt.conf.d/yes`, "")
 	s.run(without(s.block("production", "apt install"), "make dist"), "Setting up hawser")
 }
 
