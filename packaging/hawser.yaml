@@ -1,12 +1,12 @@
-# Hawser's configuration. Keys are the flags of `hawser --help-all` without the dashes.
+# Hawser's configuration. Keys are the flags of `hawser --help` without the dashes.
 # As it stands, this file runs a single node for clients on the same machine.
 
 name: default
 data-dir: /var/lib/hawser
 listen-client-urls: http://127.0.0.1:2379
 
-# For a cluster, let `hawser init` write this file, or set these keys before the first start. Above, set
-# the name that this node has in initial-cluster, and change listen-client-urls to the address that it advertises.
+# For a cluster, set these keys before the first start. Above, set the name that this node has in
+# initial-cluster, and change listen-client-urls to the address that it advertises.
 # The peer port gives full access to the data: keep it private, or use TLS.
 #advertise-client-urls: https://10.0.0.1:2379
 #listen-peer-urls: https://10.0.0.1:2380

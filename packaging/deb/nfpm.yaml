@@ -13,6 +13,7 @@ depends:
   - passwd
 contents:
   - {src: "${STAGE}/hawser", dst: /usr/bin/hawser, expand: true}
+  # If a release changes this file, dpkg stops the upgrade and asks everyone who has edited it.
   - {src: "${STAGE}/hawser.yaml", dst: /etc/hawser/hawser.yaml, type: config|noreplace, expand: true}
   - {src: "${STAGE}/hawser.service", dst: /usr/lib/systemd/system/hawser.service, expand: true}
   - {src: "${STAGE}/completions/hawser.bash", dst: /usr/share/bash-completion/completions/hawser, expand: true}
