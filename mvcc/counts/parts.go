@@ -134,34 +134,42 @@ func (x *Index) nextCandidate(start, end []byte, at Reading) (part Part, lacking
 	if !x.describesLocked(s, at) {
 		return Part{Start: start, End: end}, nil, true
 	}
-	part, lacking, ok = x.mu.dir.firstLive(s, at)
+	d := &x.mu.dir
+	for pi := d.page(start); pi < len(d.pages); pi++ {
+		p := d.pages[pi]
+		if end != nil && bytes.Compare(p.runs[0].start, end) >= 0 {
+			break
+		}
+		p.mu.Lock()
+		if at.Confirmed || p.distrusted || p.count > 0 || p.asOf > at.Revision {
+			for i := p.find(start); i < len(p.runs) && !ok; i++ {
+				r := p.runs[i]
+				if end != nil && bytes.Compare(r.start, end) >= 0 {
+					break
+				}
+				switch {
+				case at.Confirmed || r.distrusted():
+					ok = !r.vacantAt(at.Revision)
+				case r.lacks(at.Revision):
+					ok = true
+					lacking = r.recall()
+				default:
+					ok = r.countAt(at.Revision) > 0
+				}
+				if ok {
+					part = r.lists.first(s.within(r.start, d.runEnd(location{pi, i})), at.Revision)
+				}
+			}
+		}
+		p.mu.Unlock()
+		if ok {
+			break
+		}
+	}
 	if !x.describesLocked(s, at) { // a page may have been folded meanwhile
 		return Part{Start: start, End: end}, nil, true
 	}
 	return part, lacking, ok
-}
-
-// firstLive is nextCandidate for a span that the runs describe.
-func (d *directory) firstLive(s span, at Reading) (part Part, lacking *recall, ok bool) {
-	for pi, p := range d.pagesIn(s) {
-		if !at.Confirmed && !p.distrusted && p.count <= 0 && p.asOf <= at.Revision {
-			continue
-		}
-		for r, end := range d.runsIn(pi, s) {
-			switch {
-			case at.Confirmed || r.distrusted():
-				ok = !r.vacantAt(at.Revision)
-			case r.lacks(at.Revision):
-				ok, lacking = true, r.recall()
-			default:
-				ok = r.countAt(at.Revision) > 0
-			}
-			if ok {
-				return r.lists.first(s.within(r.start, end), at.Revision), lacking, true
-			}
-		}
-	}
-	return Part{}, nil, false
 }
 
 // first returns the beginning of s, up to where it changes between listed and not listed.

@@ -74,10 +74,8 @@ func (e *Engine) rewriteTables(ctx context.Context, chosen func(pebble.SSTableIn
 		if len(unused) == 0 {
 			continue
 		}
-		for _, key := range unused {
-			if err := e.Fault.Write(func() error { return e.DB.Delete(key, pebble.NoSync) }); err != nil {
-				return err
-			}
+		if err := e.deleteKeys(unused); err != nil {
+			return err
 		}
 		if err := e.Flush(ctx); err != nil {
 			return err
@@ -87,6 +85,18 @@ func (e *Engine) rewriteTables(ctx context.Context, chosen func(pebble.SSTableIn
 		}
 	}
 	return nil
+}
+
+func (e *Engine) deleteKeys(keys [][]byte) error {
+	return e.Fault.Write(func() error {
+		b := e.DB.NewBatch()
+		for _, k := range keys {
+			if err := b.Delete(k, nil); err != nil {
+				return errors.Join(err, b.Close())
+			}
+		}
+		return errors.Join(b.Commit(pebble.NoSync), b.Close())
+	})
 }
 
 // rewriteBlobFiles waits until at most a share of the blob files' values is garbage. Under

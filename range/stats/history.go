@@ -12,9 +12,14 @@ const maxSavedRatio = 5
 
 // In implements usage.Buckets. It vouches for no bucket that a snapshot has just outdated.
 func (m *Monitor) In(span rangepb.Span) (found []usage.Bucket) {
-	m.sizes.eachIn(span, func(b *bucket, extent rangepb.Span) {
+	s := m.sizes
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	first := find(s.mu.buckets, span.Start)
+	for i, b := range overlapping(s.mu.buckets, span.Start, span.End) {
+		extent := rangepb.Span{Start: b.start, End: s.endLocked(first + i)}
 		one := usage.Bucket{Span: span.Clip(extent)}
-		if b.state == measured && span.Covers(extent) && !slices.ContainsFunc(m.sizes.mu.replaced, extent.Overlaps) {
+		if b.state == measured && span.Covers(extent) && !slices.ContainsFunc(s.mu.replaced, extent.Overlaps) {
 			if b.memo == nil {
 				b.memo = new(usage.Memo)
 			}
@@ -26,7 +31,7 @@ func (m *Monitor) In(span rangepb.Span) (found []usage.Bucket) {
 			}
 		}
 		found = append(found, one)
-	})
+	}
 	return found
 }
 

@@ -121,10 +121,8 @@ type Monitor struct {
 	unreadable map[string]int
 	usage      Usage
 	durations  [windowTicks]time.Duration
-	// session is that of the last report, and nextReported the position of the replica at which a full one stopped.
-	session      [2]uint64
-	nextReported int
-	checkpoint   *checkpoint
+	reporter   reporter
+	checkpoint *checkpoint
 	// replay is nil once it has ended.
 	replay *replay
 

@@ -13,6 +13,13 @@ const (
 	rateShare = 10
 )
 
+// reporter is the progress of the reports in one session.
+type reporter struct {
+	session [2]uint64
+	// next is the position of the replica at which a full report stopped.
+	next int
+}
+
 // updateSizes brings the size of every replica up to date.
 func (m *Monitor) updateSizes() {
 	m.sizes.measure(m.replicas)
@@ -44,8 +51,8 @@ func (m *Monitor) report(periodic bool) {
 	if !ok {
 		return
 	}
-	if session != m.session {
-		m.session, m.nextReported = session, 0
+	if session != m.reporter.session {
+		m.reporter = reporter{session: session}
 		for _, r := range m.replicas {
 			r.reported = nil
 		}
@@ -59,9 +66,9 @@ func (m *Monitor) report(periodic bool) {
 	}
 	var ranges []*placementpb.RangeStats
 	for i := range m.replicas {
-		at := (m.nextReported + i) % len(m.replicas)
+		at := (m.reporter.next + i) % len(m.replicas)
 		if len(ranges) == maxReportRanges {
-			m.nextReported = at
+			m.reporter.next = at
 			break
 		}
 		r := m.replicas[at]

@@ -202,16 +202,6 @@ func overlapping(buckets []*bucket, start, end []byte) []*bucket {
 	return buckets[:sort.Search(len(buckets), func(i int) bool { return bytes.Compare(buckets[i].start, end) >= 0 })]
 }
 
-// eachIn visits the buckets that have keys of a span, with their own spans. It holds the lock.
-func (s *sizes) eachIn(span rangepb.Span, visit func(b *bucket, extent rangepb.Span)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	first := find(s.mu.buckets, span.Start)
-	for i, b := range overlapping(s.mu.buckets, span.Start, span.End) {
-		visit(b, rangepb.Span{Start: b.start, End: s.endLocked(first + i)})
-	}
-}
-
 // apply counts events whose batch is committed.
 func (s *sizes) apply(events []mvcc.Event) {
 	s.mu.Lock()

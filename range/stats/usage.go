@@ -79,19 +79,23 @@ func (u *measurement) bytes(span rangepb.Span, keys int64) (int64, error) {
 	var inner, edge bucket
 	var edges []rangepb.Span
 	known := true
-	u.sizes.eachIn(span, func(b *bucket, extent rangepb.Span) {
-		total := &inner
+	s := u.sizes
+	s.mu.Lock()
+	first := find(s.mu.buckets, span.Start)
+	for i, b := range overlapping(s.mu.buckets, span.Start, span.End) {
+		extent, total := rangepb.Span{Start: b.start, End: s.endLocked(first + i)}, &inner
 		if !span.Covers(extent) {
 			edges, total = append(edges, span.Clip(extent)), &edge
 		}
 		total.bytes, total.versions, total.garbage = total.bytes+b.bytes, total.versions+b.versions, total.garbage+b.garbage
 		known = known && b.state == measured
-	})
+	}
+	s.mu.Unlock()
 
 	size, scan := inner.bytes, edge.bytes*edgeShare > inner.bytes
 	if !known {
 		// Nothing bounds the size of such buckets, so only a small span is read.
-		disk, err := u.sizes.data.DiskBytes(span.Start, span.End)
+		disk, err := s.data.DiskBytes(span.Start, span.End)
 		if size = int64(disk); err != nil || size > u.budget {
 			return max(size, inner.bytes), err
 		}
@@ -163,14 +167,22 @@ func (u *measurement) weighChildren(e *adminpb.MeasureEntry, span rangepb.Span, 
 		bytes int64
 	}
 	var mixed []part
-	u.sizes.eachIn(span, func(b *bucket, extent rangepb.Span) {
+	s := u.sizes
+	s.mu.Lock()
+	buckets := overlapping(s.mu.buckets, span.Start, span.End)
+	for i, b := range buckets {
+		extent := rangepb.Span{Start: b.start}
+		if i+1 < len(buckets) {
+			extent.End = buckets[i+1].start
+		}
 		child, isKey := adminpb.Child(e.Prefix, b.start)
 		if isKey || !span.Covers(extent) || !bytes.HasPrefix(extent.End, child) {
 			mixed = append(mixed, part{span.Clip(extent), b.bytes})
 		} else if len(child) <= maxChildBytes {
 			weights[string(child)] += b.bytes
 		}
-	})
+	}
+	s.mu.Unlock()
 	slices.SortStableFunc(mixed, func(a, b part) int { return cmp.Compare(b.bytes, a.bytes) })
 	spans := make([]rangepb.Span, len(mixed))
 	for i, p := range mixed {
