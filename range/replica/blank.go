@@ -102,6 +102,8 @@ func (p *Blank) Handle(ev any) {
 	case Stop:
 		p.reload = true
 		ev.Heard(nil)
+	case *AskStatus:
+		ev.Done(Status{Raft: p.group.Status()}, ErrNoReplica)
 	default: // Requests are refused, and the rest is for others that have the range.
 		store.Refuse(ev, ErrNoReplica)
 	}
