@@ -126,8 +126,10 @@ func (l *partialLoss) transfer() {
 	l.transferTo(l.survivors[(slices.Index(l.survivors, l.Leader())+1)%len(l.survivors)])
 }
 
+// killVictims kills the first victim last, because it may have the sequencer. If a failover ended between the
+// two kills, the range of "/z" would resolve the skipped revisions with its quorum, and so prove the next put.
 func (l *partialLoss) killVictims() {
-	for _, n := range l.victims {
+	for _, n := range slices.Backward(l.victims) {
 		n.Kill()
 	}
 }
