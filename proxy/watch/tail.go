@@ -11,6 +11,10 @@ import (
 // The buffer keeps events after they are complete, and each group lists those of its span: its tail. The newest always
 // stay, for watchers that start a little in the past. Older ones stay while a watcher is on its way to them.
 
+// recentBytes bounds the newest events that stay, however large the budget is. Up to twice as much gathers between
+// trims, and encodings with previous versions triple that.
+const recentBytes = 2 << 20
+
 // lag notes that a watcher of the stream is not at the end of the tail.
 func (s *Stream) lag() {
 	if _, ok := s.hub.lagging[s]; !ok {
@@ -22,7 +26,7 @@ func (s *Stream) lag() {
 // only once for many events.
 func (h *Hub) trimTail() {
 	b := &h.buffer
-	keptBytes, kept := h.cfg.Limits.BufferBytes/32, h.cfg.Limits.SearchedEvents/2
+	keptBytes, kept := min(h.cfg.Limits.BufferBytes/32, recentBytes), h.cfg.Limits.SearchedEvents/2
 	if len(h.groups) == 0 {
 		keptBytes, kept = 0, 0
 	}

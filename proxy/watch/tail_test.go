@@ -234,3 +234,20 @@ func TestProgressIsAnsweredWhenAWatcherNeedsNoHistoryAfterAll(t *testing.T) {
 		t.Errorf("after %d reads: %s", r.reads, show(out))
 	}
 }
+
+// Large values with their encodings would otherwise take tens of MiB, and the collector as much again.
+func TestALargeBudgetKeepsNoMoreEventsThatNobodyNeeds(t *testing.T) {
+	r := newTailRun(t, Limits{BufferBytes: 512 << 20}, 1)
+	live := r.watch(r.last + 1)
+	for range 300 {
+		r.write(putsOf(15_000, r.last+1, r.last+10))
+		r.last += 10
+		if live.read(); r.buffer.bytes > 4<<20 {
+			t.Fatalf("at %d the hub keeps %d bytes for a watcher at %d", r.last, r.buffer.bytes, live.next)
+		}
+	}
+	recent := r.watch(r.last - 100)
+	if recent.read(); recent.next != int64(r.last)+1 || len(r.tasks) > 0 {
+		t.Errorf("a recent start is at %d of %d, and %d wait for history", recent.next, r.last, len(r.tasks))
+	}
+}
