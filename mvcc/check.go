@@ -1,12 +1,8 @@
 package mvcc
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
-	"maps"
-
-	"github.com/hawser-kv/hawser/mvcc/spans"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -42,8 +38,8 @@ func CheckRequest(r *Request, limits Limits) error {
 			if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil {
 				continue // nothing can overlap
 			}
-			if _, err := checkOverlaps(ops); err != nil {
-				return err
+			if hasDuplicate(ops) {
+				return ErrDuplicateKey
 			}
 		}
 		return nil
@@ -115,77 +111,4 @@ func checkOp(op *pb.RequestOp, maxOps int) error {
 		return checkTxn(o.RequestTxn, maxOps)
 	}
 	return ErrKeyNotFound
-}
-
-// written is what a branch writes, as far as the duplicate rule (etcd/T3) knows.
-type written struct {
-	puts map[string]struct{}
-	// deletes are also in index, so that look-ups stay logarithmic however many a request has.
-	deletes []Access
-	index   *spans.Tree[struct{}]
-}
-
-// checkOverlaps applies the duplicate rule to a list of operations and the
-// transactions nested in it. The order is etcd's and shows: what a nested
-// transaction puts is held against the deletes of this level and of the nested
-// ones before it, but not of those after it.
-//
-// As in etcd, a delete with range_end "\x00" (all from key on) counts as the
-// interval [key, "\x00"), which is empty: nothing collides with it.
-func checkOverlaps(ops []*pb.RequestOp) (written, error) {
-	w := written{puts: make(map[string]struct{}, len(ops))}
-	for _, op := range ops {
-		if d := op.GetRequestDeleteRange(); d != nil {
-			if start, end := interval(d.Key, d.RangeEnd); bytes.Compare(start, end) < 0 {
-				w.delete(Access{Start: start, End: end})
-			}
-		}
-	}
-	for _, op := range ops {
-		txn := op.GetRequestTxn()
-		if txn == nil {
-			continue
-		}
-		then, thenErr := checkOverlaps(txn.Success)
-		otherwise, otherwiseErr := checkOverlaps(txn.Failure)
-		if err := cmp.Or(thenErr, otherwiseErr); err != nil {
-			return w, err
-		}
-		maps.Copy(then.puts, otherwise.puts) // Only one branch runs, so both may put the same key.
-		// In any order: the answer is the same for every key.
-		for k := range then.puts {
-			if !w.put(k) {
-				return w, ErrDuplicateKey
-			}
-		}
-		w.delete(then.deletes...)
-		w.delete(otherwise.deletes...)
-	}
-	for _, op := range ops {
-		if p := op.GetRequestPut(); p != nil && !w.put(string(p.Key)) {
-			return w, ErrDuplicateKey
-		}
-	}
-	return w, nil
-}
-
-// put notes a put and says whether it is the first write of the key.
-func (w *written) put(key string) bool {
-	_, again := w.puts[key]
-	if w.index != nil {
-		w.index.Stab([]byte(key), func(struct{}) { again = true })
-	}
-	w.puts[key] = struct{}{}
-	return !again
-}
-
-// delete notes the deletes of intervals that are not empty.
-func (w *written) delete(intervals ...Access) {
-	for _, a := range intervals {
-		if w.index == nil {
-			w.index = new(spans.Tree[struct{}])
-		}
-		w.deletes = append(w.deletes, a)
-		w.index.Set(a.Start, a.End, 0, struct{}{})
-	}
 }
