@@ -26,6 +26,9 @@ func snapshotSaveCommand(a *app) *cobra.Command {
 	e := a.newEnv(cmd)
 	addRecoveryFlags(cmd, &accepted)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if info, err := os.Stat(args[0]); err == nil && info.IsDir() {
+			return failf(exitUsage, "%q is a directory; name the snapshot's file", args[0])
+		}
 		srv, err := e.connect(cmd.Context())
 		if err != nil {
 			return err

@@ -25,9 +25,22 @@ func setUsage(root *cobra.Command, all *bool) {
 		return err
 	})
 	root.SetFlagErrorFunc(flagError)
-	for _, cmd := range append([]*cobra.Command{root}, root.Commands()...) {
-		if cmd.HasSubCommands() {
-			cmd.Args = unknownCommand
+	explainArguments(root)
+}
+
+// explainArguments makes a command and those below it answer wrong arguments with the expected ones.
+func explainArguments(cmd *cobra.Command) {
+	for _, sub := range cmd.Commands() {
+		explainArguments(sub)
+	}
+	if check := cmd.Args; cmd.HasSubCommands() {
+		cmd.Args = unknownCommand
+	} else if check != nil {
+		cmd.Args = func(cmd *cobra.Command, args []string) error {
+			if err := check(cmd, args); err != nil {
+				return fmt.Errorf("%w; usage: %s", err, cmd.UseLine())
+			}
+			return nil
 		}
 	}
 }

@@ -17,6 +17,9 @@ func TestMistypedCommandLinesNameTheMistake(t *testing.T) {
 		"--enable-pprof true":            "--flag=true",
 		"--data-dri=x":                   "the nearest known flag is --data-dir",
 		"range describe 1 --nope":        "unknown flag: --nope",
+		"user connections":               "usage: hawser user connections USER",
+		"range move 1 2":                 "usage: hawser range move ID FROM TO",
+		"snapshot save .":                `"." is a directory`,
 	} {
 		if code, _, stderr := execute(t, "", strings.Fields(args)...); code != exitUsage || !strings.Contains(stderr, want) {
 			t.Errorf("%s: code %d, stderr %q, want %q", args, code, stderr, want)
