@@ -65,7 +65,7 @@ func CheckFile(path string, content []byte) error {
 	l.config.EnsureDefaults()
 	l.problems = append(append(l.problems, l.bootstrapProblems...), l.config.Validate(), l.config.validateBootstrap())
 	for _, warning := range append(l.warnings, l.config.Warnings()...) {
-		l.problems = append(l.problems, errors.New(warning))
+		l.problems = append(l.problems, errors.New(strings.Replace(warning, " is ignored;", ";", 1)))
 	}
 	_, _, err := l.result()
 	return err

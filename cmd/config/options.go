@@ -115,7 +115,7 @@ func (c *Config) storageOptions() []option {
 
 func (c *Config) requestOptions() []option {
 	return []option{
-		clamped(integerOption("max-txn-ops", "maximum number of operations in a transaction", &c.MaxTxnOps, 1, maxTxnOpsLimit).byDefault(128)),
+		clamped(integerOption("max-txn-ops", "maximum number of operations in a transaction, up to 65536", &c.MaxTxnOps, 1, maxTxnOpsLimit).byDefault(128)),
 		inBytes(clamped(integerOption("max-request-bytes", "maximum request size in bytes",
 			&c.MaxRequestBytes, 1, maxRequestBytesLimit).byDefault(1536 << 10))),
 		inBytes(automaticOption("memory-limit-bytes", "resident memory to stay below, in bytes (default: the limit of the cgroup or the machine)",

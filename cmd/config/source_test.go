@@ -248,6 +248,7 @@ func TestBadValuesAreRefusedWithTheFlagAndTheRule(t *testing.T) {
 		{"--listen-client-urls=unix:///tmp/", "must name a file"},
 		{"--listen-client-urls=unix:///" + strings.Repeat("x", 107), "at most 107 bytes"},
 		{"--listen-metrics-urls=unix:///tmp/s --listen-client-urls=unix:///tmp/s", "both listen on /tmp/s"},
+		{"--listen-client-urls=127.0.0.1:2379", "form http://host:port"},
 		{"--listen-peer-urls=ftp://localhost:2380", "form http://host:port"},
 		{"--initial-cluster-state=old", "new, existing"},
 		{"--listen-client-urls=http://localhost", "form host:port"},

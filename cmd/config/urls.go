@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -22,10 +23,10 @@ func parseURLs(text string) ([]url.URL, error) {
 	for _, s := range strings.Split(text, ",") {
 		s = strings.TrimSpace(s)
 		u, err := url.Parse(s)
-		if err == nil {
-			err = checkURL(s, u)
-		}
 		if err != nil {
+			return nil, fmt.Errorf("%q is not of the form http://host:port: %w", s, errors.Unwrap(err))
+		}
+		if err := checkURL(s, u); err != nil {
 			return nil, err
 		}
 		if !slices.Contains(urls, *u) {

@@ -158,7 +158,7 @@ func TestInitAndCertRefuseBadInput(t *testing.T) {
 		"init d a=h A=i":                                       "given twice",
 		"init d a=h b=h:2381":                                  "share a port",
 		"init d a=h --set replicas=many":                       "replicas",
-		"init d a=h --set zonee=x":                             "zonee",
+		"init d a=h --set zonee=x":                             `unknown key "zonee"; the nearest`,
 		"init d a=h --validity 0":                              "at least a minute",
 		"init d a=h --ca c/operator/ca.crt":                    "--ca-key",
 		"init d a=h --ca c/n1/peer.crt --ca-key c/n1/peer.key": "may not sign",
