@@ -78,8 +78,27 @@ func (p controlPlane) undo(args ...string) {
 // controllersTime is how long the controllers get to destroy what an undo has restored.
 const controllersTime = time.Minute
 
+// replacedSlices returns the EndpointSlices of two inventories of which the later has replaced the earlier for its
+// Service. Their controller keeps either one if it happens to see both, and nothing can make it wait.
+func replacedSlices(before, after kubeInventory) map[string]bool {
+	service := func(name string) string { return name[:strings.LastIndexByte(name, '-')+1] }
+	replaced := map[string]bool{}
+	for old := range before.objects {
+		if _, kept := after.objects[old]; kept || !strings.HasPrefix(old, "endpointslices/") {
+			continue
+		}
+		for made := range after.objects {
+			if _, existed := before.objects[made]; !existed && !replaced[old] && !replaced[made] && service(made) == service(old) {
+				replaced[old], replaced[made] = true, true
+			}
+		}
+	}
+	return replaced
+}
+
 // wantBack watches that none of the inventory's keys is deleted for controllersTime. Then the namespace must be
-// active and hold the same objects, each with a resourceVersion of its own. Only events may have been added.
+// active and hold the same objects, each with a resourceVersion of its own. Only events may have been added, and
+// EndpointSlices replaced.
 func (p controlPlane) wantBack(before kubeInventory) {
 	p.t.Helper()
 	problems := map[string][]string{}
@@ -88,7 +107,7 @@ func (p controlPlane) wantBack(before kubeInventory) {
 	defer cancel()
 	for response := range p.store.Watch(ctx, "/registry/", clientv3.WithPrefix(), clientv3.WithFilterPut()) {
 		for _, e := range response.Events {
-			if before.keys[string(e.Kv.Key)] {
+			if before.keys[string(e.Kv.Key)] && !strings.HasPrefix(string(e.Kv.Key), "/registry/endpointslices/") {
 				note("were deleted after the undo", string(e.Kv.Key))
 			}
 		}
@@ -98,8 +117,11 @@ func (p controlPlane) wantBack(before kubeInventory) {
 	}
 
 	after, versions := p.inventory(before.namespace), map[string]bool{}
+	replaced := replacedSlices(before, after)
 	for name, was := range before.objects {
 		switch is, exists := after.objects[name]; {
+		case replaced[name]:
+			p.t.Logf("the controller has replaced %s", name)
 		case !exists:
 			note("are missing", name)
 		case is.Metadata.UID != was.Metadata.UID:
@@ -113,7 +135,7 @@ func (p controlPlane) wantBack(before kubeInventory) {
 		}
 	}
 	for name, is := range after.objects {
-		if _, existed := before.objects[name]; !existed && !strings.HasPrefix(name, "events/") {
+		if _, existed := before.objects[name]; !existed && !replaced[name] && !strings.HasPrefix(name, "events/") {
 			note("are new", name)
 		}
 		if versions[is.Metadata.ResourceVersion] {
