@@ -73,6 +73,19 @@ func (s *State) eventsFrom(revision int64) []event {
 	return s.history[first:]
 }
 
+// deletesAt counts the keys that a revision has deleted.
+func (s *State) deletesAt(revision int64) (n int) {
+	for _, e := range s.eventsFrom(revision) {
+		if e.revision != revision {
+			break
+		}
+		if e.deleted {
+			n++
+		}
+	}
+	return n
+}
+
 // changedTwiceAt tells whether a transaction at the revision has changed one key twice. Compaction at that revision removes all but
 // the last of these versions, in the background: what a watcher from there sees depends on when it asks.
 func (s *State) changedTwiceAt(revision int64) bool {
