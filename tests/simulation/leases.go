@@ -134,7 +134,7 @@ func (c *simClient) lease() {
 			answered()
 			l.over = l.over || n.life == life && (err == nil || errors.Is(err, mvcc.ErrLeaseNotFound))
 			if l.over {
-				n.after(0, func() { l.inquire(n) })
+				n.afterIn(life, 0, func() { l.inquire(n) })
 			}
 		})
 	}
