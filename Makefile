@@ -376,7 +376,7 @@ bench-programs:
 	go build -o bin/benchmarks/ ./tests/bench
 
 .PHONY: bench bench-soak bench-large bench-quick bench-release bench-neighbour bench-micro
-bench: bench-programs ## measure and publish all figures but the next two; resumes if interrupted (about an hour; needs root and iproute2)
+bench: bench-programs ## measure and publish all figures but the next two; resumes if interrupted (80 minutes; needs root and iproute2)
 	bin/benchmarks/bench $(BENCHFLAGS)
 
 bench-soak: bench-programs ## measure and publish 30 minutes of the Kubernetes workload on one node with 30 GB

@@ -150,7 +150,7 @@ var sections = []section{
 		name: "capped-links", run: scaling.CappedLinks, isolated: true,
 		full:  harness.Sizes{Rounds: 1, Keys: 1000, Settle: 5 * second, Time: 3 * minute, Period: 30 * second},
 		quick: harness.Sizes{Rounds: 1, Keys: 50, Settle: second, Time: 5 * second, Period: 4 * second},
-		plan:  func(s harness.Sizes) time.Duration { return times(s, 2, 15*second+s.Settle+s.Time) },
+		plan:  func(s harness.Sizes) time.Duration { return times(s, 4, 10*second+s.Settle+s.Time) },
 	},
 	{
 		name: "traffic", run: traffic.BetweenMembers, isolated: true,

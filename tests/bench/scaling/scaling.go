@@ -1,5 +1,5 @@
 // Package scaling measures what more members gain. It makes the members the bottleneck, by capping each one's CPU or link,
-// so that one machine can show that. Its sections begin with one range of Sizes.Keys keys, run all clusters at once for
+// so that one machine can show that. Its sections begin with one range of Sizes.Keys keys, load each cluster for
 // Sizes.Time, and measure the last Sizes.Period.
 package scaling
 
@@ -105,11 +105,12 @@ func CappedCPU(ctx context.Context, r *harness.Run) error {
 	})
 }
 
-// CappedLinks lets each member send 8 Mbit/s, from Sizes.Settle after the fill.
+// CappedLinks lets each member send 8 Mbit/s, from Sizes.Settle after the fill. The largest cluster
+// runs after the others, because all of them at once need more than two cores to fill their links.
 func CappedLinks(ctx context.Context, r *harness.Run) error {
 	const bitsPerSecond, clients, valueBytes = 8_000_000, 4, 16 << 10
 	works := []work{{name: "Puts", request: put, valueBytes: valueBytes}, {name: "Gets", request: get, valueBytes: valueBytes}}
-	return eachWork(ctx, r, layouts(harness.Spec{Isolated: true}, 3, 6, 12), works, func(all []*harness.Cluster, w work) error {
+	measure := func(all []*harness.Cluster, w work) error {
 		// The fill is many times faster than the cap allows, so its last messages must arrive first.
 		if err := harness.Pause(ctx, r.Settle); err != nil {
 			return err
@@ -122,7 +123,13 @@ func CappedLinks(ctx context.Context, r *harness.Run) error {
 			}
 		}
 		return saturate(ctx, r, all, w, clients)
-	})
+	}
+	specs := layouts(harness.Spec{Isolated: true}, 3, 6, 12)
+	largest := len(specs) - 1
+	if err := eachWork(ctx, r, specs[:largest], works, measure); err != nil {
+		return err
+	}
+	return eachWork(ctx, r, specs[largest:], works, measure)
 }
 
 // eachWork calls measure with new, filled clusters for each work.
