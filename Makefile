@@ -382,7 +382,7 @@ bench: bench-programs ## measure and publish all figures but the next two; resum
 bench-soak: bench-programs ## measure and publish 30 minutes of the Kubernetes workload on one node with 30 GB
 	bin/benchmarks/bench -run soak $(BENCHFLAGS)
 
-bench-large: bench-programs ## measure and publish a store of 100 million keys (half an hour)
+bench-large: bench-programs ## measure and publish a store of 100 million keys (30 to 50 minutes)
 	bin/benchmarks/bench -run hundred-million $(BENCHFLAGS)
 
 bench-quick: bench-programs ## check those three with tiny sizes; writes to bin/bench-quick

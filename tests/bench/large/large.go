@@ -45,7 +45,7 @@ var steps = []step{
 	{name: "the start after a kill", run: (*store).crash, pausesQuiet: true},
 	{name: "the start after a stop", run: (*store).restart, pausesQuiet: true},
 	{name: "the backup", run: (*store).backup},
-	{name: "the new member", run: (*store).addMember},
+	{name: "the addition of a member", run: (*store).addMember},
 	{name: "the check of all keys", run: (*store).verify},
 }
 
