@@ -59,7 +59,7 @@ func UnderALimit(ctx context.Context, r *harness.Run) error {
 		}
 		o.record(r, c.Name)
 		if o.loads[0].Operations == 0 {
-			r.Note("No list without a limit succeeded.")
+			r.Note("No list succeeded that asked for all keys at once.")
 		}
 		return nil
 	})

@@ -74,7 +74,7 @@ func chart(s section) string {
 		left, right := min(x(1), x(c.advantage())), max(x(1), x(c.advantage()))
 		text(plotLeft-12, y+12, "end", f.Name)
 		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/>`+"\n", left, y, right-left, rowHeight-6, color)
-		text(right+6, y+12, "start", c.Ratio.Median.String()+"x etcd's "+cellOf(f, harness.Etcd).Amount())
+		text(right+6, y+12, "start", c.Ratio.Median.String()+"x (etcd: "+cellOf(f, harness.Etcd).Amount()+")")
 	}
 	fmt.Fprintf(&b, `<path d="M%d %dV%d" stroke="#555"/>`+"\n", x(1), top-6, bottom+20)
 	text(x(1)-8, bottom+16, "end", "← etcd is better")

@@ -30,7 +30,7 @@ const (
 var templates embed.FS
 
 // readmeParts are the templates whose text stands in the README, between <!-- begin NAME --> and <!-- end NAME -->.
-var readmeParts = []string{"cpu", "links", "stall", "large", "benchmarks"}
+var readmeParts = []string{"cpu", "links", "large", "benchmarks"}
 
 // Load returns the results below a directory, which may have none.
 func Load(root string) (records []harness.Record, _ error) {

@@ -93,7 +93,7 @@ func TestWinsPointRightAndCarryTheirBase(t *testing.T) {
 	add("CPU", 100, 200, harness.Micros)
 	add("Disk", 800, 400, harness.MB)
 	svg := chart(summed(&r))
-	expect(t, svg, "2.00x etcd&#39;s 1,000/s", "0.50x etcd&#39;s 800 MB")
+	expect(t, svg, "2.00x (etcd: 1,000/s)", "0.50x (etcd: 800 MB)")
 	axis := strconv.Itoa(plotLeft + plotWidth/2)
 	bars := regexp.MustCompile(`<rect x="(\d+)".* fill="(.*)"`).FindAllStringSubmatch(svg, -1)
 	if len(bars) != 3 {
