@@ -32,7 +32,8 @@ func awaitEvents(t *testing.T, c *clientv3.Client, messages ...string) (resp *ad
 }
 
 // awaitStartsAndStops waits until a server lists exactly these starts and stops, the oldest first, each as its kind and its server's name.
-func awaitStartsAndStops(t *testing.T, c *clientv3.Client, since time.Time, want ...string) {
+// It ignores the starts of n1 to n3 before their first stops: those have no fixed order, and may precede all witnesses.
+func awaitStartsAndStops(t *testing.T, c *clientv3.Client, want ...string) {
 	t.Helper()
 	var got []string
 	var err error
@@ -40,9 +41,11 @@ func awaitStartsAndStops(t *testing.T, c *clientv3.Client, since time.Time, want
 		var resp *adminpb.ListEventsResponse
 		resp, err = adminpb.NewEventsClient(c.ActiveConnection()).ListEvents(t.Context(), &adminpb.ListEventsRequest{Kinds: []string{"start", "stop"}})
 		got = nil
+		firstRun := map[string]bool{"n1": true, "n2": true, "n3": true}
 		for _, e := range slices.Backward(resp.GetEvents()) {
-			if e.UnixMs >= since.UnixMilli() {
-				got = append(got, e.Kind+" "+strings.Fields(e.Message)[0])
+			if server := strings.Fields(e.Message)[0]; e.Kind == "stop" || !firstRun[server] {
+				delete(firstRun, server)
+				got = append(got, e.Kind+" "+server)
 			}
 		}
 		return slices.Equal(got, want)
@@ -53,7 +56,6 @@ func TestEventsHaveEveryStartAndCleanStop(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.AcceptProxies = true }})
 	n1, n2, n3 := cluster.Nodes[0], cluster.Nodes[1], cluster.Nodes[2]
-	since := time.Now()
 	var want []string
 	for i := range 6 {
 		n := cluster.Nodes[i%3]
@@ -61,25 +63,28 @@ func TestEventsHaveEveryStartAndCleanStop(t *testing.T) {
 		n.Restart()
 		want = append(want, fmt.Sprint("stop n", i%3+1), fmt.Sprint("start n", i%3+1))
 	}
-	awaitStartsAndStops(t, n1.Client(), since, want...)
+	awaitStartsAndStops(t, n1.Client(), want...)
 
 	t.Log("a proxy has no log of its own, and that of a stopped member cannot be read")
+	// The member stops first, because it could otherwise be the only witness of the proxy.
+	n3.Close()
 	proxy := testcluster.StartProxy(t, testcluster.Options{}, cluster.PeerURL(0))
-	want = append(want, "start Proxy")
-	awaitStartsAndStops(t, n1.Client(), since, want...)
+	want = append(want, "stop n3", "start Proxy")
+	awaitStartsAndStops(t, n1.Client(), want...)
 	if err := proxy.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	n3.Close()
-	want = append(want, "stop Proxy", "stop n3")
-	awaitStartsAndStops(t, n1.Client(), since, want...)
+	want = append(want, "stop Proxy")
+	awaitStartsAndStops(t, n1.Client(), want...)
 
 	t.Log("a kill is no clean stop, and a stop without a quorum is")
 	n2.Kill()
 	n1.Close()
 	cluster.Each((*testcluster.Node).Restart)
-	resp, err := adminpb.NewEventsClient(n1.Client().ActiveConnection()).ListEvents(t.Context(), &adminpb.ListEventsRequest{Kinds: []string{"stop"}, Limit: 2})
-	if err != nil || !strings.HasPrefix(resp.Events[0].Message, "n1 ") || !strings.HasPrefix(resp.Events[1].Message, "n3 ") {
+	resp, err := adminpb.NewEventsClient(n1.Client().ActiveConnection()).ListEvents(t.Context(), &adminpb.ListEventsRequest{Kinds: []string{"stop"}, Limit: 3})
+	// The kill may have lost the only copy of the proxy's stop.
+	stops := slices.DeleteFunc(resp.GetEvents(), func(e *adminpb.ClusterEvent) bool { return strings.HasPrefix(e.Message, "Proxy ") })
+	if err != nil || !strings.HasPrefix(stops[0].Message, "n1 ") || !strings.HasPrefix(stops[1].Message, "n3 ") {
 		t.Errorf("the last stops: %v, %v", resp, err)
 	}
 }
