@@ -96,6 +96,9 @@ func (t *thresholds) tune(c *node.CoreConfig) {
 	c.Store.MaxPasses, c.Store.MaxItems = t.batches.roundPasses, t.batches.roundItems
 }
 
+// slowsFeeds reports whether a stream of feeds carries only a few KiB in two ticks.
+func (t *thresholds) slowsFeeds() bool { return t.feedWindow() > 0 && t.feedWindowDelay > 0 }
+
 // feedWindow returns 0 for a stream that never blocks.
 func (t *thresholds) feedWindow() int {
 	if t == nil {

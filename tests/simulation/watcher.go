@@ -191,7 +191,7 @@ func (wt *simWatch) take() {
 	followed := wt.followed()
 	out, err := wt.conn.Next(noWait)
 	w.sightings.count(resumedWithoutFeed, !followed && wt.followed())
-	if errors.Is(err, watch.ErrStalled) && !w.checker.calm || isReadError(err) || w.endedByLostReplica(err, wt.returnsBefore) {
+	if errors.Is(err, watch.ErrStalled) && wt.mayStall() || isReadError(err) || w.endedByLostReplica(err, wt.returnsBefore) {
 		w.stats.Stalled++
 		wt.disconnect()
 		return
@@ -218,6 +218,13 @@ func (wt *simWatch) take() {
 	} else if err != nil {
 		w.fail = fmt.Errorf("watch %s: %w", wt.Name, err)
 	}
+}
+
+// mayStall reports whether the watcher's server may fall behind for so long that it ends the stream. Without
+// faults, that takes a remote feed whose window is slow to open.
+func (wt *simWatch) mayStall() bool {
+	w := wt.c.w
+	return !w.checker.calm || w.opt.thresholds.slowsFeeds() && wt.node.front().Keyspace.Feeds.Count() > 0
 }
 
 // followed reports whether the watcher's server has the feed of its first key.
