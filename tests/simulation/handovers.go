@@ -71,7 +71,8 @@ func (h *handovers) plan() {
 		grant,
 		h.command("set-password " + ownerName(h.count) + " p000"), // The grant reaches more disks meanwhile.
 		func() bool {
-			if early != nil {
+			// The meta group may have lost a voter since pair.
+			if early != nil && late.up() && late.needsThreeMetaVoters() {
 				_, err := h.strikeOn(fs, []*simNode{early, late}, 1)
 				w.failedIf(err)
 			}
@@ -99,13 +100,16 @@ func (h *handovers) pair() (early, late *simNode) {
 	w.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	for _, late := range nodes {
 		for _, early := range nodes {
-			if !hasAll(late) && hasAll(early, late) && len(s.core.Meta.Voters()) >= 4 {
+			if !hasAll(late) && hasAll(early, late) && s.needsThreeMetaVoters() {
 				return early, late
 			}
 		}
 	}
 	return nil, nil
 }
+
+// needsThreeMetaVoters reports whether two nodes are no majority of the meta group, as this node knows it.
+func (n *simNode) needsThreeMetaVoters() bool { return len(n.core.Meta.Voters()) >= 4 }
 
 func (n *simNode) knowsAsMetaVoter(other *simNode) bool {
 	return slices.Contains(n.core.Meta.Voters(), n.core.Members.List().MetaReplica(other.id()))
