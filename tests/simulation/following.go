@@ -127,10 +127,23 @@ func (w *world) followOptions(n *simNode) follow.Options {
 		},
 		Load:     follow.LoadOptions{BatchBytes: batchBytes},
 		PageKeys: 8, WatchRevisions: 4,
-		// With the first, deletes of a few keys become span deletions.
-		BatchChanges: []int{12, 64, 0}[w.opt.Seed/3%3],
+		BatchChanges: w.batchChanges(),
 	}
 }
+
+// With tinyBatchChanges, deletes of a few keys become span deletions. A follower may then be no faster than its source.
+const tinyBatchChanges = 12
+
+// followerSlowdown is the factor by which a timed stage gets more time, and its source acts less often.
+func (w *world) followerSlowdown() time.Duration {
+	if w.following != nil && w.batchChanges() == tinyBatchChanges {
+		return 4
+	}
+	return 1
+}
+
+// batchChanges returns the follower's limit of the changes in a batch, or 0 for the product's.
+func (w *world) batchChanges() int { return []int{tinyBatchChanges, 64, 0}[w.opt.Seed/3%3] }
 
 // compactorBatch is how many versions a step of a compaction removes. A source writes far more than clients do.
 func (w *world) compactorBatch() int {

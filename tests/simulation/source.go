@@ -106,6 +106,9 @@ func newSource(w *world, observer sourceObserver, kind sourceKind) *source {
 			s.act()
 		}
 		pause := sourcePause
+		if w.timed {
+			pause *= w.followerSlowdown()
+		}
 		if w.rng.IntN(200) == 0 {
 			pause = maxSourceRest
 		}

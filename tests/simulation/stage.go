@@ -14,15 +14,15 @@ const (
 // stage steps the world until done, which is called before each step and may act. The faults
 // pause if that takes long.
 func (w *world) stage(what string, done func() bool) error {
-	defer func(faults bool) { w.opt.Faults = faults }(w.opt.Faults)
+	defer func(faults bool) { w.opt.Faults, w.timed = faults, false }(w.opt.Faults)
 	var healedAt time.Duration
 	for i := 0; !done() && w.fail == nil; i++ {
 		if i == stageSteps {
-			w.opt.Faults, healedAt = false, w.time.now
+			w.opt.Faults, w.timed, healedAt = false, true, w.time.now
 			w.healed()
 		}
-		if i > stageSteps && w.time.now-healedAt > stageTime {
-			return fmt.Errorf("not within %v without faults: %s; %s", stageTime, what, w.pending())
+		if limit := stageTime * w.followerSlowdown(); i > stageSteps && w.time.now-healedAt > limit {
+			return fmt.Errorf("not within %v without faults: %s; %s", limit, what, w.pending())
 		}
 		if err := w.step(); err != nil {
 			return err

@@ -36,6 +36,8 @@ type world struct {
 	moment int64
 	// playing is set until the random phase ends. Work that the harness repeats stops then.
 	playing bool
+	// timed is set while a stage runs against its time limit.
+	timed bool
 	// preparing is set while a world gets ready for its random phase, without faults. cutShort ends that phase.
 	preparing, cutShort bool
 	// hushed is set while the tasks of a coda are sluggish.
