@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -70,11 +71,23 @@ func copyRows(t *testing.T, to *pebble.DB, from pebble.Reader, lower, upper []by
 	check(t, it.Close())
 }
 
+// record runs the phases on a cluster, and copies a member's engine after each.
 func record(t *testing.T) *recording {
-	cluster := startCluster(t, 3, testcluster.Options{Tune: func(c *node.CoreConfig) {
-		c.Boundaries = [][]byte{[]byte("b"), []byte("c"), []byte("d")}
-		c.Router.SpanKeys, c.Limits.MaxDeletedKeys, c.Limits.IdleTicks = 2, 2, 1<<30
-	}})
+	cluster := startCluster(t, 3, testcluster.Options{
+		Configure: func(c *config.Config) { c.Replicas = 3 },
+		Tune: func(c *node.CoreConfig) {
+			c.Boundaries = [][]byte{[]byte("b"), []byte("c"), []byte("d")}
+			c.Router.SpanKeys, c.Limits.MaxDeletedKeys, c.Limits.IdleTicks = 2, 2, 1<<30
+		},
+	})
+	// The meta log is retained for a learner that is down, so that of any phase continues the state of an earlier one.
+	testcluster.Wait(t, func() string { return "a learner" }, func() bool {
+		_, err := cluster.Nodes[0].Client().MemberAddAsLearner(t.Context(), []string{cluster.PeerURL(3)})
+		return err == nil
+	})
+	learner := cluster.NewJoiner()
+	learner.Restart()
+	learner.Close()
 	n, ctx, random := cluster.Nodes[2], t.Context(), rand.New(rand.NewPCG(1, 2))
 	r, core := &recording{t: t, client: n.Client(), nodeID: n.Inside().Core().NodeID}, n.Inside().Core()
 	must(r.client.Put(ctx, "d/idle", ""))(t)
