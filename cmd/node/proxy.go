@@ -57,10 +57,11 @@ func (p *Proxy) begin(ctx context.Context, seeds []url.URL) error {
 	f := p.front
 	p.log.Info("joining the cluster as a proxy",
 		zap.Stringer("cluster-id", placementpb.NodeID(f.ClusterID)), zap.Stringer("proxy-id", placementpb.NodeID(f.NodeID)))
+	// The inspector's first call must reach a member, or the cluster would not know this proxy while it has clients.
+	f.Members.Observe(p.followMembers)
 	if err := p.serveWithoutData(); err != nil {
 		return err
 	}
-	f.Members.Observe(p.followMembers)
 	p.link.Begin(f.Client)
 	StartProxyTasks(p.tasks, f, p.cluster, p.fail)
 	return runTask(ctx, f.AwaitSequencer)
