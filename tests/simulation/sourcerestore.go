@@ -49,13 +49,9 @@ func (s *source) serving() *source {
 
 // expectsHalt reports whether a message is that of a follower which halts for a restore of its source.
 func (w *world) expectsHalt(message string) bool {
-	var s *source
-	if w.following != nil {
-		s = w.following.source
-	} else if w.guest != nil {
-		s = w.guest.arrival.source
-	}
-	return s != nil && s.restore != nil && strings.HasPrefix(message, "stopped following")
+	restored := func(s *source) bool { return s != nil && s.restore != nil }
+	return (w.following != nil && restored(w.following.source) || w.guest != nil && restored(w.guest.arrival.source)) &&
+		strings.HasPrefix(message, "stopped following")
 }
 
 // checkKept fails the world if a copy has gone on to a revision of the restored source.
