@@ -57,9 +57,9 @@ func (n *simNode) endReadFault() error {
 }
 
 // lostOnlyReplica reports whether a read error has stopped a replica that no other node has. That range's
-// watchers are then ended or refused until the node restarts.
+// watchers are then ended or refused until the node restarts. Before its first cut, a node has no watchers.
 func (n *simNode) lostOnlyReplica() bool {
-	if n == nil || n.core == nil || !n.disk.reads.happened.Load() {
+	if n == nil || n.core == nil || !n.disk.reads.happened.Load() || n.core.Router.Directory() == nil {
 		return false
 	}
 	failed, _ := n.core.Damaged()
