@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -12,8 +13,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// Register serves a member's part to the other servers.
+// Register serves a member's part to the other servers. Call it just before s begins to serve.
 func (x *Inspector) Register(s grpc.ServiceRegistrar) {
+	x.proxies.returnedAt.Store(new(time.Now().Add(returnTime)))
 	adminpb.RegisterInspectionServer(s, peerServer{x: x})
 }
 

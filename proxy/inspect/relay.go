@@ -19,7 +19,10 @@ import (
 const (
 	// A poll without a request ends after pollTimeout. One that failed is repeated after pollPause.
 	pollTimeout = 10 * time.Second
-	pollPause   = 500 * time.Millisecond
+	pollPause   = 100 * time.Millisecond
+	// Proxies poll a restarted member within returnTime, because the transport redials at least every 1.2 s.
+	// It must be below answerTimeout.
+	returnTime = 1200*time.Millisecond + pollPause
 	// A proxy that stops polling is listed as not answering until forgetAfter.
 	forgetAfter = time.Minute
 	maxProxies  = 1000
@@ -31,6 +34,8 @@ type proxies struct {
 	byID map[uint64]*proxy
 	// pending has the chan *adminpb.ServerSample for the answer of each request in flight, by its number.
 	pending sync.Map
+	// returnedAt is the end of returnTime. It is nil until this member serves its peers.
+	returnedAt atomic.Pointer[time.Time]
 }
 
 type proxy struct {
@@ -103,8 +108,12 @@ func (p *proxies) ask(ctx context.Context, one *proxy, r *adminpb.SampleRequest)
 	}
 }
 
-// sampleWithProxies returns this member's traffic, then that of its proxies.
+// sampleWithProxies returns this member's sample, then those of its proxies. A member forgets its proxies in a
+// restart, so a request about connections or a session first waits until they have returned.
 func (x *Inspector) sampleWithProxies(ctx context.Context, r *adminpb.SampleRequest) *adminpb.SampleResponse {
+	if at := x.proxies.returnedAt.Load(); at != nil && (r.Connections != nil || r.EndSession != "") {
+		time.Sleep(time.Until(*at))
+	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout/2)
 	defer cancel()
 	var proxies []*proxy
