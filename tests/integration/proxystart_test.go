@@ -12,7 +12,7 @@ import (
 )
 
 // A request that ends a user's connections, or a login, reaches only the proxies that a member knows.
-func TestProxyIsKnownBeforeItOpensItsServer(t *testing.T) {
+func TestProxyCanReachAMemberBeforeItOpensItsServer(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.StartCluster(t, 1, testcluster.Options{Configure: func(c *config.Config) { c.AcceptProxies = true }})
 	admin := adminpb.NewAdminClient(cluster.Nodes[0].Client().ActiveConnection())

@@ -80,7 +80,8 @@ func record(t *testing.T) *recording {
 			c.Router.SpanKeys, c.Limits.MaxDeletedKeys, c.Limits.IdleTicks = 2, 2, 1<<30
 		},
 	})
-	// The meta log is retained for a learner that is down, so that of any phase continues the state of an earlier one.
+	// The members retain the meta log for a learner that is down. A truncation would leave a gap between
+	// the state of one phase and the log of a later one.
 	testcluster.Wait(t, func() string { return "a learner" }, func() bool {
 		_, err := cluster.Nodes[0].Client().MemberAddAsLearner(t.Context(), []string{cluster.PeerURL(3)})
 		return err == nil
