@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // endedClients counts the requests that end connections or a session.
@@ -38,7 +38,7 @@ func TestRestartedMemberReachesTheClientsOfItsProxy(t *testing.T) {
 		"sign out": func(ctx context.Context, x *Inspector) { x.EndSession(ctx, "session") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				started, clients := time.Now(), &endedClients{}
 				members := func() []*placementpb.Node { return []*placementpb.Node{{NodeId: 1}} }
 				member := New(Config{Meters: &usage.Cluster{Survey: usage.Survey{NodeID: 1}}, Members: members, Clients: &endedClients{}})
