@@ -13,7 +13,10 @@ import (
 // which nodes are told: a write that is granted before a change is committed comes
 // before it, and no refusal rests on what may never be committed (I6).
 type alarms struct {
-	*core
+	states
+	drafter *drafter
+	speech  *speech
+
 	// barrier is the number of the newest proposal that changes them.
 	barrier uint64
 }
@@ -36,7 +39,7 @@ func (a *alarms) asked(n *node, r *placementpb.AlarmRequest) {
 		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_BUSY
 	default:
 		by := askerOf(n, r.Id)
-		a.barrier = a.change(&placementpb.MetaCommand_Alarm{Alarm: &placementpb.AlarmChange{Alarm: r.Alarm, Disarm: disarm}}, func() {
+		a.barrier = a.drafter.change(&placementpb.MetaCommand_Alarm{Alarm: &placementpb.AlarmChange{Alarm: r.Alarm, Disarm: disarm}}, func() {
 			result.Changed, result.Alarms = true, next.List()
 			a.speech.acknowledge(by, answer)
 		})
@@ -49,7 +52,7 @@ func (a *alarms) asked(n *node, r *placementpb.AlarmRequest) {
 func (a *alarms) disarmMember(member uint64) {
 	for _, alarm := range a.proposed.Alarms() {
 		if alarm.MemberId == member {
-			a.barrier = a.change(&placementpb.MetaCommand_Alarm{Alarm: &placementpb.AlarmChange{Alarm: alarm, Disarm: true}})
+			a.barrier = a.drafter.change(&placementpb.MetaCommand_Alarm{Alarm: &placementpb.AlarmChange{Alarm: alarm, Disarm: true}})
 		}
 	}
 }

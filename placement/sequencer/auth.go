@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/access"
@@ -15,7 +16,27 @@ import (
 // checked before a change was committed, and gets its place in the order of revisions
 // before that, comes before the change; and nodes know no other.
 type authentication struct {
-	*core
+	states
+	drafter   *drafter
+	proposals *proposals
+	speech    *speech
+	changes   *changes
+
+	bound interface {
+		revisionReader
+		passSource(*placementpb.TenantChange, *proposals) bool
+	}
+	leasing interface {
+		tenants() iter.Seq[uint64]
+		restartTenant(tenant uint64, fence bool)
+	}
+	moves interface {
+		allows(*placementpb.TenantChange) error
+		status(id, tenant uint64) *placementpb.FollowResult
+	}
+
+	newSecret func() []byte
+
 	// barrier is the number of the newest proposal that changes it.
 	barrier uint64
 	// replaced numbers the newest committed replacement of the whole state (R14).
@@ -32,6 +53,15 @@ func (a *authentication) permits(p uint64) bool {
 // permitsAll is permits for all writes of a request.
 func (a *authentication) permitsAll(g *placementpb.GrantRequest) bool {
 	return a.permits(g.Permit) && !slices.ContainsFunc(g.OtherPermits, func(p uint64) bool { return !a.permits(p) })
+}
+
+// newestChange returns the barrier of an answer that depends on the proposed users, roles or tenants (I6).
+func (a *authentication) newestChange() uint64 { return a.barrier }
+
+// replacedAll notes that the change with the number has replaced the whole committed state (R14).
+func (a *authentication) replacedAll(number uint64) {
+	a.replaced = number
+	a.history = access.PermitSince(a.committed.Auth().Revision())
 }
 
 // record notes whose personal permits a committed change makes stale. It has led from old to next.

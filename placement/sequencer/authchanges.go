@@ -32,7 +32,7 @@ func (a *authentication) asked(n *node, r *placementpb.AuthRequest) {
 	case c.next == a.proposed.Auth():
 		result.Revision = a.bound.revision()
 		a.speech.answer(n, answer, a.barrier)
-	case !a.bound.passSource(c.GetTenant(), &a.proposals): // its node asks again
+	case !a.bound.passSource(c.GetTenant(), a.proposals): // its node asks again
 		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_BUSY
 		a.speech.refuse(n, answer, a.proposals.newest)
 	default:
@@ -79,7 +79,7 @@ func (a *authentication) propose(by asker, c judgedChange) {
 	if t := fenceSwitched(tenant, old, c.next); t != nil {
 		a.leasing.restartTenant(t.Id, true)
 	}
-	a.barrier = a.change(&placementpb.MetaCommand_Auth{Auth: c.AuthChange}, func() {
+	a.barrier = a.drafter.change(&placementpb.MetaCommand_Auth{Auth: c.AuthChange}, func() {
 		a.record(c.AuthChange, old, c.next, c.rows)
 		a.changes.auth.add(a.changes.newest, c.AuthChange)
 		if left := tenant.GetFloor(); left != nil {

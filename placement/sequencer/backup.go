@@ -7,7 +7,11 @@ import (
 )
 
 // backupProgress is the progress of scheduled backups.
-type backupProgress struct{ *core }
+type backupProgress struct {
+	states
+	drafter *drafter
+	speech  *speech
+}
 
 // reported proposes what a report changes. Only the sequencer's own node takes backups, so a report
 // of another node is a former sequencer's, and may be older than the state.
@@ -16,6 +20,6 @@ func (b *backupProgress) reported(n *node, r *placementpb.BackupReport) {
 		return
 	}
 	if next := b.proposed.Backup().After(r, n.id); !proto.Equal(next, b.proposed.Backup()) {
-		b.change(&placementpb.MetaCommand_Backup{Backup: next})
+		b.drafter.change(&placementpb.MetaCommand_Backup{Backup: next})
 	}
 }

@@ -23,6 +23,9 @@ type bound struct {
 	minStep, maxStep int64
 }
 
+// revisionReader is the bound as a subject sees it that cannot assign revisions.
+type revisionReader interface{ revision() int64 }
+
 func newBound(cfg *Config) bound {
 	return bound{step: cfg.MinBoundStep, minStep: cfg.MinBoundStep, maxStep: cfg.MaxBoundStep}
 }

@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"container/list"
+	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -139,4 +140,34 @@ func (c *changes) oweRevision(n *node) {
 		n.scope.owed = true
 		c.resume(n)
 	}
+}
+
+// unsent are the committed changes of a subject that cuts carry one by one, while some node's newest cut may lack them.
+type unsent[T any] []numbered[T]
+
+// numbered is a change with its number among all changes.
+type numbered[T any] struct {
+	number uint64
+	change T
+}
+
+func (u *unsent[T]) add(number uint64, changes ...T) {
+	for _, c := range changes {
+		*u = append(*u, numbered[T]{number, c})
+	}
+}
+
+// after returns the changes with a higher number.
+func (u unsent[T]) after(number uint64) (changes []T) {
+	for _, c := range u {
+		if c.number > number {
+			changes = append(changes, c.change)
+		}
+	}
+	return changes
+}
+
+// forget drops the changes that no node's newest cut lacks.
+func (u *unsent[T]) forget(sent uint64) {
+	*u = slices.DeleteFunc(*u, func(c numbered[T]) bool { return c.number <= sent })
 }

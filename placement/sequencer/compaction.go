@@ -7,7 +7,16 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 // Always committed <= proposed <= R. S judges by the one and tells nodes of the
 // other, but in a refusal that waits for the barrier.
 type compaction struct {
-	*core
+	states
+	drafter   *drafter
+	proposals *proposals
+	speech    *speech
+	changes   *changes
+	bound     revisionReader
+
+	authentication interface{ permits(permit uint64) bool }
+	holds          interface{ restrain(lowestFloor int64) int64 }
+
 	// barrier is the number of the newest proposal that compacts.
 	barrier uint64
 }
@@ -46,8 +55,11 @@ func (c *compaction) asked(n *node, r *placementpb.CompactRequest) {
 
 // propose proposes to compact the whole keyspace, and calls done when that is published.
 func (c *compaction) propose(revision int64, done func()) {
-	c.barrier = c.change(&placementpb.MetaCommand_Compact{Compact: &placementpb.Compact{Revision: revision}}, done)
+	c.barrier = c.drafter.change(&placementpb.MetaCommand_Compact{Compact: &placementpb.Compact{Revision: revision}}, done)
 }
+
+// proposedBy notes that another subject's proposal, which has the barrier, raises the compacted revision.
+func (c *compaction) proposedBy(barrier uint64) { c.barrier = barrier }
 
 // acknowledgement returns the function that answers a compaction once it is published.
 func (c *compaction) acknowledgement(by asker) func() {

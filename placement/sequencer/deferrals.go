@@ -13,7 +13,9 @@ const deferralTimeouts = 3
 // deferrals are the spans in which no split or merge begins, because one has made a write start
 // over (R11). They only save work, so they are kept in memory, and a lost message does no harm.
 type deferrals struct {
-	*core
+	// electionTicks is the election timeout.
+	electionTicks int
+
 	spans map[deferralID]deferral
 	// now counts ticks.
 	now int
@@ -31,7 +33,7 @@ func (d *deferrals) receive(n *node, m *placementpb.Deferral) {
 	if id := (deferralID{n.id, m.Id}); m.Over {
 		delete(d.spans, id)
 	} else {
-		d.spans[id] = deferral{rangepb.Span{Start: m.Start, End: m.End}, d.now + deferralTimeouts*d.cfg.ElectionTicks}
+		d.spans[id] = deferral{rangepb.Span{Start: m.Start, End: m.End}, d.now + deferralTimeouts*d.electionTicks}
 	}
 }
 

@@ -20,8 +20,8 @@ func fenceSwitched(c *placementpb.TenantChange, old, next *auth.State) *placemen
 }
 
 // fenced reports whether a tenant's fence is proposed, and its end is not.
-func (o *leaseOwners) fenced(tenant uint64) bool {
-	return tenancy.Fenced(o.proposed.Auth().Tenants().ByID(tenant))
+func (s *states) fenced(tenant uint64) bool {
+	return tenancy.Fenced(s.proposed.Auth().Tenants().ByID(tenant))
 }
 
 // spared reports whether a lease must not expire, because nobody can renew it.

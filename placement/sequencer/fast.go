@@ -14,7 +14,12 @@ const maxFastRanges = 128
 // confirmation (R13). A mark counts from its commit until its removal is proposed. The next
 // sequencer pays for the marks with a fence.
 type fastRanges struct {
-	*core
+	proposals *proposals
+	speech    *speech
+	directory *directory
+
+	control    interface{ ReconcileSoon() }
+	controlled interface{ Sound(id uint64) bool }
 
 	// marks are those of the proposed state, by range id.
 	marks map[uint64]fastMark
@@ -46,7 +51,7 @@ func (f *fastRanges) covers(x *ledger) bool {
 // eligible reports whether the range is led here, and has a quorum without this node.
 func (f *fastRanges) eligible(x *ledger) bool {
 	v := &f.speech.voters
-	return !f.suspended && x.open && x.reg.node == v.self && v.holds(x.desc) && f.control.Directory.Sound(x.id)
+	return !f.suspended && x.open && x.reg.node == v.self && v.holds(x.desc) && f.controlled.Sound(x.id)
 }
 
 // unmark removes the range's mark, if it has one.

@@ -47,13 +47,13 @@ func (f *fence) reported(r *placementpb.RangeTerm) {
 }
 
 // poll asks a node's replicas of the open ranges to report a later term.
-func (f *fence) poll(n *node, c *core) {
+func (f *fence) poll(n *node, d *directory, p *speech) {
 	if n.session == 0 || n.ended {
 		return
 	}
 	for _, mark := range f.open {
-		if c.directory.get(mark.RangeId).desc.ReplicaOn(n.id) != nil {
-			c.speech.tell(n, &placementpb.FromSequencer_FencePoll{FencePoll: mark})
+		if d.get(mark.RangeId).desc.ReplicaOn(n.id) != nil {
+			p.tell(n, &placementpb.FromSequencer_FencePoll{FencePoll: mark})
 		}
 	}
 }

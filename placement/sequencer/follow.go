@@ -2,13 +2,10 @@ package sequencer
 
 import (
 	"bytes"
-	"maps"
 	"math"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -18,9 +15,31 @@ import (
 //
 // While either state is read-only, nothing is granted, and the committed bound is R.
 type following struct {
-	*core
-	// release judges the messages again that wait for the bound.
-	release func()
+	states
+	bound     *bound
+	drafter   *drafter
+	proposals *proposals
+	speech    *speech
+	changes   *changes
+	directory *directory
+	leaders   *rangeLeaders
+
+	sequencer interface {
+		release()
+		endSessions(match func(*node) bool)
+	}
+	alarms         interface{ noSpace() bool }
+	authentication interface{ replacedAll(number uint64) }
+	compaction     interface {
+		judgeFloor(*placementpb.Floor) placementpb.RefusalReason
+		proposeFloors(cmd *placementpb.RaiseFloors, done func())
+		proposedBy(barrier uint64)
+	}
+	registrations interface{ activate(*ledger) }
+	leasing       leaseCopies
+
+	// keepFirstRevision is Config.KeepFirstRevision.
+	keepFirstRevision bool
 
 	// revision is R with all proposed entries applied, while read-only; otherwise at most R.
 	revision int64
@@ -43,7 +62,7 @@ func (f *following) readOnly() bool {
 // defersRaise reports whether the sequencer serves without raising the bound first. A raise would
 // move R at the next failover, past revisions that the source has yet to send.
 func (f *following) defersRaise() bool {
-	return f.readOnly() || f.cfg.KeepFirstRevision && f.bound.committed == meta.FirstRevision
+	return f.readOnly() || f.keepFirstRevision && f.bound.committed == meta.FirstRevision
 }
 
 // rejects returns the reason to reject a client's write, or 0. While the mode changes, the writer
@@ -83,20 +102,15 @@ func (f *following) asked(n *node, r *placementpb.FollowRequest) {
 		f.ingest(n, r.Id, r.Ingest)
 	case r.ListLeases:
 		result := f.status(r.Id)
-		f.leasing.describe(result, slices.Sorted(maps.Keys(f.leasing.table.all)))
-		f.answer(n, result, f.proposals.newest)
+		f.leasing.describeAll(result)
+		f.speech.answerFollow(n, result, f.proposals.newest)
 	default:
-		f.answer(n, f.status(r.Id), 0)
+		f.speech.answerFollow(n, f.status(r.Id), 0)
 	}
 }
 
 func (f *following) status(id uint64) *placementpb.FollowResult {
 	return &placementpb.FollowResult{Id: id, State: f.committed.Follow(), Revision: f.bound.revision(), Compacted: f.committed.Compacted}
-}
-
-// answer sends what needs no entry, once it is confirmed that this sequencer leads.
-func (f *following) answer(n *node, r *placementpb.FollowResult, barrier uint64) {
-	f.speech.answerQuickly(n, &placementpb.FromSequencer_Follow{Follow: r}, barrier)
 }
 
 // followRefusal rejects a request for a reason that passes, or that depends on no state.
@@ -108,15 +122,7 @@ func followRefusal(id uint64, reason placementpb.RefusalReason) placementpb.From
 func (f *following) refuseForGood(n *node, id uint64, reason placementpb.RefusalReason) {
 	r := f.status(id)
 	r.Refused, r.Reason = true, reason
-	f.answer(n, r, f.proposals.newest)
-}
-
-// describe puts leases into the answer to a follower's writer.
-func (g *leasing) describe(r *placementpb.FollowResult, ids []int64) {
-	r.LeaseIds, r.LeaseTenants = ids, g.owners.records.Column(ids)
-	for _, id := range ids {
-		r.LeaseTtls = append(r.LeaseTtls, g.table.Get(id).ttl)
-	}
+	f.speech.answerFollow(n, r, f.proposals.newest)
 }
 
 // newest is R with all proposed entries applied.
@@ -138,7 +144,7 @@ func (f *following) judgeChange(c *placementpb.FollowChange) placementpb.Refusal
 		c.Bump > 0 && (!old.ReadOnly() || next.ReadOnly()),
 		begins && next.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING && next.Mode != placementpb.FollowMode_FOLLOW_MODE_FOLLOWING:
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
-	case begins && (f.newest() != meta.FirstRevision || f.leasing.table.Len() > 0):
+	case begins && (f.newest() != meta.FirstRevision || !f.leasing.empty()):
 		return placementpb.RefusalReason_REFUSAL_REASON_NOT_EMPTY
 	case old.GetIncompleteUntil() != 0 && next.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING && next.Mode != placementpb.FollowMode_FOLLOW_MODE_STOPPED:
 		return placementpb.RefusalReason_REFUSAL_REASON_INCOMPLETE
@@ -150,7 +156,7 @@ func (f *following) judgeChange(c *placementpb.FollowChange) placementpb.Refusal
 func (f *following) changeState(n *node, id uint64, c *placementpb.FollowChange) {
 	old := f.committed.Follow()
 	if by := c.State.GetChangeId(); len(by) > 0 && bytes.Equal(by, old.GetChangeId()) {
-		f.answer(n, f.status(id), 0) // a repeat
+		f.speech.answerFollow(n, f.status(id), 0) // a repeat
 		return
 	}
 	if reason := f.judgeChange(c); reason != 0 {
@@ -179,7 +185,7 @@ func (f *following) changeState(n *node, id uint64, c *placementpb.FollowChange)
 	}
 	f.propose(n, id, cmd)
 	if enters {
-		f.release() // what waits for the bound must not raise it again
+		f.sequencer.release() // what waits for the bound must not raise it again
 	}
 }
 
@@ -187,10 +193,10 @@ func (f *following) changeState(n *node, id uint64, c *placementpb.FollowChange)
 func (f *following) propose(n *node, id uint64, cmd *placementpb.FollowCommand) {
 	by, wasReadOnly := askerOf(n, id), f.readOnly()
 	drafted := &placementpb.FollowCommand{State: cmd.State, Compact: cmd.Compact, Auth: cmd.Auth, FormerFloors: cmd.FormerFloors}
-	f.draft(&placementpb.MetaCommand_Follow{Follow: drafted})
+	f.drafter.draft(&placementpb.MetaCommand_Follow{Follow: drafted})
 	barrier := f.proposals.propose(&placementpb.MetaCommand_Follow{Follow: cmd}, func() { f.applied(by, cmd, wasReadOnly) })
 	if cmd.Compact != 0 {
-		f.compaction.barrier = barrier
+		f.compaction.proposedBy(barrier)
 	}
 }
 
@@ -205,33 +211,23 @@ func (f *following) applied(by asker, cmd *placementpb.FollowCommand, wasReadOnl
 	}
 	f.changes.now = true
 	if cmd.Auth != nil {
-		f.authentication.replaced, f.authentication.history = f.changes.newest, access.PermitSince(f.committed.Auth().Revision())
+		f.authentication.replacedAll(f.changes.newest)
 		f.changes.floors.add(f.changes.newest, cmd.FormerFloors...)
 	}
 	result := &placementpb.FollowResult{Id: by.id}
 	if cmd.State != nil {
 		if cmd.State.ReadOnly() != wasReadOnly {
-			f.restartLeases()
+			f.leasing.restart(!f.committed.Follow().ReadOnly())
 		}
 		if !f.readOnly() && f.ingested {
 			// An ingest takes no latch, so evaluated writes and latches may rest on values that it has replaced.
-			f.endSessions(func(*node) bool { return true })
+			f.sequencer.endSessions(func(*node) bool { return true })
 			f.ingested = false
 			return // the request is repeated in the next session
 		}
 		result = f.status(by.id)
 	}
 	f.speech.replyInOrder(by.node, f.speech.toSession(by.session, &placementpb.FromSequencer_Follow{Follow: result}), 0)
-}
-
-// restartLeases gives all leases their whole TTL, and ends the revokes that have not committed.
-func (f *following) restartLeases() {
-	g := &f.leasing
-	g.table.Restart(!f.committed.Follow().ReadOnly())
-	clear(g.closed)
-	for _, id := range slices.Sorted(maps.Keys(g.renewals)) {
-		g.reopen(id)
-	}
 }
 
 // lowerMarks lowers the marks of an undecided ingest to R.

@@ -20,7 +20,7 @@ func newFollowWorld(t testing.TB) followWorld {
 	w := followWorld{newMergeWorld(t)}
 	w.seq.HandOver() // back to revision 1
 	w.settle()
-	w.seq.cfg.KeepFirstRevision = true
+	w.seq.cfg.KeepFirstRevision, w.seq.following.keepFirstRevision = true, true
 	w.seq.Resume()
 	w.resubscribe()
 	return w

@@ -14,6 +14,11 @@ func (g *leasing) spanOf(p meta.LeasePair) rangepb.Span {
 	return meta.SpanAt(f.Desc, f.Ends, p.Epoch)
 }
 
+// mergedAway remembers the spans of a range that has left the directory, because pairs may still name it.
+func (g *leasing) mergedAway(x *ledger) {
+	g.former[x.id] = &meta.Range{Desc: x.desc, Ends: x.ends}
+}
+
 // record gives a lease a pair for all keys of the range, and reports whether it had none. A pair from before a
 // merge may stand for only some of them.
 func (x *ledger) record(l *Lease) (added bool) {

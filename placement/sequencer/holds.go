@@ -7,7 +7,14 @@ import (
 
 // holds are the holds on history (R17).
 type holds struct {
-	*core
+	states
+	drafter *drafter
+	bound   revisionReader
+
+	membership interface{ settings() *placementpb.Settings }
+
+	tickMillis int64
+
 	table tenancy.HoldTable
 }
 
@@ -24,14 +31,14 @@ func (h *holds) asked(r *placementpb.HoldRequest) {
 }
 
 func (h *holds) tick() {
-	h.propose(h.table.Tick(h.cfg.TickMillis, h.boundMillis(), func() int64 {
+	h.propose(h.table.Tick(h.tickMillis, h.boundMillis(), func() int64 {
 		return max(h.proposed.Floors().OfSpan(h.proposed.Auth().Tenants(), nil, nil), h.committed.FormerFloors.Highest())
 	}))
 }
 
 func (h *holds) propose(next *placementpb.Holds) {
 	if next != nil {
-		h.change(&placementpb.MetaCommand_Holds{Holds: next})
+		h.drafter.change(&placementpb.MetaCommand_Holds{Holds: next})
 	}
 }
 

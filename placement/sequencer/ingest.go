@@ -22,7 +22,7 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 		f.refuseForGood(n, id, placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT)
 		return
 	case in.Through != 0 && in.Through <= f.revision:
-		f.answer(n, &placementpb.FollowResult{Id: id}, f.proposals.newest) // a repeat
+		f.speech.answerFollow(n, &placementpb.FollowResult{Id: id}, f.proposals.newest) // a repeat
 		return
 	}
 	var users *auth.State
@@ -61,7 +61,7 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	for _, p := range in.Participants {
 		x, part := f.directory.get(p.RangeId), cmd.Transaction.Decided(p)
 		x.mark(part.Revision)
-		f.decide(x, part)
+		f.leaders.decide(x, part)
 		f.ingested, entry.then = true, append(entry.then, func() { f.changes.touch(x) })
 	}
 }
@@ -107,7 +107,7 @@ func (f *following) takeFloors(list []*placementpb.Floor, cmd *placementpb.Follo
 		return false
 	}
 	if risen := slices.DeleteFunc(set.Current.List(), func(floor *placementpb.Floor) bool { return f.compaction.judgeFloor(floor) != 0 }); len(risen) > 0 {
-		f.draft(&placementpb.MetaCommand_RaiseFloors{RaiseFloors: &placementpb.RaiseFloors{Floors: risen}})
+		f.drafter.draft(&placementpb.MetaCommand_RaiseFloors{RaiseFloors: &placementpb.RaiseFloors{Floors: risen}})
 		f.compaction.proposeFloors(&placementpb.RaiseFloors{Floors: risen}, func() {})
 	}
 	if len(left) > 0 { // Members apply them only together with users.
@@ -185,18 +185,15 @@ func (x *ledger) backlog() (n int) {
 // takeLeases applies an ingest to the lease table, and adds what changes to the command. A lease that
 // only a put names is created, for the tenant that presumably has it.
 func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCommand) {
-	g := &f.leasing
 	adopt := func(id, ttl int64, tenant uint64) {
-		user := g.owners.owner[id]
-		g.owners.remove(id)
-		g.owners.add(id, user, tenant)
-		g.table.Adopt(id, ttl)
-		cmd.Leases = append(cmd.Leases, &placementpb.MetaLease{Lease: id, Ttl: ttl, Tenant: tenant})
+		l := &placementpb.MetaLease{Lease: id, Ttl: ttl, Tenant: tenant}
+		changed := f.leasing.adopt(l)
+		if changed {
+			cmd.Leases = append(cmd.Leases, l)
+		}
 	}
 	for _, l := range in.Leases {
-		if old := g.table.Get(l.Lease); old == nil || old.ttl != l.Ttl || g.owners.records[l.Lease] != l.Tenant {
-			adopt(l.Lease, l.Ttl, l.Tenant)
-		}
+		adopt(l.Lease, l.Ttl, l.Tenant)
 	}
 	var presumed tenancy.LeaseRecords
 	for _, u := range in.LeaseUses {
@@ -204,17 +201,16 @@ func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCo
 	}
 	for _, p := range in.Participants {
 		for _, id := range p.Leases {
-			if g.table.Get(id) == nil {
+			if !f.leasing.has(id) {
 				adopt(id, placementpb.UnknownLeaseTTL, presumed[id])
 			}
-			g.directory.get(p.RangeId).record(g.table.Get(id))
+			f.leasing.attach(id, f.directory.get(p.RangeId))
 			f.named[id] = in.Through
 		}
 	}
 	for _, id := range slices.Sorted(slices.Values(in.DropLeases)) {
-		if l := g.table.Get(id); l != nil && max(f.named[id], f.namedBefore) <= in.DropAsOf {
-			g.table.Remove(l)
-			g.owners.remove(id)
+		if f.leasing.has(id) && max(f.named[id], f.namedBefore) <= in.DropAsOf {
+			f.leasing.drop(id)
 			delete(f.named, id)
 			cmd.DropLeases = append(cmd.DropLeases, id)
 		}

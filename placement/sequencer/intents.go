@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -14,7 +15,24 @@ import (
 // Only a report of the next replica set version ends an intent, never a timeout.
 
 // intents carries out the changes of replicas that the controller chooses.
-type intents struct{ *core }
+type intents struct {
+	proposals *proposals
+	speech    *speech
+	changes   *changes
+	directory *directory
+	leaders   *rangeLeaders
+
+	controlled interface {
+		Put(control.Range)
+		Ready(id uint64)
+		ReplicasReported(id uint64, progress []*rangepb.ReplicaProgress)
+	}
+	fast          interface{ unmark(*ledger) }
+	registrations interface{ wakeAll(*ledger) }
+
+	// wakeTicks is Config.WakeTicks.
+	wakeTicks int
+}
 
 // BeginIntent proposes a change of a range's replicas, and reports whether it did. An intent waits
 // for a leader, so that it does not block splits of an unavailable range.
@@ -27,7 +45,7 @@ func (s *intents) BeginIntent(id uint64, change *rangepb.ReplicaChange) bool {
 	x.intent = &placementpb.ReplicaIntent{RangeId: x.id, Version: x.desc.ReplicaSetVersion, Change: change}
 	c := s.entry()
 	c.Begun, x.intentBarrier = append(c.Begun, x.intent), s.proposals.newest
-	s.control.Directory.Put(x.forControl())
+	s.controlled.Put(x.forControl())
 	return true
 }
 
@@ -49,8 +67,8 @@ func (s *intents) PollReplicas(id uint64, handOver bool) bool {
 		return false
 	}
 	poll := &placementpb.ReplicaPoll{RangeId: id, Intent: x.intent, HandOver: handOver}
-	s.toLeader(x, &placementpb.FromSequencer_ReplicaPoll{ReplicaPoll: poll})
-	if x.unansweredPolls >= s.cfg.WakeTicks {
+	s.leaders.send(x, &placementpb.FromSequencer_ReplicaPoll{ReplicaPoll: poll})
+	if x.unansweredPolls >= s.wakeTicks {
 		x.unansweredPolls = 0
 		s.registrations.wakeAll(x)
 	}
@@ -70,10 +88,10 @@ func (s *intents) reported(report *placementpb.ReplicaReport) {
 		x.desc, x.intent = report.Desc, nil
 		c := s.entry()
 		c.Ended = append(c.Ended, report.Desc)
-		s.control.Directory.Put(x.forControl())
+		s.controlled.Put(x.forControl())
 	}
 	if report.Desc.ReplicaSetVersion == x.desc.ReplicaSetVersion {
-		s.control.Directory.ReplicasReported(x.id, report.Progress)
+		s.controlled.ReplicasReported(x.id, report.Progress)
 	}
 }
 
@@ -86,6 +104,6 @@ func (s *intents) applied(c *placementpb.ChangeReplicas) {
 		s.changes.now = true
 	}
 	for _, in := range c.Begun {
-		s.control.Directory.Ready(in.RangeId)
+		s.controlled.Ready(in.RangeId)
 	}
 }

@@ -9,15 +9,16 @@ import (
 // leaseOwners knows the user and the tenant of each lease, from the proposal of the grant to that of the revoke.
 // Users are known by their ids, so a new user does not inherit the leases of a deleted namesake.
 type leaseOwners struct {
-	*core
+	states
+
 	owner   map[int64]uint64
 	records tenancy.LeaseRecords
 	// count and ofTenant count the leases that have a user, by user and by tenant.
 	count, ofTenant map[uint64]int64
 }
 
-func newLeaseOwners(c *core) leaseOwners {
-	return leaseOwners{core: c, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}}
+func newLeaseOwners(st states) leaseOwners {
+	return leaseOwners{states: st, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}}
 }
 
 // foreign reports whether a grant's id or tenant is not for its user (R15). So is that of a fenced tenant, whose

@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -18,7 +19,20 @@ import (
 // the lease. What is closed is known in memory only: with another S, or another session
 // of the owner's node, the lease is open, and the owner's commit is refused.
 type leasing struct {
-	*core
+	proposals *proposals
+	speech    *speech
+	directory *directory
+	sessions  *sessions
+	leaders   *rangeLeaders
+	bound     revisionReader
+
+	control        interface{ Down(nodeID uint64) bool }
+	alarms         interface{ noSpace() bool }
+	authentication interface{ newestChange() uint64 }
+
+	// electionMillis is the election timeout.
+	electionMillis int64
+
 	owners leaseOwners
 	table  *LeaseTable
 
@@ -47,8 +61,8 @@ type renewal struct {
 
 // load takes the leases of the meta state: all of them live as long again as when they
 // were renewed last, and the time beside it that it took to get a new S.
-func (g *leasing) load(st *meta.State) {
-	g.table = NewLeaseTable(g.cfg.Leases, g.owners.spared)
+func (g *leasing) load(st *meta.State, cfg LeaseConfig) {
+	g.table = NewLeaseTable(cfg, g.owners.spared)
 	g.closed, g.renewals, g.gone, g.former = map[int64]closing{}, map[int64][]renewal{}, map[int64]uint64{}, map[uint64]*meta.Range{}
 	for _, r := range st.FormerRanges() {
 		g.former[r.Desc.RangeId] = r
@@ -64,6 +78,17 @@ func (g *leasing) load(st *meta.State) {
 // ofTenant returns a tenant's leases, ascending.
 func (g *leasing) ofTenant(tenant uint64) []int64 {
 	return sortedKeys(g.table.all, func(l *Lease) bool { return g.owners.tenantOf(l.id) == tenant })
+}
+
+// tenants yields the tenant of each lease, or 0 if it has none. The order is undefined, and must not reach any output.
+func (g *leasing) tenants() iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		for id := range g.table.all { // in any order, as the caller knows
+			if !yield(g.owners.tenantOf(id)) {
+				return
+			}
+		}
+	}
 }
 
 // grantBarrier returns the barrier of an answer that shows that a lease exists (I6).
@@ -83,7 +108,7 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 	case g.alarms.noSpace(): // etcd/X12
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE, 0)
 	case g.owners.foreign(q):
-		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE, g.authentication.barrier)
+		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE, g.authentication.newestChange())
 	case existing != nil:
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_LEASE_EXISTS, g.grantBarrier(existing))
 	case !allowed:

@@ -10,7 +10,20 @@ import (
 // A registration is judged by the proposed nodes: of two incarnations of a node that
 // register at a time one is refused. It implements control.Cluster.
 type membership struct {
-	*core
+	states
+	drafter *drafter
+	speech  *speech
+
+	sequencer interface {
+		Serving() bool
+		endSessions(match func(*node) bool)
+	}
+	control        interface{ ReconcileSoon() }
+	presence       interface{ Heard(nodeID, session uint64) }
+	alarms         interface{ disarmMember(member uint64) }
+	authentication interface{ permits(permit uint64) bool }
+	version        interface{ rotateSecret() }
+
 	// barrier is the number of the newest proposal that changes it.
 	barrier uint64
 }
@@ -23,7 +36,7 @@ func (m *membership) settings() *placementpb.Settings {
 // heard notes a sign of life, unless it is a standalone proxy's.
 func (m *membership) heard(n *node) {
 	if !m.isProxy(n) {
-		m.control.Presence.Heard(n.id, n.session)
+		m.presence.Heard(n.id, n.session)
 	}
 }
 
@@ -47,7 +60,7 @@ func (m *membership) asked(n *node, r *placementpb.NodeRegister) {
 		return
 	}
 	by := askerOf(n, r.Id)
-	m.barrier = m.change(&placementpb.MetaCommand_RegisterNode{RegisterNode: record}, func() {
+	m.barrier = m.drafter.change(&placementpb.MetaCommand_RegisterNode{RegisterNode: record}, func() {
 		m.speech.acknowledge(by, answer)
 		m.control.ReconcileSoon()
 	})
@@ -56,8 +69,8 @@ func (m *membership) asked(n *node, r *placementpb.NodeRegister) {
 // ProposeMembers proposes a change of the members or of the settings. Its commit ends the session of a
 // removed member.
 func (m *membership) ProposeMembers(next *placementpb.NodeList) {
-	m.barrier = m.change(&placementpb.MetaCommand_ChangeMembers{ChangeMembers: next}, func() {
-		m.endSessions(func(n *node) bool { return next.Removed(n.id) })
+	m.barrier = m.drafter.change(&placementpb.MetaCommand_ChangeMembers{ChangeMembers: next}, func() {
+		m.sequencer.endSessions(func(n *node) bool { return next.Removed(n.id) })
 		m.control.ReconcileSoon()
 	})
 }
@@ -73,6 +86,9 @@ func (m *membership) ProposeRemoval(next *placementpb.NodeList, nodeID uint64) {
 func (m *membership) Records() control.Records {
 	return control.Records{Proposed: m.proposed.Members(), Committed: m.committed.Members()}
 }
+
+// Serving implements control.Cluster.
+func (m *membership) Serving() bool { return m.sequencer.Serving() }
 
 // Permits implements control.Cluster.
 func (m *membership) Permits(permit uint64) bool { return m.authentication.permits(permit) }

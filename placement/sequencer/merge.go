@@ -3,6 +3,7 @@ package sequencer
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -21,7 +22,27 @@ const mergeTicks = 20
 
 // merges carries out the merges that the controller starts.
 type merges struct {
-	*core
+	proposals *proposals
+	speech    *speech
+	changes   *changes
+	directory *directory
+	sessions  *sessions
+	leaders   *rangeLeaders
+
+	sequencer  interface{ Serving() bool }
+	controlled interface {
+		Put(control.Range)
+		Merged(merged control.Range, rightID uint64)
+		Thawed(id uint64)
+	}
+	deferrals     interface{ cover(*ledger) bool }
+	leasing       interface{ mergedAway(*ledger) }
+	registrations interface {
+		activate(*ledger)
+		mergedAway(*ledger)
+	}
+	splits interface{ mergedAway(*ledger) }
+
 	// polling are those that still collect reports.
 	polling []*merge
 }
@@ -67,7 +88,7 @@ func sameNodes(a, b *rangepb.RangeDescriptor) bool {
 // attempt ends by itself, in a merge or a thaw.
 func (s *merges) StartMerge(id uint64) bool {
 	x := s.directory.get(id)
-	if s.phase != serving || len(x.desc.End) == 0 || !x.mergeable() {
+	if !s.sequencer.Serving() || len(x.desc.End) == 0 || !x.mergeable() {
 		return false
 	}
 	y := s.directory.lookup(x.desc.End)
@@ -79,8 +100,8 @@ func (s *merges) StartMerge(id uint64) bool {
 	}
 	m := &merge{left: x, right: y, activation: x.outbox.barrier}
 	x.merge, y.merge = m, m
-	s.control.Directory.Put(x.forControl())
-	s.control.Directory.Put(y.forControl())
+	s.controlled.Put(x.forControl())
+	s.controlled.Put(y.forControl())
 	s.polling = append(s.polling, m)
 	// The left replicas need only their current span: they apply the merge in log order.
 	m.await(x, 0)
@@ -164,9 +185,9 @@ func (s *merges) tick() {
 func (s *merges) thaw(m *merge) {
 	s.stopPolling(m)
 	m.left.merge, m.right.merge = nil, nil
-	s.control.Directory.Put(m.left.forControl())
-	s.control.Directory.Put(m.right.forControl())
-	s.control.Directory.Thawed(m.left.id)
+	s.controlled.Put(m.left.forControl())
+	s.controlled.Put(m.right.forControl())
+	s.controlled.Thawed(m.left.id)
 }
 
 func (s *merges) stopPolling(m *merge) {
@@ -183,14 +204,13 @@ func (s *merges) propose(m *merge) {
 	}
 	x.mark(cmd.Revision)
 	s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand_Merge{Merge: cmd}, func() { s.applied(x, cmd) })
-	s.decide(x, cmd.Decided())
+	s.leaders.decide(x, cmd.Decided())
 
 	s.directory.merge(x, y, cmd.Merged)
-	s.leasing.former[y.id] = &meta.Range{Desc: y.desc, Ends: y.ends}
-	y.active, y.open, y.asking = false, false, nil
-	delete(s.registrations.wakes, y.id)
-	s.splits.refuseAsBusy(s.splits.waiting.take(y.id)...)
-	s.control.Directory.Merged(x.forControl(), y.id)
+	s.leasing.mergedAway(y)
+	s.registrations.mergedAway(y)
+	s.splits.mergedAway(y)
+	s.controlled.Merged(x.forControl(), y.id)
 }
 
 // merge gives x the keys of y, in the proposed state.
@@ -205,7 +225,7 @@ func (d *directory) merge(x, y *ledger, merged *rangepb.RangeDescriptor) {
 func (s *merges) applied(x *ledger, cmd *placementpb.Merge) {
 	y := x.merge.right
 	x.merge, x.committed = nil, cmd.Merged
-	s.control.Directory.Put(x.forControl())
+	s.controlled.Put(x.forControl())
 	s.changes.remove(y)
 	s.changes.describe(x)
 	s.changes.now = true

@@ -11,7 +11,22 @@ import (
 
 // moves is the rules of tenants that follow a source (R19). A tenant has a follow state as a cluster does, and
 // its move is open in every mode but NONE. Each change of the state is a change of the tenant.
-type moves struct{ *core }
+type moves struct {
+	states
+	proposals *proposals
+	speech    *speech
+	bound     revisionReader
+
+	authentication interface {
+		complete(*placementpb.AuthChange) (judgedChange, error)
+		propose(asker, judgedChange)
+	}
+	following interface{ readOnly() bool }
+	leasing   interface {
+		ofTenant(tenant uint64) []int64
+		describe(r *placementpb.FollowResult, ids []int64)
+	}
+}
 
 // status has the source's revision, as far as the tenant is known to have it.
 func (m *moves) status(id, tenant uint64) *placementpb.FollowResult {
@@ -29,7 +44,7 @@ func (m *moves) asked(n *node, r *placementpb.FollowRequest) {
 	case r.ListLeases:
 		m.leasing.describe(result, m.leasing.ofTenant(r.Tenant))
 	case r.Change == nil, len(by) > 0 && bytes.Equal(by, old.GetChangeId()): // a read, or a repeat
-		m.following.answer(n, result, 0)
+		m.speech.answerFollow(n, result, 0)
 		return
 	default:
 		if result.Reason = m.changeState(n, r); result.Reason == 0 {
@@ -37,7 +52,7 @@ func (m *moves) asked(n *node, r *placementpb.FollowRequest) {
 		}
 		result.Refused = true
 	}
-	m.following.answer(n, result, m.proposals.newest)
+	m.speech.answerFollow(n, result, m.proposals.newest)
 }
 
 // changeState proposes the next state, or returns why not. The same entry begins the tenant's import at a start, and ends

@@ -25,7 +25,7 @@ func (a authWorld) commit(change *placementpb.AuthChange) {
 	if err != nil {
 		a.cluster.t.Fatal(err)
 	}
-	a.propose(askerOf(a.sessions.get(1), 1), judgedChange{change, next, rows})
+	a.propose(askerOf(a.cluster.seq.sessions.get(1), 1), judgedChange{change, next, rows})
 	a.cluster.settle()
 }
 

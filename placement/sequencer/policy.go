@@ -8,7 +8,12 @@ import (
 )
 
 // policy is the quotas and limits. The sequencer enforces only the limit on leases.
-type policy struct{ *core }
+type policy struct {
+	states
+	drafter *drafter
+
+	authentication interface{ permits(permit uint64) bool }
+}
 
 // asked proposes an operator's change, if it is valid.
 func (p *policy) asked(r *placementpb.PlacementRequest) *placementpb.PlacementResult {
@@ -24,6 +29,6 @@ func (p *policy) asked(r *placementpb.PlacementRequest) *placementpb.PlacementRe
 		}
 		return result
 	}
-	p.change(&placementpb.MetaCommand_Policy{Policy: r.Policy})
+	p.drafter.change(&placementpb.MetaCommand_Policy{Policy: r.Policy})
 	return result
 }

@@ -21,7 +21,7 @@ func (g *leasing) abandoned(c closing) bool {
 		return false
 	}
 	now, heard := g.table.Now(), max(c.since, n.answeredAt)
-	timeout := int64(g.cfg.ElectionTicks) * g.cfg.TickMillis
+	timeout := g.electionMillis
 	pause := timeout / heartbeatsPerSilence
 	if n.began && now-max(heard, n.askedAt) >= pause {
 		n.askedAt = now
@@ -41,7 +41,7 @@ func (g *leasing) revokeFailed(id int64) {
 			g.directory.from(g.directory.lookup(s.Start), func(x *ledger) bool {
 				overlaps := x.desc.Span().Overlaps(rangepb.Span{Start: s.Start, End: s.End})
 				if overlaps && x.open && x != last {
-					g.unlatch(x, owner)
+					g.leaders.unlatch(x, owner)
 					last = x
 				}
 				return overlaps

@@ -225,31 +225,31 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer, sub *placementpb.Subsc
 	if sub.Epoch >= s.epoch {
 		s.fence.subscribed(n.id)
 	}
-	s.fence.poll(n, &s.core)
+	s.fence.poll(n, &s.directory, &s.speech)
 	s.maybeServe()
 }
 
 // endSession makes the node subscribe anew: messages of the session are not
 // judged any more.
-func (c *core) endSession(n *node, session uint64) {
-	c.sessions.end(n, session)
-	c.sessionOver(n)
-	c.speech.hello(n.id, session)
+func (s *Sequencer) endSession(n *node, session uint64) {
+	s.sessions.end(n, session)
+	s.sessionOver(n)
+	s.speech.hello(n.id, session)
 }
 
 // endSessions ends the current sessions of the nodes that match.
-func (c *core) endSessions(match func(*node) bool) {
-	for _, n := range c.sessions.order {
+func (s *Sequencer) endSessions(match func(*node) bool) {
+	for _, n := range s.sessions.order {
 		if n.session != 0 && !n.ended && match(n) {
-			c.endSession(n, n.session)
+			s.endSession(n, n.session)
 		}
 	}
 }
 
 // sessionOver gives up what a session of the node held: its ranges, and the leases that it was revoking.
-func (c *core) sessionOver(n *node) {
-	c.registrations.sessionOver(n)
-	c.leasing.sessionOver(n)
+func (s *Sequencer) sessionOver(n *node) {
+	s.registrations.sessionOver(n)
+	s.leasing.sessionOver(n)
 }
 
 // Hello returns the message that tells a node to subscribe, nil when S does not

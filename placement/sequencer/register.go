@@ -1,13 +1,33 @@
 package sequencer
 
 import (
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // registrations opens ranges for their leaders (R3), and keeps track of which ranges are active (R10).
 type registrations struct {
-	*core
+	proposals *proposals
+	speech    *speech
+	changes   *changes
+	directory *directory
+	sessions  *sessions
+
+	sequencer  interface{ Serving() bool }
+	controlled interface {
+		Put(control.Range)
+		Ready(id uint64)
+		Busy(id uint64) bool
+	}
+	fast   interface{ unmark(*ledger) }
+	splits interface {
+		waitFor(*ledger) bool
+		opened(*ledger)
+	}
+
+	// wakeTicks is Config.WakeTicks.
+	wakeTicks int
 
 	wakes wakes
 	// opening are ranges with a registration, or a split, that waits for an entry to be applied.
@@ -32,7 +52,7 @@ func (g *registrations) load(st *meta.State) {
 			x.decided = append(x.decided, decided{entry: d})
 		}
 		g.directory.insert(x)
-		g.control.Directory.Put(x.forControl())
+		g.controlled.Put(x.forControl())
 		g.changes.touch(x)
 	}
 }
@@ -56,7 +76,7 @@ func (g *registrations) register(n *node, r *placementpb.Register) {
 		g.refuse(x, reg, "unknown epoch")
 	case reg.below(x.reg) || x.asking != nil && reg.below(*x.asking):
 		g.refuse(x, reg, newerLeader)
-	case r.OnlyActive && !x.active && x.asking == nil && len(g.splits.waiting[x.id]) == 0:
+	case r.OnlyActive && !x.active && x.asking == nil && !g.splits.waitFor(x):
 		// Nobody wants to write, and the word that the range sleeps may have been lost. It
 		// waits in the outbox for a deactivation under way.
 		g.speech.registered(x, n, n.session, &placementpb.Registered{
@@ -73,13 +93,14 @@ func (g *registrations) register(n *node, r *placementpb.Register) {
 // maybeOpen takes the step of R3 b for a registration that waits, if it can. A
 // sleeping range is made active first, also for a split that waits for it.
 func (g *registrations) maybeOpen(x *ledger) {
-	if x.asking == nil && len(g.splits.waiting[x.id]) == 0 || g.phase != serving {
+	if x.asking == nil && !g.splits.waitFor(x) || !g.sequencer.Serving() {
 		return
 	}
 	g.Activate(x.id)
 	if !g.speech.settled(x.outbox.barrier) {
 		if !x.opening {
-			x.opening, g.opening = true, append(g.opening, x)
+			x.opening = true
+			g.opening = append(g.opening, x)
 		}
 		return
 	}
@@ -105,10 +126,8 @@ func (g *registrations) maybeOpen(x *ledger) {
 	}
 	g.speech.registered(x, n, reg.session, answer)
 
-	for _, r := range g.splits.waiting.take(x.id) {
-		g.splits.split(x, r)
-	}
-	g.control.Directory.Ready(x.id)
+	g.splits.opened(x)
+	g.controlled.Ready(x.id)
 }
 
 // applied continues the registrations that may have waited for an entry.
@@ -131,9 +150,16 @@ func (g *registrations) sessionOver(n *node) {
 	})
 }
 
+// mergedAway closes a range for good, because its left neighbour has taken over its keys.
+func (g *registrations) mergedAway(x *ledger) {
+	x.active, x.open = false, false
+	x.asking = nil
+	delete(g.wakes, x.id)
+}
+
 // tick wakes the active ranges again that nobody leads.
 func (g *registrations) tick() {
-	for _, id := range g.wakes.tick(g.cfg.WakeTicks) {
+	for _, id := range g.wakes.tick(g.wakeTicks) {
 		g.wakeAll(g.directory.get(id))
 	}
 }
@@ -194,7 +220,7 @@ func (g *registrations) report(r *placementpb.Report) {
 		}
 		d.reporting = true
 		if d.entry.GetMerge() != nil {
-			g.control.Directory.Put(x.forControl())
+			g.controlled.Put(x.forControl())
 		}
 		// Nothing that S says of the range rests on the report, so its outbox
 		// does not wait for it.
@@ -210,7 +236,7 @@ func (g *registrations) report(r *placementpb.Report) {
 func (g *registrations) deactivate(n *node, d *placementpb.Deactivate) {
 	x := g.directory.get(d.RangeId)
 	if x == nil || !x.openFor(n, n.session, d.Term) || x.last != d.Resolved ||
-		x.backlog() > 0 || !g.speech.settled(x.outbox.barrier) || x.asking != nil || len(g.splits.waiting[x.id]) > 0 || g.control.Directory.Busy(x.id) ||
+		x.backlog() > 0 || !g.speech.settled(x.outbox.barrier) || x.asking != nil || g.splits.waitFor(x) || g.controlled.Busy(x.id) ||
 		x.merge != nil && x.merge.left == x {
 		g.speech.deactivated(x, n, d, true)
 		return

@@ -1,8 +1,8 @@
 // Package sequencer is the sequencer (S) of the revision protocol (revisions.md). It hands out revisions,
 // keeps the last one assigned to each range (the ledger), answers queries and sends cuts. Its subjects, which
 // subjects.go lists, decide everything else through entries of the meta group's log: registrations, splits,
-// merges, leases, compactions, alarms, members and authentication. The files lease_*.go are the table of lease
-// deadlines, which knows no keys.
+// merges, leases, compactions, alarms, members and authentication. A subject reaches another only through the
+// methods that its own type declares. The files lease_*.go are the table of lease deadlines, which knows no keys.
 //
 // It is a pure state machine, and must never have a goroutine, clock, lock, randomness or I/O. A
 // driver gives it messages of nodes, applied entries, confirmed rounds and
@@ -23,7 +23,21 @@ import (
 // to one of its subjects. Everything S judges by is its state with all entries proposed in this term already
 // applied (R0); what a committed entry is needed for has "committed" in its name.
 type Sequencer struct {
-	core
+	cfg   Config
+	phase phase
+
+	states
+	bound     bound
+	directory directory
+	sessions  sessions
+	proposals proposals
+	speech    speech
+	changes   changes
+	drafter   drafter
+	leaders   rangeLeaders
+	// control decides on members, placement and settings.
+	control *control.Controller
+	subjects
 
 	epoch uint64 // e; 0: not leading
 	fence fence
@@ -61,7 +75,7 @@ func (p phase) String() string {
 // New returns a Sequencer that does not lead.
 func New(cfg Config) *Sequencer {
 	cfg.EnsureDefaults()
-	s := &Sequencer{core: core{cfg: cfg}}
+	s := &Sequencer{cfg: cfg}
 	s.reset()
 	return s
 }
@@ -69,8 +83,12 @@ func New(cfg Config) *Sequencer {
 // reset forgets the term.
 func (s *Sequencer) reset() {
 	*s = Sequencer{
-		core:   core{cfg: s.cfg, bound: newBound(&s.cfg), sessions: newSessions(s.cfg.MaxAborted), speech: speech{rounds: newRounds(s.speech.rounds.sole)}},
-		owners: map[ownerID]struct{}{},
+		cfg:      s.cfg,
+		bound:    newBound(&s.cfg),
+		sessions: newSessions(s.cfg.MaxAborted),
+		speech:   speech{rounds: newRounds(s.speech.rounds.sole)},
+		leaders:  rangeLeaders{sessions: &s.sessions, speech: &s.speech, proposals: &s.proposals},
+		owners:   map[ownerID]struct{}{},
 	}
 	s.directory.init()
 	s.control = control.New(s.cfg.Config, &s.membership, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
@@ -191,6 +209,9 @@ func (s *Sequencer) StepDown() {
 	s.epoch = epoch
 }
 
+// Serving reports whether the sequencer grants revisions and answers requests.
+func (s *Sequencer) Serving() bool { return s.phase == serving }
+
 // Leading says whether S leads (serving or not).
 func (s *Sequencer) Leading() bool { return s.phase != idle }
 
@@ -270,7 +291,7 @@ func (s *Sequencer) Tick() {
 	s.speech.confirmProbes(s.sessions.order)
 	if s.phase != serving {
 		for _, n := range s.sessions.order {
-			s.fence.poll(n, &s.core)
+			s.fence.poll(n, &s.directory, &s.speech)
 		}
 		return
 	}

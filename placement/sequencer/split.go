@@ -3,12 +3,35 @@ package sequencer
 import (
 	"bytes"
 
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // splits divides ranges (R11).
 type splits struct {
-	*core
+	proposals *proposals
+	speech    *speech
+	changes   *changes
+	directory *directory
+	sessions  *sessions
+	leaders   *rangeLeaders
+
+	controlled interface {
+		Put(control.Range)
+		Split(left, right control.Range)
+		MergeRequested(leftID, rightID uint64) bool
+	}
+	authentication interface{ permits(permit uint64) bool }
+	deferrals      interface{ cover(*ledger) bool }
+	merges         interface{ thaw(*merge) }
+	registrations  interface {
+		Leader(id uint64) uint64
+		maybeOpen(*ledger)
+	}
+
+	// splitTicks is Config.SplitTicks.
+	splitTicks int
+
 	waiting splitting
 }
 
@@ -29,7 +52,20 @@ func (s *splits) OrderSplit(id uint64, nodes []uint64, byLoad bool, parts int) b
 }
 
 // tick refuses the requests that have waited too long for a leader.
-func (s *splits) tick() { s.refuseAsBusy(s.waiting.tick(s.cfg.SplitTicks)...) }
+func (s *splits) tick() { s.refuseAsBusy(s.waiting.tick(s.splitTicks)...) }
+
+// waitFor reports whether some request waits for the range to open.
+func (s *splits) waitFor(x *ledger) bool { return len(s.waiting[x.id]) > 0 }
+
+// opened decides the requests that have waited for the range to open.
+func (s *splits) opened(x *ledger) {
+	for _, r := range s.waiting.take(x.id) {
+		s.split(x, r)
+	}
+}
+
+// mergedAway refuses the requests that wait for a range which will never open again.
+func (s *splits) mergedAway(x *ledger) { s.refuseAsBusy(s.waiting.take(x.id)...) }
 
 // refuseAsBusy tells the nodes to ask again, once they can know the proposed directory.
 func (s *splits) refuseAsBusy(requests ...*splitRequest) {
@@ -78,7 +114,7 @@ func (s *splits) split(x *ledger, r *splitRequest) {
 	}
 	y := s.directory.split(x, r.key)
 	y.desc.AutomaticStart = r.automatic
-	s.control.Directory.Split(x.forControl(), y.forControl())
+	s.controlled.Split(x.forControl(), y.forControl())
 	left, right := x.desc, y.desc
 	cmd := &placementpb.Split{Left: left, Right: right, Revision: x.last}
 	s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand_Split{Split: cmd}, func() {
@@ -87,7 +123,7 @@ func (s *splits) split(x *ledger, r *splitRequest) {
 		s.changes.describe(y)
 		s.speech.emit(r.node, s.speech.toSession(r.session, &placementpb.FromSequencer_Split{Split: &placementpb.SplitResult{Id: r.id, Left: left, Right: right}}))
 	})
-	s.decide(x, cmd.Decided())
+	s.leaders.decide(x, cmd.Decided())
 	y.outbox.barrier = s.directory.barrier
 }
 
@@ -96,10 +132,10 @@ func (s *splits) split(x *ledger, r *splitRequest) {
 func (s *splits) boundaryExists(x *ledger, r *splitRequest) {
 	if !r.automatic && x.desc.AutomaticStart && !x.startPinned {
 		x.startPinned = true
-		s.control.Directory.Put(x.forControl())
+		s.controlled.Put(x.forControl())
 		s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand_PinBoundary{PinBoundary: &placementpb.PinBoundary{RangeId: x.id}})
 		// x is in the directory, so a merge that would absorb it is not proposed yet.
-		if m := x.merge; m != nil && m.right == x && !s.control.Directory.MergeRequested(m.left.id, x.id) {
+		if m := x.merge; m != nil && m.right == x && !s.controlled.MergeRequested(m.left.id, x.id) {
 			s.merges.thaw(m)
 		}
 	}

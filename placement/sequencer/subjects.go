@@ -13,8 +13,13 @@ import (
 // subjects are the parts of the cluster's state other than revisions. Each judges the requests about its
 // part, and proposes its own commands.
 //
-// A new subject needs a line in load, a case for its request in judgeServing and in refusal, and a line in
-// fillCut if nodes keep a copy of it.
+// A subject's type begins with what it uses. First come the sequencer's shared parts, such as the proposals and
+// the directory. Then comes one interface for each other subject that it calls, with only the methods that it
+// calls, and likewise for the Sequencer and the controller. The field controlled is the controller's copy of
+// the directory.
+//
+// A new subject needs a statement in wireSubjects, a case for its request in judgeServing and in refusal, and a
+// line in fillCut if nodes keep a copy of it.
 type subjects struct {
 	registrations  registrations
 	splits         splits
@@ -38,34 +43,89 @@ type subjects struct {
 
 // load takes the state with which a term, or a new cluster, begins.
 func (s *Sequencer) load(st *meta.State) {
-	s.committed, s.proposed, s.speech.clusterID = st, st.Draft(), st.ClusterID
+	s.states = states{committed: st, proposed: st.Draft()}
+	s.drafter = drafter{proposed: s.proposed, proposals: &s.proposals, changes: &s.changes}
+	s.speech.clusterID = st.ClusterID
 	s.bound.load(st.Bound)
 	s.fence = fenceOf(st)
-	c := &s.core
-	s.subjects = subjects{
-		registrations:  registrations{core: c, wakes: wakes{}},
-		splits:         splits{core: c, waiting: splitting{}},
-		merges:         merges{core: c},
-		intents:        intents{core: c},
-		fast:           fastRanges{core: c, marks: map[uint64]fastMark{}, inherited: st.FastRanges() != nil},
-		leasing:        leasing{core: c, owners: newLeaseOwners(c)},
-		authentication: authentication{core: c, history: access.PermitSince(st.Auth().Revision())},
-		policy:         policy{core: c},
-		compaction:     compaction{core: c},
-		holds:          holds{core: c, table: tenancy.NewHoldTable(st.Holds)},
-		times:          revisionTimes{core: c},
-		alarms:         alarms{core: c},
-		backup:         backupProgress{core: c},
-		version:        clusterVersion{core: c},
-		membership:     membership{core: c},
-		deferrals:      deferrals{core: c, spans: map[deferralID]deferral{}},
-		following:      following{core: c, release: s.release},
-		moves:          moves{core: c},
-	}
+	s.wireSubjects()
 	s.registrations.load(st)
-	s.leasing.load(st)
+	s.leasing.load(st, s.cfg.Leases)
 	if s.following.readOnly() {
 		s.following.startAt(st.Bound)
+	}
+}
+
+// wireSubjects replaces every subject with a new one, and gives each what it declares.
+func (s *Sequencer) wireSubjects() {
+	s.registrations = registrations{
+		proposals: &s.proposals, speech: &s.speech, changes: &s.changes, directory: &s.directory, sessions: &s.sessions,
+		sequencer: s, controlled: &s.control.Directory, fast: &s.fast, splits: &s.splits,
+		wakeTicks: s.cfg.WakeTicks, wakes: wakes{},
+	}
+	s.splits = splits{
+		proposals: &s.proposals, speech: &s.speech, changes: &s.changes, directory: &s.directory, sessions: &s.sessions, leaders: &s.leaders,
+		controlled: &s.control.Directory, authentication: &s.authentication, deferrals: &s.deferrals, merges: &s.merges, registrations: &s.registrations,
+		splitTicks: s.cfg.SplitTicks, waiting: splitting{},
+	}
+	s.merges = merges{
+		proposals: &s.proposals, speech: &s.speech, changes: &s.changes, directory: &s.directory, sessions: &s.sessions, leaders: &s.leaders,
+		sequencer: s, controlled: &s.control.Directory, deferrals: &s.deferrals, leasing: &s.leasing, registrations: &s.registrations, splits: &s.splits,
+	}
+	s.intents = intents{
+		proposals: &s.proposals, speech: &s.speech, changes: &s.changes, directory: &s.directory, leaders: &s.leaders,
+		controlled: &s.control.Directory, fast: &s.fast, registrations: &s.registrations,
+		wakeTicks: s.cfg.WakeTicks,
+	}
+	s.fast = fastRanges{
+		proposals: &s.proposals, speech: &s.speech, directory: &s.directory,
+		control: s.control, controlled: &s.control.Directory,
+		marks: map[uint64]fastMark{}, inherited: s.committed.FastRanges() != nil,
+	}
+	s.leasing = leasing{
+		proposals: &s.proposals, speech: &s.speech, directory: &s.directory, sessions: &s.sessions, leaders: &s.leaders, bound: &s.bound,
+		control: s.control, alarms: &s.alarms, authentication: &s.authentication,
+		electionMillis: int64(s.cfg.ElectionTicks) * s.cfg.TickMillis, owners: newLeaseOwners(s.states),
+	}
+	s.authentication = authentication{
+		states: s.states, drafter: &s.drafter, proposals: &s.proposals, speech: &s.speech, changes: &s.changes, bound: &s.bound,
+		leasing: &s.leasing, moves: &s.moves,
+		newSecret: s.cfg.NewSecret, history: access.PermitSince(s.committed.Auth().Revision()),
+	}
+	s.policy = policy{states: s.states, drafter: &s.drafter, authentication: &s.authentication}
+	s.compaction = compaction{
+		states: s.states, drafter: &s.drafter, proposals: &s.proposals, speech: &s.speech, changes: &s.changes, bound: &s.bound,
+		authentication: &s.authentication, holds: &s.holds,
+	}
+	s.holds = holds{
+		states: s.states, drafter: &s.drafter, bound: &s.bound,
+		membership: &s.membership,
+		tickMillis: s.cfg.TickMillis, table: tenancy.NewHoldTable(s.committed.Holds),
+	}
+	s.times = revisionTimes{
+		states: s.states, drafter: &s.drafter, proposals: &s.proposals, speech: &s.speech, bound: &s.bound,
+		unixMillis: s.cfg.UnixMillis,
+	}
+	s.alarms = alarms{states: s.states, drafter: &s.drafter, speech: &s.speech}
+	s.backup = backupProgress{states: s.states, drafter: &s.drafter, speech: &s.speech}
+	s.version = clusterVersion{
+		states: s.states, drafter: &s.drafter, speech: &s.speech,
+		sequencer: s,
+		newSecret: s.cfg.NewSecret,
+	}
+	s.membership = membership{
+		states: s.states, drafter: &s.drafter, speech: &s.speech,
+		sequencer: s, control: s.control, presence: &s.control.Presence, alarms: &s.alarms, authentication: &s.authentication, version: &s.version,
+	}
+	s.deferrals = deferrals{electionTicks: s.cfg.ElectionTicks, spans: map[deferralID]deferral{}}
+	s.following = following{
+		states: s.states, bound: &s.bound, drafter: &s.drafter, proposals: &s.proposals, speech: &s.speech, changes: &s.changes, directory: &s.directory, leaders: &s.leaders,
+		sequencer: s, alarms: &s.alarms, authentication: &s.authentication, compaction: &s.compaction, registrations: &s.registrations, leasing: &s.leasing,
+		keepFirstRevision: s.cfg.KeepFirstRevision,
+	}
+	s.moves = moves{
+		states: s.states, proposals: &s.proposals, speech: &s.speech, bound: &s.bound,
+		authentication: &s.authentication, following: &s.following, leasing: &s.leasing,
 	}
 }
 

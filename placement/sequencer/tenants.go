@@ -18,7 +18,7 @@ func (a *authentication) completeTenantChange(c *placementpb.TenantChange) *plac
 		c.Tenant.LeaseSecret = nil
 	}
 	if addsLeaseSecret(c) || isImportStep(c) {
-		c.Tenant.LeaseSecret, c.Tenant.Created = a.cfg.NewSecret()[:wire.LeaseSecretBytes], a.bound.revision() // each step takes what it needs
+		c.Tenant.LeaseSecret, c.Tenant.Created = a.newSecret()[:wire.LeaseSecretBytes], a.bound.revision() // each step takes what it needs
 	}
 	if t := a.proposed.Auth().Tenants().ByID(c.Tenant.GetId()); t != nil && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL {
 		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: a.bound.revision()}
@@ -36,8 +36,8 @@ func (a *authentication) completeTenantChange(c *placementpb.TenantChange) *plac
 		for _, left := range a.committed.FormerFloors {
 			used[left.Tenant] = true
 		}
-		for lease := range a.leasing.table.all { // in any order: it fills a set
-			if id := a.leasing.owners.tenantOf(lease); id >= c.Tenant.Id {
+		for id := range a.leasing.tenants() { // in any order: it fills a set
+			if id >= c.Tenant.Id {
 				used[id] = true
 			}
 		}
@@ -65,7 +65,7 @@ func (c *compaction) raiseFloors(n *node, r *placementpb.CompactRequest) {
 	refuse := func(reason placementpb.RefusalReason) {
 		c.speech.answer(n, compactRefusal(r, reason, c.bound.revision()), c.proposals.newest)
 	}
-	if r.Retention == nil && c.leasing.owners.fenced(r.Tenant) { // its answer would have a revision from after the fence (R20)
+	if r.Retention == nil && c.fenced(r.Tenant) { // its answer would have a revision from after the fence (R20)
 		refuse(placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT)
 		return
 	}
@@ -77,7 +77,7 @@ func (c *compaction) raiseFloors(n *node, r *placementpb.CompactRequest) {
 	for _, f := range asked {
 		switch reason := c.judgeFloor(f); {
 		case reason == 0:
-			c.draft(&placementpb.MetaCommand_RaiseFloors{RaiseFloors: &placementpb.RaiseFloors{Floors: []*placementpb.Floor{f}}})
+			c.drafter.draft(&placementpb.MetaCommand_RaiseFloors{RaiseFloors: &placementpb.RaiseFloors{Floors: []*placementpb.Floor{f}}})
 			cmd.Floors = append(cmd.Floors, f)
 		case r.Retention == nil:
 			refuse(reason)

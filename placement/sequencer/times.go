@@ -10,17 +10,25 @@ import (
 
 // revisionTimes dates revisions. It looks at R once a tick, so a grant does no work for it.
 type revisionTimes struct {
-	*core
+	states
+	drafter   *drafter
+	proposals *proposals
+	speech    *speech
+	bound     revisionReader
+
+	// unixMillis is Config.UnixMillis.
+	unixMillis func() int64
+
 	sampler clock.Sampler
 }
 
 // observe samples R. The result is zero without a clock.
 func (t *revisionTimes) observe() clock.Mark {
-	if t.cfg.UnixMillis == nil {
+	if t.unixMillis == nil {
 		return clock.Mark{}
 	}
 	// Rounded up, because the revision may be from within this millisecond.
-	now := clock.Mark{UnixMs: t.cfg.UnixMillis() + 1, Revision: t.bound.revision()}
+	now := clock.Mark{UnixMs: t.unixMillis() + 1, Revision: t.bound.revision()}
 	t.sampler.Observe(now)
 	return now
 }
@@ -39,7 +47,7 @@ func (t *revisionTimes) flush() {
 		return
 	}
 	cmd := &placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: marks.Encode()}}
-	t.draft(cmd)
+	t.drafter.draft(cmd)
 	t.proposals.propose(cmd)
 }
 

@@ -48,7 +48,7 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 		x := s.directory.get(part.RangeId)
 		x.outbox.barrier = barrier
 		if !part.Writes() {
-			s.unlatch(x, t.Owner)
+			s.leaders.unlatch(x, t.Owner)
 			continue
 		}
 		if invariants.Enabled {
@@ -59,7 +59,7 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 		s.changes.touch(x)
 		if isNew {
 			x.decided = append(x.decided, decided{entry: entry})
-			s.toLeader(x, &placementpb.FromSequencer_Decided{Decided: entry})
+			s.leaders.send(x, &placementpb.FromSequencer_Decided{Decided: entry})
 		}
 	}
 	s.leasing.decided(t, barrier)
@@ -89,7 +89,7 @@ func (s *Sequencer) judgeCommit(n *node, t *placementpb.TxnCommit) (reason place
 func (s *Sequencer) refuseCommit(n *node, t *placementpb.TxnCommit, reason placementpb.RefusalReason, barrier uint64) {
 	for _, part := range t.Participants {
 		if x := s.directory.get(part.RangeId); x != nil && x.open && x.reg.term == part.Term && x.reg.session == part.Session {
-			s.unlatch(x, t.Owner)
+			s.leaders.unlatch(x, t.Owner)
 		}
 	}
 	s.speech.refuse(n, &placementpb.FromSequencer_Txn{Txn: &placementpb.TxnResult{Owner: t.Owner, Refused: true, Reason: reason}}, barrier)
@@ -140,6 +140,6 @@ func (s *Sequencer) abort(n *node, a *placementpb.TxnAbort) {
 		return
 	}
 	if x := s.directory.get(a.RangeId); x != nil && x.open && x.reg.node == n.id && x.reg.session == n.session {
-		s.unlatch(x, a.Owner)
+		s.leaders.unlatch(x, a.Owner)
 	}
 }

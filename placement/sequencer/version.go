@@ -10,7 +10,15 @@ import (
 
 // clusterVersion is the cluster version with the token secret. A new, restored or very old cluster has
 // none until its sequencer starts.
-type clusterVersion struct{ *core }
+type clusterVersion struct {
+	states
+	drafter *drafter
+	speech  *speech
+
+	sequencer interface{ endSessions(match func(*node) bool) }
+
+	newSecret func() []byte
+}
 
 // reached reports whether a version, or a higher one, is committed.
 func (v *clusterVersion) reached(version placementpb.Version) bool {
@@ -35,7 +43,7 @@ func (v *clusterVersion) asked(n *node, r *placementpb.UpgradeRequest) {
 func (v *clusterVersion) raise(version placementpb.Version) {
 	secret, incarnation := v.proposed.VersionRecord().GetTokenSecret(), v.proposed.VersionRecord().GetIncarnation()
 	if secret == nil {
-		secret = v.cfg.NewSecret()
+		secret = v.newSecret()
 		sum := sha256.Sum256(slices.Concat([]byte("incarnation"), secret))
 		incarnation = binary.BigEndian.Uint64(sum[:])
 	}
@@ -45,13 +53,13 @@ func (v *clusterVersion) raise(version placementpb.Version) {
 // rotateSecret proposes a new token secret. Every node with a session or a meta replica learns the new one.
 func (v *clusterVersion) rotateSecret() {
 	old := v.proposed.VersionRecord()
-	v.propose(&placementpb.ClusterVersion{Version: old.Version, TokenSecret: v.cfg.NewSecret(), Incarnation: old.Incarnation})
+	v.propose(&placementpb.ClusterVersion{Version: old.Version, TokenSecret: v.newSecret(), Incarnation: old.Incarnation})
 }
 
 // propose proposes a record. Its commit ends the sessions that the version does not allow, such as that
 // of a proxy which connected during the raise. Their next Subscribe is refused.
 func (v *clusterVersion) propose(record *placementpb.ClusterVersion) {
-	v.change(&placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}, func() {
-		v.endSessions(func(n *node) bool { return n.maxVersion != 0 && n.maxVersion < record.Number() })
+	v.drafter.change(&placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}, func() {
+		v.sequencer.endSessions(func(n *node) bool { return n.maxVersion != 0 && n.maxVersion < record.Number() })
 	})
 }

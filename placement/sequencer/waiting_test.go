@@ -100,7 +100,7 @@ func TestSplitsWaitInOrderAndNotForEver(t *testing.T) {
 
 func TestCompactionsAreJudgedByWhatIsProposed(t *testing.T) {
 	const compacted, future = placementpb.RefusalReason_REFUSAL_REASON_COMPACTED, placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION
-	c := compaction{core: &core{committed: meta.New(), proposed: meta.New()}, barrier: 12}
+	c := compaction{states: states{committed: meta.New(), proposed: meta.New()}, barrier: 12}
 	c.committed.Compacted, c.proposed.Compacted = 5, 9
 	for _, s := range []struct {
 		revision int64

@@ -38,6 +38,11 @@ func (p *speech) answerQuickly(n *node, body placementpb.FromSequencerBody, barr
 	p.reply(n, m, p.confirmation(n, m), barrier)
 }
 
+// answerFollow answers a follow request that needs no entry, once it is confirmed that this sequencer leads.
+func (p *speech) answerFollow(n *node, r *placementpb.FollowResult, barrier uint64) {
+	p.answerQuickly(n, &placementpb.FromSequencer_Follow{Follow: r}, barrier)
+}
+
 // asker is a request that is answered later, unless its session is over by then.
 type asker struct {
 	node        *node

@@ -145,7 +145,7 @@ var protocolMutants = []mutant{
 	{
 		name: "failover-raises-followed-bound", rule: "R14",
 		change: "A new sequencer raises the bound of a read-only cluster.",
-		edits:  []edit{{"placement/sequencer/follow.go", "return f.readOnly() || f.cfg.KeepFirstRevision", "return f.cfg.KeepFirstRevision"}},
+		edits:  []edit{{"placement/sequencer/follow.go", "return f.readOnly() || f.keepFirstRevision", "return f.keepFirstRevision"}},
 	},
 	{
 		name: "handover-skips-sync", rule: "R4",
