@@ -22,6 +22,10 @@ func (d frontDoor) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo
 	if !ok {
 		return d.handshakeWhenReady(raw)
 	}
+	if !s.arriving.enter() {
+		return nil, nil, io.EOF
+	}
+	defer s.arriving.leave()
 	c, protocol, err := s.sniff(arrived.Conn)
 	if err != nil {
 		return nil, nil, io.EOF // gRPC closes the connection, and logs nothing.
@@ -34,8 +38,7 @@ func (d frontDoor) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo
 	if protocol == http1 {
 		serveConn(s.http, c)
 	} else {
-		shared, _ := s.establish(c)
-		serveConn(s.sharedHTTP, shared)
+		s.serveShared(c)
 	}
 	return nil, nil, credentials.ErrConnDispatched
 }

@@ -102,13 +102,13 @@ func dropSlow(h http.Handler, headerTimeout time.Duration) http.Handler {
 // shutdownHTTP ends the HTTP servers when the requests under way have ended, or
 // with ctx.
 func (s *Server) shutdownHTTP(ctx context.Context) error {
-	servers := []*http.Server{s.http, s.sharedHTTP, s.metricsHTTP}
-	errs := make([]error, len(servers))
+	shutdowns := []func(context.Context) error{s.http.Shutdown, s.shutdownShared, s.metricsHTTP.Shutdown}
+	errs := make([]error, len(shutdowns))
 	var all sync.WaitGroup
-	for i, h := range servers {
+	for i, shutdown := range shutdowns {
 		all.Go(func() {
-			// serveOn may have closed a listener already.
-			if err := h.Shutdown(ctx); !errors.Is(err, net.ErrClosed) {
+			err := shutdown(ctx)
+			if !errors.Is(err, net.ErrClosed) { // serveOn may have closed a listener already.
 				errs[i] = err
 			}
 		})

@@ -67,6 +67,9 @@ type Server struct {
 	// calls. That is not grpc, whose GracefulStop would abort them.
 	sharedHTTP *http.Server
 	sharedGRPC *grpc.Server
+	// arriving counts the connections that no server has yet, and sharedConns those of sharedHTTP.
+	arriving    inFlight
+	sharedConns sync.WaitGroup
 	// metricsHTTP serves what ServeMetrics serves.
 	metricsHTTP *http.Server
 	health      *health.Server

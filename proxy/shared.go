@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 
+	"github.com/hawser-kv/hawser/proxy/goaway"
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
@@ -46,6 +47,40 @@ func (s *Server) newSharedServer(h http.Handler) *http.Server {
 		SendPingTimeout: s.cfg.KeepaliveInterval, PingTimeout: s.cfg.KeepaliveTimeout, WriteByteTimeout: answerTimeouts * s.cfg.HeaderTimeout,
 	}
 	return server
+}
+
+// crossingTime is how long a stop takes the requests that a client has sent before it saw the GOAWAY. The answer to a ping
+// would prove that there are no more, but an idle client does not read, and the others close the connection anyway.
+const crossingTime = time.Second
+
+// serveShared gives a connection to the shared server. When the server begins to stop, it asks the client to leave.
+func (s *Server) serveShared(c *sniffedConn) {
+	frames := goaway.NewWriter(c.Conn)
+	c.out = frames
+	shared, _ := s.establish(c)
+	closed := shared.RemoteAddr().(*connection).open.Done()
+	s.sharedConns.Go(func() {
+		select {
+		case <-s.draining:
+			frames.Announce()
+			<-closed
+		case <-closed:
+		}
+	})
+	serveConn(s.sharedHTTP, shared)
+}
+
+// shutdownShared waits until the clients have left, or for crossingTime. Only then does net/http send its
+// GOAWAY, after which it ignores new requests.
+func (s *Server) shutdownShared(ctx context.Context) error {
+	crossing, left := context.WithTimeout(ctx, crossingTime)
+	go func() { // stopShared ends it at the latest.
+		defer left()
+		s.arriving.close()
+		s.sharedConns.Wait()
+	}()
+	<-crossing.Done()
+	return s.sharedHTTP.Shutdown(ctx)
 }
 
 // stopShared closes the shared connections, and waits for their calls.

@@ -14,6 +14,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // protocol is what a connection may carry.
@@ -44,6 +46,8 @@ const (
 type sniffedConn struct {
 	net.Conn
 	in *bufio.Reader
+	// out takes what the server writes.
+	out io.Writer
 	// greeted says that sniff has exchanged settings with the client. The server that follows does so again, so
 	// the first acknowledgement in each direction is one too many.
 	greeted             atomic.Bool
@@ -52,15 +56,18 @@ type sniffedConn struct {
 	toFrame int
 }
 
-// sniff reads as much of a connection as tells its protocol. It closes the connection if the server stops meanwhile.
+// sniff reads as much of a connection as tells its protocol. If the server stops meanwhile, it closes the connection, unless
+// it has greeted the client. Then a request may be on its way, and the connection counts as shared, which suits any request.
 func (s *Server) sniff(conn net.Conn) (*sniffedConn, protocol, error) {
-	c := &sniffedConn{Conn: conn, toFrame: len(http2.ClientPreface)}
+	c := &sniffedConn{Conn: conn, out: conn, toFrame: len(http2.ClientPreface)}
 	defer when(s.draining, func() {
-		if c.greeted.Load() { // This lets the client repeat a request that is under way.
-			_ = conn.SetWriteDeadline(time.Now().Add(time.Second))
-			_ = http2.NewFramer(conn, nil).WriteGoAway(0, http2.ErrCodeNo, nil)
+		if !c.greeted.Load() {
+			_ = conn.Close()
+			return
 		}
-		_ = conn.Close()
+		// These fail only on a closed connection.
+		_ = conn.SetReadDeadline(time.Now())
+		_ = conn.SetWriteDeadline(time.Now().Add(crossingTime))
 	})()
 	var opening, frames bytes.Buffer
 	c.in = bufio.NewReaderSize(io.MultiReader(&opening, &frames, conn), frameHeaderBytes)
@@ -108,6 +115,8 @@ func (s *Server) sniffHTTP2(c *sniffedConn, unread *bytes.Buffer) ([]http2.Setti
 		frame, err := framer.ReadFrame()
 		if err != nil && !c.greeted.Load() {
 			return nil, 0, err
+		} else if err != nil && background.Closed(s.draining) {
+			return settings, sharedHTTP2, nil
 		} else if err != nil {
 			break // gRPC pings an idle client, and answers a bad frame.
 		}
@@ -197,11 +206,11 @@ func (c *sniffedConn) Read(p []byte) (int, error) {
 // Write leaves out the acknowledgement that sniff has sent. Both servers write theirs in one piece, before any response.
 func (c *sniffedConn) Write(p []byte) (int, error) {
 	if c.ackWritten || !c.greeted.Load() {
-		return c.Conn.Write(p)
+		return c.out.Write(p)
 	}
 	var before, after []byte
 	before, after, c.ackWritten = bytes.Cut(p, []byte(settingsAck))
-	if _, err := c.Conn.Write(slices.Concat(before, after)); err != nil {
+	if _, err := c.out.Write(slices.Concat(before, after)); err != nil {
 		return 0, err
 	}
 	return len(p), nil

@@ -1,0 +1,57 @@
+package proxy
+
+import (
+	"net/http"
+	"testing"
+
+	"golang.org/x/net/http2"
+
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+)
+
+// awaitGoAway returns the last stream that the server will answer.
+func (c *frameClient) awaitGoAway() uint32 {
+	c.t.Helper()
+	for {
+		if f, ok := c.next().(*http2.GoAwayFrame); ok {
+			return f.LastStreamID
+		}
+	}
+}
+
+// To the server, a request that is sent after its GOAWAY was read is one that has crossed it.
+func TestAStopAnswersTheRequestsThatCrossItsGoAway(t *testing.T) {
+	for name, tc := range map[string]struct {
+		settings []http2.Setting
+		begin    func(*frameClient)
+	}{
+		"a used connection":         {haproxy, func(c *frameClient) { c.call(1, "") }},
+		"an unused connection":      {haproxy, (*frameClient).shakeHands},
+		"a client of unknown kind":  {node, (*frameClient).shakeHands},
+		"an unused library's":       {grpcC, (*frameClient).shakeHands},
+		"after a ping of that kind": {node, (*frameClient).ping},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, addr := startServer(t, newBackend(t, router.Config{}))
+			c := newFrameClient(t, addr, tc.settings)
+			tc.begin(c)
+			drained := make(chan error, 1)
+			go func() { drained <- s.Drain(deadline.Context(t)) }()
+			if last := c.awaitGoAway(); last < 5 {
+				t.Fatalf("the first GOAWAY refuses the streams after %d", last)
+			}
+			c.call(3, "")
+			c.request(5, http.MethodPost, "/v3/kv/put", `{"key":"YQ=="}`)
+			c.await(5, "revision")
+			// A client that stays is told which of its requests were taken.
+			if last := c.awaitGoAway(); last != 5 {
+				t.Errorf("the second GOAWAY names stream %d", last)
+			}
+			c.conn.Close()
+			if err := deadline.Receive(t, drained); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
