@@ -50,6 +50,7 @@ var fixtures = []fixture{
 	{"e0529a7", 1, true, 4, ""}, {"e0529a7", 3, true, 4, ""}, {"05564a2", 1, true, 5, ""}, {"05564a2", 3, true, 5, ""},
 	{"2975f40", 1, true, 6, ""}, {"2975f40", 3, true, 6, ""},
 	{"0397d25", 1, true, 7, ""}, {"0397d25", 3, true, 7, ""}, {"0397d25", 3, true, 6, "2975f40"},
+	{"5904cc6", 1, true, 7, ""}, {"5904cc6", 3, true, 7, ""},
 	// From version 4 on, two of seven members have no meta replica.
 	{"483ed28", 7, true, 3, ""}, {"2975f40", 7, true, 6, ""},
 }

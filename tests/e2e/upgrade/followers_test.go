@@ -36,6 +36,8 @@ var followerFixtures = []followerFixture{
 	{commit: "483ed28", source: "127.0.8.3:12379"},
 	{commit: "2975f40", source: "127.0.8.4:12379"},
 	{commit: "05564a2", source: "127.0.8.5:12379", intoTenant: true, renumbers: true},
+	{commit: "5904cc6", source: "127.0.8.7:12379"},
+	{commit: "5904cc6", source: "127.0.8.8:12379", intoTenant: true},
 }
 
 func (f followerFixture) name() string {
