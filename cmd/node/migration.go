@@ -82,10 +82,3 @@ func storedVersionAt(ctx context.Context, conn grpc.ClientConnInterface) (uint32
 	}
 	return max(found.GetClusterVersion(), 1), nil
 }
-
-// warnOfUnmigratedSequencer implements client.Config.Unmigrated.
-func (s *session) warnOfUnmigratedSequencer(version placementpb.Version) {
-	s.log.Warn("waiting for the cluster version to rise, because the sequencer runs an earlier release; "+
-		"unless the cluster is new, stop all members and start each with this release",
-		zap.Uint32("version", uint32(version)), zap.Uint32("needed", uint32(placementpb.MinVersion)))
-}

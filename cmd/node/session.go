@@ -66,7 +66,7 @@ func openSession(cfg *FrontendConfig, self identity, network Network, transfer f
 		Members: self.members, Record: self.record, Followed: network.Followed, ContactLost: func() bool { return tracker.WhenLost().Err() != nil },
 	})
 	cc.ClusterID, cc.NodeID, cc.Link, cc.Clock = s.ClusterID, s.NodeID, network.Sequencer(), s.clock
-	cc.Unmigrated, cc.MetaTerm = s.warnOfUnmigratedSequencer, status.Term
+	cc.MetaTerm = status.Term
 	s.Client = client.New(cc)
 	s.Version = membership.NewVersion(s.log)
 	s.Meta = metaStatus{status, s.NodeID, transfer, tracker}

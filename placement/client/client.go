@@ -61,9 +61,6 @@ type Config struct {
 	// Refused says why S gives the node no session: OTHER_INCARNATION, REMOVED_NODE, SESSION_REUSED, or
 	// CLUSTER_VERSION if that is above placementpb.MaxVersion.
 	Refused func(placementpb.RefusalReason)
-	// Unmigrated says that the sequencer runs below placementpb.MinVersion, as that of 0.8.0 does at the start of
-	// a new cluster. No session begins until the version rises.
-	Unmigrated func(placementpb.Version)
 	// Cut takes the cuts of the session, in order; First begins a new one.
 	Cut func(c *placementpb.Cut)
 	// NewSession says that a session has begun: leaders of ranges register

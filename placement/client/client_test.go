@@ -83,7 +83,6 @@ func newTest(t *testing.T) (*fakeS, *Client, *events) {
 	f, ev := &fakeS{}, &events{}
 	c := newClient(Config{
 		ClusterID: 7, NodeID: 1, FirstSession: 10, Link: f, MaxCalls: 4,
-		Unmigrated: func(v placementpb.Version) { *ev = append(*ev, fmt.Sprint("unmigrated ", v)) },
 		Range:      func(id uint64, m *placementpb.FromSequencer) { *ev = append(*ev, fmt.Sprintf("range %d", id)) },
 		NewSession: func(e, s uint64) { *ev = append(*ev, fmt.Sprintf("session %d/%d", e, s)) },
 		Cut:        func(c *placementpb.Cut) { *ev = append(*ev, fmt.Sprintf("cut %d", c.Revision)) },
@@ -174,23 +173,6 @@ func TestQueryIsAnsweredAtOnceWhereTheLinkCan(t *testing.T) {
 
 // A node never turns back to an older S, drops what is of an older session or
 // another cluster, and begins a new session with a newer S.
-// Release 0.8.0 sends the first cuts of a new cluster at version 1.
-func TestNoSessionBeginsBelowTheLowestVersion(t *testing.T) {
-	f, c, ev := newTest(t)
-	low, raised := &placementpb.ClusterVersion{Version: 1}, &placementpb.ClusterVersion{Version: uint32(placementpb.MinVersion)}
-	c.Start()
-	f.take()
-	f.say(5, 10, &placementpb.Cut{First: true, Revision: 1, ClusterVersion: low})
-	f.say(5, 10, &placementpb.Cut{Revision: 2})
-	ev.want(t, "unmigrated 1")
-	wantSent(t, f, "")
-	f.say(5, 10, &placementpb.Cut{Revision: 2, ClusterVersion: raised})
-	ev.want(t)
-	wantSent(t, f, "Subscribe/11")
-	f.say(5, 11, &placementpb.Cut{First: true, Revision: 2, ClusterVersion: raised})
-	ev.want(t, "cut 2", "session 5/11")
-}
-
 func TestOldEpochsAndSessionsAreDropped(t *testing.T) {
 	f, c, ev := newTest(t)
 	c.Start()

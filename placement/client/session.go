@@ -20,17 +20,13 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 	}
 	newer, current := m.Epoch > c.mu.epoch, m.Session == c.mu.session
 	c.mu.epoch = m.Epoch
-	cut := m.GetCut()
 	switch {
 	case m.GetNode() != nil && m.GetNode().Id == 0: // S gives the node no session
 		c.mu.Unlock()
 		if current {
 			c.cfg.Refused(m.GetNode().Reason)
 		}
-	case cut.GetFirst() && current && cut.ClusterVersion != nil && cut.ClusterVersion.Number() < placementpb.MinVersion:
-		c.mu.Unlock()
-		c.cfg.Unmigrated(cut.ClusterVersion.Number())
-	case cut.GetFirst() && current:
+	case m.GetCut().GetFirst() && current:
 		c.mu.established = true
 		c.mu.Unlock()
 		c.establish(m)
@@ -43,8 +39,6 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 		c.unlockAndSubscribe()
 	case newer, m.Body == nil && (current || !c.mu.established):
 		c.unlockAndSubscribe() // another S, or this one does not know the session
-	case current && !c.mu.established && cut.GetClusterVersion().Number() >= placementpb.MinVersion:
-		c.unlockAndSubscribe() // the version has risen since the first cut, which was dropped
 	case current && (c.mu.established || m.GetFencePoll() != nil):
 		answered := c.takeAnsweredLocked(m)
 		c.mu.Unlock()
