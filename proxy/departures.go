@@ -53,11 +53,8 @@ func (s departureServer) Fence(ctx context.Context, r *adminpb.FenceRequest) (*a
 	return s.tenantStatus(ctx, t.Id)
 }
 
-// GetFollowStatus describes the caller's tenant or, for root, the cluster. It refuses a standby that is too old.
+// GetFollowStatus describes the caller's tenant or, for root, the cluster.
 func (s departureServer) GetFollowStatus(ctx context.Context, r *adminpb.GetFollowStatusRequest) (*adminpb.FollowStatus, error) {
-	if err := standby.CheckFollower(ctx); err != nil {
-		return nil, err
-	}
 	if c, _ := s.Guard.who(ctx); c.space.ID() != 0 {
 		return s.tenantStatus(ctx, c.space.ID())
 	}

@@ -9,7 +9,6 @@ package standby
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -86,20 +85,8 @@ func rejection(m Mode) error {
 // any mode but Loading. It grants no permission: it only accepts that the answer may be outdated.
 const FollowerHeader = "hawser-follower"
 
-// TakesHolds is the value of a follower's FollowerHeader. A backup sends "1".
+// TakesHolds is the value of a follower's FollowerHeader. A backup sends "1", and release 0.9.0 refuses a follower that does.
 const TakesHolds = "2"
-
-// ErrOldFollower rejects a follower whose history a tenant's compaction could remove unnoticed.
-var ErrOldFollower = status.Error(codes.FailedPrecondition, "hawser: the standby runs release 0.5.0 or earlier, which cannot follow this cluster; upgrade the standby")
-
-// CheckFollower returns ErrOldFollower if the caller of GetFollowStatus is a follower that takes no holds. Such a follower
-// sends a backup's FollowerHeader, but no backup makes this call, and each session of a follower begins with it.
-func CheckFollower(ctx context.Context) error {
-	if slices.Contains(metadata.ValueFromIncomingContext(ctx, FollowerHeader), "1") {
-		return ErrOldFollower
-	}
-	return nil
-}
 
 // FromFollower reports whether a call has FollowerHeader.
 func FromFollower(ctx context.Context) bool {

@@ -19,7 +19,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -394,17 +393,4 @@ func TestWatchersLeaveAFencedCluster(t *testing.T) {
 	if !errors.Is(watch, standby.ErrFenced) || !errors.Is(put, standby.ErrFenced) {
 		t.Errorf("a new watch: %v; a put: %v", watch, put)
 	}
-}
-
-// Standbys up to release 0.5.0 send a backup's header, and begin each session with the source's follow status.
-func TestSourceRefusesAStandbyThatTakesNoHolds(t *testing.T) {
-	s := newServing(t)
-	source := s.dial(testcluster.StartCluster(s, 1, testcluster.Options{}).Nodes[0].Inside().ClientAddr())
-	statuses := adminpb.NewFollowClient(source.ActiveConnection())
-	old := metadata.AppendToOutgoingContext(s.ctx, standby.FollowerHeader, "1")
-	if _, err := statuses.GetFollowStatus(old, &adminpb.GetFollowStatusRequest{}); !errors.Is(err, standby.ErrOldFollower) {
-		t.Errorf("an old standby gets %v", err)
-	}
-	s.must(statuses.GetFollowStatus(asFollower(s.ctx), &adminpb.GetFollowStatusRequest{}))
-	s.must(source.Get(old, "a backup still reads"))
 }
