@@ -11,13 +11,12 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -68,7 +67,7 @@ var errorTable = []struct{ ours, etcd error }{
 	{router.ErrStopped, rpctypes.ErrGRPCStopped},
 
 	{auth.ErrTooManyWaiting, errTooManyRequests},
-	{tenant.ErrBehind, errTenantBehind},
+	{tenancy.ErrBehind, errTenantBehind},
 
 	{watch.ErrDamaged, rpctypes.ErrGRPCCorrupt},
 	{watch.ErrStalled, rpctypes.ErrGRPCNoLeader},
@@ -141,7 +140,7 @@ func etcdError(err error) error {
 	}
 	if refused, ok := errors.AsType[*placementpb.AuthError](err); ok {
 		if error(refused) == tenancy.ErrFenced { // errors.Is would match any conflict
-			return standby.ErrFenced
+			return followwire.ErrFenced
 		}
 		if etcd := authErrors[refused.Refusal]; etcd != nil {
 			return etcd

@@ -11,15 +11,15 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/inspect"
-	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // This file tells `hawser top` and the console whose calls fail, and why.
 
 // fixedErrors are those of ours whose text is always the same.
-var fixedErrors = []error{placementpb.ErrGRPCReadOnly, standby.ErrFenced, errShortage, errLeftTenant, errDisconnected, errTenantBehind}
+var fixedErrors = []error{placementpb.ErrGRPCReadOnly, followwire.ErrFenced, errShortage, errLeftTenant, errDisconnected, errTenantBehind}
 
 // reasonOf returns the limit behind a gRPC error, or its text if that cannot quote a request, or else its code.
 func reasonOf(err error) string {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -110,7 +111,7 @@ func TestWhatEachModeServes(t *testing.T) {
 		standby.Loading:   {standby.ErrLoading, standby.ErrLoading, standby.ErrLoading},
 		standby.Following: {nil, nil, standby.ErrStandby},
 		standby.Stopped:   {nil, standby.ErrStopped, standby.ErrStopped},
-		standby.Fenced:    {nil, standby.ErrFenced, standby.ErrFenced},
+		standby.Fenced:    {nil, followwire.ErrFenced, followwire.ErrFenced},
 	} {
 		gate.Set(standby.State{Mode: mode})
 		get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}

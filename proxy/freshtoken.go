@@ -6,7 +6,6 @@ import (
 
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // authCatchUpTimeout bounds a call's wait for a newer auth state. The node's own copy then decides.
@@ -28,7 +27,7 @@ func (g *Guard) catchUp(ctx context.Context, r *router.Router) {
 // the password hash that verifies it. It asks the sequencer, so a forged revision costs one round trip.
 func (c *Config) awaitToken(ctx context.Context) {
 	if view := c.Guard.auth.View(); view.Enabled() {
-		if token, ok := bearerToken(ctx); ok && auth.ClaimedRevision(standby.LocalToken(token)) > view.Revision() {
+		if token, ok := bearerToken(ctx); ok && auth.ClaimedRevision(auth.LocalToken(token)) > view.Revision() {
 			c.Guard.catchUp(ctx, c.Router)
 		}
 	}

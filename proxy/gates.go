@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -149,7 +150,7 @@ func (k *keyCall) attemptForTenant(ctx context.Context) keyOutcome {
 	for {
 		out := k.attempt(ctx)
 		switch {
-		case k.moving && k.stream == nil && k.asked.Range.GetSerializable() && errors.Is(out.err, tenant.ErrBehind):
+		case k.moving && k.stream == nil && k.asked.Range.GetSerializable() && errors.Is(out.err, tenancy.ErrBehind):
 			k.asked.Range = proto.CloneOf(k.asked.Range)
 			k.asked.Range.Serializable = false
 		case errors.Is(out.err, errTenantChanged):

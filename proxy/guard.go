@@ -16,10 +16,11 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
@@ -31,7 +32,7 @@ type Auth interface {
 	Changed(AuthView) <-chan struct{}
 	Floors
 	// Moves returns the gates of the tenants that are moving in (R19).
-	Moves() *standby.Moves
+	Moves() *move.Moves
 }
 
 // AuthView is one state of authentication; it does not change, and two are the same
@@ -73,7 +74,7 @@ type AuthView interface {
 type Guard struct {
 	auth   Auth
 	tokens auth.Tokens
-	moves  *standby.Moves
+	moves  *move.Moves
 	// certNames: who has no token and a certificate is the user of its common name
 	// (etcd/A5).
 	certNames bool
@@ -107,7 +108,7 @@ type caller struct {
 	// space is the keys and leases of the user's tenant in that state.
 	space tenant.Space
 	// move is that tenant's, or nil. Only the caller of a watcher has it.
-	move *standby.Move
+	move *move.Move
 	// shutOut: that tenant's fence rejects this call's reads too (R20).
 	shutOut bool
 	// unshared: the call must fail once there is a tenant (R19).
@@ -143,7 +144,7 @@ func (g *Guard) recognize(ctx context.Context) (c caller, named bool, _ error) {
 	}
 	if token, ok := bearerToken(ctx); ok {
 		onStream := ctx.Value(streamTokenKey{}) != nil
-		id, valid := g.tokens.Identify(standby.LocalToken(token), c.view.Revision(), onStream)
+		id, valid := g.tokens.Identify(auth.LocalToken(token), c.view.Revision(), onStream)
 		if !valid {
 			return c, false, errInvalidToken
 		}
@@ -275,7 +276,7 @@ func (g *Guard) allow(c *caller, req *mvcc.Request, reads bool) error {
 	var err error
 	switch {
 	case c.shutOut:
-		return standby.ErrFenced
+		return followwire.ErrFenced
 	case req.Range != nil:
 		err = c.mayRead(req.Range.Key, req.Range.RangeEnd)
 	case req.Put != nil:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
@@ -49,7 +50,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 			return nil, toGRPC(err)
 		}
 		if tenancy.Fenced(c.space.Tenant()) {
-			return nil, standby.ErrFenced
+			return nil, followwire.ErrFenced
 		}
 		id, chosen := r.ID, r.ID == 0
 		if chosen {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -18,7 +19,7 @@ import (
 // login, so the caller is checked here. The tenant is closed meanwhile, so a call that is not forwarded is rejected.
 
 // moveOf returns the move of the caller's tenant, if that forwards or has just been promoted.
-func (g *Guard) moveOf(c *caller) *standby.Move {
+func (g *Guard) moveOf(c *caller) *move.Move {
 	if t := c.space.Tenant(); t != nil {
 		if m := g.moves.Of(t.Id); m != nil && m.Covers(t) {
 			return m
@@ -56,8 +57,8 @@ type movingCall struct {
 
 // passMove reports false if the call is for this cluster, and then leaves c current.
 func (f forwarder) passMove(ctx context.Context, c *caller, call movingCall) (forwarded bool, err error) {
-	move, err := f.admitToMove(ctx, c, call)
-	if move == nil {
+	m, err := f.admitToMove(ctx, c, call)
+	if m == nil {
 		return err != nil, err
 	}
 	local := false
@@ -70,18 +71,18 @@ func (f forwarder) passMove(ctx context.Context, c *caller, call movingCall) (fo
 	}
 	switch {
 	case call.renews:
-		err = move.Gate.Renew(ctx, attempt)
+		err = m.Gate.Renew(ctx, attempt)
 	case call.writes:
-		err = move.Gate.Write(ctx, call.reserve, attempt)
+		err = m.Gate.Write(ctx, call.reserve, attempt)
 	default:
-		err = move.Gate.Read(ctx, call.reserve, attempt)
+		err = m.Gate.Read(ctx, call.reserve, attempt)
 	}
 	return !local || err != nil, err
 }
 
 // admitToMove returns the move whose gate a call must pass, or nil. etcd answers behind its fence, so the sequencer must
 // confirm that the promotion had not been committed when the call began: that makes the caller's permit stale.
-func (f forwarder) admitToMove(ctx context.Context, c *caller, call movingCall) (_ *standby.Move, err error) {
+func (f forwarder) admitToMove(ctx context.Context, c *caller, call movingCall) (_ *move.Move, err error) {
 	for c.closed() && f.Standby.State().Mode == standby.Primary {
 		if !call.serializable {
 			err = f.confirmMove(ctx, c, call)
@@ -151,14 +152,14 @@ func (f forwarder) moveRenewal(ctx context.Context, id int64) (resp *pb.LeaseKee
 // the returned caller.
 func (f forwarder) moveKeys(ctx context.Context, c caller, req *mvcc.Request) (_ caller, _ *mvcc.Result, share *router.Share, _ error) {
 	res, method, message, resp := callOf(req)
-	user, move := c.principal(), f.Guard.moveOf(&c)
-	if move == nil {
+	user, m := c.principal(), f.Guard.moveOf(&c)
+	if m == nil {
 		return c, nil, nil, nil
 	}
 	// fetch counts a response in the server's budget once it has arrived.
 	fetch := func(ctx context.Context, call func() error) error {
-		if standby.IsList(req) {
-			end, err := move.BeginList(ctx)
+		if move.IsList(req) {
+			end, err := m.BeginList(ctx)
 			if err != nil {
 				return err
 			}
@@ -180,10 +181,10 @@ func (f forwarder) moveKeys(ctx context.Context, c caller, req *mvcc.Request) (_
 			return fetch(ctx, func() error { return f.invoke(ctx, s, method, withoutMarks(message), resp) })
 		},
 	})
-	if !forwarded && move.Switch().Follows(req) && f.Guard.moveOf(&c) == move && c.mayRead(c.space.Tenant().Prefix, nil) == nil {
+	if !forwarded && m.Switch().Follows(req) && f.Guard.moveOf(&c) == m && c.mayRead(c.space.Tenant().Prefix, nil) == nil {
 		// After a failure, the revision is compacted.
 		forwarded = nil == fetch(ctx, func() (err error) {
-			res, err = f.readEarlier(ctx, move, req)
+			res, err = f.readEarlier(ctx, m, req)
 			return err
 		})
 	}
@@ -197,12 +198,12 @@ func (f forwarder) moveKeys(ctx context.Context, c caller, req *mvcc.Request) (_
 }
 
 // readEarlier reads revisions of the source after the switch. As in any read of history, the header has the current revision.
-func (f forwarder) readEarlier(ctx context.Context, move *standby.Move, req *mvcc.Request) (_ *mvcc.Result, err error) {
-	current := max(f.Router.LocalRevision(), move.Switch().First)
+func (f forwarder) readEarlier(ctx context.Context, m *move.Move, req *mvcc.Request) (_ *mvcc.Result, err error) {
+	current := max(f.Router.LocalRevision(), m.Switch().First)
 	if !req.IsSerializable() {
 		if current, err = f.Router.Confirm(ctx, placementpb.Unchecked); err != nil {
 			return nil, err
 		}
 	}
-	return move.ReadEarlier(ctx, req, current, f.maxResponse())
+	return m.ReadEarlier(ctx, req, current, f.maxResponse())
 }

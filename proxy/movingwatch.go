@@ -15,13 +15,13 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/gateway"
-	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // relayedWatchers are those of one stream that start in the history of a moving tenant's source (R19). Each has a
-// twin in the watch service, whose events are the copy's until the switch, and are dropped. It implements standby.MoveLocal.
+// twin in the watch service, whose events are the copy's until the switch, and are dropped. It implements move.Local.
 type relayedWatchers struct {
 	server *watchServer
 	bound  *boundStream
@@ -33,14 +33,14 @@ type relayedWatchers struct {
 	expected sync.Map
 
 	// The rest belongs to the goroutine that sends, and is nil before the first relayed watcher.
-	move   *standby.Move
-	stream *standby.MoveStream
+	move   *move.Move
+	stream *move.Stream
 	// twins are those that may still have events of the copy.
 	twins map[int64]bool
 }
 
 type expectedWatcher struct {
-	move    *standby.Move
+	move    *move.Move
 	request *pb.WatchCreateRequest
 	// revision is the current one, as the client is told.
 	revision int64
@@ -73,7 +73,7 @@ func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCrea
 	case c.closed():
 		if *sourceRevision == 0 {
 			if *sourceRevision, err = e.move.SourceRevision(ctx); err != nil {
-				return standby.ErrMoveInterrupted
+				return move.ErrInterrupted
 			}
 		}
 		if e.revision = *sourceRevision; r.StartRevision <= twin.Current {
@@ -202,7 +202,7 @@ func (w *relayedWatchers) lastChange(ctx context.Context, space tenant.Space, r 
 
 // cancelled forgets a watcher that the watch service has cancelled, and ends the stream where a compaction requires it.
 // It reports whether it has dealt with the response.
-func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *standby.MoveSwitch) (taken bool, _ error) {
+func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *move.Switch) (taken bool, _ error) {
 	if at == nil && r.Revision != 0 {
 		r.Revision, _ = w.stream.Through(0)
 	}
@@ -211,11 +211,11 @@ func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *
 	switch relayed := w.stream.Remove(r.WatchID); {
 	case r.CompactRevision == 0:
 	case relayed: // The copy is compacted, which says nothing about the source.
-		return true, standby.ErrMoveInterrupted
+		return true, move.ErrInterrupted
 	case twin && at != nil && gateway.ClientOfCall(ctx).Address != "":
 		// Patroni, a client of the JSON gateway, ignores a cancellation, and lists its keys again only when the stream ends.
 		last := &pb.WatchResponse{Header: &pb.ResponseHeader{}, WatchId: r.WatchID, Canceled: true, CompactRevision: r.CompactRevision}
-		return true, cmp.Or(w.Send(ctx, last, false), standby.ErrMoveInterrupted)
+		return true, cmp.Or(w.Send(ctx, last, false), move.ErrInterrupted)
 	}
 	return false, nil
 }
@@ -239,7 +239,7 @@ func (w *relayedWatchers) progress(ctx context.Context, r *watch.Response) (drop
 }
 
 // sendOwn sends those events of a twin that have followed the switch.
-func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *standby.MoveSwitch) error {
+func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *move.Switch) error {
 	r.DropThrough(at.First)
 	if !r.HasEvents() {
 		return nil

@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -41,11 +41,11 @@ func TestOnlyAJSONStreamEndsWhenItsTwinIsCompacted(t *testing.T) {
 			server := newWatchServer(watchConfig{})
 			bound := &boundStream{Watch_WatchServer: sent, guard: NewGuard(enabledAuth{}, nil, false)}
 			bound.owner.Store(&caller{view: enabledAuth{}})
-			w := &relayedWatchers{server: server, bound: bound, stream: &standby.MoveStream{}, twins: map[int64]bool{1: true}}
+			w := &relayedWatchers{server: server, bound: bound, stream: &move.Stream{}, twins: map[int64]bool{1: true}}
 			ctx := metadata.NewIncomingContext(t.Context(), c.metadata)
 
-			_, err := w.cancelled(ctx, &watch.Response{WatchID: 1, CompactRevision: 5}, &standby.MoveSwitch{})
-			if ended := errors.Is(err, standby.ErrMoveInterrupted); ended != c.ends {
+			_, err := w.cancelled(ctx, &watch.Response{WatchID: 1, CompactRevision: 5}, &move.Switch{})
+			if ended := errors.Is(err, move.ErrInterrupted); ended != c.ends {
 				t.Fatalf("got %v, want the end of the stream: %t", err, c.ends)
 			}
 			if c.ends && (len(sent.responses) != 1 || sent.responses[0].CompactRevision != 5) {

@@ -21,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/inspect"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -163,7 +164,7 @@ type off struct{}
 
 func (off) View() AuthView                   { return off{} }
 func (off) Changed(AuthView) <-chan struct{} { return nil }
-func (off) Moves() *standby.Moves            { return new(standby.Moves) }
+func (off) Moves() *move.Moves               { return new(move.Moves) }
 func (off) FloorRemains() bool               { return false }
 func (off) FlooredTo() int64                 { return 0 }
 

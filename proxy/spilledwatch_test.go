@@ -14,9 +14,9 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
-	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -44,7 +44,7 @@ func (s twinServer) Watch(stream pb.Watch_WatchServer) error {
 			return err
 		}
 		for _, r := range responses {
-			if err := w.sendOwn(stream.Context(), r, &standby.MoveSwitch{First: 2}); err != nil {
+			if err := w.sendOwn(stream.Context(), r, &move.Switch{First: 2}); err != nil {
 				return err
 			}
 		}

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
@@ -29,14 +29,14 @@ var errOtherTenant = status.Error(codes.FailedPrecondition,
 // shutOut reports whether a tenant's fence rejects the reads of a call. Their revisions would be ones that the
 // tenant's new cluster has yet to use.
 func shutOut(ctx context.Context, space tenant.Space) bool {
-	return tenancy.Fenced(space.Tenant()) && !standby.FromFollower(ctx)
+	return tenancy.Fenced(space.Tenant()) && !followwire.FromFollower(ctx)
 }
 
 // checkFence is for an answer that is complete, and carries no permit: a server learns of a fence before it
 // learns of any later revision.
 func (g *Guard) checkFence(ctx context.Context, c *caller) error {
 	if c.space.ID() != 0 && shutOut(ctx, g.newestSpace(c)) {
-		return standby.ErrFenced
+		return followwire.ErrFenced
 	}
 	return nil
 }
@@ -54,12 +54,12 @@ func (c *caller) checkLeaseFence(ctx context.Context, leases *router.Router, id 
 	return err
 }
 
-// requireUnshared rejects a call with standby.UnsharedHeader if there are tenants. Otherwise it marks the caller, so that
+// requireUnshared rejects a call with followwire.UnsharedHeader if there are tenants. Otherwise it marks the caller, so that
 // any change of the users makes its permit stale.
 func requireUnshared(ctx context.Context, c caller) (caller, error) {
-	c.unshared = c.space.ID() == 0 && standby.WantsUnshared(ctx)
+	c.unshared = c.space.ID() == 0 && followwire.WantsUnshared(ctx)
 	if c.unshared && c.view.Tenants().Len() > 0 {
-		return c, standby.ErrHasTenants
+		return c, followwire.ErrHasTenants
 	}
 	return c, nil
 }

@@ -9,9 +9,11 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -94,7 +96,7 @@ func (g *Guard) floorsFor(ctx context.Context, c *caller) func(start, end []byte
 		return nil
 	}
 	floors, tenants := g.auth, c.view.Tenants()
-	if !standby.FromFollower(ctx) || c.view.Admin(c.User) != nil {
+	if !followwire.FromFollower(ctx) || c.view.Admin(c.User) != nil {
 		return func(start, end []byte) int64 { return floors.Floor(tenants, start, end) }
 	}
 	loaded := floors.FlooredTo()
@@ -130,7 +132,7 @@ func (s *kvServer) streamAfterCreation(space tenant.Space, stored *pb.RangeReque
 		return nil
 	}
 	if s.Standby.State().Mode != standby.Primary && s.Router.LocalRevision() < t.Created {
-		return tenant.ErrBehind
+		return tenancy.ErrBehind
 	}
 	stored.Serializable = false
 	return nil

@@ -11,10 +11,10 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/inspect"
-	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -25,7 +25,7 @@ type boundStream struct {
 	pb.Watch_WatchServer
 	guard   *Guard
 	sampler *inspect.Sampler
-	// unshared is set if the stream has standby.UnsharedHeader.
+	// unshared is set if the stream has followwire.UnsharedHeader.
 	unshared bool
 	// owner is nil until the first watcher. It has no user if authentication was off then.
 	owner atomic.Pointer[caller]
@@ -70,7 +70,7 @@ func (s *boundStream) checkFence() error {
 	case owner.space.ID() != 0:
 		return s.guard.checkFence(s.Context(), owner)
 	case s.unshared && s.guard.auth.View().Tenants().Len() > 0:
-		return standby.ErrHasTenants
+		return followwire.ErrHasTenants
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func (g *Guard) confineWatcher(ctx context.Context, c *caller, r *watch.CreateRe
 		}
 		r.Compacted = max(r.Compacted, lowest)
 	}
-	if t := c.space.Tenant(); t != nil && standby.FromFollower(ctx) {
+	if t := c.space.Tenant(); t != nil && followwire.FromFollower(ctx) {
 		answerAsCopied(t, asked, r)
 	}
 }

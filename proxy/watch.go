@@ -10,9 +10,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/audit"
-	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -54,7 +54,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 		client.RequireLeader()
 	}
 
-	bound := &boundStream{Watch_WatchServer: stream, guard: s.Guard, sampler: s.Inspector.Sampler, unshared: standby.WantsUnshared(ctx)}
+	bound := &boundStream{Watch_WatchServer: stream, guard: s.Guard, sampler: s.Inspector.Sampler, unshared: followwire.WantsUnshared(ctx)}
 	bound.access = watchAccess{guard: s.Guard, client: client}
 	bound.relayed = relayedWatchers{server: s, bound: bound, client: client}
 	go s.receive(ctx, bound, client, cancel)

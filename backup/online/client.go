@@ -26,9 +26,9 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/wire"
-	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
@@ -72,7 +72,7 @@ func call[Req, Resp any](ctx context.Context, c Cluster, rpc func(context.Contex
 
 // ownCopy has a follower or a fenced cluster answer reads from the data that is being backed up.
 func ownCopy(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, "1")
+	return metadata.AppendToOutgoingContext(ctx, followwire.FollowerHeader, "1")
 }
 
 // stream receives the versions above a revision, or all of them if after is 0. It calls begin

@@ -7,18 +7,18 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	proxyauth "github.com/hawser-kv/hawser/proxy/auth"
-	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/move"
 )
 
 // authCopy is the node's state of authentication as the proxy asks it, with the floors of the tenants.
 type authCopy struct {
 	c *auth.Copy
 	proxy.Floors
-	moves *standby.Moves
+	moves *move.Moves
 }
 
 // Moves returns the gates of the tenants that are moving in.
-func (a authCopy) Moves() *standby.Moves { return a.moves }
+func (a authCopy) Moves() *move.Moves { return a.moves }
 
 // View returns the newest state.
 func (a authCopy) View() proxy.AuthView { return authView{a.c.View()} }

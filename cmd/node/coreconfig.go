@@ -24,8 +24,8 @@ import (
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -156,7 +156,7 @@ func (n *process) frontendConfig() FrontendConfig {
 		Resources: n.Resources, Logger: n.log, Now: time.Now, Grid: n.tasks.Grid(),
 		Tick: c.HeartbeatInterval, ElectionTicks: ticksOf(c.ElectionTimeout, c.HeartbeatInterval),
 		MemberPolicy: membership.Policy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
-		Forwarding:   Forwarding{context.Background(), n.stopping, standby.MoveDialer{Members: grpcsource.DialMembers, Source: dialMoveSource}},
+		Forwarding:   Forwarding{context.Background(), n.stopping, move.Dialer{Members: grpcsource.DialMembers, Source: dialMoveSource}},
 		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Readers: n.machine.HistoryReaders(), Limits: watch.Limits{
 			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
 			ReadBytes: min(int(memory.WatchQueues)/2/n.machine.HistoryReaders(), int(2*memory.WatchStream)),

@@ -9,12 +9,12 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // newSaver returns what builds a node's snapshots.
@@ -67,7 +67,7 @@ func (c *Core) SaveSnapshot(ctx context.Context, tenant uint64, pause func()) (p
 // acceptsLocalSnapshot reports whether the caller may get a snapshot that was made without a quorum.
 // A follower may not: such a snapshot can lack writes below its revision, which no watch would bring.
 func acceptsLocalSnapshot(ctx context.Context) bool {
-	return len(metadata.ValueFromIncomingContext(ctx, standby.FollowerHeader)) == 0
+	return len(metadata.ValueFromIncomingContext(ctx, followwire.FollowerHeader)) == 0
 }
 
 // BackupSource returns what backups read.

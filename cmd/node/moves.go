@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -27,15 +28,15 @@ func newMoves(f *Frontend) *follow.Tenants {
 
 // Forwarding is how a server reaches the sources that its cluster or its tenants follow.
 type Forwarding struct {
-	// Context and Stopping are those of standby.Moves.
+	// Context and Stopping are those of move.Moves.
 	Context  context.Context
 	Stopping <-chan struct{}
-	Dialer   standby.MoveDialer
+	Dialer   move.Dialer
 }
 
 // moveGates keeps a server's gates in the states of the tenants' moves (R19). Only cuts use it, one at a time.
 type moveGates struct {
-	standby.Moves
+	move.Moves
 	front *Frontend
 	links map[uint64]*sourceLink
 }
@@ -57,7 +58,7 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 		cfg: f.cfg, ownLogin: true, copied: func() int64 { return f.Moves.State(tenant).GetCopied() },
 		authOutdated: func(context.Context, uint64) {}, // A tenant copies no users.
 	})
-	next := standby.MoveState{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
+	next := move.State{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
 	if state.ReadOnly() && state.Forward && t.GetImport() != nil && !record.Diverged && !record.Shared {
 		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
 		next.Dial = func() (standby.Reader, error) { return f.cfg.Forwarding.Dialer.Source(record.Source) }
@@ -67,7 +68,7 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 		delete(g.links, tenant)
 	}
 	if p := record.Promotion; p.GetStep() == adminpb.FollowPromotion_STEP_DONE && !p.Forced {
-		next.Switch = &standby.MoveSwitch{Final: p.Revision, First: state.BumpedTo, Cutover: t.GetCutover()}
+		next.Switch = &move.Switch{Final: p.Revision, First: state.BumpedTo, Cutover: t.GetCutover()}
 	}
 	g.Set(tenant, next)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -25,7 +26,7 @@ func (c *Core) saveSnapshot(ctx context.Context, id uint64, allowLocal bool, pau
 			floor := func() int64 { return c.Floors.All().Of(t) }
 			at, pinned, err := c.Keyspace.PinSpan(ctx, export.ForScan(c.engine, c.Ranges.PinVersions), t.Prefix, t.End(), floor)
 			if err == nil && at.Revision < t.Created {
-				err = errors.Join(tenant.ErrBehind, pinned.Close())
+				err = errors.Join(tenancy.ErrBehind, pinned.Close())
 			}
 			return at.Revision, at.Compacted, pinned, err
 		},

@@ -13,13 +13,13 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proto/followwire"
 )
 
 // IsFenced reports whether the source's fence rejected a request, which then had no effect.
 func IsFenced(err error, sourceIsHawser bool) bool {
 	if sourceIsHawser {
-		return errors.Is(err, standby.ErrFenced)
+		return errors.Is(err, followwire.ErrFenced)
 	}
 	return errors.Is(err, rpctypes.ErrGRPCCorrupt)
 }

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -16,7 +17,7 @@ func DialMembers(settings *adminpb.FollowSource) (members []standby.Member, clos
 	}
 	var opts []grpc.DialOption
 	if settings.SmallBuffers { // The calls are a tenant's.
-		opts = append(opts, grpc.WithPerRPCCredentials(header{standby.UnsharedHeader, "1"}))
+		opts = append(opts, grpc.WithPerRPCCredentials(header{followwire.UnsharedHeader, "1"}))
 	}
 	var conns []*grpc.ClientConn
 	closeAll = func() {

@@ -20,8 +20,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/wire"
-	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
@@ -123,7 +123,7 @@ func (m *member) checkHeader(h *pb.ResponseHeader) error {
 
 // asFollower marks calls that a fenced Hawser still serves.
 func asFollower(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, standby.TakesHolds)
+	return metadata.AppendToOutgoingContext(ctx, followwire.FollowerHeader, followwire.TakesHolds)
 }
 
 // call runs the calls of f within a timeout.
@@ -153,7 +153,7 @@ func (m *member) explain(err error) error {
 	case needsLogin(err), message == rpctypes.ErrAuthFailed.Error(), message == rpctypes.ErrUserNotFound.Error(),
 		strings.HasSuffix(message, "permission denied") && s.Code() != codes.Unavailable:
 		return fmt.Errorf("%w (%s: %s)", follow.ErrDenied, m.name, message)
-	case errors.Is(err, standby.ErrHasTenants):
+	case errors.Is(err, followwire.ErrHasTenants):
 		return follow.ErrShared
 	case s.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("%s: no answer in time%s", m.name, m.proxyNote())

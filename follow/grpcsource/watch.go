@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -82,7 +83,7 @@ func (s *source) watch(t *background.Task, request *pb.WatchCreateRequest, takes
 	}
 	ctx, cancel := context.WithCancel(asFollower(t.Context()))
 	if s.settings.SmallBuffers { // The events are for a tenant.
-		ctx = metadata.AppendToOutgoingContext(ctx, standby.UnsharedHeader, "1")
+		ctx = metadata.AppendToOutgoingContext(ctx, followwire.UnsharedHeader, "1")
 	}
 	if s.settings.PreviousValues && !s.hawser {
 		s.markRelay(ctx)

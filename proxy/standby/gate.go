@@ -1,9 +1,8 @@
 // Package standby decides what happens to a client's request while its cluster follows another cluster, the source, or
-// is fenced: the request is served, forwarded, held or rejected. It does the same for the tenants that move in, and
-// serves their watchers until the switch (move*.go). See DESIGN.md.
+// is fenced: the request is served, forwarded, held or rejected. It also makes the calls at the source.
+// Package move has such a gate for each tenant that moves in. See DESIGN.md.
 //
-// It must never repeat a write that may have been applied, lend the follower's login to an unchecked request, trust the
-// progress notifications of an old etcd, or let a watcher continue that has missed an event.
+// It must never repeat a write that may have been applied, or lend the follower's login to an unchecked request.
 package standby
 
 import (
@@ -14,9 +13,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -60,7 +59,6 @@ var (
 		"hawser: this cluster is a read-only follower; it serves only serializable reads and watches")
 	ErrStopped = status.Error(codes.FailedPrecondition,
 		"hawser: this cluster is a read-only follower that has stopped or halted; see `hawser follow status`")
-	ErrFenced     = status.Error(codes.Unavailable, "hawser: this cluster is fenced; use the cluster that was promoted in its place")
 	ErrPromoting  = status.Error(codes.Unavailable, "hawser: the promotion of this cluster is taking too long; try again later")
 	ErrBehind     = status.Error(codes.Unavailable, "hawser: this follower is too far behind its source; see `hawser follow status`")
 	ErrGap        = status.Error(codes.Unavailable, "hawser: this cluster has skipped revisions; resume the watch")
@@ -76,33 +74,9 @@ func rejection(m Mode) error {
 	case Stopped:
 		return ErrStopped
 	case Fenced:
-		return ErrFenced
+		return followwire.ErrFenced
 	}
 	return ErrStandby
-}
-
-// FollowerHeader is the metadata key by which a follower or a backup reads a cluster's own copy in
-// any mode but Loading. It grants no permission: it only accepts that the answer may be outdated.
-const FollowerHeader = "hawser-follower"
-
-// TakesHolds is the value of a follower's FollowerHeader. A backup sends "1", and release 0.9.0 refuses a follower that does.
-const TakesHolds = "2"
-
-// FromFollower reports whether a call has FollowerHeader.
-func FromFollower(ctx context.Context) bool {
-	return len(metadata.ValueFromIncomingContext(ctx, FollowerHeader)) > 0
-}
-
-// UnsharedHeader is the metadata key by which a move into a tenant asks its source to answer only while it has no
-// tenants (R19). The move's login could reach all their keys. It does not concern a tenant's user.
-const UnsharedHeader = "hawser-unshared"
-
-// ErrHasTenants rejects a call with UnsharedHeader.
-var ErrHasTenants = status.Error(codes.FailedPrecondition, "hawser: the source of this move has tenants; see `hawser tenant status`")
-
-// WantsUnshared reports whether a call has UnsharedHeader.
-func WantsUnshared(ctx context.Context) bool {
-	return len(metadata.ValueFromIncomingContext(ctx, UnsharedHeader)) > 0
 }
 
 // Cluster is the server's own cluster.
@@ -208,7 +182,7 @@ func (g *Gate) State() State {
 // Check it between reading events and sending them.
 func (g *Gate) Watch(stream context.Context) context.Context {
 	of := func(p *period) context.Context {
-		if FromFollower(stream) {
+		if followwire.FromFollower(stream) {
 			return p.followerWatches.Context
 		}
 		return p.watches.Context

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
@@ -141,7 +142,7 @@ func TestALocalWriteUnderAnOutdatedState(t *testing.T) {
 		news     Mode
 		attempts int
 		err      error
-	}{"follower": {Following, 2, nil}, "fenced": {Fenced, 1, ErrFenced}, "fence released": {Primary, 2, nil}} {
+	}{"follower": {Following, 2, nil}, "fenced": {Fenced, 1, followwire.ErrFenced}, "fence released": {Primary, 2, nil}} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				g, source := forwarding()
@@ -181,7 +182,7 @@ func TestAFenceOvertakesARead(t *testing.T) {
 		modes []Mode
 		err   error
 	}{
-		"seen":                 {[]Mode{Fenced}, ErrFenced},
+		"seen":                 {[]Mode{Fenced}, followwire.ErrFenced},
 		"missed":               {[]Mode{Following}, ErrOvertaken},
 		"and promoted again":   {[]Mode{Fenced, Following, Primary}, ErrOvertaken},
 		"and loading the rest": {[]Mode{Loading}, ErrLoading},
@@ -254,11 +255,11 @@ func TestWhatEndsAWatchStream(t *testing.T) {
 		"reload":        {[]State{{Mode: Loading, Epoch: 1}, {Mode: Following, Epoch: 1}}, ErrLoading, ErrLoading},
 		"unseen reload": {[]State{{Mode: Following, Epoch: 1}}, ErrGap, ErrGap},
 		"bump":          {[]State{{Epoch: 1000}}, ErrGap, ErrGap},
-		"fence":         {[]State{{Mode: Fenced}, {}}, ErrFenced, nil},
+		"fence":         {[]State{{Mode: Fenced}, {}}, followwire.ErrFenced, nil},
 	} {
 		g, _ := forwarding()
 		client := g.Watch(t.Context())
-		follower := g.Watch(metadata.NewIncomingContext(t.Context(), metadata.Pairs(FollowerHeader, "1")))
+		follower := g.Watch(metadata.NewIncomingContext(t.Context(), metadata.Pairs(followwire.FollowerHeader, "1")))
 		for _, s := range c.states {
 			g.Set(s)
 		}

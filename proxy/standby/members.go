@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proto/followwire"
 )
 
 const (
@@ -159,7 +160,7 @@ func (p pool) hedged(ctx context.Context, method string, req, resp proto.Message
 			if a.err == nil {
 				proto.Merge(resp, a.resp)
 			}
-			if status.Code(a.err) != codes.Unavailable || errors.Is(a.err, ErrFenced) {
+			if status.Code(a.err) != codes.Unavailable || errors.Is(a.err, followwire.ErrFenced) {
 				return a.err
 			}
 			p.ranking.demote(a.member)

@@ -3,6 +3,8 @@ package standby
 import (
 	"context"
 	"math"
+
+	"github.com/hawser-kv/hawser/proto/followwire"
 )
 
 // Mark counts how often the cluster has ceased to be Primary. A server can miss the mode Fenced, so
@@ -14,11 +16,11 @@ func (g *Gate) Mark() Mark { return g.current.Load().mark }
 
 // Current returns an error if a load or a fence has overtaken a linearizable read.
 func (g *Gate) Current(ctx context.Context, began Mark) error {
-	if err := g.Complete(); err != nil || g.Mark() == began && g.State().Mode != Fenced || FromFollower(ctx) {
+	if err := g.Complete(); err != nil || g.Mark() == began && g.State().Mode != Fenced || followwire.FromFollower(ctx) {
 		return err
 	}
 	if g.State().Mode == Fenced {
-		return ErrFenced
+		return followwire.ErrFenced
 	}
 	return ErrOvertaken
 }

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -43,7 +44,7 @@ func (g *Gate) Write(ctx context.Context, reserve Reserve, attempt Attempt) erro
 // Read runs a linearizable request that changes nothing. It abandons an attempt at the source when
 // the state changes, because a forced promotion means that the source will never answer.
 func (g *Gate) Read(ctx context.Context, reserve Reserve, attempt Attempt) error {
-	if mode := g.State().Mode; mode != Primary && mode != Loading && FromFollower(ctx) {
+	if mode := g.State().Mode; mode != Primary && mode != Loading && followwire.FromFollower(ctx) {
 		return attempt(ctx, nil)
 	}
 	return g.do(ctx, read, reserve, attempt)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proxy/auth"
 )
 
 // GatewayHeader makes etcd and Hawser ignore the name in the connection's certificate.
@@ -122,9 +123,7 @@ func (s *Source) As(token string) Session {
 	}
 	md := requireLeader()
 	md.Set(GatewayHeader, "*/*")
-	if _, theirs, ok := strings.Cut(token, tokenSeparator); ok {
-		token = theirs
-	}
+	token = auth.SourceToken(token)
 	if token != "" {
 		md.Set(rpctypes.TokenFieldNameGRPC, token)
 	}
@@ -177,9 +176,6 @@ func (s Session) within(ctx context.Context, call func(context.Context) error) e
 	return err
 }
 
-// tokenSeparator occurs in no token of etcd or Hawser.
-const tokenSeparator = "~"
-
 // Login logs a user in at the source too, and returns a token that holds both clusters' tokens, so
 // that it works on every server and after a promotion. If the source gives no verdict, it returns
 // the local token: reads work with it, and the source's rejection of it makes clients log in again.
@@ -196,15 +192,9 @@ func (s *Source) Login(ctx context.Context, local, user, password string) (strin
 	err := s.As("").Call(ctx, pb.Auth_Authenticate_FullMethodName, &pb.AuthenticateRequest{Name: user, Password: password}, &resp)
 	switch {
 	case err == nil:
-		return local + tokenSeparator + resp.Token, nil
+		return auth.JoinTokens(local, resp.Token), nil
 	case errors.Is(err, rpctypes.ErrGRPCAuthFailed):
 		return "", err
 	}
 	return local, nil
-}
-
-// LocalToken returns the part of a token that this cluster issued.
-func LocalToken(token string) string {
-	local, _, _ := strings.Cut(token, tokenSeparator)
-	return local
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -39,7 +40,7 @@ func TestWhatAClientLearnsOfTheSourcesErrors(t *testing.T) {
 		"etcd's error":              {[]error{rpctypes.ErrGRPCLeaderChanged}, rpctypes.ErrGRPCLeaderChanged},
 		"an election":               {slices.Repeat([]error{rpctypes.ErrGRPCNoLeader}, 5), nil},
 		"no quorum":                 {slices.Repeat([]error{rpctypes.ErrGRPCNoLeader}, 100), rpctypes.ErrGRPCNoLeader},
-		"a fence":                   {[]error{ErrFenced}, ErrFenced},
+		"a fence":                   {[]error{followwire.ErrFenced}, followwire.ErrFenced},
 		"no connection":             {[]error{status.Error(codes.Unavailable, "refused")}, status.Error(codes.Unavailable, unreachable+"refused")},
 	} {
 		bubble.Test(t, func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/spill"
@@ -13,7 +14,7 @@ import (
 // Responses are translated in place, because the memory budget knows them by address. Their key-values
 // are replaced, because caches and other watchers share them. After an error, nothing may be sent.
 
-// Result translates the finished result of a request. ErrBehind, ErrForeignKey.
+// Result translates the finished result of a request. tenancy.ErrBehind, ErrForeignKey.
 func (s Space) Result(r *mvcc.Result) (err error) {
 	switch {
 	case s.t == nil:
@@ -28,7 +29,7 @@ func (s Space) Result(r *mvcc.Result) (err error) {
 		err = s.txnResponse(r.Txn)
 	}
 	if err == nil && !r.Changes() && r.Response().GetHeader().GetRevision() < s.t.Created {
-		return ErrBehind
+		return tenancy.ErrBehind
 	}
 	return err
 }

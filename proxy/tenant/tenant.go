@@ -13,12 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
-var (
-	// ErrBehind rejects a state from before the tenant's creation, which may be a predecessor's.
-	ErrBehind = errors.New("tenant: this server has not reached the tenant's first revision")
-	// ErrForeignKey withholds a response that has a key outside the tenant. Only a bug causes it.
-	ErrForeignKey = errors.New("tenant: the response has a key of another tenant")
-)
+// ErrForeignKey withholds a response that has a key outside the tenant. Only a bug causes it.
+var ErrForeignKey = errors.New("tenant: the response has a key of another tenant")
 
 // Space is the keys and leases of a tenant. The zero value is the whole cluster, and translates nothing.
 type Space struct{ t *placementpb.Tenant }

@@ -73,7 +73,7 @@ proxy/...             proxy/... !proxy !os !raft !pebble
 backup/archive        !net !raft !grpc !pebble
 backup/etcdfile       !time !net !raft !grpc !pebble
 backup/s3             backup/archive !raft !grpc !pebble
-backup/online         backup/... placement/auth proxy/standby !net !raft !pebble
+backup/online         backup/... placement/auth !net !raft !pebble
 backup/past           backup/... !net !os !raft !pebble
 backup/...            backup/... placement/... range/... !backup/s3 !net !raft
 

@@ -130,14 +130,14 @@ var moveMutants = []mutant{
 	{
 		name: "switch-drops-events", rule: "R19",
 		change: "A watcher continues after a promotion without the source's last events.",
-		edits:  []edit{{"proxy/standby/move_stream.go", "s.drain(ctx, at.Final)", "s.drain(ctx, 0)"}, {"proxy/standby/move_stream.go", "s.needs(w) <= at.Final", "false"}},
+		edits:  []edit{{"proxy/move/stream.go", "s.drain(ctx, at.Final)", "s.drain(ctx, 0)"}, {"proxy/move/stream.go", "s.needs(w) <= at.Final", "false"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestMoveInFailsNoRequest"},
 	},
 	{
 		name: "cache-survives-switch", rule: "R19",
 		change: "A watcher of a range with keys continues after a promotion that gives them new mod revisions.",
-		edits:  []edit{{"proxy/standby/move_stream.go", "if len(w.RangeEnd) == 0 || slices", "if true || slices"}},
-		test:   &unitTest{"./proxy/standby", "TestRangesBeyondTheProbesAreCancelled"},
+		edits:  []edit{{"proxy/move/stream.go", "if len(w.RangeEnd) == 0 || slices", "if true || slices"}},
+		test:   &unitTest{"./proxy/move", "TestRangesBeyondTheProbesAreCancelled"},
 	},
 	{
 		name: "fence-without-consent", rule: "R20",

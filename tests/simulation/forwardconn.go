@@ -19,6 +19,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/followwire"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -30,7 +32,7 @@ func (n *simNode) forwarding() node.Forwarding {
 	dial := func() *sourceConn { return &sourceConn{source: n.w.guest.arrival.source, n: n} }
 	n.tasks.handlers = newHandlerRuntime(n.tasks, &n.w.conditions)
 	lasts := n.tasks.handlers.lasts
-	return node.Forwarding{Context: lasts, Stopping: lasts.Done(), Dialer: standby.MoveDialer{
+	return node.Forwarding{Context: lasts, Stopping: lasts.Done(), Dialer: move.Dialer{
 		Source: func(*adminpb.FollowSource) (standby.Reader, error) { return relayConn{dial()}, nil },
 		Members: func(*adminpb.FollowSource) ([]standby.Member, func(), error) {
 			return []standby.Member{{Follower: forwardConn{dial()}}, {Follower: forwardConn{dial()}}}, func() {}, nil
@@ -64,7 +66,7 @@ func (c forwardConn) serve(request any) (proto.Message, error) {
 	case c.w.opt.Faults && c.w.rng.IntN(10) == 0:
 		return nil, rpctypes.ErrGRPCNoLeader
 	case c.fenced() && c.hawser:
-		return nil, standby.ErrFenced
+		return nil, followwire.ErrFenced
 	}
 	switch r := request.(type) {
 	case *pb.PutRequest:

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -32,7 +33,7 @@ type movedPut struct {
 func (a *arrival) forwards() bool { return a.w.opt.Seed%5 != 0 }
 
 func (a *arrival) startMovedClients() {
-	for _, act := range []func(context.Context, *standby.Move){
+	for _, act := range []func(context.Context, *move.Move){
 		a.forwardPut, a.forwardPut, a.forwardRead, a.forwardRenewal, newMovedStream(a, 2).run, newMovedStream(a, 10).run,
 	} {
 		a.repeatMoved(act)
@@ -40,7 +41,7 @@ func (a *arrival) startMovedClients() {
 }
 
 // repeatMoved runs act on one server after another, until the tenant opens.
-func (a *arrival) repeatMoved(act func(context.Context, *standby.Move)) {
+func (a *arrival) repeatMoved(act func(context.Context, *move.Move)) {
 	a.w.time.after(a.w.upTo(300*time.Millisecond), func() {
 		if a.opened != nil {
 			return
@@ -52,9 +53,9 @@ func (a *arrival) repeatMoved(act func(context.Context, *standby.Move)) {
 		}
 		moves := &n.front().Gates.Moves
 		n.tasks.group.Go(func(*background.Task) {
-			if move := moves.Of(a.tenant.Id); move != nil && a.opened == nil {
+			if m := moves.Of(a.tenant.Id); m != nil && a.opened == nil {
 				a.moved.busy++
-				act(moves.Context, move)
+				act(moves.Context, m)
 				a.moved.busy--
 			}
 			a.repeatMoved(act)
@@ -74,35 +75,35 @@ func atSource(local *bool, call func(context.Context, standby.Session) error) st
 
 // answered reports whether a call has the source's answer. Without faults, none may fail, unless its
 // server has stopped, as a removed member does.
-func (a *arrival) answered(ctx context.Context, move *standby.Move, local bool, err error) bool {
+func (a *arrival) answered(ctx context.Context, m *move.Move, local bool, err error) bool {
 	a.w.note("forwarded call: local %t, %v", local, err)
 	if err != nil && a.faultless && ctx.Err() == nil {
 		a.w.failed(fmt.Errorf("a moved client's call has failed without a fault (R19): %w", err))
 	}
-	a.w.sightings.count(heldCall, local && move.Switch() != nil)
+	a.w.sightings.count(heldCall, local && m.Switch() != nil)
 	a.w.sightings.count(forwardedCall, !local && err == nil)
 	return !local && err == nil
 }
 
-func (a *arrival) forwardPut(ctx context.Context, move *standby.Move) {
+func (a *arrival) forwardPut(ctx context.Context, m *move.Move) {
 	put := &movedPut{value: fmt.Sprint("moved-", len(a.moved.puts))}
 	a.moved.puts = append(a.moved.puts, put)
 	req, resp := &pb.PutRequest{Key: keyAt(a.w.rng.IntN(keyCount)), Value: []byte(put.value)}, new(pb.PutResponse)
-	err := move.Gate.Write(ctx, nil, atSource(&put.local, func(ctx context.Context, s standby.Session) error {
+	err := m.Gate.Write(ctx, nil, atSource(&put.local, func(ctx context.Context, s standby.Session) error {
 		return s.Call(ctx, pb.KV_Put_FullMethodName, req, resp)
 	}))
-	if a.answered(ctx, move, put.local, err) {
+	if a.answered(ctx, m, put.local, err) {
 		put.revision = resp.Header.Revision
 	}
 }
 
-func (a *arrival) forwardRead(ctx context.Context, move *standby.Move) {
+func (a *arrival) forwardRead(ctx context.Context, m *move.Move) {
 	before, local, resp := a.source.revision, false, new(pb.RangeResponse)
-	err := move.Gate.Read(ctx, nil, atSource(&local, func(ctx context.Context, s standby.Session) error {
+	err := m.Gate.Read(ctx, nil, atSource(&local, func(ctx context.Context, s standby.Session) error {
 		resp.Reset()
 		return s.Call(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}, resp)
 	}))
-	if !a.answered(ctx, move, local, err) {
+	if !a.answered(ctx, m, local, err) {
 		return
 	}
 	same := func(x, y *mvccpb.KeyValue) bool { return proto.Equal(x, y) }
@@ -111,14 +112,14 @@ func (a *arrival) forwardRead(ctx context.Context, move *standby.Move) {
 	}
 }
 
-func (a *arrival) forwardRenewal(ctx context.Context, move *standby.Move) {
+func (a *arrival) forwardRenewal(ctx context.Context, m *move.Move) {
 	id, local := a.source.someLease(), false
 	var resp *pb.LeaseKeepAliveResponse
-	err := move.Gate.Renew(ctx, atSource(&local, func(ctx context.Context, s standby.Session) (err error) {
+	err := m.Gate.Renew(ctx, atSource(&local, func(ctx context.Context, s standby.Session) (err error) {
 		resp, err = s.KeepAlive(ctx, id)
 		return err
 	}))
-	if ttl, lives := a.source.leases[id]; a.answered(ctx, move, local, err) && lives && resp.TTL != ttl {
+	if ttl, lives := a.source.leases[id]; a.answered(ctx, m, local, err) && lives && resp.TTL != ttl {
 		a.w.failed(fmt.Errorf("the renewal of a lease of %d s has got {%v} (R19)", ttl, resp))
 	}
 }

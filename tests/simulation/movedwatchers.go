@@ -12,15 +12,15 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
-	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/move"
 )
 
-// movedStream is the Watch stream of a moved client, which resumes as clientv3 does. It implements standby.MoveLocal.
+// movedStream is the Watch stream of a moved client, which resumes as clientv3 does. It implements move.Local.
 type movedStream struct {
 	*arrival
 	// watchers are by id, and nil once they are cancelled. StartRevision is where each would resume.
 	watchers []*pb.WatchCreateRequest
-	relayed  *standby.Move
+	relayed  *move.Move
 }
 
 func newMovedStream(a *arrival, watchers int) *movedStream {
@@ -37,11 +37,11 @@ func (s *movedStream) newWatcher() *pb.WatchCreateRequest {
 }
 
 // run uses one server until the switch, an interruption, or the client's reconnection.
-func (s *movedStream) run(ctx context.Context, move *standby.Move) {
+func (s *movedStream) run(ctx context.Context, m *move.Move) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s.relayed = move
-	stream := move.NewStream(s)
+	s.relayed = m
+	stream := m.NewStream(s)
 	for id := range s.watchers {
 		if s.watchers[id] == nil {
 			s.watchers[id] = s.newWatcher()
@@ -51,7 +51,7 @@ func (s *movedStream) run(ctx context.Context, move *standby.Move) {
 	for leaves := s.w.time.now + s.w.upTo(6*time.Second); s.w.time.now < leaves; {
 		var current int64
 		if s.w.rng.IntN(10) == 0 { // A request for progress, which is dropped after an error.
-			current, _ = move.SourceRevision(ctx)
+			current, _ = m.SourceRevision(ctx)
 		}
 		at, again, err := stream.Advance(ctx, current)
 		if err == nil && at != nil {
@@ -85,7 +85,7 @@ func (s *movedStream) checkComplete(through int64) {
 	}
 }
 
-func (s *movedStream) checkSwitch(at *standby.MoveSwitch) {
+func (s *movedStream) checkSwitch(at *move.Switch) {
 	s.checkComplete(s.source.revision)
 	if s.observe(); s.opened == nil { // Only a proxy or a node that has crashed since knows the open tenant.
 		return

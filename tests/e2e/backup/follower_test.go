@@ -34,8 +34,8 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
@@ -312,7 +312,7 @@ func TestFollowerGetsNoSnapshotWithoutAQuorum(t *testing.T) {
 			err = receive(t.Context(), via)
 			return errors.Is(err, io.EOF)
 		})
-		err = receive(metadata.AppendToOutgoingContext(t.Context(), standby.FollowerHeader, "1"), via)
+		err = receive(metadata.AppendToOutgoingContext(t.Context(), followwire.FollowerHeader, "1"), via)
 		if code := status.Code(err); code != codes.Unavailable && code != codes.FailedPrecondition {
 			t.Errorf("a follower's snapshot: %v", err)
 		}

@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
@@ -58,7 +58,7 @@ func TestTenantMovesBetweenSharedClusters(t *testing.T) {
 		watch := current.Load().Watch(ctx, "counter", clientv3.WithRev(first.Header.Revision+1))
 		awaitMore(t, version.Load, 20)
 		t.Log("requests were held for", to.promote("tenant", "promote", "app"))
-		if _, err := left.Put(ctx, "counter", "lost"); !errors.Is(err, standby.ErrFenced) {
+		if _, err := left.Put(ctx, "counter", "lost"); !errors.Is(err, followwire.ErrFenced) {
 			t.Errorf("a write to the tenant that has moved: %v", err)
 		}
 		awaitMore(t, version.Load, 20)

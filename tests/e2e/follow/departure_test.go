@@ -21,7 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -213,7 +213,7 @@ func TestTenantFenceNeedsConsentAndStopsOnlyThatTenant(t *testing.T) {
 		"open watch":        errorOf(open.Recv()),
 		"new watch":         errorOf(watch().Recv()),
 	} {
-		if !errors.Is(err, standby.ErrFenced) {
+		if !errors.Is(err, followwire.ErrFenced) {
 			t.Errorf("%s: %v", call, err)
 		}
 	}
@@ -260,7 +260,7 @@ func TestFencedTenantStandsStillUnderWritesAndExpiries(t *testing.T) {
 				<-pace
 				err = expire(d.alice, fmt.Sprintf("k/%d/%d", w, i), 3)
 			}
-			if !errors.Is(err, standby.ErrFenced) {
+			if !errors.Is(err, followwire.ErrFenced) {
 				t.Errorf("a write that races the fence: %v", err)
 			}
 		})

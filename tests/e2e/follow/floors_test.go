@@ -15,7 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -212,7 +212,7 @@ func TestALoadKeepsTheHistoryThatNobodyCompacted(t *testing.T) {
 	p.wantRead(root, "a/key", floor, nil)
 
 	// A standby of this standby ignores floors, but must get no placeholder.
-	copying := metadata.AppendToOutgoingContext(p.ctx, standby.FollowerHeader, "1")
+	copying := metadata.AppendToOutgoingContext(p.ctx, followwire.FollowerHeader, "1")
 	if r := <-root.Watch(copying, "", clientv3.WithPrefix(), clientv3.WithRev(outside)); r.CompactRevision != floor {
 		t.Errorf("a follower's watch from below the load gets %v, %v", r.Events, r.Err())
 	}

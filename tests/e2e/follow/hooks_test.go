@@ -13,12 +13,13 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // asFollower has a cluster answer reads from its own copy, in any phase but the load.
 func asFollower(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, standby.TakesHolds)
+	return metadata.AppendToOutgoingContext(ctx, followwire.FollowerHeader, followwire.TakesHolds)
 }
 
 // The points at which a test can act.

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -390,7 +391,7 @@ func TestWatchersLeaveAFencedCluster(t *testing.T) {
 	s.must(stream, err)
 	_, watch := stream.Recv()
 	_, put := old.Put(s.ctx, "k/late", "")
-	if !errors.Is(watch, standby.ErrFenced) || !errors.Is(put, standby.ErrFenced) {
+	if !errors.Is(watch, followwire.ErrFenced) || !errors.Is(put, followwire.ErrFenced) {
 		t.Errorf("a new watch: %v; a put: %v", watch, put)
 	}
 }

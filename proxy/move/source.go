@@ -1,4 +1,4 @@
-package standby
+package move
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 var errLost = errors.New("the source has lost revisions")
@@ -19,18 +20,18 @@ type link struct {
 	lasts    context.Context
 	sourceID uint64
 	// connecting lets one caller connect while the others wait.
-	connecting moveTurns
+	connecting turns
 	timeout    time.Duration
 	// reached is a revision that the source has had.
 	reached atomic.Int64
 
 	mu      sync.Mutex
-	dial    func() (Reader, error)
+	dial    func() (standby.Reader, error)
 	current *connection
 }
 
 type connection struct {
-	Reader
+	standby.Reader
 	// identified is set, with the fields below, once the source has said who it is.
 	identified, hawser bool
 	// ordered is set if its progress notifications never overtake events.
@@ -39,7 +40,7 @@ type connection struct {
 
 // ordersProgress reports whether a source sends a progress notification only after all earlier events. Kubernetes
 // relies on the same versions of etcd for that.
-func ordersProgress(id SourceIdentity) bool {
+func ordersProgress(id standby.SourceIdentity) bool {
 	var minor, patch int
 	if _, err := fmt.Sscanf(id.Version, "3.%d.%d", &minor, &patch); id.Hawser || err != nil || id.Proxy {
 		return id.Hawser
@@ -48,7 +49,7 @@ func ordersProgress(id SourceIdentity) bool {
 }
 
 // use replaces the way to the source, and ends the calls under way. nil forgets the credentials.
-func (l *link) use(dial func() (Reader, error)) {
+func (l *link) use(dial func() (standby.Reader, error)) {
 	l.mu.Lock()
 	old := l.current
 	l.dial = dial

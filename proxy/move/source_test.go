@@ -1,4 +1,4 @@
-package standby
+package move
 
 import (
 	"context"
@@ -6,21 +6,22 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // slowSource is still connecting when its first call ends.
 type slowSource struct {
-	Reader
+	standby.Reader
 	called bool
 	closed chan struct{}
 }
 
-func (s *slowSource) Identify(*background.Task) (SourceIdentity, error) {
+func (s *slowSource) Identify(*background.Task) (standby.SourceIdentity, error) {
 	if !s.called {
 		s.called = true
-		return SourceIdentity{}, background.ErrConnecting
+		return standby.SourceIdentity{}, background.ErrConnecting
 	}
-	return SourceIdentity{}, nil
+	return standby.SourceIdentity{}, nil
 }
 
 func (s *slowSource) Close() { close(s.closed) }
@@ -29,7 +30,7 @@ func TestASlowHandshakeServesTheNextCaller(t *testing.T) {
 	h := newHistory(t.Context(), 0, time.Minute)
 	defer h.close()
 	var sources []*slowSource
-	dial := func() (Reader, error) {
+	dial := func() (standby.Reader, error) {
 		s := &slowSource{closed: make(chan struct{})}
 		sources = append(sources, s)
 		return s, nil

@@ -1,4 +1,8 @@
-package standby
+// Package move is a server's part in the live moves into tenants (R19). It has each tenant's gate, and serves its
+// watchers from the source until the tenant's own history takes over.
+//
+// It must never trust the progress notifications of an old etcd, or let a watcher continue that has missed an event.
+package move
 
 import (
 	"context"
@@ -9,10 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
-
-// The code in move*.go is a server's part in the moves into tenants that forward (R19). It has each tenant's gate, and
-// serves its watchers from the source until the tenant's own history takes over.
 
 // grace is how long after a promotion the fenced source still serves its own revisions. A client may have
 // been told one just before, and go on to watch from it or to read its next page.
@@ -31,11 +33,11 @@ type Moves struct {
 	count    atomic.Int32
 }
 
-// MoveDialer opens a server's connections to a source.
-type MoveDialer struct {
+// Dialer opens a server's connections to a source.
+type Dialer struct {
 	// Members returns those for forwarded calls, and Source that for watchers, with previous values.
-	Members func(*adminpb.FollowSource) (_ []Member, closeAll func(), _ error)
-	Source  func(*adminpb.FollowSource) (Reader, error)
+	Members func(*adminpb.FollowSource) (_ []standby.Member, closeAll func(), _ error)
+	Source  func(*adminpb.FollowSource) (standby.Reader, error)
 }
 
 // Any reports whether some tenant has a move.
@@ -51,23 +53,23 @@ func (all *Moves) Of(tenant uint64) *Move {
 	return m
 }
 
-// MoveState is that of a tenant's move. The zero value is none.
-type MoveState struct {
+// State is that of a tenant's move. The zero value is none.
+type State struct {
 	// ID differs between the moves of one tenant. SourceID is the cluster that Dial must lead to.
 	ID, SourceID uint64
 	// Source is nil unless requests are forwarded. Dial opens the same source.
-	Source *Source
-	Dial   func() (Reader, error)
+	Source *standby.Source
+	Dial   func() (standby.Reader, error)
 	// Copied is a revision that the source has had.
 	Copied int64
 	// Held is set while a promotion holds requests.
 	Held bool
 	// Switch is nil until the promotion.
-	Switch *MoveSwitch
+	Switch *Switch
 }
 
-// MoveSwitch is where a promotion has joined the two histories.
-type MoveSwitch struct {
+// Switch is where a promotion has joined the two histories.
+type Switch struct {
 	// Final is the source's last revision, and First the tenant's first.
 	Final, First int64
 	// Cutover is nil if the tenant has given its keys new mod revisions.
@@ -75,18 +77,18 @@ type MoveSwitch struct {
 }
 
 // Set takes the states in order, before the server learns of any revision that was written under them.
-func (all *Moves) Set(tenant uint64, s MoveState) {
+func (all *Moves) Set(tenant uint64, s State) {
 	m := all.Of(tenant)
 	switch {
 	case m == nil:
 	case m.id != s.ID || s.Source == nil && s.Switch == nil:
 		all.byTenant.Delete(tenant)
-		m.Gate.Set(State{})
+		m.Gate.Set(standby.State{})
 		m.history.close()
 		m = nil
 	case s.Switch != nil && m.Switch() == nil:
 		m.switched.Store(s.Switch)
-		m.Gate.Set(State{})
+		m.Gate.Set(standby.State{})
 		m.history.wake()
 		background.RuntimeOf(all.Context).After(grace, m.history.close)
 	}
@@ -101,16 +103,16 @@ func (all *Moves) Set(tenant uint64, s MoveState) {
 		m.history.use(s.Dial)
 	}
 	m.history.reach(s.Copied)
-	next := State{Mode: Following, Source: s.Source}
+	next := standby.State{Mode: standby.Following, Source: s.Source}
 	if s.Held {
-		next.Mode = Promoting
+		next.Mode = standby.Promoting
 	}
 	m.Gate.Set(next)
 }
 
-func (all *Moves) begin(tenant uint64, s MoveState) *Move {
+func (all *Moves) begin(tenant uint64, s State) *Move {
 	m := &Move{
-		id: s.ID, Gate: New(Config{Cluster: confirmed{}, Timeout: all.Timeout}), history: newHistory(all.Context, s.SourceID, all.Timeout),
+		id: s.ID, Gate: standby.New(standby.Config{Cluster: confirmed{}, Timeout: all.Timeout}), history: newHistory(all.Context, s.SourceID, all.Timeout),
 		lists: newTurns(maxLists),
 	}
 	all.count.Add(1)
@@ -126,7 +128,7 @@ func (all *Moves) begin(tenant uint64, s MoveState) *Move {
 
 // confirmed is the cluster of a tenant's gate. The server confirms its state before a request enters the gate, and
 // never waits for the copy.
-type confirmed struct{ Cluster }
+type confirmed struct{ standby.Cluster }
 
 func (confirmed) Confirm(context.Context) error { return nil }
 
@@ -136,19 +138,19 @@ const maxLists = 8
 // Move is one move on one server.
 type Move struct {
 	// Gate is Primary once the move has ended. Unless it was promoted, the tenant is closed then.
-	Gate *Gate
+	Gate *standby.Gate
 
-	history  *moveHistory
-	lists    moveTurns
+	history  *history
+	lists    turns
 	id       uint64
-	switched atomic.Pointer[MoveSwitch]
+	switched atomic.Pointer[Switch]
 }
 
 // BeginList waits until another list may be fetched from the source.
 func (m *Move) BeginList(ctx context.Context) (end func(), _ error) { return m.lists.Take(ctx) }
 
 // Switch returns nil until the promotion, and for no move.
-func (m *Move) Switch() *MoveSwitch {
+func (m *Move) Switch() *Switch {
 	if m == nil {
 		return nil
 	}
@@ -164,11 +166,11 @@ func (m *Move) Covers(t *placementpb.Tenant) bool {
 	return m.history.lasts.Err() == nil
 }
 
-// moveTurns limits concurrent work. It holds the turns that are free.
-type moveTurns chan struct{}
+// turns limits concurrent work. It holds the turns that are free.
+type turns chan struct{}
 
-func newTurns(n int) moveTurns {
-	t := make(moveTurns, n)
+func newTurns(n int) turns {
+	t := make(turns, n)
 	for range n {
 		t <- struct{}{}
 	}
@@ -176,7 +178,7 @@ func newTurns(n int) moveTurns {
 }
 
 // Take waits for a turn.
-func (t moveTurns) Take(ctx context.Context) (end func(), _ error) {
+func (t turns) Take(ctx context.Context) (end func(), _ error) {
 	if !background.WaitFor(ctx, t) {
 		return nil, ctx.Err()
 	}

@@ -1,4 +1,4 @@
-package standby
+package move
 
 import (
 	"cmp"
@@ -12,10 +12,11 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
-	// recentBytes bounds the events that a moveHistory keeps besides its newest batch.
+	// recentBytes bounds the events that a history keeps besides its newest batch.
 	recentBytes = 1 << 20
 	// eventOverhead is the memory of an event besides its keys and values.
 	eventOverhead = 384
@@ -24,15 +25,15 @@ const (
 	reconnectPause = 250 * time.Millisecond
 )
 
-// moveHistory is the source's recent events, for all watchers of a tenant on one server. It watches all keys, so it knows
+// history is the source's recent events, for all watchers of a tenant on one server. It watches all keys, so it knows
 // exactly how far it has come. A watch of some keys would need progress notifications for that, which overtake
 // events in many versions of etcd.
-type moveHistory struct {
+type history struct {
 	link
 	end     context.CancelFunc
 	tailing sync.Once
 	// backfills limits the watches for older events.
-	backfills moveTurns
+	backfills turns
 	// awaiting counts the readers that wait for a revision which the source has.
 	awaiting atomic.Int32
 
@@ -85,22 +86,22 @@ func (e compactedError) Error() string {
 	return fmt.Sprintf("the source is compacted at revision %d", int64(e))
 }
 
-func newHistory(ctx context.Context, sourceID uint64, timeout time.Duration) *moveHistory {
-	h := &moveHistory{link: link{sourceID: sourceID, connecting: newTurns(1), timeout: timeout}, backfills: newTurns(maxBackfills)}
+func newHistory(ctx context.Context, sourceID uint64, timeout time.Duration) *history {
+	h := &history{link: link{sourceID: sourceID, connecting: newTurns(1), timeout: timeout}, backfills: newTurns(maxBackfills)}
 	h.lasts, h.end = context.WithCancel(ctx)
 	h.unchanged, h.change = context.WithCancel(h.lasts)
 	return h
 }
 
-func (h *moveHistory) close() {
+func (h *history) close() {
 	h.end()
 	h.use(nil)
 	h.edit(func(r *run) { *r = run{} })
 }
 
-func (h *moveHistory) wake() { h.edit(func(*run) {}) }
+func (h *history) wake() { h.edit(func(*run) {}) }
 
-func (h *moveHistory) edit(f func(*run)) {
+func (h *history) edit(f func(*run)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f(&h.recent)
@@ -109,7 +110,7 @@ func (h *moveHistory) edit(f func(*run)) {
 }
 
 // newest returns the recent events, and a context that ends when there may be others.
-func (h *moveHistory) newest() (run, context.Context) {
+func (h *history) newest() (run, context.Context) {
 	h.tailing.Do(func() { background.RuntimeOf(h.lasts).Go(h.tail) })
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -117,7 +118,7 @@ func (h *moveHistory) newest() (run, context.Context) {
 }
 
 // tail keeps recent up to date. It starts afresh with each connection, because the source may have been restored.
-func (h *moveHistory) tail() {
+func (h *history) tail() {
 	for h.lasts.Err() == nil {
 		// Watchers wait for a source that is down, and the move's status has the reason.
 		_ = h.call(h.lasts, func(t *background.Task, c *connection) error {
@@ -149,7 +150,7 @@ func (h *moveHistory) tail() {
 
 // receive passes whole revisions to visit, for as long as that wants more, and closes the stream. If the stream
 // advances on progress notifications, it asks for them while they are awaited.
-func receive(t *background.Task, stream SourceStream, from int64, progresses bool, awaited func() bool,
+func receive(t *background.Task, stream standby.SourceStream, from int64, progresses bool, awaited func() bool,
 	visit func(events []*mvccpb.Event, through int64) (more bool),
 ) error {
 	defer stream.Close()
@@ -178,7 +179,7 @@ func receive(t *background.Task, stream SourceStream, from int64, progresses boo
 }
 
 // await returns once the recent events have come up to a revision that the source has reached.
-func (h *moveHistory) await(ctx context.Context, revision int64) error {
+func (h *history) await(ctx context.Context, revision int64) error {
 	ctx, cancel := background.WithTimeout(ctx, h.timeout)
 	defer cancel()
 	h.awaiting.Add(1)

@@ -1,4 +1,4 @@
-package standby
+package move
 
 import (
 	"cmp"
@@ -21,12 +21,12 @@ import (
 // maxProbes bounds the ranges of one stream that are read at the switch. The rest are taken to have keys.
 const maxProbes = 256
 
-// ErrMoveInterrupted ends a stream whose watchers can resume.
-var ErrMoveInterrupted = status.Error(codes.Unavailable, "hawser: the tenant's move has interrupted this stream; resume the watch")
+// ErrInterrupted ends a stream whose watchers can resume.
+var ErrInterrupted = status.Error(codes.Unavailable, "hawser: the tenant's move has interrupted this stream; resume the watch")
 
-// MoveLocal is the server's side of a Watch stream. It has a twin of each relayed watcher, which gives that its id
+// Local is the server's side of a Watch stream. It has a twin of each relayed watcher, which gives that its id
 // and takes over at the switch.
-type MoveLocal interface {
+type Local interface {
 	// Send sends events of the source to the client.
 	Send(ctx context.Context, r *pb.WatchResponse, fragment bool) error
 	// Compact cancels a twin as compacted. It does not block.
@@ -35,10 +35,10 @@ type MoveLocal interface {
 	Empty(ctx context.Context, r *pb.WatchCreateRequest, revision int64) bool
 }
 
-// MoveStream has the relayed watchers of one Watch stream. It belongs to the goroutine that sends.
-type MoveStream struct {
+// Stream has the relayed watchers of one Watch stream. It belongs to the goroutine that sends.
+type Stream struct {
 	move  *Move
-	local MoveLocal
+	local Local
 	// watchers are those that get the source's events. Each is in current, which gets the recent ones, or in behind.
 	watchers, behind map[int64]*watcher
 	current          spans.Tree[*watcher]
@@ -62,12 +62,12 @@ type watcher struct {
 }
 
 // NewStream returns a stream without watchers.
-func (m *Move) NewStream(local MoveLocal) *MoveStream {
-	return &MoveStream{move: m, local: local, watchers: map[int64]*watcher{}, behind: map[int64]*watcher{}, cancelled: map[int64]bool{}}
+func (m *Move) NewStream(local Local) *Stream {
+	return &Stream{move: m, local: local, watchers: map[int64]*watcher{}, behind: map[int64]*watcher{}, cancelled: map[int64]bool{}}
 }
 
 // Add begins to relay for a watcher, from a revision of the source.
-func (s *MoveStream) Add(id int64, r *pb.WatchCreateRequest, from int64) {
+func (s *Stream) Add(id int64, r *pb.WatchCreateRequest, from int64) {
 	w := &watcher{WatchCreateRequest: r, id: id, start: r.Key, from: from, resume: cmp.Or(r.StartRevision, from-1)}
 	if len(w.start) == 0 {
 		w.start = []byte{0}
@@ -79,7 +79,7 @@ func (s *MoveStream) Add(id int64, r *pb.WatchCreateRequest, from int64) {
 }
 
 // join makes a watcher that is behind current, if it needs no event before the recent ones.
-func (s *MoveStream) join(w *watcher, recent run) {
+func (s *Stream) join(w *watcher, recent run) {
 	if recent.from == 0 || w.from < recent.from {
 		return
 	}
@@ -94,7 +94,7 @@ func (s *MoveStream) join(w *watcher, recent run) {
 }
 
 // needs returns the first revision that a watcher may lack.
-func (s *MoveStream) needs(w *watcher) int64 {
+func (s *Stream) needs(w *watcher) int64 {
 	if s.behind[w.id] != nil {
 		return w.from
 	}
@@ -102,7 +102,7 @@ func (s *MoveStream) needs(w *watcher) int64 {
 }
 
 // Remove forgets a watcher whose twin has ended, and reports whether it still got events.
-func (s *MoveStream) Remove(id int64) (relayed bool) {
+func (s *Stream) Remove(id int64) (relayed bool) {
 	delete(s.cancelled, id)
 	w := s.watchers[id]
 	if w == nil {
@@ -122,7 +122,7 @@ func (s *MoveStream) Remove(id int64) (relayed bool) {
 	return true
 }
 
-func (s *MoveStream) cancel(w *watcher, compacted int64) {
+func (s *Stream) cancel(w *watcher, compacted int64) {
 	s.Remove(w.id)
 	s.cancelled[w.id] = true
 	s.local.Compact(w.id, compacted)
@@ -130,11 +130,11 @@ func (s *MoveStream) cancel(w *watcher, compacted int64) {
 
 // Muted reports whether a twin's events and progress must be dropped, because its watcher has missed some. A
 // negative id is that of progress for all watchers.
-func (s *MoveStream) Muted(id int64) bool { return s.cancelled[id] || id < 0 && len(s.cancelled) > 0 }
+func (s *Stream) Muted(id int64) bool { return s.cancelled[id] || id < 0 && len(s.cancelled) > 0 }
 
 // Through returns the revision up to which all watchers have their events. It is their progress only if exact is set.
 // reached is a revision that the source is known to have.
-func (s *MoveStream) Through(reached int64) (revision int64, exact bool) {
+func (s *Stream) Through(reached int64) (revision int64, exact bool) {
 	recent, _ := s.move.history.newest()
 	next := s.next
 	if len(s.behind) == len(s.watchers) {
@@ -150,20 +150,20 @@ func (s *MoveStream) Through(reached int64) (revision int64, exact bool) {
 // Advance sends the events that have arrived, and to the current watchers all up to a revision that the source has
 // reached. After the switch it leaves every watcher to its twin, and returns the switch. again, unless nil, ends when
 // there is more to do. ctx must last as long as the stream.
-func (s *MoveStream) Advance(ctx context.Context, through int64) (_ *MoveSwitch, again context.Context, _ error) {
+func (s *Stream) Advance(ctx context.Context, through int64) (_ *Switch, again context.Context, _ error) {
 	h := s.move.history
 	if len(s.watchers) == 0 {
 		return s.move.Switch(), nil, nil
 	}
 	if through > 0 && s.move.Switch() == nil && h.await(ctx, through) != nil {
-		return nil, nil, ErrMoveInterrupted
+		return nil, nil, ErrInterrupted
 	}
 	recent, again := h.newest()
 	if at := s.move.Switch(); at != nil {
 		return at, nil, s.handOver(ctx, at)
 	}
 	if h.lasts.Err() != nil {
-		return nil, nil, ErrMoveInterrupted
+		return nil, nil, ErrInterrupted
 	}
 	err := s.send(ctx, recent)
 	if s.backfill != nil {
@@ -173,11 +173,11 @@ func (s *MoveStream) Advance(ctx context.Context, through int64) (_ *MoveSwitch,
 }
 
 // handOver lets a watcher continue only if it has all of the source's events.
-func (s *MoveStream) handOver(ctx context.Context, at *MoveSwitch) error {
+func (s *Stream) handOver(ctx context.Context, at *Switch) error {
 	if at.Cutover == nil {
 		s.cancelCaches(ctx, at)
 	}
-	if err := s.drain(ctx, at.Final); err != nil && !errors.Is(err, ErrMoveInterrupted) {
+	if err := s.drain(ctx, at.Final); err != nil && !errors.Is(err, ErrInterrupted) {
 		return err
 	}
 	s.latest, s.backfill = 0, nil
@@ -199,7 +199,7 @@ func (s *MoveStream) handOver(ctx context.Context, at *MoveSwitch) error {
 
 // cancelCaches is for a switch that gives every key a new mod revision, without an event. It cancels the watchers
 // that may feed a cache of keys, whose clients must list them again.
-func (s *MoveStream) cancelCaches(ctx context.Context, at *MoveSwitch) {
+func (s *Stream) cancelCaches(ctx context.Context, at *Switch) {
 	probes := 0
 	for _, w := range s.watchers {
 		if len(w.RangeEnd) == 0 || slices.Contains(w.Filters, pb.WatchCreateRequest_NOPUT) {
@@ -212,7 +212,7 @@ func (s *MoveStream) cancelCaches(ctx context.Context, at *MoveSwitch) {
 }
 
 // drain returns when all watchers have their events up to the source's last revision.
-func (s *MoveStream) drain(ctx context.Context, final int64) error {
+func (s *Stream) drain(ctx context.Context, final int64) error {
 	h := s.move.history
 	for {
 		lacking := false
@@ -223,10 +223,10 @@ func (s *MoveStream) drain(ctx context.Context, final int64) error {
 			return nil
 		}
 		if h.await(ctx, final) != nil {
-			return ErrMoveInterrupted
+			return ErrInterrupted
 		}
 		if s.backfill != nil && !background.WaitFor(ctx, s.backfill.done) {
-			return ErrMoveInterrupted
+			return ErrInterrupted
 		}
 		recent, _ := h.newest()
 		if err := s.send(ctx, recent); err != nil {
@@ -236,7 +236,7 @@ func (s *MoveStream) drain(ctx context.Context, final int64) error {
 }
 
 // send sends what a backfill has found, and the recent events. It starts a backfill for the watchers that need older ones.
-func (s *MoveStream) send(ctx context.Context, recent run) error {
+func (s *Stream) send(ctx context.Context, recent run) error {
 	if s.backfill != nil && s.backfill.finished() {
 		if err := s.endBackfill(ctx); err != nil {
 			return err
@@ -266,7 +266,7 @@ func (s *MoveStream) send(ctx context.Context, recent run) error {
 }
 
 // nextBackfill makes the watchers current that can be, and starts to read for others.
-func (s *MoveStream) nextBackfill(ctx context.Context, recent run) {
+func (s *Stream) nextBackfill(ctx context.Context, recent run) {
 	byNeed := func(a, b *watcher) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.id, b.id)) }
 	var waiting []*watcher
 	for _, w := range slices.SortedFunc(maps.Values(s.behind), byNeed) {
@@ -284,12 +284,12 @@ func (s *MoveStream) nextBackfill(ctx context.Context, recent run) {
 }
 
 // endBackfill sends the events that the backfill has found, or cancels the watchers that need compacted ones.
-func (s *MoveStream) endBackfill(ctx context.Context) error {
+func (s *Stream) endBackfill(ctx context.Context) error {
 	b := s.backfill
 	s.backfill = nil
 	compacted, isCompacted := errors.AsType[compactedError](b.err)
 	if b.err != nil && !isCompacted {
-		return ErrMoveInterrupted
+		return ErrInterrupted
 	}
 	if err := s.deliver(ctx, &b.byKey, b.found.events, b.found.through); err != nil {
 		return err
@@ -307,7 +307,7 @@ func (s *MoveStream) endBackfill(ctx context.Context) error {
 }
 
 // deliver sends events, which are complete up to a revision, to those of some watchers that want them.
-func (s *MoveStream) deliver(ctx context.Context, to *spans.Tree[*watcher], events []*mvccpb.Event, through int64) error {
+func (s *Stream) deliver(ctx context.Context, to *spans.Tree[*watcher], events []*mvccpb.Event, through int64) error {
 	if at := s.move.Switch(); at != nil { // A tenant's revision rises behind its fence, and somebody may have lifted that.
 		events, through = events[:before(events, at.Final+1)], min(through, at.Final)
 	}

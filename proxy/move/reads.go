@@ -1,4 +1,4 @@
-package standby
+package move
 
 import (
 	"context"
@@ -38,7 +38,7 @@ func readsOf(req *mvcc.Request) (reads []*pb.RangeRequest) {
 }
 
 // Follows reports whether a request does nothing but read revisions of the source, of which the tenant lacks one. s may be nil.
-func (s *MoveSwitch) Follows(req *mvcc.Request) bool {
+func (s *Switch) Follows(req *mvcc.Request) bool {
 	if s == nil {
 		return false
 	}

@@ -1,4 +1,4 @@
-package standby
+package move
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc/spans"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
@@ -36,7 +37,7 @@ type backfill struct {
 }
 
 // startBackfill begins to read for watchers, until ctx ends.
-func (h *moveHistory) startBackfill(ctx context.Context, watchers []*watcher) *backfill {
+func (h *history) startBackfill(ctx context.Context, watchers []*watcher) *backfill {
 	first := watchers[0]
 	b := &backfill{watchers: watchers, start: first.start, end: first.end, found: run{from: first.from}, done: make(chan struct{})}
 	for _, w := range watchers {
@@ -74,7 +75,7 @@ func (b *backfill) until(other context.Context) context.Context {
 }
 
 // read fills found until it is large, or has reached the recent events. After a timeout it keeps what it has.
-func (b *backfill) read(ctx context.Context, h *moveHistory) error {
+func (b *backfill) read(ctx context.Context, h *history) error {
 	end, err := h.backfills.Take(ctx)
 	if err != nil {
 		return err
@@ -109,7 +110,7 @@ func (b *backfill) read(ctx context.Context, h *moveHistory) error {
 	return err
 }
 
-func (b *backfill) watch(t *background.Task, c *connection) (SourceStream, error) {
+func (b *backfill) watch(t *background.Task, c *connection) (standby.SourceStream, error) {
 	if !c.ordered {
 		return c.Watch(t, b.found.from)
 	}

@@ -1,4 +1,4 @@
-package standby
+package move
 
 import (
 	"bytes"
@@ -16,11 +16,12 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // memorySource has two events in each revision above 1. Its watches send three at a time, and so split revisions.
 type memorySource struct {
-	Reader
+	standby.Reader
 	mu        sync.Mutex
 	events    []*mvccpb.Event
 	compacted int64
@@ -45,8 +46,8 @@ func (s *memorySource) write(random *rand.Rand, revisions int) (last int64) {
 	return int64(1 + len(s.events)/2)
 }
 
-func (s *memorySource) Identify(*background.Task) (SourceIdentity, error) {
-	return SourceIdentity{Version: s.version}, nil
+func (s *memorySource) Identify(*background.Task) (standby.SourceIdentity, error) {
+	return standby.SourceIdentity{Version: s.version}, nil
 }
 func (s *memorySource) Revision(*background.Task) (int64, error) { return s.write(nil, 0), nil }
 func (s *memorySource) Close()                                   {}
@@ -58,11 +59,11 @@ func (s *memorySource) Compacted(_ *background.Task, known int64) (int64, error)
 	return max(s.compacted, known), nil
 }
 
-func (s *memorySource) Watch(_ *background.Task, from int64) (SourceStream, error) {
+func (s *memorySource) Watch(_ *background.Task, from int64) (standby.SourceStream, error) {
 	return &memoryStream{memorySource: s, sent: 2 * int(max(from, 2)-2)}, nil
 }
 
-func (s *memorySource) WatchKeys(_ *background.Task, key, end []byte, from int64) (SourceStream, error) {
+func (s *memorySource) WatchKeys(_ *background.Task, key, end []byte, from int64) (standby.SourceStream, error) {
 	if s.version == "3.5.12" {
 		return nil, errors.New("its progress notifications overtake events")
 	}
@@ -81,7 +82,7 @@ type memoryStream struct {
 
 func (s *memoryStream) RequestProgress() {}
 
-func (s *memoryStream) Next(t *background.Task, _ time.Duration) (SourceChanges, error) {
+func (s *memoryStream) Next(t *background.Task, _ time.Duration) (standby.SourceChanges, error) {
 	s.mu.Lock()
 	events := s.events[s.sent:min(s.sent+3, len(s.events))]
 	s.mu.Unlock()
@@ -91,7 +92,7 @@ func (s *memoryStream) Next(t *background.Task, _ time.Duration) (SourceChanges,
 	if s.skips != nil {
 		events = slices.DeleteFunc(slices.Clone(events), s.skips)
 	}
-	return SourceChanges{Events: events, Through: int64(1 + s.sent/2)}, t.Context().Err()
+	return standby.SourceChanges{Events: events, Through: int64(1 + s.sent/2)}, t.Context().Err()
 }
 
 // client records what each watcher gets. All ranges are empty at the switch.
@@ -123,12 +124,12 @@ func (c *client) Empty(context.Context, *pb.WatchCreateRequest, int64) bool { re
 
 const first = 1 << 30
 
-func newStream(t *testing.T, source *memorySource) (_ *MoveStream, _ *client, promote func()) {
+func newStream(t *testing.T, source *memorySource) (_ *Stream, _ *client, promote func()) {
 	all, c := &Moves{Timeout: time.Minute, Context: context.Background(), Stopping: t.Context().Done()}, &client{got: map[int64][]string{}, compacted: map[int64]int64{}}
-	all.Set(1, MoveState{Source: NewSource(SourceConfig{}), Dial: func() (Reader, error) { return source, nil }})
+	all.Set(1, State{Source: standby.NewSource(standby.SourceConfig{}), Dial: func() (standby.Reader, error) { return source, nil }})
 	s := all.Of(1).NewStream(c)
 	return s, c, func() {
-		all.Set(1, MoveState{Switch: &MoveSwitch{Final: source.write(nil, 0), First: first, Cutover: source.cutover}})
+		all.Set(1, State{Switch: &Switch{Final: source.write(nil, 0), First: first, Cutover: source.cutover}})
 		if at, _, err := s.Advance(t.Context(), 0); at == nil || err != nil {
 			t.Fatalf("the switch is %v, %v", at, err)
 		}
