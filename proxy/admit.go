@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -30,7 +31,7 @@ const maxProbes = 256
 func clientOf(ctx context.Context, user string) mvcc.Client {
 	client, conn := mvcc.Client{Principal: user}, connectionOf(ctx)
 	if client.Principal == "" {
-		client.Principal, _ = commonName(ctx)
+		client.Principal, _ = origin.CommonName(ctx)
 	}
 	switch {
 	case conn != nil:
@@ -38,7 +39,7 @@ func clientOf(ctx context.Context, user string) mvcc.Client {
 			client.Principal = conn.host
 		}
 	case client.Principal == "":
-		client.Principal = clientAddress(ctx)
+		client.Principal = origin.Address(ctx)
 	}
 	return client
 }
@@ -68,7 +69,7 @@ func (g gate) origin(ctx context.Context) admission.Origin {
 	}
 	conn := connectionOf(ctx)
 	switch {
-	case networkOf(ctx) == internalNetwork:
+	case origin.Network(ctx) == origin.Internal:
 		return admission.Local
 	case conn == nil:
 		return admission.Remote
@@ -133,7 +134,7 @@ func (g gate) bypass(ctx context.Context, req *mvcc.Request) (_ pass, ok bool) {
 		}
 		g.probes.Add(-1)
 	}
-	return pass{}, req.DeleteRange != nil && networkOf(ctx) == internalNetwork
+	return pass{}, req.DeleteRange != nil && origin.Network(ctx) == origin.Internal
 }
 
 // reserveKeys counts the memory of a request of the KV service that waits for another cluster or for the

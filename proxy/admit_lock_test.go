@@ -9,11 +9,12 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/origin"
 )
 
 func TestAnyNumberOfWaitersCanLeaveALock(t *testing.T) {
 	g := gate{Config: &Config{Admission: newAdmission(admission.Config{MaxBytes: 1 << 20}, nothingHeld)}}
-	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.UnixAddr{Net: internalNetwork}})
+	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.UnixAddr{Net: origin.Internal}})
 	for i := range 10_000 {
 		leave := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("lock/waiter")}}
 		if _, _, err := g.enterKeys(ctx, &caller{}, leave); err != nil {

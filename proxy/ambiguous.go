@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proxy/audit"
+	"github.com/hawser-kv/hawser/proxy/origin"
 )
 
 // ambiguousError is the gRPC error of a request that may have been applied. etcd's text blames a
@@ -24,6 +25,6 @@ func (e *ambiguousError) GRPCStatus() *status.Status { return status.Convert(e.e
 func (l *refusalLog) ambiguous(ctx context.Context, method string, cause error) {
 	if suppressed, ok := l.lines.AllowCounted(method, time.Now()); ok {
 		l.logger.Warn("the outcome of a request is unknown", zap.String("method", method),
-			zap.String("remote", audit.KeyText([]byte(clientAddress(ctx)))), zap.Error(cause), zap.Int("suppressed", suppressed))
+			zap.String("remote", audit.KeyText([]byte(origin.Address(ctx)))), zap.Error(cause), zap.Int("suppressed", suppressed))
 	}
 }

@@ -30,7 +30,7 @@ func TestAuditNamesTheCertificateWhateverTheHeadersSay(t *testing.T) {
 	}{
 		{off{}, nil, ""},
 		{enabledAuth{}, nil, "apiserver"},
-		{enabledAuth{}, metadata.Pairs(gatewayHeader, "*/*", "x-forwarded-for", "claimed", certNameHeader, "root"), ""},
+		{enabledAuth{}, metadata.Pairs("grpcgateway-accept", "*/*", "x-forwarded-for", "claimed", "certificate-name-bin", "root"), ""},
 	} {
 		want := audit.Caller{User: tc.user, Certificate: "apiserver", Remote: "127.0.0.1:9"}
 		if got := NewGuard(tc.auth, nil, true).auditCaller(metadata.NewIncomingContext(ctx, tc.headers)); got != want {

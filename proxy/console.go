@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/hawser-kv/hawser/proxy/gateway"
+	"github.com/hawser-kv/hawser/proxy/origin"
 )
 
 // consoleCall makes and audits a call of the console. Of those that fail it samples only logins, because a page finds out
@@ -35,7 +36,7 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	if err := s.cfg.withheld(); err != nil && gateway.ClientOf(r).LacksCertificate {
 		return nil, err
 	}
-	ctx := withHTTPClient(r)
+	ctx := origin.WithHTTPClient(r)
 	if token := r.Header.Get("Authorization"); token != "" {
 		if session, ok := s.cfg.Guard.sessions.Open(token); ok {
 			ctx, token = context.WithValue(ctx, sessionKey{}, session.ID), session.Token
@@ -44,7 +45,7 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 		s.cfg.awaitToken(ctx)
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
-		ctx = context.WithValue(ctx, certNameKey{}, r.TLS.VerifiedChains[0][0].Subject.CommonName)
+		ctx = origin.WithCommonName(ctx, r.TLS.VerifiedChains[0][0].Subject.CommonName)
 	}
 	return ctx, nil
 }

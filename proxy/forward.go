@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -58,7 +59,7 @@ func (f forwarder) as(ctx context.Context, c caller, source *standby.Source, cal
 		if c.view.Enabled() {
 			return rpctypes.ErrGRPCUserEmpty
 		}
-		if lacksCertificate(ctx) {
+		if origin.LacksCertificate(ctx) {
 			return errWithheld
 		}
 	}

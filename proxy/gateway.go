@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/gateway"
+	"github.com/hawser-kv/hawser/proxy/origin"
 )
 
 // jsonGateway is etcd's JSON gateway, and the gRPC server that it calls in this process:
@@ -31,14 +32,14 @@ func (s *Server) newJSONGateway(services func(grpc.ServiceRegistrar), options []
 	if s.calls.tracer != nil {
 		direct.MaxRequestBytes = -1 // gRPC begins the spans, so no call may bypass it.
 	}
-	g.ownServer, err = serveOwn(gatewayNetwork, direct, services, append(options, grpc.StreamInterceptor(g.stream))...)
+	g.ownServer, err = serveOwn(origin.Gateway, direct, services, append(options, grpc.StreamInterceptor(g.stream))...)
 	if err != nil {
 		return nil, err
 	}
 	g.Gateway, err = gateway.New(g.conn, gateway.Config{
 		MaxMessageBytes: s.cfg.MaxRequestBytes + grpcOverheadBytes, Patience: answerTimeouts * s.cfg.HeaderTimeout,
 		Reserve:  s.reserveBody,
-		TooLarge: func(r *http.Request, err error) { s.calls.refusals.received(withHTTPClient(r), r.URL.Path, err) },
+		TooLarge: func(r *http.Request, err error) { s.calls.refusals.received(origin.WithHTTPClient(r), r.URL.Path, err) },
 	})
 	return g, err
 }
@@ -51,7 +52,7 @@ func (s *Server) reserveBody(r *http.Request, before, more int64) (release func(
 	client := mvcc.Client{Principal: cmp.Or(sender.CommonName, host, sender.Address)}
 	release, err := s.cfg.Admission.Reserve(admission.ForBody(client, before, more))
 	if err = toGRPC(err); err != nil {
-		s.calls.refusals.failed(withHTTPClient(r), r.URL.Path, nil, err)
+		s.calls.refusals.failed(origin.WithHTTPClient(r), r.URL.Path, nil, err)
 	}
 	return release, err
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
@@ -18,7 +19,7 @@ import (
 
 // copiesResponses reports whether the caller is within the process, and would get a second copy of a large response.
 func copiesResponses(ctx context.Context) bool {
-	return connectionOf(ctx) == nil && networkOf(ctx) != gatewayNetwork
+	return connectionOf(ctx) == nil && origin.Network(ctx) != origin.Gateway
 }
 
 func (g *jsonGateway) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {

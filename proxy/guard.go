@@ -11,15 +11,14 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/move"
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
@@ -149,7 +148,7 @@ func (g *Guard) recognize(ctx context.Context) (c caller, named bool, _ error) {
 			return c, false, errInvalidToken
 		}
 		c.Identity = id
-	} else if name, ok := commonName(ctx); ok && g.certNames {
+	} else if name, ok := origin.CommonName(ctx); ok && g.certNames {
 		c.User, c.Revision = name, c.view.Revision()
 	} else {
 		return c, false, nil
@@ -168,35 +167,6 @@ func bearerToken(ctx context.Context) (string, bool) {
 		return "", false
 	}
 	return strings.TrimPrefix(values[0], "Bearer "), true
-}
-
-// gatewayHeader is in each call that a JSON gateway makes: its own certificate says
-// nothing about who asked it.
-const gatewayHeader = "grpcgateway-accept"
-
-// commonName returns the common name of the client's certificate, which may be empty.
-// !ok: there is no certificate that says who asks.
-func commonName(ctx context.Context) (name string, ok bool) {
-	if name, ok := ctx.Value(certNameKey{}).(string); ok {
-		return name, true
-	}
-	p, ok := peer.FromContext(ctx)
-	if !ok || len(metadata.ValueFromIncomingContext(ctx, gatewayHeader)) > 0 {
-		return "", false
-	}
-	if names := metadata.ValueFromIncomingContext(ctx, certNameHeader); len(names) > 0 && networkOf(ctx) == internalNetwork {
-		return names[0], true
-	}
-	return certificateName(p)
-}
-
-// certificateName returns the common name of a peer's verified certificate, if it has one.
-func certificateName(p *peer.Peer) (name string, ok bool) {
-	tls, _ := p.AuthInfo.(credentials.TLSInfo)
-	if len(tls.State.VerifiedChains) == 0 {
-		return "", false
-	}
-	return tls.State.VerifiedChains[0][0].Subject.CommonName, true
 }
 
 // outdated says whether there is a newer state than that on which the caller was

@@ -12,22 +12,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
 	"github.com/hawser-kv/hawser/internal/inprocess"
+	"github.com/hawser-kv/hawser/proxy/origin"
 )
-
-// The networks of the calls that the server makes to its own services: for the JSON gateway's clients, and all others.
-const gatewayNetwork, internalNetwork = "gateway", "internal"
-
-// networkOf returns the network over which a call has come, or "".
-func networkOf(ctx context.Context) string {
-	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
-		return p.Addr.Network()
-	}
-	return ""
-}
 
 // ownServer is a gRPC server without a socket, and a connection to it. Unary calls bypass HTTP/2.
 type ownServer struct {
@@ -72,7 +61,7 @@ type inProcess struct {
 }
 
 func newInProcess(kv pb.KVServer, lease pb.LeaseServer, watch pb.WatchServer, codec encoding.CodecV2, log *zap.Logger) (*inProcess, error) {
-	own, err := serveOwn(internalNetwork, inprocess.Server{Codec: codec, MaxRequestBytes: math.MaxInt32}, func(on grpc.ServiceRegistrar) {
+	own, err := serveOwn(origin.Internal, inprocess.Server{Codec: codec, MaxRequestBytes: math.MaxInt32}, func(on grpc.ServiceRegistrar) {
 		pb.RegisterKVServer(on, kv)
 		pb.RegisterLeaseServer(on, lease)
 		pb.RegisterWatchServer(on, watch)
@@ -91,23 +80,4 @@ func newInProcess(kv pb.KVServer, lease pb.LeaseServer, watch pb.WatchServer, co
 func (p *inProcess) stop() {
 	_ = p.client.Close() // of its own context
 	p.ownServer.stop()
-}
-
-// certNameHeader has the common name of the caller's certificate. It is believed only on internalNetwork.
-const certNameHeader = "certificate-name-bin"
-
-// certNameKey is of that name in the context of the console's calls.
-type certNameKey struct{}
-
-// asCaller passes on who calls, as the metadata or the certificate says it.
-func asCaller(ctx context.Context) context.Context {
-	if name, ok := commonName(ctx); ok {
-		ctx = metadata.AppendToOutgoingContext(ctx, certNameHeader, name)
-	}
-	for _, key := range []string{"token", "authorization"} {
-		if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {
-			ctx = metadata.AppendToOutgoingContext(ctx, key, values[0])
-		}
-	}
-	return ctx
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
+	"github.com/hawser-kv/hawser/proxy/origin"
 )
 
 // The Lock and Election services are what etcd's client makes of puts, leases and
@@ -29,7 +30,7 @@ type sessions struct {
 // run calls f with a session under a lease, 0: under one that is made for it, which nobody
 // renews; and with a context for what it waits for, which also ends when the server stops.
 func (s *sessions) run(ctx context.Context, lease int64, f func(context.Context, *concurrency.Session) error) error {
-	ctx, cancel := context.WithCancel(asCaller(ctx))
+	ctx, cancel := context.WithCancel(origin.AsCaller(ctx))
 	defer cancel()
 	defer when(s.stopping, cancel)()
 	session, err := concurrency.NewSession(s.clientOf(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
@@ -91,7 +92,7 @@ func (s *lockServer) Lock(ctx context.Context, r *lpb.LockRequest) (resp *lpb.Lo
 
 // Unlock deletes the key of a lock.
 func (s *lockServer) Unlock(ctx context.Context, r *lpb.UnlockRequest) (*lpb.UnlockResponse, error) {
-	resp, err := s.client.Delete(asCaller(ctx), string(r.Key))
+	resp, err := s.client.Delete(origin.AsCaller(ctx), string(r.Key))
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +153,7 @@ func (s *electionServer) Resign(ctx context.Context, r *epb.ResignRequest) (*epb
 
 // Leader says who is elected.
 func (s *electionServer) Leader(ctx context.Context, r *epb.LeaderRequest) (*epb.LeaderResponse, error) {
-	resp, err := s.client.Get(asCaller(ctx), string(r.Name)+"/", clientv3.WithFirstCreate()...)
+	resp, err := s.client.Get(origin.AsCaller(ctx), string(r.Name)+"/", clientv3.WithFirstCreate()...)
 	if err == nil && len(resp.Kvs) == 0 {
 		err = concurrency.ErrElectionNoLeader
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -26,7 +27,7 @@ func (s *Server) WithOwnBackups(use func(grpc.ClientConnInterface) error) error 
 	cfg.Backups = func(context.Context) (admin.Backups, uint64, error) {
 		return backups{Config: &s.cfg, readsHeld: true}, 0, nil
 	}
-	own, err := serveOwn(internalNetwork, inprocess.Server{Codec: uncountedCodec(s.cfg.Router.Responses()), MaxRequestBytes: math.MaxInt32}, func(on grpc.ServiceRegistrar) {
+	own, err := serveOwn(origin.Internal, inprocess.Server{Codec: uncountedCodec(s.cfg.Router.Responses()), MaxRequestBytes: math.MaxInt32}, func(on grpc.ServiceRegistrar) {
 		adminpb.RegisterAdminServer(on, admin.New(cfg))
 		adminpb.RegisterHoldsServer(on, holdsServer{access: cfg.Access, source: s.cfg.Backups})
 		adminpb.RegisterPastServer(on, revisionDates{cfg: &s.cfg})

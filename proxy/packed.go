@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -57,7 +58,7 @@ func (p *packedResponse) buffers() mem.BufferSlice {
 func (s *watchServer) encoder(ctx context.Context, space watch.Space) *watch.Encoder {
 	// gRPC's libraries reject a message above 4 MiB.
 	c := &watch.Encoder{Space: space, Versions: s.Watches.Versions, LiveBytes: 3 << 20, HistoryBytes: 3 << 20}
-	if networkOf(ctx) == gatewayNetwork {
+	if origin.Network(ctx) == origin.Gateway {
 		// Like etcd, the gateway joins no live revisions. Libraries end a line or a WebSocket's message at 32 KiB or more.
 		c.LiveBytes, c.HistoryBytes = 0, 16<<10
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/inspect"
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
@@ -142,7 +143,7 @@ func (l *refusalLog) log(ctx context.Context, r *refusal, method string, req any
 	}
 	fields := []zap.Field{
 		zap.String("reason", r.limit.reason), zap.String("setting", r.limit.setting), zap.String("method", method),
-		zap.String("remote", audit.KeyText([]byte(origin(ctx).Remote))), zap.String("error", r.GRPCStatus().Message()), zap.Int("suppressed", suppressed),
+		zap.String("remote", audit.KeyText([]byte(origin.Of(ctx).Remote))), zap.String("error", r.GRPCStatus().Message()), zap.Int("suppressed", suppressed),
 	}
 	switch r := req.(type) {
 	case *pb.RangeRequest:

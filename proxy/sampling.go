@@ -3,18 +3,16 @@ package proxy
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/proxy/gateway"
 	"github.com/hawser-kv/hawser/proxy/inspect"
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
@@ -74,25 +72,7 @@ func (s *sampling) record(ticket inspect.Ticket, key []byte, isRange bool) {
 	if len(s.prefix) > 0 {
 		key = slices.Concat(s.prefix, key[:min(len(key), inspect.MaxKeyBytes)])
 	}
-	s.sampler.Record(ticket, inspect.Operation{Key: key, IsRange: isRange, Address: clientAddress(s.ctx), User: s.user})
-}
-
-// clientAddress returns where a request came from. The lock and election services are internalNetwork.
-func clientAddress(ctx context.Context) string {
-	switch networkOf(ctx) {
-	case "":
-		return "unknown"
-	case "unix":
-		return "unix"
-	case gatewayNetwork:
-		address := gateway.ClientOfCall(ctx).Address
-		if port := strings.LastIndexByte(address, ':'); port >= 0 {
-			return address[:port]
-		}
-		return address
-	}
-	p, _ := peer.FromContext(ctx)
-	return p.Addr.String()
+	s.sampler.Record(ticket, inspect.Operation{Key: key, IsRange: isRange, Address: origin.Address(s.ctx), User: s.user})
 }
 
 // request takes a request with its result, which is nil if it failed.

@@ -12,12 +12,13 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy/audit"
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
 // logSlow logs a slow request as etcd does (etcd/X11), keys but no values.
 func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, req, resp any, err error) {
-	remote := audit.KeyText([]byte(clientAddress(ctx)))
+	remote := audit.KeyText([]byte(origin.Address(ctx)))
 	fields := []zap.Field{zap.Duration("time spent", took), zap.String("remote", remote), zap.String("response type", method)}
 	if caller, _ := c.Guard.who(ctx); caller.User != "" {
 		fields = append(fields, zap.String("user", audit.KeyText([]byte(caller.User))))

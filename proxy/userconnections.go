@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/origin"
 )
 
 // maxListedConnections bounds one server's answer.
@@ -36,7 +37,7 @@ func (g *Guard) noteConnection(ctx context.Context, user string) {
 
 // addConnection is apart from noteConnection, whose key would otherwise be allocated in every call.
 func (g *Guard) addConnection(ctx context.Context, key userConnection) {
-	info := &adminpb.UserConnection{Address: clientAddress(ctx), Protocol: "grpc", SinceUnixMs: time.Now().UnixMilli()}
+	info := &adminpb.UserConnection{Address: origin.Address(ctx), Protocol: "grpc", SinceUnixMs: time.Now().UnixMilli()}
 	if _, known := g.connections.LoadOrStore(key, info); !known {
 		context.AfterFunc(key.conn.open, func() { g.connections.Delete(key) })
 	}
@@ -59,7 +60,7 @@ func (g *Guard) UserConnections(r *adminpb.UserConnectionsRequest) *adminpb.Serv
 		if conn := connectionOf(s.ctx); conn != nil {
 			streams[conn]++
 		} else {
-			list = append(list, &adminpb.UserConnection{Address: origin(s.ctx).Remote, Protocol: "json", SinceUnixMs: s.since.UnixMilli(), Streams: 1})
+			list = append(list, &adminpb.UserConnection{Address: origin.Of(s.ctx).Remote, Protocol: "json", SinceUnixMs: s.since.UnixMilli(), Streams: 1})
 		}
 		if r.Disconnect {
 			s.end(errDisconnected)

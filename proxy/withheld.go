@@ -6,11 +6,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proxy/gateway"
+	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -42,19 +41,8 @@ func (c *Config) withheld() error {
 
 // checkWithheld returns that error if it applies to a call.
 func (c *Config) checkWithheld(ctx context.Context, method string) error {
-	if err := c.withheld(); err != nil && !openMethods[method] && lacksCertificate(ctx) {
+	if err := c.withheld(); err != nil && !openMethods[method] && origin.LacksCertificate(ctx) {
 		return err
 	}
 	return nil
-}
-
-// lacksCertificate reports whether a call has come over the network without a verified certificate. A Unix socket has the
-// protection of its file.
-func lacksCertificate(ctx context.Context) bool {
-	if network := networkOf(ctx); network != "tcp" {
-		return network == gatewayNetwork && gateway.ClientOfCall(ctx).LacksCertificate
-	}
-	p, _ := peer.FromContext(ctx)
-	_, verified := certificateName(p)
-	return !verified
 }

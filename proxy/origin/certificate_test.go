@@ -1,4 +1,4 @@
-package proxy
+package origin
 
 import (
 	"net"
@@ -10,9 +10,9 @@ import (
 
 func TestOnlyTheServerItselfMayPassOnACertificateName(t *testing.T) {
 	claim := metadata.NewIncomingContext(t.Context(), metadata.Pairs(certNameHeader, "root"))
-	for _, network := range []string{internalNetwork, gatewayNetwork, "embedded", "tcp", "unix"} {
-		name, believed := commonName(peer.NewContext(claim, &peer.Peer{Addr: &net.UnixAddr{Net: network}}))
-		if believed != (network == internalNetwork) {
+	for _, network := range []string{Internal, Gateway, "embedded", "tcp", "unix"} {
+		name, believed := CommonName(peer.NewContext(claim, &peer.Peer{Addr: &net.UnixAddr{Net: network}}))
+		if believed != (network == Internal) {
 			t.Errorf("over %s: %q, %v", network, name, believed)
 		}
 	}
