@@ -1,8 +1,10 @@
 package s3
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/xml"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -41,12 +43,29 @@ func (t checkedClient) Do(r *http.Request) (*http.Response, error) {
 		err = foreignAnswer("it is not an object")
 	case whole && section != "" && !strings.HasPrefix(section, "bytes=0-"):
 		err = foreignAnswer("it ignores the requested range")
+	case r.Method == http.MethodGet && len(query) == 0:
+		err = readAhead(response)
 	}
 	if err != nil {
 		_ = response.Body.Close()
 		return nil, err
 	}
 	return response, nil
+}
+
+// readAhead makes the first bytes of an object part of the request, so the SDK retries if they do not arrive. It retries
+// nothing once it has returned a body.
+func readAhead(response *http.Response) error {
+	body := bufio.NewReaderSize(response.Body, maxLockBytes)
+	_, err := body.Peek(maxLockBytes)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	response.Body = struct {
+		io.Reader
+		io.Closer
+	}{body, response.Body}
+	return nil
 }
 
 func (t checkedClient) checkListing(response *http.Response) error {

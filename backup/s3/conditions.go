@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -36,19 +35,12 @@ func (l *lock) testConditions(matched bool) error {
 		}
 	}
 	for _, etag := range []string{"", "00000000000000000000000000000000"} {
-		var ignored bool
-		err := l.store.retry("write", lockName, func(ctx context.Context) error {
-			err := l.put(ctx, l.condition(etag))
-			if ignored = err == nil; failedCondition(err) {
-				return nil
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		} else if ignored {
+		err := l.put(l.store.ctx, l.condition(etag))
+		if err == nil {
 			return fmt.Errorf("%s ignores conditional writes (If-None-Match and If-Match), so two writers could corrupt a backup; %s",
 				l.store.endpoint, unconditionalHint)
+		} else if !failedCondition(err) {
+			return l.store.failure("write", lockName, err)
 		}
 	}
 	l.content.Tested = conditionsTest{l.store.endpoint, time.Now().UTC()}

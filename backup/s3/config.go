@@ -37,13 +37,12 @@ func env(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 // loadSettings reads AWS's configuration. It sends no request.
 func loadSettings(ctx context.Context, options ...func(*config.LoadOptions) error) (_ *settings, err error) {
 	c, client := new(settings), newCredentialsClient()
-	c.Config, err = config.LoadDefaultConfig(ctx, append(options,
+	c.Config, err = loadConfig(ctx, append(options,
 		config.WithHTTPClient(client),
 		config.WithLogger(logging.Nop{}),
 		config.WithRegion(cmp.Or(env("AWS_REGION"), env("AWS_DEFAULT_REGION"))),
 		config.WithDefaultRegion(defaultRegion),
-		// This package retries, because it must know about requests whose answer was lost.
-		config.WithRetryer(func() aws.Retryer { return aws.NopRetryer{} }),
+		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = expiryWindow }),
 		config.WithEndpointCredentialOptions(func(o *endpointcreds.Options) { o.HTTPClient = client }),
 		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) { o.Client = redirectSTS(o.Client, c) }),
 		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) { o.Client = redirectSTS(o.Client, c) }),
@@ -101,6 +100,7 @@ func (s *store) configure(options ...func(*config.LoadOptions) error) error {
 		// content. Writes carry Content-MD5 instead, and each file has its own checksum.
 		o.RequestChecksumCalculation, o.ResponseChecksumValidation = aws.RequestChecksumCalculationWhenRequired, aws.ResponseChecksumValidationWhenRequired
 		o.ContinueHeaderThresholdBytes, o.APIOptions = -1, append(o.APIOptions, plainRequests)
+		s.useRetryer(o)
 	})
 	if region := c.region(); isAmazon(e) && (region == "" || region == "aws-global") {
 		s.client = s3.New(s.client.Options(), s3.WithEndpointResolverV2(&regionResolver{client: s.client, bucket: s.bucket}))

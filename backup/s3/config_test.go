@@ -11,12 +11,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // recorder takes the place of the network for every client of the SDK, so these tests can name any host.
@@ -235,6 +237,23 @@ func TestOutageInTheSearchForTheRegion(t *testing.T) {
 	if _, err := s.List(""); r.Method != http.MethodHead || !errors.Is(err, archive.ErrUnavailable) {
 		t.Errorf("after %s: %v", r.Method, err)
 	}
+}
+
+func TestAnOutageIsRetriedForThirtySeconds(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		began := time.Now()
+		s, _, err := setup{env: []string{"AWS_ENDPOINT_URL=http://127.0.0.1:1", "AWS_MAX_ATTEMPTS="}}.request(t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took < patience || took > patience+maxPause {
+			t.Errorf("gave up after %v", took)
+		}
+		began = time.Now()
+		if _, err := s.List(""); !errors.Is(err, archive.ErrUnavailable) || time.Since(began) < patience {
+			t.Errorf("the next request, after %v: %v", time.Since(began), err)
+		}
+	})
 }
 
 func TestEncryptionOfTheProfile(t *testing.T) {

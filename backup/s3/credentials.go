@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net/http/httptrace"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 	endpoints "github.com/aws/smithy-go/endpoints"
@@ -24,6 +26,8 @@ const (
 	instanceOrigin, containerOrigin, profileOrigin = "instance metadata", "the container's role", "the AWS profile"
 	// retrieveTimeout is what the SDK gives a credential_process.
 	retrieveTimeout = time.Minute
+	// expiryWindow is how long before their end keys are replaced. The SDK would use those of a credential_process to the last moment.
+	expiryWindow = 5 * time.Minute
 )
 
 // origins names the sources of credentials other than a profile.
@@ -35,7 +39,7 @@ var origins = map[aws.CredentialSource]string{
 // credentialSource gives the failures of the SDK's credential provider a kind, and keeps secrets out of
 // errors.
 type credentialSource struct {
-	provider aws.CredentialsProvider
+	provider *aws.CredentialsCache
 	origin   string
 	// last is nil until the source has worked.
 	last atomic.Pointer[aws.Credentials]
@@ -44,8 +48,8 @@ type credentialSource struct {
 // credentialSource returns the source that the SDK has chosen. It refuses keys that the SDK has skipped,
 // because the next source would act under another identity.
 func (c *settings) credentialSource() (*credentialSource, error) {
-	s := &credentialSource{provider: c.Credentials, origin: profileOrigin}
-	if chain := c.Credentials.(aws.CredentialProviderSource).ProviderSources(); len(chain) > 0 {
+	s := &credentialSource{provider: c.Credentials.(*aws.CredentialsCache), origin: profileOrigin}
+	if chain := s.provider.ProviderSources(); len(chain) > 0 {
 		s.origin = cmp.Or(origins[chain[0]], profileOrigin)
 	}
 	switch {
@@ -61,17 +65,32 @@ func (c *settings) credentialSource() (*credentialSource, error) {
 func (s *credentialSource) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	ctx, cancel := context.WithTimeout(ctx, retrieveTimeout)
 	defer cancel()
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	keys, err := s.provider.Retrieve(ctx)
 	if err != nil {
-		return keys, s.failure(err)
+		return keys, s.failure(err, connected.Load())
 	}
 	for _, key := range []*string{&keys.AccessKeyID, &keys.SecretAccessKey, &keys.SessionToken} {
 		if *key = strings.TrimSpace(*key); strings.ContainsAny(*key, "\r\n") {
-			return aws.Credentials{}, s.failure(errors.New("a key or the session token has a line break inside"))
+			return aws.Credentials{}, s.failure(errors.New("a key or the session token has a line break inside"), false)
 		}
 	}
 	s.last.Store(&keys)
 	return keys, nil
+}
+
+// InvalidateCredentials is called by the SDK for keys that a server says have expired. Its own cache would keep those of a
+// credential_process.
+func (s *credentialSource) InvalidateCredentials(rejected aws.Credentials) {
+	if last := s.last.Load(); last != nil && *last == rejected {
+		s.provider.Invalidate()
+	}
+}
+
+// static reports whether the source always gives the same keys.
+func (s *credentialSource) static() bool {
+	return s.provider.IsCredentialsProvider(credentials.StaticCredentialsProvider{})
 }
 
 // credentialError is the failure of a source. Its kind is ErrDenied or ErrUnavailable.
@@ -82,9 +101,9 @@ type credentialError struct {
 
 func (e *credentialError) Error() string { return e.text }
 
-// failure is an outage if the source has worked before, or if its service has one. A machine without
-// instance metadata has no credentials.
-func (s *credentialSource) failure(err error) error {
+// failure is an outage if the source has worked before, or if its service has one. connected says that a service
+// has taken a connection. A machine where instance metadata takes none has no credentials.
+func (s *credentialSource) failure(err error, connected bool) error {
 	failed := &credentialError{archive.ErrDenied, fmt.Sprintf("no credentials from %s: %v", s.origin, err)}
 	if errors.As(err, new(*processcreds.ProviderError)) {
 		// The rest quotes what the command has printed.
@@ -93,7 +112,7 @@ func (s *credentialSource) failure(err error) error {
 	answer := responseOf(err)
 	overloaded := isTransientStatus(answer.status) || slices.Contains(transientCodes, answer.code)
 	unreachable := retry.RetryableConnectionError{}.IsErrorRetryable(err).Bool() && !errors.As(err, new(*tls.CertificateVerificationError))
-	if s.last.Load() != nil || overloaded || unreachable && s.origin != instanceOrigin {
+	if s.last.Load() != nil || overloaded || unreachable && (s.origin != instanceOrigin || connected) {
 		failed.kind = archive.ErrUnavailable
 	} else if s.origin == instanceOrigin {
 		failed.text = "there are no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE or a role (" + failed.text + ")"

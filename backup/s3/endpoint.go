@@ -94,8 +94,8 @@ type regionResolver struct {
 
 func (r *regionResolver) ResolveEndpoint(ctx context.Context, p s3.EndpointParameters) (endpoints.Endpoint, error) {
 	if r.region.Load() == nil {
-		// A redirection and a refusal also name the region.
-		out, err := r.client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &r.bucket})
+		// A redirection and a refusal also name the region. After an outage, the request that needs it is retried.
+		out, err := r.client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &r.bucket}, once)
 		if answer := responseOf(err); err == nil {
 			r.region.Store(out.BucketRegion)
 		} else if answer.region != "" {

@@ -15,9 +15,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/smithy-go/middleware"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/background"
 )
 
 const (
@@ -27,8 +27,11 @@ const (
 	renewInterval = lockTTL / 3
 	// cleanupTimeout bounds a request that is also sent after the store's context has ended.
 	cleanupTimeout = 5 * time.Second
-	// releaseAttempts is the least number of attempts at a release, whose failure keeps others out.
-	releaseAttempts = 6
+	// lockAttempts is the least number of attempts at a write of the lock. Some servers take only one write
+	// per second to a key, and a failed release keeps others out.
+	lockAttempts = 6
+	// maxLockBytes is far above the size of the lock object.
+	maxLockBytes = 4 << 10
 )
 
 // lockContent is the JSON of the lock object.
@@ -73,7 +76,7 @@ func (s *store) readLock(ctx context.Context) (seen seenLock, _ error) {
 		return seen, err
 	}
 	defer out.Body.Close()
-	content, err := io.ReadAll(io.LimitReader(out.Body, 4<<10))
+	content, err := io.ReadAll(io.LimitReader(out.Body, maxLockBytes))
 	if err != nil {
 		return seen, err
 	}
@@ -96,13 +99,9 @@ func (s *store) busy(seen seenLock) error {
 }
 
 func (s *store) acquire() (*lock, error) {
-	var seen seenLock
-	err := s.retry("read", lockName, func(ctx context.Context) (err error) {
-		seen, err = s.readLock(ctx)
-		return err
-	})
+	seen, err := s.readLock(s.ctx)
 	if err != nil {
-		return nil, err
+		return nil, s.failure("read", lockName, err)
 	} else if seen.etag != "" && !seen.Released && seen.age <= lockTTL && !s.opener.abandoned(seen.Owner) {
 		return nil, s.busy(seen)
 	}
@@ -129,27 +128,31 @@ func (l *lock) giveUp(cause error) {
 	case errors.Is(cause, archive.ErrUnavailable), errors.Is(cause, archive.ErrBusy):
 		l.store.opener.abandon(l.content.Owner)
 	case l.release() != nil && l.store.ctx.Err() == nil && time.Since(l.renewed) < renewInterval:
-		// No conditional write succeeds on this server. The lock is too young to be another's.
-		_ = l.put(l.store.ctx, condition{}) // It expires otherwise.
+		// No conditional write succeeds on this server. The lock is too young to be another's, also at the last retry.
+		ctx, cancel := context.WithTimeout(l.store.ctx, cleanupTimeout)
+		defer cancel()
+		_ = l.put(ctx, condition{}) // It expires otherwise.
 	}
 }
 
-// put writes the lock. If the server limits the writes to a key, it waits for its turn once.
+// put writes the lock. An attempt whose answer is lost makes the condition of the next one fail.
 func (l *lock) put(ctx context.Context, when condition) error {
 	l.content.Writes++
 	content, _ := json.Marshal(l.content) // It cannot fail.
 	sent := time.Now()
-	etag, err := l.store.put(ctx, lockName, content, when)
-	if isThrottled(err) && background.Sleep(ctx, throttledPause) {
-		etag, err = l.store.put(ctx, lockName, content, when)
-	}
+	etag, err := l.store.put(ctx, lockName, content, when, func(o *s3.Options) {
+		if o.RetryMaxAttempts != 0 || l.content.Released { // A release does not wait out an outage.
+			o.RetryMaxAttempts = max(o.RetryMaxAttempts, lockAttempts)
+		}
+	})
 	if err == nil {
 		l.etag, l.renewed = etag, sent
 	}
 	return err
 }
 
-// renew writes the lock unless the last write is younger than maxAge. Errors: ErrBusy.
+// renew writes the lock unless the last write is younger than maxAge. If the server refuses that, the
+// object's content decides who holds the lock. Errors: ErrBusy.
 func (l *lock) renew(ctx context.Context, maxAge time.Duration) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,16 +160,23 @@ func (l *lock) renew(ctx context.Context, maxAge time.Duration) error {
 		return nil
 	}
 	for reread, respelled := false, false; ; {
+		sent := time.Now()
 		err := l.put(ctx, l.condition(l.etag))
 		if !failedCondition(err) && !isMissing(err) {
 			return err
 		}
 		seen, failed := l.store.readLock(ctx)
+		// An attempt of this very write may have succeeded without an answer. After a long outage, that is too old to count.
+		landed := seen.Owner == l.content.Owner && seen.Writes == l.content.Writes
 		switch {
 		case failed != nil:
 			return failed
+		case landed && (reread || time.Since(sent) < renewInterval):
+			l.etag, l.renewed = seen.etag, sent
+			return nil
 		case seen.etag != "" && seen.etag == l.etag: // The condition held.
-			if l.content.BareETag = !l.content.BareETag; respelled {
+			l.content.BareETag = !l.content.BareETag
+			if respelled {
 				return errRightConditionFails
 			}
 			respelled = true
@@ -176,7 +186,8 @@ func (l *lock) renew(ctx context.Context, maxAge time.Duration) error {
 		case reread:
 			return err
 		default: // An earlier write has succeeded without an answer, or the object was deleted.
-			l.etag, reread = seen.etag, true
+			l.etag = seen.etag
+			reread = true
 		}
 	}
 }
@@ -191,13 +202,31 @@ func (l *lock) check(ctx context.Context) error {
 	case seen.Owner != l.content.Owner:
 		return l.renew(ctx, 0) // It decides who holds the lock.
 	}
-	return l.renew(ctx, renewInterval)
+	return l.renewIfDue(ctx)
 }
 
-// confirm writes the lock, with retries.
-func (l *lock) confirm() error {
-	return l.store.retry("write", lockName, func(ctx context.Context) error { return l.renew(ctx, 0) })
+// renewIfDue returns nil if the lock was written recently, or can be written now. Errors: ErrBusy.
+func (l *lock) renewIfDue(ctx context.Context) error { return l.renew(ctx, renewInterval) }
+
+// lockError is the failure of a guard. It hides the cause, which is not the answer to the guarded request, and has had its retries.
+type lockError struct{ cause error }
+
+func (e lockError) Error() string { return e.cause.Error() }
+
+// guardedBy is the option of a request that needs the lock. It calls check before each attempt, since an outage can outlast the lock.
+func guardedBy(check func(context.Context) error) func(*s3.Options) {
+	guard := middleware.FinalizeMiddlewareFunc("CheckLock",
+		func(ctx context.Context, in middleware.FinalizeInput, next middleware.FinalizeHandler) (middleware.FinalizeOutput, middleware.Metadata, error) {
+			if err := check(ctx); err != nil {
+				return middleware.FinalizeOutput{}, middleware.Metadata{}, lockError{err}
+			}
+			return next.HandleFinalize(ctx, in)
+		})
+	return s3.WithAPIOptions(func(stack *middleware.Stack) error { return stack.Finalize.Insert(guard, "Retry", middleware.After) })
 }
+
+// confirm writes the lock.
+func (l *lock) confirm() error { return l.store.failure("write", lockName, l.renew(l.store.ctx, 0)) }
 
 // release marks the object instead of deleting it, because few servers delete conditionally. It also
 // works after the store's context has ended.
@@ -205,16 +234,13 @@ func (l *lock) release() error {
 	l.mu.Lock()
 	l.content.Released = true
 	l.mu.Unlock()
-	s := *l.store
+	s := l.store
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), cleanupTimeout)
 	defer cancel()
-	s.ctx, s.attempts = ctx, max(s.attempts, releaseAttempts)
-	err := s.retry("release", lockName, func(ctx context.Context) error { return l.renew(ctx, 0) })
-	if err != nil {
-		s.opener.abandon(l.content.Owner)
+	err := l.renew(ctx, 0)
+	if err == nil {
+		return nil
 	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		return s.explain(archive.ErrUnavailable, "release", lockName, err)
-	}
-	return err
+	s.opener.abandon(l.content.Owner)
+	return s.explain(kindOf(err), "release", lockName, err)
 }

@@ -30,16 +30,21 @@ var (
 	settingPattern = regexp.MustCompile(`^(\s*)([\w.-]+)\s*[=:]\s*["']?(.*?)["']?(?:\s+[#;].*)?\s*$`)
 )
 
+// sharedFiles returns the paths that the SDK reads.
+func sharedFiles() (configFile, credentialsFile string) {
+	configFile = cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config.DefaultSharedConfigFiles[0])
+	credentialsFile = cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFiles[0])
+	return configFile, credentialsFile
+}
+
 // readProfile scans the files that the SDK has read.
 func (c *settings) readProfile() (profile, error) {
 	p, name := profile{keys: make(map[string]string)}, cmp.Or(c.env.SharedConfigProfile, "default")
 	if name != "default" && c.shared.Profile == "" {
 		return p, fmt.Errorf("AWS's shared files have no profile %q", name)
 	}
-	for i, path := range []string{
-		cmp.Or(c.env.SharedConfigFile, config.DefaultSharedConfigFiles[0]),
-		cmp.Or(c.env.SharedCredentialsFile, config.DefaultSharedCredentialsFiles[0]),
-	} {
+	configFile, credentialsFile := sharedFiles()
+	for i, path := range []string{configFile, credentialsFile} {
 		content, err := os.ReadFile(path)
 		_, absent := os.Stat(path) // A service often cannot enter its home directory.
 		switch named := path == c.env.SharedConfigFile || path == c.env.SharedCredentialsFile; {

@@ -68,11 +68,7 @@ func (w *session) abortPredecessors() error {
 	var found []multipart
 	input := &s3.ListMultipartUploadsInput{Bucket: &s.bucket, Prefix: &s.prefix}
 	for more := true; more; {
-		var page *s3.ListMultipartUploadsOutput
-		err := s.retry("list the uploads of", "", func(ctx context.Context) (err error) {
-			page, err = s.client.ListMultipartUploads(ctx, input)
-			return err
-		})
+		page, err := s.client.ListMultipartUploads(s.ctx, input)
 		if err != nil {
 			break // Backups work without this permission.
 		}
@@ -89,8 +85,8 @@ func (w *session) abortPredecessors() error {
 		return s.ctx.Err()
 	}
 	// After a pause, the listing could show the uploads of a successor.
-	if err := s.retry("read", lockName, w.lock.check); err != nil {
-		return err
+	if err := w.lock.check(s.ctx); err != nil {
+		return s.failure("read", lockName, err)
 	}
 	w.abort(found...)
 	return nil
@@ -104,7 +100,7 @@ func (w *session) abort(uploads ...multipart) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), cleanupTimeout)
 	defer cancel()
 	w.abandoned = slices.DeleteFunc(append(w.abandoned, uploads...), func(u multipart) bool {
-		_, err := s.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &s.bucket, Key: s.key(u.name), UploadId: &u.id})
+		_, err := s.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &s.bucket, Key: s.key(u.name), UploadId: &u.id}, once)
 		return err == nil || kindOf(err) != archive.ErrUnavailable
 	})
 }
@@ -117,16 +113,11 @@ func (w *session) KeepOwner(bool) error { return nil }
 
 func (w *session) Delete(name string) error {
 	s := w.store
-	return s.retry("delete", name, func(ctx context.Context) error {
-		err := w.lock.renew(ctx, renewInterval)
-		if err == nil {
-			_, err = s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: s.key(name)})
-		}
-		if isMissing(err) {
-			return nil
-		}
-		return err
-	})
+	_, err := s.client.DeleteObject(s.ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: s.key(name)}, guardedBy(w.lock.renewIfDue))
+	if isMissing(err) {
+		return nil
+	}
+	return s.failure("delete", name, err)
 }
 
 func (w *session) Close() error {

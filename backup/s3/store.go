@@ -1,4 +1,4 @@
-// Package s3 keeps backups in Amazon S3 or a compatible object store: credentials, retries, uploads and the lock. Its
+// Package s3 keeps backups in Amazon S3 or a compatible object store: credentials, errors, uploads and the lock. Its
 // configuration comes from the environment of the process and from AWS's shared files. It never replaces a file, and
 // cmd/node must not import it.
 package s3
@@ -86,38 +86,36 @@ func (s *store) key(name string) *string { return new(s.prefix + name) }
 // differ reports whether two fields of the SDK differ. A missing one is empty.
 func differ(a, b *string) bool { return aws.ToString(a) != aws.ToString(b) }
 
-func (s *store) List(text string) (objects []archive.Object, err error) {
+func (s *store) List(text string) (objects []archive.Object, _ error) {
 	input := &s3.ListObjectsV2Input{Bucket: &s.bucket, Prefix: &s.prefix, Delimiter: new("/")}
 	if text != "" {
 		input.StartAfter = s.key(text)
 	}
-	for more := true; more && err == nil; {
-		err = s.retry("list", "", func(ctx context.Context) error {
-			page, err := s.client.ListObjectsV2(ctx, input)
-			if err != nil {
-				return err
+	for more := true; more; {
+		page, err := s.client.ListObjectsV2(s.ctx, input)
+		if err != nil {
+			return nil, s.failure("list", "", err)
+		}
+		for _, o := range page.Contents {
+			name, inside := strings.CutPrefix(aws.ToString(o.Key), s.prefix)
+			if !inside && !strings.HasSuffix(name, "/") {
+				return nil, s.failure("list", "", foreignAnswer("it lists keys outside the prefix"))
 			}
-			for _, o := range page.Contents {
-				name, inside := strings.CutPrefix(aws.ToString(o.Key), s.prefix)
-				if !inside && !strings.HasSuffix(name, "/") {
-					return foreignAnswer("it lists keys outside the prefix")
-				}
-				// A name with a slash is of another location. Some servers ignore start-after.
-				if !strings.Contains(name, "/") && name > text && strings.HasSuffix(name, ".hbk") {
-					objects = append(objects, archive.Object{Name: name, Size: aws.ToInt64(o.Size)})
-				}
+			// A name with a slash is of another location. Some servers ignore start-after.
+			if !strings.Contains(name, "/") && name > text && strings.HasSuffix(name, ".hbk") {
+				objects = append(objects, archive.Object{Name: name, Size: aws.ToInt64(o.Size)})
 			}
-			// The SDK's paginator would take such a page for the last one.
-			next := page.NextContinuationToken
-			if more = aws.ToBool(page.IsTruncated); more && (aws.ToString(next) == "" || !differ(next, input.ContinuationToken)) {
-				return foreignAnswer("its listing is incomplete, and has no next page")
-			}
-			input.ContinuationToken = next
-			return nil
-		})
+		}
+		// The SDK's paginator would take such a page for the last one.
+		next := page.NextContinuationToken
+		more = aws.ToBool(page.IsTruncated)
+		if more && (aws.ToString(next) == "" || !differ(next, input.ContinuationToken)) {
+			return nil, s.failure("list", "", foreignAnswer("its listing is incomplete, and has no next page"))
+		}
+		input.ContinuationToken = next
 	}
 	slices.SortFunc(objects, func(a, b archive.Object) int { return strings.Compare(a.Name, b.Name) })
-	return slices.Compact(objects), err
+	return slices.Compact(objects), nil
 }
 
 func (s *store) Each(n int, read func(i int)) {
@@ -134,7 +132,7 @@ func (s *store) Each(n int, read func(i int)) {
 
 func (s *store) Open(name string, offset, length int64) (io.ReadCloser, error) {
 	r := &reader{store: s, name: name, offset: offset, end: offset + length}
-	if err := s.retry("read", name, r.request); err != nil {
+	if err := r.request(); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -150,43 +148,39 @@ type reader struct {
 }
 
 // request asks for the rest of the section.
-func (r *reader) request(ctx context.Context) error {
+func (r *reader) request() error {
 	if r.offset >= r.end {
 		r.body = http.NoBody
 		return nil
 	}
 	s := r.store
-	out, err := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.bucket, Key: s.key(r.name), Range: new(fmt.Sprintf("bytes=%d-%d", r.offset, r.end-1))})
+	out, err := s.client.GetObject(s.ctx, &s3.GetObjectInput{Bucket: &s.bucket, Key: s.key(r.name), Range: new(fmt.Sprintf("bytes=%d-%d", r.offset, r.end-1))})
 	if err == nil {
 		r.body = out.Body
 	} else if responseOf(err).status == http.StatusRequestedRangeNotSatisfiable {
 		r.body, err = http.NoBody, nil // The object is shorter.
 	}
-	return err
+	return s.failure("read", r.name, err)
 }
 
-func (r *reader) Read(b []byte) (n int, _ error) {
-	var ended bool
-	err := r.store.retry("read", r.name, func(ctx context.Context) (err error) {
+// Read asks again when a body breaks off. Each request gains some bytes or fails, because of readAhead.
+func (r *reader) Read(b []byte) (int, error) {
+	for {
 		if r.body == nil {
-			if err := r.request(ctx); err != nil {
-				return err
+			if err := r.request(); err != nil {
+				return 0, err
 			}
 		}
-		n, err = r.body.Read(b)
+		n, err := r.body.Read(b)
 		r.offset += int64(n)
-		if ended = errors.Is(err, io.EOF); ended || err == nil {
-			return nil
+		if err == nil || errors.Is(err, io.EOF) {
+			return n, err
 		}
-		if _ = r.Close(); n > 0 {
-			return nil
+		_ = r.Close() // It has failed already.
+		if n > 0 {
+			return n, nil
 		}
-		return err
-	})
-	if ended {
-		return n, io.EOF
 	}
-	return n, err
 }
 
 func (r *reader) Close() (err error) {

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/sha256"
@@ -52,11 +53,11 @@ func contentMD5(content []byte) *string {
 }
 
 // put returns the new ETag, without quotes.
-func (s *store) put(ctx context.Context, name string, content []byte, when condition) (string, error) {
+func (s *store) put(ctx context.Context, name string, content []byte, when condition, option func(*s3.Options)) (string, error) {
 	out, err := s.client.PutObject(ctx, &s3.PutObjectInput{
 		Bucket: &s.bucket, Key: s.key(name), Body: bytes.NewReader(content), ContentMD5: contentMD5(content),
 		IfMatch: when.ifMatch, IfNoneMatch: when.ifNoneMatch, ServerSideEncryption: s.encryption.method, SSEKMSKeyId: s.encryption.kmsKey,
-	})
+	}, option)
 	if err != nil {
 		return "", err
 	}
@@ -105,8 +106,8 @@ func (u *upload) sendPart() error {
 		return fmt.Errorf("%s is too large for %d parts; raise AWS_S3_PART_SIZE", u.name, maxParts)
 	}
 	if u.id == "" {
-		if err := s.retry("write", u.name, u.begin); err != nil {
-			return err
+		if err := u.begin(); err != nil {
+			return s.failure("write", u.name, err)
 		}
 	}
 	u.sent += int64(len(u.filling))
@@ -114,28 +115,23 @@ func (u *upload) sendPart() error {
 	u.parts = append(u.parts, types.CompletedPart{PartNumber: new(int32(len(u.parts) + 1))})
 	part, content := &u.parts[len(u.parts)-1], u.sending
 	u.sender.Go(func() error {
-		digest := contentMD5(content)
-		return s.retry("write", u.name, func(ctx context.Context) error {
-			out, err := s.client.UploadPart(ctx, &s3.UploadPartInput{
-				Bucket: &s.bucket, Key: s.key(u.name), UploadId: &u.id, PartNumber: part.PartNumber, Body: bytes.NewReader(content), ContentMD5: digest,
-			})
-			if err == nil {
-				part.ETag = out.ETag
-			} else if isAborted(err) {
-				if lost := u.session.lock.check(ctx); lost != nil {
-					return lost // The next holder has aborted the upload.
-				}
-			}
-			return err
+		out, err := s.client.UploadPart(s.ctx, &s3.UploadPartInput{
+			Bucket: &s.bucket, Key: s.key(u.name), UploadId: &u.id, PartNumber: part.PartNumber, Body: bytes.NewReader(content), ContentMD5: contentMD5(content),
 		})
+		if err == nil {
+			part.ETag = out.ETag
+		} else if isAborted(err) { // The next holder of the lock may have done that.
+			err = cmp.Or(u.session.lock.check(s.ctx), err)
+		}
+		return s.failure("write", u.name, err)
 	})
 	return nil
 }
 
 // begin creates the multipart upload.
-func (u *upload) begin(ctx context.Context) error {
+func (u *upload) begin() error {
 	s := u.session.store
-	out, err := s.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
+	out, err := s.client.CreateMultipartUpload(s.ctx, &s3.CreateMultipartUploadInput{
 		Bucket: &s.bucket, Key: s.key(u.name), ServerSideEncryption: s.encryption.method, SSEKMSKeyId: s.encryption.kmsKey,
 	})
 	if err != nil {
@@ -147,11 +143,11 @@ func (u *upload) begin(ctx context.Context) error {
 }
 
 // complete joins the parts, unless the object exists.
-func (u *upload) complete(ctx context.Context) error {
+func (u *upload) complete(option func(*s3.Options)) error {
 	s := u.session.store
-	out, err := s.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
+	out, err := s.client.CompleteMultipartUpload(s.ctx, &s3.CompleteMultipartUploadInput{
 		Bucket: &s.bucket, Key: s.key(u.name), UploadId: &u.id, MultipartUpload: &types.CompletedMultipartUpload{Parts: u.parts}, IfNoneMatch: ifAbsent.ifNoneMatch,
-	})
+	}, option)
 	if err == nil && out.Bucket == nil && out.ETag == nil {
 		return foreignAnswer("it confirms an upload without a result")
 	}
@@ -168,28 +164,19 @@ func (u *upload) Commit() error {
 	if u.err != nil {
 		return u.err
 	}
-	var refusal error
-	err := s.retry("write", u.name, func(ctx context.Context) error {
-		err := u.session.lock.check(ctx)
-		if err != nil {
-			return err
-		} else if u.id == "" {
-			_, err = s.put(ctx, u.name, u.filling, ifAbsent)
-		} else {
-			err = u.complete(ctx)
-		}
-		if failedCondition(err) || isAborted(err) {
-			refusal = err
-			return nil
-		}
-		return err
-	})
-	if err == nil && refusal != nil {
-		return u.checkStored(refusal)
+	var err error
+	locked := guardedBy(u.session.lock.check)
+	if u.id == "" {
+		_, err = s.put(s.ctx, u.name, u.filling, ifAbsent, locked)
+	} else {
+		err = u.complete(locked)
+	}
+	if failedCondition(err) || isAborted(err) {
+		return u.checkStored(err)
 	} else if err == nil {
 		u.id = ""
 	}
-	return err
+	return s.failure("write", u.name, err)
 }
 
 // checkStored accepts a refused commit if an attempt whose answer was lost has stored the file.
