@@ -119,8 +119,8 @@ func TestGapInRevisionsCostsNothing(t *testing.T) {
 				h.Step()
 				h.arrive(putsOf(10, int(at+gap), int(at+gap)))
 				h.Step()
-				h.lose(lost(at + gap))
-				h.trim(at + gap + 1)
+				h.dispatcher.lose(lost(at + gap))
+				h.tails.trim(at + gap + 1)
 				at += gap
 				f.Cut(&placementpb.Cut{Revision: at, Marks: []*placementpb.Mark{{RangeId: 1, Revision: at}}})
 				f.Resolved(1, at)

@@ -61,11 +61,11 @@ func BenchmarkCatchUp(b *testing.B) {
 					}
 					got := 0
 					for {
-						task, ok := h.nextTask()
+						task, ok := h.catchUp.nextTask()
 						if !ok {
 							break
 						}
-						h.taskDone(task, task.Run(storedHistory{store}))
+						h.catchUp.taskDone(task, task.Run(storedHistory{store}))
 						for _, s := range open {
 							for _, r := range s.Take() {
 								got += r.NumEvents()

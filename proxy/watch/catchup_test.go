@@ -52,11 +52,11 @@ func TestWatchersThatAreBehindShareReads(t *testing.T) {
 	}
 	got := map[*Stream]map[int64]int{}
 	for {
-		task, ok := h.nextTask()
+		task, ok := h.catchUp.nextTask()
 		if !ok {
 			break
 		}
-		h.taskDone(task, task.Run(history))
+		h.catchUp.taskDone(task, task.Run(history))
 		countTaken(got, open...)
 	}
 	for i, s := range open {
@@ -69,8 +69,8 @@ func TestWatchersThatAreBehindShareReads(t *testing.T) {
 	if _, behind := h.Watchers(); behind != 0 {
 		t.Errorf("%d watchers are still behind", behind)
 	}
-	if most := int64(3 * last); h.readRows > most {
-		t.Errorf("%d reads walked %d rows of the index for %d watchers, want at most %d", h.reads, h.readRows, watchers, most)
+	if most := int64(3 * last); h.catchUp.readRows > most {
+		t.Errorf("%d reads walked %d rows of the index for %d watchers, want at most %d", h.catchUp.reads, h.catchUp.readRows, watchers, most)
 	}
 }
 
@@ -84,16 +84,16 @@ func TestWatchersThatKeepComingStarveNobody(t *testing.T) {
 	others := h.newStream(func() {})
 	// It waits for each group of watchers between two of its reads, at most.
 	const groups = last / rows
-	for n := 0; !ahead.watchers[0].idle; n++ {
+	for n := 0; ahead.watchers[0].state != stateIdle; n++ {
 		if n > 2*groups*groups {
 			t.Fatalf("after %d reads the watcher is at %d of %d", n, ahead.watchers[0].pos, last)
 		}
 		others.Create(CreateRequest{Start: []byte("other"), StartRevision: 2, Current: last})
-		task, ok := h.nextTask()
+		task, ok := h.catchUp.nextTask()
 		if !ok {
 			t.Fatal("no read of history is wanted")
 		}
-		h.taskDone(task, task.Run(history))
+		h.catchUp.taskDone(task, task.Run(history))
 		others.Take()
 		others.Drained()
 	}
@@ -111,18 +111,18 @@ func TestSlowStreamLeavesTheOthers(t *testing.T) {
 	}
 	got := map[*Stream]map[int64]int{}
 	for {
-		task, ok := h.nextTask()
+		task, ok := h.catchUp.nextTask()
 		if !ok {
 			break
 		}
-		h.taskDone(task, task.Run(history))
+		h.catchUp.taskDone(task, task.Run(history))
 		countTaken(got, fast)
 	}
 	if got[fast][0] != last-1 {
 		t.Errorf("beside a slow stream a watcher got %d events, want %d", got[fast][0], last-1)
 	}
-	if most := int64(2 * last); h.readRows > most {
-		t.Errorf("%d rows were walked, want at most %d", h.readRows, most)
+	if most := int64(2 * last); h.catchUp.readRows > most {
+		t.Errorf("%d rows were walked, want at most %d", h.catchUp.readRows, most)
 	}
 	for len(slow.out) > 0 {
 		countTaken(got, slow)
@@ -145,11 +145,11 @@ func TestOneReadIsBoundedForAllItsWatchers(t *testing.T) {
 	}
 	s.Take()
 	s.Drained()
-	task, ok := h.nextTask()
+	task, ok := h.catchUp.nextTask()
 	if !ok {
 		t.Fatal("no read of history is wanted")
 	}
-	h.taskDone(task, task.Run(history))
+	h.catchUp.taskDone(task, task.Run(history))
 	// One event more than what is enough.
 	if most := limits.ReadBytes + watchers*(responseOverhead+eventReference) + 2*eventOverhead; s.bytes > most {
 		t.Errorf("one read brings %d bytes, want at most %d", s.bytes, most)

@@ -2,8 +2,6 @@ package watch
 
 import (
 	"errors"
-	"maps"
-	"slices"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -28,18 +26,5 @@ const reasonDamaged = "etcdserver: corrupt cluster"
 func (h *Hub) Damaged(start, end []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	d := rangepb.Span{Start: start, End: end}
-	h.damaged = append(h.damaged, d)
-	for _, number := range slices.Sorted(maps.Keys(h.streams)) {
-		for _, w := range h.streams[number].watchers {
-			if d.Overlaps(w.span()) {
-				w.stream.fail(ErrDamaged)
-			}
-		}
-	}
-}
-
-// isDamaged says whether [start, end) has keys that are not served.
-func (h *Hub) isDamaged(start, end []byte) bool {
-	return slices.ContainsFunc(h.damaged, rangepb.Span{Start: start, End: end}.Overlaps)
+	h.streams.damage(rangepb.Span{Start: start, End: end})
 }

@@ -71,7 +71,7 @@ func TestWatchersOfADamagedRange(t *testing.T) {
 		t.Errorf("progress of the others: %+v, %v", out, s.Err())
 	}
 	s.Close()
-	if len(h.streams) != 7 {
-		t.Errorf("%d streams are open, want 7", len(h.streams))
+	if len(h.streams.open) != 7 {
+		t.Errorf("%d streams are open, want 7", len(h.streams.open))
 	}
 }

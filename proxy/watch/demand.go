@@ -153,30 +153,38 @@ func (f *Frontier) follow(s rangepb.Span) (ids []uint64, skipped int64) {
 	return ids, d.skipped
 }
 
-// Release unfollows the remote ranges that no watcher overlaps, except those for which keep is
-// true. Each followed range remembers one group, so the groups are searched only after that one
-// has ended.
+// Release unfollows the remote ranges that no watcher overlaps, except those for which keep is true.
 func (h *Hub) Release(keep func(rangeID uint64) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	marks := slices.DeleteFunc(h.frontier.followedRemote(), func(x *mark) bool {
+	released := h.groups.releaseUnwatched(keep)
+	if released {
+		h.wake()
+	}
+}
+
+// releaseUnwatched is Hub.Release, and reports whether it has unfollowed a range. Each followed range remembers one
+// group, so the groups are searched only after that one has ended.
+func (gs *groupSet) releaseUnwatched(keep func(rangeID uint64) bool) bool {
+	marks := slices.DeleteFunc(gs.frontier.followedRemote(), func(x *mark) bool {
 		return x.watchedBy != nil && x.watchedBy.members > 0 || keep(x.id)
 	})
-	for _, g := range h.groups {
+	for _, g := range gs.all {
 		if len(marks) == 0 {
-			return
+			return false
 		}
 		from := sort.Search(len(marks), func(i int) bool { return endsAfter(marks[i].end, g.start) })
 		to := from
 		for ; to < len(marks) && endsAfter(g.end, marks[to].start); to++ {
-			marks[to].watchedBy = g // only Release uses it while a range is followed
+			marks[to].watchedBy = g // only this function uses it while a range is followed
 		}
 		marks = slices.Delete(marks, from, to)
 	}
-	if ids := h.frontier.release(marks); len(ids) > 0 {
-		h.cfg.DemandChanged(ids)
-		h.wake()
+	ids := gs.frontier.release(marks)
+	if len(ids) > 0 {
+		gs.demandChanged(ids)
 	}
+	return len(ids) > 0
 }
 
 // Follow starts the feeds of a span without a watcher. They last until the next Release that
@@ -184,14 +192,14 @@ func (h *Hub) Release(keep func(rangeID uint64) bool) {
 func (h *Hub) Follow(span rangepb.Span) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.follow(span)
+	h.groups.follow(span)
 }
 
 // follow is Frontier.follow, and asks for the feeds.
-func (h *Hub) follow(s rangepb.Span) (skipped int64) {
-	ids, skipped := h.frontier.follow(s)
+func (gs *groupSet) follow(s rangepb.Span) (skipped int64) {
+	ids, skipped := gs.frontier.follow(s)
 	if len(ids) > 0 {
-		h.cfg.DemandChanged(ids)
+		gs.demandChanged(ids)
 	}
 	return skipped
 }

@@ -2,5 +2,6 @@
 // watchers. See DESIGN.md.
 //
 // The Frontier says up to which revision a span is complete, and the Hub decides what each watcher may be
-// sent. Nothing here knows of Raft or of gRPC, and it must never make a writer wait.
+// sent. hub.go lists its parts, and state.go the states of a watcher. Nothing here knows of Raft or of gRPC,
+// and it must never make a writer wait.
 package watch

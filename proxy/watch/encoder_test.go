@@ -84,7 +84,7 @@ func takeAll(h *Hub, history History, s *Stream) (all []*Response) {
 		runTasks(h, history)
 		out := s.Take()
 		s.Drained()
-		if all = append(all, out...); len(out)+len(h.tasks)+len(s.ready) == 0 {
+		if all = append(all, out...); len(out)+len(h.catchUp.queue)+len(s.ready) == 0 {
 			return all
 		}
 	}
@@ -213,12 +213,12 @@ func TestAnEventIsEncodedOnceForEachLook(t *testing.T) {
 	if len(encodings) != 4 || versions.reads != 2 {
 		t.Errorf("%d encodings and %d reads, want 4 and 2", len(encodings), versions.reads)
 	}
-	if h.buffered() < 2*versions.valueBytes {
-		t.Errorf("the hub counts %d bytes", h.buffered())
+	if h.tails.bytes() < 2*versions.valueBytes {
+		t.Errorf("the hub counts %d bytes", h.tails.bytes())
 	}
-	e := h.groups[0].tail[0]
-	if h.trim(4); h.buffered() != 0 {
-		t.Errorf("the hub counts %d bytes without an event", h.buffered())
+	e := h.groups.all[0].tail[0]
+	if h.tails.trim(4); h.tails.bytes() != 0 {
+		t.Errorf("the hub counts %d bytes without an event", h.tails.bytes())
 	}
 	// A slow stream may still hold the event, and counts only that.
 	if _, err := (&Encoder{Space: prefixSpace(0), Versions: versions}).encode(e, true); err != nil || len(e.mu.forms) > 0 {

@@ -51,8 +51,8 @@ func FuzzCreate(f *testing.F) {
 			}
 		}
 		s.Close()
-		if all, behind := h.Watchers(); all != 0 || behind != 0 || len(h.groups)+h.match.n+h.references != 0 {
-			t.Fatalf("%d watchers, %d behind, %d groups are left", all, behind, len(h.groups))
+		if all, behind := h.Watchers(); all != 0 || behind != 0 || len(h.groups.all)+h.groups.match.n+h.tails.references != 0 {
+			t.Fatalf("%d watchers, %d behind, %d groups are left", all, behind, len(h.groups.all))
 		}
 	})
 }

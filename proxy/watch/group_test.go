@@ -57,7 +57,7 @@ func TestStepLooksAtGroupsThatGetSomething(t *testing.T) {
 	looked := 0
 	step := func() {
 		h.Step()
-		looked += h.visited
+		looked += h.dispatcher.visited
 	}
 	h.put(ranges-1, 2, false)
 	h.put(0, 3, true)
@@ -115,12 +115,12 @@ func TestSplitConcernsThoseThatWait(t *testing.T) {
 		h.Step()
 	}
 	split(6, ranges+1)
-	if h.visited != 0 {
-		t.Errorf("a split of a range that nobody waits for has the step look at %d groups", h.visited)
+	if h.dispatcher.visited != 0 {
+		t.Errorf("a split of a range that nobody waits for has the step look at %d groups", h.dispatcher.visited)
 	}
 	split(5, ranges+2) // the watcher of everything waits for it
-	if h.visited != 1 {
-		t.Errorf("a split of a range that one group waits for has the step look at %d", h.visited)
+	if h.dispatcher.visited != 1 {
+		t.Errorf("a split of a range that one group waits for has the step look at %d", h.dispatcher.visited)
 	}
 	s.Take()
 	h.frontier.Resolved(6, 2)
@@ -176,12 +176,12 @@ func TestGroupsHoldNoMoreThanTheBuffer(t *testing.T) {
 		h.put(ranges-2, revision, true)
 		h.Step()
 		held := 0
-		for _, g := range h.groups {
+		for _, g := range h.groups.all {
 			held += len(g.waiting) + len(g.tail)
 		}
-		if held != h.references || held > h.buffer.n*len(h.groups) || h.buffered() > limit {
+		if held != h.tails.references || held > h.tails.buffer.n*len(h.groups.all) || h.tails.bytes() > limit {
 			t.Fatalf("at %d: %d events in the buffer, %d in %d groups and %d counted, %d bytes; want at most %d bytes",
-				revision, h.buffer.n, held, len(h.groups), h.references, h.buffered(), limit)
+				revision, h.tails.buffer.n, held, len(h.groups.all), h.tails.references, h.tails.bytes(), limit)
 		}
 	}
 }

@@ -73,8 +73,8 @@ func TestADeletionOfASpanHoldsItsWatchersBack(t *testing.T) {
 	s.Cancel(late+1, 4)
 	s.RequestProgress(4)
 	h.Step()
-	if got := taken(s); len(got) != 0 || !slices.Equal(s.wanted, []int64{4}) || h.heldBack != 2 {
-		t.Errorf("before history has the events there came %v; progress is wanted up to %d; %d wait, want 2", got, s.wanted, h.heldBack)
+	if got := taken(s); len(got) != 0 || !slices.Equal(s.wanted, []int64{4}) || h.census.heldBack != 2 {
+		t.Errorf("before history has the events there came %v; progress is wanted up to %d; %d wait, want 2", got, s.wanted, h.census.heldBack)
 	}
 
 	// A part of the events does not help; all of them do.
@@ -85,8 +85,8 @@ func TestADeletionOfASpanHoldsItsWatchersBack(t *testing.T) {
 	history.events = slices.Insert(history.events, before, del(0, "a"))
 	h.HistoryGrew()
 	runTasks(h, history)
-	if got := taken(s); len(got) != 0 || h.heldBack != 2 {
-		t.Errorf("when history has a part of the events there came %v, and %d wait", got, h.heldBack)
+	if got := taken(s); len(got) != 0 || h.census.heldBack != 2 {
+		t.Errorf("when history has a part of the events there came %v, and %d wait", got, h.census.heldBack)
 	}
 	history.events = slices.Insert(history.events, before+1, del(1, "b"))
 	complete = math.MaxInt64
@@ -98,7 +98,7 @@ func TestADeletionOfASpanHoldsItsWatchersBack(t *testing.T) {
 		t.Errorf("when history has the events the watchers got %v", got)
 	}
 	if _, behind := h.Watchers(); h.AwaitsHistory() || behind != 0 || len(s.wanted) != 0 {
-		t.Errorf("%d wait for events that are there, %d are behind, progress is wanted up to %d", h.heldBack, behind, s.wanted)
+		t.Errorf("%d wait for events that are there, %d are behind, progress is wanted up to %d", h.census.heldBack, behind, s.wanted)
 	}
 }
 

@@ -1,15 +1,12 @@
 package watch
 
 import (
-	"bytes"
 	"cmp"
 	"sync"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/invariants"
-	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // Hub is the state machine that hands events to watchers: it holds the events
@@ -28,71 +25,32 @@ import (
 //
 // Writers never wait for watchers: what they bring goes to the Frontier, which has a lock of its
 // own, and everything else happens in the hub's tasks (tasks.go).
+//
+// The hub itself only takes the lock and calls its parts. A part knows the parts that it is given in NewHub, and
+// reaches any other only by handing a watcher on: see watcher.settle, and the methods of Stream.
 type Hub struct {
 	cfg      Config
 	frontier *Frontier
-	// kick wakes the dispatcher, each of work a reader of history, and rest the task that ends the
-	// pauses of watchers whose history has failed.
-	kick, rest background.Signal
-	work       []background.Signal
+	// kick wakes the task that calls Step.
+	kick background.Signal
 
-	// mu guards the rest, with all streams, groups and watchers. The exported methods take it. Nothing
-	// does I/O or reads a clock under it.
-	mu     sync.Mutex
-	buffer buffer
-	// view is the frontier as of the last step: everything that it calls complete
-	// is in the tails of the groups.
-	view view
-	// match finds the groups by their spans; groups has them all, in an order that
-	// depends on nothing but what was called.
-	match  matcher[*group]
-	groups []*group
-	// visits are the groups that the step under way has to look at.
-	visits []*group
-	// visited is how many the last step has looked at.
-	visited int
-	// references is the length of all groups' lists of events together. holding are the groups that may have a tail.
-	references int
-	holding    []*group
-	// lagging has the streams with watchers that are not at the end of the tail, each with what buffer.arrived was when
-	// that began or it last took something. trimmedAt is what that was when they were last looked at.
-	lagging   map[*Stream]int64
-	trimmedAt int64
-	// stopped has the streams that were suspended and have taken nothing since.
-	stopped map[*Stream]bool
-	// lost is the revision up to which the buffer may lack events of some keys.
-	lost int64
-	// tasks are watchers that wait for a catch-up read; waits numbers them.
-	tasks []*watcher
-	waits int64
-	// retries has the watchers whose history could not be read.
-	retries retries
-	// reads of history that were begun, and the rows of those that are done.
-	reads, readRows int64
-	// running counts those in flight.
-	running int
-	// streams are those that are open, by number; opened counts them.
-	streams map[int64]*Stream
-	opened  int64
-	// damaged are the spans that are not served.
-	damaged []rangepb.Span
-	// progress are the streams that wait for a progress response.
-	progress []*Stream
-	// emissions numbers what streams are given at once, from the tail or from history.
-	emissions uint64
-	watchers  int
-	slow      int
-	// borrower is the stream that keeps its whole limit although the queues are crowded, or nil.
-	borrower *Stream
-	// heldBack counts the watchers that wait for the events of a deletion of a span.
-	heldBack int
-	// queued is the sum of the streams' bytes, and excesses the part of it that principals have beyond theirs.
-	queued, excesses int
-	// principals are those with streams, by name.
-	principals map[string]*principal
-	// starving are those with starved streams.
-	starving []*principal
-	previous PreviousDemand
+	// mu guards the parts, with all streams, groups and watchers. The hub's exported methods and those of Client take
+	// it. Nothing does I/O or reads a clock under it. It is taken before the frontier's lock.
+	mu sync.Mutex
+
+	// These bring an event from the inbox to the tails of its groups, and drop it again.
+	view       view
+	tails      tails
+	groups     groupSet
+	dispatcher dispatcher
+	retention  retention
+
+	// These serve the streams and their watchers.
+	streams  streamSet
+	budget   queueBudget
+	progress progressWaiters
+	catchUp  catchUp
+	census   census
 }
 
 // Limits bound what the hub holds in memory. Zero means the default.
@@ -137,98 +95,33 @@ func (c *Config) ensureDefaults() {
 	l.SearchedEvents = cmp.Or(l.SearchedEvents, 4096)
 }
 
-// inbox takes the events that feeds bring. It is bounded, like the buffer: writers never wait for the hub.
-type inbox struct {
-	events       []arrival
-	bytes, limit int
-	// missing covers what was skipped, or dropped for lack of room.
-	missing gap
-}
-
-type arrival struct {
-	mvcc.Event
-	remote bool
-}
-
-// gap is events of a span, up to a revision, that the hub does not get.
-type gap struct {
-	span rangepb.Span
-	upTo int64
-}
-
-// widen makes the gap cover another one too.
-func (g *gap) widen(s rangepb.Span, upTo int64) {
-	if g.upTo == 0 || bytes.Compare(s.Start, g.span.Start) < 0 {
-		g.span.Start = s.Start
-	}
-	if g.upTo == 0 || len(g.span.End) > 0 && endsAfter(s.End, g.span.End) {
-		g.span.End = s.End
-	}
-	g.upTo = max(g.upTo, upTo)
-}
-
 // NewHub returns a hub over a frontier that nobody uses yet. It has no watchers, and does not run before StartTasks.
 func NewHub(f *Frontier, cfg Config) *Hub {
 	cfg.ensureDefaults()
 	f.mu.inbox.limit = cfg.Limits.BufferBytes
-	return &Hub{
-		cfg: cfg, frontier: f, match: newMatcher[*group](), streams: make(map[int64]*Stream),
-		work:       make([]background.Signal, cfg.Readers),
-		principals: make(map[string]*principal),
-		lagging:    make(map[*Stream]int64),
-		stopped:    make(map[*Stream]bool),
-		buffer:     buffer{forms: ledger{limit: int64(cfg.Limits.BufferBytes / 4 * 3)}},
+	h := &Hub{cfg: cfg, frontier: f}
+	limits := &h.cfg.Limits
+	h.tails = tails{limits: limits, view: &h.view, buffer: buffer{forms: ledger{limit: int64(limits.BufferBytes / 4 * 3)}}}
+	h.groups = groupSet{frontier: f, demandChanged: cfg.DemandChanged, tails: &h.tails, match: newMatcher[*group]()}
+	h.streams = streamSet{open: make(map[int64]*Stream)}
+	h.budget = queueBudget{limits: limits, principals: make(map[string]*principal)}
+	h.catchUp = catchUp{
+		cfg: &h.cfg, frontier: f, view: &h.view, tails: &h.tails, budget: &h.budget,
+		work: make([]background.Signal, cfg.Readers),
 	}
-}
-
-// add takes events. If there is no room, it leaves all that it has to history.
-func (in *inbox) add(events []mvcc.Event, remote bool) {
-	for i := range events {
-		in.bytes += sizeOf(&events[i])
-		in.events = append(in.events, arrival{events[i], remote})
+	h.dispatcher = dispatcher{view: &h.view, tails: &h.tails, groups: &h.groups, catchUp: &h.catchUp}
+	h.retention = retention{
+		limits: limits, view: &h.view, tails: &h.tails, groups: &h.groups, dispatcher: &h.dispatcher, catchUp: &h.catchUp,
+		lagging: make(map[*Stream]int64), stopped: make(map[*Stream]bool),
 	}
-	if in.bytes <= in.limit {
-		return
-	}
-	for i := range in.events {
-		in.missing.widen(rangepb.Span{}, in.events[i].Revision)
-	}
-	in.events, in.bytes = nil, 0
-}
-
-// drain moves what was applied into the buffer and into the groups that want it.
-func (h *Hub) drain(in *inbox) {
-	if in.missing.upTo > 0 {
-		h.lose(in.missing)
-	}
-	for i := range in.events {
-		e := newEvent(&in.events[i].Event)
-		e.remote = in.events[i].remote
-		switch {
-		case !h.buffer.add(e):
-		case e.span: // rare
-			for _, g := range h.groups {
-				if g.concerns(e) {
-					h.give(g, e)
-				}
-			}
-		default:
-			h.match.each(e.kv.Key, func(g *group) { h.give(g, e) })
-		}
-	}
+	return h
 }
 
 // AwaitsHistory says whether a watcher waits for HistoryGrew.
 func (h *Hub) AwaitsHistory() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.heldBack > 0
-}
-
-// buffered returns the number of bytes held for watchers: of events, their encodings, and the
-// places they have in groups.
-func (h *Hub) buffered() int {
-	return h.buffer.bytes + int(h.buffer.forms.bytes.Load()) + eventReference*h.references
+	return h.census.heldBack > 0
 }
 
 // Step adds everything that the frontier allows to the tails, and wakes the streams that want it. A task does
@@ -236,26 +129,15 @@ func (h *Hub) buffered() int {
 func (h *Hub) Step() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	defer h.wakeReadersLocked()
-	// What the inbox has shed is measured by what was dispatched, so by the view as it was.
+	defer h.catchUp.wakeReaders()
 	news := h.frontier.takeNews()
-	h.drain(&news.inbox)
+	h.dispatcher.step(&news)
+	h.retention.trim()
+	h.progress.answer()
 	if invariants.Enabled {
-		h.verifyGroups()
-	}
-	h.view.learn(&news, h.visit)
-	for _, g := range h.visits {
-		g.visiting = false
-		h.dispatch(g)
-	}
-	h.visited = len(h.visits)
-	clear(h.visits)
-	h.visits = h.visits[:0]
-	h.trimTail()
-	h.answerProgress()
-	if invariants.Enabled {
-		h.verifyQueuedBytes()
-		h.verifyUnfollowed()
+		h.budget.verify(h.streams.open)
+		h.groups.verifyUnfollowed()
+		h.verifyStates()
 	}
 }
 
@@ -265,22 +147,12 @@ func (h *Hub) HistoryGrew() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.unparkAll()
-	h.wakeReadersLocked()
+	h.catchUp.wakeReaders()
 }
 
+// unparkAll has the parked watchers of all groups ask for history again.
 func (h *Hub) unparkAll() {
-	for _, g := range h.groups {
-		h.unpark(g)
+	for _, g := range h.groups.all {
+		h.catchUp.unpark(g)
 	}
-}
-
-// drop ends a watcher.
-func (h *Hub) drop(w *watcher) {
-	h.setBehind(w, false)
-	if w.group != nil {
-		h.leave(w)
-	}
-	h.watchers--
-	w.release()
-	delete(w.stream.watchers, w.id)
 }

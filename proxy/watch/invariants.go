@@ -16,15 +16,15 @@ const verifiedPairs, verifiedGroups = 16 << 10, 64
 // verifyGroups compares groups with a walk over the buffer, before a step dispatches. That covers
 // the matcher, the search for a new watcher, trimming, gaps, and the heaps that wake blocked groups.
 // If there are many groups, they take turns.
-func (h *Hub) verifyGroups() {
-	n := min(len(h.groups), verifiedGroups, verifiedPairs/(h.buffer.n+1))
+func (d *dispatcher) verifyGroups() {
+	n := min(len(d.groups.all), verifiedGroups, verifiedPairs/(d.tails.buffer.n+1))
 	for i := range n {
-		h.verifyGroup(h.groups[(h.view.version*uint64(n)+uint64(i))%uint64(len(h.groups))])
+		d.verifyGroup(d.groups.all[(d.view.version*uint64(n)+uint64(i))%uint64(len(d.groups.all))])
 	}
 }
 
-func (h *Hub) verifyGroup(g *group) {
-	complete := max(g.complete, h.view.complete(g.start, g.end))
+func (d *dispatcher) verifyGroup(g *group) {
+	complete := max(g.complete, d.view.complete(g.start, g.end))
 	held := make(map[*event]bool, len(g.waiting))
 	for _, e := range g.waiting {
 		if e.revision <= complete || held[e] || !g.concerns(e) {
@@ -40,7 +40,7 @@ func (h *Hub) verifyGroup(g *group) {
 		}
 		held[e] = true
 	}
-	for events := range h.buffer.between(g.floor+1, math.MaxInt64) {
+	for events := range d.tails.buffer.between(g.floor+1, math.MaxInt64) {
 		for _, e := range events {
 			if g.concerns(e) && !held[e] {
 				invariants.Failf("watchers of [%q, %q), complete up to %d, lack the buffered event of %q at %d", g.start, g.end, complete, e.kv.Key, e.revision)

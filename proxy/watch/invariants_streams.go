@@ -5,21 +5,21 @@ import "github.com/hawser-kv/hawser/internal/invariants"
 // verifiedStreams is the largest number of streams whose bytes are added up in each step.
 const verifiedStreams = 256
 
-// verifyQueuedBytes compares the running sums, which decide when a queue is full, with the streams.
-func (h *Hub) verifyQueuedBytes() {
-	if len(h.streams) > verifiedStreams {
+// verify compares the running sums, which decide when a queue is full, with the streams.
+func (b *queueBudget) verify(streams map[int64]*Stream) {
+	if len(streams) > verifiedStreams {
 		return
 	}
 	var ofStreams, ofPrincipals, excesses int
-	for _, s := range h.streams { // in any order: summed
+	for _, s := range streams { // in any order: summed
 		ofStreams += s.bytes
 	}
-	for _, p := range h.principals { // in any order: summed
+	for _, p := range b.principals { // in any order: summed
 		ofPrincipals += p.queued
-		excesses += h.excess(p)
+		excesses += b.excess(p)
 	}
-	if h.queued != ofStreams || h.queued != ofPrincipals || h.excesses != excesses {
+	if b.queued != ofStreams || b.queued != ofPrincipals || b.excesses != excesses {
 		invariants.Failf("queues: %d bytes are counted, %d in excess; the streams have %d, and the principals %d, %d in excess",
-			h.queued, h.excesses, ofStreams, ofPrincipals, excesses)
+			b.queued, b.excesses, ofStreams, ofPrincipals, excesses)
 	}
 }

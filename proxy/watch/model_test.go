@@ -457,6 +457,7 @@ func TestWatchersGetExactlyTheHistory(t *testing.T) {
 				run.checkGroups()
 			}
 			run.step()
+			w.h.verifyStates()
 			if i%500 == 250 {
 				run.compact()
 			}
@@ -479,8 +480,8 @@ type watchRun struct {
 // holds no event that is complete, and will come back to each group that waits.
 func (r *watchRun) checkGroups() {
 	waiting := 0
-	for i, g := range r.w.h.groups {
-		complete := r.w.h.complete(g)
+	for i, g := range r.w.h.groups.all {
+		complete := r.w.h.view.completeFor(g)
 		if want := r.w.f.Complete(g.start, g.end); complete != want || g.at != i {
 			r.t.Fatalf("seed %d: group %d of [%q, %q) is complete up to %d and says it is %d, want %d", r.seed, i, g.start, g.end, complete, g.at, want)
 		}
@@ -494,8 +495,8 @@ func (r *watchRun) checkGroups() {
 			r.t.Fatalf("seed %d: %d events and %d watchers wait, but nothing will wake them: %v", r.seed, len(g.waiting), len(g.parked), g)
 		}
 	}
-	if waiting != r.w.h.references {
-		r.t.Fatalf("seed %d: %d events are counted to wait in groups, want %d", r.seed, r.w.h.references, waiting)
+	if waiting != r.w.h.tails.references {
+		r.t.Fatalf("seed %d: %d events are counted to wait in groups, want %d", r.seed, r.w.h.tails.references, waiting)
 	}
 }
 
@@ -611,14 +612,14 @@ func (r *watchRun) create(c *watchClient) {
 // between, and they may end in any order.
 func (r *watchRun) read() {
 	if len(r.reads) < 2 && r.w.rng.IntN(2) == 0 {
-		if t, ok := r.w.h.nextTask(); ok {
+		if t, ok := r.w.h.catchUp.nextTask(); ok {
 			r.reads = append(r.reads, watchRead{t, t.Run(r.w)})
 		}
 		return
 	}
 	if n := len(r.reads); n > 0 {
 		i := r.w.rng.IntN(n)
-		r.w.h.taskDone(r.reads[i].task, r.reads[i].res)
+		r.w.h.catchUp.taskDone(r.reads[i].task, r.reads[i].res)
 		r.reads = slices.Delete(r.reads, i, i+1)
 	}
 }
@@ -697,17 +698,17 @@ func (r *watchRun) take(c *watchClient) {
 
 func (r *watchRun) finish() {
 	for _, x := range r.reads {
-		r.w.h.taskDone(x.task, x.res)
+		r.w.h.catchUp.taskDone(x.task, x.res)
 	}
 	for more := true; more; {
 		more = false
 		r.w.h.Step()
 		for {
-			t, ok := r.w.h.nextTask()
+			t, ok := r.w.h.catchUp.nextTask()
 			if !ok {
 				break
 			}
-			r.w.h.taskDone(t, t.Run(r.w))
+			r.w.h.catchUp.taskDone(t, t.Run(r.w))
 			more = true
 		}
 		for _, c := range r.clients {

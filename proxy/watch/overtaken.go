@@ -30,7 +30,7 @@ func (c *Client) CancelOvertaken(r *Response, cause *OvertakenError) *Response {
 	w.overtaken = true
 	if !c.stream.closed && c.stream.watchers[w.id] == w {
 		c.stream.compacted[w.id] = true
-		hub.drop(w)
+		c.stream.drop(w)
 	}
 	_, compacted := hub.frontier.Revision()
 	compacted = max(compacted, hub.cfg.Floors().Highest(w.start, w.end), cause.Revision)

@@ -18,7 +18,7 @@ type PreviousDemand struct {
 }
 
 // PreviousDemand returns the spans that the hub's watchers want previous versions of.
-func (h *Hub) PreviousDemand() *PreviousDemand { return &h.previous }
+func (h *Hub) PreviousDemand() *PreviousDemand { return &h.groups.previous }
 
 // Overlaps reports whether a watcher wants the previous versions of a key in a span.
 func (d *PreviousDemand) Overlaps(s rangepb.Span) bool {

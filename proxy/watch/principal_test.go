@@ -24,8 +24,8 @@ func TestFrozenStreamsShortenOnlyTheirPrincipalsQueues(t *testing.T) {
 	for _, s := range append(all, quiet) {
 		s.Close()
 	}
-	if h.queued != 0 || h.excesses != 0 || len(h.principals) != 0 {
-		t.Errorf("still counted: %d bytes, %d in excess, principals %v", h.queued, h.excesses, h.principals)
+	if h.budget.queued != 0 || h.budget.excesses != 0 || len(h.budget.principals) != 0 {
+		t.Errorf("still counted: %d bytes, %d in excess, principals %v", h.budget.queued, h.budget.excesses, h.budget.principals)
 	}
 }
 
@@ -37,12 +37,12 @@ func TestPrincipalsTakeTurnsAtHistory(t *testing.T) {
 		many.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: from, Current: last, Principal: "many"})
 	}
 	quiet.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: last - 2*rows, Current: last, Principal: "quiet"})
-	for reads := 0; !quiet.watchers[0].idle; reads++ {
-		task, ok := h.nextTask()
+	for reads := 0; quiet.watchers[0].state != stateIdle; reads++ {
+		task, ok := h.catchUp.nextTask()
 		if !ok || reads > 12 {
 			t.Fatalf("after %d reads the quiet watcher is at %d of %d", reads, quiet.watchers[0].pos, last)
 		}
-		h.taskDone(task, task.Run(history))
+		h.catchUp.taskDone(task, task.Run(history))
 	}
 }
 
@@ -61,14 +61,14 @@ func TestAStreamThatReadsCatchesUpAtFullSpeedBesideFrozenOnes(t *testing.T) {
 			open()
 		}
 		for i := range n {
-			before, got := h.reads, 0
+			before, got := h.catchUp.reads, 0
 			for s := open(); len(s.out) > 0; runTasks(h, history) {
 				for _, r := range s.Take() {
 					got += r.NumEvents()
 				}
 				s.Drained()
 			}
-			if n[i] = h.reads - before; got != last-1 {
+			if n[i] = h.catchUp.reads - before; got != last-1 {
 				t.Fatalf("a stream got %d events, want %d", got, last-1)
 			}
 		}

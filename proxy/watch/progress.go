@@ -8,6 +8,28 @@ import (
 // maxWanted bounds the progress requests that wait on one stream. A further one replaces the last.
 const maxWanted = 64
 
+// progressWaiters has the streams whose progress requests each step must look at again. Hub.mu guards it.
+type progressWaiters struct {
+	streams []*Stream
+}
+
+// add lists a stream, unless it is listed.
+func (p *progressWaiters) add(s *Stream) {
+	if !s.listed {
+		s.listed = true
+		p.streams = append(p.streams, s)
+	}
+}
+
+// answer answers the requests whose time has come, and drops the streams that have none left.
+func (p *progressWaiters) answer() {
+	p.streams = slices.DeleteFunc(p.streams, func(s *Stream) bool {
+		s.answerProgress()
+		s.listed = !s.closed && len(s.wanted) > 0
+		return !s.listed
+	})
+}
+
 // RequestProgress asks for a response that promises that everything up to current, or up to the
 // last notification if that is later, has been sent (etcd/W16). It is answered when all watchers of the
 // stream have got there, whatever later requests or notifications name. A stream without watchers, with one
@@ -23,23 +45,13 @@ func (s *Stream) RequestProgress(current int64) {
 		}
 	}
 	current = max(current, s.notified)
-	if !s.listed {
-		s.listed, s.hub.progress = true, append(s.hub.progress, s)
-	}
+	s.hub.progress.add(s)
 	if n := len(s.wanted); n > 0 {
-		current, s.wanted = max(current, s.wanted[n-1]), s.wanted[:min(n, maxWanted-1)]
+		current = max(current, s.wanted[n-1])
+		s.wanted = s.wanted[:min(n, maxWanted-1)]
 	}
 	s.wanted = append(s.wanted, current)
-	s.hub.answerProgress()
-}
-
-// answerProgress answers the progress requests whose time has come.
-func (h *Hub) answerProgress() {
-	h.progress = slices.DeleteFunc(h.progress, func(s *Stream) bool {
-		s.answerProgress()
-		s.listed = !s.closed && len(s.wanted) > 0
-		return !s.listed
-	})
+	s.hub.progress.answer()
 }
 
 // answerProgress sends one response for each request that all watchers have reached. Clients resume
@@ -102,8 +114,8 @@ func (s *Stream) reached(wanted int64) (int64, bool) {
 // had a later event or answer: clients resume all its watchers after that revision.
 func (w *watcher) promises() int64 {
 	switch {
-	case w.idle:
-		return w.stream.hub.complete(w.group)
+	case w.state == stateIdle:
+		return w.stream.hub.view.completeFor(w.group)
 	case w.pos >= w.stream.newest:
 		return w.pos
 	}

@@ -57,8 +57,8 @@ func TestNotificationsDoNotStarveAProgressRequest(t *testing.T) {
 		h.frontier.Resolved(1, int64(revision))
 		h.Step()
 		s.ProgressTick()
-		if task, ok := h.nextTask(); ok {
-			h.taskDone(task, task.Run(history))
+		if task, ok := h.catchUp.nextTask(); ok {
+			h.catchUp.taskDone(task, task.Run(history))
 		}
 		for _, r := range s.Take() {
 			if r.WatchID == InvalidWatchID {

@@ -11,18 +11,30 @@ import (
 const responseOverhead = 128
 
 // limit returns the bytes above which the stream is full.
-func (s *Stream) limit() int {
-	most := s.hub.cfg.Limits.StreamBytes
-	if s.hub.crowded(s.principal) && s != s.hub.borrower {
-		most = min(most/16, s.hub.cfg.Limits.QueuedBytes/128)
-	}
-	if s.rationed() {
-		most = min(most, s.hub.ration())
-	}
-	return most
-}
+func (s *Stream) limit() int { return s.hub.budget.limit(s) }
 
 func (s *Stream) full() bool { return s.bytes > s.limit() }
+
+// awaitSender has a watcher whose next events are in the tail wait for Take.
+func (s *Stream) awaitSender(w *watcher) {
+	if w.state.behind() {
+		w.become(stateLagging)
+	} else {
+		w.become(stateReady)
+	}
+	s.ready = append(s.ready, w)
+	if len(s.ready) == 1 {
+		s.hub.retention.lag(s)
+		s.wake()
+	}
+}
+
+// awaitRoom has a watcher that needs history wait until the stream is no longer full.
+func (s *Stream) awaitRoom(w *watcher) {
+	w.become(stateAwaitingRoom)
+	s.waiting = append(s.waiting, w)
+	s.hub.retention.lag(s)
+}
 
 // push queues a response. An event that one emission gives to several watchers counts once.
 func (s *Stream) push(r *Response) {
@@ -31,13 +43,11 @@ func (s *Stream) push(r *Response) {
 	}
 	r.watcher = s.watchers[r.WatchID]
 	r.bytes = responseOverhead + eventReference*len(r.events)
+	budget := &s.hub.budget
 	for _, e := range r.events {
-		if e.counted != s.hub.emissions {
-			r.bytes += e.size
-			e.counted = s.hub.emissions
-		}
+		r.bytes += budget.charge(e)
 	}
-	s.setBytes(s.bytes + r.bytes)
+	budget.setBytes(s, s.bytes+r.bytes)
 	s.out = append(s.out, r)
 	s.wake()
 }
@@ -45,30 +55,33 @@ func (s *Stream) push(r *Response) {
 // give queues the first of some events, which are all that follow a watcher's position up to the revision done, and
 // settles the watcher. It takes whole revisions while the stream has less than ceiling bytes.
 func (s *Stream) give(w *watcher, events []*event, done int64, ceiling int) {
-	h, ration, starved := s.hub, math.MaxInt, false
-	if s.rationed() {
-		ration = h.ration()
+	budget := &s.hub.budget
+	ration := math.MaxInt
+	if budget.rationed(s) {
+		ration = budget.ration()
 	}
-	// whole ends the revisions before that of e.
-	whole, bytes := 0, s.bytes
+	bytes := s.bytes
+	starved := false
+	whole := 0 // ends the revisions before that of e
 	for i, e := range events {
 		if i > 0 && e.revision != events[i-1].revision {
 			whole = i
 		}
 		stop := i == whole && bytes >= ceiling
-		if bytes += eventReference; !stop && w.wantsKind(e.delete) {
-			if e.counted != h.emissions {
-				bytes += e.size
-			}
+		bytes += eventReference
+		if !stop && w.wantsKind(e.delete) {
+			bytes += budget.cost(e)
 			ration -= e.size
-			stop, starved = ration < 0, ration < 0 && whole == 0
+			stop = ration < 0
+			starved = stop && whole == 0
 			if w.lacks(e) {
-				stop, w.hole = true, e.revision
+				w.hole = e.revision
+				stop = true
 			}
 		}
 		if stop {
 			events, done = events[:whole], e.revision-1
-			h.setBehind(w, true)
+			w.fallBehind()
 			break
 		}
 	}
@@ -79,10 +92,11 @@ func (s *Stream) give(w *watcher, events []*event, done int64, ceiling int) {
 	if len(events) > 0 {
 		s.pushEvents(w, events, done)
 	}
-	if w.pos = max(w.pos, done); starved {
-		s.starve(w)
+	w.pos = max(w.pos, done)
+	if starved {
+		budget.starve(w)
 	} else {
-		h.settle(w)
+		w.settle()
 	}
 }
 
@@ -106,29 +120,29 @@ func (s *Stream) pushEvents(w *watcher, events []*event, done int64) {
 // half of the stream's limit. So live events wait in no queue, and a stream that lags gets larger batches.
 func (s *Stream) Take() []*Response {
 	h := s.hub
-	if h.stopped[s] {
-		s.rejoin()
-	}
+	h.retention.maybeRejoin(s)
 	if len(s.ready) > 0 {
-		h.emissions++
+		h.budget.beginEmission()
 		ceiling := s.bytes + s.limit()/2 + 1
 		// The watchers stay in the list meanwhile, so that one that comes again wakes nobody.
 		served := 0
 		for n := len(s.ready); served < n && s.bytes < ceiling; served++ {
-			if w := s.ready[served]; w.group != nil && w.needsHistory() {
-				h.settle(w)
-			} else if w.group != nil {
-				s.give(w, after(w.group.tail, w.pos), h.complete(w.group), ceiling)
+			w := s.ready[served]
+			switch {
+			case w.ended():
+			case w.needsHistory():
+				w.settle()
+			default:
+				s.give(w, after(w.group.tail, w.pos), h.view.completeFor(w.group), ceiling)
 			}
 		}
-		if s.ready = slices.Delete(s.ready, 0, served); len(s.ready) > 0 {
+		s.ready = slices.Delete(s.ready, 0, served)
+		if len(s.ready) > 0 {
 			s.wake()
 		}
 		s.answerProgress()
 	}
-	if delete(h.lagging, s); len(s.ready)+len(s.waiting) > 0 {
-		s.lag()
-	}
+	h.retention.took(s)
 	out := s.out
 	s.out = nil
 	return out
@@ -143,18 +157,19 @@ func (s *Stream) Drained() {
 	for _, r := range s.out {
 		n += r.bytes
 	}
-	s.setBytes(n)
-	s.hub.relieve()
+	budget := &s.hub.budget
+	budget.setBytes(s, n)
+	budget.relieve()
 	if s.scanned {
 		s.scanned = false
-		s.maybeBorrow()
+		budget.maybeLend(s)
 	}
 	if !s.full() {
 		waiting := s.waiting
 		s.waiting = nil
-		s.hub.settleAll(waiting)
+		settleAll(waiting)
 	}
-	s.hub.trimTail()
+	s.hub.retention.trim()
 }
 
 // PendingEvents returns how many events wait for the senders of streams, apart from those in history.
@@ -162,12 +177,12 @@ func (h *Hub) PendingEvents() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := 0
-	for _, stream := range h.streams {
+	for _, stream := range h.streams.open {
 		for _, r := range stream.out {
 			n += r.NumEvents()
 		}
 		for _, w := range stream.ready {
-			if w.group != nil {
+			if !w.ended() {
 				n += len(after(w.group.tail, w.pos))
 			}
 		}

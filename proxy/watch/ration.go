@@ -10,22 +10,26 @@ import (
 // responses, and a watcher whose next revision is larger waits until the tenant's queues have shrunk.
 
 // ration is the most bytes of events in a response for a rationed stream.
-func (h *Hub) ration() int { return h.cfg.Limits.CatchUpBytes / 32 }
+func (b *queueBudget) ration() int { return b.limits.CatchUpBytes / 32 }
 
 // exhausted reports whether a principal has queued more than is left of twice the limit, and more than
 // one stream may. So others alone never exhaust it.
-func (h *Hub) exhausted(p *principal) bool {
-	return p.queued > max(2*h.cfg.Limits.QueuedBytes-h.queued, h.cfg.Limits.StreamBytes)
+func (b *queueBudget) exhausted(p *principal) bool {
+	return p.queued > max(2*b.limits.QueuedBytes-b.queued, b.limits.StreamBytes)
 }
 
-func (s *Stream) rationed() bool { return s.tenant && s.hub.exhausted(s.principal) }
+// rationed reports whether a stream takes only small responses now.
+func (b *queueBudget) rationed(s *Stream) bool { return s.tenant && b.exhausted(s.principal) }
 
-// starve has a watcher wait for the rationing to end.
-func (s *Stream) starve(w *watcher) {
+// starve has a watcher wait for the rationing of its stream to end.
+func (b *queueBudget) starve(w *watcher) {
+	s := w.stream
+	w.become(stateStarved)
 	s.starved = append(s.starved, w)
 	p := s.principal
 	if p.starved == nil {
-		p.starved, s.hub.starving = map[int64]*Stream{}, append(s.hub.starving, p)
+		p.starved = map[int64]*Stream{}
+		b.starving = append(b.starving, p)
 	}
 	p.starved[s.number] = s
 }
@@ -34,13 +38,13 @@ func (s *Stream) starve(w *watcher) {
 func (s *Stream) resume() {
 	starved := s.starved
 	s.starved = nil
-	s.hub.settleAll(starved)
+	settleAll(starved)
 }
 
 // relieve resumes the starved streams of the principals that are no longer exhausted.
-func (h *Hub) relieve() {
-	h.starving = slices.DeleteFunc(h.starving, func(p *principal) bool {
-		if h.exhausted(p) {
+func (b *queueBudget) relieve() {
+	b.starving = slices.DeleteFunc(b.starving, func(p *principal) bool {
+		if b.exhausted(p) {
 			return false
 		}
 		for _, number := range slices.Sorted(maps.Keys(p.starved)) {

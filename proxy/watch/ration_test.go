@@ -39,7 +39,7 @@ func TestFrozenStreamsOfATenantHoldBoundedMemory(t *testing.T) {
 	for i := range int64(streams) {
 		frozen = append(frozen, open("a", 2+i%lastSmall))
 	}
-	if held, most := heldBy(frozen...), limits.QueuedBytes+2*large+streams*2*h.ration(); held > most {
+	if held, most := heldBy(frozen...), limits.QueuedBytes+2*large+streams*2*h.budget.ration(); held > most {
 		t.Errorf("%d bytes are held, want at most %d", held, most)
 	}
 	read(open("neighbour", 2), 2, last)
@@ -48,7 +48,7 @@ func TestFrozenStreamsOfATenantHoldBoundedMemory(t *testing.T) {
 	for _, s := range frozen {
 		s.Close()
 	}
-	if read(own, lastSmall+1, last); len(h.starving) > 0 {
+	if read(own, lastSmall+1, last); len(h.budget.starving) > 0 {
 		t.Error("the tenant is still listed as starving")
 	}
 }

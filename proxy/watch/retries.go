@@ -31,15 +31,16 @@ type resting struct {
 // has failed, and zero for all others.
 type cohort struct{ first, last uint64 }
 
-func (h *Hub) cohortOf(w *watcher) cohort {
+// cohortOf returns the cohort of a watcher.
+func (c *catchUp) cohortOf(w *watcher) cohort {
 	if w.failures == 0 {
 		return cohort{}
 	}
-	first := h.view.tiles.holding(w.start)
+	first := c.view.tiles.holding(w.start)
 	if first == nil {
 		return cohort{}
 	}
-	last, _ := divide(h.view.tiles.tiles.Root(), func(t *tile) bool { return endsAfter(w.end, t.start) })
+	last, _ := divide(c.view.tiles.tiles.Root(), func(t *tile) bool { return endsAfter(w.end, t.start) })
 	return cohort{first.Item.id, last.Item.id}
 }
 
@@ -52,6 +53,7 @@ func (r *retries) rest(failed []*watcher) []*watcher {
 		// Pauses end at multiples of their length, so that watchers of the same ranges meet.
 		pause := 1 << min(w.failures-2, maxRetryDoublings)
 		w.ride = ride{}
+		w.become(stateResting)
 		r.resting = append(r.resting, resting{w, (r.ticks/pause + 1) * pause})
 		return true
 	})
@@ -63,17 +65,28 @@ func (r *retries) rest(failed []*watcher) []*watcher {
 func (h *Hub) TickRetries() (more bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	defer h.wakeReadersLocked()
-	r := &h.retries
-	r.ticks++
-	if h.heldBack > 0 && r.ticks%(1<<maxRetryDoublings) == 0 {
+	defer h.catchUp.wakeReaders()
+	r := &h.catchUp.retries
+	longestPauseEnds := r.tick()
+	if longestPauseEnds && h.census.heldBack > 0 {
 		h.unparkAll()
 	}
+	r.endPauses()
+	return len(r.resting) > 0 || h.census.heldBack > 0
+}
+
+// tick passes one retryTick, and reports whether a pause of the greatest length ends with it.
+func (r *retries) tick() bool {
+	r.ticks++
+	return r.ticks%(1<<maxRetryDoublings) == 0
+}
+
+// endPauses settles the watchers that have paused long enough.
+func (r *retries) endPauses() {
 	r.resting = slices.DeleteFunc(r.resting, func(x resting) bool {
-		if x.until <= r.ticks && x.w.group != nil {
-			h.settle(x.w)
+		if x.until <= r.ticks && !x.w.ended() {
+			x.w.settle()
 		}
 		return x.until <= r.ticks
 	})
-	return len(r.resting) > 0 || h.heldBack > 0
 }

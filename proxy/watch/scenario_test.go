@@ -124,11 +124,11 @@ func TestScenarios(t *testing.T) {
 				s.Cancel(arg("id"), arg("current"))
 				return show(s.Take())
 			case "read":
-				task, ok := h.nextTask()
+				task, ok := h.catchUp.nextTask()
 				if !ok {
 					return "nothing to read\n"
 				}
-				h.taskDone(task, task.Run(history))
+				h.catchUp.taskDone(task, task.Run(history))
 				return fmt.Sprintf("read (%d, %d]\n", task.After, task.UpTo)
 			case "take":
 				out := show(s.Take())

@@ -1,13 +1,11 @@
 package watch
 
 import (
-	"context"
 	"errors"
 	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -70,22 +68,13 @@ func (h *Hub) Loaded(span rangepb.Span, resolved int64) {
 
 func (h *Hub) wake() { h.kick.Notify() }
 
-func (h *Hub) wakeReadersLocked() {
-	if len(h.tasks) == 0 {
-		return
-	}
-	for i := range h.work {
-		h.work[i].Notify()
-	}
-}
-
 // ReadHistory carries out one read of history for watchers that are behind and
 // reports whether there was one. The tasks of the readers do it.
 func (h *Hub) ReadHistory() bool {
 	h.mu.Lock()
-	task, ok := h.nextTask()
-	if h.heldBack > 0 {
-		h.rest.Notify()
+	task, ok := h.catchUp.nextTask()
+	if h.census.heldBack > 0 {
+		h.catchUp.rest.Notify()
 	}
 	h.mu.Unlock()
 	if !ok {
@@ -97,10 +86,10 @@ func (h *Hub) ReadHistory() bool {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.taskDone(task, res)
-	h.wakeReadersLocked() // this reader pauses
-	if len(h.retries.resting) > 0 {
-		h.rest.Notify()
+	h.catchUp.taskDone(task, res)
+	h.catchUp.wakeReaders() // this reader pauses
+	if len(h.catchUp.retries.resting) > 0 {
+		h.catchUp.rest.Notify()
 	}
 	return true
 }
@@ -123,117 +112,9 @@ func (h *Hub) Stats() Stats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return Stats{
-		Streams: len(h.streams), Stopped: len(h.stopped), Watchers: h.watchers, Behind: h.slow, BufferedBytes: h.buffered(), QueuedBytes: h.queued,
-		Reads: h.reads, ReadRows: h.readRows,
+		Streams: len(h.streams.open), Stopped: len(h.retention.stopped),
+		Watchers: h.census.live, Behind: h.census.behind,
+		BufferedBytes: h.tails.bytes(), QueuedBytes: h.budget.queued,
+		Reads: h.catchUp.reads, ReadRows: h.catchUp.readRows,
 	}
-}
-
-// Client is one Watch call. Its methods may be called from any goroutine; Next by
-// one at a time. While the stream's queue is full, because its client does not
-// read, requests wait: their answers would come on top of it.
-type Client struct {
-	hub    *Hub
-	stream *Stream
-	ready  chan struct{}
-	// room tells that the queue was drained, closed that the call has ended.
-	room   chan struct{}
-	closed chan struct{}
-	taken  bool
-}
-
-// Open opens a stream. The caller closes it.
-func (h *Hub) Open() *Client {
-	h.cfg.Opened()
-	c := &Client{hub: h, ready: make(chan struct{}, 1), room: make(chan struct{}, 1), closed: make(chan struct{})}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	c.stream = h.newStream(func() { background.Wake(c.ready) })
-	return c
-}
-
-// Create makes a watcher or queues its refusal.
-func (c *Client) Create(r CreateRequest, admit Admit) { c.do(func() { c.stream.CreateIf(r, admit) }) }
-
-// Cancel ends a watcher; current is the header's revision.
-func (c *Client) Cancel(id, current int64) { c.do(func() { c.stream.Cancel(id, current) }) }
-
-// Compact cancels a watcher as compacted at a revision. It does not wait for room in the stream.
-func (c *Client) Compact(id, revision int64) {
-	c.hub.mu.Lock()
-	defer c.hub.mu.Unlock()
-	if w := c.stream.watchers[id]; w != nil && !c.stream.closed {
-		c.hub.cancelCompacted(w, revision)
-	}
-}
-
-// RequestProgress asks for progress up to current.
-func (c *Client) RequestProgress(current int64) { c.do(func() { c.stream.RequestProgress(current) }) }
-
-func (c *Client) do(fn func()) {
-	c.hub.mu.Lock()
-	defer c.hub.mu.Unlock()
-	for !c.stream.closed && c.stream.full() {
-		c.hub.mu.Unlock()
-		select {
-		case <-c.room:
-		case <-c.closed:
-		}
-		c.hub.mu.Lock()
-		if !c.stream.full() {
-			background.Wake(c.room) // others may wait, too
-		}
-	}
-	fn()
-	c.hub.wakeReadersLocked()
-	if len(c.hub.progress) > 0 {
-		c.hub.wake()
-	}
-}
-
-// Full reports whether a request would wait now. A simulation asks first: what
-// drives it must never wait.
-func (c *Client) Full() bool {
-	c.hub.mu.Lock()
-	defer c.hub.mu.Unlock()
-	return !c.stream.closed && c.stream.full()
-}
-
-// Next waits for responses and hands them over; what it handed over before
-// counts as sent. It fails with the context's error, or with the fault that
-// ended the stream.
-func (c *Client) Next(ctx context.Context) ([]*Response, error) {
-	for {
-		c.hub.mu.Lock()
-		if c.taken {
-			c.taken = false
-			c.stream.Drained()
-			background.Wake(c.room)
-		}
-		out, err := c.stream.Take(), c.stream.Err()
-		c.taken = len(out) > 0
-		c.hub.wakeReadersLocked()
-		c.hub.mu.Unlock()
-		switch {
-		case len(out) > 0:
-			return out, nil
-		case err != nil:
-			return nil, err
-		}
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-c.ready:
-		}
-	}
-}
-
-// Close ends the stream and its watchers.
-func (c *Client) Close() {
-	c.hub.mu.Lock()
-	defer c.hub.mu.Unlock()
-	if !c.stream.closed {
-		close(c.closed)
-	}
-	c.stream.Close()
-	c.hub.wakeReadersLocked()
 }

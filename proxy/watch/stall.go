@@ -38,7 +38,7 @@ func (c *Client) RequireLeader() {
 func (h *Hub) EndStalled(spans []rangepb.Span) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, stream := range h.streams {
+	for _, stream := range h.streams.open {
 		if !stream.requiresLeader || stream.err != nil {
 			continue
 		}

@@ -12,27 +12,35 @@ import (
 const stoppedAfter = 4
 
 // suspend takes the watchers that wait for a stopped stream out of their groups.
-func (s *Stream) suspend() {
-	delete(s.hub.lagging, s)
-	s.hub.stopped[s] = true
+func (r *retention) suspend(s *Stream) {
+	delete(r.lagging, s)
+	r.stopped[s] = true
 	for _, w := range slices.Concat(s.ready, s.waiting) {
-		if w.group != nil {
-			s.hub.leave(w)
+		if !w.ended() {
+			w.fallBehind()
+			r.groups.leave(w)
+			w.become(stateSuspended)
 		}
 	}
 	s.ready, s.waiting = nil, nil
 }
 
-// rejoin has the suspended watchers of a stream that reads again join as new ones do, each at its position.
-func (s *Stream) rejoin() {
-	h := s.hub
-	delete(h.stopped, s)
+// maybeRejoin is for a stream that takes again. If it had stopped, its suspended watchers join as new ones do, each at
+// its position.
+func (r *retention) maybeRejoin(s *Stream) {
+	if !r.stopped[s] {
+		return
+	}
+	delete(r.stopped, s)
 	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
-		if w := s.watchers[id]; w.group == nil {
-			if h.join(w); h.complete(w.group) < w.pos { // After a merge, a new group may be less complete than the old one.
-				w.first = w.pos + 1
-			}
-			h.settle(w)
+		w := s.watchers[id]
+		if w.state != stateSuspended {
+			continue
 		}
+		r.groups.join(w)
+		if r.view.completeFor(w.group) < w.pos { // After a merge, a new group may be less complete than the old one.
+			w.first = w.pos + 1
+		}
+		w.settle()
 	}
 }

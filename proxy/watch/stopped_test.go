@@ -56,8 +56,8 @@ func TestAStoppedStreamHoldsNoFeed(t *testing.T) {
 		s.RequestProgress(int64(r.last))
 		asked := int64(r.last)
 		s.ProgressTick()
-		if carried := r.feed(200); carried > 0 || r.buffered() > 0 {
-			t.Fatalf("the feed carries %d events for a stopped client, and %d bytes are kept", carried, r.buffered())
+		if carried := r.feed(200); carried > 0 || r.tails.bytes() > 0 {
+			t.Fatalf("the feed carries %d events for a stopped client, and %d bytes are kept", carried, r.tails.bytes())
 		}
 		for s.next <= asked {
 			if s.progress > round || r.last > int(asked)+300 {
@@ -66,9 +66,9 @@ func TestAStoppedStreamHoldsNoFeed(t *testing.T) {
 			r.feed(1, s)
 		}
 		r.feed(100, s)
-		reads := r.reads
-		if carried := r.feed(10, s); carried != 10 || r.reads != reads || s.next != int64(r.last)+1 || s.progress != round+1 {
-			t.Fatalf("once it reads, it is at %d of %d with %d answers, after %d events of the feed and %d reads", s.next, r.last, s.progress, carried, r.reads-reads)
+		reads := r.catchUp.reads
+		if carried := r.feed(10, s); carried != 10 || r.catchUp.reads != reads || s.next != int64(r.last)+1 || s.progress != round+1 {
+			t.Fatalf("once it reads, it is at %d of %d with %d answers, after %d events of the feed and %d reads", s.next, r.last, s.progress, carried, r.catchUp.reads-reads)
 		}
 	}
 }
@@ -76,8 +76,8 @@ func TestAStoppedStreamHoldsNoFeed(t *testing.T) {
 func TestAFeedLastsUntilItsLastWatcherStops(t *testing.T) {
 	r := newRemoteRun(t)
 	first, second := r.watch(2), r.watch(2)
-	if carried := r.feed(2*stoppingWrites, second); carried != 2*stoppingWrites || r.reads > 0 {
-		t.Errorf("beside a stopped client, the feed carries %d events, and history is read %d times", carried, r.reads)
+	if carried := r.feed(2*stoppingWrites, second); carried != 2*stoppingWrites || r.catchUp.reads > 0 {
+		t.Errorf("beside a stopped client, the feed carries %d events, and history is read %d times", carried, r.catchUp.reads)
 	}
 	if r.feed(stoppingWrites); r.feed(1) > 0 {
 		t.Error("the feed outlasts both")
@@ -101,7 +101,7 @@ func TestWatchersOfAStoppedStreamCanEnd(t *testing.T) {
 	canceled, closed := r.watch(2), r.watch(2)
 	closed.Create(CreateRequest{Start: []byte("k"), End: []byte("m"), Current: 1, PrevKV: true, Progress: true})
 	r.feed(stoppingWrites)
-	if closed.ProgressTick(); r.previous.Overlaps(rangepb.Span{}) || r.service.Stats().Stopped != 2 {
+	if closed.ProgressTick(); r.groups.previous.Overlaps(rangepb.Span{}) || r.service.Stats().Stopped != 2 {
 		t.Errorf("previous versions are still wanted, or not both have stopped: %+v", r.service.Stats())
 	}
 	canceled.Cancel(0, int64(r.last))
@@ -115,7 +115,7 @@ func TestWatchersOfAStoppedStreamCanEnd(t *testing.T) {
 // A node without watchers trims its buffer in every step.
 func TestLookingForStoppedStreamsIsFreeWhileNoneLags(t *testing.T) {
 	r := newRemoteRun(t)
-	if n := testing.AllocsPerRun(10, func() { r.needed() }); n > 0 {
+	if n := testing.AllocsPerRun(10, func() { r.retention.needed() }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -27,7 +27,7 @@ const InvalidWatchID = -1
 // be sent. All methods are called under the hub's lock.
 type Stream struct {
 	hub       *Hub
-	number    int64 // in hub.streams
+	number    int64 // in streamSet.open
 	principal *principal
 	watchers  map[int64]*watcher
 	// compacted are the ids of watchers that were cancelled because of a
@@ -48,7 +48,7 @@ type Stream struct {
 	scanned bool
 	// wanted are the revisions that progress requests wait for, ascending.
 	wanted []int64
-	// listed: the stream is in hub.progress.
+	// listed: the stream is in progressWaiters.
 	listed bool
 	// newest is the revision of the newest event or answer to a progress request that the stream was sent.
 	newest int64
@@ -68,9 +68,8 @@ type Stream struct {
 // newStream opens a stream. wake is called, under the hub's lock, when
 // there is something to take; it must not block.
 func (h *Hub) newStream(wake func()) *Stream {
-	h.opened++
-	s := &Stream{hub: h, number: h.opened, watchers: make(map[int64]*watcher), compacted: make(map[int64]bool), wake: wake}
-	h.streams[s.number] = s
+	s := &Stream{hub: h, watchers: make(map[int64]*watcher), compacted: make(map[int64]bool), wake: wake}
+	h.streams.add(s)
 	s.belongTo("")
 	return s
 }
@@ -81,24 +80,31 @@ func (s *Stream) Close() {
 		return
 	}
 	s.closed = true
-	delete(s.hub.streams, s.number)
+	s.hub.streams.remove(s)
 	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
-		s.hub.drop(s.watchers[id])
+		s.drop(s.watchers[id])
 	}
 	s.out, s.ready, s.waiting, s.starved = nil, nil, nil, nil
-	delete(s.hub.lagging, s)
-	delete(s.hub.stopped, s)
-	s.leavePrincipal()
-	s.hub.trimTail()
+	s.hub.retention.forget(s)
+	s.hub.budget.release(s)
+	s.hub.retention.trim()
 }
 
-// setBytes says how much of out there is.
-func (s *Stream) setBytes(n int) {
-	h, p := s.hub, s.principal
-	h.excesses -= h.excess(p)
-	h.queued, p.queued = h.queued+n-s.bytes, p.queued+n-s.bytes
-	h.excesses += h.excess(p)
-	s.bytes = n
+// drop ends a watcher.
+func (s *Stream) drop(w *watcher) {
+	if w.state != stateSuspended {
+		s.hub.groups.leave(w)
+	}
+	w.become(stateEnded)
+	w.release()
+	delete(s.watchers, w.id)
+}
+
+// cancelCompacted ends a watcher whose next events a compaction has removed, and tells its client.
+func (s *Stream) cancelCompacted(w *watcher, compacted int64) {
+	s.push(&Response{WatchID: w.id, Canceled: true, CompactRevision: compacted})
+	s.compacted[w.id] = true
+	s.drop(w)
 }
 
 // fail ends the stream with an error for its client.
@@ -163,7 +169,7 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 		s.refuse(r.Current, reasonEmptyRange)
 		return
 	}
-	if s.hub.isDamaged(start, end) {
+	if s.hub.streams.isDamaged(start, end) {
 		s.refuse(r.Current, reasonDamaged)
 		return
 	}
@@ -181,19 +187,19 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 	}
 	w := &watcher{
 		id: id, stream: s, start: start, end: end,
-		prevKV: r.PrevKV, fragment: r.Fragment, progress: r.Progress,
-		noPut: r.NoPut, noDelete: r.NoDelete,
-		asked: r.StartRevision, first: r.StartRevision, compacted: r.Compacted, created: r.Current,
+		options: options{prevKV: r.PrevKV, fragment: r.Fragment, progress: r.Progress, noPut: r.NoPut, noDelete: r.NoDelete},
+		asked:   r.StartRevision, first: r.StartRevision, compacted: r.Compacted, created: r.Current,
 	}
 	if w.first == 0 {
 		w.first = r.Current + 1
 	}
 	if w.first >= r.Compacted {
-		var ok bool
-		if w.release, ok = admit(); !ok {
+		release, ok := admit()
+		if !ok {
 			s.refuse(r.Current, reasonLimited)
 			return
 		}
+		w.release = release
 	}
 	s.push(&Response{WatchID: id, Revision: r.Current, Created: true})
 	if w.first < r.Compacted {
@@ -203,9 +209,8 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 	}
 	s.watchers[id] = w
 	w.pos = w.first - 1
-	s.hub.watchers++
-	s.hub.join(w)
-	s.hub.settle(w)
+	s.hub.groups.join(w)
+	w.settle()
 }
 
 func (s *Stream) used(id int64) bool { return s.watchers[id] != nil || s.compacted[id] }
@@ -219,7 +224,7 @@ func (s *Stream) refuse(current int64, reason string) {
 func (s *Stream) Cancel(id, current int64) {
 	switch w := s.watchers[id]; {
 	case w != nil:
-		s.hub.drop(w)
+		s.drop(w)
 	case s.compacted[id]:
 		delete(s.compacted, id)
 	default:
@@ -235,10 +240,11 @@ func (s *Stream) Cancel(id, current int64) {
 func (s *Stream) ProgressTick() {
 	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 		w := s.watchers[id]
-		if !w.progress || w.group == nil {
+		if !w.progress || w.state == stateSuspended {
 			continue
 		}
-		if complete := s.hub.complete(w.group); !w.sent && w.idle && complete >= max(w.asked, w.first-1) && !s.full() {
+		complete := s.hub.view.completeFor(w.group)
+		if !w.sent && w.state == stateIdle && complete >= max(w.asked, w.first-1) && !s.full() {
 			s.push(&Response{WatchID: id, Revision: complete})
 			s.notified = max(s.notified, complete)
 		}

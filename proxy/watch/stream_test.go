@@ -45,11 +45,11 @@ func TestStreamBytesBoundCatchingUpBesideNewerEvents(t *testing.T) {
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: revisions, Current: revisions})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: revisions})
 	for {
-		task, ok := h.nextTask()
+		task, ok := h.catchUp.nextTask()
 		if !ok {
 			break
 		}
-		h.taskDone(task, task.Run(history))
+		h.catchUp.taskDone(task, task.Run(history))
 	}
 	held := 0
 	for _, r := range s.out {
@@ -72,11 +72,11 @@ func TestStreamBytesBoundCatchingUpBesideNewerEvents(t *testing.T) {
 			}
 		}
 		s.Drained()
-		task, ok := h.nextTask()
+		task, ok := h.catchUp.nextTask()
 		if !ok {
 			break
 		}
-		h.taskDone(task, task.Run(history))
+		h.catchUp.taskDone(task, task.Run(history))
 	}
 	if len(got) != revisions-1 || got[0] != 2 || got[len(got)-1] != revisions {
 		t.Fatalf("the watcher from revision 2 got %d revisions, want %d: %v", len(got), revisions-1, got)
@@ -91,8 +91,8 @@ func TestCreateOnAClosedStreamMakesNoWatcher(t *testing.T) {
 	s.Close()
 	s.Create(CreateRequest{Start: []byte("k"), Current: 3})
 	s.RequestProgress(3)
-	if all, behind := h.Watchers(); all != 0 || behind != 0 || len(h.groups)+h.match.n+h.references != 0 {
-		t.Fatalf("%d watchers, %d behind, %d groups after a create on a closed stream, want none", all, behind, len(h.groups))
+	if all, behind := h.Watchers(); all != 0 || behind != 0 || len(h.groups.all)+h.groups.match.n+h.tails.references != 0 {
+		t.Fatalf("%d watchers, %d behind, %d groups after a create on a closed stream, want none", all, behind, len(h.groups.all))
 	}
 }
 
@@ -112,11 +112,11 @@ func heldBy(streams ...*Stream) int {
 // runTasks carries out all reads of history there are.
 func runTasks(h *Hub, history History) {
 	for {
-		task, ok := h.nextTask()
+		task, ok := h.catchUp.nextTask()
 		if !ok {
 			return
 		}
-		h.taskDone(task, task.Run(history))
+		h.catchUp.taskDone(task, task.Run(history))
 	}
 }
 
@@ -187,8 +187,8 @@ func TestQueuedBytesBoundManySlowStreams(t *testing.T) {
 	for _, s := range all {
 		s.Close()
 	}
-	if h.queued != 0 {
-		t.Errorf("%d bytes are counted as queued on streams that have ended", h.queued)
+	if h.budget.queued != 0 {
+		t.Errorf("%d bytes are counted as queued on streams that have ended", h.budget.queued)
 	}
 }
 
@@ -231,7 +231,7 @@ func TestHeaderOfHistoryIsNotAheadOfWhatWasSent(t *testing.T) {
 	h, history := oneRange(Limits{}, putsOf(1, 2, 10))
 	s := h.newStream(func() {})
 	s.Create(CreateRequest{Start: []byte("k"), End: []byte("l"), StartRevision: 2, Current: 10})
-	task, ok := h.nextTask()
+	task, ok := h.catchUp.nextTask()
 	if !ok {
 		t.Fatal("no read of history is wanted")
 	}
@@ -240,7 +240,7 @@ func TestHeaderOfHistoryIsNotAheadOfWhatWasSent(t *testing.T) {
 	h.arrive(putsOf(1, 11, 20))
 	h.frontier.Cut(&placementpb.Cut{Revision: 20, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 20}}})
 	h.frontier.Resolved(1, 20)
-	h.taskDone(task, res)
+	h.catchUp.taskDone(task, res)
 	h.Step()
 	runTasks(h, history)
 	sent := int64(0)

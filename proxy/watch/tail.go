@@ -1,161 +1,152 @@
 package watch
 
 import (
-	"cmp"
 	"container/heap"
-	"maps"
-	"math"
 	"slices"
 )
 
-// The buffer keeps events after they are complete, and each group lists those of its span: its tail. The newest always
-// stay, for watchers that start a little in the past. Older ones stay while a watcher is on its way to them.
+// tails keeps the events of the node in a buffer, and lists those of each group's span in the group: the complete ones
+// in its tail, and the others as waiting. It alone changes those lists and the group's floor. Hub.mu guards it, except
+// for the buffer's count of encodings, to which senders add.
+type tails struct {
+	limits *Limits
+	view   *view
 
-// recentBytes bounds the newest events that stay, however large the budget is. Up to twice as much gathers between
-// trims, and encodings with previous versions triple that.
-const recentBytes = 2 << 20
-
-// lag notes that a watcher of the stream is not at the end of the tail.
-func (s *Stream) lag() {
-	if _, ok := s.hub.lagging[s]; !ok {
-		s.hub.lagging[s] = s.hub.buffer.arrived
-	}
+	buffer buffer
+	// references is the length of all groups' lists together.
+	references int
+	// holding are the groups that may have a tail.
+	holding []*group
+	// lost is the revision up to which the buffer may lack events of some keys.
+	lost int64
 }
 
-// trimTail drops what nobody needs, and the oldest events if the rest does not fit. It looks at the lagging watchers
-// only once for many events.
-func (h *Hub) trimTail() {
-	b := &h.buffer
-	keptBytes, kept := min(h.cfg.Limits.BufferBytes/32, recentBytes), h.cfg.Limits.SearchedEvents/2
-	if len(h.groups) == 0 {
-		keptBytes, kept = 0, 0
-	}
-	grown := b.arrived-h.trimmedAt > int64(keptBytes/4)
-	if (b.bytes > 2*keptBytes || b.n > 2*kept) && (grown || len(h.lagging) == 0) {
-		h.trimmedAt = b.arrived
-		h.trim(b.below(keptBytes, kept, h.needed()+1))
-	}
-	for h.buffered() > h.cfg.Limits.BufferBytes && b.n > 0 {
-		base := b.below(b.bytes/4*3, b.n, math.MaxInt64)
-		h.lose(gap{upTo: base - 1})
-		h.trim(base)
-	}
+// mostKeptWaiting bounds the room that a group keeps for events when none wait.
+const mostKeptWaiting = 1024
+
+// bytes returns the memory held for watchers: of events, their encodings, and their places in groups.
+func (t *tails) bytes() int {
+	return t.buffer.bytes + int(t.buffer.forms.bytes.Load()) + eventReference*t.references
 }
 
-// needed returns the revision above which the buffer is needed. Whoever reads history needs all of it.
-// It suspends the streams that have stopped.
-func (h *Hub) needed() int64 {
-	needed := h.view.fed()
-	if len(h.tasks)+h.running > 0 {
-		needed = 0
+// begin sets the floor of a new group above all that has come. Its feeds have left the events up to skipped to history.
+func (t *tails) begin(g *group, skipped int64) {
+	g.oldest = max(skipped, t.lost)
+	g.floor = max(g.oldest, t.buffer.base-1, t.buffer.newest)
+}
+
+// discard drops the lists of a group that has ended.
+func (t *tails) discard(g *group) {
+	t.references -= len(g.waiting) + len(g.tail)
+	g.waiting, g.tail = nil, nil
+}
+
+// hold has an event wait in a group until it is complete.
+func (t *tails) hold(g *group, e *event) {
+	heap.Push(&g.waiting, e)
+	t.references++
+}
+
+// advance moves a group's waiting events up to a revision to its tail, and returns them.
+func (t *tails) advance(g *group, complete int64) (due []*event) {
+	old := len(g.tail)
+	for len(g.waiting) > 0 && g.waiting[0].revision <= complete {
+		e := heap.Pop(&g.waiting).(*event)
+		t.set(g, append(g.tail, e))
 	}
-	if len(h.lagging) == 0 {
-		return needed // Sorting would allocate in every step of a node without watchers.
+	if len(g.waiting) == 0 && cap(g.waiting) > mostKeptWaiting {
+		g.waiting = nil
 	}
-	for _, s := range slices.SortedFunc(maps.Keys(h.lagging), func(a, b *Stream) int { return cmp.Compare(a.number, b.number) }) {
-		arrived := h.buffer.arrived - h.lagging[s]
-		stopped := h.stopped[s] || arrived > stoppedAfter*int64(h.cfg.Limits.StreamBytes)
-		for _, w := range slices.Concat(s.ready, s.waiting) {
-			if w.group != nil && !stopped {
-				needed = min(needed, w.pos)
-			}
-			if w.group != nil && (stopped || arrived > int64(h.cfg.Limits.StreamBytes/2)) {
-				h.setBehind(w, true)
-			}
-		}
-		if stopped {
-			s.suspend()
-		}
+	return g.tail[old:]
+}
+
+// set gives a group a tail that is not empty.
+func (t *tails) set(g *group, tail []*event) {
+	g.tail = tail
+	if !g.holding {
+		g.holding = true
+		t.holding = append(t.holding, g)
 	}
-	return needed
 }
 
 // trim drops the events below a revision from the buffer and the tails.
-func (h *Hub) trim(base int64) {
-	if base <= h.buffer.base {
+func (t *tails) trim(base int64) {
+	if base <= t.buffer.base {
 		return
 	}
-	h.buffer.trim(base)
-	h.holding = slices.DeleteFunc(h.holding, func(g *group) bool {
-		h.cutTail(g, base-1)
+	t.buffer.trim(base)
+	t.holding = slices.DeleteFunc(t.holding, func(g *group) bool {
+		t.cut(g, base-1)
 		g.holding = len(g.tail) > 0
 		return !g.holding
 	})
 }
 
-// cutTail drops a group's complete events up to a revision.
-func (h *Hub) cutTail(g *group, upTo int64) {
+// cut drops a group's complete events up to a revision.
+func (t *tails) cut(g *group, upTo int64) {
 	n := len(g.tail) - len(after(g.tail, upTo))
 	if n == 0 {
 		return
 	}
 	g.floor = max(g.floor, g.tail[n-1].revision)
-	h.references -= n
+	t.references -= n
 	clear(g.tail[:n])
-	if g.tail = g.tail[n:]; len(g.tail) == 0 {
+	g.tail = g.tail[n:]
+	if len(g.tail) == 0 {
 		g.tail = nil
 	}
 }
 
-// lose leaves the events of a gap to history, in the groups that have not had them.
-func (h *Hub) lose(missing gap) {
-	h.lost = max(h.lost, missing.upTo)
-	for _, g := range h.groups {
-		complete := h.complete(g)
-		if complete >= missing.upTo || !missing.span.Overlaps(g.span()) {
-			continue
-		}
-		g.oldest, g.floor = max(g.oldest, missing.upTo), max(g.floor, missing.upTo)
-		h.cutTail(g, g.floor)
-		for len(g.waiting) > 0 && g.waiting[0].revision <= g.floor {
-			heap.Pop(&g.waiting)
-			h.references--
-		}
-		h.rouse(g, complete, func(w *watcher) bool { return w.pos < g.floor })
-		h.block(g)
+// noteLost keeps later groups from looking in the buffer for events up to a revision.
+func (t *tails) noteLost(upTo int64) { t.lost = max(t.lost, upTo) }
+
+// raiseFloor leaves a group's events up to a revision to history for good, whether they are complete or not.
+func (t *tails) raiseFloor(g *group, upTo int64) {
+	g.oldest = max(g.oldest, upTo)
+	g.floor = max(g.floor, upTo)
+	t.cut(g, g.floor)
+	for len(g.waiting) > 0 && g.waiting[0].revision <= g.floor {
+		heap.Pop(&g.waiting)
+		t.references--
 	}
 }
 
 // extend makes a group hold the events after a position too, or at least those that are not complete, if the buffer has
 // them and the search is short.
-func (h *Hub) extend(g *group, pos int64) {
-	complete, oldest := h.complete(g), max(g.oldest, h.buffer.base-1)
-	if pos < oldest || !h.extendTo(g, pos) {
-		h.extendTo(g, max(complete, oldest))
+func (t *tails) extend(g *group, pos int64) {
+	complete := t.view.completeFor(g)
+	oldest := max(g.oldest, t.buffer.base-1)
+	if pos >= oldest && t.extendTo(g, pos) {
+		return
 	}
+	t.extendTo(g, max(complete, oldest))
 }
 
 // extendTo lowers a group's floor, and reports false if that would search too many events.
-func (h *Hub) extendTo(g *group, floor int64) bool {
+func (t *tails) extendTo(g *group, floor int64) bool {
 	if floor >= g.floor {
 		return true
 	}
-	if !h.buffer.hasAtMost(h.cfg.Limits.SearchedEvents, floor+1, g.floor) {
+	if !t.buffer.hasAtMost(t.limits.SearchedEvents, floor+1, g.floor) {
 		return false
 	}
 	var older []*event
-	for events := range h.buffer.between(floor+1, g.floor) {
+	for events := range t.buffer.between(floor+1, g.floor) {
 		for _, e := range events {
-			if !g.concerns(e) {
-				continue
-			}
-			if h.references++; e.revision <= h.complete(g) {
+			switch {
+			case !g.concerns(e):
+			case e.revision <= t.view.completeFor(g):
 				older = append(older, e)
-			} else {
-				heap.Push(&g.waiting, e)
+				t.references++
+			default:
+				t.hold(g, e)
 			}
 		}
 	}
 	g.floor = floor
 	if len(older) > 0 {
-		h.setTail(g, append(older, g.tail...))
+		t.set(g, append(older, g.tail...))
 	}
-	h.block(g)
+	t.view.block(g)
 	return true
-}
-
-func (h *Hub) setTail(g *group, tail []*event) {
-	if g.tail = tail; !g.holding {
-		g.holding, h.holding = true, append(h.holding, g)
-	}
 }

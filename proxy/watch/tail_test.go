@@ -80,7 +80,7 @@ func TestAWatcherRejoinsWhileWritesGoOn(t *testing.T) {
 		live := r.watch(r.last + 1)
 		late := r.watch(r.last + 1 - back)
 		for reads := 0; ; reads++ {
-			task, ok := r.nextTask()
+			task, ok := r.catchUp.nextTask()
 			if !ok {
 				break
 			}
@@ -88,12 +88,12 @@ func TestAWatcherRejoinsWhileWritesGoOn(t *testing.T) {
 				t.Fatalf("after %d reads the watcher is at %d of %d", reads, late.next, r.last)
 			}
 			r.put(150)
-			r.taskDone(task, task.Run(r.history))
+			r.catchUp.taskDone(task, task.Run(r.history))
 			live.read()
 			live.read()
 			late.read()
 		}
-		reads := r.reads
+		reads := r.catchUp.reads
 		for range 100 {
 			r.put(10)
 			live.read()
@@ -101,11 +101,11 @@ func TestAWatcherRejoinsWhileWritesGoOn(t *testing.T) {
 		}
 		late.RequestProgress(int64(r.last))
 		late.read()
-		if _, behind := r.Watchers(); behind != 0 || r.reads != reads || late.next != int64(r.last)+1 || late.progress != 1 {
-			t.Errorf("%d back: %d are behind, at %d of %d with %d answers, after %d more reads", back, behind, late.next, r.last, late.progress, r.reads-reads)
+		if _, behind := r.Watchers(); behind != 0 || r.catchUp.reads != reads || late.next != int64(r.last)+1 || late.progress != 1 {
+			t.Errorf("%d back: %d are behind, at %d of %d with %d answers, after %d more reads", back, behind, late.next, r.last, late.progress, r.catchUp.reads-reads)
 		}
-		if r.buffer.n > 8 {
-			t.Errorf("%d back: %d events stay that nobody needs", back, r.buffer.n)
+		if r.tails.buffer.n > 8 {
+			t.Errorf("%d back: %d events stay that nobody needs", back, r.tails.buffer.n)
 		}
 	}
 }
@@ -115,7 +115,7 @@ func TestABurstSendsNoReaderToHistory(t *testing.T) {
 	s := r.watch(r.last + 1)
 	r.put(10_000)
 	for s.next <= int64(r.last) {
-		if s.read(); len(r.tasks) > 0 {
+		if s.read(); len(r.catchUp.queue) > 0 {
 			t.Fatalf("at %d the watcher needs history", s.next)
 		}
 		r.put(1)
@@ -129,8 +129,8 @@ func TestARecentStartNeedsNoHistory(t *testing.T) {
 	r.put(100)
 	for _, back := range []int{10, 50, 20} {
 		s := r.watch(r.last - back)
-		if s.read(); s.next != int64(r.last)+1 || len(r.tasks) > 0 {
-			t.Errorf("%d back: at %d of %d, and %d wait for history", back, s.next, r.last, len(r.tasks))
+		if s.read(); s.next != int64(r.last)+1 || len(r.catchUp.queue) > 0 {
+			t.Errorf("%d back: at %d of %d, and %d wait for history", back, s.next, r.last, len(r.catchUp.queue))
 		}
 	}
 }
@@ -140,12 +140,12 @@ func TestTheTailStopsWaitingForAStoppedStream(t *testing.T) {
 	r := newTailRun(t, limits, 1)
 	stopped := r.watch(r.last + 1)
 	for range 500 {
-		if r.put(10); r.buffered() > (stoppedAfter+1)*limits.StreamBytes {
-			t.Fatalf("at %d the hub keeps %d bytes", r.last, r.buffered())
+		if r.put(10); r.tails.bytes() > (stoppedAfter+1)*limits.StreamBytes {
+			t.Fatalf("at %d the hub keeps %d bytes", r.last, r.tails.bytes())
 		}
 	}
-	if _, behind := r.Watchers(); behind != 1 || stopped.bytes > responseOverhead || r.buffer.n > 20 {
-		t.Errorf("%d are behind, %d bytes are queued and %d events kept", behind, stopped.bytes, r.buffer.n)
+	if _, behind := r.Watchers(); behind != 1 || stopped.bytes > responseOverhead || r.tails.buffer.n > 20 {
+		t.Errorf("%d are behind, %d bytes are queued and %d events kept", behind, stopped.bytes, r.tails.buffer.n)
 	}
 	for range 200 {
 		stopped.read()
@@ -165,8 +165,8 @@ func TestAGapConcernsOnlyItsSpan(t *testing.T) {
 	h.put(1, 3, false)
 	h.Skip(rangepb.Span{Start: startOf(1)}, 3)
 	h.Step()
-	if got := taken(s); len(got[0]) != 1 || len(h.tasks) != 1 || h.tasks[0].id != 1 {
-		t.Errorf("got %v, and %d watchers read history", got, len(h.tasks))
+	if got := taken(s); len(got[0]) != 1 || len(h.catchUp.queue) != 1 || h.catchUp.queue[0].id != 1 {
+		t.Errorf("got %v, and %d watchers read history", got, len(h.catchUp.queue))
 	}
 }
 
@@ -178,8 +178,8 @@ func TestALiveWatcherReadsOnlyItsGap(t *testing.T) {
 	r.Skip(rangepb.Span{}, 4)
 	r.put(100)
 	runTasks(r.Hub, r.history)
-	if s.read(); s.next != int64(r.last)+1 || r.readRows != 2 {
-		t.Errorf("at %d of %d, after %d rows of history", s.next, r.last, r.readRows)
+	if s.read(); s.next != int64(r.last)+1 || r.catchUp.readRows != 2 {
+		t.Errorf("at %d of %d, after %d rows of history", s.next, r.last, r.catchUp.readRows)
 	}
 }
 
@@ -230,8 +230,8 @@ func TestProgressIsAnsweredWhenAWatcherNeedsNoHistoryAfterAll(t *testing.T) {
 	r.cfg.Limits.SearchedEvents = 8
 	r.newStream(func() {}).Create(quiet)
 	runTasks(r.Hub, r.history)
-	if out := s.Take(); len(out) != 2 || out[1].Revision != int64(r.last) || r.reads > 0 {
-		t.Errorf("after %d reads: %s", r.reads, show(out))
+	if out := s.Take(); len(out) != 2 || out[1].Revision != int64(r.last) || r.catchUp.reads > 0 {
+		t.Errorf("after %d reads: %s", r.catchUp.reads, show(out))
 	}
 }
 
@@ -242,12 +242,12 @@ func TestALargeBudgetKeepsNoMoreEventsThatNobodyNeeds(t *testing.T) {
 	for range 300 {
 		r.write(putsOf(15_000, r.last+1, r.last+10))
 		r.last += 10
-		if live.read(); r.buffer.bytes > 4<<20 {
-			t.Fatalf("at %d the hub keeps %d bytes for a watcher at %d", r.last, r.buffer.bytes, live.next)
+		if live.read(); r.tails.buffer.bytes > 4<<20 {
+			t.Fatalf("at %d the hub keeps %d bytes for a watcher at %d", r.last, r.tails.buffer.bytes, live.next)
 		}
 	}
 	recent := r.watch(r.last - 100)
-	if recent.read(); recent.next != int64(r.last)+1 || len(r.tasks) > 0 {
-		t.Errorf("a recent start is at %d of %d, and %d wait for history", recent.next, r.last, len(r.tasks))
+	if recent.read(); recent.next != int64(r.last)+1 || len(r.catchUp.queue) > 0 {
+		t.Errorf("a recent start is at %d of %d, and %d wait for history", recent.next, r.last, len(r.catchUp.queue))
 	}
 }

@@ -21,20 +21,20 @@ func (h *Hub) StartTasks(g *background.Group) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		// In any order: streams are independent.
-		for _, st := range h.streams {
+		for _, st := range h.streams.open {
 			st.ProgressTick()
 		}
 	})
 	g.Go(func(t *background.Task) {
-		for t.Wait(&h.rest, background.Forever) {
+		for t.Wait(&h.catchUp.rest, background.Forever) {
 			for t.Sleep(retryTick) && h.TickRetries() {
 				continue
 			}
 		}
 	})
-	for i := range h.work {
+	for i := range h.catchUp.work {
 		reader := background.Paced{
-			Wake: &h.work[i],
+			Wake: &h.catchUp.work[i],
 			Step: func() (bool, error) { return h.ReadHistory(), nil },
 			// Watchers that arrive one after another gather during the pause and share the next
 			// read. A watcher that finds an idle reader does not wait.

@@ -30,4 +30,4 @@ func (f *Frontier) Resolved(id uint64, revision int64) {
 func testHub(f *Frontier, limits Limits) *Hub { return newService(f, Config{Limits: limits}) }
 
 // Watchers returns the number of watchers, and of those that are behind.
-func (h *Hub) Watchers() (all, behind int) { return h.watchers, h.slow }
+func (h *Hub) Watchers() (all, behind int) { return h.census.live, h.census.behind }

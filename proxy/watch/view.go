@@ -1,5 +1,10 @@
 package watch
 
+import (
+	"container/heap"
+	"math"
+)
+
 // news is what has changed in a frontier since the hub has asked last. The hub reads it without the frontier's lock.
 type news struct {
 	// The inbox has the events of all that the rest calls complete.
@@ -42,7 +47,7 @@ func (f *Frontier) takeNews() news {
 }
 
 // view is what a hub knows of its frontier: how it was when the events were last taken
-// out of the inbox. So the hub has all that the view calls complete.
+// out of the inbox. So everything that it calls complete is in the tails of the groups. Hub.mu guards it.
 type view struct {
 	horizon horizon
 	// followed is the horizon of the ranges that bring events.
@@ -57,6 +62,42 @@ type view struct {
 // complete returns the revision up to which [start, end) is complete.
 func (v *view) complete(start, end []byte) int64 {
 	return v.tiles.complete(start, end, v.horizon.of(start, end))
+}
+
+// completeFor returns the revision up to which the span of a group is complete. It never falls, although the
+// view's does when a range is merged with one that lags.
+func (v *view) completeFor(g *group) int64 {
+	version := v.version + 1 // a new group has 0
+	if g.completeVersion != version {
+		g.complete = max(g.complete, v.complete(g.start, g.end))
+		g.completeVersion = version
+	}
+	return g.complete
+}
+
+// block has a group wait for what keeps its next event, or its parked watchers, back.
+func (v *view) block(g *group) {
+	threshold := int64(math.MaxInt64)
+	if len(g.waiting) > 0 {
+		threshold = g.waiting[0].revision
+	}
+	if len(g.parked) > 0 {
+		threshold = min(threshold, v.completeFor(g)+1)
+	}
+	g.unblock()
+	if threshold == math.MaxInt64 {
+		return
+	}
+	g.threshold = threshold
+	switch {
+	case v.horizon.revision < threshold:
+		g.blocked = &v.ahead
+	case v.horizon.of(g.start, g.end) < threshold:
+		g.blocked = &v.unscoped
+	default:
+		g.blocked = &leastOf(v.tiles.tiles.Root(), g.start, g.end).Item.blocked
+	}
+	heap.Push(g.blocked, g)
 }
 
 // fed returns the revision up to which no feed brings a further event.

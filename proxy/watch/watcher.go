@@ -3,7 +3,7 @@ package watch
 import "github.com/hawser-kv/hawser/proto/rangepb"
 
 // watcher is one watch of one stream: a position in the events of its span. It waits in exactly one place, which
-// Hub.settle chooses.
+// its state names. Hub.mu guards the fields that change, unless they say otherwise.
 type watcher struct {
 	id         int64
 	stream     *Stream
@@ -15,28 +15,23 @@ type watcher struct {
 	// no previous value, whether or not the node still holds one (etcd/W12).
 	compacted int64
 
-	prevKV, fragment, progress bool
-	noPut, noDelete            bool
+	options
 
 	// asked is the start revision in the request, 0 for "from now on". first is the revision that this means, or
 	// a later one where it has rejoined. created is the current revision of that request.
 	asked, first, created int64
 
+	state watcherState
 	// group is that of its span, and nil while it is suspended and once it has ended.
 	group *group
 	// pos: everything at or below it has been queued. It is not kept up to date while the watcher is idle.
 	pos int64
 	// hole is a revision that it must read from history, although the tail reaches back further.
 	hole int64
-	// idle: it is in group.idle. parked: it is in group.parked. place is its index there.
-	idle, parked bool
-	place        int
-	// heldBack: it is parked for the events of a deletion of a span.
-	heldBack bool
-	// behind: it has needed history, or lagged in the tail, since it was last idle.
-	behind bool
+	// place is its index in group.idle or group.parked.
+	place int
 
-	// since says when it began to wait for a read of history: the hub counts them.
+	// since says when it began to wait for a read of history: catchUp counts them.
 	since int64
 	// failures counts the reads of history in a row that ended with ErrLater.
 	failures int
@@ -44,12 +39,19 @@ type watcher struct {
 	density float64
 	ride    ride
 
-	// sent since the last progress interval.
+	// sent: events were queued for it since the last progress interval, in whatever state.
 	sent bool
 	// queued is the revision of its last queued event, or 0.
 	queued int64
-	// overtaken: it has lost a previous version, so what is queued for it is not sent. Only the stream's sender uses this.
+	// overtaken: it has lost a previous version, so what is queued for it is not sent. This is not a state, because
+	// only the stream's sender uses it, without the lock, and also after the watcher has ended.
 	overtaken bool
+}
+
+// options are those of the client's request. They never change.
+type options struct {
+	prevKV, fragment, progress bool
+	noPut, noDelete            bool
 }
 
 func (w *watcher) span() rangepb.Span { return rangepb.Span{Start: w.start, End: w.end} }
@@ -74,62 +76,39 @@ func (w *watcher) lacks(e *event) bool {
 	return e.span || e.remote && e.previous == nil && w.wantsPrevious(e)
 }
 
-// settle puts a watcher that is in no place where it waits for its next events: with the readers of history, with its
-// stream if those are in the tail or the stream is full, and otherwise with its group.
-func (h *Hub) settle(w *watcher) {
+// settle finds the place for a watcher that has left its last one: with the readers of history, with its stream if its
+// next events are in the tail or the stream is full, and otherwise with its group.
+func (w *watcher) settle() {
 	s, g := w.stream, w.group
-	switch history := w.needsHistory(); {
+	history := w.needsHistory()
+	switch {
 	case history && !s.full():
-		h.setBehind(w, true)
-		h.waits++
-		w.since = h.waits
-		h.tasks = append(h.tasks, w)
+		s.hub.catchUp.enqueue(w)
 	case history:
-		h.setBehind(w, true)
-		s.waiting = append(s.waiting, w)
-		s.lag()
+		s.awaitRoom(w)
 	case len(g.tail) > 0 && g.tail[len(g.tail)-1].revision > w.pos:
-		if s.ready = append(s.ready, w); len(s.ready) == 1 {
-			s.lag()
-			s.wake()
-		}
+		s.awaitSender(w)
 	default:
-		h.setBehind(w, false)
-		w.idle, g.idle = true, g.idle.with(w)
+		w.become(stateIdle)
+		g.idle = g.idle.with(w)
 		s.answerProgress() // no step may come for long
 	}
 }
 
 // settleAll settles those of some watchers that have not ended.
-func (h *Hub) settleAll(watchers []*watcher) {
+func settleAll(watchers []*watcher) {
 	for _, w := range watchers {
-		if w.group != nil {
-			h.settle(w)
+		if !w.ended() {
+			w.settle()
 		}
 	}
 }
 
-// rouse settles those idle watchers of a group again that have something to get. The span has had nothing for them up
-// to the revision quiet.
-func (h *Hub) rouse(g *group, quiet int64, concerned func(*watcher) bool) {
-	idle := g.idle
-	g.idle = idle[:0]
-	for i, w := range idle {
-		if idle[i] = nil; !concerned(w) {
-			g.idle = g.idle.with(w)
-			continue
-		}
-		w.idle, w.pos = false, max(w.pos, quiet)
-		h.settle(w)
+// fallBehind notes that the sender has not kept up with a watcher. In any state but stateReady, that is known already.
+func (w *watcher) fallBehind() {
+	if w.state == stateReady {
+		w.become(stateLagging)
 	}
 }
 
-func (h *Hub) setBehind(w *watcher, behind bool) {
-	switch {
-	case behind && !w.behind:
-		h.slow++
-	case !behind && w.behind:
-		h.slow--
-	}
-	w.behind = behind
-}
+func (w *watcher) ended() bool { return w.state == stateEnded }

@@ -190,7 +190,7 @@ var shortcutMutants = []mutant{
 	{
 		name: "new-group-skips-buffer", rule: shortcutRule,
 		change: "A new group neither searches the buffer nor reads it from history.",
-		edits:  []edit{{"proxy/watch/group.go", "max(g.oldest, h.buffer.base-1, h.buffer.newest)", "max(g.oldest, h.buffer.base-1)"}},
+		edits:  []edit{{"proxy/watch/tail.go", "max(g.oldest, t.buffer.base-1, t.buffer.newest)", "max(g.oldest, t.buffer.base-1)"}},
 	},
 	{
 		name: "matcher-skips-whole-prefix", rule: shortcutRule,
