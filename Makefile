@@ -214,15 +214,17 @@ mutants-sample: ## the same for the required mutants and one of each rule
 	go run ./tests/mutants -sample -cpu $(MUTANT_CPU)
 
 # The commit of the latest release, with which a cluster upgrades and rolls back. CHANGELOG.md gives its number.
-RELEASE := 0397d25
+RELEASE := 5904cc6
+# The last release that serves below cluster version 7, beside which a member must refuse to start.
+OLD_RELEASE := 0397d25
 
 .PHONY: upgrade
-upgrade: build bin/releases/$(RELEASE)/hawser ## rolling upgrade from the latest release, and rollback, under load
+upgrade: build bin/releases/$(RELEASE)/hawser bin/releases/$(OLD_RELEASE)/hawser ## rolling upgrade from the latest release, and rollback, under load
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
 		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/e2e/upgrade/...
 
 .PHONY: upgrade-latest
-upgrade-latest: build bin/releases/$(RELEASE)/hawser ## a rolling upgrade of three nodes from the latest release, rollbacks, and mixed starts
+upgrade-latest: build bin/releases/$(RELEASE)/hawser bin/releases/$(OLD_RELEASE)/hawser ## a rolling upgrade of three nodes from the latest release, rollbacks, and mixed starts
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
 		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -run '^Test(RollingUpgrade|Rollback|MixedStart.*)$$' -skip '^TestRollingUpgrade$$/5' $(TESTFLAGS) ./tests/e2e/upgrade
 
@@ -470,7 +472,7 @@ $(GUEST_RELEASE)/dist/SHA256SUMS: | $(GUEST_RELEASE) $(DIST_TOOLS)
 
 # Suites that run side by side must not build or install the same file.
 .PHONY: release-programs
-release-programs: test-servers bin/releases/$(RELEASE)/hawser
+release-programs: test-servers bin/releases/$(RELEASE)/hawser bin/releases/$(OLD_RELEASE)/hawser
 	go build -o bin/ ./tests/support/churn/churn ./tests/support/delay/delay
 	.ci/program KUBE_APISERVER kube-apiserver kubernetes-server kube
 	.ci/program HAWSER_WEED weed 'seaweedfs>=4.18'

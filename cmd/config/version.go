@@ -11,7 +11,7 @@ const unknownCommit = "unknown"
 // Version is the release's number, which the Makefile reads from here, and Commit the short commit id.
 // The linker may set both. Otherwise ThisBuild takes the commit from Go's build info.
 var (
-	Version = "0.9.0"
+	Version = "0.10.0-dev"
 	Commit  = unknownCommit
 )
 

@@ -8,7 +8,6 @@ import (
 	"github.com/hawser-kv/hawser/tests/compat"
 )
 
-// The earlier release refuses announcements, merges kinds of events that it does not know, and starts beside their rows.
 func TestStartsAndStopsBesideTheEarlierRelease(t *testing.T) {
 	old, current := releasedBinary(t, latestRelease), compat.HawserBinary(t)
 	r := startQuiet(t, old, 3)
@@ -25,10 +24,10 @@ func TestStartsAndStopsBesideTheEarlierRelease(t *testing.T) {
 	}
 	restart(current)
 	restart(current)
-	expect(r.endpoints[0], 2, 1)
-	expect(r.endpoints[1], 2, 1)
-	restart(old)
-	expect(r.endpoints[0], 0, 0)
-	restart(current)
 	expect(r.endpoints[0], 3, 2)
+	expect(r.endpoints[1], 3, 2)
+	restart(old)
+	expect(r.endpoints[0], 4, 3)
+	restart(current)
+	expect(r.endpoints[0], 5, 4)
 }

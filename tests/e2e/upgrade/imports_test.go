@@ -35,7 +35,7 @@ func TestWriteImportFixture(t *testing.T) {
 	if _, err := os.Stat(lossyCopiesFile); err == nil {
 		return
 	}
-	old, importer := releasedBinary(t, lossyCopies.commit), releasedBinary(t, latestRelease)
+	old, importer := releasedBinary(t, lossyCopies.commit), releasedBinary(t, oldRelease)
 	ctx, dir, node := t.Context(), testcluster.Dir(t), fixture{nodes: 1, leasesAndAuth: true}
 	sourceDir, standbyDir := filepath.Join(dir, "source"), filepath.Join(dir, "follower")
 	check(t, errors.Join(os.Mkdir(sourceDir, 0o700), os.Mkdir(standbyDir, 0o700)))

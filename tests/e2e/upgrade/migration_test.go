@@ -22,6 +22,9 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
+// oldRelease is the commit of the last release that serves below cluster version 7.
+const oldRelease = "0397d25"
+
 // oldClusters are the fixtures of several nodes that need a migration.
 func oldClusters() []fixture {
 	return slices.DeleteFunc(slices.Clone(fixtures), func(f fixture) bool { return f.nodes == 1 || f.version >= placementpb.MinVersion })
@@ -99,11 +102,11 @@ func TestMemberThatMissesTheMigrationReturns(t *testing.T) {
 	}
 }
 
-// The latest release runs the fixtures at their old versions. One member alone tries this release.
+// The old release runs the fixtures at their old versions. One member alone tries this release.
 func TestMixedStartBelowVersion7ChangesNothing(t *testing.T) {
 	for _, f := range oldClusters() {
 		t.Run(f.name(), func(t *testing.T) {
-			old, dir := releasedBinary(t, latestRelease), unpack(t, f.file(".zip"))
+			old, dir := releasedBinary(t, oldRelease), unpack(t, f.file(".zip"))
 			s := f.launchAllBut(t, 1, old, dir)
 			before := digests(t, filepath.Join(dir, "n1"))
 			wantRefusal(t, dir, "stop all members, then start each with this release", f.flags(1)...)
@@ -125,7 +128,7 @@ func TestMixedStartOfNewServersBelowVersion7(t *testing.T) {
 	dir := unpack(t, f.file(".zip"))
 	s := newServers(t)
 	for n := 1; n <= f.nodes; n++ {
-		s.launch(t, releasedBinary(t, latestRelease), dir, append(f.flags(n), "--initial-cluster-token", "own", "--accept-joins", "--accept-proxies"), ports.Loopback(t))
+		s.launch(t, releasedBinary(t, oldRelease), dir, append(f.flags(n), "--initial-cluster-token", "own", "--accept-joins", "--accept-proxies"), ports.Loopback(t))
 	}
 	s.await(t)
 	joiner := []string{"--initial-cluster-token", "own", "--name", "n4", "--data-dir", "n4", "--listen-peer-urls", peerURL(4), "--initial-advertise-peer-urls", peerURL(4)}
@@ -140,7 +143,7 @@ func TestMixedStartOfNewServersBelowVersion7(t *testing.T) {
 // A member that starts first cannot know what the others will run. It must not raise their version.
 func TestMixedStartAfterAMemberHasMigrated(t *testing.T) {
 	f := version6Cluster
-	old, current, dir := releasedBinary(t, latestRelease), compat.HawserBinary(t), unpack(t, f.file(".zip"))
+	old, current, dir := releasedBinary(t, oldRelease), compat.HawserBinary(t), unpack(t, f.file(".zip"))
 	first := newServers(t)
 	first.launch(t, current, dir, f.flags(1), ports.Loopback(t))
 	first.awaitLog(t, "migrated the data directory")
@@ -157,10 +160,10 @@ func TestMixedStartAfterAMemberHasMigrated(t *testing.T) {
 	f.verify(t, f.start(t, current, dir))
 }
 
-// The member that has missed the migration comes back with the latest release, which follows the raise.
+// The member that has missed the migration comes back with the old release, which follows the raise.
 func TestMixedStartAfterTheClusterHasMigrated(t *testing.T) {
 	f := version6Cluster
-	old, dir := releasedBinary(t, latestRelease), unpack(t, f.file(".zip"))
+	old, dir := releasedBinary(t, oldRelease), unpack(t, f.file(".zip"))
 	s := f.launchAllBut(t, 3, compat.HawserBinary(t), dir)
 	s.launch(t, old, dir, f.flags(3), ports.Loopback(t))
 	s.await(t)
@@ -168,7 +171,6 @@ func TestMixedStartAfterTheClusterHasMigrated(t *testing.T) {
 	awaitMigrated(t, s.endpoints[0])
 }
 
-// A sequencer of the latest release begins at version 1, and raises that once a majority has subscribed.
 func TestMixedStartOfANewCluster(t *testing.T) {
 	old, current := releasedBinary(t, latestRelease), compat.HawserBinary(t)
 	for _, earlier := range []int{1, 2} {

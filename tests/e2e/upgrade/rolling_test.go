@@ -20,7 +20,7 @@ import (
 )
 
 // latestRelease is the commit of the release from which clusters upgrade node by node.
-const latestRelease = "0397d25"
+const latestRelease = "5904cc6"
 
 // rolling is a cluster under load whose members start whichever binary is installed.
 type rolling struct {
