@@ -159,13 +159,13 @@ func TestNewestAfterAChangeOfTheClock(t *testing.T) {
 }
 
 func TestPruningAfterAChangeOfTheClock(t *testing.T) {
-	const before = 100
+	const now = 200
 	for name, c := range map[string]struct {
 		backups []dated
 		removed int
 	}{
 		"a full backup behind":                {[]dated{{{2, 80}, {3, 90}}, {{4, 1}, {5, 200}}}, 0},
-		"two full backups behind":             {[]dated{{{2, 150}}, {{3, 1}}, {{4, 2}}, {{5, 200}}}, 0},
+		"two full backups behind":             {[]dated{{{2, 150}}, {{3, 1}}, {{4, 2}}}, 0},
 		"a step back between the ends":        {[]dated{{{2, 10}, {3, 150}, {4, 20}}, {{5, 30}}}, 0},
 		"a right backup after one behind":     {[]dated{{{2, 50}}, {{3, 1}}, {{4, 60}}}, 2},
 		"a backup ahead of the present":       {[]dated{{{2, 10}, {3, future}}, {{4, 20}}}, 1},
@@ -177,7 +177,7 @@ func TestPruningAfterAChangeOfTheClock(t *testing.T) {
 				backups = append(backups, saved{continues: true, files: files})
 			}
 			bucket, ids := fillBucket(t, backups)
-			if removed, err := lock(t, bucket).Prune(timeOf(before), time.Now(), ""); err != nil || !slices.Equal(removed, ids[:c.removed]) {
+			if removed, err := lock(t, bucket).Prune(timeOf(now), timeOf(now), ""); err != nil || !slices.Equal(removed, ids[:c.removed]) {
 				t.Errorf("removed %q of %q, want %d (%v)", removed, ids, c.removed, err)
 			}
 		})

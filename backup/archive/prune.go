@@ -16,7 +16,7 @@ const pruneSlack = time.Hour
 // A backup goes only if a newer one of its lineage had begun by then
 // and is intact, which Prune checks by reading all of it. So a cluster that starts again empty never
 // removes what its predecessor left. A date that is behind that of an earlier file does not show when
-// a backup began. Prune decrypts nothing, and may run beside a Writer. Errors: ErrDamaged if a backup
+// a backup began, and a long pause without a file makes none much older: see witnessedAges. Prune decrypts nothing, and may run beside a Writer. Errors: ErrDamaged if a backup
 // stays because the newer ones are corrupt, or the error of a file that could not be read, whose
 // backup stays.
 func (d *Dir) Prune(before, now time.Time, lineage string) (removed []string, _ error) {
@@ -46,6 +46,14 @@ func (d *Dir) Prune(before, now time.Time, lineage string) (removed []string, _ 
 		if gone[keeper] || keeper.first.Time.After(before) || len(older) == 0 {
 			continue
 		}
+		remaining := slices.DeleteFunc(slices.Clone(order), func(b *Backup) bool { return gone[b] })
+		expired, err := hasExpired(keeper, remaining, now, now.Sub(before))
+		if err != nil {
+			return removed, err
+		}
+		if !expired {
+			continue
+		}
 		if behind == nil {
 			if behind, err = begunBehind(all, present); err != nil {
 				return nil, err
@@ -71,6 +79,16 @@ func (d *Dir) Prune(before, now time.Time, lineage string) (removed []string, _ 
 		}
 	}
 	return removed, problem
+}
+
+// hasExpired reports whether the files of a backup's history show that it began at least a retention period ago.
+func hasExpired(b *Backup, all []*Backup, now time.Time, retention time.Duration) (bool, error) {
+	if retention <= 0 {
+		return true, nil
+	}
+	history := slices.DeleteFunc(slices.Clone(all), func(other *Backup) bool { return other.last.history() != b.last.history() })
+	ages, err := witnessedAges(history, now, retention)
+	return ages[b.ID] >= retention, err
 }
 
 // begunBehind returns the IDs of the backups whose full backup is dated before a file that precedes it.

@@ -224,7 +224,7 @@ func TestPrune(t *testing.T) {
 			for _, i := range c.removed {
 				want = append(want, ids[i])
 			}
-			removed, err := must(l.Lock())(t).Prune(at(c.before), time.Now(), c.lineage)
+			removed, err := must(l.Lock())(t).Prune(at(c.before), at(max(c.before, 7)), c.lineage)
 			if !errors.Is(err, c.err) || !slices.Equal(removed, want) || len(bucket.Names()) != 2*(3-len(want)) {
 				t.Errorf("removed %q of %q, leaving %q: %v", removed, ids, bucket.Names(), err)
 			}
@@ -243,7 +243,7 @@ func TestPruningKeepsABackupWhoseEndItMayNotRead(t *testing.T) {
 		}
 		return nil
 	})
-	if removed, err := must(l.Lock())(t).Prune(at(6), time.Now(), ""); !errors.Is(err, archive.ErrDenied) || len(bucket.Names()) != 4 {
+	if removed, err := must(l.Lock())(t).Prune(at(9), at(9), ""); !errors.Is(err, archive.ErrDenied) || len(bucket.Names()) != 4 {
 		t.Errorf("removed %q: %v", removed, err)
 	}
 }
@@ -261,13 +261,13 @@ func TestInterruptedPruningLeavesValidBackups(t *testing.T) {
 	save(t, l, "a", 2, 3, 4)
 	save(t, l, "a", 5)
 	d := must(l.Lock())(t)
-	if _, err := d.Prune(at(9), time.Now(), ""); !errors.Is(err, fs.ErrPermission) {
+	if _, err := d.Prune(at(9), at(9), ""); !errors.Is(err, fs.ErrPermission) {
 		t.Fatal(err)
 	}
 	if backups := must(l.List())(t).Backups; len(backups) != 2 || backups[0].Problem != nil || len(backups[0].Files) != 2 {
 		t.Errorf("left %q", bucket.Names())
 	}
-	if removed := must(d.Prune(at(9), time.Now(), ""))(t); len(removed) != 1 || len(bucket.Names()) != 1 {
+	if removed := must(d.Prune(at(9), at(9), ""))(t); len(removed) != 1 || len(bucket.Names()) != 1 {
 		t.Errorf("left %q", bucket.Names())
 	}
 }

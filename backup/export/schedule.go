@@ -102,7 +102,6 @@ type term struct {
 	prunable bool
 	pruned   time.Time
 	pruneErr string
-	expiry   clock.Expiry
 }
 
 // Start starts the scheduler's task.
@@ -252,7 +251,7 @@ func (s *Scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
 	m := s.term
 	m.pruned, m.prunable = t.Now(), false
 	date := s.Date(m.pruned)
-	before := m.expiry.Cutoff(date, m.pruned, policy.Retention)
+	before := date.Add(-policy.Retention)
 	var err error
 	if !s.attempt(t, func(ctx context.Context, t *background.Task) { err = m.writer.prune(ctx, t, before, date) }) {
 		return

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // maxPrunePause is the longest time between two prunings of a follower.
@@ -20,7 +19,6 @@ type pruner struct {
 
 	// started is when the last pruning began.
 	started time.Time
-	expiry  clock.Expiry
 	// running is nil while there is no pruning.
 	running chan pruned
 }
@@ -42,7 +40,7 @@ func (p *pruner) poll(ctx context.Context, lineage string, date time.Time) {
 	go func(result chan<- pruned, before time.Time) {
 		removed, err := p.dir.Prune(before, date, lineage)
 		result <- pruned{removed, err}
-	}(p.running, p.expiry.Cutoff(date, p.started, p.retention))
+	}(p.running, date.Add(-p.retention))
 }
 
 func (p *pruner) wait(ctx context.Context) {

@@ -112,20 +112,3 @@ func TestSingleNodeFollowsItsWallClockWithoutMessages(t *testing.T) {
 	c.skews[0] = -time.Hour
 	c.want(0, -time.Hour)
 }
-
-func TestExpiryWaitsOutAJump(t *testing.T) {
-	const retention, jump = 10 * time.Hour, 1000 * time.Hour
-	for jumpAt := time.Hour; jumpAt < 3*retention; jumpAt += time.Hour {
-		var e Expiry
-		for elapsed := time.Duration(0); elapsed < 6*retention; elapsed += time.Hour {
-			date := epoch.Add(elapsed)
-			if elapsed >= jumpAt {
-				date = date.Add(jump)
-			}
-			ahead := e.Cutoff(date, wallclock.At(date, elapsed), retention).Sub(epoch.Add(elapsed - retention))
-			if elapsed < jumpAt+retention && ahead != 0 || elapsed >= jumpAt+2*retention && ahead != jump {
-				t.Fatalf("at %v, with a jump at %v, the cut-off is %v ahead", elapsed, jumpAt, ahead)
-			}
-		}
-	}
-}
