@@ -32,7 +32,9 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, includes func
 	if err := r.adopt(p.Revision, compacted, leaseList(state.Leases, state.LeaseTenants)); err != nil {
 		return err
 	}
-	if r.Meta.Auth = auth.New(); withAuth {
+	r.adoptDates(p.Dates())
+	r.Meta.Auth = auth.New()
+	if withAuth {
 		if r.Meta.Auth, r.Meta.Configuration, err = decodeAuth(state); err != nil {
 			return err
 		}

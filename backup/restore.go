@@ -7,11 +7,14 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/internal/bump"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -47,7 +50,7 @@ type RestoreOptions struct {
 	SkipVersionCheck bool
 	// BumpRevision, unless 0, is added to the revision, and the result is marked as compacted.
 	BumpRevision uint64
-	// BumpAtStart has the new cluster bump its revision by the clock when it first starts, so that no
+	// BumpAtStart has the new cluster bump its revision by the age of the data when it first starts, so that no
 	// two restores repeat a revision. It implies a BumpRevision of at least 1.
 	BumpAtStart bool
 	// RangeBytes defaults to DefaultRangeBytes.
@@ -98,6 +101,7 @@ func NewSourceRestore(ctx context.Context, s *Source, space scratch.Space, opts 
 		if err := r.adopt(s.Revision, s.Compacted, leaseList(s.Leases, s.LeaseTenants)); err != nil {
 			return err
 		}
+		r.adoptDates(slices.Clone(s.Dates))
 		return r.sortVersions(r.stage(ctx, Reading, s.Bytes), s.Each)
 	})
 }
@@ -174,6 +178,14 @@ func (r *Restore) adopt(revision, compacted int64, leases []etcdfile.Lease) erro
 		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: l.ID, TTL: ttl, Remaining: min(max(l.Remaining, 0), ttl), Tenant: l.Tenant})
 	}
 	return nil
+}
+
+// adoptDates keeps what a pending bump needs of some dated revisions, which it sorts. They are not part of the
+// fingerprint, because a location may gain files between the restores of two members.
+func (r *Restore) adoptDates(dates []clock.Mark) {
+	if r.Meta.BumpPending {
+		r.Meta.BumpBasis = bump.Basis(dates)
+	}
 }
 
 // fingerprint covers the content and not the file, because etcdutl rewrites a snapshot differently

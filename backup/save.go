@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -29,6 +30,8 @@ type Source struct {
 	LeaseTenants map[int64]uint64
 	// Configuration may be nil. A snapshot has no place for it.
 	Configuration *placementpb.Configuration
+	// Dates are those of the revisions, for the bump of a recovery. They may be empty.
+	Dates clock.Marks
 
 	// Bytes estimates the size of the versions.
 	Bytes int64

@@ -8,11 +8,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-const (
-	// DefaultBump is what a forced promotion adds to the revision, unless the request names a number.
-	DefaultBump = 1_000_000_000
-	maxBump     = 1 << 50
-)
+// maxBump bounds what a request may add to the revision.
+const maxBump = 1 << 50
 
 // Admin carries out operators' requests on any member or proxy. Each can be repeated. It does not
 // check the caller.

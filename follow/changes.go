@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -72,6 +73,7 @@ func (s *session) identify(t *background.Task) (err error) {
 	if err != nil {
 		return err
 	}
+	sightingErr := s.sightSource(t)
 	if s.identity.ClusterID != s.record.SourceClusterId {
 		return halt("the source is now cluster %x and was %x, so it was restored or replaced", s.identity.ClusterID, s.record.SourceClusterId)
 	}
@@ -82,7 +84,7 @@ func (s *session) identify(t *background.Task) (err error) {
 		return err
 	}
 	_, err = s.sourceRevision(t)
-	return err
+	return cmp.Or(err, sightingErr)
 }
 
 // sourceRevision returns the source's current revision, which cannot be below the copy's.

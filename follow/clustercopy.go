@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -42,6 +43,9 @@ func (c *clusterCopy) load(t *background.Task) (witnessed bool, err error) {
 
 // pacer never rests, because a follower has no writes of its own to give way to.
 func (*clusterCopy) pacer(*background.Task) func() { return func() {} }
+
+// sourceDates returns all of them, so that a forced promotion also passes a restore of the source that it has not seen.
+func (c *clusterCopy) sourceDates(t *background.Task) (clock.Marks, error) { return c.source.Dates(t) }
 
 // loadSnapshot brings the keys and the users to those of a snapshot.
 func (c *clusterCopy) loadSnapshot(t *background.Task) error {

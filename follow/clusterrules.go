@@ -106,7 +106,7 @@ func (a clusterRules) promote(t *background.Task, r *adminpb.PromoteRequest, beg
 		return nil, err
 	}
 	if r.Force {
-		return a.force(t, cmp.Or(r.BumpRevision, DefaultBump), r.AllowExposedKeys)
+		return a.force(t, r.BumpRevision, r.AllowExposedKeys)
 	}
 	return a.update(t, begin)
 }

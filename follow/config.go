@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -45,6 +46,8 @@ type Config struct {
 	Users func() *auth.State
 	// Date converts a time of this server to the date on which the cluster agrees.
 	Date func(time.Time) time.Time
+	// Dates returns those of this cluster's revisions. The last one is the present.
+	Dates func(*background.Task) (clock.Marks, error)
 	// ClientURLs returns those that the members advertise.
 	ClientURLs func() []string
 	Logger     *zap.Logger

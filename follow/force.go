@@ -2,12 +2,14 @@ package follow
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/bump"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -21,8 +23,13 @@ const (
 
 var errSourceAnswers = refuse("the source still answers, so both clusters would accept writes; promote without --force, or run `hawser follow stop` first")
 
-// force promotes without the source. allowExposed skips checkExposure.
-func (a clusterRules) force(t *background.Task, bump int64, allowExposed bool) (*adminpb.FollowStatus, error) {
+// force promotes without the source. givenBump is 0 unless the operator has chosen one. allowExposed skips checkExposure.
+func (a clusterRules) force(t *background.Task, givenBump int64, allowExposed bool) (*adminpb.FollowStatus, error) {
+	// A fenced cluster has no source. Its successor has counted from these dates.
+	ownDates, err := a.cfg.Dates(t)
+	if err != nil {
+		return nil, fmt.Errorf("read the dates of this cluster's revisions: %w", err)
+	}
 	// Stopping first makes the revision final, so the promotion can record it.
 	if err := a.stopIfSourceIsGone(t, allowExposed); err != nil {
 		return nil, err
@@ -50,7 +57,12 @@ func (a clusterRules) force(t *background.Task, bump int64, allowExposed bool) (
 			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision, access.LastGranted(a.cfg.Users().Grants()))
 			p.CompleteUnixMs = report.CompleteUnixMs
 		}
-		d.bump = bump + max(p.SourceRevision-d.revision, 0)
+		known := max(p.SourceRevision, d.revision)
+		next := known + givenBump
+		if givenBump == 0 {
+			next = max(forcedRevision(d.record, known, a.cfg.date(t)), bump.Present(ownDates))
+		}
+		d.bump = next - d.revision
 		d.record.Promotion = p
 		d.leave(modeNone)
 		a.cfg.Logger.Warn("promoting this cluster by force; later writes at the source are lost", zap.Int64("revision", d.revision))

@@ -158,6 +158,10 @@ func (s *session) fillReport(t *background.Task, d *draft) {
 	report := s.progress.report(s.Date(now), now, s.writer.Revision())
 	d.record.Report, report.NodeId = report, s.NodeID
 	d.record.Marks = s.marks.Load()
+	if seen := s.firstSighting.Load(); seen != nil {
+		d.raiseBumpBasis(*seen)
+	}
+	d.raiseBumpBasis(clock.Mark{UnixMs: report.HeardUnixMs, Revision: report.SourceRevision})
 	if p := d.record.Promotion; p.GetStep() == stepComparing {
 		p.ComparedKeys = s.comparedKeys.Load()
 	}

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -37,6 +38,8 @@ type session struct {
 	resting, live atomic.Bool
 	// marks are the source's, for the next report. They are immutable.
 	marks atomic.Pointer[adminpb.FollowMarks]
+	// firstSighting is the source's revision at the start of the session, for the bump of a forced promotion.
+	firstSighting atomic.Pointer[clock.Mark]
 	// lastKey is that of the last applied event.
 	lastKey atomic.Pointer[[]byte]
 	// watchedBacklog is the smallest backlog, in revisions, that the stream has had. It belongs to the

@@ -13,6 +13,7 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -28,6 +29,8 @@ type Source interface {
 	standby.Reader
 	// Marks returns what shows a restore of the source.
 	Marks(t *background.Task) (Marks, error)
+	// Dates returns those of a Hawser's revisions, the last of which is the present. etcd has none.
+	Dates(t *background.Task) (clock.Marks, error)
 	// Size measures the database of etcd.
 	Size(t *background.Task) (Size, error)
 	// Hold keeps history for a follower while tenants compact (R17). It returns nil for etcd and for a tenant.

@@ -4,6 +4,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 )
 
 // target is what a session copies its source into: the whole cluster (R14), or one of its tenants (R19). Each
@@ -19,6 +20,8 @@ type target interface {
 
 	// pacer returns what a task calls between the steps of a download or a comparison.
 	pacer(*background.Task) (rest func())
+	// sourceDates returns the dates of the source's revisions that count for a forced promotion.
+	sourceDates(*background.Task) (clock.Marks, error)
 	// fillReport puts the session's progress in a draft.
 	fillReport(*background.Task, *draft)
 	// explainHalt records why following has halted, and what the operator can do.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -187,6 +188,10 @@ func (c *tenantCopy) nextNoted(t *background.Task, timeout time.Duration) (stand
 	}
 	return changes, nil
 }
+
+// sourceDates returns none. A tenant's bump raises the revision of the whole cluster, whose own later bumps cover that
+// only if it counts from a date in this cluster's life.
+func (*tenantCopy) sourceDates(*background.Task) (clock.Marks, error) { return nil, nil }
 
 // fillReport also records the checkpoint, and the source's last change if that precedes it. The next session's stream
 // begins at the checkpoint, and so has any other.

@@ -1,13 +1,13 @@
 package follow
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -16,35 +16,49 @@ import (
 
 // This file has what an operator can do with a tenant whose source is lost (R19).
 
-// defaultTenantBump is far below DefaultBump. The whole cluster jumps by it, and a later restore must still pass that.
-const defaultTenantBump = 10_000_000
-
 var errTenantSourceAnswers = refuse("the source still answers, so both would accept writes; promote without --force, or stop the source first")
 
-// probe returns an error unless the source answers, has reached the checkpoint, and shows no restore. replaced is set if
-// it is another cluster, or behind.
-func (g tenantRules) probe(t *background.Task, state *placementpb.FollowState) (replaced bool, _ error) {
+// sighting is what a probe has seen of the source.
+type sighting struct {
+	// revision is 0 if the source has not told it.
+	revision int64
+	// replaced is set if it is another cluster, or behind the checkpoint.
+	replaced bool
+}
+
+// probe returns an error unless the source answers, has reached the checkpoint, and shows no restore.
+func (g tenantRules) probe(t *background.Task, state *placementpb.FollowState) (sighting, error) {
 	record := RecordOf(state)
 	source, id, err := g.cfg.connect(t, record.Source)
 	if err != nil {
-		return false, err
+		return sighting{}, err
 	}
 	defer source.Close()
-	if id.ClusterID != record.SourceClusterId {
-		return true, fmt.Errorf("the source is now cluster %x and was %x", id.ClusterID, record.SourceClusterId)
-	}
 	revision, err := source.Revision(t)
-	if err == nil && revision < state.Copied {
-		return true, restored(revision, state.Copied)
-	}
-	if err != nil {
-		return false, err
+	switch {
+	case id.ClusterID != record.SourceClusterId:
+		return sighting{revision: revision, replaced: true}, fmt.Errorf("the source is now cluster %x and was %x", id.ClusterID, record.SourceClusterId)
+	case err != nil:
+		return sighting{}, err
+	case revision < state.Copied:
+		return sighting{revision: revision, replaced: true}, restored(revision, state.Copied)
 	}
 	marks, err := sourceMarks(t, source, id)
 	if marks.restoredSince(record.Marks) {
-		return false, errRestored
+		err = errRestored
 	}
-	return false, err
+	return sighting{revision: revision}, err
+}
+
+// forcedCeiling returns the revision above which a tenant continues after a forced promotion, and the highest one that
+// its source is known to have reached.
+func (g tenantRules) forcedCeiling(t *background.Task, state *placementpb.FollowState, givenBump int64) (ceiling, known int64) {
+	record := RecordOf(state)
+	known = max(record.Report.SourceRevision, state.Copied)
+	if givenBump != 0 {
+		return known + givenBump, known
+	}
+	return forcedRevision(record, known, g.cfg.date(t)), known
 }
 
 // force opens the tenant with the keys of its checkpoint or, with consent, with its newest keys if that is
@@ -55,7 +69,7 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 		return nil, err
 	}
 	tenant := g.tenant()
-	bump, closed := cmp.Or(r.BumpRevision, defaultTenantBump), tenant.GetImport() != nil
+	closed := tenant.GetImport() != nil
 	switch record := RecordOf(current.State); {
 	case !current.State.ReadOnly() && record.Promotion.GetStep() == stepDone && !closed:
 		return g.Status(t)
@@ -65,7 +79,8 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 		return nil, refuse("the tenant has no complete copy, because its first load has not finished")
 	case record.Shared:
 		return nil, refuse("%v", ErrShared)
-	case max(record.Report.SourceRevision, current.State.Copied)+bump > wire.MaxImportNumber:
+	}
+	if ceiling, _ := g.forcedCeiling(t, current.State, r.BumpRevision); ceiling > wire.MaxImportNumber {
 		return nil, invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(wire.MaxImportNumber))
 	}
 	torn := risk.Check(risk.New(risk.KeepNewest, r.KeepNewest, "a compaction has removed the copy of the source's revision %d, "+
@@ -82,8 +97,8 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 		return nil, err
 	}
 	taken := current.State
-	known := max(RecordOf(taken).Report.SourceRevision, taken.Copied)
-	exact, err := g.newWriter(g.cfg.Cluster, taken, func(error) {}).Settle(t, known+bump)
+	ceiling, known := g.forcedCeiling(t, taken, r.BumpRevision)
+	exact, err := g.newWriter(g.cfg.Cluster, taken, func(error) {}).Settle(t, ceiling)
 	if err != nil {
 		return nil, fmt.Errorf("return the tenant to its checkpoint: %w", err)
 	}
@@ -101,7 +116,8 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 		if !exact {
 			d.record.Promotion.Error = "a compaction had removed the checkpoint, so the tenant may have parts of later revisions"
 		}
-		d.bump, d.record.Halted = bump, ""
+		d.bump = ceiling - known
+		d.record.Halted = ""
 		d.leave(modeNone)
 		g.cfg.Logger.Warn("promoting the tenant by force; later writes at the source are lost", zap.Int64("revision", taken.Copied))
 		return nil
@@ -111,7 +127,8 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 // haltIfSourceIsLost ends following and forwarding. As for a cluster, both this node and the follower task must find
 // the source silent, unless it is another cluster or behind the checkpoint.
 func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.FollowState) (*placementpb.FollowResult, error) {
-	replaced, err := g.probe(t, state)
+	asked := g.cfg.date(t)
+	seen, err := g.probe(t, state)
 	if err == nil || errors.Is(err, ErrDenied) || errors.Is(err, errRestored) {
 		return nil, errTenantSourceAnswers
 	}
@@ -121,10 +138,11 @@ func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.F
 			if d.state.Mode == modeNone || d.record.FenceBase != RecordOf(state).FenceBase {
 				return errNoMove
 			}
-			if r := d.record.Report; active(d.state.Mode) && !replaced && r.UnixMs-r.HeardUnixMs < goneAfter.Milliseconds() {
+			if r := d.record.Report; active(d.state.Mode) && !seen.replaced && r.UnixMs-r.HeardUnixMs < goneAfter.Milliseconds() {
 				return tooEarly
 			}
 			d.failPromotion("a forced promotion has replaced it", g.cfg.date(t))
+			d.raiseBumpBasis(clock.Mark{UnixMs: asked.UnixMilli(), Revision: seen.revision})
 			d.halt()
 			d.record.Diverged = true
 			d.record.Halted = "a forced promotion has begun; unless it still runs, repeat `hawser tenant promote --force`"

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/bump"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -34,6 +36,23 @@ func (p *Point) Size() (size int64) {
 		size += f.Size
 	}
 	return size
+}
+
+// Dates returns, in no order, the dated revisions that the point's whole location shows. The other backups there may
+// be of clusters that were restored before, or whose clock was ahead.
+func (p *Point) Dates() (dates []clock.Mark) {
+	ends := []*File{p.Files[0], p.File()}
+	for _, b := range p.directory {
+		if b.last != nil {
+			ends = append(ends, b.first, b.last)
+		}
+	}
+	for _, f := range ends {
+		marks, _ := clock.DecodeMarks(f.Marks) // The file's own date will do.
+		marks = append(marks, clock.Mark{UnixMs: f.Time.UnixMilli(), Revision: f.Revision})
+		dates = append(dates, bump.Basis(marks)...)
+	}
+	return dates
 }
 
 // State returns the state of the last file.

@@ -25,7 +25,7 @@ type BackupConfig struct {
 	RestoreRevision int64
 	// RestoreIgnoreNewest names the newest backup file, if RestoreBackup or RestoreRevision is meant to discard it.
 	RestoreIgnoreNewest string
-	// RestoreBump is what a restore adds to the revision. If it is nil, the cluster bumps by the clock.
+	// RestoreBump is what a restore adds to the revision. If it is nil, the cluster bumps by the age of the data.
 	RestoreBump *uint64
 }
 

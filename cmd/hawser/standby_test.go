@@ -194,7 +194,7 @@ func TestFollowCommandsSendTheirFlags(t *testing.T) {
 		{start + "--discard", "", `source {endpoints: "a:1"} discard: true`},
 		{"promote", "", ""},
 		{"promote --allow-direct-clients --allow-auth-bypass", "", "allow_direct_clients: true allow_auth_bypass: true"},
-		{"promote --force", "", "force: true bump_revision: 1000000000"},
+		{"promote --force", "", "force: true"},
 		{"fence --release 255", "", "token: 255 release: true"},
 	} {
 		s, addr := serveStandby(t, "phase: FOLLOW_PHASE_FOLLOWING promotion {step: STEP_DONE}")

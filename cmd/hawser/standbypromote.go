@@ -18,9 +18,6 @@ import (
 // releaseWait is how long a failed promotion is given to lift its fence before the command warns.
 const releaseWait = 10 * time.Second
 
-// tenantBump is the server's default for a tenant's forced promotion.
-const tenantBump = 10_000_000
-
 // promote is `follow promote`.
 type promote struct {
 	*standby
@@ -45,9 +42,7 @@ source. "hawser follow status" shows how far behind the copy is.`,
 	r := &c.request
 	c.flags = cmd.Flags()
 	c.addRetryFlag(cmd)
-	bump := int64(follow.DefaultBump)
 	if c.isTenant {
-		bump = tenantBump
 		cmd.Flags().BoolVar(&r.KeepNewest, string(risk.KeepNewest), false, "with --force, accept parts of revisions if the last whole one is compacted")
 	} else {
 		addExposureFlag(cmd, &r.AllowExposedKeys)
@@ -56,7 +51,7 @@ source. "hawser follow status" shows how far behind the copy is.`,
 	cmd.Flags().BoolVar(&r.AllowDirectClients, string(risk.AllowDirectClients), false, "accept that clients which still use etcd get outdated answers from it")
 	cmd.Flags().BoolVar(&r.AllowAuthBypass, string(risk.AllowAuthBypass), false, "accept that any client can become root on a fenced etcd before 3.5.36")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "promote without the source, and lose what has not arrived")
-	cmd.Flags().Int64Var(&r.BumpRevision, "bump-revision", bump, "with --force, add this to the revision; it must exceed the number of lost revisions")
+	cmd.Flags().Int64Var(&r.BumpRevision, "bump-revision", 0, "with --force, add exactly this to the revision (default: a bump above all that the source can have used)")
 	return cmd
 }
 
@@ -68,13 +63,13 @@ func (c *promote) run(ctx context.Context, _ []string) error {
 	case !r.Force && r.AllowExposedKeys:
 		return failf(exitUsage, "--allow-exposed-keys needs --force")
 	case !r.Force:
-		if r.BumpRevision = 0; !r.AllowDirectClients {
+		if !r.AllowDirectClients {
 			c.conn.serverWaits = follow.QuietWindow
 		}
 		if err := c.preflight(ctx, nil); err != nil {
 			return err
 		}
-	case r.BumpRevision <= 0:
+	case c.flags.Changed("bump-revision") && r.BumpRevision <= 0:
 		return failf(exitUsage, "--bump-revision must be above 0, or lost revisions would be used again")
 	}
 	if err := changeStandby(ctx, c.standby, (*admin).Promote, r); err != nil {

@@ -137,12 +137,14 @@ func (c subjectConn) Invoke(ctx context.Context, method string, req, resp any, o
 	return c.ClientConnInterface.Invoke(ctx, method, move, resp, opts...)
 }
 
+// tenantPromotedText describes a finished promotion, and what the operator must still do.
 func tenantPromotedText(p *adminpb.FollowPromotion) string {
 	if p.Forced {
 		lines := []string{fmt.Sprintf("Promoted by force at the source's revision %d. The tenant continues at revision %d, and watchers must list again.", p.Revision, p.BumpedTo)}
 		if lines = append(lines, lossLines(p)...); p.Error != "" {
 			lines = append(lines, "Warning: "+printable(p.Error)+".")
 		}
+		lines = append(lines, "The revision of the whole cluster has jumped with it, so take a backup now.")
 		return strings.Join(append(lines, "This has not fenced the source. If it runs or returns, stop it."), "\n")
 	}
 	return fmt.Sprintf("Promoted at the source's revision %d, after comparing %s. Requests were held for %d ms.\n"+

@@ -27,6 +27,7 @@ func (f *Frontend) followConfig() follow.Config {
 		Options: f.cfg.Follow, ClusterID: f.ClusterID, NodeID: f.NodeID, Cluster: f.Follow, Date: f.clock.Date, Logger: f.log,
 		Leads:   f.leads,
 		Changed: f.changedBetween,
+		Dates:   f.revisionDates,
 		ClientURLs: func() (urls []string) {
 			for _, n := range f.Members.List().GetNodes() {
 				urls = append(urls, n.ClientUrls...)

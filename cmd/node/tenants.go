@@ -6,7 +6,6 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/tasks"
@@ -46,12 +45,6 @@ func startRetention(g *background.Group, c *Core) {
 		Raise: func(t *background.Task, floors []*placementpb.Floor) error {
 			return unlessReadOnly(history.Compact(t, placementpb.Unchecked, floors))
 		},
-		Dates: func(t *background.Task) (clock.Marks, error) {
-			res, err := background.Await(t, c.cfg.Router.RequestTimeout, func(done func(*placementpb.TimesResult, error)) func() { return c.Client.Times(0, done) })
-			if err != nil {
-				return nil, err
-			}
-			return clock.DecodeMarks(res.Marks) // A refusal has none, so the task asks again.
-		},
+		Dates: c.revisionDates, // A refusal has none, so the task asks again.
 	}.Start(g)
 }

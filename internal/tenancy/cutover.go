@@ -12,8 +12,8 @@ import (
 // This file joins the history of a tenant to that of its import's source (R18). The tenant's users see a
 // source that was compacted at its last change, and whose next change has the tenant's first own revision.
 
-// MaxCutoverJump is how far a source may raise the cluster's revision without the operator's consent. It is a tenth of
-// the default bump of a forced promotion.
+// MaxCutoverJump is how far a source may raise the cluster's revision without the operator's consent. The bump of
+// a later restore or forced promotion allows as much for every 17 minutes of the cluster's age.
 const MaxCutoverJump = 100_000_000
 
 // maxCutoverBytes bounds the keys of a cutover, which every server holds for as long as the tenant exists.

@@ -29,13 +29,16 @@ type Header struct {
 	// BumpPending means that a restore has left the bump of the revision to the first sequencer. The
 	// bump's compaction clears it.
 	BumpPending bool
+	// BumpBasis has the encoded clock.Marks from which that bump counts. Each member has restored its own, which may
+	// differ from the others'. So only the sequencer reads it, and no command's result depends on it.
+	BumpBasis string
 }
 
 // setHeader stages the header as it is now.
 func (e *entry) setHeader(h *Header) {
 	e.set(rowKey(headerRow), &placementpb.MetaHeader{
 		Format: formatVersion, ClusterId: h.ClusterID, Bound: h.Bound,
-		Compacted: h.Compacted, NextRangeId: h.NextRangeID, BumpPending: h.BumpPending,
+		Compacted: h.Compacted, NextRangeId: h.NextRangeID, BumpPending: h.BumpPending, BumpBasis: []byte(h.BumpBasis),
 	})
 }
 
@@ -57,11 +60,13 @@ func (h *Header) handOver(e *entry, c *placementpb.HandOver) error {
 	return nil
 }
 
+// compact raises the compacted revision, which also ends a pending bump.
 func (h *Header) compact(e *entry, c *placementpb.Compact) error {
 	if c.Revision <= h.Compacted || c.Revision > h.Bound {
 		return e.invalid("compaction at %d: compacted %d, bound %d", c.Revision, h.Compacted, h.Bound)
 	}
-	h.Compacted, h.BumpPending = c.Revision, false
+	h.Compacted = c.Revision
+	h.BumpPending, h.BumpBasis = false, ""
 	e.setHeader(h)
 	return nil
 }
@@ -70,6 +75,9 @@ func (h *Header) loadHeader(m *placementpb.MetaHeader) error {
 	if m.Format > formatVersion {
 		return &durable.NewerFormatError{What: "meta header", Format: m.Format, Known: formatVersion}
 	}
-	*h = Header{ClusterID: m.ClusterId, Bound: m.Bound, Compacted: m.Compacted, NextRangeID: m.NextRangeId, BumpPending: m.BumpPending}
+	*h = Header{
+		ClusterID: m.ClusterId, Bound: m.Bound, Compacted: m.Compacted, NextRangeID: m.NextRangeId,
+		BumpPending: m.BumpPending, BumpBasis: string(m.BumpBasis),
+	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -20,8 +21,9 @@ type Restored struct {
 	Floors placementpb.Floors
 	// FormerFloors are those of removed tenants.
 	FormerFloors []*placementpb.Floor
-	// BumpPending is as in Header.
+	// BumpPending and BumpBasis are as in Header.
 	BumpPending bool
+	BumpBasis   clock.Marks
 }
 
 // RestoredLease is a lease and the ranges that hold its keys.
@@ -43,7 +45,7 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 	}
 	e := &entry{changes: changes}
 	s.Bound, s.Compacted = r.Revision, r.Compacted
-	s.BumpPending = r.BumpPending
+	s.BumpPending, s.BumpBasis = r.BumpPending, string(r.BumpBasis.Encode())
 	e.setHeader(&s.Header)
 	ranges := s.Ranges()
 	for _, one := range ranges {

@@ -3,26 +3,16 @@ package sequencer
 import (
 	"testing"
 
+	"github.com/hawser-kv/hawser/internal/bump"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-func TestLaterRestoresBeginAtHigherRevisions(t *testing.T) {
-	const now = bumpEpochUnixMs + 100_000_000_000
-	for _, restored := range []int64{2, bumpedRevision(2, now-1000), 1 << 60} {
-		first, second := bumpedRevision(restored, now), bumpedRevision(restored, now+1000)
-		if first <= restored || second-first != 1_000_000 {
-			t.Errorf("restores of revision %d, a second apart, begin at %d and %d", restored, first, second)
-		}
-		if got := bumpedRevision(restored, 0); got < max(restored, minBump) {
-			t.Errorf("with an unset clock, a restore of revision %d begins at %d", restored, got)
-		}
-	}
-}
-
 func TestPendingBumpSurvivesAFailoverAfterAnyEntry(t *testing.T) {
-	const now = bumpEpochUnixMs + 100_000_000_000
+	const now = 1_800_000_000_000
+	basis := clock.Marks{{UnixMs: now - 1000, Revision: 9}}
 	for _, handsOver := range []bool{false, true} {
 		for applied := range 5 {
 			state, first := meta.New(), meta.NewBootstrap(1, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})
@@ -30,6 +20,7 @@ func TestPendingBumpSurvivesAFailoverAfterAnyEntry(t *testing.T) {
 				t.Fatal(err)
 			}
 			state.Bound, state.Compacted, state.BumpPending = 10, 10, true
+			state.BumpBasis = string(basis.Encode())
 			s := New(Config{UnixMillis: func() int64 { return now }, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) }})
 			var index uint64
 			var log []*placementpb.MetaCommand
@@ -58,8 +49,8 @@ func TestPendingBumpSurvivesAFailoverAfterAnyEntry(t *testing.T) {
 			log = nil
 			s.Lead(2, state)
 			apply(2, 10)
-			want := bumpedRevision(10, now)
-			if !s.Serving() || state.BumpPending || state.Compacted < want || state.Compacted > want+1 || s.bound.revision() < state.Compacted {
+			want := bump.Revision(10, basis, now)
+			if !s.Serving() || state.BumpPending || state.BumpBasis != "" || state.Compacted < want || state.Compacted > want+1 || s.bound.revision() < state.Compacted {
 				t.Errorf("after %d entries: serving %v at revision %d, and the state is %+v", applied, s.Serving(), s.bound.revision(), state.Header)
 			}
 		}

@@ -434,7 +434,7 @@ type PromoteRequest struct {
 	// force promotes without the source, once that has been silent for a few seconds. It also makes a
 	// stopped follower writable, or a cluster with an operator's fence.
 	Force bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
-	// bump_revision is added to the revision by a forced promotion. 0 means 1,000,000,000.
+	// bump_revision is added to the revision by a forced promotion. 0 means a bump above all that the source can have used.
 	BumpRevision int64 `protobuf:"varint,2,opt,name=bump_revision,json=bumpRevision,proto3" json:"bump_revision,omitempty"`
 	// allow_exposed_keys accepts that, after a forced promotion, users might read keys that they never
 	// had access to.
@@ -1072,7 +1072,9 @@ type FollowRecord struct {
 	// discard is true from the operator's consent to a loss of keys until the load has ended.
 	Discard bool `protobuf:"varint,21,opt,name=discard,proto3" json:"discard,omitempty"`
 	// keys_at_risk counts the keys that the last halted load would have deleted or overwritten. 0 means unknown.
-	KeysAtRisk    int64 `protobuf:"varint,22,opt,name=keys_at_risk,json=keysAtRisk,proto3" json:"keys_at_risk,omitempty"`
+	KeysAtRisk int64 `protobuf:"varint,22,opt,name=keys_at_risk,json=keysAtRisk,proto3" json:"keys_at_risk,omitempty"`
+	// bump_basis is the dated revision of the source from which a forced promotion counts, as in RevisionTimes.
+	BumpBasis     []byte `protobuf:"bytes,23,opt,name=bump_basis,json=bumpBasis,proto3" json:"bump_basis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1259,6 +1261,13 @@ func (x *FollowRecord) GetKeysAtRisk() int64 {
 		return x.KeysAtRisk
 	}
 	return 0
+}
+
+func (x *FollowRecord) GetBumpBasis() []byte {
+	if x != nil {
+		return x.BumpBasis
+	}
+	return nil
 }
 
 // FollowMarks are what a restore of the source would change, although it keeps its cluster ID.
@@ -1531,7 +1540,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x0eSTEP_COMPARING\x10\x01\x12\x12\n" +
 	"\x0eSTEP_SWITCHING\x10\x02\x12\r\n" +
 	"\tSTEP_DONE\x10\x03\x12\x0f\n" +
-	"\vSTEP_FAILED\x10\x04\"\xa9\x06\n" +
+	"\vSTEP_FAILED\x10\x04\"\xc8\x06\n" +
 	"\fFollowRecord\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12*\n" +
 	"\x11source_cluster_id\x18\x02 \x01(\x04R\x0fsourceClusterId\x12(\n" +
@@ -1560,7 +1569,9 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x05marks\x18\x14 \x01(\v2\x1b.hawser.adminpb.FollowMarksR\x05marks\x12\x18\n" +
 	"\adiscard\x18\x15 \x01(\bR\adiscard\x12 \n" +
 	"\fkeys_at_risk\x18\x16 \x01(\x03R\n" +
-	"keysAtRisk\"e\n" +
+	"keysAtRisk\x12\x1d\n" +
+	"\n" +
+	"bump_basis\x18\x17 \x01(\fR\tbumpBasis\"e\n" +
 	"\vFollowMarks\x12$\n" +
 	"\vlog_surplus\x18\x01 \x01(\x12H\x00R\n" +
 	"logSurplus\x88\x01\x01\x12 \n" +

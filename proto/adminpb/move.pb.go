@@ -29,7 +29,7 @@ type MoveRequest struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// start is for StartMove, and for a CheckMove that precedes it.
 	Start *StartFollowingRequest `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
-	// promote is for PromoteMove. The default bump of its force is 10,000,000.
+	// promote is for PromoteMove.
 	Promote *PromoteRequest `protobuf:"bytes,3,opt,name=promote,proto3" json:"promote,omitempty"`
 	// discard lets StopMove end a move, and StartMove load again, although the tenant may have the only copy of
 	// the source's keys.

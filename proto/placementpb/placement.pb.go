@@ -10311,7 +10311,9 @@ type MetaHeader struct {
 	Compacted   int64                  `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	NextRangeId uint64                 `protobuf:"varint,5,opt,name=next_range_id,json=nextRangeId,proto3" json:"next_range_id,omitempty"`
 	// bump_pending: the cluster was restored, and must bump its revision before it serves.
-	BumpPending   bool `protobuf:"varint,6,opt,name=bump_pending,json=bumpPending,proto3" json:"bump_pending,omitempty"`
+	BumpPending bool `protobuf:"varint,6,opt,name=bump_pending,json=bumpPending,proto3" json:"bump_pending,omitempty"`
+	// bump_basis has the dated revisions from which that bump counts, as in RevisionTimes.
+	BumpBasis     []byte `protobuf:"bytes,7,opt,name=bump_basis,json=bumpBasis,proto3" json:"bump_basis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10386,6 +10388,13 @@ func (x *MetaHeader) GetBumpPending() bool {
 		return x.BumpPending
 	}
 	return false
+}
+
+func (x *MetaHeader) GetBumpBasis() []byte {
+	if x != nil {
+		return x.BumpBasis
+	}
+	return nil
 }
 
 // Founding says who the nodes of a cluster were when it was made. Each node keeps it in
@@ -11318,7 +11327,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x12\n" +
 	"\x04mark\x18\x03 \x01(\x03R\x04mark\x129\n" +
 	"\x06intent\x18\x04 \x01(\v2!.hawser.placementpb.ReplicaIntentR\x06intent\x12!\n" +
-	"\fstart_pinned\x18\x05 \x01(\bR\vstartPinned\"\xbe\x01\n" +
+	"\fstart_pinned\x18\x05 \x01(\bR\vstartPinned\"\xdd\x01\n" +
 	"\n" +
 	"MetaHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1d\n" +
@@ -11327,7 +11336,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05bound\x18\x03 \x01(\x03R\x05bound\x12\x1c\n" +
 	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\x12\"\n" +
 	"\rnext_range_id\x18\x05 \x01(\x04R\vnextRangeId\x12!\n" +
-	"\fbump_pending\x18\x06 \x01(\bR\vbumpPending\"\xdf\x01\n" +
+	"\fbump_pending\x18\x06 \x01(\bR\vbumpPending\x12\x1d\n" +
+	"\n" +
+	"bump_basis\x18\a \x01(\fR\tbumpBasis\"\xdf\x01\n" +
 	"\bFounding\x12<\n" +
 	"\amembers\x18\x01 \x03(\v2\".hawser.placementpb.FoundingMemberR\amembers\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x124\n" +

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/bump"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -145,7 +146,8 @@ type Admit func() (release func(), ok bool)
 func AdmitAll() (release func(), ok bool) { return func() {}, true }
 
 // CreateIf makes a watcher, or queues the refusal (etcd/W2 to etcd/W9). The request may have
-// been on its way when the call ended: a closed stream gets no watcher.
+// been on its way when the call ended: a closed stream gets no watcher. One that starts in a history which
+// a compaction or a restore has removed is cancelled at once.
 func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 	if s.closed {
 		return
@@ -193,7 +195,8 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 	if w.first == 0 {
 		w.first = r.Current + 1
 	}
-	if w.first >= r.Compacted {
+	lost := w.first < r.Compacted || bump.IsOfLostHistory(w.first, r.Current, r.Compacted)
+	if !lost {
 		release, ok := admit()
 		if !ok {
 			s.refuse(r.Current, reasonLimited)
@@ -202,7 +205,7 @@ func (s *Stream) CreateIf(r CreateRequest, admit Admit) {
 		w.release = release
 	}
 	s.push(&Response{WatchID: id, Revision: r.Current, Created: true})
-	if w.first < r.Compacted {
+	if lost {
 		s.compacted[id] = true
 		s.push(&Response{WatchID: id, Canceled: true, CompactRevision: r.Compacted})
 		return

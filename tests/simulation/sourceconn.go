@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -122,6 +123,9 @@ func (c *sourceConn) Marks(t *background.Task) (follow.Marks, error) {
 		return follow.Marks{HasLog: !c.hawser, LeastSurplus: c.logLead, MostSurplus: c.logLead}
 	})
 }
+
+// Dates returns none, as etcd does.
+func (c *sourceConn) Dates(*background.Task) (clock.Marks, error) { return nil, nil }
 
 // hidesBacklog plants PromotedBeforeDrain: a fenced source ends at the last revision that it has sent.
 func (s *source) hidesBacklog() bool { return s.w.opt.Plant == PromotedBeforeDrain && s.fenced() }

@@ -2,7 +2,6 @@ package follow
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,14 +11,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/follow"
@@ -304,18 +301,6 @@ func TestAHaltedMoveNoticesThatItsSourceIsEmptied(t *testing.T) {
 	a.wantClosed()
 }
 
-// backUp returns a full backup of the cluster.
-func (a *arrival) backUp() *archive.Point {
-	dir, cluster := a.TempDir(), online.Cluster{Conn: a.root.ActiveConnection(), Timeout: time.Minute}
-	dial := func(context.Context) (online.Cluster, error) { return cluster, nil }
-	a.must(nil, online.Create(a.ctx, dir, online.Options{Open: archive.OpenDirectory, Dial: dial, Interval: time.Minute, Observer: silentObserver{}}))
-	files, err := testcluster.ListBackups(dir)
-	a.must(files, err)
-	point, err := files.Find(archive.Selector{})
-	a.must(point, err)
-	return point
-}
-
 // wantRestoreAhead restores a backup with the guide's bump. The tenant b must continue above all revisions that it has seen.
 func (a *arrival) wantRestoreAhead(point *archive.Point, b *clientv3.Client) {
 	lost, err := b.Put(a.ctx, "k", "lost")
@@ -350,7 +335,7 @@ func TestMoveInLeavesTheBumpOfARestore(t *testing.T) {
 	}
 	neighbour := a.addTenant("b")
 	r.must(neighbour.Put(r.ctx, "k", "saved"))
-	point := a.backUp()
+	point := r.backUp(a.root)
 	r.must(nil, a.start(source.settings(), false))
 	a.awaitRevision(r.write(source.Client, 1, 10))
 	wantBelow(1e5)

@@ -11,8 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
-	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/bump"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/processes"
@@ -167,7 +167,7 @@ func TestForcedPromotion(t *testing.T) {
 			st, err := b.admin.Promote(r.ctx, &adminpb.PromoteRequest{Force: true})
 			r.must(st, err)
 			p := st.Promotion
-			if st.Phase != phaseNone || !p.Forced || p.Revision != copied || p.BumpedTo != copied+follow.DefaultBump || p.CompleteUnixMs == 0 {
+			if st.Phase != phaseNone || !p.Forced || p.Revision != copied || p.BumpedTo <= bump.Least || p.CompleteUnixMs == 0 {
 				t.Errorf("after revision %d the status is %v", copied, st)
 			}
 			if resp := <-b.Watch(r.ctx, "a", clientv3.WithRev(copied+2)); !errors.Is(resp.Err(), rpctypes.ErrCompacted) {

@@ -205,7 +205,7 @@ func TestARestoreThatLosesNothingNeedsNoConsent(t *testing.T) {
 // Two restores of one backup have the same cluster ID, and the second begins at a higher revision.
 func TestAStandbyKeepsWhatAHawserHasLostInASecondRestore(t *testing.T) {
 	r := newRig(t)
-	point, address := r.arrival(1, nil).backUp(), ports.Loopback(t)
+	point, address := r.backUp(r.arrival(1, nil).root), ports.Loopback(t)
 	peers := map[string]string{"n1": ports.Loopback(t), "n2": ports.Loopback(t)} // A single member would draw its IDs.
 	configure := func(c *config.Config) {
 		c.InitialCluster = fmt.Sprintf("n1=http://%s,n2=http://%s", peers["n1"], peers["n2"])
