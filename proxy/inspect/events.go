@@ -77,14 +77,16 @@ type EventLogConfig struct {
 // EventLog is the events that one member has noticed. It is safe for concurrent use.
 type EventLog struct {
 	cfg EventLogConfig
-	// unsaved wakes the task that stores the dirty kinds.
-	unsaved background.Signal
+	// unsaved wakes the task that stores the dirty kinds, and awaited ends its pause between two writes.
+	unsaved, awaited background.Signal
 
 	mu struct {
 		sync.Mutex
 		// events has those of each kind, the oldest first. They are immutable, and the lists are only appended to.
 		// dirty has the lists that have changed since they were stored.
 		events, dirty map[string][]*adminpb.ClusterEvent
+		// saved is closed once what is dirty now has been stored.
+		saved chan struct{}
 		// polled is the time of the last poll, and inTouch that of the last which found this member
 		// running and in contact with a sequencer. subscribed is that of the last first cut.
 		polled, inTouch, subscribed time.Time
@@ -100,6 +102,7 @@ func OpenEventLog(cfg EventLogConfig) *EventLog {
 	l := &EventLog{cfg: cfg}
 	l.mu.events = load(cfg.DB)
 	l.mu.dirty = map[string][]*adminpb.ClusterEvent{}
+	l.mu.saved = make(chan struct{})
 	l.mu.known.moving = map[uint64]string{}
 	return l
 }
@@ -114,7 +117,7 @@ func (l *EventLog) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
 		for t.Wait(&l.unsaved, background.Forever) {
 			l.Save()
-			t.Sleep(saveInterval)
+			t.Wait(&l.awaited, saveInterval)
 		}
 	})
 }
@@ -150,11 +153,13 @@ func shortMessage(message string) string {
 	return strings.ToValidUTF8(message, "?")
 }
 
-// add appends an event that a server has announced.
-func (l *EventLog) add(e *adminpb.ClusterEvent) {
+// add appends an event that a server has announced. The channel is closed once the event is on disk.
+func (l *EventLog) add(e *adminpb.ClusterEvent) (saved <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.addLocked(&adminpb.ClusterEvent{UnixMs: e.UnixMs, Kind: e.Kind, NodeId: e.NodeId, Message: shortMessage(e.Message)})
+	l.awaited.Notify()
+	return l.mu.saved
 }
 
 // addLocked appends an event, and drops the oldest of its kind if there are too many.

@@ -17,7 +17,7 @@ import (
 // rowFormat is that of the row with the events of one kind.
 const rowFormat = 1
 
-// saveInterval is the least time between two writes, so a wave of events costs few fsyncs.
+// saveInterval is the least time between two writes, so a wave of events costs few fsyncs. A start or a stop ends it early.
 const saveInterval = time.Second
 
 var sealed = durable.Rows{Format: rowFormat, BigEndian: true}
@@ -43,13 +43,14 @@ func load(r pebble.Reader) map[string][]*adminpb.ClusterEvent {
 func (l *EventLog) Save() {
 	l.mu.Lock()
 	changed := l.mu.dirty
+	saved := l.mu.saved
 	l.mu.dirty = map[string][]*adminpb.ClusterEvent{}
+	l.mu.saved = make(chan struct{})
 	l.mu.Unlock()
 	if len(changed) == 0 {
 		return
 	}
-	// A failure is a fault of the engine, which the node reports.
-	_ = l.cfg.Guard(func() error {
+	err := l.cfg.Guard(func() error {
 		b := l.cfg.DB.NewBatch()
 		for _, kind := range slices.Sorted(maps.Keys(changed)) {
 			key := rowKey(kind)
@@ -63,4 +64,7 @@ func (l *EventLog) Save() {
 		}
 		return errors.Join(b.Commit(pebble.Sync), b.Close())
 	})
+	if err == nil { // A failure is a fault of the engine, which the node reports.
+		close(saved)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -56,14 +57,18 @@ func (s peerServer) Sample(ctx context.Context, r *adminpb.SampleRequest) (*admi
 	return s.x.sampleWithProxies(ctx, r), nil
 }
 
-func (s peerServer) Announce(_ context.Context, r *adminpb.AnnounceRequest) (*adminpb.AnnounceResponse, error) {
+// Announce answers once the event is on this member's disk, because its server may then exit.
+func (s peerServer) Announce(ctx context.Context, r *adminpb.AnnounceRequest) (*adminpb.AnnounceResponse, error) {
 	if err := s.admit(r.ClusterId); err != nil {
 		return nil, err
 	}
 	if !isAnnounced(r.Event) {
 		return nil, status.Error(codes.InvalidArgument, "the event is no start or stop")
 	}
-	s.x.cfg.Events.add(r.Event)
+	saved := s.x.cfg.Events.add(r.Event)
+	if !background.WaitFor(ctx, saved) {
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
 	return &adminpb.AnnounceResponse{}, nil
 }
 

@@ -32,7 +32,7 @@ func awaitEvents(t *testing.T, c *clientv3.Client, messages ...string) (resp *ad
 }
 
 // awaitStartsAndStops waits until a server lists exactly these starts and stops, the oldest first, each as its kind and its server's name.
-// It ignores the starts of n1 to n3 before their first stops: those have no fixed order, and may precede all witnesses.
+// Three starts in a row are those of members that started together, so they are sorted.
 func awaitStartsAndStops(t *testing.T, c *clientv3.Client, want ...string) {
 	t.Helper()
 	var got []string
@@ -41,11 +41,12 @@ func awaitStartsAndStops(t *testing.T, c *clientv3.Client, want ...string) {
 		var resp *adminpb.ListEventsResponse
 		resp, err = adminpb.NewEventsClient(c.ActiveConnection()).ListEvents(t.Context(), &adminpb.ListEventsRequest{Kinds: []string{"start", "stop"}})
 		got = nil
-		firstRun := map[string]bool{"n1": true, "n2": true, "n3": true}
 		for _, e := range slices.Backward(resp.GetEvents()) {
-			if server := strings.Fields(e.Message)[0]; e.Kind == "stop" || !firstRun[server] {
-				delete(firstRun, server)
-				got = append(got, e.Kind+" "+server)
+			got = append(got, e.Kind+" "+strings.Fields(e.Message)[0])
+		}
+		for i := 0; i+3 <= len(got); i++ {
+			if !slices.ContainsFunc(got[i:i+3], func(e string) bool { return !strings.HasPrefix(e, "start n") }) {
+				slices.Sort(got[i : i+3])
 			}
 		}
 		return slices.Equal(got, want)
@@ -56,7 +57,7 @@ func TestEventsHaveEveryStartAndCleanStop(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.AcceptProxies = true }})
 	n1, n2, n3 := cluster.Nodes[0], cluster.Nodes[1], cluster.Nodes[2]
-	var want []string
+	want := []string{"start n1", "start n2", "start n3"}
 	for i := range 6 {
 		n := cluster.Nodes[i%3]
 		n.Close()
@@ -66,27 +67,22 @@ func TestEventsHaveEveryStartAndCleanStop(t *testing.T) {
 	awaitStartsAndStops(t, n1.Client(), want...)
 
 	t.Log("a proxy has no log of its own, and that of a stopped member cannot be read")
-	// The member stops first, because it could otherwise be the only witness of the proxy.
-	n3.Close()
 	proxy := testcluster.StartProxy(t, testcluster.Options{}, cluster.PeerURL(0))
-	want = append(want, "stop n3", "start Proxy")
+	want = append(want, "start Proxy")
 	awaitStartsAndStops(t, n1.Client(), want...)
 	if err := proxy.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	want = append(want, "stop Proxy")
+	n3.Close()
+	want = append(want, "stop Proxy", "stop n3")
 	awaitStartsAndStops(t, n1.Client(), want...)
 
-	t.Log("a kill is no clean stop, and a stop without a quorum is")
+	t.Log("a kill is no clean stop and loses no event, and a stop without a quorum is clean")
 	n2.Kill()
 	n1.Close()
 	cluster.Each((*testcluster.Node).Restart)
-	resp, err := adminpb.NewEventsClient(n1.Client().ActiveConnection()).ListEvents(t.Context(), &adminpb.ListEventsRequest{Kinds: []string{"stop"}, Limit: 3})
-	// The kill may have lost the only copy of the proxy's stop.
-	stops := slices.DeleteFunc(resp.GetEvents(), func(e *adminpb.ClusterEvent) bool { return strings.HasPrefix(e.Message, "Proxy ") })
-	if err != nil || !strings.HasPrefix(stops[0].Message, "n1 ") || !strings.HasPrefix(stops[1].Message, "n3 ") {
-		t.Errorf("the last stops: %v, %v", resp, err)
-	}
+	want = append(want, "stop n1", "start n1", "start n2", "start n3")
+	awaitStartsAndStops(t, n1.Client(), want...)
 }
 
 func TestEventsOutliveTheSequencerAndTheQuorum(t *testing.T) {
