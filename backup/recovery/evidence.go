@@ -42,6 +42,8 @@ type evidence struct {
 	newest int64
 	// floor is the oldest revision that all sources can read.
 	floor int64
+	// missingChange describes a committed change that shows one of the directories to be an older copy, or is empty.
+	missingChange string
 }
 
 type rangeEpoch struct{ rangeID, epoch uint64 }
@@ -79,7 +81,7 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 	e.trustAppliedEntries()
 	e.stopBeforeLostDeposits()
 	e.readMarks()
-	e.countQuorums()
+	e.trustMajorities()
 	return e, nil
 }
 
@@ -283,6 +285,7 @@ func (e *evidence) addReported(step rangeStep) error {
 	for _, v := range e.decided.points[first:] {
 		p := e.pieces.at(v.Key)
 		p.behind = max(p.behind, step.Revision)
+		p.committed = max(p.committed, step.Revision)
 	}
 	return err
 }
@@ -310,7 +313,9 @@ func (e *evidence) readMarks() {
 			if r.Active {
 				continue
 			}
-			if p.behind = max(p.behind, r.Mark); !stored {
+			p.behind = max(p.behind, r.Mark)
+			p.committed = max(p.committed, r.Mark)
+			if !stored {
 				p.likely = append(p.likely, quiet{r.Mark, min(e.meta.state.Bound, e.unknownTxn-1)})
 			}
 		}
@@ -345,13 +350,27 @@ func (e *evidence) abandoned() (revisions []int64) {
 	return revisions
 }
 
-// countQuorums finds the ranges that have lost nothing: a majority of their replicas has every
+// trustMajorities takes the pieces of which a majority survives to be complete at every revision. If a directory
+// turns out to be an older copy, no majority proves anything, because it is unknown which one that is.
+func (e *evidence) trustMajorities() {
+	withQuorum := e.piecesWithQuorum()
+	e.missingChange = e.changeMissingFromMajority(withQuorum)
+	if e.missingChange != "" {
+		e.meta.hasQuorum = false
+		return
+	}
+	for _, p := range withQuorum {
+		p.proven = append(p.proven, quiet{0, math.MaxInt64})
+	}
+}
+
+// piecesWithQuorum finds the ranges that have lost nothing: a majority of their replicas has every
 // committed entry, and a majority of the meta group has every transaction that is still to come. That
 // holds during a change of replicas: the directory is at most one step behind (R12), so the majorities overlap.
 // A voter that awaits its first snapshot counts as one with an empty log.
-func (e *evidence) countQuorums() {
+func (e *evidence) piecesWithQuorum() (found pieces) {
 	if !e.meta.hasQuorum {
-		return
+		return nil
 	}
 	replicas := make(map[uint64][]*heldReplica)
 	for _, r := range e.readable() {
@@ -382,10 +401,11 @@ func (e *evidence) countQuorums() {
 		whole := slices.ContainsFunc(pieces, func(p *piece) bool { return !current(p) }) && e.keysHaveQuorum(r.Desc, parents[r.Desc.RangeId])
 		for _, p := range pieces {
 			if whole || current(p) {
-				p.proven = append(p.proven, quiet{0, math.MaxInt64})
+				found = append(found, p)
 			}
 		}
 	}
+	return found
 }
 
 // prefix returns the end of the history that the survivors hold, and how much of that is proven.

@@ -21,8 +21,9 @@ type piece struct {
 	// proven are intervals without changes. likely are such intervals that a lagging survivor may
 	// have got wrong.
 	proven, likely []quiet
-	// behind is the highest revision that is known to have been assigned to the span.
-	behind int64
+	// behind is the highest revision that is known to have been assigned to the span, and committed the highest
+	// that its range is known to have committed.
+	behind, committed int64
 }
 
 // pieces tile the keyspace, in order.

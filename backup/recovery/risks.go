@@ -42,8 +42,16 @@ func (p *Plan) sourceRisks() (risks []risk.Risk) {
 			"the newest users, roles and leases are in %s, from the time when that member left the meta group; "+
 				"give 'hawser recover' the directory of a meta voter", p.MetaDir))
 	}
+	if p.HasOlderCopy() {
+		risks = append(risks, risk.New(risk.AllowLostWrites, p.options.AllowLostWrites,
+			"one of the directories is an older copy, such as a disk snapshot, so acknowledged writes may be lost: "+
+				"they are a majority, but lack %s; give 'hawser recover' the last directory of each member", p.evidence.missingChange))
+	}
 	return risks
 }
+
+// HasOlderCopy reports whether the directories show that one of them is not its member's last.
+func (p *Plan) HasOlderCopy() bool { return p.evidence.missingChange != "" }
 
 // revisionRisks returns at most one risk, which describes the revision that the plan has chosen: it
 // drops changes, or it keeps some that may follow a missing one.

@@ -37,6 +37,7 @@ func (r *recovered) noteHoldings(survivors []*simNode) {
 // if no other state is to be had without them. It reports whether it has accepted something new.
 func (r *recovered) answer(plan *recovery.Plan, consent *risk.Consent) (accepted bool) {
 	r.unacknowledged = plan.Unacknowledged
+	r.foundOldDisk = plan.HasOlderCopy()
 	before, err := *consent, plan.Check()
 	if risk.Needs(err, risk.AllowExposedKeys) {
 		consent.AllowExposedKeys = true
@@ -62,10 +63,18 @@ func (r *recovered) checkHoldings(truth []history.Event) error {
 		if e.Kv.ModRevision <= r.kept || r.isLost(e.Kv.Key) {
 			continue
 		}
-		for _, h := range r.holdings {
-			if e.Kv.ModRevision <= h.resolved && h.span.Contains(e.Kv.Key) {
-				return fmt.Errorf("no risk was accepted, and a write that node %d held is lost: %v", h.node, e)
-			}
+		if h := r.holderOf(e); h != nil {
+			return fmt.Errorf("no risk was accepted, and a write that node %d held is lost: %v", h.node, e)
+		}
+	}
+	return nil
+}
+
+// holderOf returns a holding that includes a change, or nil.
+func (r *recovered) holderOf(e history.Event) *holding {
+	for i, h := range r.holdings {
+		if e.Kv.ModRevision <= h.resolved && h.span.Contains(e.Kv.Key) {
+			return &r.holdings[i]
 		}
 	}
 	return nil

@@ -33,6 +33,9 @@ import (
 // errBadRecovery marks a recovered state that the history does not allow.
 var errBadRecovery = errors.New("the recovered state is wrong")
 
+// errNoOldDisk marks a plan that refuses the last disks of nodes as older copies.
+var errNoOldDisk = errors.New("the plan finds an older copy, and there is none")
+
 // DisasterStats counts recoveries.
 type DisasterStats struct {
 	// FromMajority and FromMinority recoveries built a cluster. Refused ones asked for consent.
@@ -44,6 +47,8 @@ type DisasterStats struct {
 	Shortened int
 	// Exposing recoveries, and forced promotions, named users who might read keys that they never could.
 	Exposing, ExposingPromotions int
+	// OldDiskFound recoveries noticed an old disk in their majority, and OldDiskTrusted ones could not.
+	OldDiskFound, OldDiskTrusted int
 }
 
 // disasters loses the cluster now and then: it takes the disks of some nodes as a power failure
@@ -74,6 +79,11 @@ type recovered struct {
 	acceptedLoss bool
 	// unacknowledged is that of the plan.
 	unacknowledged []int64
+	// hasOldDisk is true if a disk is from before the disaster, and foundOldDisk if the plan says so.
+	hasOldDisk, foundOldDisk bool
+	// trustsOldDisk is true if such a disk completes a majority unnoticed. That is a known limit, which etcd shares:
+	// the disk looks like that of a node that stopped early, but lacks writes that its node has acknowledged.
+	trustsOldDisk bool
 }
 
 func newDisasters(w *world) *disasters {
@@ -178,12 +188,19 @@ func (d *disasters) strikeOn(fs vfs.FS, survivors []*simNode, copied int) (*reco
 			holders++
 		}
 	}
-	r.majority = w.isMajority(survivors)
+	r.hasOldDisk = copied > 0
+	r.majority = !r.hasOldDisk && w.isMajority(survivors)
 	r.noteHoldings(survivors[copied:])
 	if w.operator != nil {
 		holders = len(survivors)
 	}
-	switch err := r.build(fs, dirs); {
+	err := r.build(fs, dirs)
+	if r.foundOldDisk {
+		w.stats.Disasters.OldDiskFound++
+	}
+	switch {
+	case r.foundOldDisk && !r.hasOldDisk:
+		return nil, r.wrong(errNoOldDisk)
 	case risk.Refused(err) != nil && !r.majority:
 		w.stats.Disasters.Refused++
 		return nil, nil
@@ -194,6 +211,8 @@ func (d *disasters) strikeOn(fs vfs.FS, survivors []*simNode, copied int) (*reco
 		return nil, fmt.Errorf("recovery from nodes %v: %w", r.survivors, err)
 	case holders == 0:
 		return nil, fmt.Errorf("%w: nodes %v have no replicas, and the loss was not reported", errBadRecovery, r.survivors)
+	case r.trustsOldDisk:
+		w.stats.Disasters.OldDiskTrusted++
 	case r.majority:
 		w.stats.Disasters.FromMajority++
 	default:
@@ -249,6 +268,7 @@ func (r *recovered) build(fs vfs.FS, dirs []string) error {
 		return err
 	}
 	r.kept, r.proven, r.dropped, r.revision = plan.Revision, min(plan.Proven, plan.Revision), plan.Dropped, created.Revision
+	r.trustsOldDisk = r.hasOldDisk && plan.MetaCurrent
 	cfg := loneConfig(engine.Config{FS: fs, Dir: target.Dir, MustExist: true, CacheBytes: 32 << 20, MemTableBytes: 4 << 20})
 	cfg.MVCC.RecentBytes = 256 << 10
 	core, err := node.OpenCore(cfg)
@@ -320,8 +340,12 @@ func (r *recovered) wrong(err error) error {
 // check requires every key outside the lost spans to be as in the history at the kept revision or, if less is proven, at
 // some revision in between. A majority must have kept every write that a client knew of. It may lack
 // another one as a whole, since the original cluster may have committed that after the disaster.
+// With an old disk in the majority, each key must still be at least as new as on the other disks.
 func (r *recovered) check(w *world) error {
 	run := &w.run
+	if r.foundOldDisk && !r.hasOldDisk {
+		return errNoOldDisk
+	}
 	if err := errors.Join(r.checkHoldings(run.Truth), r.checkUnacknowledged(run.Ops)); err != nil {
 		return err
 	}
@@ -352,7 +376,7 @@ func (r *recovered) check(w *world) error {
 		switch seen := known[rev] || rev <= r.watched; {
 		case mustKeepAll && seen && rev > r.proven:
 			return fmt.Errorf("a write that a client has seen is lost: %v", e)
-		case rev <= r.proven && (minority || seen || present[rev]):
+		case rev <= r.proven && (minority || seen || present[rev]) && (!r.trustsOldDisk || r.holderOf(e) != nil):
 			atProven[key], matched[key] = e, false
 		case rev <= r.kept && proto.Equal(r.kvs[key], liveAfter(e)):
 			matched[key] = true
@@ -382,7 +406,11 @@ func (r *recovered) isLost(key []byte) bool {
 }
 
 // checkReaders requires that only the users whom the recovery has named can read more than they ever could.
+// An old disk in the majority can hide a change of the users.
 func (d *disasters) checkReaders(r *recovered) error {
+	if r.trustsOldDisk {
+		return nil
+	}
 	for _, key := range slices.Sorted(maps.Keys(r.kvs)) {
 		kv, truth, replaced := r.kvs[key], d.w.run.Truth, int64(math.MaxInt64)
 		if i := slices.IndexFunc(truth, func(e history.Event) bool { return e.Kv.ModRevision > kv.ModRevision && string(e.Kv.Key) == key }); i >= 0 {

@@ -58,6 +58,7 @@ func (s *Stats) workEvents() []Event {
 		{"repair of a wrong value", s.Divergence.Repaired}, {"CORRUPT alarm", s.Divergence.Raised}, {"disarmed CORRUPT alarm", s.Divergence.Disarmed},
 		{"recovery from a majority", s.Disasters.FromMajority}, {"recovery from a minority", s.Disasters.FromMinority},
 		{"recovery that needs consent", s.Disasters.Refused}, {"recovery that drops changes", s.Disasters.Shortened},
+		{"recovery that trusts an old disk", s.Disasters.OldDiskTrusted},
 		{"recovery that may expose keys", s.Disasters.Exposing}, {"forced promotion that may expose keys", s.Disasters.ExposingPromotions},
 		{"full backup", s.Backups.Full}, {"incremental backup", s.Backups.Increments}, {"backup of compacted history", s.Backups.Held},
 		{"pruned backup", s.Backups.Deleted}, {"backup continued by another node", s.Backups.Handovers},

@@ -71,8 +71,7 @@ func (h *handovers) plan() {
 		grant,
 		h.command("set-password " + ownerName(h.count) + " p000"), // The grant reaches more disks meanwhile.
 		func() bool {
-			// The meta group may have lost a voter since pair.
-			if early != nil && late.up() && late.needsThreeMetaVoters() {
+			if early != nil {
 				_, err := h.strikeOn(fs, []*simNode{early, late}, 1)
 				w.failedIf(err)
 			}
@@ -82,11 +81,11 @@ func (h *handovers) plan() {
 }
 
 // pair draws two nodes. The later one lacks a range or the meta group, which the earlier one must then
-// supply. It returns nil if two could be a majority, for an old disk has lost what its node acknowledged.
+// supply, or the earlier one's old disk completes a majority of the meta group. It returns nil if there are no such nodes.
 func (h *handovers) pair() (early, late *simNode) {
 	w, s := h.w, h.w.sequencer()
 	nodes := slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return !n.up() })
-	if s == nil || s.core.Router.Directory() == nil || w.opt.Nodes < 4 || w.opt.MemberChanges > 0 {
+	if s == nil || s.core.Router.Directory() == nil || w.opt.Nodes < 2 || w.opt.MemberChanges > 0 {
 		return nil, nil
 	}
 	hasAll := func(some ...*simNode) bool {
@@ -97,19 +96,17 @@ func (h *handovers) pair() (early, late *simNode) {
 		}
 		return slices.ContainsFunc(some, s.knowsAsMetaVoter)
 	}
+	twoAreAMajority := len(s.core.Meta.Voters()) < 4
 	w.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	for _, late := range nodes {
 		for _, early := range nodes {
-			if !hasAll(late) && hasAll(early, late) && s.needsThreeMetaVoters() {
+			if early != late && hasAll(early, late) && (twoAreAMajority || !hasAll(late)) {
 				return early, late
 			}
 		}
 	}
 	return nil, nil
 }
-
-// needsThreeMetaVoters reports whether two nodes are no majority of the meta group, as this node knows it.
-func (n *simNode) needsThreeMetaVoters() bool { return len(n.core.Meta.Voters()) >= 4 }
 
 func (n *simNode) knowsAsMetaVoter(other *simNode) bool {
 	return slices.Contains(n.core.Meta.Voters(), n.core.Members.List().MetaReplica(other.id()))
