@@ -3,6 +3,7 @@ package compat
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,8 +20,15 @@ type serverBuild struct {
 	err  error
 }
 
+// The values of Server.LargeDeleteKeys.
+const (
+	shippedDeleteKeys = 4096
+	lowDeleteKeys     = 2
+	noLargeDeletes    = math.MaxInt
+)
+
 var (
-	lowThresholdBuild = serverBuild{ldflags: "-w -X github.com/hawser-kv/hawser/cmd/node.wideDeleteKeys=2"}
+	lowThresholdBuild = serverBuild{ldflags: fmt.Sprint("-w -X github.com/hawser-kv/hawser/cmd/node.wideDeleteKeys=", lowDeleteKeys)}
 	shippedBuild      = serverBuild{ldflags: "-w"}
 )
 
@@ -42,6 +50,15 @@ func ShippedBinary(t testing.TB) string {
 		return path
 	}
 	return shippedBuild.path(t)
+}
+
+// hawserBinaryDeleteKeys returns the threshold of HawserBinary. That is the shipped one if ShippedBinary is the same file.
+func hawserBinaryDeleteKeys() int {
+	path := os.Getenv("HAWSER_BINARY")
+	if path != "" && path == cmp.Or(os.Getenv("HAWSER_SHIPPED_BINARY"), path) {
+		return shippedDeleteKeys
+	}
+	return lowDeleteKeys
 }
 
 // RemoveHawserBinary removes what HawserBinary and ShippedBinary built. It is for TestMain, after all tests.

@@ -66,7 +66,8 @@ type churnedServer struct {
 	ended   chan struct{}
 }
 
-func (s *churnedServer) Endpoint() string { return s.proxy.Client }
+func (s *churnedServer) Endpoint() string     { return s.proxy.Client }
+func (s *churnedServer) LargeDeleteKeys() int { return hawserBinaryDeleteKeys() }
 
 func (s *churnedServer) stopChurn() {
 	s.cancel()

@@ -36,6 +36,7 @@ type etcdClusterServer struct{ cluster *processes.Cluster }
 
 func (s etcdClusterServer) Endpoint() string                      { return s.cluster.Members[0].Client }
 func (s etcdClusterServer) Split(context.Context, [][]byte) error { return nil }
+func (s etcdClusterServer) LargeDeleteKeys() int                  { return noLargeDeletes }
 func (s etcdClusterServer) Stop()                                 { s.cluster.Close() }
 
 // HawserCluster is three processes of this repository's server. Each request, and each watch stream, goes to the next of them. The leaders
@@ -72,7 +73,8 @@ type hawserClusterServer struct {
 	stay func()
 }
 
-func (s hawserClusterServer) Endpoint() string { return s.cluster.Members[0].Client }
+func (s hawserClusterServer) Endpoint() string     { return s.cluster.Members[0].Client }
+func (s hawserClusterServer) LargeDeleteKeys() int { return hawserBinaryDeleteKeys() }
 
 func (s hawserClusterServer) Stop() {
 	s.stay()

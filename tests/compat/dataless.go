@@ -28,7 +28,7 @@ func (DatalessProxy) Start(t testing.TB) Server {
 	t.Helper()
 	// As HawserBinary has it: a delete of three keys takes the way of one of millions. And
 	// an answer of a piece has some rows only.
-	const wide, chunk, quota = 2, 300, 2147483648
+	const wide, chunk, quota = lowDeleteKeys, 300, 2147483648
 	n := testcluster.Start(t, testcluster.Options{
 		Configure: func(c *config.Config) { c.QuotaBackendBytes = quota },
 		Tune: func(c *node.CoreConfig) {
@@ -50,7 +50,8 @@ type datalessServer struct {
 	admin adminpb.AdminClient
 }
 
-func (s datalessServer) Endpoint() string { return s.proxy.Addr() }
+func (s datalessServer) Endpoint() string     { return s.proxy.Addr() }
+func (s datalessServer) LargeDeleteKeys() int { return lowDeleteKeys }
 
 func (s datalessServer) Stop() {
 	s.proxy.Close()

@@ -28,8 +28,9 @@ func (Embedded) Start(t testing.TB) Server {
 
 type embeddedServer struct{ *embed.Server }
 
-func (s embeddedServer) Endpoint() string { return s.ClientAddr() }
-func (s embeddedServer) Stop()            { _ = s.Close() } // embedtest reports the error.
+func (s embeddedServer) Endpoint() string     { return s.ClientAddr() }
+func (s embeddedServer) LargeDeleteKeys() int { return shippedDeleteKeys }
+func (s embeddedServer) Stop()                { _ = s.Close() } // embedtest reports the error.
 
 func (s embeddedServer) Split(ctx context.Context, keys [][]byte) error {
 	return hawserServer{admin: adminpb.NewAdminClient(s.Client().ActiveConnection())}.Split(ctx, keys)

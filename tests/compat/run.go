@@ -29,8 +29,10 @@ type Runner struct {
 	bothEtcd bool
 	// noCompactionHashes is RunnerOptions.NoCompactionHashes.
 	noCompactionHashes bool
-	stats              stats
-	ids                [2]serverIDs
+	// largeDeleteKeys is that of b's server.
+	largeDeleteKeys int
+	stats           stats
+	ids             [2]serverIDs
 }
 
 // serverIDs are the ids a server puts into its headers: they never change. A server of several members has as many.
@@ -96,6 +98,7 @@ func NewRunner(ctx context.Context, a, b Server, names [2]string, opts RunnerOpt
 		return nil, err
 	}
 	r := &Runner{a: sideA, b: sideB, tolerate: opts.Tolerate, bothEtcd: opts.BothEtcd, noCompactionHashes: opts.NoCompactionHashes, State: newState(), stats: newStats()}
+	r.largeDeleteKeys = b.LargeDeleteKeys()
 	for i, s := range []Server{a, b} {
 		r.ids[i] = serverIDs{members: make(map[uint64]bool), most: len(endpointsOf(s))}
 	}

@@ -29,6 +29,8 @@ type Server interface {
 	Endpoint() string
 	// Split makes each key the first key of a range. Targets without ranges do nothing.
 	Split(ctx context.Context, keys [][]byte) error
+	// LargeDeleteKeys returns how many keys one revision may delete without being a large delete.
+	LargeDeleteKeys() int
 	// Stop stops the server before the end of the test.
 	Stop()
 }
@@ -50,6 +52,7 @@ type etcdServer struct{ running *etcdtools.Running }
 
 func (s etcdServer) Endpoint() string                      { return s.running.Endpoint }
 func (s etcdServer) Split(context.Context, [][]byte) error { return nil }
+func (s etcdServer) LargeDeleteKeys() int                  { return noLargeDeletes }
 func (s etcdServer) Stop()                                 { s.running.Stop() }
 
 // Hawser is the server of this repository as a process of its own.
@@ -67,8 +70,10 @@ func (Hawser) Name() string { return "hawser" }
 func (h Hawser) Start(t testing.TB) Server {
 	t.Helper()
 	find := HawserBinary
+	threshold := hawserBinaryDeleteKeys()
 	if h.Shipped {
 		find = ShippedBinary
+		threshold = shippedDeleteKeys
 	}
 	binary := find(t)
 	running := etcdtools.StartServer(t, func(client string) *exec.Cmd {
@@ -85,16 +90,18 @@ func (h Hawser) Start(t testing.TB) Server {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	return hawserServer{running, adminpb.NewAdminClient(conn)}
+	return hawserServer{running, adminpb.NewAdminClient(conn), threshold}
 }
 
 type hawserServer struct {
-	running *etcdtools.Running
-	admin   adminpb.AdminClient
+	running         *etcdtools.Running
+	admin           adminpb.AdminClient
+	largeDeleteKeys int
 }
 
-func (s hawserServer) Endpoint() string { return s.running.Endpoint }
-func (s hawserServer) Stop()            { s.running.Stop() }
+func (s hawserServer) Endpoint() string     { return s.running.Endpoint }
+func (s hawserServer) LargeDeleteKeys() int { return s.largeDeleteKeys }
+func (s hawserServer) Stop()                { s.running.Stop() }
 
 func (s hawserServer) Split(ctx context.Context, keys [][]byte) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)

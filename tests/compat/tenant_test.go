@@ -112,9 +112,10 @@ type tenantServer struct {
 	token           string
 }
 
-func (*tenantServer) Name() string       { return "tenant" }
-func (s *tenantServer) Endpoint() string { return s.node.Inside().ClientAddr() }
-func (*tenantServer) Stop()              {}
+func (*tenantServer) Name() string         { return "tenant" }
+func (s *tenantServer) Endpoint() string   { return s.node.Inside().ClientAddr() }
+func (*tenantServer) LargeDeleteKeys() int { return shippedDeleteKeys }
+func (*tenantServer) Stop()                {}
 
 func (s *tenantServer) Start(t testing.TB) Server {
 	must := func(_ any, err error) {

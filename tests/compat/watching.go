@@ -271,8 +271,9 @@ func (r *Runner) diffWatcher(w *watcher, fromA, fromB []*pb.WatchResponse) []str
 	lines = append(lines, diffMessages(merge(fromA), merge(fromB))...)
 	if !r.watching.burst && len(fromA) > 0 && len(fromB) > 0 {
 		lastA, lastB := fromA[len(fromA)-1].Header.GetRevision(), fromB[len(fromB)-1].Header.GetRevision()
-		// A span deletion ends Hawser's response, and may then prove to have no event for this watcher.
-		if endsAtDeletion := lastB < lastA && r.State.deletesAt(lastB+1) > 1; lastA != lastB && !endsAtDeletion {
+		// A large delete ends Hawser's response, and may then prove to have no event for this watcher.
+		endsAtLargeDelete := lastB < lastA && r.State.deletesAt(lastB+1) > r.largeDeleteKeys
+		if lastA != lastB && !endsAtLargeDelete {
 			lines = append(lines, fmt.Sprintf("header.revision of the last response: %d | %d", lastA, lastB))
 		}
 	}
