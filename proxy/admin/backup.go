@@ -52,17 +52,29 @@ type Backups interface {
 	Pacer() (pause func())
 }
 
+// backupsOfCaller is the type of Config.Backups.
+type backupsOfCaller func(context.Context) (_ Backups, tenantClusterID uint64, _ error)
+
+// backupService streams backups.
+type backupService struct {
+	clusterID uint64
+	access    Access
+	backups   backupsOfCaller
+	cluster   clusterClock
+	draining  <-chan struct{}
+}
+
 // Backup streams all versions, or the changes after a revision: of the cluster, or of the caller's tenant.
-func (s *Service) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupServer) error {
-	backups, tenantClusterID, err := s.Backups(stream.Context())
+func (s *backupService) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupServer) error {
+	backups, tenantClusterID, err := s.backups(stream.Context())
 	switch {
 	case err != nil:
 		return err
 	case r.AfterRevision < 0:
 		return status.Error(codes.InvalidArgument, "hawser: after_revision must not be negative")
 	}
-	ctx, cancel := s.whileServing(stream.Context(), rpctypes.ErrGRPCStopped)
-	out := &backupStream{Backups: backups, ctx: ctx, stream: stream, clusterID: cmp.Or(tenantClusterID, s.ClusterID), now: s.Cluster.Now, pause: backups.Pacer()}
+	ctx, cancel := whileServing(stream.Context(), s.draining, rpctypes.ErrGRPCStopped)
+	out := &backupStream{Backups: backups, ctx: ctx, stream: stream, clusterID: cmp.Or(tenantClusterID, s.clusterID), now: s.cluster.Now, pause: backups.Pacer()}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer cancel(nil)
@@ -72,11 +84,11 @@ func (s *Service) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupSe
 	case err == nil:
 		return out.send(&adminpb.BackupResponse{Versions: out.chunk})
 	case ctx.Err() != nil:
-		return s.Access.Status(context.Cause(ctx))
+		return s.access.Status(context.Cause(ctx))
 	case errors.Is(err, remote.ErrSourceLost):
 		return status.Errorf(codes.Unavailable, "hawser: %v; try again", err)
 	}
-	return s.Access.Status(err)
+	return s.access.Status(err)
 }
 
 // backupStream sends one backup.

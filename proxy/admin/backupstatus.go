@@ -11,17 +11,17 @@ import (
 const staleBackupMargin = 10 * time.Minute
 
 // backupStatus returns nil if backups are off.
-func (s *Service) backupStatus() *adminpb.BackupStatus {
-	url := s.Members.List().GetHeader().GetSettings().GetBackupUrl()
+func (s *surveyor) backupStatus() *adminpb.BackupStatus {
+	url := s.members.List().GetHeader().GetSettings().GetBackupUrl()
 	if url == "" {
 		return nil
 	}
-	b := s.Cluster.BackupState().Of(url)
+	b := s.cluster.BackupState().Of(url)
 	if b == nil {
 		return &adminpb.BackupStatus{Url: url}
 	}
 	return &adminpb.BackupStatus{
-		Url: url, AgeMs: uint64(b.Age(s.Cluster.Now()).Milliseconds()), SuccessUnixMs: b.SuccessUnixMs, Revision: b.Revision, File: b.File,
+		Url: url, AgeMs: uint64(b.Age(s.cluster.Now()).Milliseconds()), SuccessUnixMs: b.SuccessUnixMs, Revision: b.Revision, File: b.File,
 		Error: b.Error, NodeId: b.NodeId,
 	}
 }

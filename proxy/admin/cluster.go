@@ -11,8 +11,33 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-func (s *Service) directory() (*router.Directory, error) {
-	if d := s.Router.Directory(); d != nil {
+// These are the parts of Router, Cluster and Members that several subjects use.
+type (
+	directorySource interface {
+		Directory() *router.Directory
+	}
+	confirmer interface {
+		Confirm(ctx context.Context, permit uint64) (revision int64, err error)
+	}
+	// confirmedDirectory has a directory that a confirmation brings up to date.
+	confirmedDirectory interface {
+		directorySource
+		confirmer
+	}
+	loadSource interface {
+		NodeLoads(context.Context) map[uint64]*placementpb.NodeLoad
+	}
+	clusterClock interface {
+		Now() time.Time
+	}
+	memberList interface {
+		List() *placementpb.NodeList
+	}
+)
+
+// directoryOf returns the directory of ranges, or a gRPC status while it is unknown.
+func directoryOf(source directorySource) (*router.Directory, error) {
+	if d := source.Directory(); d != nil {
 		return d, nil
 	}
 	return nil, status.Error(codes.Unavailable, "hawser: the directory of ranges is not known yet")
@@ -21,20 +46,20 @@ func (s *Service) directory() (*router.Directory, error) {
 // answerTimeout is how long the other nodes are waited for if the caller names no end.
 const answerTimeout = 2 * time.Second
 
-// loads asks all nodes how busy they are. One that hangs is waited for half of the time that
+// askLoads asks all nodes how busy they are. One that hangs is waited for half of the time that
 // the caller has.
-func (s *Service) loads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
+func askLoads(ctx context.Context, nodes loadSource) map[uint64]*placementpb.NodeLoad {
 	ctx, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
-	return s.Cluster.NodeLoads(ctx)
+	return nodes.NodeLoads(ctx)
 }
 
-// whileServing returns a context that also ends, with a cause, when the server begins to stop.
-func (s *Service) whileServing(ctx context.Context, cause error) (context.Context, context.CancelCauseFunc) {
+// whileServing returns a context that also ends, with a cause, when draining is closed because the server stops.
+func whileServing(ctx context.Context, draining <-chan struct{}, cause error) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		select {
-		case <-s.Draining:
+		case <-draining:
 			cancel(cause)
 		case <-ctx.Done():
 		}
@@ -43,10 +68,10 @@ func (s *Service) whileServing(ctx context.Context, cause error) (context.Contex
 }
 
 // catchUp gives this server's copies every acknowledged change. Without a quorum, they stay the best there is.
-func (s *Service) catchUp(ctx context.Context) {
+func catchUp(ctx context.Context, sequencer confirmer) {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout/2)
 	defer cancel()
-	_, _ = s.Router.Confirm(ctx, placementpb.Unchecked)
+	_, _ = sequencer.Confirm(ctx, placementpb.Unchecked)
 }
 
 // halfDeadline bounds a call whose answer is optional, so that there is time to respond without it.

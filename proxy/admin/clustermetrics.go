@@ -18,9 +18,16 @@ const (
 	surveyMaxAge = time.Second
 )
 
+// statusMetrics exports the state of the cluster as metrics.
+type statusMetrics struct {
+	memberID uint64
+	leader   func() uint64
+	surveyor *surveyor
+}
+
 // Collector returns the collector of the cluster's status. Only the sequencer's node exports that, so that each
 // series has one source. It is silent while ready returns false.
-func (s *Service) Collector(ready func() bool) logging.Collector {
+func (s *statusMetrics) Collector(ready func() bool) logging.Collector {
 	var (
 		mu       sync.Mutex
 		surveyed time.Time
@@ -29,7 +36,7 @@ func (s *Service) Collector(ready func() bool) logging.Collector {
 		summary *adminpb.ClusterStatusResponse
 	)
 	return func(out logging.Samples) {
-		if !ready() || s.Leader() != s.MemberID {
+		if !ready() || s.leader() != s.memberID {
 			return
 		}
 		mu.Lock()
@@ -38,7 +45,8 @@ func (s *Service) Collector(ready func() bool) logging.Collector {
 			ctx, cancel := context.WithTimeout(context.Background(), surveyTimeout)
 			defer cancel()
 			view, summary = nil, nil
-			if v, err := s.survey(ctx, false); err == nil && v.quorum {
+			v, err := s.surveyor.survey(ctx, false)
+			if err == nil && v.quorum {
 				view, summary = v, v.status()
 			}
 			surveyed = time.Now()

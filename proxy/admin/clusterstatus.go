@@ -4,15 +4,16 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/availability"
 	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 // clusterView is everything that a server could find out about the cluster.
@@ -41,18 +42,26 @@ type clusterView struct {
 	tls []*adminpb.ServerTLS
 }
 
+// statusService shows the state of the cluster to root and to operators.
+type statusService struct {
+	access    Access
+	surveyor  *surveyor
+	inspector *inspect.Inspector
+	history   *usage.Cluster
+}
+
 // ClusterStatus summarizes the cluster. It needs no quorum: it asks the sequencer and all nodes
 // at once, and reports what it knows when half of the caller's time has passed.
-func (s *Service) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
-	hideKeys, err := s.checkViewer(ctx)
+func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
+	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
 		return nil, err
 	}
 	asking, cancel := halfDeadline(ctx, answerTimeout)
 	defer cancel()
 	files := make(chan []*adminpb.ServerTLS, 1)
-	go func() { files <- s.Inspector.TLS(asking) }()
-	v, err := s.survey(ctx, false)
+	go func() { files <- s.inspector.TLS(asking) }()
+	v, err := s.surveyor.survey(ctx, false)
 	tls := <-files
 	if err != nil {
 		return nil, err
@@ -66,45 +75,6 @@ func (s *Service) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusReq
 		resp.Problems = append(resp.Problems, s.spaceProblems(ctx, resp.Problems)...)
 	}
 	return resp, nil
-}
-
-// survey collects a view of the cluster, for a caller who is already authorized. withRanges adds
-// the planner's figures of every range.
-func (s *Service) survey(ctx context.Context, withRanges bool) (*clusterView, error) {
-	asking, cancel := halfDeadline(ctx, answerTimeout)
-	defer cancel()
-	asking, cancel = context.WithTimeout(asking, s.RequestTimeout)
-	defer cancel()
-	v := clusterView{id: s.ClusterID}
-	var calls sync.WaitGroup
-	calls.Go(func() { v.loads = s.loads(ctx) })
-	calls.Go(func() {
-		_, err := s.Router.Confirm(asking, placementpb.Unchecked)
-		v.quorum = err == nil
-	})
-	calls.Go(func() {
-		if result, err := s.Members.Change(asking, &placementpb.MemberRequest{Permit: placementpb.Unchecked}); err == nil && !result.Refused {
-			v.memberJobs = result
-		}
-	})
-	calls.Go(func() { v.planner, _ = s.readPlanner(asking, withRanges) }) // What fails stays unknown.
-	calls.Wait()
-	d, err := s.directory()
-	if err != nil {
-		return nil, err
-	}
-	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.Members.List(), s.Cluster.MetaVoters(), s.Alarms()
-	v.backup, v.version = s.backupStatus(), s.ClusterVersion.Current()
-	if st := s.Cluster.FollowStatus(); st.GetPhase() != adminpb.FollowPhase_FOLLOW_PHASE_NONE {
-		v.follow, st.Stale = st, !v.quorum
-	}
-	for t, st := range s.Cluster.OpenMoves() {
-		v.moves = append(v.moves, &adminpb.TenantMove{Tenant: t.Name, Status: st})
-	}
-	if v.quorum {
-		v.sequencer = s.Leader()
-	}
-	return &v, nil
 }
 
 // status summarizes the view.

@@ -73,18 +73,9 @@ type ConsoleConfig struct {
 	Caller func(*http.Request) (context.Context, error)
 }
 
-// encode returns a message in Protobuf's JSON mapping, or an object of several by their names.
-func encode(answer any) (_ []byte, err error) {
-	if m, ok := answer.(proto.Message); ok {
-		return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(m)
-	}
-	parts := map[string]json.RawMessage{}
-	for name, m := range answer.(map[string]proto.Message) {
-		if parts[name], err = encode(m); err != nil {
-			return nil, err
-		}
-	}
-	return json.Marshal(parts)
+// encodeMessage returns a message in Protobuf's JSON mapping.
+func encodeMessage[M proto.Message](m M) ([]byte, error) {
+	return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(m)
 }
 
 // NewConsole returns the handler of all paths under ConsolePrefix.
@@ -92,13 +83,13 @@ func NewConsole(cfg ConsoleConfig) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+ConsolePrefix, serveFile)
 	// Nothing else is reachable. No call here may change the cluster or return a value.
-	handle(mux, cfg, pb.Auth_Authenticate_FullMethodName, loginTimeout, cfg.SignIn)
-	handle(mux, cfg, "/hawser.console/SignOut", consoleCallTimeout, cfg.SignOut)
-	handle(mux, cfg, audit.ConsoleOverview, consoleCallTimeout, cfg.Admin.Overview)
-	handle(mux, cfg, adminpb.Admin_Top_FullMethodName, consoleCallTimeout, cfg.Admin.Top)
-	handle(mux, cfg, adminpb.Admin_HeatMap_FullMethodName, consoleCallTimeout, cfg.Admin.HeatMap)
-	handle(mux, cfg, adminpb.Admin_Usage_FullMethodName, 2*consoleCallTimeout, cfg.Admin.Usage)
-	handle(mux, cfg, adminpb.Events_ListEvents_FullMethodName, consoleCallTimeout, cfg.Admin.ListEvents)
+	handle(mux, cfg, pb.Auth_Authenticate_FullMethodName, loginTimeout, cfg.SignIn, encodeMessage)
+	handle(mux, cfg, "/hawser.console/SignOut", consoleCallTimeout, cfg.SignOut, encodeMessage)
+	handle(mux, cfg, audit.ConsoleOverview, consoleCallTimeout, cfg.Admin.Overview, (*ConsoleOverview).encode)
+	handle(mux, cfg, adminpb.Admin_Top_FullMethodName, consoleCallTimeout, cfg.Admin.Top, encodeMessage)
+	handle(mux, cfg, adminpb.Admin_HeatMap_FullMethodName, consoleCallTimeout, cfg.Admin.HeatMap, encodeMessage)
+	handle(mux, cfg, adminpb.Admin_Usage_FullMethodName, 2*consoleCallTimeout, cfg.Admin.Usage, encodeMessage)
+	handle(mux, cfg, adminpb.Events_ListEvents_FullMethodName, consoleCallTimeout, cfg.Admin.ListEvents, encodeMessage)
 	// A browser presents its client certificate for any page, so --cors must not apply here.
 	sameOrigin := http.NewCrossOriginProtection().Handler(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -134,7 +125,7 @@ func serveFile(w http.ResponseWriter, r *http.Request) {
 func handle[R any, Req interface {
 	*R
 	proto.Message
-}, Resp any](mux *http.ServeMux, cfg ConsoleConfig, method string, timeout time.Duration, call func(context.Context, Req) (Resp, error)) {
+}, Resp any](mux *http.ServeMux, cfg ConsoleConfig, method string, timeout time.Duration, call func(context.Context, Req) (Resp, error), encode func(Resp) ([]byte, error)) {
 	answer := func(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 		req := Req(new(R))
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxConsoleRequestBytes))
@@ -152,7 +143,7 @@ func handle[R any, Req interface {
 		if err != nil {
 			return nil, err
 		}
-		return encode(resp)
+		return encode(resp.(Resp))
 	}
 	mux.HandleFunc("POST "+ConsolePrefix+"api/"+path.Base(method), func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

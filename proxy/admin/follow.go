@@ -19,6 +19,12 @@ type Follower interface {
 	ForTenant(*adminpb.MoveRequest) Follower
 }
 
+// followService lets root control the following of another cluster.
+type followService struct {
+	access   Access
+	follower Follower
+}
+
 func asRoot[T any](ctx context.Context, access Access, call func() (*T, error)) (*T, error) {
 	if err := access.CheckRoot(ctx); err != nil {
 		return nil, err
@@ -28,31 +34,31 @@ func asRoot[T any](ctx context.Context, access Access, call func() (*T, error)) 
 }
 
 // StartFollowing makes the cluster a follower.
-func (s *Service) StartFollowing(ctx context.Context, r *adminpb.StartFollowingRequest) (*adminpb.FollowStatus, error) {
-	return asRoot(ctx, s.Access, func() (*adminpb.FollowStatus, error) { return s.Follower.Start(ctx, r) })
+func (s *followService) StartFollowing(ctx context.Context, r *adminpb.StartFollowingRequest) (*adminpb.FollowStatus, error) {
+	return asRoot(ctx, s.access, func() (*adminpb.FollowStatus, error) { return s.follower.Start(ctx, r) })
 }
 
 // GetFollowStatus returns the phase, the lag and the last promotion.
-func (s *Service) GetFollowStatus(ctx context.Context, _ *adminpb.GetFollowStatusRequest) (*adminpb.FollowStatus, error) {
-	return asRoot(ctx, s.Access, func() (*adminpb.FollowStatus, error) { return s.Follower.Status(ctx) })
+func (s *followService) GetFollowStatus(ctx context.Context, _ *adminpb.GetFollowStatusRequest) (*adminpb.FollowStatus, error) {
+	return asRoot(ctx, s.access, func() (*adminpb.FollowStatus, error) { return s.follower.Status(ctx) })
 }
 
 // Promote begins to make a follower writable.
-func (s *Service) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
-	return asRoot(ctx, s.Access, func() (*adminpb.FollowStatus, error) { return s.Follower.Promote(ctx, r) })
+func (s *followService) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
+	return asRoot(ctx, s.access, func() (*adminpb.FollowStatus, error) { return s.follower.Promote(ctx, r) })
 }
 
 // StopFollowing leaves a read-only copy.
-func (s *Service) StopFollowing(ctx context.Context, _ *adminpb.StopFollowingRequest) (*adminpb.FollowStatus, error) {
-	return asRoot(ctx, s.Access, func() (*adminpb.FollowStatus, error) { return s.Follower.Stop(ctx) })
+func (s *followService) StopFollowing(ctx context.Context, _ *adminpb.StopFollowingRequest) (*adminpb.FollowStatus, error) {
+	return asRoot(ctx, s.access, func() (*adminpb.FollowStatus, error) { return s.follower.Stop(ctx) })
 }
 
 // Fence makes the cluster read-only, or releases a follower's fence.
-func (s *Service) Fence(ctx context.Context, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
-	return asRoot(ctx, s.Access, func() (*adminpb.FollowStatus, error) { return s.Follower.Fence(ctx, r) })
+func (s *followService) Fence(ctx context.Context, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
+	return asRoot(ctx, s.access, func() (*adminpb.FollowStatus, error) { return s.follower.Fence(ctx, r) })
 }
 
 // CheckFollowing reports what will break when clients move from a source to this cluster.
-func (s *Service) CheckFollowing(ctx context.Context, r *adminpb.CheckFollowingRequest) (*adminpb.CheckFollowingResponse, error) {
-	return asRoot(ctx, s.Access, func() (*adminpb.CheckFollowingResponse, error) { return s.Follower.Check(ctx, r) })
+func (s *followService) CheckFollowing(ctx context.Context, r *adminpb.CheckFollowingRequest) (*adminpb.CheckFollowingResponse, error) {
+	return asRoot(ctx, s.access, func() (*adminpb.CheckFollowingResponse, error) { return s.follower.Check(ctx, r) })
 }

@@ -7,36 +7,47 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
+// inspectService shows what the cluster stores, who uses it, and what has happened in it.
+type inspectService struct {
+	access    Access
+	inspector *inspect.Inspector
+	history   *usage.Cluster
+	policy    Policy
+	tenants   tenantDescriber
+}
+
 // Usage returns the keys and bytes under a prefix, and the quotas and tenants that overlap it.
-func (s *Service) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	quotas := make(chan []*adminpb.Quota, 1)
-	go func() { quotas <- s.measuredQuotas(ctx, r.Prefix) }()
-	resp, err := s.Inspector.Usage(ctx, r)
-	if measured := <-quotas; err == nil {
+	go func() { quotas <- measuredQuotas(ctx, s.policy, r.Prefix) }()
+	resp, err := s.inspector.Usage(ctx, r)
+	measured := <-quotas
+	if err == nil {
 		resp.Quotas = measured
-		resp.Tenants = s.Tenants.Describe(r.Prefix)
-		addSizes(ctx, s.History, resp.Tenants)
+		resp.Tenants = s.tenants.Describe(r.Prefix)
+		addSizes(ctx, s.history, resp.Tenants)
 	}
 	return resp, err
 }
 
 // Top returns the busiest prefixes, keys and clients.
-func (s *Service) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
-	hideKeys, err := s.checkViewer(ctx)
+func (s *inspectService) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
+	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
 		return nil, err
 	}
 	if hideKeys && len(r.Prefix) > 0 { // Its traffic would confirm a guess.
 		return nil, rpctypes.ErrGRPCPermissionDenied
 	}
-	resp, err := s.Inspector.Top(ctx, r)
+	resp, err := s.inspector.Top(ctx, r)
 	if err == nil && hideKeys {
 		hideTopKeys(resp)
 	}
@@ -44,20 +55,20 @@ func (s *Service) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopR
 }
 
 // HeatMap returns the traffic by key span and time.
-func (s *Service) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+func (s *inspectService) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	return s.Inspector.HeatMap(ctx, r)
+	return s.inspector.HeatMap(ctx, r)
 }
 
 // ListEvents returns the last events of the cluster.
-func (s *Service) ListEvents(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
-	hideKeys, err := s.checkViewer(ctx)
+func (s *inspectService) ListEvents(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
+	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.Inspector.Events(ctx, r)
+	resp, err := s.inspector.Events(ctx, r)
 	if err == nil && hideKeys {
 		resp = inspect.WithoutKeys(resp)
 	}
@@ -65,13 +76,13 @@ func (s *Service) ListEvents(ctx context.Context, r *adminpb.ListEventsRequest) 
 }
 
 // UserConnections lists a user's connections to all servers, and ends them if that is asked for.
-func (s *Service) UserConnections(ctx context.Context, r *adminpb.UserConnectionsRequest) (*adminpb.UserConnectionsResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+func (s *inspectService) UserConnections(ctx context.Context, r *adminpb.UserConnectionsRequest) (*adminpb.UserConnectionsResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	if r.User == "" {
 		return nil, status.Error(codes.InvalidArgument, "hawser: name a user")
 	}
-	s.Access.SpareConnection(ctx, r.User) // The answer needs it.
-	return s.Inspector.UserConnections(ctx, r), nil
+	s.access.SpareConnection(ctx, r.User) // The answer needs it.
+	return s.inspector.UserConnections(ctx, r), nil
 }

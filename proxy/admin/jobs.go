@@ -2,26 +2,36 @@ package admin
 
 import (
 	"context"
+	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
+// jobService lists the work that is in progress.
+type jobService struct {
+	access         Access
+	planner        *plannerClient
+	members        Members
+	refusal        func(*placementpb.MemberResult) error
+	requestTimeout time.Duration
+}
+
 // ListJobs returns the changes of members and the planner's work that are in progress.
-func (s *Service) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*adminpb.ListJobsResponse, error) {
-	if _, err := s.checkViewer(ctx); err != nil {
+func (s *jobService) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*adminpb.ListJobsResponse, error) {
+	if _, err := checkViewer(ctx, s.access); err != nil {
 		return nil, err
 	}
-	asking, cancel := context.WithTimeout(ctx, s.RequestTimeout)
+	asking, cancel := context.WithTimeout(ctx, s.requestTimeout)
 	defer cancel()
-	result, err := s.Members.Change(asking, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_LIST_JOBS, Permit: placementpb.Unchecked})
+	result, err := s.members.Change(asking, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_LIST_JOBS, Permit: placementpb.Unchecked})
 	if err != nil {
-		return nil, s.Access.Status(err)
+		return nil, s.access.Status(err)
 	}
 	if result.Refused {
-		return nil, s.Refusal(result)
+		return nil, s.refusal(result)
 	}
-	planner, err := s.readPlanner(ctx, false)
+	planner, err := s.planner.read(ctx, false)
 	if err != nil {
 		return nil, err
 	}

@@ -7,32 +7,38 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
+// moveService lets root control the live moves of tenants into this cluster.
+type moveService struct {
+	access   Access
+	follower Follower
+}
+
 // forTenant returns the service whose calls for followers concern the tenant that a request names (R19).
-func (s *Service) forTenant(r *adminpb.MoveRequest) *Service {
-	return New(Config{Access: s.Access, Follower: s.Follower.ForTenant(r)})
+func (s *moveService) forTenant(r *adminpb.MoveRequest) *followService {
+	return &followService{access: s.access, follower: s.follower.ForTenant(r)}
 }
 
 // StartMove makes a tenant follow a source.
-func (s *Service) StartMove(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.FollowStatus, error) {
+func (s *moveService) StartMove(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.FollowStatus, error) {
 	return s.forTenant(r).StartFollowing(ctx, cmp.Or(r.Start, new(adminpb.StartFollowingRequest)))
 }
 
 // GetMoveStatus returns the phase, the lag and the last promotion.
-func (s *Service) GetMoveStatus(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.FollowStatus, error) {
+func (s *moveService) GetMoveStatus(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.FollowStatus, error) {
 	return s.forTenant(r).GetFollowStatus(ctx, nil)
 }
 
 // PromoteMove begins to make the tenant the writer.
-func (s *Service) PromoteMove(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.FollowStatus, error) {
+func (s *moveService) PromoteMove(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.FollowStatus, error) {
 	return s.forTenant(r).Promote(ctx, cmp.Or(r.Promote, new(adminpb.PromoteRequest)))
 }
 
 // StopMove leaves a closed tenant.
-func (s *Service) StopMove(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.FollowStatus, error) {
+func (s *moveService) StopMove(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.FollowStatus, error) {
 	return s.forTenant(r).StopFollowing(ctx, nil)
 }
 
 // CheckMove reports what will break when clients move from a source to the tenant.
-func (s *Service) CheckMove(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.CheckFollowingResponse, error) {
+func (s *moveService) CheckMove(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.CheckFollowingResponse, error) {
 	return s.forTenant(r).CheckFollowing(ctx, &adminpb.CheckFollowingRequest{Start: r.Start})
 }

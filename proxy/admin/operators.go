@@ -21,11 +21,11 @@ const (
 )
 
 // checkViewer admits root and operators, and reports whether the caller must see no key.
-func (s *Service) checkViewer(ctx context.Context) (hideKeys bool, _ error) {
-	if s.Access.IsOperator(ctx) {
+func checkViewer(ctx context.Context, access Access) (hideKeys bool, _ error) {
+	if access.IsOperator(ctx) {
 		return true, nil
 	}
-	return false, s.Access.CheckRoot(ctx)
+	return false, access.CheckRoot(ctx)
 }
 
 // withoutBounds returns a descriptor that tells only whether the range is the first or the last.

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -19,7 +18,7 @@ const (
 )
 
 // RangeMap summarizes which nodes hold which ranges. Like ClusterStatus, it needs no quorum.
-func (s *Service) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) (*adminpb.RangeMapResponse, error) {
+func (s *statusService) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) (*adminpb.RangeMapResponse, error) {
 	v, columns, err := s.surveyForMap(ctx, r)
 	if err != nil {
 		return nil, err
@@ -28,18 +27,22 @@ func (s *Service) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) (*ad
 }
 
 // surveyForMap checks the caller and the request, and collects what a map is drawn from.
-func (s *Service) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
-	hideKeys, err := s.checkViewer(ctx)
+func (s *statusService) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
+	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
 		return nil, 0, err
 	}
 	if r.MaxColumns > maxMapColumns {
 		return nil, 0, status.Errorf(codes.InvalidArgument, "hawser: max_columns is %d; use at most %d", r.MaxColumns, maxMapColumns)
 	}
-	if v, err = s.survey(ctx, true); err == nil && hideKeys {
+	v, err = s.surveyor.survey(ctx, true)
+	if err != nil {
+		return nil, 0, err
+	}
+	if hideKeys {
 		v.hideKeys()
 	}
-	return v, cmp.Or(int(r.MaxColumns), defaultMapColumns), err
+	return v, cmp.Or(int(r.MaxColumns), defaultMapColumns), nil
 }
 
 func (v *clusterView) rangeMap(maxColumns int) *adminpb.RangeMapResponse {
@@ -108,19 +111,4 @@ func rangeLeaders(loads map[uint64]*placementpb.NodeLoad) map[uint64]uint64 {
 		}
 	}
 	return leaders
-}
-
-// Overview answers ClusterStatus, RangeMap and, if the sequencer supplies them, ListJobs. The sequencer visits every range
-// for each of those calls while writes wait, so the console gets all three from one survey.
-func (s *Service) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (map[string]proto.Message, error) {
-	v, columns, err := s.surveyForMap(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	st := v.status()
-	answers := map[string]proto.Message{"status": st, "ranges": v.rangeMap(columns)}
-	if st.Jobs != nil {
-		answers["jobs"] = jobList(v.memberJobs, v.planner)
-	}
-	return answers, nil
 }

@@ -18,31 +18,56 @@ import (
 // ranges, which must fit into a message. A prefix splits as well as a long key.
 const MaxBoundaryBytes = 4 << 10
 
-func (s *Service) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
+// rangeService lists, describes and splits ranges, and transfers their leadership.
+type rangeService struct {
+	memberID uint64
+	access   Access
+	router   rangeRouter
+	cluster  rangeNodes
+	members  memberList
+	replicas Replicas
+}
+
+// rangeRouter is the part of Router that finds and splits ranges.
+type rangeRouter interface {
+	confirmedDirectory
+	HalfKey(ctx context.Context, permit, rangeID uint64) ([]byte, error)
+	Split(ctx context.Context, permit uint64, key []byte) (left, right *rangepb.RangeDescriptor, err error)
+}
+
+// rangeNodes is the part of Cluster that reaches the replicas on other nodes.
+type rangeNodes interface {
+	loadSource
+	ReplicaFigures(ctx context.Context, node uint64, rangeIDs []uint64) ([]*placementpb.ReplicaFigures, error)
+	TransferLeader(ctx context.Context, rangeID, node uint64) error
+}
+
+// info describes a range, with the figures of its replica on this node if it has one.
+func (s *rangeService) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
 	info := &adminpb.RangeInfo{Desc: d}
-	if d.ReplicaOn(s.MemberID) != nil {
-		s.Replicas.Info(d.RangeId, info)
-		info.FiguresNodeId = s.MemberID
+	if d.ReplicaOn(s.memberID) != nil {
+		s.replicas.Info(d.RangeId, info)
+		info.FiguresNodeId = s.memberID
 	}
 	return info
 }
 
 // ListRanges returns the directory in key order, with the leaders and figures of the ranges.
-func (s *Service) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
-	hideKeys, err := s.checkViewer(ctx)
+func (s *rangeService) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
+	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
 		return nil, err
 	}
-	rev, err := s.Router.Confirm(ctx, placementpb.Unchecked)
+	rev, err := s.router.Confirm(ctx, placementpb.Unchecked)
 	if err != nil {
-		return nil, s.Access.Status(err)
+		return nil, s.access.Status(err)
 	}
-	d, err := s.directory()
+	d, err := directoryOf(s.router)
 	if err != nil {
 		return nil, err
 	}
-	resp := &adminpb.ListRangesResponse{Revision: rev, Nodes: nodeNames(s.Members.List())}
-	loads := s.loads(ctx)
+	resp := &adminpb.ListRangesResponse{Revision: rev, Nodes: nodeNames(s.members.List())}
+	loads := askLoads(ctx, s.cluster)
 	leaders := rangeLeaders(loads)
 	for _, r := range d.All() {
 		info := s.info(r)
@@ -63,12 +88,12 @@ func unknownRange(id uint64) error {
 }
 
 // DescribeRange returns one range.
-func (s *Service) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeRequest) (*adminpb.DescribeRangeResponse, error) {
-	hideKeys, err := s.checkViewer(ctx)
+func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeRequest) (*adminpb.DescribeRangeResponse, error) {
+	hideKeys, err := checkViewer(ctx, s.access)
 	if err != nil {
 		return nil, err
 	}
-	d, err := s.directory()
+	d, err := directoryOf(s.router)
 	if err != nil {
 		return nil, err
 	}
@@ -76,12 +101,12 @@ func (s *Service) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeReq
 	if desc == nil {
 		return nil, unknownRange(r.RangeId)
 	}
-	resp := &adminpb.DescribeRangeResponse{Range: s.info(desc), Raft: s.Replicas.Raft(ctx, r.RangeId)}
+	resp := &adminpb.DescribeRangeResponse{Range: s.info(desc), Raft: s.replicas.Raft(ctx, r.RangeId)}
 	if len(desc.End) > 0 {
 		resp.RightRangeId = d.Lookup(desc.End).GetRangeId()
 	}
-	if !desc.HasVoterOn(s.MemberID) {
-		s.addRemoteFigures(ctx, []*adminpb.RangeInfo{resp.Range}, s.loads(ctx))
+	if !desc.HasVoterOn(s.memberID) {
+		s.addRemoteFigures(ctx, []*adminpb.RangeInfo{resp.Range}, askLoads(ctx, s.cluster))
 	}
 	if hideKeys {
 		resp.Range.Desc = withoutBounds(desc)
@@ -90,20 +115,21 @@ func (s *Service) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeReq
 }
 
 // SplitRange splits at a key, or halves a range by size.
-func (s *Service) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequest) (*adminpb.SplitRangeResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequest) (*adminpb.SplitRangeResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	key := r.GetKey()
 	if at, halves := r.At.(*adminpb.SplitRangeRequest_RangeId); halves {
 		var err error
-		switch key, err = s.Router.HalfKey(ctx, placementpb.Unchecked, at.RangeId); {
+		key, err = s.router.HalfKey(ctx, placementpb.Unchecked, at.RangeId)
+		switch {
 		case errors.Is(err, router.ErrUnknownRange):
 			return nil, unknownRange(at.RangeId)
 		case errors.Is(err, router.ErrTooFewKeys):
 			return nil, status.Errorf(codes.FailedPrecondition, "hawser: range %d has fewer than two keys and cannot be halved", at.RangeId)
 		case err != nil:
-			return nil, s.Access.Status(err)
+			return nil, s.access.Status(err)
 		case len(key) > MaxBoundaryBytes:
 			return nil, status.Errorf(codes.FailedPrecondition,
 				"hawser: the first %d bytes of the keys in the middle are the same, and a range begins with at most %d; split at a key", len(key)-1, MaxBoundaryBytes)
@@ -116,39 +142,40 @@ func (s *Service) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequest) 
 		return nil, status.Errorf(codes.InvalidArgument, "hawser: the key to split at has %d bytes, and a range begins with at most %d", len(key), MaxBoundaryBytes)
 	}
 	var left, right *rangepb.RangeDescriptor
-	err := s.Access.AsRoot(ctx, func(permit uint64) (err error) {
-		left, right, err = s.Router.Split(ctx, permit, key)
+	err := s.access.AsRoot(ctx, func(permit uint64) (err error) {
+		left, right, err = s.router.Split(ctx, permit, key)
 		return err
 	})
 	if errors.Is(err, router.ErrBoundaryExists) {
 		return nil, status.Errorf(codes.AlreadyExists, "hawser: %s is the first key of a range already", adminpb.KeyText(key))
 	}
 	if err != nil {
-		return nil, s.Access.Status(err)
+		return nil, s.access.Status(err)
 	}
 	return &adminpb.SplitRangeResponse{Left: left, Right: right}, nil
 }
 
 // TransferLeader has a node lead a range.
-func (s *Service) TransferLeader(ctx context.Context, r *adminpb.TransferLeaderRequest) (*adminpb.TransferLeaderResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLeaderRequest) (*adminpb.TransferLeaderResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	d, err := s.directory()
+	d, err := directoryOf(s.router)
 	if err != nil {
 		return nil, err
 	}
-	switch desc := d.ByID(r.RangeId); {
+	desc := d.ByID(r.RangeId)
+	switch {
 	case desc == nil:
 		return nil, unknownRange(r.RangeId)
 	case desc.ReplicaOn(r.NodeId) == nil:
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x has no replica of range %d", r.NodeId, r.RangeId)
 	case !desc.HasVoterOn(r.NodeId):
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: the replica of range %d on node %x is a learner and cannot lead", r.RangeId, r.NodeId)
-	case s.loads(ctx)[r.NodeId] == nil:
+	case askLoads(ctx, s.cluster)[r.NodeId] == nil:
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x does not answer", r.NodeId)
 	}
-	err = s.Cluster.TransferLeader(ctx, r.RangeId, r.NodeId)
+	err = s.cluster.TransferLeader(ctx, r.RangeId, r.NodeId)
 	switch {
 	case err == nil:
 		return &adminpb.TransferLeaderResponse{}, nil
@@ -161,5 +188,5 @@ func (s *Service) TransferLeader(ctx context.Context, r *adminpb.TransferLeaderR
 	case ctx.Err() != nil:
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
-	return nil, s.Access.Status(err)
+	return nil, s.access.Status(err)
 }

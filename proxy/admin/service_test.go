@@ -3,11 +3,17 @@ package admin
 import (
 	"context"
 	"errors"
+	"reflect"
 	"testing"
+	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 var errNotRoot = errors.New("not root")
@@ -46,4 +52,34 @@ func TestEveryCallIsImplementedAndChecksItsCallerFirst(t *testing.T) {
 	if _, err := s.Overview(t.Context(), &adminpb.RangeMapRequest{}); !errors.Is(err, errNotRoot) {
 		t.Errorf("Overview: %v", err)
 	}
+}
+
+// The compiler does not notice a dependency that New leaves out.
+func TestNewGivesEachSubjectAllItsDependencies(t *testing.T) {
+	s := New(Config{
+		ClusterID: 1, MemberID: 1, Version: "1", RequestTimeout: time.Second, Draining: make(chan struct{}),
+		Inspector: new(inspect.Inspector), History: new(usage.Cluster),
+		Access: denyAll{}, Router: struct{ Router }{}, Cluster: struct{ Cluster }{}, ClusterVersion: struct{ ClusterVersion }{},
+		Replicas: struct{ Replicas }{}, Members: struct{ Members }{}, Policy: struct{ Policy }{},
+		Tenants: struct{ Tenants }{}, Follower: struct{ Follower }{},
+		Refusal: func(*placementpb.MemberResult) error { return nil },
+		Leader:  func() uint64 { return 1 },
+		Alarms:  func() []*pb.AlarmMember { return nil },
+		Backups: func(context.Context) (Backups, uint64, error) { return nil, 0, nil },
+	})
+	ownPackage := reflect.TypeFor[Service]().PkgPath()
+	var check func(reflect.Value)
+	check = func(subject reflect.Value) {
+		for i := range subject.NumField() {
+			field, value := subject.Type().Field(i), subject.Field(i)
+			switch {
+			case field.Anonymous && value.Kind() == reflect.Interface: // gRPC's markers stay nil
+			case value.IsZero():
+				t.Errorf("%v has no %s", subject.Type(), field.Name)
+			case value.Kind() == reflect.Pointer && field.Type.Elem().PkgPath() == ownPackage:
+				check(value.Elem())
+			}
+		}
+	}
+	check(reflect.ValueOf(s).Elem())
 }

@@ -11,11 +11,11 @@ import (
 const emptyRevision = 1
 
 // checkReplicaTarget refuses a target that deletes all but one copy of the data, unless that is accepted.
-func (s *Service) checkReplicaTarget(ctx context.Context, replicas uint32, accepted bool) error {
+func (s *settingsService) checkReplicaTarget(ctx context.Context, replicas uint32, accepted bool) error {
 	if replicas != 1 || accepted {
 		return nil
 	}
-	result, err := s.askPlanner(ctx, &placementpb.PlacementRequest{})
+	result, err := s.planner.ask(ctx, &placementpb.PlacementRequest{})
 	if err != nil {
 		return err
 	}
@@ -23,11 +23,11 @@ func (s *Service) checkReplicaTarget(ctx context.Context, replicas uint32, accep
 	if copies <= 1 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout)
 	defer cancel()
-	revision, err := s.Router.Confirm(ctx, placementpb.Unchecked)
+	revision, err := s.router.Confirm(ctx, placementpb.Unchecked)
 	if err != nil {
-		return s.Access.Status(err)
+		return s.access.Status(err)
 	}
 	return risk.Check(risk.New(risk.AllowSingleCopy, revision <= emptyRevision,
 		"replicas=1 deletes all but one of the %d copies of %s, so the failure of any one disk loses keys; keep 3 replicas, or have a backup",

@@ -21,13 +21,13 @@ func isShortOfSpace(p *adminpb.Problem) bool {
 }
 
 // spaceProblems names what holds the space, given the other problems.
-func (s *Service) spaceProblems(ctx context.Context, others []*adminpb.Problem) []*adminpb.Problem {
+func (s *statusService) spaceProblems(ctx context.Context, others []*adminpb.Problem) []*adminpb.Problem {
 	found := rangeProblems(others)
-	if s.History.Tenants().Len() == 0 {
+	if s.history.Tenants().Len() == 0 {
 		return found
 	}
-	tenants := append(s.History.Tenants().All(), nil)
-	return slices.Concat(ownerProblems(tenants, measureHistory(ctx, s.History, tenants)), holdProblems(s.History.Holds()), found)
+	tenants := append(s.history.Tenants().All(), nil)
+	return slices.Concat(ownerProblems(tenants, measureHistory(ctx, s.history, tenants)), holdProblems(s.history.Holds()), found)
 }
 
 // rangeProblems names the ranges that have a replica which cannot complete its history, and so keeps its garbage.

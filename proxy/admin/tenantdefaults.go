@@ -37,9 +37,15 @@ func tenantDefaults(stored *placementpb.TenantDefaults) *adminpb.TenantDefaults 
 	return d
 }
 
+// tenantDefaulter gives a new tenant the defaults of the cluster settings.
+type tenantDefaulter struct {
+	planner *plannerClient
+	policy  Policy
+}
+
 // withDefaults returns a copy of a request with the defaults for what it leaves out, and the quota for its prefix or nil.
-func (s *Service) withDefaults(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantRequest, *placementpb.PrefixQuota, error) {
-	current, err := s.askPlanner(ctx, &placementpb.PlacementRequest{})
+func (s *tenantDefaulter) withDefaults(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantRequest, *placementpb.PrefixQuota, error) {
+	current, err := s.planner.ask(ctx, &placementpb.PlacementRequest{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -53,7 +59,8 @@ func (s *Service) withDefaults(ctx context.Context, r *adminpb.CreateTenantReque
 		HistoryQuota:     &adminpb.HistoryQuota{Bytes: d.HistoryBytes},
 		Limit:            &adminpb.Limit{RequestsPerSecond: d.RequestsPerSecond, BytesPerSecond: d.BytesPerSecond, Watchers: d.Watchers, Leases: d.Leases},
 	}
-	if proto.Merge(all, r); d.GetQuotaBytes() == 0 && d.GetQuotaKeys() == 0 {
+	proto.Merge(all, r)
+	if d.GetQuotaBytes() == 0 && d.GetQuotaKeys() == 0 {
 		return all, nil, nil
 	}
 	return all, &placementpb.PrefixQuota{Prefix: r.Prefix, Bytes: d.QuotaBytes, Keys: d.QuotaKeys}, nil
@@ -61,13 +68,13 @@ func (s *Service) withDefaults(ctx context.Context, r *adminpb.CreateTenantReque
 
 // setDefaultQuota gives a new tenant's prefix its quota, unless a quota overlaps it. That comes after the
 // creation, which may be rejected because the prefix is another tenant's.
-func (s *Service) setDefaultQuota(ctx context.Context, name string, quota *placementpb.PrefixQuota) error {
-	if quota == nil || slices.ContainsFunc(s.Policy.Current().GetQuotas(), func(q *placementpb.PrefixQuota) bool {
+func (s *tenantDefaulter) setDefaultQuota(ctx context.Context, name string, quota *placementpb.PrefixQuota) error {
+	if quota == nil || slices.ContainsFunc(s.policy.Current().GetQuotas(), func(q *placementpb.PrefixQuota) bool {
 		return bytes.HasPrefix(q.Prefix, quota.Prefix) || bytes.HasPrefix(quota.Prefix, q.Prefix)
 	}) {
 		return nil
 	}
-	err := s.changePolicy(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Quota{Quota: quota}})
+	err := s.planner.changePolicy(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Quota{Quota: quota}})
 	if err != nil {
 		return status.Errorf(codes.FailedPrecondition, "hawser: tenant %q was created, but may lack its quota; use `hawser quota set`: %s", name, status.Convert(err).Message())
 	}

@@ -32,7 +32,7 @@ func TestDefaultsApplyBeforeTheServerKnowsTheClusterVersion(t *testing.T) {
 			Access: allowRoot{}, ClusterVersion: unknownVersion{}, Cluster: storedDefaults{defaults: stored},
 			Leader: func() uint64 { return 0 },
 		})
-		got, _, err := s.withDefaults(t.Context(), &adminpb.CreateTenantRequest{Name: "t"})
+		got, _, err := s.tenantService.defaults.withDefaults(t.Context(), &adminpb.CreateTenantRequest{Name: "t"})
 		if err != nil || got.GetLimit().GetLeases() != stored.GetLeases() {
 			t.Errorf("with the defaults %v: %v, %v", stored, got, err)
 		}

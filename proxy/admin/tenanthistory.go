@@ -48,30 +48,40 @@ func addSizes(ctx context.Context, h *usage.Cluster, described []*adminpb.Tenant
 // retryPause is the time that a server gets to learn of a split or a new sequencer.
 const retryPause = 50 * time.Millisecond
 
+// tenantHistoryService compacts the history of tenants.
+type tenantHistoryService struct {
+	access  Access
+	router  confirmer
+	history *usage.Cluster
+}
+
 // CompactTenants compacts one tenant, or all. If a range does not answer, it compacts what it can and fails.
-func (s *Service) CompactTenants(ctx context.Context, r *adminpb.CompactTenantsRequest) (*adminpb.CompactTenantsResponse, error) {
-	switch err := s.Access.CheckRoot(ctx); {
-	case err != nil:
+func (s *tenantHistoryService) CompactTenants(ctx context.Context, r *adminpb.CompactTenantsRequest) (*adminpb.CompactTenantsResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
-	case r.All == (r.Name != ""):
+	}
+	if r.All == (r.Name != "") {
 		return nil, status.Error(codes.InvalidArgument, "hawser: name one tenant, or ask for all")
 	}
 	var incomplete []string
-	err := s.Access.AsRoot(ctx, func(permit uint64) error {
-		newest, err := s.Router.Confirm(ctx, permit)
+	err := s.access.AsRoot(ctx, func(permit uint64) error {
+		newest, err := s.router.Confirm(ctx, permit)
 		if err != nil {
 			return err
 		}
-		tenants := s.History.Tenants().All()
+		tenants := s.history.Tenants().All()
 		if !r.All {
-			if tenants = []*placementpb.Tenant{s.History.Tenants().ByName(r.Name)}; tenants[0] == nil {
+			named := s.history.Tenants().ByName(r.Name)
+			if named == nil {
 				return noTenant(r.Name)
 			}
+			tenants = []*placementpb.Tenant{named}
 		}
 		background.Run(ctx, func(t *background.Task) {
 			var floors []*placementpb.Floor
-			if floors, incomplete, err = s.newestFloors(t, tenants, newest); err == nil && len(floors) > 0 {
-				err = s.History.Compact(t, permit, floors)
+			floors, incomplete, err = s.newestFloors(t, tenants, newest)
+			if err == nil && len(floors) > 0 {
+				err = s.history.Compact(t, permit, floors)
 			}
 		})
 		return err
@@ -80,20 +90,20 @@ func (s *Service) CompactTenants(ctx context.Context, r *adminpb.CompactTenantsR
 		return nil, status.Errorf(codes.Unavailable, "hawser: %d of the tenants, such as %q, may keep some history because a range did not answer; see `hawser cluster status`",
 			len(incomplete), incomplete[0])
 	}
-	return &adminpb.CompactTenantsResponse{}, s.Access.Status(err)
+	return &adminpb.CompactTenantsResponse{}, s.access.Status(err)
 }
 
 // newestFloors returns the floors that discard all history of tenants. These are their last changes, so that
 // an idle tenant's watch still resumes.
 // incomplete names the tenants whose last change may be later.
-func (s *Service) newestFloors(t *background.Task, tenants []*placementpb.Tenant, newest int64) (floors []*placementpb.Floor, incomplete []string, err error) {
+func (s *tenantHistoryService) newestFloors(t *background.Task, tenants []*placementpb.Tenant, newest int64) (floors []*placementpb.Floor, incomplete []string, err error) {
 	cutoffs := make([]usage.Cutoff, len(tenants))
 	for i, tenant := range tenants {
 		cutoffs[i] = usage.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}
 	}
 	var changes []usage.Result
 	for again := true; again; {
-		changes, err = s.History.LastChanges(t, cutoffs)
+		changes, err = s.history.LastChanges(t, cutoffs)
 		again = errors.Is(err, usage.ErrNoAnswer) && t.Sleep(retryPause)
 	}
 	if t.Stopped() {

@@ -3,14 +3,12 @@ package admin
 import (
 	"context"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -22,17 +20,26 @@ func checkJump(r *adminpb.StepImportRequest, revision int64) error {
 		"from before the jump would take it back for all clients, unless that number is added to its bump; let any standbys catch up after the import", jump))
 }
 
+// importService takes the server's steps of an import into a tenant.
+type importService struct {
+	access  Access
+	router  confirmer
+	tenants tenantChanger
+	data    *tenantData
+}
+
 // StepImport takes one step of a tenant's import (R18). The sequencer judges the attempt, and this server the contents.
-func (s *Service) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
+func (s *importService) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
 	var t *placementpb.Tenant
 	done := false
-	err := s.Access.AsRoot(ctx, func(uint64) (err error) {
-		tenants, permit := s.Tenants.Current()
-		revision, err := s.Router.Confirm(ctx, permit)
+	err := s.access.AsRoot(ctx, func(uint64) (err error) {
+		tenants, permit := s.tenants.Current()
+		revision, err := s.router.Confirm(ctx, permit)
 		if err != nil {
 			return err
 		}
-		if t = tenants.ByName(r.Name); t == nil {
+		t = tenants.ByName(r.Name)
+		if t == nil {
 			return noTenant(r.Name)
 		}
 		if err := checkJump(r, revision); err != nil {
@@ -42,17 +49,18 @@ func (s *Service) StepImport(ctx context.Context, r *adminpb.StepImportRequest) 
 		return err
 	})
 	if err != nil {
-		return nil, s.Access.Status(err)
+		return nil, s.access.Status(err)
 	}
-	tenants, _ := s.Tenants.Current()
-	if t = tenants.ByID(t.Id); t == nil {
+	tenants, _ := s.tenants.Current()
+	t = tenants.ByID(t.Id)
+	if t == nil {
 		return nil, noTenant(r.Name)
 	}
 	return &adminpb.StepImportResponse{Done: done, Id: t.Id, Prefix: t.Prefix, LeaseSecret: t.LeaseSecret, FirstRevision: t.Created, SourceRevisions: t.SourceRevisions}, nil
 }
 
 // stepImport takes a step for a tenant as it is under a permit.
-func (s *Service) stepImport(ctx context.Context, t *placementpb.Tenant, permit uint64, r *adminpb.StepImportRequest) (done bool, err error) {
+func (s *importService) stepImport(ctx context.Context, t *placementpb.Tenant, permit uint64, r *adminpb.StepImportRequest) (done bool, err error) {
 	c := &placementpb.TenantChange{
 		Tenant:      &placementpb.Tenant{Name: t.Name, Id: t.Id, Import: &placementpb.TenantImport{Attempt: r.Attempt}},
 		NextAttempt: r.NextAttempt, SourceRevision: r.SourceRevision,
@@ -60,7 +68,8 @@ func (s *Service) stepImport(ctx context.Context, t *placementpb.Tenant, permit 
 	loading := t.Import.GetLoading() && t.Import.Attempt == r.Attempt
 	switch r.Step {
 	case adminpb.StepImportRequest_STEP_BEGIN:
-		c.Action, c.Tenant.Import = placementpb.TenantChange_ACTION_BEGIN_IMPORT, nil
+		c.Action = placementpb.TenantChange_ACTION_BEGIN_IMPORT
+		c.Tenant.Import = nil
 		if t.Import == nil { // a tenant that is in use is not even closed
 			err = s.checkEmpty(ctx, t)
 		}
@@ -70,10 +79,11 @@ func (s *Service) stepImport(ctx context.Context, t *placementpb.Tenant, permit 
 		if !loading {
 			return true, nil
 		}
-		return s.empty(ctx, t, permit, true, &adminpb.RemoveTenantResponse{})
+		return s.data.empty(ctx, t, permit, true, &adminpb.RemoveTenantResponse{})
 	case adminpb.StepImportRequest_STEP_LOAD:
-		c.Action, err = placementpb.TenantChange_ACTION_LOAD_IMPORT, s.checkEmpty(ctx, t)
+		c.Action = placementpb.TenantChange_ACTION_LOAD_IMPORT
 		c.Tenant.SourceRevisions = r.SourceRevisions
+		err = s.checkEmpty(ctx, t)
 	case adminpb.StepImportRequest_STEP_END:
 		if len(r.Cutover) > 0 {
 			c.Tenant.Cutover = new(placementpb.Cutover)
@@ -81,7 +91,8 @@ func (s *Service) stepImport(ctx context.Context, t *placementpb.Tenant, permit 
 				return false, status.Errorf(codes.InvalidArgument, "hawser: the import's cutover: %v", err)
 			}
 		}
-		if c.Action = placementpb.TenantChange_ACTION_END_IMPORT; loading {
+		c.Action = placementpb.TenantChange_ACTION_END_IMPORT
+		if loading {
 			err = s.checkWhole(ctx, t, r)
 		}
 	default:
@@ -90,11 +101,12 @@ func (s *Service) stepImport(ctx context.Context, t *placementpb.Tenant, permit 
 	if err != nil {
 		return false, err
 	}
-	return true, s.Tenants.Change(ctx, c)
+	return true, s.tenants.Change(ctx, c)
 }
 
-func (s *Service) checkEmpty(ctx context.Context, t *placementpb.Tenant) error {
-	keys, leases, err := s.contents(ctx, t)
+// checkEmpty refuses a tenant that has keys or leases.
+func (s *importService) checkEmpty(ctx context.Context, t *placementpb.Tenant) error {
+	keys, leases, err := s.data.contents(ctx, t)
 	if err == nil && keys+leases > 0 {
 		return status.Errorf(codes.FailedPrecondition, "hawser: tenant %q is not empty (keys: %d, leases: %d); import into a new tenant", t.Name, keys, leases)
 	}
@@ -102,30 +114,11 @@ func (s *Service) checkEmpty(ctx context.Context, t *placementpb.Tenant) error {
 }
 
 // checkWhole allows more leases than expected, because a late grant of an earlier attempt can add one without keys.
-func (s *Service) checkWhole(ctx context.Context, t *placementpb.Tenant, r *adminpb.StepImportRequest) error {
-	keys, leases, err := s.contents(ctx, t)
+func (s *importService) checkWhole(ctx context.Context, t *placementpb.Tenant, r *adminpb.StepImportRequest) error {
+	keys, leases, err := s.data.contents(ctx, t)
 	if err == nil && (keys != r.Keys || leases < r.Leases) {
 		return status.Errorf(codes.FailedPrecondition, "hawser: somebody else has changed tenant %q during the import: it has %d of %d keys, and %d of %d leases",
 			t.Name, keys, r.Keys, leases, r.Leases)
 	}
 	return err
-}
-
-// contents counts the keys under a tenant's prefix, and its leases.
-func (s *Service) contents(ctx context.Context, t *placementpb.Tenant) (keys, leases int64, err error) {
-	if keys, err = s.countKeys(ctx, t); err != nil {
-		return 0, 0, err
-	}
-	listed, err := s.Tenants.Listed(ctx)
-	return keys, int64(len(leasesOf(t, listed))), err
-}
-
-// countKeys counts the keys under a tenant's prefix.
-func (s *Service) countKeys(ctx context.Context, t *placementpb.Tenant) (int64, error) {
-	first := &pb.RangeRequest{Key: t.Prefix, RangeEnd: t.RangeEnd(), KeysOnly: true, Limit: 1}
-	res, err := s.Router.Do(ctx, &mvcc.Request{Range: first, Permit: placementpb.Unchecked})
-	if err != nil {
-		return 0, err
-	}
-	return max(res.Range.Count, int64(len(res.Range.Kvs))), nil
 }

@@ -44,33 +44,49 @@ func (u User) reaches(tenants *placementpb.TenantSet) bool {
 	})
 }
 
+// tenantRisks refuses the changes of tenants whose risks the caller has not accepted.
+type tenantRisks struct {
+	access  Access
+	router  confirmer
+	tenants tenantReader
+	data    *tenantData
+}
+
+// tenantReader is the part of Tenants that tells whom and what a change would affect.
+type tenantReader interface {
+	Current() (tenants *placementpb.TenantSet, permit uint64)
+	Users() []User
+	LiveKeys(ctx context.Context, t *placementpb.Tenant, visit func(*mvcc.Version)) error
+	Listed(context.Context) (*placementpb.LeaseListed, error)
+}
+
 // currentTenants returns the tenants after every acknowledged change, to root.
-func (s *Service) currentTenants(ctx context.Context) (*placementpb.TenantSet, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+func (s *tenantRisks) currentTenants(ctx context.Context) (*placementpb.TenantSet, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	_, err := s.Router.Confirm(ctx, placementpb.Unchecked)
-	tenants, _ := s.Tenants.Current()
-	return tenants, s.Access.Status(err)
+	_, err := s.router.Confirm(ctx, placementpb.Unchecked)
+	tenants, _ := s.tenants.Current()
+	return tenants, s.access.Status(err)
 }
 
 // checkCreation refuses the risks of a new tenant. unused reports that its prefix has no keys and no history.
-func (s *Service) checkCreation(ctx context.Context, r *adminpb.CreateTenantRequest) (unused bool, _ error) {
+func (s *tenantRisks) checkCreation(ctx context.Context, r *adminpb.CreateTenantRequest) (unused bool, _ error) {
 	tenants, err := s.currentTenants(ctx)
 	if err != nil || len(r.Prefix) == 0 { // The sequencer rejects that prefix.
 		return false, err
 	}
 	t := &placementpb.Tenant{Name: r.Name, Prefix: r.Prefix}
 	if err := tenants.Conflict(t); err != nil {
-		return false, s.Access.Status(err)
+		return false, s.access.Status(err)
 	}
-	keys, err := s.countKeys(ctx, t)
+	keys, err := s.data.countKeys(ctx, t)
 	if err != nil {
-		return false, s.Access.Status(err)
+		return false, s.access.Status(err)
 	}
-	leases, err := s.Tenants.Listed(ctx)
+	leases, err := s.tenants.Listed(ctx)
 	if err != nil {
-		return false, s.Access.Status(err)
+		return false, s.access.Status(err)
 	}
 
 	risks := []risk.Risk{risk.New(risk.AdoptKeys, r.AdoptKeys || keys == 0,
@@ -82,7 +98,7 @@ func (s *Service) checkCreation(ctx context.Context, r *adminpb.CreateTenantRequ
 	}
 	members := setOf(r.Users, r.ReadOnlyUsers)
 	var joining, outsiders []User
-	for _, u := range s.Tenants.Users() {
+	for _, u := range s.tenants.Users() {
 		if u.Tenant == 0 && members[u.Name] {
 			joining = append(joining, u)
 		} else if u.Tenant == 0 {
@@ -94,19 +110,11 @@ func (s *Service) checkCreation(ctx context.Context, r *adminpb.CreateTenantRequ
 	if err := risk.Check(risks...); err != nil || keys > 0 {
 		return false, err
 	}
-	return s.isUnused(ctx, t), nil
-}
-
-// isUnused reports whether a tenant's prefix is known to have no keys and no history.
-func (s *Service) isUnused(ctx context.Context, t *placementpb.Tenant) bool {
-	ctx, cancel := halfDeadline(ctx, maxScan)
-	defer cancel()
-	unused, err := s.Tenants.Unused(ctx, t)
-	return unused && err == nil
+	return s.data.isUnused(ctx, t), nil
 }
 
 // checkMembers refuses the risks of a change of a tenant's users.
-func (s *Service) checkMembers(ctx context.Context, r *adminpb.SetTenantRequest) error {
+func (s *tenantRisks) checkMembers(ctx context.Context, r *adminpb.SetTenantRequest) error {
 	if !r.SetUsers && !r.SetReadOnly {
 		return nil
 	}
@@ -118,16 +126,16 @@ func (s *Service) checkMembers(ctx context.Context, r *adminpb.SetTenantRequest)
 	if t == nil {
 		return noTenant(r.Name)
 	}
-	leases, err := s.Tenants.Listed(ctx)
+	leases, err := s.tenants.Listed(ctx)
 	if err != nil {
-		return s.Access.Status(err)
+		return s.access.Status(err)
 	}
 
 	// stopped are the users who can renew some leases now, and not afterwards.
 	var stopped, leaving []User
 	var hadWriter, hasWriter bool
 	named, readers := setOf(r.Users), setOf(r.ReadOnlyUsers)
-	for _, u := range s.Tenants.Users() {
+	for _, u := range s.tenants.Users() {
 		was := u.Tenant == t.Id
 		is, reads := was, u.ReadOnly
 		if r.SetUsers {
@@ -154,7 +162,7 @@ func (s *Service) checkMembers(ctx context.Context, r *adminpb.SetTenantRequest)
 }
 
 // checkRemoval refuses the risks of a removal that has not begun.
-func (s *Service) checkRemoval(ctx context.Context, r *adminpb.RemoveTenantRequest) error {
+func (s *tenantRisks) checkRemoval(ctx context.Context, r *adminpb.RemoveTenantRequest) error {
 	tenants, err := s.currentTenants(ctx)
 	if err != nil {
 		return err
@@ -168,26 +176,26 @@ func (s *Service) checkRemoval(ctx context.Context, r *adminpb.RemoveTenantReque
 	}
 	var risks []risk.Risk
 	if !r.DeleteKeys && !r.AllowLostLeases && t.Import == nil { // An open import has only copies.
-		leases, err := s.Tenants.Listed(ctx)
+		leases, err := s.tenants.Listed(ctx)
 		if err != nil {
-			return s.Access.Status(err)
+			return s.access.Status(err)
 		}
 		if len(leasesOf(t, leases)) > 0 {
 			risks = append(risks, s.leasedKeysRisk(ctx, t, "would be deleted, because the removal revokes the tenant's leases; to keep them, put them again without a lease"))
 		}
 	}
-	leaving := slices.DeleteFunc(s.Tenants.Users(), func(u User) bool { return u.Tenant != t.Id })
+	leaving := slices.DeleteFunc(s.tenants.Users(), func(u User) bool { return u.Tenant != t.Id })
 	others := slices.DeleteFunc(slices.Clone(tenants.All()), func(other *placementpb.Tenant) bool { return other == t })
 	return risk.Check(append(risks, rolesRisk(leaving, placementpb.NewTenantSet(others), r.AllowExposedKeys))...)
 }
 
 // leasedKeysRisk returns the risk that the keys with a lease under a tenant's prefix meet a fate.
 // A scan that fails or takes too long cannot rule it out.
-func (s *Service) leasedKeysRisk(ctx context.Context, t *placementpb.Tenant, fate string) risk.Risk {
+func (s *tenantRisks) leasedKeysRisk(ctx context.Context, t *placementpb.Tenant, fate string) risk.Risk {
 	ctx, cancel := halfDeadline(ctx, maxScan)
 	defer cancel()
 	var leased int64
-	err := s.Tenants.LiveKeys(ctx, t, func(v *mvcc.Version) {
+	err := s.tenants.LiveKeys(ctx, t, func(v *mvcc.Version) {
 		if v.Lease != 0 {
 			leased++
 		}

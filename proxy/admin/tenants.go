@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -36,14 +35,37 @@ type Tenants interface {
 	Revoke(ctx context.Context, permit uint64, lease int64) error
 }
 
-// removalStep is how long one call of RemoveTenant goes on revoking leases.
-const removalStep = time.Second
+// These are the parts of Tenants that several subjects use.
+type (
+	tenantDescriber interface {
+		Describe(prefix []byte) []*adminpb.Tenant
+	}
+	tenantChanger interface {
+		Current() (tenants *placementpb.TenantSet, permit uint64)
+		Change(context.Context, *placementpb.TenantChange) error
+	}
+)
 
-func (s *Service) changeTenant(ctx context.Context, c *placementpb.TenantChange) error {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+// tenantService creates, changes, lists and removes tenants.
+type tenantService struct {
+	access  Access
+	router  confirmer
+	tenants interface {
+		tenantDescriber
+		tenantChanger
+	}
+	history  *usage.Cluster
+	defaults *tenantDefaulter
+	risks    *tenantRisks
+	data     *tenantData
+}
+
+// changeTenant makes a change for root. Its error is a gRPC status.
+func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantChange) error {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return err
 	}
-	return s.Access.Status(s.Tenants.Change(ctx, c))
+	return s.access.Status(s.tenants.Change(ctx, c))
 }
 
 // tenantLimit returns the bounds that are present, or nil if none is.
@@ -55,12 +77,12 @@ func tenantLimit(l *adminpb.Limit) *placementpb.UserLimit {
 }
 
 // CreateTenant creates a tenant with the defaults of the cluster settings, unless that has risks.
-func (s *Service) CreateTenant(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantResponse, error) {
-	r, quota, err := s.withDefaults(ctx, r)
+func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantResponse, error) {
+	r, quota, err := s.defaults.withDefaults(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	unused, err := s.checkCreation(ctx, r)
+	unused, err := s.risks.checkCreation(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -74,15 +96,15 @@ func (s *Service) CreateTenant(ctx context.Context, r *adminpb.CreateTenantReque
 	if err != nil {
 		return nil, err
 	}
-	return &adminpb.CreateTenantResponse{}, s.setDefaultQuota(ctx, r.Name, quota)
+	return &adminpb.CreateTenantResponse{}, s.defaults.setDefaultQuota(ctx, r.Name, quota)
 }
 
 // SetTenant changes a tenant's users, retention, limits or history quota, or returns its lease secret.
-func (s *Service) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
+func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
 	if r.NeedLeaseSecret {
 		return s.leaseSecret(ctx, r.Name)
 	}
-	if err := s.checkMembers(ctx, r); err != nil {
+	if err := s.risks.checkMembers(ctx, r); err != nil {
 		return nil, err
 	}
 	return &adminpb.SetTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
@@ -92,25 +114,25 @@ func (s *Service) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*
 }
 
 // leaseSecret gives a tenant a secret, unless it has one, and returns it.
-func (s *Service) leaseSecret(ctx context.Context, name string) (*adminpb.SetTenantResponse, error) {
+func (s *tenantService) leaseSecret(ctx context.Context, name string) (*adminpb.SetTenantResponse, error) {
 	if err := s.changeTenant(ctx, tenancy.AddLeaseSecret(&placementpb.Tenant{Name: name})); err != nil {
 		return nil, err
 	}
-	tenants, _ := s.Tenants.Current()
+	tenants, _ := s.tenants.Current()
 	return &adminpb.SetTenantResponse{LeaseSecret: tenants.ByName(name).GetLeaseSecret()}, nil
 }
 
 // ListTenants returns the tenants with their sizes. With a quorum, it shows every acknowledged change.
-func (s *Service) ListTenants(ctx context.Context, r *adminpb.ListTenantsRequest) (*adminpb.ListTenantsResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+func (s *tenantService) ListTenants(ctx context.Context, r *adminpb.ListTenantsRequest) (*adminpb.ListTenantsResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	s.catchUp(ctx)
-	resp := &adminpb.ListTenantsResponse{Tenants: slices.DeleteFunc(slices.Clone(s.Tenants.Describe(nil)), func(t *adminpb.Tenant) bool { return r.Name != "" && r.Name != t.Name })}
+	catchUp(ctx, s.router)
+	resp := &adminpb.ListTenantsResponse{Tenants: slices.DeleteFunc(slices.Clone(s.tenants.Describe(nil)), func(t *adminpb.Tenant) bool { return r.Name != "" && r.Name != t.Name })}
 	if r.Name != "" && len(resp.Tenants) == 0 {
 		return nil, noTenant(r.Name)
 	}
-	addSizes(ctx, s.History, resp.Tenants)
+	addSizes(ctx, s.history, resp.Tenants)
 	return resp, nil
 }
 
@@ -120,8 +142,8 @@ func noTenant(name string) error {
 
 // RemoveTenant releases a tenant's users, revokes its leases, deletes its keys if asked, and drops it.
 // Until then its prefix stays taken. Any call continues what an earlier one began.
-func (s *Service) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenantRequest) (*adminpb.RemoveTenantResponse, error) {
-	if err := s.checkRemoval(ctx, r); err != nil {
+func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenantRequest) (*adminpb.RemoveTenantResponse, error) {
+	if err := s.risks.checkRemoval(ctx, r); err != nil {
 		return nil, err
 	}
 	named := &placementpb.Tenant{Name: r.Name, Id: r.Id}
@@ -130,48 +152,22 @@ func (s *Service) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenantReque
 	}
 	resp := &adminpb.RemoveTenantResponse{Id: r.Id}
 	unused := false
-	err := s.Access.AsRoot(ctx, func(uint64) (err error) {
+	err := s.access.AsRoot(ctx, func(uint64) (err error) {
 		// Under this permit, nothing is deleted once the prefix can have another owner.
-		tenants, permit := s.Tenants.Current()
+		tenants, permit := s.tenants.Current()
 		t := tenants.ByName(r.Name)
 		if !t.GetRemoving() || resp.Id != 0 && resp.Id != t.Id {
 			return noTenant(r.Name)
 		}
 		resp.Id = t.Id
-		resp.Done, err = s.empty(ctx, t, permit, r.DeleteKeys, resp)
-		unused = resp.Done && resp.DeletedKeys == 0 && s.isUnused(ctx, t)
+		resp.Done, err = s.data.empty(ctx, t, permit, r.DeleteKeys, resp)
+		unused = resp.Done && resp.DeletedKeys == 0 && s.data.isUnused(ctx, t)
 		return err
 	})
 	if err == nil && resp.Done {
-		err = s.Tenants.Change(ctx, &placementpb.TenantChange{
+		err = s.tenants.Change(ctx, &placementpb.TenantChange{
 			Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: &placementpb.Tenant{Name: r.Name, Id: resp.Id}, Unused: unused,
 		})
 	}
-	return resp, s.Access.Status(err)
-}
-
-// empty ends some leases of a tenant and, after the last, deletes its keys. It adds both to resp.
-func (s *Service) empty(ctx context.Context, t *placementpb.Tenant, permit uint64, keys bool, resp *adminpb.RemoveTenantResponse) (done bool, _ error) {
-	leases, err := s.Tenants.Listed(ctx)
-	if err != nil {
-		return false, err
-	}
-	began := time.Now()
-	for _, id := range leasesOf(t, leases) {
-		if err := s.Tenants.Revoke(ctx, permit, id); err != nil {
-			return false, err
-		}
-		if resp.RevokedLeases++; time.Since(began) > removalStep {
-			return false, nil
-		}
-	}
-	if !keys {
-		return true, nil
-	}
-	res, err := s.Router.Do(ctx, &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: t.Prefix, RangeEnd: t.RangeEnd()}, Permit: permit})
-	if err != nil {
-		return false, err
-	}
-	resp.DeletedKeys = res.DeleteRange.Deleted
-	return true, nil
+	return resp, s.access.Status(err)
 }

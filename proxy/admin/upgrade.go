@@ -12,19 +12,27 @@ import (
 
 var errVersionUnknown = status.Error(codes.Unavailable, "hawser: the cluster version is not known yet; try again when the cluster has a leader")
 
+// upgradeService serves the calls about the cluster version.
+type upgradeService struct {
+	access  Access
+	version ClusterVersion
+	cluster loadSource
+	members memberList
+}
+
 // UpgradeStatus returns the cluster version and what each member supports. It needs no quorum.
-func (s *Service) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusRequest) (*adminpb.UpgradeStatusResponse, error) {
-	if _, err := s.checkViewer(ctx); err != nil {
+func (s *upgradeService) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusRequest) (*adminpb.UpgradeStatusResponse, error) {
+	if _, err := checkViewer(ctx, s.access); err != nil {
 		return nil, err
 	}
-	if s.ClusterVersion.Current() == 0 {
+	if s.version.Current() == 0 {
 		return nil, errVersionUnknown
 	}
 	resp := &adminpb.UpgradeStatusResponse{
-		ClusterVersion: uint32(s.ClusterVersion.Current()), TargetVersion: uint32(placementpb.MaxVersion),
+		ClusterVersion: uint32(s.version.Current()), TargetVersion: uint32(placementpb.MaxVersion),
 	}
-	loads := s.loads(ctx)
-	for _, m := range s.Members.List().GetNodes() {
+	loads := askLoads(ctx, s.cluster)
+	for _, m := range s.members.List().GetNodes() {
 		load := loads[m.NodeId]
 		resp.Members = append(resp.Members, &adminpb.MemberVersion{
 			NodeId: m.NodeId, Name: m.Name, Release: m.Version, Alive: load != nil, MaxVersion: load.GetMaxVersion(), StoredVersion: load.GetStoredVersion(),
@@ -34,11 +42,11 @@ func (s *Service) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusReq
 }
 
 // FinishUpgrade finds nothing to raise: a cluster that serves has the only version that this release supports.
-func (s *Service) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgradeRequest) (*adminpb.FinishUpgradeResponse, error) {
-	if err := s.Access.CheckRoot(ctx); err != nil {
+func (s *upgradeService) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgradeRequest) (*adminpb.FinishUpgradeResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	version := uint32(s.ClusterVersion.Current())
+	version := uint32(s.version.Current())
 	if version == 0 {
 		return nil, errVersionUnknown
 	}
