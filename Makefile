@@ -276,7 +276,7 @@ kube-migration: build ## a kube-apiserver's data from etcd to three nodes and ba
 
 .PHONY: kube-undo
 kube-undo: build ## deleted namespaces and workloads return under Kubernetes' controllers (KUBE_APISERVER names the binary)
-	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesSeesAnUndo$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetes.*Undo' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
 .PHONY: follow follow-old-etcd
 follow: ## all tests of following and promotion: also lost nodes, a cut link, and 100,000 leases 50 ms away

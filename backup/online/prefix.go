@@ -58,7 +58,7 @@ type PrefixOptions struct {
 	UnknownLeaseTTL int64
 	// AllowExposedKeys accepts that users might read keys that they never had access to.
 	AllowExposedKeys bool
-	// AllowEncryptedObjects accepts that Kubernetes may delete objects again, since their owners cannot be read.
+	// AllowEncryptedObjects accepts that encrypted Kubernetes objects are written unchecked.
 	AllowEncryptedObjects bool
 	// NamesAll makes the plan's tally name every key.
 	NamesAll bool
@@ -225,7 +225,7 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 		step := Step{Action: ActionKeep, Key: key, Value: v.Value, Lease: leaseID, Seen: present.GetModRevision()}
 		if present == nil {
 			step.Action = ActionCreate
-		} else if r.overwrites() {
+		} else if r.overwrites() && !isRemade(present.Value) {
 			step.Action = ActionChange
 		}
 		if step.Action.Writes() && kube.IsBeingDeleted(v.Value) {
@@ -242,6 +242,12 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 		_, err = existing.Seek(nil, other)
 	}
 	return err
+}
+
+// isRemade reports whether a value is an object whose controller would be misled by an earlier version.
+func isRemade(value []byte) bool {
+	o, _ := kube.Recognize(value)
+	return o.IsRemade()
 }
 
 // endingObject is the step of a Kubernetes object that was being deleted at the point, and the value that it replaces.

@@ -109,7 +109,7 @@ func (w *Rewriter) writeObject(ctx context.Context, s Step) error {
 		return err
 	}
 	defer w.advance(1)
-	w.orphans.expectBeside(&s, w.plan.objects.replacesSlices(s.object.node))
+	w.orphans.expectBeside(&s)
 	var standIn []byte
 	for attempt := 1; ; attempt++ {
 		if s.object.supplants && attempt < supplantAttempts {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"hash/maphash"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/hawser-kv/hawser/internal/kube"
@@ -16,14 +15,13 @@ import (
 //     delete a dependent whose owner is absent.
 //   - Objects that own nothing precede the owners. A StatefulSet would otherwise get new claims.
 //   - An owner without an owner is followed at once by its dependents, before its controller makes others.
+//   - Volumes follow the others. Kubernetes would reclaim a volume whose claim is absent.
 //   - Encrypted objects follow all others, which may be their owners.
 //   - Deletes come last. Owners go first, so that none replaces its dependents, and namespaces and definitions last.
-//   - The EndpointSlices of a Service that comes back are the exception. Their controller makes others at once, and
-//     would delete either. So they are written after the deletes of other objects, and those others are then deleted.
 const (
+	volumeWave      = math.MaxUint32 / 4
 	encryptedWave   = math.MaxUint32 / 2
 	firstDeleteWave = encryptedWave + 1
-	sliceWave       = math.MaxUint32 / 4 * 3
 	lastWave        = math.MaxUint32
 )
 
@@ -60,7 +58,7 @@ type node struct {
 	namespace, group name
 	action           Action
 	// isContainer marks a namespace or a definition.
-	isContainer, isEncrypted, isSlice, ownsOthers bool
+	isContainer, isEncrypted, isVolume, isEnding, ownsOthers bool
 
 	placed bool
 	place  place
@@ -80,7 +78,7 @@ type graph struct {
 	nodes []node
 	// named has the nodes of each name. An API group has one for each of its definitions.
 	named map[name][]nodeID
-	// encrypted counts the encrypted objects that come back, and firstEncrypted is the key of one.
+	// encrypted counts the encrypted objects that are put, and firstEncrypted is the key of one.
 	encrypted      int64
 	firstEncrypted []byte
 }
@@ -104,9 +102,10 @@ func (g *graph) add(s *Step, present []byte) objectMark {
 	_, group, _ := strings.Cut(o.Name, ".") // A definition is named after its plural and its group.
 	g.name(id, nameOf("group", group), o.IsDefinition())
 	n.isContainer = o.IsNamespace() || o.IsDefinition()
-	n.isSlice = s.Action == ActionCreate && o.IsGeneratedSlice()
+	n.isVolume = o.GroupKind() == "PersistentVolume"
+	n.isEnding = old.Deleting
 	g.nodes = append(g.nodes, n)
-	if o.Encrypted && s.Action == ActionCreate {
+	if (o.Encrypted || old.Encrypted) && s.Action != ActionDelete {
 		if g.encrypted++; g.encrypted == 1 {
 			g.firstEncrypted = bytes.Clone(s.Key)
 		}
@@ -140,12 +139,6 @@ func (g *graph) dependsOnOthers(id nodeID) bool {
 	return len(g.find(n, n.namespace))+len(g.find(n, n.owners...)) > 0
 }
 
-// replacesSlices reports whether an object is an EndpointSlice that comes back with its Service.
-func (g *graph) replacesSlices(id nodeID) bool {
-	n := g.node(id)
-	return n.isSlice && slices.ContainsFunc(g.find(n, n.owners...), func(owner nodeID) bool { return g.node(owner).action == ActionCreate })
-}
-
 // markOwners prepares placeOf, once all nodes are added.
 func (g *graph) markOwners() {
 	for i := range g.nodes {
@@ -173,8 +166,6 @@ func (g *graph) placeOf(id nodeID) place {
 				p.wave = max(p.wave, g.placeOf(owner).wave+1)
 			}
 		}
-	case g.replacesSlices(id):
-		p.wave, p.settles = sliceWave, true
 	case n.isEncrypted:
 		p.wave = encryptedWave
 	default:
@@ -187,8 +178,13 @@ func (g *graph) placeOf(id nodeID) place {
 // placeOfVisible is placeOf for an object that is written, and whose metadata can be read.
 func (g *graph) placeOfVisible(id nodeID, owners []nodeID) place {
 	n, p := g.node(id), place{head: id}
+	if n.isVolume {
+		p.wave, p.settles = volumeWave, true
+	}
 	for _, container := range g.find(n, n.namespace, n.group) {
 		p.wave = max(p.wave, g.placeOf(container).wave+1)
+		// The API server refuses what controllers create, until it has seen that the container's deletion is off.
+		p.settles = p.settles || g.node(container).isEnding
 	}
 	if len(owners) == 0 && n.ownsOthers && !n.isContainer {
 		p.wave++

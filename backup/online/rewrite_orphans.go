@@ -15,18 +15,16 @@ import (
 
 // orphans says where the objects are that controllers have made during a plan, and that nobody would remove in favour
 // of the originals. Those are the dependents of overwritten stand-ins, since the garbage collector has seen no delete
-// of their owner, and a Service's new EndpointSlices.
+// of their owner.
 type orphans struct {
 	// standIns has the UIDs of the overwritten objects, and originals those of the objects in their place.
 	standIns, originals map[string]bool
-	// slices has the UIDs of the EndpointSlices that have come back, and services those of their owners.
-	slices, services map[string]bool
-	// folders has the keys of those slices and of the originals' dependents, each up to its last slash and without that.
+	// folders has the keys of the originals' dependents, each up to its last slash and without that.
 	folders map[string]bool
 }
 
 func newOrphans() orphans {
-	return orphans{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
+	return orphans{map[string]bool{}, map[string]bool{}, map[string]bool{}}
 }
 
 func (o *orphans) overwrote(standIn, original []byte) {
@@ -35,18 +33,14 @@ func (o *orphans) overwrote(standIn, original []byte) {
 	o.standIns[made.UID], o.originals[old.UID] = true, true
 }
 
-// expectBeside notes the resource and the namespace of a step's object, if it replaces slices or one of its owners
-// had an overwritten stand-in.
-func (o *orphans) expectBeside(s *Step, replacesSlices bool) {
+// expectBeside notes the resource and the namespace of a step's object, if one of its owners had an overwritten stand-in.
+func (o *orphans) expectBeside(s *Step) {
 	slash := bytes.LastIndexByte(s.Key, '/')
-	if slash < 0 || !replacesSlices && len(o.originals) == 0 {
+	if slash < 0 || len(o.originals) == 0 {
 		return
 	}
 	object, _ := kube.Recognize(s.Value)
-	if replacesSlices {
-		o.slices[object.UID], o.services[object.Owners[0].UID] = true, true
-	}
-	if replacesSlices || slices.ContainsFunc(object.Owners, among(o.originals)) {
+	if slices.ContainsFunc(object.Owners, among(o.originals)) {
 		o.folders[string(s.Key[:slash])] = true
 	}
 }
@@ -54,9 +48,6 @@ func (o *orphans) expectBeside(s *Step, replacesSlices bool) {
 // includes reports whether a value is one of the orphans.
 func (o *orphans) includes(value []byte) bool {
 	object, _ := kube.Recognize(value)
-	if object.IsGeneratedSlice() && !o.slices[object.UID] && slices.ContainsFunc(object.Owners, among(o.services)) {
-		return true
-	}
 	return len(object.Owners) > 0 && len(slices.DeleteFunc(object.Owners, among(o.standIns))) == 0
 }
 

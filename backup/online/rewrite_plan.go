@@ -30,6 +30,10 @@ const (
 	UnknownAuthor
 	// NotKept leaves out a Kubernetes object of which only versions from during its deletion are kept.
 	NotKept
+	// Unusable leaves out a Kubernetes object that the API server could not read, or that lacks its namespace or owners.
+	Unusable
+	// NeedsKubectl leaves alone a live Kubernetes object that would have to be deleted, or changed as no user may.
+	NeedsKubectl
 	// Conflict leaves out a key that was written after the plan was made.
 	Conflict
 	// TooLarge leaves out a key that does not fit in a request together with its comparison.
@@ -145,14 +149,15 @@ func (p *Rewrite) FitsOneRevision() bool {
 	return p.plain.fits() && (len(p.objects.nodes) == 0 || p.Tally.Writes() == 1)
 }
 
-// EncryptionRisks returns the risk, if any, of bringing back objects whose owners and deletion cannot be read.
+// EncryptionRisks returns the risk, if any, of writing objects that cannot be read.
 func (p *Rewrite) EncryptionRisks(accepted bool) []risk.Risk {
 	if p.objects.encrypted == 0 {
 		return nil
 	}
 	return []risk.Risk{risk.New(risk.AllowEncryptedObjects, accepted,
-		"some Kubernetes objects are encrypted (%d), such as %.200q. That hides their owners, and whether their deletion had begun, so Kubernetes may delete "+
-			"them again. Choose a revision from before any of them was deleted, stop every kube-controller-manager first, and start it when this command is done",
+		"some Kubernetes objects are encrypted (%d), such as %.200q. They return exactly as they were at the chosen revision, unchecked: Kubernetes may "+
+			"delete them again, repeat work that was finished since, or fail to read them. Choose the last revision before any of them was deleted, "+
+			"stop every kube-controller-manager first, and start it when this command is done",
 		p.objects.encrypted, p.objects.firstEncrypted)}
 }
 

@@ -276,21 +276,21 @@ func TestOriginalsReplaceOnlyTheStandInsOfControllers(t *testing.T) {
 		account, pod := object("ServiceAccount", "a", "default"), object("Pod", "a", "s-0", set)
 		byHand, elsewhere := object("ConfigMap", "a", "c"), object("ConfigMap", "b", "c")
 		made := 0
-		remake := func(o kube.Object, manager ...string) {
+		remake := func(o kube.Object) {
 			made++
-			o.UID, o.Managers = fmt.Sprint("new-", made), manager
+			o.UID = fmt.Sprint("new-", made)
 			s.put(keyOf(o), kubevalue.Protobuf(o, ""))
 		}
 		s.controller = func(w write) {
 			switch {
 			case w.key == keyOf(namespace):
 				remake(account)
-				remake(byHand, "kubectl-create")
+				remake(byHand)
 				remake(elsewhere)
 			case w.key == keyOf(account) && w.value == nil: // It wins every race.
 				remake(account)
 			case w.key == keyOf(set):
-				remake(pod, "kube-controller-manager", "kubelet")
+				remake(pod)
 			}
 		}
 		// The ConfigMap of the other namespace waits for no namespace, but for those that own nothing.
@@ -347,27 +347,13 @@ func TestAStandInThatWinsEveryRaceLeavesNoDependents(t *testing.T) {
 	})
 }
 
-func TestEndpointSlicesReplaceThoseOfTheController(t *testing.T) {
+// Kubernetes reclaims a volume whose claim it does not find.
+func TestVolumesFollowTheirClaims(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s, service, other := newStore(1), object("Service", "a", "web"), object("Service", "a", "other")
-		slice := func(name string, owner kube.Object) kube.Object {
-			o := object("EndpointSlice", "a", name, owner)
-			o.APIVersion, o.Managers = "discovery.k8s.io/v1", []string{"kube-controller-manager"}
-			return o
-		}
-		original, made, unrelated := slice("web-old", service), slice("web-new", service), slice("other-new", other)
-		s.controller = func(w write) {
-			if w.key == keyOf(service) {
-				s.put(keyOf(made), kubevalue.Protobuf(made, ""))
-				s.put(keyOf(unrelated), kubevalue.Protobuf(unrelated, ""))
-			}
-		}
-		dependent := object("ConfigMap", "a", "c", original)
-		s.rewrite(t, valuesOf(service, original, dependent))
-		if s.written(keyOf(dependent)).revision < s.written(keyOf(original)).revision {
-			t.Error("a dependent precedes the slice that owns it")
-		}
-		if s.keys[keyOf(original)] == nil || s.keys[keyOf(made)] != nil || s.keys[keyOf(unrelated)] == nil {
+		s, set, volume := newStore(1), object("StatefulSet", "a", "s"), object("PersistentVolume", "", "v")
+		claim := object("PersistentVolumeClaim", "a", "c", set)
+		s.rewrite(t, valuesOf(object("Namespace", "", "a"), set, claim, volume))
+		if s.written(keyOf(volume)).revision < s.written(keyOf(claim)).revision {
 			t.Errorf("the writes are %v", s.writes)
 		}
 	})

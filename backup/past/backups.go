@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 	"strings"
@@ -172,6 +173,9 @@ func (b *backups) coverage() string {
 
 // minMeteredBytes is the size below which files are read too quickly for a progress bar.
 const minMeteredBytes = 16 << 20
+
+// quiet is the least total of a meter that never reports.
+const quiet = math.MaxInt64
 
 // meter reports the progress of a stage, if its total is at least some amount.
 type meter struct {

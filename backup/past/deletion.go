@@ -80,7 +80,7 @@ func (m *merge) findUndeleted(ctx context.Context, key []byte, upTo int64) (*mvc
 		}
 		for _, v := range page.Versions {
 			if v.Version > 0 && !kube.IsBeingDeleted(v.Value) {
-				return &mvccpb.KeyValue{Key: key, Value: v.Value, Lease: v.Lease}, nil
+				return &mvccpb.KeyValue{Key: key, Value: v.Value, Lease: v.Lease, ModRevision: v.Revision}, nil
 			}
 			request.UpTo = v.Revision - 1
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/kube"
-	"github.com/hawser-kv/hawser/internal/kubeobject"
+	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
 // merge fills a plan, in one pass over the keys at several revisions.
@@ -29,6 +29,10 @@ type merge struct {
 	deletedEarly *keyCursor
 	// edited has the changes between To and Until, if only some of them are undone.
 	edited *cursor[edits]
+	// puts has the versions among which lastVersion looks. It is nil until an object comes back.
+	puts *cursor[judged]
+	// held has the steps that wait for the screens of their API servers.
+	held *scratch.Sorter
 }
 
 // keyStates are one key in the cursors of a merge. Each is nil if the cursor lacks the key.
@@ -54,8 +58,10 @@ func (m *merge) run(ctx context.Context) error {
 				key = next
 			}
 		}
-		if key == nil {
+		if m.err != nil {
 			return m.err
+		} else if key == nil {
+			return m.addHeld(ctx)
 		}
 		from = append(from[:0], key...)
 		k := keyStates{
@@ -72,12 +78,17 @@ func (m *merge) run(ctx context.Context) error {
 	}
 }
 
+// until returns the revision of the mistake's end, which for a repair is the present.
+func (m *merge) until() int64 {
+	if m.only != nil {
+		return m.s.Revision()
+	}
+	return m.opts.Until
+}
+
 // open starts the cursors. They read only the changed keys if these are few, and otherwise all.
 func (m *merge) open(ctx context.Context) error {
-	s, opts, until := m.s, m.opts, m.opts.Until
-	if m.only != nil {
-		until = s.Revision()
-	}
+	s, opts, until := m.s, m.opts, m.until()
 	changed, few, err := s.changedIfFew(ctx, opts.To, until)
 	if err != nil {
 		return err
@@ -143,8 +154,9 @@ func sameContent(a, b *mvccpb.KeyValue) bool {
 func isGone(kv *mvccpb.KeyValue) bool { return kv == nil || kube.IsBeingDeleted(kv.Value) }
 
 // wasWrittenLater reports whether the key was written after Until. What Kubernetes does by itself does not count: an
-// object's status, the rest of its deletion, and if the undo resumes, a stand-in for the target.
-func (k *keyStates) wasWrittenLater(target *mvccpb.KeyValue, resumes bool) bool {
+// object's status and bindings, the rest of its deletion, and if the undo resumes, a stand-in for the target.
+// server is nil for a plain key.
+func (k *keyStates) wasWrittenLater(server *apiServer, target *mvccpb.KeyValue, resumes bool) bool {
 	switch {
 	case !k.deletedLater && k.present.GetCreateRevision() == k.mistake.GetCreateRevision() && k.present.GetVersion() == k.mistake.GetVersion():
 		return false
@@ -153,7 +165,7 @@ func (k *keyStates) wasWrittenLater(target *mvccpb.KeyValue, resumes bool) bool 
 	case resumes && isGone(k.mistake) && kube.IsStandIn(k.present.GetValue(), target.GetValue()):
 		return false
 	}
-	return !kubeobject.SameIntent(k.mistake.GetValue(), k.present.GetValue())
+	return !isUnchanged(server, k.key, k.mistake.GetValue(), k.present.GetValue())
 }
 
 // add plans the step of one key, if it needs one.
@@ -175,8 +187,13 @@ func (m *merge) add(ctx context.Context, k *keyStates) error {
 		return m.Add(online.Step{Action: online.NotKept, Key: k.key}, nil)
 	case sameContent(target, k.mistake) || sameContent(target, k.present) || target == nil && (m.opts.DeletedOnly || isRepair):
 		return nil
-	case target != nil && kube.IsDerived(k.present.GetValue()):
-		return nil
+	}
+	server, err := m.serverOf(ctx, k.key, k.present.GetValue())
+	if server == nil && err == nil {
+		server, err = m.serverOf(ctx, k.key, target.GetValue())
+	}
+	if err != nil {
+		return err
 	}
 	step := online.Step{Key: k.key, Value: target.GetValue(), Lease: target.GetLease(), Seen: k.present.GetModRevision()}
 	leaseLasts := step.Lease == 0
@@ -186,7 +203,7 @@ func (m *merge) add(ctx context.Context, k *keyStates) error {
 		}
 	}
 	switch isUnknown := k.edits != nil && k.edits.since == Unknown; {
-	case !isRepair && k.wasWrittenLater(target, m.opts.Resumes):
+	case !isRepair && k.wasWrittenLater(server, target, m.opts.Resumes):
 		step.Action = online.WrittenLater
 	case isUnknown && k.mistake == nil && !leaseLasts: // No user has a part in an expiry.
 		return nil
@@ -196,16 +213,16 @@ func (m *merge) add(ctx context.Context, k *keyStates) error {
 		step.Action = online.LeaseEnded
 	case target == nil:
 		step.Action = online.ActionDelete
-		m.removals.add(k.present)
 	case k.present == nil:
 		step.Action = online.ActionCreate
-		if m.outside.add(k.key, step.Value); m.opts.DeletedOnly && k.earlier == nil && k.beforeDeletion == nil {
+		if m.opts.DeletedOnly && k.earlier == nil && k.beforeDeletion == nil {
 			m.CreatedLater++
 		}
 	default:
 		step.Action = online.ActionChange
-		m.outside.add(k.key, step.Value)
-		m.repair.add(k.present)
+	}
+	if server != nil && step.Action.Writes() {
+		return m.addObject(ctx, server, k, target)
 	}
 	return m.Add(step, k.present.GetValue())
 }

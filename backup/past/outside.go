@@ -1,101 +1,98 @@
 package past
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/internal/kube"
 	"github.com/hawser-kv/hawser/internal/kubeobject"
 )
 
-// outside has, for each API server, what the objects of a plan refer to.
-type outside map[kube.Root]*kubeobject.Outside
-
-// add takes a value that is to be written.
-func (o outside) add(key, value []byte) {
-	object, _ := kube.Recognize(value)
-	if object.UID == "" {
-		return
-	}
-	if root, ok := kube.RootOf(key, &object); ok {
-		if o[root] == nil {
-			o[root] = kubeobject.NewOutside(string(root))
-		}
-		o[root].Add(key, value)
-	}
+// Outside is what belongs to the Kubernetes objects that a plan brings back, and does not come back with them.
+type Outside struct {
+	// Notes are sentences about volumes, addresses and the like.
+	Notes []string
+	// Dependents are the keys of the objects that were deleted with one of them, and are not selected.
+	// They existed at the revision Before.
+	Dependents [][]byte
+	Before     int64
 }
 
-// Outside describes what the plan's Kubernetes objects refer to and the undo does not bring back, such as volumes.
-// orphans are about the objects that cannot exist without it.
-func (u *Undo) Outside(ctx context.Context) (notes, orphans []string, _ error) {
-	for _, root := range slices.Sorted(maps.Keys(u.outside)) {
-		more, err := u.outside[root].Notes(ctx, u.s)
-		if notes = append(notes, more...); err == nil {
-			more, err = u.outside[root].Orphans(ctx, u.s)
-		}
+// Outside looks beyond the plan's keys. Call it before Write.
+func (u *Undo) Outside(ctx context.Context) (Outside, error) {
+	o := Outside{Before: max(u.opts.To, u.opts.Deletion.Began-1)}
+	for _, root := range slices.Sorted(maps.Keys(u.servers)) {
+		notes, err := u.servers[root].outside.Notes(ctx, u.s)
 		if err != nil {
-			return nil, nil, err
+			return o, err
 		}
-		orphans = append(orphans, more...)
+		o.Notes = append(o.Notes, notes...)
+		dependents, err := u.collected(ctx, u.servers[root], o.Before)
+		if kubeobject.IsDenied(err) || errors.Is(err, ErrNotKept) {
+			o.Notes = append(o.Notes, fmt.Sprintf("Could not check for deleted dependents outside the selection: the history of %q is not kept, or may not be read.", root))
+		} else if err != nil {
+			return o, err
+		}
+		o.Dependents = append(o.Dependents, dependents...)
 	}
-	stranded, err := u.stranded(ctx)
-	return notes, append(orphans, stranded...), err
+	return o, nil
 }
 
-// isLasting reports whether a key has an object that neither expires nor ends with an owner.
-func isLasting(kv *mvccpb.KeyValue) bool {
-	o, isObject := kube.Recognize(kv.GetValue())
-	return isObject && kv.Lease == 0 && len(o.Owners) == 0
-}
-
-// removals has the namespaces that a plan deletes, and how many lasting objects it deletes in each namespace.
-type removals struct {
-	namespaces []Namespace
-	objects    map[Namespace]int
-}
-
-func (r *removals) add(deleted *mvccpb.KeyValue) {
-	o, _ := kube.Recognize(deleted.Value)
-	if o.UID == "" {
-		return
+// collected returns the keys outside the selection whose objects existed at a revision, are absent, and belonged to an
+// object without a namespace that comes back, or to one another. Only such an owner has dependents anywhere.
+func (u *Undo) collected(ctx context.Context, server *apiServer, before int64) (keys [][]byte, _ error) {
+	if len(server.global) == 0 {
+		return nil, nil
 	}
-	switch root, ok := kube.RootOf(deleted.Key, &o); {
-	case ok && o.IsNamespace():
-		r.namespaces = append(r.namespaces, Namespace{root, o.Name})
-	case ok && isLasting(deleted):
-		r.objects[Namespace{root, o.Namespace}]++
+	var deleted [][]byte
+	err := u.s.selecting(Prefix(server.root)).deleted(ctx, before, u.s.Revision())(func(kv *mvccpb.KeyValue) error {
+		if !u.s.cfg.Keys.Includes(kv.Key) && server.addressOf(kv.Key).Resource != "events" {
+			deleted = append(deleted, bytes.Clone(kv.Key))
+		}
+		return nil
+	})
+	if err != nil || len(deleted) == 0 {
+		return nil, err
 	}
-}
-
-// stranded describes the objects that stay although the plan deletes their namespace. Kubernetes never collects those.
-func (u *Undo) stranded(ctx context.Context) (sentences []string, _ error) {
-	for _, namespace := range u.removals.namespaces {
-		s, left := *u.s, -u.removals.objects[namespace]
-		s.cfg.Keys = Keys{Selectors: []Selector{namespace}}
-		err := s.listSelected(ctx, s.cfg.Keys.cover().spans[0], s.Revision(), nil, func(kv *mvccpb.KeyValue) error {
-			if o, _ := kube.Recognize(kv.Value); o.Namespace != "" && isLasting(kv) {
-				left++
+	s, owned := u.s.selecting(List(deleted...)), map[string]kube.Object{}
+	err = s.state(ctx, before, &meter{least: quiet}, false)(func(kv *mvccpb.KeyValue) error {
+		if o, _ := kube.Recognize(kv.Value); len(o.Owners) > 0 && !o.IsRemade() {
+			owned[string(kv.Key)] = o
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = s.state(ctx, s.Revision(), &meter{least: quiet}, false)(func(kv *mvccpb.KeyValue) error {
+		delete(owned, string(kv.Key))
+		return nil
+	})
+	owners := maps.Clone(server.global)
+	for found := -1; found < len(keys); {
+		found = len(keys)
+		for key, o := range owned {
+			if isOwnedBy(&o, owners) {
+				owners[o.UID] = true
+				keys = append(keys, []byte(key))
+				delete(owned, key)
 			}
-			return nil
-		})
-		if err != nil && !errors.Is(rpctypes.Error(err), rpctypes.ErrPermissionDenied) {
-			return nil, err
-		} else if left > 0 {
-			sentences = append(sentences, fmt.Sprintf("The Namespace %q is deleted, but some of its objects (%d) stay. To remove it with all of them, use kubectl instead.", namespace.Name, left))
 		}
 	}
-	return sentences, nil
+	slices.SortFunc(keys, bytes.Compare)
+	return keys, err
 }
 
-// Range implements kubeobject.Reader, with the source's timeout and retries.
-func (s *Source) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
-	return call(ctx, s, pb.NewKVClient(s.cfg.Conn).Range, r)
+// selecting returns the same source for other keys.
+func (s *Source) selecting(keys Selector) *Source {
+	other := *s
+	other.cfg.Keys = Keys{Selectors: []Selector{keys}}
+	other.cover = other.cfg.Keys.cover()
+	return &other
 }

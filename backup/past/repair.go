@@ -1,14 +1,13 @@
 package past
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/background"
@@ -34,17 +33,17 @@ type repair struct {
 }
 
 // add takes a key that an undo changes, if it is a namespace or a definition that is being deleted.
-func (r *repair) add(present *mvccpb.KeyValue) {
-	o, _ := kube.Recognize(present.Value)
+func (r *repair) add(key, present []byte) {
+	o, _ := kube.Recognize(present)
 	if !o.Deleting {
 		return
 	}
-	switch root, _ := kube.RootOf(present.Key, &o); {
+	switch root, _ := kube.RootOf(key, &o); {
 	case o.IsNamespace():
 		r.keys.Selectors = append(r.keys.Selectors, Namespace{root, o.Name})
 	case o.IsDefinition():
 		plural, group, _ := strings.Cut(o.Name, ".")
-		r.keys.Selectors = append(r.keys.Selectors, List([]byte(string(present.Key))), Prefix(string(root)+group+"/"+plural+"/"))
+		r.keys.Selectors = append(r.keys.Selectors, List(bytes.Clone(key)), Prefix(string(root)+group+"/"+plural+"/"))
 	}
 }
 

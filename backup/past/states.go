@@ -169,21 +169,15 @@ func (s *Source) withSaved(ctx context.Context, revision int64, checkReaders boo
 	return read(sorted)
 }
 
-// deleted returns the keys that were deleted after a revision, up to another. It warns of compacted
-// revisions that no backup has, and leaves them out.
+// deleted returns the keys that were deleted after a revision, up to another. Errors: ErrNotKept.
 func (s *Source) deleted(ctx context.Context, after, upTo int64) scan {
 	return func(visit func(*mvccpb.KeyValue) error) error {
 		keys := s.newSorter()
 		defer keys.Close()
-		opts := ChangesOptions{After: after, UpTo: upTo, DeletesOnly: true}
-		add := func(c Change) error { return keys.Add(c.Key, nil) }
-		err := s.Changes(ctx, opts, add)
+		err := s.Changes(ctx, ChangesOptions{After: after, UpTo: upTo, DeletesOnly: true}, func(c Change) error { return keys.Add(c.Key, nil) })
 		if errors.Is(err, ErrNotKept) {
-			opts.After = s.cluster.OldestChange - 1
-			s.cfg.Warn(fmt.Sprintf("Not all of revisions %d to %d are kept. A key that was put and deleted again in those counts as unchanged.", after+1, opts.After))
-			err = s.Changes(ctx, opts, add)
-		}
-		if err != nil {
+			return fmt.Errorf("it is unknown which keys were deleted after revision %d, because %w", after, err)
+		} else if err != nil {
 			return err
 		}
 		var kv mvccpb.KeyValue

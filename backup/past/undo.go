@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/internal/kube"
 )
 
 // writing is the stage in which an undo changes keys.
@@ -15,7 +16,7 @@ const writing backup.Stage = "writing"
 // UndoOptions select the changes with To < revision <= Until.
 type UndoOptions struct {
 	To, Until int64
-	// Deletion, unless zero, is that of the source's namespace. Its objects come back as they were when it began, and
+	// Deletion, unless zero, is that of the source's namespace. Its objects that existed when it began come back, and
 	// so do those that were deleted between To and then.
 	Deletion Deletion
 	// DeletedOnly brings back absent keys with their last values, and changes no others.
@@ -25,6 +26,8 @@ type UndoOptions struct {
 	Judge     func(*Change) Verdict
 	// AllowExposedKeys accepts that users might read keys from a backup that they never had access to.
 	AllowExposedKeys bool
+	// AllowEncryptedObjects accepts a Kubernetes object that is not encrypted, although all others of its resource are.
+	AllowEncryptedObjects bool
 	// Resumes means that an earlier run was interrupted. The stand-ins that controllers have made since are no later writes.
 	Resumes bool
 	// NamesAll makes the tallies name every key.
@@ -40,12 +43,17 @@ type Undo struct {
 	// the Deletion began. FirstPassing is the key of one.
 	Passing      int64
 	FirstPassing []byte
+	// Commands are for the first of the keys that need kubectl, or for all with NamesAll. Obstacles say in the same
+	// way why objects are unusable.
+	Commands  []Command
+	Obstacles []string
 
-	s        *Source
-	opts     UndoOptions
-	leases   liveLeases
-	outside  outside
-	removals removals
+	s      *Source
+	opts   UndoOptions
+	leases liveLeases
+	// servers has the API servers whose objects the plan has met, and served the answers of isServed.
+	servers map[kube.Root]*apiServer
+	served  map[kube.Root]bool
 	// repair has no keys unless the plan stops a deletion that is going on.
 	repair repair
 }
@@ -58,9 +66,11 @@ func (s *Source) PlanUndo(ctx context.Context, opts UndoOptions) (*Undo, error) 
 
 // plan is PlanUndo. With a repair, it takes only the keys that this covers.
 func (s *Source) plan(ctx context.Context, opts UndoOptions, only *repair) (*Undo, error) {
-	u := &Undo{Rewrite: online.NewRewrite(s.cfg.Space, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}, outside: outside{}, repair: repair{after: s.Revision()}}
-	u.removals.objects = map[Namespace]int{}
-	m := &merge{Undo: u, only: only, undeleted: map[int64]*keyCursor{}}
+	u := &Undo{Rewrite: online.NewRewrite(s.cfg.Space, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}, repair: repair{after: s.Revision()}}
+	u.servers = map[kube.Root]*apiServer{}
+	u.served = map[kube.Root]bool{}
+	m := &merge{Undo: u, only: only, undeleted: map[int64]*keyCursor{}, held: s.newSorter()}
+	defer m.held.Close()
 	if err := m.run(ctx); err != nil {
 		_ = u.Close() // Only scratch space is at stake.
 		return nil, err

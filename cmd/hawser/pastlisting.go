@@ -82,7 +82,7 @@ func (l *changeListing) add(c past.Change, diff *string) error {
 	l.count++
 	if l.out.isJSON() {
 		j.Time, j.EarliestTime = dateJSON(date)
-		if !l.showSecrets && kubeobject.IsSecret(j.Value) {
+		if !l.showSecrets && kubeobject.HasSecret(j.Value) {
 			j.Value, j.ValueHidden = nil, true
 		}
 		return l.addJSON(j)

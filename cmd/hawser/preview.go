@@ -31,6 +31,8 @@ var actionNames = [len(online.Tally{})]struct{ field, label string }{
 	online.Expired:       {"expired", "leave out (has expired)"},
 	online.UnknownAuthor: {"unknown_author", "leave out (no audit log proves who changed it)"},
 	online.NotKept:       {"not_kept", "leave out (no version from before its deletion is kept)"},
+	online.Unusable:      {"unusable", "leave out (cannot come back)"},
+	online.NeedsKubectl:  {"needs_kubectl", "leave out (needs kubectl)"},
 	online.Conflict:      {"conflict", "left out (written after the preview)"},
 	online.TooLarge:      {"too_large", "left out (too large for a guarded write)"},
 }
@@ -59,7 +61,7 @@ func (p *preview) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only show what would be created, changed and deleted")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "accept the changes to live keys without being asked")
 	cmd.Flags().BoolVar(&p.listAll, "list-all", false, "list every key, not only the first 20 of each kind")
-	cmd.Flags().BoolVar(&p.allowEncrypted, string(risk.AllowEncryptedObjects), false, "bring back encrypted Kubernetes objects; stop kube-controller-manager first")
+	cmd.Flags().BoolVar(&p.allowEncrypted, string(risk.AllowEncryptedObjects), false, "write encrypted Kubernetes objects unchecked; stop kube-controller-manager first")
 }
 
 // show prints a plan. details has the lines below some of its keys.

@@ -30,9 +30,10 @@ func undoCommand(a *app) *cobra.Command {
 		Use:   "undo {KEY | --prefix PREFIX | --match PATTERN | --namespace NAME} {--to WHEN | --revision WHEN}",
 		Short: "Put keys back as they were",
 		Long: `Put keys back as they were. The command shows what it would create, change and delete, and asks.
-It makes ordinary writes, which watchers see. Kubernetes' objects come back one by one, after their
-owners, and as they were before their deletion began. The command exits with 7 if it has to leave
-out a key, such as one that is written after the preview, or whose lease has ended.` + selectionHelp + momentHelp,
+It makes ordinary writes, which watchers see. A deleted Kubernetes object comes back as it last was.
+A live one changes only as the API would let a user change it, and for the rest the command prints
+kubectl commands. It exits with 7 if it has to leave out a key, such as one that is written after
+the preview, or whose lease has ended.` + selectionHelp + momentHelp,
 		Args: cobra.MaximumNArgs(1),
 	}
 	u, flags := &keyUndo{}, cmd.Flags()
@@ -70,6 +71,7 @@ func (u *keyUndo) run(ctx context.Context) error {
 		return u.beforeWriting(ctx, err)
 	}
 	u.opts.NamesAll = u.preview.listAll
+	u.opts.AllowEncryptedObjects = u.preview.allowEncrypted
 	plan, err := u.source.PlanUndo(ctx, u.opts)
 	if u.bar.end(err == nil); err != nil {
 		return u.beforeWriting(ctx, err)

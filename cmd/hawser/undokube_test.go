@@ -26,7 +26,7 @@ func storedObject(directory, kind, namespace, name string, owners ...stored) sto
 		o.APIVersion = group + "/v1"
 	}
 	for _, owner := range owners {
-		o.Owners = append(o.Owners, kube.Owner{APIVersion: owner.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: owner.UID})
+		o.Owners = append(o.Owners, kube.Owner{APIVersion: owner.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: owner.UID, Controller: true})
 	}
 	return o
 }
@@ -69,10 +69,17 @@ func (r *undoRig) newShop() *shop {
 	for i := range 300 {
 		s.contents = append(s.contents, storedObject("rolebindings", "RoleBinding", "shop", fmt.Sprint(i)))
 	}
-	r.store(storedObject("apiextensions.k8s.io/customresourcedefinitions", "CustomResourceDefinition", "", "widgets.example.com"))
+	r.defineWidgets("{}")
 	r.store(storedObject("namespaces", "Namespace", "", "shop2"), storedObject("rolebindings", "RoleBinding", "shop2", "shop"), s.namespace)
 	r.store(s.contents...)
 	return s
+}
+
+// defineWidgets stores a definition whose version v1 has a schema.
+func (r *undoRig) defineWidgets(schema string) {
+	r.put("/registry/apiextensions.k8s.io/customresourcedefinitions/widgets.example.com", `{"apiVersion":"apiextensions.k8s.io/v1beta1",
+		"kind":"CustomResourceDefinition","metadata":{"name":"widgets.example.com","uid":"d"},"status":{"storedVersions":["v1"]},
+		"spec":{"scope":"Namespaced","names":{"kind":"Widget"},"versions":[{"name":"v1"}],"validation":{"openAPIV3Schema":`+schema+`}}}`)
 }
 
 // deleteShop does what the namespace controller does, and returns the first and the last revision of that.
@@ -122,7 +129,6 @@ func TestUndoBringsBackANamespace(t *testing.T) {
 			neighbour := storedObject("rolebindings", "RoleBinding", "shop2", "later")
 			r.store(neighbour)
 			want[neighbour.key] = neighbour.value()
-			gone := r.values("/")
 			var backups []any
 			if from == "backups" {
 				r.expect(0, "", "backup", "create", dir)
@@ -136,8 +142,8 @@ func TestUndoBringsBackANamespace(t *testing.T) {
 			report := undo("--namespace", "shop", "--to", to)
 			r.wantValues("/", want)
 			r.wantOwnRevisions(s.namespace, s.set, s.claim)
-			undo(printed(report.UndoCommand)...)
-			r.wantValues("/", gone)
+			r.expect(exitPrecondition, "kubectl delete namespaces/shop ", append([]any{"undo", "--yes"}, printed(report.UndoCommand)...)...)
+			r.wantValues("/", want)
 		})
 	}
 }
@@ -164,7 +170,6 @@ func TestANamespaceReturnsFromItsFirstDeletion(t *testing.T) {
 	s.namespace.UID, s.set.UID, s.set.payload = "another", "another too", "empty"
 	r.store(s.namespace, s.set)
 	again, _ := r.deleteShop(s)
-	r.store(s.namespace, s.set)
 	r.expect(0, fmt.Sprintf("deleted again later.*--to r%d", again-1), "undo", "-n", "shop", "--to", to, "--yes")
 	r.wantValues("/", want)
 	r.expect(0, "Nothing was changed", "undo", "-n", "shop", "--to", to, "--yes")
@@ -187,23 +192,25 @@ func TestWhatControllersWriteIsNoLaterWrite(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{})
 	const key = "/registry/example.com/widgets/shop/w"
 	widget := func(replicas, ready int) string {
-		return fmt.Sprintf(`{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"namespace":"shop","name":"w","uid":"w"},"spec":%d,"status":%d}`, replicas, ready)
+		return fmt.Sprintf(`{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":"w","namespace":"shop","uid":"w"},"spec":%d,"status":%d}`, replicas, ready)
 	}
 	r.store(storedObject("namespaces", "Namespace", "", "shop"))
 	r.put(key, widget(3, 3))
 	scaled := r.put(key, widget(5, 3))
 	r.put(key, widget(5, 5))
 	r.undo(key, "--revision", scaled)
-	r.wantValues(key, map[string]string{key: widget(3, 3)})
+	r.wantValues(key, map[string]string{key: widget(3, 5) + "\n"})
 	scaled = r.put(key, widget(5, 3))
 	r.put(key, widget(7, 3))
 	r.expect(0, "written later.*give only --to r", "undo", key, "--revision", scaled, "--yes")
 
 	slice := storedObject("endpointslices", "EndpointSlice", "shop", "web-x")
-	slice.APIVersion, slice.Managers = "discovery.k8s.io/v1", []string{"kube-controller-manager"}
+	slice.APIVersion, slice.OfService = "discovery.k8s.io/v1", true
 	to := r.store(slice)
 	slice.payload = "another generation"
 	r.store(slice)
+	r.expect(0, "Nothing was changed", "undo", "-n", "shop", "--to", to, "--yes")
+	r.del(slice.key)
 	r.expect(0, "Nothing was changed", "undo", "-n", "shop", "--to", to, "--yes")
 }
 
@@ -220,15 +227,6 @@ func TestAResumedUndoReplacesStandIns(t *testing.T) {
 	r.store(s.claim)
 	r.undo(printed(regexp.MustCompile(`To resume it: (.*)`).FindStringSubmatch(out)[1])...)
 	r.wantValues("/", want)
-}
-
-func TestUndoNamesTheObjectsThatItLeavesWithoutANamespace(t *testing.T) {
-	r := newUndoRig(t, testcluster.Options{})
-	s := r.newShop()
-	began, _ := r.deleteShop(s)
-	report := r.undo("-n", "shop", "--to", began-1)
-	r.store(storedObject("secrets", "Secret", "shop", "new"), storedObject("pods", "Pod", "shop", "collected", s.set))
-	r.expect(exitPrecondition, `some of its objects \(1\) stay`, append([]any{"undo", "--yes"}, printed(report.UndoCommand)...)...)
 }
 
 func TestAnyRevisionOfANamespacesDeletionStandsForAll(t *testing.T) {
@@ -281,14 +279,17 @@ func TestObjectsReturnAsBeforeTheirDeletionBegan(t *testing.T) {
 func TestUndoOutlastsADeletionThatGoesOn(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{})
 	s := r.newShop()
+	remade := storedObject("pods", "Pod", "shop", "db-0", s.set)
+	r.store(remade)
 	want := r.values("/")
 	began := r.beginDeletion(s.namespace)
 	r.del(s.set.key)
 	r.beginDeletion(s.claim)
-	ending, changed, remade := s.contents[10], s.contents[11], s.contents[12]
+	ending, changed := s.contents[10], s.contents[11]
 	r.beginDeletion(ending)
 	changed.payload, remade.UID = "status", "another"
 	r.store(changed)
+	want[changed.key] = changed.value()
 	r.terminal = answering{answer: "y", meanwhile: func() {
 		r.beginDeletion(ending)
 		r.beginDeletion(s.contents[13])
@@ -306,7 +307,9 @@ func TestUndoNamesObjectsThatLackTheirOwner(t *testing.T) {
 	s := r.newShop()
 	r.expect(0, "Undone", "undo", s.claim.key, "--revision", r.del(s.claim.key), "--yes")
 	began, _ := r.deleteShop(s)
-	r.expect(exitPrecondition, `Namespace "shop" is deleted.*StatefulSet "db" is deleted.*incomplete`, "undo", s.claim.key, "--to", began-1, "--yes")
+	r.expect(exitPrecondition, `Namespace "shop" is deleted.*incomplete`, "undo", s.claim.key, "--to", began-1, "--yes")
+	r.expect(exitPrecondition, `StatefulSet "db", is deleted.*incomplete`, "undo", "--match", s.claim.key, "--prefix=/registry/namespaces/", "--to", began-1, "--yes")
+	r.wantValues(s.claim.key, map[string]string{})
 }
 
 func TestEncryptedObjectsNeedConsentToComeBack(t *testing.T) {
@@ -315,11 +318,14 @@ func TestEncryptedObjectsNeedConsentToComeBack(t *testing.T) {
 		o := storedObject("secrets", "Secret", "shop", name)
 		return r.put(o.key, string(kubevalue.Encrypted(o.Object, payload)))
 	}
+	r.store(storedObject("namespaces", "Namespace", "", "shop"))
 	put("a", "good")
 	good := put("b", "good")
 	want := r.values("/")
 	r.expect(0, "", "backup", "create", dir)
-	r.expect(0, "Undone", "undo", "--prefix", "/", "--revision", put("a", "bad"), "--yes")
+	bad := put("a", "bad")
+	r.expect(exitNeedsConsent, "--allow-encrypted-objects", "undo", "--prefix", "/", "--revision", bad, "--yes")
+	r.expect(0, "Undone", "undo", "--prefix", "/", "--revision", bad, "--yes", "--allow-encrypted-objects")
 	for _, command := range [][]any{{"undo", "--prefix", "/", "--to", good, "--yes"}, {"backup", "restore", dir, "--prefix", "/"}} {
 		r.del("/", clientv3.WithPrefix())
 		r.expect(exitNeedsConsent, "objects are encrypted \\(2\\).*stop every kube-controller-manager.*--allow-encrypted-objects", command...)

@@ -20,6 +20,9 @@ import (
 // Without --diff, a preview shows briefDiffLines of the difference for each of briefDiffs keys.
 const briefDiffs, briefDiffLines = 20, 24
 
+// briefDependents bounds the notes about dependents, without --list-all.
+const briefDependents = 20
+
 // undoJSON is the JSON of `undo`.
 type undoJSON struct {
 	// The changes with ToRevision < revision <= UntilRevision are undone, as compared with PreviewRevision.
@@ -27,9 +30,11 @@ type undoJSON struct {
 	UntilRevision   int64     `json:"until_revision"`
 	PreviewRevision int64     `json:"preview_revision"`
 	Plan            tallyJSON `json:"plan"`
-	// Notes say what lies outside the keys. Orphans are the notes that make an undo incomplete.
+	// Notes say what lies outside the keys. Orphans say why objects cannot come back.
 	Notes   []string `json:"notes,omitempty"`
 	Orphans []string `json:"orphans,omitempty"`
+	// Kubectl has the commands for the live objects that are left alone, each with a comment.
+	Kubectl []string `json:"kubectl,omitempty"`
 	// Result is null for a dry run.
 	Result tallyJSON `json:"result"`
 	// Complete means that no key is left out against the user's wish.
@@ -46,19 +51,18 @@ var failureReasons = map[online.Action]string{
 	online.LeaseEnded:    "their leases have ended: %d",
 	online.UnknownAuthor: "no audit log proves who changed them: %d; give every server's current log",
 	online.NotKept:       "no version from before their deletion is kept: %d",
+	online.Unusable:      "Kubernetes could not read or keep them: %d",
+	online.NeedsKubectl:  "they are live objects that need kubectl: %d",
 	online.Conflict:      "they were written after the preview: %d",
 	online.TooLarge:      "of their size: %d; raise the servers' --max-request-bytes, and run the command again",
 }
 
 // shortfalls says why an undo with some tallies is incomplete. It is empty for a complete one.
-func (r *undoJSON) shortfalls(planned, done *online.Tally) (reasons []string) {
+func shortfalls(planned, done *online.Tally) (reasons []string) {
 	for i := range planned {
 		if action, count := online.Action(i), planned[i].Count+done[i].Count; action.IsFailure() && count > 0 {
 			reasons = append(reasons, "keys that were left out because "+fmt.Sprintf(failureReasons[action], count))
 		}
-	}
-	if len(r.Orphans) > 0 {
-		reasons = append(reasons, "some objects lack their owner or namespace")
 	}
 	return reasons
 }
@@ -69,10 +73,41 @@ func (u *keyUndo) newReport(ctx context.Context, plan *past.Undo) (report *undoJ
 	if report.Notes, err = u.notes(plan); err != nil {
 		return nil, err
 	}
-	outside, orphans, err := plan.Outside(ctx)
-	report.Notes, report.Orphans = append(report.Notes, outside...), orphans
-	report.Complete = len(report.shortfalls(&plan.Tally, new(online.Tally))) == 0
+	outside, err := plan.Outside(ctx)
+	report.Notes = slices.Concat(report.Notes, outside.Notes, u.dependentsNotes(outside))
+	report.Orphans = plan.Obstacles
+	for _, c := range plan.Commands {
+		report.Kubectl = append(report.Kubectl, kubectlLine(c))
+	}
+	report.Complete = len(shortfalls(&plan.Tally, new(online.Tally))) == 0
 	return report, err
+}
+
+// dependentsNotes names the objects that were collected with their owners and are not selected, with the command
+// that brings them back.
+func (u *keyUndo) dependentsNotes(outside past.Outside) (notes []string) {
+	listed := outside.Dependents
+	if !u.preview.listAll {
+		listed = listed[:min(len(listed), briefDependents)]
+	}
+	for _, key := range listed {
+		one := &selection{selectors: []selector{{kind: oneKey, key: key}}}
+		notes = append(notes, fmt.Sprintf("The object %s was deleted with its owner, and is not selected. To bring it back afterwards: %s",
+			adminpb.KeyText(key), undoCommandLine(u.conn, one, outside.Before, 0, u.backupFlags()...)))
+	}
+	if more := len(outside.Dependents) - len(listed); more > 0 {
+		notes = append(notes, fmt.Sprintf("There are %d more such objects; --list-all names them.", more))
+	}
+	return notes
+}
+
+// kubectlLine returns a command for a shell, with its reason as a comment.
+func kubectlLine(c past.Command) string {
+	words := []string{"kubectl", c.Verb, c.Resource + "/" + c.Name}
+	if c.Namespace != "" {
+		words = append(words, "--namespace", c.Namespace)
+	}
+	return strings.Join(each(words, shellWord), " ") + "  # " + visibleText(c.Reason)
 }
 
 // notes say where a plan may differ from what the user expects.
@@ -83,7 +118,7 @@ func (u *keyUndo) notes(plan *past.Undo) (notes []string, _ error) {
 		}
 	}
 	d, hint := u.opts.Deletion, cmp.Or(u.by.hint(), u.selection.hint())
-	note(d.Began != 0, "The deletion of the namespace began in %s. Its objects come back as they were just before.", u.source.Describe(d.Began))
+	note(d.Began != 0, "The deletion of the namespace began in %s. The objects that it had then come back.", u.source.Describe(d.Began))
 	note(d.Again != 0, "The namespace was deleted again later. For its objects of that time, give --to %s.", revisionText(d.Again-1))
 	note(plan.Passing > 0, "Some objects (%d), such as %s, were created after revision %d and deleted before the namespace. To bring them back too, add --deleted-only.",
 		plan.Passing, adminpb.KeyText(plan.FirstPassing), u.opts.To)
@@ -138,6 +173,10 @@ func (u *keyUndo) review(ctx context.Context, plan *past.Undo, report *undoJSON)
 	for _, note := range slices.Concat(report.Notes, report.Orphans) {
 		fmt.Fprintln(out, visibleText(note))
 	}
+	if len(report.Kubectl) > 0 {
+		fmt.Fprintln(out, "These live objects are left to kubectl, so that validation and finalizers run. Deleting a claim or a namespace can erase volumes.")
+		fmt.Fprintln(out, "  "+strings.Join(report.Kubectl, "\n  "))
+	}
 	if u.preview.dryRun {
 		return errDryRun
 	}
@@ -184,15 +223,15 @@ func isJSONDocument(value []byte) bool {
 
 // finish reports what was written. It fails if the undo is incomplete.
 func (u *keyUndo) finish(report *undoJSON, planned *online.Tally, done *online.RewriteResult) error {
-	shortfalls := report.shortfalls(planned, &done.Tally)
-	report.Result, report.Complete = tallyOf(&done.Tally), len(shortfalls) == 0
+	reasons := shortfalls(planned, &done.Tally)
+	report.Result, report.Complete = tallyOf(&done.Tally), len(reasons) == 0
 	report.Revisions, report.FirstRevision, report.LastRevision = done.Revisions, done.First, done.Last
 	if done.Revisions > 0 {
 		report.UndoCommand = undoCommandLine(u.conn, u.selection, done.First-1, done.Last, u.backupFlags()...)
 	}
 	u.out.json(report)
 	if u.printResult(report, done); !report.Complete {
-		return failf(exitPrecondition, "the undo is incomplete: %s; the rest is done", strings.Join(shortfalls, "; "))
+		return failf(exitPrecondition, "the undo is incomplete: %s; the rest is done", strings.Join(reasons, "; "))
 	}
 	return nil
 }

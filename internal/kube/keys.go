@@ -2,6 +2,8 @@ package kube
 
 import (
 	"bytes"
+	"cmp"
+	"slices"
 	"strings"
 )
 
@@ -32,6 +34,62 @@ func (r Root) Directory(key []byte) []byte {
 		return nil
 	}
 	return key[:len(key)-len(rest)]
+}
+
+// irregularDirectories has the built-in resources whose directory is not their name.
+var irregularDirectories = map[string]string{
+	"endpoints": "services/endpoints/", "ingresses": "ingress/", "nodes": "minions/",
+	"replicationcontrollers": "controllers/", "services": "services/specs/",
+}
+
+// DirectoryOfKind returns the directory of a built-in kind, without the root.
+func DirectoryOfKind(kind string) string {
+	resource := strings.ToLower(kind)
+	switch {
+	case kind == "Endpoints":
+	case strings.HasSuffix(resource, "s"):
+		resource += "es"
+	case strings.HasSuffix(resource, "y"):
+		resource = strings.TrimSuffix(resource, "y") + "ies"
+	default:
+		resource += "s"
+	}
+	return cmp.Or(irregularDirectories[resource], resource+"/")
+}
+
+// Address is how the API names an object.
+type Address struct {
+	// Resource is as kubectl takes it: "pods", or "widgets.example.com" if the directory names the group.
+	Resource, Namespace, Name string
+}
+
+// AddressOf returns the address of the object at a key, which is known even if its value is encrypted.
+// It is the zero value if the key lies in no resource's directory.
+func (r Root) AddressOf(key []byte) Address {
+	directory := string(r.Directory(key))
+	if directory == "" {
+		return Address{}
+	}
+	a := Address{Name: string(key[len(directory):])}
+	if namespace, name, found := strings.Cut(a.Name, "/"); found {
+		a.Namespace, a.Name = namespace, name
+	}
+	directory = directory[len(r):]
+	levels := strings.Split(strings.TrimSuffix(directory, "/"), "/")
+	slices.Reverse(levels)
+	a.Resource = strings.Join(levels, ".")
+	for resource, irregular := range irregularDirectories {
+		if directory == irregular {
+			a.Resource = resource
+		}
+	}
+	return a
+}
+
+// IsCustom reports whether a CustomResourceDefinition defines the resource. Resource is then its name.
+func (a Address) IsCustom() bool {
+	_, group, _ := strings.Cut(a.Resource, ".")
+	return group != "" && group != "apiextensions.k8s.io" && group != "apiregistration.k8s.io"
 }
 
 // RootOf returns the root of a stored object. It reports false if the key is not one that the API server gives it.

@@ -32,8 +32,8 @@ type Object struct {
 	Owners []Owner
 	// Deleting says that the object has a deletionTimestamp.
 	Deleting bool
-	// Managers has the manager of each entry of managedFields.
-	Managers []string
+	// OfService says that a label or an annotation marks the object as endpoints that Kubernetes derives from a Service.
+	OfService bool
 }
 
 // Owner is an entry of an object's ownerReferences.
@@ -42,6 +42,7 @@ type Owner struct {
 	Kind       string `json:"kind"`
 	Name       string `json:"name"`
 	UID        string `json:"uid"`
+	Controller bool   `json:"controller,omitempty"`
 }
 
 // Recognize reports whether a value is an object as the API server stores it: in protobuf, JSON or CBOR, or
@@ -83,6 +84,17 @@ func Provider(value []byte) string {
 		return ""
 	}
 	return string(parts[0]) + ":" + string(parts[1])
+}
+
+// EncryptionKey returns the provider and the name of the key that encrypted a value, such as "aescbc:v1:key1".
+// It is empty if the value is not encrypted.
+func EncryptionKey(value []byte) string {
+	provider := Provider(value)
+	if provider == "" {
+		return ""
+	}
+	name, _, _ := bytes.Cut(value[len(encryptedPrefix)+len(provider)+1:], []byte(":"))
+	return provider + ":" + string(name)
 }
 
 // cborMode reads what the API server writes: its strings are byte strings, and only a value's size limits the rest.
@@ -127,7 +139,7 @@ func recognizeJSON(text []byte) (Object, bool) {
 		Namespace, Name, UID string
 		OwnerReferences      []Owner
 		DeletionTimestamp    *string
-		ManagedFields        []struct{ Manager string }
+		Labels, Annotations  map[string]string
 	}
 	if json.Unmarshal(text, &top) != nil || json.Unmarshal(top["apiVersion"], &o.APIVersion) != nil ||
 		json.Unmarshal(top["kind"], &o.Kind) != nil || json.Unmarshal(top["metadata"], &meta) != nil ||
@@ -136,8 +148,10 @@ func recognizeJSON(text []byte) (Object, bool) {
 	}
 	o.Namespace, o.Name, o.UID = meta.Namespace, meta.Name, meta.UID
 	o.Owners, o.Deleting = meta.OwnerReferences, meta.DeletionTimestamp != nil
-	for _, entry := range meta.ManagedFields {
-		o.Managers = append(o.Managers, entry.Manager)
+	for _, entries := range []map[string]string{meta.Labels, meta.Annotations} {
+		for name, value := range entries {
+			o.OfService = o.OfService || marksEndpoints(name, value)
+		}
 	}
 	return o, true
 }

@@ -14,8 +14,8 @@ import (
 
 var claim = kube.Object{
 	APIVersion: "v1", Kind: "PersistentVolumeClaim", Namespace: "shop", Name: "data-db-0", UID: "u1", Deleting: true,
-	Owners:   []kube.Owner{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "db", UID: "u2"}, {APIVersion: "v1", Kind: "Pod", Name: "db-0", UID: "u3"}},
-	Managers: []string{"kubectl", "kube-controller-manager"},
+	Owners:    []kube.Owner{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "db", UID: "u2", Controller: true}, {APIVersion: "v1", Kind: "Pod", Name: "db-0", UID: "u3"}},
+	OfService: true,
 }
 
 // inCBOR converts JSON with the API server's options.

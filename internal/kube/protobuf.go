@@ -17,15 +17,18 @@ const (
 	metaNamespace         = 3
 	metaUID               = 5
 	metaDeletionTimestamp = 9
+	metaLabels            = 11
+	metaAnnotations       = 12
 	metaOwnerReferences   = 13
-	metaManagedFields     = 17
 
 	ownerKind       = 1
 	ownerName       = 3
 	ownerUID        = 4
 	ownerAPIVersion = 5
+	ownerController = 6
 
-	entryManager = 1
+	entryName  = 1
+	entryValue = 2
 )
 
 func recognizeProtobuf(value, body []byte) (Object, bool) {
@@ -47,13 +50,24 @@ func recognizeProtobuf(value, body []byte) (Object, bool) {
 		case metaOwnerReferences<<3 | wire.BytesField:
 			o.Owners = append(o.Owners, Owner{
 				APIVersion: text(content, ownerAPIVersion), Kind: text(content, ownerKind),
-				Name: text(content, ownerName), UID: text(content, ownerUID),
+				Name: text(content, ownerName), UID: text(content, ownerUID), Controller: isSet(content, ownerController),
 			})
-		case metaManagedFields<<3 | wire.BytesField:
-			o.Managers = append(o.Managers, text(content, entryManager))
+		case metaLabels<<3 | wire.BytesField, metaAnnotations<<3 | wire.BytesField:
+			o.OfService = o.OfService || marksEndpoints(text(content, entryName), text(content, entryValue))
 		}
 	}
 	return o, true
+}
+
+// isSet reports whether a message has a boolean field that is true.
+func isSet(message []byte, field uint64) bool {
+	for len(message) > 0 {
+		tag, number, _ := wire.NextField(&message)
+		if tag == field<<3 {
+			return number != 0
+		}
+	}
+	return false
 }
 
 func text(message []byte, field uint64) string { return string(wire.FindField(message, field)) }

@@ -19,10 +19,12 @@ type claims struct {
 
 type claim struct{ name, uid string }
 
+type claimRef struct{ Namespace, Name, UID string }
+
 type volume struct {
 	Metadata metadata
 	Spec     struct {
-		ClaimRef                      *struct{ Namespace, Name, UID string }
+		ClaimRef                      *claimRef
 		PersistentVolumeReclaimPolicy string
 	}
 	Status struct{ Phase string }

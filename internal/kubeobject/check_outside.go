@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -29,21 +30,19 @@ type Reader interface {
 type Outside struct {
 	root string
 	// written has the paths that the undo writes. What they have now does not matter.
-	written  map[string]bool
-	claims   claims
-	services services
-	needs    needs
-	families families
+	written   map[string]bool
+	claims    claims
+	services  services
+	snapshots snapshots
 }
 
 // NewOutside returns an Outside for the API server whose keys start with root, such as "/registry/".
 func NewOutside(root string) *Outside {
 	return &Outside{
 		root: root, written: map[string]bool{},
-		claims:   claims{byVolume: map[string][]claim{}},
-		services: services{holders: map[string]string{}},
-		needs:    needs{definitions: map[string]int{}, contents: map[string]string{}},
-		families: families{dependents: map[string]*dependents{}, restored: map[string]bool{}},
+		claims:    claims{byVolume: map[string][]claim{}},
+		services:  services{holders: map[string]string{}},
+		snapshots: snapshots{contents: map[string]string{}},
 	}
 }
 
@@ -64,9 +63,9 @@ func (o *Outside) Add(key, value []byte) {
 		o.claims.add(name, value)
 	} else if name, isService := strings.CutPrefix(path, servicesFolder); isService {
 		o.services.add(name, value)
+	} else if name, isSnapshot := strings.CutPrefix(path, snapshotsFolder); isSnapshot {
+		o.snapshots.add(name, value)
 	}
-	o.needs.add(path, value)
-	o.families.add(path, object)
 }
 
 // Notes compares the added objects with the present keys, and returns a sentence for each problem. Call it before the
@@ -81,8 +80,7 @@ func (o *Outside) Notes(ctx context.Context, kv Reader) ([]string, error) {
 		{"the volumes of claims", o.claims.check},
 		{"the addresses and node ports of Services", o.services.checkAddresses},
 		{"load balancers", o.services.checkBalancers},
-		{"the definitions of custom resources", o.needs.checkDefinitions},
-		{"the contents of volume snapshots", o.needs.checkSnapshots},
+		{"the contents of volume snapshots", o.snapshots.check},
 	} {
 		var found findings
 		err := check.run(ctx, present{kv, o.root, o.written}, &found)
@@ -91,7 +89,7 @@ func (o *Outside) Notes(ctx context.Context, kv Reader) ([]string, error) {
 			notes = append(notes, fmt.Sprintf("There are %d more such notes about %s.", found.more, check.subject))
 		}
 		switch {
-		case errors.Is(rpctypes.Error(err), rpctypes.ErrPermissionDenied):
+		case IsDenied(err):
 			notes = append(notes, fmt.Sprintf("Could not check %s: permission denied.", check.subject))
 		case err != nil:
 			return nil, fmt.Errorf("checking %s: %w", check.subject, err)
@@ -101,6 +99,9 @@ func (o *Outside) Notes(ctx context.Context, kv Reader) ([]string, error) {
 	}
 	return notes, nil
 }
+
+// IsDenied reports whether a read has failed because the user may not make it.
+func IsDenied(err error) bool { return errors.Is(rpctypes.Error(err), rpctypes.ErrPermissionDenied) }
 
 // findings are the results of one check.
 type findings struct {
@@ -155,12 +156,26 @@ func (p present) get(ctx context.Context, path string) ([]byte, error) {
 
 // each visits the values in a folder, a page at a time, with their paths below it.
 func (p present) each(ctx context.Context, folder string, visit func(name string, value []byte)) error {
+	_, err := p.find(ctx, folder, func(name string, value []byte) bool {
+		visit(name, value)
+		return false
+	})
+	return err
+}
+
+// find is each that stops at the first value that is wanted, and reports whether there is one.
+func (p present) find(ctx context.Context, folder string, wanted func(name string, value []byte) bool) (bool, error) {
 	prefix := p.root + folder
 	_, err := tenancy.NewListing([]byte(prefix), func(from []byte, limit int64) (*pb.RangeResponse, error) {
 		return p.kv.Range(ctx, &pb.RangeRequest{Key: from, RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), Limit: limit})
 	}).Seek(nil, func(kv *mvccpb.KeyValue) error {
-		visit(strings.TrimPrefix(string(kv.Key), prefix), kv.Value)
+		if wanted(strings.TrimPrefix(string(kv.Key), prefix), kv.Value) {
+			return io.EOF
+		}
 		return nil
 	})
-	return err
+	if errors.Is(err, io.EOF) {
+		return true, nil
+	}
+	return false, err
 }

@@ -117,47 +117,9 @@ func TestAllocationsOfServices(t *testing.T) {
 		`node port 30080 .* "z/ports"`, `node port 30081 .* "z/ports"`, balancer)
 }
 
-func TestDefinitionsOfCustomResources(t *testing.T) {
-	const path = definitionsFolder + "widgets.example.com"
-	definition := object("CustomResourceDefinition", `"spec":{}`)
-	restored := objects{"example.com/widgets/shop/a": readSample(t, "custom-cbor"), "example.com/widgets/shop/b": encrypted, "secrets/shop/a.b": encrypted}
-	wantNotes(t, restored, having(objects{path: definition}))
-	wantNotes(t, restored, having(nil), `"widgets.example.com" is gone.*\(2\)`)
-	wantNotes(t, restored, having(objects{path: deleting}), "is being deleted")
-	restored[path] = definition
-	wantNotes(t, restored, having(nil))
-}
-
-func TestOrphans(t *testing.T) {
-	owned := func(uid string, owners ...kube.Owner) []byte {
-		return kubevalue.Protobuf(kube.Object{APIVersion: "v1", Kind: "Pod", Namespace: "shop", UID: uid, Owners: owners}, "")
-	}
-	restored := objects{
-		"pods/shop/a": owned("a", kube.Owner{APIVersion: "v1", Kind: "Node", Name: "n", UID: "other"}),
-		"pods/shop/b": owned("b", kube.Owner{APIVersion: "example.com/v1", Kind: "Team", Name: "t", UID: "other"}),
-		"pods/shop/c": owned("c", kube.Owner{APIVersion: "v1", Kind: "Pod", Name: "a", UID: "a"}, kube.Owner{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "r", UID: "r"}),
-	}
-	now := objects{
-		"example.com/teams/t": object("Team", `"spec":{}`),
-		"minions/n":           object("Node", `"spec":{}`),
-		"namespaces/shop":     object("Namespace", `"spec":{}`),
-	}
-	o := NewOutside(root)
-	for path, value := range restored {
-		o.Add([]byte(root+path), value)
-	}
-	if got, err := o.Orphans(t.Context(), having(now)); len(got) > 0 || err != nil {
-		t.Errorf("%q, %v", got, err)
-	}
-	got, err := o.Orphans(t.Context(), having(objects{"minions/n": owned("new")}))
-	if want := `^The Namespace "shop" .*\(3\).*\nThe Team "t" .*"pods/shop/b".*\nThe Node "n" .*"pods/shop/a"[^\n]*$`; err != nil || !regexp.MustCompile(want).MatchString(strings.Join(got, "\n")) {
-		t.Errorf("%q, %v", got, err)
-	}
-}
-
 func TestContentsOfSnapshots(t *testing.T) {
 	restored := objects{snapshotsFolder + "shop/s": object("VolumeSnapshot", `"status":{"boundVolumeSnapshotContentName":"c"}`)}
-	now := objects{definitionsFolder + "volumesnapshots.snapshot.storage.k8s.io": object("CustomResourceDefinition", `"spec":{}`)}
+	now := objects{}
 	wantNotes(t, restored, having(now), `^The content "c" of the VolumeSnapshot "shop/s" is gone`)
 	now[contentsFolder+"c"] = object("VolumeSnapshotContent", `"spec":{}`)
 	wantNotes(t, restored, having(now))

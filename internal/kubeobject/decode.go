@@ -1,6 +1,7 @@
 // Package kubeobject decodes the objects that Kubernetes stores into the fields that its API shows, with a table that
 // `make kube-schema` generates. The files text*.go show values and their differences to people: objects as YAML, JSON
-// indented, and others as they are. The files check*.go find what restored objects depend on and an undo does not
+// indented, and others as they are. The files revert*.go take a live object back as far as the API would let a user.
+// Screen decides which objects can come back, and the files check*.go find what those refer to and an undo does not
 // bring back.
 //
 // It never imports Kubernetes' modules, drops a field that it does not know, or writes a key. It shows no Secret's
@@ -41,12 +42,17 @@ func Decode(value []byte, o kube.Object) (map[string]any, error) {
 		err := decodeJSON(body, &object)
 		return object, err
 	}
-	object, err := decodeMessage(body, cmp.Or(loadSchema().kinds[o.APIVersion+","+o.Kind], "unknown"), 0)
+	object, err := decodeMessage(body, messageOf(o), 0)
 	if err != nil {
 		return nil, err
 	}
 	object["apiVersion"], object["kind"] = o.APIVersion, o.Kind
 	return object, nil
+}
+
+// messageOf returns the name of an object's message in the schema.
+func messageOf(o kube.Object) string {
+	return cmp.Or(loadSchema().kinds[o.APIVersion+","+o.Kind], "unknown")
 }
 
 func decodeJSON(text []byte, into any) error {

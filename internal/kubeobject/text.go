@@ -64,7 +64,6 @@ type view struct {
 	// object has the fields of one of Kubernetes' objects, except for its managedFields. Other values have text.
 	object        map[string]any
 	managedFields any
-	isSecret      bool
 	format        func(map[string]any) (string, error)
 
 	text string
@@ -90,7 +89,7 @@ func newView(value []byte) view {
 		return view{text: fmt.Sprintf("(%s %s of %d bytes that cannot be shown: %v)\n", o.APIVersion, o.Kind, len(value), err), isOpaque: true}
 	}
 	metadata, _ := object["metadata"].(map[string]any)
-	v := view{object: object, managedFields: metadata["managedFields"], isSecret: isSecret(o), format: yamlText}
+	v := view{object: object, managedFields: metadata["managedFields"], format: yamlText}
 	if size.nodes > maxYAMLNodes {
 		v.format = jsonText
 	}

@@ -1,54 +1,65 @@
 package kubeobject
 
 import (
+	"bytes"
+	"fmt"
 	"reflect"
-	"slices"
-	"strings"
 
 	"github.com/hawser-kv/hawser/internal/kube"
 )
 
-// secretAnnotations repeat the data of a Secret.
-var secretAnnotations = []string{"kubectl.kubernetes.io/last-applied-configuration", "openshift.io/token-secret.value"}
-
-// IsSecret reports whether a value is one of Kubernetes' Secrets, and not encrypted.
-func IsSecret(value []byte) bool {
+// HasSecret reports whether a value is one of Kubernetes' Secrets, or an object with the manifest of one among its
+// fields. It is false for an encrypted value.
+func HasSecret(value []byte) bool {
 	o, _ := kube.Recognize(value)
-	return isSecret(o)
+	if o.Kind == "" || !bytes.Contains(value, []byte("Secret")) {
+		return false
+	}
+	object, _ := Decode(value, o) // The kind decides for a malformed object.
+	return o.GroupKind() == "Secret" || visitSecrets(object, "", func(secretPath, map[string]any) {})
 }
 
-func isSecret(o kube.Object) bool { return o.APIVersion == "v1" && o.Kind == "Secret" }
-
-// secretPath names a hidden entry by the field that has it. The field is empty at the top of the object.
+// secretPath names a hidden entry by the path of the map that has it.
 type secretPath struct{ field, name string }
 
-// eachSecret visits what must be hidden in a view, with the map that has it. A field that this release does not know
-// is hidden too.
+// eachSecret visits what must be hidden in a view, with the map that has it.
 func (v view) eachSecret(visit func(path secretPath, in map[string]any)) {
-	if !v.isSecret {
-		return
+	visitSecrets(v.object, "", visit)
+}
+
+// visitSecrets is eachSecret for a node at a path, and reports whether the node has a Secret. Of a Secret, only what
+// identifies it is shown. Tools copy an object's manifest to its annotations in any encoding, so these and the
+// labels are hidden in all objects around the Secret too.
+func visitSecrets(node any, path string, visit func(secretPath, map[string]any)) (found bool) {
+	list, _ := node.([]any)
+	for i, item := range list {
+		found = visitSecrets(item, fmt.Sprint(path, "/", i), visit) || found
 	}
-	for field, value := range v.object {
+	visitAll := func(field string, value any) bool {
 		entries, isMap := value.(map[string]any)
+		for name := range entries {
+			visit(secretPath{path + "/" + field, name}, entries)
+		}
+		return isMap
+	}
+	object, _ := node.(map[string]any)
+	isReference := path != "" && object["name"] != nil
+	isSecret := object["apiVersion"] == "v1" && object["kind"] == "Secret" && !isReference
+	for field, value := range object {
 		switch {
-		case field == "apiVersion", field == "kind", field == "type", field == "immutable":
-		case field == "metadata":
-			annotations, _ := entries["annotations"].(map[string]any)
-			for name, value := range annotations {
-				// Other tools than kubectl also keep a copy of the manifest.
-				text, _ := value.(string)
-				if slices.Contains(secretAnnotations, name) || strings.Contains(text, `"data"`) || strings.Contains(text, `"stringData"`) {
-					visit(secretPath{field, name}, annotations)
-				}
-			}
-		case isMap:
-			for name := range entries {
-				visit(secretPath{field, name}, entries)
-			}
-		default:
-			visit(secretPath{name: field}, v.object)
+		case !isSecret:
+			found = visitSecrets(value, path+"/"+field, visit) || found
+		case field == "apiVersion", field == "kind", field == "type", field == "immutable", field == "metadata":
+			found = true
+		case !visitAll(field, value):
+			visit(secretPath{path, field}, object)
 		}
 	}
+	if found {
+		visitAll("annotations", at(object, "metadata.annotations"))
+		visitAll("labels", at(object, "metadata.labels"))
+	}
+	return found
 }
 
 // secrets returns the entries that hideSecrets would hide.

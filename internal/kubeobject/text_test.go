@@ -79,8 +79,7 @@ func TestAnObjectWithTooManyNodesForYAMLIsJSON(t *testing.T) {
 
 func TestAChangeThatDoesNotShowIsNamed(t *testing.T) {
 	o := kube.Object{APIVersion: "v1", Kind: "ConfigMap", Name: "a", UID: "u"}
-	managed := o
-	managed.Managers = []string{"kubectl"}
+	managed := bytes.Replace(kubevalue.JSON(o, "x"), []byte(`"uid"`), []byte(`"managedFields":[{"manager":"kubectl"}],"uid"`), 1)
 	for _, c := range []struct {
 		before, after []byte
 		want          string
@@ -88,7 +87,7 @@ func TestAChangeThatDoesNotShowIsNamed(t *testing.T) {
 		{[]byte(`{"a":1}`), []byte(`{"a":1}`), ""},
 		{[]byte(`{"a":1}`), []byte(`{"a": 1}`), "(only white space or the encoding changed)\n"},
 		{kubevalue.Protobuf(o, "x"), kubevalue.JSON(o, "x"), "(only white space or the encoding changed)\n"},
-		{kubevalue.Protobuf(o, "x"), kubevalue.Protobuf(managed, "x"), "(only metadata.managedFields changed)\n"},
+		{kubevalue.Protobuf(o, "x"), managed, "(only metadata.managedFields changed)\n"},
 		{[]byte("k8s:enc:aesgcm:v1:k:a"), []byte("k8s:enc:aesgcm:v1:k:b"), "(the value changed) (encrypted by Kubernetes with aesgcm:v1, 21 bytes)\n"},
 	} {
 		if got := DiffValues(c.before, c.after, false); got != c.want {
@@ -125,6 +124,28 @@ func TestSecretsAreHiddenUnlessAskedFor(t *testing.T) {
 				t.Errorf("%s does not show in:\n%s", secret, text)
 			}
 		}
+	}
+}
+
+func TestNoCopyOfASecretShows(t *testing.T) {
+	const secret, manifest = `"apiVersion":"v1","kind":"Secret"`, `{"apiVersion":"v1","kind":"Secret","stringData":{"a":"COPY"}}`
+	const custom = `"apiVersion":"example.com/v1","kind":"Bundle"`
+	for _, fields := range []string{
+		secret + `,"metadata":{"uid":"u","annotations":{"objectset.rio.cattle.io/applied":"H4sICOPY"}}`,
+		secret + `,"metadata":{"uid":"u","annotations":{"original":"data:\n  a: COPY"},"labels":{"token":"COPY"}}`,
+		custom + `,"metadata":{"uid":"u","annotations":{"applied":"COPY"}},"spec":{"manifest":` + manifest + `}`,
+		custom + `,"metadata":{"uid":"u"},"spec":{"resources":[1,` + manifest + `]}`,
+	} {
+		value := []byte("{" + fields + "}")
+		other := bytes.ReplaceAll(value, []byte("COPY"), []byte("COPY2"))
+		text := ValueText(value, false) + DiffValues(value, other, false)
+		if strings.Contains(text, "COPY") || !strings.Contains(text, "(hidden, changed)") || !HasSecret(value) {
+			t.Errorf("%s shows as:\n%s", value, text)
+		}
+	}
+	owned := kubevalue.JSON(kube.Object{APIVersion: "v1", Kind: "Pod", UID: "u", Owners: []kube.Owner{{APIVersion: "v1", Kind: "Secret", Name: "s"}}}, "shown")
+	if text := ValueText(owned, false); strings.Contains(text, "hidden") || HasSecret(owned) {
+		t.Errorf("a reference to a Secret shows as:\n%s", text)
 	}
 }
 

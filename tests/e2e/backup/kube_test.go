@@ -100,6 +100,9 @@ func (s *apiServer) send(method, path, body string) (code int, answer []byte, er
 	request := must(http.NewRequestWithContext(s.t.Context(), method, "https://"+s.address+path, strings.NewReader(body)))(s.t)
 	request.Header.Set("Authorization", "Bearer "+kubeToken)
 	request.Header.Set("Content-Type", "application/json")
+	if method == http.MethodPatch {
+		request.Header.Set("Content-Type", "application/merge-patch+json")
+	}
 	if s.accept != "" {
 		request.Header.Set("Accept", s.accept)
 	}

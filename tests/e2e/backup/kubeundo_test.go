@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -18,18 +17,15 @@ import (
 // All cases share one control plane. Each ends by watching the controllers for a minute, so the small cases
 // run during the minutes of the large ones.
 func TestKubernetesSeesAnUndo(t *testing.T) {
-	binary := os.Getenv("HAWSER_KUBE_APISERVER")
-	if binary == "" {
-		t.Skip("needs a kube-apiserver, and a kube-controller-manager beside it; run `make kube-undo`")
-	}
-	p := startControlPlane(t, binary, shopGroup, doomedGroup)
+	p := startAPIServer(t, "secrets", shopGroup, doomedGroup)
+	p.startControllers("kube-controller-manager")
 	p.addNamespace("shop")
 	p.addWorkloads("shop")
 	p.addWidgets("shop", shopGroup)
 	p.addSecrets("shop", 60, 100_000)
 	p.addRoleBindings("shop", 3000)
 	informers := p.startInformers("shop", 20)
-	p.encryptSecrets(true) // Only the last case writes Secrets from here on.
+	p.encrypt(true) // Only the last case writes Secrets from here on.
 
 	// round starts the small cases when the large one's undo is over, so that they do not add to its duration.
 	round := func(name string, fromBackups bool, small map[string]func(controlPlane)) {

@@ -79,7 +79,7 @@ func (p controlPlane) undo(args ...string) {
 const controllersTime = time.Minute
 
 // replacedSlices returns the EndpointSlices of two inventories of which the later has replaced the earlier for its
-// Service. Their controller keeps either one if it happens to see both, and nothing can make it wait.
+// Service. An undo leaves it to their controller to make them anew.
 func replacedSlices(before, after kubeInventory) map[string]bool {
 	service := func(name string) string { return name[:strings.LastIndexByte(name, '-')+1] }
 	replaced := map[string]bool{}

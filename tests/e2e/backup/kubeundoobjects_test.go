@@ -25,6 +25,7 @@ var kubeAPIs = map[string]string{
 	"configmaps": "/api", "endpoints": "/api", "events": "/api", "persistentvolumeclaims": "/api", "pods": "/api",
 	"secrets": "/api", "serviceaccounts": "/api", "services": "/api",
 	"controllerrevisions": "/apis/apps", "deployments": "/apis/apps", "replicasets": "/apis/apps", "statefulsets": "/apis/apps",
+	"replicationcontrollers": "/api", "jobs": "/apis/batch", "cronjobs": "/apis/batch",
 	"endpointslices": "/apis/discovery.k8s.io",
 	"rolebindings":   "/apis/rbac.authorization.k8s.io", "roles": "/apis/rbac.authorization.k8s.io",
 	"widgets." + shopGroup: "/apis/" + shopGroup, "widgets." + doomedGroup: "/apis/" + doomedGroup,

@@ -34,6 +34,8 @@ type controlPlane struct {
 	store      *clientv3.Client
 	server     *apiServer
 	kubeconfig string
+	// encrypted names the resources that the API server may encrypt.
+	encrypted string
 	// endpoints are those of hawser commands.
 	endpoints []string
 }
@@ -53,18 +55,25 @@ func (p controlPlane) fromAfar() controlPlane {
 	return p
 }
 
-// startControlPlane defines Widgets in some API groups before the controllers start, because the garbage
-// collector looks for new resources only twice a minute.
-func startControlPlane(t *testing.T, binary string, widgetGroups ...string) controlPlane {
+// allResources are the encrypted ones of a control plane that encrypts from its start.
+const allResources = "*.*"
+
+// startAPIServer starts a control plane without controllers. It defines Widgets in some API groups, because the
+// garbage collector looks for new resources only twice a minute.
+func startAPIServer(t *testing.T, encrypted string, widgetGroups ...string) controlPlane {
+	binary := os.Getenv("HAWSER_KUBE_APISERVER")
+	if binary == "" {
+		t.Skip("needs a kube-apiserver, and a kube-controller-manager beside it; run `make kube-undo`")
+	}
 	location := t.TempDir()
-	p := controlPlane{t: t, server: newAPIServer(t, binary), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
+	p := controlPlane{t: t, server: newAPIServer(t, binary), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig"), encrypted: encrypted}
 	p.cluster = processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), Flags: []string{"--backup-allowed-urls", location}})
 	p.store, p.endpoints = p.cluster.Client(t), clientAddresses(p.cluster)
 	p.mustRun("range", "split", "/registry/namespaces/", "/registry/rolebindings/shop/b15")
 	p.mustRun("cluster", "set", "backup-url="+location, "backup-interval=5s")
 
 	s := p.server
-	p.encryptSecrets(false)
+	p.encrypt(encrypted == allResources)
 	s.flags = []string{"--etcd-compaction-interval", "0", "--delete-collection-workers", strconv.Itoa(kubeWorkers),
 		"--encryption-provider-config", "encryption.json", "--encryption-provider-config-automatic-reload"}
 	s.start(p.endpoints...)
@@ -77,24 +86,30 @@ func startControlPlane(t *testing.T, binary string, widgetGroups ...string) cont
 		p.awaitStatus(http.StatusOK, "/apis/"+group+"/v1/widgets")
 	}
 	p.create("/api/v1/nodes", `{"metadata": {"name": "node"}}`)
+	return p
+}
 
+// startControllers runs kube-controller-manager under a name, which becomes the manager of the fields that it writes.
+func (p controlPlane) startControllers(name string) {
+	t, s := p.t, p.server
+	program := filepath.Join(t.TempDir(), name)
+	check(t, os.Symlink(filepath.Join(filepath.Dir(s.binary), "kube-controller-manager"), program))
 	authority := filepath.Join(s.dir, "apiserver.crt")
 	check(t, os.WriteFile(p.kubeconfig, fmt.Appendf(nil, `{"apiVersion": "v1", "kind": "Config", "current-context": "c",
 		"clusters": [{"name": "c", "cluster": {"server": "https://%s", "certificate-authority": %q}}],
 		"users": [{"name": "c", "user": {"token": %q}}], "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}]}`,
 		s.address, authority, kubeToken), 0o600))
 	// The node sends no heartbeats, for which the lifecycle controller would evict its pods.
-	cmd := exec.Command(filepath.Join(filepath.Dir(binary), "kube-controller-manager"), "--kubeconfig", p.kubeconfig,
+	cmd := exec.Command(program, "--kubeconfig", p.kubeconfig,
 		"--controllers", "*,-node-lifecycle-controller", "--secure-port", "0", "--leader-elect=false", "--root-ca-file", authority,
 		"--kube-api-qps", "200", "--kube-api-burst", "400", "--flex-volume-plugin-dir", t.TempDir(), "-v", "2")
 	cmd.Dir, cmd.Env = t.ArtifactDir(), []string{}
 	startProgram(t, cmd)
 	repeat(t, 250*time.Millisecond, func(context.Context, int) error { return p.runPods() })
-	return p
 }
 
-// encryptSecrets says how Secrets are to be written. The API server reads the file once a minute.
-func (p controlPlane) encryptSecrets(encrypt bool) {
+// encrypt says how the encrypted resources are to be written. The API server reads the file once a minute.
+func (p controlPlane) encrypt(encrypt bool) {
 	providers := []string{`{"identity": {}}`,
 		fmt.Sprintf(`{"aescbc": {"keys": [{"name": "k", "secret": %q}]}}`, base64.StdEncoding.EncodeToString(make([]byte, 32)))}
 	if encrypt {
@@ -102,7 +117,7 @@ func (p controlPlane) encryptSecrets(encrypt bool) {
 	}
 	path := filepath.Join(p.server.dir, "encryption.json")
 	check(p.t, os.WriteFile(path+".new", fmt.Appendf(nil, `{"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
-		"resources": [{"resources": ["secrets"], "providers": [%s]}]}`, strings.Join(providers, ",")), 0o600))
+		"resources": [{"resources": [%q], "providers": [%s]}]}`, p.encrypted, strings.Join(providers, ",")), 0o600))
 	check(p.t, os.Rename(path+".new", path))
 }
 
@@ -123,9 +138,9 @@ func (p controlPlane) runPods() error {
 			_, _, err = p.server.send(http.MethodPost, path+"/binding", `{"metadata": `+identity+`, "target": {"name": "node"}}`)
 		case pod.Status.Phase == "Pending":
 			n, _ := strconv.Atoi(m.ResourceVersion) // It gives each pod an address of its own.
-			_, _, err = p.server.send(http.MethodPut, path+"/status", fmt.Sprintf(`{"metadata": {"name": %q, "resourceVersion": %q, "labels": %s},
+			_, _, err = p.server.send(http.MethodPatch, path+"/status", fmt.Sprintf(`{"metadata": {"resourceVersion": %q},
 				"status": {"phase": "Running", "podIP": "10.1.%d.%d", "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": %q}]}}`,
-				m.Name, m.ResourceVersion, m.Labels, n>>8&255, n&255, time.Now().Format(time.RFC3339)))
+				m.ResourceVersion, n>>8&255, n&255, time.Now().Format(time.RFC3339)))
 		}
 		if err != nil {
 			return err
@@ -145,8 +160,8 @@ type kubeResource struct {
 		Finalizers []string
 	}
 	Status struct {
-		Phase   string
-		Allowed bool
+		Phase, LastScheduleTime, CompletionTime string
+		Allowed                                 bool
 	}
 	Data      json.RawMessage
 	Endpoints []struct{ Conditions struct{ Ready bool } }
@@ -172,6 +187,11 @@ func (p controlPlane) get(path string) kubeResource {
 func (p controlPlane) create(path, format string, args ...any) kubeResource {
 	p.t.Helper()
 	return must(p.request(http.MethodPost, path, fmt.Sprintf(format, args...)))(p.t)
+}
+
+func (p controlPlane) patch(path, format string, args ...any) kubeResource {
+	p.t.Helper()
+	return must(p.request(http.MethodPatch, path, fmt.Sprintf(format, args...)))(p.t)
 }
 
 // kubeWorkers is the number of requests that createMany makes at a time.

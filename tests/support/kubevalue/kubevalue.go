@@ -16,6 +16,9 @@ import (
 // annotation holds the payload.
 const annotation = "example.com/payload"
 
+// An object that is OfService has this label.
+const sliceLabel, sliceController = "endpointslice.kubernetes.io/managed-by", "endpointslice-controller.k8s.io"
+
 // deletionTime is the deletionTimestamp of an object that is being deleted.
 var deletionTime = time.Date(2026, 1, 31, 8, 30, 0, 0, time.UTC)
 
@@ -26,14 +29,15 @@ func Protobuf(o kube.Object, payload string) []byte {
 		seconds := protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), uint64(deletionTime.Unix()))
 		meta = append(meta, field(9, seconds)...)
 	}
+	if o.OfService {
+		meta = append(meta, field(11, field(1, sliceLabel), field(2, sliceController))...)
+	}
 	if payload != "" {
 		meta = append(meta, field(12, field(1, annotation), field(2, payload))...)
 	}
 	for _, owner := range o.Owners {
-		meta = append(meta, field(13, field(1, owner.Kind), field(3, owner.Name), field(4, owner.UID), field(5, owner.APIVersion))...)
-	}
-	for _, manager := range o.Managers {
-		meta = append(meta, field(17, field(1, manager), field(2, "Update"))...)
+		controller := protowire.AppendVarint(protowire.AppendTag(nil, 6, protowire.VarintType), protowire.EncodeBool(owner.Controller))
+		meta = append(meta, field(13, field(1, owner.Kind), field(3, owner.Name), field(4, owner.UID), field(5, owner.APIVersion), controller)...)
 	}
 	return slices.Concat([]byte("k8s\x00"), field(1, field(1, o.APIVersion), field(2, o.Kind)), field(2, field(1, meta)), field(3, ""), field(4, ""))
 }
@@ -61,12 +65,8 @@ func JSON(o kube.Object, payload string) []byte {
 	if len(o.Owners) > 0 {
 		meta["ownerReferences"] = o.Owners
 	}
-	var managed []map[string]string
-	for _, manager := range o.Managers {
-		managed = append(managed, map[string]string{"manager": manager, "operation": "Update"})
-	}
-	if managed != nil {
-		meta["managedFields"] = managed
+	if o.OfService {
+		meta["labels"] = map[string]string{sliceLabel: sliceController}
 	}
 	text, err := json.Marshal(map[string]any{"apiVersion": o.APIVersion, "kind": o.Kind, "metadata": meta})
 	if err != nil {
