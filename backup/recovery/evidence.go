@@ -314,7 +314,9 @@ func (e *evidence) readMarks() {
 				continue
 			}
 			p.behind = max(p.behind, r.Mark)
-			p.committed = max(p.committed, r.Mark)
+			if p.rangeID == r.Desc.RangeId { // The right half of a split has its mark before any log has the split (R11).
+				p.committed = max(p.committed, r.Mark)
+			}
 			if !stored {
 				p.likely = append(p.likely, quiet{r.Mark, min(e.meta.state.Bound, e.unknownTxn-1)})
 			}

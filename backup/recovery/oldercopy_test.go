@@ -51,3 +51,28 @@ func TestMajorityThatLacksACommittedChangeHasAnOlderCopy(t *testing.T) {
 		}
 	}
 }
+
+// The sequencer has decided a split at a revision that was granted and never written. No log has the split yet.
+func TestPendingSplitShowsNoOlderCopy(t *testing.T) {
+	const resolved, granted = 10, 11
+	var voters []*rangepb.Replica
+	var nodes []*placementpb.Node
+	for id := uint64(1); id <= 5; id++ {
+		voters = append(voters, &rangepb.Replica{NodeId: id, ReplicaId: id})
+		nodes = append(nodes, &placementpb.Node{NodeId: id})
+	}
+	cluster := meta.NewBootstrap(7, [][]byte{[]byte("m")}, voters)
+	cluster.Nodes = nodes
+	parent := &rangepb.RangeDescriptor{RangeId: 9, Epoch: 1, Replicas: voters}
+	var survivors []*survivor
+	for id := uint64(1); id <= 3; id++ {
+		s := survivorAt(t, id, cluster, granted, parent)
+		s.replicas[0].stages[0].resolved = resolved
+		survivors = append(survivors, s)
+	}
+	e, err := gather(survivors, t.Errorf)
+	check(t, err)
+	if e.missingChange != "" {
+		t.Errorf("the majority is said to lack %s", e.missingChange)
+	}
+}
