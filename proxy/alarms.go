@@ -70,12 +70,12 @@ func putBytes(put *pb.PutRequest, t *pb.TxnRequest) (most int64) {
 // Alarm lists, raises or disarms alarms (etcd/MA1). What is no alarm that is raised,
 // but what this node finds, cannot be disarmed: it ends when what it tells of ends.
 func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
-	check := s.Guard.admin
+	check := s.Guard.Admin
 	if r.Action == pb.AlarmRequest_GET {
-		check = s.Guard.known
+		check = s.Guard.Known
 	}
 	if _, err := check(ctx); err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 	defer cancel()
@@ -86,7 +86,7 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	}
 	raised, changed, err := s.Alarms.Change(ctx, action, alarm)
 	if err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	resp := &pb.AlarmResponse{Header: s.headerAt(0)}
 	switch {

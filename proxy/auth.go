@@ -9,14 +9,10 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // authServer is etcd's Auth service. Changes go to S, which judges them; what is asked
@@ -26,29 +22,26 @@ type authServer struct {
 	service
 }
 
-var errUsersAwaitPromotion = status.Error(codes.FailedPrecondition, "hawser: this cluster follows a tenant; change users and roles after `hawser follow promote`")
+// change passes a change through its gates, and returns the header of its answer.
+func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange) (*pb.ResponseHeader, error) {
+	h, err := behind(s.addOns.AuthChange, s.commit)(ctx, change)
+	return h, ToGRPC(err)
+}
 
-// change makes a change as the caller and returns the header of its answer.
-func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange) (h *pb.ResponseHeader, _ error) {
-	err := s.Standby.Write(ctx, s.gate.reserveCall(ctx, admission.Write), func(ctx context.Context, source *standby.Source) error {
-		if source != nil && source.OwnLogin {
-			return errUsersAwaitPromotion
-		} else if source != nil {
-			return standby.ErrAuthChange
-		}
-		c, err := s.Guard.who(ctx)
-		if err != nil {
-			return toGRPC(err)
-		}
-		res, err := s.Router.ChangeAuth(ctx, c.User, change)
-		if err == nil {
-			h = s.headerAt(res.Revision)
-		} else if _, refused := errors.AsType[*placementpb.AuthError](err); refused {
-			s.Guard.count(err)
-		}
-		return toGRPC(err)
-	})
-	return h, toGRPC(err)
+// commit has the sequencer make a change as the caller. Its errors are gRPC's.
+func (s *authServer) commit(ctx context.Context, change *placementpb.AuthChange) (*pb.ResponseHeader, error) {
+	c, err := s.Guard.Who(ctx)
+	if err != nil {
+		return nil, ToGRPC(err)
+	}
+	res, err := s.Router.ChangeAuth(ctx, c.User, change)
+	if err == nil {
+		return s.headerAt(res.Revision), nil
+	}
+	if _, refused := errors.AsType[*placementpb.AuthError](err); refused {
+		s.Guard.Count(err)
+	}
+	return nil, ToGRPC(err)
 }
 
 // awaitNewest waits until this node's state is not older than S's was when it was asked, which is what etcd
@@ -59,12 +52,12 @@ func (s *authServer) awaitNewest(ctx context.Context) (int64, error) {
 		return 0, err
 	}
 	for {
-		v := s.Guard.auth.View()
+		v := s.Guard.View()
 		if v.Revision() > res.AuthRevision || v.Revision() == res.AuthRevision && v.Enabled() == res.Enabled {
 			return res.Revision, nil
 		}
 		select {
-		case <-s.Guard.auth.Changed(v):
+		case <-s.Guard.Changed(v):
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}
@@ -72,17 +65,17 @@ func (s *authServer) awaitNewest(ctx context.Context) (int64, error) {
 }
 
 // ask reads the newest state as the caller.
-func (s *authServer) ask(ctx context.Context, read func(c *caller) error) (*pb.ResponseHeader, error) {
+func (s *authServer) ask(ctx context.Context, read func(c *guard.Caller) error) (*pb.ResponseHeader, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.RequestTimeout, router.ErrTimeout)
 	defer cancel()
 	// etcd looks at the token first.
-	if _, err := s.Guard.who(ctx); err != nil {
-		return nil, toGRPC(err)
+	if _, err := s.Guard.Who(ctx); err != nil {
+		return nil, ToGRPC(err)
 	}
 	revision, err := s.awaitNewest(ctx)
 	if err == nil {
-		var c caller
-		if c, err = s.Guard.who(ctx); err == nil { // on that state, or on one after it
+		var c guard.Caller
+		if c, err = s.Guard.Who(ctx); err == nil { // on that state, or on one after it
 			err = read(&c)
 		}
 	}
@@ -90,7 +83,7 @@ func (s *authServer) ask(ctx context.Context, read func(c *caller) error) (*pb.R
 		if errors.Is(context.Cause(ctx), router.ErrTimeout) {
 			err = router.ErrTimeout
 		}
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	return s.headerAt(revision), nil
 }
@@ -98,8 +91,8 @@ func (s *authServer) ask(ctx context.Context, read func(c *caller) error) (*pb.R
 // AuthStatus says whether authentication is on (etcd/A2). It needs no token.
 func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (_ *pb.AuthStatusResponse, err error) {
 	resp := &pb.AuthStatusResponse{}
-	resp.Header, err = s.ask(ctx, func(c *caller) error {
-		resp.Enabled, resp.AuthRevision = c.view.Enabled(), c.view.Revision()
+	resp.Header, err = s.ask(ctx, func(c *guard.Caller) error {
+		resp.Enabled, resp.AuthRevision = c.View.Enabled(), c.View.Revision()
 		return nil
 	})
 	return resp, err
@@ -117,7 +110,8 @@ func (s *authServer) AuthDisable(ctx context.Context, _ *pb.AuthDisableRequest) 
 	return &pb.AuthDisableResponse{Header: h}, err
 }
 
-func authRefusal(why placementpb.AuthRefusal) error { return &placementpb.AuthError{Refusal: why} }
+// Login is a request for a token.
+type Login struct{ User, Password string }
 
 // Authenticate gives a token for a password (etcd/A3). The password is compared outside
 // of everything that others wait for, on the state that is then looked at again.
@@ -126,53 +120,51 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	r.Password = "" // nothing that logs or measures requests sees it
 	revision, err := s.awaitNewest(ctx)
 	if err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
-	token, err := s.authenticate(ctx, r.Name, password)
-	if source := s.Standby.State().Source; err == nil && source != nil {
-		token, err = source.Login(ctx, token, r.Name, password)
-	}
+	token, err := behind(s.addOns.Login, s.authenticate)(ctx, Login{User: r.Name, Password: password})
 	if err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	return &pb.AuthenticateResponse{Header: s.headerAt(revision), Token: token}, nil
 }
 
 // authenticate returns a token. A change that leaves the user's password alone does not repeat the comparison.
-func (s *authServer) authenticate(ctx context.Context, user, password string) (string, error) {
+func (s *authServer) authenticate(ctx context.Context, login Login) (string, error) {
+	user, password := login.User, login.Password
 	var matched []byte
 	for {
-		v := s.Guard.auth.View()
+		v := s.Guard.View()
 		if !v.Enabled() {
-			return "", authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_NOT_ENABLED)
+			return "", guard.Refusal(placementpb.AuthRefusal_AUTH_REFUSAL_NOT_ENABLED)
 		}
 		hash, none, ok := v.Password(user)
 		if none {
-			return "", authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_NO_PASSWORD)
+			return "", guard.Refusal(placementpb.AuthRefusal_AUTH_REFUSAL_NO_PASSWORD)
 		}
 		if matched == nil || !bytes.Equal(hash, matched) {
 			// The users of a tenant have one turn between them.
-			turn := (&caller{Identity: auth.Identity{User: user}, space: spaceOf(v, user)}).principal()
-			right, err := s.Passwords.Compare(ctx, turn, ok, hash, password)
+			claimed := guard.CallerAt(v, user)
+			right, err := s.Passwords.Compare(ctx, claimed.Principal(), ok, hash, password)
 			if err != nil {
 				return "", err
 			}
 			if !right {
 				s.Logger.Warn("invalid authentication was requested", zap.String("user", user))
-				return "", authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_FAILED)
+				return "", guard.Refusal(placementpb.AuthRefusal_AUTH_REFUSAL_FAILED)
 			}
 			matched = hash
 		}
-		token, err := s.Guard.tokens.Assign(user, v.Revision())
+		token, err := s.Guard.Tokens.Assign(user, v.Revision())
 		if err != nil {
 			return "", err
 		}
 		// A token is good from here on. If the state has changed before it was there,
 		// nobody has voided it.
-		if now := s.Guard.auth.View(); now == v {
+		if now := s.Guard.View(); now == v {
 			return token, nil
 		}
-		s.Guard.tokens.EndToken(token)
+		s.Guard.Tokens.EndToken(token)
 	}
 }
 
@@ -182,12 +174,12 @@ func (s *authServer) hash(ctx context.Context, user, password string) (string, e
 	if err := s.Passwords.CheckLength(password); err != nil {
 		return "", err
 	}
-	if c, err := s.Guard.who(ctx); err != nil {
+	if c, err := s.Guard.Who(ctx); err != nil {
 		return "", err
-	} else if c.view.Admin(c.User) != nil {
-		s.Guard.catchUp(ctx, s.Router)
+	} else if c.View.Admin(c.User) != nil {
+		s.Guard.CatchUp(ctx, s.Router)
 	}
-	if _, err := s.Guard.admin(ctx); err != nil {
+	if _, err := s.Guard.Admin(ctx); err != nil {
 		return "", err
 	}
 	return s.Passwords.Hash(ctx, user, password)
@@ -201,7 +193,7 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	if !add.NoPassword {
 		var err error
 		if add.Hash, err = s.hash(ctx, r.Name, password); err != nil {
-			return nil, toGRPC(err)
+			return nil, ToGRPC(err)
 		}
 	}
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_AddUser{AddUser: add}})
@@ -216,7 +208,7 @@ func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChang
 	if password != "" {
 		var err error
 		if set.Hash, err = s.hash(ctx, r.Name, password); err != nil {
-			return nil, toGRPC(err)
+			return nil, ToGRPC(err)
 		}
 	}
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_SetPassword{SetPassword: set}})
@@ -232,13 +224,13 @@ func (s *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest
 // UserGet returns the roles of a user: to root, and to the user (etcd/A12).
 func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (_ *pb.AuthUserGetResponse, err error) {
 	resp := &pb.AuthUserGetResponse{}
-	resp.Header, err = s.ask(ctx, func(c *caller) error {
-		if err := c.view.Admin(c.User); err != nil && r.Name != c.User {
-			return s.Guard.count(err)
+	resp.Header, err = s.ask(ctx, func(c *guard.Caller) error {
+		if err := c.View.Admin(c.User); err != nil && r.Name != c.User {
+			return s.Guard.Count(err)
 		}
-		roles, ok := c.view.RolesOf(r.Name)
+		roles, ok := c.View.RolesOf(r.Name)
 		if !ok {
-			return authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_USER_NOT_FOUND)
+			return guard.Refusal(placementpb.AuthRefusal_AUTH_REFUSAL_USER_NOT_FOUND)
 		}
 		resp.Roles = roles
 		return nil
@@ -249,11 +241,11 @@ func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (_ *
 // UserList returns all users.
 func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (_ *pb.AuthUserListResponse, err error) {
 	resp := &pb.AuthUserListResponse{}
-	resp.Header, err = s.ask(ctx, func(c *caller) error {
-		if err := c.view.Admin(c.User); err != nil {
-			return s.Guard.count(err)
+	resp.Header, err = s.ask(ctx, func(c *guard.Caller) error {
+		if err := c.View.Admin(c.User); err != nil {
+			return s.Guard.Count(err)
 		}
-		resp.Users = c.view.Users()
+		resp.Users = c.View.Users()
 		return nil
 	})
 	return resp, err
@@ -288,16 +280,16 @@ func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 // RoleGet returns the permissions of a role: to root, and to who has it (etcd/A12).
 func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (_ *pb.AuthRoleGetResponse, err error) {
 	resp := &pb.AuthRoleGetResponse{}
-	resp.Header, err = s.ask(ctx, func(c *caller) error {
-		if err := c.view.Admin(c.User); err != nil {
-			if own, _ := c.view.RolesOf(c.User); !slices.Contains(own, r.Role) {
-				return s.Guard.count(err)
+	resp.Header, err = s.ask(ctx, func(c *guard.Caller) error {
+		if err := c.View.Admin(c.User); err != nil {
+			if own, _ := c.View.RolesOf(c.User); !slices.Contains(own, r.Role) {
+				return s.Guard.Count(err)
 			}
 		}
-		permissions, ok := c.view.PermissionsOf(r.Role)
+		permissions, ok := c.View.PermissionsOf(r.Role)
 		switch {
 		case !ok:
-			return authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_ROLE_NOT_FOUND)
+			return guard.Refusal(placementpb.AuthRefusal_AUTH_REFUSAL_ROLE_NOT_FOUND)
 		case r.Role == "root": // whatever was granted to it
 			resp.Perm = []*authpb.Permission{{PermType: authpb.Permission_READWRITE, Key: []byte{}, RangeEnd: []byte{0}}}
 			return nil
@@ -315,11 +307,11 @@ func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (_ *
 // RoleList returns all roles.
 func (s *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (_ *pb.AuthRoleListResponse, err error) {
 	resp := &pb.AuthRoleListResponse{}
-	resp.Header, err = s.ask(ctx, func(c *caller) error {
-		if err := c.view.Admin(c.User); err != nil {
-			return s.Guard.count(err)
+	resp.Header, err = s.ask(ctx, func(c *guard.Caller) error {
+		if err := c.View.Admin(c.User); err != nil {
+			return s.Guard.Count(err)
 		}
-		resp.Roles = c.view.Roles()
+		resp.Roles = c.View.Roles()
 		return nil
 	})
 	return resp, err

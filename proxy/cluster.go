@@ -21,11 +21,11 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 		defer cancel()
 		var err error
 		if members, err = s.Members.Current(asking); err != nil {
-			return nil, toGRPC(err)
+			return nil, ToGRPC(err)
 		}
 	}
-	if _, err := s.Guard.known(ctx); err != nil {
-		return nil, toGRPC(err)
+	if _, err := s.Guard.Known(ctx); err != nil {
+		return nil, ToGRPC(err)
 	}
 	return &pb.MemberListResponse{Header: s.header(), Members: etcdMembers(members)}, nil
 }

@@ -50,7 +50,8 @@ func (c *Config) collect(out logging.Samples) {
 	}
 	c.collectAdmission(out)
 	c.collectRouter(out)
-	c.collectAuth(out)
+	c.Guard.Collect(out)
+	c.Passwords.Collect(out)
 }
 
 // quotaOrDisk returns the quota or, without one, how large a store of some size can grow on its disk.
@@ -60,17 +61,6 @@ func (c *Config) quotaOrDisk(size int64) (bytes float64, known bool) {
 	}
 	room, known := c.Storage.DiskRoom()
 	return float64(size) + float64(room), known
-}
-
-func (c *Config) collectAuth(out logging.Samples) {
-	g := c.Guard
-	v := g.auth.View()
-	out.Gauge("etcd_debugging_auth_revision", "The current revision of auth store.", float64(v.Revision()))
-	out.Flag("hawser_auth_enabled", "1 if authentication is enabled.", v.Enabled())
-	out.Counter("hawser_auth_refusals_total", "Requests rejected for a missing token, an invalid token or a lack of permission.", float64(g.denied.Load()))
-	out.Counter("hawser_auth_rechecks_total", "Requests authorized again because users, roles or permissions changed while they ran.", float64(g.stale.Load()))
-	out.Gauge("hawser_auth_tokens", "Simple tokens held by this server.", float64(g.tokens.Len()))
-	c.Passwords.Collect(out)
 }
 
 // fileDescriptors returns how many this process has and may have. An error

@@ -13,7 +13,7 @@ import (
 // hash is taken while there are floors (R15).
 func (s *maintenanceServer) preferCompactionHash(ctx context.Context, rev int64, h router.Hash, err error) (router.Hash, error) {
 	compacted := errors.Is(err, mvcc.ErrCompacted) || err == nil && rev >= 0 && rev <= h.Compacted
-	if !compacted || s.Guard.hasFloors(s.Guard.auth.View()) {
+	if !compacted || s.Guard.HasFloors(s.Guard.View()) {
 		return h, err
 	}
 	before, lookupErr := s.Storage.CompactionHash(ctx, rev, h.Compacted)

@@ -19,9 +19,10 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/backupsource"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // The versions that clients see: digits and dots only, for they parse them
@@ -113,6 +114,15 @@ type Members interface {
 	IsLearner() bool
 }
 
+// Role says what the cluster serves, which is not everything while it follows another or is fenced. Safe for concurrent use.
+type Role interface {
+	guard.Role
+	// Ready returns why clients should not be sent to this server, or nil.
+	Ready(context.Context) error
+	// Watch returns the lifetime of a Watch stream that begins now. Its cause is the stream's error.
+	Watch(stream context.Context) context.Context
+}
+
 // Config is what a Server is made of. Everything is required but the settings and Embedded.
 type Config struct {
 	// ClusterID and MemberID go into every response header.
@@ -125,13 +135,12 @@ type Config struct {
 	Router    *router.Router
 	Admission *admission.Controller
 	Watches   WatchSource
-	Guard     *Guard
+	Guard     *guard.Guard
 	Passwords *auth.Passwords
-	Standby   *standby.Gate
 	Limiter   *admission.UserLimiter
 	Inspector *inspect.Inspector
 	History   *usage.Cluster
-	Backups   BackupSource
+	Backups   backupsource.Source
 	Metrics   *Metrics
 	Logger    *zap.Logger
 
@@ -144,6 +153,11 @@ type Config struct {
 	Alarms         Alarms
 	Policy         Policy
 	Follower       admin.Follower
+	Role           Role
+
+	// AddOns returns what the node adds to etcd's API. NewServer calls it once, with the server's own copy of the
+	// configuration, whose defaults are filled in.
+	AddOns func(*Config) AddOns
 
 	// Ready is closed when the node has joined its cluster. Until then the server answers
 	// only probes and metrics: it does not know yet whether authentication is enabled.
@@ -152,6 +166,11 @@ type Config struct {
 	Debug http.Handler
 	// Embedded, unless nil, is served for the program that embeds the server.
 	Embedded *inprocess.Endpoint
+}
+
+// grants returns the checks that keep a caller from a state before its newest grant.
+func (c *Config) grants() guard.Grants {
+	return guard.Grants{Guard: c.Guard, Router: c.Router, Role: c.Role}
 }
 
 // Settings are the limits and options of a Server. The zero value has the defaults.

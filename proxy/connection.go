@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proxy/guard"
 )
 
 const (
@@ -58,6 +60,23 @@ func connectionOf(ctx context.Context) *connection {
 	}
 	return nil
 }
+
+// ConnectionOf returns the gRPC connection of a call as the guard sees it, or nil if the call has none.
+func ConnectionOf(ctx context.Context) guard.Connection {
+	if c := connectionOf(ctx); c != nil {
+		return c
+	}
+	return nil
+}
+
+// IsDirect implements guard.Connection.
+func (c *connection) IsDirect() bool { return c.address == "" }
+
+// AfterClose implements guard.Connection.
+func (c *connection) AfterClose(f func()) { context.AfterFunc(c.open, f) }
+
+// Disconnect implements guard.Connection. TLS may wait for a client that does not read.
+func (c *connection) Disconnect() { go c.conn.Close() }
 
 // receive calls decode, which reads a request, when it is the request's turn.
 func (c *connection) receive(ctx context.Context, decode func(any) error, request any) error {

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/hawser-kv/hawser/proxy/gateway"
 	"github.com/hawser-kv/hawser/proxy/origin"
 )
 
@@ -33,16 +32,16 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	if !s.isReady() {
 		return nil, status.Error(codes.Unavailable, errNotReady.Error())
 	}
-	if err := s.cfg.withheld(); err != nil && gateway.ClientOf(r).LacksCertificate {
+	ctx := origin.WithHTTPClient(r)
+	if err := s.addOns.Withhold(ctx, ""); err != nil {
 		return nil, err
 	}
-	ctx := origin.WithHTTPClient(r)
 	if token := r.Header.Get("Authorization"); token != "" {
-		if session, ok := s.cfg.Guard.sessions.Open(token); ok {
+		if session, ok := s.cfg.Guard.Sessions.Open(token); ok {
 			ctx, token = context.WithValue(ctx, sessionKey{}, session.ID), session.Token
 		}
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, token))
-		s.cfg.awaitToken(ctx)
+		s.cfg.Guard.AwaitToken(ctx, s.cfg.Router)
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		ctx = origin.WithCommonName(ctx, r.TLS.VerifiedChains[0][0].Subject.CommonName)
@@ -57,7 +56,7 @@ type sessionKey struct{}
 func (s *Server) signIn(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	resp, err := s.auth.Authenticate(ctx, r)
 	if err == nil {
-		resp.Token = s.cfg.Guard.sessions.Begin(resp.Token)
+		resp.Token = s.cfg.Guard.Sessions.Begin(resp.Token)
 	}
 	return resp, err
 }
@@ -74,6 +73,3 @@ func (s *Server) signOut(ctx context.Context, none *emptypb.Empty) (*emptypb.Emp
 	}
 	return none, nil
 }
-
-// EndSession ends a login of the console on this server.
-func (g *Guard) EndSession(id string) { g.sessions.End(id) }

@@ -1,6 +1,14 @@
-// Package proxy is the edge of a node: etcd's gRPC services, one file each, the gates that their calls pass (gates.go),
-// the table of their errors (errors.go), and the HTTP endpoints on the same port. It also exports traces (tracing*.go),
-// and ends the watch streams that a node cannot advance (stall.go). See DESIGN.md.
+// Package proxy serves etcd's API. See DESIGN.md.
 //
-// It must never own data. Package router answers a request over many ranges, and package watch merges their events.
+//   - The services are in kv.go, watch.go, leaseservice.go and lease.go, auth.go, cluster.go, maintenance.go and lock.go.
+//     errors.go has the table of their errors.
+//   - Each call passes an interceptor (interceptors.go, streaminterceptor.go), which audits, traces, limits and counts it.
+//     A call for keys then passes its gates (keycall.go, gates.go): the quotas, admission and the router.
+//   - server.go and frontdoor.go serve gRPC and HTTP on one port. That includes etcd's health checks, metrics and JSON
+//     gateway, and hosts the admin services and their console (adminwiring.go, ownbackups.go, console.go).
+//   - packed.go and spilled*.go send large responses, and stall.go ends the watch streams that a node cannot advance.
+//
+// It must never own data or import an add-on. Following, tenants and their moves come as the gates and wrappers of
+// AddOns, which cmd/node supplies. Package guard decides permissions, package router answers a request over many
+// ranges, and package watch merges their events.
 package proxy

@@ -34,6 +34,9 @@ var errTransferTooLong = status.Error(codes.Unknown, "etcdserver: request timed 
 // Nothing was applied. A client that has other endpoints goes there.
 var errShortage = status.Error(codes.Unavailable, "hawser: the server is short of file descriptors, memory or threads, try again later")
 
+// errTenantBehind is what a client gets for tenancy.ErrBehind.
+var errTenantBehind = status.Error(codes.Unavailable, "hawser: this server has not caught up with the creation of the tenant")
+
 // errorTable is the one place where our errors become etcd's: code and text are
 // what clients match on. The first row that errors.Is accepts
 // counts.
@@ -113,11 +116,11 @@ var rangeErrors = map[rangepb.ErrorKind]error{
 	rangepb.Shortage: errShortage,
 }
 
-// toGRPC returns the error that a client of etcd would see. What is a gRPC
+// ToGRPC returns the error that a client of etcd would see. What is a gRPC
 // status already, or the end of the client's context (etcd/E2), passes; what
 // the table does not know is Unknown with its text (etcd/E4).
 // For the log, the error remembers which limit the request met, or why its outcome is unknown.
-func toGRPC(err error) error {
+func ToGRPC(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -54,7 +54,7 @@ func TestErrorsAreEtcdsOnTheWire(t *testing.T) {
 		{errors.New("a bug"), codes.Unknown, "a bug"},                                   // etcd/E4
 	} {
 		for _, err := range []error{c.err, fmt.Errorf("wrapped: %w", c.err)} {
-			got := status.Convert(toGRPC(err))
+			got := status.Convert(ToGRPC(err))
 			text := c.text
 			if strings.HasPrefix(got.Message(), "wrapped: ") && strings.HasSuffix(got.Message(), c.text) {
 				text = got.Message() // what is not in the table keeps its text
@@ -64,7 +64,7 @@ func TestErrorsAreEtcdsOnTheWire(t *testing.T) {
 			}
 		}
 	}
-	if toGRPC(nil) != nil {
+	if ToGRPC(nil) != nil {
 		t.Error("no error became one")
 	}
 }
@@ -77,7 +77,7 @@ func TestAnInternalCancellationIsNotTheClients(t *testing.T) {
 	}
 	for _, err := range known {
 		for _, cause := range []error{context.Canceled, context.DeadlineExceeded} {
-			if got, want := toGRPC(errors.Join(err, cause)), toGRPC(err); got.Error() != want.Error() {
+			if got, want := ToGRPC(errors.Join(err, cause)), ToGRPC(err); got.Error() != want.Error() {
 				t.Fatalf("got %q, want %q", got, want)
 			}
 		}

@@ -13,13 +13,14 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
 // This file tells `hawser top` and the console whose calls fail, and why.
 
 // fixedErrors are those of ours whose text is always the same.
-var fixedErrors = []error{placementpb.ErrGRPCReadOnly, followwire.ErrFenced, errShortage, errLeftTenant, errDisconnected, errTenantBehind}
+var fixedErrors = []error{placementpb.ErrGRPCReadOnly, followwire.ErrFenced, errShortage, guard.ErrLeftTenant, guard.ErrDisconnected, errTenantBehind}
 
 // reasonOf returns the limit behind a gRPC error, or its text if that cannot quote a request, or else its code.
 func reasonOf(err error) string {
@@ -39,9 +40,9 @@ func (l *refusalLog) sample(ctx context.Context, method string, req any, reason 
 	if !ok {
 		return
 	}
-	c := l.guard.auditCaller(ctx)
+	c := l.guard.AuditCaller(ctx)
 	if login, ok := req.(*pb.AuthenticateRequest); ok {
-		if _, exists := l.guard.auth.View().RolesOf(login.Name); exists { // Any other name may be a misplaced password.
+		if _, exists := l.guard.View().RolesOf(login.Name); exists { // Any other name may be a misplaced password.
 			c.User = login.Name
 		}
 	}

@@ -13,24 +13,26 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/tests/support/fakeauth"
 )
 
 // lateAuth is a node's auth state that catches up only when the sequencer is asked.
 type lateAuth struct {
-	off
-	before, after AuthView
+	fakeauth.Off
+	before, after guard.AuthView
 	queries       atomic.Int64
 }
 
-func (l *lateAuth) View() AuthView {
+func (l *lateAuth) View() guard.AuthView {
 	if l.queries.Load() == 0 {
 		return l.before
 	}
 	return l.after
 }
 
-func (l *lateAuth) Changed(AuthView) <-chan struct{} { return nil }
+func (l *lateAuth) Changed(guard.AuthView) <-chan struct{} { return nil }
 
 func (l *lateAuth) stale(permit uint64) bool {
 	l.queries.Add(1)
@@ -43,7 +45,7 @@ func TestATokenOfANewUserWorksOnANodeThatLags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tokensOf := func(state Auth) auth.Tokens {
+	tokensOf := func(state guard.Auth) auth.Tokens {
 		tokens, err := auth.NewTokens("simple", time.Hour, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
@@ -56,7 +58,7 @@ func TestATokenOfANewUserWorksOnANodeThatLags(t *testing.T) {
 		}, auth.Clocks{Now: time.Now, Date: time.Time.UTC, Steady: func(time.Time) (int64, time.Duration) { return 0, 0 }})
 		return tokens
 	}
-	token, err := tokensOf(&states{view: onView{revision: added}}).Assign("u", added)
+	token, err := tokensOf(&fakeauth.States{Current: fakeauth.On{Rev: added}}).Assign("u", added)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,9 +73,9 @@ func TestATokenOfANewUserWorksOnANodeThatLags(t *testing.T) {
 		"forged":            {token: "a.b_0_0.1.999.dQ", want: rpctypes.ErrGRPCInvalidAuthToken, queries: 2},
 		"expired":           {token: "a.b_0_0.1.3.dQ", want: rpctypes.ErrGRPCInvalidAuthToken},
 	} {
-		b, state := newBackend(t, router.Config{}), &lateAuth{before: onView{revision: added - 1}, after: onView{revision: added}}
+		b, state := newBackend(t, router.Config{}), &lateAuth{before: fakeauth.On{Rev: added - 1}, after: fakeauth.On{Rev: added}}
 		b.stale = state.stale
-		_, addr := startServer(t, b, func(c *Config) { c.Guard = NewGuard(state, tokensOf(state), false) })
+		_, addr := startServer(t, b, func(c *Config) { c.Guard = fakeauth.NewGuard(state, tokensOf(state), false) })
 		kv, ctx := pb.NewKVClient(dial(t, addr)), metadata.AppendToOutgoingContext(t.Context(), "token", c.token)
 		read := &pb.RangeRequest{Key: []byte("u1"), Serializable: true}
 		if c.stream {
@@ -95,10 +97,10 @@ func TestAPasswordIsHashedOnANodeThatLagsBehindADisable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, after := range []AuthView{off{}, onView{revision: 5}} {
-		b, state := newBackend(t, router.Config{}), &lateAuth{before: onView{revision: 4}, after: after}
+	for _, after := range []guard.AuthView{fakeauth.Off{}, fakeauth.On{Rev: 5}} {
+		b, state := newBackend(t, router.Config{}), &lateAuth{before: fakeauth.On{Rev: 4}, after: after}
 		b.stale = state.stale
-		s := &authServer{service: service{Config: &Config{Router: b.router, Guard: NewGuard(state, names{}, false), Passwords: passwords}}}
+		s := &authServer{service: service{Config: &Config{Router: b.router, Guard: fakeauth.NewGuard(state, fakeauth.Names{}, false), Passwords: passwords}}}
 		if _, err := s.hash(t.Context(), "u", "secret"); (err != nil) != after.Enabled() {
 			t.Errorf("authentication enabled: %t, and an anonymous call gets %v", after.Enabled(), err)
 		}

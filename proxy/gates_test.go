@@ -15,21 +15,26 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// A rule needs its function and its place in writeGates, and nothing else: no check of the kind of call, and no row
+// A rule needs its function and its place in AddOns.Write, and nothing else: no check of the kind of call, and no row
 // in a table of errors or limits.
 func TestANewRuleSeesEveryWriteAndNothingElse(t *testing.T) {
 	frozen := &refusal{status.Error(codes.FailedPrecondition, "the keys are frozen"), limit{"the keys are frozen", noSetting}}
 	var seen atomic.Int64
-	freeze := func(context.Context, keyCall) keyOutcome {
+	freeze := func(context.Context, KeyCall) KeyOutcome {
 		seen.Add(1)
-		return keyOutcome{err: frozen}
+		return KeyOutcome{Err: frozen}
 	}
-	original := writeGates
-	t.Cleanup(func() { writeGates = original })
-	writeGates = slices.Insert(slices.Clone(original), len(original)-1, keyGate(freeze))
+	withFreeze := func(c *Config) AddOns {
+		a := noAddOns(c)
+		a.Write = slices.Insert(a.Write, len(a.Write)-1, KeyGate(freeze))
+		return a
+	}
 
 	core, logs := observer.New(zap.WarnLevel)
-	_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) { c.Logger = zap.New(core) })
+	_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) {
+		c.Logger = zap.New(core)
+		c.AddOns = withFreeze
+	})
 	kv, ctx := pb.NewKVClient(dial(t, addr)), t.Context()
 	put, get := &pb.PutRequest{Key: []byte("k")}, &pb.RangeRequest{Key: []byte("k")}
 	errOf := func(_ any, err error) error { return err }

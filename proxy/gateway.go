@@ -51,7 +51,7 @@ func (s *Server) reserveBody(r *http.Request, before, more int64) (release func(
 	host, _, _ := net.SplitHostPort(sender.Address) // A Unix socket has none.
 	client := mvcc.Client{Principal: cmp.Or(sender.CommonName, host, sender.Address)}
 	release, err := s.cfg.Admission.Reserve(admission.ForBody(client, before, more))
-	if err = toGRPC(err); err != nil {
+	if err = ToGRPC(err); err != nil {
 		s.calls.refusals.failed(origin.WithHTTPClient(r), r.URL.Path, nil, err)
 	}
 	return release, err
@@ -64,7 +64,7 @@ func (s *Server) serveGateway(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	if s.cfg.Guard.knowsByCertificate() && gateway.ClientOf(r).CommonName != "" {
+	if s.cfg.Guard.KnowsByCertificate() && gateway.ClientOf(r).CommonName != "" {
 		http.Error(w, "CommonName of client sending a request against gateway will be ignored and not used as expected", http.StatusBadRequest)
 		return
 	}

@@ -17,7 +17,9 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/tests/support/fakeauth"
 )
 
 func httpPost(t *testing.T, url, body string) (int, string) {
@@ -130,11 +132,11 @@ func TestGatewayTakesNobodyForHisCertificate(t *testing.T) {
 		{on: true, header: "a", code: 200, text: "revision"},
 		{name: "root", code: 200, text: "revision"},
 	} {
-		var view AuthView = off{}
+		var view guard.AuthView = fakeauth.Off{}
 		if tc.on {
-			view = onView{revision: 5}
+			view = fakeauth.On{Rev: 5}
 		}
-		s, _ := startServer(t, b, func(c *Config) { c.Guard = NewGuard(&states{view: view}, names{}, true) })
+		s, _ := startServer(t, b, func(c *Config) { c.Guard = fakeauth.NewGuard(&fakeauth.States{Current: view}, fakeauth.Names{}, true) })
 		r := httptest.NewRequest(http.MethodPost, "/v3/kv/range", strings.NewReader(`{"key":"YQ=="}`))
 		r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: tc.name}}}}}
 		if tc.header != "" {

@@ -98,7 +98,7 @@ func (s *Server) readSomething(ctx context.Context, serializable bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
-	if err := s.cfg.Standby.Ready(ctx); err != nil {
+	if err := s.cfg.Role.Ready(ctx); err != nil {
 		return err
 	}
 	revision, err := s.cfg.Router.Confirm(ctx, placementpb.Unchecked)
@@ -106,9 +106,9 @@ func (s *Server) readSomething(ctx context.Context, serializable bool) error {
 		return s.cfg.Storage.Await(ctx, revision)
 	}
 	if what := s.cfg.Cluster.Awaited(); what != "" {
-		return fmt.Errorf("%w (waiting for %s)", toGRPC(err), what)
+		return fmt.Errorf("%w (waiting for %s)", ToGRPC(err), what)
 	}
-	return toGRPC(err)
+	return ToGRPC(err)
 }
 
 // healthBody is the body of /health.

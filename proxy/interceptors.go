@@ -20,6 +20,7 @@ import (
 // one for streams, each with counters bound beforehand.
 type calls struct {
 	*Config
+	addOns   *AddOns
 	refusals *refusalLog
 	// audit and tracer are nil when they are off.
 	audit  *audit.Log
@@ -30,12 +31,12 @@ type calls struct {
 }
 
 // newCalls returns the interceptors' state, and opens the audit log and the tracer. The caller binds the methods.
-func newCalls(cfg *Config) (_ *calls, err error) {
-	c := &calls{Config: cfg, refusals: newRefusalLog(cfg), methods: make(map[string]*methodMetrics)}
+func newCalls(cfg *Config, addOns *AddOns) (_ *calls, err error) {
+	c := &calls{Config: cfg, addOns: addOns, refusals: newRefusalLog(cfg), methods: make(map[string]*methodMetrics)}
 	c.unaryVersions = versions{vec: cfg.Metrics.clientRequests, kind: "unary", bound: make(map[string]prometheus.Counter)}
 	c.streamVersions = versions{vec: cfg.Metrics.clientRequests, kind: "stream", bound: make(map[string]prometheus.Counter)}
 	if cfg.Audit.Open != nil {
-		if c.audit, err = audit.Open(cfg.Audit, audit.Server{Node: cfg.MemberID, Cluster: cfg.ClusterID, Incarnation: cfg.ClusterVersion.Incarnation}, cfg.Guard.auditCaller, cfg.Logger); err != nil {
+		if c.audit, err = audit.Open(cfg.Audit, audit.Server{Node: cfg.MemberID, Cluster: cfg.ClusterID, Incarnation: cfg.ClusterVersion.Incarnation}, cfg.Guard.AuditCaller, cfg.Logger); err != nil {
 			return nil, err
 		}
 		cfg.Metrics.registry.MustRegister(logging.Collector(c.audit.Collect))
@@ -76,13 +77,13 @@ func (c *calls) screen(ctx context.Context, method string, req any, v *versions)
 	case requiresLeader(ctx) && c.Meta.Leader() == 0: // etcd/X1
 		return rpctypes.ErrGRPCNoLeader
 	}
-	return c.checkWithheld(ctx, method)
+	return c.addOns.Withhold(ctx, method)
 }
 
 // unary is the interceptor of unary calls. It awaits a fresh token first, so that the audit log can name its user. The
 // stage record, the spans and the audit record then include what the checks delay or reject.
 func (c *calls) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	c.awaitToken(ctx)
+	c.Guard.AwaitToken(ctx, c.Router)
 	ctx, record := background.WithStopwatch(ctx, background.Uptime)
 	if c.tracer != nil && isTraced(ctx) {
 		record.KeepIntervals()
@@ -109,10 +110,7 @@ func (c *calls) checkedUnary(ctx context.Context, method string, req any, handle
 	start := time.Now()
 	err = c.screen(ctx, method, req, &c.unaryVersions)
 	if err == nil {
-		err = c.Guard.checkTenantMethod(ctx, method)
-	}
-	if err == nil {
-		err = c.checkDeparture(ctx)
+		err = firstRejection(ctx, method, c.addOns.UnaryChecks)
 	}
 	if err == nil {
 		resp, err = c.limitUnary(ctx, method, req, handler)

@@ -13,29 +13,28 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
-	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
 // kvServer is etcd's KV service.
 type kvServer struct {
 	pb.UnsafeKVServer
 	service
-	tenants *tenantMetrics
 }
 
 // Range reads keys (etcd/R1 to etcd/R11).
 func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
 	defer s.Metrics.observeRange(time.Now(), &err)
 	if err := mvcc.CheckRequest(&mvcc.Request{Range: r}, mvcc.Limits{MaxTxnOps: s.MaxTxnOps}); err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
-	c, err := s.Guard.who(ctx)
+	c, err := s.Guard.Who(ctx)
 	if err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
-	if isHealthProbe(r) {
+	if IsHealthProbe(r) {
 		if err := s.awaitCaughtUp(ctx); err != nil {
 			return nil, err
 		}
@@ -43,69 +42,54 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	if len(r.RangeEnd) > 0 && !copiesResponses(ctx) {
 		ctx = router.WithLargeList(ctx)
 	}
-	res, share, err := s.read(ctx, c, &mvcc.Request{Range: r})
-	if err != nil {
-		return nil, toGRPC(err)
+	out := KeyCall{s: s, Caller: c, Asked: &mvcc.Request{Range: r}, Ahead: s.addOns.Read}.Next(ctx)
+	if out.Err != nil {
+		return nil, ToGRPC(out.Err)
 	}
-	s.fillHeader(res.Range.Header)
-	return res.Range, s.attach(ctx, res.Range, share)
+	s.FillHeader(out.Result.Range.Header)
+	return out.Result.Range, s.attach(ctx, out.Result.Range, out.Share)
 }
 
-// authorize checks a stored request, which was translated for space. Before it denies one that is not serializable, it
-// asks S for a newer state of authentication, and renews c: what was granted, and acknowledged, holds on all nodes.
-func (s *kvServer) authorize(ctx context.Context, c *caller, space tenant.Space, req *mvcc.Request, reads bool) (err error) {
-	for sameSpace(c.space, space) {
-		denied := s.Guard.allow(c, req, reads)
-		if denied == nil || req.IsSerializable() {
-			return denied
-		}
-		if _, err := s.Router.Confirm(ctx, c.view.Permit()); !s.Guard.again(ctx, c, err) {
-			return denied
-		}
-		if *c, err = s.Guard.who(ctx); err != nil {
-			return err
-		}
-	}
-	return errTenantChanged
-}
-
-// run runs a stored request, which has passed mvcc.CheckRequest, if the caller may. space is the
-// one for which it was translated. scanner is its pacer, or nil.
-func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *mvcc.Request, scanner *admission.Scanner) (*mvcc.Result, *router.Share, error) {
-	reads := req.IsReadOnly()
+// run runs a stored request, which has passed mvcc.CheckRequest, if the caller may. It was translated for
+// that caller. scanner is its pacer, or nil.
+func (s *kvServer) run(ctx context.Context, c guard.Caller, req *mvcc.Request, scanner *admission.Scanner) (*mvcc.Result, *router.Share, error) {
+	reads, space := req.IsReadOnly(), c.Space
 	for {
-		if err := s.authorize(ctx, &c, space, req, reads); err != nil {
+		if !c.Space.TranslatesLike(space) {
+			return nil, nil, guard.ErrTenantChanged
+		}
+		if err := s.Guard.Authorize(ctx, s.Router, &c, req, reads); err != nil {
 			return nil, nil, err
 		}
 		var leases []int64
-		if view := c.view; view.Enabled() {
+		if view := c.View; view.Enabled() {
 			leases = router.NamedLeases(req)
 			for _, id := range leases {
-				if err := s.Guard.mayLease(ctx, s.Router, &c, id, true); err != nil && sameSpace(c.space, space) {
+				if err := s.Guard.MayLease(ctx, s.Router, &c, id, true); err != nil && c.Space.TranslatesLike(space) {
 					return nil, nil, err
 				}
 			}
-			if c.view != view { // it has changed while the keys of leases were read
+			if c.View != view { // it has changed while the keys of leases were read
 				continue
 			}
 		}
-		req.Permit = s.Guard.permitFor(&c, req, leases)
+		req.Permit = s.Guard.PermitFor(&c, req, leases)
 		var res *mvcc.Result
 		var share *router.Share
-		oldest := s.oldestReadable(ctx, &c, req)
-		floored, err := s.aboveFloors(ctx, &c, req)
+		oldest := s.grants().OldestReadable(ctx, &c, req)
+		floored, err := s.Guard.AboveFloors(ctx, s.Router, &c, req)
 		if err == nil {
 			res, share, err = s.Router.DoShared(ctx, floored, space)
 		}
-		if err == nil && reads && s.Guard.outdated(&c) && req.IsSerializable() {
+		if err == nil && reads && s.Guard.Outdated(&c) && req.IsSerializable() {
 			share.Release()
 			err = router.ErrStalePermit
 		}
 		if err == nil && oldest > 0 && res.Response().GetHeader().GetRevision() < oldest {
 			share.Release()
-			return nil, nil, errGrantAhead
+			return nil, nil, guard.ErrGrantAhead
 		}
-		if !s.Guard.again(ctx, &c, err) && !s.Guard.missedLease(&c, err) {
+		if !s.Guard.Again(ctx, &c, err) && !s.Guard.MissedLease(&c, err) {
 			sampled := s.sampling(ctx, &c)
 			sampled.scanned = scannedBy(scanner)
 			sampled.request(req, res)
@@ -114,7 +98,7 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 			}
 			return res, share, err
 		}
-		if c, err = s.Guard.who(ctx); err != nil {
+		if c, err = s.Guard.Who(ctx); err != nil {
 			return nil, nil, err
 		}
 		// The router may still hold the request as it was.
@@ -130,7 +114,7 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (resp *pb.PutRespo
 		return nil, err
 	}
 	s.Metrics.countPut(r)
-	s.fillHeader(res.Put.Header)
+	s.FillHeader(res.Put.Header)
 	return res.Put, s.attach(ctx, res.Put, share)
 }
 
@@ -142,7 +126,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (r
 		return nil, err
 	}
 	s.Metrics.deletes.Inc()
-	s.fillHeader(res.DeleteRange.Header)
+	s.FillHeader(res.DeleteRange.Header)
 	return res.DeleteRange, s.attach(ctx, res.DeleteRange, share)
 }
 
@@ -161,7 +145,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnRespo
 	if s.Metrics.countOperations(r, res.Txn) > 1 { // etcd counts no other as a transaction.
 		s.Metrics.txns.Inc()
 	}
-	s.fillHeader(res.Txn.Header)
+	s.FillHeader(res.Txn.Header)
 	return res.Txn, s.attach(ctx, res.Txn, share)
 }
 
@@ -179,39 +163,22 @@ func (s *kvServer) tooLarge(req *mvcc.Request, body proto.Message) bool {
 // write checks a request as etcd does and runs it. body is the message that req holds.
 func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Message) (res *mvcc.Result, share *router.Share, err error) {
 	if err := mvcc.CheckRequest(req, mvcc.Limits{MaxTxnOps: s.MaxTxnOps}); err != nil {
-		return nil, nil, toGRPC(err)
+		return nil, nil, ToGRPC(err)
 	}
-	c, err := s.Guard.who(ctx)
+	c, err := s.Guard.Who(ctx)
 	if err != nil {
-		return nil, nil, toGRPC(err)
+		return nil, nil, ToGRPC(err)
 	}
 	// An import adds its prefix and its mark to a put that its source has accepted.
-	if s.tooLarge(req, body) && !(req.Import != nil && c.mayImport(req) == nil) {
-		return nil, nil, toGRPC(errRequestTooLarge)
+	if s.tooLarge(req, body) && !(req.Import != nil && c.MayImport(req) == nil) {
+		return nil, nil, ToGRPC(errRequestTooLarge)
 	}
+	gates := s.addOns.Write
 	if req.IsReadOnly() {
-		res, share, err = s.read(ctx, c, req)
-		return res, share, toGRPC(err)
+		gates = s.addOns.Read
 	}
-	out := keyCall{s: s, caller: c, asked: req, gates: writeGates}.next(ctx)
-	return out.res, out.share, toGRPC(out.err)
-}
-
-// read passes a request that changes nothing through its gates. It asks the follower before and after them.
-func (s *kvServer) read(ctx context.Context, c caller, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
-	began, err := s.forward.beforeRead(ctx, c.principal(), req)
-	if err != nil {
-		return nil, nil, err
-	}
-	out := keyCall{s: s, caller: c, asked: req, gates: readGates}.next(ctx)
-	if out.err != nil {
-		return nil, nil, out.err
-	}
-	if err := s.forward.afterRead(ctx, began, req, out.res.Response().GetHeader()); err != nil {
-		out.share.Release()
-		return nil, nil, err
-	}
-	return out.res, out.share, nil
+	out := KeyCall{s: s, Caller: c, Asked: req, Ahead: gates}.Next(ctx)
+	return out.Result, out.Share, ToGRPC(out.Err)
 }
 
 // attach leaves what a response holds to who encodes it. One that gRPC would not
@@ -220,9 +187,9 @@ func (s *kvServer) attach(ctx context.Context, resp proto.Message, share *router
 	if !share.Large() {
 		return nil
 	}
-	if size := proto.Size(resp) + spill.Bytes(resp); size > maxSendBytes {
+	if size := proto.Size(resp) + spill.Bytes(resp); size > MaxSendBytes {
 		share.Release()
-		return toGRPC(&router.ResponseTooLargeError{Bytes: int64(size), Max: maxSendBytes})
+		return ToGRPC(&router.ResponseTooLargeError{Bytes: int64(size), Max: MaxSendBytes})
 	}
 	if share.File() != nil {
 		// gRPC would compress the whole message into memory. The error is that of a call without gRPC.

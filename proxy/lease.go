@@ -10,80 +10,58 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
-	"github.com/hawser-kv/hawser/proxy/inspect"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
 // maxLeaseTTL is the largest TTL that can be asked for, in seconds (etcd/L2).
 const maxLeaseTTL = 9_000_000_000
 
-// leaseServer is etcd's Lease service.
+// leaseServer answers the calls of the Lease service in this cluster, behind their gates.
 type leaseServer struct {
-	pb.UnsafeLeaseServer
 	service
-	renewals  renewals
-	listTurns tenantTurns
 }
 
 // LeaseGrant grants a lease (etcd/L1, etcd/L2).
 func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (_ *pb.LeaseGrantResponse, err error) {
-	leave, err := s.gate.enterLease(ctx, admission.Write)
+	leave, err := s.EnterCall(ctx, admission.Write)
 	if err != nil {
 		return nil, err
 	}
 	defer leave(&err)
 	switch {
 	case s.lacksSpace(ctx, 0):
-		return nil, toGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))
+		return nil, ToGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))
 	case r.TTL > maxLeaseTTL:
 		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
 	}
 	for {
-		c, err := s.Guard.authenticated(ctx)
+		c, lease, err := s.Guard.NameLease(ctx, s.Router, r)
 		if err != nil {
-			return nil, toGRPC(err)
+			return nil, ToGRPC(err)
 		}
-		if tenancy.Fenced(c.space.Tenant()) {
-			return nil, followwire.ErrFenced
-		}
-		id, chosen := r.ID, r.ID == 0
-		if chosen {
-			id = c.newLeaseID()
-		} else if t := c.space.Tenant(); t != nil && !tenant.IsLeaseID(id) && len(t.LeaseSecret) == 0 {
-			if err := s.Guard.addLeaseSecret(ctx, s.Router, &c); err != nil {
-				return nil, toGRPC(err)
-			}
-			continue
-		}
-		stored, record := c.space.StoredLease(id), tenancy.LeaseIn(r) // root names the tenant in a restore
-		if t := c.space.Tenant(); t != nil {
-			record = tenancy.LeaseOwnerToRecord(t, stored)
-		}
-		ttl, revision, err := s.Router.GrantLease(ctx, c.User, record, stored, r.TTL)
+		ttl, revision, err := s.Router.GrantLease(ctx, c.User, lease.Owner, lease.Stored, r.TTL)
 		foreign := errors.Is(err, router.ErrForeignLease)
 		if foreign {
-			s.Guard.catchUp(ctx, s.Router)
+			s.Guard.CatchUp(ctx, s.Router)
 		}
 		switch {
-		case chosen && errors.Is(err, router.ErrLeaseExists), foreign && s.Guard.auth.View() != c.view:
+		case r.ID == 0 && errors.Is(err, router.ErrLeaseExists), foreign && s.Guard.View() != c.View:
 			continue
 		case foreign:
-			return nil, toGRPC(s.Guard.count(errPermissionDenied))
+			return nil, ToGRPC(s.Guard.Count(guard.ErrPermissionDenied))
 		case errors.Is(err, router.ErrTooManyLeases):
 			s.Limiter.CountRejection(admission.LimitLeases)
-			return nil, toGRPC(err)
+			return nil, ToGRPC(err)
 		case err != nil:
 			s.countFailed(err)
-			return nil, toGRPC(err)
+			return nil, ToGRPC(err)
 		}
 		s.Metrics.leaseTTLs.Observe(float64(ttl))
-		return &pb.LeaseGrantResponse{Header: s.headerAt(revision), ID: id, TTL: ttl}, nil
+		return &pb.LeaseGrantResponse{Header: s.headerAt(revision), ID: lease.ID, TTL: ttl}, nil
 	}
 }
 
@@ -97,7 +75,7 @@ func (s *leaseServer) countFailed(err error) {
 // for an unavailable range, it is outside admission.
 func (s *leaseServer) runLease(ctx context.Context, lane admission.Lane, run func(context.Context) error) error {
 	return s.Router.Gated(ctx, lane == admission.Write, func(ctx context.Context) error {
-		leave, err := s.gate.enterLease(ctx, lane)
+		leave, err := s.EnterCall(ctx, lane)
 		if err != nil {
 			return err
 		}
@@ -112,26 +90,24 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	var revoked router.Revoked
 	err := s.runLease(ctx, admission.Write, func(ctx context.Context) error {
 		for {
-			c, err := s.Guard.authenticated(ctx)
+			c, err := s.Guard.Authenticated(ctx)
 			if err != nil {
 				return err
 			}
-			id := c.space.StoredLease(r.ID)
-			var check func(keys [][]byte) error // without one, another node can run the revoke
-			if !c.inOwnBlock(id) && c.view.Enabled() && c.view.Admin(c.User) != nil {
-				check = func(keys [][]byte) error { return s.Guard.count(c.mayAll(keys, true)) }
+			id := c.Space.StoredLease(r.ID)
+			check := s.Guard.RevokeCheck(c, id)
+			err = s.Guard.MayRevoke(ctx, s.Router, &c, id)
+			if err == nil {
+				revoked, err = s.Router.RevokeLease(ctx, s.Guard.Permit(&c, true), id, check)
 			}
-			if err = s.Guard.mayRevoke(ctx, s.Router, &c, id); err == nil {
-				revoked, err = s.Router.RevokeLease(ctx, s.Guard.permit(&c, true), id, check)
-			}
-			if !s.Guard.again(ctx, &c, err) && !s.Guard.missedLease(&c, err) {
+			if !s.Guard.Again(ctx, &c, err) && !s.Guard.MissedLease(&c, err) {
 				return err
 			}
 		}
 	})
 	if err != nil {
 		s.countFailed(err)
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	if revoked.DeletedKeys {
 		audit.RevokedKeys(ctx)
@@ -144,21 +120,22 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	var l router.Lease
 	err := s.runLease(ctx, admission.Read, func(ctx context.Context) error {
 		for {
-			c, err := s.Guard.authenticated(ctx)
+			c, err := s.Guard.Authenticated(ctx)
 			if err != nil {
 				return err
 			}
-			id := c.space.StoredLease(r.ID)
-			if err := c.mayName(id); err != nil {
-				return s.Guard.count(err)
+			id := c.Space.StoredLease(r.ID)
+			if err := c.MayName(id); err != nil {
+				return s.Guard.Count(err)
 			}
-			if l, err = s.Router.GetLease(ctx, s.Guard.permit(&c, true), id, r.Keys); err == nil {
-				err = s.Guard.count(cmp.Or(c.mayUse(id, l), c.mayAll(l.Keys, false)))
+			if l, err = s.Router.GetLease(ctx, s.Guard.Permit(&c, true), id, r.Keys); err == nil {
+				err = s.Guard.Count(c.MayInspect(id, l))
 			}
-			if s.Guard.again(ctx, &c, err) || s.Guard.moved(&c) || s.Guard.missedLease(&c, err) {
+			if s.Guard.Again(ctx, &c, err) || s.Guard.Moved(&c) || s.Guard.MissedLease(&c, err) {
 				continue
 			}
-			if l.Keys = c.space.Keys(l.Keys); c.view.Admin(c.User) != nil {
+			l.Keys = c.Space.Keys(l.Keys)
+			if c.View.Admin(c.User) != nil {
 				l.Tenant = 0
 			}
 			if errors.Is(err, mvcc.ErrLeaseNotFound) {
@@ -168,40 +145,14 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 		}
 	})
 	if err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	resp := &pb.LeaseTimeToLiveResponse{Header: s.headerAt(0), ID: r.ID, TTL: l.Remaining, GrantedTTL: l.Granted, Keys: l.Keys}
 	return tenancy.WithLeaseOwner(resp, l.Tenant), nil
 }
 
-// listFor returns the leases as the caller sees them, without those of other tenants. A caller who is
-// neither root nor a tenant's user must be allowed to read the keys of all the rest.
-func (s *leaseServer) listFor(ctx context.Context, listed *placementpb.LeaseListed) ([]int64, error) {
-	c, err := s.Guard.authenticated(ctx)
-	if err != nil {
-		return nil, err
-	}
-	ids, space := tenancy.SelectLeases(listed, c.sees), c.space
-	for i, id := range ids {
-		if space.ID() != 0 {
-			ids[i] = space.Lease(id)
-		} else if err := s.Guard.mayLease(ctx, s.Router, &c, id, false); err != nil {
-			return nil, err
-		}
-	}
-	return ids, nil
-}
-
-// LeaseLeases lists all leases (etcd/L7). The sequencer sorts all of the cluster's for that, so a tenant
-// asks for one list at a time.
+// LeaseLeases lists all leases (etcd/L7).
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	if c, _ := s.Guard.who(ctx); c.space.ID() != 0 { // listFor reports a bad token
-		end, err := s.listTurns.take(ctx, c.space.ID())
-		if err != nil {
-			return nil, toGRPC(err)
-		}
-		defer end()
-	}
 	var ids []int64
 	err := s.runLease(ctx, admission.Read, func(ctx context.Context) (err error) {
 		listed, err := askOrLocal(ctx, s.Cluster, s.Router.ListLeases, func(ctx context.Context) (*placementpb.LeaseListed, error) {
@@ -213,11 +164,11 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		if err != nil {
 			return err
 		}
-		ids, err = s.listFor(ctx, listed)
+		ids, err = s.Guard.VisibleLeases(ctx, s.Router, listed)
 		return err
 	})
 	if err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	statuses := make([]pb.LeaseStatus, len(ids))
 	resp := &pb.LeaseLeasesResponse{Header: s.headerAt(0), Leases: make([]*pb.LeaseStatus, len(ids))}
@@ -228,60 +179,27 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	return resp, nil
 }
 
-// LeaseKeepAlive renews the leases that the client names, and answers in their order
-// (etcd/L4).
-func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	var renewing inFlight // The check of permissions reads a lease's keys.
-	defer renewing.close()
-	ctx, cancel := context.WithCancel(s.Guard.beginStream(stream.Context()))
-	defer cancel()
-	return s.renewals.serve(ctx, s.Guard.client(ctx).Principal, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
-		if !renewing.enter() {
-			return nil, rpctypes.ErrGRPCStopped
-		}
-		defer renewing.leave()
-		err = s.Standby.Renew(ctx, func(ctx context.Context, source *standby.Source) (err error) {
-			if forwarded := s.Guard.moves.Any(); forwarded {
-				if resp, forwarded, err = s.forward.moveRenewal(ctx, id); forwarded {
-					return err
-				}
-			}
-			if source == nil {
-				resp, err = s.renew(ctx, id)
-			} else {
-				resp, err = s.forward.keepAlive(ctx, source, id)
-			}
-			return err
-		})
-		if err != nil {
-			return nil, toResumable(ctx, err)
-		}
-		s.sampleCall(ctx, inspect.Cost{})
-		return resp, nil
-	})
-}
-
 // renew renews a lease for root, for a user of its tenant, or for who may write all its keys.
 func (s *leaseServer) renew(ctx context.Context, id int64) (_ *pb.LeaseKeepAliveResponse, err error) {
 	// The header is of before the renewal: a client that sees the lease revoked at
 	// a revision does not see it kept alive at a later one.
 	resp := &pb.LeaseKeepAliveResponse{Header: s.headerAt(0), ID: id}
-	c, err := s.Guard.authenticated(ctx)
+	c, err := s.Guard.Authenticated(ctx)
 	if err != nil {
 		return nil, err
 	}
-	stored := c.space.StoredLease(id)
-	if err = s.Guard.mayLease(ctx, s.Router, &c, stored, true); err == nil {
+	stored := c.Space.StoredLease(id)
+	if err = s.Guard.MayLease(ctx, s.Router, &c, stored, true); err == nil {
 		resp.TTL, err = s.Router.KeepLeaseAlive(ctx, stored)
 	}
-	if s.Guard.missedLease(&c, err) {
+	if s.Guard.MissedLease(&c, err) {
 		return s.renew(ctx, id)
 	}
 	if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
 		return nil, err
 	}
-	if s.Guard.moved(&c) {
-		return nil, errLeftTenant
+	if s.Guard.Moved(&c) {
+		return nil, guard.ErrLeftTenant
 	}
-	return resp, s.Guard.checkFence(ctx, &c)
+	return resp, s.Guard.CheckFence(ctx, &c)
 }

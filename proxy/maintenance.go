@@ -21,14 +21,13 @@ import (
 type maintenanceServer struct {
 	pb.UnsafeMaintenanceServer
 	service
-	snapshotTurns tenantTurns
 }
 
-// Status describes this member (etcd/MA2), with a tenant's own sizes for its users. It needs no quorum.
+// Status describes this member (etcd/MA2). It needs no quorum.
 func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	c, err := s.Guard.known(ctx)
+	c, err := s.Guard.Known(ctx)
 	if err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	size, inUse := s.Storage.Size()
 	resp := &pb.StatusResponse{
@@ -42,20 +41,15 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 		IsLearner:      s.Members.IsLearner(),
 		DowngradeInfo:  &pb.DowngradeInfo{Enabled: false},
 	}
-	if t := c.space.Tenant(); t != nil {
-		if err := s.describeTenant(ctx, t, resp); err != nil {
-			return nil, err
-		}
-	}
 	resp.Header = s.headerAt(0)
 	// The Raft indexes include the revision, because restore procedures derive the size of a revision bump from them.
 	var behind bool
 	if resp.RaftIndex, resp.RaftAppliedIndex, behind = s.Storage.Status(ctx, resp.Header.Revision); behind {
 		resp.Errors = append(resp.Errors, status.Convert(ErrCatchingUp).Message())
 	}
-	if move := s.Guard.moveOf(&c); move != nil && c.closed() { // A client may watch or compact at this revision.
-		if resp.Header.Revision, err = move.SourceRevision(ctx); err != nil {
-			resp.Errors = append(resp.Errors, "hawser: this server cannot reach the tenant's source")
+	for _, amend := range s.addOns.Status {
+		if err := amend(ctx, &c, resp); err != nil {
+			return nil, err
 		}
 	}
 	if resp.Leader == 0 {
@@ -69,13 +63,13 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 
 // HashKV hashes the keyspace at a revision (etcd/MA4).
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
-	if _, err := s.Guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+	if _, err := s.Guard.Admin(ctx); err != nil {
+		return nil, ToGRPC(err)
 	}
 	defer observeSince(s.Metrics.hashSeconds, time.Now())
 	h, err := s.hashKV(ctx, r.Revision)
 	if h, err = s.preferCompactionHash(ctx, r.Revision, h, err); err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	return &pb.HashKVResponse{Header: s.headerAt(h.Revision), Hash: h.Hash, CompactRevision: h.Compacted, HashRevision: h.HashRevision}, nil
 }
@@ -92,13 +86,13 @@ func (s *maintenanceServer) hashKV(ctx context.Context, rev int64) (router.Hash,
 // Hash hashes the keyspace at the current revision. etcd hashes its whole
 // database file here, for debugging; ours has no such file to compare.
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
-	if _, err := s.Guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+	if _, err := s.Guard.Admin(ctx); err != nil {
+		return nil, ToGRPC(err)
 	}
 	defer observeSince(s.Metrics.wholeHashSeconds, time.Now())
 	h, err := s.hashKV(ctx, 0)
 	if err != nil {
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	return &pb.HashResponse{Header: s.headerAt(h.Revision), Hash: h.Hash}, nil
 }
@@ -106,8 +100,8 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 // Defragment compacts the engine's key space; unlike etcd's it stalls nobody.
 // The response has no header (etcd/MA3).
 func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
-	if _, err := s.Guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+	if _, err := s.Guard.Admin(ctx); err != nil {
+		return nil, ToGRPC(err)
 	}
 	start := time.Now()
 	s.Metrics.defragInflight.Inc()
@@ -116,7 +110,7 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 	s.Logger.Info("starting defragment")
 	if err := s.Storage.Defragment(ctx); err != nil {
 		s.Logger.Warn("failed to defragment", zap.Error(err))
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	s.Logger.Info("finished defragment", zap.Duration("took", time.Since(start)))
 	return &pb.DefragmentResponse{}, nil
@@ -124,33 +118,15 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 
 func observeSince(o prometheus.Observer, start time.Time) { o.Observe(time.Since(start).Seconds()) }
 
-// Snapshot sends root the whole cluster, and a tenant's user that tenant.
-func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
-	c, err := s.Guard.adminOrTenant(stream.Context())
-	if err == nil && c.space.ID() != 0 { // a server that is cut off may not know that the user has left
-		var revision int64
-		if revision, err = s.Router.Confirm(stream.Context(), c.view.Permit()); s.Guard.again(stream.Context(), &c, err) {
-			return s.Snapshot(nil, stream)
-		}
-		if err == nil && revision < c.grantedAt() { // R16: the file will be at this revision or a later one
-			return errSnapshotBeforeGrant
-		}
-	}
-	if err != nil {
-		return toGRPC(err)
-	}
-	return toGRPC(s.serveSnapshot(&c, stream))
-}
-
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
-	if _, err := s.Guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+	if _, err := s.Guard.Admin(ctx); err != nil {
+		return nil, ToGRPC(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 	defer cancel()
 	if err := s.Meta.MoveLeader(ctx, r.TargetID); err != nil {
 		s.Logger.Warn("failed to move the leader", zap.Stringer("to", placementpb.NodeID(r.TargetID)), zap.Error(err))
-		return nil, toGRPC(err)
+		return nil, ToGRPC(err)
 	}
 	return &pb.MoveLeaderResponse{}, nil
 }
@@ -160,8 +136,8 @@ var errDowngrade = status.Error(codes.Unimplemented, "hawser: the Downgrade call
 	"at a time with a release that supports the cluster version, which 'hawser upgrade status' shows (see docs/upgrade.md)")
 
 func (s *maintenanceServer) Downgrade(ctx context.Context, _ *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	if _, err := s.Guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+	if _, err := s.Guard.Admin(ctx); err != nil {
+		return nil, ToGRPC(err)
 	}
 	return nil, errDowngrade
 }

@@ -143,7 +143,7 @@ func (s *clusterServer) change(ctx context.Context, r *placementpb.MemberRequest
 		}
 		pending = result.Pending
 		if !background.Sleep(ctx, memberPoll) {
-			return nil, toGRPC(ctx.Err())
+			return nil, ToGRPC(ctx.Err())
 		}
 	}
 }
@@ -181,7 +181,7 @@ func (s *clusterServer) ask(ctx context.Context, r *placementpb.MemberRequest, p
 	} else {
 		err = adminAccess{s.Guard}.AsRoot(ctx, send)
 	}
-	return result, toGRPC(err)
+	return result, ToGRPC(err)
 }
 
 // etcdMemberError is memberError without the explanation, because etcd's clients match the whole text.
@@ -197,7 +197,7 @@ func memberError(result *placementpb.MemberResult) error {
 		return status.Errorf(codes.Unavailable, "%s: %s", rpctypes.ErrorDesc(rpctypes.ErrGRPCUnhealthy), result.Message)
 	}
 	if err := memberErrors[result.Reason]; err != nil {
-		return toGRPC(err)
+		return ToGRPC(err)
 	}
 	return errTooManyRequests
 }
@@ -213,7 +213,7 @@ func etcdMembers(l *placementpb.NodeList) []*pb.Member {
 // header has no revision (etcd/X5).
 func (s *clusterServer) header() *pb.ResponseHeader {
 	h := &pb.ResponseHeader{}
-	s.signHeader(h)
+	s.SignHeader(h)
 	return h
 }
 

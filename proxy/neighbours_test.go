@@ -20,11 +20,12 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/inspect"
-	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/watch"
+	"github.com/hawser-kv/hawser/tests/support/fakeauth"
 )
 
 // config returns that of a server on the backend: a cluster of one member, without users or quotas.
@@ -37,9 +38,9 @@ func (b *backend) config(change ...func(*Config)) *Config {
 	close(ready)
 	c := &Config{
 		ClusterID: clusterID, MemberID: memberID, Version: "v0-test",
-		Router: b.router, Guard: NewGuard(off{}, names{}, false), Passwords: passwords,
-		Standby: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: inspect.New(inspect.Config{}),
-		Metrics: NewMetrics(), Logger: zap.NewNop(), Ready: ready, Debug: http.NotFoundHandler(),
+		Router: b.router, Guard: fakeauth.NewGuard(fakeauth.Off{}, fakeauth.Names{}, false), Passwords: passwords,
+		Role: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: inspect.New(inspect.Config{}),
+		AddOns: noAddOns, Metrics: NewMetrics(), Logger: zap.NewNop(), Ready: ready, Debug: http.NotFoundHandler(),
 		Storage: fakeStorage{backend: b}, Cluster: &fakeCluster{}, ClusterVersion: unknownVersion{}, Meta: b, Alarms: &b.alarms, Policy: noPolicy{},
 		Members: &fakeMembers{known: []*placementpb.Node{
 			{NodeId: memberID, Name: "default", PeerUrls: []string{"http://localhost:2380"}, ClientUrls: []string{"http://localhost:2379"}},
@@ -52,6 +53,27 @@ func (b *backend) config(change ...func(*Config)) *Config {
 	c.Admission = cmp.Or(c.Admission, newAdmission(admission.Config{MaxWait: c.RequestTimeout / 2}, c.Router.HasRoomFor))
 	return c
 }
+
+// noAddOns leaves etcd's API as it is: calls pass only this package's gates.
+func noAddOns(*Config) AddOns {
+	return AddOns{
+		Withhold:    func(context.Context, string) error { return nil },
+		Write:       []KeyGate{RetryAfterOutage, Translate, ChargePrefixQuota, Admit, CheckQuota, Execute},
+		Read:        []KeyGate{RetryAfterOutage, Translate, Admit, Execute},
+		RangeStream: []KeyGate{RetryAfterOutage, Translate, Admit, ExecuteStream},
+		Compaction:  []KeyGate{RetryAfterOutage, AdmitCompaction, ExecuteCompaction},
+		Watch:       func(s WatchStream) WatchStream { return s },
+		Follow:      func(s adminpb.FollowServer) adminpb.FollowServer { return s },
+		Backups:     func(context.Context) (admin.Backups, uint64, error) { return nil, 0, nil },
+		Tenants:     noTenants{}, Departures: adminpb.UnimplementedTenantDeparturesServer{},
+	}
+}
+
+type noTenants struct{ admin.Tenants }
+
+func (noTenants) Current() (*placementpb.TenantSet, uint64) { return nil, 0 }
+func (noTenants) Describe([]byte) []*adminpb.Tenant         { return nil }
+func (noTenants) Users() []admin.User                       { return nil }
 
 // newAdmission returns a controller on an idle machine, by default with the system's clock.
 func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) bool) *admission.Controller {
@@ -70,7 +92,7 @@ type watchConfig struct {
 	Current   func(context.Context, uint64) (revision, compacted int64, err error)
 	Known     func() (int64, bool)
 	Versions  watch.Versions
-	Guard     *Guard
+	Guard     *guard.Guard
 	Admission *admission.Controller
 	Responses *router.Responses
 
@@ -95,10 +117,10 @@ func newWatchServer(cfg watchConfig) *watchServer {
 			Service: cfg.Service, Current: cfg.Current, Known: cfg.Known, Versions: cfg.Versions,
 		},
 		Router: router.New(router.Config{Responses: cmp.Or(cfg.Responses, router.NewResponses(math.MaxInt64/4))}),
-		Guard:  cmp.Or(cfg.Guard, NewGuard(off{}, names{}, false)), Admission: cfg.Admission, Meta: noTerm{}, Metrics: NewMetrics(),
-		Standby: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: &inspect.Inspector{Sampler: inspect.NewSampler(time.Now())},
+		Guard:  cmp.Or(cfg.Guard, fakeauth.NewGuard(fakeauth.Off{}, fakeauth.Names{}, false)), Admission: cfg.Admission, Meta: noTerm{}, Metrics: NewMetrics(),
+		Role: standby.New(standby.Config{}), Limiter: new(admission.UserLimiter), Inspector: &inspect.Inspector{Sampler: inspect.NewSampler(time.Now())},
 	}
-	return &watchServer{refusals: newRefusalLog(c), Config: c}
+	return &watchServer{wrap: noAddOns(c).Watch, refusals: newRefusalLog(c), Config: c}
 }
 
 // fakeStorage is a backend's data, which is never behind.
@@ -158,34 +180,6 @@ type noPolicy struct{ Policy }
 
 func (noPolicy) Current() *placementpb.Policy { return nil }
 func (noPolicy) HasQuotas() bool              { return false }
-
-// off is the state of a server without authentication or tenants.
-type off struct{}
-
-func (off) View() AuthView                   { return off{} }
-func (off) Changed(AuthView) <-chan struct{} { return nil }
-func (off) Moves() *move.Moves               { return new(move.Moves) }
-func (off) FloorRemains() bool               { return false }
-func (off) FlooredTo() int64                 { return 0 }
-
-func (off) Floor(*placementpb.TenantSet, []byte, []byte) int64 { return -1 }
-func (off) Allows(string, uint64, []byte, []byte, bool) error  { return nil }
-
-func (off) Enabled() bool                            { return false }
-func (off) Revision() uint64                         { return 1 }
-func (off) Permit() uint64                           { return 0 }
-func (off) Admin(string) error                       { return nil }
-func (off) Password(string) (_ []byte, none, _ bool) { return nil, false, false }
-func (off) RolesOf(string) ([]string, bool)          { return nil, false }
-func (off) Users() []string                          { return nil }
-func (off) Roles() []string                          { return nil }
-func (off) UserID(string) uint64                     { return 0 }
-func (off) GrantedAt(string) int64                   { return 0 }
-func (off) SameAccess(AuthView, string) bool         { return false }
-func (off) Tenants() *placementpb.TenantSet          { return nil }
-func (off) TenantOf(string) *placementpb.Tenant      { return nil }
-
-func (off) PermissionsOf(string) ([]*placementpb.AuthPermission, bool) { return nil, false }
 
 // newWatchService is NewService with stand-ins for the neighbours that cfg lacks.
 func newWatchService(f *watch.Frontier, cfg watch.Config) *watch.Hub {

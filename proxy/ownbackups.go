@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/backupsource"
 	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -25,12 +26,12 @@ func (s *Server) WithOwnBackups(use func(grpc.ClientConnInterface) error) error 
 	cfg := s.adminConfig()
 	cfg.Access, cfg.Draining = trusted{cfg.Access}, nil
 	cfg.Backups = func(context.Context) (admin.Backups, uint64, error) {
-		return backups{Config: &s.cfg, readsHeld: true}, 0, nil
+		return backupsource.Cluster{Source: s.cfg.Backups, Admission: s.cfg.Admission, ReadsHeld: true}, 0, nil
 	}
 	own, err := serveOwn(origin.Internal, inprocess.Server{Codec: uncountedCodec(s.cfg.Router.Responses()), MaxRequestBytes: math.MaxInt32}, func(on grpc.ServiceRegistrar) {
 		adminpb.RegisterAdminServer(on, admin.New(cfg))
-		adminpb.RegisterHoldsServer(on, holdsServer{access: cfg.Access, source: s.cfg.Backups})
-		adminpb.RegisterPastServer(on, revisionDates{cfg: &s.cfg})
+		adminpb.RegisterHoldsServer(on, backupsource.Holds{Access: cfg.Access, Source: s.cfg.Backups})
+		adminpb.RegisterPastServer(on, s.cfg.revisionDates())
 		pb.RegisterKVServer(on, ownReads{router: s.cfg.Router})
 		pb.RegisterLeaseServer(on, ownReads{router: s.cfg.Router})
 	})
@@ -55,7 +56,7 @@ type ownReads struct {
 
 func (o ownReads) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	resp, err := o.router.Range(ctx, placementpb.Unchecked, r)
-	return resp, toGRPC(err)
+	return resp, ToGRPC(err)
 }
 
 func (o ownReads) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
@@ -65,7 +66,7 @@ func (o ownReads) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*p
 	for i, id := range ids {
 		resp.Leases[i] = &pb.LeaseStatus{ID: id}
 	}
-	return resp, toGRPC(err)
+	return resp, ToGRPC(err)
 }
 
 func (o ownReads) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
@@ -73,5 +74,5 @@ func (o ownReads) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequ
 	if errors.Is(err, mvcc.ErrLeaseNotFound) {
 		err = nil
 	}
-	return tenancy.WithLeaseOwner(&pb.LeaseTimeToLiveResponse{ID: r.ID, GrantedTTL: lease.Granted}, lease.Tenant), toGRPC(err)
+	return tenancy.WithLeaseOwner(&pb.LeaseTimeToLiveResponse{ID: r.ID, GrantedTTL: lease.Granted}, lease.Tenant), ToGRPC(err)
 }

@@ -67,17 +67,17 @@ func (s *watchServer) encoder(ctx context.Context, space watch.Space) *watch.Enc
 
 // sendResponse sends a response as it looks in a space, in as many messages as its client needs. Events wait for
 // their user's byte limit.
-func (s *watchServer) sendResponse(ctx context.Context, r *watch.Response, space watch.Space, stream *boundStream) error {
+func (s *watchServer) sendResponse(ctx context.Context, r *watch.Response, space watch.Space, stream *clientStream) error {
 	encoder := s.encoder(ctx, space)
 	for more := true; more; more = r.HasEvents() {
 		m, err := r.Cut(encoder)
 		if err != nil {
 			return err
 		}
-		if s.signHeader(m.Frame.Header); m.NumEvents == 0 {
+		if s.SignHeader(m.Frame.Header); m.NumEvents == 0 {
 			return stream.Send(m.Frame)
 		}
-		if stream.rates, err = stream.rates.pace(ctx, s.Limiter, stream.owner.Load(), (*admission.UserRate).PauseEvents); err != nil {
+		if stream.rates, err = stream.rates.pace(ctx, s.Limiter, stream.owner.Caller(), (*admission.UserRate).PauseEvents); err != nil {
 			return err
 		}
 		if r.Fragment {
@@ -95,7 +95,7 @@ func (s *watchServer) sendResponse(ctx context.Context, r *watch.Response, space
 
 // sendWhole sends the events in one message, from memory or else from a scratch file. A caller within the
 // process would hold all of a file anyway, and so would the compressor of a stream.
-func (s *watchServer) sendWhole(ctx context.Context, m *watch.Message, stream *boundStream) error {
+func (s *watchServer) sendWhole(ctx context.Context, m *watch.Message, stream *clientStream) error {
 	frame, err := proto.Marshal(m.Frame)
 	if err != nil {
 		return err

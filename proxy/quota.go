@@ -27,25 +27,41 @@ type Policy interface {
 	Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error)
 }
 
-// passPrefixQuota charges puts to the quotas of their prefixes and of their tenant's history. It comes before admission, so
+// ChargePrefixQuota charges puts to the quotas of their prefixes and of their tenant's history. It comes before admission, so
 // that a write that waits here takes no place in a window; only its memory counts. A caller without permission neither
-// spends a quota nor learns of it. Nor does a local write for an unavailable range.
-func passPrefixQuota(ctx context.Context, k keyCall) (out keyOutcome) {
-	s, req := k.s, k.stored
-	if !s.Policy.HasQuotas() || !req.HasPut() {
-		return k.next(ctx)
+// spends a quota nor learns of it. Nor does a write for an unavailable range.
+func ChargePrefixQuota(ctx context.Context, k KeyCall) KeyOutcome {
+	if !k.hasPrefixQuota() {
+		return k.Next(ctx)
 	}
-	if err := s.authorize(ctx, &k.caller, k.space, req, false); err != nil {
-		return keyOutcome{err: err}
+	return k.chargePrefixQuota(ctx, k.s.Router.CheckAvailable)
+}
+
+// ChargePrefixQuotaRemote is ChargePrefixQuota for a write that another cluster runs, which needs no range of this one.
+func ChargePrefixQuotaRemote(ctx context.Context, k KeyCall) KeyOutcome {
+	if !k.hasPrefixQuota() {
+		return k.Next(ctx)
 	}
-	if err := s.Router.CheckAvailable(req); err != nil && k.source == nil {
-		return keyOutcome{err: err}
+	return k.chargePrefixQuota(ctx, func(*mvcc.Request) error { return nil })
+}
+
+// hasPrefixQuota reports whether a write may concern the quota of a prefix.
+func (k *KeyCall) hasPrefixQuota() bool { return k.s.Policy.HasQuotas() && k.Stored.HasPut() }
+
+// chargePrefixQuota passes a write on if its caller may make it, checkAvailable has no error, and its puts fit.
+func (k *KeyCall) chargePrefixQuota(ctx context.Context, checkAvailable func(*mvcc.Request) error) (out KeyOutcome) {
+	s, req := k.s, k.Stored
+	if err := s.Guard.Authorize(ctx, s.Router, &k.Caller, req, false); err != nil {
+		return KeyOutcome{Err: err}
 	}
-	user := k.caller.principal()
-	leave, err := s.Policy.Admit(ctx, req, func() (func(), error) { return s.gate.reserveKeys(ctx, user, req) })
+	if err := checkAvailable(req); err != nil {
+		return KeyOutcome{Err: err}
+	}
+	user := k.Caller.Principal()
+	leave, err := s.Policy.Admit(ctx, req, func() (func(), error) { return s.admitter.reserveKeys(ctx, user, req) })
 	if err != nil {
-		return keyOutcome{err: err}
+		return KeyOutcome{Err: err}
 	}
-	defer func() { leave(out.ambiguous) }()
-	return k.next(ctx)
+	defer func() { leave(out.Ambiguous) }()
+	return k.Next(ctx)
 }

@@ -26,8 +26,8 @@ type Readiness interface {
 // ErrCatchingUp is how a node that is behind fails health checks.
 var ErrCatchingUp = status.Error(codes.Unavailable, "hawser: this member is catching up; do not stop another member yet")
 
-// isHealthProbe reports whether a request is the read of `etcdctl endpoint health`.
-func isHealthProbe(r *pb.RangeRequest) bool {
+// IsHealthProbe reports whether a request is the read of `etcdctl endpoint health`.
+func IsHealthProbe(r *pb.RangeRequest) bool {
 	return string(r.Key) == "health" && len(r.RangeEnd) == 0 && !r.Serializable && r.Revision <= 0
 }
 
@@ -35,7 +35,7 @@ func isHealthProbe(r *pb.RangeRequest) bool {
 func (s *kvServer) awaitCaughtUp(ctx context.Context) error {
 	current, err := s.Router.Confirm(ctx, placementpb.Unchecked)
 	if err != nil {
-		return toGRPC(err)
+		return ToGRPC(err)
 	}
 	return awaitProbe(ctx, s.Storage, current)
 }

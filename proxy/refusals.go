@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/quota"
@@ -79,7 +80,7 @@ func limitOf(err error) (_ limit, ok bool) {
 		}
 	}
 	if large, ok := errors.AsType[*router.ResponseTooLargeError](err); ok {
-		if large.Max == maxSendBytes {
+		if large.Max == MaxSendBytes {
 			return messageLimit, true
 		}
 		return responseLimit, true
@@ -107,7 +108,7 @@ func (r *refusal) GRPCStatus() *status.Status { return status.Convert(r.error) }
 type refusalLog struct {
 	logger  *zap.Logger
 	lines   logging.Limiter
-	guard   *Guard
+	guard   *guard.Guard
 	sampler *inspect.Sampler
 }
 

@@ -41,7 +41,7 @@ func TestRefusalsAreLoggedOnceWithTheirFlag(t *testing.T) {
 func TestARefusalKeepsItsLimit(t *testing.T) {
 	for _, row := range limits {
 		// Handlers convert an error more than once.
-		err := toResumable(t.Context(), toGRPC(row.cause))
+		err := toResumable(t.Context(), ToGRPC(row.cause))
 		if r, ok := errors.AsType[*refusal](err); !ok || r.limit != row.limit {
 			t.Errorf("%v became %#v", row.cause, err)
 		}

@@ -39,10 +39,6 @@ func (c *calls) watchLeader(ctx context.Context) {
 		if missing < noLeaderTimeouts {
 			continue
 		}
-		for key := range c.Guard.streams.Range {
-			if s := key.(*guardedStream); requiresLeader(s.ctx) {
-				s.end(rpctypes.ErrGRPCNoLeader)
-			}
-		}
+		c.Guard.EndStreams(requiresLeader, rpctypes.ErrGRPCNoLeader)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -46,13 +47,13 @@ func scannedBy(scanner *admission.Scanner) scanTotals {
 }
 
 // sampling returns that of a caller whose keys are already translated.
-func (s *kvServer) sampling(ctx context.Context, c *caller) sampling {
+func (s *kvServer) sampling(ctx context.Context, c *guard.Caller) sampling {
 	return sampling{sampler: s.Inspector.Sampler, ctx: ctx, user: c.User}
 }
 
 // untranslated returns s for the keys that a caller sends and receives.
-func (s sampling) untranslated(c *caller) sampling {
-	s.prefix = c.space.Tenant().GetPrefix()
+func (s sampling) untranslated(c *guard.Caller) sampling {
+	s.prefix = c.Space.Tenant().GetPrefix()
 	return s
 }
 
@@ -207,10 +208,10 @@ func (s *sampling) countKeys(keyspace *router.Router, c *pb.Compare) int64 {
 }
 
 // sampleCall offers a call of the Lease service. It identifies the caller only if the call is sampled.
-func (s *leaseServer) sampleCall(ctx context.Context, cost inspect.Cost) {
+func (s *leaseService) sampleCall(ctx context.Context, cost inspect.Cost) {
 	if ticket, ok := s.Inspector.Sampler.DrawCost(inspect.Lease, cost); ok {
-		caller := sampling{sampler: s.Inspector.Sampler, ctx: ctx, user: s.Guard.auditCaller(ctx).User}
-		caller.record(ticket, nil, false)
+		sampled := sampling{sampler: s.Inspector.Sampler, ctx: ctx, user: s.Guard.AuditCaller(ctx).User}
+		sampled.record(ticket, nil, false)
 	}
 }
 

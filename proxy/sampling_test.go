@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
@@ -41,8 +42,12 @@ func TestSamplingOfTransactionsAndPackedEvents(t *testing.T) {
 	wantSampled(t, func(s sampling) {
 		s.txn(txn, &pb.TxnResponse{Succeeded: true})
 		s.txn(txn, &pb.TxnResponse{})
-		stream := &boundStream{Watch_WatchServer: acceptingStream{}, sampler: s.sampler, guard: NewGuard(off{}, names{}, false)}
-		stream.owner.Store(&caller{view: stream.guard.auth.View()})
+		server := newWatchServer(watchConfig{})
+		server.Inspector.Sampler = s.sampler
+		stream := server.open(acceptingStream{}, nil)
+		if err := stream.owner.Bind(t.Context(), guard.Caller{View: server.Guard.View()}); err != nil {
+			t.Fatal(err)
+		}
 		if err := stream.prepare(events); err != nil {
 			t.Fatal(err)
 		}

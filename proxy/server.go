@@ -16,28 +16,27 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	_ "google.golang.org/grpc/encoding/gzip" // accepted when a client asks for it (etcd/X16)
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
-
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
-	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/backupsource"
 )
 
 // maxHeaderBytes bounds the metadata of a request: tokens are some kilobytes at
 // most, and gRPC's own bound of 16 MiB is an invitation.
 const maxHeaderBytes = 256 * 1024
 
-// maxSendBytes is the size of the largest message that is sent: etcd's, and gRPC's
+// MaxSendBytes is the size of the largest message that is sent: etcd's, and gRPC's
 // own.
-const maxSendBytes = math.MaxInt32
+const MaxSendBytes = math.MaxInt32
 
 // streamWorkers is the number of goroutines that gRPC keeps for requests: they
 // have grown their stacks, which saves a tenth of a small request's CPU time.
@@ -60,9 +59,10 @@ const httpLinesPerMinute = 10
 // Server serves etcd's API, the admin service and the HTTP endpoints, gRPC and
 // HTTP on the same listener.
 type Server struct {
-	cfg  Config
-	grpc *grpc.Server
-	http *http.Server
+	cfg    Config
+	addOns AddOns
+	grpc   *grpc.Server
+	http   *http.Server
 	// sharedHTTP serves the HTTP/2 connections that may mix gRPC calls with other requests, and sharedGRPC their
 	// calls. That is not grpc, whose GracefulStop would abort them.
 	sharedHTTP *http.Server
@@ -111,7 +111,8 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	}))
 	cfg.Metrics.registry.MustRegister(logging.Collector(s.cfg.collect))
 
-	if s.calls, err = newCalls(&s.cfg); err != nil {
+	s.addOns = cfg.AddOns(&s.cfg)
+	if s.calls, err = newCalls(&s.cfg, &s.addOns); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -128,7 +129,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(codec),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
-		grpc.MaxSendMsgSize(maxSendBytes),
+		grpc.MaxSendMsgSize(MaxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		// Who stops a server closes the engine next, that handlers may still read.
 		grpc.WaitForHandlers(true),
@@ -149,7 +150,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 		grpc.InitialWindowSize(streamWindow), grpc.InitialConnWindowSize(connWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout}),
 	)...)
-	kv, services, err := s.register(watch(&watchServer{Config: &s.cfg, refusals: s.calls.refusals, stopping: s.draining}))
+	kv, services, err := s.register(watch(&watchServer{Config: &s.cfg, wrap: s.addOns.Watch, refusals: s.calls.refusals, stopping: s.draining}))
 	if err != nil {
 		return nil, err
 	}
@@ -170,7 +171,7 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 	}
 	untilStop, stop := context.WithCancel(context.Background())
 	s.beginStop = stop
-	s.running.Go(func() { cfg.Guard.followAuth(untilStop) })
+	s.running.Go(func() { cfg.Guard.FollowAuth(untilStop) })
 	s.running.Go(func() { s.calls.watchLeader(untilStop) })
 	return s, nil
 }
@@ -178,22 +179,21 @@ func newServer(cfg Config, watch func(*watchServer) pb.WatchServer) (_ *Server, 
 // service is what each of a server's gRPC services is made of.
 type service struct {
 	*Config
-	gate    gate
-	forward forwarder
+	admitter admitter
+	addOns   *AddOns
 }
 
 // register registers all services for clients, and returns the KV service and the way to register all those of etcd's API
 // with another server.
 func (s *Server) register(watch pb.WatchServer) (_ pb.KVServer, registerEtcd func(grpc.ServiceRegistrar), err error) {
 	c, servers := &s.cfg, registrars{s.grpc, s.sharedGRPC}
-	admit := gate{Config: c, probes: new(atomic.Int32)}
-	base := service{Config: c, gate: admit, forward: forwarder{Config: c, gate: admit, tokens: &certificateTokens{}}}
+	admit := admitter{Config: c, probes: new(atomic.Int32)}
+	base := service{Config: c, admitter: admit, addOns: &s.addOns}
 	s.enableSpilling()
 	c.Router.Responses().Identify = admit.identify
 	c.Router.Responses().Sending = stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch
-	kv := &kvServer{service: base, tenants: &tenantMetrics{Config: c}}
-	c.Metrics.registry.MustRegister(logging.Collector(kv.tenants.collect))
-	lease := gatedLeases{&leaseServer{service: base, renewals: renewals{slots: admission.NewSlots(overlappingRenewals), patience: renewalPatience, stopping: s.draining}}}
+	kv := &kvServer{service: base}
+	lease := newLeaseService(base, s.draining)
 	s.admin = admin.New(s.adminConfig())
 	adminpb.RegisterAdminServer(servers, s.admin)
 	adminpb.RegisterEventsServer(servers, s.admin)
@@ -202,12 +202,11 @@ func (s *Server) register(watch pb.WatchServer) (_ pb.KVServer, registerEtcd fun
 	adminpb.RegisterTenantHistoryServer(servers, s.admin)
 	adminpb.RegisterTenantImportsServer(servers, s.admin)
 	adminpb.RegisterTenantMovesServer(servers, s.admin)
-	departures := departureServer{FollowServer: s.admin, adminTenants: adminTenants{c}}
-	adminpb.RegisterFollowServer(servers, departures)
-	adminpb.RegisterTenantDeparturesServer(servers, departures)
+	adminpb.RegisterFollowServer(servers, s.addOns.Follow(s.admin))
+	adminpb.RegisterTenantDeparturesServer(servers, s.addOns.Departures)
 	adminpb.RegisterPreflightServer(servers, s.admin)
-	adminpb.RegisterHoldsServer(servers, holdsServer{access: adminAccess{c.Guard}, source: c.Backups})
-	adminpb.RegisterPastServer(servers, pastServer{Config: c, kv: kv})
+	adminpb.RegisterHoldsServer(servers, backupsource.Holds{Access: adminAccess{c.Guard}, Source: c.Backups})
+	adminpb.RegisterPastServer(servers, c.pastServer(kv))
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(servers, s.health)
 

@@ -20,8 +20,8 @@ import (
 func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, req, resp any, err error) {
 	remote := audit.KeyText([]byte(origin.Address(ctx)))
 	fields := []zap.Field{zap.Duration("time spent", took), zap.String("remote", remote), zap.String("response type", method)}
-	if caller, _ := c.Guard.who(ctx); caller.User != "" {
-		fields = append(fields, zap.String("user", audit.KeyText([]byte(caller.User))))
+	if who, _ := c.Guard.Who(ctx); who.User != "" {
+		fields = append(fields, zap.String("user", audit.KeyText([]byte(who.User))))
 	}
 	if err != nil {
 		fields = append(fields, zap.String("error", audit.KeyText([]byte(status.Convert(err).Message()))))

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -12,6 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
+	"github.com/hawser-kv/hawser/proxy/backupsource"
+	"github.com/hawser-kv/hawser/proxy/guard"
 )
 
 // SnapshotFile is a complete etcd database. Close frees it.
@@ -25,37 +28,49 @@ type SnapshotFile interface {
 // for every message above 32 KiB, so blobs of etcd's size are the slowest choice.
 const snapshotChunkBytes = 256 << 10
 
-// serveSnapshot builds a snapshot of the cluster or of the caller's tenant, and sends it, followed by its SHA-256 (etcd/MA5).
-// A tenant has one at a time on a server: a file takes disk space until it is read, and each one that waits to be built
-// delays everybody's.
-func (s *maintenanceServer) serveSnapshot(c *caller, stream pb.Maintenance_SnapshotServer) error {
-	if tenant := c.space.ID(); tenant != 0 {
-		end, err := s.snapshotTurns.take(stream.Context(), tenant)
-		if err != nil {
-			return err
-		}
-		defer end()
-	}
-	start := time.Now()
-	if err := s.sendSnapshot(c, stream); err != nil {
-		s.Logger.Warn("failed to send a database snapshot", zap.Error(err))
-		return err
-	}
-	s.Logger.Info("successfully sent database snapshot to client", zap.Duration("took", time.Since(start)))
-	return nil
+// SnapshotCall is a request for a snapshot on its way through the gates. Its caller is root, or the user of a tenant.
+// A gate that returns router.ErrStalePermit has the caller checked again.
+type SnapshotCall struct {
+	Caller guard.Caller
+	// Send is first called once the file is complete.
+	Send func(*pb.SnapshotResponse) error
 }
 
-// sendSnapshot fails if a tenant's user has left while the file was built, because that may have later writes.
-func (s *maintenanceServer) sendSnapshot(c *caller, stream pb.Maintenance_SnapshotServer) error {
-	pace, tenant := newBulkPacer(s.Admission), c.space.ID()
-	file, err := s.Storage.SaveSnapshot(stream.Context(), tenant, pace.Rest)
+// Snapshot sends the keys that the caller sees, as an etcd database (etcd/MA5).
+func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
+	ctx := stream.Context()
+	for {
+		c, err := s.Guard.AdminOrTenant(ctx)
+		if err != nil {
+			return ToGRPC(err)
+		}
+		_, err = behind(s.addOns.Snapshot, s.serveSnapshot)(ctx, SnapshotCall{Caller: c, Send: stream.Send})
+		if !s.Guard.Again(ctx, &c, err) {
+			return ToGRPC(err)
+		}
+	}
+}
+
+// serveSnapshot is sendSnapshot, and logs its end.
+func (s *maintenanceServer) serveSnapshot(ctx context.Context, call SnapshotCall) (struct{}, error) {
+	start := time.Now()
+	err := s.sendSnapshot(ctx, call)
+	if err != nil {
+		s.Logger.Warn("failed to send a database snapshot", zap.Error(err))
+	} else {
+		s.Logger.Info("successfully sent database snapshot to client", zap.Duration("took", time.Since(start)))
+	}
+	return struct{}{}, err
+}
+
+// sendSnapshot builds a snapshot and sends it, followed by its SHA-256.
+func (s *maintenanceServer) sendSnapshot(ctx context.Context, call SnapshotCall) error {
+	pace := backupsource.NewPacer(s.Admission)
+	file, err := s.Storage.SaveSnapshot(ctx, call.Caller.Space.ID(), pace.Rest)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	if tenant != 0 && s.Guard.moved(c) {
-		return errLeftTenant
-	}
 	s.Logger.Info("sending database snapshot to client", zap.Int64("total-bytes", file.Size()))
 
 	// Send has encoded a message when it returns, so all blobs share one buffer.
@@ -71,10 +86,10 @@ func (s *maintenanceServer) sendSnapshot(c *caller, stream pb.Maintenance_Snapsh
 		}
 		sent += int64(len(blob))
 		sum.Write(blob)
-		if err := stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(size - sent), Blob: blob, Version: StorageVersion}); err != nil {
+		if err := call.Send(&pb.SnapshotResponse{RemainingBytes: uint64(size - sent), Blob: blob, Version: StorageVersion}); err != nil {
 			return err
 		}
 		pace.Rest()
 	}
-	return stream.Send(&pb.SnapshotResponse{Blob: sum.Sum(nil), Version: StorageVersion})
+	return call.Send(&pb.SnapshotResponse{Blob: sum.Sum(nil), Version: StorageVersion})
 }

@@ -43,7 +43,7 @@ func isCompressed(ctx context.Context) bool {
 }
 
 // spill writes events to a new scratch file, if the stream's client may see them.
-func (p *packedResponse) spill(ctx context.Context, share *router.Share, events iter.Seq2[[]byte, error], stream *boundStream) (err error) {
+func (p *packedResponse) spill(ctx context.Context, share *router.Share, events iter.Seq2[[]byte, error], stream *clientStream) (err error) {
 	p.fileBytes = 0
 	p.file, err = share.CreateFile()
 	if err != nil {
@@ -57,8 +57,8 @@ func (p *packedResponse) spill(ctx context.Context, share *router.Share, events 
 			return err
 		}
 		p.fileBytes += int64(len(piece))
-		if p.fileBytes > maxSendBytes {
-			return &router.ResponseTooLargeError{Bytes: p.fileBytes, Max: maxSendBytes}
+		if p.fileBytes > MaxSendBytes {
+			return &router.ResponseTooLargeError{Bytes: p.fileBytes, Max: MaxSendBytes}
 		}
 		if _, err := p.file.Write(piece); err != nil {
 			return err

@@ -14,7 +14,6 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/move"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -37,14 +36,18 @@ type twinServer struct {
 }
 
 func (s twinServer) Watch(stream pb.Watch_WatchServer) error {
-	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.Guard, sampler: s.Inspector.Sampler}}
+	w := s.open(stream, s.client)
 	for {
 		responses, err := s.client.Next(stream.Context())
 		if err != nil {
 			return err
 		}
 		for _, r := range responses {
-			if err := w.sendOwn(stream.Context(), r, &move.Switch{First: 2}); err != nil {
+			r.DropThrough(2)
+			if !r.HasEvents() {
+				continue
+			}
+			if err := w.Deliver(stream.Context(), r); err != nil {
 				return err
 			}
 		}
@@ -89,7 +92,7 @@ func TestATwinSpillsItsOwnEventsAfterAWait(t *testing.T) {
 	service.Step()
 
 	_, addr := startWithWatch(t, newBackend(t, router.Config{}), twinServer{server, client})
-	stream, err := pb.NewWatchClient(dial(t, addr)).Watch(t.Context(), grpc.MaxCallRecvMsgSize(maxSendBytes))
+	stream, err := pb.NewWatchClient(dial(t, addr)).Watch(t.Context(), grpc.MaxCallRecvMsgSize(MaxSendBytes))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 
 // stream is the interceptor of streams. Its steps are in the order of unary's.
 func (c *calls) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	c.awaitToken(ss.Context())
+	c.Guard.AwaitToken(ss.Context(), c.Router)
 	if c.audit == nil {
 		return c.checkedStream(srv, ss, info, handler)
 	}
@@ -40,9 +40,9 @@ func (c *calls) checkedStream(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 		c.refusals.failed(s.ctx, info.FullMethod, nil, err)
 		return err
 	}
-	err := c.Guard.checkTenantMethod(s.ctx, info.FullMethod)
+	err := firstRejection(s.ctx, info.FullMethod, c.addOns.StreamChecks)
 	if err == nil {
-		err = c.Guard.guardStream(s, info, func(ss grpc.ServerStream) error { return c.limitStream(srv, ss, info.FullMethod, handler) })
+		err = c.Guard.GuardStream(s, info, func(ss grpc.ServerStream) error { return c.limitStream(srv, ss, info.FullMethod, handler) })
 	}
 	m.done(start, err)
 	if info.FullMethod == pb.KV_RangeStream_FullMethodName {
@@ -60,7 +60,7 @@ func (c *calls) checkedStream(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 	return err
 }
 
-// countedStream counts the messages of a stream, and sends none once the copy is withheld from its client.
+// countedStream counts the messages of a stream, and sends none once the data is withheld from its client.
 type countedStream struct {
 	grpc.ServerStream
 	ctx    context.Context
@@ -80,7 +80,7 @@ func (s *countedStream) RecvMsg(m any) error {
 }
 
 func (s *countedStream) SendMsg(m any) error {
-	if err := s.calls.checkWithheld(s.ctx, s.method); err != nil {
+	if err := s.calls.addOns.Withhold(s.ctx, s.method); err != nil {
 		return err
 	}
 	if r, ok := m.(*pb.WatchResponse); ok && r.Canceled {

@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/spill"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -47,23 +48,23 @@ var limitedForTenants = map[string]bool{
 // rates are the rate limits of a user and of its tenant, as far as they have any.
 type rates []*admission.UserRate
 
-// limited returns the names under which the limiter knows a caller. The user comes first, so that
+// limitedNames returns the names under which the limiter knows a caller. The user comes first, so that
 // what its own limit rejects costs the tenant nothing.
-func (c *caller) limited() []string {
-	if t := c.space.Tenant(); t != nil {
+func limitedNames(c *guard.Caller) []string {
+	if t := c.Space.Tenant(); t != nil {
 		return []string{c.User, admission.OfTenant(t)}
 	}
 	return []string{c.User}
 }
 
-func ratesOf(l *admission.UserLimiter, c *caller) rates { return rates(nil).with(l, c) }
+func ratesOf(l *admission.UserLimiter, c *guard.Caller) rates { return rates(nil).with(l, c) }
 
 // with appends a caller's rate limits.
-func (rs rates) with(l *admission.UserLimiter, c *caller) rates {
+func (rs rates) with(l *admission.UserLimiter, c *guard.Caller) rates {
 	if r := l.Rate(c.User); r != nil {
 		rs = append(rs, r)
 	}
-	if t := c.space.Tenant(); t != nil {
+	if t := c.Space.Tenant(); t != nil {
 		if r := l.Rate(admission.OfTenant(t)); r != nil {
 			rs = append(rs, r)
 		}
@@ -76,8 +77,8 @@ func (s *calls) ratesFor(ctx context.Context, method string) rates {
 	if !s.Limiter.LimitsRates() || !rateLimited(method) && !limitedForTenants[method] {
 		return nil
 	}
-	c, _ := s.Guard.who(ctx)
-	if limitedForTenants[method] && c.space.ID() == 0 {
+	c, _ := s.Guard.Who(ctx)
+	if limitedForTenants[method] && !c.InTenant() {
 		return nil
 	}
 	return ratesOf(s.Limiter, &c)
@@ -100,7 +101,7 @@ func (rs rates) admit(request any) bool {
 func (rs rates) admitProbe(request any) bool {
 	get, isRange := request.(*pb.RangeRequest)
 	_, isAlarm := request.(*pb.AlarmRequest) // `etcdctl endpoint health` lists them
-	return (isAlarm || isRange && isHealthProbe(get)) && !slices.ContainsFunc(rs, func(r *admission.UserRate) bool { return !r.TakeProbe(time.Now()) })
+	return (isAlarm || isRange && IsHealthProbe(get)) && !slices.ContainsFunc(rs, func(r *admission.UserRate) bool { return !r.TakeProbe(time.Now()) })
 }
 
 // charge counts a response, and the work that it shows.
@@ -125,7 +126,7 @@ func (rs rates) spendEvents(bytes int) {
 
 // pace waits until a stream of the caller may send again, and returns the caller's rate limits in place of rs.
 // It looks them up after each pause, so a limit that is lifted ends the wait.
-func (rs rates) pace(ctx context.Context, l *admission.UserLimiter, c *caller, pauseOf func(*admission.UserRate, time.Time) time.Duration) (rates, error) {
+func (rs rates) pace(ctx context.Context, l *admission.UserLimiter, c *guard.Caller, pauseOf func(*admission.UserRate, time.Time) time.Duration) (rates, error) {
 	for {
 		if rs = rs[:0]; c == nil || !l.LimitsRates() {
 			return rs, nil
@@ -151,7 +152,7 @@ func (s *calls) limitUnary(ctx context.Context, method string, req any, handler 
 		return handler(ctx, req)
 	}
 	if !rate.admitProbe(req) && !rate.admit(req) {
-		return nil, toGRPC(errUserRate)
+		return nil, ToGRPC(errUserRate)
 	}
 	resp, err := handler(ctx, req)
 	if err == nil {
@@ -167,11 +168,11 @@ func (s *calls) limitStream(srv any, ss grpc.ServerStream, method string, handle
 		return handler(srv, ss)
 	}
 	if !rate.admit(nil) {
-		return toGRPC(errUserRate)
+		return ToGRPC(errUserRate)
 	}
-	var paced *caller
+	var paced *guard.Caller
 	if method == pb.Maintenance_Snapshot_FullMethodName || method == adminpb.Admin_Backup_FullMethodName {
-		c, _ := s.Guard.who(ss.Context())
+		c, _ := s.Guard.Who(ss.Context())
 		paced = &c
 	}
 	return handler(srv, sendingStream{ss, func(m any) (err error) {
@@ -187,13 +188,13 @@ func (s *calls) limitStream(srv any, ss grpc.ServerStream, method string, handle
 
 // watcherLimit returns the function by which a watcher asks for a place among those of its user and
 // its tenant. A caller without a user has none.
-func watcherLimit(ctx context.Context, l *admission.UserLimiter, c caller, log *refusalLog) watch.Admit {
+func watcherLimit(ctx context.Context, l *admission.UserLimiter, c guard.Caller, log *refusalLog) watch.Admit {
 	if c.User == "" {
 		return watch.AdmitAll
 	}
 	return func() (func(), bool) {
 		if !ratesOf(l, &c).admit(nil) {
-			log.failed(ctx, pb.Watch_Watch_FullMethodName, nil, toGRPC(errUserRate))
+			log.failed(ctx, pb.Watch_Watch_FullMethodName, nil, ToGRPC(errUserRate))
 			return nil, false
 		}
 		var held []func()
@@ -202,7 +203,7 @@ func watcherLimit(ctx context.Context, l *admission.UserLimiter, c caller, log *
 				remove()
 			}
 		}
-		for _, name := range c.limited() {
+		for _, name := range limitedNames(&c) {
 			remove, ok := l.AddWatcher(name)
 			if !ok {
 				release()

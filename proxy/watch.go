@@ -10,9 +10,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/audit"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -35,6 +35,8 @@ type WatchSource struct {
 type watchServer struct {
 	pb.UnimplementedWatchServer
 	*Config
+	// wrap is AddOns.Watch.
+	wrap     func(WatchStream) WatchStream
 	refusals *refusalLog
 	// stopping ends the streams.
 	stopping <-chan struct{}
@@ -42,11 +44,11 @@ type watchServer struct {
 
 // Watch serves one stream: the caller's goroutine sends, and others read and handle the requests.
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
-	served := s.Standby.Watch(stream.Context())
+	served := s.Role.Watch(stream.Context())
 	if err := context.Cause(served); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(s.Guard.beginStream(stream.Context()))
+	ctx, cancel := context.WithCancelCause(s.beginStream(stream.Context()))
 	defer cancel(nil)
 	client := s.Watches.Service.Open()
 	defer client.Close()
@@ -54,10 +56,8 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 		client.RequireLeader()
 	}
 
-	bound := &boundStream{Watch_WatchServer: stream, guard: s.Guard, sampler: s.Inspector.Sampler, unshared: followwire.WantsUnshared(ctx)}
-	bound.access = watchAccess{guard: s.Guard, client: client}
-	bound.relayed = relayedWatchers{server: s, bound: bound, client: client}
-	go s.receive(ctx, bound, client, cancel)
+	bound := s.open(stream, client)
+	go s.receive(ctx, bound, cancel)
 	go func() {
 		for ctx.Err() == nil {
 			changed, err := bound.check()
@@ -74,7 +74,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 			}
 		}
 	}()
-	err := s.send(ctx, served, bound, client)
+	err := s.send(ctx, served, bound)
 	switch cause := context.Cause(ctx); {
 	case stream.Context().Err() != nil:
 		if errors.Is(stream.Context().Err(), context.Canceled) {
@@ -88,9 +88,9 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 }
 
 // receive reads the client's requests until there are no more. fail must cancel ctx.
-func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *watch.Client, fail func(error)) {
+func (s *watchServer) receive(ctx context.Context, stream *clientStream, fail func(error)) {
 	queue := newWatchQueue(func(batch []*pb.WatchRequest) {
-		if err := s.handle(ctx, stream, client, batch); err != nil {
+		if err := s.handle(ctx, stream, batch); err != nil {
 			fail(err)
 		}
 	})
@@ -107,9 +107,10 @@ func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *
 }
 
 // handle carries out a batch of requests in order.
-func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *watch.Client, batch []*pb.WatchRequest) error {
+func (s *watchServer) handle(ctx context.Context, stream *clientStream, batch []*pb.WatchRequest) error {
 	query := batchQuery{ask: s.Watches.Current}
-	var sourceRevision int64
+	client := stream.client
+	stream.batches++
 	for _, req := range batch {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -122,11 +123,11 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 				client.RequestProgress(known)
 			}
 		}
-		revision, compacted, c, denied, err := s.admit(ctx, &query, req.GetCreateRequest())
-		if err == nil && req.GetCreateRequest() != nil && denied == "" && checkWatchStart(s.Standby, &c, revision) != nil {
-			s.Standby.Expect(ctx, c.grantedAt())
+		revision, compacted, c, denied, err := s.admit(ctx, stream, &query, req.GetCreateRequest())
+		if err == nil && req.GetCreateRequest() != nil && denied == "" && s.grants().CheckWatchStart(&c, revision) != nil {
+			s.Role.Expect(ctx, c.GrantedAt())
 			query.forget()
-			revision, compacted, c, denied, err = s.admit(ctx, &query, req.GetCreateRequest())
+			revision, compacted, c, denied, err = s.admit(ctx, stream, &query, req.GetCreateRequest())
 		}
 		if err != nil {
 			return err
@@ -140,29 +141,18 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		case *pb.WatchRequest_CreateRequest:
 			r := u.CreateRequest
 			audit.Watch(ctx, r, revision, denied)
-			who, admit := s.Guard.client(ctx), watcherLimit(ctx, s.Limiter, c, s.refusals)
+			who := s.holder(ctx)
 			create := watch.CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,
+				NoPut:     slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
+				NoDelete:  slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
 				Principal: who.Principal, Tenant: who.Tenant,
 				Current: revision, Compacted: compacted, Denied: denied,
 			}
-			if err := stream.relayed.expect(ctx, &c, r, &create, &sourceRevision); err != nil {
+			if err := stream.wrapped.Create(ctx, NewWatcher{Caller: c, Asked: r, Local: create, Batch: stream.batches}); err != nil {
 				return err
 			}
-			if denied == "" {
-				if err := checkWatchStart(s.Standby, &c, revision); err != nil {
-					return err
-				}
-				if err := stream.bind(c); err != nil {
-					return err
-				}
-				s.Guard.confineWatcher(ctx, &c, &create)
-			}
-			create.NoPut = slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT)
-			create.NoDelete = slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE)
-			stream.access.expect(ctx, &c, r, denied)
-			client.Create(create, admit)
 		case *pb.WatchRequest_CancelRequest:
 			client.Cancel(u.CancelRequest.WatchId, revision)
 		case *pb.WatchRequest_ProgressRequest:
@@ -176,34 +166,34 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 
 // admit returns the current revision, and says why the client may not watch what it
 // asks for; create is nil if it asks for something else. That is the check at the creation
-// (etcd/W6), and watchAccess has the later ones.
-func (s *watchServer) admit(ctx context.Context, query *batchQuery, create *pb.WatchCreateRequest) (revision, compacted int64, _ caller, denied string, err error) {
+// (etcd/W6), and guard.WatchAccess has the later ones.
+func (s *watchServer) admit(ctx context.Context, stream *clientStream, query *batchQuery, create *pb.WatchCreateRequest) (revision, compacted int64, _ guard.Caller, denied string, err error) {
 	if create == nil {
 		revision, compacted, err = query.current(ctx, placementpb.Unchecked)
-		return revision, compacted, caller{}, "", err
+		return revision, compacted, guard.Caller{}, "", err
 	}
 	g := s.Guard
 	for {
-		c, refused := g.who(ctx)
+		c, refused := g.Who(ctx)
 		if refused == nil {
-			c.move = g.moveOf(&c)
-			refused = g.count(g.unlessMoving(&c, c.mayRead(c.space.WatchInterval(create.Key, create.RangeEnd))))
+			refused = g.Count(stream.wrapped.Authorize(&c, create))
 		}
-		permit := g.permit(&c, true)
-		if denied = ""; refused != nil {
-			denied, permit = toGRPC(refused).Error(), c.view.Permit()
+		permit := g.Permit(&c, true)
+		denied = ""
+		if refused != nil {
+			denied, permit = ToGRPC(refused).Error(), c.View.Permit()
 		}
 		revision, compacted, err = query.current(ctx, permit)
-		if !g.again(ctx, &c, err) {
+		if !g.Again(ctx, &c, err) {
 			return revision, compacted, c, denied, err
 		}
 	}
 }
 
 // send sends what the service queues for the stream, until served ends.
-func (s *watchServer) send(ctx, served context.Context, stream *boundStream, client *watch.Client) error {
+func (s *watchServer) send(ctx, served context.Context, stream *clientStream) error {
 	for {
-		responses, err := stream.relayed.next(ctx, client)
+		responses, err := stream.wrapped.Next(ctx)
 		if err == nil && served.Err() != nil {
 			err = context.Cause(served)
 		}
@@ -219,10 +209,10 @@ func (s *watchServer) send(ctx, served context.Context, stream *boundStream, cli
 }
 
 // sendBurst sends the next burst of responses, and returns the rest.
-func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, responses []*watch.Response) (rest []*watch.Response, err error) {
-	owner := stream.owner.Load()
+func (s *watchServer) sendBurst(ctx context.Context, stream *clientStream, responses []*watch.Response) (rest []*watch.Response, err error) {
+	owner := stream.owner.Caller()
 	n, heavy := nextBurst(responses)
-	if heavy && owner != nil && owner.space.ID() != 0 {
+	if heavy && owner != nil && owner.InTenant() {
 		t, err := admitBurst(ctx, s.Admission, owner)
 		if err != nil {
 			return nil, err
@@ -236,7 +226,7 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, respon
 		}
 		err := s.deliver(ctx, r, stream)
 		if overtaken, ok := errors.AsType[*watch.OvertakenError](err); ok {
-			err = s.deliver(ctx, stream.relayed.client.CancelOvertaken(r, overtaken), stream)
+			err = s.deliver(ctx, stream.client.CancelOvertaken(r, overtaken), stream)
 		}
 		if err != nil {
 			return nil, err
@@ -245,14 +235,11 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, respon
 	return responses[n:], nil
 }
 
-// deliver sends a response, unless its watcher has lost its access or the relay of a move deals with it.
-func (s *watchServer) deliver(ctx context.Context, r *watch.Response, stream *boundStream) error {
-	if send, err := stream.access.screen(r); !send {
+// deliver sends a response through the stream's wrappers, unless its watcher has lost its access.
+func (s *watchServer) deliver(ctx context.Context, r *watch.Response, stream *clientStream) error {
+	send, err := stream.access.Screen(r)
+	if !send {
 		return err
 	}
-	taken, err := stream.relayed.take(ctx, r)
-	if taken || err != nil {
-		return err
-	}
-	return s.sendResponse(ctx, r, stream.space(), stream)
+	return stream.wrapped.Deliver(ctx, r)
 }

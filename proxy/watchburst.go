@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -22,8 +23,8 @@ func nextBurst(responses []*watch.Response) (n int, heavy bool) {
 }
 
 // admitBurst waits for the turn of a tenant's heavy burst. The caller ends the ticket.
-func admitBurst(ctx context.Context, c *admission.Controller, owner *caller) (*admission.Ticket, error) {
-	t, err := c.Submit(admission.ForBurst(clientOf(ctx, owner.principal())))
+func admitBurst(ctx context.Context, c *admission.Controller, owner *guard.Caller) (*admission.Ticket, error) {
+	t, err := c.Submit(admission.ForBurst(clientOf(ctx, owner.Principal())))
 	if err == nil {
 		err = t.Wait(ctx)
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/fakeauth"
 )
 
 func nothingHeld(int64, bool) bool { return true }
@@ -36,20 +36,22 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 			service.Cut(&placementpb.Cut{Revision: 2, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 2}}})
 			service.Step()
 
-			state := &states{view: &tenancyView{tenant: someTenant, member: "a"}}
-			guard, call := NewGuard(state, nil, false), &watchCall{ctx: t.Context(), responses: make(chan *pb.WatchResponse)}
-			stream := &boundStream{Watch_WatchServer: call, guard: guard, sampler: inspect.NewSampler(time.Now())}
-			stream.owner.Store(new(state.caller(c.user)))
+			state := &fakeauth.States{Current: &fakeauth.Tenancy{Tenant: fakeauth.SomeTenant, Member: "a"}}
+			guard, call := fakeauth.NewGuard(state, nil, false), &watchCall{ctx: t.Context(), responses: make(chan *pb.WatchResponse)}
 			gate := newAdmission(admission.Config{}, nothingHeld)
-			tenant := state.caller("a")
-			for _, principal := range []string{"another tenant", tenant.principal()} { // The second is another stream's, which never ends.
+			tenant := state.Caller("a")
+			for _, principal := range []string{"another tenant", tenant.Principal()} { // The second is another stream's, which never ends.
 				if _, err := gate.Submit(admission.ForBurst(mvcc.Client{Principal: principal})); err != nil {
 					t.Fatal(err)
 				}
 			}
 			server := newWatchServer(watchConfig{Guard: guard, Admission: gate})
+			stream := server.open(call, client)
+			if err := stream.owner.Bind(t.Context(), state.Caller(c.user)); err != nil {
+				t.Fatal(err)
+			}
 			began, ended := time.Now(), make(chan error, 1)
-			go func() { ended <- server.send(t.Context(), t.Context(), stream, client) }()
+			go func() { ended <- server.send(t.Context(), t.Context(), stream) }()
 			for i := range 2 * c.watchers { // the creations, then the events
 				if r := receive(t, call, ended); r.WatchId != int64(i%c.watchers) || len(r.Events) != i/c.watchers {
 					t.Fatalf("%v: response %d is %v", c, i, r)

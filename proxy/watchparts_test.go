@@ -23,6 +23,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
@@ -309,17 +310,19 @@ type relayServer struct {
 }
 
 func (s relayServer) Watch(stream pb.Watch_WatchServer) error {
-	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.Guard, sampler: s.Inspector.Sampler}}
-	owner, err := s.Guard.who(stream.Context())
+	w := s.open(stream, nil)
+	owner, err := s.Guard.Who(stream.Context())
 	if err != nil {
 		return err
 	}
-	w.bound.owner.Store(&owner)
+	if err := w.owner.Bind(stream.Context(), owner); err != nil {
+		return err
+	}
 	r := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: s.events.newest()}}
 	for _, e := range s.events {
 		r.Events = append(r.Events, &mvccpb.Event{Kv: e.Kv})
 	}
-	if err := w.Send(stream.Context(), r, false); err != nil {
+	if err := w.SendAs(stream.Context(), watch.Relayed(r, false), tenant.Space{}); err != nil {
 		return err
 	}
 	<-stream.Context().Done()

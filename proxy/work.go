@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
@@ -110,7 +111,7 @@ func (w *writeWork) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 
 // chargeWork charges a caller's rate limits for a stored request that has run. scanner and res may be nil. What
 // a read has scanned counts also if it failed.
-func (s *kvServer) chargeWork(ctx context.Context, c *caller, req *mvcc.Request, scanner *admission.Scanner, res *mvcc.Result) {
+func (s *kvServer) chargeWork(ctx context.Context, c *guard.Caller, req *mvcc.Request, scanner *admission.Scanner, res *mvcc.Result) {
 	if !s.Limiter.LimitsRates() {
 		return
 	}

@@ -7,31 +7,32 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	proxyauth "github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/move"
 )
 
 // authCopy is the node's state of authentication as the proxy asks it, with the floors of the tenants.
 type authCopy struct {
 	c *auth.Copy
-	proxy.Floors
+	guard.Floors
 	moves *move.Moves
 }
 
-// Moves returns the gates of the tenants that are moving in.
-func (a authCopy) Moves() *move.Moves { return a.moves }
+// Moving reports whether a tenant has a live move.
+func (a authCopy) Moving(t *placementpb.Tenant) bool { return a.moves.Covering(t) != nil }
 
 // View returns the newest state.
-func (a authCopy) View() proxy.AuthView { return authView{a.c.View()} }
+func (a authCopy) View() guard.AuthView { return authView{a.c.View()} }
 
 // Changed returns a channel that is closed when the state is another than the view.
-func (a authCopy) Changed(v proxy.AuthView) <-chan struct{} { return a.c.Changed(v.(authView).View) }
+func (a authCopy) Changed(v guard.AuthView) <-chan struct{} { return a.c.Changed(v.(authView).View) }
 
 // authView is one state; two are equal if they are the same.
 type authView struct{ *auth.View }
 
 // SameAccess reports whether a user, its roles and its tenant are as in an earlier state.
 // All are immutable, so a change has replaced them.
-func (v authView) SameAccess(earlier proxy.AuthView, user string) bool {
+func (v authView) SameAccess(earlier guard.AuthView, user string) bool {
 	old, u := earlier.(authView), v.User(user)
 	if u == nil || u != old.User(user) || !v.Enabled() || !old.Enabled() || v.IsRoot(u) != old.IsRoot(u) || v.TenantOf(user) != old.TenantOf(user) {
 		return false
@@ -82,9 +83,9 @@ func (v authView) Roles() (names []string) {
 }
 
 // guard returns what says who may do what on this node. Tokens end with the password or
-// the user that they were given for; certNames is as in proxy.NewGuard. It is called before
+// the user that they were given for; certNames is as in guard.New. It is called before
 // the first cut.
-func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
+func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *guard.Guard {
 	tokens.Share(func(user string) ([]byte, uint64) {
 		v := authView{c.Auth.View()}
 		hash, none, _ := v.Password(user)
@@ -93,8 +94,8 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		}
 		return hash, v.Revision()
 	}, c.Clocks())
-	guard := proxy.NewGuard(authCopy{c.Auth, &c.Floors, &c.Gates.Moves}, tokens, certNames)
-	c.Version.SignTokens(guard.UseSecret)
+	g := guard.New(authCopy{c.Auth, &c.Floors, &c.Gates.Moves}, tokens, certNames, proxy.ConnectionOf)
+	c.Version.SignTokens(g.UseSecret)
 	c.Auth.Ended = tokens.End
-	return guard
+	return g
 }

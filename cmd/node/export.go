@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/backupsource"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -71,9 +72,9 @@ func acceptsLocalSnapshot(ctx context.Context) bool {
 }
 
 // BackupSource returns what backups read.
-func (f *Frontend) BackupSource() proxy.BackupSource {
+func (f *Frontend) BackupSource() backupsource.Source {
 	users := export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}
-	return proxy.BackupSource{
+	return backupsource.Source{
 		Keyspace: f.Keyspace, LocalPin: f.local.pin, Floors: f.floorsAt, Holds: f.Holds,
 		Auth: func(ctx context.Context) (*placementpb.AuthSnapshot, error) {
 			return users.Snapshot(ctx, f.Members.List, f.Policy.Current)

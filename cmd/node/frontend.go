@@ -11,8 +11,8 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/keyspace"
 	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -36,7 +36,7 @@ type Frontend struct {
 	// Gates decide what becomes of the requests of those tenants.
 	Gates *moveGates
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.
-	Keyspace *proxy.Keyspace
+	Keyspace *keyspace.Keyspace
 	Frontier *watch.Frontier
 	Watch    *watch.Hub
 	Router   *router.Router
@@ -62,7 +62,7 @@ type localData struct {
 }
 
 // openFrontend makes all but Outages. kc has the router's limits, and says how local replicas are reached.
-func openFrontend(s *session, local localData, kc proxy.KeyspaceConfig) *Frontend {
+func openFrontend(s *session, local localData, kc keyspace.Config) *Frontend {
 	f := &Frontend{session: s, local: local, Alarms: &alarms{s.alarmSet, local.quota}}
 	kc.Ranges.ClusterID, kc.Ranges.NodeID, kc.Ranges.Conn = f.ClusterID, f.NodeID, f.network.Conn
 	kc.Ranges.SilentAfter, kc.Ranges.Home, kc.Ranges.Congested = f.cfg.electionTimeout(), f.Meta.Leader, f.network.Congested
@@ -77,7 +77,7 @@ func openFrontend(s *session, local localData, kc proxy.KeyspaceConfig) *Fronten
 	if f.cfg.Simulation != nil {
 		f.cfg.Simulation.TuneKeyspace(&kc)
 	}
-	k := proxy.NewKeyspace(kc)
+	k := keyspace.New(kc)
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
 	f.Policy, f.Standby, f.Gates = newPolicy(f), newStandbyGate(f), newMoveGates(f)
 	f.cfg.pacer.Count(f.Router.Pending)

@@ -13,7 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/keyspace"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/integrity"
@@ -66,7 +66,7 @@ func historyOfReplicas(t *testing.T, n uint32) (*history, *observer.ObservedLogs
 	ranges := remote.New(remote.Config{NodeID: 1, Local: wholeNode{}})
 	replicas := []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}, {NodeId: 2, ReplicaId: 2}}[:n]
 	ranges.Cut(&placementpb.Cut{First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1, Replicas: replicas}}})
-	return newHistory(&Core{storage: &storage{Integrity: integrity.NewMonitor(e, zap.New(core), time.Now)}, Frontend: &Frontend{Keyspace: &proxy.Keyspace{Ranges: ranges}}}), log
+	return newHistory(&Core{storage: &storage{Integrity: integrity.NewMonitor(e, zap.New(core), time.Now)}, Frontend: &Frontend{Keyspace: &keyspace.Keyspace{Ranges: ranges}}}), log
 }
 
 // The damage is told once, however many watchers are behind; and where no range has a second

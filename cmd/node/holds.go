@@ -18,7 +18,7 @@ func newHolds(s *session) *tenancy.HoldCopy {
 
 func (s *session) highestFloor() int64 { return s.Floors.Floor(s.tenants(), nil, nil) }
 
-// floorsAt implements proxy.BackupSource.Floors.
+// floorsAt implements backupsource.Source.Floors.
 func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, tenancy.Floors) {
 	tenants := f.tenants()
 	return tenants, f.Floors.At(tenants, at.Compacted, at.Revision)

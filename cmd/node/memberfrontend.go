@@ -4,11 +4,11 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/keyspace"
 	"github.com/hawser-kv/hawser/proxy/remote"
 )
 
-// memberData is the proxy.LocalData of a member.
+// memberData is the keyspace.LocalData of a member.
 type memberData struct {
 	*mvcc.Store
 	c *Core
@@ -23,7 +23,7 @@ func (d memberData) ReadLatest(pieces []rangepb.Piece, read func(*mvcc.Latest) e
 
 // openMemberFrontend makes a frontend that serves from the local replicas where it can.
 func (c *Core) openMemberFrontend() *Frontend {
-	kc := proxy.KeyspaceConfig{
+	kc := keyspace.Config{
 		Ranges: remote.Config{
 			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposit: c.Ranges.Deposit,
 			ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,

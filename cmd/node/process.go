@@ -21,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
@@ -42,7 +43,7 @@ type process struct {
 	endpoint *inprocess.Endpoint
 	metrics  *proxy.Metrics
 	// guard and passwords are of authentication, tokens what users get.
-	guard     *proxy.Guard
+	guard     *guard.Guard
 	tokens    auth.Tokens
 	passwords *auth.Passwords
 	// listeners are for clients, the first is ClientAddr; webListeners and

@@ -8,7 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/keyspace"
 	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/remote"
 )
@@ -29,7 +29,7 @@ func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *pl
 		LeasesExpired: func([]int64) {}, Heartbeat: func(uint64, *placementpb.Heartbeat) {},
 	})
 	noData := localData{load: func() *placementpb.NodeLoad { return nil }, quota: quota.NewNode(quota.NodeConfig{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
-	f = openFrontend(s, noData, proxy.KeyspaceConfig{Router: cfg.Router, History: &remote.History{}, Local: proxy.NoData{}})
+	f = openFrontend(s, noData, keyspace.Config{Router: cfg.Router, History: &remote.History{}, Local: keyspace.NoData{}})
 	f.Outages = availability.NewMonitor(monitorConfig(f))
 	return f
 }

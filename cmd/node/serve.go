@@ -44,7 +44,8 @@ func (n *process) serve(meta proxy.Meta, storage proxy.Storage, quotaBytes int64
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
 		Version: config.Version, ClusterVersion: c.Version,
 		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.Meters,
-		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
+		Router: c.Router, Admission: c.Keyspace.Admission,
+		Role: c.Standby.Gate, AddOns: AddOns(c.Standby.Gate, &c.Gates.Moves),
 		Watches: proxy.WatchSource{
 			Service: c.Watch, Current: c.currentOrLocal, Known: c.knownRevision,
 			Versions: c.Keyspace.History,

@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/keyspace"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/stats"
 )
@@ -59,7 +60,7 @@ type Simulation interface {
 	// Mismatch is told of derived state that differs from the versions.
 	Mismatch(mvcc.Mismatch)
 	// TuneKeyspace changes how the frontend reaches other nodes.
-	TuneKeyspace(*proxy.KeyspaceConfig)
+	TuneKeyspace(*keyspace.Config)
 }
 
 // wideDeleteKeys is set by the linker (-X), in binaries for tests only: how many keys a

@@ -1,7 +1,14 @@
-// Package move is a server's part in the live moves into tenants (R19). It has each tenant's gate, and serves its
-// watchers from the source until the tenant's own history takes over.
+// Package move is a server's part in the live moves into tenants (R19). While a tenant is closed, its source answers
+// its clients, and feeds their watchers until the tenant's own history takes over.
 //
-// It must never trust the progress notifications of an old etcd, or let a watcher continue that has missed an event.
+//   - moves.go has the state of each move, and a standby.Gate for it.
+//   - gates.go decides which calls go to the source, and gates_keys.go and gates_calls.go apply that to each service.
+//     reads.go answers reads of the source's revisions after the switch.
+//   - watchrelay.go wraps a Watch stream. stream.go serves its relayed watchers from the source's recent events
+//     (history.go) and from older ones (backfill.go), over the connection in source.go.
+//
+// It must never forward a call that it has not checked, trust the progress notifications of an old etcd, or let a
+// watcher continue that has missed an event.
 package move
 
 import (
@@ -51,6 +58,17 @@ func (all *Moves) Of(tenant uint64) *Move {
 	found, _ := all.byTenant.Load(tenant)
 	m, _ := found.(*Move)
 	return m
+}
+
+// Covering returns the move of a tenant, which may be nil, if that forwards or has just been promoted.
+func (all *Moves) Covering(t *placementpb.Tenant) *Move {
+	if t == nil {
+		return nil
+	}
+	if m := all.Of(t.Id); m != nil && m.Covers(t) {
+		return m
+	}
+	return nil
 }
 
 // State is that of a tenant's move. The zero value is none.

@@ -42,6 +42,9 @@ func certificateName(p *peer.Peer) (name string, ok bool) {
 // LacksCertificate reports whether a call has come over the network without a verified certificate. A Unix socket has the
 // protection of its file.
 func LacksCertificate(ctx context.Context) bool {
+	if c, ok := ctx.Value(consoleClientKey{}).(gateway.Client); ok {
+		return c.LacksCertificate
+	}
 	if network := Network(ctx); network != "tcp" {
 		return network == Gateway && gateway.ClientOfCall(ctx).LacksCertificate
 	}

@@ -1,6 +1,7 @@
 // Package standby decides what happens to a client's request while its cluster follows another cluster, the source, or
 // is fenced: the request is served, forwarded, held or rejected. It also makes the calls at the source.
-// Package move has such a gate for each tenant that moves in. See DESIGN.md.
+// Package forward applies it to etcd's services, and package move has such a gate for each tenant that moves in.
+// See DESIGN.md.
 //
 // It must never repeat a write that may have been applied, or lend the follower's login to an unchecked request.
 package standby
@@ -177,6 +178,9 @@ func (g *Gate) Set(s State) {
 func (g *Gate) State() State {
 	return g.current.Load().State
 }
+
+// IsPrimary reports whether the cluster accepts writes itself.
+func (g *Gate) IsPrimary() bool { return g.State().Mode == Primary }
 
 // Watch returns the lifetime of a watch stream that begins now. Its cause is the stream's error.
 // Check it between reading events and sending them.

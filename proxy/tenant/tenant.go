@@ -89,3 +89,8 @@ func (s Space) Lease(stored int64) int64 {
 	}
 	return tenancy.LeaseMappingOf(s.t).Seen(stored)
 }
+
+// TranslatesLike reports whether a request that was translated for one space is also right for the other.
+func (s Space) TranslatesLike(other Space) bool {
+	return s.ID() == other.ID() && s.t.GetCreated() == other.t.GetCreated() && bytes.Equal(s.t.GetLeaseSecret(), other.t.GetLeaseSecret())
+}

@@ -17,7 +17,8 @@ var components = []string{
 	"internal/availability/*", "internal/capacity/monitor*", "internal/tenancy/*", "internal/usage/*",
 	"placement/*", "placement/client/alarm*", "placement/client/contact*", "placement/client/retry*", "placement/tasks/*",
 	"placement/membership/[^e]*", // all but etcd's discovery, which runs before the node
-	"proxy/admin/check.go", "proxy/admin/check_*", "proxy/admission/*", "proxy/move/*", "proxy/quota/*", "proxy/stall.go", "proxy/standby/*", "proxy/watch/*",
+	"proxy/admin/check.go", "proxy/admin/check_*", "proxy/admission/*", "proxy/quota/*", "proxy/stall.go", "proxy/standby/*", "proxy/watch/*",
+	"proxy/move/[^gw]*", // all but the gates and the stream wrapper, which run in gRPC's handlers
 	"range/compactor/*", "range/host/meta*", "range/integrity/*", "range/stats/*",
 }
 

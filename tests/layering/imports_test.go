@@ -67,8 +67,12 @@ proxy/router          proxy/admission proxy/spill !net !os !raft !grpc !pebble
 proxy/audit           !net !raft !pebble
 proxy/auth            !net !raft !grpc !pebble
 proxy/inspect         proxy/router !net !os !raft
-proxy                 proxy/... !raft !pebble
-proxy/...             proxy/... !proxy !os !raft !pebble
+proxy/guard           proxy/audit proxy/auth proxy/origin proxy/router proxy/tenant proxy/watch !net !os !raft !pebble
+proxy/forward         proxy/... !proxy/move !proxy/tenantapi !net !os !raft !pebble
+proxy/move            proxy/... !proxy/tenantapi !net !os !raft !pebble
+proxy/tenantapi       proxy/... !proxy/forward !proxy/move !net !os !raft !pebble
+proxy                 proxy/... !proxy/standby !proxy/tenant !proxy/forward !proxy/move !proxy/tenantapi !raft !pebble
+proxy/...             proxy/... !proxy !proxy/standby !proxy/tenant !proxy/forward !proxy/move !proxy/tenantapi !os !raft !pebble
 
 backup/archive        !net !raft !grpc !pebble
 backup/etcdfile       !time !net !raft !grpc !pebble
@@ -210,6 +214,10 @@ func TestThePictureRefusesWhatItShould(t *testing.T) {
 		{"tests/compat", module + "/cmd/node", false},
 		{"internal/usage", module + "/proxy/router", true},
 		{"proxy/gateway", module + "/proxy", true},
+		{"proxy", module + "/proxy/standby", true},
+		{"proxy", module + "/proxy/tenant", true},
+		{"proxy/guard", module + "/proxy/standby", true},
+		{"proxy/forward", module + "/proxy", false},
 		{"nowhere", "fmt", true},
 	} {
 		if bad := !mayImport(rules, tc.pkg, tc.imported); bad != tc.bad {

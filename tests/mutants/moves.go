@@ -124,7 +124,7 @@ var moveMutants = []mutant{
 	{
 		name: "forward-unconfirmed", rule: "R19",
 		change: "A server forwards a read without asking whether the tenant is promoted.",
-		edits:  []edit{{"proxy/moving.go", "if !call.serializable {", "if false {"}},
+		edits:  []edit{{"proxy/move/gates.go", "if !call.serializable {", "if false {"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestMoveInForwardsOnlySerializableReadsWithoutTheSequencer"},
 	},
 	{
@@ -187,7 +187,7 @@ var moveMutants = []mutant{
 	{
 		name: "fenced-tenant-reads", rule: "R20",
 		change: "A fenced tenant's clients see the revisions after its fence.",
-		edits:  []edit{{"proxy/tenantfence.go", "return tenancy.Fenced(space.Tenant()) &&", "return false &&"}},
+		edits:  []edit{{"proxy/guard/fence.go", "return tenancy.Fenced(space.Tenant()) &&", "return false &&"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestTenantFenceNeedsConsentAndStopsOnlyThatTenant"},
 	},
 	{

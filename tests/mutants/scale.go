@@ -55,7 +55,7 @@ var scaleMutants = []mutant{
 	{
 		name: "advance-passes-local-replica", rule: "R5",
 		change: "Without a sequencer, a serializable read takes the revision of its remote ranges, although a local one is behind.",
-		edits:  []edit{{"proxy/keyspace.go", "later = min(later, f.Frontier.Complete(p.Start, p.End))", ""}},
+		edits:  []edit{{"proxy/keyspace/keyspace.go", "later = min(later, f.Frontier.Complete(p.Start, p.End))", ""}},
 	},
 	{
 		name: "recovery-trusts-partial-cut", rule: "R6",
@@ -106,7 +106,7 @@ var scaleMutants = []mutant{
 	{
 		name: "advance-ignores-remote-replicas", rule: "R5",
 		change: "Without a sequencer, a serializable read outside the scope takes the newest revision, whatever its remote ranges have resolved.",
-		edits:  []edit{{"proxy/keyspace.go", "later, err := f.Confirm(newest, asked)", "later, err := f.Confirm(newest, asked); later = newest"}},
+		edits:  []edit{{"proxy/keyspace/keyspace.go", "later, err := f.Confirm(newest, asked)", "later, err := f.Confirm(newest, asked); later = newest"}},
 	},
 	{
 		name: "recovery-takes-half-for-majority", rule: "R6",

@@ -34,7 +34,7 @@ var smallConstants = map[string]map[string]string{
 	"placement/sequencer/recent.go":    {"marksAtOnce": "2"},
 	"placement/sequencer/sharedtxn.go": {"maxSharedRanges": "5"},
 	"placement/sequencer/words.go":     {"grantsAtOnce": "2"},
-	"proxy/cutscope.go":                {"wholeCutTimeouts": "0"},
+	"proxy/keyspace/cutscope.go":       {"wholeCutTimeouts": "0"},
 	"proxy/remote/history.go":          {"maxHistoryPieces": "3", "windowBytes, maxPagesInFlight": "256, 6"},
 	"proxy/remote/view.go":             {"pointsAtOnce": "3"},
 	"proxy/router/leasekeys.go":        {"leaseLookupsAtOnce": "3", "firstLeaseKeys": "3"},

@@ -183,7 +183,7 @@ func (n *simNode) keepTokens() {
 // errDenied is what a guard answers.
 var errDenied = errors.New("simulation: permission denied")
 
-// send sends the client's request as the node's guard lets it pass (proxy.Guard), and again
+// send sends the client's request as the node's guard lets it pass (guard.Guard), and again
 // when authentication has changed meanwhile. What is refused on a state that is not the
 // newest is looked at again.
 func (c *simClient) send(op *history.Op, req *mvcc.Request) {

@@ -16,7 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/keyspace"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/range/compactor"
@@ -87,7 +87,7 @@ func (s standIn) Usage() stats.Usage {
 	return s.n.cpu.usage()
 }
 
-func (s standIn) TuneKeyspace(c *proxy.KeyspaceConfig) {
+func (s standIn) TuneKeyspace(c *keyspace.Config) {
 	if p := s.n.peers; p != nil {
 		c.Ranges.Dial, c.Ranges.Sequential, c.History.LaterPause = p.dial, true, -1
 		c.Ranges.ChunkBytes = s.n.w.opt.thresholds.remoteChunkBytes()

@@ -23,6 +23,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/keyspace"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -41,7 +42,7 @@ type Dataless struct {
 	client *placementclient.Client
 	detach func()
 
-	*proxy.Keyspace
+	*keyspace.Keyspace
 	server   *proxy.Server
 	listener net.Listener
 	stop     context.CancelFunc
@@ -115,7 +116,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 			}
 		},
 	})
-	p.Keyspace = proxy.NewKeyspace(proxy.KeyspaceConfig{
+	p.Keyspace = keyspace.New(keyspace.Config{
 		Ranges: remote.Config{
 			ClusterID: p.core.ClusterID, NodeID: datalessID, ChunkBytes: opt.ChunkBytes,
 			Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
@@ -126,7 +127,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 			Now: background.Uptime, After: background.System{}.After, Congested: func() bool { return false },
 			Background: capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), 2),
 		},
-		History: new(remote.History), Local: proxy.NoData{}, Logger: sc.Logger, Follow: func() *placementpb.FollowState { return nil },
+		History: new(remote.History), Local: keyspace.NoData{}, Logger: sc.Logger, Follow: func() *placementpb.FollowState { return nil },
 		// Its cuts are always prompt and whole.
 		PaceCuts: func(bool) bool { return false }, CanScopeCuts: func() bool { return false }, ScopeCuts: func(*placementpb.CutScope) {},
 		Router: router.Config{
