@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/tlsport"
 )
 
 // isLeftBehind reports that a path is a socket on which nobody listens.
@@ -33,7 +34,7 @@ func (n *process) listen() error {
 	if err := n.loadClientTLS(); err != nil {
 		return err
 	}
-	refused := logRefusals("client", n.log)
+	refused := tlsport.LogRefusals("client", n.log)
 	shared := newPlaces(connections, n.log)
 	for _, group := range []struct {
 		what   string
@@ -55,9 +56,9 @@ func (n *process) listen() error {
 				l = &limitedListener{Listener: l, places: group.places, closed: make(chan struct{})}
 			}
 			if config.IsSecure(u) {
-				l = newSecureListener(l, n.clientTLS.Server, handshakeTimeout, refused)
+				l = tlsport.NewListener(l, n.clientTLS.Server, tlsport.HandshakeTimeout, refused)
 				if group.to == &n.listeners {
-					l = goAwayListener{l}
+					l = tlsport.GoAwayListener{Listener: l}
 				}
 			}
 			*group.to = append(*group.to, l)
@@ -87,7 +88,7 @@ func (n *process) listenForPeers() error {
 	if err := n.loadPeerTLS(); err != nil {
 		return err
 	}
-	refused := logRefusals("peer", n.log)
+	refused := tlsport.LogRefusals("peer", n.log)
 	for _, u := range n.cfg.ListenPeerURLs {
 		l, err := n.bindForPeers(u, refused)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/tlsport"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
@@ -48,13 +49,12 @@ func answerTimeout(electionTimeout time.Duration) time.Duration {
 // bindForPeers listens on a peer URL. It does not use etcd's TLS listener, which stops for good at
 // the first failed accept.
 func (n *process) bindForPeers(u url.URL, refused func(*tls.Conn, error)) (net.Listener, error) {
-	if config.IsSecure(u) && n.peerTLS.info.Empty() {
+	if config.IsSecure(u) && !n.peerTLS.HasCertificate() {
 		return nil, errors.New("give --peer-cert-file and --peer-key-file, or --peer-auto-tls")
 	}
 	l, err := n.bind(u)
 	if err != nil || !config.IsSecure(u) {
 		return l, err
 	}
-	secure := func(raw net.Conn) *tls.Conn { return n.peerTLS.accept(raw, !n.peerTLS.info.SkipClientSANVerify) }
-	return newSecureListener(l, secure, peerHandshakeTimeout, refused), nil
+	return tlsport.NewListener(l, n.peerTLS.PeerServer, tlsport.PeerHandshakeTimeout, refused), nil
 }

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/tlsport"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -19,7 +20,7 @@ import (
 func peerTrustWarning(cfg *config.Config) string {
 	const danger = "client certificates pass on the peer port, which gives access to all keys regardless of roles: "
 	switch {
-	case !verifiesCallers(cfg.ClientTLS):
+	case !tlsport.VerifiesCallers(cfg.ClientTLS):
 		return ""
 	case !allDemandCertificates(cfg.ListenPeerURLs, cfg.PeerTLS):
 		return danger + "it asks for no certificate; use https peer URLs with --peer-client-cert-auth and a separate CA in --peer-trusted-ca-file"
@@ -33,7 +34,7 @@ func peerTrustWarning(cfg *config.Config) string {
 // off. A proxy checks its clients by its own flags, so whoever can start one has all keys.
 func proxyRisks(cfg *config.Config, logins bool) []risk.Risk {
 	// Without these, a client's certificate gives all keys on the client port too.
-	restrictsClients := logins || limitsNames(cfg.ClientTLS)
+	restrictsClients := logins || tlsport.LimitsNames(cfg.ClientTLS)
 	switch {
 	case !logins && !demandsClientCertificates(cfg):
 		return nil
@@ -41,7 +42,7 @@ func proxyRisks(cfg *config.Config, logins bool) []risk.Risk {
 		return []risk.Risk{risk.New(risk.AcceptProxies, cfg.AcceptProxies,
 			"this member's clients need a credential, but its peer port asks for none, so anybody could serve all keys through a proxy; "+
 				"give the members https peer URLs with --peer-client-cert-auth and the proxy a peer certificate. Only the members can consent")}
-	case restrictsClients && verifiesCallers(cfg.ClientTLS) && clientsPassAsPeers(cfg):
+	case restrictsClients && tlsport.VerifiesCallers(cfg.ClientTLS) && clientsPassAsPeers(cfg):
 		return []risk.Risk{risk.New(risk.AcceptProxies, cfg.AcceptProxies,
 			"this member's peer port accepts the certificates of clients, so any of them could serve all keys through a proxy; "+
 				"give the members --peer-cert-allowed-cn or a separate CA for peers. Only the members can consent")}
@@ -65,21 +66,12 @@ func clientURLs(cfg *config.Config) []url.URL {
 
 // demandsClientCertificates reports whether some client port does. A plain one beside it is usually for the local machine.
 func demandsClientCertificates(cfg *config.Config) bool {
-	return verifiesCallers(cfg.ClientTLS) && slices.ContainsFunc(clientURLs(cfg), config.IsSecure)
+	return tlsport.VerifiesCallers(cfg.ClientTLS) && slices.ContainsFunc(clientURLs(cfg), config.IsSecure)
 }
 
 // allDemandCertificates reports whether a caller needs a certificate at each of the URLs.
 func allDemandCertificates(listening []url.URL, info transport.TLSInfo) bool {
-	return verifiesCallers(info) && !slices.ContainsFunc(listening, func(u url.URL) bool { return !config.IsSecure(u) })
-}
-
-// verifiesCallers reports whether a TLS port demands certificates. As in etcd, a CA file implies that.
-func verifiesCallers(info transport.TLSInfo) bool {
-	return info.ClientCertAuth || info.TrustedCAFile != ""
-}
-
-func limitsNames(info transport.TLSInfo) bool {
-	return len(info.AllowedCNs)+len(info.AllowedHostnames) > 0
+	return tlsport.VerifiesCallers(info) && !slices.ContainsFunc(listening, func(u url.URL) bool { return !config.IsSecure(u) })
 }
 
 // clientsPassAsPeers reports whether the peer port accepts any certificate of a CA for clients.
@@ -87,7 +79,7 @@ func clientsPassAsPeers(cfg *config.Config) bool {
 	clients, peers := cfg.ClientTLS.TrustedCAFile, cfg.PeerTLS.TrustedCAFile
 	ofPeers, _ := textfile.Certificates(peers) // The port reports a file that it cannot use.
 	ofClients, _ := textfile.Certificates(clients)
-	return !limitsNames(cfg.PeerTLS) && (clients == peers || trustsAny(ofPeers, ofClients))
+	return !tlsport.LimitsNames(cfg.PeerTLS) && (clients == peers || trustsAny(ofPeers, ofClients))
 }
 
 // trustsAny reports whether one of the others has the key of a root, or is signed by one.

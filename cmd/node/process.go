@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/cmd/tlsport"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/inprocess"
@@ -51,7 +52,7 @@ type process struct {
 	// other nodes of a cluster.
 	listeners, webListeners, metricsListeners, peerListeners []net.Listener
 	// clientTLS and peerTLS protect the connections whose URLs are https.
-	clientTLS, peerTLS securedPort
+	clientTLS, peerTLS tlsport.Port
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup
@@ -89,7 +90,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 		n.endpoint = inprocess.NewEndpoint("embedded")
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}
-	n.export(func(out logging.Samples) { collectTLSFiles(n.tlsFiles(), out) })
+	n.export(func(out logging.Samples) { tlsport.Collect(n.tlsFiles(), out) })
 	// Its keys first: what is asked for and cannot be had is found before the data is
 	// touched.
 	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, n.log); err != nil {

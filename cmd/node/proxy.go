@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/tlsport"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -75,7 +76,7 @@ func (p *Proxy) listenForClients() (err error) {
 		}
 		p.cfg.DataDir = p.certificateDir
 	}
-	if err := p.openPort(&p.peerTLS, "peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs, peerRole{calls: true}); err != nil {
+	if err := p.openPort(&p.peerTLS, "peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs, tlsport.PeerRole{Calls: true}); err != nil {
 		return err
 	}
 	return p.listen()

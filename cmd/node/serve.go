@@ -24,7 +24,7 @@ func (s memberStorage) ProbeRead() error { return s.engine.ProbeRead(durable.Nod
 // serveData is serve for a member.
 func (n *Node) serveData() error {
 	c := n.core
-	n.peerTLS.reachedAt(func() []string { return c.Members.List().Get(c.NodeID).GetPeerUrls() })
+	n.peerTLS.ReachedAt(func() []string { return c.Members.List().Get(c.NodeID).GetPeerUrls() })
 	n.startInspector(c.events)
 	return n.serve(&c.Meta, memberStorage{c, localReplicas{c.Ranges, c}, readiness{c}}, max(n.cfg.QuotaBackendBytes, 0), c.scratch.forResponses(c.log))
 }

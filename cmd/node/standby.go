@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/tlsport"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/internal/background"
@@ -91,7 +92,7 @@ type sourceLink struct {
 // protection of its file.
 func openURL(c *config.Config) string {
 	for _, u := range clientURLs(c) {
-		if u.Scheme == "http" || u.Scheme == "https" && !verifiesCallers(c.ClientTLS) {
+		if u.Scheme == "http" || u.Scheme == "https" && !tlsport.VerifiesCallers(c.ClientTLS) {
 			return u.String()
 		}
 	}

@@ -85,6 +85,7 @@ follow                backup backup/etcdfile placement/auth proxy/... !proxy !ne
 follow/grpcsource     follow proxy/standby !os !raft !pebble
 
 cmd/pki               cmd/config !raft !grpc !pebble
+cmd/tlsport           proxy/goaway range/peernet !raft !grpc !pebble
 cmd/config            !raft !pebble
 cmd/node              backup/... cmd/... follow/... placement/... proxy/... range/... !backup/s3
 cmd/hawser            backup/... cmd/... follow proxy/audit proxy/inspect !mvcc !raft !pebble

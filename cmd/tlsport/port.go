@@ -1,12 +1,18 @@
-package node
+// Package tlsport is the TLS of a server's client port and peer port: the files in use, their reload, the handshakes,
+// and the end of connections whose certificate is revoked or no longer trusted.
+//
+// It never replaces files that work by files that do not, and it knows neither the cluster nor its users.
+package tlsport
 
 import (
 	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
@@ -15,17 +21,17 @@ import (
 )
 
 const (
-	// reloadInterval bounds how long open connections outlast a change of the files.
-	reloadInterval = 2 * time.Second
+	// ReloadInterval bounds how long open connections outlast a change of the files.
+	ReloadInterval = 2 * time.Second
 	// A changed file is read when it has stayed the same for settleTime, or after maxSettles of them. A bundle
 	// that is half written can be valid.
 	settleTime, maxSettles = 50 * time.Millisecond, 10
 )
 
-// securedPort is the TLS of the client port or the peer port, for incoming and outgoing connections. It looks for
+// Port is the TLS of the client port or the peer port, for incoming and outgoing connections. It looks for
 // changed files at each handshake and report, and keeps the last good ones. The zero value has no files.
-type securedPort struct {
-	// The first three are set by open, before the first connection.
+type Port struct {
+	// The first three are set by Open, before the first connection.
 	name string
 	info transport.TLSInfo
 	log  *zap.Logger
@@ -36,25 +42,25 @@ type securedPort struct {
 	files []*tlsFile
 	inUse tlsSet
 	// role says what the other members ask of the certificates.
-	role peerRole
+	role PeerRole
 	// current ends when inUse changes. It is made on demand.
 	current context.Context
 	replace context.CancelFunc
 }
 
-// flagPrefix returns that of the flags of a port, "client" or "peer".
-func flagPrefix(port string) string {
+// FlagPrefix returns that of the flags of a port, "client" or "peer".
+func FlagPrefix(port string) string {
 	if port == "peer" {
 		return "peer-"
 	}
 	return ""
 }
 
-// open reads the files of a port. One that is expired or untrusted is only logged, as in etcd.
-func (p *securedPort) open(name string, info transport.TLSInfo, role peerRole, log *zap.Logger) error {
+// Open reads the files of a port. One that is expired or untrusted is only logged, as in etcd.
+func (p *Port) Open(name string, info transport.TLSInfo, role PeerRole, log *zap.Logger) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	prefix := flagPrefix(name)
+	prefix := FlagPrefix(name)
 	var files []*tlsFile
 	var set tlsSet
 	for _, f := range []*tlsFile{
@@ -85,15 +91,21 @@ func (p *securedPort) open(name string, info transport.TLSInfo, role peerRole, l
 	return nil
 }
 
-// reachedAt makes the checks of a member's peer certificate include its URLs.
-func (p *securedPort) reachedAt(urls func() []string) {
+// IsOpen reports whether Open has succeeded.
+func (p *Port) IsOpen() bool { return p.name != "" }
+
+// HasCertificate reports whether the port has a certificate to show.
+func (p *Port) HasCertificate() bool { return !p.info.Empty() }
+
+// ReachedAt makes the checks of a member's peer certificate include its URLs.
+func (p *Port) ReachedAt(urls func() []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.role.urls = urls
+	p.role.URLs = urls
 }
 
 // Current returns a context that ends when the port begins to use other files.
-func (p *securedPort) Current() context.Context {
+func (p *Port) Current() context.Context {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.current == nil {
@@ -102,8 +114,11 @@ func (p *securedPort) Current() context.Context {
 	return p.current
 }
 
+// Reload takes in the files that have changed, and ends the connections that they refuse.
+func (p *Port) Reload() { p.reload() }
+
 // reload takes in the files that have changed, and returns the set to use.
-func (p *securedPort) reload() tlsSet {
+func (p *Port) reload() tlsSet {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	changed := map[*tlsFile]bool{}
@@ -150,8 +165,8 @@ func (p *securedPort) reload() tlsSet {
 	return chosen
 }
 
-// report reloads the files, and describes them.
-func (p *securedPort) report(now time.Time) (report []*adminpb.TLSFile) {
+// Report reloads the files, and describes them.
+func (p *Port) Report(now time.Time) (report []*adminpb.TLSFile) {
 	p.reload()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -176,3 +191,6 @@ func (p *securedPort) report(now time.Time) (report []*adminpb.TLSFile) {
 	}
 	return report
 }
+
+// validText replaces what is no UTF-8, which no message could carry.
+func validText(s string) string { return strings.ToValidUTF8(s, string(utf8.RuneError)) }

@@ -1,4 +1,4 @@
-package node
+package tlsport
 
 import (
 	"cmp"
@@ -13,13 +13,13 @@ import (
 	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
-// peerRole is what a port's certificates do between nodes. The client port has the zero value, because only
+// PeerRole is what a port's certificates do between nodes. The client port has the zero value, because only
 // the clients know which authorities they trust, and which name they dial.
-type peerRole struct {
-	serves, calls bool
-	// serverName replaces the hosts of urls, which returns where the other members reach this one.
-	serverName string
-	urls       func() []string
+type PeerRole struct {
+	Serves, Calls bool
+	// ServerName replaces the hosts of URLs, which returns where the other members reach this one.
+	ServerName string
+	URLs       func() []string
 }
 
 // tlsFaults has an error or nil for each purpose.
@@ -27,7 +27,7 @@ type tlsFaults [tlsPurposes]error
 
 // next returns the set to use after s: as much of newest as works together, and the faults of the whole.
 // New revocation lists apply unless they are the wrong ones, and a set that already fails is always replaced.
-func (s tlsSet) next(newest tlsSet, now time.Time, role peerRole) (tlsSet, tlsFaults) {
+func (s tlsSet) next(newest tlsSet, now time.Time, role PeerRole) (tlsSet, tlsFaults) {
 	if newest == s {
 		return s, tlsFaults{}
 	}
@@ -40,7 +40,7 @@ func (s tlsSet) next(newest tlsSet, now time.Time, role peerRole) (tlsSet, tlsFa
 }
 
 // working is next, but always takes the newest revocation lists.
-func (s tlsSet) working(newest tlsSet, now time.Time, role peerRole) (tlsSet, tlsFaults) {
+func (s tlsSet) working(newest tlsSet, now time.Time, role PeerRole) (tlsSet, tlsFaults) {
 	s[revokedFile] = newest[revokedFile]
 	newPairs, newTrust := newest, s
 	newPairs[trustedFile], newTrust[trustedFile] = s[trustedFile], newest[trustedFile]
@@ -60,11 +60,11 @@ func (s tlsSet) losesRevocations(newest tlsSet) bool {
 }
 
 // faults says why connections would fail at a time.
-func (s tlsSet) faults(now time.Time, role peerRole) (found tlsFaults) {
+func (s tlsSet) faults(now time.Time, role PeerRole) (found tlsFaults) {
 	serving, calling := role, role
-	serving.calls, calling.serves = role.calls && s[callingFile] == nil, false
+	serving.Calls, calling.Serves = role.Calls && s[callingFile] == nil, false
 	found[servingFile], found[callingFile] = s.checkChain(s[servingFile].chain(), now, serving), s.checkChain(s[callingFile].chain(), now, calling)
-	if chain := s[servingFile].chain(); len(chain) > 0 && !role.serves && !role.calls && !isForServers(chain[0]) {
+	if chain := s[servingFile].chain(); len(chain) > 0 && !role.Serves && !role.Calls && !isForServers(chain[0]) {
 		found[servingFile] = errors.New("the certificate is not for a server: its extended key usage lacks serverAuth")
 	}
 	if s[trustedFile] != nil && now.After(s.expiry(trustedFile)) {
@@ -78,7 +78,7 @@ func isForServers(c *x509.Certificate) bool {
 }
 
 // checkChain returns why one of the server's own certificates is unusable, or nil if there is none.
-func (s tlsSet) checkChain(chain []*x509.Certificate, now time.Time, role peerRole) error {
+func (s tlsSet) checkChain(chain []*x509.Certificate, now time.Time, role PeerRole) error {
 	switch {
 	case len(chain) == 0:
 		return nil
@@ -90,10 +90,10 @@ func (s tlsSet) checkChain(chain []*x509.Certificate, now time.Time, role peerRo
 		return nil
 	}
 	var err error
-	if role.serves {
+	if role.Serves {
 		err = cmp.Or(s.checkAsPeer(chain, now, x509.ExtKeyUsageServerAuth), role.checkHosts(chain[0]))
 	}
-	if role.calls && err == nil {
+	if role.Calls && err == nil {
 		err = s.checkAsPeer(chain, now, x509.ExtKeyUsageClientAuth)
 	}
 	if err != nil {
@@ -111,10 +111,10 @@ func (s tlsSet) checkAsPeer(chain []*x509.Certificate, now time.Time, usage x509
 }
 
 // checkHosts returns nil if a certificate is for one of the member's https URLs, or if it has none.
-func (r peerRole) checkHosts(leaf *x509.Certificate) (mismatch error) {
-	for _, text := range r.urls() {
+func (r PeerRole) checkHosts(leaf *x509.Certificate) (mismatch error) {
+	for _, text := range r.URLs() {
 		if u, err := url.Parse(text); err == nil && u.Scheme == "https" {
-			if mismatch = leaf.VerifyHostname(cmp.Or(r.serverName, u.Hostname())); mismatch == nil {
+			if mismatch = leaf.VerifyHostname(cmp.Or(r.ServerName, u.Hostname())); mismatch == nil {
 				break
 			}
 		}

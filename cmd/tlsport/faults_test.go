@@ -1,4 +1,4 @@
-package node
+package tlsport
 
 import (
 	"crypto/x509"
@@ -42,13 +42,13 @@ func TestFaultsOfCertificatesNameTheirFlags(t *testing.T) {
 		"another key":               {"peer", transport.TLSInfo{ClientCertFile: good.Cert, ClientKeyFile: lasting.Key}, 0, "--peer-client-cert-file: " + good.Cert + " with " + lasting.Key + ": tls: private key does not match"},
 		"no revocation list":        {"client", transport.TLSInfo{CRLFile: good.Cert}, 0, "--client-crl-file: " + good.Cert + " holds a certificate"},
 	} {
-		var port securedPort
+		var port Port
 		var got []string
-		role := peerRole{serves: c.port == "peer", calls: c.port == "peer", urls: func() []string { return []string{"https://127.0.0.1:2380"} }}
-		if err := port.open(c.port, c.info, role, zap.NewNop()); err != nil {
+		role := PeerRole{Serves: c.port == "peer", Calls: c.port == "peer", URLs: func() []string { return []string{"https://127.0.0.1:2380"} }}
+		if err := port.Open(c.port, c.info, role, zap.NewNop()); err != nil {
 			got = append(got, err.Error())
 		}
-		for _, f := range port.report(now.Add(c.after)) {
+		for _, f := range port.Report(now.Add(c.after)) {
 			if f.Fault != "" {
 				got = append(got, "--"+f.Flag+": "+f.Fault)
 			}

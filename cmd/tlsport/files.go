@@ -1,4 +1,4 @@
-package node
+package tlsport
 
 import (
 	"crypto/tls"

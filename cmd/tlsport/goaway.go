@@ -1,19 +1,18 @@
-package node
+package tlsport
 
 import (
 	"context"
 	"crypto/tls"
 	"net"
 
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/goaway"
 )
 
-// goAwayListener wraps a result of newSecureListener, and asks an HTTP/2 client to reconnect when its authority is no longer trusted.
+// GoAwayListener wraps a result of NewListener, and asks an HTTP/2 client to reconnect when its authority is no longer trusted.
 // A client that has a new certificate then loses no call. gRPC's server can only ask all its clients at once.
-type goAwayListener struct{ net.Listener }
+type GoAwayListener struct{ net.Listener }
 
-func (l goAwayListener) Accept() (net.Conn, error) {
+func (l GoAwayListener) Accept() (net.Conn, error) {
 	accepted, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -32,7 +31,5 @@ type goAwayConn struct {
 	*tls.Conn
 	frames *goaway.Writer
 }
-
-var _ proxy.SecureConn = (*goAwayConn)(nil)
 
 func (c *goAwayConn) Write(p []byte) (int, error) { return c.frames.Write(p) }

@@ -1,4 +1,4 @@
-package node
+package tlsport
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -23,10 +24,13 @@ import (
 const retireGrace = 5 * time.Second
 
 // Server returns the server's side of a TLS connection, before its handshake.
-func (p *securedPort) Server(raw net.Conn) *tls.Conn { return p.accept(raw, false) }
+func (p *Port) Server(raw net.Conn) *tls.Conn { return p.accept(raw, false) }
+
+// PeerServer is Server for the peer port, where a certificate must also name the caller's address unless the settings waive that.
+func (p *Port) PeerServer(raw net.Conn) *tls.Conn { return p.accept(raw, !p.info.SkipClientSANVerify) }
 
 // accept is Server. With byAddress, a certificate must also pass peernet.CheckCaller.
-func (p *securedPort) accept(raw net.Conn, byAddress bool) *tls.Conn {
+func (p *Port) accept(raw net.Conn, byAddress bool) *tls.Conn {
 	c := p.connections.wrap(raw)
 	return tls.Server(c, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		set := p.reload()
@@ -37,7 +41,7 @@ func (p *securedPort) accept(raw net.Conn, byAddress bool) *tls.Conn {
 		if p.name == "client" {
 			config.NextProtos = []string{"h2", "http/1.1"} // A reverse proxy offers both, and needs h2 for gRPC.
 		}
-		if verifiesCallers(p.info) {
+		if VerifiesCallers(p.info) {
 			config.ClientAuth = tls.RequireAndVerifyClientCert
 		}
 		if set[trustedFile] != nil {
@@ -62,7 +66,7 @@ func (p *securedPort) accept(raw net.Conn, byAddress bool) *tls.Conn {
 }
 
 // Client returns the client's side of a TLS connection to a host, before its handshake.
-func (p *securedPort) Client(raw net.Conn, host string) *tls.Conn {
+func (p *Port) Client(raw net.Conn, host string) *tls.Conn {
 	c := p.connections.wrap(raw)
 	set := p.reload()
 	config := p.config(c)
@@ -78,7 +82,7 @@ func (p *securedPort) Client(raw net.Conn, host string) *tls.Conn {
 }
 
 // config returns the settings that both sides have. No session is resumed: it would keep a replaced certificate in use.
-func (p *securedPort) config(c *securedConn) *tls.Config {
+func (p *Port) config(c *securedConn) *tls.Config {
 	return &tls.Config{
 		MinVersion: cmp.Or(p.info.MinVersion, tls.VersionTLS12), MaxVersion: p.info.MaxVersion, CipherSuites: p.info.CipherSuites,
 		NextProtos: []string{"h2"}, SessionTicketsDisabled: true,
@@ -86,7 +90,7 @@ func (p *securedPort) config(c *securedConn) *tls.Config {
 			if len(state.PeerCertificates) == 0 {
 				return nil
 			}
-			if limitsNames(p.info) && (len(state.VerifiedChains) == 0 || !p.allowsName(state.PeerCertificates[0])) {
+			if LimitsNames(p.info) && (len(state.VerifiedChains) == 0 || !p.allowsName(state.PeerCertificates[0])) {
 				return errors.New("client certificate authentication failed")
 			}
 			return p.connections.admit(c, &tls.ConnectionState{PeerCertificates: state.PeerCertificates, VerifiedChains: state.VerifiedChains})
@@ -94,7 +98,17 @@ func (p *securedPort) config(c *securedConn) *tls.Config {
 	}
 }
 
-func (p *securedPort) allowsName(leaf *x509.Certificate) bool {
+// VerifiesCallers reports whether a TLS port demands certificates. As in etcd, a CA file implies that.
+func VerifiesCallers(info transport.TLSInfo) bool {
+	return info.ClientCertAuth || info.TrustedCAFile != ""
+}
+
+// LimitsNames reports whether a TLS port accepts only certificates with certain names.
+func LimitsNames(info transport.TLSInfo) bool {
+	return len(info.AllowedCNs)+len(info.AllowedHostnames) > 0
+}
+
+func (p *Port) allowsName(leaf *x509.Certificate) bool {
 	return slices.Contains(p.info.AllowedCNs, leaf.Subject.CommonName) ||
 		slices.ContainsFunc(p.info.AllowedHostnames, func(host string) bool { return leaf.VerifyHostname(host) == nil })
 }

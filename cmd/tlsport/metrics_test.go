@@ -1,4 +1,4 @@
-package node
+package tlsport
 
 import (
 	"crypto/x509"
@@ -39,10 +39,10 @@ func TestCertificateExpiryFollowsTheFiles(t *testing.T) {
 	appendTo(ca.File, until(soon.AddDate(1, 0, 0)))
 	pair := until(soon)
 
-	var port securedPort
+	var port Port
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(logging.Collector(func(out logging.Samples) { collectTLSFiles(port.report(time.Now()), out) }))
-	if err := port.open("peer", transport.TLSInfo{CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File}, peerRole{}, zap.NewNop()); err != nil {
+	registry.MustRegister(logging.Collector(func(out logging.Samples) { Collect(port.Report(time.Now()), out) }))
+	if err := port.Open("peer", transport.TLSInfo{CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File}, PeerRole{}, zap.NewNop()); err != nil {
 		t.Fatal(err)
 	}
 	want := func(when string, at time.Time) {
