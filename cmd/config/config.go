@@ -235,8 +235,8 @@ type Config struct {
 	// AuthToken is the kind of the tokens that users get for their passwords: simple, or
 	// jwt and its options (etcd/A4). Nobody needs one before authentication is turned on.
 	AuthToken string
-	// InitialRootPassword, unless empty, makes a server that finds authentication off give root this
-	// password and turn it on, before it serves any client.
+	// InitialRootPassword, unless empty, makes a server that finds authentication off turn it on before
+	// it serves any client. Root gets this password only if that user does not exist.
 	InitialRootPassword string
 	// AuthTokenTTLSeconds is after how many seconds without use a simple token ends.
 	AuthTokenTTLSeconds int64

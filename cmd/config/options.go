@@ -142,7 +142,7 @@ func (c *Config) accessOptions() []option {
 	return []option{
 		textOption("auth-token", "token type: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION",
 			&c.AuthToken, checkAuthToken).byDefault("simple"),
-		protective(textOption("initial-root-password", "if authentication is off at a start, give root this password and enable it before serving; prefer the variable",
+		protective(textOption("initial-root-password", "if authentication is off at a start, enable it before serving, and create root with this password unless it exists; prefer the variable",
 			&c.InitialRootPassword, anyValue)),
 		clamped(integerOption("auth-token-ttl", "seconds after which an unused simple token expires",
 			&c.AuthTokenTTLSeconds, 1, int64(maxInterval/time.Second)).byDefault(300)),

@@ -44,13 +44,13 @@ func (n *process) requireLogins(ctx context.Context) error {
 	return nil
 }
 
-// enableAuth gives root a password and its role, and enables authentication. Several servers may do so
-// at once: the changes are made as nobody, so the sequencer refuses them once authentication is on.
+// enableAuth creates root with a password, gives it its role, and enables authentication. An existing root keeps
+// its password, which may have replaced this one. Several servers may do so at once: the
+// changes are made as nobody, so the sequencer refuses them once authentication is on.
 func (f *Frontend) enableAuth(ctx context.Context, hash string) error {
 	const root = "root"
 	for _, change := range []*placementpb.AuthChange{
 		{Change: &placementpb.AuthChange_AddUser{AddUser: &placementpb.AuthAddUser{Name: root, Hash: hash}}},
-		{Change: &placementpb.AuthChange_SetPassword{SetPassword: &placementpb.AuthSetPassword{Name: root, Hash: hash}}},
 		{Change: &placementpb.AuthChange_AddRole{AddRole: &placementpb.AuthAddRole{Name: root}}},
 		{Change: &placementpb.AuthChange_GrantRole{GrantRole: &placementpb.AuthGrantRole{User: root, Role: root}}},
 		{Change: &placementpb.AuthChange_Enable{Enable: &placementpb.AuthEnable{}}},

@@ -57,13 +57,16 @@ func TestInitialRootPasswordProtectsTheFirstRequest(t *testing.T) {
 }
 
 // A restored backup, or a start that was interrupted, can have the user root with authentication off.
-func TestProxyWithAnInitialRootPasswordReplacesAnUnusedOne(t *testing.T) {
+func TestProxyWithAnInitialRootPasswordKeepsThatOfAnExistingRoot(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.StartCluster(t, 1, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost, c.AcceptProxies = 4, true }})
-	must(t)(cluster.Nodes[0].Client().UserAdd(t.Context(), "root", "unused"))
+	must(t)(cluster.Nodes[0].Client().UserAdd(t.Context(), "root", "chosen"))
 	c := testcluster.StartProxy(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost, c.InitialRootPassword = 4, "pw" }}, cluster.PeerURL(0)).Client()
 	if _, err := c.Get(t.Context(), "key"); !errors.Is(err, rpctypes.ErrUserEmpty) {
 		t.Errorf("a get without a login: %v", err)
 	}
-	must(t)(c.Authenticate(t.Context(), "root", "pw"))
+	must(t)(c.Authenticate(t.Context(), "root", "chosen"))
+	if _, err := c.Authenticate(t.Context(), "root", "pw"); !errors.Is(err, rpctypes.ErrAuthFailed) {
+		t.Errorf("a login with the initial password: %v", err)
+	}
 }
