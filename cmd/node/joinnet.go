@@ -93,14 +93,22 @@ func (candidateServer) Join(context.Context, *placementpb.JoinRequest) (*placeme
 
 // serveCandidate serves the open peer port until stop is called.
 func (l *lobby) serveCandidate(c *membership.Candidate) (stop func()) {
+	return l.servePeers(c.DialledBy, func(server grpc.ServiceRegistrar) {
+		placementpb.RegisterJoinsServer(server, candidateServer{candidate: c})
+	})
+}
+
+// servePeers serves some services at the open peer port until stop is called, and reports the members that dial it.
+func (l *lobby) servePeers(dialledBy func(clusterID, nodeID uint64), register func(grpc.ServiceRegistrar)) (stop func()) {
 	cfg := l.peerNetwork()
-	cfg.ProbedBy, cfg.Misdirected = c.DialledBy, func(net.Addr, peernet.WrongNodeError) {}
+	cfg.ProbedBy = dialledBy
+	cfg.Misdirected = func(net.Addr, peernet.WrongNodeError) {}
 	network := peernet.New(cfg)
 	// Callers take Unimplemented for a running member of another release.
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
 		return status.Error(codes.Unavailable, "the node is not a member of a cluster yet")
 	}))
-	placementpb.RegisterJoinsServer(server, candidateServer{candidate: c})
+	register(server)
 	l.serveAll(l.peerListeners, func(inner net.Listener) error { return server.Serve(network.Listen(inner)) })
 	return func() {
 		server.Stop()

@@ -74,6 +74,9 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := n.ruleOutMembers(ctx, cluster); err != nil {
+		return nil, err
+	}
 	if err := restoreFounder(ctx, n.process, cluster); err != nil {
 		return nil, ofRestoreFrom(err)
 	}
