@@ -12,7 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/clock"
+	dates "github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -125,7 +125,7 @@ func (c *sourceConn) Marks(t *background.Task) (follow.Marks, error) {
 }
 
 // Dates returns none, as etcd does.
-func (c *sourceConn) Dates(*background.Task) (clock.Marks, error) { return nil, nil }
+func (c *sourceConn) Dates(*background.Task) (dates.Marks, error) { return nil, nil }
 
 // hidesBacklog plants PromotedBeforeDrain: a fenced source ends at the last revision that it has sent.
 func (s *source) hidesBacklog() bool { return s.w.opt.Plant == PromotedBeforeDrain && s.fenced() }
