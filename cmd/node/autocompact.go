@@ -5,7 +5,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/usage"
-	"github.com/hawser-kv/hawser/placement/tasks"
+	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -15,7 +15,7 @@ func startAutoCompaction(g *background.Group, c *Core) {
 	if c.cfg.AutoCompactionRevisions <= 0 {
 		return
 	}
-	tasks.CompactionScheduler{
+	autocompact.Scheduler{
 		Keep: c.cfg.AutoCompactionRevisions, Revision: c.Router.LocalRevision, Logger: c.cfg.Logger,
 		Compact: c.autoCompact, Skipped: func() int64 { return highestCeiling(c.tenants()) },
 	}.Start(g)

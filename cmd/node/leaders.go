@@ -2,17 +2,17 @@ package node
 
 import (
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/placement/tasks"
+	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // newPulse returns what detects a stall of the disk.
-func newPulse(c *Core) *tasks.Pulse {
+func newPulse(c *Core) *leaders.Pulse {
 	probe := func(*background.Task) { _ = c.engine.ProbeWrite() } // a fault ends the node by itself
 	if c.cfg.Simulation != nil {
 		probe = c.cfg.Simulation.ProbeDisk
 	}
-	return &tasks.Pulse{
+	return &leaders.Pulse{
 		Syncs: func() uint64 {
 			s := c.Store.Stats()
 			return s.Syncs - uint64(s.Syncing)
@@ -29,8 +29,8 @@ func newPulse(c *Core) *tasks.Pulse {
 }
 
 // newBalancer returns what moves leaders to and from this node.
-func newBalancer(c *Core) *tasks.Balancer {
-	return &tasks.Balancer{
+func newBalancer(c *Core) *leaders.Balancer {
+	return &leaders.Balancer{
 		NodeID: c.NodeID, Plan: c.cfg.Leaders, ElectionTimeout: c.cfg.electionTimeout(),
 		Survey: surveyOf(c.Frontend), Local: c.Ranges.Leaders,
 		Transfer:          c.Keyspace.Ranges.StartTransfer,
@@ -50,6 +50,6 @@ func newBalancer(c *Core) *tasks.Balancer {
 // descriptors or memory.
 func unfitToLead(c *Core) bool { return c.LowSpace() || c.engine.IsShort() || c.pulse.Stalled() }
 
-func surveyOf(f *Frontend) tasks.LeaderSurvey {
-	return tasks.LeaderSurvey{ClusterID: f.ClusterID, NodeID: f.NodeID, Members: f.Members.Known, Call: f.Keyspace.Ranges.Call, Local: f.local.load}
+func surveyOf(f *Frontend) leaders.Survey {
+	return leaders.Survey{ClusterID: f.ClusterID, NodeID: f.NodeID, Members: f.Members.Known, Call: f.Keyspace.Ranges.Call, Local: f.local.load}
 }

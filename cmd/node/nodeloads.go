@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/placement/tasks"
+	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -37,8 +37,8 @@ func (s peerServer) Load(_ context.Context, r *placementpb.LoadRequest) (*placem
 
 // NodeLoads asks all nodes how busy they are. It returns what those say that answer before ctx ends, by their ids.
 func (c *Frontend) NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
-	answered := make(chan tasks.Loads, 1)
-	cancel := surveyOf(c).Start(awaitFor, func(loads tasks.Loads) { answered <- loads })
+	answered := make(chan leaders.Loads, 1)
+	cancel := surveyOf(c).Start(awaitFor, func(loads leaders.Loads) { answered <- loads })
 	defer context.AfterFunc(ctx, cancel)()
 	return <-answered
 }

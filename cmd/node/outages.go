@@ -13,7 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/availability"
 	"github.com/hawser-kv/hawser/internal/logging"
-	"github.com/hawser-kv/hawser/placement/tasks"
+	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -38,7 +38,7 @@ func monitorConfig(f *Frontend) availability.MonitorConfig {
 		},
 		Waiting: func() bool { return len(f.Frontier.Stalled(f.cfg.ElectionTicks)) > 0 },
 		Survey: func(timeout time.Duration, done func(availability.Survey)) func() {
-			return surveyOf(f).Start(timeout, func(loads tasks.Loads) {
+			return surveyOf(f).Start(timeout, func(loads leaders.Loads) {
 				s := availability.Survey{Members: f.Members.List(), MetaVoters: f.Meta.VoterNodes(), Loads: loads}
 				if d := f.Router.Directory(); d != nil {
 					s.Ranges = d.All()

@@ -7,7 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/deposit"
-	"github.com/hawser-kv/hawser/placement/tasks"
+	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -25,7 +25,7 @@ type localRanges struct {
 	Remote *host.Server
 	// Statistics measures them for the planner, and catchUp tells whether they are behind.
 	Statistics *statistics
-	catchUp    *tasks.CatchUp
+	catchUp    *catchup.Tracker
 	history    *history
 }
 
@@ -33,7 +33,7 @@ type localRanges struct {
 func (c *Core) openRanges() (*localRanges, error) {
 	r := &localRanges{
 		Ranges: host.New(c.hostConfig()), Statistics: newStatistics(c),
-		catchUp: tasks.NewCatchUp(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c}),
+		catchUp: catchup.New(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c}),
 	}
 	c.metaReplica.UseCarrier(r.Ranges.Snapshots)
 	if err := r.Ranges.Snapshots.Recover(c.replicaIDs); err != nil {

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/tasks"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -15,7 +15,7 @@ import (
 // readinessPoll is how often a waiting health check looks at the replicas.
 const readinessPoll = 5 * time.Millisecond
 
-// readiness implements proxy.Readiness, and tasks.CatchUpNode.
+// readiness implements proxy.Readiness, and catchup.Node.
 type readiness struct{ c *Core }
 
 // Await implements proxy.Readiness. It waits for the revision even on a node that counts as caught
@@ -25,10 +25,10 @@ func (r readiness) Await(ctx context.Context, revision int64) error {
 		return nil
 	}
 	metaIndex, _ := r.MetaIndexes()
-	reached := func(s tasks.CatchUpState) bool {
+	reached := func(s catchup.State) bool {
 		return !s.Behind && s.Reached.Revision >= revision && s.Reached.MetaIndex >= metaIndex
 	}
-	if !reached(r.poll(ctx, client.StallTimeouts, func(s tasks.CatchUpState) bool { return reached(s) || s.Behind && !s.Undecided })) {
+	if !reached(r.poll(ctx, client.StallTimeouts, func(s catchup.State) bool { return reached(s) || s.Behind && !s.Undecided })) {
 		return proxy.ErrCatchingUp
 	}
 	return nil
@@ -37,13 +37,13 @@ func (r readiness) Await(ctx context.Context, revision int64) error {
 // Status implements proxy.Readiness. A node that is cut off cannot know whether it is behind, and
 // reports the missing leader instead.
 func (r readiness) Status(ctx context.Context, revision int64) (index, applied uint64, behind bool) {
-	behind = r.poll(ctx, 1, func(s tasks.CatchUpState) bool { return !s.Undecided }).Behind
+	behind = r.poll(ctx, 1, func(s catchup.State) bool { return !s.Undecided }).Behind
 	index, applied = r.c.catchUp.Indexes(revision)
 	return index, applied, behind && !r.CutOff()
 }
 
 // poll returns the first state that is done, or the last one within so many election timeouts.
-func (r readiness) poll(ctx context.Context, timeouts time.Duration, done func(tasks.CatchUpState) bool) tasks.CatchUpState {
+func (r readiness) poll(ctx context.Context, timeouts time.Duration, done func(catchup.State) bool) catchup.State {
 	for began := time.Now(); ; {
 		s := r.c.catchUp.State()
 		if done(s) || ctx.Err() != nil || time.Since(began) >= timeouts*r.c.cfg.electionTimeout() {

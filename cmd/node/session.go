@@ -17,7 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
-	"github.com/hawser-kv/hawser/placement/tasks"
+	"github.com/hawser-kv/hawser/placement/retention"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -46,7 +46,7 @@ type session struct {
 	Meta    metaStatus
 	Members *members
 	// Floors are the compacted revisions of the tenants.
-	Floors tasks.Floors
+	Floors retention.Floors
 	// Holds keep history for backups and standbys.
 	Holds          *tenancy.HoldCopy
 	BackupProgress export.ScheduleProgress

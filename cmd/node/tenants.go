@@ -8,7 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/placement/tasks"
+	"github.com/hawser-kv/hawser/placement/retention"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/tenant"
@@ -38,7 +38,7 @@ func (c *Core) saveSnapshot(ctx context.Context, id uint64, allowLocal bool, pau
 // auto-compaction.
 func startRetention(g *background.Group, c *Core) {
 	history := c.Policy.Meters
-	tasks.Retention{
+	retention.Task{
 		Floors: &c.Floors, Tenants: c.tenants, Revision: c.Frontier.Revision, LastChanges: history.LastChanges,
 		Window: c.cfg.AutoCompactionWindow, Compact: c.autoCompact, Logger: c.log,
 		Leads: c.leads,

@@ -4,7 +4,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/backup/export"
-	"github.com/hawser-kv/hawser/placement/tasks"
+	"github.com/hawser-kv/hawser/placement/expiry"
+	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/compactor"
@@ -22,10 +23,10 @@ type upkeep struct {
 	// Materialiser writes out large deletions.
 	Materialiser *compactor.Materialiser
 	// Leaders moves the leaders of ranges, and pulse detects a disk stall.
-	Leaders *tasks.Balancer
-	pulse   *tasks.Pulse
+	Leaders *leaders.Balancer
+	pulse   *leaders.Pulse
 	// expirer revokes leases that have expired.
-	expirer *tasks.Revoker
+	expirer *expiry.Revoker
 	events  *inspect.EventLog
 	saver   *export.Saver
 }
@@ -33,7 +34,7 @@ type upkeep struct {
 func (c *Core) newUpkeep() *upkeep {
 	u := &upkeep{
 		Compactor: newCompactor(c), Materialiser: newMaterialiser(c), Leaders: newBalancer(c), pulse: newPulse(c), events: openEventLog(c), saver: newSaver(c),
-		expirer: &tasks.Revoker{
+		expirer: &expiry.Revoker{
 			Logger: c.log, ManyKeys: router.ErrManyKeys, Busy: router.ErrTooManyRequests,
 			Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
 				return c.Router.StartExpired(leases, exec, done)

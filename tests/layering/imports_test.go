@@ -57,7 +57,11 @@ placement/control     placement/meta placement/planner !mvcc !time !net !os !raf
 placement/sequencer   placement/auth placement/control placement/meta !mvcc !time !net !os !raft !grpc !pebble
 placement/client      !net !os !raft !pebble
 placement/membership  placement/client placement/meta !os !raft
-placement/tasks       placement/client placement/planner !net !os !raft !grpc !pebble
+placement/autocompact !net !os !raft !grpc !pebble
+placement/catchup     placement/client !time !net !os !raft !grpc !pebble
+placement/expiry      !net !os !raft !grpc !pebble
+placement/leaders     placement/planner !net !os !raft !grpc !pebble
+placement/retention   !net !os !raft !grpc !pebble
 placement             placement/... !net !os !grpc
 
 proxy/admission       !net !os !raft !grpc !pebble

@@ -47,7 +47,7 @@ var availabilityMutants = []mutant{
 	{
 		name: "lost-range-makes-unready", rule: "promise 1",
 		change: "A node does not count as caught up while a range that it holds has no quorum.",
-		edits:  []edit{{"placement/tasks/catchup_excuse.go", "u.mu.excused = ranges", ""}},
+		edits:  []edit{{"placement/catchup/excuse.go", "u.mu.excused = ranges", ""}},
 	},
 	{
 		name: "expiry-by-first-range", rule: "promise 3",

@@ -5,7 +5,7 @@ var retentionMutants = []mutant{
 	{
 		name: "retention-passes-last-change", rule: "R15",
 		change: "Retention compacts an idle tenant at the cluster's revision.",
-		edits:  []edit{{"placement/tasks/retention_task.go", "Revision: c.LastChange})", "Revision: due[i].Revision})"}},
+		edits:  []edit{{"placement/retention/task.go", "Revision: c.LastChange})", "Revision: due[i].Revision})"}},
 	},
 	{
 		name: "auto-compaction-passes-last-change", rule: "R15",
@@ -28,14 +28,14 @@ var retentionMutants = []mutant{
 	{
 		name: "ages-are-not-inherited", rule: "R15",
 		change: "A new sequencer's node knows only the times that it has seen itself.",
-		edits:  []edit{{"placement/tasks/retention_task.go", "= marks, t.Now()", "= marks[:0], t.Now()"}},
+		edits:  []edit{{"placement/retention/task.go", "= marks, t.Now()", "= marks[:0], t.Now()"}},
 		test:   &unitTest{"./tests/simulation", "TestRetentionSurvivesRestarts"},
 	},
 	{
 		name: "retention-trusts-any-date", rule: "R15",
 		change: "A node whose clock is years ahead compacts history at once when it takes the sequencer.",
-		edits:  []edit{{"placement/tasks/retention_ages.go", "gap, longest = min(gap, longest), max(gap, longest)", "believed += gap + longest"}},
-		test:   &unitTest{"./placement/tasks", "TestOneJumpOfTheDateMakesNoRevisionOlder"},
+		edits:  []edit{{"placement/retention/ages.go", "gap, longest = min(gap, longest), max(gap, longest)", "believed += gap + longest"}},
+		test:   &unitTest{"./placement/retention", "TestOneJumpOfTheDateMakesNoRevisionOlder"},
 	},
 	{
 		name: "compacted-history-counts", rule: "R15",

@@ -69,7 +69,7 @@ var version4Mutants = []mutant{
 	{
 		name: "floor-of-first-key", rule: "R15",
 		change: "A read or a watcher is checked only against the floor of its first key.",
-		edits:  []edit{{"placement/tasks/retention_copy.go", "OfSpan(tenants, start, end)", "OfSpan(tenants, start, append(start[:len(start):len(start)], 0))"}},
+		edits:  []edit{{"placement/retention/floors.go", "OfSpan(tenants, start, end)", "OfSpan(tenants, start, append(start[:len(start):len(start)], 0))"}},
 	},
 	{
 		name: "floor-cut-is-deferred", rule: "R15",

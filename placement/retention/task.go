@@ -1,4 +1,7 @@
-package tasks
+// Package retention compacts by age (R15), which includes the periodic auto-compaction. It also has a server's copy
+// of the floors, which are the compacted revisions of tenants. It must never pass a tenant's last change, or write
+// while the cluster is idle.
+package retention
 
 import (
 	"cmp"
@@ -26,10 +29,10 @@ const (
 	maxPeriod = time.Hour
 )
 
-// Retention compacts by age. On the sequencer's node, it raises the floors of the tenants that their retention has passed,
+// Task compacts by age. On the sequencer's node, it raises the floors of the tenants that their retention has passed,
 // and lets the cluster's compacted revision follow the lowest. With a Window, it is also the node's periodic
 // auto-compaction (etcd/C5). It does nothing while there is neither a tenant nor a Window.
-type Retention struct {
+type Task struct {
 	Floors *Floors
 	// Tenants returns the tenants, and Revision the newest and the compacted revision, as the node knows them.
 	Tenants  func() *placementpb.TenantSet
@@ -49,9 +52,9 @@ type Retention struct {
 }
 
 // Start runs the task until the group stops.
-func (r Retention) Start(g *background.Group) {
+func (r Task) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
-		s := &retentionState{Retention: r, began: t.Now(), examined: map[uint64]attempt{}}
+		s := &retentionState{Task: r, began: t.Now(), examined: map[uint64]attempt{}}
 		var failing background.Episode
 		for !t.Stopped() {
 			tenants, pause := r.Tenants(), background.Forever
@@ -70,7 +73,7 @@ func (r Retention) Start(g *background.Group) {
 
 // retentionState is what the task remembers. Its times count from began, on the monotonic clock.
 type retentionState struct {
-	Retention
+	Task
 	began time.Time
 	ages  ages
 	// examined has the last attempt to raise each floor, by tenant id.

@@ -1,4 +1,4 @@
-package tasks
+package catchup
 
 import (
 	"maps"
@@ -10,7 +10,7 @@ import (
 // Excuse names, in ascending order, the ranges that would lack a quorum even if this node were
 // caught up. Their replicas cannot advance, and stopping another node takes no quorum from them.
 // A node that has not reached a range when its excuse ends is behind at once, as after a start.
-func (u *CatchUp) Excuse(ranges []uint64) {
+func (u *Tracker) Excuse(ranges []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	ranges = u.withMissedSplits(ranges)
@@ -30,7 +30,7 @@ func (u *CatchUp) Excuse(ranges []uint64) {
 
 // withMissedSplits adds the ranges whose keys are still in the local replica of one of the given
 // ranges. This node cannot get them before that replica has advanced (R11).
-func (u *CatchUp) withMissedSplits(lost []uint64) []uint64 {
+func (u *Tracker) withMissedSplits(lost []uint64) []uint64 {
 	all := slices.Clone(lost)
 	for _, id := range lost {
 		held, ok := u.local.Span(id)
@@ -51,7 +51,7 @@ func (u *CatchUp) withMissedSplits(lost []uint64) []uint64 {
 }
 
 // skipLocked sets a goal aside if its range is excused, and reports whether it is.
-func (u *CatchUp) skipLocked(g rangeGoal) bool {
+func (u *Tracker) skipLocked(g rangeGoal) bool {
 	_, excused := slices.BinarySearch(u.mu.excused, g.desc.RangeId)
 	if excused {
 		u.mu.skipped[g.desc.RangeId] = g
@@ -61,7 +61,7 @@ func (u *CatchUp) skipLocked(g rangeGoal) bool {
 
 // Waiting reports whether an excuse matters: a round has lasted an election timeout, or some goal
 // is set aside.
-func (u *CatchUp) Waiting() bool {
+func (u *Tracker) Waiting() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	r := u.mu.round
@@ -70,7 +70,7 @@ func (u *CatchUp) Waiting() bool {
 
 // Stalled returns the ranges of Lagging, and the excused ones that the node has not reached, in
 // no particular order and perhaps repeatedly.
-func (u *CatchUp) Stalled() (ranges []*rangepb.RangeDescriptor) {
+func (u *Tracker) Stalled() (ranges []*rangepb.RangeDescriptor) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.behindLocked() {

@@ -1,4 +1,4 @@
-package tasks
+package leaders
 
 import (
 	"slices"
@@ -17,8 +17,8 @@ const surveyTimeout = 2 * time.Second
 // Loads are the loads of nodes, by node id.
 type Loads = map[uint64]*placementpb.NodeLoad
 
-// LeaderSurvey asks all members how busy they are.
-type LeaderSurvey struct {
+// Survey asks all members how busy they are.
+type Survey struct {
 	ClusterID, NodeID uint64
 	Members           func() []*placementpb.Node
 	// Call makes a unary call to another node. It calls done once, also after cancel.
@@ -28,7 +28,7 @@ type LeaderSurvey struct {
 }
 
 // Start calls done once, with the loads of the nodes that answer before the timeout or cancel.
-func (s LeaderSurvey) Start(timeout time.Duration, done func(Loads)) (cancel func()) {
+func (s Survey) Start(timeout time.Duration, done func(Loads)) (cancel func()) {
 	others := slices.DeleteFunc(slices.Clone(s.Members()), func(n *placementpb.Node) bool { return n.NodeId == s.NodeID })
 	var mu sync.Mutex
 	loads, waiting := Loads{}, len(others)+1
@@ -61,7 +61,7 @@ func (s LeaderSurvey) Start(timeout time.Duration, done func(Loads)) (cancel fun
 }
 
 // await runs a survey. It fails only if the task stops.
-func (s LeaderSurvey) await(t *background.Task) (_ Loads, ok bool) {
+func (s Survey) await(t *background.Task) (_ Loads, ok bool) {
 	loads, err := background.Await(t, background.Forever, func(done func(Loads, error)) func() {
 		return s.Start(surveyTimeout, func(loads Loads) { done(loads, nil) })
 	})

@@ -1,4 +1,4 @@
-package tasks
+package retention
 
 import (
 	"errors"
@@ -27,7 +27,7 @@ func runWindow(t *testing.T, window, d time.Duration, revision func(time.Duratio
 	bubble.Test(t, func(*testing.T) {
 		core, logged := observer.New(zap.WarnLevel)
 		g, began := background.NewGroup(background.System{}), time.Now()
-		Retention{
+		Task{
 			Floors: &Floors{}, Window: window, Logger: zap.New(core),
 			Tenants: func() *placementpb.TenantSet { return nil }, Leads: func() bool { return false },
 			Revision: func() (int64, int64) { return revision(time.Since(began)), 0 },

@@ -1,4 +1,4 @@
-package tasks
+package catchup
 
 import (
 	"slices"
@@ -10,7 +10,7 @@ import (
 
 // laggard is node 1 of a cluster, with an election timeout of 10 ticks.
 type laggard struct {
-	*CatchUp
+	*Tracker
 	t                          *testing.T
 	list                       *placementpb.NodeList
 	resolved                   map[uint64]int64
@@ -28,7 +28,7 @@ func newLaggard(t *testing.T, joined bool) *laggard {
 		t: t, resolved: map[uint64]int64{}, epochs: map[uint64]uint64{}, voters: []uint64{1, 2, 3}, metaCommitted: 5, metaApplied: 5,
 		list: &placementpb.NodeList{Header: &placementpb.MembershipHeader{Replicas: 3}, Nodes: []*placementpb.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}},
 	}
-	l.CatchUp = NewCatchUp(1, 10, joined, l)
+	l.Tracker = New(1, 10, joined, l)
 	return l
 }
 

@@ -1,4 +1,5 @@
-package tasks
+// Package expiry revokes the leases that the sequencer reports as expired. It never decides when one expires.
+package expiry
 
 import (
 	"errors"

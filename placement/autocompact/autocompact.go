@@ -1,4 +1,6 @@
-package tasks
+// Package autocompact compacts the keyspace so that a number of revisions remain (etcd/C5). The periodic mode
+// compacts by age, and is in package retention.
+package autocompact
 
 import (
 	"errors"
@@ -13,8 +15,8 @@ import (
 // compactionInterval separates two compactions, as in etcd.
 const compactionInterval = 5 * time.Minute
 
-// CompactionScheduler keeps the newest Keep revisions. The periodic mode is Retention.Window.
-type CompactionScheduler struct {
+// Scheduler keeps the newest Keep revisions. The periodic mode is retention.Task.Window.
+type Scheduler struct {
 	Keep int64
 	// Revision returns the newest revision that the node knows.
 	Revision func() int64
@@ -27,7 +29,7 @@ type CompactionScheduler struct {
 }
 
 // Start runs the scheduler until the group stops. A compaction that fails is simply due again.
-func (s CompactionScheduler) Start(g *background.Group) {
+func (s Scheduler) Start(g *background.Group) {
 	var last int64
 	g.Every(compactionInterval, func(t *background.Task) {
 		revision := s.Revision() - s.Keep

@@ -1,4 +1,4 @@
-package tasks
+package autocompact
 
 import (
 	"slices"
@@ -27,7 +27,7 @@ func TestRevisionsKeepsTheNewest(t *testing.T) {
 			core, warnings := observer.New(zap.WarnLevel)
 			g := background.NewGroup(background.System{})
 			var compacted []int64
-			CompactionScheduler{
+			Scheduler{
 				Keep: 100, Skipped: func() int64 { return c.skipped }, Logger: zap.New(core),
 				Revision: func() int64 {
 					next := c.observed[0]

@@ -1,4 +1,5 @@
-package tasks
+// Package catchup decides whether a node has caught up with its cluster. It counts ticks, and reads no clock.
+package catchup
 
 import (
 	"slices"
@@ -9,7 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// CatchUp decides whether this node's replicas are recent enough for their votes to count. The
+// Tracker decides whether this node's replicas are recent enough for their votes to count. The
 // frontier cannot tell, because the feeds of other nodes advance it too.
 //
 // It measures in rounds. A round notes what the local replicas must apply to reach the newest cut,
@@ -17,10 +18,10 @@ import (
 // timeouts, and has caught up when one ends within a single timeout. It starts out behind. No
 // round waits for a range that Excuse names. The cost follows the ranges that change. Safe for
 // concurrent use.
-type CatchUp struct {
+type Tracker struct {
 	nodeID        uint64
 	electionTicks int
-	local         CatchUpNode
+	local         Node
 
 	// cuts has its own lock, so that a cut never waits for a read of the engine. mu comes first.
 	cuts struct {
@@ -39,7 +40,7 @@ type CatchUp struct {
 		// round is nil between two rounds.
 		round *round
 		// reached is the position of the last round that ended.
-		reached CatchUpPosition
+		reached Position
 		// index and applied are the highest that Indexes has returned.
 		index, applied uint64
 		// excused are the ranges that Excuse has set aside, ascending, and skipped has the goals that rounds have left out for it.
@@ -48,8 +49,8 @@ type CatchUp struct {
 	}
 }
 
-// CatchUpNode is what CatchUp reads of its node.
-type CatchUpNode interface {
+// Node is what Tracker reads of its node.
+type Node interface {
 	// Replica returns the epoch and the resolved revision of a local replica, zeros if it has no data.
 	Replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved int64)
 	// Span returns the keys that the local replica of a range holds, if there is one.
@@ -64,8 +65,8 @@ type CatchUpNode interface {
 	CutOff() bool
 }
 
-// CatchUpPosition is a point in the history of the keyspace and of the meta group.
-type CatchUpPosition struct {
+// Position is a point in the history of the keyspace and of the meta group.
+type Position struct {
 	Revision  int64
 	MetaIndex uint64
 }
@@ -78,7 +79,7 @@ type rangeGoal struct {
 }
 
 type round struct {
-	goal CatchUpPosition
+	goal Position
 	// pending are the goals that were not seen to be reached. They are checked from the end.
 	pending []rangeGoal
 	ticks   int
@@ -86,27 +87,27 @@ type round struct {
 	unnudged int
 }
 
-// CatchUpState is the verdict at one moment.
-type CatchUpState struct {
+// State is the verdict at one moment.
+type State struct {
 	Behind bool
 	// Undecided: the node is behind, but the current round may still end in time.
 	Undecided bool
 	// Reached is the position of the last round that ended.
-	Reached CatchUpPosition
+	Reached Position
 }
 
 // maxSplitNudges bounds the nudges of one tick.
 const maxSplitNudges = 16
 
-// NewCatchUp returns the tracker of a node. joined says that it was added to a running cluster.
-func NewCatchUp(nodeID uint64, electionTicks int, joined bool, local CatchUpNode) *CatchUp {
-	u := &CatchUp{nodeID: nodeID, electionTicks: electionTicks, local: local}
+// New returns the tracker of a node. joined says that it was added to a running cluster.
+func New(nodeID uint64, electionTicks int, joined bool, local Node) *Tracker {
+	u := &Tracker{nodeID: nodeID, electionTicks: electionTicks, local: local}
 	u.mu.joining, u.mu.skipped = joined, map[uint64]rangeGoal{}
 	return u
 }
 
 // Cut takes the next cut of the sequencer.
-func (u *CatchUp) Cut(c *placementpb.Cut) {
+func (u *Tracker) Cut(c *placementpb.Cut) {
 	s := &u.cuts
 	s.Lock()
 	defer s.Unlock()
@@ -138,7 +139,7 @@ func (u *CatchUp) Cut(c *placementpb.Cut) {
 }
 
 // Tick passes one heartbeat interval, and returns the ranges to nudge.
-func (u *CatchUp) Tick() (nudge []uint64) {
+func (u *Tracker) Tick() (nudge []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.advanceLocked()
@@ -164,7 +165,7 @@ func (u *CatchUp) Tick() (nudge []uint64) {
 }
 
 // advanceLocked ends the current round if it can, and then tries the same with a new one.
-func (u *CatchUp) advanceLocked() {
+func (u *Tracker) advanceLocked() {
 	cutOff := u.local.CutOff()
 	if cutOff {
 		u.mu.caughtUp = false
@@ -185,7 +186,7 @@ func (u *CatchUp) advanceLocked() {
 }
 
 // newRound returns nil before the first cut.
-func (u *CatchUp) newRound() *round {
+func (u *Tracker) newRound() *round {
 	committed, _ := u.local.MetaIndexes()
 	s := &u.cuts
 	s.Lock()
@@ -193,7 +194,7 @@ func (u *CatchUp) newRound() *round {
 	if s.ranges == nil {
 		return nil
 	}
-	r := &round{goal: CatchUpPosition{s.revision, committed}, pending: make([]rangeGoal, len(s.changed))}
+	r := &round{goal: Position{s.revision, committed}, pending: make([]rangeGoal, len(s.changed))}
 	for i, g := range s.changed {
 		g.changed, r.pending[i] = false, *g
 	}
@@ -201,7 +202,7 @@ func (u *CatchUp) newRound() *round {
 	return r
 }
 
-func (u *CatchUp) endsLocked(r *round) bool {
+func (u *Tracker) endsLocked(r *round) bool {
 	for len(r.pending) > 0 {
 		last := len(r.pending) - 1
 		if g := r.pending[last]; !u.reachedLocked(g) && !u.skipLocked(g) {
@@ -215,7 +216,7 @@ func (u *CatchUp) endsLocked(r *round) bool {
 
 // reachedLocked reports whether this node has done its part in a range. A replica that is being
 // moved here has no vote yet, a corrupt one raises an alarm, and an only one lags behind no other.
-func (u *CatchUp) reachedLocked(g rangeGoal) bool {
+func (u *Tracker) reachedLocked(g rangeGoal) bool {
 	d := u.descriptor(g.desc.RangeId)
 	if d == nil || u.local.Corrupt(d.RangeId) {
 		return true
@@ -232,7 +233,7 @@ func (u *CatchUp) reachedLocked(g rangeGoal) bool {
 }
 
 // descriptor returns a range as of the newest cut, or nil.
-func (u *CatchUp) descriptor(rangeID uint64) *rangepb.RangeDescriptor {
+func (u *Tracker) descriptor(rangeID uint64) *rangepb.RangeDescriptor {
 	u.cuts.Lock()
 	defer u.cuts.Unlock()
 	if g := u.cuts.ranges[rangeID]; g != nil {
@@ -243,7 +244,7 @@ func (u *CatchUp) descriptor(rangeID uint64) *rangepb.RangeDescriptor {
 
 // awaitsReplica reports whether a range is below its target and lacks what this node could add: a
 // vote, or a copy if the node is a learner.
-func (u *CatchUp) awaitsReplica(d *rangepb.RangeDescriptor) bool {
+func (u *Tracker) awaitsReplica(d *rangepb.RangeDescriptor) bool {
 	members := u.local.Members()
 	self, target := members.Get(u.nodeID), int(members.GetHeader().GetReplicas())
 	switch {
@@ -255,7 +256,7 @@ func (u *CatchUp) awaitsReplica(d *rangepb.RangeDescriptor) bool {
 	return !d.HasVoterOn(u.nodeID) && len(d.Voters()) < target
 }
 
-func (u *CatchUp) awaitsMetaVote() bool {
+func (u *Tracker) awaitsMetaVote() bool {
 	members, voters := u.local.Members(), u.local.MetaVoters()
 	self := members.Get(u.nodeID)
 	return self != nil && self.Role == placementpb.MemberRole_MEMBER_ROLE_VOTER && !self.Draining &&
@@ -263,22 +264,22 @@ func (u *CatchUp) awaitsMetaVote() bool {
 }
 
 // State returns the verdict.
-func (u *CatchUp) State() CatchUpState {
+func (u *Tracker) State() State {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.advanceLocked()
 	behind, r := u.behindLocked(), u.mu.round
-	return CatchUpState{Behind: behind, Undecided: behind && r != nil && r.ticks < u.electionTicks, Reached: u.mu.reached}
+	return State{Behind: behind, Undecided: behind && r != nil && r.ticks < u.electionTicks, Reached: u.mu.reached}
 }
 
 // behindLocked is false for a node that is cut off and has all that it knows of. That node reports
 // a missing leader instead.
-func (u *CatchUp) behindLocked() bool {
+func (u *Tracker) behindLocked() bool {
 	return !u.mu.caughtUp && (u.mu.round != nil || !u.local.CutOff())
 }
 
 // Lagging returns whether the node is behind, and if so the ranges that it waits for, ascending.
-func (u *CatchUp) Lagging() (behind bool, ranges []uint64) {
+func (u *Tracker) Lagging() (behind bool, ranges []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.advanceLocked()
@@ -294,7 +295,7 @@ func (u *CatchUp) Lagging() (behind bool, ranges []uint64) {
 
 // unreachedLocked returns the goals that the current round waits for. For a round that the meta group
 // alone has held up for an election timeout, it returns those that the next round would wait for.
-func (u *CatchUp) unreachedLocked() []rangeGoal {
+func (u *Tracker) unreachedLocked() []rangeGoal {
 	r := u.mu.round
 	if r == nil {
 		return nil
@@ -313,7 +314,7 @@ func (u *CatchUp) unreachedLocked() []rangeGoal {
 // Indexes returns the Raft indexes of Status, given the newest known revision. Each is the meta
 // group's index plus a revision, and never decreases. On a node that is behind, the committed index
 // stays just above the applied one, because scripts compare it between members.
-func (u *CatchUp) Indexes(revision int64) (index, applied uint64) {
+func (u *Tracker) Indexes(revision int64) (index, applied uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.advanceLocked()

@@ -1,4 +1,7 @@
-package tasks
+// Package leaders transfers the leadership of ranges: for the planner's moves, from a node that is unfit to lead,
+// and before a stop. It also detects a stalled disk, and surveys the members' loads. It never moves a replica, and a
+// transfer that fails is only tried again.
+package leaders
 
 import (
 	"sync/atomic"
@@ -11,8 +14,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// LocalLeaders is the ranges that this node leads.
-type LocalLeaders interface {
+// Local is the ranges that this node leads.
+type Local interface {
 	// Transfer moves the leadership of one range to another node.
 	Transfer(rangeID, to uint64, done func(error))
 	// Leave transfers all of them, and reports how many found no transferee.
@@ -26,8 +29,8 @@ type Balancer struct {
 	NodeID          uint64
 	Plan            planner.Config
 	ElectionTimeout time.Duration
-	Survey          LeaderSurvey
-	Local           LocalLeaders
+	Survey          Survey
+	Local           Local
 	// Transfer moves the leadership of a range from any node.
 	Transfer func(rangeID, to uint64, done func(error)) (cancel func())
 	// Voters returns the voters of a range, or none if it is unknown.
