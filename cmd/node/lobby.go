@@ -60,6 +60,9 @@ func (l *lobby) close() {
 	_ = l.web.Close() // Its errors are those of closing listeners.
 	l.closeListeners()
 	l.running.Wait()
+	// The reload of TLS files must not write the revocations beside the node's own.
+	l.tasks.Stop()
+	l.tasks.Wait()
 }
 
 // Idle answers health probes for a removed member until ctx ends. A member with --join must not

@@ -34,6 +34,8 @@ type process struct {
 	front *Frontend
 	// startDir is the working directory at the start of an embedded server, and otherwise empty.
 	startDir string
+	// diskless is set for a standalone proxy, which has no data directory.
+	diskless bool
 	*Resources
 	// memory is set before anything is opened.
 	memory capacity.MemoryBudget

@@ -11,10 +11,18 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Describe implements placementpb.ProxiesServer.
-func (s peerServer) Describe(context.Context, *placementpb.DescribeMemberRequest) (*placementpb.MemberDescription, error) {
+// maxRevocationBytes keeps a description below gRPC's default limit for a message. It is enough for 50,000 certificates.
+const maxRevocationBytes = 3 << 20
+
+// Describe implements placementpb.ProxiesServer. A proxy has no disk, so it learns here what the members have revoked.
+func (s peerServer) Describe(_ context.Context, r *placementpb.DescribeMemberRequest) (*placementpb.MemberDescription, error) {
 	d := s.core.Describe()
 	d.DemandsClientCertificates = demandsClientCertificates(&s.n.cfg.Config)
+	revocations, digest := s.n.clientTLS.Revocations()
+	if r.WithRevocations && digest != r.KnownRevocations && len(revocations) <= maxRevocationBytes {
+		d.Revocations = revocations
+		d.RevocationsDigest = digest
+	}
 	return d, nil
 }
 

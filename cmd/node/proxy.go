@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"go.uber.org/zap"
 
@@ -22,9 +23,11 @@ import (
 // Proxy is a running standalone proxy: a node's listeners and services over a frontend alone.
 type Proxy struct {
 	*process
-	cluster *membership.FoundCluster
-	conns   *transport.Direct
-	link    *client.GRPCLink
+	// knownRevocations is the digest of the last ones that a member has sent, as a string.
+	knownRevocations atomic.Value
+	cluster          *membership.FoundCluster
+	conns            *transport.Direct
+	link             *client.GRPCLink
 	// introductions lengthens the timeouts after which a connection is replaced. The pointer keeps the type comparable.
 	introductions *sync.Map // of *background.Patience, by member
 	// certificateDir is the temporary directory of generated certificates, or empty.
@@ -38,6 +41,7 @@ func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err
 	if p.process, err = newProcess(cfg); err != nil {
 		return nil, err
 	}
+	p.diskless = true
 	p.divideMemory(false)
 	if err = p.run(ctx, func(ctx context.Context) error { return p.begin(ctx, seeds) }); err != nil {
 		p.stop()

@@ -20,7 +20,7 @@ import (
 func (p *Proxy) findCluster(ctx context.Context, seeds []string) error {
 	err := search(ctx, [][]string{seeds}, func(t *background.Task) (err error) {
 		p.cluster, err = membership.Find(t, membership.DiscoveryConfig{
-			Seeds: seeds, Ask: p.asker(descriptionOf, 0), Heartbeat: p.cfg.HeartbeatInterval, ElectionTimeout: p.cfg.ElectionTimeout, Logger: p.log,
+			Seeds: seeds, Ask: p.asker(p.descriptionOf, 0), Heartbeat: p.cfg.HeartbeatInterval, ElectionTimeout: p.cfg.ElectionTimeout, Logger: p.log,
 			AskMember: func(t *background.Task, node uint64) (*placementpb.MemberDescription, error) {
 				conn, err := p.conns.Conn(node)
 				if err != nil {
@@ -44,12 +44,13 @@ func (p *Proxy) findCluster(ctx context.Context, seeds []string) error {
 func (p *Proxy) describe(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout(p.cfg.ElectionTimeout))
 	defer cancel()
-	return descriptionOf(ctx, conn)
+	return p.descriptionOf(ctx, conn)
 }
 
-// descriptionOf is the question of a standalone proxy.
-func descriptionOf(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
-	d, err := placementpb.NewProxiesClient(conn).Describe(ctx, &placementpb.DescribeMemberRequest{})
+// descriptionOf is the question of a standalone proxy. The proxy takes in the revocations of the answer.
+func (p *Proxy) descriptionOf(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
+	known, _ := p.knownRevocations.Load().(string)
+	d, err := placementpb.NewProxiesClient(conn).Describe(ctx, &placementpb.DescribeMemberRequest{WithRevocations: true, KnownRevocations: known})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return nil, errors.New("this is a client URL, or the server is not a Hawser release that accepts proxies")
@@ -57,6 +58,12 @@ func descriptionOf(ctx context.Context, conn grpc.ClientConnInterface) (*placeme
 		return nil, risk.Check(risk.Refused(err)...)
 	case err != nil:
 		return nil, errors.New(status.Convert(err).Message())
+	}
+	if len(d.Revocations) > 0 {
+		if err := p.clientTLS.Learn(d.Revocations); err != nil {
+			return nil, err
+		}
+		p.knownRevocations.Store(d.RevocationsDigest)
 	}
 	return validDescription(d, nil)
 }

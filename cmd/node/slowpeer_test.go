@@ -26,7 +26,7 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	t.Parallel()
 	const answer = "the peer's answer"
 	ca := certificates.NewAuthority(t)
-	n := &process{Resources: NewResources(time.Second), log: zap.NewNop(), tasks: tasksOf(t)}
+	n := &process{Resources: NewResources(time.Second), log: zap.NewNop(), tasks: tasksOf(t), diskless: true}
 	n.cfg.ElectionTimeout, n.cfg.PeerTLS.TrustedCAFile = time.Second, ca.File
 	if err := n.loadPeerTLS(); err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	t.Cleanup(server.Stop)
 
 	urls := config.URLStrings([]url.URL{{Scheme: "https", Host: l.Addr().String()}})
-	joins, ofProxy := n.joinNode(1).Network, n.asker(descriptionOf, 0)
+	joins, ofProxy := n.joinNode(1).Network, n.asker((&Proxy{process: n}).descriptionOf, 0)
 	for name, ask := range map[string]func(context.Context) error{
 		"a probe of --join": func(ctx context.Context) error {
 			return runTask(ctx, func(t *background.Task) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/tlsport"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/range/engine"
 )
 
 // loadClientTLS reads the files for the clients' addresses, if any of them needs TLS.
@@ -36,7 +37,7 @@ func (n *process) loadPeerTLS() error {
 	return n.openPort(&n.peerTLS, "peer", n.cfg.PeerTLS, n.cfg.PeerAutoTLS, n.cfg.ListenPeerURLs, role)
 }
 
-// openPort completes the settings of a port, "client" or "peer", reads its files, and keeps looking for changes.
+// openPort completes the settings of a port, "client" or "peer", reads its files and earlier revocations, and keeps looking for changes.
 func (n *process) openPort(p *tlsport.Port, name string, info transport.TLSInfo, auto bool, listening []url.URL, role tlsport.PeerRole) (err error) {
 	if auto && info.Empty() {
 		var hosts []string
@@ -59,8 +60,13 @@ func (n *process) openPort(p *tlsport.Port, name string, info transport.TLSInfo,
 	if len(info.AllowedCNs) > 0 && len(info.AllowedHostnames) > 0 {
 		return fmt.Errorf("--%[1]s-cert-allowed-cn and --%[1]s-cert-allowed-hostname are mutually exclusive", name)
 	}
+	var store tlsport.Store = engine.Fixture{FS: n.cfg.FS, DataDir: n.cfg.DataDir, Base: name + "-revocations.json"}
+	if n.diskless {
+		store = tlsport.NoStore{}
+	}
+	err = p.Open(name, n.cfg.WithSuites(info), role, store, n.log)
 	// Only these two files can end an open connection. The others can wait for the next handshake.
-	if err = p.Open(name, n.cfg.WithSuites(info), role, n.log); err == nil && info.TrustedCAFile+info.CRLFile != "" {
+	if err == nil && info.TrustedCAFile+info.CRLFile != "" {
 		n.tasks.Every(tlsport.ReloadInterval, func(*background.Task) { p.Reload() })
 	}
 	return err

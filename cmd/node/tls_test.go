@@ -242,7 +242,7 @@ func TestNodesNeedTheRightCertificate(t *testing.T) {
 	own, good, revoked := ca.Issue(t, "node", nil), ca.Issue(t, "node", nil), ca.Issue(t, "node", nil)
 	elsewhere := ca.Issue(t, "node", func(c *x509.Certificate) { c.DNSNames, c.IPAddresses = nil, []net.IP{net.IPv4(192, 0, 2, 1)} })
 	core, logs := observer.New(zap.WarnLevel)
-	n := &process{Resources: NewResources(time.Second), log: zap.New(core), tasks: tasksOf(t)}
+	n := &process{Resources: NewResources(time.Second), log: zap.New(core), tasks: tasksOf(t), diskless: true}
 	n.cfg.ListenPeerURLs = anySecurePort
 	n.cfg.PeerTLS = transport.TLSInfo{
 		CertFile: own.Cert, KeyFile: own.Key, TrustedCAFile: ca.File, ClientCertAuth: true, CRLFile: ca.Revoke(t, revoked), AllowedCNs: []string{"node"},

@@ -26,22 +26,13 @@ type PeerRole struct {
 type tlsFaults [tlsPurposes]error
 
 // next returns the set to use after s: as much of newest as works together, and the faults of the whole.
-// New revocation lists apply unless they are the wrong ones, and a set that already fails is always replaced.
+// Revocations always apply, and a set that already fails is always replaced.
 func (s tlsSet) next(newest tlsSet, now time.Time, role PeerRole) (tlsSet, tlsFaults) {
 	if newest == s {
 		return s, tlsFaults{}
 	}
-	chosen, why := s.working(newest, now, role)
-	if s.losesRevocations(chosen) {
-		chosen[revokedFile] = s[revokedFile]
-		why[revokedFile] = errors.New("no trusted authority has signed it, and it would undo the revocations in use; keep their list in the file")
-	}
-	return chosen, why
-}
-
-// working is next, but always takes the newest revocation lists.
-func (s tlsSet) working(newest tlsSet, now time.Time, role PeerRole) (tlsSet, tlsFaults) {
 	s[revokedFile] = newest[revokedFile]
+	s[revokedEver] = newest[revokedEver]
 	newPairs, newTrust := newest, s
 	newPairs[trustedFile], newTrust[trustedFile] = s[trustedFile], newest[trustedFile]
 	for _, candidate := range []tlsSet{newest, newPairs, newTrust, s} {
@@ -50,13 +41,6 @@ func (s tlsSet) working(newest tlsSet, now time.Time, role PeerRole) (tlsSet, tl
 		}
 	}
 	return newest, tlsFaults{}
-}
-
-// losesRevocations reports that newest has no list of its own authorities, although one of them revokes something in s.
-func (s tlsSet) losesRevocations(newest tlsSet) bool {
-	ours := func(l revocationList) bool { return slices.ContainsFunc(newest[trustedFile].chain(), l.signedBy) }
-	return newest[revokedFile] != s[revokedFile] && !slices.ContainsFunc(newest[revokedFile].lists, ours) &&
-		slices.ContainsFunc(s[revokedFile].lists, func(l revocationList) bool { return len(l.serials) > 0 && ours(l) })
 }
 
 // faults says why connections would fail at a time.
@@ -144,14 +128,11 @@ var errUntrusted = errors.New("the certificate's authority is no longer trusted"
 // judge returns why the other end of a connection must not go on: it is revoked, or errUntrusted.
 func (s tlsSet) judge(state *tls.ConnectionState) error {
 	verified := slices.Concat(state.VerifiedChains...)
-	if s[revokedFile] != nil {
-		for _, list := range s[revokedFile].lists {
-			for _, c := range state.PeerCertificates {
-				// etcd compares only serial numbers. So do we, unless the list is known to be another authority's.
-				if list.serials[string(c.SerialNumber.Bytes())] && (slices.ContainsFunc(verified, list.signedBy) || !slices.ContainsFunc(s[trustedFile].chain(), list.signedBy)) {
-					return fmt.Errorf("the certificate with serial number %x is revoked", c.SerialNumber)
-				}
-			}
+	for i, c := range state.PeerCertificates {
+		// No CA revokes a root, which may have the serial number of a certificate that it has issued.
+		isRoot := i > 0 && slices.Equal(c.RawIssuer, c.RawSubject)
+		if !isRoot && s.revokes(c, state.VerifiedChains) {
+			return fmt.Errorf("the certificate with serial number %x is revoked", c.SerialNumber)
 		}
 	}
 	// A renewed authority has the same name and key.
@@ -164,4 +145,12 @@ func (s tlsSet) judge(state *tls.ConnectionState) error {
 		return errUntrusted
 	}
 	return nil
+}
+
+// revokes reports whether the issuer of a certificate has revoked it.
+func (s tlsSet) revokes(c *x509.Certificate, verified [][]*x509.Certificate) bool {
+	if s[revokedEver] == nil || len(s[revokedEver].revoked) == 0 {
+		return false
+	}
+	return s[revokedEver].revoked.has(issuerOf(c, verified), serialText(c.SerialNumber))
 }

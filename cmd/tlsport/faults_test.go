@@ -45,7 +45,7 @@ func TestFaultsOfCertificatesNameTheirFlags(t *testing.T) {
 		var port Port
 		var got []string
 		role := PeerRole{Serves: c.port == "peer", Calls: c.port == "peer", URLs: func() []string { return []string{"https://127.0.0.1:2380"} }}
-		if err := port.Open(c.port, c.info, role, zap.NewNop()); err != nil {
+		if err := port.Open(c.port, c.info, role, NoStore{}, zap.NewNop()); err != nil {
 			got = append(got, err.Error())
 		}
 		for _, f := range port.Report(now.Add(c.after)) {

@@ -18,6 +18,7 @@ const (
 	callingFile        // that for outgoing ones, if it is another
 	trustedFile
 	revokedFile
+	revokedEver // no file: the lists of revokedFile, and all that earlier ones have revoked
 	tlsPurposes
 )
 
@@ -31,16 +32,8 @@ type tlsContent struct {
 	certificates []*x509.Certificate
 	pool         *x509.CertPool
 	lists        []revocationList
+	revoked      revocations
 	fingerprints []string
-}
-
-type revocationList struct {
-	*x509.RevocationList
-	serials map[string]bool
-}
-
-func (l revocationList) signedBy(ca *x509.Certificate) bool {
-	return ca.CheckSignature(l.SignatureAlgorithm, l.RawTBSRevocationList, l.Signature) == nil
 }
 
 func (c *tlsContent) chain() []*x509.Certificate {
@@ -98,12 +91,8 @@ func (f *tlsFile) read() {
 		c.fingerprints = append(c.fingerprints, adminpb.Fingerprint(certificate.Raw))
 	}
 	for _, list := range lists {
-		serials := make(map[string]bool, len(list.RevokedCertificateEntries))
-		for _, entry := range list.RevokedCertificateEntries {
-			serials[string(entry.SerialNumber.Bytes())] = true
-		}
-		signed := &x509.RevocationList{SignatureAlgorithm: list.SignatureAlgorithm, RawTBSRevocationList: list.RawTBSRevocationList, Signature: list.Signature}
-		c.lists, c.fingerprints = append(c.lists, revocationList{signed, serials}), append(c.fingerprints, adminpb.Fingerprint(list.Raw))
+		c.lists = append(c.lists, newRevocationList(list))
+		c.fingerprints = append(c.fingerprints, adminpb.Fingerprint(list.Raw))
 	}
 	if f.err == nil && (f.newest == nil || !slices.Equal(f.newest.fingerprints, c.fingerprints)) {
 		f.newest = c

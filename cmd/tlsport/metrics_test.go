@@ -42,7 +42,7 @@ func TestCertificateExpiryFollowsTheFiles(t *testing.T) {
 	var port Port
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(logging.Collector(func(out logging.Samples) { Collect(port.Report(time.Now()), out) }))
-	if err := port.Open("peer", transport.TLSInfo{CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File}, PeerRole{}, zap.NewNop()); err != nil {
+	if err := port.Open("peer", transport.TLSInfo{CertFile: pair.Cert, KeyFile: pair.Key, TrustedCAFile: ca.File}, PeerRole{}, NoStore{}, zap.NewNop()); err != nil {
 		t.Fatal(err)
 	}
 	want := func(when string, at time.Time) {

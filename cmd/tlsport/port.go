@@ -1,7 +1,7 @@
 // Package tlsport is the TLS of a server's client port and peer port: the files in use, their reload, the handshakes,
 // and the end of connections whose certificate is revoked or no longer trusted.
 //
-// It never replaces files that work by files that do not, and it knows neither the cluster nor its users.
+// It never replaces files that work by files that do not, and never forgets a revocation. It knows neither the cluster nor its users.
 package tlsport
 
 import (
@@ -41,6 +41,9 @@ type Port struct {
 	mu    sync.Mutex
 	files []*tlsFile
 	inUse tlsSet
+	// memory is nil until Open. remembered is the last set whose lists it has taken in.
+	memory     *memory
+	remembered tlsSet
 	// role says what the other members ask of the certificates.
 	role PeerRole
 	// current ends when inUse changes. It is made on demand.
@@ -56,8 +59,8 @@ func FlagPrefix(port string) string {
 	return ""
 }
 
-// Open reads the files of a port. One that is expired or untrusted is only logged, as in etcd.
-func (p *Port) Open(name string, info transport.TLSInfo, role PeerRole, log *zap.Logger) error {
+// Open reads the files of a port, and the revocations in its store. A file that is expired or untrusted is only logged, as in etcd.
+func (p *Port) Open(name string, info transport.TLSInfo, role PeerRole, store Store, log *zap.Logger) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	prefix := FlagPrefix(name)
@@ -80,8 +83,13 @@ func (p *Port) Open(name string, info transport.TLSInfo, role PeerRole, log *zap
 		}
 		files, set[f.purpose] = append(files, f), f.newest
 	}
-	p.name, p.info, p.log, p.role, p.files, p.inUse = name, info, log, role, files, set
-	p.connections.judgeBy(set, log)
+	p.memory, err = loadMemory(store)
+	if err != nil {
+		return err
+	}
+	set[revokedEver] = p.remember(set)
+	p.name, p.info, p.log, p.role, p.files, p.remembered = name, info, log, role, files, set
+	p.use(set)
 	faults := set.faults(time.Now(), role)
 	for _, f := range files {
 		if err := faults[f.purpose]; err != nil {
@@ -114,8 +122,14 @@ func (p *Port) Current() context.Context {
 	return p.current
 }
 
-// Reload takes in the files that have changed, and ends the connections that they refuse.
-func (p *Port) Reload() { p.reload() }
+// Reload takes in the files that have changed, and ends the connections that they refuse. It retries a failed
+// write of the revocations.
+func (p *Port) Reload() {
+	p.reload()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.memory.save()
+}
 
 // reload takes in the files that have changed, and returns the set to use.
 func (p *Port) reload() tlsSet {
@@ -141,6 +155,11 @@ func (p *Port) reload() tlsSet {
 		}
 		newest[f.purpose] = f.newest
 	}
+	newest[revokedEver] = p.inUse[revokedEver]
+	if newest[revokedFile] != p.remembered[revokedFile] || newest[trustedFile] != p.remembered[trustedFile] {
+		newest[revokedEver] = p.remember(newest)
+		p.remembered = newest
+	}
 	chosen, why := p.inUse.next(newest, time.Now(), p.role)
 	for _, f := range p.files {
 		rejected := f.err
@@ -155,14 +174,19 @@ func (p *Port) reload() tlsSet {
 		f.rejected = rejected
 	}
 	if chosen != p.inUse {
-		p.inUse = chosen
-		p.connections.judgeBy(chosen, p.log)
-		if p.current != nil {
-			p.replace()
-			p.current = nil
-		}
+		p.use(chosen)
 	}
 	return chosen
+}
+
+// use makes a set the one in use, and ends the connections that it refuses. The caller holds p.mu.
+func (p *Port) use(set tlsSet) {
+	p.inUse = set
+	p.connections.judgeBy(set, p.log)
+	if p.current != nil {
+		p.replace()
+		p.current = nil
+	}
 }
 
 // Report reloads the files, and describes them.
@@ -181,8 +205,16 @@ func (p *Port) Report(now time.Time) (report []*adminpb.TLSFile) {
 		r := &adminpb.TLSFile{
 			Flag: f.flag, Path: validText(f.paths[0]), Fingerprints: p.inUse[f.purpose].fingerprints, Rejected: text(f.rejected), Fault: text(faults[f.purpose]),
 		}
-		if f.purpose != revokedFile {
+		if f.purpose == revokedFile {
+			r.Outdated = validText(p.inUse.outdated(now))
+		} else {
 			r.ExpiresUnixMs = p.inUse.expiry(f.purpose).UnixMilli()
+		}
+		if f.purpose == revokedFile && p.memory.failure != nil {
+			r.Unsaved = text(p.memory.failure)
+		}
+		if f.purpose == trustedFile {
+			r.Revocations = p.inUse.describeRevocations(now)
 		}
 		if f.purpose == trustedFile && len(r.Fingerprints) > 1 {
 			r.Connected = p.connections.byAuthority()

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -42,7 +41,7 @@ func TestABadReplacementKeepsTheLastGoodFiles(t *testing.T) {
 	cert, key, trusted := dir+"/crt", dir+"/key", dir+"/ca"
 	check(errors.Join(os.Symlink("data/crt", cert), os.Symlink("data/key", key), os.Symlink("data/ca", trusted)))
 	var port Port
-	check(port.Open("peer", transport.TLSInfo{CertFile: cert, KeyFile: key, TrustedCAFile: trusted}, PeerRole{Calls: true}, zap.NewNop()))
+	check(port.Open("peer", transport.TLSInfo{CertFile: cert, KeyFile: key, TrustedCAFile: trusted}, PeerRole{Calls: true}, NoStore{}, zap.NewNop()))
 
 	want := func(when string, inUse certificates.Pair, authorities int, ofCert, ofCA string) {
 		t.Helper()
@@ -76,29 +75,4 @@ func TestABadReplacementKeepsTheLastGoodFiles(t *testing.T) {
 	want("a certificate before its authority", second, 1, "rejects this server's certificate", "")
 	certificates.Join(t, trusted, next.File)
 	want("then its authority", foreign, 1, "", "")
-}
-
-func TestTheListOfAnotherAuthorityUndoesNoRevocation(t *testing.T) {
-	t.Parallel()
-	ca, other := certificates.NewAuthority(t), certificates.NewAuthority(t)
-	trusted, list := filepath.Join(t.TempDir(), "ca"), filepath.Join(t.TempDir(), "crl")
-	certificates.Join(t, trusted, ca.File)
-	certificates.Join(t, list, ca.Revoke(t))
-	var port Port
-	if err := port.Open("client", transport.TLSInfo{TrustedCAFile: trusted, CRLFile: list}, PeerRole{}, zap.NewNop()); err != nil {
-		t.Fatal(err)
-	}
-	want := func(when, file string, revoked int, rejected bool) {
-		t.Helper()
-		certificates.Join(t, list, file)
-		f, got := port.Report(time.Now())[1], len(port.reload()[revokedFile].lists[0].serials)
-		if got != revoked || strings.Contains(f.Rejected, "no trusted authority") != rejected {
-			t.Errorf("%s: %d are revoked: %v", when, got, f)
-		}
-	}
-	want("with nothing to lose", other.Revoke(t), 0, false)
-	want("a revocation", ca.Revoke(t, ca.Issue(t, "leaked", nil)), 1, false)
-	want("the wrong list", other.Revoke(t), 1, true)
-	certificates.Join(t, trusted, other.File)
-	want("then its authority", other.Revoke(t), 0, false)
 }

@@ -91,7 +91,13 @@ type TLSFile struct {
 	// fault says why the content in use fails connections, if it does.
 	Fault string `protobuf:"bytes,6,opt,name=fault,proto3" json:"fault,omitempty"`
 	// connected is set for a bundle of several CAs.
-	Connected     []*TLSConnected `protobuf:"bytes,7,rep,name=connected,proto3" json:"connected,omitempty"`
+	Connected []*TLSConnected `protobuf:"bytes,7,rep,name=connected,proto3" json:"connected,omitempty"`
+	// outdated says why a file of revocation lists is out of date, if the server can tell by itself.
+	Outdated string `protobuf:"bytes,8,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	// unsaved says why the server could not store the revocations of such a file.
+	Unsaved string `protobuf:"bytes,9,opt,name=unsaved,proto3" json:"unsaved,omitempty"`
+	// revocations is set for a CA bundle. It has each trusted CA, and each issuer of a list in use.
+	Revocations   []*TLSRevocations `protobuf:"bytes,10,rep,name=revocations,proto3" json:"revocations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -175,6 +181,106 @@ func (x *TLSFile) GetConnected() []*TLSConnected {
 	return nil
 }
 
+func (x *TLSFile) GetOutdated() string {
+	if x != nil {
+		return x.Outdated
+	}
+	return ""
+}
+
+func (x *TLSFile) GetUnsaved() string {
+	if x != nil {
+		return x.Unsaved
+	}
+	return ""
+}
+
+func (x *TLSFile) GetRevocations() []*TLSRevocations {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
+// TLSRevocations are the certificates of one CA that a server refuses, by its lists or by earlier ones that are still current.
+type TLSRevocations struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// key is the fingerprint of the CA's public key, and key_id its key identifier in hex. Either may be unknown.
+	Key   string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	KeyId string `protobuf:"bytes,3,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	Count uint32 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	// serials has up to 1,000 serial numbers in hex. Those that the server's file lacks come first.
+	Serials       []string `protobuf:"bytes,5,rep,name=serials,proto3" json:"serials,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TLSRevocations) Reset() {
+	*x = TLSRevocations{}
+	mi := &file_proto_adminpb_tls_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TLSRevocations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TLSRevocations) ProtoMessage() {}
+
+func (x *TLSRevocations) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_tls_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TLSRevocations.ProtoReflect.Descriptor instead.
+func (*TLSRevocations) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_tls_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TLSRevocations) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TLSRevocations) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *TLSRevocations) GetKeyId() string {
+	if x != nil {
+		return x.KeyId
+	}
+	return ""
+}
+
+func (x *TLSRevocations) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *TLSRevocations) GetSerials() []string {
+	if x != nil {
+		return x.Serials
+	}
+	return nil
+}
+
 // TLSConnected names some of those who have an open connection, and a certificate of one CA.
 type TLSConnected struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -187,7 +293,7 @@ type TLSConnected struct {
 
 func (x *TLSConnected) Reset() {
 	*x = TLSConnected{}
-	mi := &file_proto_adminpb_tls_proto_msgTypes[2]
+	mi := &file_proto_adminpb_tls_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -199,7 +305,7 @@ func (x *TLSConnected) String() string {
 func (*TLSConnected) ProtoMessage() {}
 
 func (x *TLSConnected) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tls_proto_msgTypes[2]
+	mi := &file_proto_adminpb_tls_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -212,7 +318,7 @@ func (x *TLSConnected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSConnected.ProtoReflect.Descriptor instead.
 func (*TLSConnected) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tls_proto_rawDescGZIP(), []int{2}
+	return file_proto_adminpb_tls_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TLSConnected) GetCa() string {
@@ -236,7 +342,7 @@ const file_proto_adminpb_tls_proto_rawDesc = "" +
 	"\x17proto/adminpb/tls.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/stats.proto\"p\n" +
 	"\tServerTLS\x124\n" +
 	"\x06server\x18\x01 \x01(\v2\x1c.hawser.adminpb.ServerAnswerR\x06server\x12-\n" +
-	"\x05files\x18\x02 \x03(\v2\x17.hawser.adminpb.TLSFileR\x05files\"\xeb\x01\n" +
+	"\x05files\x18\x02 \x03(\v2\x17.hawser.adminpb.TLSFileR\x05files\"\xe3\x02\n" +
 	"\aTLSFile\x12\x12\n" +
 	"\x04flag\x18\x01 \x01(\tR\x04flag\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\"\n" +
@@ -244,7 +350,17 @@ const file_proto_adminpb_tls_proto_rawDesc = "" +
 	"\x0fexpires_unix_ms\x18\x04 \x01(\x03R\rexpiresUnixMs\x12\x1a\n" +
 	"\brejected\x18\x05 \x01(\tR\brejected\x12\x14\n" +
 	"\x05fault\x18\x06 \x01(\tR\x05fault\x12:\n" +
-	"\tconnected\x18\a \x03(\v2\x1c.hawser.adminpb.TLSConnectedR\tconnected\":\n" +
+	"\tconnected\x18\a \x03(\v2\x1c.hawser.adminpb.TLSConnectedR\tconnected\x12\x1a\n" +
+	"\boutdated\x18\b \x01(\tR\boutdated\x12\x18\n" +
+	"\aunsaved\x18\t \x01(\tR\aunsaved\x12@\n" +
+	"\vrevocations\x18\n" +
+	" \x03(\v2\x1e.hawser.adminpb.TLSRevocationsR\vrevocations\"}\n" +
+	"\x0eTLSRevocations\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x15\n" +
+	"\x06key_id\x18\x03 \x01(\tR\x05keyId\x12\x14\n" +
+	"\x05count\x18\x04 \x01(\rR\x05count\x12\x18\n" +
+	"\aserials\x18\x05 \x03(\tR\aserials\":\n" +
 	"\fTLSConnected\x12\x0e\n" +
 	"\x02ca\x18\x01 \x01(\tR\x02ca\x12\x1a\n" +
 	"\bsubjects\x18\x02 \x03(\tR\bsubjectsB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
@@ -261,22 +377,24 @@ func file_proto_adminpb_tls_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_tls_proto_rawDescData
 }
 
-var file_proto_adminpb_tls_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_proto_adminpb_tls_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_proto_adminpb_tls_proto_goTypes = []any{
-	(*ServerTLS)(nil),    // 0: hawser.adminpb.ServerTLS
-	(*TLSFile)(nil),      // 1: hawser.adminpb.TLSFile
-	(*TLSConnected)(nil), // 2: hawser.adminpb.TLSConnected
-	(*ServerAnswer)(nil), // 3: hawser.adminpb.ServerAnswer
+	(*ServerTLS)(nil),      // 0: hawser.adminpb.ServerTLS
+	(*TLSFile)(nil),        // 1: hawser.adminpb.TLSFile
+	(*TLSRevocations)(nil), // 2: hawser.adminpb.TLSRevocations
+	(*TLSConnected)(nil),   // 3: hawser.adminpb.TLSConnected
+	(*ServerAnswer)(nil),   // 4: hawser.adminpb.ServerAnswer
 }
 var file_proto_adminpb_tls_proto_depIdxs = []int32{
-	3, // 0: hawser.adminpb.ServerTLS.server:type_name -> hawser.adminpb.ServerAnswer
+	4, // 0: hawser.adminpb.ServerTLS.server:type_name -> hawser.adminpb.ServerAnswer
 	1, // 1: hawser.adminpb.ServerTLS.files:type_name -> hawser.adminpb.TLSFile
-	2, // 2: hawser.adminpb.TLSFile.connected:type_name -> hawser.adminpb.TLSConnected
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	3, // 2: hawser.adminpb.TLSFile.connected:type_name -> hawser.adminpb.TLSConnected
+	2, // 3: hawser.adminpb.TLSFile.revocations:type_name -> hawser.adminpb.TLSRevocations
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_tls_proto_init() }
@@ -291,7 +409,7 @@ func file_proto_adminpb_tls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_tls_proto_rawDesc), len(file_proto_adminpb_tls_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

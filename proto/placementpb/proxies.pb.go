@@ -24,9 +24,12 @@ const (
 )
 
 type DescribeMemberRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// with_revocations asks for those of the member's client port, unless their digest is known_revocations.
+	WithRevocations  bool   `protobuf:"varint,1,opt,name=with_revocations,json=withRevocations,proto3" json:"with_revocations,omitempty"`
+	KnownRevocations string `protobuf:"bytes,2,opt,name=known_revocations,json=knownRevocations,proto3" json:"known_revocations,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *DescribeMemberRequest) Reset() {
@@ -59,6 +62,20 @@ func (*DescribeMemberRequest) Descriptor() ([]byte, []int) {
 	return file_proto_placementpb_proxies_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *DescribeMemberRequest) GetWithRevocations() bool {
+	if x != nil {
+		return x.WithRevocations
+	}
+	return false
+}
+
+func (x *DescribeMemberRequest) GetKnownRevocations() string {
+	if x != nil {
+		return x.KnownRevocations
+	}
+	return ""
+}
+
 // MemberDescription is a member's view of its cluster, and its part of etcd's Status.
 // The answer to Nodes.Discover, which needs no trust, has only the first three fields.
 type MemberDescription struct {
@@ -76,8 +93,11 @@ type MemberDescription struct {
 	Applied   uint64 `protobuf:"varint,8,opt,name=applied,proto3" json:"applied,omitempty"`
 	// The member's clients need a certificate. Releases up to 0.8.0 do not say.
 	DemandsClientCertificates bool `protobuf:"varint,9,opt,name=demands_client_certificates,json=demandsClientCertificates,proto3" json:"demands_client_certificates,omitempty"`
-	unknownFields             protoimpl.UnknownFields
-	sizeCache                 protoimpl.SizeCache
+	// The revoked certificates of clients in the form of package tlsport, if they were asked for, and their digest.
+	Revocations       []byte `protobuf:"bytes,10,opt,name=revocations,proto3" json:"revocations,omitempty"`
+	RevocationsDigest string `protobuf:"bytes,11,opt,name=revocations_digest,json=revocationsDigest,proto3" json:"revocations_digest,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *MemberDescription) Reset() {
@@ -171,6 +191,20 @@ func (x *MemberDescription) GetDemandsClientCertificates() bool {
 		return x.DemandsClientCertificates
 	}
 	return false
+}
+
+func (x *MemberDescription) GetRevocations() []byte {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
+func (x *MemberDescription) GetRevocationsDigest() string {
+	if x != nil {
+		return x.RevocationsDigest
+	}
+	return ""
 }
 
 type ProxySnapshotRequest struct {
@@ -301,8 +335,10 @@ var File_proto_placementpb_proxies_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/placementpb/proxies.proto\x12\x12hawser.placementpb\x1a!proto/placementpb/placement.proto\"\x17\n" +
-	"\x15DescribeMemberRequest\"\xea\x02\n" +
+	"\x1fproto/placementpb/proxies.proto\x12\x12hawser.placementpb\x1a!proto/placementpb/placement.proto\"o\n" +
+	"\x15DescribeMemberRequest\x12)\n" +
+	"\x10with_revocations\x18\x01 \x01(\bR\x0fwithRevocations\x12+\n" +
+	"\x11known_revocations\x18\x02 \x01(\tR\x10knownRevocations\"\xbb\x03\n" +
 	"\x11MemberDescription\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x126\n" +
@@ -314,7 +350,10 @@ const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"quotaBytes\x12\x1c\n" +
 	"\tcommitted\x18\a \x01(\x04R\tcommitted\x12\x18\n" +
 	"\aapplied\x18\b \x01(\x04R\aapplied\x12>\n" +
-	"\x1bdemands_client_certificates\x18\t \x01(\bR\x19demandsClientCertificates\"n\n" +
+	"\x1bdemands_client_certificates\x18\t \x01(\bR\x19demandsClientCertificates\x12 \n" +
+	"\vrevocations\x18\n" +
+	" \x01(\fR\vrevocations\x12-\n" +
+	"\x12revocations_digest\x18\v \x01(\tR\x11revocationsDigest\"n\n" +
 	"\x14ProxySnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
