@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -34,7 +33,7 @@ func certCommand(a *app) *cobra.Command {
 as kubeadm and cfssl write them. Copy the changed files to the servers, which reload them.`)
 	cmd.PersistentFlags().StringVar(&c.path, "dir", "", "the directory (default: $HAWSER_DIR, or the working directory)")
 	a.addWithOutput(cmd, c.define(&cobra.Command{Use: "list", Short: "List the certificates, and when they expire", Args: cobra.NoArgs}, c.list))
-	cmd.AddCommand(c.issueCommand(), c.renewCommand(), c.revokeCommand(), c.checkCommand(), c.rotateCommand())
+	cmd.AddCommand(c.issueCommand(), c.renewCommand(), c.revokeCommand(), c.syncCommand(), c.checkCommand(), c.rotateCommand())
 	return cmd
 }
 
@@ -55,22 +54,31 @@ func (c *certs) define(cmd *cobra.Command, run certFunc) *cobra.Command {
 func (c *certs) change(d *pki.Directory, write func() error, next string) error {
 	defer c.writingFiles()()
 	err := write()
+	c.printWritten(d.Written)
+	if err != nil {
+		return err
+	}
+	if len(d.Written) == 0 {
+		c.out.line("No file has changed.")
+	}
+	for _, note := range d.Notes {
+		c.out.line("%s", printable(note))
+	}
+	c.out.line("%s", next)
+	return nil
+}
+
+// printWritten names files, with one line for each directory.
+func (a *app) printWritten(paths []string) {
 	byDirectory := map[string][]string{}
-	for _, path := range d.Written {
+	for _, path := range paths {
 		dir, name := filepath.Split(path)
 		byDirectory[dir] = append(byDirectory[dir], name)
 	}
 	for _, dir := range slices.Sorted(maps.Keys(byDirectory)) {
 		slices.Sort(byDirectory[dir])
-		c.out.line("%s", printable(strings.TrimSpace("Wrote "+strings.TrimSpace(dir+" "+strings.Join(byDirectory[dir], " ")))))
+		a.out.line("%s", printable(strings.TrimSpace("Wrote "+strings.TrimSpace(dir+" "+strings.Join(byDirectory[dir], " ")))))
 	}
-	if err == nil && len(d.Written) == 0 {
-		c.out.line("No file has changed.")
-	}
-	if err == nil {
-		c.out.line("%s", next)
-	}
-	return err
 }
 
 const copyAndCheck = "Copy the files to the servers and clients that use them, and run `hawser cert check`."
@@ -81,9 +89,11 @@ func certificateStatus(c pki.Certificate, now time.Time) string {
 		return "revoked"
 	case now.After(c.NotAfter):
 		return "expired"
+	case c.Missing:
+		return "file-missing"
 	case now.Before(c.NotBefore):
 		return "not-yet-valid"
-	case now.AddDate(0, 0, 30).After(c.NotAfter):
+	case now.Add(pki.ExpiryNotice).After(c.NotAfter):
 		return "expiring"
 	case c.Foreign():
 		return "other-ca"
@@ -99,7 +109,7 @@ func (c *certs) list(_ context.Context, d *pki.Directory, _ []string) error {
 	var listed []object
 	var rows [][]string
 	for _, x := range all {
-		hosts, status := notNil(slices.Concat(x.DNSNames, each(x.IPAddresses, net.IP.String))), certificateStatus(x, time.Now())
+		hosts, status := notNil(pki.Hosts(x.Certificate)), certificateStatus(x, time.Now())
 		listed = append(listed, object{
 			{"name", x.Name}, {"file", x.File}, {"subject", x.Subject.String()}, {"issuer", x.Issuer.String()}, {"hosts", hosts},
 			{"ca", x.IsCA}, {"expires", x.NotAfter}, {"status", status}, {"fingerprint", adminpb.Fingerprint(x.Raw)},
@@ -146,6 +156,22 @@ func (c *certs) revokeCommand() *cobra.Command {
 	onlyReplaced := cmd.Flags().Bool("replaced", false, "keep the current certificates valid")
 	return c.define(cmd, func(_ context.Context, d *pki.Directory, args []string) error {
 		return c.change(d, func() error { return d.Revoke(args, *onlyReplaced) }, "Copy the lists to the servers, and run `hawser cert check`.")
+	})
+}
+
+func (c *certs) syncCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "sync", Short: "Add the revocations that the directory lacks", Args: cobra.NoArgs,
+		Long: `Add the revocations that the servers remember to the directory's lists, and those of a directory
+whose CA it shares. Run this after you have restored the directory from a copy.`,
+	}
+	e := c.newEnv(cmd)
+	return c.define(cmd, func(ctx context.Context, d *pki.Directory, _ []string) error {
+		status, err := lookUp(ctx, e.conn, (*admin).ClusterStatus, &adminpb.ClusterStatusRequest{})
+		if err != nil {
+			return err
+		}
+		return c.change(d, func() error { return d.Sync(status.Tls) }, "Copy the lists to the servers, and run `hawser cert check`.")
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/pki"
 	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 func initCommand(a *app) *cobra.Command {
@@ -18,11 +19,11 @@ func initCommand(a *app) *cobra.Command {
 		Use:   "init DIR NAME=HOST[:PORT][,HOST...]...",
 		Short: "Write the certificates and configuration of a secure cluster, or of further nodes",
 		Long: `Write a directory for each node, and one for the operator. The nodes get TLS, authentication,
-the audit log and a key for encrypted backups. Run it again with a new name to add a node; nothing
-that exists is overwritten.
+the audit log and a key for encrypted backups. Run it again with a new name to add a node; no
+certificate or key is overwritten.
 
 A node serves clients at PORT (default 2379), peers at the next port, and metrics at the one after.
-Further hosts, such as a load balancer, are added to its certificates.`,
+Further hosts, such as a load balancer or a wildcard, are added to its certificates.`,
 		Example: "  hawser init production n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3",
 		Args:    cobra.MinimumNArgs(2),
 	}
@@ -33,13 +34,14 @@ Further hosts, such as a load balancer, are added to its certificates.`,
 	return cmd
 }
 
-func addCAFlags(cmd *cobra.Command, cas *[2]pki.CAFiles) {
+func addCAFlags(cmd *cobra.Command, cas *pki.CAs) {
 	for i, flag := range []string{"ca", "peer-ca"} {
-		cmd.Flags().StringVar(&cas[i].Cert, flag, "", "certificate of an existing CA for "+[]string{"clients", "peers"}[i]+" (default: a new CA)")
-		cmd.Flags().StringVar(&cas[i].Key, flag+"-key", "", "private key of --"+flag)
+		cmd.Flags().StringVar(&cas.Files[i].Cert, flag, "", "certificate of an existing CA for "+[]string{"clients", "peers"}[i]+", with those above it (default: a new CA)")
+		cmd.Flags().StringVar(&cas.Files[i].Key, flag+"-key", "", "private key of --"+flag)
 	}
+	cmd.Flags().BoolVar(&cas.AllowShared, string(risk.AllowSharedCA), false, "accept that whoever has this directory can be root in the other cluster of that CA")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		for _, ca := range cas {
+		for _, ca := range cas.Files {
 			if (ca.Cert == "") != (ca.Key == "") {
 				return failf(exitUsage, "give --ca together with --ca-key, and --peer-ca with --peer-ca-key")
 			}
@@ -85,39 +87,55 @@ func (a *app) initialize(plan pki.Plan, settings, args []string) error {
 		plan.Settings[strings.ToLower(strings.TrimLeft(key, "-"))] = value
 	}
 	defer a.writingFiles()()
-	added, isNew, err := pki.Init(dir, plan)
+	done, err := pki.Init(dir, plan)
 	if errors.As(err, new(pki.PlanError)) {
 		return &exitError{exitUsage, err}
 	} else if err == nil {
-		a.printNextSteps(func(name string) string { return shellWord(filepath.Join(dir, name)) }, added, isNew)
+		a.printNextSteps(func(name string) string { return shellWord(filepath.Join(dir, name)) }, done)
 	}
 	return err
 }
 
 // printNextSteps says what to do next. path returns a file of the directory, as a word for the shell.
-func (a *app) printNextSteps(path func(string) string, added []pki.Node, isNew bool) {
-	if len(added) == 0 {
-		a.out.line("These nodes exist already, so nothing was changed.")
-		return
+func (a *app) printNextSteps(path func(string) string, done pki.Outcome) {
+	for _, note := range done.Notes {
+		a.out.line("%s", printable(note))
 	}
-	if isNew {
+	if done.IsNew {
 		a.out.line("Keep %s private, and keep a copy elsewhere: it has the keys of the CAs and of the backups.\n", path(filepath.Dir(pki.EnvFile)))
+	} else {
+		a.printWritten(done.Written)
 	}
-	a.out.line("Start the new nodes:")
-	for _, n := range added {
+	printCopy := func(n pki.Node) {
 		host := n.Hosts[0]
-		switch {
-		case n.IsLocal():
-			a.out.line("  hawser --config-file %s &", path(filepath.Join(n.Name, pki.ConfigFile)))
-			continue
-		case strings.Contains(host, ":"):
+		if strings.Contains(host, ":") {
 			host = "[" + host + "]"
 		}
 		a.out.line("  rsync -ac --chown hawser:hawser %s/ %s", path(n.Name), shellWord("root@"+host+":/etc/hawser"))
+	}
+	for _, n := range done.Changed {
+		a.out.line("The configuration of %s now names the other nodes, so that it rejoins them if it loses its disk. It needs no restart.", n.Name)
+		if !n.IsLocal() {
+			printCopy(n)
+		}
+	}
+	if len(done.Added) == 0 && len(done.Written) == 0 {
+		a.out.line("These nodes exist already, so nothing was changed.")
+	}
+	if len(done.Added) == 0 {
+		return
+	}
+	a.out.line("Start the new nodes:")
+	for _, n := range done.Added {
+		if n.IsLocal() {
+			a.out.line("  hawser --config-file %s &", path(filepath.Join(n.Name, pki.ConfigFile)))
+			continue
+		}
+		printCopy(n)
 		a.out.line("  ssh root@%s systemctl enable --now --no-block hawser", n.Hosts[0])
 	}
 	a.out.line("Then check the cluster:\n  . %s\n  hawser cluster status", path(pki.EnvFile))
-	if isNew {
+	if done.IsNew {
 		a.out.line("And turn on backups, which %s decrypts:\n  hawser cluster set backup-url=s3://BUCKET/PREFIX", path(pki.IdentityFile))
 	}
 }

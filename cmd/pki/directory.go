@@ -1,19 +1,20 @@
 // Package pki keeps the directory of `hawser init` and `hawser cert`: a subdirectory for each server, and one for the
 // operator, which alone has the keys of the CAs. A flat directory of another tool counts as an operator's.
 //
+// The directory keeps a record of what it has issued, and its revocations only grow.
 // It replaces every file atomically, and an operation that was interrupted can be repeated. It never talks to a cluster.
 package pki
 
 import (
 	"bytes"
-	"cmp"
+	"crypto"
 	"crypto/x509"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
+	"time"
 
 	"github.com/hawser-kv/hawser/internal/textfile"
 )
@@ -21,8 +22,8 @@ import (
 // Subdirectories of the whole, and of the operator's.
 const (
 	operatorDir = "operator"
-	// replacedDir has the earlier certificates of each file, which stay valid until they are revoked.
-	replacedDir = "replaced"
+	// recordDir has the certificates that each file has had, which stay valid until they are revoked.
+	recordDir   = "replaced"
 	rotationDir = "rotation"
 )
 
@@ -42,42 +43,30 @@ var ports = [2]port{
 	peer:   {"peer", "peer-", "peer", []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}},
 }
 
-// authority is what the servers trust at a port.
-type authority struct {
-	port
-	// bundleFile holds trusted, and listFile holds lists. Only bundleFile must exist.
-	bundleFile, keyFile, listFile string
-	trusted                       []*x509.Certificate
-	lists                         []*x509.RevocationList
-	// signers has the CA, and during its rotation also the successor. It is empty if the key is elsewhere.
-	signers []*signer
-}
-
 // Directory is an open directory. Others cannot open it until Close.
 type Directory struct {
-	root, operator string
-	lock           *os.File
+	layout
+	lock *os.File
 	// authorities has that of the clients, and then that of the peers unless they share it.
 	authorities []*authority
-	// servers are the names of their subdirectories.
-	servers []string
+	record      record
+	// sharerPaths are the directories from which this one has taken a CA.
+	sharerPaths []string
 	// Step is the last step that a rotation has begun, or NoRotation.
 	Step Step
 	// Written lists the files that have changed, relative to the directory.
 	Written []string
+	// Notes are sentences about what a successful operation has done, or could not do.
+	Notes []string
 }
 
 // Open reads a directory, or the one that an operator's belongs to.
-func Open(path string) (_ *Directory, err error) {
-	if path, err = filepath.Abs(path); err != nil {
+func Open(path string) (*Directory, error) {
+	l, err := locate(path)
+	if err != nil {
 		return nil, err
 	}
-	d := &Directory{root: path, operator: path}
-	if inner := filepath.Join(path, operatorDir); exists(inner) {
-		d.operator = inner
-	} else if filepath.Base(path) == operatorDir {
-		d.root = filepath.Dir(path)
-	}
+	d := &Directory{layout: l}
 	if d.lock, err = os.Open(d.operator); err != nil {
 		return nil, err
 	}
@@ -96,63 +85,32 @@ func Open(path string) (_ *Directory, err error) {
 // Close releases the directory.
 func (d *Directory) Close() { _ = d.lock.Close() }
 
-func (d *Directory) read() error {
+// read reads all but the certificates. The caller holds the lock.
+func (d *Directory) read() (err error) {
+	// Another command may have added a server before the lock was taken.
+	if d.layout, err = locate(d.root); err != nil {
+		return err
+	}
 	for _, p := range ports {
-		base := filepath.Join(d.operator, p.prefix+"ca")
-		a := &authority{port: p, bundleFile: firstExisting(base+".crt", base+".pem"), keyFile: keyFileOf(base), listFile: base + ".crl"}
-		if a.bundleFile == "" && len(d.authorities) > 0 && d.root == d.operator {
+		a := d.newAuthority(p)
+		if !exists(a.bundleFile) && len(d.authorities) > 0 && d.isFlat() {
 			break
-		} else if a.bundleFile == "" {
+		} else if !exists(a.bundleFile) {
 			return fmt.Errorf("%s has no %sca.crt or %[2]sca.pem; give --dir the directory of `hawser init`, or one with a CA", d.operator, p.prefix)
 		}
-		if err := a.read(filepath.Join(d.operator, rotationDir)); err != nil {
+		if err := a.read(d.layout); err != nil {
 			return err
 		}
 		d.authorities = append(d.authorities, a)
 	}
-	if d.root != d.operator {
-		entries, err := os.ReadDir(d.root)
-		if err != nil {
-			return err
-		}
-		for _, e := range entries {
-			if _, err := os.Stat(filepath.Join(d.root, e.Name(), "peer.crt")); err == nil && e.Name() != operatorDir && e.Name()[0] != '.' {
-				d.servers = append(d.servers, e.Name())
-			}
-		}
-	}
-	return d.readStep()
-}
-
-func (a *authority) read(rotation string) (err error) {
-	if a.trusted, err = textfile.Certificates(a.bundleFile); err != nil {
+	if d.record, err = d.readRecord(); err != nil {
 		return err
 	}
-	if exists(a.listFile) {
-		if a.lists, err = textfile.RevocationLists(a.listFile); err != nil {
-			return err
-		}
+	if err := d.readSharers(); err != nil {
+		return err
 	}
-	var pairs []CAFiles
-	if old, next := a.rotationFiles(); exists(filepath.Join(rotation, next)) {
-		old, next = filepath.Join(rotation, old), filepath.Join(rotation, next)
-		pairs = []CAFiles{{old, old}, {next, next}}
-	} else if _, err := textfile.Certificates(a.keyFile); err == nil {
-		pairs = []CAFiles{{a.keyFile, a.keyFile}}
-	} else if a.keyFile != "" {
-		pairs = []CAFiles{{a.bundleFile, a.keyFile}}
-	}
-	for _, pair := range pairs {
-		s, err := readSigner(pair.Cert, pair.Key)
-		if err != nil {
-			return err
-		}
-		if len(pairs) == 1 && !slices.ContainsFunc(a.trusted, s.inChain) {
-			return fmt.Errorf("the CA of %s is not in %s; restore the file that was replaced", a.keyFile, a.bundleFile)
-		}
-		a.signers = append(a.signers, s)
-	}
-	return nil
+	d.absorbCopies()
+	return d.readStep()
 }
 
 func firstExisting(paths ...string) string {
@@ -180,13 +138,46 @@ func (d *Directory) signerOf(a *authority) (*signer, error) {
 	return a.signers[0], nil
 }
 
-// write replaces a file unless it has that content already.
-func (d *Directory) write(path string, content []byte) error {
-	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, content) {
-		return nil
+// sign returns the chain of a new certificate, which the servers accept with the directory's files.
+func (d *Directory) sign(a *authority, like *x509.Certificate, key crypto.PublicKey, validity time.Duration) ([]*x509.Certificate, error) {
+	s, err := d.signerOf(a)
+	if err != nil {
+		return nil, err
 	}
-	d.Written = append(d.Written, d.relative(path))
-	return writeFile(path, content)
+	chain, err := s.sign(like, key, validity)
+	if err != nil {
+		return nil, err
+	}
+	if err := verifyUnder(a.trusted, chain[0], chain); err != nil {
+		return nil, fmt.Errorf("servers with %s would reject a new certificate of %q: %w", a.bundleFile, like.Subject, err)
+	}
+	if ca := s.firstToEnd(); time.Until(ca.NotAfter) < validity {
+		d.note("The CA %q expires on %s, and its certificates with it. Replace it before then with `hawser cert rotate`.", ca.Subject, ca.NotAfter.Format(time.DateOnly))
+	}
+	return chain, nil
+}
+
+// note adds a sentence to Notes, once.
+func (d *Directory) note(format string, args ...any) {
+	sentence := fmt.Sprintf(format, args...)
+	if !slices.Contains(d.Notes, sentence) {
+		d.Notes = append(d.Notes, sentence)
+	}
+}
+
+// write replaces those files that have another content.
+func (d *Directory) write(changes ...change) error {
+	changes = slices.DeleteFunc(changes, func(c change) bool {
+		old, err := os.ReadFile(c.path)
+		return err == nil && bytes.Equal(old, c.content)
+	})
+	replaced, err := writeFiles(changes...)
+	for _, c := range changes[:replaced] {
+		if filepath.Dir(c.path) != d.recordPath() {
+			d.Written = append(d.Written, d.relative(c.path))
+		}
+	}
+	return err
 }
 
 // create is createDirectory for a subdirectory.
@@ -195,26 +186,20 @@ func (d *Directory) create(name string, contents files) error {
 	return createDirectory(filepath.Join(d.root, name), contents)
 }
 
-func (d *Directory) relative(path string) string {
-	return strings.TrimPrefix(path, d.root+string(filepath.Separator))
-}
-
-// publicFiles returns the authority's files in a server's directory.
-func (a *authority) publicFiles() files {
-	return files{a.prefix + "ca.crt": textfile.EncodeCertificates(a.trusted), a.prefix + "ca.crl": encodeLists(a.lists)}
-}
-
-// publish writes an authority's CAs and lists for the operator, and then for each server.
-func (d *Directory) publish(a *authority) error {
-	if err := cmp.Or(d.write(a.bundleFile, textfile.EncodeCertificates(a.trusted)), d.write(a.listFile, encodeLists(a.lists))); err != nil {
-		return err
-	}
-	for _, server := range d.servers {
-		for name, content := range a.publicFiles() {
-			if err := d.write(filepath.Join(d.root, server, name), content); err != nil {
-				return err
+// publish writes the record, and the CAs and lists of some authorities for the operator and then for each server.
+func (d *Directory) publish(authorities ...*authority) error {
+	changes := d.recordChanges()
+	for _, a := range authorities {
+		if err := a.mergeLists(); err != nil {
+			return err
+		}
+		changes = append(changes, change{a.bundleFile, textfile.EncodeCertificates(d.bundleOf(a))}, change{a.listFile, encodeLists(a.lists)})
+		for _, server := range d.servers {
+			for name, content := range a.publicFiles() {
+				changes = append(changes, change{filepath.Join(d.root, server, name), content})
 			}
 		}
+		a.behind = ""
 	}
-	return nil
+	return d.write(changes...)
 }

@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"cmp"
 	"crypto/rand"
 	"crypto/x509"
 	"errors"
@@ -20,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
@@ -30,6 +30,9 @@ const (
 	IdentityFile = operatorDir + "/backup-identity.txt"
 	settingsFile = "settings.yaml"
 )
+
+// peerURLKey is the setting that identifies a node.
+const peerURLKey = "initial-advertise-peer-urls"
 
 // Node is a member's name and address.
 type Node struct {
@@ -46,19 +49,22 @@ func ParseNode(text string) (Node, error) {
 	if !ok || strings.ContainsAny(address, "/=") {
 		return Node{}, fmt.Errorf("%.80q is not of the form NAME=HOST[:PORT], such as n1=10.0.0.1; give each node as an argument of its own", text)
 	}
-	n := Node{Name: name, Hosts: strings.Split(strings.ToLower(address), ","), port: 2379}
+	n := Node{Name: name, Hosts: strings.Split(address, ","), port: 2379}
 	if host, port, err := net.SplitHostPort(n.Hosts[0]); err == nil {
 		if n.port, err = strconv.Atoi(port); err != nil || n.port < 1 || n.port > 65533 {
 			return n, fmt.Errorf("%.80q: the port must be from 1 to 65533, because a node uses the next two as well", text)
 		}
 		n.Hosts[0] = host
 	}
-	for i, host := range n.Hosts {
-		if ip := net.ParseIP(strings.Trim(host, "[]")); ip != nil {
-			n.Hosts[i] = ip.String()
-		}
+	hosts, err := parseHosts(n.Hosts)
+	if err != nil {
+		return n, err
 	}
-	return n, checkHost(n.Hosts[0])
+	n.Hosts = hosts
+	if strings.HasPrefix(hosts[0], "*") {
+		return n, fmt.Errorf("%.80q: others reach a node at its first host, so a wildcard must come after it", text)
+	}
+	return n, nil
 }
 
 // IsLocal reports whether only this machine reaches the node.
@@ -115,55 +121,86 @@ type Plan struct {
 	Nodes []Node
 	// Settings override those of the configuration files, and an empty value removes one. The first ones stay for later nodes.
 	Settings map[string]string
-	// CAs are those of clients and of peers.
-	CAs      [2]CAFiles
+	CAs      CAs
 	Validity time.Duration
 }
 
 // PlanError is a mistake in what was asked for, such as a name or a setting.
 type PlanError struct{ error }
 
-// Init creates the directory of a cluster, or adds nodes to one. It returns the nodes that were missing, and whether the
-// operator's files were. It writes nothing until it has made and checked all files.
-func Init(path string, plan Plan) (added []Node, isNew bool, err error) {
-	d := &Directory{root: path, operator: filepath.Join(path, operatorDir)}
+// Outcome is what Init has done.
+type Outcome struct {
+	// IsNew means that the operator's files were missing.
+	IsNew bool
+	// Added are the nodes that were missing. Changed existed, and have a new configuration file.
+	Added, Changed []Node
+	// Written and Notes are as in Directory.
+	Written, Notes []string
+}
+
+// Init creates the directory of a cluster, or adds nodes to one. It writes nothing until it has made and checked all files.
+func Init(path string, plan Plan) (Outcome, error) {
+	root, err := filepath.Abs(path)
+	if err != nil {
+		return Outcome{}, err
+	}
+	d := &Directory{layout: layout{root: root, operator: filepath.Join(root, operatorDir)}, record: record{}}
+	done := Outcome{IsNew: !exists(d.operator)}
 	var shared settings
 	var operator files
-	if isNew = !exists(d.operator); isNew {
+	if done.IsNew {
 		shared, operator, err = d.found(plan)
-	} else if plan.CAs != [2]CAFiles{} {
+	} else if plan.CAs.Files != [2]CAFiles{} {
 		err = fmt.Errorf("%s has its CAs already; `hawser cert rotate` replaces them", path)
 	} else if d, err = Open(path); err == nil {
 		defer d.Close()
 		shared, err = readSettings(filepath.Join(d.operator, settingsFile), "initial-cluster-token", "join")
 	}
 	if err != nil {
-		return nil, false, err
+		return Outcome{}, err
 	}
 	added, peerURLs, err := d.missing(plan.Nodes)
 	if err != nil {
-		return nil, false, err
+		return Outcome{}, err
+	}
+	var grown []change
+	if !done.IsNew {
+		if grown, done.Changed, err = d.growFromOne(shared, peerURLs); err != nil {
+			return Outcome{}, err
+		}
 	}
 	made := make([]files, len(added))
 	for i, n := range added {
 		if made[i], err = d.serverFiles(n.Name, n.Hosts, plan.Validity); err != nil {
-			return nil, false, err
+			return Outcome{}, err
 		}
 		if made[i][ConfigFile], err = n.configuration(shared, plan.Settings, peerURLs); err != nil {
-			return nil, false, PlanError{err}
+			return Outcome{}, PlanError{err}
 		}
 	}
-	if isNew {
-		if err := cmp.Or(os.MkdirAll(path, 0o700), d.create(operatorDir, operator)); err != nil {
-			return nil, false, err
+	if done.IsNew {
+		if err := os.MkdirAll(root, 0o700); err != nil {
+			return Outcome{}, err
+		}
+		if err := d.create(operatorDir, operator); err != nil {
+			return Outcome{}, err
 		}
 	}
+	if err := d.write(grown...); err != nil {
+		return Outcome{}, err
+	}
+	if err := d.publishIfBehind(); err != nil {
+		return Outcome{}, err
+	}
+	done.Written = d.Written
 	for i, n := range added {
 		if err := d.create(n.Name, made[i]); err != nil {
-			return nil, false, err
+			return Outcome{}, err
 		}
 	}
-	return added, isNew, nil
+	done.Added = added
+	done.Notes = d.Notes
+	return done, nil
 }
 
 // envScript takes the endpoints. It finds its own directory in bash and zsh, and otherwise takes the working directory.
@@ -181,23 +218,12 @@ func (d *Directory) found(plan Plan) (settings, files, error) {
 			return nil, nil, fmt.Errorf("%s has files of a cluster, but no directory %q; name the directory that has it, or an empty one", d.root, operatorDir)
 		}
 	}
-	made := files{}
-	for i, p := range ports {
-		s, err := plan.CAs[i].signer(p)
-		if err != nil {
-			return nil, nil, err
-		}
-		// A root above the CA is not trusted, since it may also have signed the other CA.
-		a := &authority{port: p, trusted: []*x509.Certificate{s.certificate()}, signers: []*signer{s}}
-		if a.lists, err = s.revoke(nil); err != nil {
-			return nil, nil, err
-		}
-		d.authorities, made[p.prefix+"ca.key"] = append(d.authorities, a), s.encode()
-		maps.Copy(made, a.publicFiles())
+	made, err := d.foundAuthorities(plan)
+	if err != nil {
+		return nil, nil, err
 	}
-	clients := d.authorities[client].signers
 	identity, err := age.GenerateX25519Identity()
-	if err := errors.Join(err, checkSeparate(clients, d.authorities[peer].signers), clients[0].issue(made, "root", clientLike("root"), plan.Validity)); err != nil {
+	if err != nil {
 		return nil, nil, err
 	}
 	made[filepath.Base(IdentityFile)] = fmt.Appendf(nil, "# Without this key, the backups are lost.\n# public key: %s\n%s\n", identity.Recipient(), identity)
@@ -220,18 +246,56 @@ func (d *Directory) found(plan Plan) (settings, files, error) {
 	return shared, made, err
 }
 
+// foundAuthorities gives a new directory its CAs with all that they have revoked, and returns their files and root's.
+func (d *Directory) foundAuthorities(plan Plan) (files, error) {
+	var risks []risk.Risk
+	for i, p := range ports {
+		s, ofSharing, err := d.takeCA(plan.CAs, i)
+		if err != nil {
+			return nil, err
+		}
+		risks = append(risks, ofSharing...)
+		a := d.newAuthority(p)
+		a.trusted = []*x509.Certificate{s.certificate()}
+		a.signers = []*signer{s}
+		d.authorities = append(d.authorities, a)
+	}
+	if err := checkSeparate(d.authorities[client].signers, d.authorities[peer].signers); err != nil {
+		return nil, err
+	}
+	if err := risk.Check(risks...); err != nil {
+		return nil, err
+	}
+	d.absorbCopies()
+	made, err := d.issue(d.authorities[client], filepath.Join(d.operator, "root"), clientLike("root"), plan.Validity)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range d.authorities {
+		if err := a.mergeLists(); err != nil {
+			return nil, err
+		}
+		made[a.prefix+"ca.key"] = a.signers[0].encode()
+		made[a.prefix+"ca.crt"] = textfile.EncodeCertificates(d.bundleOf(a))
+		made[a.prefix+"ca.crl"] = encodeLists(a.lists)
+	}
+	if len(d.sharerPaths) > 0 {
+		made[sharersFile] = d.encodeSharers()
+	}
+	return made, nil
+}
+
 // missing returns the nodes that have no directory yet, and the peer URLs of all others too. It refuses a second use of a
 // name or a port.
 func (d *Directory) missing(nodes []Node) (added []Node, peerURLs []string, _ error) {
-	const key = "initial-advertise-peer-urls"
 	urlOf := map[string]string{}
 	for _, server := range d.servers {
 		if path := filepath.Join(d.root, server, ConfigFile); exists(path) {
-			s, err := readSettings(path, key)
+			s, err := readSettings(path, peerURLKey)
 			if err != nil {
 				return nil, nil, err
 			}
-			urlOf[server] = s[key].Value
+			urlOf[server] = s[peerURLKey].Value
 		}
 	}
 	for i, n := range nodes {
@@ -266,7 +330,7 @@ func (n Node) configuration(shared settings, overrides map[string]string, peerUR
 	own := map[string]string{
 		"name": n.Name, "data-dir": "/var/lib/hawser", "audit-log-path": "/var/log/hawser/audit.log",
 		"listen-client-urls": "https://" + n.address(listen, client), "advertise-client-urls": n.url(client),
-		"listen-peer-urls": "https://" + n.address(listen, peer), "initial-advertise-peer-urls": n.url(peer),
+		"listen-peer-urls": "https://" + n.address(listen, peer), peerURLKey: n.url(peer),
 		"listen-metrics-urls": "http://" + n.address(listen, peer+1),
 	}
 	if n.IsLocal() { // Such nodes share a machine, and are no services.

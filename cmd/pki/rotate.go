@@ -2,16 +2,14 @@ package pki
 
 import (
 	"cmp"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 // Step is a step of the rotation of CAs.
@@ -52,9 +50,9 @@ func (d *Directory) readStep() error {
 
 // Rotation holds the choices of a step.
 type Rotation struct {
-	// Only, unless empty, is the port whose CA is replaced. CAs are the new ones, of clients and of peers. Both apply to Trust.
+	// Only, unless empty, is the port whose CA is replaced. CAs are the new ones. Both apply to Trust.
 	Only string
-	CAs  [2]CAFiles
+	CAs  CAs
 	// Validity is that of the new certificates.
 	Validity time.Duration
 	// Arrived fails unless the cluster uses the directory's files.
@@ -68,7 +66,7 @@ func (d *Directory) Rotate(step Step, r Rotation) error {
 		return nil // It has ended.
 	case step < d.Step || step > d.Step+1:
 		return fmt.Errorf("this step is out of order; run `hawser cert rotate %s`", min(d.Step+1, Retire))
-	case step == d.Step && (r.CAs != [2]CAFiles{} || r.Only != ""):
+	case step == d.Step && (r.CAs.Files != [2]CAFiles{} || r.Only != ""):
 		return errors.New("the rotation has begun, and its CAs are chosen; repeat the step without naming any")
 	}
 	if err := d.completeStep(r.Validity); err != nil || step == d.Step {
@@ -78,7 +76,7 @@ func (d *Directory) Rotate(step Step, r Rotation) error {
 	if step == Trust {
 		err = d.beginRotation(r)
 	} else if err = r.Arrived(); err == nil {
-		err = writeFile(d.stepFile(step), nil)
+		_, err = writeFiles(change{path: d.stepFile(step)})
 	}
 	if err != nil {
 		return err
@@ -87,12 +85,14 @@ func (d *Directory) Rotate(step Step, r Rotation) error {
 	return d.completeStep(r.Validity)
 }
 
+// beginRotation chooses the new CAs, and stores them with the old ones.
 func (d *Directory) beginRotation(r Rotation) error {
 	state, successors := files{Trust.String(): nil}, map[*authority]*signer{}
+	var risks []risk.Risk
 	var cas [2][]*signer // the old and the new one of each port
 	for i, p := range ports {
 		if i == len(d.authorities) || r.Only != "" && r.Only != p.name {
-			if r.CAs[i] != (CAFiles{}) || r.Only == p.name {
+			if r.CAs.Files[i] != (CAFiles{}) || r.Only == p.name {
 				return fmt.Errorf("this rotation has no CA of %ss to replace", p.name)
 			} else if i < len(d.authorities) {
 				cas[i] = d.authorities[i].signers
@@ -104,11 +104,15 @@ func (d *Directory) beginRotation(r Rotation) error {
 		if err != nil {
 			return err
 		}
-		next, err := r.CAs[i].signer(p)
+		next, ofSharing, err := d.takeCA(r.CAs, i)
+		risks = append(risks, ofSharing...)
 		if err != nil {
 			return err
 		} else if next.inChain(old.certificate()) || old.inChain(next.certificate()) {
 			return fmt.Errorf("the new CA of %ss has the key of the old one, or one has signed the other; give another CA", p.name)
+		}
+		if d.isFlat() && len(next.chain) > 1 {
+			d.note("%s gets no root, because servers would trust all that the root has signed. Give clients a copy with the root appended.", a.bundleFile)
 		}
 		oldFile, nextFile := a.rotationFiles()
 		state[oldFile], state[nextFile], successors[a], cas[i] = old.encode(), next.encode(), next, []*signer{old, next}
@@ -116,11 +120,20 @@ func (d *Directory) beginRotation(r Rotation) error {
 	if err := checkSeparate(cas[client], cas[peer]); err != nil {
 		return err
 	}
+	if err := risk.Check(risks...); err != nil {
+		return err
+	}
 	if err := r.Arrived(); err != nil {
 		return err
 	}
 	for a, next := range successors {
 		a.signers = append(a.signers, next)
+	}
+	d.absorbCopies()
+	if len(d.sharerPaths) > 0 {
+		if err := d.write(change{filepath.Join(d.operator, sharersFile), d.encodeSharers()}); err != nil {
+			return err
+		}
 	}
 	return createDirectory(filepath.Join(d.operator, rotationDir), state)
 }
@@ -138,22 +151,19 @@ func checkSeparate(ofClients, ofPeers []*signer) error {
 }
 
 // completeStep writes whatever the step that has begun still lacks.
-func (d *Directory) completeStep(validity time.Duration) (err error) {
+func (d *Directory) completeStep(validity time.Duration) error {
 	for _, a := range d.authorities {
 		if len(a.signers) < 2 {
 			continue
 		}
 		old, next := a.signers[0], a.signers[1]
-		if !slices.ContainsFunc(a.trusted, next.certificate().Equal) {
+		if !hasKeyOf(a.trusted, next.certificate()) {
 			a.trusted = append(a.trusted, next.certificate())
 		}
 		// The old CA's list stays for good, in case somebody trusts that CA again.
-		if a.lists, err = next.revoke(a.lists); err != nil {
-			return err
-		}
 		if d.Step == Retire {
 			a.trusted = slices.DeleteFunc(a.trusted, old.inChain)
-			if err := d.write(a.keyFile, next.encode()); err != nil {
+			if err := d.write(change{a.keyFile, next.encode()}); err != nil {
 				return err
 			}
 		}
@@ -163,11 +173,15 @@ func (d *Directory) completeStep(validity time.Duration) (err error) {
 	}
 	switch d.Step {
 	case Reissue:
-		all, err := d.renewable()
+		all, err := d.Certificates()
 		if err != nil {
 			return err
 		}
-		return d.renew(slices.DeleteFunc(all, func(c Certificate) bool {
+		return d.renew(all, slices.DeleteFunc(renewable(all), func(c Certificate) bool {
+			if !isEndEntity(c.Certificate) {
+				d.note("%s says CA:TRUE and may be a CA's, so it was not replaced.", c.File)
+				return true
+			}
 			return len(c.authority.signers) < 2 || c.authority.signers[1].issued(c.Certificate)
 		}), true, validity)
 	case Retire:
@@ -175,75 +189,4 @@ func (d *Directory) completeStep(validity time.Duration) (err error) {
 		return cmp.Or(os.RemoveAll(ended), rename(filepath.Join(d.operator, rotationDir), ended), os.RemoveAll(ended))
 	}
 	return nil
-}
-
-// Differences says in sentences where the servers of a status do not use the directory's files. Before the step Retire,
-// it also names those who are connected with a certificate of an old CA.
-func (d *Directory) Differences(servers []*adminpb.ServerTLS, before Step) (found []string, _ error) {
-	all, err := d.Certificates()
-	if err != nil {
-		return nil, err
-	}
-	if len(servers) == 0 {
-		return []string{"the server lists no TLS files; upgrade it"}, nil
-	}
-	for _, server := range servers {
-		note := func(format string, args ...any) {
-			found = append(found, cmp.Or(server.Server.GetName(), "a server")+": "+fmt.Sprintf(format, args...))
-		}
-		if why := server.Server.GetError(); why != "" {
-			note("%s", why)
-			continue
-		}
-		inUse := map[string]*adminpb.TLSFile{}
-		for _, f := range server.Files {
-			if inUse[f.Flag] = f; f.Rejected+f.Fault != "" {
-				note("%s: %s", f.Path, cmp.Or(f.Rejected, f.Fault))
-			}
-		}
-		if len(inUse) == 0 {
-			note("uses no TLS")
-		}
-		for i, p := range ports {
-			a := d.authorityOf(i)
-			bundle, list := inUse[p.prefix+"trusted-ca-file"], inUse[p.name+"-crl-file"]
-			if bundle != nil && !sameFingerprints(bundle, a.trusted, func(c *x509.Certificate) []byte { return c.Raw }) {
-				note("%s differs from %s", bundle.Path, d.relative(a.bundleFile))
-			}
-			for _, c := range bundle.GetConnected() {
-				if before == Retire && len(a.signers) > 1 && c.Ca == adminpb.Fingerprint(a.signers[0].certificate().Raw) {
-					advice := "restart each with its new one"
-					if p.name == "peer" {
-						advice = "each reconnects by itself once it has its new one"
-					}
-					note("still has %s connections with the old certificate of %s; %s", p.name, strings.Join(c.Subjects, " and "), advice)
-				}
-			}
-			revokes := slices.ContainsFunc(a.lists, func(l *x509.RevocationList) bool { return len(l.RevokedCertificateEntries) > 0 })
-			if revokes && bundle != nil && list == nil {
-				note("has no --%s-crl-file, so it accepts what %s revokes", p.name, d.relative(a.listFile))
-			} else if revokes && list != nil && !sameFingerprints(list, a.lists, func(l *x509.RevocationList) []byte { return l.Raw }) {
-				note("%s differs from %s", list.Path, d.relative(a.listFile))
-			}
-			for _, flag := range []string{"cert-file", "client-cert-file"} {
-				f := inUse[p.prefix+flag]
-				if f != nil && !slices.ContainsFunc(all, func(c Certificate) bool {
-					return !c.IsCA && slices.Contains(f.Fingerprints, adminpb.Fingerprint(c.Raw))
-				}) {
-					note("%s is not a current certificate of this directory", f.Path)
-				}
-			}
-		}
-	}
-	return found, nil
-}
-
-// sameFingerprints reports whether a server uses exactly some certificates or lists, in any order.
-func sameFingerprints[T any](f *adminpb.TLSFile, wanted []T, der func(T) []byte) bool {
-	var fingerprints []string
-	for _, w := range wanted {
-		fingerprints = append(fingerprints, adminpb.Fingerprint(der(w)))
-	}
-	set := func(s []string) []string { return slices.Compact(slices.Sorted(slices.Values(s))) }
-	return slices.Equal(set(fingerprints), set(f.Fingerprints))
 }

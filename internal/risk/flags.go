@@ -50,6 +50,9 @@ const (
 	// AllowSecondPrimary accepts that a recovered follower or fenced cluster takes writes, as another cluster may.
 	AllowSecondPrimary Flag = "allow-second-primary"
 
+	// AllowSharedCA accepts that whoever has the directory of one cluster can be root in another.
+	AllowSharedCA Flag = "allow-shared-ca"
+
 	// AllowSingleCopy accepts that all but one copy of the data are deleted.
 	AllowSingleCopy Flag = "allow-single-copy"
 

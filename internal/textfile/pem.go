@@ -57,6 +57,9 @@ func KeyPairPEM(certPath, keyPath string) (chain, key []byte, err error) {
 	return EncodeCertificates(certificates), pem.EncodeToMemory(keys[0]), nil
 }
 
+// Blocks returns all blocks of a PEM file, at least one.
+func Blocks(path string) ([]*pem.Block, error) { return readBlocks(path, "") }
+
 // EncodeCertificates returns certificates in PEM.
 func EncodeCertificates(certificates []*x509.Certificate) (text []byte) {
 	for _, c := range certificates {
@@ -128,6 +131,9 @@ func readBlocks(path, kind string) ([]*pem.Block, error) {
 }
 
 func blockName(kind string) string {
+	if kind == "" {
+		return "certificate or key"
+	}
 	if strings.HasSuffix(kind, "PRIVATE KEY") || kind == "EC PARAMETERS" {
 		return "private key"
 	}

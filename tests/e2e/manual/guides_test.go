@@ -193,16 +193,19 @@ func (r *reader) moveTenant() {
 		r.await("ETCDCTL_ENDPOINTS=https://"+host+":2379 etcdctl endpoint health", "is healthy")
 	}
 	r.run("ETCDCTL_ENDPOINTS=https://10.0.3.1:2379 etcdctl put /app/origin etcd", "OK")
-	r.run("hawser init own n1=10.0.4.1 --ca $HAWSER_DIR/ca.crt --ca-key $HAWSER_DIR/ca.key", "")
+	r.run("hawser init own n1=10.0.4.1", "")
+	r.write("own/operator/env", r.read("own/operator/env"))
 	r.deploy("own", "n1")
 	defer r.kill("own-n1")
-	r.await("ETCDCTL_ENDPOINTS=https://10.0.4.1:2379 etcdctl endpoint health", "is healthy")
+	r.await("(. own/operator/env; etcdctl endpoint health)", "is healthy")
 	get, both := as("bob")+"etcdctl get --prefix /app/", "/app/origin\netcd\n/app/store\nhawser"
 	r.run(r.take("moving", "tenant check"), "Following etcd")
 	r.run(r.take("moving", "tenant status")+get, "forwarded.*Promoted.*"+both)
 	r.run(r.take("moving", "allow-move"), "may move out")
 	r.run(r.take("moving", "follow start"), "Following Hawser")
-	r.run(r.take("moving", "follow promote")+"ETCDCTL_ENDPOINTS=$own"+get, "Promoted.*"+both)
+	r.run(r.take("moving", "follow promote")+"(. own/operator/env;"+get+")", "Promoted.*"+both)
+	r.run("(unset ETCDCTL_DIAL_TIMEOUT ETCDCTL_COMMAND_TIMEOUT; ETCDCTL_CERT=own/operator/root.crt ETCDCTL_KEY=own/operator/root.key"+
+		" etcdctl --dial-timeout 2s --command-timeout 2s get /registry/pods/a || echo refused)", "refused\n$")
 
 	r.run("hawser tenant list team-b; hawser tenant unfence team-b", "fenced.*may move out")
 	r.run("(ETCDCTL_ENDPOINTS=https://10.0.5.1:2379; etcdctl user add root --no-password; etcdctl user add bob --no-password; etcdctl auth enable\n"+

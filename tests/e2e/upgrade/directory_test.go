@@ -90,3 +90,44 @@ func TestDirectoryOfAnEarlierReleaseKeepsItsRenewalsAndRevocations(t *testing.T)
 		}
 	}
 }
+
+// The earlier release has recorded only the certificates that it replaced. The first change records the others.
+func TestDirectoryOfAnEarlierReleaseGetsARecord(t *testing.T) {
+	root, binary := unpack(t, initArchive), compat.HawserBinary(t)
+	dir := filepath.Join(root, initDir)
+	parse := func(name string) *x509.Certificate {
+		parsed, err := x509.ParseCertificate(firstBlock(t, filepath.Join(root, name)))
+		check(t, err)
+		return parsed
+	}
+	wantRevoked := func(listFile string, certificates ...*x509.Certificate) {
+		t.Helper()
+		list, err := x509.ParseRevocationList(firstBlock(t, filepath.Join(root, listFile)))
+		check(t, err)
+		for _, c := range certificates {
+			if !slices.ContainsFunc(list.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(c.SerialNumber) == 0 }) {
+				t.Errorf("%s lacks a certificate of %s", listFile, c.Subject)
+			}
+		}
+	}
+	initialize := func(args ...string) {
+		t.Helper()
+		if out, code := command(t, binary, append([]string{"init"}, args...)...); code != 0 {
+			t.Fatalf("init: exit code %d: %s", code, out)
+		}
+	}
+
+	standby, ca := filepath.Join(root, "standby"), filepath.Join(dir, "operator", "ca")
+	initialize(standby, "n1=127.0.8.21", "--ca", ca+".crt", "--ca-key", ca+".key", "--allow-shared-ca")
+	cert(t, binary, standby, "revoke", filepath.Join(dir, "operator", "shop.crt"))
+	wantRevoked("standby/n1/ca.crl", parse(initDir+"/operator/gone.crt"), parse(firstOfShop))
+
+	// n1 has moved before the first change, so its files must be named. n3 is deleted after it.
+	check(t, os.Rename(filepath.Join(dir, "n1"), filepath.Join(root, "old")))
+	beforeRenewal, ofN3 := parse(initDir+"/operator/replaced/n1,peer.crt"), parse(initDir+"/n3/peer.crt")
+	initialize(dir, "n1=127.0.8.31")
+	check(t, os.RemoveAll(filepath.Join(dir, "n3")))
+	cert(t, binary, dir, "revoke", filepath.Join(root, "old", "peer.crt"), "n3")
+	wantRevoked(initDir+"/n2/peer-ca.crl", parse("old/peer.crt"), beforeRenewal, ofN3)
+	cert(t, binary, dir, "renew", "n1")
+}
