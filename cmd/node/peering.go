@@ -22,7 +22,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/peernet"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
@@ -124,7 +124,7 @@ func (p *peering) Received(node uint64) uint64 {
 
 func (p *peering) Reachable() (members []uint64) {
 	for id, r := range p.transport.Routes() {
-		if r.Kind != peernet.Unreachable {
+		if r.Kind != route.Unreachable {
 			members = append(members, id)
 		}
 	}

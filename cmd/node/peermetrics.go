@@ -3,7 +3,7 @@ package node
 import (
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/peernet"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // collect exports the members that a node knows, and the state and the traffic of its Raft connections.
@@ -32,6 +32,6 @@ func (p *peering) collect(s logging.Samples) {
 	}
 	for node, r := range p.transport.Routes() {
 		s.Flag("hawser_peer_relayed", "Whether traffic to a peer goes through a third node because the direct link is down. 1 if it does, 0 otherwise.",
-			r.Kind == peernet.Relayed, "peer", placementpb.NodeID(node).String())
+			r.Kind == route.Relayed, "peer", placementpb.NodeID(node).String())
 	}
 }

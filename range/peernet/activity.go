@@ -3,21 +3,23 @@ package peernet
 import (
 	"net"
 	"sync/atomic"
+
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
-// activity collects a peer's RouteActivity between two ticks. It is safe for concurrent use.
+// activity collects a peer's route.Activity between two ticks. It is safe for concurrent use.
 type activity struct{ bits atomic.Uint32 }
 
-func (a *activity) add(event func(RouteActivity) RouteActivity) {
+func (a *activity) add(event func(route.Activity) route.Activity) {
 	for {
 		old := a.bits.Load()
-		if next := uint32(event(RouteActivity(old))); next == old || a.bits.CompareAndSwap(old, next) {
+		if next := uint32(event(route.Activity(old))); next == old || a.bits.CompareAndSwap(old, next) {
 			return
 		}
 	}
 }
 
-func (a *activity) take() RouteActivity { return RouteActivity(a.bits.Swap(0)) }
+func (a *activity) take() route.Activity { return route.Activity(a.bits.Swap(0)) }
 
 // observedConn is a direct carrier of a session. Its bytes stand in for probes.
 type observedConn struct {
@@ -30,7 +32,7 @@ type observedConn struct {
 func (c observedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
-		c.activity.add(func(a RouteActivity) RouteActivity { return a.Received(c.dialled) })
+		c.activity.add(func(a route.Activity) route.Activity { return a.Received(c.dialled) })
 	}
 	return n, err
 }
@@ -38,7 +40,7 @@ func (c observedConn) Read(b []byte) (int, error) {
 // Write notes that the peer should soon be heard, unless b is a bare acknowledgement.
 func (c observedConn) Write(b []byte) (int, error) {
 	if c.dialled && len(b) != segmentHeader {
-		c.activity.add(RouteActivity.Sent)
+		c.activity.add(route.Activity.Sent)
 	}
 	return c.Conn.Write(b)
 }

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
@@ -165,7 +166,7 @@ func (c *cluster) heal() {
 	clear(c.cuts)
 }
 
-func (c *cluster) awaitRoute(from, to uint64, want Route) {
+func (c *cluster) awaitRoute(from, to uint64, want route.Route) {
 	c.t.Helper()
 	until(c.t, fmt.Sprintf("route %+v from %d to %d", want, from, to), func() bool { return c.nodes[from].Routes()[to] == want })
 }

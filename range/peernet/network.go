@@ -1,11 +1,11 @@
 // Package peernet opens byte streams between the members of a cluster, and keeps them flowing when
 // a link between two members fails.
 //
-// A node probes the peers that fall silent, and route*.go chooses between the direct link and a relay. A
+// A node probes the peers that fall silent, and package route chooses between the direct link and a relay. A
 // stream is a session, which moves to the chosen path without losing a byte. So the protocols above
 // need not know about partial partitions.
 //
-// It must never know what the streams carry. The choice of a route does no I/O and reads no clock.
+// It must never know what the streams carry.
 package peernet
 
 import (
@@ -25,6 +25,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // Config configures a Network. Only Listen needs Misdirected and ProbedBy.
@@ -81,7 +82,7 @@ type Network struct {
 
 	mu    sync.Mutex
 	peers map[uint64]*peer
-	table RouteTable
+	table route.Table
 	// sessions are the open ones, whichever end has dialled.
 	sessions map[sessionID]*session
 }
@@ -121,7 +122,7 @@ func (p *peer) reroute(via uint64) {
 
 // newDialler returns a Network that can only open sockets, and so needs no Stop.
 func newDialler(cfg Config) *Network {
-	return &Network{cfg: cfg, tick: min(cfg.ElectionTimeout/TicksPerElection, maxTick)}
+	return &Network{cfg: cfg, tick: min(cfg.ElectionTimeout/route.TicksPerElection, maxTick)}
 }
 
 // New returns a Network without peers. The caller must call Stop.
@@ -178,7 +179,7 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 			n.peers[id] = p
 		case slices.Equal(p.endpoints, endpoints):
 			continue
-		case n.table.Route(id).Kind == Direct:
+		case n.table.Route(id).Kind == route.Direct:
 			// When the probes' connection breaks, keepProbing reconnects and moves the streams.
 			p.endpoints, p.preferred = endpoints, 0
 			continue
@@ -195,10 +196,10 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 }
 
 // Routes returns the route to each peer.
-func (n *Network) Routes() map[uint64]Route {
+func (n *Network) Routes() map[uint64]route.Route {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	routes := make(map[uint64]Route, len(n.peers))
+	routes := make(map[uint64]route.Route, len(n.peers))
 	for id := range n.peers {
 		routes[id] = n.table.Route(id)
 	}

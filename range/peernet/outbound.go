@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // Dial opens a stream to a peer, which follows the route to that peer. A stream to a gRPC proxy, or to a release before 0.4.0,
@@ -77,7 +78,7 @@ func (n *Network) connect(ctx context.Context, p *peer, path *path) (net.Conn, e
 	if path.via != 0 {
 		return n.dialRelayed(ctx, p, path.via)
 	}
-	p.activity.add(RouteActivity.Sent) // the dial may hang
+	p.activity.add(route.Activity.Sent) // the dial may hang
 	conn, _, err := n.dialAny(ctx, n.endpointsOf(p), p.patience)
 	if err != nil {
 		return nil, err

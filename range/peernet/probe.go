@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // Probes have a connection of their own, so that no bulk data delays them. A probe is an 8-bit
@@ -43,7 +44,7 @@ func (n *Network) keepRoutes() {
 			n.mu.Unlock()
 			continue
 		}
-		var changes []RouteChange
+		var changes []route.Change
 		if excused > n.cfg.Slack() { // bounded, also if large writes never end
 			for id, p := range n.peers {
 				n.table.Observe(id, p.activity.take())
@@ -70,17 +71,17 @@ func (n *Network) keepRoutes() {
 }
 
 // announce logs a change, and keeps the set of the peers that were relayed since their last direct route.
-func (n *Network) announce(c RouteChange, relayed map[uint64]bool) {
+func (n *Network) announce(c route.Change, relayed map[uint64]bool) {
 	peer := zap.String("peer", fmt.Sprintf("%x", c.Peer))
 	switch {
-	case c.To.Kind == Relayed:
+	case c.To.Kind == route.Relayed:
 		relayed[c.Peer] = true
 		n.cfg.Logger.Warn("a peer does not answer directly, so its traffic is relayed; check the network between the two nodes",
 			peer, zap.String("relay", fmt.Sprintf("%x", c.To.Via)))
-	case relayed[c.Peer] && c.To.Kind == Direct:
+	case relayed[c.Peer] && c.To.Kind == route.Direct:
 		delete(relayed, c.Peer)
 		n.cfg.Logger.Info("a peer answers directly again, so its traffic is no longer relayed", peer)
-	case c.From.Kind == Relayed:
+	case c.From.Kind == route.Relayed:
 		n.cfg.Logger.Warn("a peer is no longer reachable through a relay; check that it runs", peer)
 	}
 }
@@ -112,7 +113,7 @@ func (n *Network) keepProbing(ctx context.Context, p *peer) {
 
 // longer returns the next pause between failing attempts.
 func (n *Network) longer(pause time.Duration) time.Duration {
-	return background.NextPause(pause, n.tick, TicksPerElection*n.tick)
+	return background.NextPause(pause, n.tick, route.TicksPerElection*n.tick)
 }
 
 func (n *Network) dialProbes(ctx context.Context, p *peer) (net.Conn, error) {
@@ -150,7 +151,7 @@ func (n *Network) probe(ctx context.Context, p *peer, conn net.Conn) {
 		for ctx.Err() == nil {
 			if !waiting.Swap(true) {
 				tick := n.tick<<p.patience.Doublings() + n.lag()
-				_ = conn.SetReadDeadline(time.Now().Add(TicksPerElection*tick + n.cfg.Slack())) // fails only if reading does
+				_ = conn.SetReadDeadline(time.Now().Add(route.TicksPerElection*tick + n.cfg.Slack())) // fails only if reading does
 			}
 			n.mu.Lock()
 			sought := n.table.Sought()

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"testing"
+
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // addProxy returns the network of a standalone proxy, which is node 0 in cuts.
@@ -24,17 +26,17 @@ func TestProxyStreamSurvivesACutAndReturnsToTheDirectLink(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, secure, nil).join()
 			proxy := c.addProxy()
-			routeIs := func(kind RouteKind) {
+			routeIs := func(kind route.Kind) {
 				until(t, fmt.Sprint("a route of kind ", kind), func() bool { return proxy.Routes()[2].Kind == kind })
 			}
-			routeIs(Direct)
+			routeIs(route.Direct)
 			progress := pump(t, dial(t, proxy, 2))
 			progress()
 			c.cut(0, 2)
-			routeIs(Relayed)
+			routeIs(route.Relayed)
 			progress()
 			c.heal()
-			routeIs(Direct)
+			routeIs(route.Direct)
 			progress()
 		})
 	}

@@ -3,6 +3,8 @@ package peernet
 import (
 	"fmt"
 	"testing"
+
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 func TestQuietStreamsSurviveCuts(t *testing.T) {
@@ -32,7 +34,7 @@ func TestCutOfAnIdleLinkIsFoundByItsFirstUse(t *testing.T) {
 		n := c.nodes[1]
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		return n.table.Route(2).Kind == Direct && len(n.table.Probes()) == 0
+		return n.table.Route(2).Kind == route.Direct && len(n.table.Probes()) == 0
 	})
 	c.cut(1, 2)
 	mustEcho(t, conn)

@@ -15,12 +15,13 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 var (
-	direct   = Route{Kind: Direct}
-	viaThree = Route{Kind: Relayed, Via: 3}
+	direct   = route.Route{Kind: route.Direct}
+	viaThree = route.Route{Kind: route.Relayed, Via: 3}
 )
 
 // pump sends random chunks over an echoing stream and compares what returns, until the test ends.

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 const (
@@ -59,7 +61,7 @@ func (n *Network) beginDial(ctx context.Context, p *peer) (context.Context, cont
 // square of their number, so only large clusters need it.
 func (n *Network) lag() time.Duration {
 	lags := min((n.peerCount.Load()-1)/peersPerLag, maxLags)
-	return min(time.Duration(lags)*n.cfg.Meter.LongestCPUWait(), TicksPerElection*n.tick).Truncate(n.tick)
+	return min(time.Duration(lags)*n.cfg.Meter.LongestCPUWait(), route.TicksPerElection*n.tick).Truncate(n.tick)
 }
 
 // tickDelay returns what is added to a tick of the route table. A node that is short of CPU must not take

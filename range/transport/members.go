@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/hawser-kv/hawser/range/peernet"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // Peers returns the IDs of all peers in ascending order.
@@ -117,7 +118,7 @@ func (t *Transport) removed(node uint64) bool {
 func (t *Transport) Listen(l net.Listener) net.Listener { return t.network.Listen(l) }
 
 // Routes returns the route to each peer.
-func (t *Transport) Routes() map[uint64]peernet.Route { return t.network.Routes() }
+func (t *Transport) Routes() map[uint64]route.Route { return t.network.Routes() }
 
 // urlsOf returns a peer's URLs.
 func (t *Transport) urlsOf(node uint64) []string {

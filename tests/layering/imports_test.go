@@ -45,9 +45,10 @@ range/replica         range/raftgroup range/raftlog range/store !net !os !grpc
 range/engine          range/raftlog !net !raft !grpc
 range/store           range/engine !mvcc !net !os !raft !grpc
 range/snapshot        range/engine range/raftlog range/replica !time !net !os !raft !grpc
-range/peernet         !mvcc !raft !grpc !pebble
-range/transport       range/peernet !mvcc !os !raft !pebble
-range/host            range/... !range/transport !range/peernet !net !os !raft
+range/peernet/route   !mvcc !time !net !os !raft !grpc !pebble
+range/peernet         range/peernet/route !mvcc !raft !grpc !pebble
+range/transport       range/peernet/... !mvcc !os !raft !pebble
+range/host            range/... !range/transport !range/peernet/... !net !os !raft
 range/...             range/engine range/host !net !os !raft
 
 placement/auth        !mvcc !time !net !os !raft !grpc !pebble

@@ -3,7 +3,7 @@ package simulation
 import (
 	"time"
 
-	"github.com/hawser-kv/hawser/range/peernet"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // electionTimeout is that of simulated nodes.
@@ -20,13 +20,13 @@ type relays struct {
 }
 
 type relayNode struct {
-	table *peernet.RouteTable
+	table *route.Table
 	life  int
 	// By peer: what waits for a route, when the newest message is due, and when a move is complete.
 	waiting    [][]func()
 	due, moved []time.Duration
 	// activity is that of the direct links since the last tick.
-	activity []peernet.RouteActivity
+	activity []route.Activity
 }
 
 // useRelays makes cut links delay messages instead of losing them, and routes around them.
@@ -43,7 +43,7 @@ func (w *world) useRelays() {
 func (r *relays) reset(n *simNode) {
 	count := len(r.nodes)
 	state := relayNode{
-		table: &peernet.RouteTable{Self: n.id()}, life: n.life, activity: make([]peernet.RouteActivity, count),
+		table: &route.Table{Self: n.id()}, life: n.life, activity: make([]route.Activity, count),
 		waiting: make([][]func(), count), due: make([]time.Duration, count), moved: make([]time.Duration, count),
 	}
 	var peers []uint64
@@ -57,7 +57,7 @@ func (r *relays) reset(n *simNode) {
 }
 
 func (r *relays) tick(n *simNode) {
-	n.clock.after(electionTimeout/peernet.TicksPerElection, func() { r.tick(n) })
+	n.clock.after(electionTimeout/route.TicksPerElection, func() { r.tick(n) })
 	state := &r.nodes[n.index]
 	if state.life != n.life {
 		r.reset(n)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/range/peernet"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // cutWorld is a cluster under load in which each of the first three nodes leads a range.
@@ -78,7 +78,7 @@ func TestProgressWhileALinkIsCut(t *testing.T) {
 			}
 			must(t, c.pass(progressWithin+2*electionTimeout))
 			c.net.heal()
-			must(t, c.pass((peernet.RecoveryTicks+5)*electionTimeout/peernet.TicksPerElection))
+			must(t, c.pass((route.RecoveryTicks+5)*electionTimeout/route.TicksPerElection))
 			t.Logf("the slowest request took %v", c.slowest)
 			must(t, errors.Join(c.errors...))
 			if len(c.stalls) > 0 {

@@ -1,4 +1,4 @@
-package peernet
+package route
 
 import (
 	"slices"
@@ -88,7 +88,7 @@ func TestDeadPeerGetsNoRelayAndCostsLittle(t *testing.T) {
 		m.talks = func(from, to uint64) bool { return from == 1 || to == 1 }
 		m.run(int(seed))
 		m.isolate(1)
-		if changes := m.run(restTicks); slices.ContainsFunc(changes, func(c RouteChange) bool { return c.To.Kind == Relayed }) {
+		if changes := m.run(restTicks); slices.ContainsFunc(changes, func(c Change) bool { return c.To.Kind == Relayed }) {
 			t.Fatalf("seed %d: changes %+v", seed, changes)
 		}
 		m.want(t, 2, 1, Route{})

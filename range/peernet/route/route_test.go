@@ -1,4 +1,4 @@
-package peernet
+package route
 
 import (
 	"math/rand/v2"
@@ -9,7 +9,7 @@ import (
 // mesh is a cluster whose nodes tick in a random order and whose probes take no time.
 type mesh struct {
 	rng    *rand.Rand
-	tables map[uint64]*RouteTable
+	tables map[uint64]*Table
 	ids    []uint64
 	cut    map[[2]uint64]bool
 	// talks reports whether a node sends a peer something on each tick. probes counts those sent.
@@ -18,12 +18,12 @@ type mesh struct {
 }
 
 func newMesh(seed uint64, nodes int) *mesh {
-	m := &mesh{rng: rand.New(rand.NewPCG(seed, 0)), tables: map[uint64]*RouteTable{}, cut: map[[2]uint64]bool{}}
+	m := &mesh{rng: rand.New(rand.NewPCG(seed, 0)), tables: map[uint64]*Table{}, cut: map[[2]uint64]bool{}}
 	for id := range uint64(nodes) {
 		m.ids = append(m.ids, id+1)
 	}
 	for _, id := range m.ids {
-		m.tables[id] = &RouteTable{Self: id}
+		m.tables[id] = &Table{Self: id}
 		m.tables[id].SetPeers(slices.DeleteFunc(slices.Clone(m.ids), func(other uint64) bool { return other == id }))
 	}
 	m.rng.Shuffle(nodes, func(i, j int) { m.ids[i], m.ids[j] = m.ids[j], m.ids[i] })
@@ -35,7 +35,7 @@ func (m *mesh) linked(a, b uint64) bool {
 }
 
 // run ticks all nodes and returns the changes of routes.
-func (m *mesh) run(ticks int) (changes []RouteChange) {
+func (m *mesh) run(ticks int) (changes []Change) {
 	for range ticks {
 		for _, a := range m.ids {
 			for _, b := range m.ids {
@@ -49,7 +49,7 @@ func (m *mesh) run(ticks int) (changes []RouteChange) {
 }
 
 // activity is that of Raft: each node writes to a connection of its own, which carries nothing back.
-func (m *mesh) activity(at, peer uint64) (a RouteActivity) {
+func (m *mesh) activity(at, peer uint64) (a Activity) {
 	if m.talks != nil && m.talks(peer, at) && !m.cut[[2]uint64{peer, at}] {
 		a = a.Received(false)
 	}
@@ -107,7 +107,7 @@ func TestStartAndDeathOfAPeerCauseNoRelay(t *testing.T) {
 		changes = append(changes, m.run(1)...)
 		clear(m.cut)
 		changes = append(changes, m.run(5)...)
-		if slices.ContainsFunc(changes, func(c RouteChange) bool { return c.To.Kind == Relayed }) {
+		if slices.ContainsFunc(changes, func(c Change) bool { return c.To.Kind == Relayed }) {
 			t.Fatalf("seed %d: changes %+v", seed, changes)
 		}
 	}

@@ -1,12 +1,12 @@
-package peernet
+package route
 
-// RouteActivity sums up the bytes that sessions have exchanged with a peer over the direct link since the
+// Activity sums up the bytes that sessions have exchanged with a peer over the direct link since the
 // last tick. The zero value is none.
-type RouteActivity uint32
+type Activity uint32
 
 const (
 	// heard: bytes have arrived. proven: some of them on a connection that this node has dialled.
-	heard RouteActivity = 1 << iota
+	heard Activity = 1 << iota
 	proven
 	// This node has sent something since it last had bytes of that kind.
 	awaitsBytes
@@ -15,11 +15,11 @@ const (
 
 // Sent adds a write to a connection that this node has dialled. Requests and Raft messages travel
 // on those, so the peer should soon be heard.
-func (a RouteActivity) Sent() RouteActivity { return a | awaitsBytes | awaitsProof }
+func (a Activity) Sent() Activity { return a | awaitsBytes | awaitsProof }
 
 // Received adds a read. Only one from a connection that this node has dialled proves that the peer
 // hears it: a link can fail in one direction, and a firewall can block one port.
-func (a RouteActivity) Received(dialled bool) RouteActivity {
+func (a Activity) Received(dialled bool) Activity {
 	if dialled {
 		return heard | proven
 	}
@@ -27,7 +27,7 @@ func (a RouteActivity) Received(dialled bool) RouteActivity {
 }
 
 // Observe records the activity with a peer. Call it at most once before each Tick.
-func (t *RouteTable) Observe(id uint64, a RouteActivity) {
+func (t *Table) Observe(id uint64, a Activity) {
 	if p := t.find(id); p != nil {
 		p.activity = a
 	}

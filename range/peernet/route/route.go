@@ -1,18 +1,17 @@
-package peernet
-
-import (
-	"cmp"
-	"slices"
-)
-
-// The code in route*.go decides whether a node reaches each peer directly or through a third node.
+// Package route decides whether a node reaches each peer directly or through a third node.
 //
-// A RouteTable is a deterministic state machine. Once per tick, its driver calls Tick and sends the
+// A Table is a deterministic state machine. Once per tick, its driver calls Tick and sends the
 // Probes over the direct links. The receiver's table answers each (Asked), and the driver passes the
 // answer to Answered. A probe needs both directions of a link, so a cut in either one is detected.
 //
 // A quiet table probes a peer only when what it has sent there is met with silence, or when another
 // node asks about that peer. It asks for relays only while a link is silent.
+package route
+
+import (
+	"cmp"
+	"slices"
+)
 
 // TicksPerElection is the least number of ticks in an election timeout.
 const TicksPerElection = 10
@@ -36,32 +35,32 @@ const (
 	RecoveryTicks = 3 * TicksPerElection
 )
 
-// RouteKind says how a peer is reached.
-type RouteKind uint8
+// Kind says how a peer is reached.
+type Kind uint8
 
 // The kinds of routes.
 const (
 	// Unreachable peers answer no probes, and no relay is known. Drivers keep trying the direct link.
-	Unreachable RouteKind = iota
+	Unreachable Kind = iota
 	Direct
 	Relayed
 )
 
 // Route is the way to a peer.
 type Route struct {
-	Kind RouteKind
+	Kind Kind
 	// Via is the relay of a Relayed route, otherwise 0.
 	Via uint64
 }
 
-// RouteChange reports a peer's new route.
-type RouteChange struct {
+// Change reports a peer's new route.
+type Change struct {
 	Peer     uint64
 	From, To Route
 }
 
-// RouteTable holds the routes of one node. The zero value has no peers.
-type RouteTable struct {
+// Table holds the routes of one node. The zero value has no peers.
+type Table struct {
 	// Self is this node's ID. It makes nodes ask different peers for a relay.
 	Self uint64
 
@@ -80,7 +79,7 @@ type routedPeer struct {
 	// still probed on behalf of others.
 	answered, unproven, wanted int
 	// activity is that of the current tick, and awaits what earlier ones have left unanswered.
-	activity, awaits RouteActivity
+	activity, awaits Activity
 	// tunnel is the relay through which it has connected during the current tick, or 0.
 	tunnel uint64
 	// due: this tick probes it. lacksRelay: it is silent, and has no relay that is known to work.
@@ -95,7 +94,7 @@ func (p *routedPeer) relaysTo(id uint64) bool {
 }
 
 // SetPeers replaces the set of peers. New ones begin as Unreachable.
-func (t *RouteTable) SetPeers(ids []uint64) {
+func (t *Table) SetPeers(ids []uint64) {
 	peers := make([]*routedPeer, 0, len(ids))
 	for _, id := range slices.Sorted(slices.Values(ids)) {
 		peers = append(peers, cmp.Or(t.find(id), &routedPeer{id: id, silent: lostTicks, answered: downTicks}))
@@ -103,22 +102,22 @@ func (t *RouteTable) SetPeers(ids []uint64) {
 	t.peers = peers
 }
 
-func (t *RouteTable) find(id uint64) *routedPeer {
+func (t *Table) find(id uint64) *routedPeer {
 	if i, ok := slices.BinarySearchFunc(t.peers, id, func(p *routedPeer, id uint64) int { return cmp.Compare(p.id, id) }); ok {
 		return t.peers[i]
 	}
 	return nil
 }
 
-// Answered records a peer's answer to a probe. The RouteTable keeps reaches.
-func (t *RouteTable) Answered(id uint64, reaches []uint64) {
+// Answered records a peer's answer to a probe. The Table keeps reaches.
+func (t *Table) Answered(id uint64, reaches []uint64) {
 	if p := t.find(id); p != nil {
 		p.silent, p.answered, p.unproven, p.awaits, p.reaches = 0, 0, 0, 0, reaches
 	}
 }
 
 // Disconnected records that the connection for probes to a peer has ended.
-func (t *RouteTable) Disconnected(id uint64) {
+func (t *Table) Disconnected(id uint64) {
 	if p := t.find(id); p != nil {
 		p.silent, p.answered, p.steady = lostTicks, downTicks, 0
 	}
@@ -126,14 +125,14 @@ func (t *RouteTable) Disconnected(id uint64) {
 
 // Tunnelled records that a peer has connected through a relay. A quiet table may have sent it
 // nothing lately, and takes the same route without waiting for silence.
-func (t *RouteTable) Tunnelled(id, via uint64) {
+func (t *Table) Tunnelled(id, via uint64) {
 	if p := t.find(id); p != nil && p.route.Kind != Relayed && p.answered > freshTicks {
 		p.silent, p.tunnel = max(p.silent, downTicks), via
 	}
 }
 
 // Route returns the route to a peer.
-func (t *RouteTable) Route(id uint64) Route {
+func (t *Table) Route(id uint64) Route {
 	if p := t.find(id); p != nil {
 		return p.route
 	}
@@ -141,7 +140,7 @@ func (t *RouteTable) Route(id uint64) Route {
 }
 
 // Tick advances time and returns the routes that changed.
-func (t *RouteTable) Tick() []RouteChange {
+func (t *Table) Tick() []Change {
 	for _, p := range t.peers {
 		if p.route.Kind == Direct && p.up() {
 			p.listen()
@@ -151,10 +150,10 @@ func (t *RouteTable) Tick() []RouteChange {
 		p.activity, p.answered = 0, min(p.answered+1, downTicks)
 		p.steady = count(p.steady, p.up(), RecoveryTicks)
 	}
-	var changes []RouteChange
+	var changes []Change
 	for _, p := range t.peers {
 		if next := t.choose(p); next != p.route {
-			changes = append(changes, RouteChange{Peer: p.id, From: p.route, To: next})
+			changes = append(changes, Change{Peer: p.id, From: p.route, To: next})
 			p.route, p.withdrawn = next, 0
 		}
 		p.tunnel = 0
@@ -164,7 +163,7 @@ func (t *RouteTable) Tick() []RouteChange {
 }
 
 // choose returns the route to a peer from this tick on.
-func (t *RouteTable) choose(p *routedPeer) Route {
+func (t *Table) choose(p *routedPeer) Route {
 	var relay uint64
 	if !p.fresh() {
 		relay = t.relayTo(p)
@@ -190,7 +189,7 @@ func (t *RouteTable) choose(p *routedPeer) Route {
 }
 
 // relayTo returns a peer that reaches target, or 0. It prefers the longest-lived link.
-func (t *RouteTable) relayTo(target *routedPeer) uint64 {
+func (t *Table) relayTo(target *routedPeer) uint64 {
 	var best *routedPeer
 	for _, p := range t.peers {
 		if p != target && p.relaysTo(target.id) && (best == nil || p.steady > best.steady) {

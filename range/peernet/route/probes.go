@@ -1,4 +1,4 @@
-package peernet
+package route
 
 import "slices"
 
@@ -24,7 +24,7 @@ type search struct {
 }
 
 // Probes returns the peers that are due a probe after the last Tick.
-func (t *RouteTable) Probes() (ids []uint64) {
+func (t *Table) Probes() (ids []uint64) {
 	for _, p := range t.peers {
 		if p.due {
 			ids = append(ids, p.id)
@@ -34,11 +34,11 @@ func (t *RouteTable) Probes() (ids []uint64) {
 }
 
 // Sought returns the peers that each probe asks about. The result is immutable.
-func (t *RouteTable) Sought() []uint64 { return t.search.sought }
+func (t *Table) Sought() []uint64 { return t.search.sought }
 
 // Asked takes a probe, and returns its answer. The driver must probe the peers in probeNow at once,
 // so that the answer to the next probe can list them.
-func (t *RouteTable) Asked(sought []uint64) (reaches, probeNow []uint64) {
+func (t *Table) Asked(sought []uint64) (reaches, probeNow []uint64) {
 	for _, id := range sought {
 		p := t.find(id)
 		if p == nil {
@@ -55,7 +55,7 @@ func (t *RouteTable) Asked(sought []uint64) (reaches, probeNow []uint64) {
 }
 
 // plan decides whom this tick probes, and what about.
-func (t *RouteTable) plan() {
+func (t *Table) plan() {
 	var relayed, lacking []uint64
 	for _, p := range t.peers {
 		p.due = p.route.Kind != Direct || p.silent >= doubtTicks || p.wanted > 0
@@ -82,7 +82,7 @@ func (t *RouteTable) plan() {
 }
 
 // askNextTurn advances the search by a tick, and reports whether it asks any peer.
-func (t *RouteTable) askNextTurn() bool {
+func (t *Table) askNextTurn() bool {
 	s := &t.search
 	ticks := s.ticks
 	s.ticks++
