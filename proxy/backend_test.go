@@ -92,6 +92,7 @@ func (b *backend) newRouter(cfg router.Config) *router.Router {
 	if cfg.After == nil {
 		cfg.After = background.System{}.After
 	}
+	cfg.NewTimer = time.NewTimer
 	cfg.Go = func(f func()) { go f() }
 	cfg.Fenced = func() bool { return false }
 	cfg.NewHashSorter = func() mvcc.Sorter { return nil }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/follow"
@@ -72,6 +73,7 @@ func openFrontend(s *session, local localData, kc keyspace.Config) *Frontend {
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
 	kc.Router.Slack, kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.slack, f.cfg.slack, f.cfg.pacer
 	kc.Router.Floors, kc.Watch.Floors = f.floorsByKey, f.floorsByKey
+	kc.Router.NewTimer = time.NewTimer
 	kc.Router.Fenced, kc.Router.Now, kc.Router.ElectionTimeout = f.fenced, f.cfg.Now, f.cfg.electionTimeout()
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
 	if f.cfg.Simulation != nil {

@@ -46,7 +46,7 @@ func (r *Router) newCaller(ctx context.Context, isWrite bool) *caller {
 		c.timeout.Reset(r.cfg.RequestTimeout)
 	} else {
 		stopped := r.stopped[r.callersMade.Add(1)%uint64(len(r.stopped))]
-		c = &caller{r: r, woken: make(chan struct{}, 1), timeout: time.NewTimer(r.cfg.RequestTimeout), stopped: stopped}
+		c = &caller{r: r, woken: make(chan struct{}, 1), timeout: r.cfg.NewTimer(r.cfg.RequestTimeout), stopped: stopped}
 	}
 	c.ctx, c.isWrite, c.mayExtend = ctx, isWrite, isWrite
 	return c

@@ -32,12 +32,14 @@ type Config struct {
 	// RequestTimeout: it would be applied anyway, and its client would send it again.
 	Slack func() time.Duration
 
-	// Now gives writes their age, by which a leader with a full link rejects them in time.
+	// Now is the clock of requests. It gives writes their age, by which a leader with a full link rejects them in time.
 	Now func() time.Time
 	// Go runs f apart from its caller, never inline, for the requests of other nodes.
 	Go func(f func())
 	// After calls f once, d from now, unless stopped before.
 	After func(d time.Duration, f func()) (stop func())
+	// NewTimer returns the timer of a caller who blocks. Unlike After, it serves many requests without an allocation.
+	NewTimer func(time.Duration) *time.Timer
 
 	// RequestTimeout ends a request on the server's side (etcd/X8). 0:
 	// 7 s, etcd's default of 5 s + 2 election timeouts.

@@ -21,6 +21,7 @@ func newRouter(cfg Config) *Router {
 	if cfg.After == nil {
 		cfg.After = background.System{}.After
 	}
+	cfg.NewTimer = time.NewTimer
 	cfg.Go = func(f func()) { go f() }
 	cfg.Fenced = func() bool { return false }
 	cfg.NewHashSorter = func() mvcc.Sorter { return nil }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
@@ -106,19 +107,18 @@ func (s *Share) try(ctx context.Context, evaluation func() error) error {
 			return err
 		}
 		forDisk := errors.Is(err, spill.ErrBusy)
-		var paused <-chan time.Time
+		pause := background.Forever
 		if forDisk {
-			paused = time.After(streamScratchPause)
+			pause = streamScratchPause
 		}
 		turn := make(chan struct{})
 		leave := s.enqueue(forDisk, func() { close(turn) })
-		select {
-		case <-turn:
-		case <-paused:
-			leave()
-		case <-ctx.Done():
-			leave()
-			return ctx.Err()
+		if background.RuntimeOf(ctx).Receive(ctx, turn, pause) {
+			continue
+		}
+		leave()
+		if err := ctx.Err(); err != nil {
+			return err
 		}
 	}
 }

@@ -4,8 +4,9 @@
 // R5, R7, R11).
 //
 // A request is a sequential function that waits only through its task (task.go). For a gRPC handler
-// that runs on the handler's goroutine. For all others it is a coroutine that the answers resume, and it
-// takes time only through Config.After, so the simulation runs it from one thread. What may take long
+// that runs on the handler's goroutine. For all others it is a coroutine that the answers resume, so the
+// simulation runs it from one thread. The package is a core: goroutines, clocks and timers come only from
+// its Config, or from the runtime of a request's context. What may take long
 // (evaluating a read, finishing a response) never runs on the ranges' workers. No request holds a lock while it waits.
 //
 // Begin with write.go, transaction.go, revoke.go and read.go. neighbours.go says what they ask of others.

@@ -2,6 +2,8 @@ package router
 
 import (
 	"context"
+
+	"github.com/hawser-kv/hawser/internal/background"
 )
 
 // Attach leaves the share of a response, if it is large, for who encodes the
@@ -43,7 +45,7 @@ func (s *Share) Sending(ctx context.Context) {
 // not before, because gRPC may keep what it does not send any more.
 func (s *Share) ReleaseAfter(ctx context.Context) {
 	s.Sending(ctx)
-	stop := context.AfterFunc(ctx, s.Release)
+	stop := background.RuntimeOf(ctx).AfterEnd(ctx, s.Release)
 	s.of.mu.Lock()
 	if !s.released { // ctx may have ended
 		s.stop = stop

@@ -53,7 +53,7 @@ type Share struct {
 	// pacer is nil unless admission paces the evaluation.
 	pacer *admission.Scanner
 	// stop ends ReleaseAfter. It is guarded by Responses.mu.
-	stop func() bool
+	stop func()
 }
 
 // newShare returns the share of a response that holds nothing yet. Without a call it is the server's own.

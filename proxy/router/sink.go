@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/spill"
@@ -81,7 +82,7 @@ func WithLargeList(ctx context.Context) context.Context {
 func (s *sink) readAgain(from []byte, rows int64) (kvs []*mvccpb.KeyValue, next []byte, err error) {
 	l := &s.list
 	// The call's context may have ended, although its response is still being sent.
-	ctx, cancel := context.WithTimeout(context.Background(), l.r.cfg.RequestTimeout)
+	ctx, cancel := background.WithTimeout(context.Background(), l.r.cfg.RequestTimeout)
 	defer cancel()
 	rest := &pb.RangeRequest{Key: from, RangeEnd: l.req.RangeEnd, Revision: l.revision, KeysOnly: l.req.KeysOnly, Serializable: l.req.Serializable}
 	stream := l.r.newStream(ctx, placementpb.Unchecked, rest, maxMessageBytes/2)

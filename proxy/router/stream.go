@@ -2,15 +2,16 @@ package router
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"math"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -129,11 +130,11 @@ func sendWhole(resp *pb.RangeResponse, file io.ReaderAt, chunkBytes int, send fu
 // awaitRoom waits until a share holds a chunk of that size: what slow clients have not
 // taken yet counts.
 func (r *Router) awaitRoom(ctx context.Context, share *Share, size int) error {
-	waiting, cancel := context.WithTimeoutCause(ctx, r.cfg.RequestTimeout/2, errWaitedForRoom)
+	waiting, cancel := background.WithTimeout(ctx, r.cfg.RequestTimeout/2)
 	defer cancel()
 	err := share.try(waiting, func() error { return share.HoldEncoded(2 * int64(size)) })
 	if err != nil && waiting.Err() != nil {
-		return context.Cause(waiting)
+		return cmp.Or(context.Cause(ctx), errWaitedForRoom)
 	}
 	return err
 }
@@ -188,7 +189,8 @@ func (r *Router) newStream(ctx context.Context, permit uint64, req *pb.RangeRequ
 // readAt is Router.readAt for a part of the stream, which holds so many bytes of rows. A stream that
 // has begun cannot start over, so it waits for an unavailable range here, without its memory and turn.
 func (s *stream) readAt(ctx context.Context, holds int, plan readPlan) error {
-	began, first := time.Now(), s.header == 0
+	began := s.r.cfg.Now()
+	first := s.header == 0
 	for plan.gated = true; ; {
 		err := s.r.readAt(ctx, plan)
 		e := outageOf(err)

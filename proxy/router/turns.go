@@ -76,6 +76,7 @@ func (t *turns) end(x *turn) {
 func (t *turns) after(d *rangepb.RangeDescriptor, f func()) {
 	s := &splitTurn{f: f}
 	t.mu.Lock()
+	// In any order: each turn has its own list of the splits that wait for it.
 	for x := range t.mu.taken {
 		if slices.ContainsFunc(x.spans, func(a mvcc.Access) bool { return d.Span().Overlaps(keysOf(a)) }) {
 			x.before = append(x.before, s)

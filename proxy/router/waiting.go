@@ -106,7 +106,8 @@ func isGated(ctx context.Context) bool { return ctx.Value(gatedKey{}) != nil }
 // fails with nothing applied. attempt must then release what it holds and return that error. It is
 // called again when the range serves, unless the request timeout has passed since the first call.
 func (r *Router) Gated(ctx context.Context, isWrite bool, attempt func(context.Context) error) error {
-	began, gated := time.Now(), context.WithValue(ctx, gatedKey{}, true)
+	began := r.cfg.Now()
+	gated := context.WithValue(ctx, gatedKey{}, true)
 	for {
 		err := attempt(gated)
 		e := outageOf(err)
@@ -132,7 +133,7 @@ func (r *Router) CheckAvailable(req *mvcc.Request) error {
 
 // awaitRecovery blocks until an outage is over, or a request that began then has timed out.
 func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, began time.Time) error {
-	left := r.cfg.RequestTimeout - time.Since(began)
+	left := r.cfg.RequestTimeout - r.cfg.Now().Sub(began)
 	if isWrite {
 		left += r.cfg.Slack() // the range may be busy with a large write
 	}
@@ -142,7 +143,7 @@ func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, beg
 	timing := background.StopwatchFrom(ctx)
 	timing.Enter(background.StageQueue)
 	defer timing.Leave()
-	bounded, cancel := context.WithTimeout(ctx, left)
+	bounded, cancel := background.WithTimeout(ctx, left)
 	defer cancel()
 	_, err := block(bounded, r, isWrite, func(t *task) (none struct{}, _ error) {
 		return none, r.outages.wait(t, e, r.cfg.Responses.Identify(ctx))

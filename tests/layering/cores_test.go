@@ -20,14 +20,14 @@ import (
 	"testing"
 )
 
-// cores are the files that are deterministic state machines, driven from
+// cores are the packages that are deterministic state machines, driven from
 // outside: what they do follows from what they are given. Whole-cluster
-// simulation rests on it.
+// simulation rests on it. "x/..." is x and all below it.
 var cores = []string{
-	"mvcc/*", "mvcc/counts/*",
-	"range/raftlog/*", "range/raftgroup/*", "range/replica/*", "range/peernet/route*",
-	"placement/control/*", "placement/meta/*", "placement/sequencer/*",
-	"proxy/router/txn*",
+	"mvcc/...",
+	"range/raftlog/...", "range/raftgroup/...", "range/replica/...", "range/peernet/route/...",
+	"placement/control/...", "placement/meta/...", "placement/sequencer/...",
+	"proxy/router/...",
 }
 
 // anyOrder is what a comment beside a loop over a map must say.
@@ -52,12 +52,15 @@ func TestCoresLetNoMapOrderOut(t *testing.T) {
 // The checkers themselves.
 func TestHabitsOfCoresAreSeen(t *testing.T) {
 	const source = `package p
-import "math/rand/v2"
+import ("context"; "math/rand/v2"; "sync"; "` + module + `/internal/background")
 type table map[string]int
 func f(m table, c chan int) (out []string) {
 	go func() {}()
 	select { case <-c: default: }
 	_ = rand.Int()
+	_, _ = context.WithTimeout(context.Background(), 1)
+	new(sync.WaitGroup).Go(nil)
+	_ = background.System{}.Now()
 	for k := range m { out = append(out, k) }
 	// In any order: nothing is kept of it.
 	for k := range m { _ = k }
@@ -70,9 +73,9 @@ func f(m table, c chan int) (out []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	exports := exportData(t, "math/rand/v2")
+	exports := exportData(t, "math/rand/v2", module+"/internal/background")
 	pkg := checkTypes(t, "p", set, []*ast.File{syntax}, exports)
-	if got := pkg.goroutinesAndClocks(); len(got) != 2 {
+	if got := pkg.goroutinesAndClocks(); len(got) != 5 {
 		t.Errorf("goroutines, clocks and chance: %q", got)
 	}
 	if got := pkg.mapLoops(); len(got) != 2 {
@@ -80,40 +83,36 @@ func f(m table, c chan int) (out []string) {
 	}
 }
 
+// checkCores visits each package that cores names, with all its files.
 func checkCores(t *testing.T, visit func(*typedPackage)) {
 	t.Helper()
-	args := make([]string, len(cores))
-	for i, c := range cores {
-		args[i] = module + "/" + path.Dir(c)
+	set := token.NewFileSet()
+	packages := make(map[string][]*ast.File)
+	for _, name := range moduleFiles(t) {
+		dir := path.Dir(name)
+		if !matchesAny(cores, dir) || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		if built, err := buildsHere(name); err != nil {
+			t.Fatal(err)
+		} else if !built {
+			continue
+		}
+		f, err := parser.ParseFile(set, filepath.Join(moduleRoot(t), name), nil, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		packages[module+"/"+dir] = append(packages[module+"/"+dir], f)
 	}
-	exports := exportData(t, args...)
+	names := sortedKeys(packages)
 	for _, core := range cores {
-		set := token.NewFileSet()
-		var files []*ast.File
-		for _, name := range moduleFiles(t) {
-			if path.Dir(name) != path.Dir(core) || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
-				continue
-			}
-			if built, err := buildsHere(name); err != nil {
-				t.Fatal(err)
-			} else if !built {
-				continue
-			}
-			f, err := parser.ParseFile(set, filepath.Join(moduleRoot(t), name), nil, parser.ParseComments)
-			if err != nil {
-				t.Fatal(err)
-			}
-			files = append(files, f)
+		if !slices.ContainsFunc(names, func(name string) bool { return matches(module+"/"+core, name) }) {
+			t.Fatalf("%s matches no package: correct the list of cores", core)
 		}
-		pkg := checkTypes(t, module+"/"+path.Dir(core), set, files, exports)
-		pkg.files = slices.DeleteFunc(pkg.files, func(f *ast.File) bool {
-			matched, _ := path.Match(path.Base(core), filepath.Base(set.File(f.Pos()).Name()))
-			return !matched
-		})
-		if len(pkg.files) == 0 {
-			t.Fatalf("%s matches no file: mend the list of cores", core)
-		}
-		visit(pkg)
+	}
+	exports := exportData(t, names...)
+	for _, name := range names {
+		visit(checkTypes(t, name, set, packages[name], exports))
 	}
 }
 
@@ -169,7 +168,6 @@ func (p *typedPackage) at(n ast.Node, says string) string {
 // goroutinesAndClocks finds what makes a core's doings depend on more than its
 // input.
 func (p *typedPackage) goroutinesAndClocks() (complaints []string) {
-	sources := []string{"math/rand", "math/rand/v2", "crypto/rand", "time"}
 	for _, f := range p.files {
 		ast.Inspect(f, func(n ast.Node) bool {
 			switch n := n.(type) {
@@ -177,14 +175,31 @@ func (p *typedPackage) goroutinesAndClocks() (complaints []string) {
 				complaints = append(complaints, p.at(n, "a core starts no goroutine: whoever drives it does"))
 			case *ast.SelectorExpr:
 				fn, ok := p.info.Uses[n.Sel].(*types.Func)
-				if ok && fn.Pkg() != nil && slices.Contains(sources, fn.Pkg().Path()) && fn.Signature().Recv() == nil {
-					complaints = append(complaints, p.at(n, "a core has no clock and no chance of its own ("+fn.FullName()+"): let the caller pass what is needed"))
+				if ok && isUndetermined(fn) {
+					complaints = append(complaints, p.at(n, "a core has no goroutine, clock or randomness of its own ("+fn.FullName()+"): let the caller pass what is needed"))
 				}
 			}
 			return true
 		})
 	}
 	return complaints
+}
+
+// isUndetermined reports whether a function reads the clock, draws a random number, or starts a timer or a goroutine.
+func isUndetermined(fn *types.Func) bool {
+	if fn.Pkg() == nil {
+		return false
+	}
+	isMethod := fn.Signature().Recv() != nil
+	switch fn.Pkg().Path() {
+	case "math/rand", "math/rand/v2", "crypto/rand", "time":
+		return !isMethod
+	case "context":
+		return slices.Contains(bypasses["context"], fn.Name())
+	case "sync", "golang.org/x/sync/errgroup":
+		return fn.Name() == "Go" || fn.Name() == "TryGo"
+	}
+	return strings.HasPrefix(fn.FullName(), "("+module+"/internal/background.System).")
 }
 
 // mapLoops finds loops over maps whose order nobody has thought of.

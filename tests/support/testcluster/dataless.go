@@ -132,7 +132,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 		PaceCuts: func(bool) bool { return false }, CanScopeCuts: func() bool { return false }, ScopeCuts: func(*placementpb.CutScope) {},
 		Router: router.Config{
 			Sequencer: p.client, RequestTimeout: farOff, SpanKeys: opt.SpanKeys,
-			Now: time.Now, After: background.System{}.After, Go: func(f func()) { go f() },
+			Now: time.Now, NewTimer: time.NewTimer, After: background.System{}.After, Go: func(f func()) { go f() },
 			Fenced: func() bool { return false }, Floors: func() mvcc.Thresholds { return mvcc.Thresholds{} },
 			QueryWindow: func() time.Duration { return 0 }, Slack: func() time.Duration { return 0 },
 		},
