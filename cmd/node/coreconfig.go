@@ -69,7 +69,7 @@ type CoreConfig struct {
 	Compactor compactor.Config
 	// LogCacheBytes is that of host.Config.
 	LogCacheBytes int64
-	// FeedBytes is that of host.ServerConfig.
+	// FeedBytes is that of remote.Config.
 	FeedBytes int64
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one
 	// alone. A data directory with data knows its own.

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
+	"github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -22,7 +23,7 @@ type localRanges struct {
 	Ranges *host.Host
 	Store  *store.Store
 	// Remote serves them to other nodes; who has connections registers it.
-	Remote *host.Server
+	Remote *remote.Server
 	// Statistics measures them for the planner, and catchUp tells whether they are behind.
 	Statistics *statistics
 	catchUp    *catchup.Tracker
@@ -53,7 +54,7 @@ func (c *Core) openRanges() (*localRanges, error) {
 	}
 	r.Store, r.history = r.Ranges.Store, newHistory(c)
 	c.cfg.storeSlack.Store(new(func() time.Duration { return time.Duration(r.Store.SlackTicks()) * c.cfg.Tick }))
-	r.Remote = host.NewServer(host.ServerConfig{
+	r.Remote = remote.NewServer(remote.Config{
 		ClusterID: c.ClusterID, Ranges: r.Ranges, Transfer: r.Ranges.Leaders.Transfer, Deposit: r.Ranges.Deposit, Clock: clock, Pacer: c.cfg.pacer,
 		FeedBytes: cmp.Or(c.cfg.FeedBytes, 64<<20), Caller: callerOf,
 	})

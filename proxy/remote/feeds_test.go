@@ -29,7 +29,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
-	"github.com/hawser-kv/hawser/range/host"
+	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -39,7 +39,7 @@ import (
 type feedNode struct {
 	node
 	db     *pebble.DB
-	server *host.Server
+	server *rangeremote.Server
 	grpc   *grpc.Server
 	pipe   *bufconn.Listener
 
@@ -70,7 +70,7 @@ func newFeedNode(t *testing.T) *feedNode {
 		t.Fatal(err)
 	}
 	n := &feedNode{node: node{t: t, store: store}, db: db, ranges: map[uint64]*replicaState{}, pipe: bufconn.Listen(1 << 16)}
-	n.server = host.NewServer(host.ServerConfig{ClusterID: cluster, Ranges: n, FeedBytes: 1 << 10, Caller: func(context.Context) string { return "" }})
+	n.server = rangeremote.NewServer(rangeremote.Config{ClusterID: cluster, Ranges: n, FeedBytes: 1 << 10, Caller: func(context.Context) string { return "" }})
 	n.grpc = grpc.NewServer()
 	n.server.Register(n.grpc)
 	served := make(chan struct{})

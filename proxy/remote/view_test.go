@@ -22,7 +22,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/host"
+	rangeremote "github.com/hawser-kv/hawser/range/remote"
 )
 
 const cluster = 7
@@ -205,11 +205,11 @@ func (w fakeWire) conn(id uint64) (grpc.ClientConnInterface, error) {
 	if n == nil {
 		return nil, errors.New("no such node")
 	}
-	return loopback{host.NewServer(host.ServerConfig{ClusterID: cluster, Ranges: n, Transfer: n.transfer})}, nil
+	return loopback{rangeremote.NewServer(rangeremote.Config{ClusterID: cluster, Ranges: n, Transfer: n.transfer})}, nil
 }
 
 // loopback encodes what crosses, and calls the server on the caller's goroutine.
-type loopback struct{ server *host.Server }
+type loopback struct{ server *rangeremote.Server }
 
 func (l loopback) Invoke(ctx context.Context, method string, args, reply any, _ ...grpc.CallOption) error {
 	for _, m := range rangepb.Ranges_ServiceDesc.Methods {

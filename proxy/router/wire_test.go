@@ -15,7 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy/remote"
-	"github.com/hawser-kv/hawser/range/host"
+	rangeremote "github.com/hawser-kv/hawser/range/remote"
 )
 
 // elsewhere are the ranges of a world that are all on another node: what is asked and
@@ -32,7 +32,7 @@ func (nothingTaken) Taken(rangepb.Span) int64 { return 0 }
 
 // putElsewhere makes the ranges of a world those of another node.
 func (w *world) putElsewhere() {
-	server := host.NewServer(host.ServerConfig{ClusterID: 7, Ranges: served{fakeRanges{w}}})
+	server := rangeremote.NewServer(rangeremote.Config{ClusterID: 7, Ranges: served{fakeRanges{w}}})
 	r := remote.New(remote.Config{
 		ClusterID: 7, NodeID: 1,
 		Descriptor: func(id uint64) *rangepb.RangeDescriptor {
@@ -134,7 +134,7 @@ func (s served) Previous([]byte, int64) (*mvccpb.KeyValue, error) { return nil, 
 func (s served) PendingOf(uint64) ([]mvcc.PendingSpan, error) { return nil, errors.New("not here") }
 
 // loopback is a connection to a server in the same process, on the caller's goroutine.
-type loopback struct{ server *host.Server }
+type loopback struct{ server *rangeremote.Server }
 
 func (l loopback) Invoke(ctx context.Context, method string, args, reply any, _ ...grpc.CallOption) error {
 	for _, m := range rangepb.Ranges_ServiceDesc.Methods {

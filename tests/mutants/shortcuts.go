@@ -270,12 +270,12 @@ var shortcutMutants = []mutant{
 	{
 		name: "heads-forget-a-key", rule: "R7",
 		change: "The heads of a latch say that a key with several versions does not exist.",
-		edits:  []edit{{"range/host/remote_latches.go", "if kv != nil {", "if kv != nil && kv.Version == 1 {"}},
+		edits:  []edit{{"range/remote/latches.go", "if kv != nil {", "if kv != nil && kv.Version == 1 {"}},
 	},
 	{
 		name: "broken-stream-releases-given-latch", rule: "R7",
 		change: "The end of a stream releases latches that a commit may name.",
-		edits:  []edit{{"range/host/remote_latches.go", "\tdelete(l.unsent, number)\n", ""}},
+		edits:  []edit{{"range/remote/latches.go", "\tdelete(l.unsent, number)\n", ""}},
 		test:   &unitTest{"./proxy/remote", "TestABrokenStreamReleasesOnlyTheLatchesThatItHasNotAnswered"},
 	},
 	{

@@ -50,6 +50,6 @@ var slipMutants = []mutant{
 	{
 		name: "feed-chunk-claims-resolved", rule: "R6",
 		change: "A feed's chunk that its limit has cut short claims to reach the replica's resolved revision.",
-		edits:  []edit{{"range/host/remote_feeds.go", "UpTo: entries[n-1].upTo", "UpTo: f.list.upTo"}},
+		edits:  []edit{{"range/remote/feeds.go", "UpTo: entries[n-1].upTo", "UpTo: f.list.upTo"}},
 	},
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy/remote"
-	"github.com/hawser-kv/hawser/range/host"
+	rangeremote "github.com/hawser-kv/hawser/range/remote"
 )
 
 // peer implements remote.Peer. It carries the proxy's messages over the stream between two nodes
@@ -204,7 +204,7 @@ func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, 
 	}
 	out := &rangepb.WriteResponse{}
 	return p.call(m, func(err error) { done(out, err) }, func(x *exchange) {
-		x.refuse(p.to.core.Remote.StartWrite(0, proto.CloneOf(m), func(r host.RemoteWriteResult) {
+		x.refuse(p.to.core.Remote.StartWrite(0, proto.CloneOf(m), func(r rangeremote.WriteResult) {
 			if a := r.Encode(); a.Malformed != "" {
 				x.answer(nil, nil, status.Error(codes.InvalidArgument, a.Malformed))
 			} else {
@@ -324,7 +324,7 @@ func (n *simNode) handle(method string, in proto.Message) (proto.Message, error)
 // Feeds implements remote.Peer.
 func (p *peer) Feeds(h remote.FeedHandler) (kick func()) {
 	var x *exchange
-	var session host.FeedSession
+	var session rangeremote.FeedSession
 	kick = p.from.soon(func() {
 		if x == nil {
 			x = p.start(h.Ended, func(x *exchange) {
@@ -352,7 +352,7 @@ func (p *peer) Feeds(h remote.FeedHandler) (kick func()) {
 }
 
 // flush sends what the feeds of a session have, as far as the stream's window allows.
-func (x *exchange) flush(session host.FeedSession, h remote.FeedHandler) {
+func (x *exchange) flush(session rangeremote.FeedSession, h remote.FeedHandler) {
 	w := x.p.to.w
 	window := w.opt.thresholds.feedWindow()
 	for x.serving() && (window == 0 || x.unread < window) {

@@ -1,4 +1,14 @@
-package host
+// Package remote serves a node's ranges to other nodes (rangepb.Ranges over gRPC). It
+// turns messages into the calls that a proxy on the same node makes of range/host, and
+// the answers back.
+//
+// A peer is not trusted to be right: whatever it names is checked before a range hears of
+// it, what one request may hold or read is bounded, and who does not take its answers
+// waits alone. What a range refuses stands in the response; a status says that the
+// request was not understood, or that contact was lost.
+//
+// proxy/remote is the client.
+package remote
 
 import (
 	"cmp"
@@ -18,18 +28,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangewire"
 )
 
-// The code in remote*.go serves a node's ranges to other nodes (rangepb.Ranges over gRPC). It
-// turns messages into the calls that a proxy on the same node makes of the Host, and
-// the answers back.
-//
-// A peer is not trusted to be right: whatever it names is checked before a range hears of
-// it, what one request may hold or read is bounded, and who does not take its answers
-// waits alone. What a range refuses stands in the response; a status says that the
-// request was not understood, or that contact was lost.
-
-// ServedRanges are the ranges of this node: a Host. The rules are those of the methods of
+// Ranges are the ranges of this node: a host.Host. The rules are those of the methods of
 // the same name there. Safe for concurrent use.
-type ServedRanges interface {
+type Ranges interface {
 	Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
 	Latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer))
 	Unlatch(rangeID uint64, owner *placementpb.TxnID)
@@ -65,11 +66,11 @@ const (
 	maxLeaseKeys = 4096
 )
 
-// ServerConfig says what a Server works with.
-type ServerConfig struct {
+// Config says what a Server works with.
+type Config struct {
 	// ClusterID of this node; who names another is refused.
 	ClusterID uint64
-	Ranges    ServedRanges
+	Ranges    Ranges
 	// Transfer has this node's replica hand a range over: host.Leaders.Transfer.
 	Transfer func(rangeID, node uint64, done func(error))
 	// Deposit is Host.Deposit.
@@ -89,7 +90,7 @@ type Server struct {
 	rangepb.UnimplementedRangesServer
 	rangepb.UnimplementedLatchingServer
 	rangepb.UnimplementedDepositsServer
-	cfg ServerConfig
+	cfg Config
 	// reading has room for the reads under way.
 	reading chan struct{}
 	feeds   feeds
@@ -102,7 +103,7 @@ type Server struct {
 }
 
 // NewServer returns a server; Register makes gRPC serve it.
-func NewServer(cfg ServerConfig) *Server {
+func NewServer(cfg Config) *Server {
 	s := &Server{cfg: cfg, reading: make(chan struct{}, maxReading)}
 	s.feeds.budget, s.feeds.mu.lists = cfg.FeedBytes, make(map[uint64]*feedList)
 	return s

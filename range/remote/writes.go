@@ -1,4 +1,4 @@
-package host
+package remote
 
 import (
 	"google.golang.org/grpc"
@@ -9,8 +9,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangewire"
 )
 
-// RemoteWriteResult is the answer to a write before it is encoded, which a worker should not do.
-type RemoteWriteResult struct {
+// WriteResult is the answer to a write before it is encoded, which a worker should not do.
+type WriteResult struct {
 	number, rangeID uint64
 	res             *mvcc.Result
 	a               rangepb.WriteAnswer
@@ -19,7 +19,7 @@ type RemoteWriteResult struct {
 }
 
 // Encode returns the answer as a message.
-func (x *RemoteWriteResult) Encode() *rangepb.NumberedAnswer {
+func (x *WriteResult) Encode() *rangepb.NumberedAnswer {
 	both := new(struct {
 		numbered rangepb.NumberedAnswer
 		answer   rangepb.WriteResponse
@@ -39,7 +39,7 @@ func (x *RemoteWriteResult) Encode() *rangepb.NumberedAnswer {
 const maxAnswersBytes = 1 << 20
 
 // sendAnswers sends a batch of answers to writes.
-func (s *Server) sendAnswers(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse], list []RemoteWriteResult) error {
+func (s *Server) sendAnswers(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse], list []WriteResult) error {
 	var (
 		answers []*rangepb.NumberedAnswer
 		size    int
@@ -67,7 +67,7 @@ func (s *Server) Pending() int64 { return s.pending.Load() }
 // Writes gives writes to the leaders of ranges. One that is not understood is answered so
 // and disturbs no other. That the stream ends withdraws none.
 func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse]) error {
-	q, stop := startOutbox(g.Context(), s.cfg.Pacer, func(list []RemoteWriteResult) error { return s.sendAnswers(g, list) })
+	q, stop := startOutbox(g.Context(), s.cfg.Pacer, func(list []WriteResult) error { return s.sendAnswers(g, list) })
 	defer stop()
 	add := q.add // bound once
 	for {
@@ -86,7 +86,7 @@ func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangep
 
 // StartWrite gives a write to the leader of its range. It either returns an error, which ends the
 // sender's stream, or calls done once.
-func (s *Server) StartWrite(number uint64, m *rangepb.WriteRequest, done func(RemoteWriteResult)) error {
+func (s *Server) StartWrite(number uint64, m *rangepb.WriteRequest, done func(WriteResult)) error {
 	if err := s.checkWrite(m); err != nil {
 		return err
 	}
@@ -95,10 +95,10 @@ func (s *Server) StartWrite(number uint64, m *rangepb.WriteRequest, done func(Re
 	if err := s.submit(m, timing, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		timing.Leave()
 		s.pending.Add(-1)
-		done(RemoteWriteResult{number: number, rangeID: rangeID, timing: timing, res: res, a: a})
+		done(WriteResult{number: number, rangeID: rangeID, timing: timing, res: res, a: a})
 	}); err != nil {
 		s.pending.Add(-1)
-		done(RemoteWriteResult{number: number, malformed: err.Error()})
+		done(WriteResult{number: number, malformed: err.Error()})
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package host
+package remote
 
 import (
 	"fmt"
@@ -15,7 +15,7 @@ import (
 
 // feedSource is a server whose ranges apply what the test tells them to. All begin at revision 1.
 type feedSource struct {
-	ServedRanges
+	Ranges
 	t        testing.TB
 	server   *Server
 	span     rangepb.Span
@@ -29,7 +29,7 @@ type feedSource struct {
 
 func newFeedSource(t testing.TB, budget int64) *feedSource {
 	r := &feedSource{t: t, span: rangepb.Span{Start: []byte("a"), End: []byte("z")}, resolved: map[uint64]int64{}}
-	r.server = NewServer(ServerConfig{ClusterID: 1, Ranges: r, FeedBytes: budget})
+	r.server = NewServer(Config{ClusterID: 1, Ranges: r, FeedBytes: budget})
 	t.Cleanup(func() {
 		if all := &r.server.feeds; all.mu.bytes != 0 || len(all.mu.lists) != 0 {
 			t.Errorf("%d bytes in %d lists are left without a stream", all.mu.bytes, len(all.mu.lists))

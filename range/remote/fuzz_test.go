@@ -1,4 +1,4 @@
-package host
+package remote
 
 import (
 	"bytes"
@@ -202,7 +202,7 @@ var methods = append(slices.Clone(rangepb.Ranges_ServiceDesc.Methods),
 		if err := decode(m); err != nil {
 			return nil, err
 		}
-		result, err := wait(ctx, func(m *rangepb.WriteRequest, done func(RemoteWriteResult)) error {
+		result, err := wait(ctx, func(m *rangepb.WriteRequest, done func(WriteResult)) error {
 			return s.(*Server).StartWrite(0, m, done)
 		}, m)
 		if err != nil {
@@ -271,7 +271,7 @@ func FuzzServer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, method int, encoded []byte) {
 		n := len(methods)
 		ranges := newStrict(t)
-		out, err := call(NewServer(ServerConfig{ClusterID: remoteCluster, Ranges: ranges, Transfer: ranges.transfer}), (method%n+n)%n, encoded)
+		out, err := call(NewServer(Config{ClusterID: remoteCluster, Ranges: ranges, Transfer: ranges.transfer}), (method%n+n)%n, encoded)
 		if err != nil {
 			if c := status.Code(err); c != codes.InvalidArgument && c != codes.FailedPrecondition && c != codes.Unimplemented {
 				t.Fatalf("%v", err)

@@ -1,4 +1,4 @@
-package host
+package remote
 
 import "github.com/hawser-kv/hawser/range/replica"
 

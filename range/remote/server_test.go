@@ -1,4 +1,4 @@
-package host
+package remote
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ import (
 func TestRequestsAreCheckedFirst(t *testing.T) {
 	for name, m := range requests() {
 		ranges := newStrict(t)
-		s := NewServer(ServerConfig{ClusterID: remoteCluster, Ranges: ranges, Transfer: ranges.transfer})
+		s := NewServer(Config{ClusterID: remoteCluster, Ranges: ranges, Transfer: ranges.transfer})
 		ask := func(m proto.Message) error {
 			b, err := proto.Marshal(m)
 			if err != nil {
@@ -57,7 +57,7 @@ func TestRequestsAreCheckedFirst(t *testing.T) {
 }
 
 func TestReadIsBounded(t *testing.T) {
-	s := NewServer(ServerConfig{ClusterID: remoteCluster, Ranges: newStrict(t)})
+	s := NewServer(Config{ClusterID: remoteCluster, Ranges: newStrict(t)})
 	m := requests()["Read"].(*rangepb.ReadRequest)
 	outside := &rangepb.KeySpan{Start: []byte("k1"), End: []byte("k8")}
 	for name, bad := range map[string]func(m *rangepb.ReadRequest){

@@ -1,4 +1,4 @@
-package host
+package remote
 
 import (
 	"slices"
@@ -72,7 +72,7 @@ func entriesOf(c rangepb.FeedChunk, events []mvcc.Event, limit int) (entries []*
 
 // encoding returns the entry's events, with or without their previous versions. A version that cannot be
 // read, such as a compacted one, is left out: the client asks for it when it needs it, and learns the reason.
-func (e *feedEntry) encoding(previous bool, ranges ServedRanges) []byte {
+func (e *feedEntry) encoding(previous bool, ranges Ranges) []byte {
 	if !previous {
 		return e.events
 	}
@@ -108,7 +108,7 @@ func adjoining(entries []*feedEntry) []*feedEntry {
 
 // piece joins the events of the first entries until they fill a message, and returns how many entries
 // that took. The bytes are valid until the stream's next turn.
-func (st *feedStream) piece(entries []*feedEntry, previous bool, ranges ServedRanges) (events []byte, n int) {
+func (st *feedStream) piece(entries []*feedEntry, previous bool, ranges Ranges) (events []byte, n int) {
 	for st.buffer = st.buffer[:0]; n < len(entries) && len(st.buffer) < pieceBytes; n++ {
 		b := entries[n].encoding(previous, ranges)
 		if n == 0 && (len(b) >= pieceBytes || len(entries) == 1) {
