@@ -1,27 +1,20 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/membership"
-	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proto/rangewire"
-	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 	"github.com/hawser-kv/hawser/range/transport"
 )
@@ -131,74 +124,6 @@ func (p *peering) Reachable() (members []uint64) {
 	return members
 }
 
-// SendSnapshot carries a snapshot to another node. A repeated one first backs off, but only briefly
-// if a quorum waits for it. One that the host gives up frees its slot at once.
-func (p *peering) SendSnapshot(o *host.OutgoingSnapshot) {
-	p.snapshots.Go(func() {
-		node, to := p.transport.Addresses.Node(o.Group, o.Replica), replicaOf{o.Group, o.Replica}
-		ctx, cancel := context.WithCancel(p.ctx)
-		defer cancel()
-		o.OnGiveUp(cancel)
-		// Nothing is held meanwhile: the view of the engine is taken with the first chunk.
-		pause := p.repeats.pause(to, time.Now())
-		select {
-		case <-time.After(pause):
-		case <-o.Urgent():
-			time.Sleep(min(pause, firstRepeatPause))
-		case <-ctx.Done():
-		}
-		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused}
-		urgency.Repair = !o.IsMove(int(p.core.Members.List().GetHeader().GetReplicas()))
-		err := p.transport.SendSnapshot(ctx, node, urgency, o.Next)
-		if p.repeats.ended(to, time.Now()) {
-			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",
-				zap.Uint64("group", o.Group), zap.Stringer("node", placementpb.NodeID(node)), zap.NamedError("last", err))
-		}
-		o.Done(err)
-	})
-}
-
-// takeSnapshot takes one of another node.
-func (p *peering) takeSnapshot(uint64) (transport.SnapshotSink, error) {
-	in, err := p.core.Ranges.Snapshots.Take()
-	if err != nil {
-		return nil, err
-	}
-	s := &sink{IncomingSnapshot: in, obsolete: make(chan struct{})}
-	in.Superseded = sync.OnceFunc(func() { close(s.obsolete) })
-	return s, nil
-}
-
-// sink is a snapshot that is received, as the transport gives it.
-type sink struct {
-	*host.IncomingSnapshot
-	received bool
-	obsolete chan struct{}
-}
-
-// Obsolete implements transport.SnapshotSink.
-func (s *sink) Obsolete() <-chan struct{} { return s.obsolete }
-
-// Finish waits until it is installed, or nobody wants it.
-func (s *sink) Finish(ctx context.Context) error {
-	s.received = true
-	done := make(chan error, 1)
-	s.Received(func(err error) { done <- err })
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// Abort gives it up, unless the range has it.
-func (s *sink) Abort(error) {
-	if !s.received {
-		s.IncomingSnapshot.Abort()
-	}
-}
-
 // linked hears that Raft messages reach another node again, or no more: a process that
 // dies is seen here first.
 func (p *peering) linked(node uint64, up bool) {
@@ -217,64 +142,11 @@ func (p *peering) Conn(node uint64) (grpc.ClientConnInterface, error) {
 	return nil, fmt.Errorf("node %x is not a member", node)
 }
 
-// peerServer answers what other nodes and standalone proxies ask of this member, and guards all services of its peer port.
-type peerServer struct {
-	adminpb.UnimplementedDiagnosticsServer
-	placementpb.UnimplementedAvailabilityServer
-	placementpb.UnimplementedJoinsServer
-	placementpb.UnimplementedNodesServer
-	placementpb.UnimplementedProxiesServer
-	n    *Node
-	core *Core
-	door *membership.Door
-	gate *proxyGate
-}
-
-// unary lets a call pass the admission and the gate for proxies.
-func (s peerServer) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if err := s.admit(ctx, info.FullMethod); err != nil {
-		return nil, err
-	}
-	return handler(ctx, req)
-}
-
-// stream is unary for a stream, whose caller must also be the node that it was.
-func (s peerServer) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	ctx := stream.Context()
-	if err := cmp.Or(s.admit(ctx, info.FullMethod), s.checkCaller(ctx)); err != nil {
-		return err
-	}
-	if s.gate.covers(ctx, info.FullMethod) {
-		stream = gatedStream{stream, s.gate}
-	}
-	return handler(srv, stream)
-}
-
 // begin listens to the others and connects to them. It returns when this node may take
 // part.
 func (p *peering) begin(ctx context.Context) error {
 	c := p.core
-	s := peerServer{n: p.n, core: c, door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins), gate: newProxyGate(p.n)}
-	p.server = grpc.NewServer(append(transport.ServerOptions(),
-		grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream),
-		grpc.WaitForHandlers(true), // They read the engine, which is closed after stop.
-		grpc.MaxRecvMsgSize(max(rangewire.MaxMessageBytes, transport.MaxFrameBytes)), grpc.MaxSendMsgSize(math.MaxInt32))...)
-	p.transport.Register(p.server)
-	c.Remote.Register(p.server)
-	p.n.inspector.Register(p.server)
-	adminpb.RegisterDiagnosticsServer(p.server, s)
-	placementpb.RegisterNodesServer(p.server, s)
-	placementpb.RegisterAvailabilityServer(p.server, s)
-	placementpb.RegisterMeterServer(p.server, c.Policy.Meters.Meter)
-	placementpb.RegisterHistoryMeterServer(p.server, c.Policy.Meters.Meter)
-	placementpb.RegisterJoinsServer(p.server, s)
-	placementpb.RegisterProxiesServer(p.server, s)
-	p.conversations = client.NewServer(client.ServerConfig{
-		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Pacer: c.cfg.pacer, Logger: p.n.log,
-		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
-		Proxy:  c.Members.AdmitProxy,
-	})
-	p.conversations.Register(p.server)
+	p.registerServices()
 	p.n.export(p.collect)
 	c.Members.Observe(p.followMembers)
 	if err := p.introduce(ctx); err != nil {
