@@ -13,7 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/metagroup"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
@@ -64,7 +64,7 @@ type metaMember struct {
 	// Admission says whether it may take part yet.
 	Admission *membership.Admission
 	// metaReplica is what the store drives.
-	metaReplica *host.MetaReplica
+	metaReplica *metagroup.Replica
 }
 
 func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
@@ -77,7 +77,7 @@ func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
 			HasQuorum: func() bool { return hearsSequencer(c.Frontend) }, StoredVersion: c.engine.ClusterVersion(),
 			Unmigrated: func() bool { return unmigrated && !c.Version.Known() },
 		}),
-		metaReplica: host.NewMetaReplica(host.MetaConfig{
+		metaReplica: metagroup.New(metagroup.Config{
 			Group: g, Service: placement.NewMember(c.Placement, g), Restored: c.Placement.Restored, Logger: c.log,
 			Changed: func() { c.Meta.Set(g) }, LeaderCommitted: c.Meta.SawCommitted,
 			ReplicaOf:   func(node uint64) uint64 { return c.Members.List().MetaReplica(node) },

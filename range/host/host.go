@@ -1,8 +1,8 @@
 // Package host holds a node's ranges. It loads the replicas when they are needed, routes writes, latches and
 // reads to them, carries their snapshots, and erases those that have left. Package remote serves the same calls to
-// other nodes, and meta.go lets the store drive the meta group's replica.
+// other nodes.
 //
-// It must never trust a peer, decide where a replica belongs, or interpret an entry of the meta group.
+// It must never trust a peer, or decide where a replica belongs.
 package host
 
 import (

@@ -20,7 +20,7 @@ var components = []string{
 	"placement/membership/[^e]*", // all but etcd's discovery, which runs before the node
 	"proxy/admin/check.go", "proxy/admin/check_*", "proxy/admission/*", "proxy/quota/*", "proxy/stall.go", "proxy/standby/*", "proxy/watch/*",
 	"proxy/move/[^gw]*", // all but the gates and the stream wrapper, which run in gRPC's handlers
-	"range/compactor/*", "range/host/meta*", "range/integrity/*", "range/stats/*",
+	"range/compactor/*", "range/integrity/*", "range/metagroup/*", "range/stats/*",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.

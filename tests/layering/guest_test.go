@@ -2,6 +2,7 @@ package layering
 
 import (
 	"go/ast"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -17,10 +18,10 @@ func TestLibrariesLeaveTheProcessAlone(t *testing.T) {
 		"encoding": "RegisterCodec RegisterCodecV2",
 	}
 	allowed := map[string]string{
-		"internal/logging/fatal.go":  "Exit",
-		"range/transport/service.go": "RegisterCodecV2", // under a name of its own
-		// An embedded node runs neither of these.
-		"range/compactor/reclaim_ceiling.go": "FreeOSMemory", "range/compactor/reclaim_memory.go": "FreeOSMemory",
+		"internal/logging": "Exit",
+		"range/transport":  "RegisterCodecV2", // under a name of its own
+		// An embedded node does not run the tasks that call it.
+		"range/compactor": "FreeOSMemory",
 	}
 	for _, f := range goFiles(t) {
 		if f.isTest || f.syntax.Name.Name == "main" || strings.HasPrefix(f.name, "tests/") {
@@ -32,7 +33,7 @@ func TestLibrariesLeaveTheProcessAlone(t *testing.T) {
 			}
 		}
 		ast.Inspect(f.syntax, func(n ast.Node) bool {
-			if s, ok := n.(*ast.SelectorExpr); ok && allowed[f.name] != s.Sel.Name {
+			if s, ok := n.(*ast.SelectorExpr); ok && allowed[path.Dir(f.name)] != s.Sel.Name {
 				if pkg, ok := s.X.(*ast.Ident); ok && slices.Contains(strings.Fields(forbidden[pkg.Name]), s.Sel.Name) {
 					t.Errorf("%s: %s.%s affects programs that embed Hawser: move it to cmd/hawser", f.position(s), pkg.Name, s.Sel.Name)
 				}

@@ -48,6 +48,7 @@ range/snapshot        range/engine range/raftlog range/replica !time !net !os !r
 range/peernet/route   !mvcc !time !net !os !raft !grpc !pebble
 range/peernet         range/peernet/route !mvcc !raft !grpc !pebble
 range/transport       range/peernet/... !mvcc !os !raft !pebble
+range/metagroup       range/raftgroup range/replica range/store !net !os !raft !grpc
 range/remote          range/replica range/snapshot !net !os !raft !pebble
 range/host            range/... !range/remote !range/transport !range/peernet/... !net !os !raft
 range/...             range/engine range/host !net !os !raft

@@ -1,4 +1,8 @@
-package host
+// Package metagroup lets the store drive a node's replica of the meta group: the Raft group on one
+// side, the placement service on the other.
+//
+// It must never interpret an entry.
+package metagroup
 
 import (
 	"cmp"
@@ -13,24 +17,21 @@ import (
 	"github.com/hawser-kv/hawser/range/store"
 )
 
-// This file lets the store drive a node's replica of the meta group: the Raft group on one
-// side, the placement service on the other.
-
-// MetaService is the state machine's side of the group: *placement.Member.
-type MetaService interface {
+// Service is the state machine's side of the group: *placement.Member.
+type Service interface {
 	Follow()
 	Drive()
 	Confirmed(readContext []byte)
 	Tick()
 }
 
-// MetaConfig says what a MetaReplica connects. Its functions run on the store's worker.
-type MetaConfig struct {
+// Config says what a Replica connects. Its functions run on the store's worker.
+type Config struct {
 	Group   *raftgroup.Group
-	Service MetaService
+	Service Service
 	// Restored has the state machine read its rows again, after a snapshot that ends at (index, term).
 	Restored func(index, term uint64) error
-	// Changed is called by NewMetaReplica and after each round, when the group's state may have changed.
+	// Changed is called by New and after each round, when the group's state may have changed.
 	Changed func()
 	// LeaderCommitted takes an index that a message has shown to be committed.
 	LeaderCommitted func(index uint64)
@@ -43,9 +44,9 @@ type MetaConfig struct {
 	Logger  *zap.Logger
 }
 
-// MetaReplica is the meta group's member of the store.
-type MetaReplica struct {
-	cfg    MetaConfig
+// Replica is the meta group's member of the store.
+type Replica struct {
+	cfg    Config
 	group  *raftgroup.Group
 	raft   *raftgroup.Driver
 	failed error
@@ -57,17 +58,17 @@ type MetaReplica struct {
 	tries int
 }
 
-// NewMetaReplica returns a replica that the store may load after UseCarrier.
-func NewMetaReplica(cfg MetaConfig) *MetaReplica {
+// New returns a replica that the store may load after UseCarrier.
+func New(cfg Config) *Replica {
 	cfg.Changed() // the term of a vote that was given before the restart counts
-	return &MetaReplica{cfg: cfg, group: cfg.Group}
+	return &Replica{cfg: cfg, group: cfg.Group}
 }
 
 // UseCarrier says how snapshots travel.
-func (m *MetaReplica) UseCarrier(c raftgroup.Carrier) { m.raft = raftgroup.NewDriver(m.group, c) }
+func (m *Replica) UseCarrier(c raftgroup.Carrier) { m.raft = raftgroup.NewDriver(m.group, c) }
 
 // Handle takes Raft messages; Flush asks the placement service what it wants.
-func (m *MetaReplica) Handle(ev any) {
+func (m *Replica) Handle(ev any) {
 	switch ev := ev.(type) {
 	case *raftpb.Message, raftgroup.Received, raftgroup.Sent:
 		if err := m.raft.Handle(ev); err != nil {
@@ -97,13 +98,13 @@ func (m *MetaReplica) Handle(ev any) {
 }
 
 // check keeps an error for the next Flush, which stops the store, and reports whether there was none.
-func (m *MetaReplica) check(err error) bool {
+func (m *Replica) check(err error) bool {
 	m.failed = cmp.Or(err, m.failed)
 	return err == nil
 }
 
 // installed has the group go on from a snapshot, if that can be read by now.
-func (m *MetaReplica) installed() {
+func (m *Replica) installed() {
 	err := m.group.Installed(m.cfg.Restored)
 	if m.unread = capacity.IsShortage(err); !m.unread {
 		m.failed = err
@@ -111,7 +112,7 @@ func (m *MetaReplica) installed() {
 }
 
 // Flush gives the service and the group their turns until neither wants more.
-func (m *MetaReplica) Flush(r *store.Round) {
+func (m *Replica) Flush(r *store.Round) {
 	m.cfg.Service.Follow() // before a vote leaves with this round
 	m.check(m.raft.Begin(r))
 	for m.failed == nil {
@@ -140,7 +141,7 @@ func (m *MetaReplica) Flush(r *store.Round) {
 }
 
 // Tick passes one tick.
-func (m *MetaReplica) Tick() {
+func (m *Replica) Tick() {
 	if m.unread {
 		m.installed()
 	}
@@ -159,7 +160,7 @@ func (m *MetaReplica) Tick() {
 }
 
 // WantsTicks is always true: the meta group never sleeps.
-func (m *MetaReplica) WantsTicks() bool { return true }
+func (m *Replica) WantsTicks() bool { return true }
 
 // Close has nothing to answer: requests to the sequencer wait in placement/client.
-func (m *MetaReplica) Close(error) {}
+func (m *Replica) Close(error) {}
