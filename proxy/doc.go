@@ -6,7 +6,7 @@
 //     A call for keys then passes its gates (keycall.go, gates.go): the quotas, admission and the router.
 //   - server.go and frontdoor.go serve gRPC and HTTP on one port. That includes etcd's health checks, metrics and JSON
 //     gateway, and hosts the admin services and their console (adminwiring.go, ownbackups.go, console.go).
-//   - packed.go and spilled*.go send large responses, and stall.go ends the watch streams that a node cannot advance.
+//   - packed.go and spilled*.go send large responses.
 //
 // It must never own data or import an add-on. Following, tenants and their moves come as the gates and wrappers of
 // AddOns, which cmd/node supplies. Package guard decides permissions, package router answers a request over many

@@ -8,13 +8,13 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/stall"
 )
 
 // watchdog wires the detection of stalled watches.
-func (c *Frontend) watchdog() proxy.StallWatchdog {
-	return proxy.StallWatchdog{
+func (c *Frontend) watchdog() stall.Watchdog {
+	return stall.Watchdog{
 		Tick: c.cfg.Tick, ElectionTicks: c.cfg.ElectionTicks, StallTicks: client.StallTimeouts * c.cfg.ElectionTicks,
 		Alone:   c.Members.Alone,
 		Contact: c.Meta.contact, Stalled: c.Frontier.Stalled, End: c.Watch.EndStalled, Logger: c.log,

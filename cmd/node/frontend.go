@@ -12,7 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/proxy/keyspace"
 	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -57,7 +57,7 @@ type localData struct {
 	failed  <-chan struct{}
 	err     func() error
 	load    func() *placementpb.NodeLoad
-	hasher  admin.CheckLocal
+	hasher  check.Local
 	pin     func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
 	backups *export.ScheduleAccess
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/integrity"
 )
@@ -64,8 +64,8 @@ func wireEraser(c *Core) {
 }
 
 // checkClientOf returns the way to the replicas of all nodes.
-func checkClientOf(f *Frontend) *admin.Checker {
-	return &admin.Checker{
+func checkClientOf(f *Frontend) *check.Checker {
+	return &check.Checker{
 		ClusterID: f.ClusterID, NodeID: f.NodeID, Local: f.local.hasher, Call: f.Keyspace.Ranges.Call, Alarms: f.Alarms, Logger: f.log,
 		Floors: f.floorsByKey,
 		Range:  func(key []byte) *rangepb.RangeDescriptor { return f.Router.Directory().Lookup(key) },
@@ -78,7 +78,7 @@ func checkClientOf(f *Frontend) *admin.Checker {
 }
 
 // Checker implements proxy.Cluster.
-func (p placementAdmin) Checker() *admin.Checker { return checkClientOf(p.Frontend) }
+func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.Frontend) }
 
 // HashReplica implements placementpb.NodesServer.
 func (s peerServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {

@@ -89,7 +89,7 @@ func isFinal(err error) bool {
 
 // step reads the members, and registers this node if it is missing and there is a place for it.
 func (s DiscoveryService) step(ctx context.Context, kv clientv3.KV) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.Client.RequestTimeout)
+	ctx, cancel := background.WithTimeout(ctx, s.Client.RequestTimeout)
 	defer cancel()
 	size, err := s.size(ctx, kv)
 	if err != nil {

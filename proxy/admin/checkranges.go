@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/check"
 )
 
 // checkService runs the comparisons of replicas that operators ask for.
@@ -26,7 +27,7 @@ type checkService struct {
 
 // checkerSource is the part of Cluster that compares replicas.
 type checkerSource interface {
-	Checker() *Checker
+	Checker() *check.Checker
 }
 
 // CheckRanges compares the replicas of ranges, and streams the results.

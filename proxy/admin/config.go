@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -104,7 +105,7 @@ type Cluster interface {
 	// TransferLeader returns when the node leads the range.
 	TransferLeader(ctx context.Context, rangeID, node uint64) error
 	// Checker returns what compares replicas.
-	Checker() *Checker
+	Checker() *check.Checker
 	// Diagnose serves a request that is already authorized and validated.
 	Diagnose(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
 	// BackupState returns the progress of scheduled backups, or nil. The result is immutable.

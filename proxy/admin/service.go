@@ -1,9 +1,9 @@
-// Package admin is the operators' gRPC service, the comparison of replicas (check*.go) and the web console
+// Package admin is the operators' gRPC service and the web console
 // (console.go). The service keeps no state: it asks the sequencer, the router and the other nodes. Each subject has its own
 // type with only the dependencies that it uses, and Service composes them.
 //
 // With authentication on, it must never serve a caller who is not root, except about that caller's own tenant, or an
-// operator without any key (operators.go). A check never stops a replica without a majority against it. The console
+// operator without any key (operators.go). The console
 // offers no call that writes or returns a value.
 package admin
 

@@ -32,7 +32,7 @@ func (noLeases) QueryLease(_ int64, done func(*placementpb.LeaseAnswer, error)) 
 func TestRevokeAsksTheSequencerOnlyIfTheIDHidesTheOwner(t *testing.T) {
 	asks := mvcc.ErrLeaseNotFound // the answer of a sequencer without leases
 	leases := router.New(router.Config{
-		Sequencer: noLeases{}, Now: time.Now, After: background.System{}.After, Slack: func() time.Duration { return 0 },
+		Sequencer: noLeases{}, Now: time.Now, NewTimer: time.NewTimer, After: background.System{}.After, Slack: func() time.Duration { return 0 },
 	})
 	defer leases.Stop()
 	withSecret := &placementpb.Tenant{Id: 1, Name: "a", Prefix: []byte("/a/"), LeaseSecret: make([]byte, wire.LeaseSecretBytes)}

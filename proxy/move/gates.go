@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/forward"
 	"github.com/hawser-kv/hawser/proxy/guard"
@@ -95,13 +96,17 @@ func (g *Gates) confirmMove(ctx context.Context, c *guard.Caller, call movingCal
 		}
 		defer release()
 	}
+	limited := ctx
 	if call.writes {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, g.RequestTimeout, router.ErrTimeout)
+		limited, cancel = background.WithTimeout(ctx, g.RequestTimeout)
 		defer cancel()
 	}
-	_, err := g.Router.Confirm(ctx, g.Guard.Permit(c, false))
-	return cmp.Or(context.Cause(ctx), err)
+	_, err := g.Router.Confirm(limited, g.Guard.Permit(c, false))
+	if limited.Err() != nil {
+		return cmp.Or(context.Cause(ctx), router.ErrTimeout)
+	}
+	return err
 }
 
 // withoutMarks returns a request without Hawser's own fields, which are for root.

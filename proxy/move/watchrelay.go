@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -135,7 +136,7 @@ func (w *relayedWatchers) Next(ctx context.Context) ([]*watch.Response, error) {
 			break
 		}
 		waiting, cancel := context.WithCancel(ctx)
-		stop := context.AfterFunc(again, cancel)
+		stop := background.RuntimeOf(again).AfterEnd(again, cancel)
 		responses, err := w.WatchStream.Next(waiting)
 		stop()
 		woken := waiting.Err() != nil && ctx.Err() == nil && errors.Is(err, context.Canceled)

@@ -15,11 +15,9 @@ import (
 var components = []string{
 	"backup/datadir/*", "backup/export/schedule*", "follow/*",
 	"internal/availability/*", "internal/capacity/monitor*", "internal/tenancy/*", "internal/usage/*",
-	"placement/*", "placement/client/alarm*", "placement/client/contact*", "placement/client/retry*",
+	"placement/*", "placement/client/alarm*", "placement/client/contact*", "placement/client/retry*", "placement/membership/*",
 	"placement/autocompact/*", "placement/catchup/*", "placement/expiry/*", "placement/leaders/*", "placement/retention/*",
-	"placement/membership/[^e]*", // all but etcd's discovery, which runs before the node
-	"proxy/admin/check.go", "proxy/admin/check_*", "proxy/admission/*", "proxy/quota/*", "proxy/stall.go", "proxy/standby/*", "proxy/watch/*",
-	"proxy/move/[^gw]*", // all but the gates and the stream wrapper, which run in gRPC's handlers
+	"proxy/admission/*", "proxy/check/*", "proxy/move/*", "proxy/quota/*", "proxy/stall/*", "proxy/standby/*", "proxy/watch/*",
 	"range/compactor/*", "range/integrity/*", "range/metagroup/*", "range/stats/*",
 }
 

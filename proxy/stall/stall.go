@@ -1,4 +1,6 @@
-package proxy
+// Package stall ends the watch streams that a node cannot advance, so that their clients move to
+// another node.
+package stall
 
 import (
 	"errors"
@@ -11,18 +13,15 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// This file ends the watch streams that a node cannot advance, so that their clients move to
-// another node.
-
-// StallContact tracks whether the sequencer answers (client.Contact).
-type StallContact interface {
+// Contact tracks whether the sequencer answers (client.Contact).
+type Contact interface {
 	Heard()
 	Tick(electionTicks int, probe func(done func(answered bool)))
 	QuietTicks() int
 }
 
-// StallWatchdog probes the sequencer and ends the stalled streams that require a leader.
-type StallWatchdog struct {
+// Watchdog probes the sequencer and ends the stalled streams that require a leader.
+type Watchdog struct {
 	// Tick is the heartbeat interval, and ElectionTicks the election timeout.
 	Tick          time.Duration
 	ElectionTicks int
@@ -30,7 +29,7 @@ type StallWatchdog struct {
 	StallTicks int
 	// Alone reports whether the node has no peers. Its clients have nowhere else to go.
 	Alone   func() bool
-	Contact StallContact
+	Contact Contact
 	// Probe sends the sequencer a query.
 	Probe func(done func(answered bool))
 	// Stalled returns the spans, in key order, whose frontier has lagged for so many ticks.
@@ -41,7 +40,7 @@ type StallWatchdog struct {
 }
 
 // Start runs the watchdog until the group stops.
-func (w StallWatchdog) Start(g *background.Group) {
+func (w Watchdog) Start(g *background.Group) {
 	var stall background.Episode
 	ticks := 0
 	g.Every(w.Tick, func(*background.Task) {
@@ -67,7 +66,7 @@ func (w StallWatchdog) Start(g *background.Group) {
 
 // Check returns the spans, in key order, whose watches this node cannot advance, and why. The error
 // names no key, because /readyz shows it without a login.
-func (w StallWatchdog) Check() ([]rangepb.Span, error) {
+func (w Watchdog) Check() ([]rangepb.Span, error) {
 	if w.Contact.QuietTicks() >= w.StallTicks {
 		return []rangepb.Span{{}}, errors.New("watches are stalled: the sequencer does not answer this node")
 	}

@@ -1,4 +1,8 @@
-package admin
+// Package check compares the replicas of ranges by hash. It runs on any node or proxy, and asks
+// every voter of a range for the hash of its data at one revision. Each also checks its derived state.
+//
+// It must never stop a replica without a majority against it.
+package check
 
 import (
 	"bytes"
@@ -20,18 +24,15 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// The code in check*.go compares the replicas of ranges by hash. It runs on any node or proxy, and asks
-// every voter of a range for the hash of its data at one revision. Each also checks its derived state.
-
 // Checker checks one range at a time, which is all the pacing that it needs: the nodes pace their
 // own scans. Its fields are required, and are used concurrently.
 type Checker struct {
 	ClusterID, NodeID uint64
 	// Local has the replicas of this node. It is nil on a standalone proxy.
-	Local CheckLocal
+	Local Local
 	// Call sends a request to another member, and calls done exactly once.
 	Call   func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
-	Alarms CheckAlarms
+	Alarms Alarms
 	// Floors returns revisions that no GC threshold is above, apart from the compacted revision.
 	Floors func() mvcc.Thresholds
 	// Range returns the range that has a key, as far as this server knows.

@@ -1,4 +1,4 @@
-package admin
+package check
 
 import (
 	"context"
@@ -27,13 +27,13 @@ const (
 	rangeRetryPause = 50 * time.Millisecond
 )
 
-// CheckAlarms changes the cluster's alarms. It retries until the timeout while no sequencer serves.
-type CheckAlarms interface {
+// Alarms changes the cluster's alarms. It retries until the timeout while no sequencer serves.
+type Alarms interface {
 	Request(t *background.Task, timeout time.Duration, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error)
 }
 
-// CheckLocal serves the calls of a Checker for the replicas of this node.
-type CheckLocal interface {
+// Local serves the calls of a Checker for the replicas of this node.
+type Local interface {
 	Hash(*background.Task, *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
 	MarkCorrupt(*placementpb.MarkCorruptRequest) error
 }

@@ -1,4 +1,4 @@
-package proxy
+package stall
 
 import (
 	"strings"
@@ -8,13 +8,13 @@ import (
 )
 
 // inContact is a node whose sequencer answers.
-type inContact struct{ StallContact }
+type inContact struct{ Contact }
 
 func (inContact) QuietTicks() int { return 0 }
 
 // /readyz shows the reason without a login.
 func TestReasonForAStallNamesNoKey(t *testing.T) {
-	w := StallWatchdog{Contact: inContact{}, StallTicks: 1, Stalled: func(int) []rangepb.Span {
+	w := Watchdog{Contact: inContact{}, StallTicks: 1, Stalled: func(int) []rangepb.Span {
 		return []rangepb.Span{{Start: []byte("/private")}}
 	}}
 	if spans, err := w.Check(); len(spans) != 1 || err == nil || strings.Contains(err.Error(), "private") {

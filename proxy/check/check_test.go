@@ -1,4 +1,4 @@
-package admin
+package check
 
 import (
 	"fmt"
@@ -79,7 +79,7 @@ func (s *scripted) Request(*background.Task, time.Duration, pb.AlarmRequest_Alar
 
 type hashFunc func(node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
 
-// firstNode is the CheckLocal of node 1.
+// firstNode is the Local of node 1.
 type firstNode struct {
 	s    *scripted
 	hash hashFunc
