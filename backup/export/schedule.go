@@ -104,6 +104,9 @@ type term struct {
 	pruneErr string
 }
 
+// problem returns what is wrong although the last backup has succeeded, or "".
+func (m *term) problem() string { return cmp.Or(m.pruneErr, m.writer.obstacle) }
+
 // Start starts the scheduler's task.
 func (s Scheduler) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
@@ -236,7 +239,7 @@ func (s *Scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 	}
 	if err == nil {
 		m.revision, m.file, m.promised, m.pause, m.prunable = file.Revision, file.Name(), policy.Interval, 0, true
-		m.report.Revision, m.report.File, m.report.IntervalMs, m.report.Error = m.revision, m.file, m.promised.Milliseconds(), m.pruneErr
+		m.report.Revision, m.report.File, m.report.IntervalMs, m.report.Error = m.revision, m.file, m.promised.Milliseconds(), m.problem()
 		return
 	}
 	m.report.Error = errorText(err)
@@ -264,5 +267,5 @@ func (s *Scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
 		m.pruned = time.Time{} // Try again after the next backup.
 	}
 	m.report = proto.CloneOf(m.report) // The old one may still be on its way.
-	m.report.Error = m.pruneErr
+	m.report.Error = m.problem()
 }

@@ -2,6 +2,7 @@ package export
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -383,10 +384,65 @@ func TestFullBackupByHandEndsTheWaitForAnotherCluster(t *testing.T) {
 		}
 		_ = dir.Close()
 		pass(interval)
-		if backups, s := catalogOf(t, bucket), restored.progress.State(); len(backups) != 2 || s.File != backups[1].Last().Name() || s.Error != "" {
+		if backups, s := catalogOf(t, bucket), restored.progress.State(); len(backups) != 2 || s.File != backups[1].Last().Name() || !strings.HasPrefix(s.Error, "a restore would refuse") {
 			t.Errorf("the bucket has %v, and the state is %v", bucket.Names(), s)
 		}
 	})
+}
+
+func TestTheStateHasAnErrorWhileARestoreWouldRefuse(t *testing.T) {
+	for name, arrive := range map[string]func(*testing.T, *memstore.Bucket) *emptyCluster{
+		"a restored cluster": func(t *testing.T, bucket *memstore.Bucket) *emptyCluster {
+			gone := startEmptyCluster(t, 1, bucket)
+			pass(interval / 2)
+			gone.cutOff.Store(true)
+			return startEmptyCluster(t, 2, bucket)
+		},
+		"older backups of another cluster are copied in": func(t *testing.T, bucket *memstore.Bucket) *emptyCluster {
+			elsewhere := memstore.New(time.Now)
+			other, c := startEmptyCluster(t, 1, elsewhere), startEmptyCluster(t, 2, bucket)
+			pass(interval / 2)
+			other.cutOff.Store(true)
+			pass(time.Hour + interval) // The number of its newest backup is now above the other's.
+			for _, name := range elsewhere.Names() {
+				bucket.Set(name, elsewhere.Get(name))
+			}
+			return c
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				bucket := memstore.New(time.Now)
+				c := arrive(t, bucket)
+				want := func(when string, refuses bool) {
+					t.Helper()
+					_, err := archive.Location{Store: bucket.Store(nil)}.Find(archive.Selector{})
+					s := c.progress.State()
+					if errors.Is(err, archive.ErrAmbiguous) != refuses || strings.Contains(s.Error, "--take-over") != refuses || s.Age(time.Now()) > interval {
+						t.Fatalf("%s: a restore gives %v, and the state is %v", when, err, s)
+					}
+				}
+				pass(13 * interval)
+				want("at first", true)
+				c.follows.Store(true)
+				pass(5 * time.Second)
+				c.follows.Store(false)
+				for range 4 * 60 {
+					pass(interval)
+					want("with a new writer, through full backups and prunings", true)
+				}
+				for _, b := range catalogOf(t, bucket) {
+					for _, f := range b.Files {
+						if f.ClusterID != c.id {
+							bucket.Set(f.Name(), nil)
+						}
+					}
+				}
+				pass(interval)
+				want("without the other cluster's backups", false)
+			})
+		})
+	}
 }
 
 func TestAnIncrementListsOnlyItsOwnBackup(t *testing.T) {

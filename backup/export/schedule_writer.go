@@ -26,6 +26,8 @@ const (
 	quietIntervals = 3
 	// catchUpInterval is how often the changes are collected while a full backup is copied.
 	catchUpInterval = time.Minute
+	// surveyEvery increments, the writer looks at all backups of the location, to which anybody may have copied some.
+	surveyEvery = 12
 )
 
 // writer writes to one location. It locks the location only during an attempt, so that its successor
@@ -41,6 +43,8 @@ type writer struct {
 	other *otherCluster
 	// corrupt is true while pruning finds a corrupt backup, and wantsFull until a new one has followed.
 	corrupt, wantsFull bool
+	// obstacle says why a restore would not take the backups by itself, or is empty.
+	obstacle string
 }
 
 // otherCluster is what a writer has seen of another cluster's backups.
@@ -87,7 +91,14 @@ func (w *writer) backUp(ctx context.Context, t *background.Task, policy placemen
 			return err
 		}
 		cluster.Holder = holder
-		return update{w, dir, cluster, policy, now, date}.run(ctx, seen, own)
+		undisturbed := w.endsWithHead(seen)
+		if err := (update{w, dir, cluster, policy, now, date}).run(ctx, seen, own); err != nil {
+			return err
+		}
+		if !undisturbed || w.obstacle != "" || w.head.File.Sequence%surveyEvery == 0 {
+			w.obstacle = obstacleIn(dir)
+		}
+		return nil
 	})
 	if err == nil {
 		w.other, w.wantsFull = nil, false
@@ -97,6 +108,25 @@ func (w *writer) backUp(ctx context.Context, t *background.Task, policy placemen
 		w.other.since = t.Now() // An outage or a held lock says nothing about the other cluster.
 	}
 	return nil, err
+}
+
+// endsWithHead reports whether the location's last backup is as this writer has left it.
+func (w *writer) endsWithHead(seen tail) bool {
+	return w.head != nil && seen == tail{w.head.File.Name(), w.head.File.Sequence + 1}
+}
+
+// obstacleIn has the location choose a backup as it does for a restore, and describes a failure.
+func obstacleIn(dir *archive.Dir) string {
+	ambiguous, err := dir.Ambiguous()
+	switch {
+	case err != nil:
+		return "cannot tell which backup a restore would take: " + errorText(err)
+	case ambiguous:
+		return "a restore would refuse to choose among the location's backups, which are of several clusters or histories. " +
+			"If this cluster's are the ones to restore, run `hawser backup create --take-over` with this location. " +
+			"If it is a test copy, give it another backup-url"
+	}
+	return ""
 }
 
 // awaitOther returns w.other until that cluster has been quiet for long enough. A cluster that waits
@@ -227,7 +257,7 @@ func (u update) startOver(ctx context.Context, reason online.Reason, seen tail, 
 
 // findParent returns the end of the newest backup, or why it cannot be continued.
 func (u update) findParent(ctx context.Context, seen tail, own string) (*archive.Head, online.Reason, error) {
-	if u.head != nil && seen == (tail{u.head.File.Name(), u.head.File.Sequence + 1}) {
+	if u.endsWithHead(seen) {
 		return u.head, "", nil
 	}
 	head, err := u.dir.Head()

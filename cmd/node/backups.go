@@ -140,5 +140,5 @@ func (c *backupCollector) collect(s logging.Samples) {
 	s.Gauge("hawser_backup_interval_seconds", "Value of the cluster setting backup-interval.", policy.Interval.Seconds())
 	s.Gauge("hawser_backup_last_success_timestamp_seconds", "Unix time at which the last successful scheduled backup began, or 0.", float64(state.SuccessUnixMs)/1000)
 	s.Gauge("hawser_backup_revision", "Revision of the last successful scheduled backup, or 0.", float64(state.Revision))
-	s.Flag("hawser_backup_failing", "1 if the last scheduled backup or its pruning failed.", state.Error != "")
+	s.Flag("hawser_backup_failing", "1 if the last scheduled backup or its pruning failed, or if a restore would refuse to choose a backup.", state.Error != "")
 }

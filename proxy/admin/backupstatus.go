@@ -31,7 +31,7 @@ func (v *clusterView) backupProblems() (found problemList) {
 	age := time.Duration(b.GetAgeMs()) * time.Millisecond
 	switch {
 	case b.GetError() != "":
-		found.add("backup-failing", "hawser cluster get backup-url", "The scheduled backup has failed on node %s: %s", v.nodes.Label(b.NodeId), b.Error).NodeId = b.NodeId
+		found.add("backup-failing", "hawser cluster get backup-url", "The scheduled backups on node %s have a problem: %s", v.nodes.Label(b.NodeId), b.Error).NodeId = b.NodeId
 	case age > 3*v.nodes.GetHeader().GetSettings().BackupPolicy().Interval+staleBackupMargin:
 		found.add("backup-stale", "hawser cluster get backup-url", "No scheduled backup has finished for %v; see docs/reference/scheduled-backups.md.", age.Round(time.Second))
 	}

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"filippo.io/age"
@@ -82,6 +83,11 @@ func createBesideSchedule(t *testing.T, dir string, n *testcluster.Node, flags .
 	wantExit(t, 0, "Wrote full backup", retryWhileLocked, through(n, append([]string{"create", dir}, flags...)...)...)
 }
 
+func advisesTakeOver(t *testing.T, c *clientv3.Client) bool {
+	status := must(adminpb.NewAdminClient(c.ActiveConnection()).ClusterStatus(t.Context(), &adminpb.ClusterStatusRequest{}))(t)
+	return slices.ContainsFunc(status.Problems, func(p *adminpb.Problem) bool { return strings.Contains(p.String(), "--take-over") })
+}
+
 func TestRestoreNeverGuessesBetweenClusters(t *testing.T) {
 	t.Parallel()
 	dir, _ := lostCluster(t)
@@ -91,6 +97,10 @@ func TestRestoreNeverGuessesBetweenClusters(t *testing.T) {
 	putAndBackUp(t, restored, "restored")
 
 	wantExit(t, 5, production.ID, "", "restore", dir, "--data-dir", t.TempDir())
+	c := restored.Client()
+	if !advisesTakeOver(t, c) {
+		t.Error("the status does not say that a restore refuses")
+	}
 	wantExit(t, 5, production.ID, "", through(restored, "restore", dir, "--prefix", "key", "--existing", "keep", "--time", "1ms")...)
 	pod := testcluster.NewCluster(t, 1, restoredFrom(dir, func(b *config.BackupConfig) { b.AllowedURLs, b.RestoreAllowEmpty = nil, true })).Nodes[0]
 	wantRefusal(t, pod, production.ID, "--restore-backup")
@@ -98,6 +108,7 @@ func TestRestoreNeverGuessesBetweenClusters(t *testing.T) {
 
 	// The operator's word also holds for the cluster's later full backups, once the first are pruned.
 	createBesideSchedule(t, dir, restored, "--take-over")
+	testcluster.Wait(t, func() string { return "a status without the problem" }, func() bool { return !advisesTakeOver(t, c) })
 	confirmed := newestIn(t, dir).Files[0].Name()
 	setSchedule(t, restored.Client(), &adminpb.ClusterSettings{BackupRetentionMs: new(uint64(1)), BackupFullIntervalMs: new(uint64(100))})
 	testcluster.Wait(t, func() string { return "the removal of " + confirmed }, func() bool {

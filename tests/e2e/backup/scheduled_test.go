@@ -64,7 +64,8 @@ func awaitProgress(t *testing.T, n *testcluster.Node, what string, holds func(*p
 func awaitCovered(t *testing.T, n *testcluster.Node, revision int64) *placementpb.BackupState {
 	t.Helper()
 	return awaitProgress(t, n, fmt.Sprint("a backup of revision ", revision), func(s *placementpb.BackupState) bool {
-		return s.GetRevision() >= revision && s.GetError() == ""
+		// A restored cluster writes its backups before an operator has had it take the location over.
+		return s.GetRevision() >= revision && (s.GetError() == "" || strings.HasPrefix(s.Error, "a restore would refuse"))
 	})
 }
 
