@@ -20,11 +20,14 @@ import (
 const DefaultUnknownLeaseTTL = 600
 
 // addEndedLeases adds the leases that have keys at the point, but had ended when its last file was
-// written. Their TTLs depend on other files than the point's, so they enter the fingerprint.
+// written. Their TTLs depend on other files than the point's, so they enter the fingerprint. A dangling lease stays missing.
 func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, state archive.State) error {
 	ended := tenancy.UsesLease{}
+	full := p.Files[0]
 	err := r.eachKey(ctx, p, func(v *mvcc.Version) {
-		if v.Lease != 0 && state.Leases[v.Lease] == 0 {
+		_, wasDangling := slices.BinarySearch(full.DanglingLeases, v.Lease)
+		dangles := wasDangling && v.Revision <= full.Revision // A later put shows that the ID was granted again.
+		if v.Lease != 0 && state.Leases[v.Lease] == 0 && !dangles {
 			ended.Add(v.Lease, v.Key)
 		}
 	})

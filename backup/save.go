@@ -38,6 +38,8 @@ type Source struct {
 	// Each visits them once, with a key's newest version before its others. A version is valid during the call.
 	// Until it returns, it may add to Leases, and lower Compacted.
 	Each func(visit func(*mvcc.Version) error) error
+	// Dangling has the leases that keys name although the cluster lacks them, which a copy must lack too. Each may add one before it visits its key.
+	Dangling map[int64]bool
 	// Close releases what Each reads.
 	Close func() error
 }
@@ -99,14 +101,14 @@ func Save(ctx context.Context, source *Source, space scratch.Space, pause func()
 	return w, nil
 }
 
-// sortByRevision feeds the versions to sorter, and adds the leases that live keys lack.
+// sortByRevision feeds the versions to sorter, and adds the leases of live keys that have ended since.
 func sortByRevision(source *Source, sorter *scratch.Sorter, step func(bytes int) error) error {
 	var encoder etcdfile.RowEncoder
 	var lastKey []byte
 	return source.Each(func(v *mvcc.Version) error {
 		if newest := string(v.Key) != string(lastKey); newest {
 			lastKey = append(lastKey[:0], v.Key...)
-			if v.Lease != 0 && source.Leases[v.Lease] == 0 {
+			if v.Lease != 0 && source.Leases[v.Lease] == 0 && !source.Dangling[v.Lease] {
 				source.Leases[v.Lease] = endedLeaseTTL
 			}
 		}

@@ -97,6 +97,8 @@ type Summary struct {
 	Marks []byte `json:"marks,omitempty"`
 	// OfTenant marks a full backup that a tenant's user took, whose keys lack the tenant's prefix.
 	OfTenant bool `json:"of_tenant,omitempty"`
+	// DanglingLeases are named by keys of a full backup, although the cluster lacks them. They ascend.
+	DanglingLeases []int64 `json:"dangling_leases,omitempty"`
 	// Forked marks a lineage that began beside the backups of another cluster or history.
 	Forked bool `json:"forked,omitempty"`
 	// TookOver is the ID of the backup with which an operator had this lineage take the location over. A restore

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/dangling"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -64,6 +65,31 @@ type Leases struct {
 	Listed func(context.Context) (*placementpb.LeaseListed, error)
 	// TTL returns the granted TTL of a lease, or mvcc.ErrLeaseNotFound.
 	TTL func(ctx context.Context, id int64) (int64, error)
+}
+
+// takeCensus must precede the pin of the keys.
+func (s *Saver) takeCensus(ctx context.Context) (dangling.Census, error) {
+	now, err := s.Auth.Change(ctx, "", nil) // Its answer has the keyspace's revision.
+	if err != nil {
+		return dangling.Census{}, err
+	}
+	listed, err := s.Leases.Listed(ctx)
+	if err != nil {
+		return dangling.Census{}, err
+	}
+	return dangling.NewCensus(now.Revision, listed.Leases), nil
+}
+
+// findDangling has a source of pinned versions fill in its Dangling.
+func findDangling(source *backup.Source, census dangling.Census) {
+	finder, each := dangling.NewFinder(census), source.Each
+	source.Dangling = finder.Found
+	source.Each = func(visit func(*mvcc.Version) error) error {
+		return each(func(v *mvcc.Version) error {
+			finder.Visit(v)
+			return visit(v)
+		})
+	}
 }
 
 // read returns the granted TTL of each lease whose tenant is wanted, and the tenants that leases record.

@@ -70,6 +70,10 @@ const (
 // pin pins the keyspace at the current revision, and then reads authentication and leases. pinned is set
 // while it holds a pin. etcd's format cannot show that a grant is newer than the keys, so it starts over then (R16).
 func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source, err error) {
+	census, err := s.takeCensus(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for attempt := 1; ; attempt++ {
 		source, err := s.Pin(ctx)
 		if err != nil {
@@ -92,6 +96,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 			if source.Leases, source.LeaseTenants, err = s.Leases.read(ctx, func(uint64) bool { return true }); err != nil {
 				return nil, errors.Join(err, source.Close())
 			}
+			findDangling(source, census)
 			return source, nil
 		}
 		_ = source.Close() // It only reads.

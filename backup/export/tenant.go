@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/dangling"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -47,6 +48,10 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 	if err != nil {
 		return nil, err
 	}
+	census, err := s.takeCensus(ctx)
+	if err != nil {
+		return nil, err
+	}
 	revision, compacted, pinned, err := of.Pin(ctx, t)
 	if err != nil {
 		return nil, err
@@ -59,13 +64,14 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 		return nil, errors.Join(err, pinned.Close())
 	}
 	source := backup.PinnedSource(revision, compacted, pinned)
-	s.translate(ctx, source, of, t, own)
+	s.translate(ctx, source, of, t, own, census)
 	return source, nil
 }
 
 // translate makes a source of stored versions one of the tenant as its users see it. own has the TTLs of the tenant's
 // leases, by their stored ids.
-func (s *Saver) translate(ctx context.Context, source *backup.Source, of Tenant, t *placementpb.Tenant, own map[int64]int64) {
+func (s *Saver) translate(ctx context.Context, source *backup.Source, of Tenant, t *placementpb.Tenant, own map[int64]int64, census dangling.Census) {
+	source.Dangling = map[int64]bool{}
 	source.Auth, source.Leases = auth.New(), map[int64]int64{}
 	// In any order: they go into a map.
 	for id, ttl := range own {
@@ -80,9 +86,13 @@ func (s *Saver) translate(ctx context.Context, source *backup.Source, of Tenant,
 		var lastKey []byte
 		err := stored(func(v *mvcc.Version) error {
 			lease, newest := v.Lease, !bytes.Equal(v.Key, lastKey)
+			dangles := newest && census.Dangles(v)
 			lastKey = append(lastKey[:0], v.Key...)
 			if imported.place(v); !of.Version(t, v) {
 				return ctx.Err()
+			}
+			if dangles {
+				source.Dangling[v.Lease] = true
 			}
 			if newest && !asked[lease] && own[lease] == 0 && placementpb.LeaseBlock(lease) != t.Id {
 				asked[lease] = true

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/dangling"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -273,7 +276,13 @@ func (j *job) commit(ctx context.Context, in *increment) error {
 	return err
 }
 
+// addFull writes a full backup, and an increment with the changes that were collected meanwhile.
 func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
+	census, err := j.cluster.takeCensus(ctx)
+	if err != nil {
+		return err
+	}
+	finder := dangling.NewFinder(census)
 	w, err := j.dir.NewWriter()
 	if err != nil {
 		return err
@@ -299,6 +308,7 @@ func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
 		return err
 	}, func(v *mvcc.Version) error {
 		j.progress(full.Writer)
+		finder.Visit(v)
 		return full.Add(v)
 	})
 	if err != nil {
@@ -306,6 +316,7 @@ func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
 	}
 	summary := full.summary()
 	summary.OfTenant = j.cluster.OfTenant
+	summary.DanglingLeases = slices.Sorted(maps.Keys(finder.Found))
 	summary.Marks = j.cluster.marks(ctx, 1, summary.Revision)
 	if p := s.Previous; p != nil {
 		summary.Lineage, summary.Interval = p.Lineage, p.Interval

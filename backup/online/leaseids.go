@@ -68,8 +68,9 @@ func newRestoredLeases(ctx context.Context, c Cluster, p *archive.Point, r *back
 
 // choose returns the id of a restored key's lease, which is the same in every run. A tenant's lease, or any of a moved key,
 // goes to the tenant that has the key now, whose users then see its old id. No other lease stays in a neighbour's block.
+// A dangling lease has no TTL. No put can name it, so its key gets none.
 func (l *restoredLeases) choose(ctx context.Context, key []byte, saved, ttl int64) (id int64, _ error) {
-	if saved == 0 {
+	if saved == 0 || ttl == 0 {
 		return 0, nil
 	}
 	former, owner := l.saved.ByID(tenancy.LeaseOwner(saved, l.records[saved])), tenancy.TenantAt(l.current, key)

@@ -74,6 +74,8 @@ type Plan struct {
 	// ttls and leaseTenants are by the IDs of leases.
 	ttls         map[int64]int64
 	leaseTenants map[int64]uint64
+	// dangling is as in backup.Source.
+	dangling map[int64]bool
 }
 
 // Span is a part of the keyspace and its source.
@@ -187,7 +189,8 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 	p.ttls, p.leaseTenants = map[int64]int64{}, map[int64]uint64{}
 	state := p.evidence.meta.state
 	state.EachLease(func(id int64, l *meta.Lease) { p.ttls[id], p.leaseTenants[id] = l.TTL, l.Tenant })
-	unknown := tenancy.UsesLease{}
+	unknown, leases := tenancy.UsesLease{}, newLeaseAudit(p)
+	p.dangling = map[int64]bool{}
 	audit := newAccessAudit(p)
 	for _, piece := range p.evidence.pieces {
 		audit.beginPiece(piece)
@@ -196,7 +199,12 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 			audit.visit(v)
 			p.Keys++
 			p.Bytes += int64(len(v.Key) + len(v.Value))
-			if _, known := p.ttls[v.Lease]; !known && v.Lease != 0 {
+			_, known := p.ttls[v.Lease]
+			switch {
+			case known || v.Lease == 0:
+			case leases.dangles(piece, v):
+				p.dangling[v.Lease] = true
+			default:
 				unknown.Add(v.Lease, v.Key)
 			}
 			return nil
@@ -249,7 +257,7 @@ func (p *Plan) State(ctx context.Context) (*backup.Source, error) {
 	s := &backup.Source{
 		Revision: revision, Compacted: revision, Leases: p.ttls, LeaseTenants: p.leaseTenants, Bytes: p.Bytes, Close: func() error { return nil },
 		Auth: e.meta.state.Auth(), Configuration: backup.NewConfiguration(e.meta.state.Members(), e.meta.state.Policy()),
-		Dates: e.meta.state.Times,
+		Dates: e.meta.state.Times, Dangling: p.dangling,
 	}
 	s.Each = func(visit func(*mvcc.Version) error) error {
 		for _, piece := range e.pieces {
