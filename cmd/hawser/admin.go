@@ -175,10 +175,10 @@ func (c *connection) close() {
 	}
 }
 
-// oldRelease matches the numbers of the releases before 0.8.0.
-var oldRelease = regexp.MustCompile(`^v?0\.[1-7]\.`)
+// oldRelease matches the numbers of the releases before 0.9.0.
+var oldRelease = regexp.MustCompile(`^v?0\.[1-8]\.`)
 
-// openFirst logs in at the first of some endpoints that answers. It refuses a server before release 0.8.0.
+// openFirst logs in at the first of some endpoints that answers. It refuses a server before release 0.9.0.
 func (c *connection) openFirst(ctx context.Context, endpoints []string) (*admin, error) {
 	var silent []string
 	problem := "no server answers; check --endpoints and the TLS flags"

@@ -45,7 +45,7 @@ func (a releaseAdmin) ServerInfo(context.Context, *adminpb.ServerInfoRequest) (*
 
 // An old server would skip the fields that it does not know, and answer with success.
 func TestServersBefore080AreRefused(t *testing.T) {
-	for release, refused := range map[string]bool{"0.5.0": true, "0.7.0+2975f40": true, "0.8.0": false, "0.10.0": false, "0397d25": false} {
+	for release, refused := range map[string]bool{"0.5.0": true, "0.7.0+2975f40": true, "0.8.0": true, "0.9.0": false, "0.10.0": false, "0397d25": false} {
 		address := listen(t, func(s *grpc.Server) { adminpb.RegisterAdminServer(s, releaseAdmin{release: release}) })
 		if _, _, stderr := execute(t, "", "range", "list", "--endpoints", address); strings.Contains(stderr, "that release's own command") != refused {
 			t.Errorf("%s: %s", release, stderr)

@@ -9,7 +9,6 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -95,14 +94,11 @@ type debugBundle struct {
 func (b *debugBundle) add(name string, content []byte, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch {
-	case err != nil:
+	if err != nil {
 		b.missing = append(b.missing, config.PlainText(name+": "+b.names.text(status.Convert(err).Message())))
-	case path.Base(name) == "metrics.txt":
-		b.files[name] = []byte(b.names.metrics(string(content)))
-	default:
-		b.files[name] = content
+		return
 	}
+	b.files[name] = content
 }
 
 // addJSON stores an answer with pseudonyms in place of its keys and names.

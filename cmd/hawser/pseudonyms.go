@@ -39,9 +39,6 @@ var (
 	storedRow = regexp.MustCompile(`\b[0-9a-f]{17,}\b|\b(?:row|key) [0-9a-f]{4,}\b`)
 	// tenantInText is how messages and the commands that they advise name a tenant.
 	tenantInText = regexp.MustCompile(`(hawser tenant \S+ |\b[Tt]enant )([A-Za-z0-9](?:[\w.-]*[\w-])?)`)
-	// prefixLabel is in the metrics of releases up to 0.8.0. Later ones label a quota with a number.
-	prefixLabel = regexp.MustCompile(`\bprefix="(?:[^"\\]|\\.)*"`)
-	numberLabel = regexp.MustCompile(`^prefix="(?:tenant|quota)-\d+"$`)
 )
 
 // text replaces the keys and names in a message for people.
@@ -57,16 +54,6 @@ func (p pseudonyms) text(text string) string {
 	return tenantInText.ReplaceAllStringFunc(text, func(phrase string) string {
 		parts := tenantInText.FindStringSubmatch(phrase)
 		return parts[1] + p.name(parts[2])
-	})
-}
-
-// metrics replaces the prefixes in a server's metrics.
-func (p pseudonyms) metrics(text string) string {
-	return prefixLabel.ReplaceAllStringFunc(text, func(label string) string {
-		if numberLabel.MatchString(label) {
-			return label
-		}
-		return p.text(label)
 	})
 }
 

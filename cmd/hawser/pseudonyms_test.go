@@ -14,8 +14,4 @@ func TestPseudonymsReplaceKeysAndNamesInText(t *testing.T) {
 			t.Errorf("%s became %s, want %s", text, got, want)
 		}
 	}
-	got := pseudonyms{}.metrics(`used{prefix="/a\\xff/",resource="keys"} 1 used{prefix="tenant-7",resource="keys"} 2`)
-	if want := `used{prefix="/x1/",resource="keys"} 1 used{prefix="tenant-7",resource="keys"} 2`; got != want {
-		t.Errorf("the metrics became %s, want %s", got, want)
-	}
 }
