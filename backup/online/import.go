@@ -197,8 +197,8 @@ func importCall[Req, Resp any](ctx context.Context, t ImportTarget, rpc func(con
 	return tenancy.Repeat(ctx, t.Timeout, importMayRetry, rpc, req)
 }
 
-// importMayRetry includes ErrFutureRev, the answer of a leader of release 0.8.0 that has had no cut yet.
+// importMayRetry reports whether a request may succeed if it is repeated.
 func importMayRetry(err error) bool {
 	code, known := status.Code(err), rpctypes.Error(err)
-	return code == codes.Unavailable || code == codes.DeadlineExceeded || known == rpctypes.ErrTooManyRequests || known == rpctypes.ErrFutureRev
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || known == rpctypes.ErrTooManyRequests
 }

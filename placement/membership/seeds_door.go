@@ -41,7 +41,6 @@ func (d *Door) Answer(r *placementpb.JoinProbe) *placementpb.JoinStatus {
 	}
 	s := d.status(r.Caller)
 	s.ClusterId, s.Members = d.Cluster.ID, d.Cluster.Members.List()
-	s.Begun = true // or a node of release 0.4.0 might take a founder's seat
 	if d.Cluster.Founding.GetAgreement() != nil {
 		s.Agreed = d.Cluster.Founding
 	}

@@ -95,9 +95,10 @@ func (c *Candidate) promises(r round, ballot *placementpb.JoinBallot, proposal *
 		return nil, waitf("this node cannot bootstrap a cluster: %w", err)
 	}
 	for _, a := range r.answers {
-		if a.Promise != nil { // earlier releases promise nothing
-			all = append(all, a.Promise)
+		if a.Promise == nil {
+			return nil, waitf("%w", OlderPeerError{a.seed})
 		}
+		all = append(all, a.Promise)
 	}
 	for _, p := range all {
 		if compareBallots(p.Promised, ballot) != 0 {

@@ -263,7 +263,7 @@ type MeasureEntry struct {
 	Prefix   []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	IsKey    bool                   `protobuf:"varint,2,opt,name=is_key,json=isKey,proto3" json:"is_key,omitempty"`
 	Children uint32                 `protobuf:"varint,3,opt,name=children,proto3" json:"children,omitempty"`
-	// large_keys lets large name single keys. Release 0.8.0 would take them for prefixes.
+	// large_keys is always set. Release 0.9.0 names no single keys in large without it.
 	LargeKeys     bool `protobuf:"varint,4,opt,name=large_keys,json=largeKeys,proto3" json:"large_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -294,15 +294,12 @@ type JoinStatus struct {
 	Agreed *Founding `protobuf:"bytes,4,opt,name=agreed,proto3" json:"agreed,omitempty"`
 	// These are set by a node without data. obstacle says why it cannot be a founder now, and
 	// restores that it expects a new cluster to start from a backup.
-	Obstacle string `protobuf:"bytes,5,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
-	Restores bool   `protobuf:"varint,6,opt,name=restores,proto3" json:"restores,omitempty"`
-	// Releases before it was added leave promise out.
-	Promise *JoinPromise `protobuf:"bytes,10,opt,name=promise,proto3" json:"promise,omitempty"`
-	// These are set by a member. begun: the meta group may have held an election. Only earlier
-	// releases read that.
+	Obstacle string       `protobuf:"bytes,5,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	Restores bool         `protobuf:"varint,6,opt,name=restores,proto3" json:"restores,omitempty"`
+	Promise  *JoinPromise `protobuf:"bytes,10,opt,name=promise,proto3" json:"promise,omitempty"`
+	// These are set by a member.
 	ClusterId     uint64    `protobuf:"varint,7,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Members       *NodeList `protobuf:"bytes,8,opt,name=members,proto3" json:"members,omitempty"`
-	Begun         bool      `protobuf:"varint,9,opt,name=begun,proto3" json:"begun,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -398,13 +395,6 @@ func (x *JoinStatus) GetMembers() *NodeList {
 		return x.Members
 	}
 	return nil
-}
-
-func (x *JoinStatus) GetBegun() bool {
-	if x != nil {
-		return x.Begun
-	}
-	return false
 }
 
 type JoinRequest struct {
@@ -571,7 +561,7 @@ const file_proto_placementpb_join_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\v2\".hawser.placementpb.FoundingMemberR\x04node\x12:\n" +
 	"\bpromised\x18\x02 \x01(\v2\x1e.hawser.placementpb.JoinBallotR\bpromised\x12:\n" +
 	"\baccepted\x18\x03 \x01(\v2\x1e.hawser.placementpb.JoinBallotR\baccepted\x128\n" +
-	"\bproposal\x18\x04 \x01(\v2\x1c.hawser.placementpb.FoundingR\bproposal\"\x86\x03\n" +
+	"\bproposal\x18\x04 \x01(\v2\x1c.hawser.placementpb.FoundingR\bproposal\"\xf6\x02\n" +
 	"\n" +
 	"JoinStatus\x12\x14\n" +
 	"\x05proof\x18\x01 \x01(\fR\x05proof\x126\n" +
@@ -584,8 +574,8 @@ const file_proto_placementpb_join_proto_rawDesc = "" +
 	" \x01(\v2\x1f.hawser.placementpb.JoinPromiseR\apromise\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\a \x01(\x04R\tclusterId\x126\n" +
-	"\amembers\x18\b \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\x12\x14\n" +
-	"\x05begun\x18\t \x01(\bR\x05begun\"\x85\x01\n" +
+	"\amembers\x18\b \x01(\v2\x1c.hawser.placementpb.NodeListR\amembersJ\x04\b\t\x10\n" +
+	"\"\x85\x01\n" +
 	"\vJoinRequest\x126\n" +
 	"\x06caller\x18\x01 \x01(\v2\x1e.hawser.placementpb.JoinCallerR\x06caller\x12\x1d\n" +
 	"\n" +

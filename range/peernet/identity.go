@@ -21,10 +21,9 @@ func (e WrongNodeError) Error() string {
 }
 
 // checkTarget refuses a hello that is meant for another node, and tells the dialler who answered.
-// A node of release 0.8.0 that looks for its cluster names none, and may connect to any member.
 func (n *Network) checkTarget(conn net.Conn, h hello) error {
 	wrong := WrongNodeError{Want: Identity{h.Cluster, h.To}, Got: Identity{n.cfg.ClusterID, n.cfg.NodeID}}
-	if h.Cluster == 0 || wrong.Want == wrong.Got {
+	if wrong.Want == wrong.Got {
 		return nil
 	}
 	n.cfg.Misdirected(conn.RemoteAddr(), wrong)

@@ -189,7 +189,7 @@ func (u *measurement) weighChildren(e *adminpb.MeasureEntry, span rangepb.Span, 
 		spans[i] = p.Span
 	}
 	return u.scan(spans, func(key []byte, f mvcc.Footprint) {
-		if child, isKey := adminpb.Child(e.Prefix, key); len(child) <= maxChildBytes && (!isKey || e.LargeKeys && !f.Deleted) {
+		if child, isKey := adminpb.Child(e.Prefix, key); len(child) <= maxChildBytes && (!isKey || !f.Deleted) {
 			weights[string(child)] += f.Bytes
 		}
 	})

@@ -50,13 +50,10 @@ func TestALargeKeyIsFoundBehindMoreThanTheBudget(t *testing.T) {
 	}
 	f.put("/flat/0990-large", 200_000)
 	f.pass(time.Second)
-	// A server of release 0.8.0 does not set LargeKeys.
-	for _, largeKeys := range []bool{true, false} {
-		e, weights := &adminpb.MeasureEntry{Prefix: []byte("/flat/"), LargeKeys: largeKeys}, map[string]int64{}
-		must(t, (&measurement{sizes: f.m.sizes, budget: 300_000}).weighChildren(e, rangepb.PrefixSpan(e.Prefix), weights))
-		if weights["/flat/0990-large"] >= 200_000 != largeKeys || len(weights) > 300 {
-			t.Errorf("with LargeKeys %t, it weighs %d among %d", largeKeys, weights["/flat/0990-large"], len(weights))
-		}
+	e, weights := &adminpb.MeasureEntry{Prefix: []byte("/flat/")}, map[string]int64{}
+	must(t, (&measurement{sizes: f.m.sizes, budget: 300_000}).weighChildren(e, rangepb.PrefixSpan(e.Prefix), weights))
+	if weights["/flat/0990-large"] < 200_000 || len(weights) > 300 {
+		t.Errorf("it weighs %d among %d", weights["/flat/0990-large"], len(weights))
 	}
 }
 
