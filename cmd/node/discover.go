@@ -73,6 +73,15 @@ func discover(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.
 	return nil, fmt.Errorf("%w: %s", membership.ErrOtherRelease, status.Convert(err).Message())
 }
 
+// storedVersionAt asks a member for the cluster version of its data directory. One that cannot say counts as version 1.
+func storedVersionAt(ctx context.Context, conn grpc.ClientConnInterface) (uint32, error) {
+	found, err := discover(ctx, conn)
+	if errors.Is(err, newerClusterError{}) || err != nil && !errors.Is(err, membership.ErrOtherRelease) {
+		return 0, err
+	}
+	return max(found.GetClusterVersion(), 1), nil
+}
+
 // validDescription passes on the result of a question, unless its member list cannot be one.
 func validDescription(d *placementpb.MemberDescription, err error) (*placementpb.MemberDescription, error) {
 	if l := d.GetMembers(); err == nil && (d.ClusterId == 0 || len(l.GetNodes()) == 0 || l.Generation() > 0 && meta.CheckMembers(l) != "") {

@@ -106,11 +106,7 @@ func (p *peering) carry(ctx context.Context, r *placementpb.IntroduceRequest, wa
 	if err != nil {
 		return nil, err
 	}
-	resp, err := sendIntroduction(ctx, conn, r, wait)
-	if err == nil && resp.StoredVersion == 0 { // Release 0.8.0 leaves it out, whatever its version.
-		resp.StoredVersion, err = storedVersionAt(ctx, conn)
-	}
-	return resp, err
+	return sendIntroduction(ctx, conn, r, wait)
 }
 
 // sendIntroduction claims no quorum if it may wait for a connection, because the quorum could be long gone by then.

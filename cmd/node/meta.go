@@ -68,14 +68,12 @@ type metaMember struct {
 }
 
 func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
-	unmigrated := c.Placement.ClusterID() != 0 && c.Placement.Version() < placementpb.MinVersion
 	return &metaMember{
 		Admission: membership.NewAdmission(membership.AdmissionConfig{
 			ClusterID: c.ClusterID, Founding: c.founding, Members: c.Members.View,
 			Recorded:   func() *placementpb.NodeList { return c.self.record.Newest(c.Placement.Members()) },
 			MetaVoters: c.Meta.VoterNodes, ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
 			HasQuorum: func() bool { return hearsSequencer(c.Frontend) }, StoredVersion: c.engine.ClusterVersion(),
-			Unmigrated: func() bool { return unmigrated && !c.Version.Known() },
 		}),
 		metaReplica: metagroup.New(metagroup.Config{
 			Group: g, Service: placement.NewMember(c.Placement, g), Restored: c.Placement.Restored, Logger: c.log,

@@ -60,9 +60,6 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 	if err := n.force.Run(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.refuseOlderPeers(ctx); err != nil {
-		return nil, err
-	}
 	if err := importOf(&cfg).Run(ctx); err != nil {
 		return nil, err
 	}

@@ -51,9 +51,6 @@ type AdmissionConfig struct {
 	HasQuorum func() bool
 	// StoredVersion is the cluster version of this node's data directory.
 	StoredVersion uint32
-	// Unmigrated reports whether this node's own data shows a cluster version below placementpb.MinVersion,
-	// and no sequencer has told it better.
-	Unmigrated func() bool
 	// ElectionTimeout is how long a founder may be silent before it counts as unreachable.
 	ElectionTimeout time.Duration
 	Logger          *zap.Logger
@@ -76,6 +73,8 @@ type Admission struct {
 	untried, unconvinced []uint64
 	// rivals are the members whose last answer came from another cluster with the same id.
 	rivals []uint64
+	// older are the members whose last answer came from a release before 0.9.0.
+	older []uint64
 }
 
 // NewAdmission returns the admission of a node that has asked nobody yet.
@@ -181,7 +180,9 @@ func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error
 		a.learn(resp.Members, resp.HasQuorum)
 	}
 	foreign := other || resp.Other || a.contradicts(resp.Members)
-	rivals := a.noteRival(node, foreign && resp.TakesPart)
+	rivals := a.note(&a.rivals, node, foreign && resp.TakesPart)
+	isOlder := resp.StoredVersion == 0 // Every release since 0.9.0 states it.
+	older := a.note(&a.older, node, isOlder)
 	var err error
 	switch here, there := c.Founding.Replication(), int(resp.Replicas); {
 	case resp.Other && !a.Admitted() && !a.OnRecord():
@@ -192,11 +193,11 @@ func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error
 		err = otherDirectoryError{node}
 	case foreign:
 		err = fmt.Errorf("node %x belongs to another cluster that was bootstrapped with the same flags; keep all data directories, and see docs/recovery.md", node)
-	case resp.StoredVersion != 0 && placementpb.Version(resp.StoredVersion) < placementpb.MinVersion:
+	case isOlder:
 		// It gets no message, so it can neither elect this node nor meet a format that it does not know.
-		// A member of a migrated cluster goes on, and the sequencer tells the older one to upgrade.
+		// A member that can have a quorum without such peers goes on.
 		err = OlderPeerError{placementpb.NodeID(node).String()}
-		if c.Unmigrated() || !a.Admitted() && !a.OnRecord() {
+		if a.NoQuorumWithout(older) || !a.Admitted() && !a.OnRecord() {
 			c.Members.Exclude(err)
 		}
 	case here != 0 && there != 0 && here != there:
@@ -215,6 +216,17 @@ func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error
 		}
 	})
 	return err
+}
+
+// note records whether a node is in one of the sets that mu guards, and returns a copy of that set.
+func (a *Admission) note(set *[]uint64, node uint64, isIn bool) []uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	*set = without(*set, node)
+	if isIn {
+		*set = append(*set, node)
+	}
+	return slices.Clone(*set)
 }
 
 // Unreachable says that a node could not be asked, or has not answered for an election timeout.

@@ -2,8 +2,6 @@ package membership
 
 import (
 	"fmt"
-
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // RemovedError says that a node was removed from its cluster. The text begins as etcd's.
@@ -54,7 +52,7 @@ func (e otherDirectoryError) Error() string {
 	return fmt.Sprintf("node %x has a different data directory than before", e.nodeID)
 }
 
-// OlderPeerError says that a member runs an earlier release on data below placementpb.MinVersion.
+// OlderPeerError says that a member runs a release before 0.9.0.
 // This release never runs beside such a member.
 type OlderPeerError struct {
 	// Peer names the member, by its ID or its address.
@@ -62,6 +60,6 @@ type OlderPeerError struct {
 }
 
 func (e OlderPeerError) Error() string {
-	return fmt.Sprintf("member %s runs an earlier release below cluster version %d: stop all members, then start each with this release; "+
-		"or, to avoid downtime, first upgrade all to 0.8.0 and run its `hawser upgrade finish`", e.Peer, placementpb.MinVersion)
+	return fmt.Sprintf("member %s runs a release before 0.9.0: stop all members, then start each with this release; "+
+		"or, to avoid downtime, upgrade through each release up to 0.9.0 first", e.Peer)
 }

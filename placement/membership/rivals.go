@@ -35,16 +35,6 @@ func (a *Admission) learn(l *placementpb.NodeList, peerHasQuorum bool) {
 	}
 }
 
-// noteRival records whether a node is a rival, and returns all that are.
-func (a *Admission) noteRival(node uint64, rival bool) []uint64 {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.rivals = without(a.rivals, node); rival {
-		a.rivals = append(a.rivals, node)
-	}
-	return slices.Clone(a.rivals)
-}
-
 // NoQuorumWithout reports whether the loss of some nodes leaves neither a majority of the meta
 // group's voters nor one of the voting members. Votes may have moved while this node was away, so
 // the former alone proves nothing.

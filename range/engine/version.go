@@ -2,8 +2,6 @@ package engine
 
 import (
 	"fmt"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // These formats are dataFormat with one more meaning: the directory may hold what a cluster
@@ -23,12 +21,6 @@ func formatFor(clusterVersion uint32) int {
 
 // versionOf is the inverse of formatFor.
 func versionOf(format int) uint32 { return uint32(max(format, dataFormat) - dataFormat + 1) }
-
-// StoredVersion returns the cluster version of a data directory, without opening or locking it.
-func StoredVersion(fs vfs.FS, dir string) (uint32, error) {
-	id, err := readIdentity(fs, dir)
-	return versionOf(id.Format), err
-}
 
 // ClusterVersion returns the cluster version to which the data directory is raised. Safe for
 // concurrent use.

@@ -2,12 +2,7 @@ package upgrade
 
 import (
 	"context"
-	"crypto/sha256"
-	"io/fs"
-	"maps"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -66,20 +61,6 @@ func wantRefusal(t *testing.T, dir, text string, args ...string) {
 	}
 }
 
-// digests returns the hash of each file in a directory.
-func digests(t *testing.T, dir string) map[string][sha256.Size]byte {
-	found := map[string][sha256.Size]byte{}
-	check(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
-			return err
-		}
-		content, err := os.ReadFile(path)
-		found[path] = sha256.Sum256(content)
-		return err
-	}))
-	return found
-}
-
 func TestMemberThatMissesTheMigrationReturns(t *testing.T) {
 	for i, f := range oldClusters() {
 		t.Run(f.name(), func(t *testing.T) {
@@ -102,20 +83,16 @@ func TestMemberThatMissesTheMigrationReturns(t *testing.T) {
 	}
 }
 
-// The old release runs the fixtures at their old versions. One member alone tries this release.
-func TestMixedStartBelowVersion7ChangesNothing(t *testing.T) {
+// The old release runs the fixtures at their old versions. One member alone tries this release, and the operator follows its advice.
+func TestMixedStartBelowVersion7IsRefused(t *testing.T) {
 	for _, f := range oldClusters() {
 		t.Run(f.name(), func(t *testing.T) {
 			old, dir := releasedBinary(t, oldRelease), unpack(t, f.file(".zip"))
 			s := f.launchAllBut(t, 1, old, dir)
-			before := digests(t, filepath.Join(dir, "n1"))
 			wantRefusal(t, dir, "stop all members, then start each with this release", f.flags(1)...)
-			if after := digests(t, filepath.Join(dir, "n1")); !maps.Equal(before, after) {
-				t.Errorf("the data directory has changed from\n%x\nto\n%x", before, after)
-			}
-			s.launch(t, old, dir, f.flags(1), ports.Loopback(t))
-			s.await(t)
 			f.verify(t, s)
+			s.stop(syscall.SIGTERM)
+			f.verify(t, f.start(t, compat.HawserBinary(t), dir))
 		})
 	}
 }
@@ -160,12 +137,16 @@ func TestMixedStartAfterAMemberHasMigrated(t *testing.T) {
 	f.verify(t, f.start(t, current, dir))
 }
 
-// The member that has missed the migration comes back with the old release, which follows the raise.
+// The member that has missed the migration comes back with the old release. The others go on without it until it is upgraded.
 func TestMixedStartAfterTheClusterHasMigrated(t *testing.T) {
 	f := version6Cluster
-	old, dir := releasedBinary(t, oldRelease), unpack(t, f.file(".zip"))
-	s := f.launchAllBut(t, 3, compat.HawserBinary(t), dir)
-	s.launch(t, old, dir, f.flags(3), ports.Loopback(t))
+	current, dir := compat.HawserBinary(t), unpack(t, f.file(".zip"))
+	s, stale := f.launchAllBut(t, 3, current, dir), newServers(t)
+	stale.launch(t, releasedBinary(t, oldRelease), dir, f.flags(3), ports.Loopback(t))
+	s.awaitLog(t, "runs a release before 0.9.0")
+	f.verify(t, s)
+	stale.stop(syscall.SIGKILL)
+	s.launch(t, current, dir, f.flags(3), ports.Loopback(t))
 	s.await(t)
 	f.verify(t, s)
 	awaitMigrated(t, s.endpoints[0])

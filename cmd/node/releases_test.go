@@ -10,10 +10,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
@@ -34,7 +32,7 @@ func (newerMember) Discover(_ context.Context, r *placementpb.DiscoverRequest) (
 // A member of a newer cluster and one of the first release refuse Discover with the same code. The operator must
 // upgrade this node in one case, and the other members in the other.
 func TestNewerClusterIsToldFromAnEarlierRelease(t *testing.T) {
-	const earlier, newer = "runs an earlier release", "upgrade this node"
+	const earlier, newer = "runs a release before 0.9.0", "upgrade this node"
 	for _, c := range []struct {
 		member       placementpb.NodesServer
 		want, unwant string
@@ -61,13 +59,6 @@ func TestNewerClusterIsToldFromAnEarlierRelease(t *testing.T) {
 			}
 		}
 
-		writeUnmigratedData(t, cfg, urls)
-		if err := (&Node{process: p}).refuseOlderPeers(deadline.Context(t)); err == nil {
-			t.Errorf("the data is migrated beside a %T", c.member)
-		} else {
-			check("a migration", err.Error())
-		}
-
 		background.Run(deadline.Context(t), func(task *background.Task) {
 			resp, err := p.joinNode(3).Network.Join(task, urls, &placementpb.JoinRequest{})
 			if !resp.GetIncompatible() {
@@ -75,23 +66,5 @@ func TestNewerClusterIsToldFromAnEarlierRelease(t *testing.T) {
 			}
 			check("--join", resp.GetRefusal())
 		})
-	}
-}
-
-// writeUnmigratedData makes the data directory of an old cluster's member, whose only peer is at some URLs.
-func writeUnmigratedData(t *testing.T, cfg Config, peerURLs []string) {
-	t.Helper()
-	e, err := engine.Open(engine.Standalone(engine.Config{
-		FS: cfg.FS, Dir: cfg.DataDir, Logger: cfg.Logger, ClusterVersion: uint32(placementpb.MinVersion - 1), NewIDs: func() (uint64, uint64) { return 7, 1 },
-	}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer e.Close()
-	founding := &placementpb.Founding{Replicas: 2, Members: []*placementpb.FoundingMember{{NodeId: 1}, {NodeId: 2, PeerUrls: peerURLs}}}
-	if _, err := (datadir.Bootstrap{
-		Engine: e, Cluster: founding, Logger: cfg.Logger, Explain: (&storage{engine: e}).explain, FlagsNodeID: func() uint64 { return 1 },
-	}).Run(); err != nil {
-		t.Fatal(err)
 	}
 }
