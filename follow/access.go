@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -79,7 +80,7 @@ func (c *clusterCopy) awaitUsers(t *background.Task, events []*mvccpb.Event) err
 
 // admitUsers dates the users of a snapshot. It rejects them if the copy has later keys, which they may
 // have lost by then, and if they would open the copy to anonymous clients. The caller stores them and then calls usersStored.
-func (c *clusterCopy) admitUsers(t *background.Task, from *SnapshotAuth) error {
+func (c *clusterCopy) admitUsers(t *background.Task, from *load.SnapshotAuth) error {
 	if from.State == nil {
 		return nil
 	}
@@ -103,7 +104,7 @@ func (c *clusterCopy) admitUsers(t *background.Task, from *SnapshotAuth) error {
 	return err
 }
 
-func (o *userOrder) usersStored(from SnapshotAuth) {
+func (o *userOrder) usersStored(from load.SnapshotAuth) {
 	o.covered.Store(from.At)
 	o.replacing.Store(false)
 }
@@ -123,7 +124,7 @@ func (a clusterRules) checkExposure(t *background.Task, record *adminpb.FollowRe
 		}
 		if answers { // Only one probe waits for a range that is unavailable.
 			found, err := background.Await(t, probeTimeout, func(done func(*pb.RangeResponse, error)) func() {
-				t.Group().Go(func(t *background.Task) { done(a.cfg.Cluster.readRange(t, probe)) })
+				t.Group().Go(func(t *background.Task) { done(a.cfg.Cluster.Range(t, probe)) })
 				return nil
 			})
 			if answers = err == nil; answers && len(found.Kvs) == 0 && found.Header.GetRevision() >= revision {

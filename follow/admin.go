@@ -3,6 +3,8 @@ package follow
 import (
 	"time"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -49,8 +51,8 @@ func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.Fo
 }
 
 var (
-	errNotFollower = refuse("this cluster is not a follower")
-	errPromoting   = refuse("a promotion is under way; see `hawser follow status`")
+	errNotFollower = errkind.Refuse("this cluster is not a follower")
+	errPromoting   = errkind.Refuse("a promotion is under way; see `hawser follow status`")
 )
 
 // Promote begins a promotion, which the follower task carries out, or completes a forced one. checkRisks may refuse an
@@ -58,9 +60,9 @@ var (
 func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest, checkRisks func(*placementpb.FollowState) error) (*adminpb.FollowStatus, error) {
 	switch {
 	case r.BumpRevision < 0 || r.BumpRevision > maxBump:
-		return nil, invalid("the revision bump must be between 1 and %d", int64(maxBump))
+		return nil, errkind.Invalid("the revision bump must be between 1 and %d", int64(maxBump))
 	case r.BumpRevision != 0 && !r.Force:
-		return nil, invalid("only a forced promotion bumps the revision")
+		return nil, errkind.Invalid("only a forced promotion bumps the revision")
 	}
 	checked := false // A check outlasts a report, so the edit is often repeated.
 	return a.rules.promote(t, r, func(d *draft) error {
@@ -71,11 +73,11 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest, checkRisk
 		case mode == modeNone:
 			return errNotFollower
 		case d.record.Halted != "":
-			return refuse("following has halted: %s", d.record.Halted)
+			return errkind.Refuse("following has halted: %s", d.record.Halted)
 		case !active(mode):
-			return refuse("this cluster is not following its source; run `hawser follow start`, or promote it with --force")
-		case mode == modeLoading || d.record.Report.Load != nil && LoadStage(d.record.Report.Load.Stage) != stageBacklog:
-			return refuse("this cluster is still loading; see `hawser follow status`")
+			return errkind.Refuse("this cluster is not following its source; run `hawser follow start`, or promote it with --force")
+		case mode == modeLoading || d.record.Report.Load != nil && load.Stage(d.record.Report.Load.Stage) != stageBacklog:
+			return errkind.Refuse("this cluster is still loading; see `hawser follow status`")
 		}
 		if !checked {
 			if err := checkRisks(d.state); err != nil {
@@ -126,7 +128,7 @@ func (a *Admin) releaseBeforeStop(t *background.Task, state *placementpb.FollowS
 // Fence makes this cluster read-only, or releases a follower's fence. It is not for a tenant's Admin.
 func (a *Admin) Fence(t *background.Task, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
 	if r.Release && r.Token == 0 {
-		return nil, invalid("an operator's fence ends only by `hawser follow start` or `hawser follow promote --force`")
+		return nil, errkind.Invalid("an operator's fence ends only by `hawser follow start` or `hawser follow promote --force`")
 	}
 	return a.update(t, func(d *draft) error {
 		fenced := d.state.Mode == modeFenced
@@ -136,9 +138,9 @@ func (a *Admin) Fence(t *background.Task, r *adminpb.FenceRequest) (*adminpb.Fol
 		case r.Release, same:
 			return errUnchanged
 		case fenced && r.Token != 0:
-			return refuse("this cluster is already fenced, by an operator or another follower")
+			return errkind.Refuse("this cluster is already fenced, by an operator or another follower")
 		case !fenced && d.state.Mode != modeNone:
-			return refuse("this cluster is a follower, and accepts no writes")
+			return errkind.Refuse("this cluster is a follower, and accepts no writes")
 		default:
 			d.state.Mode, d.state.FenceToken = modeFenced, r.Token
 		}

@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -88,7 +89,7 @@ func (c *clusterCopy) setBlind(t *background.Task, blind bool) error {
 }
 
 // replaceUsers replaces the users and roles with those of a snapshot.
-func (c *clusterCopy) replaceUsers(t *background.Task, auth SnapshotAuth) (changed bool, err error) {
+func (c *clusterCopy) replaceUsers(t *background.Task, auth load.SnapshotAuth) (changed bool, err error) {
 	if err := c.admitUsers(t, &auth); err != nil {
 		return false, err
 	}
@@ -125,14 +126,14 @@ func (c *clusterCopy) hasSourceUsers(t *background.Task) (known, current bool, e
 	return status.Revision != 0, !older && status == AuthStatus{record.AuthRevision, record.AuthEnabled}, nil
 }
 
-func (d *draft) setAuth(auth SnapshotAuth) (changed bool) {
+func (d *draft) setAuth(auth load.SnapshotAuth) (changed bool) {
 	before := AuthStatus{d.record.AuthRevision, d.record.AuthEnabled}
 	d.record.AuthRevision, d.record.AuthEnabled = auth.Revision, auth.State.GetHeader().GetEnabled()
 	d.record.AuthOutdated, d.record.AuthAt = false, auth.At
 	return before != AuthStatus{d.record.AuthRevision, d.record.AuthEnabled}
 }
 
-func (c *clusterCopy) logAuthWarnings(auth SnapshotAuth) {
+func (c *clusterCopy) logAuthWarnings(auth load.SnapshotAuth) {
 	for _, warning := range auth.Warnings {
 		c.Logger.Warn("the copy of the source's users and roles differs", zap.String("difference", warning))
 	}

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 )
 
@@ -95,7 +96,7 @@ func (s *session) replayBacklog(t *background.Task, witnessed bool, replay func(
 		}
 		s.Logger.Info("catching up from a snapshot, because a watch would hold up the source's writes",
 			zap.Int64("revisions", b.revisions), zap.Int64("estimated-bytes", b.bytes))
-		if err := replay(t); cannotReceive(err) {
+		if err := replay(t); load.CannotReceive(err) {
 			s.Logger.Warn("cannot catch up from a snapshot; the watch may hold up the source's writes", zap.Error(err))
 			return witnessed, nil
 		} else if err != nil {

@@ -9,6 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -75,7 +77,7 @@ func (s *session) identify(t *background.Task) (err error) {
 	}
 	sightingErr := s.sightSource(t)
 	if s.identity.ClusterID != s.record.SourceClusterId {
-		return halt("the source is now cluster %x and was %x, so it was restored or replaced", s.identity.ClusterID, s.record.SourceClusterId)
+		return errkind.Halt("the source is now cluster %x and was %x, so it was restored or replaced", s.identity.ClusterID, s.record.SourceClusterId)
 	}
 	if err := checkWritable(s.identity); err != nil {
 		return err
@@ -148,14 +150,14 @@ func (s *session) applyStream(t *background.Task, next func(*background.Task, ti
 	return nil
 }
 
-// commit writes events, as Writer.Apply does, and wakes the tasks that wait for them.
+// commit writes events, as ingest.Writer.Apply does, and wakes the tasks that wait for them.
 func (s *session) commit(t *background.Task, events []*mvccpb.Event, through int64) error {
 	for _, e := range events {
 		s.leaseChecks.note(e.Kv.Lease)
 	}
 	if err := s.writer.Apply(t, events, through); err != nil {
 		// A full disk lasts, and each session has the source count its keys and scan its history.
-		if !errors.Is(err, ErrDeposed) {
+		if !errors.Is(err, ingest.ErrDeposed) {
 			s.backoffs.apply.worked(t.Now(), t.Now(), 0)
 		}
 		return fmt.Errorf("apply the source's changes: %w", err)

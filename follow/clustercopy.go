@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -19,7 +21,7 @@ import (
 // clusterCopy is the whole cluster as a session's target (R14). It has the source's history, and its users.
 type clusterCopy struct {
 	*session
-	ingests *Writer
+	ingests *ingest.Writer
 	order   userOrder
 	// authTurn keeps two tasks from copying the users at the same time.
 	authTurn background.Lock
@@ -27,9 +29,9 @@ type clusterCopy struct {
 	floors placementpb.Floors
 }
 
-func newClusterCopy(s *session, w *Writer) target {
+func newClusterCopy(s *session, w *ingest.Writer) target {
 	c := &clusterCopy{session: s, ingests: w}
-	s.writer, s.read = w, s.Cluster.readRange
+	s.writer, s.read = w, s.Cluster.Range
 	c.order.blind.Store(s.record.GetAuthBlind())
 	return c
 }
@@ -52,15 +54,15 @@ func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 	if err := c.holdForLoad(t); err != nil {
 		return err
 	}
-	return c.loadWith(t, func(snapshot *Snapshot, opts LoadOptions) error {
+	return c.loadWith(t, func(snapshot *load.Snapshot, opts load.Options) error {
 		if err := c.beginWriting(t); err != nil {
 			return err
 		}
 		if err := c.admitUsers(t, &snapshot.Auth); err != nil {
 			return err
 		}
-		err := Load(t, c.ingests, snapshot, opts)
-		if _, isLoss := errors.AsType[*LossError](err); snapshot.Lineage == Restored && errors.Is(err, ErrDiverged) && !isLoss {
+		err := load.Load(t, c.ingests, snapshot, opts)
+		if _, isLoss := errors.AsType[*load.LossError](err); snapshot.Lineage == load.Restored && errors.Is(err, ingest.ErrDiverged) && !isLoss {
 			err = fmt.Errorf("%w, so the source was restored or replaced", err)
 		}
 		if err != nil {
@@ -74,7 +76,7 @@ func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 
 // replay takes a backlog from a snapshot. Users come before keys, so that the data is never less protected than at the source.
 func (c *clusterCopy) replay(t *background.Task) error {
-	return c.replaySnapshot(t, func(snapshot *Snapshot) error {
+	return c.replaySnapshot(t, func(snapshot *load.Snapshot) error {
 		if _, err := c.replaceUsers(t, snapshot.Auth); err != nil {
 			return err
 		}
@@ -149,19 +151,19 @@ const startOverAdvice = "follow the source from an empty cluster"
 // isContradicted reports whether a cluster has halted because the source has another version of a key in the copy's own
 // revisions. No load can undo that.
 func isContradicted(record *adminpb.FollowRecord) bool {
-	return strings.Contains(record.Halted, ErrDiverged.Error()) && strings.HasSuffix(record.Halted, startOverAdvice)
+	return strings.Contains(record.Halted, ingest.ErrDiverged.Error()) && strings.HasSuffix(record.Halted, startOverAdvice)
 }
 
 // explainHalt records the ways out. A cluster cannot take back a revision, so it can give up only the changes that a load
 // can undo with later ones.
 func (*clusterCopy) explainHalt(d *draft, cause error) {
 	d.record.Halted, d.record.KeysAtRisk = storable(cause.Error()), 0
-	if errors.Is(cause, ErrLostWrites) || errors.Is(cause, mvcc.ErrTooLarge) { // They name their own way out.
+	if errors.Is(cause, load.ErrLostWrites) || errors.Is(cause, mvcc.ErrTooLarge) { // They name their own way out.
 		return
 	}
 	d.record.Diverged = true
 	giveUp := startOverAdvice
-	if loss, ok := errors.AsType[*LossError](cause); ok {
+	if loss, ok := errors.AsType[*load.LossError](cause); ok {
 		d.record.KeysAtRisk, giveUp = loss.Keys, "repeat `hawser follow start` with --discard"
 	}
 	d.record.Halted += "; " + keepAdvice + "; to give it up, " + giveUp

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -21,7 +24,7 @@ func (a clusterRules) start(t *background.Task, r *adminpb.StartFollowingRequest
 	}
 	defer c.source.Close()
 	if c.Host != 0 && a.cfg.Users().Tenants().Len() > 0 {
-		return nil, refuse("the source is a tenant, and this cluster has tenants of its own; move it into one with `hawser tenant follow`")
+		return nil, errkind.Refuse("the source is a tenant, and this cluster has tenants of its own; move it into one with `hawser tenant follow`")
 	}
 	return a.update(t, func(d *draft) error {
 		risks, err := a.admit(t, d, c)
@@ -29,7 +32,7 @@ func (a clusterRules) start(t *background.Task, r *adminpb.StartFollowingRequest
 			return err
 		}
 		if c.revision < c.before.Revision {
-			return refuse("%v", restored(c.revision, c.before.Revision))
+			return errkind.Refuse("%v", restored(c.revision, c.before.Revision))
 		}
 		return cmp.Or(c.follow(d, append(risks, a.accessRisks(c)...), a.cfg.date(t)), verdict)
 	})
@@ -53,13 +56,13 @@ func (a clusterRules) admit(t *background.Task, d *draft, c *candidate) (risks [
 		}
 		loaded, report.CompleteUnixMs = true, cmp.Or(promotion.CompleteUnixMs, promotion.HeldUnixMs)
 	case mode == modeFenced && !blank:
-		return nil, refuse("this cluster is not empty, and the source was not promoted in its place")
+		return nil, errkind.Refuse("this cluster is not empty, and the source was not promoted in its place")
 	case mode == modeNone && !blank:
-		return nil, ErrNotEmpty
+		return nil, ingest.ErrNotEmpty
 	case mode != modeNone && mode != modeFenced && d.record.SourceClusterId == c.ClusterID:
 		return c.resume(t, d, keepAdvice)
 	case !blank:
-		return nil, refuse("this cluster is a copy of cluster %x, and the source is cluster %x; follow it from an empty cluster", d.record.SourceClusterId, c.ClusterID)
+		return nil, errkind.Refuse("this cluster is a copy of cluster %x, and the source is cluster %x; follow it from an empty cluster", d.record.SourceClusterId, c.ClusterID)
 	case users+roles > 0 && c.Host == 0:
 		risks = append(risks, risk.New(risk.ReplaceAuth, c.request.ReplaceAuth,
 			"the source's users and roles would replace this cluster's (users: %d, roles: %d); add those that you need at the source first", users, roles))
@@ -75,7 +78,7 @@ func (a clusterRules) checkNoLostWrites(t *background.Task, copied, revision int
 	}
 	changed, err := a.cfg.Changed(t, copied, revision)
 	if changed {
-		return refuse("this cluster has writes after revision %d, which the promotion of the source lost: "+
+		return errkind.Refuse("this cluster has writes after revision %d, which the promotion of the source lost: "+
 			"keep it to salvage them, and follow from an empty cluster", copied)
 	}
 	return err
@@ -128,7 +131,7 @@ func (a clusterRules) stop(t *background.Task, _ bool) (*adminpb.FollowStatus, e
 			return errPromoting
 		}
 		if midReload(d.state, d.record) {
-			return refuse("a load is changing this copy, which a stop would leave unusable; the load needs no source, so wait for its end")
+			return errkind.Refuse("a load is changing this copy, which a stop would leave unusable; the load needs no source, so wait for its end")
 		}
 		d.failPromotion("following was stopped", a.cfg.date(t))
 		d.record.Halted, d.record.Suspect = "", false
@@ -140,8 +143,8 @@ func (a clusterRules) stop(t *background.Task, _ bool) (*adminpb.FollowStatus, e
 // midReload reports whether only the snapshot that the follower task holds can make a formerly complete
 // copy complete again.
 func midReload(state *placementpb.FollowState, record *adminpb.FollowRecord) bool {
-	stage := LoadStage(record.Report.GetLoad().GetStage())
-	return record.EverLoaded && state.IncompleteUntil != 0 && stage != "" && stage != stageWaiting && stage != Downloading
+	stage := load.Stage(record.Report.GetLoad().GetStage())
+	return record.EverLoaded && state.IncompleteUntil != 0 && stage != "" && stage != stageWaiting && stage != load.Downloading
 }
 
 func (clusterRules) status(state *placementpb.FollowState, revision int64, now time.Time) *adminpb.FollowStatus {

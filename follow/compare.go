@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/internal/background"
 )
 
@@ -29,7 +30,7 @@ var errDiffers = errors.New("differs")
 var firstKey = []byte{0}
 
 func differs(key []byte, revision int64, how string) error {
-	return kindError{errDiffers, fmt.Sprintf("at revision %d, the key %.100q %s", revision, key, how)}
+	return errkind.New(errDiffers, "at revision %d, the key %.100q %s", revision, key, how)
 }
 
 // page is the result of comparing consecutive keys.
@@ -182,7 +183,7 @@ func (s *session) checkEvent(t *background.Task, e *mvccpb.Event) error {
 
 func otherHistory(err error) error {
 	if errors.Is(err, errDiffers) {
-		return halt("%v, so the source was restored or replaced", err)
+		return errkind.Halt("%v, so the source was restored or replaced", err)
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 )
 
@@ -30,7 +31,7 @@ func (c countedKeys) Range(_ *background.Task, r *pb.RangeRequest) (*pb.RangeRes
 func TestOnlyKeysConfirmADifferentCount(t *testing.T) {
 	ours := countedKeys{keys: []string{"a"}, count: 1}
 	s := &session{Config: new(Config)}
-	s.target = newClusterCopy(s, &Writer{})
+	s.target = newClusterCopy(s, &ingest.Writer{})
 	s.read = ours.Range
 	background.Run(t.Context(), func(task *background.Task) {
 		s.source = countedKeys{keys: []string{"a"}, count: 2}

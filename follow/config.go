@@ -6,6 +6,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -20,10 +23,10 @@ type Options struct {
 	// NoTasks starts no follower task, for a test that writes the copy itself or has no source.
 	NoTasks bool
 	// Load has no Progress: the follower sets its own.
-	Load LoadOptions
+	Load load.Options
 	// PageKeys bounds a page of the comparison. 0 means 4,096.
 	PageKeys int64
-	// BatchChanges is ClusterConfig.BatchChanges.
+	// BatchChanges is ingest.ClusterConfig.BatchChanges.
 	BatchChanges int
 	// WatchRevisions is how many revisions etcd sends at a time to a watcher that is behind. 0 means 1,000.
 	WatchRevisions int64
@@ -37,7 +40,7 @@ type Options struct {
 type Config struct {
 	Options
 	ClusterID, NodeID uint64
-	Cluster           *Cluster
+	Cluster           *ingest.Cluster
 	// Leads reports whether this node is the sequencer's.
 	Leads func() bool
 	// Changed reports whether this cluster has, or may have had, an event above after, up to through.
@@ -60,7 +63,7 @@ func (c *Config) date(t *background.Task) time.Time { return c.Date(t.Now()) }
 func (c *Config) connect(t *background.Task, settings *adminpb.FollowSource) (Source, standby.SourceIdentity, error) {
 	source, err := c.Dial(settings)
 	if err != nil {
-		return nil, standby.SourceIdentity{}, invalid("%v", err)
+		return nil, standby.SourceIdentity{}, errkind.Invalid("%v", err)
 	}
 	id, err := source.Identify(t)
 	if err != nil {

@@ -79,7 +79,7 @@ func (c *clusterCopy) copyFloors(t *background.Task, source placementpb.Floors) 
 		return nil
 	}
 	request := &placementpb.CompactRequest{Writer: c.first.State.Writer, Retention: &placementpb.RaiseFloors{Floors: floors.List()}}
-	if err := compact(t, c.Cluster.cfg.Router, request); err != nil {
+	if err := c.Cluster.Compact(t, request); err != nil {
 		return fmt.Errorf("compact the tenants: %w", err)
 	}
 	c.floors = floors

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/wallclock"
@@ -63,15 +64,15 @@ func TestOnlyAReloadThatHasItsSnapshotForbidsAStop(t *testing.T) {
 	for name, c := range map[string]struct {
 		everLoaded      bool
 		incompleteUntil int64
-		stage           LoadStage
+		stage           load.Stage
 		forbids         bool
 	}{
-		"reload":                       {true, 9, Applying, true},
-		"its repetition":               {true, 9, Comparing, true},
-		"before the first change":      {true, 0, Comparing, false},
-		"first load":                   {false, 9, Applying, false},
+		"reload":                       {true, 9, load.Applying, true},
+		"its repetition":               {true, 9, load.Comparing, true},
+		"before the first change":      {true, 0, load.Comparing, false},
+		"first load":                   {false, 9, load.Applying, false},
 		"interrupted":                  {true, 9, "", false},
-		"waiting for another snapshot": {true, 9, Downloading, false},
+		"waiting for another snapshot": {true, 9, load.Downloading, false},
 	} {
 		record := &adminpb.FollowRecord{EverLoaded: c.everLoaded, Report: &adminpb.FollowReport{Load: &adminpb.FollowLoad{Stage: string(c.stage)}}}
 		if got := midReload(&placementpb.FollowState{IncompleteUntil: c.incompleteUntil}, record); got != c.forbids {

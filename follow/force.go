@@ -7,6 +7,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/bump"
@@ -21,7 +23,7 @@ const (
 	goneTimeout = 10 * time.Second
 )
 
-var errSourceAnswers = refuse("the source still answers, so both clusters would accept writes; promote without --force, or run `hawser follow stop` first")
+var errSourceAnswers = errkind.Refuse("the source still answers, so both clusters would accept writes; promote without --force, or run `hawser follow stop` first")
 
 // force promotes without the source. givenBump is 0 unless the operator has chosen one. allowExposed skips checkExposure.
 func (a clusterRules) force(t *background.Task, givenBump int64, allowExposed bool) (*adminpb.FollowStatus, error) {
@@ -42,7 +44,7 @@ func (a clusterRules) force(t *background.Task, givenBump int64, allowExposed bo
 		case d.state.Mode == modeNone:
 			return errNotFollower
 		case active(d.state.Mode):
-			return refuse("somebody has started following again")
+			return errkind.Refuse("somebody has started following again")
 		}
 		if err := checkForcible(d.state, d.record); err != nil {
 			return err
@@ -74,16 +76,16 @@ func (a clusterRules) force(t *background.Task, givenBump int64, allowExposed bo
 func checkForcible(state *placementpb.FollowState, record *adminpb.FollowRecord) error {
 	switch mode := state.GetMode(); {
 	case mode == modeFenced && state.FenceToken != 0:
-		return refuse("a follower has fenced this cluster to take its place, so both would accept writes; " +
+		return errkind.Refuse("a follower has fenced this cluster to take its place, so both would accept writes; " +
 			"if that cluster is gone for good, run `hawser follow fence` here first")
 	case mode == modeNone, mode == modeFenced:
 		return nil
 	case state.IncompleteUntil != 0, !record.EverLoaded:
-		return ErrIncomplete
+		return ingest.ErrIncomplete
 	case record.Halted != "":
-		return refuse("following has halted: %s", record.Halted)
+		return errkind.Refuse("following has halted: %s", record.Halted)
 	case record.Suspect:
-		return refuse("following had halted, and no load has checked this copy since; to accept it, run `hawser follow stop` first")
+		return errkind.Refuse("following had halted, and no load has checked this copy since; to accept it, run `hawser follow stop` first")
 	}
 	return nil
 }
@@ -112,7 +114,7 @@ func (a clusterRules) stopIfSourceIsGone(t *background.Task, allowExposed bool) 
 			return err
 		}
 	}
-	tooEarly := refuse("the follower task has not yet reported that the source is silent; try again in a few seconds, or run `hawser follow stop` first")
+	tooEarly := errkind.Refuse("the follower task has not yet reported that the source is silent; try again in a few seconds, or run `hawser follow stop` first")
 	for left := t.Countdown(goneTimeout); ; {
 		_, err := a.update(t, func(d *draft) error {
 			if !active(d.state.Mode) {

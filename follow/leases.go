@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -78,7 +79,7 @@ func (s *session) copyLeases(t *background.Task, all bool) (_ int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	inTurn, ended := s.leaseChecks.nextTurn(listed), unlisted(local, listed)
+	inTurn, ended := s.leaseChecks.nextTurn(listed), ingest.Unlisted(local, listed)
 	if err := s.addLeases(t, local, listed, func(id int64) bool { return all || named[id] || inTurn(id) }); err != nil || len(ended) == 0 {
 		return len(listed), err
 	}
@@ -103,19 +104,9 @@ func (s *session) listLeases(t *background.Task) ([]int64, error) {
 	return listed, nil
 }
 
-// unlisted returns the IDs of the leases that an ascending list lacks.
-func unlisted(leases []Lease, listed []int64) (ids []int64) {
-	for _, l := range leases {
-		if _, ok := slices.BinarySearch(listed, l.ID); !ok {
-			ids = append(ids, l.ID)
-		}
-	}
-	return ids
-}
-
 // addLeases copies the listed leases that are not among the local ones, lack their TTL, or are to be read again.
-func (s *session) addLeases(t *background.Task, local []Lease, listed []int64, again func(id int64) bool) error {
-	known := make(map[int64]Lease, len(local))
+func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []int64, again func(id int64) bool) error {
+	known := make(map[int64]ingest.Lease, len(local))
 	for _, l := range local {
 		known[l.ID] = l
 	}
@@ -132,7 +123,7 @@ func (s *session) addLeases(t *background.Task, local []Lease, listed []int64, a
 	if err != nil {
 		return fmt.Errorf("read the TTLs of the source's leases: %w", err)
 	}
-	return s.writer.SetLeases(t, slices.DeleteFunc(leases, func(l Lease) bool { return known[l.ID] == l }))
+	return s.writer.SetLeases(t, slices.DeleteFunc(leases, func(l ingest.Lease) bool { return known[l.ID] == l }))
 }
 
 // copyFinalLeases is copyLeases for a source that is fenced and drained, so no order of reads matters.
@@ -149,5 +140,5 @@ func (a *attempt) copyFinalLeases(t *background.Task, list func() ([]int64, erro
 	if err := a.addLeases(t, local, listed, func(id int64) bool { return named[id] }); err != nil {
 		return err
 	}
-	return a.writer.DropLeases(t, unlisted(local, listed), asOf)
+	return a.writer.DropLeases(t, ingest.Unlisted(local, listed), asOf)
 }

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -14,7 +15,7 @@ import (
 // This file has the steps of a load that a cluster and a tenant share.
 
 // stageWaiting is the pause before a repeated load.
-const stageWaiting LoadStage = "waiting"
+const stageWaiting load.Stage = "waiting"
 
 // prepare checks that the source's stream can continue the copy, and calls loadSnapshot if it cannot. witnessed is
 // that of target.load.
@@ -44,7 +45,7 @@ func (s *session) prepare(t *background.Task, loadSnapshot func(*background.Task
 		s.Logger.Warn("the source has compacted past this follower; loading a snapshot again", zap.Int64("compacted", compacted), zap.Int64("revision", applied))
 		s.progress.setError(jobChanges, reason)
 	}
-	s.progress.setLoad(LoadProgress{Stage: stageWaiting})
+	s.progress.setLoad(load.Progress{Stage: stageWaiting})
 	if err := s.rest(t, &s.backoffs.load); err != nil {
 		return false, err
 	}
@@ -62,9 +63,9 @@ func (s *session) holdForLoad(t *background.Task) error {
 }
 
 // download fetches the source's snapshot, and passes its progress to report. cost is how long the source has worked.
-func (s *session) download(t *background.Task, report func(LoadProgress)) (_ *Snapshot, cost time.Duration, _ error) {
+func (s *session) download(t *background.Task, report func(load.Progress)) (_ *load.Snapshot, cost time.Duration, _ error) {
 	opts, began, rest := s.Load, t.Now(), s.target.pacer(t)
-	opts.Progress = func(p LoadProgress) {
+	opts.Progress = func(p load.Progress) {
 		report(p)
 		rest()
 	}
@@ -77,8 +78,8 @@ func (s *session) download(t *background.Task, report func(LoadProgress)) (_ *Sn
 
 // loadWith downloads a snapshot, and has write bring the copy to it. A complete copy serves until write calls
 // beginWriting.
-func (s *session) loadWith(t *background.Task, write func(*Snapshot, LoadOptions) error) error {
-	s.progress.setLoad(LoadProgress{Stage: Downloading})
+func (s *session) loadWith(t *background.Task, write func(*load.Snapshot, load.Options) error) error {
+	s.progress.setLoad(load.Progress{Stage: load.Downloading})
 	began := t.Now()
 	snapshot, cost, err := s.download(t, s.progress.setLoad)
 	defer func() { s.backoffs.load.worked(began, t.Now(), cost) }()
@@ -93,14 +94,14 @@ func (s *session) loadWith(t *background.Task, write func(*Snapshot, LoadOptions
 		return fmt.Errorf("read the snapshot: %w", err)
 	}
 	if p := promotedFrom(s.identity, s.ClusterID); p.GetForced() {
-		snapshot.Skipped = Skipped{After: p.Revision, Through: p.BumpedTo}
+		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
 	}
 	opts := s.Load
 	opts.Progress = s.progress.setLoad
 	if err := write(snapshot, opts); err != nil {
 		return err
 	}
-	s.progress.setLoad(LoadProgress{})
+	s.progress.setLoad(load.Progress{})
 	s.progress.setError(jobChanges, nil)
 	if err := s.update(t, func(d *draft) error {
 		d.state.Mode, d.record.Loaded, d.record.EverLoaded, d.record.Suspect = modeFollowing, true, true, false

@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 )
 
@@ -68,7 +69,7 @@ func (s *session) poll(t *background.Task, j job, step func(*background.Task) (t
 		var pause time.Duration
 		for {
 			extra, err := step(t)
-			if halts(err) || errors.Is(err, errRestored) || errors.Is(err, ErrDeposed) || s.ended() || t.Stopped() {
+			if halts(err) || errors.Is(err, errRestored) || errors.Is(err, ingest.ErrDeposed) || s.ended() || t.Stopped() {
 				return err
 			}
 			if failing.Begins(err) {

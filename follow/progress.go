@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -112,7 +113,7 @@ func (p *progress) behind(applied int64) bool {
 }
 
 // setLoad takes the zero value for the end of the load.
-func (p *progress) setLoad(l LoadProgress) {
+func (p *progress) setLoad(l load.Progress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.load = nil; l.Stage != "" {

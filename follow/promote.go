@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -48,7 +49,7 @@ func (s *session) runAttempt(t *background.Task, p *adminpb.FollowPromotion) err
 		s.end(nil)
 		return nil
 	}
-	if s.ended() || t.Stopped() || halts(cause) || errors.Is(cause, ErrDeposed) {
+	if s.ended() || t.Stopped() || halts(cause) || errors.Is(cause, ingest.ErrDeposed) {
 		return cause
 	}
 	// The promotion may have committed after all. It has then deposed this writer, and the update fails.
@@ -187,7 +188,7 @@ func (a *attempt) advance(t *background.Task, edit func(*draft, *adminpb.FollowP
 	return a.update(t, func(d *draft) error {
 		p := d.record.Promotion
 		if !underWay(p) || p.Attempt != a.Attempt {
-			return ErrDeposed
+			return ingest.ErrDeposed
 		}
 		edit(d, p)
 		return nil

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -60,7 +61,7 @@ type draft struct {
 var errUnchanged = errors.New("unchanged")
 
 // update commits an edit by compare-and-swap, and repeats it after a conflict.
-func update(t *background.Task, cluster *Cluster, edit func(*draft) error) (*placementpb.FollowResult, error) {
+func update(t *background.Task, cluster *ingest.Cluster, edit func(*draft) error) (*placementpb.FollowResult, error) {
 	current, err := cluster.Read(t)
 	for err == nil {
 		d := draft{state: new(placementpb.FollowState), record: RecordOf(current.State), revision: current.Revision}
@@ -75,7 +76,7 @@ func update(t *background.Task, cluster *Cluster, edit func(*draft) error) (*pla
 		if d.state.Detail, err = proto.Marshal(d.record); err != nil {
 			break
 		}
-		if current, err = cluster.Change(t, d.state, d.bump); !errors.Is(err, ErrConflict) {
+		if current, err = cluster.Change(t, d.state, d.bump); !errors.Is(err, ingest.ErrConflict) {
 			break
 		}
 		err = nil

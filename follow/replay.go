@@ -6,20 +6,21 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // stageBacklog is the whole of replaySnapshot. Unlike a load, it does not keep a promotion from being requested.
-const stageBacklog LoadStage = "catching up"
+const stageBacklog load.Stage = "catching up"
 
 // replaySnapshot applies the revisions of a snapshot that the copy lacks, as the events that a watch
 // would have sent. The copy stays complete, so it goes on serving, and its watchers miss nothing.
 // It calls begin before the first event, to copy what the polls cannot until the replay is over.
-func (s *session) replaySnapshot(t *background.Task, begin func(*Snapshot) error) error {
-	s.showReplay(LoadProgress{})
-	defer s.progress.setLoad(LoadProgress{})
+func (s *session) replaySnapshot(t *background.Task, begin func(*load.Snapshot) error) error {
+	s.showReplay(load.Progress{})
+	defer s.progress.setLoad(load.Progress{})
 	began := t.Now()
 	snapshot, cost, err := s.download(t, s.showReplay)
 	if s.backoffs.load.worked(began, t.Now(), cost); err != nil {
@@ -28,7 +29,7 @@ func (s *session) replaySnapshot(t *background.Task, begin func(*Snapshot) error
 	defer snapshot.Close() // Only scratch space is at stake.
 	switch applied := s.writer.Revision(); {
 	case snapshot.Revision < applied:
-		return ErrOldSnapshot
+		return load.ErrOldSnapshot
 	case snapshot.Compacted > applied: // The next session loads.
 		return fmt.Errorf("the source is compacted at revision %d and this copy is at %d", snapshot.Compacted, applied)
 	}
@@ -37,13 +38,13 @@ func (s *session) replaySnapshot(t *background.Task, begin func(*Snapshot) error
 }
 
 // showReplay puts the progress of a replay in the status.
-func (s *session) showReplay(p LoadProgress) {
+func (s *session) showReplay(p load.Progress) {
 	p.Stage = stageBacklog
 	s.progress.setLoad(p)
 }
 
 // replayVersions checks the copy's last event against the snapshot, and applies the later ones.
-func (s *session) replayVersions(t *background.Task, snapshot *Snapshot, begin func(*Snapshot) error) error {
+func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, begin func(*load.Snapshot) error) error {
 	var (
 		from    = s.writer.Revision()
 		last    = from
@@ -51,7 +52,7 @@ func (s *session) replayVersions(t *background.Task, snapshot *Snapshot, begin f
 		batch   []*mvccpb.Event
 		size    int
 		begun   bool
-		read    = LoadProgress{Total: snapshot.Bytes}
+		read    = load.Progress{Total: snapshot.Bytes}
 	)
 	flush := func(through int64) (err error) {
 		if !begun && witness != nil {
@@ -79,12 +80,12 @@ func (s *session) replayVersions(t *background.Task, snapshot *Snapshot, begin f
 		case v.Revision == from && snapshot.Compacted < from:
 			witness = eventOf(v)
 		case v.Revision > from:
-			if size >= s.Load.batchBytes() {
+			if size >= s.Load.BatchLimit() {
 				if err := flush(v.Revision - 1); err != nil {
 					return err
 				}
 			}
-			batch, size = append(batch, eventOf(v)), size+len(v.Key)+len(v.Value)+versionWeight
+			batch, size = append(batch, eventOf(v)), size+len(v.Key)+len(v.Value)+load.VersionWeight
 		}
 		return nil
 	})

@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -89,22 +91,22 @@ func (s *session) checkMarks(t *background.Task) error {
 }
 
 // lineageOf says how far a load may trust that a snapshot continues the copy.
-func (s *session) lineageOf(snapshot *Snapshot) (Lineage, error) {
+func (s *session) lineageOf(snapshot *load.Snapshot) (load.Lineage, error) {
 	// An interrupted load has judged the bumps of its own snapshot.
 	judged := max(s.writer.Revision(), s.first.State.IncompleteUntil)
 	switch {
 	case s.record.Discard:
-		return Accepted, nil
+		return load.Accepted, nil
 	case s.record.Diverged:
-		return Restored, nil
+		return load.Restored, nil
 	case s.identity.Hawser || judged == emptyRevision || snapshot.Compacted <= judged:
-		return Unsuspected, nil
+		return load.Unsuspected, nil
 	}
 	bump, err := snapshot.LastBump()
 	if bump > judged {
-		return Restored, err
+		return load.Restored, err
 	}
-	return Unsuspected, err
+	return load.Unsuspected, err
 }
 
 // resume prepares the record of a start that keeps its source, and returns the risk of a load from a restored one.
@@ -124,13 +126,13 @@ func (c *candidate) resume(t *background.Task, d *draft, advice string) ([]risk.
 	// While the source has the copy's revision, a load can compare the two.
 	compacted, err := c.source.Compacted(t, 0)
 	if err != nil {
-		return nil, refuse("read the source's compacted revision: %v", err)
+		return nil, errkind.Refuse("read the source's compacted revision: %v", err)
 	}
 	if compacted <= d.revision {
 		return nil, nil
 	}
 	if isContradicted(record) {
-		return nil, refuse("following has halted: %s", record.Halted)
+		return nil, errkind.Refuse("following has halted: %s", record.Halted)
 	}
 	keys := "the keys of this copy that the source has lost"
 	if record.KeysAtRisk > 0 {

@@ -9,6 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -65,8 +67,8 @@ type session struct {
 }
 
 // newSession returns the session of a writer that has just taken over.
-func (f *follower) newSession(t *background.Task, writer *Writer, first *placementpb.FollowResult) *session {
-	s := &session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: &f.Cluster.changed, backoffs: &f.backoffs}
+func (f *follower) newSession(t *background.Task, writer *ingest.Writer, first *placementpb.FollowResult) *session {
+	s := &session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: f.Cluster.Changed(), backoffs: &f.backoffs}
 	now := t.Now()
 	s.marks.Store(s.record.Marks)
 	s.progress.resume(s.record.Report, s.Date(now), now)
@@ -114,7 +116,7 @@ func (s *session) supervise(t *background.Task) {
 
 // conclude records the error that ended the session, and reports whether a fence must be released.
 func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) {
-	s.progress.setLoad(LoadProgress{})
+	s.progress.setLoad(load.Progress{})
 	s.progress.setError(jobChanges, cause)
 	// If this fails, the next session meets the same cause.
 	_ = s.update(t, func(d *draft) error {
@@ -137,7 +139,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 func (s *session) update(t *background.Task, edit func(*draft) error) error {
 	_, err := update(t, s.Cluster, func(d *draft) error {
 		if d.state.Writer != s.first.State.Writer {
-			return ErrDeposed
+			return ingest.ErrDeposed
 		}
 		return edit(d)
 	})

@@ -1,17 +1,16 @@
 // Package follow keeps this cluster, or one of its tenants, a copy of another cluster, its source, and promotes it
-// (DESIGN.md). It runs the follower task and the operator's commands. The files ingest*.go hold the follow state and
-// write a source's revisions (R14), load*.go bring a copy to a snapshot (LOAD.md), tenant*.go do both for a closed
-// tenant (R19), and preflight*.go judge facts about both clusters without calling anything.
+// (DESIGN.md). It runs the follower task and the operator's commands. Below it, ingest holds the follow state and writes
+// a source's revisions (R14), load brings a copy to a snapshot, and preflight judges facts about both clusters.
 //
-// It never applies part of a revision to a cluster, writes to a tenant after a failed write, or changes a copy that
-// contradicts its snapshot. It releases no fence before the failure of its attempt is committed, shows no credential,
-// and does not hold the data in memory.
+// It releases no fence before the failure of its attempt is committed, and shows no credential.
 package follow
 
 import (
 	"errors"
 	"fmt"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -37,15 +36,15 @@ type Source interface {
 	Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error)
 
 	// Snapshot returns the whole state. The caller closes it.
-	Snapshot(t *background.Task, opts LoadOptions) (*Snapshot, error)
+	Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error)
 	// AuthSnapshot returns the users and roles. It may cost as much as Snapshot.
-	AuthSnapshot(t *background.Task, opts LoadOptions) (SnapshotAuth, error)
+	AuthSnapshot(t *background.Task, opts load.Options) (load.SnapshotAuth, error)
 	// Auth is linearizable.
 	Auth(t *background.Task) (AuthStatus, error)
 	// Leases lists the leases, linearizably.
 	Leases(t *background.Task) ([]int64, error)
 	// TTLs returns the granted TTLs of those leases that still exist.
-	TTLs(t *background.Task, ids []int64) ([]Lease, error)
+	TTLs(t *background.Task, ids []int64) ([]ingest.Lease, error)
 
 	// MayFence returns the reason why Fence would be refused now.
 	MayFence(t *background.Task) error

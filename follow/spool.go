@@ -136,10 +136,10 @@ func (c *tenantCopy) watchAhead(t *background.Task) (from int64, _ error) {
 	if err != nil {
 		return 0, fmt.Errorf("watch the source: %w", err)
 	}
-	p, space := &spool{SourceStream: stream}, c.Load.space()
+	p, space := &spool{SourceStream: stream}, c.Load.ServerSpace()
 	c.stream = p
 	if p.file, err = space.Open(); err != nil {
-		return 0, c.Load.explain(err)
+		return 0, c.Load.Explain(err)
 	}
 	c.spawn(t, func(t *background.Task) error {
 		p.fill(t, func(size int64) bool {

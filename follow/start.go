@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -26,7 +27,7 @@ const (
 	emptyRevision = 1
 )
 
-var errProxy = refuse("the source is etcd's gRPC proxy, which changes errors and spreads calls over the members, so no copy through it " +
+var errProxy = errkind.Refuse("the source is etcd's gRPC proxy, which changes errors and spreads calls over the members, so no copy through it " +
 	"can be promoted; give `hawser follow start` the members' own endpoints")
 
 // Start makes this cluster a follower, or changes the settings of one.
@@ -59,7 +60,7 @@ type candidate struct {
 // examine connects to the source of a request, and refuses one that nothing can follow. The caller closes it.
 func (a *Admin) examine(t *background.Task, r *adminpb.StartFollowingRequest, smallBuffers bool) (_ *candidate, err error) {
 	if proto.Size(r.Source) > maxSourceBytes {
-		return nil, invalid("the source's endpoints, certificates and login exceed %d KiB", maxSourceBytes>>10)
+		return nil, errkind.Invalid("the source's endpoints, certificates and login exceed %d KiB", maxSourceBytes>>10)
 	}
 	before, err := a.cfg.Cluster.Read(t)
 	if err != nil {
@@ -71,10 +72,10 @@ func (a *Admin) examine(t *background.Task, r *adminpb.StartFollowingRequest, sm
 		settings.ClusterId = RecordOf(before.State).SourceClusterId
 	}
 	source, id, err := a.cfg.connect(t, settings)
-	if errors.Is(err, ErrInvalid) || err != nil && t.Stopped() {
+	if errors.Is(err, errkind.ErrInvalid) || err != nil && t.Stopped() {
 		return nil, err
 	} else if err != nil {
-		return nil, kindError{ErrUnreachable, err.Error()}
+		return nil, errkind.New(errkind.ErrUnreachable, "%v", err)
 	}
 	defer func() {
 		if err != nil {
@@ -82,10 +83,10 @@ func (a *Admin) examine(t *background.Task, r *adminpb.StartFollowingRequest, sm
 		}
 	}()
 	if id.ClusterID == a.cfg.ClusterID {
-		return nil, refuse("the source is this cluster (%x); two clusters need different values of --initial-cluster-token", id.ClusterID)
+		return nil, errkind.Refuse("the source is this cluster (%x); two clusters need different values of --initial-cluster-token", id.ClusterID)
 	}
 	if err := checkWritable(id); err != nil {
-		return nil, refuse("%v", err)
+		return nil, errkind.Refuse("%v", err)
 	}
 	if id.Proxy {
 		return nil, errProxy
@@ -94,11 +95,11 @@ func (a *Admin) examine(t *background.Task, r *adminpb.StartFollowingRequest, sm
 	settings.HostClusterId = id.Host
 	revision, err := source.Revision(t)
 	if err != nil {
-		return nil, refuse("read the source's revision: %v", err)
+		return nil, errkind.Refuse("read the source's revision: %v", err)
 	}
 	c := &candidate{SourceIdentity: id, source: source, request: r, settings: settings, revision: revision, before: before}
 	if c.marks, err = sourceMarks(t, source, id); err != nil {
-		return nil, refuse("%v", err)
+		return nil, errkind.Refuse("%v", err)
 	}
 	return c, nil
 }
@@ -109,7 +110,7 @@ func (c *candidate) follow(d *draft, risks []risk.Risk, date time.Time) error {
 	if d.record.Loaded && d.state.IncompleteUntil == 0 {
 		d.state.Mode = modeFollowing
 	} else if err := (etcdfile.ReadOptions{SkipVersionCheck: c.settings.SkipVersionCheck}).CheckStorageVersion(c.StorageVersion); err != nil {
-		return refuse("%v", err)
+		return errkind.Refuse("%v", err)
 	}
 	d.record.Source, d.record.Halted = c.settings, ""
 	d.record.SourceClusterId, d.record.SourceIsHawser, d.record.SourceVersion = c.ClusterID, c.Hawser, storable(c.Version)

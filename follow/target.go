@@ -3,6 +3,7 @@ package follow
 import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
 )
@@ -28,11 +29,11 @@ type target interface {
 	explainHalt(d *draft, cause error)
 }
 
-// writer changes a target's keys and leases. Its revisions are the source's. See Writer.
+// writer changes a target's keys and leases. Its revisions are the source's. See ingest.Writer.
 type writer interface {
 	Revision() int64
 	Apply(t *background.Task, events []*mvccpb.Event, through int64) error
-	Leases(t *background.Task) (all []Lease, asOf int64, err error)
-	SetLeases(t *background.Task, leases []Lease) error
+	Leases(t *background.Task) (all []ingest.Lease, asOf int64, err error)
+	SetLeases(t *background.Task, leases []ingest.Lease) error
 	DropLeases(t *background.Task, ids []int64, asOf int64) error
 }

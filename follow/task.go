@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -35,7 +36,7 @@ func Start(g *background.Group, cfg Config) {
 type follower struct {
 	Config
 	// newTarget also sets the session's writer and read.
-	newTarget func(*session, *Writer) target
+	newTarget func(*session, *ingest.Writer) target
 	failing   background.Episode
 	pause     time.Duration
 	backoffs  backoffs
@@ -49,9 +50,9 @@ func (f *follower) step(t *background.Task, state *placementpb.FollowState) {
 	switch {
 	case !active(state.GetMode()) && !mustRelease:
 		f.pause = 0
-		t.Wait(&f.Cluster.changed, background.Forever)
+		t.Wait(f.Cluster.Changed(), background.Forever)
 	case !f.Leads():
-		for f.Cluster.State() == state && !f.Leads() && t.Wait(&f.Cluster.changed, leaderPoll) {
+		for f.Cluster.State() == state && !f.Leads() && t.Wait(f.Cluster.Changed(), leaderPoll) {
 		}
 	default:
 		if mustRelease {
@@ -81,7 +82,7 @@ func (f *follower) runSession(t *background.Task) {
 		f.pause = 0
 		f.failing.Begins(nil)
 	}
-	if err == nil || errors.Is(err, ErrDeposed) || t.Stopped() {
+	if err == nil || errors.Is(err, ingest.ErrDeposed) || t.Stopped() {
 		f.pause = 0
 		return
 	}
@@ -101,7 +102,7 @@ func (f *follower) backOff(t *background.Task) {
 	left := t.Countdown(f.pause)
 	t.Sleep(firstRetryPause)
 	for left() > 0 {
-		if state := f.Cluster.State(); active(state.GetMode()) && state.Writer == 0 || !t.Wait(&f.Cluster.changed, left()) {
+		if state := f.Cluster.State(); active(state.GetMode()) && state.Writer == 0 || !t.Wait(f.Cluster.Changed(), left()) {
 			return
 		}
 	}

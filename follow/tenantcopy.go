@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -32,7 +34,7 @@ type tenantCopy struct {
 	earlier *placementpb.Cutover
 }
 
-func (g *move) newCopy(s *session, _ *Writer) target {
+func (g *move) newCopy(s *session, _ *ingest.Writer) target {
 	failed := func(err error) { s.end(fmt.Errorf("copy into the tenant: %w", err)) }
 	c := &tenantCopy{session: s, move: g, keys: g.newWriter(s.Cluster, s.first.State, failed)}
 	s.writer, s.read = c.keys, c.keys.Range
@@ -78,14 +80,14 @@ func (c *tenantCopy) loadSnapshot(t *background.Task) error {
 	if err != nil {
 		return err
 	}
-	return c.loadWith(t, func(snapshot *Snapshot, opts LoadOptions) error {
+	return c.loadWith(t, func(snapshot *load.Snapshot, opts load.Options) error {
 		switch {
 		case snapshot.Revision < from: // Neither the snapshot nor the stream has the changes between them.
 			return fmt.Errorf("the source has sent a snapshot of revision %d after it had reached %d", snapshot.Revision, from)
 		case len(snapshot.Auth.State.GetTenants()) > 0:
 			return ErrShared
 		}
-		snapshot.Auth = SnapshotAuth{}
+		snapshot.Auth = load.SnapshotAuth{}
 		if err := c.beginWriting(t); err != nil {
 			return err
 		}
@@ -102,13 +104,13 @@ func (c *tenantCopy) loadSnapshot(t *background.Task) error {
 
 // replay takes a backlog from a snapshot.
 func (c *tenantCopy) replay(t *background.Task) error {
-	c.showReplay(LoadProgress{})
+	c.showReplay(load.Progress{})
 	endTurn, err := c.awaitLoadTurn(t)
 	if err != nil {
 		return err
 	}
 	defer endTurn()
-	return c.replaySnapshot(t, func(snapshot *Snapshot) error { return c.keys.SetLeases(t, snapshot.Leases) })
+	return c.replaySnapshot(t, func(snapshot *load.Snapshot) error { return c.keys.SetLeases(t, snapshot.Leases) })
 }
 
 // apply also notes the source's last change, for the cutover.

@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/wire"
 )
@@ -65,5 +66,5 @@ func (c *continuity) absent(have *mvccpb.KeyValue) error {
 }
 
 func (c *continuity) differs(key []byte, how string) error {
-	return fmt.Errorf("%w: at revision %d, the key %.100q %s, so the source was restored or replaced", ErrDiverged, c.copied, key, how)
+	return fmt.Errorf("%w: at revision %d, the key %.100q %s, so the source was restored or replaced", ingest.ErrDiverged, c.copied, key, how)
 }

@@ -12,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -34,7 +36,7 @@ const (
 // leaseSource is what a tenantWriter asks of its source, which may be lost.
 type leaseSource interface {
 	Revision(t *background.Task) (int64, error)
-	TTLs(t *background.Task, ids []int64) ([]Lease, error)
+	TTLs(t *background.Task, ids []int64) ([]ingest.Lease, error)
 }
 
 // checkpoint says that the tenant's keys at the cluster's revision local are the source's at revision source.
@@ -44,7 +46,7 @@ type checkpoint struct{ source, local int64 }
 // concurrent use. A write that has failed may still be applied, so the copy then takes no more.
 type tenantWriter struct {
 	move    *move
-	state   *Cluster
+	state   *ingest.Cluster
 	attempt uint64
 	// onFailure is told of the first failed write.
 	onFailure func(error)
@@ -68,7 +70,7 @@ type tenantWriter struct {
 }
 
 // newWriter returns the writer that has just taken over the tenant's state. Open must precede any read or write.
-func (g *move) newWriter(state *Cluster, taken *placementpb.FollowState, onFailure func(error)) *tenantWriter {
+func (g *move) newWriter(state *ingest.Cluster, taken *placementpb.FollowState, onFailure func(error)) *tenantWriter {
 	c := &tenantWriter{move: g, state: state, attempt: taken.Writer, onFailure: onFailure, written: taken.CopiedAt}
 	c.checkpoints = []checkpoint{{taken.Copied, taken.CopiedAt}}
 	c.applied.Store(max(taken.Copied, 1))
@@ -96,7 +98,7 @@ func (c *tenantWriter) Open(t *background.Task, source leaseSource) error {
 		case err != nil:
 			return err
 		case current.State.GetWriter() != c.attempt:
-			return ErrDeposed
+			return ingest.ErrDeposed
 		case closed.GetImport() == nil:
 			return unfit("the tenant's import has ended")
 		}
@@ -149,18 +151,18 @@ func (c *tenantWriter) change(t *background.Task, f func() error) error {
 // permitted calls f with the tenant and a permit that ends with this attempt. It repeats f after the errors that
 // pass, all of which prove that nothing was applied.
 func (c *tenantWriter) permitted(t *background.Task, f func(closed *placementpb.Tenant, permit uint64) error) error {
-	return keepTrying(t, func(time.Duration) (passes bool, _ error) {
+	return ingest.KeepTrying(t, func(time.Duration) (passes bool, _ error) {
 		users := c.move.Users()
 		closed := users.Tenants().ByID(c.move.id)
 		if closed.GetImport().GetAttempt() != c.attempt || c.move.state().GetWriter() != c.attempt {
-			return false, ErrDeposed
+			return false, ingest.ErrDeposed
 		}
 		err := f(closed, users.Permit())
 		return errors.Is(err, router.ErrStalePermit) || errors.Is(err, mvcc.ErrFutureRev) || errors.Is(err, admission.ErrOverloaded), err
 	})
 }
 
-// Apply is Writer.Apply. It writes only the last change of a key, and keeps no revision whole.
+// Apply is ingest.Writer.Apply. It writes only the last change of a key, and keeps no revision whole.
 func (c *tenantWriter) Apply(t *background.Task, events []*mvccpb.Event, through int64) error {
 	return c.change(t, func() error {
 		var complete, partial []wire.ImportChange
@@ -236,7 +238,7 @@ func (c *tenantWriter) commit(t *background.Task, changes []wire.ImportChange) e
 		return fmt.Errorf("write the tenant's keys: %w", err)
 	}
 	for _, change := range changes {
-		c.untrimmed.Add(int64(len(change.Key) + len(change.Value) + versionWeight))
+		c.untrimmed.Add(int64(len(change.Key) + len(change.Value) + load.VersionWeight))
 	}
 	return nil
 }
@@ -249,7 +251,7 @@ func (c *tenantWriter) Trim(t *background.Task) error {
 		return nil
 	}
 	_, newest := c.Checkpoint()
-	if err := compact(t, c.move.Router, &placementpb.CompactRequest{Tenant: c.move.id, Revision: state.CopiedAt}); err != nil {
+	if err := c.state.Compact(t, &placementpb.CompactRequest{Tenant: c.move.id, Revision: state.CopiedAt}); err != nil {
 		return err
 	}
 	if newest == state.CopiedAt {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -35,11 +36,11 @@ func (c *tenantWriter) readLeases(t *background.Task, closed *placementpb.Tenant
 	return err
 }
 
-// Leases is Writer.Leases.
-func (c *tenantWriter) Leases(t *background.Task) (all []Lease, asOf int64, err error) {
+// Leases is ingest.Writer.Leases.
+func (c *tenantWriter) Leases(t *background.Task) (all []ingest.Lease, asOf int64, err error) {
 	err = c.inTurn(t, func() error {
 		for _, id := range slices.Sorted(maps.Keys(c.leases)) {
-			all = append(all, Lease{ID: id, TTL: c.leases[id].ttl})
+			all = append(all, ingest.Lease{ID: id, TTL: c.leases[id].ttl})
 		}
 		asOf = c.Revision()
 		return nil
@@ -48,11 +49,11 @@ func (c *tenantWriter) Leases(t *background.Task) (all []Lease, asOf int64, err 
 }
 
 // SetLeases adds leases. A lease cannot change its TTL and keep its keys, so that is errReload.
-func (c *tenantWriter) SetLeases(t *background.Task, leases []Lease) error {
+func (c *tenantWriter) SetLeases(t *background.Task, leases []ingest.Lease) error {
 	return c.change(t, func() error { return c.grant(t, leases) })
 }
 
-// DropLeases is Writer.DropLeases.
+// DropLeases is ingest.Writer.DropLeases.
 func (c *tenantWriter) DropLeases(t *background.Task, ids []int64, asOf int64) error {
 	return c.change(t, func() error {
 		return c.revoke(t, slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return c.leases[id].named > asOf }))
@@ -61,10 +62,10 @@ func (c *tenantWriter) DropLeases(t *background.Task, ids []int64, asOf int64) e
 
 // nameLeases grants the leases that changes need. One that has ended at the source is needed until its keys' deletions arrive.
 func (c *tenantWriter) nameLeases(t *background.Task, changes []wire.ImportChange, revision int64) error {
-	missing := map[int64]Lease{}
+	missing := map[int64]ingest.Lease{}
 	for _, change := range changes {
 		if _, ok := c.leases[change.Lease]; !ok && change.Lease != 0 {
-			missing[change.Lease] = Lease{ID: change.Lease, TTL: c.move.MinTTL}
+			missing[change.Lease] = ingest.Lease{ID: change.Lease, TTL: c.move.MinTTL}
 		}
 	}
 	if len(missing) > 0 {
@@ -75,7 +76,7 @@ func (c *tenantWriter) nameLeases(t *background.Task, changes []wire.ImportChang
 		for _, l := range live {
 			missing[l.ID] = l
 		}
-		if err := c.grant(t, slices.SortedFunc(maps.Values(missing), func(a, b Lease) int { return cmp.Compare(a.ID, b.ID) })); err != nil {
+		if err := c.grant(t, slices.SortedFunc(maps.Values(missing), func(a, b ingest.Lease) int { return cmp.Compare(a.ID, b.ID) })); err != nil {
 			return err
 		}
 	}
@@ -88,13 +89,13 @@ func (c *tenantWriter) nameLeases(t *background.Task, changes []wire.ImportChang
 }
 
 // hasOtherTTL reports whether the tenant has a lease's ID with another TTL.
-func (c *tenantWriter) hasOtherTTL(l Lease) bool {
+func (c *tenantWriter) hasOtherTTL(l ingest.Lease) bool {
 	have, ok := c.leases[l.ID]
 	return ok && max(have.ttl, c.move.MinTTL) != max(l.TTL, c.move.MinTTL)
 }
 
 // otherTTLs returns the tenant's leases whose IDs the source has granted again, with another TTL.
-func (c *tenantWriter) otherTTLs(current []Lease) (ids []int64) {
+func (c *tenantWriter) otherTTLs(current []ingest.Lease) (ids []int64) {
 	for _, l := range current {
 		if c.hasOtherTTL(l) {
 			ids = append(ids, l.ID)
@@ -103,8 +104,8 @@ func (c *tenantWriter) otherTTLs(current []Lease) (ids []int64) {
 	return ids
 }
 
-func (c *tenantWriter) grant(t *background.Task, leases []Lease) error {
-	var missing []Lease
+func (c *tenantWriter) grant(t *background.Task, leases []ingest.Lease) error {
+	var missing []ingest.Lease
 	var doubtful []int64
 	for _, l := range leases {
 		switch _, ok := c.leases[l.ID]; {
@@ -123,7 +124,7 @@ func (c *tenantWriter) grant(t *background.Task, leases []Lease) error {
 			return fmt.Errorf("%w: the source has granted lease %x again, with another TTL", errReload, current[at].ID)
 		}
 	}
-	return inParallel(t, missing, func(t *background.Task, l Lease) error {
+	return inParallel(t, missing, func(t *background.Task, l ingest.Lease) error {
 		return c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
 			stored := tenancy.LeaseMappingOf(closed).Stored(l.ID)
 			_, err := ask(t, func(done func(*placementpb.LeaseAnswer, error)) func() {
@@ -140,7 +141,7 @@ func (c *tenantWriter) revoke(t *background.Task, ids []int64) error {
 	}
 	return inParallel(t, ids, func(t *background.Task, id int64) error {
 		err := c.permitted(t, func(closed *placementpb.Tenant, permit uint64) error {
-			return background.AwaitErr(t, IngestTimeout, func(done func(error)) func() {
+			return background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() {
 				return c.move.Router.StartRevoke(permit, tenancy.LeaseMappingOf(closed).Stored(id), t.Group().Exec, done)
 			})
 		})

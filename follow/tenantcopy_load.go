@@ -9,6 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -36,13 +38,13 @@ func (n *CopyNode) Pacer(t *background.Task) *background.Pacer {
 // Load brings the tenant to the live keys and the leases of a snapshot, and writes only the differences. It changes
 // nothing, not even the cluster's revision, if they do not fit or contradict the copy.
 // unattended is set unless the operator has asked for the load. It returns the snapshot's cutover.
-func (c *tenantWriter) Load(t *background.Task, s *Snapshot, opts LoadOptions, unattended bool) (*placementpb.Cutover, error) {
+func (c *tenantWriter) Load(t *background.Task, s *load.Snapshot, opts load.Options, unattended bool) (*placementpb.Cutover, error) {
 	if s.Revision < c.Revision() {
-		return nil, ErrOldSnapshot
+		return nil, load.ErrOldSnapshot
 	}
-	keys := backup.NewSortedVersions(opts.space(), min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))
+	keys := backup.NewSortedVersions(opts.ServerSpace(), min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))
 	defer keys.Close() // Only scratch space is at stake.
-	opts.Progress(LoadProgress{Stage: Reading})
+	opts.Progress(load.Progress{Stage: load.Reading})
 	step := c.pacedStep(t)
 	var last tenancy.CutoverTracker
 	if err := s.Versions(func(v *mvcc.Version) error {
@@ -65,7 +67,7 @@ func (c *tenantWriter) Load(t *background.Task, s *Snapshot, opts LoadOptions, u
 		if err := c.grant(t, s.Leases); err != nil {
 			return err
 		}
-		if err := opts.during(t.Context(), Applying, size.Bytes, func(step loadStep) error { return c.fill(t, keys, s.Revision, step) }); err != nil {
+		if err := opts.During(t.Context(), load.Applying, size.Bytes, func(step load.Step) error { return c.fill(t, keys, s.Revision, step) }); err != nil {
 			return err
 		}
 		c.ahead = s.Revision
@@ -75,7 +77,7 @@ func (c *tenantWriter) Load(t *background.Task, s *Snapshot, opts LoadOptions, u
 }
 
 // pacedStep returns the step of a loop over a snapshot, which rests for other tenants and notices the task's end.
-func (c *tenantWriter) pacedStep(t *background.Task) loadStep {
+func (c *tenantWriter) pacedStep(t *background.Task) load.Step {
 	pacer := c.move.Pacer(t)
 	return func(int) error {
 		pacer.Rest()
@@ -84,14 +86,14 @@ func (c *tenantWriter) pacedStep(t *background.Task) loadStep {
 }
 
 // survey measures a snapshot, and checks that it continues the copy's history.
-func (c *tenantWriter) survey(t *background.Task, s *Snapshot, keys *backup.SortedVersions) (sourceSize, error) {
+func (c *tenantWriter) survey(t *background.Task, s *load.Snapshot, keys *backup.SortedVersions) (sourceSize, error) {
 	size := sourceSize{Revision: s.Revision, Leases: int64(len(s.Leases))}
 	check := continuity{compacted: s.Compacted}
 	if check.copied, _ = c.Checkpoint(); check.copied > 0 {
 		check.copy = c.listing(t, 0)
 	}
-	if s.Lineage == Restored && check.copied > 0 && s.Compacted > check.copied {
-		return size, fmt.Errorf("%w: the source was restored or replaced, and is compacted past the tenant's revision %d", ErrDiverged, check.copied)
+	if s.Lineage == load.Restored && check.copied > 0 && s.Compacted > check.copied {
+		return size, fmt.Errorf("%w: the source was restored or replaced, and is compacted past the tenant's revision %d", ingest.ErrDiverged, check.copied)
 	}
 	if err := keys.Newest(c.pacedStep(t), func(*mvcc.Version) bool { return true }, func(v *mvcc.Version) error {
 		if !v.Tombstone {
@@ -133,7 +135,7 @@ func (c *tenantWriter) prepare(t *background.Task, size sourceSize, unattended b
 }
 
 // fill writes the differences from a snapshot at a revision.
-func (c *tenantWriter) fill(t *background.Task, keys *backup.SortedVersions, revision int64, step loadStep) error {
+func (c *tenantWriter) fill(t *background.Task, keys *backup.SortedVersions, revision int64, step load.Step) error {
 	loader := c.replacer(t, revision)
 	if err := keys.Live(revision, c.pacedStep(t), func(v *mvcc.Version) error {
 		return cmp.Or(step(len(v.Key)+len(v.Value)), loader.Add(backup.ChangeOf(v)))

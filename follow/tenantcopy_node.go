@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -30,9 +31,16 @@ const (
 // errReload means that the copy can continue only from a new snapshot.
 var errReload = errors.New("the tenant must be loaded again")
 
+// moveSequencer is the node's session with the sequencer: *client.Client.
+type moveSequencer interface {
+	ingest.Sequencer
+	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
+	GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
+}
+
 // CopyNode is what all the copies on one node share. It is safe for concurrent use.
 type CopyNode struct {
-	Sequencer Sequencer
+	Sequencer moveSequencer
 	Router    *router.Router
 	Admission *admission.Controller
 	Quotas    *quota.PrefixGate
@@ -49,10 +57,8 @@ type CopyNode struct {
 }
 
 // State returns the access to a tenant's follow state.
-func (n *CopyNode) State(tenant uint64) *Cluster {
-	c := NewCluster(ClusterConfig{Sequencer: n.Sequencer, Router: n.Router, LowSpace: n.LowSpace})
-	c.tenant = tenant
-	return c
+func (n *CopyNode) State(tenant uint64) *ingest.Cluster {
+	return ingest.NewCluster(ingest.ClusterConfig{Sequencer: n.Sequencer, Router: n.Router, LowSpace: n.LowSpace, Tenant: tenant})
 }
 
 // sourceSize describes a source. Bytes counts its live keys and their values.
@@ -84,7 +90,7 @@ func (n *CopyNode) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) er
 	if tenant.Import.GetLoading() {
 		return nil
 	}
-	found, err := run(t, n.Router, &mvcc.Request{Range: &pb.RangeRequest{Key: tenant.Prefix, RangeEnd: tenant.RangeEnd(), KeysOnly: true, Limit: 1}, Permit: placementpb.Unchecked})
+	found, err := ingest.Run(t, n.Router, &mvcc.Request{Range: &pb.RangeRequest{Key: tenant.Prefix, RangeEnd: tenant.RangeEnd(), KeysOnly: true, Limit: 1}, Permit: placementpb.Unchecked})
 	if err != nil {
 		return err
 	}
@@ -101,7 +107,7 @@ func (n *CopyNode) runAdmitted(t *background.Task, tenant *placementpb.Tenant, r
 	if charge := n.Quotas.Enter(req); charge != nil {
 		defer func() { charge.Done(sent && err != nil && !errors.Is(err, router.ErrStalePermit)) }()
 		if !charge.Admitted() {
-			if err := charge.Wait(t, IngestTimeout); errors.Is(err, quota.ErrPrefixFull) {
+			if err := charge.Wait(t, ingest.Timeout); errors.Is(err, quota.ErrPrefixFull) {
 				return nil, fmt.Errorf("the source has outgrown the quota of tenant %q; raise that with `hawser quota set`", tenant.Name)
 			} else if err != nil {
 				return nil, err
@@ -115,11 +121,11 @@ func (n *CopyNode) runAdmitted(t *background.Task, tenant *placementpb.Tenant, r
 		return nil, err
 	}
 	defer ticket.Done(false) // The latency of a batch says nothing about that of clients' requests.
-	if err := background.AwaitErr(t, IngestTimeout, func(done func(error)) func() { ticket.WhenDecided(done); return nil }); err != nil {
+	if err := background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() { ticket.WhenDecided(done); return nil }); err != nil {
 		return nil, err
 	}
 	sent = true
-	return run(t, n.Router, req)
+	return ingest.Run(t, n.Router, req)
 }
 
 func (n *CopyNode) listLeases(t *background.Task, tenant uint64) (*placementpb.FollowResult, error) {
@@ -129,8 +135,8 @@ func (n *CopyNode) listLeases(t *background.Task, tenant uint64) (*placementpb.F
 }
 
 // ask is repeat for a request whose rejection with a reason is an error.
-func ask[T answer](t *background.Task, send func(done func(T, error)) (withdraw func())) (T, error) {
-	res, err := repeat(t, send)
+func ask[T ingest.Answer](t *background.Task, send func(done func(T, error)) (withdraw func())) (T, error) {
+	res, err := ingest.Repeat(t, send)
 	if reason := res.GetReason(); err == nil && reason != 0 {
 		err = fmt.Errorf("the sequencer has rejected a request: %s", reason)
 	}

@@ -6,6 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -16,8 +17,8 @@ import (
 // lostSource has no leases, so one that only the checkpoint's keys need gets the shortest TTL.
 type lostSource struct{}
 
-func (lostSource) Revision(*background.Task) (int64, error)        { return 0, nil }
-func (lostSource) TTLs(*background.Task, []int64) ([]Lease, error) { return nil, nil }
+func (lostSource) Revision(*background.Task) (int64, error)               { return 0, nil }
+func (lostSource) TTLs(*background.Task, []int64) ([]ingest.Lease, error) { return nil, nil }
 
 // KeepsCheckpoint reports whether no compaction has removed the checkpoint of a move. It changes nothing.
 func (n *CopyNode) KeepsCheckpoint(t *background.Task, closed *placementpb.Tenant, state *placementpb.FollowState) (bool, error) {

@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -16,7 +17,7 @@ import (
 
 // This file has what an operator can do with a tenant whose source is lost (R19).
 
-var errTenantSourceAnswers = refuse("the source still answers, so both would accept writes; promote without --force, or stop the source first")
+var errTenantSourceAnswers = errkind.Refuse("the source still answers, so both would accept writes; promote without --force, or stop the source first")
 
 // sighting is what a probe has seen of the source.
 type sighting struct {
@@ -76,12 +77,12 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 	case !current.State.ReadOnly() || !closed:
 		return nil, errNoMove
 	case current.State.Copied == 0:
-		return nil, refuse("the tenant has no complete copy, because its first load has not finished")
+		return nil, errkind.Refuse("the tenant has no complete copy, because its first load has not finished")
 	case record.Shared:
-		return nil, refuse("%v", ErrShared)
+		return nil, errkind.Refuse("%v", ErrShared)
 	}
 	if ceiling, _ := g.forcedCeiling(t, current.State, r.BumpRevision); ceiling > wire.MaxImportNumber {
-		return nil, invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(wire.MaxImportNumber))
+		return nil, errkind.Invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(wire.MaxImportNumber))
 	}
 	torn := risk.Check(risk.New(risk.KeepNewest, r.KeepNewest, "a compaction has removed the copy of the source's revision %d, "+
 		"so the tenant may have parts of later revisions; let the move continue if the source can return", current.State.Copied))
@@ -103,11 +104,11 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*admi
 		return nil, fmt.Errorf("return the tenant to its checkpoint: %w", err)
 	}
 	if !exact && torn != nil {
-		return nil, refuse("a compaction has just removed the tenant's checkpoint; repeat the command")
+		return nil, errkind.Refuse("a compaction has just removed the tenant's checkpoint; repeat the command")
 	}
 	return g.update(t, func(d *draft) error {
 		if d.state.Writer != taken.Writer {
-			return refuse("another command has changed the move; see `hawser tenant status`")
+			return errkind.Refuse("another command has changed the move; see `hawser tenant status`")
 		}
 		d.record.Promotion = &adminpb.FollowPromotion{
 			Attempt: d.record.Promotion.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: taken.Copied, EndedUnixMs: g.cfg.date(t).UnixMilli(),
@@ -132,7 +133,7 @@ func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.F
 	if err == nil || errors.Is(err, ErrDenied) || errors.Is(err, errRestored) {
 		return nil, errTenantSourceAnswers
 	}
-	tooEarly := refuse("the follower task has not reported that the source is silent; try again in a few seconds")
+	tooEarly := errkind.Refuse("the follower task has not reported that the source is silent; try again in a few seconds")
 	for left := t.Countdown(goneTimeout); ; {
 		after, err := update(t, g.cfg.Cluster, func(d *draft) error {
 			if d.state.Mode == modeNone || d.record.FenceBase != RecordOf(state).FenceBase {

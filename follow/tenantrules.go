@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -30,8 +31,8 @@ type move struct {
 }
 
 var (
-	errNoMove          = refuse("the tenant follows no source; see `hawser tenant status`")
-	errTenantPromoting = refuse("a promotion is under way; see `hawser tenant status`")
+	errNoMove          = errkind.Refuse("the tenant follows no source; see `hawser tenant status`")
+	errTenantPromoting = errkind.Refuse("a promotion is under way; see `hawser tenant status`")
 	// ErrShared halts a move, and refuses its start.
 	ErrShared = unfit("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
 		"log in there as a user of the one tenant to move")
@@ -65,7 +66,7 @@ func (g tenantRules) start(t *background.Task, r *adminpb.StartFollowingRequest,
 		err = checkUnfenced(t, c.source)
 	}
 	if errors.Is(err, errUnfit) {
-		return nil, refuse("%v", err)
+		return nil, errkind.Refuse("%v", err)
 	} else if err != nil {
 		return nil, err
 	}
@@ -82,18 +83,18 @@ func (g tenantRules) start(t *background.Task, r *adminpb.StartFollowingRequest,
 func (g tenantRules) checkSource(t *background.Task, c *candidate) error {
 	tenant := g.tenant()
 	if tenant == nil {
-		return refuse("the tenant has been removed")
+		return errkind.Refuse("the tenant has been removed")
 	}
 	if err := checkUnshared(t, &g.cfg, c.source, c.SourceIdentity); err != nil {
-		return refuse("%v", err)
+		return errkind.Refuse("%v", err)
 	}
 	all, err := c.source.Range(t, &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true})
 	if err != nil {
-		return refuse("count the source's keys: %v", err)
+		return errkind.Refuse("count the source's keys: %v", err)
 	}
 	leases, err := c.source.Leases(t)
 	if err != nil {
-		return refuse("list the source's leases: %v", err)
+		return errkind.Refuse("list the source's leases: %v", err)
 	}
 	if err := g.CheckEmpty(t, tenant); err != nil {
 		return err
@@ -121,9 +122,9 @@ func checkUnshared(t *background.Task, cfg *Config, source Source, id standby.So
 func checkUnfenced(t *background.Task, source Source) error {
 	switch tokens, err := source.Fences(t); {
 	case err != nil:
-		return refuse("list the source's fences: %v", err)
+		return errkind.Refuse("list the source's fences: %v", err)
 	case len(tokens) > 0:
-		return refuse("the source has a fence or a CORRUPT alarm (%d), so its clients may have moved elsewhere; "+
+		return errkind.Refuse("the source has a fence or a CORRUPT alarm (%d), so its clients may have moved elsewhere; "+
 			"lift that only if no promotion has succeeded, or import a snapshot with `hawser tenant import`", tokens[0])
 	}
 	return nil
@@ -134,17 +135,17 @@ func checkUnfenced(t *background.Task, source Source) error {
 func (g tenantRules) admit(t *background.Task, d *draft, c *candidate) (risks []risk.Risk, err error) {
 	switch {
 	case c.Host == g.cfg.ClusterID: // Its revision would rise with the cluster's.
-		return nil, refuse("the source is a tenant of this cluster; copy it with `hawser tenant import`")
+		return nil, errkind.Refuse("the source is a tenant of this cluster; copy it with `hawser tenant import`")
 	case underWay(d.record.Promotion):
 		return nil, errTenantPromoting
 	case d.state.Mode == modeNone:
 		d.record = &adminpb.FollowRecord{FenceBase: g.newFenceBase(t, d, g.id), Report: new(adminpb.FollowReport)}
 		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
 	case d.record.SourceClusterId != c.ClusterID:
-		return nil, refuse("the tenant follows cluster %x, and the source is cluster %x, so it was restored or replaced; %s",
+		return nil, errkind.Refuse("the tenant follows cluster %x, and the source is cluster %x, so it was restored or replaced; %s",
 			d.record.SourceClusterId, c.ClusterID, adviceAfterLoss(d.state, "`abandon`"))
 	case c.revision < c.before.Revision:
-		return nil, refuse("%v; %s", restored(c.revision, c.before.Revision), adviceAfterLoss(d.state, "`abandon`"))
+		return nil, errkind.Refuse("%v; %s", restored(c.revision, c.before.Revision), adviceAfterLoss(d.state, "`abandon`"))
 	default:
 		if risks, err = g.resume(t, d, c); err != nil {
 			return nil, err
@@ -204,7 +205,7 @@ func (g tenantRules) promote(t *background.Task, r *adminpb.PromoteRequest, begi
 		case mode == modeNone && (d.record.Promotion.GetStep() != stepDone || g.tenant().GetImport() != nil):
 			return errNoMove
 		case mode == modeLoading:
-			return refuse("the tenant is still loading; see `hawser tenant status`")
+			return errkind.Refuse("the tenant is still loading; see `hawser tenant status`")
 		}
 		return begin(d)
 	})

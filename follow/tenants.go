@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -103,7 +104,7 @@ func (m *Tenants) reserve(tenant uint64) (release func(), _ error) {
 		}
 	}
 	if limit := m.cfg.MoveBytes; limit > 0 && !open[tenant] && int64(len(open)) >= limit/bytesPerMove {
-		return nil, refuse("the memory limit allows no more open moves than %d; promote or abandon one first, or raise --memory-limit-bytes", limit/bytesPerMove)
+		return nil, errkind.Refuse("the memory limit allows no more open moves than %d; promote or abandon one first, or raise --memory-limit-bytes", limit/bytesPerMove)
 	}
 	m.starting = append(m.starting, tenant)
 	return func() {
@@ -176,9 +177,9 @@ func (m *Tenants) Admin(t *background.Task, name string) (*Admin, error) {
 	case tenant == nil:
 		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_NOT_FOUND, Message: fmt.Sprintf("tenant %.80q does not exist", name)}
 	case tenant.Removing:
-		return nil, refuse("tenant %q is being removed", name)
+		return nil, errkind.Refuse("tenant %q is being removed", name)
 	case cluster.State.ReadOnly():
-		return nil, refuse("this cluster is itself a follower or fenced; see `hawser follow status`")
+		return nil, errkind.Refuse("this cluster is itself a follower or fenced; see `hawser follow status`")
 	}
 	a := &Admin{cfg: m.configOf(tenant)}
 	a.rules = tenantRules{a, &move{m.node, tenant.Id, m}}

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/errkind"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -40,7 +42,7 @@ func (f *Frontend) followConfig() follow.Config {
 
 func (f *Frontend) changedBetween(t *background.Task, after, through int64) (bool, error) {
 	found := errors.New("found an event")
-	err := background.AwaitErr(t, follow.IngestTimeout, func(done func(error)) func() {
+	err := background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() {
 		return f.Router.StartOpenKeyspace(t.Group().Exec, func(at router.Point, pieces []rangepb.Piece) error {
 			if max(at.Compacted, f.highestFloor()) > after {
 				return found // Only a writable cluster compacts there, and the events are gone.
@@ -94,9 +96,9 @@ func (c followCalls) run(ctx context.Context, call func(*follow.Admin, *backgrou
 	switch {
 	case err == nil:
 		return result, nil
-	case errors.Is(err, follow.ErrInvalid):
+	case errors.Is(err, errkind.ErrInvalid):
 		return nil, status.Error(codes.InvalidArgument, "hawser: "+err.Error())
-	case errors.Is(err, follow.ErrRefused):
+	case errors.Is(err, errkind.ErrRefused):
 		return nil, status.Error(codes.FailedPrecondition, "hawser: "+err.Error())
 	case ctx.Err() != nil:
 		return nil, ctx.Err()

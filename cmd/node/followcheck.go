@@ -11,7 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
+	"github.com/hawser-kv/hawser/follow/preflight"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -32,7 +34,7 @@ func (c followCalls) ForTenant(r *adminpb.MoveRequest) admin.Follower {
 }
 
 func (c followCalls) Check(ctx context.Context, r *adminpb.CheckFollowingRequest) (*adminpb.CheckFollowingResponse, error) {
-	facts := follow.Facts{Cluster: c.cluster()}
+	facts := preflight.Facts{Cluster: c.cluster()}
 	_, err := c.run(ctx, func(a *follow.Admin, t *background.Task) (_ *adminpb.FollowStatus, err error) {
 		if r.Start != nil {
 			err = c.readStart(t, a, r.Start, &facts)
@@ -41,10 +43,10 @@ func (c followCalls) Check(ctx context.Context, r *adminpb.CheckFollowingRequest
 		} else {
 			err = c.readFollowing(t, &facts)
 		}
-		if err != nil || errors.Is(facts.Refusal, follow.ErrUnreachable) {
+		if err != nil || errors.Is(facts.Refusal, errkind.ErrUnreachable) {
 			return nil, err
 		}
-		watch := follow.SampleInterval
+		watch := preflight.SampleInterval
 		if r.Start != nil {
 			watch = 0
 		}
@@ -56,7 +58,7 @@ func (c followCalls) Check(ctx context.Context, r *adminpb.CheckFollowingRequest
 	if err != nil {
 		return nil, err
 	}
-	return &adminpb.CheckFollowingResponse{Findings: follow.Findings(facts)}, nil
+	return &adminpb.CheckFollowingResponse{Findings: preflight.Findings(facts)}, nil
 }
 
 // Promote surveys an etcd source first, because its fence stops only writes. A short survey finds most risks at once,
@@ -68,8 +70,8 @@ func (c followCalls) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*a
 			if record.SourceIsHawser || r.AllowDirectClients && r.AllowAuthBypass {
 				return nil
 			}
-			facts := follow.Facts{Cluster: c.cluster(), Settings: record.Source, Forward: state.Forward, Status: follow.StatusOf(state, 0, c.front.clock.Now())}
-			watches := []time.Duration{follow.SampleInterval, follow.QuietWindow}
+			facts := preflight.Facts{Cluster: c.cluster(), Settings: record.Source, Forward: state.Forward, Status: follow.StatusOf(state, 0, c.front.clock.Now())}
+			watches := []time.Duration{preflight.SampleInterval, follow.QuietWindow}
 			if r.AllowDirectClients {
 				watches = []time.Duration{0}
 			}
@@ -77,7 +79,7 @@ func (c followCalls) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*a
 				if facts.Source, err = grpcsource.Survey(t, facts.Settings, facts.Cluster, watch); err != nil {
 					return status.Error(codes.FailedPrecondition, "hawser: "+err.Error())
 				}
-				if err := cmp.Or(t.Context().Err(), risk.Check(follow.PromotionRisks(facts, r)...)); err != nil {
+				if err := cmp.Or(t.Context().Err(), risk.Check(preflight.PromotionRisks(facts, r)...)); err != nil {
 					return err
 				}
 			}
@@ -87,8 +89,8 @@ func (c followCalls) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*a
 }
 
 // readStart adds the facts of a start that has not been made.
-func (c followCalls) readStart(t *background.Task, a *follow.Admin, start *adminpb.StartFollowingRequest, facts *follow.Facts) error {
-	if facts.Refusal = a.CheckStart(t, c.withDiscard(start)); facts.Refusal != nil && !errors.Is(facts.Refusal, follow.ErrRefused) && risk.Refused(facts.Refusal) == nil {
+func (c followCalls) readStart(t *background.Task, a *follow.Admin, start *adminpb.StartFollowingRequest, facts *preflight.Facts) error {
+	if facts.Refusal = a.CheckStart(t, c.withDiscard(start)); facts.Refusal != nil && !errors.Is(facts.Refusal, errkind.ErrRefused) && risk.Refused(facts.Refusal) == nil {
 		return facts.Refusal
 	}
 	facts.Settings, facts.Forward = proto.CloneOf(start.Source), start.Forward
@@ -97,7 +99,7 @@ func (c followCalls) readStart(t *background.Task, a *follow.Admin, start *admin
 }
 
 // readFollowing adds the facts of the source that is followed.
-func (c followCalls) readFollowing(t *background.Task, facts *follow.Facts) error {
+func (c followCalls) readFollowing(t *background.Task, facts *preflight.Facts) error {
 	current, err := c.front.Follow.Read(t)
 	if err != nil {
 		return err
@@ -112,7 +114,7 @@ func (c followCalls) readFollowing(t *background.Task, facts *follow.Facts) erro
 }
 
 // readMove is readFollowing for a tenant.
-func (c followCalls) readMove(t *background.Task, a *follow.Admin, facts *follow.Facts) (err error) {
+func (c followCalls) readMove(t *background.Task, a *follow.Admin, facts *preflight.Facts) (err error) {
 	if facts.Status, err = a.Status(t); err != nil {
 		return err
 	}
@@ -125,9 +127,9 @@ func (c followCalls) readMove(t *background.Task, a *follow.Admin, facts *follow
 }
 
 // cluster describes this side.
-func (c followCalls) cluster() follow.PreflightCluster {
+func (c followCalls) cluster() preflight.Cluster {
 	cfg := &c.cfg
-	own := follow.PreflightCluster{
+	own := preflight.Cluster{
 		OpenURL: c.front.FollowAdmin.OpenURL(), CertificateUsers: cfg.ClientTLS.ClientCertAuth,
 		MaxRequestBytes: cfg.MaxRequestBytes, MaxTxnOps: cfg.MaxTxnOps, QuotaBytes: max(cfg.QuotaBackendBytes, 0),
 		AuthEnabled:      c.front.Auth.View().Enabled(),

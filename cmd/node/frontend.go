@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/availability"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -29,7 +30,7 @@ type Frontend struct {
 	// Standby decides what a follower or a fenced cluster does with requests.
 	Standby standbyGate
 	// Follow is its copy of the follow state, and the way to change it.
-	Follow *follow.Cluster
+	Follow *ingest.Cluster
 	// FollowAdmin starts, promotes, stops and fences.
 	FollowAdmin *follow.Admin
 	// Moves is the same two for the tenants that follow a source.
@@ -83,7 +84,7 @@ func openFrontend(s *session, local localData, kc keyspace.Config) *Frontend {
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
 	f.Policy, f.Standby, f.Gates = newPolicy(f), newStandbyGate(f), newMoveGates(f)
 	f.cfg.pacer.Count(f.Router.Pending)
-	f.Follow = follow.NewCluster(follow.ClusterConfig{Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges, LowSpace: local.lowSpace})
+	f.Follow = ingest.NewCluster(ingest.ClusterConfig{Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges, LowSpace: local.lowSpace})
 	f.FollowAdmin = follow.NewAdmin(f.followConfig())
 	f.Moves = newMoves(f)
 	return f

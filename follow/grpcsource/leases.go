@@ -8,7 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 )
@@ -36,14 +36,14 @@ func (s *source) Leases(t *background.Task) ([]int64, error) {
 }
 
 // TTLs reads the granted TTLs, one call for each, and omits the leases that have ended.
-func (s *source) TTLs(t *background.Task, ids []int64) ([]follow.Lease, error) {
-	leases, client := make([]follow.Lease, len(ids)), pb.NewLeaseClient(s.conn)
+func (s *source) TTLs(t *background.Task, ids []int64) ([]ingest.Lease, error) {
+	leases, client := make([]ingest.Lease, len(ids)), pb.NewLeaseClient(s.conn)
 	if err := inRounds(len(ids), time.Duration(s.roundTrip.Load()), func(i int) error {
 		resp, err := send(t, s.member, 2*callTimeout, client.LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: ids[i]})
-		leases[i] = follow.Lease{ID: ids[i], TTL: resp.GetGrantedTTL(), Tenant: tenancy.LeaseIn(resp)}
+		leases[i] = ingest.Lease{ID: ids[i], TTL: resp.GetGrantedTTL(), Tenant: tenancy.LeaseIn(resp)}
 		return err
 	}); err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(leases, func(l follow.Lease) bool { return l.TTL <= 0 }), nil
+	return slices.DeleteFunc(leases, func(l ingest.Lease) bool { return l.TTL <= 0 }), nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/preflight"
 	"github.com/hawser-kv/hawser/internal/background"
 )
 
@@ -27,7 +27,7 @@ const maxRescrapes = 16
 
 // sampleMetrics reads the metrics at one endpoint of the source. Unless watch is 0, it fills in those of clients, for
 // which it repeats the sample until that time has passed or a client has called.
-func (e endpoint) sampleMetrics(ctx context.Context, watch time.Duration) (*follow.SourceMetrics, error) {
+func (e endpoint) sampleMetrics(ctx context.Context, watch time.Duration) (*preflight.SourceMetrics, error) {
 	page, transport := url.URL{Scheme: "http", Host: e.address, Path: "/metrics"}, &http.Transport{TLSClientConfig: e.tls.Clone()}
 	defer transport.CloseIdleConnections()
 	if e.tls != nil {
@@ -39,13 +39,13 @@ func (e endpoint) sampleMetrics(ctx context.Context, watch time.Duration) (*foll
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", &page, err)
 	}
-	m := &follow.SourceMetrics{QuotaBytes: max(first.sum("etcd_server_quota_backend_bytes", nil), 0), Compactions: first.sum(startedMetric, labelled(methodLabel, "Compact"))}
+	m := &preflight.SourceMetrics{QuotaBytes: max(first.sum("etcd_server_quota_backend_bytes", nil), 0), Compactions: first.sum(startedMetric, labelled(methodLabel, "Compact"))}
 	if watch == 0 {
 		return m, nil
 	}
 	second := first
 	for end := time.Now().Add(watch); m.Calls == 0 && time.Now().Before(end); {
-		background.Sleep(ctx, follow.SampleInterval)
+		background.Sleep(ctx, preflight.SampleInterval)
 		first = second
 		if second, err = scrape(ctx, transport, page.String()); err != nil {
 			return nil, fmt.Errorf("%s: %w", &page, err)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -245,7 +246,7 @@ func (s *source) Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.Hold
 }
 
 // Snapshot may take any time, as long as its parts keep arriving.
-func (s *source) Snapshot(t *background.Task, opts follow.LoadOptions) (*follow.Snapshot, error) {
+func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error) {
 	// The member then has everything that was committed before this call.
 	if _, err := s.Revision(t); err != nil {
 		return nil, err
@@ -257,7 +258,7 @@ func (s *source) Snapshot(t *background.Task, opts follow.LoadOptions) (*follow.
 		return nil, s.explain(err)
 	}
 	opts.SkipVersionCheck = s.settings.SkipVersionCheck
-	snapshot, err := follow.Receive(ctx, unlessIdle(stream.Recv, cancel, snapshotStartTimeout, bulkTimeout), opts)
+	snapshot, err := load.Receive(ctx, unlessIdle(stream.Recv, cancel, snapshotStartTimeout, bulkTimeout), opts)
 	if err != nil {
 		return nil, s.explain(err)
 	}
@@ -266,7 +267,7 @@ func (s *source) Snapshot(t *background.Task, opts follow.LoadOptions) (*follow.
 		return nil, errors.Join(err, snapshot.Close())
 	}
 	if s.isTenant() {
-		snapshot.Auth = follow.SnapshotAuth{Revision: tenantAuth.Revision, At: snapshot.Revision}
+		snapshot.Auth = load.SnapshotAuth{Revision: tenantAuth.Revision, At: snapshot.Revision}
 	}
 	return snapshot, nil
 }

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/preflight"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -30,13 +30,13 @@ const (
 
 // Survey asks all endpoints for the facts of a check against a cluster. It only reads, and takes at most
 // two timeouts more than watch, the time for which it looks for other clients. It fails if no endpoint can be used.
-func Survey(t *background.Task, settings *adminpb.FollowSource, cluster follow.PreflightCluster, watch time.Duration) (*follow.PreflightSource, error) {
+func Survey(t *background.Task, settings *adminpb.FollowSource, cluster preflight.Cluster, watch time.Duration) (*preflight.Source, error) {
 	s, err := open(settings)
 	if err != nil {
 		return nil, err
 	}
 	defer s.Close()
-	facts := &follow.PreflightSource{Endpoints: make([]follow.PreflightEndpoint, len(s.members)), Watched: watch}
+	facts := &preflight.Source{Endpoints: make([]preflight.Endpoint, len(s.members)), Watched: watch}
 	ids := make([]standby.SourceIdentity, len(s.members))
 	var asking sync.WaitGroup
 	for i, m := range s.members {
@@ -48,7 +48,7 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster follow.P
 	for i, m := range s.members {
 		e := &facts.Endpoints[i]
 		if e.Err == nil && s.expected != 0 && ids[i].ClusterID != s.expected {
-			*e = follow.PreflightEndpoint{Address: e.Address, Err: m.explain(wrongCluster(ids[i].ClusterID, s.expected))}
+			*e = preflight.Endpoint{Address: e.Address, Err: m.explain(wrongCluster(ids[i].ClusterID, s.expected))}
 		}
 		if e.Err != nil {
 			failures = append(failures, e.Err)
@@ -69,7 +69,7 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster follow.P
 	return facts, nil
 }
 
-func (m *member) describe(t *background.Task) (id standby.SourceIdentity, e follow.PreflightEndpoint) {
+func (m *member) describe(t *background.Task) (id standby.SourceIdentity, e preflight.Endpoint) {
 	e.Address = m.name
 	e.MemberID, e.Err = call(t, m, identifyTimeout, func(ctx context.Context) (_ uint64, err error) {
 		if id, err = m.identify(ctx); err != nil {
@@ -85,8 +85,8 @@ func (m *member) describe(t *background.Task) (id standby.SourceIdentity, e foll
 // survey asks one member the questions that concern the whole source.
 type survey struct {
 	*member
-	cluster follow.PreflightCluster
-	facts   *follow.PreflightSource
+	cluster preflight.Cluster
+	facts   *preflight.Source
 }
 
 func (s *survey) run(t *background.Task) {

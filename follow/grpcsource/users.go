@@ -6,36 +6,36 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // AuthSnapshot downloads a snapshot, unless the source is a Hawser that sends its users alone.
-func (s *source) AuthSnapshot(t *background.Task, opts follow.LoadOptions) (follow.SnapshotAuth, error) {
+func (s *source) AuthSnapshot(t *background.Task, opts load.Options) (load.SnapshotAuth, error) {
 	if s.isTenant() {
-		return follow.SnapshotAuth{Revision: tenantAuth.Revision}, nil
+		return load.SnapshotAuth{Revision: tenantAuth.Revision}, nil
 	}
 	if s.hawser {
 		if users, err := call(t, s.member, callTimeout, s.backupUsers); err == nil {
 			return users, nil
 		}
 	}
-	opts.Progress = func(follow.LoadProgress) {}
+	opts.Progress = func(load.Progress) {}
 	snapshot, err := s.Snapshot(t, opts)
 	if err != nil {
-		return follow.SnapshotAuth{}, err
+		return load.SnapshotAuth{}, err
 	}
 	return snapshot.Auth, snapshot.Close()
 }
 
 // backupUsers reads the header of an incremental backup, which has the users with their dates. The
 // stream ends with ctx.
-func (m *member) backupUsers(ctx context.Context) (follow.SnapshotAuth, error) {
+func (m *member) backupUsers(ctx context.Context) (load.SnapshotAuth, error) {
 	now, err := m.current(ctx)
 	if err != nil {
-		return follow.SnapshotAuth{}, err
+		return load.SnapshotAuth{}, err
 	}
 	stream, err := adminpb.NewAdminClient(m.conn).Backup(ctx, &adminpb.BackupRequest{AfterRevision: now.GetRevision()})
 	var first *adminpb.BackupResponse
@@ -43,16 +43,16 @@ func (m *member) backupUsers(ctx context.Context) (follow.SnapshotAuth, error) {
 		first, err = stream.Recv()
 	}
 	if err != nil {
-		return follow.SnapshotAuth{}, err
+		return load.SnapshotAuth{}, err
 	}
 	state := new(placementpb.AuthSnapshot)
 	if err := proto.Unmarshal(first.Header.Auth, state); err != nil {
-		return follow.SnapshotAuth{}, err
+		return load.SnapshotAuth{}, err
 	}
 	state.Configuration = nil
 	if len(state.Tenants) == 0 && state.Header != nil {
 		state.Header.LastTenant = 0 // The source's former tenants are not the follower's.
 	}
-	users := follow.SnapshotAuth{State: state, Revision: state.GetHeader().GetRevision(), At: first.Header.Revision}
+	users := load.SnapshotAuth{State: state, Revision: state.GetHeader().GetRevision(), At: first.Header.Revision}
 	return users, m.checkHeader(&pb.ResponseHeader{ClusterId: first.Header.ClusterId})
 }

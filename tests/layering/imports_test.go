@@ -88,8 +88,12 @@ backup/online         backup/... placement/auth !net !raft !pebble
 backup/past           backup/... !net !os !raft !pebble
 backup/...            backup/... placement/... range/... !backup/s3 !net !raft
 
-follow                backup backup/etcdfile placement/auth proxy/... !proxy !net !os !raft !grpc !pebble
-follow/grpcsource     follow proxy/standby !os !raft !pebble
+follow/errkind        !time !net !os !raft !grpc !pebble
+follow/ingest         follow/errkind proxy/router !net !os !raft !grpc !pebble
+follow/load           backup backup/etcdfile follow/ingest !net !os !raft !grpc !pebble
+follow                backup follow/errkind follow/ingest follow/load backup/etcdfile placement/auth proxy/... !proxy !net !os !raft !grpc !pebble
+follow/preflight      backup/etcdfile follow proxy/standby !net !os !raft !grpc !pebble
+follow/grpcsource     follow/... proxy/standby !os !raft !pebble
 
 cmd/pki               cmd/config !raft !grpc !pebble
 cmd/tlsport           proxy/goaway range/peernet !raft !grpc !pebble

@@ -58,7 +58,7 @@ var moveMutants = []mutant{
 	{
 		name: "load-rejects-imports", rule: "R18",
 		change: "A standby's load takes a key that was imported and then changed for a contradiction.",
-		edits:  []edit{{"follow/load_compare.go", "(t.Import != nil || t.Created > c.applied)", "false"}},
+		edits:  []edit{{"follow/load/compare.go", "(t.Import != nil || t.Created > c.applied)", "false"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestStandbyThatIsCompactedPastAnImportLoadsAgain"},
 	},
 	{

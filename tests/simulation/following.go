@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -125,7 +126,7 @@ func (w *world) followOptions(n *simNode) follow.Options {
 			}
 			return &sourceConn{source: w.following.source.serving(), n: n}, nil
 		},
-		Load:     follow.LoadOptions{BatchBytes: batchBytes},
+		Load:     load.Options{BatchBytes: batchBytes},
 		PageKeys: 8, WatchRevisions: 4,
 		BatchChanges: w.batchChanges(),
 	}

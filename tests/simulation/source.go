@@ -10,7 +10,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/wire"
@@ -68,7 +69,7 @@ type source struct {
 	// fencedAt is when the last fence took effect.
 	fencedAt time.Duration
 	// stale is the snapshot of a member that lags. It may be nil.
-	stale   *follow.Snapshot
+	stale   *load.Snapshot
 	streams []*sourceStream
 	// sent is the highest revision that a stream has sent in full.
 	sent int64
@@ -298,7 +299,7 @@ func eventOf(v mvcc.Version) *mvccpb.Event {
 
 // snapshot has what a compaction keeps. etcd removes the rest in order of revision, and may be
 // in the middle of that.
-func (s *source) snapshot() *follow.Snapshot {
+func (s *source) snapshot() *load.Snapshot {
 	removed := s.compacted
 	if removed > 0 && !s.hawser && s.w.rng.IntN(3) == 0 {
 		removed = s.w.rng.Int64N(removed)
@@ -310,30 +311,30 @@ func (s *source) snapshot() *follow.Snapshot {
 	kept := slices.DeleteFunc(slices.Clone(s.history), func(v mvcc.Version) bool {
 		return v.Revision <= removed && v.Revision < s.compacted && (v.Tombstone || v.Revision < heads[string(v.Key)])
 	})
-	return &follow.Snapshot{
+	return &load.Snapshot{
 		Revision: s.revision, Compacted: s.compacted, Leases: s.ttls(s.leaseIDs()), Auth: s.users(), Versions: inOrder(kept),
 		LastBump: func() (int64, error) { return s.bump, nil },
 	}
 }
 
-func (s *source) users() follow.SnapshotAuth {
+func (s *source) users() load.SnapshotAuth {
 	if s.tenant {
-		return follow.SnapshotAuth{Revision: s.auth.Revision(), At: s.revision}
+		return load.SnapshotAuth{Revision: s.auth.Revision(), At: s.revision}
 	}
-	return follow.SnapshotAuth{State: s.auth.Snapshot(), Revision: s.auth.Revision(), At: s.revision}
+	return load.SnapshotAuth{State: s.auth.Snapshot(), Revision: s.auth.Revision(), At: s.revision}
 }
 
 // ttls omits the leases that have ended.
-func (s *source) ttls(ids []int64) (all []follow.Lease) {
+func (s *source) ttls(ids []int64) (all []ingest.Lease) {
 	for _, id := range ids {
 		if ttl, ok := s.leases[id]; ok {
-			all = append(all, follow.Lease{ID: id, TTL: ttl})
+			all = append(all, ingest.Lease{ID: id, TTL: ttl})
 		}
 	}
 	return all
 }
 
-// inOrder returns follow.Snapshot.Versions for versions in memory.
+// inOrder returns load.Snapshot.Versions for versions in memory.
 func inOrder(all []mvcc.Version) func(visit func(*mvcc.Version) error) error {
 	all = slices.SortedFunc(slices.Values(all), func(a, b mvcc.Version) int {
 		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Sub, b.Sub))

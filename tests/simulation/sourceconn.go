@@ -11,6 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	dates "github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -178,8 +180,8 @@ func (c *sourceConn) Compacted(t *background.Task, known int64) (int64, error) {
 	return askSource(c, t, func() int64 { return max(known, c.compacted) })
 }
 
-func (c *sourceConn) Snapshot(t *background.Task, _ follow.LoadOptions) (*follow.Snapshot, error) {
-	return askSource(c, t, func() *follow.Snapshot {
+func (c *sourceConn) Snapshot(t *background.Task, _ load.Options) (*load.Snapshot, error) {
+	return askSource(c, t, func() *load.Snapshot {
 		c.observer.snapshotTaken()
 		if c.stale != nil && c.w.opt.Faults && c.w.rng.IntN(4) == 0 {
 			own := *c.stale
@@ -199,8 +201,8 @@ func (c *sourceConn) Size(t *background.Task) (follow.Size, error) {
 	})
 }
 
-func (c *sourceConn) AuthSnapshot(t *background.Task, _ follow.LoadOptions) (follow.SnapshotAuth, error) {
-	return askSource(c, t, func() follow.SnapshotAuth {
+func (c *sourceConn) AuthSnapshot(t *background.Task, _ load.Options) (load.SnapshotAuth, error) {
+	return askSource(c, t, func() load.SnapshotAuth {
 		users := c.users()
 		if c.hawser && !c.tenant {
 			users.State = c.dated.Snapshot()
@@ -217,9 +219,9 @@ func (c *sourceConn) Auth(t *background.Task) (follow.AuthStatus, error) {
 
 func (c *sourceConn) Leases(t *background.Task) ([]int64, error) { return askSource(c, t, c.leaseIDs) }
 
-func (c *sourceConn) TTLs(t *background.Task, ids []int64) ([]follow.Lease, error) {
+func (c *sourceConn) TTLs(t *background.Task, ids []int64) ([]ingest.Lease, error) {
 	ids = slices.Clone(ids)
-	return askSource(c, t, func() []follow.Lease { return c.ttls(ids) })
+	return askSource(c, t, func() []ingest.Lease { return c.ttls(ids) })
 }
 
 func (c *sourceConn) Fence(t *background.Task, token uint64) error {

@@ -26,7 +26,8 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -49,7 +50,7 @@ const sourceEndpoint, sourceSecret = "http://127.0.0.1:1", "the password for the
 type follower struct {
 	t *testing.T
 	*testcluster.Node
-	writer *follow.Writer
+	writer *ingest.Writer
 }
 
 // withoutTask keeps the nodes from following by themselves.
@@ -67,15 +68,15 @@ func startFollower(t *testing.T, opt testcluster.Options) *follower {
 	return &follower{t: t, Node: testcluster.Start(t, withoutTask(opt))}
 }
 
-func (f *follower) do(step func(*background.Task, *follow.Cluster) error) (err error) {
+func (f *follower) do(step func(*background.Task, *ingest.Cluster) error) (err error) {
 	background.Run(f.t.Context(), func(task *background.Task) { err = step(task, f.Inside().Core().Follow) })
 	return err
 }
 
 // change calls step with a copy of the current state in another mode.
-func (f *follower) change(mode placementpb.FollowMode, step func(*background.Task, *follow.Cluster, *placementpb.FollowState) error) {
+func (f *follower) change(mode placementpb.FollowMode, step func(*background.Task, *ingest.Cluster, *placementpb.FollowState) error) {
 	f.t.Helper()
-	check(f.t, f.do(func(task *background.Task, c *follow.Cluster) error {
+	check(f.t, f.do(func(task *background.Task, c *ingest.Cluster) error {
 		now, err := c.Read(task)
 		if err != nil {
 			return err
@@ -90,7 +91,7 @@ func (f *follower) change(mode placementpb.FollowMode, step func(*background.Tas
 
 func (f *follower) enter(mode placementpb.FollowMode) {
 	f.t.Helper()
-	f.change(mode, func(task *background.Task, c *follow.Cluster, next *placementpb.FollowState) (err error) {
+	f.change(mode, func(task *background.Task, c *ingest.Cluster, next *placementpb.FollowState) (err error) {
 		if next.Ingests() {
 			f.writer, _, err = c.TakeOver(task, next)
 		} else {
@@ -102,7 +103,7 @@ func (f *follower) enter(mode placementpb.FollowMode) {
 
 func (f *follower) promote(bump int64) {
 	f.t.Helper()
-	f.change(placementpb.FollowMode_FOLLOW_MODE_NONE, func(task *background.Task, c *follow.Cluster, next *placementpb.FollowState) error {
+	f.change(placementpb.FollowMode_FOLLOW_MODE_NONE, func(task *background.Task, c *ingest.Cluster, next *placementpb.FollowState) error {
 		_, err := c.Change(task, next, bump)
 		return err
 	})
@@ -111,7 +112,7 @@ func (f *follower) promote(bump int64) {
 var errInterrupted = errors.New("interrupted")
 
 // interrupting ends a load after its first batch.
-type interrupting struct{ *follow.Writer }
+type interrupting struct{ *ingest.Writer }
 
 func (w interrupting) ApplyVersions(t *background.Task, versions []mvcc.Version, through int64) error {
 	return errors.Join(w.Writer.ApplyVersions(t, versions, through), errInterrupted)
@@ -120,17 +121,17 @@ func (w interrupting) ApplyVersions(t *background.Task, versions []mvcc.Version,
 // load loads the current snapshot of a source, or only its beginning.
 func (f *follower) load(source *clientv3.Client, whole bool) {
 	f.t.Helper()
-	opts := follow.LoadOptions{Space: scratch.Space{Dir: f.t.TempDir()}, SortBytes: 2 << 10, BatchBytes: 16 << 10, Progress: func(follow.LoadProgress) {}}
+	opts := load.Options{Space: scratch.Space{Dir: f.t.TempDir()}, SortBytes: 2 << 10, BatchBytes: 16 << 10, Progress: func(load.Progress) {}}
 	stream := must(pb.NewMaintenanceClient(source.ActiveConnection()).Snapshot(f.t.Context(), &pb.SnapshotRequest{}))(f.t)
-	snapshot := must(follow.Receive(f.t.Context(), stream.Recv, opts))(f.t)
+	snapshot := must(load.Receive(f.t.Context(), stream.Recv, opts))(f.t)
 	defer snapshot.Close()
 	f.enter(placementpb.FollowMode_FOLLOW_MODE_LOADING)
-	w, want := follow.LoadWriter(f.writer), error(nil)
+	w, want := load.Writer(f.writer), error(nil)
 	if !whole {
 		w, want, opts.BatchBytes = interrupting{f.writer}, errInterrupted, 2<<10
 	}
-	if err := f.do(func(task *background.Task, _ *follow.Cluster) error {
-		return follow.Load(task, w, snapshot, opts)
+	if err := f.do(func(task *background.Task, _ *ingest.Cluster) error {
+		return load.Load(task, w, snapshot, opts)
 	}); !errors.Is(err, want) {
 		f.t.Fatalf("the load returned %v, want %v", err, want)
 	}
@@ -218,8 +219,8 @@ func TestBackupsOfAFollower(t *testing.T) {
 	writeHistory(t, source, 3, 20)
 	f.load(source, true)
 	for _, ttl := range []int64{placementpb.UnknownLeaseTTL, leaseTTL} {
-		check(t, f.do(func(task *background.Task, _ *follow.Cluster) error {
-			return f.writer.SetLeases(task, []follow.Lease{{ID: int64(usedLease), TTL: ttl}})
+		check(t, f.do(func(task *background.Task, _ *ingest.Cluster) error {
+			return f.writer.SetLeases(task, []ingest.Lease{{ID: int64(usedLease), TTL: ttl}})
 		}))
 		create(t, dir, f.Node, "")
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/followwire"
@@ -52,7 +53,7 @@ type hooks struct {
 	// paused keeps the watch from reading on, and held says that this has taken effect.
 	paused, held atomic.Bool
 	// exchange, unless nil, returns what the follower gets in place of a snapshot.
-	exchange func(*follow.Snapshot) (*follow.Snapshot, error)
+	exchange func(*load.Snapshot) (*load.Snapshot, error)
 	// storageVersion, unless empty, is the one that the source seems to have.
 	storageVersion string
 }
@@ -150,7 +151,7 @@ func (s *hookedSource) Revision(t *background.Task) (int64, error) {
 	return s.Source.Revision(t)
 }
 
-func (s *hookedSource) Snapshot(t *background.Task, opts follow.LoadOptions) (*follow.Snapshot, error) {
+func (s *hookedSource) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error) {
 	if err := s.hooks.run(t, beforeSnapshot); err != nil {
 		return nil, err
 	}
@@ -164,9 +165,9 @@ func (s *hookedSource) Snapshot(t *background.Task, opts follow.LoadOptions) (*f
 	return snapshot, err
 }
 
-func (s *hookedSource) AuthSnapshot(t *background.Task, opts follow.LoadOptions) (follow.SnapshotAuth, error) {
+func (s *hookedSource) AuthSnapshot(t *background.Task, opts load.Options) (load.SnapshotAuth, error) {
 	if err := s.hooks.run(t, beforeAuthSnapshot); err != nil {
-		return follow.SnapshotAuth{}, err
+		return load.SnapshotAuth{}, err
 	}
 	return s.Source.AuthSnapshot(t, opts)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -117,9 +117,9 @@ func TestMoveInSkipsNoChangeBetweenAnOldSnapshotAndItsWatch(t *testing.T) {
 	r, h := longMove(t), new(hooks)
 	source := r.hawser(1, nil)
 	r.must(source.Put(r.ctx, "deleted", "before the old snapshot"))
-	var old *follow.Snapshot
+	var old *load.Snapshot
 	var downloads atomic.Int64
-	h.exchange = func(current *follow.Snapshot) (*follow.Snapshot, error) {
+	h.exchange = func(current *load.Snapshot) (*load.Snapshot, error) {
 		switch downloads.Add(1) {
 		case 1:
 			old = current

@@ -1,4 +1,4 @@
-package follow
+package load
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
@@ -133,7 +134,7 @@ func (s *source) snapshot(removed int64, keepsLastTombstones bool) *Snapshot {
 	})
 	snapshot := &Snapshot{Revision: s.revision, Compacted: s.compacted, Versions: inMemory(kept)}
 	for _, id := range slices.Sorted(maps.Keys(s.leases)) {
-		snapshot.Leases = append(snapshot.Leases, Lease{ID: id, TTL: s.leases[id]})
+		snapshot.Leases = append(snapshot.Leases, ingest.Lease{ID: id, TTL: s.leases[id]})
 	}
 	return snapshot
 }
@@ -142,8 +143,8 @@ func (s *source) current() *Snapshot { return s.snapshot(s.compacted, true) }
 
 var errInterrupted = errors.New("interrupted")
 
-// loadFollower implements LoadWriter on a real store, with the checks of Writer.
-type loadFollower struct {
+// follower implements Writer on a real store, with the checks of ingest.Writer.
+type follower struct {
 	t     *testing.T
 	db    *pebble.DB
 	store *mvcc.Store
@@ -158,11 +159,11 @@ type loadFollower struct {
 	changes, failAt int
 	// largest is the highest number of versions in a revision.
 	largest int
-	twin    *loadFollower
+	twin    *follower
 }
 
-func newFollower(t *testing.T) *loadFollower {
-	f := &loadFollower{t: t, revision: 1, compacted: -1, leases: map[int64]int64{}}
+func newFollower(t *testing.T) *follower {
+	f := &follower{t: t, revision: 1, compacted: -1, leases: map[int64]int64{}}
 	opts := mvcc.EngineOptions(vfs.NewMem())
 	opts.Logger = quietLogger{opts.Logger, t}
 	var err error
@@ -190,7 +191,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func (f *loadFollower) load(s *Snapshot, opts LoadOptions) (err error) {
+func (f *follower) load(s *Snapshot, opts Options) (err error) {
 	if opts.Progress == nil {
 		opts.Progress = unreported
 	}
@@ -200,14 +201,14 @@ func (f *loadFollower) load(s *Snapshot, opts LoadOptions) (err error) {
 }
 
 // follow applies the source's own versions up to a revision, as from a watch.
-func (f *loadFollower) follow(s *source, through int64) {
+func (f *follower) follow(s *source, through int64) {
 	f.t.Helper()
 	f.partial = nil
 	newer := slices.DeleteFunc(slices.Clone(s.versions), func(v mvcc.Version) bool { return v.Revision <= f.revision || v.Revision > through })
 	must(f.t, f.ApplyVersions(nil, newer, through))
 }
 
-func (f *loadFollower) commit(change func()) error {
+func (f *follower) commit(change func()) error {
 	if f.changes++; f.changes == f.failAt {
 		return errInterrupted
 	}
@@ -215,13 +216,13 @@ func (f *loadFollower) commit(change func()) error {
 	return nil
 }
 
-func (f *loadFollower) Revision() int64 { return f.revision }
+func (f *follower) Revision() int64 { return f.revision }
 
-func (f *loadFollower) Read(*background.Task) (*placementpb.FollowResult, error) {
+func (f *follower) Read(*background.Task) (*placementpb.FollowResult, error) {
 	return &placementpb.FollowResult{State: &placementpb.FollowState{IncompleteUntil: f.until, FlooredTo: f.flooredTo}, Revision: f.revision, Compacted: f.compacted}, nil
 }
 
-func (f *loadFollower) View(_ *background.Task, _ []mvcc.Access, eval func(mvcc.View) error) error {
+func (f *follower) View(_ *background.Task, _ []mvcc.Access, eval func(mvcc.View) error) error {
 	v, err := f.store.View(f.revision)
 	if err != nil {
 		return err
@@ -231,7 +232,7 @@ func (f *loadFollower) View(_ *background.Task, _ []mvcc.Access, eval func(mvcc.
 }
 
 // Ingest takes one part at a time.
-func (f *loadFollower) Ingest(t *background.Task, in *placementpb.Ingest) error {
+func (f *follower) Ingest(t *background.Task, in *placementpb.Ingest) error {
 	switch {
 	case in.Auth != nil:
 		return f.commit(func() { f.auth = in.Auth })
@@ -247,7 +248,7 @@ func (f *loadFollower) Ingest(t *background.Task, in *placementpb.Ingest) error 
 	return f.Compact(t, in.Compact)
 }
 
-func (f *loadFollower) ApplyVersions(_ *background.Task, versions []mvcc.Version, through int64) error {
+func (f *follower) ApplyVersions(_ *background.Task, versions []mvcc.Version, through int64) error {
 	f.partial = append(f.partial, versions...)
 	for len(f.partial) > 0 && f.partial[0].Revision <= through {
 		n := 1
@@ -266,7 +267,7 @@ func (f *loadFollower) ApplyVersions(_ *background.Task, versions []mvcc.Version
 }
 
 // apply applies the versions of one revision.
-func (f *loadFollower) apply(versions []mvcc.Version) error {
+func (f *follower) apply(versions []mvcc.Version) error {
 	revision, heads := versions[0].Revision, map[string]*mvccpb.KeyValue{}
 	var effects []mvcc.Effect
 	for i, v := range versions {
@@ -304,7 +305,7 @@ func (f *loadFollower) apply(versions []mvcc.Version) error {
 	return errors.Join(interrupted, err)
 }
 
-func (f *loadFollower) Compact(_ *background.Task, revision int64) error {
+func (f *follower) Compact(_ *background.Task, revision int64) error {
 	if revision > f.revision {
 		return mvcc.ErrFutureRev
 	}
@@ -319,14 +320,14 @@ func (f *loadFollower) Compact(_ *background.Task, revision int64) error {
 	return err
 }
 
-func (f *loadFollower) Leases(*background.Task) (all []Lease, asOf int64, _ error) {
+func (f *follower) Leases(*background.Task) (all []ingest.Lease, asOf int64, _ error) {
 	for _, id := range slices.Sorted(maps.Keys(f.leases)) {
-		all = append(all, Lease{ID: id, TTL: f.leases[id]})
+		all = append(all, ingest.Lease{ID: id, TTL: f.leases[id]})
 	}
 	return all, f.revision, nil
 }
 
-func (f *loadFollower) SetLeases(_ *background.Task, leases []Lease) error {
+func (f *follower) SetLeases(_ *background.Task, leases []ingest.Lease) error {
 	return f.commit(func() {
 		for _, l := range leases {
 			f.leases[l.ID] = l.TTL
@@ -334,7 +335,7 @@ func (f *loadFollower) SetLeases(_ *background.Task, leases []Lease) error {
 	})
 }
 
-func (f *loadFollower) DropLeases(_ *background.Task, ids []int64, _ int64) error {
+func (f *follower) DropLeases(_ *background.Task, ids []int64, _ int64) error {
 	return f.commit(func() {
 		for _, id := range ids {
 			delete(f.leases, id)
@@ -343,7 +344,7 @@ func (f *loadFollower) DropLeases(_ *background.Task, ids []int64, _ int64) erro
 }
 
 // observe lists what a client can see, with the events from a revision on.
-func (f *loadFollower) observe(eventsFrom int64) []string {
+func (f *follower) observe(eventsFrom int64) []string {
 	f.t.Helper()
 	seen := []string{fmt.Sprint("revision ", f.revision, " compacted ", f.compacted, " until ", f.until, " leases ", f.leases)}
 	for revision := max(f.compacted, 1); revision <= f.revision; revision++ {
@@ -375,7 +376,7 @@ func describe(kv *mvccpb.KeyValue) string {
 }
 
 // check compares the follower with a store that got every change of the source.
-func (f *loadFollower) check(s *source, eventsFrom int64) {
+func (f *follower) check(s *source, eventsFrom int64) {
 	f.t.Helper()
 	if f.twin == nil {
 		f.twin = newFollower(f.t)

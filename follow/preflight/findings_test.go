@@ -1,4 +1,4 @@
-package follow
+package preflight
 
 import (
 	"errors"
@@ -26,7 +26,7 @@ func TestFindings(t *testing.T) {
 		"upgraded to 3.8":   {func(f *Facts) { f.Source.StorageVersion = "3.8.0" }, []string{"storage-version"}},
 		"certificate users": {func(f *Facts) { f.Source.AuthEnabled, f.Source.WantsCertificate = true, true }, []string{"certificate-users-unknown"}},
 		"no metrics": {func(f *Facts) {
-			f.Status, f.Source.Compacted, f.Source.Endpoints[0] = new(adminpb.FollowStatus), true, PreflightEndpoint{MetricsErr: errors.New("404")}
+			f.Status, f.Source.Compacted, f.Source.Endpoints[0] = new(adminpb.FollowStatus), true, Endpoint{MetricsErr: errors.New("404")}
 		}, []string{"clients-unknown", "unchecked"}},
 		"no clients":               {func(f *Facts) { f.Status = new(adminpb.FollowStatus) }, []string{"no-direct-clients"}},
 		"a member without metrics": {func(f *Facts) { f.Status, f.Source.Members = new(adminpb.FollowStatus), 2 }, []string{"members-missing", "clients-unknown"}},
@@ -34,12 +34,12 @@ func TestFindings(t *testing.T) {
 			f.Status, f.Source.Endpoints[0].Metrics.MaybeKeepAliveStreams = new(adminpb.FollowStatus), 1
 		}, []string{"clients-unknown"}},
 		"only a proxy, and an error": {func(f *Facts) {
-			f.Status, f.Source.Proxy, f.Source.Endpoints[0] = &adminpb.FollowStatus{Error: "full"}, true, PreflightEndpoint{Proxy: true}
+			f.Status, f.Source.Proxy, f.Source.Endpoints[0] = &adminpb.FollowStatus{Error: "full"}, true, Endpoint{Proxy: true}
 		}, []string{"grpc-proxy", "failing", "clients-unknown"}},
 	} {
 		facts := Facts{
-			Cluster: PreflightCluster{ScheduledBackups: true},
-			Source:  &PreflightSource{SourceIdentity: standby.SourceIdentity{Version: "3.7.3"}, Members: 1, Endpoints: []PreflightEndpoint{{MemberID: 1, Metrics: new(SourceMetrics)}}},
+			Cluster: Cluster{ScheduledBackups: true},
+			Source:  &Source{SourceIdentity: standby.SourceIdentity{Version: "3.7.3"}, Members: 1, Endpoints: []Endpoint{{MemberID: 1, Metrics: new(SourceMetrics)}}},
 		}
 		c.edit(&facts)
 		var got []string

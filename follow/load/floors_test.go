@@ -1,4 +1,4 @@
-package follow
+package load
 
 import (
 	"bytes"
@@ -50,7 +50,7 @@ func TestEachKeyHasItsHistoryAboveItsFloor(t *testing.T) {
 				if r.IntN(2) == 0 {
 					f.failAt = f.changes + 1 + r.IntN(12)
 				}
-				err := f.load(flooredSnapshot(t, s, inside, outside), LoadOptions{Space: space, BatchBytes: r.IntN(2)})
+				err := f.load(flooredSnapshot(t, s, inside, outside), Options{Space: space, BatchBytes: r.IntN(2)})
 				if f.failAt = 0; errors.Is(err, errInterrupted) {
 					continue
 				}
@@ -64,7 +64,7 @@ func TestEachKeyHasItsHistoryAboveItsFloor(t *testing.T) {
 }
 
 // wantStateAt compares the keys of the follower and the source at a revision, as far as they are readable.
-func wantStateAt(t *testing.T, f *loadFollower, s *source, revision int64, readable func(key []byte) bool) {
+func wantStateAt(t *testing.T, f *follower, s *source, revision int64, readable func(key []byte) bool) {
 	t.Helper()
 	describe := func(kv *mvccpb.KeyValue) string {
 		return fmt.Sprintf("%q=%s %d %d %d", kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version)

@@ -1,4 +1,4 @@
-package follow
+package ingest
 
 import (
 	"fmt"
@@ -49,7 +49,7 @@ func (w *Writer) Read(t *background.Task) (*placementpb.FollowResult, error) {
 // wait. After an error it may still be running.
 func (w *Writer) View(t *background.Task, spans []mvcc.Access, eval func(mvcc.View) error) error {
 	applied := w.Revision()
-	return background.AwaitErr(t, IngestTimeout, func(done func(error)) func() {
+	return background.AwaitErr(t, Timeout, func(done func(error)) func() {
 		return w.cluster.cfg.Router.StartView(spans, t.Group().Exec, func(p router.Point, v mvcc.View) error {
 			if p.Revision != applied {
 				return ErrDeposed
@@ -205,6 +205,16 @@ type Lease struct {
 	ID, TTL int64
 	// Tenant is the id of the tenant that it records, or 0 (R15).
 	Tenant uint64
+}
+
+// Unlisted returns the IDs of the leases that an ascending list lacks.
+func Unlisted(leases []Lease, listed []int64) (ids []int64) {
+	for _, l := range leases {
+		if _, ok := slices.BinarySearch(listed, l.ID); !ok {
+			ids = append(ids, l.ID)
+		}
+	}
+	return ids
 }
 
 // Leases returns the cluster's leases by ID, and the revision to pass to DropLeases.

@@ -1,4 +1,4 @@
-package follow
+package preflight
 
 // checkConsent reports a tenant that refuses a fence. It can be followed all the same (R20).
 func (r *report) checkConsent() {

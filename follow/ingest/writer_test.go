@@ -1,4 +1,4 @@
-package follow_test
+package ingest_test
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -35,13 +35,13 @@ func batchChanges(n int) func(*node.CoreConfig) {
 func TestDeposedWriterChangesNothing(t *testing.T) {
 	run(t, func(f fixture) {
 		n := f.single(testcluster.Options{})
-		deposed := func(w *follow.Writer) {
+		deposed := func(w *ingest.Writer) {
 			f.Helper()
-			f.is("apply", w.Apply(f.task, events(putEvent("old", 3, 3, 1, 0)), 3), follow.ErrDeposed)
-			f.is("compact", w.Compact(f.task, 1), follow.ErrDeposed)
-			f.is("auth", w.SetAuth(f.task, nil), follow.ErrDeposed)
-			f.is("set leases", w.SetLeases(f.task, []follow.Lease{{ID: 1, TTL: 5}}), follow.ErrDeposed)
-			f.is("drop leases", w.DropLeases(f.task, []int64{1}, 9), follow.ErrDeposed)
+			f.is("apply", w.Apply(f.task, events(putEvent("old", 3, 3, 1, 0)), 3), ingest.ErrDeposed)
+			f.is("compact", w.Compact(f.task, 1), ingest.ErrDeposed)
+			f.is("auth", w.SetAuth(f.task, nil), ingest.ErrDeposed)
+			f.is("set leases", w.SetLeases(f.task, []ingest.Lease{{ID: 1, TTL: 5}}), ingest.ErrDeposed)
+			f.is("drop leases", w.DropLeases(f.task, []int64{1}, 9), ingest.ErrDeposed)
 		}
 		first, second, third := f.takeOver(n, following), f.takeOver(n, following), f.takeOver(n, following)
 		deposed(first)
@@ -64,23 +64,23 @@ func TestBadEventsAreRejected(t *testing.T) {
 			event *mvccpb.Event
 			want  error
 		}{
-			"create of a live key":     {putEvent("a", 5, 5, 1, 0), follow.ErrDiverged},
-			"update of a dead key":     {putEvent("c", 2, 5, 2, 0), follow.ErrDiverged},
-			"delete of a dead key":     {deleteEvent("c", 5), follow.ErrDiverged},
-			"a missed version":         {putEvent("a", 2, 5, 3, 0), follow.ErrDiverged},
-			"another creation":         {putEvent("a", 3, 5, 2, 0), follow.ErrDiverged},
-			"a creation in the past":   {putEvent("c", 3, 5, 1, 0), follow.ErrDiverged},
-			"a creation in the future": {putEvent("c", 9, 5, 1, 0), follow.ErrInvalidBatch},
-			"version 0":                {putEvent("c", 5, 5, 0, 0), follow.ErrInvalidBatch},
-			"no key":                   {putEvent("", 5, 5, 1, 0), follow.ErrInvalidBatch},
-			"no key-value":             {&mvccpb.Event{}, follow.ErrInvalidBatch},
-			"a falling revision":       {putEvent("c", 3, 3, 1, 0), follow.ErrInvalidBatch},
+			"create of a live key":     {putEvent("a", 5, 5, 1, 0), ingest.ErrDiverged},
+			"update of a dead key":     {putEvent("c", 2, 5, 2, 0), ingest.ErrDiverged},
+			"delete of a dead key":     {deleteEvent("c", 5), ingest.ErrDiverged},
+			"a missed version":         {putEvent("a", 2, 5, 3, 0), ingest.ErrDiverged},
+			"another creation":         {putEvent("a", 3, 5, 2, 0), ingest.ErrDiverged},
+			"a creation in the past":   {putEvent("c", 3, 5, 1, 0), ingest.ErrDiverged},
+			"a creation in the future": {putEvent("c", 9, 5, 1, 0), ingest.ErrInvalidBatch},
+			"version 0":                {putEvent("c", 5, 5, 0, 0), ingest.ErrInvalidBatch},
+			"no key":                   {putEvent("", 5, 5, 1, 0), ingest.ErrInvalidBatch},
+			"no key-value":             {&mvccpb.Event{}, ingest.ErrInvalidBatch},
+			"a falling revision":       {putEvent("c", 3, 3, 1, 0), ingest.ErrInvalidBatch},
 		} {
 			w := f.takeOver(n, following)
 			f.is(name, w.Apply(f.task, events(good, c.event), 5), c.want)
 			f.is(name+", and then", w.Apply(f.task, nil, 5), c.want)
 		}
-		f.is("two incomplete revisions", f.takeOver(n, following).Apply(f.task, events(good, putEvent("c", 6, 6, 1, 0)), 4), follow.ErrInvalidBatch)
+		f.is("two incomplete revisions", f.takeOver(n, following).Apply(f.task, events(good, putEvent("c", 6, 6, 1, 0)), 4), ingest.ErrInvalidBatch)
 		if got := f.all(n, 0); got.Count != 1 || got.Header.Revision != 4 {
 			f.Fatalf("the cluster has %v", got)
 		}
@@ -183,7 +183,7 @@ func TestScatteredDeletesEndAtTheLimitOfAWrite(t *testing.T) {
 			err = w.Apply(f.task, events(e), total+1)
 		}
 		f.is("before the revision is complete", err, mvcc.ErrTooLarge)
-		f.is("before the revision is complete", err, follow.ErrDiverged)
+		f.is("before the revision is complete", err, ingest.ErrDiverged)
 		w = f.takeOver(n, following)
 		f.is("one key too many", w.Apply(f.task, deletes(0, fits+1, 2), total+2), mvcc.ErrTooLarge)
 		w = f.takeOver(n, following)
@@ -264,7 +264,7 @@ func TestOneRequestForManyRevisionsAndRanges(t *testing.T) {
 		_, h := f.source(100)
 		n := core(f.single(testcluster.Options{Splits: []string{"k10", "k20", "k30"}}))
 		var requests int
-		c := follow.NewCluster(follow.ClusterConfig{Sequencer: countingSession{n.Client, &requests}, Router: n.Router, LowSpace: n.LowSpace})
+		c := ingest.NewCluster(ingest.ClusterConfig{Sequencer: countingSession{n.Client, &requests}, Router: n.Router, LowSpace: n.LowSpace})
 		w, _, err := c.TakeOver(f.task, &placementpb.FollowState{Mode: following})
 		f.must(err)
 		requests = 0
@@ -352,7 +352,7 @@ func TestLeasesWaitForThePromotion(t *testing.T) {
 	run(t, func(f fixture) {
 		n := f.single(testcluster.Options{})
 		w := f.takeOver(n, following)
-		leases := func(want ...follow.Lease) (asOf int64) {
+		leases := func(want ...ingest.Lease) (asOf int64) {
 			f.Helper()
 			got, asOf, err := w.Leases(f.task)
 			if f.must(err); !slices.Equal(got, want) {
@@ -365,16 +365,16 @@ func TestLeasesWaitForThePromotion(t *testing.T) {
 				core(n).Placement.TickLeases()
 			}
 		}
-		f.is("a TTL of 0", w.SetLeases(f.task, []follow.Lease{{ID: 1}}), follow.ErrInvalidBatch)
+		f.is("a TTL of 0", w.SetLeases(f.task, []ingest.Lease{{ID: 1}}), ingest.ErrInvalidBatch)
 		f.must(w.Apply(f.task, events(putEvent("a", 2, 2, 1, -1)), 2))
-		f.must(w.SetLeases(f.task, []follow.Lease{{ID: 2, TTL: 5000}, {ID: 3, TTL: 5000}}))
-		asOf := leases(follow.Lease{ID: -1, TTL: placementpb.UnknownLeaseTTL}, follow.Lease{ID: 2, TTL: 5000}, follow.Lease{ID: 3, TTL: 5000})
-		f.must(w.SetLeases(f.task, []follow.Lease{{ID: -1, TTL: 300}}))
+		f.must(w.SetLeases(f.task, []ingest.Lease{{ID: 2, TTL: 5000}, {ID: 3, TTL: 5000}}))
+		asOf := leases(ingest.Lease{ID: -1, TTL: placementpb.UnknownLeaseTTL}, ingest.Lease{ID: 2, TTL: 5000}, ingest.Lease{ID: 3, TTL: 5000})
+		f.must(w.SetLeases(f.task, []ingest.Lease{{ID: -1, TTL: 300}}))
 		f.must(w.Apply(f.task, events(putEvent("b", 3, 3, 1, 2)), 3))
 		f.must(w.DropLeases(f.task, []int64{3, 2, 3, 44}, asOf))
 		for range 2 {
 			tick(400)
-			leases(follow.Lease{ID: -1, TTL: 300}, follow.Lease{ID: 2, TTL: 5000})
+			leases(ingest.Lease{ID: -1, TTL: 300}, ingest.Lease{ID: 2, TTL: 5000})
 			n.Kill()
 			n.Restart()
 			w = f.takeOver(n, following)
@@ -400,7 +400,7 @@ func TestPlaceholdersAreNotServed(t *testing.T) {
 		f.must(w.Compact(f.task, 9))
 		for _, mode := range []placementpb.FollowMode{none, following, promoting, fenced} {
 			_, err := core(n).Follow.Change(f.task, f.next(n, mode), 0)
-			f.is(mode.String(), err, follow.ErrIncomplete)
+			f.is(mode.String(), err, ingest.ErrIncomplete)
 		}
 		f.is("a compaction ahead", w.Compact(f.task, 11), mvcc.ErrFutureRev)
 		f.must(w.Compact(f.task, 10))
@@ -441,7 +441,7 @@ func TestAuthIsReplaced(t *testing.T) {
 			}
 			return all
 		}
-		f.is("auth without root", w.SetAuth(f.task, &placementpb.AuthSnapshot{Header: &placementpb.AuthHeader{Enabled: true, Revision: 3}}), follow.ErrInvalidBatch)
+		f.is("auth without root", w.SetAuth(f.task, &placementpb.AuthSnapshot{Header: &placementpb.AuthHeader{Enabled: true, Revision: 3}}), ingest.ErrInvalidBatch)
 		first, second := snapshot(10, "same", "old", "gone"), snapshot(20, "same", "new")
 		f.must(w.SetAuth(f.task, first))
 		f.must(w.SetAuth(f.task, second))

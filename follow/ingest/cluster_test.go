@@ -1,4 +1,4 @@
-package follow_test
+package ingest_test
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -59,7 +59,7 @@ func TestFollowAndPromote(t *testing.T) {
 		if status.Revision != h.last() || status.State.ReadOnly() || core(c.Nodes[2]).Follow.State().ReadOnly() {
 			f.Fatalf("after the promotion at %d: %+v", h.last(), status)
 		}
-		f.is("apply", w.Apply(f.task, nil, h.last()+1), follow.ErrDeposed)
+		f.is("apply", w.Apply(f.task, nil, h.last()+1), ingest.ErrDeposed)
 		// The same keys go with each lease, at the same revisions.
 		for lease := int64(1); lease <= 3; lease++ {
 			f.must(f.revoke(source, lease))
@@ -74,20 +74,20 @@ func TestChangesAreChecked(t *testing.T) {
 		n := f.single(testcluster.Options{})
 		c := core(n).Follow
 		change := func(state *placementpb.FollowState) error { _, err := c.Change(f.task, state, 0); return err }
-		f.is("no state", change(nil), follow.ErrInvalidBatch)
-		f.is("an unknown mode", change(&placementpb.FollowState{Mode: 77}), follow.ErrInvalidBatch)
-		f.is("promoting at once", change(f.next(n, promoting)), follow.ErrInvalidBatch)
-		f.is("a writer of its own", change(&placementpb.FollowState{Mode: loading, Writer: 9}), follow.ErrInvalidBatch)
-		f.is("a long detail", change(&placementpb.FollowState{Detail: make([]byte, placementpb.MaxFollowDetailBytes+1)}), follow.ErrInvalidBatch)
+		f.is("no state", change(nil), ingest.ErrInvalidBatch)
+		f.is("an unknown mode", change(&placementpb.FollowState{Mode: 77}), ingest.ErrInvalidBatch)
+		f.is("promoting at once", change(f.next(n, promoting)), ingest.ErrInvalidBatch)
+		f.is("a writer of its own", change(&placementpb.FollowState{Mode: loading, Writer: 9}), ingest.ErrInvalidBatch)
+		f.is("a long detail", change(&placementpb.FollowState{Detail: make([]byte, placementpb.MaxFollowDetailBytes+1)}), ingest.ErrInvalidBatch)
 		_, err := c.Change(f.task, f.next(n, none), 5)
-		f.is("a bump of a writable cluster", err, follow.ErrInvalidBatch)
+		f.is("a bump of a writable cluster", err, ingest.ErrInvalidBatch)
 
 		f.must(f.grant(n, 1, 1000))
-		f.is("a lease", change(f.next(n, loading)), follow.ErrNotEmpty)
+		f.is("a lease", change(f.next(n, loading)), ingest.ErrNotEmpty)
 		f.must(f.revoke(n, 1))
 		_, err = f.put(n, "k", 0)
 		f.must(err)
-		f.is("a write", change(f.next(n, following)), follow.ErrNotEmpty)
+		f.is("a write", change(f.next(n, following)), ingest.ErrNotEmpty)
 		if status := f.read(n); status.State != nil {
 			f.Fatalf("rejected changes left %v", status.State)
 		}
@@ -95,14 +95,14 @@ func TestChangesAreChecked(t *testing.T) {
 		stale := f.next(n, fenced)
 		f.change(n, fenced)
 		status, err := c.Change(f.task, stale, 0)
-		if f.is("an old version", err, follow.ErrConflict); status.State.GetVersion() != 1 {
+		if f.is("an old version", err, ingest.ErrConflict); status.State.GetVersion() != 1 {
 			f.Fatalf("the conflict names %v", status.State)
 		}
 		_, _, err = c.TakeOver(f.task, f.next(n, fenced))
-		f.is("a writer under a fence", err, follow.ErrInvalidBatch)
+		f.is("a writer under a fence", err, ingest.ErrInvalidBatch)
 		for _, bump := range []int64{-1, math.MaxInt64} {
 			_, err = c.Change(f.task, f.next(n, none), bump)
-			f.is("a bump", err, follow.ErrInvalidBatch)
+			f.is("a bump", err, ingest.ErrInvalidBatch)
 		}
 		// The way back: a fenced cluster keeps its data, and follows.
 		f.must(f.takeOver(n, following).Apply(f.task, events(putEvent("k", 2, 3, 2, 0)), 3))

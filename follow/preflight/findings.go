@@ -1,4 +1,4 @@
-package follow
+package preflight
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -164,7 +165,7 @@ func (r *report) checkFence() {
 		return
 	}
 	for _, e := range s.Endpoints {
-		if FenceSuspendsAuth(e.Version) {
+		if follow.FenceSuspendsAuth(e.Version) {
 			r.addRisk(risk.AllowAuthBypass, warning, "fence-suspends-auth", fmt.Sprintf("once a promotion fences etcd %.20s, any client that reaches it can "+
 				"change its users and roles, and make itself root", e.Version), "Upgrade etcd to 3.5.36 or later, or keep untrusted clients away and stop it right after the promotion.")
 			return

@@ -1,4 +1,6 @@
-package follow
+// Package preflight says what will break when clients move from a source to its follower. It judges facts about both,
+// and calls neither.
+package preflight
 
 import (
 	"time"
@@ -10,9 +12,9 @@ import (
 
 // Facts are the input of a check, which says what will break when the clients move. grpcsource gathers those of the source.
 type Facts struct {
-	Cluster PreflightCluster
+	Cluster Cluster
 	// Source is nil if it could not be surveyed.
-	Source *PreflightSource
+	Source *Source
 	// Refusal, unless nil, is why the start is refused or the source could not be surveyed.
 	Refusal error
 	// Settings and Forward are those of the start that is checked, or else the stored ones.
@@ -22,8 +24,8 @@ type Facts struct {
 	Status *adminpb.FollowStatus
 }
 
-// PreflightCluster describes the follower. Its flags are those of the server that runs the check.
-type PreflightCluster struct {
+// Cluster describes the follower. Its flags are those of the server that runs the check.
+type Cluster struct {
 	// Tenant is set if the follower is one of its tenants, which has Prefix.
 	Tenant   bool
 	Prefix   []byte
@@ -44,10 +46,10 @@ type PreflightCluster struct {
 	Policy           *placementpb.Policy
 }
 
-// PreflightSource is what a survey has found.
-type PreflightSource struct {
+// Source is what a survey has found.
+type Source struct {
 	standby.SourceIdentity
-	Endpoints []PreflightEndpoint
+	Endpoints []Endpoint
 	// Watched is the longest time for which the survey has counted the calls of other clients.
 	Watched time.Duration
 	// Members counts the voting members.
@@ -57,7 +59,7 @@ type PreflightSource struct {
 	// Lenient is true if it lists its members to anonymous callers although authentication is on. The
 	// releases of etcd that do so also leave compactions and most lease calls unchecked.
 	Lenient bool
-	// RejectsToken is true unless it has verified PreflightCluster.SampleToken.
+	// RejectsToken is true unless it has verified Cluster.SampleToken.
 	RejectsToken bool
 	// MaxRequestBytes is 0 unless it exceeds the follower's. It may be a lower bound.
 	MaxRequestBytes int
@@ -77,8 +79,8 @@ type PreflightSource struct {
 	Unchecked []error
 }
 
-// PreflightEndpoint is one address of the source.
-type PreflightEndpoint struct {
+// Endpoint is one address of the source.
+type Endpoint struct {
 	Address string
 	// Err says why it cannot be used. The other fields are then empty.
 	Err      error
@@ -92,11 +94,11 @@ type PreflightEndpoint struct {
 
 // SourceMetrics are those of one member.
 type SourceMetrics struct {
-	// QuotaBytes is 0 if etcd has no quota. For Hawser, see PreflightSource.NoQuota.
+	// QuotaBytes is 0 if etcd has no quota. For Hawser, see Source.NoQuota.
 	QuotaBytes int64
 	// Compactions counts the calls of Compact since the member started.
 	Compactions int64
-	// Calls counts those that others than followers have made within PreflightSource.Watched.
+	// Calls counts those that others than followers have made within Source.Watched.
 	Calls int64
 	// WatchStreams include a follower's. Both kinds of stream were open at the last two samples.
 	WatchStreams, KeepAliveStreams int64

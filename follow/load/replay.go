@@ -1,4 +1,4 @@
-package follow
+package load
 
 import (
 	"bytes"
@@ -6,16 +6,17 @@ import (
 	"iter"
 	"math"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
-// versionWeight approximates the size of a version or an event besides its key and value.
-const versionWeight = 256
+// VersionWeight approximates the size of a version or an event besides its key and value.
+const VersionWeight = 256
 
 // replay applies the snapshot's versions above the follower's revision, as the plan edits them.
-func replay(t *background.Task, w LoadWriter, s *Snapshot, p *plan, batchBytes int, step loadStep) error {
+func replay(t *background.Task, w Writer, s *Snapshot, p *plan, batchBytes int, step Step) error {
 	pull, stop := iter.Pull2(p.edits())
 	defer stop()
 	r, applied := &replayer{task: t, writer: w, pull: pull, batchBytes: batchBytes}, w.Revision()
@@ -43,7 +44,7 @@ func replay(t *background.Task, w LoadWriter, s *Snapshot, p *plan, batchBytes i
 // replayer merges the snapshot's versions with the plan's edits, and applies them in batches.
 type replayer struct {
 	task       *background.Task
-	writer     LoadWriter
+	writer     Writer
 	batchBytes int
 
 	pull func() (edit, error, bool)
@@ -91,7 +92,7 @@ func (r *replayer) take(v *mvcc.Version) error {
 		}
 	}
 	if len(r.early) > 0 && r.early[0].Sub <= v.Sub {
-		return fmt.Errorf("%w: key %.200q does not lead to the source's version in revision %d", ErrDiverged, v.Key, v.Revision)
+		return fmt.Errorf("%w: key %.200q does not lead to the source's version in revision %d", ingest.ErrDiverged, v.Key, v.Revision)
 	}
 	own.Key, own.Value = bytes.Clone(v.Key), bytes.Clone(v.Value)
 	return r.add(own)
@@ -123,7 +124,7 @@ func (r *replayer) add(v mvcc.Version) error {
 			return err
 		}
 	}
-	r.batch, r.bytes = append(r.batch, v), r.bytes+len(v.Key)+len(v.Value)+versionWeight
+	r.batch, r.bytes = append(r.batch, v), r.bytes+len(v.Key)+len(v.Value)+VersionWeight
 	r.free = mvcc.Place{Revision: v.Revision, Sub: v.Sub + 1}
 	return nil
 }

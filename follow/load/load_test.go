@@ -1,4 +1,4 @@
-package follow
+package load
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -28,7 +29,7 @@ func TestRandomHistories(t *testing.T) {
 				if f.until == 0 && r.IntN(3) == 0 {
 					f.follow(s, f.revision+r.Int64N(s.revision-f.revision+1))
 				}
-				opts := LoadOptions{Space: space, SortBytes: []int{0, 300}[r.IntN(2)], BatchBytes: []int{0, 1, 1000}[r.IntN(3)]}
+				opts := Options{Space: space, SortBytes: []int{0, 300}[r.IntN(2)], BatchBytes: []int{0, 1, 1000}[r.IntN(3)]}
 				snapshot := s.snapshot([]int64{s.compacted, r.Int64N(s.revision)}[r.IntN(2)], r.IntN(4) > 0)
 				if s.repeatedPut {
 					snapshot.Lineage = Accepted
@@ -56,7 +57,7 @@ func TestWatchFromTheCompactedRevisionSeesItsChanges(t *testing.T) {
 		s.txn(func() { s.deleteKey("a"); s.put("c", "new", 0); s.deleteKey("b"); s.put("d", "new", 0) })
 		s.compacted = s.revision
 		f.follow(s, applied)
-		must(t, f.load(s.current(), LoadOptions{}))
+		must(t, f.load(s.current(), Options{}))
 		f.check(s, s.compacted)
 	}
 }
@@ -80,7 +81,7 @@ func TestInventedChangesAreSpreadOverRevisions(t *testing.T) {
 		s.set("a", "")
 	}
 	s.compacted = s.revision
-	must(t, f.load(s.current(), LoadOptions{BatchBytes: 100 << 10}))
+	must(t, f.load(s.current(), Options{BatchBytes: 100 << 10}))
 	if f.check(s, s.compacted); f.largest > spreadKeys+1 {
 		t.Errorf("a revision has %d changes", f.largest)
 	}
@@ -124,7 +125,7 @@ func TestCopyThatIsNoPrefixIsLeftUnchanged(t *testing.T) {
 			}
 			snapshot, changes := theirs.current(), f.changes
 			snapshot.Auth.State = &placementpb.AuthSnapshot{}
-			if err := f.load(snapshot, LoadOptions{}); !errors.Is(err, ErrDiverged) || errors.Is(err, ErrLostWrites) || f.changes != changes {
+			if err := f.load(snapshot, Options{}); !errors.Is(err, ingest.ErrDiverged) || errors.Is(err, ErrLostWrites) || f.changes != changes {
 				t.Errorf("%s, compacted %t: %v after %d changes", name, compacts, err, f.changes-changes)
 			}
 		}
@@ -161,7 +162,7 @@ func TestARestoredSourceReplacesNoKeyWithoutConsent(t *testing.T) {
 			theirs.compacted = theirs.revision
 			snapshot, changes := theirs.current(), f.changes
 			snapshot.Lineage = lineage
-			err := f.load(snapshot, LoadOptions{})
+			err := f.load(snapshot, Options{})
 			if lineage == Accepted || lineage == Unsuspected && !c.provable {
 				must(t, err)
 				f.check(theirs, theirs.compacted+1)
@@ -194,11 +195,11 @@ func TestFormerSourceFollowsOnlyWithoutLostWrites(t *testing.T) {
 		f.follow(old, old.revision)
 		snapshot, changes := promoted.current(), f.changes
 		snapshot.Skipped = skipped
-		err := f.load(snapshot, LoadOptions{})
+		err := f.load(snapshot, Options{})
 		if lost == nil {
 			must(t, err)
 			f.check(promoted, promoted.compacted)
-		} else if !errors.Is(err, ErrLostWrites) || !errors.Is(err, ErrDiverged) || f.changes != changes {
+		} else if !errors.Is(err, ErrLostWrites) || !errors.Is(err, ingest.ErrDiverged) || f.changes != changes {
 			t.Errorf("%s: %v after %d changes", name, err, f.changes-changes)
 		}
 	}
@@ -211,15 +212,15 @@ func TestOldSnapshotIsRejected(t *testing.T) {
 	}
 	uncompacted := s.current()
 	s.compacted, f.failAt = s.revision, 3
-	if err := f.load(s.current(), LoadOptions{}); !errors.Is(err, errInterrupted) || f.revision != 2 {
+	if err := f.load(s.current(), Options{}); !errors.Is(err, errInterrupted) || f.revision != 2 {
 		t.Fatalf("%v at revision %d", err, f.revision)
 	}
-	if err := f.load(uncompacted, LoadOptions{}); !errors.Is(err, ErrOldSnapshot) {
+	if err := f.load(uncompacted, Options{}); !errors.Is(err, ErrOldSnapshot) {
 		t.Errorf("with the history that the placeholder replaces: %v", err)
 	}
 	s.set("a", "")
-	must(t, f.load(s.current(), LoadOptions{}))
-	if err := f.load(uncompacted, LoadOptions{}); !errors.Is(err, ErrOldSnapshot) {
+	must(t, f.load(s.current(), Options{}))
+	if err := f.load(uncompacted, Options{}); !errors.Is(err, ErrOldSnapshot) {
 		t.Errorf("at a lower revision: %v", err)
 	}
 }
@@ -235,7 +236,7 @@ func largeSource() *source {
 
 func TestSortWithoutSpaceChangesNothing(t *testing.T) {
 	f, space := newFollower(t), scratch.Space{Dir: t.TempDir(), Free: func() (uint64, error) { return 0, nil }}
-	if err := f.load(largeSource().current(), LoadOptions{Space: space, SortBytes: 1000}); !errors.Is(err, scratch.ErrNoSpace) || f.changes != 0 {
+	if err := f.load(largeSource().current(), Options{Space: space, SortBytes: 1000}); !errors.Is(err, scratch.ErrNoSpace) || f.changes != 0 {
 		t.Errorf("%v after %d changes", err, f.changes)
 	}
 }
@@ -246,7 +247,7 @@ func TestLoadStopsWithItsTask(t *testing.T) {
 	defer cancel()
 	background.Run(ctx, func(task *background.Task) {
 		task.Group().Stop()
-		if err := Load(task, f, largeSource().current(), LoadOptions{Progress: unreported}); !errors.Is(err, context.Canceled) || f.changes != 0 {
+		if err := Load(task, f, largeSource().current(), Options{Progress: unreported}); !errors.Is(err, context.Canceled) || f.changes != 0 {
 			t.Errorf("%v after %d changes", err, f.changes)
 		}
 	})
@@ -254,15 +255,15 @@ func TestLoadStopsWithItsTask(t *testing.T) {
 
 func TestProgressOfAStream(t *testing.T) {
 	s, f := largeSource(), newFollower(t)
-	var reports []LoadProgress
-	opts := LoadOptions{Space: scratch.Space{Dir: t.TempDir()}, SortBytes: 4 << 10, Progress: func(p LoadProgress) { reports = append(reports, p) }}
+	var reports []Progress
+	opts := Options{Space: scratch.Space{Dir: t.TempDir()}, SortBytes: 4 << 10, Progress: func(p Progress) { reports = append(reports, p) }}
 	snapshot, err := Receive(t.Context(), stream(encode(t, s.current())), opts)
 	must(t, err)
 	must(t, errors.Join(f.load(snapshot, opts), snapshot.Close()))
 	if f.revision != s.revision || f.compacted != s.compacted {
 		t.Errorf("revision %d, compacted %d", f.revision, f.compacted)
 	}
-	var stages []LoadStage
+	var stages []Stage
 	for i, p := range reports {
 		last := i == len(reports)-1 || reports[i+1].Stage != p.Stage
 		if p.Done > p.Total || last && (p.Done != p.Total || p.Done == 0) || !last && reports[i+1].Done < p.Done {
@@ -272,7 +273,7 @@ func TestProgressOfAStream(t *testing.T) {
 			stages = append(stages, p.Stage)
 		}
 	}
-	if !slices.Equal(stages, []LoadStage{Downloading, Verifying, Reading, Comparing, Applying}) || len(reports) <= 2*len(stages) {
+	if !slices.Equal(stages, []Stage{Downloading, Verifying, Reading, Comparing, Applying}) || len(reports) <= 2*len(stages) {
 		t.Errorf("got %v", reports)
 	}
 	if left, err := os.ReadDir(opts.Space.Dir); err != nil || len(left) > 0 {

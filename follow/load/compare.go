@@ -1,4 +1,4 @@
-package follow
+package load
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -51,19 +52,19 @@ type comparison struct {
 	outcounted bool
 }
 
-func (c *comparison) run(t *background.Task, w LoadWriter, opts LoadOptions) error {
+func (c *comparison) run(t *background.Task, w Writer, opts Options) error {
 	sorter := opts.newSorter()
 	defer sorter.Close() // Only scratch space is at stake.
-	if err := opts.during(t.Context(), Reading, c.snapshot.Bytes, func(step loadStep) error { return c.sortByKey(sorter, step) }); err != nil {
+	if err := opts.During(t.Context(), Reading, c.snapshot.Bytes, func(step Step) error { return c.sortByKey(sorter, step) }); err != nil {
 		return err
 	}
-	local := tenancy.NewListing(firstKey, func(from []byte, _ int64) (*pb.RangeResponse, error) {
-		return localPage(t, w, from, opts.batchBytes())
+	local := tenancy.NewListing([]byte{0}, func(from []byte, _ int64) (*pb.RangeResponse, error) {
+		return localPage(t, w, from, opts.BatchLimit())
 	})
 	onlyLocal := func(kv *mvccpb.KeyValue) error { return c.join(kv, nil) }
 	var v mvcc.Version
 	var lastKey []byte
-	return opts.during(t.Context(), Comparing, c.sortedBytes, func(step loadStep) error {
+	return opts.During(t.Context(), Comparing, c.sortedBytes, func(step Step) error {
 		err := sorter.Each(func(key, row []byte) error {
 			if err := cmp.Or(v.DecodeRow(key, row), step(len(key)+len(row))); err != nil {
 				return err
@@ -86,13 +87,13 @@ func (c *comparison) run(t *background.Task, w LoadWriter, opts LoadOptions) err
 }
 
 // localPage reads about pageBytes of the follower's live keys.
-func localPage(t *background.Task, w LoadWriter, from []byte, pageBytes int) (*pb.RangeResponse, error) {
+func localPage(t *background.Task, w Writer, from []byte, pageBytes int) (*pb.RangeResponse, error) {
 	page := new(pb.RangeResponse)
 	return page, w.View(t, []mvcc.Access{{Start: from}}, func(v mvcc.View) error {
 		page.Reset()
 		size := 0
 		return v.Scan(from, nil, mvcc.ScanOptions{Limit: pageKeys, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
-			page.Kvs, size = append(page.Kvs, kv), size+len(kv.Key)+len(kv.Value)+versionWeight
+			page.Kvs, size = append(page.Kvs, kv), size+len(kv.Key)+len(kv.Value)+VersionWeight
 			page.More = size >= pageBytes || len(page.Kvs) == pageKeys
 			return !page.More, nil
 		})
@@ -102,7 +103,7 @@ func localPage(t *background.Task, w LoadWriter, from []byte, pageBytes int) (*p
 // sortByKey sorts the versions up to the follower's revision or the compacted one, whichever is
 // higher, newest first within a key. A value is replaced by its hash if the follower must have it,
 // and dropped otherwise.
-func (c *comparison) sortByKey(sorter *scratch.Sorter, step loadStep) error {
+func (c *comparison) sortByKey(sorter *scratch.Sorter, step Step) error {
 	var key, row []byte
 	var sum [sha256.Size]byte
 	return c.snapshot.Versions(func(v *mvcc.Version) error {
@@ -238,7 +239,7 @@ func (c *comparison) anyRevision(compacted int64) mvcc.Place {
 }
 
 func (c *comparison) diverged(key []byte, format string, args ...any) error {
-	err := fmt.Errorf("%w: key %.200q %s", ErrDiverged, key, fmt.Sprintf(format, args...))
+	err := fmt.Errorf("%w: key %.200q %s", ingest.ErrDiverged, key, fmt.Sprintf(format, args...))
 	if c.snapshot.Skipped.contains(c.applied) && !c.interrupted {
 		return fmt.Errorf("%w (%w)", ErrLostWrites, err)
 	}

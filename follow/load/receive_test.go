@@ -1,4 +1,4 @@
-package follow
+package load
 
 import (
 	"bytes"
@@ -51,7 +51,7 @@ func stream(file []byte) func() (*etcdserverpb.SnapshotResponse, error) {
 }
 
 func TestStreamIsLoadedWithLeasesAndUsers(t *testing.T) {
-	s, f, opts := newSource(), newFollower(t), LoadOptions{Space: scratch.Space{Dir: t.TempDir()}, Progress: unreported}
+	s, f, opts := newSource(), newFollower(t), Options{Space: scratch.Space{Dir: t.TempDir()}, Progress: unreported}
 	s.leases[-7], s.leases[3] = 60, 5
 	for range 3 {
 		s.txn(func() { s.put("a", "value", -7) })
@@ -90,7 +90,7 @@ func TestBadStreamsAreRejected(t *testing.T) {
 		"full disk":   {stream(file), full, scratch.ErrNoSpace},
 		"broken":      {func() (*etcdserverpb.SnapshotResponse, error) { return nil, errLost }, space, errLost},
 	} {
-		if _, err := Receive(t.Context(), c.recv, LoadOptions{Space: c.space, Progress: unreported}); !errors.Is(err, c.want) {
+		if _, err := Receive(t.Context(), c.recv, Options{Space: c.space, Progress: unreported}); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
 	}
@@ -104,7 +104,7 @@ func TestANewerStorageVersionIsLoadedOnRequest(t *testing.T) {
 		newer := bytes.ReplaceAll(file[:len(file)-sha256.Size], []byte(etcdfile.StorageVersion), []byte(version))
 		sum := sha256.Sum256(newer)
 		newer = append(newer, sum[:]...)
-		opts := LoadOptions{Space: scratch.Space{Dir: t.TempDir()}, Progress: unreported}
+		opts := Options{Space: scratch.Space{Dir: t.TempDir()}, Progress: unreported}
 		if _, err := receiveAuth(t.Context(), stream(newer), opts); err == nil || errors.Is(err, etcdfile.ErrNewerVersion) != skippable {
 			t.Errorf("%s: %v", version, err)
 		}
@@ -115,10 +115,10 @@ func TestANewerStorageVersionIsLoadedOnRequest(t *testing.T) {
 	}
 }
 
-func unreported(LoadProgress) {}
+func unreported(Progress) {}
 
 // receiveAuth is Receive for the users and roles alone.
-func receiveAuth(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), opts LoadOptions) (SnapshotAuth, error) {
+func receiveAuth(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), opts Options) (SnapshotAuth, error) {
 	s, err := Receive(ctx, recv, opts)
 	if err != nil {
 		return SnapshotAuth{}, err

@@ -1,10 +1,13 @@
-package follow
+// Package load receives a source's snapshot, and brings a follower to its revision with the same history, leases and
+// users (DESIGN.md). It never changes a copy that contradicts the snapshot, and does not hold the data in memory.
+package load
 
 import (
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -32,17 +35,17 @@ func (e *LossError) Error() string {
 	return fmt.Sprintf("the source was restored, and a load would delete or overwrite %s of this copy, beginning with %.200q", risk.Amount(e.Keys, "key"), e.First)
 }
 
-func (*LossError) Unwrap() error { return ErrDiverged }
+func (*LossError) Unwrap() error { return ingest.ErrDiverged }
 
-// LoadWriter is the part of Writer that a load uses.
-type LoadWriter interface {
+// Writer is the part of ingest.Writer that a load uses.
+type Writer interface {
 	Revision() int64
 	Read(t *background.Task) (*placementpb.FollowResult, error)
 	View(t *background.Task, spans []mvcc.Access, eval func(mvcc.View) error) error
 	Ingest(t *background.Task, in *placementpb.Ingest) error
 	ApplyVersions(t *background.Task, versions []mvcc.Version, through int64) error
-	Leases(t *background.Task) (all []Lease, asOf int64, err error)
-	SetLeases(t *background.Task, leases []Lease) error
+	Leases(t *background.Task) (all []ingest.Lease, asOf int64, err error)
+	SetLeases(t *background.Task, leases []ingest.Lease) error
 	DropLeases(t *background.Task, ids []int64, asOf int64) error
 }
 
@@ -50,7 +53,7 @@ type LoadWriter interface {
 // from an interrupted Load. It compares all of the follower's keys with the snapshot before it
 // changes anything. Errors: ErrOldSnapshot, ErrDiverged, ErrLostWrites, *LossError,
 // scratch.ErrNoSpace, and those of w.
-func Load(t *background.Task, w LoadWriter, s *Snapshot, opts LoadOptions) error {
+func Load(t *background.Task, w Writer, s *Snapshot, opts Options) error {
 	status, err := w.Read(t)
 	if err != nil {
 		return err
@@ -74,7 +77,7 @@ func Load(t *background.Task, w LoadWriter, s *Snapshot, opts LoadOptions) error
 		c.compacted = mvcc.MinThresholds(c.compacted, set.ByKey(c.tenants))
 	}
 	if err := c.run(t, w, opts); err != nil {
-		return opts.explain(err)
+		return opts.Explain(err)
 	}
 	if restored := s.Lineage == Restored || s.Lineage == Unsuspected && c.outcounted; restored && c.replaced.Keys > 0 {
 		return &c.replaced
@@ -96,8 +99,8 @@ func Load(t *background.Task, w LoadWriter, s *Snapshot, opts LoadOptions) error
 			return err
 		}
 	}
-	if err := opts.during(t.Context(), Applying, c.newerBytes, func(step loadStep) error { return replay(t, w, s, p, opts.batchBytes(), step) }); err != nil {
-		return opts.explain(err)
+	if err := opts.During(t.Context(), Applying, c.newerBytes, func(step Step) error { return replay(t, w, s, p, opts.BatchLimit(), step) }); err != nil {
+		return opts.Explain(err)
 	}
 	if err := dropEndedLeases(t, w, s.Leases); err != nil {
 		return err
@@ -119,7 +122,7 @@ func Load(t *background.Task, w LoadWriter, s *Snapshot, opts LoadOptions) error
 
 // setFloors compacts each key at its floor, and reports whether the sequencer has ended the load with that.
 // It has not if it cannot take all floors.
-func setFloors(t *background.Task, w LoadWriter, set tenancy.Floors, tenants *placementpb.TenantSet) (done bool, _ error) {
+func setFloors(t *background.Task, w Writer, set tenancy.Floors, tenants *placementpb.TenantSet) (done bool, _ error) {
 	if err := w.Ingest(t, &placementpb.Ingest{Floors: set.List(tenants), Compact: max(set.Current.Lowest(tenants), 0)}); err != nil {
 		return false, err
 	}
@@ -129,7 +132,7 @@ func setFloors(t *background.Task, w LoadWriter, set tenancy.Floors, tenants *pl
 
 // dropEndedLeases removes the leases that the snapshot lacks: older ones of the follower, and
 // those that only its history names.
-func dropEndedLeases(t *background.Task, w LoadWriter, current []Lease) error {
+func dropEndedLeases(t *background.Task, w Writer, current []ingest.Lease) error {
 	all, asOf, err := w.Leases(t)
 	if err != nil {
 		return err
@@ -139,5 +142,5 @@ func dropEndedLeases(t *background.Task, w LoadWriter, current []Lease) error {
 		keep[i] = l.ID
 	}
 	slices.Sort(keep)
-	return w.DropLeases(t, unlisted(all, keep), asOf)
+	return w.DropLeases(t, ingest.Unlisted(all, keep), asOf)
 }

@@ -1,4 +1,4 @@
-package follow
+package ingest
 
 import (
 	"bytes"
@@ -46,7 +46,7 @@ func (r *largeRevision) commit(t *background.Task) error {
 	if err := r.flush(t); err != nil {
 		return err
 	}
-	if err := keepTrying(t, func(time.Duration) (bool, error) { return !r.w.cluster.cfg.Router.AdmitSpans(r.effects), nil }); err != nil {
+	if err := KeepTrying(t, func(time.Duration) (bool, error) { return !r.w.cluster.cfg.Router.AdmitSpans(r.effects), nil }); err != nil {
 		return err
 	}
 	return r.batch.commit(t, r.last.Revision)

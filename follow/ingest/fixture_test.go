@@ -1,4 +1,4 @@
-package follow_test
+package ingest_test
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -108,7 +108,7 @@ func (f fixture) change(n *testcluster.Node, mode placementpb.FollowMode) *place
 	return status
 }
 
-func (f fixture) takeOver(n *testcluster.Node, mode placementpb.FollowMode) *follow.Writer {
+func (f fixture) takeOver(n *testcluster.Node, mode placementpb.FollowMode) *ingest.Writer {
 	f.Helper()
 	w, _, err := core(n).Follow.TakeOver(f.task, f.next(n, mode))
 	f.must(err)
@@ -178,7 +178,7 @@ func (f fixture) historyOf(n *testcluster.Node) history {
 }
 
 // apply applies the history up to a revision, in calls of at most so many revisions.
-func (f fixture) apply(w *follow.Writer, h history, through, perCall int64) {
+func (f fixture) apply(w *ingest.Writer, h history, through, perCall int64) {
 	f.Helper()
 	for w.Revision() < through {
 		to := min(w.Revision()+perCall, through)

@@ -1,4 +1,4 @@
-package follow
+package load
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/capacity"
 	"github.com/hawser-kv/hawser/internal/scratch"
 )
@@ -21,10 +22,10 @@ const spaceCheckBytes = 4 << 20
 // Receive stores the stream of Maintenance.Snapshot in a scratch file and verifies it. recv is the
 // stream's Recv. The caller closes the result. Errors: those of recv, scratch.ErrNoSpace,
 // etcdfile.ErrDamaged, etcdfile.ErrNotEtcd, etcdfile.ErrNewerVersion.
-func Receive(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), opts LoadOptions) (*Snapshot, error) {
-	file, err := opts.space().Open()
+func Receive(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), opts Options) (*Snapshot, error) {
+	file, err := opts.ServerSpace().Open()
 	if err != nil {
-		return nil, opts.explain(err)
+		return nil, opts.Explain(err)
 	}
 	var s *Snapshot
 	size, err := download(ctx, recv, file, opts)
@@ -33,18 +34,18 @@ func Receive(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, e
 	}
 	if err != nil {
 		_ = file.Close() // Only scratch space is at stake.
-		return nil, opts.explain(err)
+		return nil, opts.Explain(err)
 	}
 	return s, nil
 }
 
-// cannotReceive reports whether an error of Receive will recur until an operator acts.
-func cannotReceive(err error) bool {
+// CannotReceive reports whether an error of Receive will recur until an operator acts.
+func CannotReceive(err error) bool {
 	return errors.Is(err, scratch.ErrNoSpace) || errors.Is(err, etcdfile.ErrNewerVersion)
 }
 
-// explain turns the system's error for a full disk into scratch.ErrNoSpace.
-func (o LoadOptions) explain(err error) error {
+// Explain turns the system's error for a full disk into scratch.ErrNoSpace.
+func (o Options) Explain(err error) error {
 	if capacity.LacksSpace(err) {
 		return fmt.Errorf("%w in %s for the source's snapshot: %w", scratch.ErrNoSpace, o.Space.Dir, err)
 	}
@@ -52,8 +53,8 @@ func (o LoadOptions) explain(err error) error {
 }
 
 // download fills the file, and returns its size. Each part tells the total anew.
-func download(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), file *scratch.File, opts LoadOptions) (size int64, err error) {
-	opts.Progress(LoadProgress{Stage: Downloading})
+func download(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), file *scratch.File, opts Options) (size int64, err error) {
+	opts.Progress(Progress{Stage: Downloading})
 	for nextCheck := int64(0); ctx.Err() == nil; {
 		part, err := recv()
 		if errors.Is(err, io.EOF) {
@@ -72,12 +73,12 @@ func download(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, 
 			return 0, err
 		}
 		size += int64(len(part.Blob))
-		opts.Progress(LoadProgress{Downloading, size, total})
+		opts.Progress(Progress{Downloading, size, total})
 	}
 	return 0, ctx.Err()
 }
 
-func open(ctx context.Context, file *scratch.File, size int64, opts LoadOptions) (_ *Snapshot, err error) {
+func open(ctx context.Context, file *scratch.File, size int64, opts Options) (_ *Snapshot, err error) {
 	defer func() {
 		// The advice in ErrNoChecksum is for a file that the operator gave.
 		switch {
@@ -91,7 +92,7 @@ func open(ctx context.Context, file *scratch.File, size int64, opts LoadOptions)
 	if err != nil {
 		return nil, err
 	}
-	if err := opts.during(ctx, Verifying, size, r.VerifyChecksum); err != nil {
+	if err := opts.During(ctx, Verifying, size, r.VerifyChecksum); err != nil {
 		return nil, err
 	}
 	state, err := r.State()
@@ -107,7 +108,7 @@ func open(ctx context.Context, file *scratch.File, size int64, opts LoadOptions)
 		Auth: SnapshotAuth{State: users.Snapshot(), Revision: state.Auth.Revision, At: state.Revision, Warnings: warnings},
 	}
 	for _, l := range state.Leases {
-		s.Leases = append(s.Leases, Lease{ID: l.ID, TTL: max(l.TTL, 1), Tenant: l.Tenant})
+		s.Leases = append(s.Leases, ingest.Lease{ID: l.ID, TTL: max(l.TTL, 1), Tenant: l.Tenant})
 	}
 	return s, nil
 }

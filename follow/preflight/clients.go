@@ -1,10 +1,11 @@
-package follow
+package preflight
 
 import (
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -60,7 +61,7 @@ func (r *report) checkClients() {
 	}
 	effect := "a promotion rejects their writes, lets their leases and locks expire here, and leaves their reads and watches on outdated data"
 	flag := risk.AllowDirectClients
-	wait := fmt.Sprintf(" A promotion first waits for %v without such a call.", QuietWindow)
+	wait := fmt.Sprintf(" A promotion first waits for %v without such a call.", follow.QuietWindow)
 	if r.Source.Hawser { // Its clients get errors, and no outdated answers.
 		effect, flag, wait = "a promotion rejects their requests", "", ""
 	}

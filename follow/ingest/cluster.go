@@ -1,38 +1,30 @@
-package follow
+// Package ingest writes another cluster's revisions into this one, and changes the follow state, which says whether
+// clients may write (R14). It knows nothing of the source, and never applies part of a revision.
+package ingest
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// IngestTimeout bounds the wait for one request to the sequencer, and for one read.
-const IngestTimeout = 15 * time.Second
-
-// The pause before a request is repeated doubles between these bounds.
-const (
-	minPause = time.Millisecond
-	maxPause = 50 * time.Millisecond
-)
-
 // Errors of Cluster and Writer. Each proves that the request had no effect, except as Change says.
 var (
 	ErrConflict = errors.New("the follow state has changed meanwhile")
-	ErrNotEmpty = refuse("this cluster is not empty: only a cluster that has no leases and was never written to can follow. " +
+	ErrNotEmpty = errkind.Refuse("this cluster is not empty: only a cluster that has no leases and was never written to can follow. " +
 		"If the source was promoted in its place, run `hawser follow fence` here first")
-	ErrIncomplete   = refuse("this copy is incomplete, because its load has not finished; a load that has its snapshot needs no source, so wait for that one")
-	ErrInvalidBatch = invalid("invalid follow request")
+	ErrIncomplete   = errkind.Refuse("this copy is incomplete, because its load has not finished; a load that has its snapshot needs no source, so wait for that one")
+	ErrInvalidBatch = errkind.Invalid("invalid follow request")
 	ErrDeposed      = errors.New("another task follows the source, or following has ended")
 	ErrDiverged     = errors.New("the source's history does not continue this cluster's")
 )
@@ -44,11 +36,9 @@ var errStale = errors.New("the ranges have changed")
 type Sequencer interface {
 	Follow(*placementpb.FollowRequest, func(*placementpb.FollowResult, error)) (withdraw func())
 	NewOwner() *placementpb.TxnID
-	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
-	GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 }
 
-// ClusterConfig is what a Cluster needs of its node. All fields but the last are required.
+// ClusterConfig is what a Cluster needs of its node. All fields but the last two are required.
 type ClusterConfig struct {
 	Sequencer Sequencer
 	Router    *router.Router
@@ -56,16 +46,16 @@ type ClusterConfig struct {
 	LowSpace func() bool
 	// BatchChanges bounds the changes in an entry of several revisions. 0 means 4,096.
 	BatchChanges int
+	// Tenant, unless 0, selects the follow state of that tenant (R19), which takes no ingests.
+	Tenant uint64
 }
 
 // Cluster is a node's access to the follow state, which says whether clients may write (R14). It knows nothing of the
-// source, and is safe for concurrent use. Its calls repeat a request for up to IngestTimeout, also through failovers.
+// source, and is safe for concurrent use. Its calls repeat a request for up to Timeout, also through failovers.
 // After context.DeadlineExceeded or context.Canceled the request may still take effect.
 type Cluster struct {
-	cfg ClusterConfig
-	// tenant, unless 0, is the one whose state this is (R19). It takes no ingests.
-	tenant uint64
-	state  atomic.Pointer[placementpb.FollowState]
+	cfg   ClusterConfig
+	state atomic.Pointer[placementpb.FollowState]
 	// maxWeight is mvcc.MaxEffectsBytes, except in tests.
 	maxWeight int64
 	// changed wakes the follower task after each change of the copy.
@@ -89,6 +79,9 @@ func (c *Cluster) Cut(cut *placementpb.Cut) {
 
 // State returns this node's copy of the state, which may be nil. It is immutable.
 func (c *Cluster) State() *placementpb.FollowState { return c.state.Load() }
+
+// Changed returns the signal that Cut notifies. It is for the follower task alone.
+func (c *Cluster) Changed() *background.Signal { return &c.changed }
 
 // Read returns the current state and revisions. It is linearizable. The state is nil if the cluster never followed and
 // was never fenced.
@@ -124,24 +117,19 @@ func (c *Cluster) change(t *background.Task, change *placementpb.FollowChange) (
 	return c.ask(t, &placementpb.FollowRequest{Change: change})
 }
 
-// readRange reads keys without a check of permissions.
-func (c *Cluster) readRange(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	res, err := run(t, c.cfg.Router, &mvcc.Request{Range: r, Permit: placementpb.Unchecked})
+// Range reads keys without a check of permissions.
+func (c *Cluster) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	res, err := Run(t, c.cfg.Router, &mvcc.Request{Range: r, Permit: placementpb.Unchecked})
 	if err != nil {
 		return nil, err
 	}
 	return res.Range, nil
 }
 
-// run waits for the result of a request.
-func run(t *background.Task, r *router.Router, req *mvcc.Request) (*mvcc.Result, error) {
-	return background.Await(t, IngestTimeout, func(done func(*mvcc.Result, error)) func() { return r.Start(req, t.Group().Exec, done) })
-}
-
-// compact raises floors without a check of permissions. It accepts that none rises.
-func compact(t *background.Task, r *router.Router, request *placementpb.CompactRequest) error {
+// Compact raises floors without a check of permissions. It accepts that none rises.
+func (c *Cluster) Compact(t *background.Task, request *placementpb.CompactRequest) error {
 	request.Permit = placementpb.Unchecked
-	err := background.AwaitErr(t, IngestTimeout, func(done func(error)) func() { return r.StartCompact(request, done) })
+	err := background.AwaitErr(t, Timeout, func(done func(error)) func() { return c.cfg.Router.StartCompact(request, done) })
 	if errors.Is(err, mvcc.ErrCompacted) {
 		return nil
 	}
@@ -160,8 +148,8 @@ var rejections = map[placementpb.RefusalReason]error{
 
 // ask returns the sequencer's answer, also with the error that a rejection stands for.
 func (c *Cluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placementpb.FollowResult, error) {
-	r.Tenant = c.tenant
-	res, err := repeat(t, func(done func(*placementpb.FollowResult, error)) func() { return c.cfg.Sequencer.Follow(r, done) })
+	r.Tenant = c.cfg.Tenant
+	res, err := Repeat(t, func(done func(*placementpb.FollowResult, error)) func() { return c.cfg.Sequencer.Follow(r, done) })
 	switch {
 	case err != nil || !res.Refused:
 		return res, err
@@ -169,35 +157,4 @@ func (c *Cluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placem
 		return res, ErrDeposed
 	}
 	return res, cmp.Or(rejections[res.Reason], ErrInvalidBatch)
-}
-
-// answer is the sequencer's to any request.
-type answer interface {
-	GetReason() placementpb.RefusalReason
-}
-
-// repeat sends a request until the sequencer judges it.
-func repeat[T answer](t *background.Task, send func(done func(T, error)) (withdraw func())) (res T, _ error) {
-	err := keepTrying(t, func(left time.Duration) (again bool, err error) {
-		res, err = background.Await(t, left, send)
-		reason := res.GetReason()
-		return reason == placementpb.RefusalReason_REFUSAL_REASON_BUSY || reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, err
-	})
-	return res, err
-}
-
-// keepTrying calls try for as long as that asks for it, with what is left of one IngestTimeout. When that has
-// passed, it returns try's error or else context.DeadlineExceeded.
-func keepTrying(t *background.Task, try func(left time.Duration) (again bool, _ error)) error {
-	left := t.Countdown(IngestTimeout)
-	for pause := minPause; ; pause = background.NextPause(pause, minPause, maxPause) {
-		switch again, err := try(left()); {
-		case !again:
-			return err
-		case left() <= pause:
-			return cmp.Or(err, context.DeadlineExceeded)
-		case !t.Sleep(pause):
-			return context.Canceled
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package follow
+package ingest
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -80,8 +81,8 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 
 // tooLarge matches mvcc.ErrTooLarge. It also matches ErrDiverged, because no retry can get past it.
 func tooLarge(revision int64) error {
-	return kindError{errors.Join(mvcc.ErrTooLarge, ErrDiverged), fmt.Sprintf("the source's revision %d has more than %d GiB of changes, the limit of one write; "+
-		"compact the source well above that revision, and run `hawser follow start` again", revision, mvcc.MaxEffectsBytes>>30)}
+	return errkind.New(errors.Join(mvcc.ErrTooLarge, ErrDiverged), "the source's revision %d has more than %d GiB of changes, the limit of one write; "+
+		"compact the source well above that revision, and run `hawser follow start` again", revision, mvcc.MaxEffectsBytes>>30)
 }
 
 // follows reports whether a version can be the next one of a key. The key counts depend on it.
@@ -146,7 +147,7 @@ func (b *batch) commit(t *background.Task, through int64) error {
 		return router.ErrNoSpace
 	}
 	mvcc.Compress(b.effects)
-	return keepTrying(t, func(time.Duration) (again bool, _ error) {
+	return KeepTrying(t, func(time.Duration) (again bool, _ error) {
 		participants, err := b.participants(t)
 		if err == nil {
 			err = w.Ingest(t, &placementpb.Ingest{After: w.Revision(), Through: through, Participants: participants, Frees: frees, LeaseUses: leaseUses(b.effects)})

@@ -1,8 +1,9 @@
-package follow
+package load
 
 import (
 	"cmp"
 
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -15,7 +16,7 @@ type Snapshot struct {
 	Compacted int64
 	// Floors are as in etcdfile.State. They need Auth.State.
 	Floors []*placementpb.Floor
-	Leases []Lease
+	Leases []ingest.Lease
 	Auth   SnapshotAuth
 	// Versions visits all versions by revision and sub-revision, and may be called again. A version
 	// is valid during its visit.
@@ -71,8 +72,8 @@ type Skipped struct{ After, Through int64 }
 
 func (s Skipped) contains(revision int64) bool { return s.After < revision && revision <= s.Through }
 
-// LoadOptions configure Receive and Load.
-type LoadOptions struct {
+// Options configure Receive and Load.
+type Options struct {
 	// Space holds the snapshot, and the sorts that exceed SortBytes.
 	Space scratch.Space
 	// SortBytes is the memory of each of the two sorts. It defaults to scratch.DefaultSortBytes.
@@ -82,17 +83,18 @@ type LoadOptions struct {
 	// SkipVersionCheck is that of etcdfile.ReadOptions.
 	SkipVersionCheck bool
 	// Progress is called at the start and end of each stage and at least about once per MiB.
-	Progress func(LoadProgress)
+	Progress func(Progress)
 }
 
-// space returns Space as a server uses it. In that mode a sort starts no goroutine.
-func (o LoadOptions) space() scratch.Space {
+// ServerSpace returns Space as a server uses it. In that mode a sort starts no goroutine.
+func (o Options) ServerSpace() scratch.Space {
 	o.Space.BesideServer = true
 	return o.Space
 }
 
-func (o LoadOptions) batchBytes() int { return cmp.Or(o.BatchBytes, 4<<20) }
+// BatchLimit returns BatchBytes or its default.
+func (o Options) BatchLimit() int { return cmp.Or(o.BatchBytes, 4<<20) }
 
-func (o LoadOptions) newSorter() *scratch.Sorter {
-	return scratch.NewSorter(o.space(), cmp.Or(o.SortBytes, scratch.DefaultSortBytes))
+func (o Options) newSorter() *scratch.Sorter {
+	return scratch.NewSorter(o.ServerSpace(), cmp.Or(o.SortBytes, scratch.DefaultSortBytes))
 }
