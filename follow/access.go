@@ -64,8 +64,8 @@ func (c *clusterCopy) awaitUsers(t *background.Task, events []*mvccpb.Event) err
 		if _, current, err := c.hasSourceUsers(t); err != nil || current {
 			return err
 		}
-		if !c.pause(t, rest) {
-			return errEnded
+		if !c.Pause(t, rest) {
+			return ErrEnded
 		}
 	}
 	began := t.Now()
@@ -139,7 +139,7 @@ func (a clusterRules) checkExposure(t *background.Task, record *adminpb.FollowRe
 
 // checkOpenPort refuses a promotion that would open the copy to the anonymous clients whom the follower refuses.
 func (a clusterRules) checkOpenPort(t *background.Task, r *adminpb.PromoteRequest) error {
-	url := a.OpenURL()
+	url := a.cfg.anyOpenURL()
 	if url == "" || r.AllowAnonymous || a.cfg.Users().Enabled() {
 		return nil
 	}

@@ -55,7 +55,7 @@ func (c *clusterCopy) authPoll(began time.Time) func(*background.Task) (time.Dur
 func (c *clusterCopy) copyAuth(t *background.Task, blind bool) (fetched, changed bool, err error) {
 	release, ok := c.take(t, &c.authTurn)
 	if !ok {
-		return false, false, errEnded
+		return false, false, ErrEnded
 	}
 	defer release()
 	known, current, err := c.hasSourceUsers(t)
@@ -78,8 +78,8 @@ func (c *clusterCopy) setBlind(t *background.Task, blind bool) error {
 	if c.order.blind.Load() == blind {
 		return nil
 	}
-	err := c.update(t, func(d *draft) error {
-		d.record.AuthBlind = blind
+	err := c.update(t, func(d *Draft) error {
+		d.Record.AuthBlind = blind
 		return nil
 	})
 	if err == nil {
@@ -99,7 +99,7 @@ func (c *clusterCopy) replaceUsers(t *background.Task, auth load.SnapshotAuth) (
 		}
 	}
 	c.order.usersStored(auth)
-	err = c.update(t, func(d *draft) error {
+	err = c.update(t, func(d *Draft) error {
 		changed = d.setAuth(auth) || changed
 		return nil
 	})
@@ -126,11 +126,11 @@ func (c *clusterCopy) hasSourceUsers(t *background.Task) (known, current bool, e
 	return status.Revision != 0, !older && status == AuthStatus{record.AuthRevision, record.AuthEnabled}, nil
 }
 
-func (d *draft) setAuth(auth load.SnapshotAuth) (changed bool) {
-	before := AuthStatus{d.record.AuthRevision, d.record.AuthEnabled}
-	d.record.AuthRevision, d.record.AuthEnabled = auth.Revision, auth.State.GetHeader().GetEnabled()
-	d.record.AuthOutdated, d.record.AuthAt = false, auth.At
-	return before != AuthStatus{d.record.AuthRevision, d.record.AuthEnabled}
+func (d *Draft) setAuth(auth load.SnapshotAuth) (changed bool) {
+	before := AuthStatus{d.Record.AuthRevision, d.Record.AuthEnabled}
+	d.Record.AuthRevision, d.Record.AuthEnabled = auth.Revision, auth.State.GetHeader().GetEnabled()
+	d.Record.AuthOutdated, d.Record.AuthAt = false, auth.At
+	return before != AuthStatus{d.Record.AuthRevision, d.Record.AuthEnabled}
 }
 
 func (c *clusterCopy) logAuthWarnings(auth load.SnapshotAuth) {

@@ -53,11 +53,11 @@ func (b backlog) favoursSnapshot(watchRevisions int64) bool {
 	return decoded > harmlessBytes && decoded*decodeWeight > float64(b.snapshotBytes)
 }
 
-func (s *session) watchRevisions() int64 { return cmp.Or(s.WatchRevisions, defaultWatchRevisions) }
+func (s *Session) watchRevisions() int64 { return cmp.Or(s.WatchRevisions, defaultWatchRevisions) }
 
 // measureBacklog is backlogAt for a caller that does not know the source's compacted revision. It finds none
 // at a Hawser, which reads its history in pages.
-func (s *session) measureBacklog(t *background.Task) (backlog, error) {
+func (s *Session) measureBacklog(t *background.Task) (backlog, error) {
 	if s.identity.Hawser {
 		return backlog{}, nil
 	}
@@ -69,7 +69,7 @@ func (s *session) measureBacklog(t *background.Task) (backlog, error) {
 }
 
 // backlogAt samples the size of a source that is compacted at a revision, and returns the backlog.
-func (s *session) backlogAt(t *background.Task, compacted int64) (backlog, error) {
+func (s *Session) backlogAt(t *background.Task, compacted int64) (backlog, error) {
 	size, err := s.source.Size(t)
 	if err != nil {
 		return backlog{}, fmt.Errorf("read the source's size: %w", err)
@@ -78,9 +78,13 @@ func (s *session) backlogAt(t *background.Task, compacted int64) (backlog, error
 	return backlog{max(size.Revision-applied, 0), backlogBytes(s.progress.sawSize(now, applied), now, applied), size.FileBytes}, nil
 }
 
-// replayBacklog takes the backlog from snapshots for as long as that is cheaper, and each halves it.
-// It takes and returns witnessed, as of target.load. replay fetches and applies one snapshot.
-func (s *session) replayBacklog(t *background.Task, witnessed bool, replay func(*background.Task) error) (bool, error) {
+// ReplayBacklog takes the backlog from snapshots for as long as that is cheaper, and each halves it.
+// It takes and returns witnessed, as of Target.LoadCopy. replay fetches and applies one snapshot.
+func (s *Session) ReplayBacklog(t *background.Task, witnessed bool, replay func(*background.Task) error) (bool, error) {
+	if s.stream != nil { // WatchAhead has spooled the backlog, which then costs the source nothing.
+		s.watchedBacklog = math.MaxInt64 / 2
+		return witnessed, nil
+	}
 	if s.record.Promotion.GetStep() == stepSwitching {
 		return witnessed, nil // Requests are held, and the copy was close.
 	}
@@ -96,6 +100,7 @@ func (s *session) replayBacklog(t *background.Task, witnessed bool, replay func(
 		}
 		s.Logger.Info("catching up from a snapshot, because a watch would hold up the source's writes",
 			zap.Int64("revisions", b.revisions), zap.Int64("estimated-bytes", b.bytes))
+		s.showReplay(load.Progress{})
 		if err := replay(t); load.CannotReceive(err) {
 			s.Logger.Warn("cannot catch up from a snapshot; the watch may hold up the source's writes", zap.Error(err))
 			return witnessed, nil
@@ -108,7 +113,7 @@ func (s *session) replayBacklog(t *background.Task, witnessed bool, replay func(
 
 // checkBacklog ends a session whose stream has fallen so far behind that the next should begin with a
 // snapshot. A backlog that was left to the watch must double first.
-func (s *session) checkBacklog(t *background.Task, compacted int64) error {
+func (s *Session) checkBacklog(t *background.Task, compacted int64) error {
 	if s.identity.Hawser {
 		return nil
 	}
@@ -119,7 +124,7 @@ func (s *session) checkBacklog(t *background.Task, compacted int64) error {
 	s.watchedBacklog = min(s.watchedBacklog, b.revisions)
 	if b.revisions > max(2*s.watchedBacklog, s.watchRevisions()) && b.favoursSnapshot(s.watchRevisions()) {
 		s.Logger.Info("the watch of the source has fallen behind; closing it", zap.Int64("revisions", b.revisions))
-		s.end(nil)
+		s.End(nil)
 	}
 	return nil
 }

@@ -37,15 +37,15 @@ func (b *backoff) left(now time.Time) time.Duration { return min(max(b.due.Sub(n
 type backoffs struct{ load, auth, apply backoff }
 
 // rest waits out a pause within the session, so that the lag, the reports and the fences stay current.
-func (s *session) rest(t *background.Task, b *backoff) error {
+func (s *Session) rest(t *background.Task, b *backoff) error {
 	left := b.left(t.Now())
 	if left == 0 {
 		return nil
 	}
 	s.resting.Store(true)
 	defer s.resting.Store(false)
-	if !s.pause(t, left) {
-		return errEnded
+	if !s.Pause(t, left) {
+		return ErrEnded
 	}
 	return nil
 }

@@ -14,14 +14,14 @@ import (
 
 // sightSource notes the source's revision for the next report. It does so also for a source that was restored or
 // replaced, because clients may have seen its revisions.
-func (s *session) sightSource(t *background.Task) error {
+func (s *Session) sightSource(t *background.Task) error {
 	asked := s.date(t).UnixMilli()
 	revision, err := s.source.Revision(t)
 	if err != nil {
 		return fmt.Errorf("read the source's revision: %w", err)
 	}
 	s.firstSighting.Store(&clock.Mark{UnixMs: asked, Revision: revision})
-	dates, err := s.target.sourceDates(t)
+	dates, err := s.target.SourceDates(t)
 	if err != nil {
 		return fmt.Errorf("read the dates of the source's revisions: %w", err)
 	}
@@ -36,23 +36,23 @@ func bumpBasisOf(record *adminpb.FollowRecord) clock.Marks {
 	return basis
 }
 
-// raiseBumpBasis records a dated revision of the source, unless the recorded one gives a bump that is as high.
-func (d *draft) raiseBumpBasis(seen clock.Mark) {
+// RaiseBumpBasis records a dated revision of the source, unless the recorded one gives a bump that is as high.
+func (d *Draft) RaiseBumpBasis(seen clock.Mark) {
 	if seen.UnixMs <= 0 || seen.Revision <= 0 {
 		return
 	}
-	for _, recorded := range bumpBasisOf(d.record) {
+	for _, recorded := range bumpBasisOf(d.Record) {
 		at := max(recorded.UnixMs, seen.UnixMs) + 1
 		if bump.Line(recorded, at) >= bump.Line(seen, at) {
 			return
 		}
 	}
-	d.record.BumpBasis = clock.Marks{seen}.Encode()
+	d.Record.BumpBasis = clock.Marks{seen}.Encode()
 }
 
-// forcedRevision returns the revision at which a forced promotion continues by default. known is the highest one that
+// ForcedRevision returns the revision at which a forced promotion continues by default. known is the highest one that
 // the followed history is known to have reached.
-func forcedRevision(record *adminpb.FollowRecord, known int64, now time.Time) int64 {
+func ForcedRevision(record *adminpb.FollowRecord, known int64, now time.Time) int64 {
 	lastHeard := clock.Mark{UnixMs: record.Report.HeardUnixMs, Revision: known}
 	basis := bump.Basis(append(bumpBasisOf(record), lastHeard))
 	return bump.Revision(known, basis, now.UnixMilli())

@@ -19,18 +19,18 @@ import (
 // noticed sooner, by the poll of the source's revision.
 const stallTimeout = time.Minute
 
-// batchInterval lets changes gather, because a batch costs as much CPU as dozens of its revisions. It
+// BatchInterval lets changes gather, because a batch costs as much CPU as dozens of its revisions. It
 // does not apply with forwarding, where every write waits for its batch.
-const batchInterval = 25 * time.Millisecond
+const BatchInterval = 25 * time.Millisecond
 
 // copyChanges is the first task of a session.
-func (s *session) copyChanges(t *background.Task) (err error) {
+func (s *Session) copyChanges(t *background.Task) (err error) {
 	if err := s.identify(t); err != nil {
 		return err
 	}
 	s.spawn(t, s.pollRevision)
 	s.spawn(t, s.pollFences)
-	if !underWay(s.record.Promotion) {
+	if !UnderWay(s.record.Promotion) {
 		if err := s.rest(t, &s.backoffs.apply); err != nil {
 			return err
 		}
@@ -40,17 +40,17 @@ func (s *session) copyChanges(t *background.Task) (err error) {
 			s.stream.Close()
 		}
 	}()
-	witnessed, err := s.target.load(t)
+	witnessed, err := s.target.LoadCopy(t)
 	if err != nil {
 		return err
 	}
-	return s.target.apply(t, witnessed)
+	return s.target.Apply(t, witnessed)
 }
 
-// goLive opens the stream, unless a load has, and starts the polls. from is the last applied revision, which the stream
+// GoLive opens the stream, unless a load has, and starts the polls. from is the last applied revision, which the stream
 // repeats. Its events witness that the history is the same, and old versions of etcd lose the deletes of a watch's
 // first revision if that is compacted.
-func (s *session) goLive(t *background.Task, from int64, compact compactor) error {
+func (s *Session) GoLive(t *background.Task, from int64, compact Compactor) error {
 	if s.stream == nil {
 		stream, err := s.source.Watch(t, from)
 		if err != nil {
@@ -67,7 +67,7 @@ func (s *session) goLive(t *background.Task, from int64, compact compactor) erro
 }
 
 // identify checks that the source is the cluster that was copied.
-func (s *session) identify(t *background.Task) (err error) {
+func (s *Session) identify(t *background.Task) (err error) {
 	s.identity, err = background.Outlast(s.source.Identify, t)
 	if err == nil || errors.Is(err, ErrDenied) {
 		s.progress.heard(t.Now())
@@ -90,7 +90,7 @@ func (s *session) identify(t *background.Task) (err error) {
 }
 
 // sourceRevision returns the source's current revision, which cannot be below the copy's.
-func (s *session) sourceRevision(t *background.Task) (int64, error) {
+func (s *Session) sourceRevision(t *background.Task) (int64, error) {
 	asked, applied := t.Now(), s.writer.Revision()
 	revision, err := s.source.Revision(t)
 	if err != nil {
@@ -104,17 +104,18 @@ func (s *session) sourceRevision(t *background.Task) (int64, error) {
 	return revision, nil
 }
 
-// applyStream passes everything that has arrived to apply as one batch, so batches grow with the rate. next is
-// that of the stream.
-func (s *session) applyStream(t *background.Task, next func(*background.Task, time.Duration) (standby.SourceChanges, error),
-	from int64, witnessed bool, apply func(batch standby.SourceChanges, arrived time.Time) error,
+// ApplyStream passes everything that has arrived to apply as one batch, so batches grow with the rate. observe first
+// sees each result of the stream, also the events that the copy already has.
+func (s *Session) ApplyStream(t *background.Task, from int64, witnessed bool, observe func(standby.SourceChanges),
+	apply func(batch standby.SourceChanges, arrived time.Time) error,
 ) error {
 	last, heard := from, t.Now()
 	for !s.ended() {
-		changes, err := next(t, time.Second)
+		changes, err := s.stream.Next(t, time.Second)
 		if err != nil {
 			return fmt.Errorf("watch the source: %w", err)
 		}
+		observe(changes)
 		applied, events := s.writer.Revision(), changes.Events
 		if len(events) > 0 || changes.Through > applied {
 			s.progress.heard(t.Now()) // An overloaded source can commit while its reads time out.
@@ -150,8 +151,8 @@ func (s *session) applyStream(t *background.Task, next func(*background.Task, ti
 	return nil
 }
 
-// commit writes events, as ingest.Writer.Apply does, and wakes the tasks that wait for them.
-func (s *session) commit(t *background.Task, events []*mvccpb.Event, through int64) error {
+// Commit writes events, as ingest.Writer.Apply does, and wakes the tasks that wait for them.
+func (s *Session) Commit(t *background.Task, events []*mvccpb.Event, through int64) error {
 	for _, e := range events {
 		s.leaseChecks.note(e.Kv.Lease)
 	}
@@ -170,7 +171,7 @@ func (s *session) commit(t *background.Task, events []*mvccpb.Event, through int
 }
 
 // checkOrder finds revisions that an etcd source has left out, and returns the last event's.
-func (s *session) checkOrder(events []*mvccpb.Event, from, last int64) (int64, error) {
+func (s *Session) checkOrder(events []*mvccpb.Event, from, last int64) (int64, error) {
 	for _, e := range events {
 		revision := e.Kv.ModRevision
 		if revision < last || revision > last+1 && !s.identity.Hawser {

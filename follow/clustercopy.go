@@ -20,7 +20,7 @@ import (
 
 // clusterCopy is the whole cluster as a session's target (R14). It has the source's history, and its users.
 type clusterCopy struct {
-	*session
+	*Session
 	ingests *ingest.Writer
 	order   userOrder
 	// authTurn keeps two tasks from copying the users at the same time.
@@ -29,33 +29,35 @@ type clusterCopy struct {
 	floors placementpb.Floors
 }
 
-func newClusterCopy(s *session, w *ingest.Writer) target {
-	c := &clusterCopy{session: s, ingests: w}
-	s.writer, s.read = w, s.Cluster.Range
+func newClusterCopy(s *Session, w *ingest.Writer) (Target, Copy) {
+	c := &clusterCopy{Session: s, ingests: w}
 	c.order.blind.Store(s.record.GetAuthBlind())
-	return c
+	return c, w
 }
 
-func (c *clusterCopy) load(t *background.Task) (witnessed bool, err error) {
-	if witnessed, err = c.prepare(t, c.loadSnapshot); err != nil {
+func (c *clusterCopy) LoadCopy(t *background.Task) (witnessed bool, err error) {
+	if witnessed, err = c.Prepare(t, c.loadSnapshot); err != nil {
 		return false, err
 	}
-	return c.replayBacklog(t, witnessed, c.replay)
+	return c.ReplayBacklog(t, witnessed, c.replay)
 }
 
-// pacer never rests, because a follower has no writes of its own to give way to.
-func (*clusterCopy) pacer(*background.Task) func() { return func() {} }
+// Pacer never rests, because a follower has no writes of its own to give way to.
+func (*clusterCopy) Pacer(*background.Task) func() { return func() {} }
 
-// sourceDates returns all of them, so that a forced promotion also passes a restore of the source that it has not seen.
-func (c *clusterCopy) sourceDates(t *background.Task) (clock.Marks, error) { return c.source.Dates(t) }
+// AddToReport adds nothing, because the revision of a cluster says how far its copy has come.
+func (*clusterCopy) AddToReport(*Draft) {}
+
+// SourceDates returns all of them, so that a forced promotion also passes a restore of the source that it has not seen.
+func (c *clusterCopy) SourceDates(t *background.Task) (clock.Marks, error) { return c.source.Dates(t) }
 
 // loadSnapshot brings the keys and the users to those of a snapshot.
 func (c *clusterCopy) loadSnapshot(t *background.Task) error {
-	if err := c.holdForLoad(t); err != nil {
+	if err := c.HoldForLoad(t); err != nil {
 		return err
 	}
-	return c.loadWith(t, func(snapshot *load.Snapshot, opts load.Options) error {
-		if err := c.beginWriting(t); err != nil {
+	return c.LoadWith(t, func(snapshot *load.Snapshot, opts load.Options) error {
+		if err := c.BeginWriting(t); err != nil {
 			return err
 		}
 		if err := c.admitUsers(t, &snapshot.Auth); err != nil {
@@ -76,7 +78,7 @@ func (c *clusterCopy) loadSnapshot(t *background.Task) error {
 
 // replay takes a backlog from a snapshot. Users come before keys, so that the data is never less protected than at the source.
 func (c *clusterCopy) replay(t *background.Task) error {
-	return c.replaySnapshot(t, func(snapshot *load.Snapshot) error {
+	return c.ReplaySnapshot(t, func(snapshot *load.Snapshot) error {
 		if _, err := c.replaceUsers(t, snapshot.Auth); err != nil {
 			return err
 		}
@@ -84,40 +86,40 @@ func (c *clusterCopy) replay(t *background.Task) error {
 	})
 }
 
-// apply also copies the users, and keeps each batch behind them.
-func (c *clusterCopy) apply(t *background.Task, witnessed bool) error {
+// Apply also copies the users, and keeps each batch behind them.
+func (c *clusterCopy) Apply(t *background.Task, witnessed bool) error {
 	from, forwards := c.writer.Revision(), c.first.State.Forward
-	if err := c.goLive(t, from, c.copyCompaction); err != nil {
+	if err := c.GoLive(t, from, c.copyCompaction); err != nil {
 		return err
 	}
 	c.poll(t, jobAuth, c.authPoll(t.Now()))
 	if c.identity.Host != 0 && forwards {
 		// Linearizable reads wait for the source's revision, and those of a tenant's neighbours have no event that would bring them.
-		c.every(t, progressInterval, func(*background.Task) { c.requestProgress() })
+		c.Every(t, progressInterval, func(*background.Task) { c.requestProgress() })
 	}
-	return c.applyStream(t, c.stream.Next, from, witnessed, func(batch standby.SourceChanges, arrived time.Time) error {
+	return c.ApplyStream(t, from, witnessed, func(standby.SourceChanges) {}, func(batch standby.SourceChanges, arrived time.Time) error {
 		if err := c.awaitUsers(t, batch.Events); err != nil {
 			return err
 		}
-		err := c.commit(t, batch.Events, batch.Through)
+		err := c.Commit(t, batch.Events, batch.Through)
 		if err == nil && !forwards {
-			c.pause(t, batchInterval-t.Now().Sub(arrived))
+			c.Pause(t, BatchInterval-t.Now().Sub(arrived))
 		}
 		return err
 	})
 }
 
-// promote also requires that the copy has the source's last users.
-func (c *clusterCopy) promote(t *background.Task, a *attempt) error {
+// Promote also requires that the copy has the source's last users.
+func (c *clusterCopy) Promote(t *background.Task, a *Attempt) error {
 	if a.Step == stepComparing {
-		if err := a.compare(t, c.checkShown); err != nil {
+		if err := a.compareAndVisit(t, c.checkShown); err != nil {
 			return err
 		}
 		if _, _, err := c.copyAuth(t, true); err != nil {
 			return err
 		}
 	}
-	if err := a.fence(t); err != nil {
+	if err := a.Fence(t); err != nil {
 		return err
 	}
 	if known, current, err := c.hasSourceUsers(t); err != nil {
@@ -125,10 +127,10 @@ func (c *clusterCopy) promote(t *background.Task, a *attempt) error {
 	} else if known && !current {
 		return errors.New("the source's users or roles changed during the promotion")
 	}
-	if err := a.confirm(t); err != nil {
+	if err := a.Confirm(t); err != nil {
 		return err
 	}
-	return a.commit(t, nil)
+	return a.Commit(t, func(*Draft) {})
 }
 
 // checkShown finds the keys that release 0.6.0 has copied, here or at the source, without their source revisions (R18).
@@ -154,17 +156,17 @@ func isContradicted(record *adminpb.FollowRecord) bool {
 	return strings.Contains(record.Halted, ingest.ErrDiverged.Error()) && strings.HasSuffix(record.Halted, startOverAdvice)
 }
 
-// explainHalt records the ways out. A cluster cannot take back a revision, so it can give up only the changes that a load
+// ExplainHalt records the ways out. A cluster cannot take back a revision, so it can give up only the changes that a load
 // can undo with later ones.
-func (*clusterCopy) explainHalt(d *draft, cause error) {
-	d.record.Halted, d.record.KeysAtRisk = storable(cause.Error()), 0
+func (*clusterCopy) ExplainHalt(d *Draft, cause error) {
+	d.Record.Halted, d.Record.KeysAtRisk = Storable(cause.Error()), 0
 	if errors.Is(cause, load.ErrLostWrites) || errors.Is(cause, mvcc.ErrTooLarge) { // They name their own way out.
 		return
 	}
-	d.record.Diverged = true
+	d.Record.Diverged = true
 	giveUp := startOverAdvice
 	if loss, ok := errors.AsType[*load.LossError](cause); ok {
-		d.record.KeysAtRisk, giveUp = loss.Keys, "repeat `hawser follow start` with --discard"
+		d.Record.KeysAtRisk, giveUp = loss.Keys, "repeat `hawser follow start` with --discard"
 	}
-	d.record.Halted += "; " + keepAdvice + "; to give it up, " + giveUp
+	d.Record.Halted += "; " + keepAdvice + "; to give it up, " + giveUp
 }

@@ -14,27 +14,27 @@ import (
 )
 
 // clusterRules are the commands for the whole cluster (R14).
-type clusterRules struct{ *Admin }
+type clusterRules struct{ cfg *Config }
 
-// start refuses to make this cluster the copy of a tenant if it has tenants itself, because it keeps its own users.
-func (a clusterRules) start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*adminpb.FollowStatus, error) {
-	c, err := a.examine(t, r, false)
+// Start refuses to make this cluster the copy of a tenant if it has tenants itself, because it keeps its own users.
+func (a clusterRules) Start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*placementpb.FollowResult, error) {
+	c, err := Examine(t, a.cfg, r, false)
 	if err != nil {
 		return nil, err
 	}
-	defer c.source.Close()
+	defer c.Source.Close()
 	if c.Host != 0 && a.cfg.Users().Tenants().Len() > 0 {
 		return nil, errkind.Refuse("the source is a tenant, and this cluster has tenants of its own; move it into one with `hawser tenant follow`")
 	}
-	return a.update(t, func(d *draft) error {
+	return Update(t, a.cfg.Cluster, func(d *Draft) error {
 		risks, err := a.admit(t, d, c)
 		if err != nil {
 			return err
 		}
-		if c.revision < c.before.Revision {
-			return errkind.Refuse("%v", restored(c.revision, c.before.Revision))
+		if err := c.CheckRevision(); err != nil {
+			return errkind.Refuse("%v", err)
 		}
-		return cmp.Or(c.follow(d, append(risks, a.accessRisks(c)...), a.cfg.date(t)), verdict)
+		return cmp.Or(c.Follow(d, append(risks, a.accessRisks(c)...), a.cfg.date(t)), verdict)
 	})
 }
 
@@ -43,15 +43,15 @@ const keepAdvice = "to keep the copy, run `hawser follow stop` and promote it wi
 
 // admit checks that this cluster's history is a prefix of the source's, as far as their states tell, and returns
 // the risks to its keys and users. It gives the draft a new record if the source is new.
-func (a clusterRules) admit(t *background.Task, d *draft, c *candidate) (risks []risk.Risk, _ error) {
-	mode, loaded, report := d.state.Mode, false, new(adminpb.FollowReport)
+func (a clusterRules) admit(t *background.Task, d *Draft, c *Candidate) (risks []risk.Risk, _ error) {
+	mode, loaded, report := d.State.Mode, false, new(adminpb.FollowReport)
 	users, roles := a.cfg.Users().Len()
-	blank := d.revision == emptyRevision && d.state.IncompleteUntil == 0
+	blank := d.Revision == EmptyRevision && d.State.IncompleteUntil == 0
 	switch promotion := promotedFrom(c.SourceIdentity, a.cfg.ClusterID); {
-	case underWay(d.record.Promotion):
+	case UnderWay(d.Record.Promotion):
 		return nil, errPromoting
 	case mode == modeFenced && promotion != nil:
-		if err := a.checkNoLostWrites(t, promotion.Revision, d.revision); err != nil {
+		if err := a.checkNoLostWrites(t, promotion.Revision, d.Revision); err != nil {
 			return nil, err
 		}
 		loaded, report.CompleteUnixMs = true, cmp.Or(promotion.CompleteUnixMs, promotion.HeldUnixMs)
@@ -59,15 +59,15 @@ func (a clusterRules) admit(t *background.Task, d *draft, c *candidate) (risks [
 		return nil, errkind.Refuse("this cluster is not empty, and the source was not promoted in its place")
 	case mode == modeNone && !blank:
 		return nil, ingest.ErrNotEmpty
-	case mode != modeNone && mode != modeFenced && d.record.SourceClusterId == c.ClusterID:
-		return c.resume(t, d, keepAdvice)
+	case mode != modeNone && mode != modeFenced && d.Record.SourceClusterId == c.ClusterID:
+		return c.Resume(t, d, keepAdvice)
 	case !blank:
-		return nil, errkind.Refuse("this cluster is a copy of cluster %x, and the source is cluster %x; follow it from an empty cluster", d.record.SourceClusterId, c.ClusterID)
+		return nil, errkind.Refuse("this cluster is a copy of cluster %x, and the source is cluster %x; follow it from an empty cluster", d.Record.SourceClusterId, c.ClusterID)
 	case users+roles > 0 && c.Host == 0:
-		risks = append(risks, risk.New(risk.ReplaceAuth, c.request.ReplaceAuth,
+		risks = append(risks, risk.New(risk.ReplaceAuth, c.Request.ReplaceAuth,
 			"the source's users and roles would replace this cluster's (users: %d, roles: %d); add those that you need at the source first", users, roles))
 	}
-	d.record = &adminpb.FollowRecord{FenceBase: a.newFenceBase(t, d, 0), Loaded: loaded, EverLoaded: loaded, Report: report}
+	d.Record = &adminpb.FollowRecord{FenceBase: NewFenceBase(t, a.cfg, d, 0), Loaded: loaded, EverLoaded: loaded, Report: report}
 	return risks, nil
 }
 
@@ -85,36 +85,36 @@ func (a clusterRules) checkNoLostWrites(t *background.Task, copied, revision int
 }
 
 // accessRisks returns the risk that clients reach here what the source keeps from them.
-func (a clusterRules) accessRisks(c *candidate) []risk.Risk {
+func (a clusterRules) accessRisks(c *Candidate) []risk.Risk {
 	effect := "read all of the source's keys"
-	if c.request.Forward {
+	if c.Request.Forward {
 		effect += ", and write to the source"
 	}
-	switch url := a.OpenURL(); {
+	switch url := a.cfg.anyOpenURL(); {
 	case c.Host != 0 && !a.cfg.Users().Enabled():
-		return []risk.Risk{risk.New(risk.AllowAnonymous, c.request.AllowAnonymous, "the source is a tenant, whose users are not copied, and this cluster "+
+		return []risk.Risk{risk.New(risk.AllowAnonymous, c.Request.AllowAnonymous, "the source is a tenant, whose users are not copied, and this cluster "+
 			"has authentication off, so any of its clients could %s; add users and enable authentication here first", effect)}
 	case c.Host == 0 && c.OnlyCertificates && url != "":
-		return []risk.Risk{risk.New(risk.AllowAnonymous, c.request.AllowAnonymous, "only client certificates protect the source, and this cluster admits "+
+		return []risk.Risk{risk.New(risk.AllowAnonymous, c.Request.AllowAnonymous, "only client certificates protect the source, and this cluster admits "+
 			"clients without one at %s, so anybody there could %s; give every server here only https URLs with --client-cert-auth", url, effect)}
 	case c.HidesAuthChanges:
-		return []risk.Risk{risk.New(risk.AllowExposedKeys, c.request.AllowExposedKeys, "etcd %.20s does not report changes of its users, so a user who "+
+		return []risk.Risk{risk.New(risk.AllowExposedKeys, c.Request.AllowExposedKeys, "etcd %.20s does not report changes of its users, so a user who "+
 			"loses a permission there could read newer keys here for a minute or more; upgrade etcd to 3.5.36 or later first", c.Version)}
 	}
 	return nil
 }
 
-func (a clusterRules) promote(t *background.Task, r *adminpb.PromoteRequest, begin func(*draft) error) (*adminpb.FollowStatus, error) {
+func (a clusterRules) Promote(t *background.Task, r *adminpb.PromoteRequest, begin func(*Draft) error) (*placementpb.FollowResult, error) {
 	if err := a.checkOpenPort(t, r); err != nil {
 		return nil, err
 	}
 	if r.Force {
 		return a.force(t, r.BumpRevision, r.AllowExposedKeys)
 	}
-	return a.update(t, begin)
+	return Update(t, a.cfg.Cluster, begin)
 }
 
-func (a clusterRules) stop(t *background.Task, _ bool) (*adminpb.FollowStatus, error) {
+func (a clusterRules) Stop(t *background.Task, _ bool) (*placementpb.FollowResult, error) {
 	current, err := a.cfg.Cluster.Read(t)
 	if err != nil {
 		return nil, err
@@ -122,20 +122,20 @@ func (a clusterRules) stop(t *background.Task, _ bool) (*adminpb.FollowStatus, e
 	if current.State.GetMode() == modePromoting {
 		return nil, errPromoting
 	}
-	a.releaseBeforeStop(t, current.State)
-	return a.update(t, func(d *draft) error {
-		switch d.state.Mode {
+	ReleaseBeforeStop(t, a.cfg, current.State)
+	return Update(t, a.cfg.Cluster, func(d *Draft) error {
+		switch d.State.Mode {
 		case modeNone, modeFenced:
 			return errNotFollower
 		case modePromoting:
 			return errPromoting
 		}
-		if midReload(d.state, d.record) {
+		if midReload(d.State, d.Record) {
 			return errkind.Refuse("a load is changing this copy, which a stop would leave unusable; the load needs no source, so wait for its end")
 		}
-		d.failPromotion("following was stopped", a.cfg.date(t))
-		d.record.Halted, d.record.Suspect = "", false
-		d.leave(modeStopped)
+		d.FailPromotion("following was stopped", a.cfg.date(t))
+		d.Record.Halted, d.Record.Suspect = "", false
+		d.Leave(modeStopped)
 		return nil
 	})
 }
@@ -147,6 +147,6 @@ func midReload(state *placementpb.FollowState, record *adminpb.FollowRecord) boo
 	return record.EverLoaded && state.IncompleteUntil != 0 && stage != "" && stage != stageWaiting && stage != load.Downloading
 }
 
-func (clusterRules) status(state *placementpb.FollowState, revision int64, now time.Time) *adminpb.FollowStatus {
+func (clusterRules) Status(state *placementpb.FollowState, revision int64, now time.Time) *adminpb.FollowStatus {
 	return StatusOf(state, revision, now)
 }

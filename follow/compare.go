@@ -46,14 +46,14 @@ func anyPage(page) error { return nil }
 
 // compareAll compares every key, each page at the revision that is applied by then. It thus needs no
 // revision to stay uncompacted for long. It passes each page that has no difference to visit.
-func (s *session) compareAll(t *background.Task, visit func(page) error) (keys int64, err error) {
-	maxKeys, rest := cmp.Or(s.PageKeys, defaultPageKeys), s.target.pacer(t)
+func (s *Session) compareAll(t *background.Task, visit func(page) error) (keys int64, err error) {
+	maxKeys, rest := cmp.Or(s.PageKeys, defaultPageKeys), s.target.Pacer(t)
 	start, limit, attempts := firstKey, min(sampleKeys, maxKeys), 0
 	for start != nil {
 		s.comparedKeys.Store(keys)
 		p, err := s.comparePage(t, start, limit, s.writer.Revision())
 		if err != nil {
-			if attempts++; errors.Is(err, errDiffers) || attempts == pageAttempts || !s.pause(t, leaderPoll) {
+			if attempts++; errors.Is(err, errDiffers) || attempts == pageAttempts || !s.Pause(t, leaderPoll) {
 				return 0, err
 			}
 			limit = max(limit/4, 1) // It may have been too large.
@@ -75,8 +75,8 @@ func (s *session) compareAll(t *background.Task, visit func(page) error) (keys i
 
 // comparePage asks the source only for the span of the local page, because etcd visits every key of
 // a span whatever the limit.
-func (s *session) comparePage(t *background.Task, start []byte, limit, revision int64) (p page, err error) {
-	ours, err := s.read(t, &pb.RangeRequest{Key: start, RangeEnd: firstKey, Limit: limit, Revision: revision})
+func (s *Session) comparePage(t *background.Task, start []byte, limit, revision int64) (p page, err error) {
+	ours, err := s.writer.Range(t, &pb.RangeRequest{Key: start, RangeEnd: firstKey, Limit: limit, Revision: revision})
 	if err != nil {
 		return p, fmt.Errorf("read this cluster's keys: %w", err)
 	}
@@ -102,7 +102,7 @@ func (s *session) comparePage(t *background.Task, start []byte, limit, revision 
 
 // confirmUnmatched gets a key that one side did not list, because wrong counts can hide a key from a
 // list but not from a get. It returns the difference, or else an error that is worth a retry.
-func (s *session) confirmUnmatched(t *background.Task, key []byte, revision int64) error {
+func (s *Session) confirmUnmatched(t *background.Task, key []byte, revision int64) error {
 	ours, theirs, err := s.readBoth(t, &pb.RangeRequest{Key: key, Revision: revision})
 	if err != nil {
 		return err
@@ -112,8 +112,8 @@ func (s *session) confirmUnmatched(t *background.Task, key []byte, revision int6
 }
 
 // readBoth sends one request to the copy and to the source.
-func (s *session) readBoth(t *background.Task, r *pb.RangeRequest) (ours, theirs *pb.RangeResponse, err error) {
-	if ours, err = s.read(t, r); err != nil {
+func (s *Session) readBoth(t *background.Task, r *pb.RangeRequest) (ours, theirs *pb.RangeResponse, err error) {
+	if ours, err = s.writer.Range(t, r); err != nil {
 		return nil, nil, fmt.Errorf("read this cluster's keys: %w", err)
 	}
 	if theirs, err = s.source.Range(t, r); err != nil {
@@ -122,8 +122,8 @@ func (s *session) readBoth(t *background.Task, r *pb.RangeRequest) (ours, theirs
 	return ours, theirs, nil
 }
 
-// compareKeys returns the first difference between two ascending lists, and its key if only one list has that. A tenant's
-// copy may have no mod revisions.
+// compareKeys returns the first difference between two ascending lists, and its key if only one list has that.
+// A copy may have no mod revisions.
 func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) (unmatched []byte, _ error) {
 	for i := range max(len(ours), len(theirs)) {
 		switch {
@@ -143,7 +143,7 @@ func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) (unmatched []b
 
 // checkSample compares the number of keys and the first few. A restored source can have the same
 // cluster ID, and can have passed the copy's revision again.
-func (s *session) checkSample(t *background.Task, revision int64) error {
+func (s *Session) checkSample(t *background.Task, revision int64) error {
 	// A count takes time that grows with the store. While requests are held, it adds little to the
 	// comparison of all keys, if that is recent.
 	if p := s.record.Promotion; p.GetStep() != stepSwitching || s.date(t).Sub(time.UnixMilli(p.HeldUnixMs)).Abs() > catchUpTimeout {
@@ -157,19 +157,24 @@ func (s *session) checkSample(t *background.Task, revision int64) error {
 
 // checkCount compares the number of keys. A count is derived state on either side, so only the keys
 // themselves can confirm a difference and halt the follower.
-func (s *session) checkCount(t *background.Task, revision int64) error {
+func (s *Session) checkCount(t *background.Task, revision int64) error {
 	ours, theirs, err := s.readBoth(t, &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true, Revision: revision})
 	if err != nil || ours.Count == theirs.Count {
 		return err
 	}
-	_, err = s.compareAll(t, anyPage)
+	return s.CheckWholeCopy(t)
+}
+
+// CheckWholeCopy compares every key with the source's. A difference is an error that halts the follower.
+func (s *Session) CheckWholeCopy(t *background.Task) error {
+	_, err := s.compareAll(t, anyPage)
 	return otherHistory(err)
 }
 
 // checkEvent compares the last event of an applied revision with the copy.
-func (s *session) checkEvent(t *background.Task, e *mvccpb.Event) error {
+func (s *Session) checkEvent(t *background.Task, e *mvccpb.Event) error {
 	revision := e.Kv.ModRevision
-	ours, err := s.read(t, &pb.RangeRequest{Key: e.Kv.Key, Revision: revision})
+	ours, err := s.writer.Range(t, &pb.RangeRequest{Key: e.Kv.Key, Revision: revision})
 	if err != nil {
 		return fmt.Errorf("read this cluster's keys: %w", err)
 	}

@@ -28,11 +28,21 @@ func (c countedKeys) Range(_ *background.Task, r *pb.RangeRequest) (*pb.RangeRes
 	return resp, nil
 }
 
+// countedCopy is a copy that has such keys.
+type countedCopy struct {
+	ingest.Writer
+	keys countedKeys
+}
+
+func (c *countedCopy) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return c.keys.Range(t, r)
+}
+
 func TestOnlyKeysConfirmADifferentCount(t *testing.T) {
 	ours := countedKeys{keys: []string{"a"}, count: 1}
-	s := &session{Config: new(Config)}
-	s.target = newClusterCopy(s, &ingest.Writer{})
-	s.read = ours.Range
+	s := &Session{Config: new(Config)}
+	s.target, _ = newClusterCopy(s, nil)
+	s.writer = &countedCopy{keys: ours}
 	background.Run(t.Context(), func(task *background.Task) {
 		s.source = countedKeys{keys: []string{"a"}, count: 2}
 		if err := s.checkCount(task, 0); err != nil {

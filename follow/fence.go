@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // releaseFailed is sweep on a connection of its own.
@@ -21,6 +22,14 @@ func (c *Config) releaseFailed(t *background.Task, record *adminpb.FollowRecord)
 		return fmt.Errorf("cluster %x answered in place of %x", id.ClusterID, record.SourceClusterId)
 	}
 	return c.sweep(t, source, record)
+}
+
+// ReleaseBeforeStop is the last chance to release a fence, also a late one, because a stop erases the credentials.
+func ReleaseBeforeStop(t *background.Task, cfg *Config, state *placementpb.FollowState) {
+	record, mode := RecordOf(state), state.GetMode()
+	if failedAttempts(record) > 0 && (Active(mode) || record.Halted != "" || mode == modeStopped && record.Promotion.FenceRemains) {
+		_ = cfg.releaseFailed(t, record) // The status shows a fence that is known to remain.
+	}
 }
 
 // sweep releases the fences of failed attempts. Any node may do so at any time, with a committed
@@ -46,10 +55,10 @@ func (c *Config) sweep(t *background.Task, source Source, record *adminpb.Follow
 	if !record.Promotion.FenceRemains {
 		return nil
 	}
-	_, err = update(t, c.Cluster, func(d *draft) error {
-		p := d.record.Promotion
+	_, err = Update(t, c.Cluster, func(d *Draft) error {
+		p := d.Record.Promotion
 		if !p.GetFenceRemains() || p.FenceToken != record.Promotion.FenceToken {
-			return errUnchanged
+			return ErrUnchanged
 		}
 		p.FenceRemains = false
 		return nil
@@ -60,7 +69,7 @@ func (c *Config) sweep(t *background.Task, source Source, record *adminpb.Follow
 // tendFences tells the status of a fence that is not this follower's. The writes may have moved to
 // another cluster, so a copy of the source is no longer known to be current. It also releases the
 // fences of failed attempts, because a request for one can arrive after its attempt has been given up.
-func (s *session) tendFences(t *background.Task) error {
+func (s *Session) tendFences(t *background.Task) error {
 	tokens, err := s.source.Fences(t)
 	if err != nil {
 		return fmt.Errorf("list the source's fences: %w", err)
@@ -83,8 +92,8 @@ func (s *session) tendFences(t *background.Task) error {
 }
 
 // pollFences also runs during a load. It never backs off, because the source may be waiting.
-func (s *session) pollFences(t *background.Task) error {
-	for s.pause(t, statePoll) {
+func (s *Session) pollFences(t *background.Task) error {
+	for s.Pause(t, statePoll) {
 		err := s.tendFences(t)
 		if errors.Is(err, ErrSourceFollows) {
 			return err
@@ -96,7 +105,7 @@ func (s *session) pollFences(t *background.Task) error {
 	return nil
 }
 
-func (s *session) foreignFence(token uint64) error {
+func (s *Session) foreignFence(token uint64) error {
 	if s.identity.Hawser {
 		return fmt.Errorf("the source is fenced by an operator or another follower (token %d), so another cluster may have taken its place", token)
 	}
@@ -105,7 +114,7 @@ func (s *session) foreignFence(token uint64) error {
 
 // checkFences requires that the source has no fence but the given one, and has that if wanted. Of
 // two followers that promote at once, at least one thus fails.
-func (a *attempt) checkFences(t *background.Task, own uint64, wanted bool) error {
+func (a *Attempt) checkFences(t *background.Task, own uint64, wanted bool) error {
 	tokens, err := a.source.Fences(t)
 	if err != nil {
 		return fmt.Errorf("list the source's fences: %w", err)

@@ -13,7 +13,7 @@ import (
 
 // hold takes or renews this cluster's hold at a revision, or with 0 at the source's current one. It returns
 // nil for etcd and for a tenant.
-func (s *session) hold(t *background.Task, revision int64) (*adminpb.HoldResponse, error) {
+func (s *Session) hold(t *background.Task, revision int64) (*adminpb.HoldResponse, error) {
 	held, err := s.source.Hold(t, &adminpb.HoldRequest{Owner: fmt.Sprintf("standby %x", s.ClusterID), Revision: revision})
 	if err != nil {
 		return nil, fmt.Errorf("hold the source's history: %w", err)
@@ -23,7 +23,7 @@ func (s *session) hold(t *background.Task, revision int64) (*adminpb.HoldRespons
 
 // sourceCompacted renews the hold, and returns the greater of known and the source's compacted revision.
 // held has its floors, and may be nil.
-func (s *session) sourceCompacted(t *background.Task, known int64) (compacted int64, held *adminpb.HoldResponse, _ error) {
+func (s *Session) sourceCompacted(t *background.Task, known int64) (compacted int64, held *adminpb.HoldResponse, _ error) {
 	applied := s.writer.Revision()
 	held, err := s.hold(t, applied)
 	if err != nil {
@@ -42,11 +42,11 @@ func (s *session) sourceCompacted(t *background.Task, known int64) (compacted in
 	return max(held.Compacted, known), held, nil
 }
 
-// compactor follows a source that has floors, and has compacted all keys at a revision which the copy has reached. It
+// Compactor follows a source that has floors, and has compacted all keys at a revision which the copy has reached. It
 // takes and returns the last such revision that it has dealt with.
-type compactor func(t *background.Task, compacted, revision int64, floors placementpb.Floors) (int64, error)
+type Compactor func(t *background.Task, compacted, revision int64, floors placementpb.Floors) (int64, error)
 
-// copyCompaction is the compactor of a cluster. It compacts as far as the source has, each tenant by itself.
+// copyCompaction is the Compactor of a cluster. It compacts as far as the source has, each tenant by itself.
 func (c *clusterCopy) copyCompaction(t *background.Task, compacted, revision int64, floors placementpb.Floors) (int64, error) {
 	if len(floors) > 0 && c.Users().Tenants().Len() > 0 {
 		return compacted, c.copyFloors(t, floors)

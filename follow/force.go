@@ -3,7 +3,6 @@ package follow
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -16,17 +15,10 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-const (
-	// A source counts as gone once the follower task has not heard from it for goneAfter, which is longer
-	// than an election there. A forced promotion waits up to goneTimeout for that.
-	goneAfter   = 3 * time.Second
-	goneTimeout = 10 * time.Second
-)
-
 var errSourceAnswers = errkind.Refuse("the source still answers, so both clusters would accept writes; promote without --force, or run `hawser follow stop` first")
 
 // force promotes without the source. givenBump is 0 unless the operator has chosen one. allowExposed skips checkExposure.
-func (a clusterRules) force(t *background.Task, givenBump int64, allowExposed bool) (*adminpb.FollowStatus, error) {
+func (a clusterRules) force(t *background.Task, givenBump int64, allowExposed bool) (*placementpb.FollowResult, error) {
 	// A fenced cluster has no source. Its successor has counted from these dates.
 	ownDates, err := a.cfg.Dates(t)
 	if err != nil {
@@ -36,38 +28,38 @@ func (a clusterRules) force(t *background.Task, givenBump int64, allowExposed bo
 	if err := a.stopIfSourceIsGone(t, allowExposed); err != nil {
 		return nil, err
 	}
-	return a.update(t, func(d *draft) error {
-		last, report := d.record.Promotion, d.record.Report
+	return Update(t, a.cfg.Cluster, func(d *Draft) error {
+		last, report := d.Record.Promotion, d.Record.Report
 		switch {
-		case d.state.Mode == modeNone && last.GetStep() == stepDone:
-			return errUnchanged
-		case d.state.Mode == modeNone:
+		case d.State.Mode == modeNone && last.GetStep() == stepDone:
+			return ErrUnchanged
+		case d.State.Mode == modeNone:
 			return errNotFollower
-		case active(d.state.Mode):
+		case Active(d.State.Mode):
 			return errkind.Refuse("somebody has started following again")
 		}
-		if err := checkForcible(d.state, d.record); err != nil {
+		if err := checkForcible(d.State, d.Record); err != nil {
 			return err
 		}
-		p := &adminpb.FollowPromotion{Attempt: last.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: d.revision, EndedUnixMs: a.cfg.date(t).UnixMilli()}
-		if d.state.Mode == modeStopped {
+		p := &adminpb.FollowPromotion{Attempt: last.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: d.Revision, EndedUnixMs: a.cfg.date(t).UnixMilli()}
+		if d.State.Mode == modeStopped {
 			if !allowExposed {
-				if err := a.checkExposure(t, d.record, d.revision); err != nil {
+				if err := a.checkExposure(t, d.Record, d.Revision); err != nil {
 					return err
 				}
 			}
-			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision, access.LastGranted(a.cfg.Users().Grants()))
+			p.SourceClusterId, p.SourceRevision = d.Record.SourceClusterId, max(report.SourceRevision, d.Revision, access.LastGranted(a.cfg.Users().Grants()))
 			p.CompleteUnixMs = report.CompleteUnixMs
 		}
-		known := max(p.SourceRevision, d.revision)
+		known := max(p.SourceRevision, d.Revision)
 		next := known + givenBump
 		if givenBump == 0 {
-			next = max(forcedRevision(d.record, known, a.cfg.date(t)), bump.Present(ownDates))
+			next = max(ForcedRevision(d.Record, known, a.cfg.date(t)), bump.Present(ownDates))
 		}
-		d.bump = next - d.revision
-		d.record.Promotion = p
-		d.leave(modeNone)
-		a.cfg.Logger.Warn("promoting this cluster by force; later writes at the source are lost", zap.Int64("revision", d.revision))
+		d.Bump = next - d.Revision
+		d.Record.Promotion = p
+		d.Leave(modeNone)
+		a.cfg.Logger.Warn("promoting this cluster by force; later writes at the source are lost", zap.Int64("revision", d.Revision))
 		return nil
 	})
 }
@@ -95,7 +87,7 @@ func checkForcible(state *placementpb.FollowState, record *adminpb.FollowRecord)
 func (a clusterRules) stopIfSourceIsGone(t *background.Task, allowExposed bool) error {
 	began := a.cfg.date(t)
 	current, err := a.cfg.Cluster.Read(t)
-	if err != nil || !active(current.State.GetMode()) {
+	if err != nil || !Active(current.State.GetMode()) {
 		return err
 	}
 	record := RecordOf(current.State)
@@ -115,27 +107,23 @@ func (a clusterRules) stopIfSourceIsGone(t *background.Task, allowExposed bool) 
 		}
 	}
 	tooEarly := errkind.Refuse("the follower task has not yet reported that the source is silent; try again in a few seconds, or run `hawser follow stop` first")
-	for left := t.Countdown(goneTimeout); ; {
-		_, err := a.update(t, func(d *draft) error {
-			if !active(d.state.Mode) {
-				return errUnchanged
-			}
-			if err := checkForcible(d.state, d.record); err != nil {
-				return err
-			}
-			// Only the choice between two refusals compares the clocks of two nodes.
-			if r := d.record.Report; r.UnixMs-r.HeardUnixMs < goneAfter.Milliseconds() {
-				if r.HeardUnixMs > began.Add(reportInterval).UnixMilli() {
-					return errSourceAnswers
-				}
-				return tooEarly
-			}
-			d.failPromotion("a forced promotion has replaced it", a.cfg.date(t))
-			d.leave(modeStopped)
-			return nil
-		})
-		if !errors.Is(err, tooEarly) || left() <= 0 || !t.Sleep(revisionPoll) {
+	_, err = UpdateWhenSilent(t, a.cfg.Cluster, tooEarly, func(d *Draft) error {
+		if !Active(d.State.Mode) {
+			return ErrUnchanged
+		}
+		if err := checkForcible(d.State, d.Record); err != nil {
 			return err
 		}
-	}
+		// Only the choice between two refusals compares the clocks of two nodes.
+		if !d.SourceIsSilent() {
+			if d.Record.Report.HeardUnixMs > began.Add(ReportInterval).UnixMilli() {
+				return errSourceAnswers
+			}
+			return tooEarly
+		}
+		d.FailPromotion("a forced promotion has replaced it", a.cfg.date(t))
+		d.Leave(modeStopped)
+		return nil
+	})
+	return err
 }

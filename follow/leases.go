@@ -61,7 +61,7 @@ func (c *leaseChecks) nextTurn(listed []int64) (selected func(id int64) bool) {
 
 // copyLeases makes the leases those of the source, and returns their number. The caller has the
 // turn. It reads some known TTLs again, or all of them.
-func (s *session) copyLeases(t *background.Task, all bool) (_ int, err error) {
+func (s *Session) copyLeases(t *background.Task, all bool) (_ int, err error) {
 	// A lease that a put has named was granted before the list is read.
 	named := s.leaseChecks.take()
 	defer func() {
@@ -95,7 +95,7 @@ func (s *session) copyLeases(t *background.Task, all bool) (_ int, err error) {
 }
 
 // listLeases returns the source's leases in ascending order.
-func (s *session) listLeases(t *background.Task) ([]int64, error) {
+func (s *Session) listLeases(t *background.Task) ([]int64, error) {
 	listed, err := s.source.Leases(t)
 	if err != nil {
 		return nil, fmt.Errorf("list the source's leases: %w", err)
@@ -105,7 +105,7 @@ func (s *session) listLeases(t *background.Task) ([]int64, error) {
 }
 
 // addLeases copies the listed leases that are not among the local ones, lack their TTL, or are to be read again.
-func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []int64, again func(id int64) bool) error {
+func (s *Session) addLeases(t *background.Task, local []ingest.Lease, listed []int64, again func(id int64) bool) error {
 	known := make(map[int64]ingest.Lease, len(local))
 	for _, l := range local {
 		known[l.ID] = l
@@ -127,7 +127,7 @@ func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []i
 }
 
 // copyFinalLeases is copyLeases for a source that is fenced and drained, so no order of reads matters.
-func (a *attempt) copyFinalLeases(t *background.Task, list func() ([]int64, error)) error {
+func (a *Attempt) copyFinalLeases(t *background.Task, list func() ([]int64, error)) error {
 	local, asOf, err := a.writer.Leases(t)
 	if err != nil {
 		return fmt.Errorf("list this cluster's leases: %w", err)

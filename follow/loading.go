@@ -12,14 +12,14 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// This file has the steps of a load that a cluster and a tenant share.
+// This file has the steps of a load that all targets share.
 
 // stageWaiting is the pause before a repeated load.
 const stageWaiting load.Stage = "waiting"
 
-// prepare checks that the source's stream can continue the copy, and calls loadSnapshot if it cannot. witnessed is
-// that of target.load.
-func (s *session) prepare(t *background.Task, loadSnapshot func(*background.Task) error) (witnessed bool, err error) {
+// Prepare checks that the source's stream can continue the copy, and calls loadSnapshot if it cannot. witnessed is
+// that of Target.LoadCopy.
+func (s *Session) Prepare(t *background.Task, loadSnapshot func(*background.Task) error) (witnessed bool, err error) {
 	if err := s.checkMarks(t); err != nil {
 		return false, err
 	}
@@ -39,7 +39,7 @@ func (s *session) prepare(t *background.Task, loadSnapshot func(*background.Task
 			compacted = held.HighestFloor
 		}
 		reason = fmt.Errorf("the source is compacted at revision %d and this copy is at %d, so it must load a snapshot again", compacted, applied)
-		if underWay(s.record.Promotion) {
+		if UnderWay(s.record.Promotion) {
 			return false, reason
 		}
 		s.Logger.Warn("the source has compacted past this follower; loading a snapshot again", zap.Int64("compacted", compacted), zap.Int64("revision", applied))
@@ -53,8 +53,8 @@ func (s *session) prepare(t *background.Task, loadSnapshot func(*background.Task
 	return true, loadSnapshot(t)
 }
 
-// holdForLoad has the source keep the history that will follow its snapshot.
-func (s *session) holdForLoad(t *background.Task) error {
+// HoldForLoad has the source keep the history that will follow its snapshot.
+func (s *Session) HoldForLoad(t *background.Task) error {
 	if _, err := s.measureBacklog(t); err != nil { // The backlog after the load is estimated from this size.
 		return err
 	}
@@ -63,8 +63,8 @@ func (s *session) holdForLoad(t *background.Task) error {
 }
 
 // download fetches the source's snapshot, and passes its progress to report. cost is how long the source has worked.
-func (s *session) download(t *background.Task, report func(load.Progress)) (_ *load.Snapshot, cost time.Duration, _ error) {
-	opts, began, rest := s.Load, t.Now(), s.target.pacer(t)
+func (s *Session) download(t *background.Task, report func(load.Progress)) (_ *load.Snapshot, cost time.Duration, _ error) {
+	opts, began, rest := s.Load, t.Now(), s.target.Pacer(t)
 	opts.Progress = func(p load.Progress) {
 		report(p)
 		rest()
@@ -76,9 +76,9 @@ func (s *session) download(t *background.Task, report func(load.Progress)) (_ *l
 	return snapshot, cost, nil
 }
 
-// loadWith downloads a snapshot, and has write bring the copy to it. A complete copy serves until write calls
-// beginWriting.
-func (s *session) loadWith(t *background.Task, write func(*load.Snapshot, load.Options) error) error {
+// LoadWith downloads a snapshot, and has write bring the copy to it. A complete copy serves until write calls
+// BeginWriting.
+func (s *Session) LoadWith(t *background.Task, write func(*load.Snapshot, load.Options) error) error {
 	s.progress.setLoad(load.Progress{Stage: load.Downloading})
 	began := t.Now()
 	snapshot, cost, err := s.download(t, s.progress.setLoad)
@@ -103,11 +103,11 @@ func (s *session) loadWith(t *background.Task, write func(*load.Snapshot, load.O
 	}
 	s.progress.setLoad(load.Progress{})
 	s.progress.setError(jobChanges, nil)
-	if err := s.update(t, func(d *draft) error {
-		d.state.Mode, d.record.Loaded, d.record.EverLoaded, d.record.Suspect = modeFollowing, true, true, false
-		d.record.Diverged, d.record.Shared, d.record.Discard, d.record.KeysAtRisk = false, false, false, 0
+	if err := s.update(t, func(d *Draft) error {
+		d.State.Mode, d.Record.Loaded, d.Record.EverLoaded, d.Record.Suspect = modeFollowing, true, true, false
+		d.Record.Diverged, d.Record.Shared, d.Record.Discard, d.Record.KeysAtRisk = false, false, false, 0
 		d.setAuth(snapshot.Auth)
-		s.target.fillReport(t, d)
+		s.fillReport(t, d)
 		return nil
 	}); err != nil {
 		return err
@@ -116,12 +116,12 @@ func (s *session) loadWith(t *background.Task, write func(*load.Snapshot, load.O
 	return nil
 }
 
-// beginWriting commits the mode LOADING, before a load changes the copy.
-func (s *session) beginWriting(t *background.Task) error {
-	return s.update(t, func(d *draft) error {
-		d.failPromotion("the source has compacted past this copy", s.date(t))
-		d.state.Mode, d.record.Loaded = modeLoading, false
-		s.target.fillReport(t, d)
+// BeginWriting commits the mode LOADING, before a load changes the copy.
+func (s *Session) BeginWriting(t *background.Task) error {
+	return s.update(t, func(d *Draft) error {
+		d.FailPromotion("the source has compacted past this copy", s.date(t))
+		d.State.Mode, d.Record.Loaded = modeLoading, false
+		s.fillReport(t, d)
 		return nil
 	})
 }

@@ -18,8 +18,8 @@ const (
 )
 
 // pollRevision measures the lag. It also ends a session whose connection is silently dead.
-func (s *session) pollRevision(t *background.Task) error {
-	for s.pause(t, revisionPoll) {
+func (s *Session) pollRevision(t *background.Task) error {
+	for s.Pause(t, revisionPoll) {
 		live, applied := s.live.Load(), s.writer.Revision()
 		revision, err := s.sourceRevision(t)
 		if halts(err) || err != nil && (live && s.writer.Revision() == applied || s.resting.Load()) {
@@ -33,7 +33,7 @@ func (s *session) pollRevision(t *background.Task) error {
 }
 
 // startPolls copies the leases and the compactions, which no watch reports.
-func (s *session) startPolls(t *background.Task, compact compactor) {
+func (s *Session) startPolls(t *background.Task, compact Compactor) {
 	s.spawn(t, s.report)
 	s.poll(t, jobLeases, func(t *background.Task) (time.Duration, error) {
 		release, ok := s.take(t, &s.leasesTurn)
@@ -63,13 +63,13 @@ func (s *session) startPolls(t *background.Task, compact compactor) {
 
 // poll repeats a step, which returns how much longer than usual to pause. Its errors show in the
 // status, double the pause, and do not interrupt the stream of changes.
-func (s *session) poll(t *background.Task, j job, step func(*background.Task) (time.Duration, error)) {
+func (s *Session) poll(t *background.Task, j job, step func(*background.Task) (time.Duration, error)) {
 	s.spawn(t, func(t *background.Task) error {
 		var failing background.Episode
 		var pause time.Duration
 		for {
 			extra, err := step(t)
-			if halts(err) || errors.Is(err, errRestored) || errors.Is(err, ingest.ErrDeposed) || s.ended() || t.Stopped() {
+			if halts(err) || errors.Is(err, ErrRestored) || errors.Is(err, ingest.ErrDeposed) || s.ended() || t.Stopped() {
 				return err
 			}
 			if failing.Begins(err) {
@@ -78,7 +78,7 @@ func (s *session) poll(t *background.Task, j job, step func(*background.Task) (t
 			if pause = background.NextPause(pause, statePoll, maxBackoff); err == nil {
 				pause = statePoll
 			}
-			if s.progress.setError(j, err); !s.pause(t, pause+extra) {
+			if s.progress.setError(j, err); !s.Pause(t, pause+extra) {
 				return nil
 			}
 		}

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// The task reports each reportInterval, or each idleReportInterval while nothing changes.
-	reportInterval     = time.Second
+	// The task reports each ReportInterval, or each idleReportInterval while nothing changes.
+	ReportInterval     = time.Second
 	idleReportInterval = 5 * time.Second
 	maxSamples         = 1024
 )
@@ -125,7 +125,7 @@ func (p *progress) setError(j job, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.errors[j] = ""; err != nil {
-		p.errors[j] = storable(err.Error())
+		p.errors[j] = Storable(err.Error())
 	}
 }
 
@@ -153,32 +153,33 @@ func (p *progress) report(date, now time.Time, applied int64) *adminpb.FollowRep
 	}
 }
 
-// fillReport is all of target.fillReport for a cluster.
-func (s *session) fillReport(t *background.Task, d *draft) {
+// fillReport puts the progress of the session and its target in a draft.
+func (s *Session) fillReport(t *background.Task, d *Draft) {
 	now := t.Now()
 	report := s.progress.report(s.Date(now), now, s.writer.Revision())
-	d.record.Report, report.NodeId = report, s.NodeID
-	d.record.Marks = s.marks.Load()
+	d.Record.Report, report.NodeId = report, s.NodeID
+	d.Record.Marks = s.marks.Load()
 	if seen := s.firstSighting.Load(); seen != nil {
-		d.raiseBumpBasis(*seen)
+		d.RaiseBumpBasis(*seen)
 	}
-	d.raiseBumpBasis(clock.Mark{UnixMs: report.HeardUnixMs, Revision: report.SourceRevision})
-	if p := d.record.Promotion; p.GetStep() == stepComparing {
+	d.RaiseBumpBasis(clock.Mark{UnixMs: report.HeardUnixMs, Revision: report.SourceRevision})
+	if p := d.Record.Promotion; p.GetStep() == stepComparing {
 		p.ComparedKeys = s.comparedKeys.Load()
 	}
+	s.target.AddToReport(d)
 }
 
 // report replicates the progress, so that every node can show it.
-func (s *session) report(t *background.Task) error {
-	return s.update(t, func(d *draft) error {
-		last := d.record.Report
-		s.target.fillReport(t, d)
-		next := d.record.Report
+func (s *Session) report(t *background.Task) error {
+	return s.update(t, func(d *Draft) error {
+		last := d.Record.Report
+		s.fillReport(t, d)
+		next := d.Record.Report
 		idle := next.NodeId == last.NodeId && next.SourceRevision == last.SourceRevision && next.Error == last.Error &&
-			next.LagRevisions+last.LagRevisions == 0 && proto.Equal(next.Load, last.Load) && !underWay(d.record.Promotion) &&
-			max(next.UnixMs-next.CompleteUnixMs, last.UnixMs-last.CompleteUnixMs) < reportInterval.Milliseconds()
+			next.LagRevisions+last.LagRevisions == 0 && proto.Equal(next.Load, last.Load) && !UnderWay(d.Record.Promotion) &&
+			max(next.UnixMs-next.CompleteUnixMs, last.UnixMs-last.CompleteUnixMs) < ReportInterval.Milliseconds()
 		if age := next.UnixMs - last.UnixMs; idle && 0 <= age && age < idleReportInterval.Milliseconds() {
-			return errUnchanged
+			return ErrUnchanged
 		}
 		return nil
 	})

@@ -12,7 +12,6 @@ import (
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -28,25 +27,25 @@ const QuietWindow = 15 * time.Second
 
 var errBehind = errors.New("this copy does not catch up with the source")
 
-// attempt is one try at a promotion, from the step at which the session has found it. A target calls compare if that
-// is stepComparing, and then fence, confirm and commit.
-type attempt struct {
-	*session
+// Attempt is one try at a promotion, from the step at which the session has found it. A target calls Compare if that
+// is STEP_COMPARING, and then Fence, Confirm and Commit.
+type Attempt struct {
+	*Session
 	*adminpb.FollowPromotion
 	token uint64
 	// final is the fenced source's last revision.
 	final int64
-	// releaseLeases ends the turn that fence has taken.
+	// releaseLeases ends the turn that Fence has taken.
 	releaseLeases func()
 }
 
 // runAttempt runs an attempt from its step to its end. After a failure the session goes on.
-func (s *session) runAttempt(t *background.Task, p *adminpb.FollowPromotion) error {
-	a := &attempt{session: s, FollowPromotion: proto.CloneOf(p), token: s.record.FenceBase + p.Attempt, releaseLeases: func() {}}
-	cause := s.target.promote(t, a)
+func (s *Session) runAttempt(t *background.Task, p *adminpb.FollowPromotion) error {
+	a := &Attempt{Session: s, FollowPromotion: proto.CloneOf(p), token: s.record.FenceBase + p.Attempt, releaseLeases: func() {}}
+	cause := s.target.Promote(t, a)
 	a.releaseLeases()
 	if cause == nil {
-		s.end(nil)
+		s.End(nil)
 		return nil
 	}
 	if s.ended() || t.Stopped() || halts(cause) || errors.Is(cause, ingest.ErrDeposed) {
@@ -54,9 +53,9 @@ func (s *session) runAttempt(t *background.Task, p *adminpb.FollowPromotion) err
 	}
 	// The promotion may have committed after all. It has then deposed this writer, and the update fails.
 	var record *adminpb.FollowRecord
-	if err := s.update(t, func(d *draft) error {
-		d.failPromotion(cause.Error(), s.date(t))
-		record = d.record
+	if err := s.update(t, func(d *Draft) error {
+		d.FailPromotion(cause.Error(), s.date(t))
+		record = d.Record
 		return nil
 	}); err != nil {
 		return fmt.Errorf("%v; then: %w", cause, err)
@@ -65,8 +64,11 @@ func (s *session) runAttempt(t *background.Task, p *adminpb.FollowPromotion) err
 	return s.sweep(t, s.source, record)
 }
 
-// compare does the work that grows with the store, before any request is held. It passes each page of keys to visit.
-func (a *attempt) compare(t *background.Task, visit func(page) error) (err error) {
+// Compare does the work that grows with the store, before any request is held.
+func (a *Attempt) Compare(t *background.Task) error { return a.compareAndVisit(t, anyPage) }
+
+// compareAndVisit is Compare, and passes each page of keys to visit.
+func (a *Attempt) compareAndVisit(t *background.Task, visit func(page) error) (err error) {
 	if a.identity.Proxy {
 		return errProxy
 	}
@@ -98,7 +100,7 @@ func (a *attempt) compare(t *background.Task, visit func(page) error) (err error
 	}
 	release, ok := a.take(t, &a.leasesTurn)
 	if !ok {
-		return errEnded
+		return ErrEnded
 	}
 	defer release()
 	_, err = a.copyLeases(t, true)
@@ -106,24 +108,24 @@ func (a *attempt) compare(t *background.Task, visit func(page) error) (err error
 }
 
 // hold leaves as little as possible for the pause, and then has all servers hold their requests.
-func (a *attempt) hold(t *background.Task) error {
+func (a *Attempt) hold(t *background.Task) error {
 	if _, err := a.copyLeases(t, false); err != nil {
 		return err
 	}
 	if err := a.catchUp(t); err != nil {
 		return err
 	}
-	return a.advance(t, func(d *draft, p *adminpb.FollowPromotion) {
-		d.state.Mode, p.Step, p.ComparedKeys, p.HeldUnixMs = modePromoting, stepSwitching, a.ComparedKeys, a.date(t).UnixMilli()
+	return a.advance(t, func(d *Draft, p *adminpb.FollowPromotion) {
+		d.State.Mode, p.Step, p.ComparedKeys, p.HeldUnixMs = modePromoting, stepSwitching, a.ComparedKeys, a.date(t).UnixMilli()
 	})
 }
 
-// fence stops the source's writes, and brings the copy to its last keys and leases. It takes a fixed number of
+// Fence stops the source's writes, and brings the copy to its last keys and leases. It takes a fixed number of
 // round trips, whatever the size of the store.
-func (a *attempt) fence(t *background.Task) (err error) {
+func (a *Attempt) Fence(t *background.Task) (err error) {
 	release, ok := a.take(t, &a.leasesTurn)
 	if !ok {
-		return errEnded
+		return ErrEnded
 	}
 	if a.releaseLeases = release; a.Step == stepComparing {
 		if err := a.hold(t); err != nil {
@@ -134,12 +136,12 @@ func (a *attempt) fence(t *background.Task) (err error) {
 		return fmt.Errorf("fence the source: %w", err)
 	}
 	// A long list of leases is the slowest part of the pause, so it overlaps the drain.
-	leases := beside(t, a.session, a.listLeases)
+	leases := beside(t, a.Session, a.listLeases)
 	if a.final, err = a.drain(t); err != nil {
 		return err
 	}
 	if key := a.lastKey.Load(); key != nil {
-		// The copy of a tenant may have skipped final, which can be a neighbour's revision.
+		// If the source is a tenant, the copy may have skipped final, which can be a neighbour's revision.
 		if _, err := a.comparePage(t, *key, sampleKeys, a.writer.Revision()); err != nil {
 			return err
 		}
@@ -147,9 +149,9 @@ func (a *attempt) fence(t *background.Task) (err error) {
 	return a.copyFinalLeases(t, leases)
 }
 
-// confirm requires that the source has this fence and no other, and has not changed behind it. The revision of a
+// Confirm requires that the source has this fence and no other, and has not changed behind it. The revision of a
 // source that is a tenant goes on rising, so there only an event counts.
-func (a *attempt) confirm(t *background.Task) (err error) {
+func (a *Attempt) Confirm(t *background.Task) (err error) {
 	if err := a.checkFences(t, a.token, true); err != nil {
 		return err
 	}
@@ -165,11 +167,14 @@ func (a *attempt) confirm(t *background.Task) (err error) {
 	return err
 }
 
-// commit makes the target writable. cutover is nil unless that is a tenant which keeps the source's mod revisions.
-func (a *attempt) commit(t *background.Task, cutover *placementpb.Cutover) error {
-	if err := a.advance(t, func(d *draft, p *adminpb.FollowPromotion) {
-		d.leave(modeNone)
-		d.state.Cutover, d.record.LastChange = cutover, nil
+// Final returns the source's last revision, once Fence has succeeded.
+func (a *Attempt) Final() int64 { return a.final }
+
+// Commit makes the target writable. edit adds what the target records in the same commit.
+func (a *Attempt) Commit(t *background.Task, edit func(*Draft)) error {
+	if err := a.advance(t, func(d *Draft, p *adminpb.FollowPromotion) {
+		d.Leave(modeNone)
+		edit(d)
 		p.Step, p.Revision, p.SourceRevision, p.FenceToken, p.FenceRemains = stepDone, a.final, a.final, a.token, false
 		p.EndedUnixMs = a.date(t).UnixMilli()
 		p.PauseMs = max(p.EndedUnixMs-p.HeldUnixMs, 0)
@@ -178,16 +183,16 @@ func (a *attempt) commit(t *background.Task, cutover *placementpb.Cutover) error
 	}
 	a.Logger.Info("promoted this cluster", zap.Int64("revision", a.final))
 	if !a.identity.Hawser && FenceSuspendsAuth(a.identity.Version) && RecordOf(a.Cluster.State()).AuthEnabled {
-		a.Logger.Warn("the fenced etcd lets any client change its users and roles; stop it now", zap.String("version", storable(a.identity.Version)))
+		a.Logger.Warn("the fenced etcd lets any client change its users and roles; stop it now", zap.String("version", Storable(a.identity.Version)))
 	}
 	return nil
 }
 
 // advance commits the next step of an attempt that is still under way.
-func (a *attempt) advance(t *background.Task, edit func(*draft, *adminpb.FollowPromotion)) error {
-	return a.update(t, func(d *draft) error {
-		p := d.record.Promotion
-		if !underWay(p) || p.Attempt != a.Attempt {
+func (a *Attempt) advance(t *background.Task, edit func(*Draft, *adminpb.FollowPromotion)) error {
+	return a.update(t, func(d *Draft) error {
+		p := d.Record.Promotion
+		if !UnderWay(p) || p.Attempt != a.Attempt {
 			return ingest.ErrDeposed
 		}
 		edit(d, p)
@@ -195,7 +200,7 @@ func (a *attempt) advance(t *background.Task, edit func(*draft, *adminpb.FollowP
 	})
 }
 
-func (a *attempt) catchUp(t *background.Task) error {
+func (a *Attempt) catchUp(t *background.Task) error {
 	for left := t.Countdown(catchUpTimeout); left() > 0; {
 		revision, err := a.sourceRevision(t)
 		if err != nil {
@@ -213,7 +218,7 @@ func (a *attempt) catchUp(t *background.Task) error {
 }
 
 // drain returns the fenced source's last revision, once that is applied.
-func (a *attempt) drain(t *background.Task) (final int64, err error) {
+func (a *Attempt) drain(t *background.Task) (final int64, err error) {
 	if final, err = a.sourceRevision(t); err != nil {
 		return 0, err
 	}

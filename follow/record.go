@@ -26,12 +26,13 @@ const (
 	stepFailed    = adminpb.FollowPromotion_STEP_FAILED
 )
 
-// active reports whether the follower task runs in a mode.
-func active(mode placementpb.FollowMode) bool {
+// Active reports whether the follower task runs in a mode.
+func Active(mode placementpb.FollowMode) bool {
 	return mode == modeLoading || mode == modeFollowing || mode == modePromoting
 }
 
-func underWay(p *adminpb.FollowPromotion) bool {
+// UnderWay reports whether a promotion, which may be nil, has begun and not ended.
+func UnderWay(p *adminpb.FollowPromotion) bool {
 	return p.GetStep() == stepComparing || p.GetStep() == stepSwitching
 }
 
@@ -47,36 +48,36 @@ func RecordOf(state *placementpb.FollowState) *adminpb.FollowRecord {
 	return record
 }
 
-// draft is the replicated state while it is edited.
-type draft struct {
-	state  *placementpb.FollowState
-	record *adminpb.FollowRecord
-	// revision is the cluster's, as of the read.
-	revision int64
-	// bump is for an edit that makes the cluster writable.
-	bump int64
+// Draft is the replicated state while it is edited.
+type Draft struct {
+	State  *placementpb.FollowState
+	Record *adminpb.FollowRecord
+	// Revision is the copy's, as of the read.
+	Revision int64
+	// Bump is for an edit that makes the copy writable.
+	Bump int64
 }
 
-// errUnchanged ends an edit that has nothing to do.
-var errUnchanged = errors.New("unchanged")
+// ErrUnchanged ends an edit that has nothing to do.
+var ErrUnchanged = errors.New("unchanged")
 
-// update commits an edit by compare-and-swap, and repeats it after a conflict.
-func update(t *background.Task, cluster *ingest.Cluster, edit func(*draft) error) (*placementpb.FollowResult, error) {
+// Update commits an edit by compare-and-swap, and repeats it after a conflict.
+func Update(t *background.Task, cluster *ingest.Cluster, edit func(*Draft) error) (*placementpb.FollowResult, error) {
 	current, err := cluster.Read(t)
 	for err == nil {
-		d := draft{state: new(placementpb.FollowState), record: RecordOf(current.State), revision: current.Revision}
+		d := Draft{State: new(placementpb.FollowState), Record: RecordOf(current.State), Revision: current.Revision}
 		if current.State != nil {
-			d.state = proto.CloneOf(current.State)
+			d.State = proto.CloneOf(current.State)
 		}
-		if err = edit(&d); errors.Is(err, errUnchanged) {
+		if err = edit(&d); errors.Is(err, ErrUnchanged) {
 			return current, nil
 		} else if err != nil {
 			break
 		}
-		if d.state.Detail, err = proto.Marshal(d.record); err != nil {
+		if d.State.Detail, err = proto.Marshal(d.Record); err != nil {
 			break
 		}
-		if current, err = cluster.Change(t, d.state, d.bump); !errors.Is(err, ingest.ErrConflict) {
+		if current, err = cluster.Change(t, d.State, d.Bump); !errors.Is(err, ingest.ErrConflict) {
 			break
 		}
 		err = nil
@@ -84,25 +85,25 @@ func update(t *background.Task, cluster *ingest.Cluster, edit func(*draft) error
 	return current, err
 }
 
-// leave ends following in a mode, and erases the credentials. A stopped copy stays closed to anonymous clients.
-func (d *draft) leave(mode placementpb.FollowMode) {
-	d.state.Mode, d.state.Writer, d.state.Forward, d.state.FenceToken = mode, 0, false, 0
-	d.record.Source = &adminpb.FollowSource{Endpoints: d.record.Source.GetEndpoints(), RefuseAnonymous: mode == modeStopped && d.record.Source.GetRefuseAnonymous()}
-	d.record.Report.Load, d.record.Report.Error, d.record.Report.NodeId = nil, "", 0
+// Leave ends following in a mode, and erases the credentials. A stopped copy stays closed to anonymous clients.
+func (d *Draft) Leave(mode placementpb.FollowMode) {
+	d.State.Mode, d.State.Writer, d.State.Forward, d.State.FenceToken = mode, 0, false, 0
+	d.Record.Source = &adminpb.FollowSource{Endpoints: d.Record.Source.GetEndpoints(), RefuseAnonymous: mode == modeStopped && d.Record.Source.GetRefuseAnonymous()}
+	d.Record.Report.Load, d.Record.Report.Error, d.Record.Report.NodeId = nil, "", 0
 }
 
-// failPromotion ends the promotion under way, if there is one. Once that is committed the attempt
+// FailPromotion ends the promotion under way, if there is one. Once that is committed the attempt
 // can never succeed, so its fence may be released.
-func (d *draft) failPromotion(reason string, now time.Time) {
-	p := d.record.Promotion
-	if !underWay(p) {
+func (d *Draft) FailPromotion(reason string, now time.Time) {
+	p := d.Record.Promotion
+	if !UnderWay(p) {
 		return
 	}
 	if p.Step == stepSwitching {
-		d.state.Mode = modeFollowing
-		p.FenceRemains, p.FenceToken, p.PauseMs = true, d.record.FenceBase+p.Attempt, max(now.UnixMilli()-p.HeldUnixMs, 0)
+		d.State.Mode = modeFollowing
+		p.FenceRemains, p.FenceToken, p.PauseMs = true, d.Record.FenceBase+p.Attempt, max(now.UnixMilli()-p.HeldUnixMs, 0)
 	}
-	p.Step, p.Error, p.EndedUnixMs = stepFailed, storable(reason), now.UnixMilli()
+	p.Step, p.Error, p.EndedUnixMs = stepFailed, Storable(reason), now.UnixMilli()
 }
 
 // failedAttempts returns n if the attempts from 1 to n have failed.
@@ -114,8 +115,8 @@ func failedAttempts(record *adminpb.FollowRecord) uint64 {
 	return p.Attempt - 1
 }
 
-// halt deposes the writer. Samples could miss a difference, so following can resume only with a load.
-func (d *draft) halt() {
-	d.state.Mode, d.state.Writer = modeStopped, 0
-	d.record.Loaded, d.record.Suspect, d.record.Discard = false, true, false
+// Halt deposes the writer. Samples could miss a difference, so following can resume only with a load.
+func (d *Draft) Halt() {
+	d.State.Mode, d.State.Writer = modeStopped, 0
+	d.Record.Loaded, d.Record.Suspect, d.Record.Discard = false, true, false
 }

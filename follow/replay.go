@@ -12,14 +12,13 @@ import (
 	"github.com/hawser-kv/hawser/proto/wire"
 )
 
-// stageBacklog is the whole of replaySnapshot. Unlike a load, it does not keep a promotion from being requested.
+// stageBacklog is the whole of ReplaySnapshot. Unlike a load, it does not keep a promotion from being requested.
 const stageBacklog load.Stage = "catching up"
 
-// replaySnapshot applies the revisions of a snapshot that the copy lacks, as the events that a watch
+// ReplaySnapshot applies the revisions of a snapshot that the copy lacks, as the events that a watch
 // would have sent. The copy stays complete, so it goes on serving, and its watchers miss nothing.
 // It calls begin before the first event, to copy what the polls cannot until the replay is over.
-func (s *session) replaySnapshot(t *background.Task, begin func(*load.Snapshot) error) error {
-	s.showReplay(load.Progress{})
+func (s *Session) ReplaySnapshot(t *background.Task, begin func(*load.Snapshot) error) error {
 	defer s.progress.setLoad(load.Progress{})
 	began := t.Now()
 	snapshot, cost, err := s.download(t, s.showReplay)
@@ -38,13 +37,13 @@ func (s *session) replaySnapshot(t *background.Task, begin func(*load.Snapshot) 
 }
 
 // showReplay puts the progress of a replay in the status.
-func (s *session) showReplay(p load.Progress) {
+func (s *Session) showReplay(p load.Progress) {
 	p.Stage = stageBacklog
 	s.progress.setLoad(p)
 }
 
 // replayVersions checks the copy's last event against the snapshot, and applies the later ones.
-func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, begin func(*load.Snapshot) error) error {
+func (s *Session) replayVersions(t *background.Task, snapshot *load.Snapshot, begin func(*load.Snapshot) error) error {
 	var (
 		from    = s.writer.Revision()
 		last    = from
@@ -70,13 +69,13 @@ func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, be
 		events := batch
 		batch, size = nil, 0
 		s.showReplay(read)
-		return s.commit(t, events, min(through, last))
+		return s.Commit(t, events, min(through, last))
 	}
 	err := snapshot.Versions(func(v *mvcc.Version) error {
 		read.Done = min(read.Done+int64(len(v.Key)+len(v.Value)), read.Total)
 		switch {
 		case s.ended() || t.Stopped():
-			return errEnded
+			return ErrEnded
 		case v.Revision == from && snapshot.Compacted < from:
 			witness = eventOf(v)
 		case v.Revision > from:

@@ -18,8 +18,8 @@ import (
 // This file notices that a source was restored, although it has kept its cluster ID. A load would otherwise take the
 // keys that the source has lost for deleted ones.
 
-// errRestored ends a session, so that the next one compares the whole copy.
-var errRestored = errors.New("the source was restored since this follower last saw it")
+// ErrRestored ends a session, so that the next one compares the whole copy.
+var ErrRestored = errors.New("the source was restored since this follower last saw it")
 
 // Marks are what a restore changes in a source, as of one moment.
 type Marks struct {
@@ -66,12 +66,12 @@ func (m Marks) after(earlier *adminpb.FollowMarks) *adminpb.FollowMarks {
 }
 
 // noteRestore records that the source has begun a history with these marks. No earlier consent covers that.
-func (d *draft) noteRestore(m Marks) {
-	d.record.Diverged, d.record.Discard, d.record.Marks = true, false, m.after(nil)
+func (d *Draft) noteRestore(m Marks) {
+	d.Record.Diverged, d.Record.Discard, d.Record.Marks = true, false, m.after(nil)
 }
 
-// checkMarks returns errRestored once it has recorded a restore of the source. Its calls must not overlap.
-func (s *session) checkMarks(t *background.Task) error {
+// checkMarks returns ErrRestored once it has recorded a restore of the source. Its calls must not overlap.
+func (s *Session) checkMarks(t *background.Task) error {
 	now, err := sourceMarks(t, s.source, s.identity)
 	if err != nil {
 		return err
@@ -80,18 +80,18 @@ func (s *session) checkMarks(t *background.Task) error {
 		s.marks.Store(now.after(earlier))
 		return nil
 	}
-	if err := s.update(t, func(d *draft) error {
+	if err := s.update(t, func(d *Draft) error {
 		d.noteRestore(now)
 		return nil
 	}); err != nil {
 		return err
 	}
 	s.marks.Store(now.after(nil))
-	return errRestored
+	return ErrRestored
 }
 
 // lineageOf says how far a load may trust that a snapshot continues the copy.
-func (s *session) lineageOf(snapshot *load.Snapshot) (load.Lineage, error) {
+func (s *Session) lineageOf(snapshot *load.Snapshot) (load.Lineage, error) {
 	// An interrupted load has judged the bumps of its own snapshot.
 	judged := max(s.writer.Revision(), s.first.State.IncompleteUntil)
 	switch {
@@ -99,7 +99,7 @@ func (s *session) lineageOf(snapshot *load.Snapshot) (load.Lineage, error) {
 		return load.Accepted, nil
 	case s.record.Diverged:
 		return load.Restored, nil
-	case s.identity.Hawser || judged == emptyRevision || snapshot.Compacted <= judged:
+	case s.identity.Hawser || judged == EmptyRevision || snapshot.Compacted <= judged:
 		return load.Unsuspected, nil
 	}
 	bump, err := snapshot.LastBump()
@@ -109,26 +109,26 @@ func (s *session) lineageOf(snapshot *load.Snapshot) (load.Lineage, error) {
 	return load.Unsuspected, err
 }
 
-// resume prepares the record of a start that keeps its source, and returns the risk of a load from a restored one.
+// Resume prepares the record of a start that keeps its source, and returns the risk of a load from a restored one.
 // advice says how to keep the copy.
-func (c *candidate) resume(t *background.Task, d *draft, advice string) ([]risk.Risk, error) {
-	record := d.record
-	if c.marks.restoredSince(RecordOf(c.before.State).Marks) { // A later report may have marks from after these.
+func (c *Candidate) Resume(t *background.Task, d *Draft, advice string) ([]risk.Risk, error) {
+	record := d.Record
+	if c.marks.restoredSince(RecordOf(c.Before.State).Marks) { // A later report may have marks from after these.
 		d.noteRestore(c.marks)
 	}
-	if c.request.Discard {
+	if c.Request.Discard {
 		record.Diverged, record.Discard, record.Loaded, record.KeysAtRisk = false, true, false, 0
 	}
-	if !record.Diverged || d.revision <= emptyRevision {
+	if !record.Diverged || d.Revision <= EmptyRevision {
 		return nil, nil
 	}
 	record.Loaded = false
 	// While the source has the copy's revision, a load can compare the two.
-	compacted, err := c.source.Compacted(t, 0)
+	compacted, err := c.Source.Compacted(t, 0)
 	if err != nil {
 		return nil, errkind.Refuse("read the source's compacted revision: %v", err)
 	}
-	if compacted <= d.revision {
+	if compacted <= d.Revision {
 		return nil, nil
 	}
 	if isContradicted(record) {
@@ -139,5 +139,5 @@ func (c *candidate) resume(t *background.Task, d *draft, advice string) ([]risk.
 		keys = risk.Amount(record.KeysAtRisk, "key") + " of this copy"
 	}
 	return []risk.Risk{risk.New(risk.Discard, false, "the source was restored or replaced, and has no history of this copy's revision %d, "+
-		"so a load would delete or overwrite %s; %s", d.revision, keys, advice)}, nil
+		"so a load would delete or overwrite %s; %s", d.Revision, keys, advice)}, nil
 }

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
@@ -18,14 +16,12 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// session is the work under one writer token and one connection. Its tasks end together, and the
-// next session starts from the replicated state alone.
-type session struct {
+// Session is the work under one writer token and one connection. Its tasks end together, and the
+// next session starts from the replicated state alone. A Target may use its exported methods, and read its Config.
+type Session struct {
 	*Config
-	target target
-	writer writer
-	// read reads the copy at a revision of the source.
-	read func(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error)
+	target Target
+	writer Copy
 	// first and record are as of the takeover.
 	first  *placementpb.FollowResult
 	record *adminpb.FollowRecord
@@ -67,25 +63,31 @@ type session struct {
 }
 
 // newSession returns the session of a writer that has just taken over.
-func (f *follower) newSession(t *background.Task, writer *ingest.Writer, first *placementpb.FollowResult) *session {
-	s := &session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: f.Cluster.Changed(), backoffs: &f.backoffs}
+func (f *Follower) newSession(t *background.Task, writer *ingest.Writer, first *placementpb.FollowResult) *Session {
+	s := &Session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: f.Cluster.Changed(), backoffs: &f.backoffs}
 	now := t.Now()
 	s.marks.Store(s.record.Marks)
 	s.progress.resume(s.record.Report, s.Date(now), now)
-	s.target = f.newTarget(s, writer)
+	s.target, s.writer = f.newTarget(s, writer)
 	return s
 }
 
+// Taken returns the follow state as of the takeover. It is immutable.
+func (s *Session) Taken() *placementpb.FollowState { return s.first.State }
+
+// Source returns the session's connection, and who has answered on it. It is for the phases of a target.
+func (s *Session) Source() (Source, standby.SourceIdentity) { return s.source, s.identity }
+
 // run returns when all tasks of the session have, with the first error. That is nil if the work
 // has moved elsewhere or is done.
-func (s *session) run(t *background.Task) (err error) {
+func (s *Session) run(t *background.Task) (err error) {
 	if s.source, err = s.Dial(s.record.Source); err != nil {
 		return err
 	}
 	s.spawn(t, s.copyChanges)
-	s.every(t, reportInterval, func(t *background.Task) { _ = s.report(t) }) // A missing report shows in the status, and the next one replaces it.
+	s.Every(t, ReportInterval, func(t *background.Task) { _ = s.report(t) }) // A missing report shows in the status, and the next one replaces it.
 	s.supervise(t)
-	s.end(nil)
+	s.End(nil)
 	s.source.Close()
 	for s.tasks.Load() > 0 && t.Wait(s.wake, background.Forever) {
 	}
@@ -93,7 +95,7 @@ func (s *session) run(t *background.Task) (err error) {
 }
 
 // supervise starts the promotions that operators request, until the session must end.
-func (s *session) supervise(t *background.Task) {
+func (s *Session) supervise(t *background.Task) {
 	var seen *placementpb.FollowState
 	var requested *adminpb.FollowPromotion
 	var started uint64
@@ -104,7 +106,7 @@ func (s *session) supervise(t *background.Task) {
 			}
 			seen, requested = state, RecordOf(state).Promotion
 		}
-		if p := requested; underWay(p) && p.Attempt != started && s.live.Load() {
+		if p := requested; UnderWay(p) && p.Attempt != started && s.live.Load() {
 			started = p.Attempt
 			s.spawn(t, func(t *background.Task) error { return s.runAttempt(t, p) })
 		}
@@ -115,20 +117,20 @@ func (s *session) supervise(t *background.Task) {
 }
 
 // conclude records the error that ended the session, and reports whether a fence must be released.
-func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) {
+func (s *Session) conclude(t *background.Task, cause error) (fenceRemains bool) {
 	s.progress.setLoad(load.Progress{})
 	s.progress.setError(jobChanges, cause)
 	// If this fails, the next session meets the same cause.
-	_ = s.update(t, func(d *draft) error {
-		s.target.fillReport(t, d)
-		fenceRemains = d.state.Mode == modePromoting
-		d.failPromotion(cause.Error(), s.date(t))
-		if errors.Is(cause, errReload) {
-			d.state.Mode, d.record.Loaded = modeLoading, false
+	_ = s.update(t, func(d *Draft) error {
+		s.fillReport(t, d)
+		fenceRemains = d.State.Mode == modePromoting
+		d.FailPromotion(cause.Error(), s.date(t))
+		if errors.Is(cause, ErrReload) {
+			d.State.Mode, d.Record.Loaded = modeLoading, false
 		}
 		if halts(cause) {
-			d.halt()
-			s.target.explainHalt(d, cause)
+			d.Halt()
+			s.target.ExplainHalt(d, cause)
 		}
 		return nil
 	})
@@ -136,9 +138,9 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 }
 
 // update edits the replicated state unless another writer has taken over.
-func (s *session) update(t *background.Task, edit func(*draft) error) error {
-	_, err := update(t, s.Cluster, func(d *draft) error {
-		if d.state.Writer != s.first.State.Writer {
+func (s *Session) update(t *background.Task, edit func(*Draft) error) error {
+	_, err := Update(t, s.Cluster, func(d *Draft) error {
+		if d.State.Writer != s.first.State.Writer {
 			return ingest.ErrDeposed
 		}
 		return edit(d)
@@ -147,21 +149,21 @@ func (s *session) update(t *background.Task, edit func(*draft) error) error {
 }
 
 // spawn starts a task whose error ends the session.
-func (s *session) spawn(t *background.Task, run func(*background.Task) error) {
+func (s *Session) spawn(t *background.Task, run func(*background.Task) error) {
 	s.tasks.Add(1)
 	t.Group().Go(func(t *background.Task) {
 		if err := run(t); err != nil {
-			s.end(err)
+			s.End(err)
 		}
 		s.tasks.Add(-1)
 		s.wake.Notify()
 	})
 }
 
-// every starts a task that calls f after each interval, until the session ends.
-func (s *session) every(t *background.Task, interval time.Duration, f func(*background.Task)) {
+// Every starts a task that calls f after each interval, until the session ends.
+func (s *Session) Every(t *background.Task, interval time.Duration, f func(*background.Task)) {
 	s.spawn(t, func(t *background.Task) error {
-		for s.pause(t, interval) {
+		for s.Pause(t, interval) {
 			f(t)
 		}
 		return nil
@@ -169,7 +171,7 @@ func (s *session) every(t *background.Task, interval time.Duration, f func(*back
 }
 
 // beside starts a call in another task. t may call result once, which waits for it.
-func beside[T any](t *background.Task, s *session, call func(*background.Task) (T, error)) (result func() (T, error)) {
+func beside[T any](t *background.Task, s *Session, call func(*background.Task) (T, error)) (result func() (T, error)) {
 	var done background.Signal
 	var value T
 	var err error
@@ -180,13 +182,14 @@ func beside[T any](t *background.Task, s *session, call func(*background.Task) (
 	})
 	return func() (none T, _ error) {
 		if !t.Wait(&done, background.Forever) {
-			return none, errEnded
+			return none, ErrEnded
 		}
 		return value, err
 	}
 }
 
-func (s *session) end(err error) {
+// End ends the session with an error, which may be nil. Only the first call counts.
+func (s *Session) End(err error) {
 	if s.outcome.CompareAndSwap(nil, &err) {
 		s.sleepers.notify()
 		s.awaiters.notify()
@@ -194,16 +197,16 @@ func (s *session) end(err error) {
 	}
 }
 
-func (s *session) ended() bool { return s.outcome.Load() != nil }
+func (s *Session) ended() bool { return s.outcome.Load() != nil }
 
-// pause sleeps, and reports whether the session goes on.
-func (s *session) pause(t *background.Task, d time.Duration) bool {
+// Pause sleeps, and reports whether the session goes on.
+func (s *Session) Pause(t *background.Task, d time.Duration) bool {
 	s.sleepers.wait(t, d, s.ended)
 	return !s.ended() && !t.Stopped()
 }
 
 // awaitRevision reports whether the copy has reached one of the source's revisions in time.
-func (s *session) awaitRevision(t *background.Task, revision int64, timeout time.Duration) bool {
+func (s *Session) awaitRevision(t *background.Task, revision int64, timeout time.Duration) bool {
 	reached := func() bool { return s.writer.Revision() >= revision }
 	for left := t.Countdown(timeout); !reached() && left() > 0 && !s.ended() && !t.Stopped(); {
 		s.requestProgress()
@@ -214,7 +217,7 @@ func (s *session) awaitRevision(t *background.Task, revision int64, timeout time
 
 // requestProgress skips etcd, whose revisions all have events, and whose progress notifications can
 // overtake events in some versions.
-func (s *session) requestProgress() {
+func (s *Session) requestProgress() {
 	if s.identity.Hawser && s.live.Load() {
 		s.stream.RequestProgress()
 	}
@@ -222,7 +225,7 @@ func (s *session) requestProgress() {
 
 // take waits for a turn, and reports whether the session goes on. If so, the caller releases the turn.
 // The wait ends with the session, because the task that has the turn does.
-func (s *session) take(t *background.Task, lock *background.Lock) (release func(), ok bool) {
+func (s *Session) take(t *background.Task, lock *background.Lock) (release func(), ok bool) {
 	release, err := lock.Take(t)
 	if err != nil {
 		return nil, false

@@ -1,6 +1,7 @@
-// Package follow keeps this cluster, or one of its tenants, a copy of another cluster, its source, and promotes it
+// Package follow keeps this cluster a copy of another cluster, its source, and promotes it
 // (DESIGN.md). It runs the follower task and the operator's commands. Below it, ingest holds the follow state and writes
 // a source's revisions (R14), load brings a copy to a snapshot, and preflight judges facts about both clusters.
+// tenantmove has a tenant follow instead, through Target and Rules.
 //
 // It releases no fence before the failure of its attempt is committed, and shows no credential.
 package follow

@@ -60,7 +60,7 @@ func (p *spool) add(changes standby.SourceChanges, size int64) (int64, error) {
 	defer p.mu.Unlock()
 	encoded, err := proto.Marshal(&pb.WatchResponse{Events: changes.Events})
 	if err != nil || p.file == nil {
-		return size, cmp.Or(err, errEnded)
+		return size, cmp.Or(err, ErrEnded)
 	}
 	if _, err := p.file.Write(encoded); err != nil {
 		return size, err
@@ -81,7 +81,7 @@ func (p *spool) Next(t *background.Task, timeout time.Duration) (standby.SourceC
 			break
 		}
 		if p.caughtUp.Store(true); !t.Sleep(spoolPoll) {
-			return standby.SourceChanges{}, errEnded
+			return standby.SourceChanges{}, ErrEnded
 		}
 	}
 	if p.free(); p.err != nil {
@@ -126,25 +126,25 @@ func (p *spool) Close() {
 	p.free()
 }
 
-// watchAhead opens the session's stream before a snapshot is fetched, and spools it. It returns the stream's first revision.
-func (c *tenantCopy) watchAhead(t *background.Task) (from int64, _ error) {
-	from, err := c.sourceRevision(t)
+// WatchAhead opens the session's stream before a snapshot is fetched, and spools it. It returns the stream's first revision.
+func (s *Session) WatchAhead(t *background.Task) (from int64, _ error) {
+	from, err := s.sourceRevision(t)
 	if err != nil {
 		return 0, err
 	}
-	stream, err := c.source.Watch(t, from)
+	stream, err := s.source.Watch(t, from)
 	if err != nil {
 		return 0, fmt.Errorf("watch the source: %w", err)
 	}
-	p, space := &spool{SourceStream: stream}, c.Load.ServerSpace()
-	c.stream = p
+	p, space := &spool{SourceStream: stream}, s.Load.ServerSpace()
+	s.stream = p
 	if p.file, err = space.Open(); err != nil {
-		return 0, c.Load.Explain(err)
+		return 0, s.Load.Explain(err)
 	}
-	c.spawn(t, func(t *background.Task) error {
+	s.spawn(t, func(t *background.Task) error {
 		p.fill(t, func(size int64) bool {
 			// A brief lack of space must not end a spool that takes hardly any.
-			return !c.ended() && !t.Stopped() && (size < spoolBatchBytes || space.Require(spoolBatchBytes) == nil)
+			return !s.ended() && !t.Stopped() && (size < spoolBatchBytes || space.Require(spoolBatchBytes) == nil)
 		})
 		return nil
 	})

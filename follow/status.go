@@ -38,9 +38,9 @@ func StatusOf(state *placementpb.FollowState, revision int64, now time.Time) *ad
 	lag := time.Duration(report.UnixMs-report.CompleteUnixMs) * time.Millisecond
 	silent := now.Sub(time.UnixMilli(report.UnixMs)) > 2*idleReportInterval
 	switch {
-	case silent || mode == modeStopped || lag >= reportInterval && report.Error != "":
+	case silent || mode == modeStopped || lag >= ReportInterval && report.Error != "":
 		lag, s.LagRevisions = now.Sub(time.UnixMilli(report.CompleteUnixMs)), s.SourceRevision-revision
-	case lag < reportInterval && report.LagRevisions == 0:
+	case lag < ReportInterval && report.LagRevisions == 0:
 		lag = 0
 	}
 	if silent && mode != modeStopped && s.Error == "" {

@@ -24,31 +24,35 @@ func Start(g *background.Group, cfg Config) {
 	if cfg.NoTasks {
 		return
 	}
-	f := &follower{Config: cfg, newTarget: newClusterCopy}
+	f := NewFollower(cfg, newClusterCopy)
 	g.Go(func(t *background.Task) {
 		for !t.Stopped() {
-			f.step(t, f.Cluster.State())
+			f.Step(t, f.Cluster.State())
 		}
 	})
 }
 
-// follower runs one session after another.
-type follower struct {
+// Follower runs one session after another.
+type Follower struct {
 	Config
-	// newTarget also sets the session's writer and read.
-	newTarget func(*session, *ingest.Writer) target
+	newTarget NewTarget
 	failing   background.Episode
 	pause     time.Duration
 	backoffs  backoffs
 }
 
-// step runs one session in a state, or waits for a state in which it can.
-func (f *follower) step(t *background.Task, state *placementpb.FollowState) {
+// NewFollower returns a follower whose sessions copy into the targets of newTarget. It starts nothing.
+func NewFollower(cfg Config, newTarget NewTarget) *Follower {
+	return &Follower{Config: cfg, newTarget: newTarget}
+}
+
+// Step runs one session in a state, or waits for a state in which it can.
+func (f *Follower) Step(t *background.Task, state *placementpb.FollowState) {
 	record := RecordOf(state)
 	// A halted follower keeps its credentials, so it can still release its fence.
-	mustRelease := record.Promotion.GetFenceRemains() && (active(state.GetMode()) || record.Halted != "")
+	mustRelease := record.Promotion.GetFenceRemains() && (Active(state.GetMode()) || record.Halted != "")
 	switch {
-	case !active(state.GetMode()) && !mustRelease:
+	case !Active(state.GetMode()) && !mustRelease:
 		f.pause = 0
 		t.Wait(f.Cluster.Changed(), background.Forever)
 	case !f.Leads():
@@ -63,9 +67,9 @@ func (f *follower) step(t *background.Task, state *placementpb.FollowState) {
 	}
 }
 
-func (f *follower) runSession(t *background.Task) {
+func (f *Follower) runSession(t *background.Task) {
 	current, err := f.Cluster.Read(t)
-	if err != nil || !active(current.State.GetMode()) {
+	if err != nil || !Active(current.State.GetMode()) {
 		return
 	}
 	if current.State.Writer == 0 { // An operator has started following.
@@ -97,12 +101,12 @@ func (f *follower) runSession(t *background.Task) {
 }
 
 // backOff ends early when an operator has changed the settings, which deposes the writer.
-func (f *follower) backOff(t *background.Task) {
+func (f *Follower) backOff(t *background.Task) {
 	f.pause = background.NextPause(f.pause, firstRetryPause, maxRetryPause)
 	left := t.Countdown(f.pause)
 	t.Sleep(firstRetryPause)
 	for left() > 0 {
-		if state := f.Cluster.State(); active(state.GetMode()) && state.Writer == 0 || !t.Wait(f.Cluster.Changed(), left()) {
+		if state := f.Cluster.State(); Active(state.GetMode()) && state.Writer == 0 || !t.Wait(f.Cluster.Changed(), left()) {
 			return
 		}
 	}

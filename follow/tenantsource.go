@@ -21,7 +21,7 @@ const expiryGrace = 3 * time.Second
 
 // checkOwnLeases fails a promotion if a key has a lease that is not the tenant's, because that would stay behind.
 // leased has a key for each lease that the copy has had before this call.
-func (a *attempt) checkOwnLeases(t *background.Task, leased map[int64][]byte) error {
+func (a *Attempt) checkOwnLeases(t *background.Task, leased map[int64][]byte) error {
 	if len(leased) == 0 {
 		return nil
 	}
@@ -41,8 +41,8 @@ func (a *attempt) checkOwnLeases(t *background.Task, leased map[int64][]byte) er
 			case left() <= 0:
 				return fmt.Errorf("the key %.100q has a lease that is not the tenant's, and would never expire here; "+
 					"put it again without that lease, or revoke the lease as root of the source", leased[id])
-			case !a.pause(t, leaderPoll):
-				return errEnded
+			case !a.Pause(t, leaderPoll):
+				return ErrEnded
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/tenantmove"
 	"github.com/hawser-kv/hawser/internal/availability"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -34,7 +35,7 @@ type Frontend struct {
 	// FollowAdmin starts, promotes, stops and fences.
 	FollowAdmin *follow.Admin
 	// Moves is the same two for the tenants that follow a source.
-	Moves *follow.Tenants
+	Moves *tenantmove.Moves
 	// Gates decide what becomes of the requests of those tenants.
 	Gates *moveGates
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
+	"github.com/hawser-kv/hawser/follow/tenantmove"
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -18,8 +19,8 @@ import (
 )
 
 // newMoves needs the keyspace.
-func newMoves(f *Frontend) *follow.Tenants {
-	return follow.NewTenants(f.followConfig(), &follow.CopyNode{
+func newMoves(f *Frontend) *tenantmove.Moves {
+	return tenantmove.New(f.followConfig(), &tenantmove.Node{
 		Sequencer: f.Client, Router: f.Router, Admission: f.Keyspace.Admission, Quotas: f.Policy.Gate,
 		Users: f.Auth.View, Policy: f.Policy.Current,
 		LowSpace: f.local.lowSpace, MinTTL: LeaseConfig(f.cfg.electionTimeout()).MinTTL,

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/follow/tenantmove"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -155,7 +156,7 @@ func (m *member) explain(err error) error {
 		strings.HasSuffix(message, "permission denied") && s.Code() != codes.Unavailable:
 		return fmt.Errorf("%w (%s: %s)", follow.ErrDenied, m.name, message)
 	case errors.Is(err, followwire.ErrHasTenants):
-		return follow.ErrShared
+		return tenantmove.ErrShared
 	case s.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("%s: no answer in time%s", m.name, m.proxyNote())
 	case s.Code() == codes.Unavailable:

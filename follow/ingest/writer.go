@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/background"
@@ -42,6 +43,11 @@ func (w *Writer) Revision() int64 { return w.revision.Load() }
 // Read is Cluster.Read.
 func (w *Writer) Read(t *background.Task) (*placementpb.FollowResult, error) {
 	return w.cluster.Read(t)
+}
+
+// Range is Cluster.Range.
+func (w *Writer) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return w.cluster.Range(t, r)
 }
 
 // View reads spans, which ascend, in the state that the writer has left. It waits until the ranges have applied that,

@@ -13,7 +13,7 @@ import (
 // components are the files whose background work runs only through package background, so
 // that the simulation runs it as a server does.
 var components = []string{
-	"backup/datadir/*", "backup/export/schedule*", "follow/*", "follow/ingest/*", "follow/load/*", "follow/preflight/*",
+	"backup/datadir/*", "backup/export/schedule*", "follow/*", "follow/ingest/*", "follow/load/*", "follow/preflight/*", "follow/tenantmove/*",
 	"internal/availability/*", "internal/capacity/monitor*", "internal/tenancy/*", "internal/usage/*",
 	"placement/*", "placement/client/alarm*", "placement/client/contact*", "placement/client/retry*", "placement/membership/*",
 	"placement/autocompact/*", "placement/catchup/*", "placement/expiry/*", "placement/leaders/*", "placement/retention/*",

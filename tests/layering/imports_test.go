@@ -91,7 +91,8 @@ backup/...            backup/... placement/... range/... !backup/s3 !net !raft
 follow/errkind        !time !net !os !raft !grpc !pebble
 follow/ingest         follow/errkind proxy/router !net !os !raft !grpc !pebble
 follow/load           backup backup/etcdfile follow/ingest !net !os !raft !grpc !pebble
-follow                backup follow/errkind follow/ingest follow/load backup/etcdfile placement/auth proxy/... !proxy !net !os !raft !grpc !pebble
+follow                backup/etcdfile follow/errkind follow/ingest follow/load placement/auth proxy/standby !net !os !raft !grpc !pebble
+follow/tenantmove     backup follow follow/errkind follow/ingest follow/load placement/auth proxy/... !proxy !net !os !raft !grpc !pebble
 follow/preflight      backup/etcdfile follow proxy/standby !net !os !raft !grpc !pebble
 follow/grpcsource     follow/... proxy/standby !os !raft !pebble
 

@@ -97,7 +97,7 @@ var moveMutants = []mutant{
 	{
 		name: "copy-outlives-failure", rule: "R19",
 		change: "A move's writer skips a batch whose write has failed.",
-		edits:  []edit{{"follow/tenantcopy_copy.go", "return fmt.Errorf(\"write the tenant's keys: %w\", err)", "return nil"}},
+		edits:  []edit{{"follow/tenantmove/writer.go", "return fmt.Errorf(\"write the tenant's keys: %w\", err)", "return nil"}},
 	},
 	{
 		name: "import-drops-mod-revisions", rule: "R18",
@@ -107,19 +107,19 @@ var moveMutants = []mutant{
 	{
 		name: "load-replaces-only-copy", rule: "R19",
 		change: "A load takes a snapshot that contradicts the tenant's keys.",
-		edits:  []edit{{"follow/tenantcopy_load.go", "check.copy = c.listing(t, 0)", "check.copy = nil"}},
+		edits:  []edit{{"follow/tenantmove/load.go", "check.copy = c.listing(t, 0)", "check.copy = nil"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestMoveInKeepsTheOnlyCopyOfAnEmptiedSource"},
 	},
 	{
 		name: "move-passes-ceiling", rule: "R19",
 		change: "A move applies revisions above its ceiling.",
-		edits:  []edit{{"follow/tenantcopy_ceiling.go", "case revision <= closed.ImportCeiling:", "case true:"}},
+		edits:  []edit{{"follow/tenantmove/ceiling.go", "case revision <= closed.ImportCeiling:", "case true:"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestMoveInHaltsAtItsCeiling"},
 	},
 	{
 		name: "early-checkpoint", rule: "R19",
 		change: "A writer sets a checkpoint although the tenant may have later changes.",
-		edits:  []edit{{"follow/tenantcopy_copy.go", "; revision >= c.ahead {", "; true {"}},
+		edits:  []edit{{"follow/tenantmove/writer.go", "; revision >= c.ahead {", "; true {"}},
 	},
 	{
 		name: "forward-unconfirmed", rule: "R19",

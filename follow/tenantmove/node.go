@@ -1,4 +1,4 @@
-package follow
+package tenantmove
 
 import (
 	"bytes"
@@ -26,21 +26,20 @@ const (
 	root = "root"
 	// A load waits while another has run for less than loadPatience. So a source that hangs delays nobody for long.
 	loadPatience = time.Minute
+	// loadTurnPoll is how often a waiting load looks for its turn.
+	loadTurnPoll = 100 * time.Millisecond
 )
 
-// errReload means that the copy can continue only from a new snapshot.
-var errReload = errors.New("the tenant must be loaded again")
-
-// moveSequencer is the node's session with the sequencer: *client.Client.
-type moveSequencer interface {
+// Sequencer is the node's session with the sequencer: *client.Client.
+type Sequencer interface {
 	ingest.Sequencer
 	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
 	GrantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 }
 
-// CopyNode is what all the copies on one node share. It is safe for concurrent use.
-type CopyNode struct {
-	Sequencer moveSequencer
+// Node is what all the copies on one node share. It is safe for concurrent use.
+type Node struct {
+	Sequencer Sequencer
 	Router    *router.Router
 	Admission *admission.Controller
 	Quotas    *quota.PrefixGate
@@ -57,7 +56,7 @@ type CopyNode struct {
 }
 
 // State returns the access to a tenant's follow state.
-func (n *CopyNode) State(tenant uint64) *ingest.Cluster {
+func (n *Node) State(tenant uint64) *ingest.Cluster {
 	return ingest.NewCluster(ingest.ClusterConfig{Sequencer: n.Sequencer, Router: n.Router, LowSpace: n.LowSpace, Tenant: tenant})
 }
 
@@ -65,7 +64,7 @@ func (n *CopyNode) State(tenant uint64) *ingest.Cluster {
 type sourceSize struct{ Revision, Keys, Bytes, Leases int64 }
 
 // CheckRoom returns errUnfit if a source is too large for a tenant, or its revision for the cluster.
-func (n *CopyNode) CheckRoom(tenant *placementpb.Tenant, s sourceSize) error {
+func (n *Node) CheckRoom(tenant *placementpb.Tenant, s sourceSize) error {
 	if limit := int64(wire.MaxImportNumber - fixedHeadroom); s.Revision > limit {
 		return unfit("the source is at revision %d, and a tenant takes at most %d, so that no source uses up the cluster's revisions", s.Revision, limit)
 	}
@@ -86,7 +85,7 @@ func (n *CopyNode) CheckRoom(tenant *placementpb.Tenant, s sourceSize) error {
 }
 
 // CheckEmpty returns errUnfit if a tenant has keys or leases that no import has written.
-func (n *CopyNode) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) error {
+func (n *Node) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) error {
 	if tenant.Import.GetLoading() {
 		return nil
 	}
@@ -102,7 +101,7 @@ func (n *CopyNode) CheckEmpty(t *background.Task, tenant *placementpb.Tenant) er
 }
 
 // runAdmitted runs a request within the tenant's quota, and its share of the node.
-func (n *CopyNode) runAdmitted(t *background.Task, tenant *placementpb.Tenant, req *mvcc.Request) (_ *mvcc.Result, err error) {
+func (n *Node) runAdmitted(t *background.Task, tenant *placementpb.Tenant, req *mvcc.Request) (_ *mvcc.Result, err error) {
 	sent := false
 	if charge := n.Quotas.Enter(req); charge != nil {
 		defer func() { charge.Done(sent && err != nil && !errors.Is(err, router.ErrStalePermit)) }()
@@ -128,7 +127,7 @@ func (n *CopyNode) runAdmitted(t *background.Task, tenant *placementpb.Tenant, r
 	return ingest.Run(t, n.Router, req)
 }
 
-func (n *CopyNode) listLeases(t *background.Task, tenant uint64) (*placementpb.FollowResult, error) {
+func (n *Node) listLeases(t *background.Task, tenant uint64) (*placementpb.FollowResult, error) {
 	return ask(t, func(done func(*placementpb.FollowResult, error)) func() {
 		return n.Sequencer.Follow(&placementpb.FollowRequest{Tenant: tenant, ListLeases: true}, done)
 	})

@@ -1,4 +1,4 @@
-package follow
+package tenantmove
 
 import (
 	"errors"
@@ -21,7 +21,7 @@ func (lostSource) Revision(*background.Task) (int64, error)               { retu
 func (lostSource) TTLs(*background.Task, []int64) ([]ingest.Lease, error) { return nil, nil }
 
 // KeepsCheckpoint reports whether no compaction has removed the checkpoint of a move. It changes nothing.
-func (n *CopyNode) KeepsCheckpoint(t *background.Task, closed *placementpb.Tenant, state *placementpb.FollowState) (bool, error) {
+func (n *Node) KeepsCheckpoint(t *background.Task, closed *placementpb.Tenant, state *placementpb.FollowState) (bool, error) {
 	req := tenant.Of(closed).Request(&mvcc.Request{Range: &pb.RangeRequest{Key: []byte{0}}, Permit: placementpb.Unchecked})
 	req.Range.Revision = state.CopiedAt
 	_, err := n.runAdmitted(t, closed, req)

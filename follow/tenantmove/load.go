@@ -1,4 +1,4 @@
-package follow
+package tenantmove
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
@@ -27,7 +28,7 @@ const (
 )
 
 // Pacer returns the pacer for a task that downloads, loads or compares a whole source beside other tenants.
-func (n *CopyNode) Pacer(t *background.Task) *background.Pacer {
+func (n *Node) Pacer(t *background.Task) *background.Pacer {
 	return background.NewPacer(slice, t.Now, func(worked time.Duration) {
 		if rest := n.Admission.Yield(worked); rest > 0 {
 			t.Sleep(rest)
@@ -53,7 +54,7 @@ func (c *tenantWriter) Load(t *background.Task, s *load.Snapshot, opts load.Opti
 	}); err != nil {
 		return nil, err
 	}
-	return last.Cutover(max(s.Compacted, emptyRevision), s.Revision, true), c.change(t, func() error {
+	return last.Cutover(max(s.Compacted, follow.EmptyRevision), s.Revision, true), c.change(t, func() error {
 		size, err := c.survey(t, s, keys)
 		if err != nil {
 			return err

@@ -1,4 +1,4 @@
-package follow
+package tenantmove
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -42,7 +43,7 @@ type guardDuty struct {
 }
 
 func guardDutyOf(state *placementpb.FollowState) guardDuty {
-	record := RecordOf(state)
+	record := follow.RecordOf(state)
 	if !state.ReadOnly() || record.Shared || record.Diverged {
 		return guardDuty{}
 	}
@@ -72,7 +73,7 @@ func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
 	if err != nil {
 		return err
 	}
-	if id.ClusterID != RecordOf(f.Cluster.State()).SourceClusterId {
+	if id.ClusterID != follow.RecordOf(f.Cluster.State()).SourceClusterId {
 		return nil // The connections for forwarding reject another cluster.
 	}
 	var checked uint64
@@ -91,7 +92,7 @@ func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
 }
 
 // checkTenants looks for tenants unless the source's auth revision is the checked one, and returns that revision.
-func (f *tenantFollower) checkTenants(t *background.Task, source Source, id standby.SourceIdentity, checked uint64) (uint64, error) {
+func (f *tenantFollower) checkTenants(t *background.Task, source follow.Source, id standby.SourceIdentity, checked uint64) (uint64, error) {
 	users, err := source.Auth(t)
 	if err != nil || users.Revision == checked {
 		return checked, err
@@ -100,9 +101,9 @@ func (f *tenantFollower) checkTenants(t *background.Task, source Source, id stan
 }
 
 // recordRevision keeps the source's last known revision current, which a forced promotion must pass.
-func (f *tenantFollower) recordRevision(t *background.Task, source Source, duty guardDuty) error {
+func (f *tenantFollower) recordRevision(t *background.Task, source follow.Source, duty guardDuty) error {
 	state := f.Cluster.State()
-	known := max(RecordOf(state).Report.SourceRevision, state.GetCopied())
+	known := max(follow.RecordOf(state).Report.SourceRevision, state.GetCopied())
 	revision, err := source.Revision(t)
 	switch {
 	case err != nil || revision == known:
@@ -110,11 +111,11 @@ func (f *tenantFollower) recordRevision(t *background.Task, source Source, duty 
 	case revision < known:
 		return errRevisionFell
 	}
-	_, err = update(t, f.Cluster, func(d *draft) error {
-		if !duty.appliesTo(d.state) || revision <= d.record.Report.SourceRevision {
-			return errUnchanged
+	_, err = follow.Update(t, f.Cluster, func(d *follow.Draft) error {
+		if !duty.appliesTo(d.State) || revision <= d.Record.Report.SourceRevision {
+			return follow.ErrUnchanged
 		}
-		d.record.Report.SourceRevision = revision
+		d.Record.Report.SourceRevision = revision
 		return nil
 	})
 	return err
@@ -122,12 +123,12 @@ func (f *tenantFollower) recordRevision(t *background.Task, source Source, duty 
 
 // endForwarding halts the move, and deposes any session. After a failure, the guard finds the cause again.
 func (f *tenantFollower) endForwarding(t *background.Task, duty guardDuty, cause error) {
-	_, err := update(t, f.Cluster, func(d *draft) error {
-		if !duty.appliesTo(d.state) {
+	_, err := follow.Update(t, f.Cluster, func(d *follow.Draft) error {
+		if !duty.appliesTo(d.State) {
 			return errNoMove
 		}
-		d.failPromotion(cause.Error(), f.date(t))
-		d.halt()
+		d.FailPromotion(cause.Error(), f.Date(t.Now()))
+		d.Halt()
 		f.move.explainHalt(d, cause)
 		return nil
 	})

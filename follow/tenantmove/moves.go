@@ -1,4 +1,9 @@
-package follow
+// Package tenantmove moves a live cluster into a tenant of this one (R19, DESIGN.md). It gives package follow a Target
+// and Rules for a closed tenant, and runs a follower task for each open move. proxy/move serves the tenant's clients
+// meanwhile.
+//
+// It never writes to a tenant after a failed write, or changes a copy that contradicts its snapshot.
+package tenantmove
 
 import (
 	"cmp"
@@ -10,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -22,11 +28,11 @@ const tenantPageKeys = 1024
 // bytesPerMove is the window of a move's stream, its queue, and the batch that it writes.
 const bytesPerMove = 3 << 20
 
-// Tenants is a node's part in the moves into tenants (R19). Each has its own state, follower task and Admin, which
+// Moves is a node's part in the moves into tenants (R19). Each has its own state, follower task and Admin, which
 // work as a cluster's do. It is safe for concurrent use.
-type Tenants struct {
-	cfg  Config
-	node *CopyNode
+type Moves struct {
+	cfg  follow.Config
+	node *Node
 	// changed wakes the task that starts the followers.
 	changed background.Signal
 
@@ -39,20 +45,20 @@ type Tenants struct {
 }
 
 type tenantFollower struct {
-	follower
+	*follow.Follower
 	move *move
 	// ended is set once it gets no more cuts.
 	ended atomic.Bool
 }
 
-// NewTenants takes the configuration of the cluster's own follower. It starts nothing.
-func NewTenants(cfg Config, node *CopyNode) *Tenants {
-	return &Tenants{cfg: cfg, node: node, states: tenancy.MoveStates{}, followers: map[uint64]*tenantFollower{}}
+// New takes the configuration of the cluster's own follower. It starts nothing.
+func New(cfg follow.Config, node *Node) *Moves {
+	return &Moves{cfg: cfg, node: node, states: tenancy.MoveStates{}, followers: map[uint64]*tenantFollower{}}
 }
 
 // Cut takes the next cut of the node's subscription, after the copy of the auth state has. It returns the tenants
 // whose states or imports may have changed.
-func (m *Tenants) Cut(cut *placementpb.Cut) (changed []uint64) {
+func (m *Moves) Cut(cut *placementpb.Cut) (changed []uint64) {
 	if !cut.First && cut.Auth == nil && len(cut.AuthChanges) == 0 {
 		return nil
 	}
@@ -84,14 +90,14 @@ func (m *Tenants) Cut(cut *placementpb.Cut) (changed []uint64) {
 }
 
 // State returns this node's copy of a tenant's state, which is immutable and may be nil.
-func (m *Tenants) State(tenant uint64) *placementpb.FollowState {
+func (m *Moves) State(tenant uint64) *placementpb.FollowState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.states[tenant]
 }
 
 // reserve counts a tenant's move as open until release is called, or refuses a new one that lacks memory.
-func (m *Tenants) reserve(tenant uint64) (release func(), _ error) {
+func (m *Moves) reserve(tenant uint64) (release func(), _ error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	open := map[uint64]bool{}
@@ -116,7 +122,7 @@ func (m *Tenants) reserve(tenant uint64) (release func(), _ error) {
 }
 
 // Start starts a member's follower tasks, with the options of the cluster's. A tenant has one while its move is open.
-func (m *Tenants) Start(g *background.Group, opts Options) {
+func (m *Moves) Start(g *background.Group, opts follow.Options) {
 	if opts.NoTasks {
 		return
 	}
@@ -131,14 +137,17 @@ func (m *Tenants) Start(g *background.Group, opts Options) {
 }
 
 // newFollowers adds and returns one for each open move that has none.
-func (m *Tenants) newFollowers(opts Options) (added []*tenantFollower) {
+func (m *Moves) newFollowers(opts follow.Options) (added []*tenantFollower) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, tenant := range m.node.Users().Tenants().All() {
 		if state := m.states[tenant.Id]; state.ReadOnly() && m.followers[tenant.Id] == nil {
 			g := &move{m.node, tenant.Id, m}
-			f := &tenantFollower{follower: follower{Config: m.configOf(tenant), newTarget: g.newCopy}, move: g}
-			f.Options, m.followers[tenant.Id], added = opts, f, append(added, f)
+			cfg := m.configOf(tenant)
+			cfg.Options = opts
+			f := &tenantFollower{Follower: follow.NewFollower(cfg, g.newCopy), move: g}
+			m.followers[tenant.Id] = f
+			added = append(added, f)
 			f.Cluster.Cut(&placementpb.Cut{Follow: state})
 		}
 	}
@@ -146,10 +155,10 @@ func (m *Tenants) newFollowers(opts Options) (added []*tenantFollower) {
 }
 
 // follow runs a follower and its guard until the move ends. A move that has begun meanwhile then gets a new one.
-func (m *Tenants) follow(t *background.Task, f *tenantFollower) {
+func (m *Moves) follow(t *background.Task, f *tenantFollower) {
 	t.Group().Go(f.guard)
 	for state := f.Cluster.State(); !t.Stopped() && state.GetMode() != modeNone; state = f.Cluster.State() {
-		f.step(t, state)
+		f.Step(t, state)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -159,15 +168,16 @@ func (m *Tenants) follow(t *background.Task, f *tenantFollower) {
 }
 
 // configOf returns the cluster's configuration, with a tenant's follow state.
-func (m *Tenants) configOf(tenant *placementpb.Tenant) Config {
+func (m *Moves) configOf(tenant *placementpb.Tenant) follow.Config {
 	cfg := m.cfg
 	cfg.Cluster, cfg.Logger = m.node.State(tenant.Id), m.cfg.Logger.With(zap.String("tenant", tenant.Name))
 	cfg.Leads = func() bool { return m.cfg.Leads() && !m.cfg.Cluster.State().ReadOnly() }
 	return cfg
 }
 
-// Admin returns the Admin of a tenant, for one request. Its Stop abandons the move. It cannot fence.
-func (m *Tenants) Admin(t *background.Task, name string) (*Admin, error) {
+// Admin returns the Admin of a tenant, for one request. Its Stop abandons the move, and leaves the tenant closed. It
+// cannot fence.
+func (m *Moves) Admin(t *background.Task, name string) (*follow.Admin, error) {
 	cluster, err := m.cfg.Cluster.Read(t) // The node then knows the tenant.
 	if err != nil {
 		return nil, err
@@ -181,8 +191,7 @@ func (m *Tenants) Admin(t *background.Task, name string) (*Admin, error) {
 	case cluster.State.ReadOnly():
 		return nil, errkind.Refuse("this cluster is itself a follower or fenced; see `hawser follow status`")
 	}
-	a := &Admin{cfg: m.configOf(tenant)}
-	a.rules = tenantRules{a, &move{m.node, tenant.Id, m}}
-	a.cfg.Cluster.Cut(&placementpb.Cut{Follow: m.State(tenant.Id)})
-	return a, nil
+	cfg := m.configOf(tenant)
+	cfg.Cluster.Cut(&placementpb.Cut{Follow: m.State(tenant.Id)})
+	return follow.NewAdminWithRules(cfg, tenantRules{&cfg, &move{m.node, tenant.Id, m}}), nil
 }

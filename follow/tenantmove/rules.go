@@ -1,4 +1,4 @@
-package follow
+package tenantmove
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/risk"
@@ -17,25 +18,35 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
+const (
+	modeNone      = placementpb.FollowMode_FOLLOW_MODE_NONE
+	modeLoading   = placementpb.FollowMode_FOLLOW_MODE_LOADING
+	modePromoting = placementpb.FollowMode_FOLLOW_MODE_PROMOTING
+	modeStopped   = placementpb.FollowMode_FOLLOW_MODE_STOPPED
+
+	stepComparing = adminpb.FollowPromotion_STEP_COMPARING
+	stepDone      = adminpb.FollowPromotion_STEP_DONE
+)
+
 // tenantRules are the commands for a tenant (R19).
 type tenantRules struct {
-	*Admin
+	cfg *follow.Config
 	*move
 }
 
+// date returns the time for the follow state.
+func (g tenantRules) date(t *background.Task) time.Time { return g.cfg.Date(t.Now()) }
+
 // move is a tenant that follows a source.
 type move struct {
-	*CopyNode
+	*Node
 	id    uint64
-	moves *Tenants
+	moves *Moves
 }
 
 var (
 	errNoMove          = errkind.Refuse("the tenant follows no source; see `hawser tenant status`")
 	errTenantPromoting = errkind.Refuse("a promotion is under way; see `hawser tenant status`")
-	// ErrShared halts a move, and refuses its start.
-	ErrShared = unfit("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
-		"log in there as a user of the one tenant to move")
 )
 
 // lostAdvice follows the news that the source may lack what the tenant has.
@@ -49,50 +60,50 @@ func (g *move) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.
 
 func (g *move) state() *placementpb.FollowState { return g.moves.State(g.id) }
 
-// start needs no check of the clients' access, because only the tenant's users reach the source.
-func (g tenantRules) start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*adminpb.FollowStatus, error) {
-	c, err := g.examine(t, r, true)
+// Start needs no check of the clients' access, because only the tenant's users reach the source.
+func (g tenantRules) Start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*placementpb.FollowResult, error) {
+	c, err := follow.Examine(t, g.cfg, r, true)
 	if err != nil {
 		return nil, err
 	}
-	defer c.source.Close()
+	defer c.Source.Close()
 	release, err := g.moves.reserve(g.id)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
 	err = g.checkSource(t, c)
-	if forwards := c.before.State.ReadOnly() && c.before.State.Forward; err == nil && r.Forward && !forwards {
-		err = checkUnfenced(t, c.source)
+	if forwards := c.Before.State.ReadOnly() && c.Before.State.Forward; err == nil && r.Forward && !forwards {
+		err = checkUnfenced(t, c.Source)
 	}
 	if errors.Is(err, errUnfit) {
 		return nil, errkind.Refuse("%v", err)
 	} else if err != nil {
 		return nil, err
 	}
-	return g.update(t, func(d *draft) error {
+	return follow.Update(t, g.cfg.Cluster, func(d *follow.Draft) error {
 		risks, err := g.admit(t, d, c)
 		if err != nil {
 			return err
 		}
-		return cmp.Or(c.follow(d, risks, g.cfg.date(t)), verdict)
+		return cmp.Or(c.Follow(d, risks, g.date(t)), verdict)
 	})
 }
 
 // checkSource refuses a start that is sure to fail. Only the snapshot tells the source's bytes.
-func (g tenantRules) checkSource(t *background.Task, c *candidate) error {
+func (g tenantRules) checkSource(t *background.Task, c *follow.Candidate) error {
 	tenant := g.tenant()
 	if tenant == nil {
 		return errkind.Refuse("the tenant has been removed")
 	}
-	if err := checkUnshared(t, &g.cfg, c.source, c.SourceIdentity); err != nil {
+	if err := checkUnshared(t, g.cfg, c.Source, c.SourceIdentity); err != nil {
 		return errkind.Refuse("%v", err)
 	}
-	all, err := c.source.Range(t, &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true})
+	all, err := c.Source.Range(t, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true})
 	if err != nil {
 		return errkind.Refuse("count the source's keys: %v", err)
 	}
-	leases, err := c.source.Leases(t)
+	leases, err := c.Source.Leases(t)
 	if err != nil {
 		return errkind.Refuse("list the source's leases: %v", err)
 	}
@@ -104,7 +115,7 @@ func (g tenantRules) checkSource(t *background.Task, c *candidate) error {
 
 // checkUnshared returns ErrShared if the follower's login is that of root in a Hawser with tenants. Those in an etcd
 // show only in its snapshot.
-func checkUnshared(t *background.Task, cfg *Config, source Source, id standby.SourceIdentity) error {
+func checkUnshared(t *background.Task, cfg *follow.Config, source follow.Source, id standby.SourceIdentity) error {
 	if !id.Hawser || id.Host != 0 {
 		return nil
 	}
@@ -119,7 +130,7 @@ func checkUnshared(t *background.Task, cfg *Config, source Source, id standby.So
 }
 
 // checkUnfenced refuses to begin forwarding to a fenced source, because etcd would answer reads with outdated keys.
-func checkUnfenced(t *background.Task, source Source) error {
+func checkUnfenced(t *background.Task, source follow.Source) error {
 	switch tokens, err := source.Fences(t); {
 	case err != nil:
 		return errkind.Refuse("list the source's fences: %v", err)
@@ -132,45 +143,46 @@ func checkUnfenced(t *background.Task, source Source) error {
 
 // admit keeps an open move to its source. Clients may know that one's revisions, so it can be neither another
 // cluster nor a restored one.
-func (g tenantRules) admit(t *background.Task, d *draft, c *candidate) (risks []risk.Risk, err error) {
+func (g tenantRules) admit(t *background.Task, d *follow.Draft, c *follow.Candidate) (risks []risk.Risk, err error) {
+	behind := c.CheckRevision()
 	switch {
 	case c.Host == g.cfg.ClusterID: // Its revision would rise with the cluster's.
 		return nil, errkind.Refuse("the source is a tenant of this cluster; copy it with `hawser tenant import`")
-	case underWay(d.record.Promotion):
+	case follow.UnderWay(d.Record.Promotion):
 		return nil, errTenantPromoting
-	case d.state.Mode == modeNone:
-		d.record = &adminpb.FollowRecord{FenceBase: g.newFenceBase(t, d, g.id), Report: new(adminpb.FollowReport)}
-		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
-	case d.record.SourceClusterId != c.ClusterID:
+	case d.State.Mode == modeNone:
+		d.Record = &adminpb.FollowRecord{FenceBase: follow.NewFenceBase(t, g.cfg, d, g.id), Report: new(adminpb.FollowReport)}
+		d.State.Copied, d.State.CopiedAt, d.Revision = 0, 0, follow.EmptyRevision
+	case d.Record.SourceClusterId != c.ClusterID:
 		return nil, errkind.Refuse("the tenant follows cluster %x, and the source is cluster %x, so it was restored or replaced; %s",
-			d.record.SourceClusterId, c.ClusterID, adviceAfterLoss(d.state, "`abandon`"))
-	case c.revision < c.before.Revision:
-		return nil, errkind.Refuse("%v; %s", restored(c.revision, c.before.Revision), adviceAfterLoss(d.state, "`abandon`"))
+			d.Record.SourceClusterId, c.ClusterID, adviceAfterLoss(d.State, "`abandon`"))
+	case behind != nil:
+		return nil, errkind.Refuse("%v; %s", behind, adviceAfterLoss(d.State, "`abandon`"))
 	default:
 		if risks, err = g.resume(t, d, c); err != nil {
 			return nil, err
 		}
 	}
-	if jump := c.revision - g.Router.LocalRevision(); jump > tenancy.MaxCutoverJump {
-		risks = append(risks, risk.New(risk.AllowRevisionJump, c.request.AllowRevisionJump, "this cluster's revision would jump by about %d, so a "+
+	if jump := c.Revision - g.Router.LocalRevision(); jump > tenancy.MaxCutoverJump {
+		risks = append(risks, risk.New(risk.AllowRevisionJump, c.Request.AllowRevisionJump, "this cluster's revision would jump by about %d, so a "+
 			"forced promotion from before the jump would take the revisions of all tenants back, unless its --bump-revision adds that; "+
 			"take a backup after the load and let any standbys catch up, or give the source a cluster of its own", jump))
 	}
 	// A role's name is only a hint, so forwarding waits for the load to tell.
-	d.record.Shared = c.HasTenantRoles && !d.record.EverLoaded
+	d.Record.Shared = c.HasTenantRoles && !d.Record.EverLoaded
 	return risks, nil
 }
 
 // resume prepares the draft of a start during a move, and returns the risks of a source that has lost revisions.
-func (g tenantRules) resume(t *background.Task, d *draft, c *candidate) ([]risk.Risk, error) {
-	advice := adviceToKeep(d.state)
-	risks, err := c.resume(t, d, advice)
-	if known := RecordOf(c.before.State).Report.SourceRevision; c.revision < known && c.before.State.GetForward() {
-		risks = append(risks, risk.New(risk.Discard, c.request.Discard,
-			"the source is at revision %d, and the tenant's clients may have seen %d, so it was restored or replaced; %s", c.revision, known, advice))
+func (g tenantRules) resume(t *background.Task, d *follow.Draft, c *follow.Candidate) ([]risk.Risk, error) {
+	advice := adviceToKeep(d.State)
+	risks, err := c.Resume(t, d, advice)
+	if known := follow.RecordOf(c.Before.State).Report.SourceRevision; c.Revision < known && c.Before.State.GetForward() {
+		risks = append(risks, risk.New(risk.Discard, c.Request.Discard,
+			"the source is at revision %d, and the tenant's clients may have seen %d, so it was restored or replaced; %s", c.Revision, known, advice))
 	}
-	if c.request.Discard { // Without a checkpoint, a load compares nothing.
-		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
+	if c.Request.Discard { // Without a checkpoint, a load compares nothing.
+		d.State.Copied, d.State.CopiedAt, d.Revision = 0, 0, follow.EmptyRevision
 	}
 	return risks, err
 }
@@ -180,7 +192,7 @@ func adviceToKeep(state *placementpb.FollowState) string {
 	switch {
 	case state.GetCopied() == 0:
 		return "the tenant has no complete copy: run `hawser tenant abandon`"
-	case RecordOf(state).Shared:
+	case follow.RecordOf(state).Shared:
 		return sharedLostAdvice
 	}
 	return lostAdvice
@@ -194,15 +206,15 @@ func adviceAfterLoss(state *placementpb.FollowState, commands string) string {
 	return adviceToKeep(state) + "; to give the copy up, add --discard to " + commands
 }
 
-// promote refuses what begin would, in a tenant's words. It opens nothing to anonymous clients, because the cluster's
+// Promote refuses what begin would, in a tenant's words. It opens nothing to anonymous clients, because the cluster's
 // users guard the tenant before and after.
-func (g tenantRules) promote(t *background.Task, r *adminpb.PromoteRequest, begin func(*draft) error) (*adminpb.FollowStatus, error) {
+func (g tenantRules) Promote(t *background.Task, r *adminpb.PromoteRequest, begin func(*follow.Draft) error) (*placementpb.FollowResult, error) {
 	if r.Force {
 		return g.force(t, r)
 	}
-	return g.update(t, func(d *draft) error {
-		switch mode := d.state.Mode; {
-		case mode == modeNone && (d.record.Promotion.GetStep() != stepDone || g.tenant().GetImport() != nil):
+	return follow.Update(t, g.cfg.Cluster, func(d *follow.Draft) error {
+		switch mode := d.State.Mode; {
+		case mode == modeNone && (d.Record.Promotion.GetStep() != stepDone || g.tenant().GetImport() != nil):
 			return errNoMove
 		case mode == modeLoading:
 			return errkind.Refuse("the tenant is still loading; see `hawser tenant status`")
@@ -211,45 +223,45 @@ func (g tenantRules) promote(t *background.Task, r *adminpb.PromoteRequest, begi
 	})
 }
 
-// stop ends a move, and leaves the import open. The state still says whether clients may have come here.
-func (g tenantRules) stop(t *background.Task, discard bool) (*adminpb.FollowStatus, error) {
+// Stop ends a move, and leaves the import open. The state still says whether clients may have come here.
+func (g tenantRules) Stop(t *background.Task, discard bool) (*placementpb.FollowResult, error) {
 	current, err := g.cfg.Cluster.Read(t)
 	if err != nil {
 		return nil, err
 	}
 	if state := current.State; !discard && state.ReadOnly() && state.Mode != modePromoting && state.Copied > 0 && g.tenant().GetImport() != nil {
 		doubt := errors.New("the source has not matched the tenant since it showed another history")
-		if !RecordOf(state).Diverged {
-			_, doubt = g.probe(t, state)
+		if !follow.RecordOf(state).Diverged {
+			_, doubt = follow.Probe(t, g.cfg, follow.RecordOf(state), state.Copied)
 		}
 		if doubt != nil {
 			return nil, risk.Check(risk.New(risk.Discard, false, "the copy of the source's revision %d would be deleted, but %v; %s", state.Copied, doubt, adviceToKeep(state)))
 		}
 	}
-	g.releaseBeforeStop(t, current.State)
-	return g.update(t, func(d *draft) error {
-		switch mode := d.state.Mode; {
+	follow.ReleaseBeforeStop(t, g.cfg, current.State)
+	return follow.Update(t, g.cfg.Cluster, func(d *follow.Draft) error {
+		switch mode := d.State.Mode; {
 		case mode == modePromoting:
 			return errTenantPromoting
-		case mode == modeNone && (d.state.Version == 0 || d.record.Promotion.GetStep() == stepDone):
+		case mode == modeNone && (d.State.Version == 0 || d.Record.Promotion.GetStep() == stepDone):
 			return errNoMove
 		case mode == modeNone:
-			return errUnchanged
+			return follow.ErrUnchanged
 		}
-		forwarded := d.state.Forward
-		d.failPromotion("the move was abandoned", g.cfg.date(t))
-		d.leave(modeNone)
-		d.state.Forward, d.record.Halted = forwarded, ""
+		forwarded := d.State.Forward
+		d.FailPromotion("the move was abandoned", g.date(t))
+		d.Leave(modeNone)
+		d.State.Forward, d.Record.Halted = forwarded, ""
 		return nil
 	})
 }
 
-// status returns that of a tenant. Without an open move, it is stopped while the tenant is closed: after an
+// Status returns that of a tenant. Without an open move, it is stopped while the tenant is closed: after an
 // abandoned move, a restore from the middle of one, or during an import.
-func (g tenantRules) status(state *placementpb.FollowState, revision int64, now time.Time) *adminpb.FollowStatus {
-	s := StatusOf(state, revision, now)
+func (g tenantRules) Status(state *placementpb.FollowState, revision int64, now time.Time) *adminpb.FollowStatus {
+	s := follow.StatusOf(state, revision, now)
 	if state.ReadOnly() {
-		if record := RecordOf(state); state.Mode == modeStopped && (record.Diverged || record.Shared) {
+		if record := follow.RecordOf(state); state.Mode == modeStopped && (record.Diverged || record.Shared) {
 			s.Forward = false
 		}
 		return s
@@ -266,7 +278,7 @@ func (g tenantRules) status(state *placementpb.FollowState, revision int64, now 
 		s.Phase = adminpb.FollowPhase_FOLLOW_PHASE_STOPPED
 		s.Error = "an import has closed the tenant; unless it still runs, repeat it or the move, or run `hawser tenant import --abandon`"
 	default:
-		record := RecordOf(state)
+		record := follow.RecordOf(state)
 		s.Phase, s.Forward, s.Endpoints = adminpb.FollowPhase_FOLLOW_PHASE_STOPPED, state.Forward, record.Source.GetEndpoints()
 		s.SourceClusterId, s.SourceIsHawser, s.SourceVersion = record.SourceClusterId, record.SourceIsHawser, record.SourceVersion
 	}
