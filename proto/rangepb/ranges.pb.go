@@ -2650,9 +2650,7 @@ type EventsResponse struct {
 	// next is where the rest begins, above up_to if there is none.
 	NextRevision int64  `protobuf:"varint,3,opt,name=next_revision,json=nextRevision,proto3" json:"next_revision,omitempty"`
 	NextSub      uint32 `protobuf:"varint,4,opt,name=next_sub,json=nextSub,proto3" json:"next_sub,omitempty"`
-	// complete: deletions of spans above it may lack their events. Only 0.8.0 reads it.
-	Complete int64 `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
-	// pending names those deletions, up to up_to.
+	// pending names the deletions of spans, up to up_to, that may lack their events.
 	Pending       *Pending `protobuf:"bytes,6,opt,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2712,13 +2710,6 @@ func (x *EventsResponse) GetNextRevision() int64 {
 func (x *EventsResponse) GetNextSub() uint32 {
 	if x != nil {
 		return x.NextSub
-	}
-	return 0
-}
-
-func (x *EventsResponse) GetComplete() int64 {
-	if x != nil {
-		return x.Complete
 	}
 	return 0
 }
@@ -3507,14 +3498,13 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\bfrom_sub\x18\x04 \x01(\rR\afromSub\x12\x13\n" +
 	"\x05up_to\x18\x05 \x01(\x03R\x04upTo\x12\x1b\n" +
 	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\x12\x1a\n" +
-	"\bprevious\x18\a \x01(\bR\bpreviousJ\x04\b\b\x10\t\"\xea\x01\n" +
+	"\bprevious\x18\a \x01(\bR\bpreviousJ\x04\b\b\x10\t\"\xd4\x01\n" +
 	"\x0eEventsResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x16\n" +
 	"\x06events\x18\x02 \x01(\fR\x06events\x12#\n" +
 	"\rnext_revision\x18\x03 \x01(\x03R\fnextRevision\x12\x19\n" +
-	"\bnext_sub\x18\x04 \x01(\rR\anextSub\x12\x1a\n" +
-	"\bcomplete\x18\x05 \x01(\x03R\bcomplete\x121\n" +
-	"\apending\x18\x06 \x01(\v2\x17.hawser.rangepb.PendingR\apending\"\xa8\x01\n" +
+	"\bnext_sub\x18\x04 \x01(\rR\anextSub\x121\n" +
+	"\apending\x18\x06 \x01(\v2\x17.hawser.rangepb.PendingR\apendingJ\x04\b\x05\x10\x06\"\xa8\x01\n" +
 	"\fFeedsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +

@@ -33,10 +33,10 @@ func (s *Server) Events(ctx context.Context, m *rangepb.EventsRequest) (*rangepb
 	case err != nil:
 		return &rangepb.EventsResponse{Failure: rangewire.FailureOf(pieces[0].RangeID, err)}, nil
 	}
-	out := &rangepb.EventsResponse{NextRevision: part.Next.Revision, NextSub: part.Next.Sub, Complete: m.GetUpTo()}
+	out := &rangepb.EventsResponse{NextRevision: part.Next.Revision, NextSub: part.Next.Sub}
 	out.Events = encodeEvents(part.Events, part.Bytes)
 	if len(part.Pending) > 0 {
-		out.Complete, out.Pending = part.Pending[0].Revision-1, rangewire.PendingOf(part.Pending)
+		out.Pending = rangewire.PendingOf(part.Pending)
 	}
 	return out, nil
 }
