@@ -128,7 +128,7 @@ func (f *fileReader) read(content []byte) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil && first:
-			return ExplainYAML(err, content)
+			return err
 		case err != nil:
 			f.warnings = append(f.warnings, "only the first YAML document is used; after it: "+err.Error())
 			return nil
@@ -141,16 +141,6 @@ func (f *fileReader) read(content []byte) error {
 			f.ignore(fmt.Sprintf("line %d: only the first YAML document is used", document.Line), document.Content[0], "")
 		}
 	}
-}
-
-// ExplainYAML adds to a syntax error what pasting from a page leaves in a file.
-func ExplainYAML(err error, content []byte) error {
-	for _, pasted := range [][2]string{{"```", "a Markdown fence"}, {"\u00a0", "a no-break space"}} {
-		if before, _, found := bytes.Cut(content, []byte(pasted[0])); found {
-			return fmt.Errorf("%w; line %d has %s", err, 1+bytes.Count(before, []byte("\n")), pasted[1])
-		}
-	}
-	return err
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }

@@ -101,7 +101,7 @@ func readSettings(path string, required ...string) (s settings, _ error) {
 		return nil, err
 	}
 	if err := yaml.Unmarshal(text, &s); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, config.ExplainYAML(err, text))
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	for _, key := range required {
 		if s[key].Value == "" {
