@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/remote"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/peernet/route"
@@ -27,10 +28,10 @@ type peering struct {
 	n         *Node
 	core      *Core
 	transport *transport.Transport
-	link      *client.GRPCLink
+	link      *remote.Link
 	server    *grpc.Server
 	// conversations is set before the transport has a peer.
-	conversations *client.Server
+	conversations *remote.Server
 	// voters are the nodes that vote in the meta group. relinked has a token once they or their links have changed.
 	voters   atomic.Pointer[[]uint64]
 	relinked chan struct{}
@@ -66,7 +67,7 @@ func (n *Node) connect(c *Core) (Peers, error) {
 	p.voters.Store(new(c.founding.MetaVoters()))
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.link = client.NewGRPCLink(client.LinkConfig{
+	p.link = remote.NewLink(remote.LinkConfig{
 		ClusterID: self.clusterID, NodeID: self.nodeID, Local: c.Placement, Conn: p.Conn, Pacer: n.pacer, Logger: n.log,
 	})
 	p.transport = transport.New(transport.Config{

@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/placement/remote"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -66,7 +66,7 @@ func (p *peering) registerServices() {
 	placementpb.RegisterHistoryMeterServer(p.server, c.Policy.Meters.Meter)
 	placementpb.RegisterJoinsServer(p.server, s)
 	placementpb.RegisterProxiesServer(p.server, s)
-	p.conversations = client.NewServer(client.ServerConfig{
+	p.conversations = remote.NewServer(remote.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Pacer: c.cfg.pacer, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 		Proxy:  c.Members.AdmitProxy,

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/tlsport"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/placement/remote"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/transport"
 )
@@ -27,7 +28,7 @@ type Proxy struct {
 	knownRevocations atomic.Value
 	cluster          *membership.FoundCluster
 	conns            *transport.Direct
-	link             *client.GRPCLink
+	link             *remote.Link
 	// introductions lengthens the timeouts after which a connection is replaced. The pointer keeps the type comparable.
 	introductions *sync.Map // of *background.Patience, by member
 	// certificateDir is the temporary directory of generated certificates, or empty.
@@ -93,7 +94,7 @@ func (p *Proxy) openFrontend(found *placementpb.MemberDescription) {
 	if p.cfg.Tune != nil {
 		p.cfg.Tune(&cc)
 	}
-	p.link = client.NewGRPCLink(client.LinkConfig{
+	p.link = remote.NewLink(remote.LinkConfig{
 		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: p.pacer, Logger: p.log,
 	})
 	p.use(OpenProxyFrontend(cc.FrontendConfig, found.ClusterId, id, found.Members, proxyNetwork{p.conns, p.link}))
@@ -102,7 +103,7 @@ func (p *Proxy) openFrontend(found *placementpb.MemberDescription) {
 // proxyNetwork is the Network of a standalone proxy, which has no peer port and does not measure its link.
 type proxyNetwork struct {
 	*transport.Direct
-	link *client.GRPCLink
+	link *remote.Link
 }
 
 func (n proxyNetwork) Sequencer() client.Link           { return n.link }

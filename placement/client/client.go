@@ -1,8 +1,8 @@
 // Package client is a node's end of the conversation with the sequencer S (revisions.md R3, R5, R6). [Client] keeps
 // the epoch and the session, hands what S says to the ranges and to the consumer of cuts, and matches answers with
-// questions. It starts no goroutine and reads no clock. The files remote_*.go carry the conversation over gRPC, at
-// both ends. alarm.go has the node's copy of the alarms, contact.go tracks whether S answers, and retry.go repeats
-// a request while none serves.
+// questions. It starts no goroutine and reads no clock. Package remote carries the conversation over gRPC.
+// alarm.go has the node's copy of the alarms, contact.go tracks whether S answers, and retry.go repeats a request
+// while none serves.
 //
 // The package must never turn back to an older S, block a sender, or repeat a request that is not idempotent.
 package client

@@ -58,7 +58,8 @@ placement/meta        placement/auth !mvcc !time !net !os !raft !grpc
 placement/planner     !mvcc !net !os !raft !grpc !pebble
 placement/control     placement/meta placement/planner !mvcc !time !net !os !raft !grpc !pebble
 placement/sequencer   placement/auth placement/control placement/meta !mvcc !time !net !os !raft !grpc !pebble
-placement/client      !net !os !raft !pebble
+placement/client      !net !os !raft !grpc !pebble
+placement/remote      !net !os !raft !pebble
 placement/membership  placement/client placement/meta !os !raft
 placement/autocompact !net !os !raft !grpc !pebble
 placement/catchup     placement/client !time !net !os !raft !grpc !pebble

@@ -1,4 +1,4 @@
-package client
+package remote
 
 import (
 	"bufio"
@@ -20,6 +20,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/placement"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/sequencer"
@@ -50,7 +51,7 @@ const (
 // Both figures include the queries, keep-alives and cuts that come with a write. The time under the
 // lock is CPU time from a profile, which -artifacts keeps.
 //
-//	go test ./placement/client -run '^$' -bench HundredNodes -benchtime 5s
+//	go test ./placement/remote -run '^$' -bench HundredNodes -benchtime 5s
 func BenchmarkHundredNodes(b *testing.B) {
 	for _, load := range []scaleLoad{
 		{"paced", 1, 50 * time.Millisecond},
@@ -166,8 +167,8 @@ func startScaleSequencer(b *testing.B) string {
 }
 
 // scaleClient returns the configuration of a node that ignores what it is told.
-func scaleClient(node int, link Link) Config {
-	cfg := Config{
+func scaleClient(node int, link client.Link) client.Config {
+	cfg := client.Config{
 		ClusterID: testCluster, NodeID: scaleNodeID(node), FirstSession: 1, Link: link,
 		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(_, _ uint64) {}, Cut: func(*placementpb.Cut) {},
 	}

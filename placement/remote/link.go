@@ -1,4 +1,4 @@
-package client
+package remote
 
 import (
 	"cmp"
@@ -19,11 +19,11 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// LinkConfig says what a GRPCLink is made of.
+// LinkConfig says what a Link is made of.
 type LinkConfig struct {
 	ClusterID, NodeID uint64
 	// Local is the placement service of this node; nil if other nodes carry the meta group.
-	Local RemoteService
+	Local Service
 	// Proxy: the client is a standalone proxy, not a member.
 	Proxy bool
 	// Others are the other nodes that carry it.
@@ -41,14 +41,14 @@ type LinkConfig struct {
 	Logger *zap.Logger
 }
 
-// LinkClient is what a GRPCLink needs of a Client.
-type LinkClient interface {
+// Client is what a Link needs of a client.Client.
+type Client interface {
 	Deliver(*placementpb.FromSequencer)
 	// Start begins a new session.
 	Start()
 }
 
-// GRPCLink is the way to the sequencer, on whichever node it is. It implements Link;
+// Link is the way to the sequencer, on whichever node it is. It implements client.Link;
 // its methods are safe for concurrent use and do not block.
 //
 // What it is given is lost if there is no stream to the sequencer, and when a stream
@@ -59,9 +59,9 @@ type LinkClient interface {
 //   - While the sequencer is not reached, the subscription that begins the session is lost,
 //     too. Whichever sequencer is reached next says hello, and the client subscribes again.
 //   - If the sequencer has moved, the new one says hello to all nodes, in a higher epoch.
-type GRPCLink struct {
+type Link struct {
 	cfg    LinkConfig
-	client LinkClient
+	client Client
 	inbox  *inbox
 	detach func()
 
@@ -89,11 +89,11 @@ type outgoing struct {
 	arrivals arrivals
 }
 
-// NewGRPCLink returns a link that is not connected.
-func NewGRPCLink(cfg LinkConfig) *GRPCLink {
+// NewLink returns a link that is not connected.
+func NewLink(cfg LinkConfig) *Link {
 	cfg.MaxQueuedBytes = cmp.Or(cfg.MaxQueuedBytes, defaultMaxQueued)
 	cfg.MinBackoff, cfg.MaxBackoff = cmp.Or(cfg.MinBackoff, 50*time.Millisecond), cmp.Or(cfg.MaxBackoff, time.Second)
-	l := &GRPCLink{cfg: cfg}
+	l := &Link{cfg: cfg}
 	l.inbox = newInbox(cfg.NodeID, l.deliver)
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.mu.streams = map[uint64]*outgoing{}
@@ -102,7 +102,7 @@ func NewGRPCLink(cfg LinkConfig) *GRPCLink {
 
 // Begin connects the client, which is told from now on what the sequencer says to the
 // node.
-func (l *GRPCLink) Begin(c LinkClient) {
+func (l *Link) Begin(c Client) {
 	l.client = c
 	if l.cfg.Local != nil {
 		l.detach = l.cfg.Local.Attach(l.cfg.NodeID, l.inbox.post)
@@ -114,7 +114,7 @@ func (l *GRPCLink) Begin(c LinkClient) {
 }
 
 // SetOthers replaces LinkConfig.Others. A node that was left out must never come back.
-func (l *GRPCLink) SetOthers(nodes []uint64) {
+func (l *Link) SetOthers(nodes []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.cfg.Others = nodes
@@ -123,7 +123,7 @@ func (l *GRPCLink) SetOthers(nodes []uint64) {
 	}
 }
 
-func (l *GRPCLink) keepOthersLocked() {
+func (l *Link) keepOthersLocked() {
 	for node, stop := range l.mu.kept { // in any order
 		if !slices.Contains(l.cfg.Others, node) {
 			stop()
@@ -140,7 +140,7 @@ func (l *GRPCLink) keepOthersLocked() {
 }
 
 // Stop ends all streams and waits for them.
-func (l *GRPCLink) Stop() {
+func (l *Link) Stop() {
 	l.mu.Lock()
 	l.stop()
 	l.mu.Unlock()
@@ -150,8 +150,8 @@ func (l *GRPCLink) Stop() {
 	l.running.Wait()
 }
 
-// Send implements Link.
-func (l *GRPCLink) Send(m *placementpb.ToSequencer) (recall func() bool) {
+// Send implements client.Link.
+func (l *Link) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	l.mu.RLock()
 	followed := l.mu.followed
 	to := l.mu.streams[followed]
@@ -168,8 +168,8 @@ func (l *GRPCLink) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	return nil
 }
 
-// Probe implements Link.
-func (l *GRPCLink) Probe(nodeID uint64, m *placementpb.ToSequencer) {
+// Probe implements client.Link.
+func (l *Link) Probe(nodeID uint64, m *placementpb.ToSequencer) {
 	l.mu.RLock()
 	to := l.mu.streams[nodeID]
 	l.mu.RUnlock()
@@ -179,7 +179,7 @@ func (l *GRPCLink) Probe(nodeID uint64, m *placementpb.ToSequencer) {
 }
 
 // Query implements Link: it is answered at once if the sequencer is on this node.
-func (l *GRPCLink) Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool) {
+func (l *Link) Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool) {
 	if followed, _ := l.Followed(); followed != l.cfg.NodeID {
 		return 0, 0, false
 	}
@@ -188,7 +188,7 @@ func (l *GRPCLink) Query(nodeID, session, permit uint64, ranges []*placementpb.R
 
 // Followed returns the node whose sequencer is followed, and its epoch; 0 before one was
 // heard. The node may be gone.
-func (l *GRPCLink) Followed() (nodeID, epoch uint64) {
+func (l *Link) Followed() (nodeID, epoch uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.mu.followed, l.mu.epoch
@@ -196,7 +196,7 @@ func (l *GRPCLink) Followed() (nodeID, epoch uint64) {
 
 // deliver tells the client what the placement service of a node says. The inbox calls it,
 // one message at a time.
-func (l *GRPCLink) deliver(from uint64, m *placementpb.FromSequencer) {
+func (l *Link) deliver(from uint64, m *placementpb.FromSequencer) {
 	if m.ClusterId != l.cfg.ClusterID {
 		return
 	}
@@ -210,7 +210,7 @@ func (l *GRPCLink) deliver(from uint64, m *placementpb.FromSequencer) {
 }
 
 // keep has a stream to a node until ctx ends.
-func (l *GRPCLink) keep(ctx context.Context, node uint64) {
+func (l *Link) keep(ctx context.Context, node uint64) {
 	pause, told := l.cfg.MinBackoff, ""
 	for {
 		open, err := l.converse(ctx, node)
@@ -234,7 +234,7 @@ func (l *GRPCLink) keep(ctx context.Context, node uint64) {
 }
 
 // converse opens a stream to a node and returns why it has ended, and whether it was open.
-func (l *GRPCLink) converse(ctx context.Context, node uint64) (open bool, err error) {
+func (l *Link) converse(ctx context.Context, node uint64) (open bool, err error) {
 	conn, err := l.cfg.Conn(node)
 	if err != nil {
 		return false, err
@@ -293,7 +293,7 @@ func hear(g grpc.BidiStreamingClient[placementpb.ConverseRequest, placementpb.Co
 
 // broken says that a stream carries nothing more. If the sequencer that is followed was at
 // its other end, the session is over.
-func (l *GRPCLink) broken(node uint64, s *outgoing) {
+func (l *Link) broken(node uint64, s *outgoing) {
 	s.end()
 	l.mu.Lock()
 	delete(l.mu.streams, node)

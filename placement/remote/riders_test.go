@@ -1,4 +1,4 @@
-package client
+package remote
 
 import (
 	"math/rand/v2"
@@ -23,7 +23,7 @@ func cutWithAppend(revision int64) *placementpb.FromSequencer {
 func TestACutRidesOnAFrameAndTheStreamRepeatsIt(t *testing.T) {
 	there := startMetaNode(t, 2)
 	conn := there.dial(t)
-	l := NewGRPCLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Others: []uint64{2},
+	l := NewLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Others: []uint64{2},
 		Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil }})
 	c := newFakeClient()
 	l.Begin(c)
@@ -112,7 +112,7 @@ func promptly(t *testing.T, what string, f func()) {
 
 func TestARiderDoesNotWaitForTheStream(t *testing.T) {
 	delivering, resume := make(chan *placementpb.FromSequencer, 2), make(chan struct{})
-	l := NewGRPCLink(LinkConfig{})
+	l := NewLink(LinkConfig{})
 	s := &outgoing{id: 7, arrivals: arrivals{deliver: func(messages []*placementpb.FromSequencer) {
 		delivering <- messages[0]
 		<-resume

@@ -1,4 +1,4 @@
-package client
+package remote
 
 import (
 	"context"
@@ -146,7 +146,7 @@ func said(number uint64) *placementpb.ToSequencer {
 func TestLinkFollowsTheHighestEpoch(t *testing.T) {
 	here, there := newFakeService(), startMetaNode(t, 2)
 	conn := there.dial(t)
-	l := NewGRPCLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Local: here, Others: []uint64{2},
+	l := NewLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Local: here, Others: []uint64{2},
 		Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil }})
 	c := newFakeClient()
 	l.Begin(c)
@@ -188,7 +188,7 @@ func TestLinkFollowsTheHighestEpoch(t *testing.T) {
 func TestBrokenStreamEndsTheSession(t *testing.T) {
 	there, other := startMetaNode(t, 2), startMetaNode(t, 3)
 	conns := map[uint64]*grpc.ClientConn{2: there.dial(t), 3: other.dial(t)}
-	l := NewGRPCLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Others: []uint64{2, 3},
+	l := NewLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Others: []uint64{2, 3},
 		Conn: func(id uint64) (grpc.ClientConnInterface, error) { return conns[id], nil }})
 	c := newFakeClient()
 	l.Begin(c)

@@ -1,17 +1,18 @@
-package client
+package remote
 
 import (
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // What the sequencer on another node costs, over loopback. The meta group has one voter, so
 // there is no round of it in the figures. cpu-ns/op is the CPU time of both nodes.
 //
-//	go test ./placement/client -run '^$' -bench .
+//	go test ./placement/remote -run '^$' -bench .
 
 // BenchmarkGrant asks for one revision after the other.
 func BenchmarkGrant(b *testing.B) {
@@ -59,7 +60,7 @@ func BenchmarkQueries(b *testing.B) {
 // benchNode returns a node whose sequencer is on another, once its session has begun.
 func benchNode(b *testing.B, hear func(*placementpb.FromSequencer)) *clusterNode {
 	began := make(chan struct{}, 10)
-	c := startCluster(b, 2, 1, 0, func(n *clusterNode, cfg *Config) {
+	c := startCluster(b, 2, 1, 0, func(n *clusterNode, cfg *client.Config) {
 		if n.id == 2 {
 			cfg.NewSession = func(uint64, uint64) { began <- struct{}{} }
 			cfg.Range = func(_ uint64, m *placementpb.FromSequencer) { hear(m) }

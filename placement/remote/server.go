@@ -1,4 +1,4 @@
-package client
+package remote
 
 import (
 	"cmp"
@@ -23,12 +23,12 @@ import (
 // conversationVersion is the one that this release speaks.
 const conversationVersion = 1
 
-// RemoteService is the placement service of a node: *placement.Service.
-type RemoteService interface {
+// Service is the placement service of a node: *placement.Service.
+type Service interface {
 	Receive(*placementpb.ToSequencer)
 	// ReceiveAll takes the messages that have arrived together, and does not keep the slice.
 	ReceiveAll([]*placementpb.ToSequencer)
-	// Query is that of Link.
+	// Query is that of client.Link.
 	Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool)
 	// Attach makes deliver the way to a node. detach does nothing once that is no longer so.
 	Attach(nodeID uint64, deliver func(*placementpb.FromSequencer)) (detach func())
@@ -37,7 +37,7 @@ type RemoteService interface {
 // ServerConfig says what a Server is made of.
 type ServerConfig struct {
 	ClusterID, NodeID uint64
-	Service           RemoteService
+	Service           Service
 	// Member says whether a node belongs to the cluster; others are refused.
 	// Called by several goroutines.
 	Member func(nodeID uint64) bool
@@ -186,7 +186,7 @@ func (s *Server) receive(g grpc.BidiStreamingServer[placementpb.ConverseRequest,
 }
 
 // give gives the service a batch, unless the conversation is over.
-func (c *conversation) give(to RemoteService, batch []*placementpb.ToSequencer) bool {
+func (c *conversation) give(to Service, batch []*placementpb.ToSequencer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.mu.over {

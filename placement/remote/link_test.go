@@ -1,4 +1,4 @@
-package client
+package remote
 
 import (
 	"sync"
@@ -70,7 +70,7 @@ func TestASequencerThatDoesNotListenEndsTheSession(t *testing.T) {
 	defer serving.Wait()
 	defer n.grpc.Stop()
 	conn := n.dial(t)
-	l := NewGRPCLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Others: []uint64{2}, MaxQueuedBytes: limit,
+	l := NewLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Others: []uint64{2}, MaxQueuedBytes: limit,
 		Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil }})
 	c := newFakeClient()
 	l.Begin(c)

@@ -1,13 +1,11 @@
-package client
-
-// The code in remote_*.go carries the conversation of nodes with the sequencer over gRPC. Each node
+// Package remote carries the conversation of nodes with the sequencer over gRPC. Each node
 // has a stream to every node that carries the meta group, for any of them may lead it:
 //
-//	Client ──── GRPCLink ───┬── in memory ─── placement.Service of this node
+//	client.Client ── Link ──┬── in memory ─── placement.Service of this node
 //	                        ├── Converse ──── Server ── placement.Service of another
 //	                        └── Converse ──── Server ── ...
 //
-// A GRPCLink follows the sequencer of the highest epoch that it has heard, and sends what its
+// A Link follows the sequencer of the highest epoch that it has heard, and sends what its
 // client says there.
 //
 // A stream keeps the order, doubles nothing and has no gap: whatever is not delivered is
@@ -20,3 +18,4 @@ package client
 //
 // A node that stops hands the sequencer over first (Service.HandOver), then breaks its
 // streams as if it had died; that costs the others one reconnect and no revision.
+package remote

@@ -1,4 +1,4 @@
-package client
+package remote
 
 import (
 	"fmt"
@@ -33,7 +33,7 @@ func (s *Server) TakeRiders(node uint64, add func(conversation, position uint64,
 }
 
 // Rider takes a rider from a node's frame. It does not wait for the stream, whose message may be large.
-func (l *GRPCLink) Rider(node, conversation, position uint64, data []byte) {
+func (l *Link) Rider(node, conversation, position uint64, data []byte) {
 	l.mu.RLock()
 	s := l.mu.streams[node]
 	l.mu.RUnlock()

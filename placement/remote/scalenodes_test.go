@@ -1,4 +1,4 @@
-package client
+package remote
 
 import (
 	"fmt"
@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -64,7 +65,7 @@ func BenchmarkScaleNodes(b *testing.B) {
 
 // scaleWitness is the placement service of a voter that follows the first sequencer.
 type scaleWitness struct {
-	Link
+	client.Link
 	id    uint64
 	nodes sync.Map
 }
@@ -89,7 +90,7 @@ func (w *scaleWitness) Receive(m *placementpb.ToSequencer) {
 // scaleNode leads its share of the ranges and has one lease. Any rejection ends the process.
 type scaleNode struct {
 	index  int
-	client *Client
+	client *client.Client
 	// upgraded is closed when the cluster has the newest version.
 	upgraded chan struct{}
 	ranges   []uint64
@@ -114,7 +115,7 @@ func connectScaleNode(b *testing.B, index int, voters []string) *scaleNode {
 			conns[scaleNodeID(i)], lc.Others = conn, append(lc.Others, scaleNodeID(i))
 		}
 	}
-	link := NewGRPCLink(lc)
+	link := NewLink(lc)
 	cfg := scaleClient(index, link)
 	upgraded := sync.OnceFunc(func() { close(n.upgraded) })
 	cfg.Cut = func(c *placementpb.Cut) {

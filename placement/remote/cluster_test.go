@@ -1,4 +1,4 @@
-package client
+package remote
 
 import (
 	"context"
@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/hawser-kv/hawser/placement"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -70,13 +71,13 @@ type clusterNode struct {
 
 	address string
 	server  *Server
-	link    *GRPCLink
-	client  *Client
+	link    *Link
+	client  *client.Client
 }
 
 // startCluster starts so many nodes, of which the first voters carry the meta group.
 // configure completes the configuration of each client.
-func startCluster(t testing.TB, nodes, voters, maxQueued int, configure func(n *clusterNode, cfg *Config)) *cluster {
+func startCluster(t testing.TB, nodes, voters, maxQueued int, configure func(n *clusterNode, cfg *client.Config)) *cluster {
 	c := newCluster(t, nodes, voters, maxQueued)
 	stop := make(chan struct{})
 	var running sync.WaitGroup
@@ -145,7 +146,7 @@ func (quiet) Errorf(string, ...any)          {}
 func (quiet) Fatalf(format string, a ...any) { panic(fmt.Sprintf(format, a...)) }
 
 // connect begins the node's end of the conversation.
-func (n *clusterNode) connect(configure func(*clusterNode, *Config)) {
+func (n *clusterNode) connect(configure func(*clusterNode, *client.Config)) {
 	t := n.c.t
 	conns := map[uint64]grpc.ClientConnInterface{}
 	cfg := LinkConfig{
@@ -161,8 +162,8 @@ func (n *clusterNode) connect(configure func(*clusterNode, *Config)) {
 			conns[to.id] = n.c.dial(to)
 		}
 	}
-	n.link = NewGRPCLink(cfg)
-	cc := Config{
+	n.link = NewLink(cfg)
+	cc := client.Config{
 		ClusterID: testCluster, NodeID: n.id, FirstSession: 1, Link: n.link,
 		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(uint64, uint64) {}, Cut: func(*placementpb.Cut) {},
 	}
@@ -455,7 +456,7 @@ func TestMovesAndBreaks(t *testing.T) {
 	const voters, queries = 3, 400
 	h := &history{t: t, granted: map[uint64][]int64{}, every: 60}
 	ready := make(chan struct{})
-	c := startCluster(t, 4, voters, 500, func(n *clusterNode, cfg *Config) {
+	c := startCluster(t, 4, voters, 500, func(n *clusterNode, cfg *client.Config) {
 		marks := map[uint64]int64{}
 		last := uint64(0)
 		w := &writer{h: h, n: n, rangeID: map[uint64]uint64{1: 1, 4: 2}[n.id]}
@@ -552,9 +553,9 @@ func (silentClock) Ask(bool) *placementpb.ClockReading { return nil }
 func (silentClock) Learn(*placementpb.ClockReading)    {}
 
 // newRemoteClient returns the client of an up-to-date node that ignores the time and heartbeats.
-func newRemoteClient(cfg Config) *Client {
+func newRemoteClient(cfg client.Config) *client.Client {
 	cfg.Clock, cfg.Heartbeat = silentClock{}, func(uint64, *placementpb.Heartbeat) {}
-	return New(cfg)
+	return client.New(cfg)
 }
 
 // openService opens the service of a node that answers no probes.
