@@ -14,8 +14,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // exportAuth converts the state to etcd's. A tenant's user has the tenant's role, or that of its readers, and no other, because
@@ -74,7 +74,7 @@ func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error)
 	tenants, lastTenant := map[string]uint64{}, uint64(0)
 	readers := map[string]bool{}
 	for i, name := range validNames(in.Roles, &renamed) {
-		if id := wire.UnknownNumber(in.Roles[i], readerField); id != 0 && in.Enabled {
+		if id := importmark.UnknownNumber(in.Roles[i], readerField); id != 0 && in.Enabled {
 			tenants[name], readers[name] = id, true
 			continue
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -140,7 +140,7 @@ func (l *loader) set(key, value []byte) error {
 
 // noteLostSource warns of a tenant that keeps source revisions, at its first imported version without one (R18).
 func (l *loader) noteLostSource(v *mvcc.Version) {
-	if v.Origin == wire.Ordinary || v.SourceRevision != 0 {
+	if v.Origin == importmark.Ordinary || v.SourceRevision != 0 {
 		return
 	}
 	t := tenancy.TenantAt(l.Meta.Auth.Tenants(), v.Key)
@@ -183,8 +183,8 @@ func (l *loader) checkFollows(older *mvcc.Version) error {
 		ok = true
 	case v.Tombstone:
 		ok = wasLive
-	case v.Origin != wire.Ordinary:
-		ok = v.Origin == wire.ImportOrigin(wasLive)
+	case v.Origin != importmark.Ordinary:
+		ok = v.Origin == importmark.ImportOrigin(wasLive)
 	case wasLive:
 		ok = v.Number == older.Number+1 && v.CreateRevision == older.CreateRevision
 	default:

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // SortedVersions holds the versions of a snapshot or a backup in scratch space, as rows in the engine's order: by
@@ -62,6 +62,6 @@ func (s *SortedVersions) Live(revision int64, step func(bytes int) error, visit 
 func (s *SortedVersions) Close() error { return s.rows.Close() }
 
 // ChangeOf returns a version as an import writes it. It shares the bytes.
-func ChangeOf(v *mvcc.Version) wire.ImportChange {
-	return wire.ImportChange{Key: v.Key, Value: v.Value, CreateRevision: v.CreateRevision, ModRevision: v.Revision, Version: v.Number, Lease: v.Lease}
+func ChangeOf(v *mvcc.Version) importmark.Change {
+	return importmark.Change{Key: v.Key, Value: v.Value, CreateRevision: v.CreateRevision, ModRevision: v.Revision, Version: v.Number, Lease: v.Lease}
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/fields"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // In etcd's format, a tenant is a role that may read and write its prefix. The tenant's record is in a
@@ -52,7 +52,7 @@ func exportTenants(s *auth.State) map[uint64]*authpb.Role {
 
 // tenantOfRole returns the tenant that a role stands for, or nil.
 func tenantOfRole(r *authpb.Role) (*placementpb.Tenant, error) {
-	record := wire.FindField(r.ProtoReflect().GetUnknown(), uint64(tenantField))
+	record := fields.FindField(r.ProtoReflect().GetUnknown(), uint64(tenantField))
 	if record == nil {
 		return nil, nil
 	}

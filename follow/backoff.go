@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 )
 
 const (
@@ -26,7 +27,7 @@ func (b *backoff) worked(began, now time.Time, cost time.Duration) {
 	if began.Sub(b.due) > calmPeriod {
 		b.pause = 0
 	}
-	b.pause = background.NextPause(b.pause, max(firstBackoff, cost), max(maxBackoff, maxRestFactor*cost))
+	b.pause = expbackoff.NextPause(b.pause, max(firstBackoff, cost), max(maxBackoff, maxRestFactor*cost))
 	b.due = now.Add(b.pause)
 }
 

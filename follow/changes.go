@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/errkind"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -68,7 +69,7 @@ func (s *Session) GoLive(t *background.Task, from int64, compact Compactor) erro
 
 // identify checks that the source is the cluster that was copied.
 func (s *Session) identify(t *background.Task) (err error) {
-	s.identity, err = background.Outlast(s.source.Identify, t)
+	s.identity, err = expbackoff.Outlast(s.source.Identify, t)
 	if err == nil || errors.Is(err, ErrDenied) {
 		s.progress.heard(t.Now())
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -136,7 +136,7 @@ func (c *clusterCopy) Promote(t *background.Task, a *Attempt) error {
 // checkShown finds the keys that release 0.6.0 has copied, here or at the source, without their source revisions (R18).
 func (c *clusterCopy) checkShown(p page) error {
 	for i, kv := range p.ours {
-		if wire.Shown(kv) == wire.Shown(p.theirs[i]) {
+		if importmark.Shown(kv) == importmark.Shown(p.theirs[i]) {
 			continue
 		}
 		if t := tenancy.TenantAt(c.Users().Tenants(), kv.Key); t.GetSourceRevisions() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 )
 
 const (
@@ -75,7 +76,7 @@ func (s *Session) poll(t *background.Task, j job, step func(*background.Task) (t
 			if failing.Begins(err) {
 				s.Logger.Warn("cannot copy the source's leases, users or compactions; retrying", zap.Error(err))
 			}
-			if pause = background.NextPause(pause, statePoll, maxBackoff); err == nil {
+			if pause = expbackoff.NextPause(pause, statePoll, maxBackoff); err == nil {
 				pause = statePoll
 			}
 			if s.progress.setError(j, err); !s.Pause(t, pause+extra) {

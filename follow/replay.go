@@ -9,7 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // stageBacklog is the whole of ReplaySnapshot. Unlike a load, it does not keep a promotion from being requested.
@@ -102,6 +102,6 @@ func eventOf(v *mvcc.Version) *mvccpb.Event {
 	}
 	kv.Value, kv.CreateRevision, kv.Version, kv.Lease = bytes.Clone(v.Value), v.CreateRevision, v.Number, v.Lease
 	v.Origin.Mark(kv)
-	wire.SetSource(kv, v.SourceRevision)
+	importmark.SetSource(kv, v.SourceRevision)
 	return &mvccpb.Event{Kv: kv}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -102,7 +103,7 @@ func (f *Follower) runSession(t *background.Task) {
 
 // backOff ends early when an operator has changed the settings, which deposes the writer.
 func (f *Follower) backOff(t *background.Task) {
-	f.pause = background.NextPause(f.pause, firstRetryPause, maxRetryPause)
+	f.pause = expbackoff.NextPause(f.pause, firstRetryPause, maxRetryPause)
 	left := t.Countdown(f.pause)
 	t.Sleep(firstRetryPause)
 	for left() > 0 {

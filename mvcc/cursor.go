@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // cursor reads versions through one engine iterator. It is for one goroutine.
@@ -91,7 +91,7 @@ func (r *row) keyValue(key []byte) (*mvccpb.KeyValue, error) {
 	if len(data) > n {
 		kv.Value = data[n:]
 	}
-	wire.SetSource(kv, r.sourceRevision)
+	importmark.SetSource(kv, r.sourceRevision)
 	return kv, nil
 }
 
@@ -276,6 +276,6 @@ func (a *arena) keyValue(r row, opt ScanOptions) (*mvccpb.KeyValue, error) {
 	}
 	a.data = data
 	kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease = r.createRevision, r.modRevision, r.version.version, r.lease
-	wire.SetSource(kv, r.sourceRevision)
+	importmark.SetSource(kv, r.sourceRevision)
 	return kv, nil
 }

@@ -11,7 +11,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/durable"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Effect is one change of a write: a new version of a key, or its end. The
@@ -30,7 +31,7 @@ type Effect struct {
 	OldLease       int64 // the lease it was attached to before, 0 if none
 	Tombstone      bool
 	// Origin is set in the puts of an import (R18).
-	Origin wire.Origin
+	Origin importmark.Origin
 	// SourceRevision is the mod revision that such a put had at its source, or 0 if the import does not keep it.
 	SourceRevision int64
 	// Prior is the version that the change supersedes: what a compaction removes.
@@ -140,7 +141,7 @@ func EffectsSize(effs []Effect) int {
 // AppendEffects appends the encoding of effects to dst.
 func AppendEffects(dst []byte, effs []Effect) []byte {
 	format := effectsFormat
-	if slices.ContainsFunc(effs, func(e Effect) bool { return e.Origin != wire.Ordinary }) {
+	if slices.ContainsFunc(effs, func(e Effect) bool { return e.Origin != importmark.Ordinary }) {
 		format = importEffectsFormat
 		if slices.ContainsFunc(effs, func(e Effect) bool { return e.SourceRevision != 0 }) {
 			format = sourceEffectsFormat
@@ -214,7 +215,7 @@ func (e *Effect) appendTo(dst []byte, format byte) []byte {
 // DecodeEffects decodes what AppendEffects made. Keys and values may alias b. Errors:
 // ErrCorruptEffects, *durable.NewerFormatError.
 func DecodeEffects(b []byte) ([]Effect, error) {
-	d := effectDecoder{Reader: wire.Reader{Rest: b}}
+	d := effectDecoder{Reader: fields.Reader{Rest: b}}
 	format := d.Byte()
 	d.format = format
 	if !d.Bad && format > sourceEffectsFormat {
@@ -243,7 +244,7 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 // EncodedWeight returns the EffectsWeight of encoded effects without decompressing a value. Of
 // effects that DecodeEffects rejects, it counts those before the fault.
 func EncodedWeight(b []byte) (weight int64) {
-	d := effectDecoder{Reader: wire.Reader{Rest: b}, leaveCompressed: true}
+	d := effectDecoder{Reader: fields.Reader{Rest: b}, leaveCompressed: true}
 	d.format = d.Byte()
 	for n := d.Uvarint(); n > 0; n-- {
 		var e Effect
@@ -260,7 +261,7 @@ func EncodedWeight(b []byte) (weight int64) {
 
 // effectDecoder reads effects. An invalid one sets Bad too.
 type effectDecoder struct {
-	wire.Reader
+	fields.Reader
 	unknown byte // flags that the format lacks
 	format  byte
 	// leaveCompressed leaves the compressed form in an effect's Value.
@@ -288,13 +289,13 @@ func (d *effectDecoder) effect(e *Effect) {
 	if !e.Tombstone {
 		e.Version = d.nonZero()
 		if d.format >= importEffectsFormat {
-			e.Origin = wire.Origin(d.Byte())
+			e.Origin = importmark.Origin(d.Byte())
 		}
 		if d.format == sourceEffectsFormat {
 			e.SourceRevision = int64(d.Uvarint())
 			d.Bad = d.Bad || e.SourceRevision < 0 || !e.Origin.AllowsSource(e.SourceRevision, e.CreateRevision, e.Version, math.MaxInt64)
 		}
-		d.Bad = d.Bad || e.Version < 0 || e.Origin > wire.ImportReplaced
+		d.Bad = d.Bad || e.Version < 0 || e.Origin > importmark.ImportReplaced
 	}
 	e.Lease = optional(effectLease)
 	e.OldLease = optional(effectOldLease)

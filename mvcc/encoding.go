@@ -7,7 +7,8 @@ import (
 	"math"
 
 	"github.com/hawser-kv/hawser/internal/durable"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
+	"github.com/hawser-kv/hawser/proto/importmark"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -71,7 +72,7 @@ const (
 	originShift = 2
 	// originWithSource takes the origin's place from data format 7 on, if the version has a source revision. A
 	// number then follows the lease: see version.sourceNumber.
-	originWithSource wire.Origin = 3
+	originWithSource importmark.Origin = 3
 )
 
 // eventKind says what an event did to the live keys.
@@ -180,7 +181,7 @@ type version struct {
 	lease          int64
 	tombstone      bool
 	compressed     bool
-	origin         wire.Origin
+	origin         importmark.Origin
 	sourceRevision int64
 	value          []byte // as stored; aliases the row
 }
@@ -228,7 +229,7 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 	}
 	head := row[0]
 	v.compressed = head>>4 == compressedFormat
-	v.origin = wire.Origin(head & 0xf >> originShift)
+	v.origin = importmark.Origin(head & 0xf >> originShift)
 	if head>>4 != rowFormat && !v.compressed {
 		return v, fmt.Errorf("%w: version row starts with 0x%02x", errCorruptRow, head)
 	}
@@ -321,7 +322,7 @@ func decodeEventValue(row []byte, rev int64) (v eventValue, err error) {
 	}
 	v.kind = eventKind(row[0] & 0xf)
 	ok := v.kind >= eventCreate && v.kind <= eventDelete
-	rest := wire.Reader{Rest: row[1:]}
+	rest := fields.Reader{Rest: row[1:]}
 	switch row[0] >> 4 {
 	case rowFormat:
 	case priorFormat:

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Env is what an evaluation must know beside the data.
@@ -265,8 +265,8 @@ type evaluator struct {
 	own       *overlayView // the effects so far over base; nil until needed
 	ownSynced int          // effects that own has
 
-	revisions wire.Revisions
-	imported  []wire.ImportNumbers // for the next puts of an import (R18)
+	revisions importmark.Revisions
+	imported  []importmark.Numbers // for the next puts of an import (R18)
 	replaced  Head                 // by the last put
 
 	credit credit // left by the sorts so far

@@ -10,7 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
+	"github.com/hawser-kv/hawser/proto/leaseid"
 )
 
 // evaluateTxn evaluates a transaction as etcd does: all compares first, also
@@ -285,7 +286,7 @@ func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 }
 
 // compareRow evaluates a compare for one live key. undecided is as for Revisions.Undecided.
-func compareRow(kv *mvccpb.KeyValue, c *pb.Compare, revisions wire.Revisions) (holds, undecided bool) {
+func compareRow(kv *mvccpb.KeyValue, c *pb.Compare, revisions importmark.Revisions) (holds, undecided bool) {
 	if c.GetTarget() == pb.Compare_VALUE {
 		return compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult()), false
 	}
@@ -295,7 +296,7 @@ func compareRow(kv *mvccpb.KeyValue, c *pb.Compare, revisions wire.Revisions) (h
 
 // compareHead compares with what the request gives for the target; a target
 // union of another kind, or none, counts as zero.
-func compareHead(h Head, c *pb.Compare, revisions wire.Revisions) bool {
+func compareHead(h Head, c *pb.Compare, revisions importmark.Revisions) bool {
 	order := 0
 	switch c.GetTarget() {
 	case pb.Compare_CREATE:
@@ -305,7 +306,7 @@ func compareHead(h Head, c *pb.Compare, revisions wire.Revisions) bool {
 	case pb.Compare_VERSION:
 		order = cmp.Compare(h.version, c.GetVersion())
 	case pb.Compare_LEASE:
-		order = cmp.Compare(wire.ComparedLease(c, h.lease), c.GetLease())
+		order = cmp.Compare(leaseid.ComparedLease(c, h.lease), c.GetLease())
 	}
 	return compares(order, c.GetResult())
 }

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Event is one change of a key, as a watcher sees it (etcd/W11). Whoever gets one
@@ -22,7 +22,7 @@ type Event struct {
 	PrevKv *mvccpb.KeyValue
 	Delete bool
 	// Origin is set in the puts of an import (R18). Kv is then marked with it, and with any source revision.
-	Origin   wire.Origin
+	Origin   importmark.Origin
 	Revision int64
 	Sub      uint32
 	// SavedBytes is what compression saves in the version's row. Only EventOf sets it.
@@ -36,7 +36,7 @@ type Event struct {
 
 // Replaces reports whether the event's key existed before it (etcd/W11).
 func (e *Event) Replaces() bool {
-	return e.Delete || e.Kv.CreateRevision != e.Kv.ModRevision && e.Origin != wire.ImportAdded
+	return e.Delete || e.Kv.CreateRevision != e.Kv.ModRevision && e.Origin != importmark.ImportAdded
 }
 
 // EventOf returns the event of an effect applied at rev, without PrevKv. Key and
@@ -52,7 +52,7 @@ func EventOf(eff Effect, rev int64) Event {
 		ModRevision: rev, Version: eff.Version, Lease: eff.Lease,
 	}
 	ev.Origin.Mark(ev.Kv)
-	wire.SetSource(ev.Kv, eff.SourceRevision)
+	importmark.SetSource(ev.Kv, eff.SourceRevision)
 	ev.SavedBytes = int32(eff.savedBytes())
 	if ev.Kv.CreateRevision == 0 {
 		ev.Kv.CreateRevision = rev

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // ErrMalformedThresholds means that bytes are not what Encode wrote.
@@ -29,7 +29,7 @@ func DecodeThresholds(data []byte) (Thresholds, error) {
 	}
 	var b thresholdsBuilder
 	var previous []byte
-	for r := (wire.Reader{Rest: bytes.Clone(data)}); len(r.Rest) > 0; {
+	for r := (fields.Reader{Rest: bytes.Clone(data)}); len(r.Rest) > 0; {
 		start, revision := r.Bytes(), int64(r.Uvarint())
 		inOrder := len(b) == 0 && len(start) == 0 || len(b) > 0 && bytes.Compare(previous, start) < 0
 		if r.Bad || !inOrder || revision < 0 {

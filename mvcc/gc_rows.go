@@ -10,7 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // An engine stores a base that holds for all keys, and a row for each span above it. Spans that an
@@ -93,7 +93,7 @@ func spanRowKey(s ThresholdSpan) []byte {
 
 // decodeSpanRow takes a row's key after spanName, and returns a span whose keys alias it.
 func decodeSpanRow(rest, row []byte) (ThresholdSpan, error) {
-	key, value := wire.Reader{Rest: rest}, wire.Reader{Rest: row}
+	key, value := fields.Reader{Rest: rest}, fields.Reader{Rest: row}
 	start, bounded := key.Bytes(), key.Byte()
 	format, revision := value.Byte(), int64(value.Uvarint())
 	if key.Bad || bounded > 1 || (bounded == 0) != key.Done() || format != gapFormat || !value.Done() || revision < 0 {

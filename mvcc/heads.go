@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/durable"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // A head row repeats everything but the value of a key's last large version, so that it can be read
@@ -52,7 +52,7 @@ func appendHeadValue(dst []byte, v version, at Place) []byte {
 
 // decodeHeadValue returns the place that a head row names, and that version's row without its value.
 func decodeHeadValue(value []byte) (at Place, row []byte, err error) {
-	r := wire.Reader{Rest: value}
+	r := fields.Reader{Rest: value}
 	format, rev, sub := r.Byte(), r.Uvarint(), r.Uvarint()
 	if r.Bad || format != headFormat || rev > math.MaxInt64 || sub > math.MaxUint32 {
 		return Place{}, nil, fmt.Errorf("%w: head row %x", errCorruptRow, value)

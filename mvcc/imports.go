@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/durable"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // lastImportKey holds rowFormat and a revision (8).
@@ -39,8 +39,8 @@ func (l *lastImport) load(s *Store) error {
 }
 
 // cover is called before a version is counted. It needs no fsync, because the WAL keeps the order.
-func (l *lastImport) cover(origin wire.Origin, rev int64) error {
-	if origin == wire.Ordinary || l == nil {
+func (l *lastImport) cover(origin importmark.Origin, rev int64) error {
+	if origin == importmark.Ordinary || l == nil {
 		return nil
 	}
 	l.raising.Lock()
@@ -59,7 +59,7 @@ func (l *lastImport) cover(origin wire.Origin, rev int64) error {
 // to the first at or below after. It returns that version's revision. Like the history of any other key, it
 // does not rely on version numbers.
 func (c *cursor) stepToCreation(r row, after int64) (int64, error) {
-	for r.modRevision > after && r.origin != wire.ImportAdded && r.createRevision != r.modRevision {
+	for r.modRevision > after && r.origin != importmark.ImportAdded && r.createRevision != r.modRevision {
 		var older row
 		if c.it.Next() {
 			older, _ = rowOfKey(c.it.Key())
@@ -81,9 +81,9 @@ func (c *cursor) stepToCreation(r row, after int64) (int64, error) {
 
 // adopt gives the effect of an import's put the source's numbers, and reports whether the key lacks them. old is
 // the key's head.
-func (e *Effect) adopt(n wire.ImportNumbers, old Head) (changes bool) {
-	had := wire.ImportNumbers{CreateRevision: old.createRevision, SourceRevision: old.sourceRevision, Version: old.version}
-	e.Origin, e.CreateRevision, e.Version = wire.ImportOrigin(had.Version > 0), n.CreateRevision, n.Version
+func (e *Effect) adopt(n importmark.Numbers, old Head) (changes bool) {
+	had := importmark.Numbers{CreateRevision: old.createRevision, SourceRevision: old.sourceRevision, Version: old.version}
+	e.Origin, e.CreateRevision, e.Version = importmark.ImportOrigin(had.Version > 0), n.CreateRevision, n.Version
 	e.SourceRevision = n.SourceRevision
 	return had != n
 }
@@ -91,12 +91,12 @@ func (e *Effect) adopt(n wire.ImportNumbers, old Head) (changes bool) {
 // sourceNumber returns twice the distance from the create revision to the source revision, plus 1 if the origin
 // is Replaced.
 func (v *version) sourceNumber() uint64 {
-	return uint64(v.sourceRevision-v.createRevision)<<1 | uint64(v.origin-wire.ImportAdded)
+	return uint64(v.sourceRevision-v.createRevision)<<1 | uint64(v.origin-importmark.ImportAdded)
 }
 
 // takeSourceNumber is the inverse of sourceNumber for a version at rev. It reports whether the number is valid.
 func (v *version) takeSourceNumber(n uint64, rev int64) bool {
-	v.origin = wire.ImportAdded + wire.Origin(n&1)
+	v.origin = importmark.ImportAdded + importmark.Origin(n&1)
 	v.sourceRevision = v.createRevision + int64(n>>1)
 	return n>>1 <= uint64(rev-v.createRevision)
 }
@@ -109,7 +109,7 @@ func guarded(v View, q query) View {
 	return v
 }
 
-var errLostSource = fmt.Errorf("%w: %w", ErrCompacted, wire.ErrImportLost)
+var errLostSource = fmt.Errorf("%w: %w", ErrCompacted, importmark.ErrImportLost)
 
 // guardedView returns errLostSource at a key that has lost the source revision which a range's filter needs (R18).
 type guardedView struct {

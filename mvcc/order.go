@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // rowOrder is negative if a comes before b, and 0 for a tie.
@@ -28,7 +28,7 @@ func orderOf(r query) rowOrder {
 	case pb.RangeRequest_MOD:
 		ascending = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
 		if r.revisions.Shown {
-			ascending = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(wire.Shown(a), wire.Shown(b)) }
+			ascending = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(importmark.Shown(a), importmark.Shown(b)) }
 		}
 	case pb.RangeRequest_VALUE:
 		ascending = func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) }

@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/crlib/crbytes"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // This file keeps the keys and headers of rows while the rows go to SSTables, so that
@@ -110,7 +110,7 @@ func (o *Outline) Each(visit func(key, head []byte, valueBytes int) error) error
 
 // eachRow decodes the rows that follow a key, and leaves the last one's there.
 func eachRow(rows []byte, key *[]byte, visit func(key, head []byte, valueBytes int) error) error {
-	for r := (wire.Reader{Rest: rows}); len(r.Rest) > 0; {
+	for r := (fields.Reader{Rest: rows}); len(r.Rest) > 0; {
 		shared, unshared, size := r.Uvarint(), r.Uvarint(), r.Uvarint()
 		*key = append((*key)[:shared], r.Take(unshared)...)
 		if err := visit(*key, r.Take(min(size, outlineHeadBytes)), int(size)); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/scratch"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
@@ -51,7 +51,7 @@ func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {
 	}
 	// An imported key begins later than its create revision says.
 	b := h.s.db.NewBatch()
-	must(t, h.s.Apply(b, h.rev+1, []Effect{{Key: []byte("z"), CreateRevision: 2, Version: 7, Origin: wire.ImportAdded}}))
+	must(t, h.s.Apply(b, h.rev+1, []Effect{{Key: []byte("z"), CreateRevision: 2, Version: 7, Origin: importmark.ImportAdded}}))
 	must(t, b.Commit(nil))
 	plain, imported := derive(0), newOutline(t)
 	must(t, r.eachVersion(func(key, row []byte, _ int) error { imported.Add(key, row); return nil }))

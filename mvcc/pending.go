@@ -16,7 +16,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc/counts"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // A deletion of very many keys is applied as one row, a *pending deletion*: every
@@ -117,7 +117,7 @@ func (p *pendingDeletion) value() []byte {
 
 // decodePending reads a row; rest is its key behind the name.
 func decodePending(rest, row []byte) (p pendingDeletion, err error) {
-	d := wire.Reader{Rest: row}
+	d := fields.Reader{Rest: row}
 	format, next, left, start := d.Byte(), d.Uvarint(), d.Uvarint(), d.Bytes()
 	if len(rest) == 12 {
 		p.rev, p.sub = int64(binary.BigEndian.Uint64(rest)), binary.BigEndian.Uint32(rest[8:])

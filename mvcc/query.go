@@ -8,13 +8,13 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // query is a range, with the meaning of its mod revisions.
 type query struct {
 	*pb.RangeRequest
-	revisions wire.Revisions
+	revisions importmark.Revisions
 }
 
 // filters returns the selection of the rows that pass the revision filters. It sets omitted if a view leaves one out.
@@ -170,7 +170,7 @@ func (p *rangePlan) verifySelected(v View, piece rangePiece) {
 }
 
 // verifyCompare checks a compare that has held for the selected rows against all rows.
-func verifyCompare(v View, c *pb.Compare, revisions wire.Revisions) {
+func verifyCompare(v View, c *pb.Compare, revisions importmark.Revisions) {
 	if v.Revision() == latestRevision {
 		return
 	}

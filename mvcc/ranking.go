@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 const (
@@ -210,7 +210,7 @@ func detach(kv, spare *mvccpb.KeyValue) *mvccpb.KeyValue {
 		Key: overwrite(spare.Key, kv.Key), Value: overwrite(spare.Value, kv.Value),
 		CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version, Lease: kv.Lease,
 	}
-	wire.SetSource(spare, wire.SourceOf(kv))
+	importmark.SetSource(spare, importmark.SourceOf(kv))
 	return spare
 }
 

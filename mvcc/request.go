@@ -7,8 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/internal/stages"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Request is one of etcd's KV requests; exactly one of the pointers is set. The request
@@ -20,9 +20,9 @@ type Request struct {
 	Txn         *pb.TxnRequest
 	Range       *pb.RangeRequest
 	// Import is nil unless Txn is that of an import (R18). Only root may send one.
-	Import *wire.Import
+	Import *importmark.Import
 	// Revisions says what the mod revisions in the request mean.
-	Revisions wire.Revisions
+	Revisions importmark.Revisions
 	// Permit is under which state of authentication the request was allowed (R9), for
 	// who orders it; this package does not look at it.
 	Permit uint64
@@ -30,7 +30,7 @@ type Request struct {
 	// drops the request unless it has evaluated it. This package does not look at it either.
 	Abandoned *atomic.Bool
 	// Stages, if not nil, records where the request's time goes. This package only carries it.
-	Stages *background.Stopwatch
+	Stages *stages.Stopwatch
 	// Stopwatch, if not nil, has run since the request's timeout began. This package only carries it.
 	Stopwatch interface{ Milliseconds() int64 }
 

@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Selection says which rows of a scan its caller needs, for predicate pushdown. It is a hint: a view
@@ -20,7 +20,7 @@ type Selection struct {
 	// Compare selects the first row for which it does not hold or, if there is none, any one row.
 	Compare *pb.Compare
 	// Revisions is that of the request with the Range or the Compare.
-	Revisions wire.Revisions
+	Revisions importmark.Revisions
 	// Keys selects these keys, which ascend. The scan must ascend too.
 	Keys [][]byte
 	// Omitted is set when Range has caused a row to be omitted. It may be nil.

@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Version is one stored version of a key, as backups see it. A tombstone has only a key and a place.
@@ -18,7 +18,7 @@ type Version struct {
 	Key, Value                    []byte
 	CreateRevision, Number, Lease int64
 	// Origin is set in the puts of an import (R18). Every copy must keep it.
-	Origin wire.Origin
+	Origin importmark.Origin
 	// SourceRevision is that of Effect. Every copy must keep it too.
 	SourceRevision int64
 }

@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // latestRevision is the revision of a view of the newest state.
@@ -127,5 +127,5 @@ func HeadOf(kv *mvccpb.KeyValue) Head {
 	if kv == nil {
 		return Head{}
 	}
-	return Head{createRevision: kv.CreateRevision, modRevision: kv.ModRevision, version: kv.Version, lease: kv.Lease, sourceRevision: wire.SourceOf(kv)}
+	return Head{createRevision: kv.CreateRevision, modRevision: kv.ModRevision, version: kv.Version, lease: kv.Lease, sourceRevision: importmark.SourceOf(kv)}
 }

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/guard"
@@ -190,7 +190,7 @@ func (c *Config) enter(ctx context.Context, r admission.Request) (*admission.Tic
 	}
 	began := time.Now()
 	err = t.Wait(ctx)
-	background.StopwatchFrom(ctx).Add(background.StageQueue, time.Since(began))
+	stages.StopwatchFrom(ctx).Add(stages.StageQueue, time.Since(began))
 	switch {
 	case err == nil:
 		return t, nil

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -112,7 +113,7 @@ type alone struct{ router.Peers }
 func (alone) CommonLeader([]uint64) (node uint64, here bool) { return 1, true }
 func (alone) Reader(uint64) (node uint64)                    { return 0 }
 
-func (alone) DelegateRevoke(_ uint64, _ int64, _ *background.Stopwatch, done func(rangepb.WriteAnswer)) func() {
+func (alone) DelegateRevoke(_ uint64, _ int64, _ *stages.Stopwatch, done func(rangepb.WriteAnswer)) func() {
 	done(rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped}})
 	return func() {}
 }

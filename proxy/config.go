@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/background/beat"
 	"github.com/hawser-kv/hawser/internal/inprocess"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/usage"
@@ -194,7 +194,7 @@ type Settings struct {
 	// (etcd/X1). 0: 1 s.
 	ElectionTimeout time.Duration
 	// Grid aligns that watch with the node's other periodic work.
-	Grid background.Grid
+	Grid beat.Grid
 	// QuotaBytes is the quota that Status and the metrics report; Alarms
 	// enforces it. 0: there is none, and the metrics report the size at which the
 	// disk would be full: etcd's alerts divide by it.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/logging"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/proxy/audit"
 )
 
@@ -84,7 +85,7 @@ func (c *calls) screen(ctx context.Context, method string, req any, v *versions)
 // stage record, the spans and the audit record then include what the checks delay or reject.
 func (c *calls) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	c.Guard.AwaitToken(ctx, c.Router)
-	ctx, record := background.WithStopwatch(ctx, background.Uptime)
+	ctx, record := stages.WithStopwatch(ctx, background.Uptime)
 	if c.tracer != nil && isTraced(ctx) {
 		record.KeepIntervals()
 		defer c.tracer.AddStages(ctx, record)

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -132,7 +132,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (r
 
 // Txn runs a transaction (etcd/T1 to etcd/T12).
 func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnResponse, err error) {
-	req := &mvcc.Request{Txn: r, Import: wire.ImportOf(r)}
+	req := &mvcc.Request{Txn: r, Import: importmark.Of(r)}
 	duration := s.Metrics.requests.txn
 	if req.IsReadOnly() {
 		duration = s.Metrics.requests.readonlyTxn

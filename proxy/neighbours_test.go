@@ -13,7 +13,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -82,7 +83,7 @@ func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) b
 		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
 	}
 	cfg.Cores, cfg.Congested = runtime.GOMAXPROCS(0), func() bool { return false }
-	cfg.Background = capacity.NewWorkBudget(cfg.Now, new(capacity.Monitor), float64(max(cfg.Cores, 2)))
+	cfg.Background = workbudget.New(cfg.Now, new(monitor.Monitor), float64(max(cfg.Cores, 2)))
 	return admission.New(cfg, hasRoom)
 }
 

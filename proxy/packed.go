@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -172,7 +172,7 @@ func (s *watchServer) sendFragments(ctx context.Context, m *watch.Message, strea
 		from := 0 // what of b is in no piece yet begins here
 		for at := 0; at < len(b); {
 			rest := b[at:]
-			wire.NextField(&rest)
+			fields.NextField(&rest)
 			event := len(b) - at - len(rest)
 			if n > 0 && size+event >= s.MaxRequestBytes+grpcOverheadBytes {
 				if at > from {

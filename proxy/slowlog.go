@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/origin"
 	"github.com/hawser-kv/hawser/proxy/spill"
@@ -42,8 +42,8 @@ func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, 
 	case *pb.TxnRequest:
 		fields = append(fields, zap.Int("compares", len(r.Compare)), zap.Int("success", len(r.Success)), zap.Int("failure", len(r.Failure)))
 	}
-	spent := background.StopwatchFrom(ctx).Finish()
-	for _, s := range background.Stages {
+	spent := stages.StopwatchFrom(ctx).Finish()
+	for _, s := range stages.Stages {
 		fields = append(fields, zap.Duration(s.String(), spent.Spent(s)))
 	}
 	if spent.Node != 0 {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 )
 
 // stream is the interceptor of streams. Its steps are in the order of unary's.
@@ -28,8 +29,8 @@ func (c *calls) checkedStream(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 	s := &countedStream{ServerStream: ss, ctx: ss.Context(), calls: c, m: m, method: info.FullMethod}
 	// A stream of many requests has no one sequence of stages.
 	if c.tracer != nil && !info.IsClientStream && isTraced(s.ctx) {
-		var record *background.Stopwatch
-		s.ctx, record = background.WithStopwatch(s.ctx, background.Uptime)
+		var record *stages.Stopwatch
+		s.ctx, record = stages.WithStopwatch(s.ctx, background.Uptime)
 		record.KeepIntervals()
 		defer c.tracer.AddStages(s.ctx, record)
 	}

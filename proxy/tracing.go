@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 )
 
 // The code in tracing*.go exports OpenTelemetry spans over OTLP/gRPC: one for each call, as etcd does,
@@ -88,21 +89,21 @@ func isTraced(ctx context.Context) bool { return trace.SpanFromContext(ctx).IsRe
 
 // AddStages adds a span for each stage to the span of a call that has ended. The record's clock
 // must be background.Uptime.
-func (t *tracer) AddStages(ctx context.Context, record *background.Stopwatch) {
+func (t *tracer) AddStages(ctx context.Context, record *stages.Stopwatch) {
 	summary := record.Finish()
 	origin := time.Now().Add(-background.Uptime())
 	forward := ctx // the stages of another node follow their Forward, and are its children
 	for _, in := range summary.Intervals {
 		parent, attributes := ctx, []attribute.KeyValue{nodeAttribute(nodeKey, t.node)}
 		switch {
-		case in.Stage == background.StageForward:
+		case in.Stage == stages.StageForward:
 			attributes = append(attributes, nodeAttribute(peerKey, in.Node))
 		case in.Node != 0:
 			parent, attributes[0] = forward, nodeAttribute(nodeKey, in.Node)
 		}
 		child, span := t.stages.Start(parent, in.Stage.String(), trace.WithTimestamp(origin.Add(in.Start)), trace.WithAttributes(attributes...))
 		span.End(trace.WithTimestamp(origin.Add(in.End)))
-		if in.Stage == background.StageForward {
+		if in.Stage == stages.StageForward {
 			forward = child
 		}
 	}

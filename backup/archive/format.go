@@ -19,8 +19,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/fields"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -254,7 +255,7 @@ func (s State) appendChanges(dst []byte, old State) []byte {
 
 // apply is the inverse of appendChanges. It reports whether the changes are valid. Encrypted users stay sealed.
 func (s *State) apply(changes []byte, encrypted bool) bool {
-	d := decoder{wire.Reader{Rest: changes}}
+	d := decoder{fields.Reader{Rest: changes}}
 	switch users := bytes.Clone(d.Bytes()); {
 	case len(users) == 0:
 	case !encrypted:
@@ -314,13 +315,13 @@ func (d *decoder) version(v *mvcc.Version) bool {
 		v.CreateRevision, v.Lease, v.Value = d.number(), d.number(), d.Bytes()
 	}
 	var known bool
-	v.Origin, known = wire.DecodeOrigin(uint64(sub) >> 32)
+	v.Origin, known = importmark.DecodeOrigin(uint64(sub) >> 32)
 	return !d.Bad && known && validVersion(v)
 }
 
 func validVersion(v *mvcc.Version) bool {
 	return len(v.Key) > 0 && v.Revision > 1 && v.Origin.AllowsSource(v.SourceRevision, v.CreateRevision, v.Number, v.Revision) &&
-		(v.Tombstone && v.Origin == wire.Ordinary || v.Origin.Allows(v.CreateRevision, v.Number, v.Revision))
+		(v.Tombstone && v.Origin == importmark.Ordinary || v.Origin.Allows(v.CreateRevision, v.Number, v.Revision))
 }
 
 func appendNumbers(dst []byte, numbers ...int64) []byte {
@@ -333,6 +334,6 @@ func appendNumbers(dst []byte, numbers ...int64) []byte {
 func appendBytes(dst, b []byte) []byte { return append(appendNumbers(dst, int64(len(b))), b...) }
 
 // decoder reads numbers and byte strings.
-type decoder struct{ wire.Reader }
+type decoder struct{ fields.Reader }
 
 func (d *decoder) number() int64 { return int64(d.Uvarint()) }

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 func TestStateKeepsTheTenantsOfLeases(t *testing.T) {
@@ -16,7 +16,7 @@ func TestStateKeepsTheTenantsOfLeases(t *testing.T) {
 		{Leases: map[int64]int64{3: 8}, LeaseTenants: map[int64]uint64{3: 7}},
 	} {
 		changes := next.appendChanges(nil, old)
-		d := decoder{wire.Reader{Rest: changes}}
+		d := decoder{fields.Reader{Rest: changes}}
 		for d.Bytes(); len(d.Rest) > 0; {
 			id := d.number()
 			earlier[id] = d.number()

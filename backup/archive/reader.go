@@ -17,7 +17,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 const (
@@ -224,7 +224,7 @@ func (f *File) readVersions(progress func(bytes int) error, visit func(*mvcc.Ver
 				unreported -= int64(blockHeaderBytes + len(blocks.packed))
 				err = progress(blockHeaderBytes + len(blocks.packed))
 			}
-			for d := (decoder{wire.Reader{Rest: payload}}); err == nil && len(d.Rest) > 0; count++ {
+			for d := (decoder{fields.Reader{Rest: payload}}); err == nil && len(d.Rest) > 0; count++ {
 				if !d.version(&v) || v.Revision <= f.After || v.Revision > f.Revision {
 					return f.damaged("has an invalid version of a key")
 				}

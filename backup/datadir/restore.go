@@ -17,7 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -166,7 +166,7 @@ func ScratchSpace(fs vfs.FS, dir string, free func() (uint64, error)) scratch.Sp
 		dir = os.TempDir() // Scratch files are real ones.
 	}
 	usage, _ := vfs.Default.GetDiskUsage(dir) // A volume of unknown size counts as large.
-	return scratch.Space{Dir: dir, Reserve: int64(capacity.SpaceReserveOf(usage.TotalBytes) / reservePerMarginByte), Free: free}
+	return scratch.Space{Dir: dir, Reserve: int64(diskspace.ReserveOf(usage.TotalBytes) / reservePerMarginByte), Free: free}
 }
 
 // fill loads the data into a new engine, writes the rows of the founder and completes it.

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // ErrNoChecksum means that a database lacks the SHA-256 that 'etcdctl snapshot save' appends.
@@ -270,9 +270,9 @@ func decodeVersion(v *mvcc.Version, key, value []byte) (err error) {
 			v.Value = data
 		case 6:
 			v.Lease = int64(number)
-		case wire.MarkField:
-			v.Origin, _ = wire.DecodeOrigin(number)
-		case wire.SourceField:
+		case importmark.MarkField:
+			v.Origin, _ = importmark.DecodeOrigin(number)
+		case importmark.SourceField:
 			v.SourceRevision = int64(number)
 		}
 	})

@@ -14,8 +14,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/fields"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -144,9 +145,9 @@ func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte) {
 		value = appendBytesField(value, 5, v.Value)
 		value = appendNumberField(value, 6, v.Lease)
 	}
-	if v.Origin != wire.Ordinary {
-		value = appendNumberField(value, wire.MarkField, int64(v.Origin))
-		value = appendNumberField(value, wire.SourceField, v.SourceRevision)
+	if v.Origin != importmark.Ordinary {
+		value = appendNumberField(value, importmark.MarkField, int64(v.Origin))
+		value = appendNumberField(value, importmark.SourceField, v.SourceRevision)
 	}
 	e.value = value
 	return e.key, value
@@ -177,7 +178,7 @@ func appendLease(dst []byte, l Lease) []byte {
 // whether the message is well formed. data aliases message.
 func eachField(message []byte, visit func(field protowire.Number, number uint64, data []byte)) bool {
 	for len(message) > 0 {
-		tag, number, data := wire.NextField(&message)
+		tag, number, data := fields.NextField(&message)
 		field, _ := protowire.DecodeTag(tag)
 		if field < protowire.MinValidNumber {
 			return false

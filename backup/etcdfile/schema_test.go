@@ -8,13 +8,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 func TestRowsAreEncodedAsProtobufDoes(t *testing.T) {
 	var encoder RowEncoder
 	for _, v := range []mvcc.Version{
-		{CreateRevision: 2, Number: 300, Value: make([]byte, 200), Lease: -7, Origin: wire.ImportReplaced},
+		{CreateRevision: 2, Number: 300, Value: make([]byte, 200), Lease: -7, Origin: importmark.ImportReplaced},
 		{CreateRevision: 1 << 40, Number: 1},
 		{Tombstone: true},
 	} {

@@ -17,7 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -84,7 +84,7 @@ func (s *Saver) save(ctx context.Context, pause func(), open func(context.Contex
 		switch {
 		case err == nil:
 			return file, nil
-		case errors.Is(err, scratch.ErrNoSpace), capacity.IsShortage(err):
+		case errors.Is(err, scratch.ErrNoSpace), shortage.Is(err):
 			return nil, status.Errorf(codes.ResourceExhausted, "hawser: cannot build the snapshot: %v", err)
 		case !errors.Is(err, s.SourceLost) || attempt == saveAttempts:
 			return nil, integrity.ClientError(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/clock"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -243,7 +244,7 @@ func (s *Scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 		return
 	}
 	m.report.Error = errorText(err)
-	m.pause = background.NextPause(m.pause, minPause, policy.Interval)
+	m.pause = expbackoff.NextPause(m.pause, minPause, policy.Interval)
 	if m.retry = t.Now().Add(m.pause); m.report.Error != previous {
 		s.Logger.Warn("scheduled backup failed; retrying", zap.String("url", policy.URL), zap.Error(err))
 	}

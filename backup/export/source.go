@@ -18,7 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -148,7 +148,7 @@ func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
 		return nil, refuse(risks...)
 	case risks != nil:
 		return nil, NeedsRecovery(fmt.Sprintf("%s (%s)", notEnough, describeForRecover(risks)))
-	case err == nil, ctx.Err() != nil, capacity.IsShortage(err):
+	case err == nil, ctx.Err() != nil, shortage.Is(err):
 		return source, err
 	}
 	return nil, NeedsRecovery(fmt.Sprintf("%s (%v)", notEnough, err))

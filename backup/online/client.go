@@ -27,8 +27,8 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/followwire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -114,7 +114,7 @@ func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.Ba
 func versionOf(v *adminpb.BackupVersion) *mvcc.Version {
 	return &mvcc.Version{
 		Place: mvcc.Place{Revision: v.GetRevision(), Sub: v.GetSubRevision()}, Tombstone: v.GetTombstone(), Key: v.GetKey(), Value: v.GetValue(),
-		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(), Origin: wire.Origin(min(v.GetOrigin(), uint32(wire.ImportReplaced))),
+		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(), Origin: importmark.Origin(min(v.GetOrigin(), uint32(importmark.ImportReplaced))),
 		SourceRevision: v.GetSourceRevision(),
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // ImportSource is the live keys and the leases of a verified snapshot.
@@ -45,8 +45,8 @@ func ReadImport(ctx context.Context, file *etcdfile.Reader, space scratch.Space,
 			_ = r.Close() // Only scratch space is at stake.
 		}
 	}()
-	if r.Meta.Revision > wire.MaxImportNumber {
-		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot's revision with any bump is %d, and an import takes at most %d", r.Meta.Revision, int64(wire.MaxImportNumber))
+	if r.Meta.Revision > importmark.MaxNumber {
+		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot's revision with any bump is %d, and an import takes at most %d", r.Meta.Revision, int64(importmark.MaxNumber))
 	}
 	if n := r.Meta.Auth.Tenants().Len(); n > 0 {
 		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot has the keys of %d tenants, which the new tenant's users could all read; save it as a user of one tenant", n)
@@ -65,7 +65,7 @@ func ReadImport(ctx context.Context, file *etcdfile.Reader, space scratch.Space,
 	}
 	unleased := 0
 	err = r.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
-		if v.Number > wire.MaxImportNumber {
+		if v.Number > importmark.MaxNumber {
 			return fmt.Errorf("%w: key %.200q has version %d", etcdfile.ErrDamaged, v.Key, v.Number)
 		}
 		if v.Lease != 0 && ttl == 0 {
@@ -101,7 +101,7 @@ func cutoverOf(ctx context.Context, file *etcdfile.Reader) ([]byte, error) {
 }
 
 // each visits the keys in order. The bytes are valid during the call.
-func (s *ImportSource) each(ctx context.Context, visit func(wire.ImportChange) error) error {
+func (s *ImportSource) each(ctx context.Context, visit func(importmark.Change) error) error {
 	return s.sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
 		if ttl == 0 {
 			v.Lease = 0
@@ -121,7 +121,7 @@ func (s *ImportSource) hiddenFrom(ctx context.Context, users []string) (restrict
 	if len(open) == 0 {
 		return nil, nil
 	}
-	err := s.each(ctx, func(c wire.ImportChange) error {
+	err := s.each(ctx, func(c importmark.Change) error {
 		open = slices.DeleteFunc(open, func(user string) bool {
 			hidden := !mayRead(user, c.Key, nil)
 			if hidden {

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -44,8 +44,8 @@ func (w *importWriter) write(ctx context.Context, s *ImportSource) error {
 			return err
 		}
 	}
-	commit := func(batch []wire.ImportChange) error { return w.commit(ctx, batch) }
-	loader := &tenancy.BulkLoader{MaxKeys: txnKeys, Commit: func(batch []wire.ImportChange) error { return tenancy.InHalves(batch, commit, tenancy.ExceedsLimits) }}
+	commit := func(batch []importmark.Change) error { return w.commit(ctx, batch) }
+	loader := &tenancy.BulkLoader{MaxKeys: txnKeys, Commit: func(batch []importmark.Change) error { return tenancy.InHalves(batch, commit, tenancy.ExceedsLimits) }}
 	if err := s.each(ctx, loader.Add); err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (w *importWriter) grant(ctx context.Context, id, ttl int64) error {
 }
 
 // commit writes keys in one transaction. An attempt writes each key once, so even a late repeat changes nothing.
-func (w *importWriter) commit(ctx context.Context, batch []wire.ImportChange) error {
+func (w *importWriter) commit(ctx context.Context, batch []importmark.Change) error {
 	txn, imported := tenancy.CutoverTarget(w.tenant).Txn(batch)
 	resp, err := importCall(ctx, w.ImportTarget, pb.NewKVClient(w.Conn).Txn, imported.Mark(txn))
 	if len(batch) == 1 && tenancy.ExceedsLimits(err) {

@@ -13,8 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // restoredLeases implements RewriteLeases for a prefix restore. It chooses the ids under which leases are stored, because
@@ -80,7 +80,7 @@ func (l *restoredLeases) choose(ctx context.Context, key []byte, saved, ttl int6
 	}
 	switch holder := l.current.OfLease(id); {
 	case owner != nil && (former != nil || l.moved):
-		if wire.WideLeases(id) && len(owner.LeaseSecret) == 0 {
+		if leaseid.WideLeases(id) && len(owner.LeaseSecret) == 0 {
 			resp, err := call(ctx, l.cluster, adminpb.NewTenantsClient(l.cluster.Conn).SetTenant, &adminpb.SetTenantRequest{Name: owner.Name, NeedLeaseSecret: true})
 			if err != nil {
 				return 0, err

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 const (
@@ -151,7 +151,7 @@ func readEarlier(r pebble.Reader) (map[uint64][]earlierMark, error) {
 // decodeEarlier reads a row of earlier marks.
 func decodeEarlier(key, row []byte) (marks []earlierMark, _ error) {
 	payload, err := earlierRows.Open("row of earlier marks", key, row)
-	in := wire.Reader{Rest: payload}
+	in := fields.Reader{Rest: payload}
 	for len(in.Rest) > 0 {
 		marks = append(marks, earlierMark{in.Uvarint(), quiet{int64(in.Uvarint()), int64(in.Uvarint())}, in.Uvarint() != 0})
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/fields"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // marksFormat is the version of the marks row: the cut's revision, then the fields of each mark, all
@@ -207,7 +207,7 @@ func readMarks(r pebble.Reader) (revision int64, marks []mark, err error) {
 		return 0, nil, err
 	}
 	payload, err := marksRows.Open("marks row", marksKey, row)
-	in := wire.Reader{Rest: payload}
+	in := fields.Reader{Rest: payload}
 	for revision = int64(in.Uvarint()); len(in.Rest) > 0; {
 		marks = append(marks, mark{in.Uvarint(), in.Uvarint(), int64(in.Uvarint()), quiet{int64(in.Uvarint()), int64(in.Uvarint())}})
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/internal/access"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -142,7 +142,7 @@ func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) 
 			p.Warnings = warnings
 			return p, nil
 		}
-		if !errors.As(err, new(readError)) || capacity.IsShortage(err) {
+		if !errors.As(err, new(readError)) || shortage.Is(err) {
 			return nil, err
 		}
 		s := failed.source.on

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -48,7 +49,7 @@ func awaitReplicas(ctx context.Context, progress io.Writer, status func() (*admi
 	var left uint64
 	changed := time.Now()
 	answered := changed
-	for pause := firstPoll; ; pause = background.NextPause(pause, firstPoll, meterLineEvery) {
+	for pause := firstPoll; ; pause = expbackoff.NextPause(pause, firstPoll, meterLineEvery) {
 		st, err := status()
 		switch {
 		case err != nil:

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 )
 
 // The pause between two polls starts short, for small jobs, and doubles up to a limit.
@@ -92,7 +93,7 @@ func (c *connection) change(ctx context.Context, send sendFunc, advice string) e
 // server has answered for retryFor.
 func (c *connection) poll(ctx context.Context, retryFor time.Duration, meter *jobMeter, send sendFunc, done func() bool) (unanswered bool, _ error) {
 	answered := time.Now()
-	for pause := firstPoll; !done(); pause = background.NextPause(pause, firstPoll, slowestPoll) {
+	for pause := firstPoll; !done(); pause = expbackoff.NextPause(pause, firstPoll, slowestPoll) {
 		if !background.Sleep(ctx, pause) {
 			return false, ctx.Err()
 		}

@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup/datadir"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -101,7 +101,7 @@ func (c *Core) resume() error {
 		}
 		// Requests to this range are answered with the error. Other ranges go on.
 		_, err := replica.Load(c.DB, id)
-		if capacity.IsShortage(err) {
+		if shortage.Is(err) {
 			return c.explain("list of the replicas", err)
 		}
 		c.log.Error("failed to load replica", zap.Uint64("range", id), zap.Error(err))

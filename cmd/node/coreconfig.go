@@ -16,7 +16,8 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/background/beat"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/placement/control"
@@ -45,7 +46,7 @@ type FrontendConfig struct {
 	Tick          time.Duration
 	ElectionTicks int
 	// Grid aligns the periodic work that is no task.
-	Grid         background.Grid
+	Grid         beat.Grid
 	MemberPolicy membership.Policy
 	Watch        watch.Config
 	Router       router.Config
@@ -205,13 +206,13 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			Shards: c.Shards, Grid: n.tasks.Grid(),
 			Reserve: func() uint64 {
 				if n.core == nil {
-					return capacity.SpaceReserve
+					return diskspace.Reserve
 				}
 				return n.core.engine.ReserveBytes()
 			},
 			FreeBytes: func() (uint64, error) {
 				if n.core == nil {
-					return capacity.SpaceReserve * 2, nil // opening: looked at once the core is open
+					return diskspace.Reserve * 2, nil // opening: looked at once the core is open
 				}
 				n.core.engine.Poll()
 				return freeForData(n.core)

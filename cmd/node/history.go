@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/remote"
@@ -143,7 +143,7 @@ func (h *history) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 // ofHistory makes damage of the history, or a shortage, what ends the watchers that
 // it concerns.
 func ofHistory(err error) error {
-	if capacity.IsShortage(err) {
+	if shortage.Is(err) {
 		return fmt.Errorf("%w: %w", watch.ErrShortage, err)
 	}
 	if err == nil || !engine.IsDamage(err) || integrity.IsElsewhere(err) {

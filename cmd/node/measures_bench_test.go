@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -28,7 +28,7 @@ func BenchmarkMeasuresOfAPut(b *testing.B) {
 // BenchmarkMeasuresOfARound is what they add to a round that syncs.
 func BenchmarkMeasuresOfARound(b *testing.B) {
 	m := newMeasures()
-	timings := m.timings(new(capacity.Monitor))
+	timings := m.timings(new(monitor.Monitor))
 	b.ReportAllocs()
 	for b.Loop() {
 		round := time.Now()

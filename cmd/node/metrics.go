@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -75,7 +75,7 @@ func (n *Node) exportData() {
 }
 
 // timings takes the store's times, and passes those of its syncs to the monitor of the load.
-func (m *measures) timings(load *capacity.Monitor) store.Timings {
+func (m *measures) timings(load *monitor.Monitor) store.Timings {
 	return store.Timings{
 		Write: func(d time.Duration) { m.write.Observe(d.Seconds()) },
 		Commit: func(d time.Duration) {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -118,8 +119,8 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 // even during its start.
 func (c ownClusterConn) introduce(ctx context.Context) error {
 	const timeout = 10 * time.Second
-	ofMember, _ := c.proxy.introductions.LoadOrStore(c.node, new(background.Patience))
-	ctx, cancel := ofMember.(*background.Patience).LimitGreeting(ctx, timeout)
+	ofMember, _ := c.proxy.introductions.LoadOrStore(c.node, new(expbackoff.Patience))
+	ctx, cancel := ofMember.(*expbackoff.Patience).LimitGreeting(ctx, timeout)
 	defer cancel()
 	front := c.proxy.front
 	_, err := placementpb.NewNodesClient(c.ClientConnInterface).Introduce(ctx,

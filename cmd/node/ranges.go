@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/host"
@@ -45,7 +47,7 @@ func (c *Core) openRanges() (*localRanges, error) {
 	}
 	sc := c.cfg.Store
 	sc.Fault, sc.Pacer, sc.Transport = c.engine.Fault, c.cfg.pacer, c.peers
-	var clock background.StageClock
+	var clock stages.Clock
 	if c.cfg.Simulation == nil {
 		sc.Timings, clock = c.measures.timings(&c.cfg.monitor), background.Uptime
 	}
@@ -70,7 +72,7 @@ func (c *Core) hostConfig() host.Config {
 		},
 		HalfKey: func(span rangepb.Span) ([]byte, error) { return c.Statistics.HalfKey(span) },
 		ReadKey: func(id uint64, key []byte, bytes int) {
-			c.Statistics.Sampler.Observe(id, key, capacity.OfReads(1, float64(bytes)))
+			c.Statistics.Sampler.Observe(id, key, load.OfReads(1, float64(bytes)))
 		},
 		Snapshots: host.SnapshotConfig{
 			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
@@ -98,7 +100,7 @@ func (c *Core) replicaConfig() replica.Config {
 		FeedPressure:   func(id uint64) int { return c.Remote.FeedPressure(id) },
 		Silent:         func(node uint64) bool { return c.Keyspace.Ranges.Silent(node) },
 		SpaceElsewhere: func(id uint64) bool { return c.Leaders.HasTaker(id) },
-		LogLimit:       func(id uint64) uint64 { return capacity.LogLimit(c.Statistics.Bytes(id)) },
+		LogLimit:       func(id uint64) uint64 { return diskspace.LogLimit(c.Statistics.Bytes(id)) },
 		LogBudget: &raftlog.Budget{
 			TailBytes: cmp.Or(uint64(c.cfg.LogCacheBytes), 64<<20),
 			RowLimit: func(used uint64) uint64 {

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 )
 
 const (
@@ -45,7 +45,7 @@ func (r *repeats) pause(to replicaOf, now time.Time) time.Duration {
 	if s.times < freeRepeats || now.Sub(s.last) >= repeatsForgotten {
 		return 0
 	}
-	return background.Doubled(s.times-freeRepeats, firstRepeatPause, maxRepeatPause)
+	return expbackoff.Doubled(s.times-freeRepeats, firstRepeatPause, maxRepeatPause)
 }
 
 // ended notes that one has ended, and reports whether there are many by now: once.

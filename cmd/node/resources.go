@@ -6,6 +6,10 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/sendlimit"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
 
 // Resources are what the parts of one server share of its machine.
@@ -14,16 +18,16 @@ type Resources struct {
 	machine  capacity.Machine
 	cpuQuota float64
 	// monitor measures the load, and cpuTime is its source of that name.
-	monitor capacity.Monitor
+	monitor monitor.Monitor
 	cpuTime func() time.Duration
 	// hasMemory reports whether the process can spare so many bytes for scratch files.
 	hasMemory func(bytes int64) bool
 	// sockets are those of clients and peers.
-	sockets capacity.SendLimiter
+	sockets sendlimit.Limiter
 	// budget is that of the background work.
-	budget *capacity.WorkBudget
+	budget *workbudget.Budget
 	// pacer gives the workers and senders their turns.
-	pacer *capacity.Pacer
+	pacer *batching.Pacer
 	// storeSlack is the source of slack, once there is a store.
 	storeSlack atomic.Pointer[func() time.Duration]
 }
@@ -31,13 +35,13 @@ type Resources struct {
 // NewResources returns those of a small machine that is never busy. A process then describes its own.
 func NewResources(electionTimeout time.Duration) *Resources {
 	r := &Resources{cpuTime: func() time.Duration { return 0 }, hasMemory: func(int64) bool { return true }}
-	r.pacer, r.budget = capacity.NewPacer(&r.monitor, electionTimeout), capacity.NewWorkBudget(background.Uptime, &r.monitor, 0)
+	r.pacer, r.budget = batching.NewPacer(&r.monitor, electionTimeout), workbudget.New(background.Uptime, &r.monitor, 0)
 	return r
 }
 
-// startMonitor starts to measure the load. disk and peers are those of capacity.MonitorSources.
+// startMonitor starts to measure the load. disk and peers are those of monitor.Sources.
 func (r *Resources) startMonitor(g *background.Group, disk func() (written uint64, behind bool), peers func() []uint64) {
-	r.monitor.Start(g, capacity.MonitorSources{Cores: min(float64(r.machine.Cores), r.cpuQuota), CPUTime: r.cpuTime, Disk: disk, Peers: peers, Ticked: r.sockets.Tick})
+	r.monitor.Start(g, monitor.Sources{Cores: min(float64(r.machine.Cores), r.cpuQuota), CPUTime: r.cpuTime, Disk: disk, Peers: peers, Ticked: r.sockets.Tick})
 }
 
 // slack gives the store's time for large writes to the failure detectors, some of which start

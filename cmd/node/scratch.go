@@ -8,7 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/range/engine"
 )
@@ -75,7 +75,7 @@ func (p *scratchPlace) leaving(reserves float64) scratch.Space {
 		if err == nil && engine.ReportsNoSize(usage) {
 			err = vfs.ErrUnsupported
 		}
-		kept := uint64(reserves * float64(capacity.SpaceReserveOf(usage.TotalBytes)))
+		kept := uint64(reserves * float64(diskspace.ReserveOf(usage.TotalBytes)))
 		return usage.AvailBytes - min(kept, usage.AvailBytes), err
 	}}
 }

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup/export"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/census"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
@@ -128,7 +128,7 @@ func (c *Core) nextSession() (uint64, error) {
 	case found:
 		last = binary.BigEndian.Uint64(v)
 	}
-	next := last + capacity.SessionsPerStart
+	next := last + census.SessionsPerStart
 	if err := c.DB.Set(sessionKey, binary.BigEndian.AppendUint64(nil, next), pebble.Sync); err != nil {
 		return 0, err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
@@ -60,7 +61,7 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var failures error
-			for range 1 + background.MaxDoublings {
+			for range 1 + expbackoff.MaxDoublings {
 				err := ask(t.Context())
 				if err != nil && strings.Contains(err.Error(), answer) {
 					return

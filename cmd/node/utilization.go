@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/range/stats"
 )
@@ -39,7 +39,7 @@ func (c *Core) collectLoad(s logging.Samples) {
 	_, pressure := c.Remote.FeedLag()
 	s.Gauge("hawser_watch_write_pressure", "How far another member or a proxy is behind with the watch events that this node sends it, from 0 to 8. Each step halves the write rate of the ranges that it watches.", float64(pressure))
 	u := c.Statistics.Gauge.Utilization()
-	for resource, percent := range map[capacity.Resource]uint32{capacity.CPU: u.Cpu, capacity.Worker: u.Worker, capacity.Disk: u.Disk, capacity.Link: u.Link} {
+	for resource, percent := range map[load.Resource]uint32{load.CPU: u.Cpu, load.Worker: u.Worker, load.Disk: u.Disk, load.Link: u.Link} {
 		s.Gauge("hawser_node_utilization_ratio", "How busy a resource of this node was in the last ten seconds: cpu, worker, disk or link. From 0.85 it is saturated.",
 			float64(percent)/100, "resource", string(resource))
 	}

@@ -17,12 +17,13 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // Identify asks all endpoints at once, and keeps the first that answers for the expected cluster. A
-// gRPC proxy is the last choice. After background.ErrConnecting it may be called again.
+// gRPC proxy is the last choice. After expbackoff.ErrConnecting it may be called again.
 func (s *source) Identify(t *background.Task) (standby.SourceIdentity, error) {
 	type answer struct {
 		member *member
@@ -84,7 +85,7 @@ func (s *source) Identify(t *background.Task) (standby.SourceIdentity, error) {
 	}
 	err := fmt.Errorf("cannot reach the source: %s", strings.Join(failures, "; "))
 	if connecting.Load() {
-		err = fmt.Errorf("%w (%w)", err, background.ErrConnecting)
+		err = fmt.Errorf("%w (%w)", err, expbackoff.ErrConnecting)
 	}
 	return standby.SourceIdentity{}, err
 }

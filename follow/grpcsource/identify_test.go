@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
@@ -32,7 +33,7 @@ func TestIdentifyOutlastsASlowHandshake(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer source.Close()
-	background.Run(t.Context(), func(task *background.Task) { _, err = background.Outlast(source.Identify, task) })
+	background.Run(t.Context(), func(task *background.Task) { _, err = expbackoff.Outlast(source.Identify, task) })
 	if err == nil || !strings.Contains(err.Error(), answer) {
 		t.Errorf("got %v, want %s", err, answer)
 	}

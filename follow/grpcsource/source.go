@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/follow/tenantmove"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/followwire"
@@ -105,7 +106,7 @@ func (m *member) intercept(ctx context.Context, method string, req, resp any, co
 	if tenant != 0 {
 		ctx = ofTenant(ctx, method, tenant)
 	}
-	for pause := firstLimitPause; ; pause = background.NextPause(pause, firstLimitPause, maxLimitPause) {
+	for pause := firstLimitPause; ; pause = expbackoff.NextPause(pause, firstLimitPause, maxLimitPause) {
 		err := invoke(ctx, method, req, resp, conn, opts...)
 		if err == nil {
 			return m.checkHeader(wire.HeaderOf(resp))

@@ -12,9 +12,9 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -62,8 +62,8 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 			if v.CreateRevision != v.Revision {
 				e.CreateRevision = v.CreateRevision
 			}
-			if v.Origin != wire.Ordinary {
-				e.Origin, e.SourceRevision = wire.ImportOrigin(old.number != 0), v.SourceRevision
+			if v.Origin != importmark.Ordinary {
+				e.Origin, e.SourceRevision = importmark.ImportOrigin(old.number != 0), v.SourceRevision
 			}
 			now = head{v.CreateRevision, v.Number, v.Lease}
 		}
@@ -92,8 +92,8 @@ func (b *batch) follows(v *mvcc.Version, old head) bool {
 		return old.number != 0
 	case !v.Origin.AllowsSource(v.SourceRevision, v.CreateRevision, v.Number, v.Revision):
 		return false
-	case v.Origin != wire.Ordinary:
-		return b.sparse || v.Origin == wire.ImportOrigin(old.number != 0)
+	case v.Origin != importmark.Ordinary:
+		return b.sparse || v.Origin == importmark.ImportOrigin(old.number != 0)
 	case v.Number == 1:
 		return old.number == 0 && v.CreateRevision == v.Revision
 	}

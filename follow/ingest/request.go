@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -44,7 +45,7 @@ func Repeat[T Answer](t *background.Task, send func(done func(T, error)) (withdr
 // passed, it returns try's error or else context.DeadlineExceeded.
 func KeepTrying(t *background.Task, try func(left time.Duration) (again bool, _ error)) error {
 	left := t.Countdown(Timeout)
-	for pause := minPause; ; pause = background.NextPause(pause, minPause, maxPause) {
+	for pause := minPause; ; pause = expbackoff.NextPause(pause, minPause, maxPause) {
 		switch again, err := try(left()); {
 		case !again:
 			return err

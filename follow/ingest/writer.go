@@ -11,8 +11,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -84,7 +84,7 @@ func (w *Writer) Apply(t *background.Task, events []*mvccpb.Event, through int64
 		v.Place, v.Key, v.Tombstone = w.next, kv.GetKey(), e.GetType() == mvccpb.DELETE
 		if !v.Tombstone {
 			v.Value, v.CreateRevision, v.Number, v.Lease = kv.GetValue(), kv.GetCreateRevision(), kv.GetVersion(), kv.GetLease()
-			v.Origin, v.SourceRevision = wire.OriginOf(kv), wire.SourceOf(kv)
+			v.Origin, v.SourceRevision = importmark.OriginOf(kv), importmark.SourceOf(kv)
 		}
 		w.next.Sub++
 	}

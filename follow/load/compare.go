@@ -14,8 +14,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 const (
@@ -166,7 +166,7 @@ func (c *comparison) join(local *mvccpb.KeyValue, head *mvcc.Version) error {
 // revision then says nothing about what the follower has.
 func (c *comparison) importedSince(head *mvcc.Version) bool {
 	t := tenancy.TenantAt(c.tenants, head.Key)
-	return head.Origin != wire.Ordinary || head.CreateRevision <= t.GetImportCeiling() && (t.Import != nil || t.Created > c.applied)
+	return head.Origin != importmark.Ordinary || head.CreateRevision <= t.GetImportCeiling() && (t.Import != nil || t.Created > c.applied)
 }
 
 // joinDeleted is join for a key that does not exist at the source.
@@ -217,7 +217,7 @@ func (c *comparison) joinCreated(local *mvccpb.KeyValue, head *mvcc.Version) err
 			return err
 		}
 	}
-	if head.Number == 1 && head.Origin == wire.Ordinary {
+	if head.Number == 1 && head.Origin == importmark.Ordinary {
 		return nil
 	}
 	return addAt(head.CreateRevision, true)

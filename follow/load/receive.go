@@ -12,7 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/scratch"
 )
 
@@ -46,7 +46,7 @@ func CannotReceive(err error) bool {
 
 // Explain turns the system's error for a full disk into scratch.ErrNoSpace.
 func (o Options) Explain(err error) error {
-	if capacity.LacksSpace(err) {
+	if shortage.LacksSpace(err) {
 		return fmt.Errorf("%w in %s for the source's snapshot: %w", scratch.ErrNoSpace, o.Space.Dir, err)
 	}
 	return err

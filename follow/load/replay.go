@@ -9,7 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // VersionWeight approximates the size of a version or an event besides its key and value.
@@ -83,7 +83,7 @@ func (r *replayer) take(v *mvcc.Version) error {
 		if err := r.nextEdit(); err != nil || !e.placeholder {
 			return err
 		}
-		own.Origin = wire.ImportAdded
+		own.Origin = importmark.ImportAdded
 	}
 	// The source made a change for each early edit and compacted it, so enough places are free.
 	for ; len(r.early) > 0 && r.freeSub(v.Revision) < v.Sub; r.early = r.early[1:] {

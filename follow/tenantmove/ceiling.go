@@ -3,8 +3,8 @@ package tenantmove
 import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // This file keeps the import's ceiling, and so the cluster's revision, above the source's revisions.
@@ -28,7 +28,7 @@ func (c *tenantWriter) cover(t *background.Task, revision int64) error {
 		switch {
 		case revision <= closed.ImportCeiling:
 			return nil
-		case !closed.SourceRevisions || c.jumps(closed, revision) || revision > wire.MaxImportNumber:
+		case !closed.SourceRevisions || c.jumps(closed, revision) || revision > importmark.MaxNumber:
 			return jumped(revision, closed.ImportCeiling)
 		}
 		return c.raiseCeiling(t, closed, revision, true)
@@ -47,7 +47,7 @@ func (c *tenantWriter) raiseCeiling(t *background.Task, closed *placementpb.Tena
 		ceiling = max(revision+headroom, c.move.Router.LocalRevision()-2)
 	}
 	return c.step(t, closed, &placementpb.TenantChange{
-		Action: placementpb.TenantChange_ACTION_LOAD_IMPORT, SourceRevision: min(ceiling, wire.MaxImportNumber),
+		Action: placementpb.TenantChange_ACTION_LOAD_IMPORT, SourceRevision: min(ceiling, importmark.MaxNumber),
 		Tenant: &placementpb.Tenant{SourceRevisions: keepsRevisions},
 	})
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/tenancy"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // continuity checks that a snapshot can have followed the copy. Otherwise a load would replace what may be the only
@@ -20,7 +20,7 @@ type continuity struct {
 }
 
 // next takes the newest version of the snapshot's next key.
-func (c *continuity) next(newest wire.ImportChange) error {
+func (c *continuity) next(newest importmark.Change) error {
 	if c.copy == nil {
 		return nil
 	}
@@ -44,7 +44,7 @@ func (c *continuity) next(newest wire.ImportChange) error {
 }
 
 // follows reports whether a key can have gone from the copy's version to the snapshot's. A revision puts it at most once.
-func (c *continuity) follows(have *mvccpb.KeyValue, newest wire.ImportChange) bool {
+func (c *continuity) follows(have *mvccpb.KeyValue, newest importmark.Change) bool {
 	if newest.ModRevision <= c.copied || newest.Version <= have.Version {
 		return tenancy.SameKeyValue(have, newest)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // This file has what an operator can do with a tenant whose source is lost (R19).
@@ -50,8 +50,8 @@ func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*plac
 	case record.Shared:
 		return nil, errkind.Refuse("%v", ErrShared)
 	}
-	if ceiling, _ := g.forcedCeiling(t, current.State, r.BumpRevision); ceiling > wire.MaxImportNumber {
-		return nil, errkind.Invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(wire.MaxImportNumber))
+	if ceiling, _ := g.forcedCeiling(t, current.State, r.BumpRevision); ceiling > importmark.MaxNumber {
+		return nil, errkind.Invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(importmark.MaxNumber))
 	}
 	torn := risk.Check(risk.New(risk.KeepNewest, r.KeepNewest, "a compaction has removed the copy of the source's revision %d, "+
 		"so the tenant may have parts of later revisions; let the move continue if the source can return", current.State.Copied))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -29,7 +30,7 @@ func (f *tenantFollower) guard(t *background.Task) {
 		if err := f.observe(t, duty); errors.Is(err, ErrShared) || errors.Is(err, errRevisionFell) {
 			f.endForwarding(t, duty, err)
 		}
-		pause = background.NextPause(pause, guardPoll, slowestGuardPoll)
+		pause = expbackoff.NextPause(pause, guardPoll, slowestGuardPoll)
 	}
 }
 
@@ -69,7 +70,7 @@ func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
 		return err
 	}
 	defer source.Close()
-	id, err := background.Outlast(source.Identify, t)
+	id, err := expbackoff.Outlast(source.Identify, t)
 	if err != nil {
 		return err
 	}

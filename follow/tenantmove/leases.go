@@ -12,8 +12,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // leasesInFlight are granted or revoked at a time.
@@ -61,7 +61,7 @@ func (c *tenantWriter) DropLeases(t *background.Task, ids []int64, asOf int64) e
 }
 
 // nameLeases grants the leases that changes need. One that has ended at the source is needed until its keys' deletions arrive.
-func (c *tenantWriter) nameLeases(t *background.Task, changes []wire.ImportChange, revision int64) error {
+func (c *tenantWriter) nameLeases(t *background.Task, changes []importmark.Change, revision int64) error {
 	missing := map[int64]ingest.Lease{}
 	for _, change := range changes {
 		if _, ok := c.leases[change.Lease]; !ok && change.Lease != 0 {

@@ -13,10 +13,11 @@ import (
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/background/pacing"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -28,8 +29,8 @@ const (
 )
 
 // Pacer returns the pacer for a task that downloads, loads or compares a whole source beside other tenants.
-func (n *Node) Pacer(t *background.Task) *background.Pacer {
-	return background.NewPacer(slice, t.Now, func(worked time.Duration) {
+func (n *Node) Pacer(t *background.Task) *pacing.Pacer {
+	return pacing.NewPacer(slice, t.Now, func(worked time.Duration) {
 		if rest := n.Admission.Yield(worked); rest > 0 {
 			t.Sleep(rest)
 		}
@@ -148,7 +149,7 @@ func (c *tenantWriter) fill(t *background.Task, keys *backup.SortedVersions, rev
 
 // replacer returns a loader that makes the tenant's keys those that it is given. None is above a revision.
 func (c *tenantWriter) replacer(t *background.Task, revision int64) *tenancy.BulkLoader {
-	return &tenancy.BulkLoader{MaxKeys: txnKeys, Existing: c.listing(t, 0), Commit: func(batch []wire.ImportChange) error {
+	return &tenancy.BulkLoader{MaxKeys: txnKeys, Existing: c.listing(t, 0), Commit: func(batch []importmark.Change) error {
 		if err := c.nameLeases(t, batch, revision); err != nil {
 			return err
 		}

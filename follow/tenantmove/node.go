@@ -14,8 +14,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/quota"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -65,7 +65,7 @@ type sourceSize struct{ Revision, Keys, Bytes, Leases int64 }
 
 // CheckRoom returns errUnfit if a source is too large for a tenant, or its revision for the cluster.
 func (n *Node) CheckRoom(tenant *placementpb.Tenant, s sourceSize) error {
-	if limit := int64(wire.MaxImportNumber - fixedHeadroom); s.Revision > limit {
+	if limit := int64(importmark.MaxNumber - fixedHeadroom); s.Revision > limit {
 		return unfit("the source is at revision %d, and a tenant takes at most %d, so that no source uses up the cluster's revisions", s.Revision, limit)
 	}
 	check := func(what string, needed, allowed int64, bound, command string) error {

@@ -9,8 +9,8 @@ import (
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
@@ -48,7 +48,7 @@ func (c *tenantWriter) Settle(t *background.Task, ceiling int64) (exact bool, _ 
 		}
 		copied, local := c.Checkpoint()
 		loader := c.replacer(t, copied)
-		if _, err := c.listing(t, local).Seek(nil, func(kv *mvccpb.KeyValue) error { return loader.Add(wire.ImportChangeOf(kv)) }); err != nil {
+		if _, err := c.listing(t, local).Seek(nil, func(kv *mvccpb.KeyValue) error { return loader.Add(importmark.ChangeOf(kv)) }); err != nil {
 			return err
 		}
 		return loader.Finish()

@@ -17,8 +17,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/tenant"
@@ -165,13 +165,13 @@ func (c *tenantWriter) permitted(t *background.Task, f func(closed *placementpb.
 // Apply is ingest.Writer.Apply. It writes only the last change of a key, and keeps no revision whole.
 func (c *tenantWriter) Apply(t *background.Task, events []*mvccpb.Event, through int64) error {
 	return c.change(t, func() error {
-		var complete, partial []wire.ImportChange
+		var complete, partial []importmark.Change
 		last := through
 		for _, e := range events {
 			if last = max(last, e.Kv.ModRevision); last > through {
-				partial = append(partial, wire.ImportChangeOf(e.Kv))
+				partial = append(partial, importmark.ChangeOf(e.Kv))
 			} else {
-				complete = append(complete, wire.ImportChangeOf(e.Kv))
+				complete = append(complete, importmark.ChangeOf(e.Kv))
 			}
 		}
 		if err := c.cover(t, last); err != nil {
@@ -198,7 +198,7 @@ func (c *tenantWriter) reach(revision int64) {
 }
 
 // write commits changes, none of which is above a revision.
-func (c *tenantWriter) write(t *background.Task, changes []wire.ImportChange, revision int64) error {
+func (c *tenantWriter) write(t *background.Task, changes []importmark.Change, revision int64) error {
 	if err := c.nameLeases(t, changes, revision); err != nil {
 		return err
 	}
@@ -206,7 +206,7 @@ func (c *tenantWriter) write(t *background.Task, changes []wire.ImportChange, re
 	for i, change := range changes {
 		last[string(change.Key)] = i
 	}
-	loader := &tenancy.BulkLoader{MaxKeys: txnKeys, Commit: func(batch []wire.ImportChange) error { return c.commit(t, batch) }}
+	loader := &tenancy.BulkLoader{MaxKeys: txnKeys, Commit: func(batch []importmark.Change) error { return c.commit(t, batch) }}
 	for i, change := range changes {
 		if last[string(change.Key)] != i {
 			continue
@@ -219,7 +219,7 @@ func (c *tenantWriter) write(t *background.Task, changes []wire.ImportChange, re
 }
 
 // commit writes one transaction, whose leases exist.
-func (c *tenantWriter) commit(t *background.Task, changes []wire.ImportChange) error {
+func (c *tenantWriter) commit(t *background.Task, changes []importmark.Change) error {
 	if c.move.LowSpace() {
 		return router.ErrNoSpace
 	}
@@ -290,7 +290,7 @@ func (c *tenantWriter) read(t *background.Task, r *pb.RangeRequest, local int64)
 			return err
 		}
 		for i, kv := range resp.Kvs {
-			if kv.ModRevision = wire.SourceOf(stored[i]); kv.ModRevision == 0 && closed.SourceRevisions {
+			if kv.ModRevision = importmark.SourceOf(stored[i]); kv.ModRevision == 0 && closed.SourceRevisions {
 				kv.ModRevision = -1 // An earlier move has left it, and it equals no version of the source.
 			}
 		}

@@ -10,8 +10,7 @@
 //   - It returns when a wait reports that its group has stopped.
 //
 // waits*.go is the same seam for code that has a request's context and no task, and turn.go has the lock that
-// either may hold while it waits. beat.go aligns periodic work, pacing.go slices long work, doubling.go and
-// patience*.go compute back-offs, and stages*.go records where a request's time goes. heap.go orders what waits.
+// either may hold while it waits.
 //
 // The package must never know what a task does or waits for.
 package background
@@ -21,12 +20,14 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/background/beat"
 )
 
 // Group is a set of tasks that stop together.
 type Group struct {
 	runtime Runtime
-	grid    Grid
+	grid    beat.Grid
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -39,11 +40,11 @@ type Group struct {
 // NewGroup returns an empty group on a runtime.
 func NewGroup(runtime Runtime) *Group {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &Group{runtime: runtime, grid: NewGrid(runtime.Now()), ctx: ctx, cancel: cancel}
+	return &Group{runtime: runtime, grid: beat.NewGrid(runtime.Now()), ctx: ctx, cancel: cancel}
 }
 
 // Grid returns the grid of the group's periodic work, for such work outside it.
-func (g *Group) Grid() Grid { return g.grid }
+func (g *Group) Grid() beat.Grid { return g.grid }
 
 // Now returns the time on the group's clock.
 func (g *Group) Now() time.Time { return g.runtime.Now() }

@@ -25,7 +25,7 @@ func (t *Task) Context() context.Context { return t.group.ctx }
 func (t *Task) Stopped() bool { return t.group.ctx.Err() != nil }
 
 // OnGrid shortens the pause of periodic work by up to 100 ms, so that it ends when the node wakes anyway.
-func (t *Task) OnGrid(pause time.Duration) time.Duration { return t.group.grid.align(t.Now(), pause) }
+func (t *Task) OnGrid(pause time.Duration) time.Duration { return t.group.grid.AlignAt(t.Now(), pause) }
 
 // Sleep waits for d and reports whether the task should go on. With a d of zero or less it only
 // lets other work run.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // The first bytes of each form of a stored object.
@@ -66,7 +66,7 @@ func Recognize(value []byte) (Object, bool) {
 // Recognize accepts, and not encrypted.
 func Body(value []byte) (body []byte, isProtobuf bool) {
 	if envelope, ok := bytes.CutPrefix(value, protobufPrefix); ok {
-		return wire.FindField(envelope, unknownRaw), true
+		return fields.FindField(envelope, unknownRaw), true
 	}
 	if item, ok := bytes.CutPrefix(value, cborPrefix); ok {
 		return cborToJSON(item), false

@@ -1,6 +1,6 @@
 package kube
 
-import "github.com/hawser-kv/hawser/proto/wire"
+import "github.com/hawser-kv/hawser/proto/fields"
 
 // The numbers of the fields in k8s.io/apimachinery's generated.proto files.
 const (
@@ -32,27 +32,27 @@ const (
 )
 
 func recognizeProtobuf(value, body []byte) (Object, bool) {
-	typeMeta := wire.FindField(value[len(protobufPrefix):], unknownTypeMeta)
+	typeMeta := fields.FindField(value[len(protobufPrefix):], unknownTypeMeta)
 	o := Object{APIVersion: text(typeMeta, typeAPIVersion), Kind: text(typeMeta, typeKind)}
 	if o.APIVersion == "" || o.Kind == "" || body == nil {
 		return Object{}, false
 	}
-	for meta := wire.FindField(body, objectMetadata); len(meta) > 0; {
-		switch tag, _, content := wire.NextField(&meta); tag {
-		case metaName<<3 | wire.BytesField:
+	for meta := fields.FindField(body, objectMetadata); len(meta) > 0; {
+		switch tag, _, content := fields.NextField(&meta); tag {
+		case metaName<<3 | fields.BytesField:
 			o.Name = string(content)
-		case metaNamespace<<3 | wire.BytesField:
+		case metaNamespace<<3 | fields.BytesField:
 			o.Namespace = string(content)
-		case metaUID<<3 | wire.BytesField:
+		case metaUID<<3 | fields.BytesField:
 			o.UID = string(content)
-		case metaDeletionTimestamp<<3 | wire.BytesField:
+		case metaDeletionTimestamp<<3 | fields.BytesField:
 			o.Deleting = true
-		case metaOwnerReferences<<3 | wire.BytesField:
+		case metaOwnerReferences<<3 | fields.BytesField:
 			o.Owners = append(o.Owners, Owner{
 				APIVersion: text(content, ownerAPIVersion), Kind: text(content, ownerKind),
 				Name: text(content, ownerName), UID: text(content, ownerUID), Controller: isSet(content, ownerController),
 			})
-		case metaLabels<<3 | wire.BytesField, metaAnnotations<<3 | wire.BytesField:
+		case metaLabels<<3 | fields.BytesField, metaAnnotations<<3 | fields.BytesField:
 			o.OfService = o.OfService || marksEndpoints(text(content, entryName), text(content, entryValue))
 		}
 	}
@@ -62,7 +62,7 @@ func recognizeProtobuf(value, body []byte) (Object, bool) {
 // isSet reports whether a message has a boolean field that is true.
 func isSet(message []byte, field uint64) bool {
 	for len(message) > 0 {
-		tag, number, _ := wire.NextField(&message)
+		tag, number, _ := fields.NextField(&message)
 		if tag == field<<3 {
 			return number != 0
 		}
@@ -70,4 +70,4 @@ func isSet(message []byte, field uint64) bool {
 	return false
 }
 
-func text(message []byte, field uint64) string { return string(wire.FindField(message, field)) }
+func text(message []byte, field uint64) string { return string(fields.FindField(message, field)) }

@@ -24,7 +24,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/kube"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // maxDepth bounds the nesting of messages, some of which can contain themselves.
@@ -71,7 +71,7 @@ type wireValue struct {
 // eachField visits the fields of a message until visit fails.
 func eachField(data []byte, visit func(protowire.Number, wireValue) error) error {
 	for len(data) > 0 {
-		tag, number, content := wire.NextField(&data)
+		tag, number, content := fields.NextField(&data)
 		id, wireType := protowire.DecodeTag(tag)
 		if !id.IsValid() || wireType != protowire.VarintType && wireType != protowire.BytesType {
 			return errMalformed

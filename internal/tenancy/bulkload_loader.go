@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // txnBytes bounds a transaction with more than one key.
@@ -16,17 +16,17 @@ type BulkLoader struct {
 	// MaxKeys bounds a transaction.
 	MaxKeys int
 	// Commit writes one transaction. It must not keep the slice.
-	Commit func([]wire.ImportChange) error
+	Commit func([]importmark.Change) error
 	// Existing, unless nil, lists the keys that the load replaces. Keys must then be added in ascending order,
 	// and those that are left out are deleted. Those that it has in the same state are not written.
 	Existing *Listing
 
-	batch []wire.ImportChange
+	batch []importmark.Change
 	bytes int
 }
 
 // Add copies a change into the next transaction.
-func (l *BulkLoader) Add(c wire.ImportChange) error {
+func (l *BulkLoader) Add(c importmark.Change) error {
 	have, err := l.Existing.Seek(c.Key, l.delete)
 	switch {
 	case err != nil:
@@ -54,20 +54,20 @@ func (l *BulkLoader) Finish() error {
 }
 
 // SameKeyValue reports whether a key, which may be nil, is in the state of a change. One without a mod revision has any.
-func SameKeyValue(have *mvccpb.KeyValue, c wire.ImportChange) bool {
+func SameKeyValue(have *mvccpb.KeyValue, c importmark.Change) bool {
 	return sameNumbers(have, c) && have.Lease == c.Lease && bytes.Equal(have.Value, c.Value)
 }
 
-func sameNumbers(have *mvccpb.KeyValue, c wire.ImportChange) bool {
+func sameNumbers(have *mvccpb.KeyValue, c importmark.Change) bool {
 	return have != nil && have.CreateRevision == c.CreateRevision && have.Version == c.Version &&
 		(have.ModRevision == 0 || have.ModRevision == c.ModRevision)
 }
 
 func (l *BulkLoader) delete(have *mvccpb.KeyValue) error {
-	return l.add(wire.ImportChange{Key: have.Key})
+	return l.add(importmark.Change{Key: have.Key})
 }
 
-func (l *BulkLoader) add(c wire.ImportChange) error {
+func (l *BulkLoader) add(c importmark.Change) error {
 	size := 2*len(c.Key) + len(c.Value)
 	if len(l.batch) == l.MaxKeys || l.bytes+size > txnBytes {
 		if err := l.flush(); err != nil {
@@ -90,7 +90,7 @@ func (l *BulkLoader) flush() error {
 }
 
 // InHalves calls commit, and after an error that tooLarge recognizes does the same for each half of the batch.
-func InHalves(batch []wire.ImportChange, commit func([]wire.ImportChange) error, tooLarge func(error) bool) error {
+func InHalves(batch []importmark.Change, commit func([]importmark.Change) error, tooLarge func(error) bool) error {
 	err := commit(batch)
 	if err == nil || len(batch) == 1 || !tooLarge(err) {
 		return err

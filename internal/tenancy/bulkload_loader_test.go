@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // The store takes five keys at a time and, as an import does, ignores a put of the numbers that a key has.
@@ -38,11 +38,11 @@ func TestLoadWritesExactlyTheDifferences(t *testing.T) {
 			}
 			return page, nil
 		})
-		var commit func([]wire.ImportChange) error
-		loader.Commit = func(batch []wire.ImportChange) error {
+		var commit func([]importmark.Change) error
+		loader.Commit = func(batch []importmark.Change) error {
 			return InHalves(batch, commit, func(err error) bool { return errors.Is(err, errTooLarge) })
 		}
-		commit = func(batch []wire.ImportChange) error {
+		commit = func(batch []importmark.Change) error {
 			if len(batch) > 5 {
 				return errTooLarge
 			}
@@ -59,11 +59,11 @@ func TestLoadWritesExactlyTheDifferences(t *testing.T) {
 			return nil
 		}
 		for _, key := range slices.Sorted(maps.Keys(want)) {
-			if err := loader.Add(wire.ImportChangeOf(want[key])); err != nil {
+			if err := loader.Add(importmark.ChangeOf(want[key])); err != nil {
 				t.Fatal(err)
 			}
 		}
-		same := func(a, b *mvccpb.KeyValue) bool { return SameKeyValue(a, wire.ImportChangeOf(b)) }
+		same := func(a, b *mvccpb.KeyValue) bool { return SameKeyValue(a, importmark.ChangeOf(b)) }
 		if err := loader.Finish(); err != nil || !maps.EqualFunc(store, want, same) {
 			t.Fatalf("seed %d: the store has %v, want %v (%v)", seed, store, want, err)
 		}

@@ -5,8 +5,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // This file joins the history of a tenant to that of its import's source (R18). The tenant's users see a
@@ -111,8 +111,8 @@ func (t *CutoverTracker) Continue(earlier *placementpb.Cutover, from, last int64
 }
 
 // CutoverTarget returns a tenant as the transactions of its open import need it.
-func CutoverTarget(t *placementpb.Tenant) wire.ImportTarget {
-	return wire.ImportTarget{
+func CutoverTarget(t *placementpb.Tenant) importmark.Target {
+	return importmark.Target{
 		Attempt: t.GetImport().GetAttempt(), Prefix: t.Prefix, Leases: LeaseMappingOf(t), Ceiling: t.ImportCeiling, SourceRevisions: t.SourceRevisions,
 	}
 }

@@ -3,8 +3,8 @@ package tenancy
 import (
 	"cmp"
 
+	"github.com/hawser-kv/hawser/proto/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // The code in leaseowner*.go tells which tenant has a lease (R15). A lease outside its tenant's block records that
@@ -24,8 +24,8 @@ func LeaseOwnerToRecord(t *placementpb.Tenant, lease int64) uint64 {
 }
 
 // LeaseMappingOf returns the translation of a tenant's ids.
-func LeaseMappingOf(t *placementpb.Tenant) wire.LeaseMapping {
-	return wire.LeaseMapping{Base: t.LeaseBase(), Secret: t.LeaseSecret}
+func LeaseMappingOf(t *placementpb.Tenant) leaseid.Mapping {
+	return leaseid.Mapping{Base: t.LeaseBase(), Secret: t.LeaseSecret}
 }
 
 // AddLeaseSecret returns the change that lets a tenant use wide ids.

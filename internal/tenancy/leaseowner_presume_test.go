@@ -4,12 +4,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawser-kv/hawser/proto/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 func TestOnlyALeaseWithinOneTenantIsPresumedToBeIts(t *testing.T) {
-	a := &placementpb.Tenant{Id: 1, Prefix: []byte("/a/"), LeaseSecret: make([]byte, wire.LeaseSecretBytes)}
+	a := &placementpb.Tenant{Id: 1, Prefix: []byte("/a/"), LeaseSecret: make([]byte, leaseid.SecretBytes)}
 	tenants := placementpb.NewTenantSet([]*placementpb.Tenant{a, {Id: 2, Prefix: []byte("/b/")}})
 	for keys, want := range map[string]uint64{"/a/x": 1, "/a/x /a/y": 1, "/a/x /b/x /a/y": 0, "/b/x": 0, "/a": 0, "x /a/x": 0} {
 		uses := UsesLease{}

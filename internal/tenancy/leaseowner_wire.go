@@ -4,7 +4,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Backups and standbys copy leases through etcd's API, as root. There the record is in a field that etcd does
@@ -20,4 +20,4 @@ func WithLeaseOwner[M proto.Message](m M, tenant uint64) M {
 }
 
 // LeaseIn returns the record in a message, or 0.
-func LeaseIn(m proto.Message) uint64 { return wire.UnknownNumber(m, recordField) }
+func LeaseIn(m proto.Message) uint64 { return importmark.UnknownNumber(m, recordField) }

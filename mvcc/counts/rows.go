@@ -10,7 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // The rows of this package, under durable.MVCCMetaPrefix. Numbers without a size are uvarints.
@@ -56,7 +56,7 @@ func appendSpan(dst []byte, s span) []byte {
 }
 
 func decodeSpan(p []byte) (s span, ok bool) {
-	r := wire.Reader{Rest: slices.Clone(p)}
+	r := fields.Reader{Rest: slices.Clone(p)}
 	s.start = r.Bytes()
 	bounded := r.Byte()
 	if bounded == 1 {

@@ -2,8 +2,8 @@ package auth
 
 import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // errImporting is what a tenant's users get while it is closed (R18).
@@ -30,8 +30,8 @@ func stepImport(t *placementpb.Tenant, c *placementpb.TenantChange) error {
 			t.LeaseSecret = c.Tenant.LeaseSecret
 		}
 	case placementpb.TenantChange_ACTION_LOAD_IMPORT:
-		if c.SourceRevision < 0 || c.SourceRevision > wire.MaxImportNumber {
-			return invalid("an import cannot raise the cluster's revision above %d", int64(wire.MaxImportNumber))
+		if c.SourceRevision < 0 || c.SourceRevision > importmark.MaxNumber {
+			return invalid("an import cannot raise the cluster's revision above %d", int64(importmark.MaxNumber))
 		}
 		t.Import.Loading, t.ImportCeiling = true, max(t.ImportCeiling, c.SourceRevision)
 		t.SourceRevisions, t.Cutover = c.Tenant.SourceRevisions, nil

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/proto/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // This file has the life cycle of tenants (R15). Every state keeps these rules: tenants exist only
@@ -148,8 +148,8 @@ func checkTenant(t *placementpb.Tenant) error {
 		return invalid("a tenant's prefix has 1 to %d bytes, not %d", placementpb.MaxTenantPrefixBytes, len(t.Prefix))
 	case t.RetentionSeconds < 1 || t.RetentionSeconds > placementpb.MaxRetentionSeconds:
 		return invalid("a tenant's retention is between a second and 366 days")
-	case len(t.LeaseSecret) != 0 && len(t.LeaseSecret) != wire.LeaseSecretBytes:
-		return invalid("a tenant's lease secret has %d bytes, not %d", wire.LeaseSecretBytes, len(t.LeaseSecret))
+	case len(t.LeaseSecret) != 0 && len(t.LeaseSecret) != leaseid.SecretBytes:
+		return invalid("a tenant's lease secret has %d bytes, not %d", leaseid.SecretBytes, len(t.LeaseSecret))
 	case t.Id == 0 || t.Id > placementpb.MaxTenantID || t.Created < 1:
 		return invalid("a tenant cannot have id %d at revision %d; a cluster creates at most %d in its life", t.Id, t.Created, placementpb.MaxTenantID)
 	}

@@ -3,7 +3,7 @@ package control
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -16,8 +16,8 @@ func (s *snapshot) bottleneck() *placementpb.Bottleneck {
 			continue
 		}
 		members++
-		if peak := capacity.PeakOf(s.stores[m.NodeID].report.GetUtilization()); peak.Percent >= capacity.Saturated && peak.Percent > int(b.GetPercent()) {
-			b = &placementpb.Bottleneck{NodeId: m.NodeID, Resource: string(peak.Resource), Percent: uint32(peak.Percent), Cause: capacity.CauseCapacity}
+		if peak := load.PeakOf(s.stores[m.NodeID].report.GetUtilization()); peak.Percent >= load.Saturated && peak.Percent > int(b.GetPercent()) {
+			b = &placementpb.Bottleneck{NodeId: m.NodeID, Resource: string(peak.Resource), Percent: uint32(peak.Percent), Cause: load.CauseCapacity}
 		}
 	}
 	if b == nil {
@@ -37,11 +37,11 @@ func (s *snapshot) bottleneck() *placementpb.Bottleneck {
 	case most > total/float64(max(members, 2)):
 		b.Cause, b.RangeId = causeOf(hottest.figures.indivisible.reason), hottest.id()
 	case s.paused():
-		b.Cause = capacity.CausePlannerOff
+		b.Cause = load.CausePlannerOff
 	case slices.ContainsFunc(s.ranges, s.spreading):
-		b.Cause = capacity.CauseSpreading
-	case s.trial.Failed() && (b.Resource == string(capacity.CPU) || b.Resource == string(capacity.Worker)):
-		b.Cause = capacity.CauseFewerRanges
+		b.Cause = load.CauseSpreading
+	case s.trial.Failed() && (b.Resource == string(load.CPU) || b.Resource == string(load.Worker)):
+		b.Cause = load.CauseFewerRanges
 	}
 	return b
 }
@@ -49,11 +49,11 @@ func (s *snapshot) bottleneck() *placementpb.Bottleneck {
 func causeOf(reason placementpb.Indivisible) string {
 	switch reason {
 	case placementpb.Indivisible_INDIVISIBLE_HOT_KEY:
-		return capacity.CauseHotKey
+		return load.CauseHotKey
 	case placementpb.Indivisible_INDIVISIBLE_TRANSACTIONS:
-		return capacity.CauseFewerRanges
+		return load.CauseFewerRanges
 	}
-	return capacity.CauseSequentialKeys
+	return load.CauseSequentialKeys
 }
 
 // spreading reports whether a range is being moved, or is about to be split.

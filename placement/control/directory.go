@@ -3,8 +3,8 @@ package control
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -57,7 +57,7 @@ func (x *rangeState) forgetObsolete() {
 // Split divides what is known of a range between it and its new right side.
 func (d *Directory) Split(left, right Range) {
 	x, now := d.table.edit(d.table.get(left.Desc.RangeId)), d.view.now
-	share := capacity.LeftShare(x.splitOrders.parts)
+	share := load.LeftShare(x.splitOrders.parts)
 	byLoad := x.splitOrders.byLoad || x.figures.splitByLoad
 	y := rangeState{
 		Range: right, caughtUp: x.caughtUp, figures: x.figures.part(1-share, now), order: x.order, abort: x.abort, pinnedUntil: x.pinnedUntil,
@@ -101,7 +101,7 @@ func (d *Directory) Merged(merged Range, rightID uint64) {
 // Thawed says that an attempt to merge a range with its right neighbour was given up.
 func (d *Directory) Thawed(id uint64) {
 	b := &d.table.edit(d.table.get(id)).mergeBackoff
-	b.pause = background.NextPause(b.pause, firstMergePause, maxMergePause)
+	b.pause = expbackoff.NextPause(b.pause, firstMergePause, maxMergePause)
 	b.until = d.view.now + b.pause
 }
 
@@ -177,13 +177,13 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 		DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, DiskFreeKnown: report.DiskFreeKnown, DiskReserve: report.DiskReserve,
 		Quota: report.Quota, Utilization: report.Utilization,
 	}
-	if peak := capacity.PeakOf(report.Utilization); peak.Percent >= capacity.Saturated {
+	if peak := load.PeakOf(report.Utilization); peak.Percent >= load.Saturated {
 		st.saturated, st.saturatedUntil = peak.Resource, d.view.now+saturationMemory
 	}
-	if report.Utilization.GetCpu() >= capacity.Saturated {
+	if report.Utilization.GetCpu() >= load.Saturated {
 		d.view.shortOfCPUUntil = d.view.now + saturationMemory
 	}
-	if capacity.LeaderPeakOf(report.Utilization).Percent >= capacity.Busy {
+	if load.LeaderPeakOf(report.Utilization).Percent >= load.Busy {
 		d.view.readsCountUntil = d.view.now + busyMemory
 	}
 	st.fitness.stall.note(report.DiskStalled, d.view.now)

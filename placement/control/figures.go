@@ -4,7 +4,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -46,7 +47,7 @@ type store struct {
 	// retriedBy is the time until which reports of stuck snapshots may be about an earlier start, or 0.
 	retriedBy planner.Millis
 	// saturated is the resource that it last ran out of. It counts until saturatedUntil.
-	saturated      capacity.Resource
+	saturated      load.Resource
 	saturatedUntil planner.Millis
 }
 
@@ -60,9 +61,9 @@ func (st store) space() planner.Usage {
 }
 
 // usage returns the space that a store has reported. Before its first report, its disk counts as unreadable.
-func (st store) usage() capacity.SpaceUsage {
+func (st store) usage() diskspace.Usage {
 	r := st.report
-	return capacity.SpaceUsage{Used: r.GetDiskUsed(), Free: r.GetDiskFree(), Quota: r.GetQuota(), FreeKnown: r.GetDiskFreeKnown(), Reserve: r.GetDiskReserve()}
+	return diskspace.Usage{Used: r.GetDiskUsed(), Free: r.GetDiskFree(), Quota: r.GetQuota(), FreeKnown: r.GetDiskFreeKnown(), Reserve: r.GetDiskReserve()}
 }
 
 // rangeFigures are the size and the load of one range.
@@ -130,9 +131,9 @@ func (f rangeFigures) part(share float64, now planner.Millis) rangeFigures {
 // work returns that of the writes and of all replicas' reads, by the newest reports.
 func (f *rangeFigures) work() (writes, reads float64) {
 	for _, r := range f.reads {
-		reads += capacity.OfReads(float64(r.rate), float64(r.bytes))
+		reads += load.OfReads(float64(r.rate), float64(r.bytes))
 	}
-	return capacity.OfWrites(float64(f.writes), float64(f.writeBytes)), reads
+	return load.OfWrites(float64(f.writes), float64(f.writeBytes)), reads
 }
 
 func (f rangeFigures) joined(g rangeFigures, now planner.Millis) rangeFigures {

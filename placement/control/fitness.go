@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
+	"github.com/hawser-kv/hawser/internal/census"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -101,7 +102,7 @@ func (v *view) timeouts(n planner.Millis) planner.Millis {
 // blame makes the planner avoid the member, for twice as long with each new episode.
 func (f *fitness) blame(now planner.Millis, reason, cause string) {
 	if now >= f.until {
-		f.avoidance = background.NextPause(f.avoidance, firstAvoidance, maxAvoidance)
+		f.avoidance = expbackoff.NextPause(f.avoidance, firstAvoidance, maxAvoidance)
 	}
 	f.reason, f.cause, f.until = reason, cause, now+f.avoidance
 }
@@ -112,7 +113,7 @@ func (f *fitness) forgive() { f.avoidance, f.until, f.unconnected = 0, 0, streak
 // observeStart notes a member's restart, even if it was back too soon to count as down. That ends its avoidance.
 // Its voters still count as behind until their snapshots arrive.
 func (v *view) observeStart(nodeID, session uint64) {
-	st, start := v.stores[nodeID], capacity.StartOf(session)
+	st, start := v.stores[nodeID], census.StartOf(session)
 	if st.start != 0 && st.start != start {
 		st.fitness.forgive()
 		// One that keeps restarting can be blamed for at least half of the time.
@@ -152,7 +153,7 @@ func (d *Directory) snapshotStuck(sender uint64, stuck *placementpb.StuckSnapsho
 	if !v.member(r.GetNodeId()).Heard || f.stuck == ref && v.now < f.settled {
 		return
 	}
-	if capacity.IsSnapshotTooLarge(stuck.Cause) {
+	if diskspace.IsSnapshotTooLarge(stuck.Cause) {
 		d.snapshotRefused(ref.rangeID, r)
 	}
 	// The report may be from before a restart. If the move were given up, no snapshot would clear the member.

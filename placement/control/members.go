@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/census"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -294,7 +294,7 @@ func (c *Members) formerVoters(leaving uint64) uint32 {
 	if c.proposed().Get(leaving).GetRole() == roleVoter && c.view.member(leaving).Heard && c.votersWithout(leaving).all == chosen {
 		return chosen
 	}
-	return uint32(capacity.PeakVoters(c.proposed()))
+	return uint32(census.PeakVoters(c.proposed()))
 }
 
 func addMember(next *placementpb.NodeList, m *placementpb.Node) {

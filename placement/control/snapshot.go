@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -57,7 +57,7 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 		m := &c.Members[i]
 		m.Usage, m.Lost = s.stores[m.NodeID].space(), !c.Paused && s.overdue(m.NodeID)
 		st := s.stores[m.NodeID]
-		m.Peak = capacity.PeakOf(st.report.GetUtilization()).Percent
+		m.Peak = load.PeakOf(st.report.GetUtilization()).Percent
 		if s.now < st.saturatedUntil {
 			m.Saturated = st.saturated
 		}

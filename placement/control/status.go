@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -30,7 +30,7 @@ func (l jobList) get(id string) *placementpb.PlacementJob {
 // status returns the planner's view of the cluster, with the proposed settings.
 func (s *snapshot) status(withRanges bool) *placementpb.PlacementStatus {
 	proposed := s.records().Proposed
-	status := &placementpb.PlacementStatus{Replicas: uint32(s.replicaTarget(proposed)), Settings: capacity.RangeSizeSettings(proposed, s.replicaTarget(proposed)), Jobs: s.jobs()}
+	status := &placementpb.PlacementStatus{Replicas: uint32(s.replicaTarget(proposed)), Settings: rangesize.Settings(proposed, s.replicaTarget(proposed)), Jobs: s.jobs()}
 	status.Bottleneck = s.bottleneck()
 	status.Settings.AskedReplicas = cmp.Or(status.Settings.AskedReplicas, new(uint32(s.cfg.AskedReplicas)))
 	stores := map[uint64]*placementpb.StoreStatus{}

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -68,7 +68,7 @@ func (v *view) setRebalance(r rebalance) {
 
 func (v *view) settings() *placementpb.Settings {
 	members := v.records().Committed
-	return capacity.RangeSizeSettings(members, v.replicaTarget(members))
+	return rangesize.Settings(members, v.replicaTarget(members))
 }
 
 func milliseconds(n uint64) planner.Millis {

@@ -6,7 +6,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -61,7 +61,7 @@ func (b *Balancer) followPlan(t *background.Task) {
 func (b *Balancer) busiest(loads Loads) (percent int) {
 	for id, n := range loads {
 		if len(n.Leads) > 0 || id == b.NodeID {
-			percent = max(percent, capacity.LeaderPeakOf(n.Utilization).Percent)
+			percent = max(percent, load.LeaderPeakOf(n.Utilization).Percent)
 		}
 	}
 	return percent

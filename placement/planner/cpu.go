@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -23,7 +23,7 @@ const (
 )
 
 // isCPU reports whether a resource is one that smaller batches use more of.
-func isCPU(r capacity.Resource) bool { return r == capacity.CPU || r == capacity.Worker }
+func isCPU(r load.Resource) bool { return r == load.CPU || r == load.Worker }
 
 // division returns the load that a range should have while CPU is the limit, and whether a split may pay.
 // An open trial goes on to its end, since a part of the way may gain nothing.
@@ -47,7 +47,7 @@ func (s *step) division(total float64) (part float64, pays bool) {
 	for _, percent := range takers {
 		sum += percent
 	}
-	hasSpare := highest >= capacity.Busy && float64(sum) <= spare*float64(highest*len(takers))
+	hasSpare := highest >= load.Busy && float64(sum) <= spare*float64(highest*len(takers))
 	return max(total/max(parts, 2), minHotLoad), !s.Trial.Failed() && (hasSpare || s.Trial.open)
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -64,8 +64,8 @@ func (c *cpus) pass(d Millis) {
 		seen.Members, seen.Ranges = slices.Clone(c.Members), slices.Clone(c.Ranges)
 		for i := range seen.Members {
 			m := &seen.Members[i]
-			if m.Peak = int(100 * use[i]); m.Peak >= capacity.Saturated {
-				m.Saturated = capacity.CPU
+			if m.Peak = int(100 * use[i]); m.Peak >= load.Saturated {
+				m.Saturated = load.CPU
 			}
 		}
 		for i := range seen.Ranges {
@@ -144,7 +144,7 @@ func TestNewMembersEndTheRegretOfATrial(t *testing.T) {
 
 // While every member has every range, a saturated worker strains no member.
 func TestAFailedSplitForAWorkerIsUndone(t *testing.T) {
-	for saturated, merges := range map[capacity.Resource]bool{capacity.Worker: true, capacity.CPU: true, capacity.Link: false} {
+	for saturated, merges := range map[load.Resource]bool{load.Worker: true, load.CPU: true, load.Link: false} {
 		m := newModel(t, 1, 3, 3, 2)
 		m.Members[0].Saturated, m.Members[0].Peak = saturated, 100
 		for i := range m.Ranges {
@@ -233,20 +233,20 @@ func TestABusySequencerLeadsNoRange(t *testing.T) {
 func TestWhichMembersMakeASplitForCPUPay(t *testing.T) {
 	for name, want := range map[string]struct {
 		others int
-		third  capacity.Resource
+		third  load.Resource
 		parts  int
 	}{
-		"idle others":             {25, capacity.CPU, 3},
-		"half busy others":        {44, capacity.CPU, 0},
-		"one disk among the CPUs": {25, capacity.Disk, 3},
-		"a full link among them":  {25, capacity.Link, 0},
+		"idle others":             {25, load.CPU, 3},
+		"half busy others":        {44, load.CPU, 0},
+		"one disk among the CPUs": {25, load.Disk, 3},
+		"a full link among them":  {25, load.Link, 0},
 	} {
 		m := newModel(t, 1, 9, 3, 1)
 		m.Ranges[0].Load = 1000
 		for i := range m.Members {
 			m.Members[i].Peak = want.others
 		}
-		for i, saturated := range []capacity.Resource{capacity.CPU, capacity.CPU, want.third} {
+		for i, saturated := range []load.Resource{load.CPU, load.CPU, want.third} {
 			holder := &m.Members[m.Ranges[0].Desc.Replicas[i].NodeId-1]
 			holder.Peak, holder.Saturated = 100, saturated
 		}

@@ -3,7 +3,7 @@ package planner
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -131,7 +131,7 @@ func (c *Cluster) apply(actions []Action) (jobs []*placementpb.PlacementJob) {
 		r := c.Ranges[i]
 		switch reshaped[i].Kind {
 		case placementpb.PlacementJob_KIND_SPLIT:
-			left, share := r, capacity.LeftShare(reshaped[i].Parts)
+			left, share := r, load.LeftShare(reshaped[i].Parts)
 			left.Bytes, left.Load, left.Overloaded, left.Calm = int64(share*float64(r.Bytes)), share*r.Load, false, 0
 			r.Bytes, r.Load, r.Overloaded, r.Calm = r.Bytes-left.Bytes, r.Load-left.Load, false, 0
 			if r.DividedAt = 0; reshaped[i].Parts > 0 {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -62,7 +62,7 @@ func (g *gathering) observeLinks(now time.Time, loads map[uint64]*placementpb.No
 			led += float64(r.WriteLoad)
 		}
 		total += led
-		if loads[node].GetUtilization().GetLink() >= capacity.Busy && led >= minHotLoad {
+		if loads[node].GetUtilization().GetLink() >= load.Busy && led >= minHotLoad {
 			g.linkLoad, g.linkBusyAt = max(g.linkLoad, led), now
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 )
 
 const (
@@ -49,9 +49,9 @@ func (s *step) measureHeat() (h heat) {
 		if !m.Heard {
 			continue
 		}
-		h.busy = h.busy || m.Peak >= capacity.Busy || m.Saturated != ""
-		h.linkFull = h.linkFull || m.Saturated == capacity.Link
-		relievable := m.Saturated == capacity.CPU || m.Saturated == capacity.Link || m.Saturated != "" && members > s.layout.voters
+		h.busy = h.busy || m.Peak >= load.Busy || m.Saturated != ""
+		h.linkFull = h.linkFull || m.Saturated == load.Link
+		relievable := m.Saturated == load.CPU || m.Saturated == load.Link || m.Saturated != "" && members > s.layout.voters
 		if relievable && members > 1 {
 			lackCPU += count(isCPU(m.Saturated))
 			h.strained = append(h.strained, m.NodeID)
@@ -129,5 +129,5 @@ func (s *step) loadHasShifted() bool { return s.coarsest > s.heat.total/4 }
 // overloads reports whether load would go to a saturated member from one that is not even busy, as
 // with a smaller machine.
 func overloads(fromPercent, toPercent int) bool {
-	return toPercent >= capacity.Saturated && fromPercent < capacity.Busy
+	return toPercent >= load.Saturated && fromPercent < load.Busy
 }

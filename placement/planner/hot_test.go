@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -60,7 +60,7 @@ func TestTheLeadersReplicaLeavesAFullLinkFirst(t *testing.T) {
 func TestFullDisksAreEvenedOutCloselyAndThenRest(t *testing.T) {
 	m := crowded(t, 9)
 	for i := range m.Members {
-		m.Members[i].Saturated = capacity.Disk
+		m.Members[i].Saturated = load.Disk
 	}
 	m.converge()
 	m.wantEven(m.usage(), loadOf, 0.11)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -34,7 +34,7 @@ func (c *Config) EnsureDefaults() {
 	c.Interval = cmp.Or(c.Interval, 10*time.Second)
 	c.Pause = cmp.Or(c.Pause, 250*time.Millisecond)
 	c.Calm = cmp.Or(c.Calm, 30*time.Second)
-	c.BusyPercent = cmp.Or(c.BusyPercent, capacity.Busy)
+	c.BusyPercent = cmp.Or(c.BusyPercent, load.Busy)
 }
 
 const (

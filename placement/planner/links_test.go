@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -68,9 +68,9 @@ func (l *links) pass(d time.Duration) {
 			if use[i] > 0.8 { // below that, a link has no queue
 				u.Link = uint32(100 * use[i])
 			}
-			seen.Members[i].Peak, busiest = capacity.PeakOf(u).Percent, max(busiest, int(u.Link))
-			if u.Link >= capacity.Saturated {
-				seen.Members[i].Saturated = capacity.Link
+			seen.Members[i].Peak, busiest = load.PeakOf(u).Percent, max(busiest, int(u.Link))
+			if u.Link >= load.Saturated {
+				seen.Members[i].Saturated = load.Link
 			}
 			loads[uint64(i+1)] = &placementpb.NodeLoad{Utilization: u}
 		}
@@ -172,17 +172,17 @@ func TestWhichLoadSplitsARange(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		members   int
-		saturated capacity.Resource
+		saturated load.Resource
 		heard     bool
 		work      float64
 		splits    bool
 	}{
-		{"a full link", 3, capacity.Link, true, 100, true},
+		{"a full link", 3, load.Link, true, 100, true},
 		{"a link with room", 3, "", true, 100, false},
-		{"a node that is down", 6, capacity.Link, false, 100, false},
-		{"a disk, and no further member", 3, capacity.Disk, true, 100, false},
-		{"a disk, and further members", 6, capacity.Disk, true, 100, true},
-		{"work that is not the range's", 6, capacity.CPU, true, 2, false},
+		{"a node that is down", 6, load.Link, false, 100, false},
+		{"a disk, and no further member", 3, load.Disk, true, 100, false},
+		{"a disk, and further members", 6, load.Disk, true, 100, true},
+		{"work that is not the range's", 6, load.CPU, true, 2, false},
 	} {
 		m := newModel(t, 1, c.members, 3, 1)
 		m.Members[0].Saturated, m.Members[0].Heard, m.Ranges[0].Load = c.saturated, c.heard, c.work
@@ -236,7 +236,7 @@ func crowded(t *testing.T, members int) *model {
 	m := newModel(t, 1, 3, 3, 40)
 	m.Copysets = true
 	for i := range m.Members {
-		m.Members[i].Saturated = capacity.Link
+		m.Members[i].Saturated = load.Link
 	}
 	for i := range m.Ranges {
 		m.Ranges[i].Load, m.Ranges[i].Bytes, m.Ranges[i].Leader = 50, mib, uint64(1+i%3)

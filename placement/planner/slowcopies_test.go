@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -91,7 +91,7 @@ func (c *slowCopies) shareLinks() map[uint64]float64 {
 		speeds[m.NodeID] = spare * putBytes / max(copies[m.NodeID], 1)
 		m.Peak = 0
 		if spare < 0.15*linkPuts || copies[m.NodeID] > 0 {
-			m.Peak, m.Saturated = 100, capacity.Link
+			m.Peak, m.Saturated = 100, load.Link
 		}
 	}
 	return speeds
@@ -241,7 +241,7 @@ func TestAStuckCopyDoesNotKeepItsLeaderForGood(t *testing.T) {
 
 // The link is the highest measure of an idle node too.
 func TestCopiesAreABurdenOnlyWhileALinkIsBusy(t *testing.T) {
-	for link, burdened := range map[uint32]bool{10: false, capacity.Busy: true} {
+	for link, burdened := range map[uint32]bool{10: false, load.Busy: true} {
 		l := NewLeaders(Config{}, func(uint64) bool { return true })
 		loads := map[uint64]*placementpb.NodeLoad{
 			1: {Utilization: &placementpb.Utilization{Cpu: 80}, Leads: []*placementpb.LedRange{{RangeId: 1, WriteLoad: 100}}},

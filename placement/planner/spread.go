@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -33,7 +33,7 @@ const (
 // burden is a node and the written ranges that it leads, the heaviest first.
 type burden struct {
 	node   uint64
-	peak   capacity.Peak
+	peak   load.Peak
 	sum    float64
 	ranges []weighted
 	// copies counts the ranges that it sends to new replicas.
@@ -87,7 +87,7 @@ func (l *Leaders) nextByLoad(now time.Time, led []share, loads map[uint64]*place
 func (l *Leaders) burdens(led []share, loads map[uint64]*placementpb.NodeLoad, replicas func(uint64) []*rangepb.Replica) (nodes []*burden, idle []share) {
 	byNode, total := map[uint64]*burden{}, 0.0
 	for _, s := range led {
-		byNode[s.node] = &burden{node: s.node, peak: capacity.LeaderPeakOf(loads[s.node].Utilization)}
+		byNode[s.node] = &burden{node: s.node, peak: load.LeaderPeakOf(loads[s.node].Utilization)}
 		nodes = append(nodes, byNode[s.node])
 	}
 	for i, s := range led {
@@ -118,12 +118,12 @@ func (l *Leaders) burdens(led []share, loads map[uint64]*placementpb.NodeLoad, r
 	}
 	if home := byNode[l.home]; home != nil {
 		share := sequencerShare
-		if busiest(loads).Resource == capacity.CPU && !fullyReplicated(loads, replicas) {
+		if busiest(loads).Resource == load.CPU && !fullyReplicated(loads, replicas) {
 			share = sequencerCPUShare
 		}
 		home.sum += share * total
 	}
-	if slices.ContainsFunc(nodes, func(b *burden) bool { return b.peak.Resource == capacity.Link && b.peak.Percent >= capacity.Busy }) {
+	if slices.ContainsFunc(nodes, func(b *burden) bool { return b.peak.Resource == load.Link && b.peak.Percent >= load.Busy }) {
 		for _, b := range nodes {
 			b.sum += copyShare * float64(min(b.copies, maxOutgoing)) * total / float64(len(nodes))
 		}
@@ -169,9 +169,9 @@ func (b *burden) bestChain(margin float64) (first, second Move, ok bool) {
 }
 
 // busiest returns the highest of the nodes' loads.
-func busiest(loads map[uint64]*placementpb.NodeLoad) (peak capacity.Peak) {
+func busiest(loads map[uint64]*placementpb.NodeLoad) (peak load.Peak) {
 	for _, id := range slices.Sorted(maps.Keys(loads)) {
-		if p := capacity.LeaderPeakOf(loads[id].GetUtilization()); p.Percent > peak.Percent {
+		if p := load.LeaderPeakOf(loads[id].GetUtilization()); p.Percent > peak.Percent {
 			peak = p
 		}
 	}
@@ -193,7 +193,7 @@ func fullyReplicated(loads map[uint64]*placementpb.NodeLoad, replicas func(uint6
 // CPU it then pays only while the others have much to spare.
 func spreadingPays(loads map[uint64]*placementpb.NodeLoad, replicas func(uint64) []*rangepb.Replica) bool {
 	peak := busiest(loads)
-	if peak.Resource != capacity.CPU || !fullyReplicated(loads, replicas) {
+	if peak.Resource != load.CPU || !fullyReplicated(loads, replicas) {
 		return true
 	}
 	sum := 0

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -18,7 +18,7 @@ type Usage struct {
 	// Peak is the utilization of its busiest resource, in percent.
 	// Saturated is the resource that it has lately run out of, or "".
 	Peak      int
-	Saturated capacity.Resource
+	Saturated load.Resource
 	// Room is how many more bytes it may receive. Excess, if positive, is how many it should
 	// give away because its disk or its quota is nearly exhausted.
 	Room, Excess int64

@@ -3,7 +3,7 @@ package planner
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -110,7 +110,7 @@ func (c *Cluster) dividedRate() (sum float64) {
 
 // shortOfCPU reports whether some member's CPU is saturated now. Otherwise a lower rate is the clients' choice.
 func (c *Cluster) shortOfCPU() bool {
-	return slices.ContainsFunc(c.Members, func(m Member) bool { return m.Heard && isCPU(m.Saturated) && m.Peak >= capacity.Saturated })
+	return slices.ContainsFunc(c.Members, func(m Member) bool { return m.Heard && isCPU(m.Saturated) && m.Peak >= load.Saturated })
 }
 
 // changing reports whether a range is being split by load or moved, or is about to be.

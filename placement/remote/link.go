@@ -15,7 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -37,7 +38,7 @@ type LinkConfig struct {
 	// 1 s.
 	MinBackoff, MaxBackoff time.Duration
 	// Pacer gives the senders their turns.
-	Pacer  *capacity.Pacer
+	Pacer  *batching.Pacer
 	Logger *zap.Logger
 }
 
@@ -229,7 +230,7 @@ func (l *Link) keep(ctx context.Context, node uint64) {
 		if !background.Sleep(ctx, pause) {
 			return
 		}
-		pause = background.NextPause(pause, l.cfg.MinBackoff, l.cfg.MaxBackoff)
+		pause = expbackoff.NextPause(pause, l.cfg.MinBackoff, l.cfg.MaxBackoff)
 	}
 }
 

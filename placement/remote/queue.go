@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -169,7 +169,7 @@ func (q *queue) sent(bytes int) {
 
 // send gives what waits to a stream in each turn of the loop, until a message cannot be sent or done
 // is closed.
-func (q *queue) send(done <-chan struct{}, loop *capacity.PacedLoop, send func([][]byte) error) error {
+func (q *queue) send(done <-chan struct{}, loop *batching.PacedLoop, send func([][]byte) error) error {
 	var taken []queued
 	var batch [][]byte
 	for {

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -39,7 +39,7 @@ func TestLargeTransactionDoesNotEndTheStream(t *testing.T) {
 				t.Fatal("the next small message ended the stream")
 			}
 			done, sent := make(chan struct{}), 0
-			err := q.send(done, new(capacity.PacedLoop), func(messages [][]byte) error {
+			err := q.send(done, new(batching.PacedLoop), func(messages [][]byte) error {
 				if sent += len(messages); sent == tt.times+1 {
 					close(done)
 				}

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -22,7 +22,7 @@ func TestRecalledMessageIsNotSent(t *testing.T) {
 		t.Error("a waiting message cannot be recalled")
 	}
 	var sent []uint64
-	_ = q.send(nil, new(capacity.PacedLoop), func(batch [][]byte) error {
+	_ = q.send(nil, new(batching.PacedLoop), func(batch [][]byte) error {
 		for _, b := range batch {
 			m := &placementpb.ToSequencer{}
 			if err := proto.Unmarshal(b, m); err != nil {

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -46,7 +46,7 @@ type ServerConfig struct {
 	// MaxQueuedBytes bounds what waits for one node. Default 64 MiB.
 	MaxQueuedBytes int
 	// Pacer gives the senders their turns.
-	Pacer  *capacity.Pacer
+	Pacer  *batching.Pacer
 	Logger *zap.Logger
 }
 

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -172,7 +172,7 @@ func TestQueueEndsWithWhatItDrops(t *testing.T) {
 	}
 	stop := errors.New("enough")
 	sent := 0
-	err := q.send(nil, new(capacity.PacedLoop), func(messages [][]byte) error {
+	err := q.send(nil, new(batching.PacedLoop), func(messages [][]byte) error {
 		if q.push(hello(2)) {
 			t.Error("a message passes after one that was dropped")
 		}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/census"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -22,7 +22,7 @@ func (m *elasticModel) reportStuck() {
 
 // restart has a node subscribe with its next block of sessions, without having been down.
 func (m *elasticModel) restart(node uint64) {
-	m.sessions[node] = capacity.StartOf(m.sessions[node]) * capacity.SessionsPerStart
+	m.sessions[node] = census.StartOf(m.sessions[node]) * census.SessionsPerStart
 	m.subscribe(node)
 }
 

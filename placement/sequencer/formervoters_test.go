@@ -3,7 +3,7 @@ package sequencer
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/census"
 )
 
 func TestRemovalsRecordHowManyVotersThereWere(t *testing.T) {
@@ -22,7 +22,7 @@ func TestRemovalsRecordHowManyVotersThereWere(t *testing.T) {
 	} {
 		m := newElasticModel(t, 1, tc.founders, 5, 1)
 		tc.change(m)
-		if got := capacity.PeakVoters(m.state.Members()); got != tc.want {
+		if got := census.PeakVoters(m.state.Members()); got != tc.want {
 			t.Errorf("%s: %d voters, want %d", name, got, tc.want)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"container/heap"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/minheap"
 	"github.com/hawser-kv/hawser/placement/meta"
 )
 
@@ -85,7 +85,7 @@ type LeaseTable struct {
 	now    int64 // milliseconds
 	all    map[int64]*Lease
 	// timers has each lease that has not expired, by when it is to be looked at.
-	timers   background.Heap[*Lease]
+	timers   minheap.Heap[*Lease]
 	expiring expiring
 	// notes wait to be written.
 	notes []*Lease

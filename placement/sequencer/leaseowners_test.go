@@ -5,8 +5,8 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/access"
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/proto/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
@@ -21,7 +21,7 @@ func TestLeaseSecretMakesItsUsersPermitsStale(t *testing.T) {
 	tenant := &placementpb.Tenant{Id: 1, Name: "t", Prefix: []byte("t"), Created: 1, RetentionSeconds: 1}
 	change(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_CREATE, Users: []string{"u"}, Tenant: tenant})
 	before, add := a.committed.Auth().Permit(), tenancy.AddLeaseSecret(tenant)
-	add.Tenant.LeaseSecret = make([]byte, wire.LeaseSecretBytes)
+	add.Tenant.LeaseSecret = make([]byte, leaseid.SecretBytes)
 	change(add)
 	if user, root := a.permits(access.PersonalPermit(before, "u", false)), a.permits(access.PersonalPermit(before, "root", false)); user || !root {
 		t.Errorf("the permit of the tenant's user holds: %v, and root's: %v", user, root)

@@ -3,7 +3,7 @@ package sequencer
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -85,7 +85,7 @@ func TestRangeSizeFollowsTheFreeSpace(t *testing.T) {
 				}
 			}
 			if c.refused {
-				report.StuckSnapshots = []*placementpb.StuckSnapshot{{RangeId: 1, ReplicaId: 3, Cause: capacity.SnapshotTooLarge(2, 1).Error()}}
+				report.StuckSnapshots = []*placementpb.StuckSnapshot{{RangeId: 1, ReplicaId: 3, Cause: diskspace.SnapshotTooLarge(2, 1).Error()}}
 			}
 			m.send(3, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{DiskFree: c.free}}})
 			m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: report}})
@@ -107,7 +107,7 @@ func TestRefusedRangeIsSplitByAMemberThatHasIt(t *testing.T) {
 		}}})
 	}
 	report(1, 700<<20, 100<<20)
-	report(2, 1<<40, 900<<20, &placementpb.StuckSnapshot{RangeId: 1, ReplicaId: 1, Cause: capacity.SnapshotTooLarge(2, 1).Error()})
+	report(2, 1<<40, 900<<20, &placementpb.StuckSnapshot{RangeId: 1, ReplicaId: 1, Cause: diskspace.SnapshotTooLarge(2, 1).Error()})
 	report(1, 700<<20, 100<<20)
 	m.tick()
 	m.set(0, &placementpb.Settings{PlannerOff: new(false)})

@@ -3,8 +3,8 @@ package sequencer
 import (
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/proto/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // This file has the rules for tenants (R15).
@@ -18,7 +18,7 @@ func (a *authentication) completeTenantChange(c *placementpb.TenantChange) *plac
 		c.Tenant.LeaseSecret = nil
 	}
 	if addsLeaseSecret(c) || isImportStep(c) {
-		c.Tenant.LeaseSecret, c.Tenant.Created = a.newSecret()[:wire.LeaseSecretBytes], a.bound.revision() // each step takes what it needs
+		c.Tenant.LeaseSecret, c.Tenant.Created = a.newSecret()[:leaseid.SecretBytes], a.bound.revision() // each step takes what it needs
 	}
 	if t := a.proposed.Auth().Tenants().ByID(c.Tenant.GetId()); t != nil && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL {
 		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: a.bound.revision()}

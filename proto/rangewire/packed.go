@@ -17,7 +17,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // ErrMalformed is returned for bytes that no node writes.
@@ -76,7 +77,7 @@ func appendVersion(dst []byte, kv *mvccpb.KeyValue, keysOnly bool) []byte {
 
 // appendCreation appends the create revision, after any source revision.
 func appendCreation(dst []byte, kv *mvccpb.KeyValue) []byte {
-	if source := wire.SourceOf(kv); source != 0 {
+	if source := importmark.SourceOf(kv); source != 0 {
 		dst = binary.AppendUvarint(append(dst, 0), uint64(source))
 	}
 	return binary.AppendUvarint(dst, uint64(kv.CreateRevision))
@@ -86,14 +87,14 @@ func appendCreation(dst []byte, kv *mvccpb.KeyValue) []byte {
 func (d *decoder) creation(kv *mvccpb.KeyValue) {
 	if len(d.Rest) > 0 && d.Rest[0] == 0 {
 		d.Rest = d.Rest[1:]
-		wire.SetSource(kv, d.positive())
+		importmark.SetSource(kv, d.positive())
 	}
 	kv.CreateRevision = d.positive()
 }
 
 // DecodeRows decodes rows. Keys and values alias b.
 func DecodeRows(b []byte) ([]*mvccpb.KeyValue, error) {
-	d := decoder{wire.Reader{Rest: b}}
+	d := decoder{fields.Reader{Rest: b}}
 	all := make([]mvccpb.KeyValue, 0, capacity(len(b), minRowBytes))
 	for len(d.Rest) > 0 && !d.Bad {
 		all = append(all, mvccpb.KeyValue{})
@@ -163,7 +164,7 @@ func AppendEvent(dst []byte, e *mvcc.Event) []byte {
 // DecodeEvents decodes events, which come in the order of (revision, sub). Keys and values
 // alias b.
 func DecodeEvents(b []byte) ([]mvcc.Event, error) {
-	d := decoder{wire.Reader{Rest: b}}
+	d := decoder{fields.Reader{Rest: b}}
 	events := make([]mvcc.Event, 0, capacity(len(b), minEventBytes))
 	for len(d.Rest) > 0 && !d.Bad {
 		e := d.event()
@@ -184,9 +185,9 @@ func (d *decoder) event() (e mvcc.Event) {
 	e.Delete, e.Span = flags&eventDelete != 0, flags&eventSpan != 0
 	e.Revision, e.Sub = d.positive(), d.uint32()
 	kv := &mvccpb.KeyValue{Key: d.Bytes(), ModRevision: e.Revision}
-	e.Kv, e.Origin = kv, wire.Origin(flags>>eventOriginShift)
+	e.Kv, e.Origin = kv, importmark.Origin(flags>>eventOriginShift)
 	e.Origin.Mark(kv)
-	d.Bad = d.Bad || e.Origin > wire.ImportReplaced || e.Delete && e.Origin != wire.Ordinary
+	d.Bad = d.Bad || e.Origin > importmark.ImportReplaced || e.Delete && e.Origin != importmark.Ordinary
 	if flags&eventSpanEnd != 0 {
 		e.SpanEnd = d.Bytes()
 		d.Bad = d.Bad || string(e.SpanEnd) <= string(kv.Key)
@@ -227,7 +228,7 @@ func AppendHashEntry(dst []byte, e mvcc.HashEntry) []byte {
 
 // DecodeHashEntries calls add for each packed entry; after an error some were added.
 func DecodeHashEntries(b []byte, add func(mvcc.HashEntry)) error {
-	d := decoder{wire.Reader{Rest: b}}
+	d := decoder{fields.Reader{Rest: b}}
 	for len(d.Rest) > 0 {
 		e := mvcc.HashEntry{Revision: d.positive(), Sub: d.uint32(), CRC: d.uint32(), Len: d.uint32()}
 		flags := d.Byte()
@@ -248,7 +249,7 @@ func appendBytes(dst, b []byte) []byte {
 }
 
 // decoder reads packed rows and events. An invalid one sets Bad too.
-type decoder struct{ wire.Reader }
+type decoder struct{ fields.Reader }
 
 // positive reads a revision or a version, which is above 0.
 func (d *decoder) positive() int64 {

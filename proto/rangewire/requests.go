@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/wire"
@@ -78,7 +79,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	case *rangepb.WriteRequest_Txn:
 		r.Txn = &pb.TxnRequest{}
 		err = wire.UnmarshalOwned(b.Txn, r.Txn)
-		r.Import = wire.ImportOf(r.Txn)
+		r.Import = importmark.Of(r.Txn)
 		r.Revisions.ReadTxn(r.Txn)
 	default:
 		return nil, fmt.Errorf("%w: write without content", ErrMalformed)

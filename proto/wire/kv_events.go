@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // spareEvents saves AppendEvent an allocation.
@@ -14,7 +16,7 @@ func AppendEvent(b []byte, kind mvccpb.Event_EventType, kv, previous *mvccpb.Key
 	const eventsField = 11
 	e := spareEvents.Get().(*mvccpb.Event)
 	e.Type, e.Kv, e.PrevKv = kind, kv, previous
-	b = AppendMessage(b, eventsField, e)
+	b = fields.AppendMessage(b, eventsField, e)
 	e.Kv, e.PrevKv = nil, nil
 	spareEvents.Put(e)
 	return b
@@ -23,6 +25,6 @@ func AppendEvent(b []byte, kind mvccpb.Event_EventType, kv, previous *mvccpb.Key
 // NextEvent takes the first of some events that AppendEvent has encoded, and returns its key and its size.
 func NextEvent(events *[]byte) (key []byte, size int) {
 	before := len(*events)
-	_, _, event := NextField(events)
-	return FindField(FindField(event, 2), 1), before - len(*events)
+	_, _, event := fields.NextField(events)
+	return fields.FindField(fields.FindField(event, 2), 1), before - len(*events)
 }

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // samples has the requests of the KV service. The first three must be decoded directly.
@@ -106,7 +108,7 @@ func TestEventsAreEncodedAsProtobufDoes(t *testing.T) {
 	for range 1000 {
 		e := &mvccpb.Event{Kv: new(mvccpb.KeyValue)}
 		randomize(r, e.ProtoReflect(), 2)
-		SetSource(e.Kv, r.Int64N(2))
+		importmark.SetSource(e.Kv, r.Int64N(2))
 		got, want := AppendEvent([]byte{1}, e.Type, e.Kv, e.PrevKv)[1:], encode(t, &pb.WatchResponse{Events: []*mvccpb.Event{e}})
 		if !bytes.Equal(got, want) {
 			t.Fatalf("%v: got %x, want %x", e, got, want)

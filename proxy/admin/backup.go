@@ -17,8 +17,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -192,7 +192,7 @@ func (b *backupStream) sendChanges(after int64) error {
 		return b.add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
 			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease, Origin: e.Origin,
-			SourceRevision: wire.SourceOf(e.Kv),
+			SourceRevision: importmark.SourceOf(e.Kv),
 		})
 	})
 }

@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/availability"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -182,7 +182,7 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 			n.Bytes, n.WritesPerSecond, n.UnfitReason = &store.Bytes, &store.WritesPerSecond, store.UnfitReason
 		}
 		if u := v.loads[m.NodeId].GetUtilization(); u != nil {
-			peak := capacity.PeakOf(u)
+			peak := load.PeakOf(u)
 			n.LoadPercent, n.LoadResource = new(uint32(peak.Percent)), string(peak.Resource)
 		}
 		if v.loads[m.NodeId].GetDiskStalled() {

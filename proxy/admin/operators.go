@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -68,7 +68,7 @@ func (v *clusterView) hideKeys() {
 	}
 	v.planner = proto.CloneOf(v.planner)
 	for _, store := range v.planner.GetStores() {
-		if store.UnfitReason == "snapshots-fail" && !capacity.IsSnapshotTooLarge(store.Unfit) {
+		if store.UnfitReason == "snapshots-fail" && !diskspace.IsSnapshotTooLarge(store.Unfit) {
 			store.Unfit = "snapshots fail with " + hiddenError
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/availability"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -135,7 +135,7 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	switch {
 	case n.UnfitReason == placementpb.UnfitDiskStalled:
 		add("node-unfit", "hawser job list", "is unfit: its disk completes no sync. It counts as down, also for repair-after. Repair the disk, or replace the member.")
-	case n.UnfitReason != "" && capacity.IsSnapshotTooLarge(store.GetUnfit()):
+	case n.UnfitReason != "" && diskspace.IsSnapshotTooLarge(store.GetUnfit()):
 		add("snapshot-too-large", "hawser node list", "cannot catch up: %s. The planner splits the range while it has a quorum. "+
 			"If this lasts, start the nodes that are down, or free space on that disk.", store.GetUnfit())
 	case n.UnfitReason != "":
@@ -160,7 +160,7 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	default:
 		add("node-down", remove, "does not answer. Start it, or remove it if it is lost.")
 	}
-	disk := capacity.SpaceUsage{Free: n.GetDiskFree(), FreeKnown: v.loads[n.NodeId].GetDiskFreeKnown(), Reserve: v.loads[n.NodeId].GetDiskReserve()}
+	disk := diskspace.Usage{Free: n.GetDiskFree(), FreeKnown: v.loads[n.NodeId].GetDiskFreeKnown(), Reserve: v.loads[n.NodeId].GetDiskReserve()}
 	if disk.RejectsPuts() {
 		add("disk-low", "hawser node list", "has less than %d MiB of free disk space and rejects the puts of its clients. Free space; see docs/troubleshooting.md.", disk.ReserveBytes()>>20)
 	} else if store.GetFull() {

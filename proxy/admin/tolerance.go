@@ -3,7 +3,7 @@ package admin
 import (
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/census"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -30,7 +30,7 @@ func toleranceOf(members *placementpb.NodeList, settings *adminpb.ClusterSetting
 		return t
 	}
 	asked := replicas
-	switch peak := capacity.PeakVoters(members); {
+	switch peak := census.PeakVoters(members); {
 	case !settings.GetReplicasAuto():
 	case peak == 2 && t.voters > 1:
 		asked = 3

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
 
 // ErrOverloaded rejects a request before any of it has run.
@@ -44,7 +44,7 @@ type Config struct {
 	// Congested reports whether the node's link has had a queue lately.
 	Congested func() bool
 	// Background is the node's budget for background work.
-	Background *capacity.WorkBudget
+	Background *workbudget.Budget
 }
 
 const (

@@ -13,7 +13,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -414,6 +415,6 @@ func forKeys(client mvcc.Client, req *mvcc.Request) Request {
 	return ForKeys(req)
 }
 
-func budgetOf(cfg Config) *capacity.WorkBudget {
-	return capacity.NewWorkBudget(cfg.Now, new(capacity.Monitor), 2)
+func budgetOf(cfg Config) *workbudget.Budget {
+	return workbudget.New(cfg.Now, new(monitor.Monitor), 2)
 }

@@ -3,7 +3,7 @@ package admission
 import (
 	"container/heap"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/minheap"
 )
 
 // Flow is a node in a tree of queues, whose children share it by self-clocked fair queueing. The caller
@@ -21,7 +21,7 @@ type Flow[K comparable, T any] struct {
 	start, finish int64
 	sequence      uint64
 
-	children background.Heap[*Flow[K, T]]
+	children minheap.Heap[*Flow[K, T]]
 	byKey    map[K]*Flow[K, T]
 	// now is the children's virtual time, and sequences the last of theirs.
 	now       int64

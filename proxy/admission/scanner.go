@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -83,9 +83,9 @@ func (s *Scanner) nextTurn() error {
 		return err
 	}
 	if !t.Immediate() {
-		timing := background.StopwatchFrom(s.ctx)
-		timing.Enter(background.StageQueue)
-		defer timing.Enter(background.StageRead)
+		timing := stages.StopwatchFrom(s.ctx)
+		timing.Enter(stages.StageQueue)
+		defer timing.Enter(stages.StageRead)
 	}
 	if err := t.Wait(s.ctx); err != nil {
 		return err

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/background/pacing"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
@@ -12,8 +12,8 @@ import (
 const bulkSlice = 500 * time.Microsecond
 
 // NewPacer charges a snapshot or a backup that begins now to the node's budget for background work.
-func NewPacer(clients *admission.Controller) *background.Pacer {
-	return background.NewPacer(bulkSlice, time.Now, func(worked time.Duration) {
+func NewPacer(clients *admission.Controller) *pacing.Pacer {
+	return pacing.NewPacer(bulkSlice, time.Now, func(worked time.Duration) {
 		time.Sleep(clients.Yield(worked))
 		runtime.Gosched()
 	})

@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -31,7 +31,7 @@ func (f *Follower) authorize(ctx context.Context, source *standby.Source, messag
 	case *pb.DeleteRangeRequest:
 		return f.mayRun(ctx, source, &c, &mvcc.Request{DeleteRange: m})
 	case *pb.TxnRequest:
-		return f.mayRun(ctx, source, &c, &mvcc.Request{Txn: m, Import: wire.ImportOf(m)})
+		return f.mayRun(ctx, source, &c, &mvcc.Request{Txn: m, Import: importmark.Of(m)})
 	case *pb.CompactionRequest:
 		_, err := f.Guard.AdminOrTenant(ctx)
 		return cmp.Or(err, c.MayChangeTenant())

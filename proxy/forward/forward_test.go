@@ -19,7 +19,8 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/followwire"
 	"github.com/hawser-kv/hawser/proxy"
@@ -104,7 +105,7 @@ func startFollower(t *testing.T, gate *standby.Gate, tune ...func(*proxy.Config)
 func windowOfOne() *admission.Controller {
 	return admission.New(admission.Config{
 		Window: 1, Now: background.Uptime, After: background.System{}.After, Congested: func() bool { return false },
-		Background: capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), 2),
+		Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),
 	}, func(int64, bool) bool { return true })
 }
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // This file has the rules for a tenant that an import or a live move has closed (R18, R19). AuthView.Allows rejects its users.
@@ -50,7 +50,7 @@ func (c *Caller) MayImport(req *mvcc.Request) error {
 	if err := c.View.Admin(c.User); err != nil {
 		return err
 	}
-	err := wire.ErrImportOver
+	err := importmark.ErrImportOver
 	if t := soleTenant(c.View.Tenants(), req.Txn.Success); t.GetImport().GetLoading() {
 		err = tenancy.CutoverTarget(t).Check(req.Txn, req.Import)
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/guard"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/tests/support/fakeauth"
@@ -35,7 +35,7 @@ func TestRevokeAsksTheSequencerOnlyIfTheIDHidesTheOwner(t *testing.T) {
 		Sequencer: noLeases{}, Now: time.Now, NewTimer: time.NewTimer, After: background.System{}.After, Slack: func() time.Duration { return 0 },
 	})
 	defer leases.Stop()
-	withSecret := &placementpb.Tenant{Id: 1, Name: "a", Prefix: []byte("/a/"), LeaseSecret: make([]byte, wire.LeaseSecretBytes)}
+	withSecret := &placementpb.Tenant{Id: 1, Name: "a", Prefix: []byte("/a/"), LeaseSecret: make([]byte, leaseid.SecretBytes)}
 	inBlock := fakeauth.SomeTenant.LeaseBase() + 1
 	for _, tc := range []struct {
 		tenant *placementpb.Tenant

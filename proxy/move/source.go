@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -93,7 +94,7 @@ func (l *link) connect(ctx context.Context, t *background.Task) (*connection, er
 		return c, err
 	}
 	id, err := c.Identify(t)
-	if errors.Is(err, background.ErrConnecting) {
+	if errors.Is(err, expbackoff.ErrConnecting) {
 		return nil, err
 	}
 	if err == nil && id.ClusterID != l.sourceID {

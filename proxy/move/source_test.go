@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -19,7 +20,7 @@ type slowSource struct {
 func (s *slowSource) Identify(*background.Task) (standby.SourceIdentity, error) {
 	if !s.called {
 		s.called = true
-		return standby.SourceIdentity{}, background.ErrConnecting
+		return standby.SourceIdentity{}, expbackoff.ErrConnecting
 	}
 	return standby.SourceIdentity{}, nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/internal/usage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -113,7 +114,7 @@ func (g *PrefixGate) refresh(t *background.Task, a *account) {
 			return
 		}
 		a.mu.Lock()
-		if backoff = background.NextPause(backoff, minPause, maxPause); len(a.waiting) == 0 || a.waiting[0].after+2 > a.begun {
+		if backoff = expbackoff.NextPause(backoff, minPause, maxPause); len(a.waiting) == 0 || a.waiting[0].after+2 > a.begun {
 			backoff = minPause // the queue moves
 		}
 		again = a.wantsRefresh()

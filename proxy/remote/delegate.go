@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -75,7 +75,7 @@ func (r *Ranges) Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mv
 var errNoDelegate = errors.New("remote: no other node is known to have the sequencer")
 
 // DelegateRevoke has the sequencer's node revoke a lease.
-func (r *Ranges) DelegateRevoke(permit uint64, lease int64, timing *background.Stopwatch, done func(rangepb.WriteAnswer)) (withdraw func()) {
+func (r *Ranges) DelegateRevoke(permit uint64, lease int64, timing *stages.Stopwatch, done func(rangepb.WriteAnswer)) (withdraw func()) {
 	node := r.cfg.Home()
 	if node == 0 || node == r.cfg.NodeID {
 		done(rangepb.WriteAnswer{Err: failed(rangepb.Dropped, 0, errNoDelegate)})

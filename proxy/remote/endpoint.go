@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -40,7 +40,7 @@ func nothing() {}
 type localEndpoint struct{ cfg *Config }
 
 func (l localEndpoint) write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) func() {
-	req.Stages.Enter(background.StageQueue) // another node may have refused it
+	req.Stages.Enter(stages.StageQueue) // another node may have refused it
 	l.cfg.Local.Write(rangeID, epoch, req, done)
 	return nothing
 }
@@ -82,7 +82,7 @@ func (c *contact) write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvc
 }
 
 // send sends a message on the node's stream of writes.
-func (c *contact) send(m *rangepb.WriteRequest, timing *background.Stopwatch, done func(*rangepb.WriteResponse, error)) (withdraw func()) {
+func (c *contact) send(m *rangepb.WriteRequest, timing *stages.Stopwatch, done func(*rangepb.WriteResponse, error)) (withdraw func()) {
 	peer, err := c.peer()
 	if err != nil {
 		done(nil, err)

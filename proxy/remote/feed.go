@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -111,5 +111,5 @@ func (s *feedStream) Requests() []*rangepb.FeedsRequest {
 
 // feedBackoff is the wait after so many failures in a row.
 func feedBackoff(failures int) time.Duration {
-	return background.Doubled(failures, 20*time.Millisecond, time.Second)
+	return expbackoff.Doubled(failures, 20*time.Millisecond, time.Second)
 }

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -23,7 +23,7 @@ type grpcPeer struct {
 	spawn   func(func()) bool
 	ctx     context.Context
 	close   context.CancelFunc
-	pacer   *capacity.Pacer
+	pacer   *batching.Pacer
 	writes  *callStream[rangepb.WriteRequest, rangepb.WriteResponse]
 	latches *callStream[rangepb.NumberedLatch, rangepb.LatchResponse]
 }

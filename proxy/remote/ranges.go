@@ -20,8 +20,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/background/beat"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -72,7 +72,7 @@ type Config struct {
 	// is none now. Not needed with Dial.
 	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
 	// Pacer gives the senders on those connections their turns.
-	Pacer *capacity.Pacer
+	Pacer *batching.Pacer
 	// Dial returns a new way to a node. It does not block. nil: gRPC over Conn.
 	Dial func(nodeID uint64) Peer
 	// After calls f once, d from now, unless stopped before.
@@ -104,7 +104,7 @@ type Config struct {
 	// Received returns a count that grows with the Raft messages from a node, which spare it pings.
 	Received func(nodeID uint64) uint64
 	// Grid aligns the pings with the node's other periodic work.
-	Grid background.Grid
+	Grid beat.Grid
 	// Slack returns what is left of the time allowed for a large write, whose copies can pause a
 	// whole process. A ping may take that much longer. It must not block.
 	Slack func() time.Duration

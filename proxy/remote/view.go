@@ -14,9 +14,9 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // View opens a view at rev over the pieces. Pieces of ranges of this node alone are read
@@ -205,7 +205,7 @@ func copyOf(kv *mvccpb.KeyValue) *mvccpb.KeyValue {
 		Key: kv.Key, Value: kv.Value, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision,
 		Version: kv.Version, Lease: kv.Lease,
 	}
-	wire.SetSource(own, wire.SourceOf(kv))
+	importmark.SetSource(own, importmark.SourceOf(kv))
 	return own
 }
 

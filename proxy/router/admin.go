@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -40,11 +40,11 @@ func ask[T refusable](r *Router, t *task, idempotent bool, try func(attempt int)
 // askSequencer is ask for a single call whose caller waits. One that changes something waits for the
 // meta log, and is not idempotent.
 func askSequencer[T refusable](ctx context.Context, r *Router, isWrite bool, call func(done func(T, error)) (withdraw func())) (T, error) {
-	timing := background.StopwatchFrom(ctx)
+	timing := stages.StopwatchFrom(ctx)
 	if isWrite {
-		timing.Enter(background.StageReplication)
+		timing.Enter(stages.StageReplication)
 	} else {
-		timing.Enter(background.StageGrant)
+		timing.Enter(stages.StageGrant)
 	}
 	defer timing.Leave()
 	return block(ctx, r, isWrite, func(t *task) (T, error) {

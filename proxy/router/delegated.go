@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -114,7 +114,7 @@ func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, ra
 }
 
 // Revoke revokes a lease. The answer's revision is that of Router.RevokeLease.
-func (d *Delegated) Revoke(permit uint64, lease int64, timing *background.Stopwatch, done func(rangepb.WriteAnswer)) {
+func (d *Delegated) Revoke(permit uint64, lease int64, timing *stages.Stopwatch, done func(rangepb.WriteAnswer)) {
 	var revoked Revoked
 	d.start(func(_ *mvcc.Result, a rangepb.WriteAnswer) {
 		if a.Err == nil && revoked.Revision != 0 {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -52,7 +52,7 @@ func (r *Router) readSerializable(t *task, plan *readPlan) error {
 		if !lacksRoom(err) {
 			return err
 		}
-		plan.timing.Enter(background.StageQueue)
+		plan.timing.Enter(stages.StageQueue)
 		if err := r.waitForRoom(t, plan.share, err); err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func (r *Router) readBriefly(t *task, plan readPlan) error {
 // readHere serves the read; errAskAgain when this node cannot. With confirm it reads an older state if
 // remote replicas are behind the frontier. Without it, a newer one if they are ahead.
 func (r *Router) readHere(plan *readPlan, confirm bool) error {
-	plan.timing.Enter(background.StageRead)
+	plan.timing.Enter(stages.StageRead)
 	p, ok := r.localPoint(plan.spans)
 	dir := r.dir.Load()
 	if !ok || dir == nil {

@@ -3,7 +3,7 @@ package router
 import (
 	"math"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -77,7 +77,7 @@ type Peers interface {
 	Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func())
 	// DelegateRevoke has the sequencer's node revoke a lease. If that is this node, or unknown,
 	// the error is of kind Dropped.
-	DelegateRevoke(permit uint64, lease int64, timing *background.Stopwatch, done func(rangepb.WriteAnswer)) (withdraw func())
+	DelegateRevoke(permit uint64, lease int64, timing *stages.Stopwatch, done func(rangepb.WriteAnswer)) (withdraw func())
 	// Deposit sends a transaction's effects to the leader of a range. It does not block.
 	Deposit(m *rangepb.DepositRequest, done func(error)) (cancel func())
 }

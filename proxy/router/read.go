@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -67,7 +67,7 @@ type readPlan struct {
 	// share is what eval counts the response in, empty at each try. nil: it holds little.
 	share *Share
 	// timing may be nil.
-	timing *background.Stopwatch
+	timing *stages.Stopwatch
 	// leases are asked about (Point.leaseExists).
 	leases []int64
 }
@@ -116,7 +116,7 @@ func (o *read) pause(cause error, dir *Directory, attempt int) error {
 		o.endTurn()
 		return o.r.suspend(o.t, e, o.share)
 	}
-	o.timing.Enter(background.StageQueue)
+	o.timing.Enter(stages.StageQueue)
 	if lacksRoom(cause) {
 		return o.r.waitForRoom(o.t, o.share, cause)
 	}
@@ -130,7 +130,7 @@ func (o *read) attempt(dir *Directory) error {
 	if dir == nil {
 		return retry{}
 	}
-	o.timing.Enter(background.StageGrant)
+	o.timing.Enter(stages.StageGrant)
 	pieces := dir.Pieces(o.spans)
 	a, err := o.query(pieces)
 	if err != nil {
@@ -223,7 +223,7 @@ func (o *read) awaitResolved(pieces []rangepb.Piece) error {
 	if e := r.outages.ofRead(pieces, o.spans); e != nil {
 		return retry{e}
 	}
-	o.timing.Enter(background.StageApply)
+	o.timing.Enter(stages.StageApply)
 	if len(pieces) == 0 {
 		return nil
 	}
@@ -283,7 +283,7 @@ func (r *Router) startResolution(t *task, pieces []rangepb.Piece) *resolution {
 
 // evaluate opens the view and evaluates the read on it.
 func (o *read) evaluate(point Point, pieces []rangepb.Piece) error {
-	o.timing.Enter(background.StageRead)
+	o.timing.Enter(stages.StageRead)
 	if o.noView {
 		return o.eval(point, nil, pieces)
 	}

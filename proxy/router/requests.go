@@ -10,11 +10,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Start begins a request and returns how to leave it. done is called once, unless
@@ -89,7 +89,7 @@ func (r *Router) DoShared(ctx context.Context, req *mvcc.Request, t translator) 
 		share.pacer = pacerFrom(ctx)
 		share.list = rangeCall{r: r, req: req.Range, mayExceed: len(req.Range.GetRangeEnd()) > 0 && ctx.Value(listKey{}) != nil}
 	}
-	if timing := background.StopwatchFrom(ctx); timing != nil {
+	if timing := stages.StopwatchFrom(ctx); timing != nil {
 		req.Stages = timing
 		defer timing.Leave()
 	}
@@ -176,7 +176,7 @@ func (r *Router) planTxn(req *mvcc.Request, share *Share, res *mvcc.Result) read
 // forgotten turns the error of a view whose revision was forgotten after it was
 // opened into one that asks the sequencer (S) again.
 func forgotten(err error) error {
-	if errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, wire.ErrImportLost) {
+	if errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, importmark.ErrImportLost) {
 		return errAskAgain
 	}
 	return err
@@ -257,7 +257,7 @@ func (r *Router) startRead(plan readPlan, exec Exec, done func(error)) (cancel f
 
 // readAt runs a read and waits for it; eval runs on this goroutine.
 func (r *Router) readAt(ctx context.Context, plan readPlan) error {
-	plan.timing, plan.gated = background.StopwatchFrom(ctx), plan.gated || isGated(ctx)
+	plan.timing, plan.gated = stages.StopwatchFrom(ctx), plan.gated || isGated(ctx)
 	defer plan.timing.Leave()
 	_, err := block(ctx, r, false, func(t *task) (struct{}, error) { return struct{}{}, r.read(t, &plan) })
 	return err

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -96,7 +96,7 @@ func (r *Router) newRevoke(permit uint64, leases ...int64) *revoke {
 // if there are any (etcd/L3). check, if any, is given all its keys, to which none is
 // added any more; its error ends the request, and the lease lives on.
 func (r *Router) RevokeLease(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) (Revoked, error) {
-	timing := background.StopwatchFrom(ctx)
+	timing := stages.StopwatchFrom(ctx)
 	defer timing.Leave()
 	rv := r.newRevoke(permit, lease)
 	rv.check, rv.req.Stages, rv.origin.gated = check, timing, isGated(ctx)
@@ -229,7 +229,7 @@ func (rv *revoke) findKeys(spans []*placementpb.LeaseSpan) (ends []leaseEnd, err
 
 // commitWithoutKeys ends closed leases to which nothing is attached.
 func (rv *revoke) commitWithoutKeys() (Revoked, error) {
-	rv.req.Stages.Enter(background.StageReplication)
+	rv.req.Stages.Enter(stages.StageReplication)
 	commit := &placementpb.TxnCommit{Owner: rv.owner, Revokes: rv.leases, Permit: rv.req.Permit, Frees: true}
 	res, err := await(rv.t, func(done func(*placementpb.TxnResult, error)) func() { return rv.r.cfg.Sequencer.Commit(commit, done) })
 	switch {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -51,4 +51,4 @@ func (r *Router) backOff(t *task, seen *Directory, attempt int) error {
 }
 
 // backoff returns the pause after an attempt. The first attempt is 1.
-func backoff(attempt int) time.Duration { return background.Doubled(attempt-1, minBackoff, maxBackoff) }
+func backoff(attempt int) time.Duration { return expbackoff.Doubled(attempt-1, minBackoff, maxBackoff) }

@@ -8,7 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
@@ -17,7 +18,7 @@ import (
 func newPacer(t *testing.T, overloaded bool) *admission.Scanner {
 	c := admission.New(admission.Config{
 		MaxBytes: 1 << 20, Now: func() time.Duration { return time.Second }, After: func(time.Duration, func()) func() { return func() {} },
-		Congested: func() bool { return false }, Background: capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), 2),
+		Congested: func() bool { return false }, Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),
 	}, func(int64, bool) bool { return true })
 	request := admission.ForLease(mvcc.Client{Principal: "flood"}, admission.Write)
 	ticket, err := c.Submit(request)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -60,7 +60,7 @@ func (o *write) takeSpans(steps [][]mvcc.Effect) (n int64, err error) {
 // waitForSpans waits until fewer deletions of spans are pending, for half the request timeout in all.
 func (o *write) waitForSpans() error {
 	for o.waited < o.r.cfg.RequestTimeout/2 {
-		o.req.Stages.Enter(background.StageQueue)
+		o.req.Stages.Enter(stages.StageQueue)
 		o.waited += spansPause
 		over, _ := o.r.alarm(o.t, spansPause)
 		if err := o.t.wait(over.Load); err != nil {

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -32,8 +32,8 @@ func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, ri
 	if ctx.Err() == nil {
 		r.cfg.Ranges.PrepareSplit(key)
 	}
-	timing := background.StopwatchFrom(ctx)
-	timing.Enter(background.StageReplication)
+	timing := stages.StopwatchFrom(ctx)
+	timing.Enter(stages.StageReplication)
 	defer timing.Leave()
 	res, err := block(ctx, r, true, func(t *task) (*placementpb.SplitResult, error) {
 		res, err := r.split(t, key, func(key []byte, done func(*placementpb.SplitResult, error)) func() {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -54,7 +54,7 @@ func (o *write) newTransaction(owner *placementpb.TxnID) *transaction {
 
 // run latches, evaluates and commits. It returns the revision of the commit.
 func (x *transaction) run(evaluate evaluation) (revision int64, err error) {
-	x.req.Stages.Enter(background.StageQueue)
+	x.req.Stages.Enter(stages.StageQueue)
 	if err := x.calledOff(); err != nil {
 		return 0, err
 	}
@@ -95,7 +95,7 @@ func (x *transaction) prepare(evaluate evaluation) (_ *placementpb.TxnCommit, sp
 	if err != nil {
 		return nil, 0, err
 	}
-	x.req.Stages.Enter(background.StageRead)
+	x.req.Stages.Enter(stages.StageRead)
 	steps, err := x.effects(evaluate)
 	if err == nil {
 		spans, err = x.takeSpans(steps)
@@ -149,7 +149,7 @@ func (x *transaction) effects(evaluate evaluation) (steps [][]mvcc.Effect, err e
 // deletions of spans under way, until that has answered, even if the caller leaves.
 func (x *transaction) commit(c *placementpb.TxnCommit, spans int64) (revision int64, err error) {
 	x.hold()
-	x.req.Stages.Enter(background.StageReplication)
+	x.req.Stages.Enter(stages.StageReplication)
 	settle := func(refused bool) {
 		x.letGo()
 		x.r.giveSpans(spans)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -140,8 +141,8 @@ func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, beg
 	if left <= 0 {
 		return ErrTimeout
 	}
-	timing := background.StopwatchFrom(ctx)
-	timing.Enter(background.StageQueue)
+	timing := stages.StopwatchFrom(ctx)
+	timing.Enter(stages.StageQueue)
 	defer timing.Leave()
 	bounded, cancel := background.WithTimeout(ctx, left)
 	defer cancel()

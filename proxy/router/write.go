@@ -9,7 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -88,7 +88,7 @@ func (o *write) run() (*mvcc.Result, error) {
 func (o *write) repeat(attempt func() (*mvcc.Result, error)) (res *mvcc.Result, err error) {
 	defer o.end()
 	for n := 1; ; n++ {
-		o.req.Stages.Enter(background.StageQueue)
+		o.req.Stages.Enter(stages.StageQueue)
 		if err = o.route(); err == nil {
 			res, err = attempt()
 		}
@@ -130,7 +130,7 @@ func (o *write) pause(cause error, attempt int) error {
 		}
 		return o.r.suspend(o.t, e, o.share)
 	}
-	o.req.Stages.Enter(background.StageQueue)
+	o.req.Stages.Enter(stages.StageQueue)
 	if o.origin.delegated {
 		// The sender retries. A request that lingered here would share this node's fate.
 		return &rangepb.Error{Kind: rangepb.Dropped}

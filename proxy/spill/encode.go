@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // SharedValueBytes is the size from which a value is sent from where it was read.
@@ -124,7 +124,7 @@ func (e *encoder) nested(field protowire.Number, m proto.Message) {
 	e.out = append(e.out, nil)
 	e.message(m)
 	e.flush()
-	e.out[at] = mem.SliceBuffer(wire.AppendLength(nil, field, e.out[at+1:].Len()))
+	e.out[at] = mem.SliceBuffer(fields.AppendLength(nil, field, e.out[at+1:].Len()))
 }
 
 func (e *encoder) rows(field protowire.Number, list ...*mvccpb.KeyValue) {
@@ -148,13 +148,13 @@ func (e *encoder) row(field protowire.Number, kv *mvccpb.KeyValue) {
 		e.flush()
 		e.chunk = make([]byte, 0, max(need, blockBytes))
 	}
-	e.chunk = wire.AppendLength(e.chunk, field, size)
+	e.chunk = fields.AppendLength(e.chunk, field, size)
 	e.bytes(1, kv.Key)
 	e.number(2, kv.CreateRevision)
 	e.number(3, kv.ModRevision)
 	e.number(4, kv.Version)
 	if shared {
-		e.chunk = wire.AppendLength(e.chunk, valueField, len(kv.Value))
+		e.chunk = fields.AppendLength(e.chunk, valueField, len(kv.Value))
 		e.flush()
 		e.out = append(e.out, mem.SliceBuffer(kv.Value))
 	} else {
@@ -172,7 +172,7 @@ func (e *encoder) flush() {
 
 func (e *encoder) bytes(field protowire.Number, b []byte) {
 	if len(b) > 0 {
-		e.chunk = wire.AppendLength(e.chunk, field, len(b))
+		e.chunk = fields.AppendLength(e.chunk, field, len(b))
 		e.chunk = append(e.chunk, b...)
 	}
 }

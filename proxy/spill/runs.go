@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // A run is a sequence of rows in a file, encoded as they are sent. In the response, one placeholder
@@ -39,7 +39,7 @@ type Writer struct {
 
 // Write encodes a row as a field whose number is below 16.
 func (w *Writer) Write(field protowire.Number, kv *mvccpb.KeyValue) error {
-	b := wire.AppendMessage(nil, field, kv)
+	b := fields.AppendMessage(nil, field, kv)
 	w.Size += int64(len(b))
 	_, err := w.File.Write(b)
 	return err

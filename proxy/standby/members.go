@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/followwire"
 )
 
@@ -92,7 +93,7 @@ func fromServer(s *status.Status) bool {
 // call during an election. A client that requires a leader is told at once.
 func (p pool) untilServed(ctx context.Context, round func(members []int) error) error {
 	impatient := slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader)
-	for pause := firstMemberPause; ; pause = background.NextPause(pause, firstMemberPause, maxMemberPause) {
+	for pause := firstMemberPause; ; pause = expbackoff.NextPause(pause, firstMemberPause, maxMemberPause) {
 		err := errConnecting
 		if members := p.candidates(); len(members) > 0 {
 			if err = round(members); !leaderless(err) || impatient {

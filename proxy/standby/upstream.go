@@ -18,7 +18,7 @@ import (
 type Reader interface {
 	// Identify is the first call. It returns another cluster than the settings name only if all
 	// endpoints lead to others. Later calls fail if the cluster changes. follow.ErrDenied. It may be
-	// repeated after background.ErrConnecting.
+	// repeated after expbackoff.ErrConnecting.
 	Identify(t *background.Task) (SourceIdentity, error)
 	// Revision returns the current revision, linearizably.
 	Revision(t *background.Task) (int64, error)

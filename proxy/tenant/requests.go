@@ -6,8 +6,8 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // Requests are copied, because the audit log and a standby use the originals. Values are shared. Each
@@ -33,8 +33,8 @@ func (s Space) Request(r *mvcc.Request) *mvcc.Request {
 	return &stored
 }
 
-func (s Space) revisions() wire.Revisions {
-	return wire.Revisions{Shown: s.t.SourceRevisions, Ceiling: s.t.ImportCeiling, Ended: s.t.Created}
+func (s Space) revisions() importmark.Revisions {
+	return importmark.Revisions{Shown: s.t.SourceRevisions, Ceiling: s.t.ImportCeiling, Ended: s.t.Created}
 }
 
 // rangeRequest also translates the revisions of an import's source (R18).

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proxy/spill"
 )
 
@@ -69,8 +69,8 @@ func (s Space) Version(v *mvcc.Version) (visible bool) {
 	v.Key, v.Lease = append(v.Key[:0], key...), s.Lease(v.Lease)
 	if v.SourceRevision != 0 && s.t.GetSourceRevisions() {
 		v.Revision = v.SourceRevision
-		if wire.Ordinary.Allows(v.CreateRevision, v.Number, v.Revision) {
-			v.Origin = wire.Ordinary
+		if importmark.Ordinary.Allows(v.CreateRevision, v.Number, v.Revision) {
+			v.Origin = importmark.Ordinary
 		}
 	}
 	v.SourceRevision = 0
@@ -119,7 +119,7 @@ func (s Space) fill(kv, stored *mvccpb.KeyValue) error {
 // revisions sees them: in any other, they are left from a predecessor's import (R18).
 func (s Space) modRevision(stored *mvccpb.KeyValue) int64 {
 	if s.t.GetSourceRevisions() {
-		return wire.Shown(stored)
+		return importmark.Shown(stored)
 	}
 	return stored.ModRevision
 }

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
+	"github.com/hawser-kv/hawser/proto/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // ErrForeignKey withholds a response that has a key outside the tenant. Only a bug causes it.
@@ -75,7 +75,7 @@ func (s Space) StoredLease(id int64) int64 {
 	switch {
 	case s.t == nil:
 		return id
-	case wire.WideLeases(id) && len(s.t.LeaseSecret) == 0:
+	case leaseid.WideLeases(id) && len(s.t.LeaseSecret) == 0:
 		return s.t.LeaseBase()
 	}
 	return tenancy.LeaseMappingOf(s.t).Stored(id)

@@ -7,10 +7,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 func modCompare(result pb.Compare_CompareResult, revision int64) *pb.Compare {
@@ -51,9 +51,9 @@ func imported(kept bool) Space {
 
 // The bytes are those that release 0.8.0 sends.
 func TestMarksOnTheWire(t *testing.T) {
-	changes := []wire.ImportChange{{Key: []byte("a"), CreateRevision: 2, ModRevision: 3, Version: 2}, {Key: []byte("b")}}
-	importing := func(kept bool, changes []wire.ImportChange) *mvcc.Request {
-		txn, imported := wire.ImportTarget{Attempt: 7, SourceRevisions: kept}.Txn(changes)
+	changes := []importmark.Change{{Key: []byte("a"), CreateRevision: 2, ModRevision: 3, Version: 2}, {Key: []byte("b")}}
+	importing := func(kept bool, changes []importmark.Change) *mvcc.Request {
+		txn, imported := importmark.Target{Attempt: 7, SourceRevisions: kept}.Txn(changes)
 		return &mvcc.Request{Txn: txn, Import: imported}
 	}
 	for name, c := range map[string]struct {
@@ -93,14 +93,14 @@ func received(t *testing.T, m *rangepb.WriteRequest) *mvcc.Request {
 }
 
 func TestAClientsMarksReachNoRange(t *testing.T) {
-	forged := wire.Revisions{Shown: true, Ceiling: 100, Ended: 999}
+	forged := importmark.Revisions{Shown: true, Ceiling: 100, Ended: 999}
 	for _, r := range []*mvcc.Request{{Txn: forged.MarkTxn(readsOfRevisions())}, {Range: forged.MarkRange(&pb.RangeRequest{Key: []byte("k"), MaxModRevision: 60})}} {
 		m, _ := onWire(t, r)
-		if got := received(t, m).Revisions; got != (wire.Revisions{}) {
+		if got := received(t, m).Revisions; got != (importmark.Revisions{}) {
 			t.Errorf("a range's leader gets %+v", got)
 		}
 	}
-	txn, numbers := wire.ImportTarget{Attempt: 7}.Txn([]wire.ImportChange{{Key: []byte("a"), CreateRevision: 2, Version: 9}})
+	txn, numbers := importmark.Target{Attempt: 7}.Txn([]importmark.Change{{Key: []byte("a"), CreateRevision: 2, Version: 9}})
 	if m, _ := onWire(t, &mvcc.Request{Txn: numbers.Mark(txn)}); received(t, m).Import != nil {
 		t.Error("a mark that no guard has seen makes an import")
 	}

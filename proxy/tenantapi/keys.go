@@ -6,7 +6,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proxy"
 )
 
@@ -26,8 +26,8 @@ func (g *Gates) CheckImport(ctx context.Context, k proxy.KeyCall) proxy.KeyOutco
 
 // importsAhead reports whether an import names a revision that the cluster has not reached. A standby that
 // was promoted by force may have a tenant's ceiling without its jump.
-func importsAhead(imported *wire.Import, cluster interface{ LocalRevision() int64 }) bool {
-	return imported != nil && slices.ContainsFunc(imported.Puts, func(n wire.ImportNumbers) bool {
+func importsAhead(imported *importmark.Import, cluster interface{ LocalRevision() int64 }) bool {
+	return imported != nil && slices.ContainsFunc(imported.Puts, func(n importmark.Numbers) bool {
 		return max(n.CreateRevision, n.SourceRevision) > cluster.LocalRevision()
 	})
 }

@@ -3,7 +3,7 @@ package tenantapi
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 type clusterAt int64
@@ -11,7 +11,7 @@ type clusterAt int64
 func (c clusterAt) LocalRevision() int64 { return int64(c) }
 
 func TestImportCannotNameAFutureCreateRevision(t *testing.T) {
-	_, imported := wire.ImportTarget{Attempt: 1, Prefix: []byte("t/")}.Txn([]wire.ImportChange{
+	_, imported := importmark.Target{Attempt: 1, Prefix: []byte("t/")}.Txn([]importmark.Change{
 		{Key: []byte("a"), CreateRevision: 3, Version: 1}, {Key: []byte("b"), CreateRevision: 9, Version: 1},
 	})
 	for revision, want := range map[clusterAt]bool{8: true, 9: false} {

@@ -5,7 +5,7 @@ import (
 	"container/heap"
 	"math"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/minheap"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -24,7 +24,7 @@ type group struct {
 	floor, oldest int64
 	// tail has those that are complete, in order, and waiting the others. holding: the group is in tails.holding.
 	tail    []*event
-	waiting background.Heap[*event]
+	waiting minheap.Heap[*event]
 	holding bool
 	// The group waits in blocked, at blockedAt, until what that is of has reached the
 	// revision threshold; blocked is nil if it waits for nothing.
@@ -71,7 +71,7 @@ func (g *group) unblock() {
 }
 
 // blockedGroups are groups that wait for the same, a heap by their thresholds.
-type blockedGroups struct{ background.Heap[*group] }
+type blockedGroups struct{ minheap.Heap[*group] }
 
 // release calls fn for every group that waits for no more than revision.
 func (b *blockedGroups) release(revision int64, fn func(*group)) {

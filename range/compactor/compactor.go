@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -159,7 +159,7 @@ func (c *Compactor) Removed() int64 {
 }
 
 // Step does a bounded amount of work. It reports whether there is more to do
-// right away. After a shortage (capacity.IsShortage) the same is to be done again; after any
+// right away. After a shortage (shortage.Is) the same is to be done again; after any
 // other error there is nothing more: the engine failed.
 func (c *Compactor) Step() (more bool, err error) {
 	c.mu.Lock()
@@ -246,7 +246,7 @@ func (c *Compactor) IsRemoving(start, end []byte) bool {
 
 // fail ends all waits, unless the error is a shortage.
 func (c *Compactor) fail(err error) error {
-	if !capacity.IsShortage(err) {
+	if !shortage.Is(err) {
 		c.tell(nil, err)
 	}
 	return err

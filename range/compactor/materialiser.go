@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -75,7 +75,7 @@ func (m *Materialiser) Kick() {
 
 // Step does a bounded amount of work. It reports whether there is more to do right
 // away. Damage of one deletion is no error: the others go on. After a shortage
-// (capacity.IsShortage) the same is to be done again; after any other error there is nothing
+// (shortage.Is) the same is to be done again; after any other error there is nothing
 // more: the engine failed.
 func (m *Materialiser) Step() (more bool, err error) {
 	if m.failed.Load() {
@@ -84,7 +84,7 @@ func (m *Materialiser) Step() (more bool, err error) {
 	did, err := m.cfg.Store.MaterialiseStep(m.cfg.StepKeys)
 	switch {
 	case err == nil:
-	case capacity.IsShortage(err):
+	case shortage.Is(err):
 		return false, fmt.Errorf("materialiser: %w", err)
 	case m.cfg.Damaged(err):
 		return true, nil
@@ -120,7 +120,7 @@ func (m *Materialiser) pause(took time.Duration) time.Duration {
 func (m *Materialiser) Run(t *background.Task) error {
 	m.Kick()
 	return background.Paced{
-		Wake: &m.kick, Step: m.Step, Pause: m.pause, Transient: capacity.IsShortage,
+		Wake: &m.kick, Step: m.Step, Pause: m.pause, Transient: shortage.Is,
 		Retrying: func(err error) { m.cfg.Logger.Warn("large deletion paused by resource exhaustion", zap.Error(err)) },
 	}.Run(t)
 }

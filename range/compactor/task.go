@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 )
 
 const (
@@ -91,7 +91,7 @@ func (c *Compactor) Run(t *background.Task) error {
 			}
 			return c.pause(took, since.Add(c.cfg.Spread).Sub(t.Now()))
 		},
-		Transient: capacity.IsShortage,
+		Transient: shortage.Is,
 		Retrying:  func(err error) { c.cfg.Logger.Warn("compaction paused by resource exhaustion", zap.Error(err)) },
 	}.Run(t)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
@@ -35,7 +35,7 @@ var (
 // written, as far as the engine and the packages below this one say so. Pebble marks
 // with its own error also what it could not read for a shortage.
 func IsDamage(err error) bool {
-	return pebble.IsCorruptionError(err) && !capacity.IsShortage(err) || errors.Is(err, raftlog.ErrCorrupt) || errors.Is(err, errCorruptBlob)
+	return pebble.IsCorruptionError(err) && !shortage.Is(err) || errors.Is(err, raftlog.ErrCorrupt) || errors.Is(err, errCorruptBlob)
 }
 
 // lacksFile reports whether the engine cannot be opened because a file that it

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 )
 
 const (
@@ -102,7 +102,7 @@ func (s *spareFS) opened() { s.patient.Store(true) }
 // left.
 func (s *spareFS) making(keep int, try func() (vfs.File, error)) (vfs.File, error) {
 	f, err := try()
-	for capacity.LacksDescriptors(err) && s.useSpare(keep) {
+	for shortage.LacksDescriptors(err) && s.useSpare(keep) {
 		f, err = try()
 	}
 	return f, s.told(err)
@@ -124,7 +124,7 @@ func (s *spareFS) useSpare(keep int) bool {
 
 // told notes what became of an operation, and returns it.
 func (s *spareFS) told(err error) error {
-	short := capacity.IsShortage(err)
+	short := shortage.Is(err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -165,7 +165,7 @@ func (s *spareFS) isShort() bool {
 // failed slows the retries of a flush or LSM compaction that met resource exhaustion or a halted
 // engine. Pebble calls it with its locks held.
 func (s *spareFS) failed(err error) {
-	if capacity.IsShortage(err) || errors.As(err, new(*FatalError)) {
+	if shortage.Is(err) || errors.As(err, new(*FatalError)) {
 		s.interrupted.Store(true)
 	}
 }
@@ -175,7 +175,7 @@ func (s *spareFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error)
 	create := func() (vfs.File, error) { return s.FS.Create(name, c) }
 	for isLog(name) {
 		f, err := s.making(spareForTables, create)
-		if !capacity.LacksDescriptors(err) || !s.patient.Load() {
+		if !shortage.LacksDescriptors(err) || !s.patient.Load() {
 			return f, err
 		}
 		s.sleep(logRetryPause)
@@ -184,7 +184,7 @@ func (s *spareFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error)
 		s.sleep(retryPause)
 	}
 	f, err := s.making(0, create)
-	if capacity.IsShortage(err) {
+	if shortage.Is(err) {
 		s.sleep(makingRetryPause)
 	}
 	return f, err
@@ -206,7 +206,7 @@ func (s *spareFS) OpenDir(name string) (vfs.File, error) {
 
 func (s *spareFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := s.FS.Open(name, opts...)
-	if capacity.IsShortage(err) && isTable(name) && s.interrupted.Swap(false) {
+	if shortage.Is(err) && isTable(name) && s.interrupted.Swap(false) {
 		// It may be a table that is to be merged, and the engine tries that again at once.
 		// Readers may wait for it, too, and the shortage may have ended meanwhile.
 		s.sleep(makingRetryPause)

@@ -17,7 +17,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
 
 const (
@@ -67,7 +68,7 @@ type Config struct {
 	// Cores is how many the process may use, which bounds the concurrent LSM compactions. 0 means two.
 	Cores int
 	// Background says how long flushes, LSM compactions and scans rest.
-	Background *capacity.WorkBudget
+	Background *workbudget.Budget
 	// NoSync never waits for the disk (--unsafe-no-fsync): a power failure loses
 	// what was acknowledged, and may damage the rest.
 	NoSync bool
@@ -93,7 +94,7 @@ func KeepData() bool { return false }
 func Standalone(c Config) Config {
 	c.Logger, c.Stalled, c.Discard = zap.NewNop(), func(bool) {}, KeepData
 	c.DiskReadBytes = func() (int64, bool) { return 0, false }
-	c.Background = capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), float64(cmp.Or(c.Cores, 2)))
+	c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), float64(cmp.Or(c.Cores, 2)))
 	return c
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 )
 
 // haltFS is the lowest layer of an engine's file system. It halts the engine before Pebble sees a
@@ -48,7 +48,7 @@ func (r fileRole) isFatal(err error) bool {
 		return false
 	case outputFile:
 		// Resource exhaustion passes, and a removed member's directory may be deleted while it stops.
-		return !capacity.IsShortage(err) && !errors.Is(err, os.ErrNotExist)
+		return !shortage.Is(err) && !errors.Is(err, os.ErrNotExist)
 	}
 	return true
 }
@@ -57,7 +57,7 @@ func (r fileRole) isFatal(err error) bool {
 func (fs haltFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	role := roleOf(fs.PathBase(name), c)
 	f, err := fs.open(name, role, func() (vfs.File, error) { return fs.FS.Create(name, c) })
-	if capacity.LacksDescriptors(err) {
+	if shortage.LacksDescriptors(err) {
 		return nil, err
 	}
 	return f, fs.classify(name, role, err)

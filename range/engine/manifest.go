@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/record"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // checkManifest refuses an engine whose manifest is damaged. The engine takes a
@@ -73,7 +73,7 @@ func (d *dataDir) checkManifest() (exists bool, firstLog uint64, err error) {
 // numbers and what belongs to each; this one comes first, or after the comparer's name.
 func firstLogOf(edit []byte) uint64 {
 	const comparer, firstLog = 1, 2
-	in := wire.Reader{Rest: edit}
+	in := fields.Reader{Rest: edit}
 	tag := in.Uvarint()
 	if tag == comparer {
 		in.Bytes()

@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/background/pacing"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
 
 const (
@@ -54,7 +54,7 @@ type pacer struct {
 	now    func() time.Time
 	sleep  func(time.Duration)
 	wal    walPriority
-	budget *capacity.WorkBudget
+	budget *workbudget.Budget
 	mu     struct {
 		sync.Mutex
 		looked          time.Time
@@ -62,7 +62,7 @@ type pacer struct {
 	}
 }
 
-func newPacer(budget *capacity.WorkBudget) *pacer {
+func newPacer(budget *workbudget.Budget) *pacer {
 	return &pacer{now: time.Now, sleep: time.Sleep, budget: budget, wal: walPriority{now: time.Now}}
 }
 
@@ -138,7 +138,7 @@ func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 	if err != nil || !isOutput {
 		return f, err
 	}
-	return &pacedFile{File: bufferTable(f), pace: p.pacer, category: c, work: background.NewPacer(paceWork, p.now, func(worked time.Duration) {
+	return &pacedFile{File: bufferTable(f), pace: p.pacer, category: c, work: pacing.NewPacer(paceWork, p.now, func(worked time.Duration) {
 		if p.mayRest(c) {
 			p.sleep(p.budget.ChargeEngine(worked))
 		}
@@ -149,7 +149,7 @@ func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 // written, and then waits: so whoever writes rests for both.
 type pacedFile struct {
 	vfs.File
-	work     *background.Pacer
+	work     *pacing.Pacer
 	pace     *pacer
 	category vfs.DiskWriteCategory
 }
@@ -165,6 +165,6 @@ func (f *pacedFile) Write(b []byte) (int, error) {
 }
 
 // Breaks returns the pacing of a long scan or write, which begins now and rests while CPU is short.
-func (e *Engine) Breaks() *background.Pacer {
-	return background.NewPacer(paceWork, e.pace.now, e.pace.restIfShort)
+func (e *Engine) Breaks() *pacing.Pacer {
+	return pacing.NewPacer(paceWork, e.pace.now, e.pace.restIfShort)
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
 
 // The budget of two cores without idle ones.
@@ -20,7 +21,7 @@ const restShare, maxRest = 2, 20 * time.Millisecond
 func slowPacer() (p *pacer, rested *atomic.Int64) {
 	var clock atomic.Int64
 	rested = new(atomic.Int64)
-	p = newPacer(capacity.NewWorkBudget(func() time.Duration { return time.Duration(p.now().UnixNano()) }, new(capacity.Monitor), 2))
+	p = newPacer(workbudget.New(func() time.Duration { return time.Duration(p.now().UnixNano()) }, new(monitor.Monitor), 2))
 	p.now = func() time.Time { return time.Unix(0, clock.Add(int64(time.Millisecond))) }
 	p.sleep = func(d time.Duration) { rested.Add(int64(d)); clock.Add(int64(d)) }
 	return p, rested
@@ -234,7 +235,7 @@ func TestScansRestOnlyWhileCPUIsShort(t *testing.T) {
 	for _, spare := range []bool{false, true} {
 		p, rested := slowPacer()
 		if spare {
-			p.budget = capacity.NewWorkBudget(func() time.Duration { return 0 }, idleCPU{}, 8)
+			p.budget = workbudget.New(func() time.Duration { return 0 }, idleCPU{}, 8)
 		}
 		(&Engine{pace: p}).Breaks().Rest()
 		if got := rested.Load() > 0; got == spare {

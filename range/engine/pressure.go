@@ -3,11 +3,11 @@ package engine
 import (
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 )
 
 // MaxPressure is the pressure at which the engine should get no more writes from clients.
-const MaxPressure = capacity.MaxPressure
+const MaxPressure = load.MaxPressure
 
 const (
 	// pressedSublevels is the depth of level 0 at which pressure begins, two above the depth at

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
 )
 
@@ -24,7 +24,7 @@ func (e *Engine) FreeBytes() (uint64, error) {
 }
 
 // ReserveBytes returns the reserve of the engine's disk, at the size that FreeBytes last found.
-func (e *Engine) ReserveBytes() uint64 { return capacity.SpaceReserveOf(e.volumeBytes.Load()) }
+func (e *Engine) ReserveBytes() uint64 { return diskspace.ReserveOf(e.volumeBytes.Load()) }
 
 // ProbeWrite syncs an empty WAL record, which is the smallest write that waits for the disk.
 func (e *Engine) ProbeWrite() error {

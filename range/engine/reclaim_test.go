@@ -3,11 +3,11 @@ package engine
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 )
 
 func TestReclaimerMergesInProportionAndDoesNotRepeat(t *testing.T) {
-	r := NewReclaimer(0, capacity.SpaceReserve)
+	r := NewReclaimer(0, diskspace.Reserve)
 	const mib = 1 << 20
 	if r.WantsFlush(Size{}, 0, true) {
 		t.Error("nothing was removed: a flush is wanted")
@@ -56,7 +56,7 @@ func TestReclaimerMergesInProportionAndDoesNotRepeat(t *testing.T) {
 // TestShortRoomIsMadeWhateverTheEstimate: while puts are refused for lack of room,
 // all that was removed is made free, once.
 func TestShortRoomIsMadeWhateverTheEstimate(t *testing.T) {
-	r := NewReclaimer(0, capacity.SpaceReserve)
+	r := NewReclaimer(0, diskspace.Reserve)
 	none := Size{InUse: 200 << 20}
 	if r.WantsMerge(none, false) {
 		t.Error("room is not short and nothing is deleted: a merge is wanted")
@@ -99,7 +99,7 @@ func TestShortRoomIsMadeOfTheLogs(t *testing.T) {
 		{0, 15 * mib, true, false}, {0, 16 * mib, true, true}, {0, 100 * mib, false, false},
 		{64 * mib, mib - 1, true, false}, {64 * mib, mib, true, true}, {1, 0, true, false},
 	} {
-		if got := NewReclaimer(c.quota, capacity.SpaceReserve).WantsFlush(Size{Logs: c.logs}, 0, c.low); got != c.want {
+		if got := NewReclaimer(c.quota, diskspace.Reserve).WantsFlush(Size{Logs: c.logs}, 0, c.low); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}
@@ -114,7 +114,7 @@ func TestSmallQuotaIsMergedForLess(t *testing.T) {
 		{160 * mib, 10*mib - 1, 0, false}, {160 * mib, 10 * mib, 0, true}, {160 * mib, 10 * mib, 41 * mib, false}, {160 * mib, 11 * mib, 41 * mib, true},
 		{8 << 30, 64*mib - 1, 0, false}, {8 << 30, 64 * mib, 0, true},
 	} {
-		if got := NewReclaimer(c.quota, capacity.SpaceReserve).WantsMerge(Size{Garbage: c.garbage, InUse: c.inUse}, false); got != c.want {
+		if got := NewReclaimer(c.quota, diskspace.Reserve).WantsMerge(Size{Garbage: c.garbage, InUse: c.inUse}, false); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

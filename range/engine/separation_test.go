@@ -17,7 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -247,7 +247,7 @@ func TestTrimFreesExcisedValues(t *testing.T) {
 	s := newBlobStore(t, 2)
 	s.fill(2000)
 	s.must(s.DB.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
-	r := NewReclaimer(quotaPart<<20, capacity.SpaceReserve)
+	r := NewReclaimer(quotaPart<<20, diskspace.Reserve)
 	if r.WantsTrim(s.Size()) {
 		t.Error("a trim is wanted before the excise")
 	}

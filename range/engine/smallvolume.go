@@ -3,7 +3,7 @@ package engine
 import (
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 )
 
 // The WAL, a flush and an LSM compaction take disk space before they free any, and all of that must fit into
@@ -20,7 +20,7 @@ const (
 
 // fitMemTable returns the default size of a memtable beside the given reserve.
 func fitMemTable(size int64, reserve uint64) int64 {
-	if reserve >= capacity.SpaceReserve {
+	if reserve >= diskspace.Reserve {
 		return size
 	}
 	return min(size, max(int64(reserve)/reservePerMemTableByte, minMemTableBytes))
@@ -28,7 +28,7 @@ func fitMemTable(size int64, reserve uint64) int64 {
 
 // fitLevels bounds the LSM compactions by the given reserve.
 func fitLevels(o *pebble.Options, reserve uint64) {
-	if reserve >= capacity.SpaceReserve {
+	if reserve >= diskspace.Reserve {
 		return
 	}
 	o.LBaseMaxBytes = min(o.LBaseMaxBytes, int64(reserve)/reservePerBaseLevelByte)

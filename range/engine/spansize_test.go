@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/internal/durable"
 )
 
@@ -49,7 +49,7 @@ func TestTruncatedRaftLogIsNotInUse(t *testing.T) {
 }
 
 func TestRaftLogsAreCompactedAfterALargeTruncation(t *testing.T) {
-	r := NewReclaimer(0, capacity.SpaceReserve)
+	r := NewReclaimer(0, diskspace.Reserve)
 	for i, step := range []struct {
 		retainedMiB int64
 		want        bool

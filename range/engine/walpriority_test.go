@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -33,7 +33,7 @@ func TestTablesGiveWayToAWALThatLacksBandwidth(t *testing.T) {
 		"the WAL's writers stop": {category: flushCategory, syncBytes: 256 << 10, syncTime: slow, logsFor: 3 * time.Second, want: 3 * time.Second},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			p := newPacer(capacity.NewWorkBudget(background.Uptime, idleCPU{}, 8)) // With idle cores, nothing is charged.
+			p := newPacer(workbudget.New(background.Uptime, idleCPU{}, 8)) // With idle cores, nothing is charged.
 			p.behind.Store(new(func() (flushes, merges bool) { return c.behind, c.behind }))
 			if c.hurried {
 				defer p.hurry()()

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -60,11 +60,11 @@ func ErrorOf(rangeID uint64, err error) error {
 	case errors.As(err, &out):
 	case errors.Is(err, replica.ErrLeaseNotFound):
 		return mvcc.ErrLeaseNotFound
-	case errors.Is(err, replica.ErrUnknownFate) && (capacity.IsShortage(err) || errors.Is(err, replica.ErrFailed)):
+	case errors.Is(err, replica.ErrUnknownFate) && (shortage.Is(err) || errors.Is(err, replica.ErrFailed)):
 		out.Kind = rangepb.Unknown
-	case capacity.LacksSpace(err):
+	case shortage.LacksSpace(err):
 		out.Kind = rangepb.NoSpace
-	case capacity.IsShortage(err):
+	case shortage.Is(err):
 		out.Kind = rangepb.Shortage
 	case errors.Is(err, replica.ErrFailed), errors.Is(err, store.ErrNotServed):
 		out.Kind = rangepb.Corrupt

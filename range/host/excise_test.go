@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -138,7 +138,7 @@ func TestInterruptedRemovalStillDropsACorruptLog(t *testing.T) {
 		r := openReceiver(t, withCorruptLog(t))
 		r.disk.short.Store(true)
 		err := r.await(r.remove(d, 2))
-		if r.disk.short.Store(false); !capacity.IsShortage(err) {
+		if r.disk.short.Store(false); !shortage.Is(err) {
 			t.Errorf("without file descriptors: %v", err)
 		}
 		finish(t, r)

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/background/pacing"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -31,7 +31,7 @@ type IncomingSnapshot struct {
 	s  *Snapshots
 	in *snapshot.Incoming
 	// breaks keep the others of the node from waiting for it.
-	breaks *background.Pacer
+	breaks *pacing.Pacer
 	// urgent: a quorum waits for it, so it takes no breaks.
 	urgent bool
 	// catchingUp is SnapshotConfig.CatchingUp as of its start.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -96,9 +97,9 @@ func (h *Host) prefetchQueued(t *background.Task) {
 			t.Wait(&wake, background.Forever)
 			continue
 		}
-		j.write.Req.Stages.Enter(background.StageRead)
+		j.write.Req.Stages.Enter(stages.StageRead)
 		h.readAhead(j)
-		j.write.Req.Stages.Enter(background.StageQueue)
+		j.write.Req.Stages.Enter(stages.StageQueue)
 		h.Store.Post(j.rangeID, j.write)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/snapshot"
 )
@@ -42,7 +42,7 @@ type shortfall struct {
 	patched            bool
 }
 
-// admit claims the space of a snapshot, and chooses how it is written. Errors: capacity.ErrSnapshotTooLarge,
+// admit claims the space of a snapshot, and chooses how it is written. Errors: diskspace.ErrSnapshotTooLarge,
 // errRoomClaimed, those of snapshot.Incoming.Patch.
 func (i *IncomingSnapshot) admit(h *snapshot.Header) error {
 	s := i.s
@@ -68,7 +68,7 @@ func (i *IncomingSnapshot) admit(h *snapshot.Header) error {
 
 	switch {
 	case c.expected > available+borrowed:
-		return capacity.SnapshotTooLarge(c.expected, available+borrowed)
+		return diskspace.SnapshotTooLarge(c.expected, available+borrowed)
 	case !fits:
 		return errRoomClaimed
 	case patches:
@@ -111,7 +111,7 @@ func (i *IncomingSnapshot) beginPatch(h *snapshot.Header) (err error) {
 	return err
 }
 
-// checkRoom notes what a snapshot has written, and returns capacity.ErrSnapshotTooLarge once it must stop.
+// checkRoom notes what a snapshot has written, and returns diskspace.ErrSnapshotTooLarge once it must stop.
 func (i *IncomingSnapshot) checkRoom(h *snapshot.Header, written int64) error {
 	r := &i.s.room
 	r.Lock()
@@ -129,7 +129,7 @@ func (i *IncomingSnapshot) checkRoom(h *snapshot.Header, written int64) error {
 		r.shortfalls[h.Group] = shortfall{span: h.Span, resolved: resolved, announced: h.DiskBytes, written: written, patched: i.patches}
 		r.Unlock()
 	}
-	return fmt.Errorf("%w: the disk is nearly full", capacity.ErrSnapshotTooLarge)
+	return fmt.Errorf("%w: the disk is nearly full", diskspace.ErrSnapshotTooLarge)
 }
 
 // releaseRoom ends what admit has begun. It may be called again.

@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -99,7 +99,7 @@ func (s *Snapshots) Recover(ids []uint64) error {
 		if h.Readers.Known(id) == nil {
 			h.Eraser.unreadableAtStart = append(h.Eraser.unreadableAtStart, id)
 		}
-		if err := h.checkCorruptMark(id); capacity.IsShortage(err) {
+		if err := h.checkCorruptMark(id); shortage.Is(err) {
 			return err
 		} else if err != nil {
 			h.log.Error("replica is not served", zap.Uint64("range", id), zap.Error(err))
@@ -222,7 +222,7 @@ func (s *Snapshots) abandonSending(group uint64) {
 func (s *Snapshots) installMeta(i *IncomingSnapshot, in *raftgroup.Install) {
 	s.cfg.Background(func() {
 		err := s.put(i, in)
-		if capacity.IsShortage(err) {
+		if shortage.Is(err) {
 			s.h.Store.Post(durable.MetaGroupID, replica.Postponed{Err: err, Again: func() { s.installMeta(i, in) }})
 			return
 		}
@@ -249,7 +249,7 @@ func (s *Snapshots) complete(group uint64, why error) error {
 	if err == nil {
 		saved, err = h.Readers.Replaced(group)
 	}
-	if !capacity.IsShortage(err) {
+	if !shortage.Is(err) {
 		// Only now, so that its keys have an owner at every moment.
 		if short := s.completeAbsorbed(group); short != nil {
 			err = short
@@ -294,7 +294,7 @@ func (s *Snapshots) completeAbsorbed(group uint64) error {
 		return nil
 	}
 	switch _, err := s.h.Readers.Replaced(right); {
-	case capacity.IsShortage(err):
+	case shortage.Is(err):
 		return err
 	case errors.Is(err, replica.ErrNoReplica):
 		s.h.merges.Merged(group, right)

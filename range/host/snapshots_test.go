@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -127,7 +127,7 @@ func openReceiver(t *testing.T, fs vfs.FS, ranges ...*rangepb.RangeDescriptor) *
 	r.Eraser.Connect(EraserConfig{Directory: func() Directory { return nil }, Erased: func(uint64, bool) {}})
 	must(t, r.Snapshots.Recover(ids))
 	must(t, r.Open(store.Config{ManualSync: true, Fault: e.Fault, Transport: &r.said,
-		FreeBytes: func() (uint64, error) { return r.free << 20, nil }, Reserve: func() uint64 { return capacity.SpaceReserve }}))
+		FreeBytes: func() (uint64, error) { return r.free << 20, nil }, Reserve: func() uint64 { return diskspace.Reserve }}))
 	t.Cleanup(r.Store.Stop)
 	return r
 }

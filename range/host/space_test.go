@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -18,9 +18,9 @@ func TestSnapshotStopsBeforeItFillsTheDisk(t *testing.T) {
 		freeMiB uint64
 		want    error
 	}{
-		{learner, "x", 320, nil}, {learner, "x", 319, capacity.ErrSnapshotTooLarge},
-		{voter, "x", 128, nil}, {voter, "x", 127, capacity.ErrSnapshotTooLarge},
-		{held, "a", 128, nil}, {held, "a", 127, capacity.ErrSnapshotTooLarge},
+		{learner, "x", 320, nil}, {learner, "x", 319, diskspace.ErrSnapshotTooLarge},
+		{voter, "x", 128, nil}, {voter, "x", 127, diskspace.ErrSnapshotTooLarge},
+		{held, "a", 128, nil}, {held, "a", 127, diskspace.ErrSnapshotTooLarge},
 	} {
 		r := newReceiver(t, held)
 		chunks := stream(t, c.d, c.key)
@@ -53,7 +53,7 @@ func (r *receiver) setFree(mib uint64) {
 func TestSnapshotsClaimTheirSpaceBeforeTheyAreWritten(t *testing.T) {
 	r := newReceiver(t)
 	r.setFree(1128)
-	if _, err := r.announce(descriptor(1, "", "f"), 1200); !errors.Is(err, capacity.ErrSnapshotTooLarge) {
+	if _, err := r.announce(descriptor(1, "", "f"), 1200); !errors.Is(err, diskspace.ErrSnapshotTooLarge) {
 		t.Errorf("1,200 MiB: %v", err)
 	}
 	first, err := r.announce(descriptor(2, "f", "m"), 800)
@@ -77,14 +77,14 @@ func TestSnapshotThatRanOutOfSpaceIsNotWrittenAgain(t *testing.T) {
 			t.Fatalf("patches is %t, want %t: %v", in.patches, wantPatch, err)
 		}
 		r.setFree(127)
-		if err := in.checkRoom(in.in.Header(), 273<<20); !errors.Is(err, capacity.ErrSnapshotTooLarge) {
+		if err := in.checkRoom(in.in.Header(), 273<<20); !errors.Is(err, diskspace.ErrSnapshotTooLarge) {
 			t.Fatal(err)
 		}
 		in.Abort()
 	}
 	r.setFree(400)
 	in, err := r.announce(d, 0)
-	if !errors.Is(err, capacity.ErrSnapshotTooLarge) {
+	if !errors.Is(err, diskspace.ErrSnapshotTooLarge) {
 		t.Errorf("the third attempt: %v", err)
 	}
 	in.Abort()

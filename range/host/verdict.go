@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -122,7 +122,7 @@ func (e *Eraser) judgeUnreadableLocked(id uint64, listed *rangepb.RangeDescripto
 		case errors.Is(err, replica.ErrNoReplica):
 			e.h.forgetReplica(id)
 			e.cfg.Erased(id, true)
-		case capacity.IsShortage(err):
+		case shortage.Is(err):
 			return verdict{undecided: true}
 		// The directory may be older than a range that began after the process.
 		case IsDamage(err) && slices.Contains(e.unreadableAtStart, id):

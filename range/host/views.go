@@ -10,7 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -103,7 +103,7 @@ type guard struct {
 // check turns the damage of the data at or behind key, a shortage, and that the data was
 // replaced, into the range's error. Other errors pass.
 func (g guard) check(key []byte, err error) error {
-	if capacity.IsShortage(err) || errors.Is(err, mvcc.ErrReplaced) {
+	if shortage.Is(err) || errors.Is(err, mvcc.ErrReplaced) {
 		return g.h.viewError(g.pieces, err)
 	}
 	if err == nil || !engine.IsDamage(err) || len(g.pieces) == 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/background/pacing"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -23,7 +24,7 @@ const (
 	maxCheckTime = 30 * time.Minute
 )
 
-func pauseOf(t *background.Task, p *background.Pacer) func() error {
+func pauseOf(t *background.Task, p *pacing.Pacer) func() error {
 	return func() error {
 		p.Rest()
 		return t.Context().Err()
@@ -32,7 +33,7 @@ func pauseOf(t *background.Task, p *background.Pacer) func() error {
 
 // checkDerived has the store compare the derived state of a piece with the versions, and rebuild what differs. The
 // piece is of a local replica, which is complete at rev once it has resolved p.Resolve.
-func (m *Monitor) checkDerived(t *background.Task, p rangepb.Piece, rev int64, pace *background.Pacer) (found int, err error) {
+func (m *Monitor) checkDerived(t *background.Task, p rangepb.Piece, rev int64, pace *pacing.Pacer) (found int, err error) {
 	readers, began := m.cfg.Ranges.Readers, t.Now()
 	for from, retries := p.Start, 0; ; {
 		// The revision comes first: a split after it only makes the span smaller.
@@ -81,7 +82,7 @@ func (m *Monitor) suspect(err error) {
 }
 
 // checkShared is checkDerived for what belongs to no range.
-func (m *Monitor) checkShared(t *background.Task, pace *background.Pacer) (found int, err error) {
+func (m *Monitor) checkShared(t *background.Task, pace *pacing.Pacer) (found int, err error) {
 	readers, served := m.cfg.Ranges.Readers, m.Scrub.Replicas()
 	found, err = m.cfg.Store.Scrubber.Shared(func(key []byte) int64 {
 		i := sort.Search(len(served), func(i int) bool { return bytes.Compare(served[i].Start, key) > 0 }) - 1

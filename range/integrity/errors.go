@@ -3,7 +3,7 @@ package integrity
 import (
 	"errors"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
@@ -17,7 +17,7 @@ func IsElsewhere(err error) bool {
 
 // ClientError turns corruption and resource exhaustion into the errors that clients know.
 func ClientError(err error) error {
-	if capacity.IsShortage(err) {
+	if shortage.Is(err) {
 		return host.ErrorOf(0, err)
 	}
 	if err == nil || !engine.IsDamage(err) || IsElsewhere(err) {

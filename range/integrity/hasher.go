@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/background/pacing"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -57,7 +58,7 @@ func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*p
 }
 
 // scan takes the hash first, since a compaction may soon pass its revision.
-func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p rangepb.Piece, pace *background.Pacer) (*placementpb.HashReplicaResponse, error) {
+func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p rangepb.Piece, pace *pacing.Pacer) (*placementpb.HashReplicaResponse, error) {
 	floors, err := mvcc.DecodeThresholds(r.Floors)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())

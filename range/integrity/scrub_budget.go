@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/background/pacing"
 )
 
 const (
@@ -74,12 +75,12 @@ func (b *ScrubBudget) charge(began time.Time, cost time.Duration) time.Time {
 
 // Pace returns the pace of a scan that begins now. After each slice it charges the budget, and sleeps until that
 // allows the next. end pays for the last one.
-func (b *ScrubBudget) Pace(t *background.Task) (pace *background.Pacer, end func()) {
+func (b *ScrubBudget) Pace(t *background.Task) (pace *pacing.Pacer, end func()) {
 	pay := func(worked, extra time.Duration) {
 		now, cost := t.Now(), min(worked, longSlice+worked/waitDiscount)
 		rest := b.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now)
 		t.Sleep(max(rest, b.Yield(cost)))
 	}
-	pace = background.NewPacer(slice, t.Now, func(worked time.Duration) { pay(worked, 0) })
+	pace = pacing.NewPacer(slice, t.Now, func(worked time.Duration) { pay(worked, 0) })
 	return pace, func() { pay(pace.Worked(), messageCost) }
 }

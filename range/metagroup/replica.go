@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
@@ -106,7 +106,7 @@ func (m *Replica) check(err error) bool {
 // installed has the group go on from a snapshot, if that can be read by now.
 func (m *Replica) installed() {
 	err := m.group.Installed(m.cfg.Restored)
-	if m.unread = capacity.IsShortage(err); !m.unread {
+	if m.unread = shortage.Is(err); !m.unread {
 		m.failed = err
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/background/beat"
 )
 
 // A notice stands in the position field of a segment without payload.
@@ -20,7 +21,7 @@ const (
 // concurrent use.
 type delayedAck struct {
 	send func()
-	grid background.Grid
+	grid beat.Grid
 	// delay is that of the other end's notice, or 0 before it. The two ends may have different
 	// election timeouts.
 	delay atomic.Int64

@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 )
 
 // Caller makes requests to whichever node answers at some peer URLs. Each has a plain connection of its
@@ -15,7 +15,7 @@ type Caller struct {
 	// Retries is how often a request is repeated at once while TLS connections time out, and so earn a longer timeout.
 	Retries int
 
-	slow background.PatienceTable
+	slow expbackoff.PatienceTable
 }
 
 // Call connects, and runs a request on the connection. Both have so many timeouts of a dial, or more if TLS

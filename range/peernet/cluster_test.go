@@ -19,7 +19,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
@@ -256,7 +256,7 @@ func mustEcho(t *testing.T, conn net.Conn) {
 // complete gives a configuration what the test does not care about.
 func complete(c Config) Config {
 	c.ElectionTimeout, c.Logger = cmp.Or(c.ElectionTimeout, time.Second), cmp.Or(c.Logger, zap.NewNop())
-	c.Slack, c.Meter = func() time.Duration { return 0 }, new(capacity.Monitor)
+	c.Slack, c.Meter = func() time.Duration { return 0 }, new(monitor.Monitor)
 	c.Misdirected, c.ProbedBy = func(net.Addr, WrongNodeError) {}, func(uint64, uint64) {}
 	if c.TLS == nil {
 		c.TLS = certificates.Fixed{AsClient: &tls.Config{}}

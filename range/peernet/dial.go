@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 )
 
 // errHandshaking ends a repeated attempt that has reached the same address again.
@@ -46,7 +46,7 @@ func (n *Network) attempts(endpoints []endpoint) ([]attempt, error) {
 // While attempts hang, they are repeated: a name may resolve to a new address by then. But a TLS
 // handshake with the same address is not, since the peer may only be short of CPU. The exception is
 // one repeat when the peer proves responsive: the first handshake may have reached its predecessor.
-func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *background.Patience) (net.Conn, endpoint, error) {
+func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *expbackoff.Patience) (net.Conn, endpoint, error) {
 	attempts, err := n.attempts(endpoints)
 	if err != nil {
 		return nil, endpoint{}, err

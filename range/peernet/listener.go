@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/internal/logging"
 )
 
@@ -41,7 +41,7 @@ func (n *Network) Listen(inner net.Listener) net.Listener {
 }
 
 func (l *patientListener) Accept() (net.Conn, error) {
-	for pause := minAcceptPause; ; pause = background.NextPause(pause, minAcceptPause, maxAcceptPause) {
+	for pause := minAcceptPause; ; pause = expbackoff.NextPause(pause, minAcceptPause, maxAcceptPause) {
 		conn, err := l.Listener.Accept()
 		if err == nil || errors.Is(err, net.ErrClosed) {
 			return conn, err

@@ -23,7 +23,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/background/beat"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
@@ -35,7 +36,7 @@ type Config struct {
 	// ElectionTimeout scales all timeouts.
 	ElectionTimeout time.Duration
 	// Grid aligns the ticks with the node's other periodic work.
-	Grid background.Grid
+	Grid beat.Grid
 	// Slack returns what is left of the time allowed for a large write, whose copies can pause a
 	// whole process. Meanwhile silence changes no route. It must not block.
 	Slack func() time.Duration
@@ -96,7 +97,7 @@ type peer struct {
 	// due asks for the next probe; seen ends the pause before the next attempt to connect.
 	due, seen chan struct{}
 	activity  activity
-	patience  *background.Patience
+	patience  *expbackoff.Patience
 
 	endpoints   []endpoint
 	preferred   int // index of the endpoint to try first
@@ -174,7 +175,7 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 		p := n.peers[id]
 		switch {
 		case p == nil:
-			p = &peer{id: id, patience: new(background.Patience), due: make(chan struct{}, 1), seen: make(chan struct{}, 1)}
+			p = &peer{id: id, patience: new(expbackoff.Patience), due: make(chan struct{}, 1), seen: make(chan struct{}, 1)}
 			p.ctx, p.cancel = context.WithCancel(n.ctx)
 			n.peers[id] = p
 		case slices.Equal(p.endpoints, endpoints):
@@ -207,7 +208,7 @@ func (n *Network) Routes() map[uint64]route.Route {
 }
 
 // MaxDialTimeout is how long a caller should allow for a dial, which ends by itself.
-func (n *Network) MaxDialTimeout() time.Duration { return n.DialTimeout() << background.MaxDoublings }
+func (n *Network) MaxDialTimeout() time.Duration { return n.DialTimeout() << expbackoff.MaxDoublings }
 
 // DialTimeout is the timeout of a dial until a TLS handshake with its peer has timed out.
 func (n *Network) DialTimeout() time.Duration { return max(2*time.Second, 2*n.cfg.ElectionTimeout) }

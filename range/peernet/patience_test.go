@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -32,11 +32,11 @@ func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := &peer{id: 2, patience: new(background.Patience), endpoints: endpoints}
+			p := &peer{id: 2, patience: new(expbackoff.Patience), endpoints: endpoints}
 			var waits []float64
 			for i := range want {
 				if i == len(want)-1 {
-					<-time.After(background.MaxDoublings * background.PatienceHalfLife)
+					<-time.After(expbackoff.MaxDoublings * expbackoff.PatienceHalfLife)
 				}
 				began := time.Now()
 				if _, err := n.dialProbes(t.Context(), p); err == nil {
@@ -115,7 +115,7 @@ func TestAHangingHandshakeDoesNotHideANewProcess(t *testing.T) {
 	}()
 	n := newComplete(Config{NodeID: 1, Proxy: noProxy, ElectionTimeout: testElection})
 	defer n.Stop()
-	got, err := handshakesWith(t, n, "https://"+l.Addr().String(), background.MaxDoublings)
+	got, err := handshakesWith(t, n, "https://"+l.Addr().String(), expbackoff.MaxDoublings)
 	if got != 2 || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("%d handshakes, want one for each process: %v", got, err)
 	}
@@ -129,7 +129,7 @@ func handshakesWith(t *testing.T, n *Network, url string, doublings int) (uint64
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), n.DialTimeout()<<doublings)
 	defer cancel()
-	var p background.Patience
+	var p expbackoff.Patience
 	_, _, err = n.dialAny(ctx, endpoints, &p)
 	return p.Handshakes.Load(), err
 }

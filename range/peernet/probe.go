@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
@@ -113,7 +114,7 @@ func (n *Network) keepProbing(ctx context.Context, p *peer) {
 
 // longer returns the next pause between failing attempts.
 func (n *Network) longer(pause time.Duration) time.Duration {
-	return background.NextPause(pause, n.tick, route.TicksPerElection*n.tick)
+	return expbackoff.NextPause(pause, n.tick, route.TicksPerElection*n.tick)
 }
 
 func (n *Network) dialProbes(ctx context.Context, p *peer) (net.Conn, error) {

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
@@ -132,11 +132,11 @@ func TestOnlyMembersAreRelayed(t *testing.T) {
 		{"from another cluster", foreign, 2, refusedStranger},
 		{"to a stranger", c.nodes[1].Network, 9, refusedTarget},
 	} {
-		if _, err := tc.from.dialRelayed(t.Context(), &peer{id: tc.to, endpoints: endpoints, patience: new(background.Patience)}, 3); !errors.Is(err, tc.want) {
+		if _, err := tc.from.dialRelayed(t.Context(), &peer{id: tc.to, endpoints: endpoints, patience: new(expbackoff.Patience)}, 3); !errors.Is(err, tc.want) {
 			t.Errorf("%s: %v, want %v", tc.name, err, tc.want)
 		}
 	}
-	conn, err := c.nodes[1].dialRelayed(t.Context(), &peer{id: 2, endpoints: endpoints, patience: new(background.Patience)}, 3)
+	conn, err := c.nodes[1].dialRelayed(t.Context(), &peer{id: 2, endpoints: endpoints, patience: new(expbackoff.Patience)}, 3)
 	if err == nil {
 		err = c.nodes[1].greet(t.Context(), conn, hello{Purpose: purposeRelay, To: 3})
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/silence"
 )
@@ -219,7 +219,7 @@ func TestOneResetDoesNotMeanAnOlderRelease(t *testing.T) {
 	}()
 	n := newNetwork(t, Config{})
 	endpoints, _ := parseEndpoints([]string{"http://" + l.Addr().String()})
-	p := &peer{id: 2, ctx: n.ctx, endpoints: endpoints, patience: new(background.Patience)} // No probe takes the reset.
+	p := &peer{id: 2, ctx: n.ctx, endpoints: endpoints, patience: new(expbackoff.Patience)} // No probe takes the reset.
 	p.reroute(0)
 	conn, err := n.open(t.Context(), p, p.path)
 	if _, ok := conn.(*session); !ok {

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 )
 
 // applyHeld applies what raft has asked for, up to an entry that must wait for the
@@ -140,7 +140,7 @@ func (g *Group) BatchCommitted() {
 func (g *Group) apply(b *pebble.Batch, entries []*raftpb.Entry) (done int, confChanged bool, err error) {
 	for _, e := range entries {
 		changed, applyErr := g.applyEntry(b, e)
-		if g.short = e.GetType() == raftpb.EntryNormal && (capacity.IsShortage(applyErr) || errors.Is(applyErr, ErrBlocked)); g.short {
+		if g.short = e.GetType() == raftpb.EntryNormal && (shortage.Is(applyErr) || errors.Is(applyErr, ErrBlocked)); g.short {
 			break
 		}
 		if applyErr != nil {

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
@@ -289,7 +289,7 @@ func (nd *node) installNow() bool {
 	nd.net.snapshots++
 	if nd.shortAfterSnapshot {
 		nd.reader.short = true
-		if err := nd.g.Installed(nd.j.Restored); !capacity.IsShortage(err) {
+		if err := nd.g.Installed(nd.j.Restored); !shortage.Is(err) {
 			t.Fatal(err)
 		}
 		nd.reader.short = false

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -93,7 +93,7 @@ func (g *Group) Installed(restored func(index, term uint64) error) (err error) {
 	}
 	if err != nil {
 		err = fmt.Errorf("install snapshot: %w", err)
-		if capacity.IsShortage(err) {
+		if shortage.Is(err) {
 			return err
 		}
 		return g.fail(err)

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
@@ -231,7 +231,7 @@ func (l *Log) entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		return slices.Clone(l.tail[lo-first : end-first]), nil
 	}
 	out, err := l.readEntries(make([]*raftpb.Entry, 0, end-lo), lo, min(end, first), maxSize)
-	if capacity.IsShortage(err) {
+	if shortage.Is(err) {
 		l.short = true
 		return nil, raft.ErrCompacted
 	}

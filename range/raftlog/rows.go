@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/durable"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // ErrCorrupt says that a group's rows in the engine are damaged or contradict
@@ -48,7 +48,7 @@ func appendNumbers(dst, key []byte, numbers ...uint64) []byte {
 // openNumbers checks a row, and decodes the numbers that begin it. It returns the rest, which aliases row.
 func openNumbers(key, row []byte, numbers ...*uint64) ([]byte, error) {
 	payload, err := rows.Open("row", key, row)
-	r := wire.Reader{Rest: payload}
+	r := fields.Reader{Rest: payload}
 	for _, n := range numbers {
 		*n = r.Uvarint()
 	}

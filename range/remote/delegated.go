@@ -1,7 +1,7 @@
 package remote
 
 import (
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -11,7 +11,7 @@ import (
 type Delegated interface {
 	Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
 	AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
-	Revoke(permit uint64, lease int64, timing *background.Stopwatch, done func(rangepb.WriteAnswer))
+	Revoke(permit uint64, lease int64, timing *stages.Stopwatch, done func(rangepb.WriteAnswer))
 }
 
 // AcceptDelegation makes the server take delegated requests. It must be called before the server
@@ -28,8 +28,8 @@ func (s *Server) checkWrite(m *rangepb.WriteRequest) error {
 
 // submit gives a write to its range's leader, or a delegated request to the router. It either
 // returns why the message is malformed, or calls done once.
-func (s *Server) submit(m *rangepb.WriteRequest, timing *background.Stopwatch, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
-	timing.Enter(background.StageQueue)
+func (s *Server) submit(m *rangepb.WriteRequest, timing *stages.Stopwatch, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
+	timing.Enter(stages.StageQueue)
 	decode := rangewire.WriteOf
 	if m.GetDelegated() {
 		switch b := m.GetRequest().(type) {

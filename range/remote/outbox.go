@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 )
 
 // outbox has the answers of one stream that wait to be sent.
@@ -17,7 +17,7 @@ type outbox[T any] struct {
 
 // startOutbox has send called with the answers, a batch in each turn, until it fails or ctx ends. stop
 // ends that, and waits for send.
-func startOutbox[T any](ctx context.Context, pacer *capacity.Pacer, send func([]T) error) (q *outbox[T], stop func()) {
+func startOutbox[T any](ctx context.Context, pacer *batching.Pacer, send func([]T) error) (q *outbox[T], stop func()) {
 	q = &outbox[T]{wake: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(ctx)
 	var sending sync.WaitGroup

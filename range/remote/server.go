@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -76,9 +76,9 @@ type Config struct {
 	// Deposit is Host.Deposit.
 	Deposit func(m *rangepb.DepositRequest, done func(error))
 	// Clock times the stages of writes for their senders.
-	Clock background.StageClock
+	Clock stages.Clock
 	// Pacer gives the senders of answers and feeds their turns.
-	Pacer *capacity.Pacer
+	Pacer *batching.Pacer
 	// FeedBytes bounds the events that wait to be sent in feeds.
 	FeedBytes int64
 	// Caller names the node or proxy that has opened a stream.

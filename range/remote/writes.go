@@ -3,7 +3,7 @@ package remote
 import (
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -15,7 +15,7 @@ type WriteResult struct {
 	res             *mvcc.Result
 	a               rangepb.WriteAnswer
 	malformed       string
-	timing          *background.Stopwatch
+	timing          *stages.Stopwatch
 }
 
 // Encode returns the answer as a message.
@@ -90,7 +90,7 @@ func (s *Server) StartWrite(number uint64, m *rangepb.WriteRequest, done func(Wr
 	if err := s.checkWrite(m); err != nil {
 		return err
 	}
-	rangeID, timing := m.GetRangeId(), background.NewStopwatch(s.cfg.Clock)
+	rangeID, timing := m.GetRangeId(), stages.NewStopwatch(s.cfg.Clock)
 	s.pending.Add(1)
 	if err := s.submit(m, timing, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		timing.Leave()

@@ -3,7 +3,7 @@ package replica
 import (
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -107,7 +107,7 @@ func (l *leader) say(a *answers) {
 	for _, q := range a.deposits {
 		q.answerDeposit(nil)
 	}
-	var now background.StageStamp
+	var now stages.Stamp
 	for i := range a.writes {
 		w := &a.writes[i]
 		w.request.timing().LeaveAt(&now)

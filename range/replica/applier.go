@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -111,7 +111,7 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 		if i == 0 && errors.Is(err, raftgroup.ErrBlocked) {
 			return err
 		}
-		if i > 0 && capacity.IsShortage(err) {
+		if i > 0 && shortage.Is(err) {
 			// Only logs of before have such an entry: what reads is proposed alone (reads).
 			return fmt.Errorf("entry %d: a shortage after %d of its commands: %v", index, i, err)
 		}
@@ -119,7 +119,7 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 			return fmt.Errorf("%w: entry %d: a merge after %d other commands", ErrCorrupt, index, i)
 		}
 		if err != nil {
-			return capacity.ShortageOrDamage(ErrCorrupt, fmt.Errorf("entry %d: %w", index, err))
+			return shortage.OrDamage(ErrCorrupt, fmt.Errorf("entry %d: %w", index, err))
 		}
 		if why != "" {
 			a.logRefusal(why)
@@ -165,7 +165,7 @@ func (a *applier) committed(o *outcome) error {
 	a.releaseBoundaries(o)
 	for i := range o.began {
 		// A shortage only leaves the counts at the boundary distrusted.
-		if err := a.ensureBoundaries(o.began[i].Descriptor); err != nil && !capacity.IsShortage(err) {
+		if err := a.ensureBoundaries(o.began[i].Descriptor); err != nil && !shortage.Is(err) {
 			return err
 		}
 	}

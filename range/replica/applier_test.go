@@ -19,7 +19,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -444,10 +444,10 @@ func TestShortageWhileAnEntryIsApplied(t *testing.T) {
 		return a.Apply(b, 6, 1, last[0].data)
 	}
 	err := try(&os.PathError{Op: "read", Err: syscall.ENOMEM})
-	if !capacity.IsShortage(err) || damaged(err) || errors.Is(err, ErrCorrupt) {
+	if !shortage.Is(err) || damaged(err) || errors.Is(err, ErrCorrupt) {
 		t.Errorf("a shortage: %v, damage %v", err, damaged(err))
 	}
-	if err := try(&os.PathError{Op: "read", Err: syscall.EIO}); !damaged(err) || capacity.IsShortage(err) {
+	if err := try(&os.PathError{Op: "read", Err: syscall.EIO}); !damaged(err) || shortage.Is(err) {
 		t.Errorf("a disk that cannot read: %v", err)
 	}
 	a.apply(last, 0, 1, true)

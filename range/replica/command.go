@@ -10,8 +10,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/fields"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // commandKind says what a command of a Raft entry does. Values are durable.
@@ -151,7 +151,7 @@ func appendMessage(dst []byte, m proto.Message) []byte {
 // entryReader decodes an entry step by step without allocating per command.
 type entryReader struct {
 	entryHeader
-	in   wire.Reader
+	in   fields.Reader
 	done bool // a split was read: nothing may follow
 }
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -68,7 +68,7 @@ func (l *leader) requestGrant(q *request, weight int64, effects int) {
 // evaluateWrite gives a write its effects, or else answers it and returns false.
 func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 	if q.write.Req.Put == nil { // a put reads too little to be worth a reading of the clock
-		q.timing().Enter(background.StageRead)
+		q.timing().Enter(stages.StageRead)
 	}
 	allowed := mvcc.Budget{Rows: int64(l.limits.MaxEvaluationRows), Bytes: int64(l.limits.MaxEvaluationBytes), Deletes: int64(l.limits.MaxDeletedKeys), Counts: maxCounts}
 	l.budget = allowed
@@ -77,7 +77,7 @@ func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 	switch {
 	case errors.Is(err, mvcc.ErrTooWide):
 		l.requests.refuse(q, ErrTooWide)
-	case capacity.IsShortage(err):
+	case shortage.Is(err):
 		l.requests.refuse(q, err)
 	case err != nil && !slices.ContainsFunc(mvccRefusals, func(refusal error) bool { return errors.Is(err, refusal) }):
 		l.requests.refuse(q, ErrFailed)

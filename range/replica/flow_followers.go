@@ -3,7 +3,7 @@ package replica
 import (
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -88,7 +88,7 @@ func (f *followers) excuseSlow(now time.Time) {
 		if now.Sub(n.excusedUntil) >= maxExcuse {
 			n.excuse = 0
 		}
-		n.excuse = background.NextPause(n.excuse, minExcuse, maxExcuse)
+		n.excuse = expbackoff.NextPause(n.excuse, minExcuse, maxExcuse)
 		n.behindAt, n.excusedUntil = time.Time{}, now.Add(n.excuse)
 	}
 }

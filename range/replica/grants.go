@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/access"
-	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/stages"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -64,7 +64,7 @@ func (g *grantQueue) ask(send func(*placementpb.GrantRequest)) {
 		return
 	}
 	all := g.queue.all()
-	var now background.StageStamp
+	var now stages.Stamp
 	for batch := all[len(all)-g.unasked:]; len(batch) > 0; {
 		n, first := 1, batch[0].write.Req.Permit
 		var others []uint64
@@ -75,7 +75,7 @@ func (g *grantQueue) ask(send func(*placementpb.GrantRequest)) {
 		}
 		r := &placementpb.GrantRequest{Seq: batch[0].seq, Count: uint32(n), Permit: first, OtherPermits: others}
 		for i, q := range batch[:n] {
-			q.timing().EnterAt(background.StageGrant, &now)
+			q.timing().EnterAt(stages.StageGrant, &now)
 			before := len(r.Leases)
 			r.Leases = appendLeases(r.Leases, q)
 			for range r.Leases[before:] {
@@ -120,7 +120,7 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 		return
 	}
 	next, refusals := g.First, g.Refusals
-	var now background.StageStamp
+	var now stages.Stamp
 	for i := range g.Count {
 		seq := g.Seq + uint64(i)
 		q, ok := l.grants.take(seq)
@@ -159,7 +159,7 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 			continue
 		}
 		q.stage = stageGranted
-		q.timing().EnterAt(background.StageReplication, &now)
+		q.timing().EnterAt(stages.StageReplication, &now)
 		l.proposals.stage(command{kind: commandWrite, revision: rev}, proposed{request: q})
 		l.requests.conflicts.leave(&q.ticket)
 	}

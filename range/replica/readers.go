@@ -11,8 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
+	"github.com/hawser-kv/hawser/internal/minheap"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -81,7 +81,7 @@ type readState struct {
 	awaiting atomic.Int64
 	mu       struct {
 		sync.Mutex
-		waiters background.Heap[awaiter]
+		waiters minheap.Heap[awaiter]
 		// early wait for a descriptor of their epoch; their revision is resolved.
 		early []awaiter
 		// dropped: it is not of Readers any more, and nobody may wait at it.
@@ -92,7 +92,7 @@ type readState struct {
 // Await calls done once the replica has resolved rev under the named epoch or a
 // later one: at once on the caller's goroutine if it has, else later on the
 // worker, where done must not block. Errors: ErrFailed, ErrAwaitExpired,
-// ErrTooManyRequests, a shortage (capacity.IsShortage). A range that this node does not know yet is waited for: a
+// ErrTooManyRequests, a shortage (shortage.Is). A range that this node does not know yet is waited for: a
 // split may be about to begin it.
 func (r *Readers) Await(rangeID, epoch uint64, rev int64, done func(error)) {
 	s, err := r.state(rangeID)
@@ -278,7 +278,7 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 func (r *Readers) load(rangeID uint64) (Saved, error) {
 	snap := r.db.NewSnapshot()
 	saved, err := Load(snap, rangeID)
-	if err = errors.Join(err, snap.Close()); err == nil || errors.Is(err, ErrNoReplica) || capacity.IsShortage(err) {
+	if err = errors.Join(err, snap.Close()); err == nil || errors.Is(err, ErrNoReplica) || shortage.Is(err) {
 		return saved, err
 	}
 	r.Lose(rangeID)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -35,7 +35,7 @@ func (r *Readers) Steady(pieces []rangepb.Piece, read, again func() error) error
 // Replacing says that the data of a range will be replaced by a snapshot, or removed. Until
 // Replaced nobody reads it here: who asks waits, or goes elsewhere.
 func (r *Readers) Replacing(rangeID uint64) error {
-	if _, err := r.state(rangeID); capacity.IsShortage(err) {
+	if _, err := r.state(rangeID); shortage.Is(err) {
 		return err
 	}
 	// One that has no replica yet is registered, too: it will have one before all that
@@ -137,7 +137,7 @@ func covers(union []rangepb.Span, span rangepb.Span) bool {
 // Know makes a replica that is here known. One that is damaged stays unknown: nobody will
 // apply anything to it.
 func (r *Readers) Know(rangeID uint64) error {
-	if _, err := r.state(rangeID); capacity.IsShortage(err) {
+	if _, err := r.state(rangeID); shortage.Is(err) {
 		return err
 	}
 	return nil

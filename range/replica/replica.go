@@ -14,7 +14,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/range/store"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -69,7 +69,7 @@ func New(cfg *Env, rangeID uint64) (*Replica, error) {
 	}
 	r := &Replica{cfg: cfg, rangeID: rangeID, log: cfg.Logger.With(zap.Uint64("range", rangeID), zap.Uint64("replica", id)), read: read}
 	unreadable := func(err error) (*Replica, error) {
-		if !capacity.IsShortage(err) { // after which another attempt may find it good
+		if !shortage.Is(err) { // after which another attempt may find it good
 			read.fail()
 		}
 		return nil, fmt.Errorf("replica of range %d: %w", rangeID, err)

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/internal/pebblerow"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -89,7 +89,7 @@ func Load(r pebble.Reader, rangeID uint64) (Saved, error) {
 	}
 	applied, err := raftlog.ReadApplied(r, rangeID)
 	if err != nil {
-		return Saved{}, capacity.ShortageOrDamage(ErrCorrupt, fmt.Errorf("range %d: %w", rangeID, err))
+		return Saved{}, shortage.OrDamage(ErrCorrupt, fmt.Errorf("range %d: %w", rangeID, err))
 	}
 	resolved, err := decodeRangeState(applied.Machine)
 	if err != nil {

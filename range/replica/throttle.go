@@ -3,7 +3,7 @@ package replica
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 )
 
 const (
@@ -47,12 +47,12 @@ func (t *throttle) level() int { return max(t.pressure(), t.feeds, t.followers) 
 // admits reports whether another write may be evaluated.
 func (t *throttle) admits() bool {
 	level := t.level()
-	return level == 0 || level < capacity.MaxPressure && t.balance >= 0
+	return level == 0 || level < load.MaxPressure && t.balance >= 0
 }
 
 // stuckAlone reports whether this node admits nothing, and another would.
 func (t *throttle) stuckAlone() bool {
-	return t.pressure() >= capacity.MaxPressure && len(t.reports) == 0
+	return t.pressure() >= load.MaxPressure && len(t.reports) == 0
 }
 
 func (t *throttle) charge(bytes int64, effects int) {
@@ -88,7 +88,7 @@ func (t *throttle) tick() {
 func (t *throttle) receive(m *raftpb.Message) bool {
 	switch {
 	case m.GetType() == raftpb.MsgApp:
-		return len(m.GetEntries()) == 0 || t.pressure() < capacity.MaxPressure
+		return len(m.GetEntries()) == 0 || t.pressure() < load.MaxPressure
 	case m.GetType() != raftpb.MsgHeartbeatResp:
 	case m.GetVote() == 0:
 		delete(t.reports, m.GetFrom())
@@ -96,7 +96,7 @@ func (t *throttle) receive(m *raftpb.Message) bool {
 		if t.reports == nil {
 			t.reports = make(map[uint64]pressureReport)
 		}
-		report := pressureReport{pressure: int(min(m.GetVote(), capacity.MaxPressure))}
+		report := pressureReport{pressure: int(min(m.GetVote(), load.MaxPressure))}
 		if before := t.reports[m.GetFrom()]; before.pressure == report.pressure {
 			report.stuck = before.stuck
 		}

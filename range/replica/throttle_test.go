@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 )
 
 // admitted returns the bytes that a writer who never pauses gets through in some ticks.
@@ -27,10 +27,10 @@ func pressureFrom(replica, pressure uint64) *raftpb.Message {
 }
 
 func TestThrottleHalvesTheRateWithEachStep(t *testing.T) {
-	for pressure := 1; pressure <= capacity.MaxPressure; pressure++ {
+	for pressure := 1; pressure <= load.MaxPressure; pressure++ {
 		got := admitted(&throttle{pressure: func() int { return pressure }}, 20, func() {})
 		want := int64(20 * (unpressedTickBytes >> pressure))
-		if pressure == capacity.MaxPressure {
+		if pressure == load.MaxPressure {
 			want = 0
 		}
 		if got < want || got > want+1<<10 {
@@ -78,7 +78,7 @@ type sentRound struct {
 func (r *sentRound) Send(msgs []*raftpb.Message) { r.sent = append(r.sent, msgs...) }
 
 func TestOverloadedFollowerReportsAndDropsOnlyEntries(t *testing.T) {
-	follower, leader := &throttle{pressure: func() int { return capacity.MaxPressure }}, &throttle{pressure: func() int { return 0 }}
+	follower, leader := &throttle{pressure: func() int { return load.MaxPressure }}, &throttle{pressure: func() int { return 0 }}
 	for kind, want := range map[raftpb.MessageType]bool{raftpb.MsgApp: false, raftpb.MsgHeartbeat: true, raftpb.MsgVote: true} {
 		if got := follower.receive(&raftpb.Message{Type: &kind, Entries: []*raftpb.Entry{{}}}); got != want {
 			t.Errorf("%s is passed on: %t", kind, got)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/fields"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -144,7 +144,7 @@ func (in *Incoming) begin(body []byte) error {
 }
 
 func (in *Incoming) takeRows(body []byte) error {
-	f := &wire.Reader{Rest: body}
+	f := &fields.Reader{Rest: body}
 	for len(f.Rest) > 0 {
 		before := len(f.Rest)
 		key, value := f.Bytes(), f.Bytes()
@@ -219,7 +219,7 @@ func (in *Incoming) addVersion(key, value []byte) error {
 }
 
 func (in *Incoming) end(body []byte) error {
-	f := &wire.Reader{Rest: body}
+	f := &fields.Reader{Rest: body}
 	if rows, size := f.Uvarint(), f.Uvarint(); !f.Done() || rows != in.rows || size != in.bytes {
 		return fmt.Errorf("%w: %d rows of %d bytes came, sent were %d of %d", ErrStream, in.rows, in.bytes, rows, size)
 	}

@@ -26,8 +26,8 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/fields"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // ErrPending says that a deletion of a span that touches the range is not written out
@@ -160,7 +160,7 @@ func decodeHeader(body []byte) (*Header, error) {
 	if len(body) < 1 || body[0] < streamVersion {
 		return nil, fmt.Errorf("%w: no header", ErrStream)
 	}
-	f, h := &wire.Reader{Rest: body[1:]}, &Header{}
+	f, h := &fields.Reader{Rest: body[1:]}, &Header{}
 	if body[0] == floorsStreamVersion {
 		floors, err := mvcc.DecodeThresholds(f.Bytes())
 		h.Floors, f.Bad = &floors, f.Bad || err != nil

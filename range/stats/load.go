@@ -6,7 +6,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -53,7 +53,7 @@ func (w *window) record(tick int, a activity) {
 	w.sum.add(a, 1)
 	*slot = a
 	w.missing, w.age = max(w.missing-1, 0), min(w.age+1, trendTicks)
-	w.trend += (capacity.OfWrites(float64(a.writes), float64(a.writeBytes)) - w.trend) / float64(w.age)
+	w.trend += (load.OfWrites(float64(a.writes), float64(a.writeBytes)) - w.trend) / float64(w.age)
 	if w.trend < minTrend && w.sum.writes == 0 {
 		w.trend = 0
 	}
@@ -101,12 +101,12 @@ const (
 	minOverloadWrites = 500
 )
 
-func (u Usage) sharesSince(before Usage) capacity.Shares {
+func (u Usage) sharesSince(before Usage) load.Shares {
 	elapsed := float64(u.Elapsed - before.Elapsed)
 	if elapsed <= 0 {
-		return capacity.Shares{}
+		return load.Shares{}
 	}
-	s := capacity.Shares{CPU: float64(u.CPU-before.CPU) / elapsed, Disk: float64(u.Disk-before.Disk) / elapsed, Link: float64(u.Link-before.Link) / elapsed}
+	s := load.Shares{CPU: float64(u.CPU-before.CPU) / elapsed, Disk: float64(u.Disk-before.Disk) / elapsed, Link: float64(u.Link-before.Link) / elapsed}
 	for i := range min(len(before.Workers), len(u.Workers)) {
 		s.Worker = max(s.Worker, float64(u.Workers[i]-before.Workers[i])/elapsed)
 	}
@@ -121,10 +121,10 @@ func crowdedWorkers(before, now Usage) []bool {
 	crowded, spare := make([]bool, len(now.Workers)), false
 	for i := range min(len(before.Workers), len(now.Workers)) {
 		busy := now.Workers[i] - before.Workers[i]
-		crowded[i] = above(busy, capacity.Saturated)
+		crowded[i] = above(busy, load.Saturated)
 		spare = spare || !above(busy, sparePercent)
 	}
-	if !spare || above(now.CPU-before.CPU, capacity.Saturated) {
+	if !spare || above(now.CPU-before.CPU, load.Saturated) {
 		clear(crowded)
 	}
 	return crowded

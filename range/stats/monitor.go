@@ -13,8 +13,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/background/beat"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -48,7 +48,7 @@ type Config struct {
 	// After calls f once, d from now, and never before it returns.
 	After func(d time.Duration, f func()) (stop func())
 	// Grid aligns the ticks with the node's other periodic work.
-	Grid background.Grid
+	Grid beat.Grid
 	// BucketBytes is the granularity of sizes. Default 2 MiB.
 	BucketBytes int64
 	// MinOverloadWrites is the rate of writes below which no range overloads its worker. Default 500.
@@ -83,9 +83,9 @@ const (
 // Monitor keeps the statistics of one node. All methods are safe for concurrent use.
 type Monitor struct {
 	// Gauge is the load of the node, as of the last tick.
-	Gauge capacity.Gauge
+	Gauge load.Gauge
 	// Sampler takes the node's reads, with their work in small writes. The Monitor adds the writes.
-	Sampler capacity.Sampler
+	Sampler load.Sampler
 
 	cfg   Config
 	sizes *sizes

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -33,7 +33,7 @@ type probe struct {
 	// parts is that of the order.
 	parts int
 	// batch has been gathered for batchTicks. confirming are the samples that chose and first confirmed boundary.
-	batch, confirming []capacity.Sample
+	batch, confirming []load.Sample
 	batchTicks        int
 
 	boundary []byte
@@ -44,7 +44,7 @@ type probe struct {
 }
 
 // tick takes the samples of a tick.
-func (p *probe) tick(samples []capacity.Sample) {
+func (p *probe) tick(samples []load.Sample) {
 	p.batch = append(p.batch, samples...)
 	p.batchTicks++
 	if len(p.batch) < minSamples {
@@ -76,7 +76,7 @@ func (p *probe) tick(samples []capacity.Sample) {
 }
 
 // sampleWrites offers each event to a sampler, with the span of its revision.
-func sampleWrites(sampler *capacity.Sampler, rangeID uint64, events []mvcc.Event) {
+func sampleWrites(sampler *load.Sampler, rangeID uint64, events []mvcc.Event) {
 	for len(events) > 0 {
 		n := 1
 		for n < len(events) && events[n].Revision == events[0].Revision {
@@ -88,15 +88,15 @@ func sampleWrites(sampler *capacity.Sampler, rangeID uint64, events []mvcc.Event
 			first, last = slices.MinFunc(events[:n], byKey).Kv.Key, slices.MaxFunc(events[:n], byKey).Kv.Key
 		}
 		for _, e := range events[:n] {
-			work := capacity.OfWrites(1, float64(len(e.Kv.Key)+len(e.Kv.Value)))
-			sampler.Offer(rangeID, capacity.Sample{Key: e.Kv.Key, Work: work, First: first, Last: last})
+			work := load.OfWrites(1, float64(len(e.Kv.Key)+len(e.Kv.Value)))
+			sampler.Offer(rangeID, load.Sample{Key: e.Kv.Key, Work: work, First: first, Last: last})
 		}
 		events = events[n:]
 	}
 }
 
 // cutsTransactions reports whether too much of the work belongs to writes with keys on both sides of a boundary.
-func cutsTransactions(boundary []byte, samples []capacity.Sample) bool {
+func cutsTransactions(boundary []byte, samples []load.Sample) bool {
 	cut := 0.0
 	for _, s := range samples {
 		if bytes.Compare(s.First, boundary) < 0 && bytes.Compare(s.Last, boundary) >= 0 {
@@ -106,14 +106,14 @@ func cutsTransactions(boundary []byte, samples []capacity.Sample) bool {
 	return maxCut*cut > workOf(samples)
 }
 
-func workOf(samples []capacity.Sample) (sum float64) {
+func workOf(samples []load.Sample) (sum float64) {
 	for _, s := range samples {
 		sum += s.Work
 	}
 	return sum
 }
 
-func divides(boundary []byte, samples []capacity.Sample) bool {
+func divides(boundary []byte, samples []load.Sample) bool {
 	left, all := 0.0, workOf(samples)
 	for _, s := range samples {
 		if bytes.Compare(s.Key, boundary) < 0 {
@@ -123,11 +123,11 @@ func divides(boundary []byte, samples []capacity.Sample) bool {
 	return minSide*min(left, all-left) >= all
 }
 
-// chooseBoundary sorts the samples and returns a boundary that has about capacity.LeftShare(parts) of their work on its left, or nil.
-func chooseBoundary(samples []capacity.Sample, parts int) []byte {
-	slices.SortFunc(samples, func(a, b capacity.Sample) int { return bytes.Compare(a.Key, b.Key) })
+// chooseBoundary sorts the samples and returns a boundary that has about load.LeftShare(parts) of their work on its left, or nil.
+func chooseBoundary(samples []load.Sample, parts int) []byte {
+	slices.SortFunc(samples, func(a, b load.Sample) int { return bytes.Compare(a.Key, b.Key) })
 	total := int64(workUnits * workOf(samples))
-	share := capacity.LeftShare(parts)
+	share := load.LeftShare(parts)
 	c := chooser{total: total, offset: int64((share - 0.5) * float64(total)), window: int64(2*share*float64(total)) * windowPercent / 100}
 	for _, s := range samples {
 		if !c.add(s.Key, int64(workUnits*s.Work)) {
@@ -138,7 +138,7 @@ func chooseBoundary(samples []capacity.Sample, parts int) []byte {
 }
 
 // hasHotKey reports whether one key has half the work of some sorted samples.
-func hasHotKey(samples []capacity.Sample) bool {
+func hasHotKey(samples []load.Sample) bool {
 	run, all := 0.0, workOf(samples)
 	for i, s := range samples {
 		if i > 0 && !bytes.Equal(s.Key, samples[i-1].Key) {
@@ -188,7 +188,7 @@ func (m *Monitor) probeForOrder(r *replica, parts int) {
 		m.Sampler.Take(r.desc.RangeId)
 	}
 	p := r.split.probe
-	if capacity.LeftShare(parts) != capacity.LeftShare(p.parts) || p.parts == 0 && parts > 0 {
+	if load.LeftShare(parts) != load.LeftShare(p.parts) || p.parts == 0 && parts > 0 {
 		p.held = 0 // the boundary was confirmed for other sides, or without a look at transactions
 	}
 	p.orderedUntil, p.failures, p.parts = m.ticks+orderTicks, 0, parts

@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/shortage"
 )
 
 // shard is a worker's part of the store. Two sets of fields: those under mu are
@@ -242,7 +242,7 @@ func (s *shard) load(sl *slot) error {
 	m, err := s.store.cfg.Loader(sl.id)
 	if err != nil {
 		err = fmt.Errorf("load group %d: %w", sl.id, err)
-		if capacity.IsShortage(err) {
+		if shortage.Is(err) {
 			return err // another attempt may find it good
 		}
 		if errors.Is(err, ErrNotServed) {

@@ -5,7 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 )
 
 // LowSpace says whether the disk has less room than the reserve. Members then refuse,
@@ -19,8 +19,8 @@ func (s *Store) FreeBytes() uint64 { return s.free.Load() }
 
 // Disk returns the free space as of the last PollSpace, and the reserve. FreeKnown matters only while Free is 0,
 // and a disk that was read as full is low. Safe for concurrent use.
-func (s *Store) Disk() capacity.SpaceUsage {
-	return capacity.SpaceUsage{Free: s.FreeBytes(), FreeKnown: s.LowSpace(), Reserve: s.cfg.Reserve()}
+func (s *Store) Disk() diskspace.Usage {
+	return diskspace.Usage{Free: s.FreeBytes(), FreeKnown: s.LowSpace(), Reserve: s.cfg.Reserve()}
 }
 
 // PollSpace looks how much room there is. Start does it in every tick with a write, and in some others.
@@ -32,7 +32,7 @@ func (s *Store) PollSpace() error {
 	s.free.Store(free)
 	enough, was := s.cfg.Reserve(), s.low.Load()
 	if was {
-		enough = capacity.SpaceIsClear(enough)
+		enough = diskspace.IsClear(enough)
 	}
 	if low := free < enough; low != was {
 		s.low.Store(low)

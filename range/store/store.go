@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/background/beat"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/engine"
 )
@@ -58,7 +58,7 @@ type Config struct {
 	// TickInterval is the time between two ticks. Default 100 ms.
 	TickInterval time.Duration
 	// Grid aligns the ticks with the node's other periodic work.
-	Grid background.Grid
+	Grid beat.Grid
 	// MaxSyncs bounds the syncs of a shard in flight beyond which members are
 	// asked not to append (Round.CanPropose). 2 keep the disk busy. Default 2.
 	MaxSyncs int
@@ -72,7 +72,7 @@ type Config struct {
 	// member has its turn. Default 1024.
 	MaxItems int
 	// Pacer gives the workers their turns under Start.
-	Pacer *capacity.Pacer
+	Pacer *batching.Pacer
 
 	// FreeBytes says how much room the engine's disk has; see LowSpace.
 	FreeBytes func() (uint64, error)

@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/internal/durable"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -348,7 +348,7 @@ func open(c Config) (*Store, error) {
 		c.FreeBytes = func() (uint64, error) { return math.MaxUint64, nil }
 	}
 	if c.Reserve == nil {
-		c.Reserve = func() uint64 { return capacity.SpaceReserve }
+		c.Reserve = func() uint64 { return diskspace.Reserve }
 	}
 	if ignore := func(time.Duration) {}; c.Timings.Write == nil {
 		c.Timings = Timings{ignore, ignore, ignore}

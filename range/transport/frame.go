@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 // A frame is what one node sends to another at once:
@@ -163,7 +163,7 @@ type inboundEntry struct {
 
 // decoder reads the messages of a frame. A frame is from another node: no length in it
 // is believed beyond the bytes that are there.
-type decoder struct{ wire.Reader }
+type decoder struct{ fields.Reader }
 
 // bytes returns a copy, so that a message keeps no frame in memory.
 func (d *decoder) bytes() []byte { return appendYielding(nil, d.Bytes()) }

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 func ptr[T any](v T) *T { return &v }
@@ -55,7 +55,7 @@ func TestFrameCarriesMessages(t *testing.T) {
 	if err != nil || e != from {
 		t.Fatalf("%v, %v", e, err)
 	}
-	d := &decoder{wire.Reader{Rest: rest}}
+	d := &decoder{fields.Reader{Rest: rest}}
 	for i, w := range want {
 		group, m, ok, err := d.next()
 		if err != nil || !ok || group != uint64(i) || !proto.Equal(m, w) {
@@ -113,7 +113,7 @@ func TestLengthsAreNotBelieved(t *testing.T) {
 		{1, byte(raftpb.MsgHeartbeat)},
 		{0xff},
 	} {
-		d := &decoder{wire.Reader{Rest: body}}
+		d := &decoder{fields.Reader{Rest: body}}
 		if _, m, ok, err := d.next(); ok || !errors.Is(err, errFrame) {
 			t.Errorf("%x: %v, %v", body, m, err)
 		}
@@ -133,7 +133,7 @@ func FuzzFrame(f *testing.F) {
 			return
 		}
 		again := beginFrame(nil, e)
-		for d := (&decoder{wire.Reader{Rest: rest}}); ; {
+		for d := (&decoder{fields.Reader{Rest: rest}}); ; {
 			group, m, ok, err := d.next()
 			if err != nil {
 				return
@@ -171,7 +171,7 @@ func BenchmarkHeartbeatFrame(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				_, rest, _ := openFrame(buf)
-				for d := (&decoder{wire.Reader{Rest: rest}}); ; {
+				for d := (&decoder{fields.Reader{Rest: rest}}); ; {
 					if _, _, ok, _ := d.next(); !ok {
 						break
 					}

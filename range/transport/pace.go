@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
 
 // pace spreads the bytes of snapshots over time. Safe for concurrent use.
 type pace struct {
 	perSecond int64
-	budget    *capacity.WorkBudget
+	budget    *workbudget.Budget
 
 	mu   sync.Mutex
 	free time.Time // when what was let through so far has had its time

@@ -4,7 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -12,7 +13,7 @@ func TestMovesYieldToRepairsWhichKeepTheirRate(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const read = 100 * time.Millisecond
 		start := time.Now()
-		p := &pace{perSecond: 1000, budget: capacity.NewWorkBudget(func() time.Duration { return time.Since(start) }, new(capacity.Monitor), 2)}
+		p := &pace{perSecond: 1000, budget: workbudget.New(func() time.Duration { return time.Since(start) }, new(monitor.Monitor), 2)}
 		for i, c := range []struct {
 			repair bool
 			want   time.Duration
@@ -33,7 +34,7 @@ func TestOnlyAnUrgentSnapshotNeverRests(t *testing.T) {
 		urgency Urgency
 		want    time.Duration
 	}{"a repair": {Urgency{Repair: true}, 2 * read}, "an urgent repair": {Urgency{Repair: true, Begun: begun}, 0}} {
-		p := &pace{budget: capacity.NewWorkBudget(func() time.Duration { return time.Hour }, new(capacity.Monitor), 0.5)}
+		p := &pace{budget: workbudget.New(func() time.Duration { return time.Hour }, new(monitor.Monitor), 0.5)}
 		if got := p.rest(read, c.urgency); got != c.want {
 			t.Errorf("%s rests for %v, want %v", name, got, c.want)
 		}

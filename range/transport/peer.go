@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 )
 
 // peer is the way to one node: a queue, and a goroutine that sends what is in it as
@@ -35,7 +36,7 @@ type peer struct {
 	// hurried is when that last ended a pause. It belongs to run.
 	hurried time.Time
 	// greetings lengthens the timeout of handshake.
-	greetings background.Patience
+	greetings expbackoff.Patience
 	log       *zap.Logger
 
 	ctx    context.Context

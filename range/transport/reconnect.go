@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/expbackoff"
 )
 
 // This file keeps a peer's stream open: it greets the node, notices a break, and retries with a back-off.
@@ -43,7 +44,7 @@ func (p *peer) run() {
 		p.backOff(pause)
 		// What came meanwhile would be old when the node is there again.
 		p.dropQueued()
-		pause = background.NextPause(pause, p.t.cfg.pauses.min, p.t.cfg.pauses.max)
+		pause = expbackoff.NextPause(pause, p.t.cfg.pauses.min, p.t.cfg.pauses.max)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/fields"
 )
 
 const (
@@ -207,7 +207,7 @@ func (t *Transport) takeFrame(b []byte, node *uint64) error {
 	}
 	*node = e.from
 	t.received(e.from, len(b))
-	for d := (&decoder{wire.Reader{Rest: msgs}}); ; {
+	for d := (&decoder{fields.Reader{Rest: msgs}}); ; {
 		group, m, ok, err := d.next()
 		if err != nil || !ok {
 			return err

@@ -19,7 +19,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -58,7 +58,7 @@ type Config struct {
 	// DefaultSnapshotRate.
 	SnapshotRate int64
 	// Background makes the snapshots of moves yield.
-	Background *capacity.WorkBudget
+	Background *workbudget.Budget
 	// Network configures how peers are dialled. The Transport sets its IDs and Logger.
 	Network peernet.Config
 	// Greet intercepts the streams that this node opens.

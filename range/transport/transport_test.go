@@ -28,7 +28,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
@@ -552,7 +553,7 @@ func TestAddressesOfReplicas(t *testing.T) {
 // complete gives a configuration what the test does not care about.
 func complete(c peernet.Config) peernet.Config {
 	c.ElectionTimeout, c.Logger = cmp.Or(c.ElectionTimeout, time.Second), cmp.Or(c.Logger, zap.NewNop())
-	c.Slack, c.Meter = func() time.Duration { return 0 }, new(capacity.Monitor)
+	c.Slack, c.Meter = func() time.Duration { return 0 }, new(monitor.Monitor)
 	c.Misdirected, c.ProbedBy = func(net.Addr, peernet.WrongNodeError) {}, func(uint64, uint64) {}
 	if c.TLS == nil {
 		c.TLS = certificates.Fixed{AsClient: &tls.Config{}}
@@ -569,7 +570,7 @@ func complete(c peernet.Config) peernet.Config {
 // withFakes gives a node neighbours that know no replica, take no snapshot and see no load.
 func withFakes(c Config) Config {
 	c.Network, c.MaxQueuedBytes, c.Logger = complete(c.Network), 64<<20, cmp.Or(c.Logger, zap.NewNop())
-	c.Background = capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), 2)
+	c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), 2)
 	c.Locate, c.OtherCluster = nowhere, func(uint64) {}
 	c.ControlGroup, c.Congested = func(uint64) bool { return false }, func() bool { return false }
 	c.Snapshots = func(uint64) (SnapshotSink, error) { return nil, status.Error(codes.Unimplemented, "no snapshots") }

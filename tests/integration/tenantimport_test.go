@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -18,7 +18,7 @@ func TestOnlyAnImportChoosesVersions(t *testing.T) {
 	n, ctx, o := startWithAuth(t, testcluster.Options{FS: vfs.NewMem()}), t.Context(), outcome{t: t}
 	n.permit(clientv3.PermReadWrite, "\x00", "\x00")
 	a := n.addRiskyTenant("a", "/a/")
-	txn, imported := wire.ImportTarget{Prefix: []byte("/a/")}.Txn([]wire.ImportChange{{Key: []byte("k"), CreateRevision: 1, Version: 9}})
+	txn, imported := importmark.Target{Prefix: []byte("/a/")}.Txn([]importmark.Change{{Key: []byte("k"), CreateRevision: 1, Version: 9}})
 	txn = imported.Mark(txn)
 	o.of(pb.NewKVClient(n.root.ActiveConnection()).Txn(ctx, txn)).is(errors.New("the import has ended"))
 	o.of(pb.NewKVClient(n.as("u").ActiveConnection()).Txn(ctx, txn)).is(rpctypes.ErrPermissionDenied)

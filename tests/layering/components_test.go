@@ -14,7 +14,7 @@ import (
 // that the simulation runs it as a server does.
 var components = []string{
 	"backup/datadir/*", "backup/export/schedule*", "follow/*", "follow/ingest/*", "follow/load/*", "follow/preflight/*", "follow/tenantmove/*",
-	"internal/availability/*", "internal/capacity/monitor*", "internal/tenancy/*", "internal/usage/*",
+	"internal/availability/*", "internal/capacity/monitor/*", "internal/tenancy/*", "internal/usage/*",
 	"placement/*", "placement/client/alarm*", "placement/client/contact*", "placement/client/retry*", "placement/membership/*",
 	"placement/autocompact/*", "placement/catchup/*", "placement/expiry/*", "placement/leaders/*", "placement/retention/*",
 	"proxy/admission/*", "proxy/check/*", "proxy/move/*", "proxy/quota/*", "proxy/stall/*", "proxy/standby/*", "proxy/watch/*",

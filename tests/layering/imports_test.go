@@ -28,8 +28,10 @@ const picture = `
 mvcc/...              !proto/rangepb !proto/placementpb !internal/tenancy !time !net !os !raft !grpc
 proto/...             !net !os !raft !pebble
 internal/durable      !time !net !os !raft !grpc !pebble
-internal/background   !net !os !raft !grpc !pebble
-internal/capacity     !os !raft !grpc !pebble
+internal/expbackoff   !net !os !raft !grpc !pebble
+internal/stages       !net !os !raft !grpc !pebble
+internal/background/... !net !os !raft !grpc !pebble
+internal/capacity/... !os !raft !grpc !pebble
 internal/inprocess    !os !raft !pebble
 internal/invariants   !time !net
 internal/kube         !kubernetes !time !net !os !raft !grpc !pebble

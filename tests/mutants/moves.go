@@ -30,7 +30,7 @@ var moveMutants = []mutant{
 	{
 		name: "old-compare-holds", rule: "R18",
 		change: "A compare with a revision of the source holds because of the new mod revision.",
-		edits:  []edit{{"proto/wire/import_revisions.go", "(!r.Shown || sourceRevision == 0)", "(r.Shown && sourceRevision == 0)"}},
+		edits:  []edit{{"proto/importmark/revisions.go", "(!r.Shown || sourceRevision == 0)", "(r.Shown && sourceRevision == 0)"}},
 	},
 	{
 		name: "old-filter-hides-keys", rule: "R18",
@@ -46,7 +46,7 @@ var moveMutants = []mutant{
 	{
 		name: "lost-revision-compares", rule: "R18",
 		change: "A key that has lost its source revision compares as changed.",
-		edits:  []edit{{"proto/wire/import_revisions.go", "(!r.Shown || sourceRevision == 0)", "!r.Shown"}},
+		edits:  []edit{{"proto/importmark/revisions.go", "(!r.Shown || sourceRevision == 0)", "!r.Shown"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestOldRevisionsNeverCompareWronglyInACopyThatHasLostThem"},
 	},
 	{

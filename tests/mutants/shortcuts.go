@@ -256,8 +256,8 @@ var shortcutMutants = []mutant{
 	{
 		name: "cycle-holds-a-lone-request", rule: shortcutRule,
 		change: "A server that is short of CPU delays requests although there are too few to share a batch.",
-		edits:  []edit{{"internal/capacity/batching.go", "l.pacer.pending() >= minPending", "l.pacer.pending() >= 0"}},
-		test:   &unitTest{"./internal/capacity", "TestTurnsWaitOnlyForManyRequestsOnASaturatedServer"},
+		edits:  []edit{{"internal/capacity/batching/batching.go", "l.pacer.pending() >= minPending", "l.pacer.pending() >= 0"}},
+		test:   &unitTest{"./internal/capacity/batching", "TestTurnsWaitOnlyForManyRequestsOnASaturatedServer"},
 	},
 	{
 		name: "read-joins-a-made-query", rule: "R1",

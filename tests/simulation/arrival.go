@@ -15,8 +15,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	translation "github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -147,9 +147,9 @@ func (a *arrival) load(s session, attempt uint64) error {
 			return err
 		}
 	}
-	var changes []wire.ImportChange
+	var changes []importmark.Change
 	for _, kv := range a.source.at(a.source.revision) {
-		changes = append(changes, wire.ImportChangeOf(kv))
+		changes = append(changes, importmark.ChangeOf(kv))
 	}
 	for batch := range slices.Chunk(changes, 6) {
 		target := tenancy.CutoverTarget(t)
@@ -245,7 +245,7 @@ func (a *arrival) check() error {
 	for _, want := range a.source.at(a.final) {
 		key := guestPrefix + string(want.Key)
 		if !a.renumbers {
-			wire.SetSource(want, want.ModRevision)
+			importmark.SetSource(want, want.ModRevision)
 		}
 		want.Key, want.Lease, want.ModRevision = []byte(key), tenancy.LeaseMappingOf(a.opened).Stored(want.Lease), live[key].GetModRevision()
 		if !proto.Equal(live[key], want) {

@@ -20,9 +20,9 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -163,7 +163,7 @@ func (c *backupConn) readChanges(at *router.Point, pieces []rangepb.Piece, after
 		add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
 			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease, Origin: e.Origin,
-			SourceRevision: wire.SourceOf(e.Kv),
+			SourceRevision: importmark.SourceOf(e.Kv),
 		})
 		return nil
 	})

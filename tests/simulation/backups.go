@@ -21,8 +21,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/support/memstore"
 )
 
@@ -217,7 +217,7 @@ func (b *backups) restoreNewest(n *simNode) error {
 		r.kvs[string(v.Key)] = proto.CloneOf(&mvccpb.KeyValue{
 			Key: v.Key, Value: v.Value, CreateRevision: v.CreateRevision, ModRevision: v.Revision, Version: v.Number, Lease: v.Lease,
 		})
-		wire.SetSource(r.kvs[string(v.Key)], v.SourceRevision)
+		importmark.SetSource(r.kvs[string(v.Key)], v.SourceRevision)
 		return nil
 	})
 }

@@ -5,7 +5,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -20,7 +21,7 @@ func (n *simNode) admissionConfig() admission.Config {
 		After: func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) },
 		Cores: 1, Congested: n.congested,
 	}
-	cfg.Background = capacity.NewWorkBudget(cfg.Now, new(capacity.Monitor), 2)
+	cfg.Background = workbudget.New(cfg.Now, new(monitor.Monitor), 2)
 	if scale := int64(n.w.opt.Memory); scale > 0 {
 		cfg.Window, cfg.MaxBytes = scale*64<<10, scale*384<<10
 	}

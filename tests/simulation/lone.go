@@ -11,7 +11,9 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -52,11 +54,11 @@ func loneConfig(e engine.Config) node.CoreConfig {
 			Router: router.Config{After: background.System{}.After, Go: func(f func()) { go f() }, QueryWindow: func() time.Duration { return 0 }},
 			Requests: admission.Config{
 				Now: background.Uptime, After: background.System{}.After, Congested: func() bool { return false },
-				Background: capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), 2),
+				Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),
 			},
 			Resources: node.NewResources(time.Second), Logger: zap.NewNop(), Now: time.Now, Tick: 100 * time.Millisecond, ElectionTicks: 10,
 		},
 		Engine: engine.Standalone(e), Connect: connectAlone, Random: rand.Reader,
-		Store: store.Config{ManualSync: true, FreeBytes: func() (uint64, error) { return 1 << 40, nil }, Reserve: func() uint64 { return capacity.SpaceReserve }},
+		Store: store.Config{ManualSync: true, FreeBytes: func() (uint64, error) { return 1 << 40, nil }, Reserve: func() uint64 { return diskspace.Reserve }},
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/diskspace"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/control"
@@ -136,7 +136,7 @@ func (n *simNode) config() node.CoreConfig {
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards,
 			BusyBytes: 1, // Ranges move between workers under any load.
-			Reserve:   func() uint64 { return capacity.SpaceReserve },
+			Reserve:   func() uint64 { return diskspace.Reserve },
 			FreeBytes: func() (uint64, error) {
 				if n.full {
 					return 0, nil

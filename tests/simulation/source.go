@@ -14,7 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
@@ -125,7 +125,7 @@ func (s *source) startImported() {
 	for i := range keyCount / 2 {
 		v := mvcc.Version{
 			Place: mvcc.Place{Revision: 99, Sub: uint32(i)}, Key: keyAt(2 * i), Value: fmt.Appendf(nil, "imported %d", i),
-			CreateRevision: 2 + s.w.rng.Int64N(90), Number: 1 + s.w.rng.Int64N(3), Origin: wire.ImportAdded,
+			CreateRevision: 2 + s.w.rng.Int64N(90), Number: 1 + s.w.rng.Int64N(3), Origin: importmark.ImportAdded,
 		}
 		s.history, s.live[string(v.Key)] = append(s.history, v), &v
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 )
 
 // step sends a step of an import until the tenant shows it. The sequencer's node crashes during the first try.
@@ -48,7 +48,7 @@ func TestImportSurvivesFailovers(t *testing.T) {
 		granted := false
 		e.home().core.Client.GrantLease("root", 0, e.tenant(name).LeaseBase()+1, 10, func(a *placementpb.LeaseAnswer, err error) { granted = err == nil && !a.Refused })
 		e.until(t, time.Minute, "the lease", func() bool { return granted })
-		txn, imported := wire.ImportTarget{Attempt: 7, Prefix: e.tenant(name).Prefix, Leases: tenancy.LeaseMappingOf(e.tenant(name))}.Txn([]wire.ImportChange{{Key: []byte("k"), CreateRevision: 5, Version: 9, Lease: 1}})
+		txn, imported := importmark.Target{Attempt: 7, Prefix: e.tenant(name).Prefix, Leases: tenancy.LeaseMappingOf(e.tenant(name))}.Txn([]importmark.Change{{Key: []byte("k"), CreateRevision: 5, Version: 9, Lease: 1}})
 		written := e.write(&mvcc.Request{Txn: txn, Import: imported})
 		e.pass(t, 19*time.Second)
 

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
@@ -273,9 +273,9 @@ func (wt *simWatch) got(resp *pb.WatchResponse) {
 		r := history.Response{Revision: resp.Header.Revision}
 		for _, e := range resp.Events {
 			ev := history.Event{Delete: e.Type == mvccpb.Event_DELETE, Kv: proto.CloneOf(e.Kv), PrevKv: e.PrevKv}
-			ev.Origin = wire.OriginOf(ev.Kv)
+			ev.Origin = importmark.OriginOf(ev.Kv)
 			ev.Kv.ProtoReflect().SetUnknown(nil)
-			wire.SetSource(ev.Kv, wire.SourceOf(e.Kv)) // Reads have that mark too.
+			importmark.SetSource(ev.Kv, importmark.SourceOf(e.Kv)) // Reads have that mark too.
 			r.Events = append(r.Events, ev)
 			wt.next, wt.lastEvent = max(wt.next, e.Kv.ModRevision+1), e.Kv.ModRevision
 			if wt.truth {

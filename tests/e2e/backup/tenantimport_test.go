@@ -20,7 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/tests/support/child"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
@@ -58,7 +58,7 @@ func TestTenantImportsASnapshotOfEtcd(t *testing.T) {
 		w.hawser("root", 5, "does not exist", "tenant", "import", "d", "--snapshot", path)
 		w.hawser("c", 1, "permission denied", "tenant", "import", "c", "--snapshot", path)
 		w.hawser("root", 1, "--snapshot", "tenant", "import", "c", "--snapshot", binary)
-		w.hawser("root", 7, "takes at most", "tenant", "import", "c", "--snapshot", path, "--bump-revision", fmt.Sprint(wire.MaxImportNumber))
+		w.hawser("root", 7, "takes at most", "tenant", "import", "c", "--snapshot", path, "--bump-revision", fmt.Sprint(importmark.MaxNumber))
 		w.hawser("root", 7, "no open import", "tenant", "import", "a", "--abandon")
 		w.hawser("root", 0, "", "quota", "set", "/c/", "--bytes=1MiB")
 		w.hawser("root", 7, "may have 1048576", "tenant", "import", "c", "--snapshot", path)

@@ -27,8 +27,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/wire"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -217,7 +217,7 @@ func (c losing) Invoke(ctx context.Context, method string, req, resp any, opts .
 	if !ok {
 		return c.ClientConn.Invoke(ctx, method, req, resp, opts...)
 	}
-	imported := wire.ImportOf(txn)
+	imported := importmark.Of(txn)
 	imported.SourceRevisions = false
 	for i := range imported.Puts {
 		imported.Puts[i].SourceRevision = 0

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Truth is the history of the keyspace by revision.
@@ -45,8 +45,8 @@ func NewTruth(events []Event) (*Truth, error) {
 		switch {
 		case e.Delete && prev == nil:
 			return nil, fmt.Errorf("%s: the key was not there", e)
-		case e.Origin != wire.Ordinary:
-			if e.Origin != wire.ImportOrigin(prev != nil) {
+		case e.Origin != importmark.Ordinary:
+			if e.Origin != importmark.ImportOrigin(prev != nil) {
 				return nil, fmt.Errorf("%s: the origin %d does not follow {%v}", e, e.Origin, prev)
 			}
 		case !e.Delete && prev == nil && (e.Kv.CreateRevision != r || e.Kv.Version != 1):

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/proto/wire"
+	"github.com/hawser-kv/hawser/proto/importmark"
 )
 
 // Outcome says what a client knows of a request.
@@ -114,7 +114,7 @@ type Event struct {
 	Kv     *mvccpb.KeyValue
 	PrevKv *mvccpb.KeyValue // of watches with prev_kv
 	// Origin is set in the put of an import, whose numbers need not follow the key's.
-	Origin wire.Origin
+	Origin importmark.Origin
 }
 
 func (e Event) revision() int64 { return e.Kv.ModRevision }

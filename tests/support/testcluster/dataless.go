@@ -15,7 +15,8 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/background"
-	"github.com/hawser-kv/hawser/internal/capacity"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/mvcc"
 	placementclient "github.com/hawser-kv/hawser/placement/client"
@@ -125,7 +126,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 		Watch: watch.Config{Floors: func() mvcc.Thresholds { return mvcc.Thresholds{} }},
 		Admission: admission.Config{
 			Now: background.Uptime, After: background.System{}.After, Congested: func() bool { return false },
-			Background: capacity.NewWorkBudget(background.Uptime, new(capacity.Monitor), 2),
+			Background: workbudget.New(background.Uptime, new(monitor.Monitor), 2),
 		},
 		History: new(remote.History), Local: keyspace.NoData{}, Logger: sc.Logger, Follow: func() *placementpb.FollowState { return nil },
 		// Its cuts are always prompt and whole.

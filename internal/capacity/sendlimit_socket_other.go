@@ -1,8 +1,0 @@
-//go:build !linux
-
-package capacity
-
-import "net"
-
-// Limit returns the connection as it is.
-func (l *SendLimiter) Limit(conn net.Conn) net.Conn { return conn }

@@ -1,5 +1,0 @@
-package capacity
-
-// MaxPressure is the write pressure at which a node accepts no more writes from clients. The
-// engine measures pressure, and replicas throttle by it.
-const MaxPressure = 16
