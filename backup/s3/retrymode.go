@@ -5,30 +5,16 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"sync"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
 )
 
-const retryModeVariable = "AWS_RETRY_MODE"
+var legacyModePattern = regexp.MustCompile(`(?im)^([ \t]*retry_mode[ \t]*[=:][ \t]*["']?)legacy`)
 
-var (
-	legacyModePattern = regexp.MustCompile(`(?im)^([ \t]*retry_mode[ \t]*[=:][ \t]*["']?)legacy`)
-	// loading is held while retryModeVariable may be replaced.
-	loading sync.Mutex
-)
-
-// loadConfig is config.LoadDefaultConfig, but also takes the retry mode "legacy". The AWS CLI has that mode, and the SDK
-// refuses all settings that name it, even if it is given a retryer. So it is shown "standard" instead.
+// loadConfig is config.LoadDefaultConfig, but also takes files with the retry mode "legacy". The AWS CLI has that mode, and
+// the SDK refuses all settings that name it, even if it is given a retryer. So it is shown "standard" instead.
 func loadConfig(ctx context.Context, options ...func(*config.LoadOptions) error) (aws.Config, error) {
-	loading.Lock()
-	defer loading.Unlock()
-	if given := os.Getenv(retryModeVariable); env(retryModeVariable) == "legacy" {
-		// Setenv fails only for an invalid name or value.
-		_ = os.Setenv(retryModeVariable, string(aws.RetryModeStandard))
-		defer func() { _ = os.Setenv(retryModeVariable, given) }()
-	}
 	configFile, credentialsFile := sharedFiles()
 	for _, file := range []struct {
 		path    string

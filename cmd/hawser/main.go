@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -82,6 +83,10 @@ func main() {
 	// format of ours.
 	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
 		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
+	}
+	// AWS's SDK refuses the mode "legacy" of the AWS CLI, although backups use a retryer of their own.
+	if strings.TrimSpace(os.Getenv("AWS_RETRY_MODE")) == "legacy" {
+		_ = os.Unsetenv("AWS_RETRY_MODE") // It fails only for an invalid name.
 	}
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)

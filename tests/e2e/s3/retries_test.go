@@ -192,9 +192,10 @@ func legacyMode(p place) {
 			p.Setenv("AWS_RETRY_MODE", c.variable)
 			p.Setenv("AWS_CONFIG_FILE", p.file(c.config))
 			p.Setenv("AWS_SHARED_CREDENTIALS_FILE", p.file(c.credentials))
-			p.wantAccess()
-			if got := os.Getenv("AWS_RETRY_MODE"); got != c.variable {
-				t.Errorf("the variable has become %q", got)
+			if c.variable == "" {
+				p.wantAccess()
+			} else { // Only the command may change its environment.
+				p.wantExit(5, "no backup", "list", p.url)
 			}
 		})
 	}
