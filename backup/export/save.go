@@ -1,8 +1,5 @@
 // Package export gathers the state of a running cluster for snapshots and backups. That work ends with its request, so
 // it uses goroutines and the system clock directly.
-//
-// The files schedule*.go are background work: they say when and where the sequencer's node writes scheduled backups,
-// and hold compaction back for them (DESIGN.md). They never see a credential, or delay a client's compaction.
 package export
 
 import (

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/logging"
 	"github.com/hawser-kv/hawser/placement/client"
@@ -46,8 +46,8 @@ func (c *Config) checkBackupFlags() error {
 }
 
 // backupAccessOf may be used once the node has its server.
-func backupAccessOf(n *process) export.ScheduleAccess {
-	return export.ScheduleAccess{
+func backupAccessOf(n *process) schedule.ScheduleAccess {
+	return schedule.ScheduleAccess{
 		Allowed: n.cfg.Backups.AllowedURLs,
 		Connect: func(_ *background.Task, use func(online.Cluster, archive.Opener) error) error {
 			return n.server.WithOwnBackups(func(conn grpc.ClientConnInterface) error {
@@ -83,7 +83,7 @@ func (n *process) setInitialRecipients(ctx context.Context) error {
 }
 
 func startBackups(c *Core, g *background.Group) {
-	export.Scheduler{
+	schedule.Scheduler{
 		NodeID: c.NodeID, Access: c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
 		Holds: c.Holds, HighestFloor: c.highestFloor, SpaceIsShort: c.reclaimer.Urgent, Date: c.clock.Date,
 		Leads: func() bool { return c.leads() && c.Version.Known() },

@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
@@ -91,7 +91,7 @@ type CoreConfig struct {
 	// CorruptCheckTime separates two checks of all replicas, and ScrubInterval two scrubs of a key. 0: none.
 	CorruptCheckTime, ScrubInterval time.Duration
 	// Backups lets the node write scheduled backups.
-	Backups export.ScheduleAccess
+	Backups schedule.ScheduleAccess
 	// Heap lets the node return memory when it is idle. May be nil.
 	Heap compactor.Heap
 	// allowExposedKeys is the operator's consent for snapshots (R16), and embedded is Config.Embedded.

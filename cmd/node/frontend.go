@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/tenantmove"
@@ -61,7 +61,7 @@ type localData struct {
 	load    func() *placementpb.NodeLoad
 	hasher  check.Local
 	pin     func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
-	backups *export.ScheduleAccess
+	backups *schedule.ScheduleAccess
 }
 
 // openFrontend makes all but Outages. kc has the router's limits, and says how local replicas are reached.

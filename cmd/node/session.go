@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/internal/census"
 	"github.com/hawser-kv/hawser/internal/clock"
 	"github.com/hawser-kv/hawser/internal/durable"
@@ -49,7 +49,7 @@ type session struct {
 	Floors retention.Floors
 	// Holds keep history for backups and standbys.
 	Holds          *tenancy.HoldCopy
-	BackupProgress export.ScheduleProgress
+	BackupProgress schedule.ScheduleProgress
 	alarmSet       *client.Alarms
 
 	cfg     *FrontendConfig

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/placement/expiry"
 	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proxy/inspect"
@@ -15,7 +16,7 @@ import (
 type upkeep struct {
 	// Compactor removes old versions. backupHold passes compactions to it.
 	Compactor  *compactor.Compactor
-	backupHold *export.Hold
+	backupHold *schedule.Hold
 	// collections counts its passes that found events.
 	collections atomic.Int64
 	// floorWaits counts the physical compactions of tenants that are waiting.
@@ -41,7 +42,7 @@ func (c *Core) newUpkeep() *upkeep {
 			},
 		},
 	}
-	u.backupHold = &export.Hold{
+	u.backupHold = &schedule.Hold{
 		Progress: &c.BackupProgress, Policy: c.backupPolicy, Release: u.Compactor.Request, Interval: c.cfg.Tick, Logger: c.log,
 		Pressed: func() bool { return c.Compactor.Awaited() || c.reclaimer.Urgent() },
 	}

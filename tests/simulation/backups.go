@@ -15,8 +15,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/internal/background"
 	"github.com/hawser-kv/hawser/internal/scratch"
 	"github.com/hawser-kv/hawser/internal/tenancy"
@@ -105,11 +105,11 @@ func (b *backups) compact() {
 }
 
 // access returns nil in a world without backups.
-func (b *backups) access(n *simNode) export.ScheduleAccess {
+func (b *backups) access(n *simNode) schedule.ScheduleAccess {
 	if b == nil {
-		return export.ScheduleAccess{} // No location is set.
+		return schedule.ScheduleAccess{} // No location is set.
 	}
-	return export.ScheduleAccess{
+	return schedule.ScheduleAccess{
 		Random: rand.NewChaCha8([32]byte{byte(n.index), byte(n.life)}),
 		Connect: func(t *background.Task, use func(online.Cluster, archive.Opener) error) error {
 			// The timeout is on the real clock, so it must not pass.

@@ -1,4 +1,6 @@
-package export
+// Package schedule says when and where the sequencer's node writes scheduled backups, and holds compaction back for
+// them (DESIGN.md). It never sees a credential, or delays a client's compaction.
+package schedule
 
 import (
 	"cmp"
