@@ -1,6 +1,11 @@
-// Package node wires a member or a standalone proxy: its data directory, ranges, placement service and frontend, its
-// listeners, peer connections and metrics, and its start and stop (../DESIGN.md). It holds the logic that joins
-// several components.
+// Package node wires a member or a standalone proxy, and holds the logic that joins several components (../DESIGN.md):
+//
+//   - The stages that open a Core and a Frontend, the background tasks, and the order of start and stop.
+//   - What precedes them: the data directory, imports and restores, discovery and joining.
+//   - The listeners, the connections to peers and proxies, and whom they admit. Package tlsport has their TLS.
+//   - The gates of each kind of call, and the add-ons of package proxy: following, tenants and their moves.
+//   - The adapters through which the admin services, backups, alarms, scrubs and compactions reach other components.
+//   - The limits that follow from the machine, readiness, the event log, metrics and diagnostics.
 //
 // It decides nothing about data, and takes on no logic that one component could own. An embedded node changes nothing
 // that its process shares.

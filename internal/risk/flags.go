@@ -26,7 +26,7 @@ const (
 	// AllowEmptySpans accepts the loss of the keys of which no surviving directory has a replica.
 	AllowEmptySpans Flag = "allow-empty-spans"
 
-	// AllowEncryptedObjects accepts that Kubernetes may again delete objects whose owners and deletion are encrypted.
+	// AllowEncryptedObjects accepts that encrypted Kubernetes objects are written unchecked.
 	AllowEncryptedObjects Flag = "allow-encrypted-objects"
 
 	// AllowExposedKeys accepts that users might read keys that they never had access to.
