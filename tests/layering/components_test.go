@@ -10,15 +10,15 @@ import (
 	"testing"
 )
 
-// components are the files whose background work runs only through package background, so
+// components are the packages whose background work runs only through package background, so
 // that the simulation runs it as a server does.
 var components = []string{
-	"backup/datadir/*", "backup/export/schedule*", "follow/*", "follow/ingest/*", "follow/load/*", "follow/preflight/*", "follow/tenantmove/*",
-	"internal/availability/*", "internal/capacity/monitor/*", "internal/tenancy/*", "internal/usage/*",
-	"placement/*", "placement/client/alarm*", "placement/client/contact*", "placement/client/retry*", "placement/membership/*",
-	"placement/autocompact/*", "placement/catchup/*", "placement/expiry/*", "placement/leaders/*", "placement/retention/*",
-	"proxy/admission/*", "proxy/check/*", "proxy/move/*", "proxy/quota/*", "proxy/stall/*", "proxy/standby/*", "proxy/watch/*",
-	"range/compactor/*", "range/integrity/*", "range/metagroup/*", "range/stats/*",
+	"backup/datadir", "backup/schedule", "follow", "follow/ingest", "follow/load", "follow/preflight", "follow/tenantmove",
+	"internal/availability", "internal/capacity/monitor", "internal/tenancy", "internal/usage",
+	"placement", "placement/client", "placement/membership",
+	"placement/autocompact", "placement/catchup", "placement/expiry", "placement/leaders", "placement/retention",
+	"proxy/admission", "proxy/check", "proxy/move", "proxy/quota", "proxy/stall", "proxy/standby", "proxy/watch",
+	"range/compactor", "range/integrity", "range/metagroup", "range/stats",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.
@@ -46,10 +46,10 @@ func seamBypasses(file *ast.File) (found []ast.Node) {
 
 func TestComponentsUseTheSeamForTimeAndGoroutines(t *testing.T) {
 	files := goFiles(t)
-	for _, pattern := range components {
+	for _, component := range components {
 		seen := false
 		for _, f := range files {
-			if matched, _ := path.Match(pattern, f.name); f.isTest || !matched {
+			if f.isTest || path.Dir(f.name) != component {
 				continue
 			}
 			seen = true
@@ -58,7 +58,7 @@ func TestComponentsUseTheSeamForTimeAndGoroutines(t *testing.T) {
 			}
 		}
 		if !seen {
-			t.Errorf("%s matches no file: correct the list of components", pattern)
+			t.Errorf("%s has no file: correct the list of components", component)
 		}
 	}
 }
