@@ -96,12 +96,12 @@ func (s *Source) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOp
 }
 
 // hold sets aside a step that writes a whole earlier version of an object, until all such steps are known.
-// present is the value that it replaces.
-func (m *merge) hold(server *apiServer, step online.Step, present []byte) error {
+// written is the revision of the undo's target, and present the value that the step replaces.
+func (m *merge) hold(server *apiServer, step online.Step, written int64, present []byte) error {
 	if server.root == "" {
 		return m.Add(step, present)
 	}
-	server.screen.Add(step.Key, step.Value)
+	server.screen.Add(step.Key, step.Value, written)
 	var row []byte
 	for _, n := range [heldNumbers]int64{int64(step.Action), step.Lease, step.Seen, int64(len(server.root)), int64(len(present))} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))

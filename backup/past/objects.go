@@ -84,7 +84,7 @@ func (m *merge) addLive(ctx context.Context, server *apiServer, k *keyStates, ta
 		if address.Resource != "secrets" && address.Resource != "configmaps" {
 			return m.leaveToKubectl(server, k.key, "edit", "it is encrypted, so the change is unknown")
 		}
-		return m.hold(server, step, k.present.Value)
+		return m.hold(server, step, target.ModRevision, k.present.Value)
 	}
 	r := kubeobject.NewReversion(k.present.Value, target.Value, address.IsCustom())
 	switch {
@@ -125,11 +125,12 @@ func (m *merge) addReturning(ctx context.Context, server *apiServer, k *keyState
 	if k.present == nil {
 		step.Action = online.ActionCreate
 	}
-	return m.hold(server, step, k.present.GetValue())
+	return m.hold(server, step, target.ModRevision, k.present.GetValue())
 }
 
-// lastVersion returns the last version of an object from before its deletion began, given an earlier one. An encrypted
-// object does not show when that was, and so stays at the revision that the user has chosen. It may set m.err.
+// lastVersion returns the last version of an object from before its deletion began, or the emptying of its namespace,
+// given an earlier one. An encrypted object does not show when that was, and so stays at the revision that the user
+// has chosen. It may set m.err.
 func (m *merge) lastVersion(ctx context.Context, key, value []byte) []byte {
 	object, _ := kube.Recognize(value)
 	// A repair takes back what the end of a deletion has done to a namespace or a definition that had come back.
@@ -137,11 +138,11 @@ func (m *merge) lastVersion(ctx context.Context, key, value []byte) []byte {
 		return value
 	}
 	if m.puts == nil {
-		window := ChangesOptions{After: max(m.opts.To, m.opts.Deletion.Began-1), UpTo: m.until(), putsOnly: true}
-		m.puts = newCursor(&m.cursors, m.s.changesByKey(ctx, window, func(*Change) Verdict { return Good }))
+		window := ChangesOptions{After: max(m.opts.To, m.opts.Deletion.Began-1), UpTo: m.until()}
+		m.puts = newCursor(&m.cursors, m.s.changesByKey(ctx, window, emptying{}.judge))
 	}
 	for put := seek(m.puts, key); put != nil; put = seek(m.puts, key) {
-		if later, _ := kube.Recognize(put.Value); later.UID == object.UID && !later.Deleting {
+		if later, _ := kube.Recognize(put.Value); put.verdict == Good && later.UID == object.UID && !later.Deleting {
 			value = bytes.Clone(put.Value)
 		}
 		m.puts.advance()

@@ -289,7 +289,6 @@ func TestUndoOutlastsADeletionThatGoesOn(t *testing.T) {
 	r.beginDeletion(ending)
 	changed.payload, remade.UID = "status", "another"
 	r.store(changed)
-	want[changed.key] = changed.value()
 	r.terminal = answering{answer: "y", meanwhile: func() {
 		r.beginDeletion(ending)
 		r.beginDeletion(s.contents[13])

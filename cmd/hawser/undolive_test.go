@@ -76,6 +76,30 @@ func TestAnObjectComesBackAsItLastWasHoweverItIsSelected(t *testing.T) {
 	}
 }
 
+// One Job completes before Kubernetes begins to empty the namespace. The other fails because its Pod is deleted.
+func TestWhatEmptyingANamespaceDoesToAnObjectDoesNotComeBack(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	namespace := storedObject("namespaces", "Namespace", "", "shop")
+	completes, fails := storedObject("jobs", "Job", "shop", "completes"), storedObject("jobs", "Job", "shop", "fails")
+	pod := storedObject("pods", "Pod", "shop", "p", fails)
+	to := r.store(namespace, completes, fails, pod)
+	completes.payload = "complete"
+	want := r.values("/")
+	want[completes.key] = completes.value()
+	fails.payload = "failed"
+	for _, selection := range []string{"--namespace=shop", "--namespace=shop", "--prefix=/"} {
+		r.beginDeletion(namespace)
+		r.store(completes)
+		r.beginDeletion(pod)
+		r.store(fails)
+		for _, o := range []stored{pod, completes, fails, namespace} {
+			r.del(o.key)
+		}
+		r.undo(selection, "--to", to)
+		r.wantValues("/", want)
+	}
+}
+
 // The key was put again and deleted on purpose, in revisions that no backup has.
 func TestAGapInTheHistoryIsAnError(t *testing.T) {
 	r, dir := newKubeRig(t), t.TempDir()
@@ -129,6 +153,18 @@ func TestAnEncryptedLiveObjectStaysUnlessItOnlyHoldsData(t *testing.T) {
 	want := r.values("/")
 	r.expect(exitPrecondition, "kubectl edit pods/p --namespace shop .*encrypted", "undo", "--prefix", "/", "--to", to, "--yes", "--allow-encrypted-objects")
 	r.wantValues("/", want)
+}
+
+// Plaintext from before the Secret was written only shows that encryption is new.
+func TestAnEncryptedObjectStaysAwayOnceEncryptionHasEnded(t *testing.T) {
+	r, secret, plain := newKubeRig(t), storedObject("secrets", "Secret", "shop", "s"), storedObject("secrets", "Secret", "shop", "plain")
+	r.store(plain)
+	r.put(secret.key, string(kubevalue.Encrypted(secret.Object, "")))
+	r.expect(0, "created: 1", "undo", secret.key, "--revision", r.del(secret.key), "--yes", "--allow-encrypted-objects")
+	deleted := r.del(secret.key)
+	r.store(plain)
+	r.expect(exitPrecondition, "may have dropped that key", "undo", secret.key, "--revision", deleted, "--yes", "--allow-encrypted-objects")
+	r.wantValues(secret.key, map[string]string{})
 }
 
 // Calico, for one, keeps such JSON in a store without an API server.

@@ -41,7 +41,7 @@ func NewOutside(root string) *Outside {
 	return &Outside{
 		root: root, written: map[string]bool{},
 		claims:    claims{byVolume: map[string][]claim{}},
-		services:  services{holders: map[string]string{}},
+		services:  services{allocations: map[string]bool{}},
 		snapshots: snapshots{contents: map[string]string{}},
 	}
 }
@@ -56,8 +56,8 @@ func (o *Outside) Add(key, value []byte) {
 	if !ok {
 		return
 	}
-	if object.Namespace == "" || strings.HasPrefix(path, servicesFolder) {
-		o.written[path] = true // Nothing looks for other objects of a namespace.
+	if object.Namespace == "" {
+		o.written[path] = true // Nothing looks for the objects of a namespace.
 	}
 	if name, isClaim := strings.CutPrefix(path, claimsFolder); isClaim {
 		o.claims.add(name, value)
@@ -156,20 +156,20 @@ func (p present) get(ctx context.Context, path string) ([]byte, error) {
 
 // each visits the values in a folder, a page at a time, with their paths below it.
 func (p present) each(ctx context.Context, folder string, visit func(name string, value []byte)) error {
-	_, err := p.find(ctx, folder, func(name string, value []byte) bool {
-		visit(name, value)
+	_, err := p.find(ctx, folder, func(kv *mvccpb.KeyValue) bool {
+		visit(strings.TrimPrefix(string(kv.Key), p.root+folder), kv.Value)
 		return false
 	})
 	return err
 }
 
-// find is each that stops at the first value that is wanted, and reports whether there is one.
-func (p present) find(ctx context.Context, folder string, wanted func(name string, value []byte) bool) (bool, error) {
+// find reads a folder up to the first key that is wanted, and reports whether there is one.
+func (p present) find(ctx context.Context, folder string, wanted func(*mvccpb.KeyValue) bool) (bool, error) {
 	prefix := p.root + folder
 	_, err := tenancy.NewListing([]byte(prefix), func(from []byte, limit int64) (*pb.RangeResponse, error) {
 		return p.kv.Range(ctx, &pb.RangeRequest{Key: from, RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), Limit: limit})
 	}).Seek(nil, func(kv *mvccpb.KeyValue) error {
-		if wanted(strings.TrimPrefix(string(kv.Key), prefix), kv.Value) {
+		if wanted(kv) {
 			return io.EOF
 		}
 		return nil

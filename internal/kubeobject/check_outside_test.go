@@ -109,12 +109,6 @@ func TestAllocationsOfServices(t *testing.T) {
 	wantNotes(t, restored, having(now), "three minutes", balancer)
 	now[path] = readSample(t, "service")
 	wantNotes(t, restored, having(now))
-
-	delete(now, path)
-	now[servicesFolder+"z/ip"] = object("Service", `"spec":{"clusterIP":"10.0.0.80","clusterIPs":["10.0.0.80"]}`)
-	now[servicesFolder+"z/ports"] = object("Service", `"spec":{"healthCheckNodePort":30080,"ports":[{"nodePort":30081},{"nodePort":30081}]}`)
-	wantNotes(t, restored, having(now), `^The cluster IP "10.0.0.80" of the Service "shop/web" has been given to the Service "z/ip"`,
-		`node port 30080 .* "z/ports"`, `node port 30081 .* "z/ports"`, balancer)
 }
 
 func TestContentsOfSnapshots(t *testing.T) {

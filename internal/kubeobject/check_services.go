@@ -15,10 +15,9 @@ const servicesFolder = "services/specs/"
 
 // services are the restored Services.
 type services struct {
-	// holders has the Service of each allocation.
-	holders    map[string]string
-	balancers  []balancer
-	unreadable int
+	allocations map[string]bool
+	balancers   []balancer
+	unreadable  int
 }
 
 // balancer is a Service whose load balancer had addresses.
@@ -66,7 +65,7 @@ func (s *services) add(name string, value []byte) {
 		return
 	}
 	for _, allocation := range object.allocations() {
-		s.holders[allocation] = name
+		s.allocations[allocation] = true
 	}
 	var addresses []string
 	for _, ingress := range object.Status.LoadBalancer.Ingress {
@@ -77,14 +76,14 @@ func (s *services) add(name string, value []byte) {
 	}
 }
 
-// checkAddresses notes the allocations that other Services have taken, or could still take.
+// checkAddresses notes the allocations that other Services could still take.
 func (s *services) checkAddresses(ctx context.Context, p present, found *findings) error {
 	found.unreadable = s.unreadable
-	if len(s.holders) == 0 {
+	if len(s.allocations) == 0 {
 		return nil
 	}
-	unreserved := maps.Clone(s.holders)
-	err := p.each(ctx, servicesFolder, func(name string, value []byte) {
+	unreserved := maps.Clone(s.allocations)
+	err := p.each(ctx, servicesFolder, func(_ string, value []byte) {
 		var other service
 		if !decode(value, &other) {
 			found.unreadable++
@@ -92,9 +91,6 @@ func (s *services) checkAddresses(ctx context.Context, p present, found *finding
 		}
 		for _, allocation := range other.allocations() {
 			delete(unreserved, allocation)
-			if holder, taken := s.holders[allocation]; taken && !p.written[servicesFolder+name] {
-				found.add("The %s of the Service %q has been given to the Service %q. Create one of the two again.", allocation, holder, name)
-			}
 		}
 	})
 	if err == nil && len(unreserved) > 0 {

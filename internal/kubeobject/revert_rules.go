@@ -1,6 +1,7 @@
 package kubeobject
 
 import (
+	"encoding/json"
 	"maps"
 	"reflect"
 	"slices"
@@ -115,7 +116,8 @@ func treatmentOf(kind, path string, live, earlier map[string]any) treatment {
 	case live["immutable"] == true,
 		kind == "Pod" && !agree(withoutImage),
 		field == "Service spec.ports" && !agree(func(port map[string]any) any { return port["nodePort"] }),
-		field == "PersistentVolume spec.persistentVolumeReclaimPolicy" && at(earlier, path) != "Retain": // It could erase the volume.
+		field == "PersistentVolume spec.persistentVolumeReclaimPolicy" && at(earlier, path) != "Retain", // It could erase the volume.
+		kind == "StatefulSet.apps" && endangersClaims(path, live, earlier):
 		return fixed
 	case field == "Secret data" && live["type"] == "kubernetes.io/service-account-token",
 		path == "rules" && live["aggregationRule"] != nil && earlier["aggregationRule"] != nil,
@@ -125,6 +127,26 @@ func treatmentOf(kind, path string, live, earlier map[string]any) treatment {
 		return fixed
 	}
 	return mutable
+}
+
+// endangersClaims reports whether Kubernetes may delete claims of a StatefulSet if a field of it goes back.
+func endangersClaims(path string, live, earlier map[string]any) bool {
+	const policy = "spec.persistentVolumeClaimRetentionPolicy"
+	deletes := func(set map[string]any, when string) bool { return at(set, policy+"."+when) == "Delete" }
+	replicas := func(set map[string]any) int64 {
+		number, _ := at(set, "spec.replicas").(json.Number)
+		n, _ := number.Int64() // An absent number is 0.
+		return n
+	}
+	switch path {
+	case "spec.replicas":
+		return deletes(earlier, "whenScaled") && replicas(earlier) < replicas(live)
+	case "spec.ordinals":
+		return deletes(earlier, "whenScaled")
+	case policy:
+		return slices.ContainsFunc([]string{"whenScaled", "whenDeleted"}, func(when string) bool { return deletes(earlier, when) && !deletes(live, when) })
+	}
+	return false
 }
 
 func partsOf(list any, part func(map[string]any) any) (parts []any) {

@@ -28,6 +28,9 @@ func TestAReversionKeepsTheBytesOfWhatItDoesNotChange(t *testing.T) {
 
 func TestWhatGoesBack(t *testing.T) {
 	const stays = "stays"
+	scaled := func(replicas int, policy string) string {
+		return fmt.Sprintf(`"labels":{}; "spec":{"replicas":%d,"persistentVolumeClaimRetentionPolicy":{"whenScaled":%q}}`, replicas, policy)
+	}
 	// An object is its metadata and its other fields, around a semicolon. want is also stays, or the fixed paths.
 	for _, c := range []struct{ kind, earlier, live, want string }{
 		{"v1 Pod", `"labels":{"a":"1"},"finalizers":["f"],"ownerReferences":[{"uid":"gone"}]; "spec":{"containers":[{"image":"a"}]},"status":1`,
@@ -37,6 +40,11 @@ func TestWhatGoesBack(t *testing.T) {
 		{"v1 PersistentVolumeClaim", `; "spec":{}`, `"annotations":{"pv.kubernetes.io/bind-completed":"yes"}; "spec":{"volumeName":"v"}`, stays},
 		{"v1 PersistentVolumeClaim", `; "spec":{"resources":1}`, `; "spec":{"resources":2}`, "spec.resources"},
 		{"v1 PersistentVolume", `; "spec":{"persistentVolumeReclaimPolicy":"Delete"}`, `; "spec":{"persistentVolumeReclaimPolicy":"Retain"}`, "spec.persistentVolumeReclaimPolicy"},
+		{"apps/v1 StatefulSet", scaled(1, "Delete"), scaled(2, "Delete"), "spec.replicas"},
+		{"apps/v1 StatefulSet", scaled(2, "Delete"), scaled(1, "Delete"), scaled(2, "Delete")},
+		{"apps/v1 StatefulSet", scaled(1, "Retain"), scaled(2, "Delete"), scaled(1, "Retain")},
+		{"apps/v1 StatefulSet", scaled(1, "Delete"), scaled(1, "Retain"), "spec.persistentVolumeClaimRetentionPolicy"},
+		{"apps/v1 StatefulSet", scaled(1, "Delete"), strings.Replace(scaled(1, "Delete"), `"replicas"`, `"ordinals":{"start":1},"replicas"`, 1), "spec.ordinals"},
 		{"v1 ConfigMap", `; "data":1`, `; "data":2,"immutable":true`, "data immutable"},
 		{"v1 Secret", `; "type":"kubernetes.io/service-account-token"`, `; "type":"kubernetes.io/service-account-token","data":1`, stays},
 		{"v1 Service", `; "spec":{"ports":[{"nodePort":1}]}`, `; "spec":{"ports":[{"nodePort":2}]}`, "spec.ports"},

@@ -12,7 +12,8 @@ import (
 )
 
 // Screen decides which of one API server's deleted objects can come back. The server must be able to read an object,
-// and its namespace and one of its owners must be alive or come back too. What the user may not read counts as alive.
+// its namespace and one of its owners must be alive or come back too, and it must harm no volume, Service or finished Job.
+// What the user may not read counts as alive.
 type Screen struct {
 	present     present
 	definitions *Definitions
@@ -21,9 +22,13 @@ type Screen struct {
 	// byPath and byUID have the objects that are to come back.
 	byPath, byUID map[string]*candidate
 
-	// alive, readable and folders remember the answers of isAlive, isReadable and foldersOf.
-	alive, readable map[[2]string]bool
-	folders         map[string][]string
+	// alive, keyUses, finished and folders remember the answers of isAlive, useOf, hasFinished and foldersOf.
+	alive    map[[2]string]bool
+	keyUses  map[[2]string]keyUse
+	finished map[kube.Owner]bool
+	folders  map[string][]string
+	// holders has the Service that holds each allocation after the undo. It is nil until a Service is screened.
+	holders map[string]string
 }
 
 // candidate is an object that is to come back.
@@ -32,6 +37,12 @@ type candidate struct {
 	address       kube.Address
 	folder        string
 	encryptionKey string
+	// written is a revision at which the object's value was stored.
+	written int64
+	// allocations are those of a Service.
+	allocations []string
+	// isUnfinished means that the object is a Job, or the Pod of one, and has work left.
+	isUnfinished bool
 	// definition is nil unless the object is one.
 	definition *definition
 	// claim is nil unless the object is a volume that Kubernetes erases without that claim.
@@ -46,16 +57,16 @@ func NewScreen(definitions *Definitions, trustsPlaintext bool) *Screen {
 	return &Screen{
 		present: present{kv: definitions.kv, root: string(definitions.root)}, definitions: definitions, trustsPlaintext: trustsPlaintext,
 		byPath: map[string]*candidate{}, byUID: map[string]*candidate{},
-		alive: map[[2]string]bool{}, readable: map[[2]string]bool{}, folders: map[string][]string{},
+		alive: map[[2]string]bool{}, keyUses: map[[2]string]keyUse{}, finished: map[kube.Owner]bool{}, folders: map[string][]string{},
 	}
 }
 
 func (s *Screen) pathOf(key []byte) string { return strings.TrimPrefix(string(key), s.present.root) }
 
-// Add takes an object that is to come back. It keeps neither slice.
-func (s *Screen) Add(key, value []byte) {
+// Add takes an object that is to come back, and the revision in which it was written. It keeps neither slice.
+func (s *Screen) Add(key, value []byte, written int64) {
 	root := s.definitions.root
-	c := &candidate{address: root.AddressOf(key), folder: s.pathOf(root.Directory(key)), encryptionKey: kube.EncryptionKey(value)}
+	c := &candidate{address: root.AddressOf(key), folder: s.pathOf(root.Directory(key)), encryptionKey: kube.EncryptionKey(value), written: written}
 	c.Object, _ = kube.Recognize(value)
 	if strings.HasPrefix(s.pathOf(key), definitionsFolder) {
 		c.definition = parseDefinition(value)
@@ -63,6 +74,12 @@ func (s *Screen) Add(key, value []byte) {
 	var v volume
 	if c.folder == volumesFolder && decode(value, &v) && v.Spec.PersistentVolumeReclaimPolicy != "Retain" {
 		c.claim = v.Spec.ClaimRef
+	}
+	if c.folder == servicesFolder {
+		c.allocations = allocationsOf(value)
+	}
+	if c.GroupKind() == "Job.batch" || c.jobOwner() != nil {
+		c.isUnfinished = !isFinished(value)
 	}
 	s.byPath[s.pathOf(key)] = c
 	s.byUID[c.UID] = c
@@ -82,7 +99,10 @@ func (s *Screen) returns(ctx context.Context, c *candidate) (bool, error) {
 		return c != nil && c.obstacle == "", nil
 	}
 	c.decided = true
-	for _, check := range []func(context.Context, *candidate) (string, error){s.checkNamespace, s.checkDefinition, s.checkEncryption, s.checkOwners, s.checkClaim} {
+	for _, check := range []func(context.Context, *candidate) (string, error){
+		s.checkNamespace, s.checkDefinition, s.checkEncryption, s.checkOwners, s.checkClaim, s.checkJob,
+		s.checkAllocations, // It is last, because it reserves them.
+	} {
 		var err error
 		c.obstacle, err = check(ctx, c)
 		if err != nil || c.obstacle != "" {
@@ -120,40 +140,6 @@ func (s *Screen) checkDefinition(ctx context.Context, c *candidate) (string, err
 		return fmt.Sprintf("The CustomResourceDefinition %q %s.", c.address.Resource, objection), err
 	}
 	return "", err
-}
-
-// checkEncryption finds the objects whose key the API server may have dropped. One such object fails every list.
-func (s *Screen) checkEncryption(ctx context.Context, c *candidate) (string, error) {
-	if c.folder == "" || !c.Encrypted && s.trustsPlaintext {
-		return "", nil
-	}
-	switch readable, err := s.isReadable(ctx, c.folder, c.encryptionKey); {
-	case readable || err != nil:
-		return "", err
-	case c.Encrypted:
-		return fmt.Sprintf("The live %s have other encryption keys than %.100q, so the API server may have dropped that key.", c.address.Resource, c.encryptionKey), nil
-	}
-	return fmt.Sprintf("All live %s are encrypted, and these are not. If the API server still has the provider identity, add --allow-encrypted-objects.", c.address.Resource), nil
-}
-
-// isReadable reports whether a live object in a folder has an encryption key, which is empty for none. It is also true
-// if no object there is encrypted, since nothing then shows a change of keys.
-func (s *Screen) isReadable(ctx context.Context, folder, encryptionKey string) (bool, error) {
-	question := [2]string{folder, encryptionKey}
-	if readable, known := s.readable[question]; known {
-		return readable, nil
-	}
-	anyEncrypted := false
-	inUse, err := s.present.find(ctx, folder, func(_ string, value []byte) bool {
-		other := kube.EncryptionKey(value)
-		anyEncrypted = anyEncrypted || other != ""
-		return other == encryptionKey
-	})
-	if err != nil && !IsDenied(err) {
-		return false, err
-	}
-	s.readable[question] = inUse || !anyEncrypted
-	return s.readable[question], nil
 }
 
 func (s *Screen) checkOwners(ctx context.Context, c *candidate) (string, error) {

@@ -15,7 +15,7 @@ func wantObstacle(t *testing.T, returning, live objects, path, pattern string) {
 	live["namespaces/shop"] = object("Namespace", `"spec":{}`)
 	s := NewScreen(NewDefinitions(having(live), root), false)
 	for path, value := range returning {
-		s.Add([]byte(root+path), value)
+		s.Add([]byte(root+path), value, 1)
 	}
 	got, err := s.Obstacle(t.Context(), []byte(root+path))
 	if err != nil || (got == "") != (pattern == "") || !regexp.MustCompile(pattern).MatchString(got) {
@@ -88,7 +88,7 @@ func TestAnObjectNeedsAnEncryptionKeyThatIsInUse(t *testing.T) {
 	plain, rotated := readSample(t, "secret"), []byte("k8s:enc:aescbc:v1:key2:data")
 	wantObstacle(t, objects{path: encrypted}, objects{}, path, "")
 	wantObstacle(t, objects{path: encrypted}, objects{"secrets/a/a": rotated, "secrets/a/b": encrypted}, path, "")
-	wantObstacle(t, objects{path: encrypted}, objects{"secrets/a/a": rotated}, path, `other encryption keys than "aescbc:v1:key1"`)
+	wantObstacle(t, objects{path: encrypted}, objects{"secrets/a/a": rotated}, path, `the encryption key "aescbc:v1:key1"`)
 	wantObstacle(t, objects{path: plain}, objects{"secrets/a/a": rotated, "secrets/a/b": plain}, path, "")
 	wantObstacle(t, objects{path: plain}, objects{"secrets/a/a": rotated}, path, "provider identity")
 }
@@ -103,4 +103,49 @@ func TestAVolumeThatWouldBeErasedStaysAway(t *testing.T) {
 	wantObstacle(t, objects{path: volume("Delete"), claimPath: claim}, objects{}, path, "")
 	wantObstacle(t, objects{path: volume("Delete")}, objects{claimPath: claim}, path, "")
 	wantObstacle(t, objects{path: volume("Delete")}, objects{claimPath: readSample(t, "claim")}, path, "would erase")
+}
+
+func TestAFinishedJobGetsNoPodThatWouldRun(t *testing.T) {
+	const path, jobPath = "pods/shop/p", "jobs/shop/j"
+	pod := func(phase string) []byte {
+		return fmt.Appendf(nil, `{"apiVersion":"v1","kind":"Pod","status":{"phase":%q},"metadata":{"namespace":"shop","uid":"p",
+			"ownerReferences":[{"apiVersion":"batch/v1","kind":"Job","name":"j","uid":"other","controller":true}]}}`, phase)
+	}
+	for _, c := range []struct{ phase, condition, status, want string }{
+		{"Running", "Complete", "True", `Job "j" has finished`},
+		{"Pending", "Failed", "True", `Job "j" has finished`},
+		{"Running", "Failed", "False", ""},
+		{"Running", "Suspended", "True", ""},
+		{"Succeeded", "Complete", "True", ""},
+		{"Failed", "Complete", "True", ""},
+	} {
+		job := fmt.Appendf(nil, `{"apiVersion":"batch/v1","kind":"Job","metadata":{"uid":"other"},"status":{"conditions":[{"type":%q,"status":%q}]}}`, c.condition, c.status)
+		wantObstacle(t, objects{path: pod(c.phase)}, objects{jobPath: job}, path, c.want)
+		wantObstacle(t, objects{path: pod(c.phase), jobPath: job}, objects{}, path, c.want)
+	}
+}
+
+func TestAServiceDoesNotTakeTheAddressOfAnother(t *testing.T) {
+	const path, otherPath = servicesFolder + "shop/web", servicesFolder + "shop/other"
+	web := readSample(t, "service")
+	for spec, want := range map[string]string{
+		`"clusterIP":"10.0.0.80"`:                  `cluster IP "10.0.0.80" .* "shop/other"`,
+		`"clusterIPs":["fd00::1","10.0.0.80"]`:     `cluster IP "10.0.0.80" .* "shop/other"`,
+		`"healthCheckNodePort":30080`:              `node port 30080 .* "shop/other"`,
+		`"ports":[{"nodePort":30081}]`:             `node port 30081 .* "shop/other"`,
+		`"clusterIP":"None","ports":[{"port":80}]`: "",
+	} {
+		wantObstacle(t, objects{path: web}, objects{otherPath: object("Service", `"spec":{`+spec+`}`)}, path, want)
+	}
+	wantObstacle(t, objects{path: web}, objects{path: web}, path, "")
+
+	// Two deleted Services have had one address in turn.
+	s := NewScreen(NewDefinitions(having(objects{"namespaces/shop": object("Namespace", `"spec":{}`)}), root), false)
+	s.Add([]byte(root+path), web, 1)
+	s.Add([]byte(root+otherPath), object("Service", `"spec":{"clusterIP":"10.0.0.80"}`), 1)
+	for _, p := range []string{path, otherPath} {
+		if got, err := s.Obstacle(t.Context(), []byte(root+p)); err != nil || (got == "") != (p == path) {
+			t.Errorf("%s has the obstacle %q: %v", p, got, err)
+		}
+	}
 }

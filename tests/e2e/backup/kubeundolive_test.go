@@ -42,6 +42,8 @@ func TestKubernetesKeepsItsWorkThroughAnUndo(t *testing.T) {
 		"webhook":    undoANamespaceThatOwnedAWebhook,
 		"replicated": undoAPodOfAReplicationController,
 		"rollout":    undoARollout,
+		"unfinished": undoANamespaceWithARunningJob,
+		"evicted":    undoTheEvictionOfAJobsPod,
 	})
 	p.runInNamespaces(map[string]func(controlPlane, string){
 		"backups": func(p controlPlane, namespace string) { undoAFinishedJob(p, namespace, p.compactBackedUp) },
@@ -164,6 +166,30 @@ func undoAFinishedJob(p controlPlane, namespace string, beforeUndo func()) {
 	if job, left := p.get(jobs+"/pay"), p.get(pods).Items; job.Status.CompletionTime == "" || len(left) != 1 || left[0].Status.Phase != "Succeeded" {
 		p.t.Errorf("the Job is %+v, and its Pods are %+v", job.Status, left)
 	}
+}
+
+// Kubernetes deletes the Pod first, and the Job may not retry.
+func undoANamespaceWithARunningJob(p controlPlane, namespace string) {
+	pods, jobs := collection("pods", namespace), collection("jobs", namespace)
+	p.create(jobs, `{"metadata": {"name": "pay"}, "spec": {"backoffLimit": 0, %s}`, jobSpec[1:])
+	pod := pods + "/" + p.await(pods, oneRuns).Items[0].Metadata.Name
+	to := p.now()
+	p.deleteNamespace(namespace)
+	p.undo("--namespace="+namespace, to)
+	p.patch(pod+"/status", `{"status": {"phase": "Succeeded"}}`)
+	p.await(jobs+"/pay", func(job kubeResource) bool { return job.Status.CompletionTime != "" })
+}
+
+func undoTheEvictionOfAJobsPod(p controlPlane, namespace string) {
+	pods := collection("pods", namespace)
+	p.create(collection("jobs", namespace), `{"metadata": {"name": "pay"}, "spec": %s}`, jobSpec)
+	evicted := pods + "/" + p.await(pods, oneRuns).Items[0].Metadata.Name
+	to := p.now()
+	p.delete(evicted)
+	p.awaitStatus(http.StatusNotFound, evicted)
+	p.finishAndDeleteJob(namespace)
+	p.expectUndo(exitIncomplete, `Job "pay" has finished`, "--namespace="+namespace, to)
+	p.awaitStatus(http.StatusNotFound, evicted)
 }
 
 // The CronJob runs once a year, and is told that it has missed a run.
