@@ -98,7 +98,7 @@ func (m *merge) addLive(ctx context.Context, server *apiServer, k *keyStates, ta
 		}
 	}
 	if fixed := r.Fixed(); len(fixed) > 0 {
-		return m.leaveToKubectl(server, k.key, "edit", "only the API server can tell whether this may go back: "+strings.Join(fixed, ", "))
+		return m.leaveToKubectl(server, k.key, "edit", "taking this back may be forbidden, or erase volumes: "+strings.Join(fixed, ", "))
 	}
 	var err error
 	if step.Value, err = r.Value(); err != nil {

@@ -75,6 +75,8 @@ func startAPIServer(t *testing.T, encrypted string, widgetGroups ...string) cont
 	s := p.server
 	p.encrypt(encrypted == allResources)
 	s.flags = []string{"--etcd-compaction-interval", "0", "--delete-collection-workers", strconv.Itoa(kubeWorkers),
+		// Cases run side by side, and one should not draw the address of another's deleted Service.
+		"--service-cluster-ip-range", "10.96.0.0/12",
 		"--encryption-provider-config", "encryption.json", "--encryption-provider-config-automatic-reload"}
 	s.start(p.endpoints...)
 	transport := s.client.Transport.(*http.Transport)
