@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/keyserial"
 	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
@@ -93,7 +94,8 @@ func (d *Directory) describe(path string, parsed *x509.Certificate) Certificate 
 		ca := a.issuerOf(parsed)
 		if ca != nil && (len(a.signers) == 0 || slices.ContainsFunc(a.signers, func(s *signer) bool { return sameKey(s.certificate(), ca) })) {
 			c.authority = a
-			c.Revoked = a.revokedBy(ca)[serialText(parsed.SerialNumber)]
+			revoked := a.revokedBy(ca)
+			c.Revoked = revoked[serialText(parsed.SerialNumber)] || revoked[serialText(keyserial.Of(parsed))]
 		}
 	}
 	return c

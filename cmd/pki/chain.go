@@ -14,7 +14,11 @@ import (
 	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
-func isRoot(ca *x509.Certificate) bool { return bytes.Equal(ca.RawIssuer, ca.RawSubject) }
+// isRoot reports whether a CA is its own issuer, by its name and by the key identifiers that it has.
+func isRoot(ca *x509.Certificate) bool {
+	namesOtherKey := len(ca.AuthorityKeyId) > 0 && len(ca.SubjectKeyId) > 0 && !bytes.Equal(ca.AuthorityKeyId, ca.SubjectKeyId)
+	return bytes.Equal(ca.RawIssuer, ca.RawSubject) && !namesOtherKey
+}
 
 // isEndEntity reports whether a certificate is that of a client or a server. Tools such as `openssl req -x509` write
 // CA:TRUE into those too, which their names and usages then contradict.

@@ -50,6 +50,9 @@ func (d *Directory) Renew(names []string, newKeys bool, validity time.Duration) 
 		if len(names) == 0 && c.Foreign() {
 			d.note("%s is from another CA, and was not renewed.", c.File)
 		}
+		if len(names) == 0 && c.Missing && !c.Revoked {
+			d.note("%s is gone, and was not renewed. If it is in use elsewhere, run `hawser cert renew FILE`.", c.File)
+		}
 	}
 	if err := d.renew(all, found, newKeys, validity); err != nil {
 		return err

@@ -9,15 +9,22 @@ import (
 )
 
 // Revoke adds the named certificates and all that they have replaced to the revocation lists, or only the latter.
-// A certificate's renewals with the same key go with it.
+// Their renewals with the same key go with them, whether or not a record has those.
 func (d *Directory) Revoke(names []string, onlyReplaced bool) error {
 	all, err := d.Certificates()
 	if err != nil {
 		return err
 	}
+	if !onlyReplaced {
+		names = slices.Concat(names, d.filesIssuedTo(all, names))
+	}
 	found, err := d.find(all, names)
 	if err != nil {
 		return err
+	}
+	var kept []Certificate
+	if onlyReplaced {
+		kept = found
 	}
 	revoked := map[*authority][]*x509.Certificate{}
 	for _, c := range found {
@@ -36,12 +43,30 @@ func (d *Directory) Revoke(names []string, onlyReplaced bool) error {
 	}
 	for a, certificates := range revoked {
 		for _, s := range a.signers {
-			if err := a.revoke(s, s.serialsOf(certificates)...); err != nil {
+			if err := a.revoke(s, s.serialsOf(certificates, kept)...); err != nil {
 				return err
 			}
 		}
 	}
+	for _, l := range d.sharers() {
+		for a := range revoked {
+			if slices.ContainsFunc(a.signers, l.isClusterOf) {
+				d.note("The cluster of %s trusts the same CA. Unless you have done so, revoke there too.", l.root)
+			}
+		}
+	}
 	return d.publish(slices.DeleteFunc(slices.Clone(d.authorities), func(a *authority) bool { return revoked[a] == nil })...)
+}
+
+// filesIssuedTo returns the paths of the certificates that were issued under some names, wherever in the directory they have
+// been moved. The names of another tool's files say nothing about their holders.
+func (d *Directory) filesIssuedTo(all []Certificate, names []string) (paths []string) {
+	for _, c := range all {
+		if !d.isFlat() && c.authority != nil && slices.Contains(names, holderOf(c.Certificate)) {
+			paths = append(paths, c.path)
+		}
+	}
+	return paths
 }
 
 // recordsFor returns the records that may show what a certificate has replaced. Another directory may have issued it, so

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -44,7 +45,7 @@ func (d *Directory) takeCA(cas CAs, port int) (*signer, []risk.Risk, error) {
 	if err := s.checkDates(); err != nil {
 		return nil, nil, err
 	}
-	isInUse := strings.HasPrefix(s.certificate().Subject.CommonName, caNamePrefix)
+	isInUse := regexp.MustCompile(caNamePattern).MatchString(s.certificate().Subject.CommonName)
 	hasList := false
 	for _, file := range []string{f.Cert, f.Key} {
 		if !isRegular(file) {

@@ -6,6 +6,7 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -14,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/keyserial"
 	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
@@ -25,8 +27,8 @@ const (
 	ExpiryNotice = 30 * 24 * time.Hour
 	// backdating lets a machine whose clock is behind accept a new certificate.
 	backdating = time.Hour
-	// caNamePrefix begins the common name of each CA that this package has created.
-	caNamePrefix = "Hawser "
+	// caNamePattern matches the common names that newSigner gives.
+	caNamePattern = `^Hawser (client|peer) CA [A-Z2-7]{6}$`
 )
 
 // signer is a CA with its key.
@@ -44,7 +46,7 @@ func newSigner(p port) (*signer, error) {
 	}
 	// The random part tells the CAs of a rotation apart.
 	ca := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: fmt.Sprintf("%s%s CA %.6s", caNamePrefix, p.name, rand.Text())},
+		Subject:   pkix.Name{CommonName: fmt.Sprintf("Hawser %s CA %.6s", p.name, rand.Text())},
 		NotBefore: time.Now().Add(-backdating), NotAfter: time.Now().Add(caValidity),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
@@ -95,11 +97,16 @@ func (s *signer) issued(c *x509.Certificate) bool {
 	return c.CheckSignatureFrom(s.certificate()) == nil
 }
 
-// serialsOf returns the serial numbers of those certificates that this CA has issued.
-func (s *signer) serialsOf(certificates []*x509.Certificate) (serials []*big.Int) {
+// serialsOf returns the serial numbers that revoke those certificates that this CA has issued, and their keys, unless a
+// certificate that is to be kept has the same.
+func (s *signer) serialsOf(certificates []*x509.Certificate, kept []Certificate) (serials []*big.Int) {
 	for _, c := range certificates {
-		if s.issued(c) {
-			serials = append(serials, c.SerialNumber)
+		if !s.issued(c) {
+			continue
+		}
+		serials = append(serials, c.SerialNumber)
+		if !slices.ContainsFunc(kept, func(k Certificate) bool { return sameKey(k.Certificate, c) }) {
+			serials = append(serials, keyserial.Of(c))
 		}
 	}
 	return serials
@@ -128,8 +135,15 @@ func (s *signer) sign(like *x509.Certificate, key crypto.PublicKey, validity tim
 	if err := s.checkDates(); err != nil {
 		return nil, err
 	}
+	publicKey, err := x509.MarshalPKIXPublicKey(key)
+	if err != nil {
+		return nil, err
+	}
+	// Without both key identifiers, OpenSSL takes a certificate that has its CA's name for a root.
+	keyID := sha256.Sum256(publicKey)
 	now := time.Now()
 	c, err := createCertificate(&x509.Certificate{
+		SubjectKeyId: keyID[:20], AuthorityKeyId: s.certificate().SubjectKeyId,
 		Subject: like.Subject, RawSubject: like.RawSubject, DNSNames: like.DNSNames, IPAddresses: like.IPAddresses, URIs: like.URIs, EmailAddresses: like.EmailAddresses,
 		KeyUsage:    like.KeyUsage&^(x509.KeyUsageCertSign|x509.KeyUsageCRLSign) | x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: like.ExtKeyUsage, UnknownExtKeyUsage: like.UnknownExtKeyUsage, BasicConstraintsValid: true,

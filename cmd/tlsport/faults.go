@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/keyserial"
 	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
@@ -147,10 +148,11 @@ func (s tlsSet) judge(state *tls.ConnectionState) error {
 	return nil
 }
 
-// revokes reports whether the issuer of a certificate has revoked it.
+// revokes reports whether the issuer of a certificate has revoked it, or its subject's key.
 func (s tlsSet) revokes(c *x509.Certificate, verified [][]*x509.Certificate) bool {
 	if s[revokedEver] == nil || len(s[revokedEver].revoked) == 0 {
 		return false
 	}
-	return s[revokedEver].revoked.has(issuerOf(c, verified), serialText(c.SerialNumber))
+	revoked, issuer := s[revokedEver].revoked, issuerOf(c, verified)
+	return revoked.has(issuer, serialText(c.SerialNumber)) || revoked.has(issuer, serialText(keyserial.Of(c)))
 }

@@ -39,6 +39,22 @@ func TestClientsGetTheRootAndServersDoNot(t *testing.T) {
 	s.refuses("init t n1=h --ca corp/sub.crt --ca-key corp/sub.key", "append the CAs up to the root")
 }
 
+// OpenSSL takes a certificate with its issuer's name for a root, unless key identifiers tell the two apart.
+func TestACertificateMayHaveTheNameOfItsCA(t *testing.T) {
+	s := newSite(t)
+	named := func(c *x509.Certificate) { c.Subject.CommonName = "etcd" }
+	root := s.issue("corp/top", nil, asCA, named)
+	ca := s.issue("corp/sub", root, asCA, named, func(c *x509.Certificate) { c.AuthorityKeyId = root.SubjectKeyId })
+	s.join("corp/chain.crt", "corp/sub.crt", "corp/top.crt")
+	s.refuses("init p etcd=h --ca corp/sub.crt --ca-key corp/sub.key", "append the CAs up to the root")
+	s.run("init p etcd=h" + viaIntermediate)
+	s.verifyAsOpenSSL("p/etcd/server.crt", "p/operator/ca.crt", "h")
+	server := s.leaf("p/etcd/server.crt")
+	if len(server.SubjectKeyId) == 0 || !slices.Equal(server.AuthorityKeyId, ca.SubjectKeyId) {
+		t.Errorf("the key identifiers are %x and %x", server.SubjectKeyId, server.AuthorityKeyId)
+	}
+}
+
 func onlyExample(c *x509.Certificate) { c.PermittedDNSDomains = []string{"example.com"} }
 
 func TestNameConstraintsOfTheWholeChainApply(t *testing.T) {

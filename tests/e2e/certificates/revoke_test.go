@@ -28,6 +28,10 @@ func TestTheCAOfAnotherClusterNeedsConsent(t *testing.T) {
 		s.check(os.RemoveAll(s.path("own")))
 	}
 
+	// The operator's own CA may be named after the product.
+	s.issue("named/ca", nil, asCA, func(c *x509.Certificate) { c.Subject.CommonName = "Hawser client CA" })
+	s.run("init own n1=i --ca named/ca.crt --ca-key named/ca.key")
+
 	// A CA that merely lies in the directory is nobody's yet.
 	s.issue("other/operator/next", nil, asCA)
 	s.run("cert --dir other rotate trust --skip-check --ca other/operator/next.crt --ca-key other/operator/next.key")
@@ -96,7 +100,9 @@ func TestAStandbyRevokesWhatAFileHasReplaced(t *testing.T) {
 			if name != "an older copy" {
 				s.join(file, "p/operator/shop.crt")
 			}
-			s.run("cert --dir s revoke " + file)
+			if out := s.run("cert --dir s revoke " + file); !strings.Contains(out, "revoke there too") {
+				t.Errorf("the revocation says: %s", out)
+			}
 			s.wantRevoked("s/n1/ca.crl", true, first, s.leaf("tmp/second.crt"), s.leaf("p/operator/shop.crt"))
 
 			// Both directories have a root and an n1, which are not the same.
@@ -121,6 +127,19 @@ func TestTheRecordOutlastsTheFiles(t *testing.T) {
 			s.check(os.Rename(s.path("p/n2"), s.path("old")))
 			s.run("init p n2=10.0.6.2", "cert --dir p revoke n2")
 			s.wantRevoked("p/n1/peer-ca.crl", true, peer, s.leaf("p/n2/peer.crt"))
+		},
+		"a node that was moved aside before there was a record": func(s *site, peer, _ *x509.Certificate) {
+			s.check(os.RemoveAll(s.path("p/operator/replaced")))
+			s.check(os.Rename(s.path("p/n2"), s.path("p/n2.old")))
+			s.run("init p n2=10.0.6.2", "cert --dir p revoke n2")
+			s.wantRevoked("p/n1/peer-ca.crl", true, peer, s.leaf("p/n2/peer.crt"))
+			s.wantRevoked("p/n1/peer-ca.crl", false, s.leaf("p/n1/peer.crt"))
+		},
+		"a client that was handed out": func(s *site, _, _ *x509.Certificate) {
+			s.check(os.Rename(s.path("p/operator/shop.crt"), s.path("shop.crt")))
+			if out := s.run("cert --dir p renew"); !strings.Contains(out, "shop.crt is gone") {
+				s.t.Errorf("the renewal says: %s", out)
+			}
 		},
 		"only its old address": func(s *site, peer, _ *x509.Certificate) {
 			s.check(os.Rename(s.path("p/n2"), s.path("old")))

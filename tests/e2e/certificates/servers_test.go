@@ -180,7 +180,7 @@ func TestServersForgetNoRevocation(t *testing.T) {
 		return
 	}
 
-	c.awaitOutput("cluster status", `n1.*out of date.*ca\.crl: it lacks 1 revocation`)
+	c.awaitOutput("cluster status", `n1.*out of date.*ca\.crl: it lacks 2 revocations`)
 	if out, code := c.try("cert check"); code != 7 || !strings.Contains(out, "hawser cert sync") {
 		t.Errorf("cert check: exit code %d: %s", code, out)
 	}
@@ -191,6 +191,29 @@ func TestServersForgetNoRevocation(t *testing.T) {
 	if out := c.run("cluster status"); strings.Contains(out, "out of date") {
 		t.Errorf("the status says: %s", out)
 	}
+}
+
+func TestARevocationCoversRenewalsThatTheDirectoryHasLost(t *testing.T) {
+	c := newCluster(t)
+	c.add("", "n1")
+	c.run("cert issue a", "cert issue b")
+	older := c.files("p")
+	c.run("cert renew a b")
+	for _, file := range []string{"a.crt", "a.key", "b.crt", "b.key"} {
+		c.join("clients/"+file, "p/operator/"+file)
+	}
+	c.restore("p", older)
+	c.run("cert revoke a", "cert renew b --new-key", "cert revoke b --replaced")
+	c.copy("n1")
+	c.awaitAccess("n1", "p/operator/a", false)
+	c.wantRefused("n1", "clients/a", "after its revocation")
+	c.wantRefused("n1", "clients/b", "after the revocation of its key")
+	c.awaitAccess("n1", "p/operator/b", true)
+
+	c.join("p/operator/a.crt", "clients/a.crt")
+	c.refuses("cert renew a", "is revoked")
+	c.run("cert renew a --new-key")
+	c.awaitAccess("n1", "p/operator/a", true)
 }
 
 func TestTheStatusNamesAServerThatLacksARevocation(t *testing.T) {
