@@ -197,8 +197,9 @@ func importCall[Req, Resp any](ctx context.Context, t ImportTarget, rpc func(con
 	return tenancy.Repeat(ctx, t.Timeout, importMayRetry, rpc, req)
 }
 
-// importMayRetry reports whether a request may succeed if it is repeated.
+// importMayRetry reports whether a request may succeed if it is repeated. A server that has not yet seen the import's
+// jump of the revision answers ErrFutureRev.
 func importMayRetry(err error) bool {
 	code, known := status.Code(err), rpctypes.Error(err)
-	return code == codes.Unavailable || code == codes.DeadlineExceeded || known == rpctypes.ErrTooManyRequests
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || known == rpctypes.ErrTooManyRequests || known == rpctypes.ErrFutureRev
 }
