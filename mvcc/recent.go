@@ -51,7 +51,7 @@ const (
 	// blocks, whose look-up costs little beside the copy.
 	maxRecentBytes = 8 << 10
 	// recentHeadBytes is enough for all of a row but the value. The longest is that of an imported version,
-	// whose version number and source revision take up to 8 bytes each (wire.MaxImportNumber).
+	// whose version number and source revision take up to 8 bytes each (importmark.MaxNumber).
 	recentHeadBytes = 1 + (binary.MaxVarintLen64 - 1) + 8 + binary.MaxVarintLen64 + 8
 	// recentRowBytes of a row are copied without an allocation.
 	recentRowBytes = 512

@@ -55,10 +55,10 @@ func (l *auditLogs) read(stderr io.Writer, after, upTo int64) error {
 
 // authorOf returns nil unless the logs prove who made a change.
 func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *Author {
-	cluster := source.Provenance()
-	if !l.given() || cluster == nil && source.OfTenant() { // The stored key is unknown.
+	if !l.given() {
 		return nil
 	}
+	cluster := source.Provenance()
 	date := source.DateOf(c.Revision)
 	change := authoredChange{Key: slices.Concat(cluster.GetCallerPrefix(), c.Key), Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By}
 	return l.authors.Of(change, cluster)

@@ -106,7 +106,7 @@ func (c *auditedCall) proof(change authoredChange, cluster *adminpb.Provenance) 
 	}
 	p, early, late := byDate, clockSlack, answerSlack
 	switch {
-	case o.cluster == 0 || cluster == nil:
+	case o.cluster == 0:
 	case o.cluster == cluster.SourceClusterId && change.Revision <= cluster.CopiedUpTo:
 		early = wideSlack
 	case o.cluster != cluster.ClusterId:

@@ -90,7 +90,7 @@ func (p *pastCommand) explain(err error) error {
 	case rpctypes.Error(err) == rpctypes.ErrCompacted:
 		return failf(exitFailed, "the history was compacted while it was read; run the command again")
 	case status.Code(err) == codes.Unimplemented:
-		return failf(exitNotHawser, "%s keeps no history by key: it is not a Hawser server (a plain etcd?), or runs a release before 0.8.0", p.conn.srv.endpoint)
+		return failf(exitNotHawser, "%s keeps no history by key: it is not a Hawser server (a plain etcd?)", p.conn.srv.endpoint)
 	}
 	return p.conn.explainBackup(err)
 }

@@ -30,7 +30,7 @@ func (j joinNetwork) Probe(t *background.Task, urls []string, r *placementpb.Joi
 	})
 }
 
-// Join first asks for the member's version, so that a cluster adds no member that cannot run in it.
+// Join first asks for the member's version, so that a cluster that awaits its migration adds no member.
 func (j joinNetwork) Join(t *background.Task, urls []string, r *placementpb.JoinRequest) (*placementpb.JoinResponse, error) {
 	return callJoins(t.Context(), j, urls, joinProbes, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.JoinResponse, error) {
 		stored, err := storedVersionAt(ctx, conn)
