@@ -278,10 +278,8 @@ func (j *job) commit(ctx context.Context, in *increment) error {
 
 // addFull writes a full backup, and an increment with the changes that were collected meanwhile.
 func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
-	census, err := j.cluster.takeCensus(ctx)
-	if err != nil {
-		return err
-	}
+	// A cluster that has nothing to back up rejects the census too, and says why only in its answer to the stream.
+	census, censusErr := j.cluster.takeCensus(ctx)
 	finder := dangling.NewFinder(census)
 	w, err := j.dir.NewWriter()
 	if err != nil {
@@ -301,6 +299,9 @@ func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
 	defer stop()
 	j.cluster.hold(ctx, 0)
 	err = j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
+		if censusErr != nil {
+			return censusErr
+		}
 		full.header, state.Auth = h, h.Auth
 		later = newIncrement(next, h.ClusterId, h.Revision)
 		fetching.Go(func() { caughtUp = later.catchUp(fetchCtx, j.cluster, j.Interval, copied) })

@@ -337,7 +337,8 @@ func TestRecoveryOfAFollowerWithALaggingRange(t *testing.T) {
 		copyRows(t, r.engines[phase], core.DB, nil, nil, nil)
 	}
 	lagging := r.assemble(map[uint64]progress{durable.MetaGroupID: {2, 2, false}, 1: {2, 2, true}, 2: {0, 0, true}}, noMarks)
-	r.wantPrefix(t, "a lagging range", r.plan(risk.Consent{AllowSecondPrimary: true}, lagging), 2)
+	// The only voter lacks what its range has reported, so its directory counts as an older copy.
+	r.wantPrefix(t, "a lagging range", r.plan(risk.Consent{AllowSecondPrimary: true, AllowLostWrites: true}, lagging), 2)
 }
 
 // The deletion needs a placeholder for each key, and the reload a tombstone for each.
