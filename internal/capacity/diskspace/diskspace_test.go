@@ -3,7 +3,6 @@ package diskspace
 import (
 	"math"
 	"testing"
-
 )
 
 func TestLimits(t *testing.T) {
