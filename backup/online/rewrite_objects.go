@@ -166,8 +166,10 @@ func (w *Rewriter) objectConflict(key []byte) {
 }
 
 // isStandIn reports whether a controller has made an object in place of a step's, because the writer has brought
-// back its namespace or its owner. A namespace gets a default ServiceAccount in this way, and a StatefulSet its Pods.
+// back its namespace or its owner, or has deleted an earlier stand-in.
+// A namespace gets a default ServiceAccount in this way, and a StatefulSet its Pods.
 func (w *Rewriter) isStandIn(found *mvccpb.KeyValue, s *Step) bool {
 	isNew := w.result.First != 0 && found.GetCreateRevision() >= w.result.First
-	return isNew && s.Action != ActionDelete && w.plan.objects.dependsOnOthers(s.object.node) && kube.IsStandIn(found.Value, s.Value)
+	isProvoked := w.followsWrites || s.object.supplants || w.plan.objects.dependsOnOthers(s.object.node)
+	return isNew && isProvoked && s.Action != ActionDelete && kube.IsStandIn(found.Value, s.Value)
 }

@@ -53,6 +53,8 @@ type Rewriter struct {
 	plan   *Rewrite
 	done   int64
 	result RewriteResult
+	// followsWrites is set if an earlier plan has written, and so may have brought back a namespace or an owner.
+	followsWrites bool
 	// conflicts has the keys of the objects that the result counts as such.
 	conflicts map[string]bool
 	orphans   orphans
@@ -89,6 +91,7 @@ func SparesNone([]byte) (bool, error) { return false, nil }
 // The result includes that of earlier plans.
 func (w *Rewriter) Write(ctx context.Context, p *Rewrite, spares Spares) (RewriteResult, error) {
 	w.plan, w.done, w.orphans = p, 0, newOrphans()
+	w.followsWrites = w.result.First != 0
 	p.objects.markOwners()
 	objects := &waves{objects: &p.objects, sorter: scratch.NewSorter(p.space, scratch.DefaultSortBytes), settles: map[uint32]bool{}}
 	defer objects.sorter.Close()

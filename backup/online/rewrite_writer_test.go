@@ -141,6 +141,16 @@ func (s *store) apply(txn *pb.TxnRequest) *pb.TxnResponse {
 // rewrite gives keys some values, of which nil deletes.
 func (s *store) rewrite(t *testing.T, values map[string][]byte) online.RewriteResult {
 	t.Helper()
+	return s.rewriteWith(t, s.newRewriter(), values)
+}
+
+func (s *store) newRewriter() *online.Rewriter {
+	return &online.Rewriter{KV: s, Timeout: time.Minute, After: s.revision, Guarded: true, Whole: true, Progress: func(float64) {}}
+}
+
+// rewriteWith is rewrite with a writer that may have carried out earlier plans.
+func (s *store) rewriteWith(t *testing.T, w *online.Rewriter, values map[string][]byte) online.RewriteResult {
+	t.Helper()
 	plan := online.NewRewrite(scratch.Space{BesideServer: true}, false)
 	defer plan.Close()
 	for key, value := range values {
@@ -155,7 +165,7 @@ func (s *store) rewrite(t *testing.T, values map[string][]byte) online.RewriteRe
 		}
 	}
 	s.writes = nil
-	done, err := (&online.Rewriter{KV: s, Timeout: time.Minute, After: s.revision, Guarded: true, Whole: true, Progress: func(float64) {}}).Write(t.Context(), plan, online.SparesNone)
+	done, err := w.Write(t.Context(), plan, online.SparesNone)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -305,6 +315,36 @@ func TestOriginalsReplaceOnlyTheStandInsOfControllers(t *testing.T) {
 			t.Errorf("the result is %+v, and the Pod %v", done, s.keys[keyOf(pod)])
 		}
 	})
+}
+
+// In both cases the plan of the ServiceAccount lacks its namespace.
+func TestAStandInGivesWayWhateverWriteHasCausedIt(t *testing.T) {
+	for _, cause := range []string{"the delete of another stand-in", "an earlier plan"} {
+		bubble.Test(t, func(t *testing.T) {
+			s, account, other := newStore(1), object("ServiceAccount", "a", "default"), object("Namespace", "", "other")
+			standIn, values := account, valuesOf(account)
+			remake := func() {
+				standIn.UID += "-new"
+				s.put(keyOf(account), kubevalue.Protobuf(standIn, ""))
+			}
+			w := s.newRewriter()
+			if cause == "an earlier plan" {
+				s.rewriteWith(t, w, valuesOf(object("Namespace", "", "a")))
+				maps.Copy(values, valuesOf(other)) // It is written first, which gives the controller its turn.
+			} else {
+				remake()
+			}
+			s.controller = func(w write) {
+				if w.key == keyOf(other) || w.key == keyOf(account) && w.value == nil {
+					remake()
+				}
+			}
+			done := s.rewriteWith(t, w, values)
+			if got := s.keys[keyOf(account)].GetValue(); !bytes.Equal(got, values[keyOf(account)]) || done.Tally[online.Conflict].Count > 0 {
+				t.Errorf("after %s, the key has %q, and the result is %+v", cause, got, done)
+			}
+		})
+	}
 }
 
 func TestAStandInThatWinsEveryRaceLeavesNoDependents(t *testing.T) {
