@@ -21,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/background"
+	"github.com/hawser-kv/hawser/internal/bump"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/processes"
@@ -102,7 +103,7 @@ func TestMoveInKeepsTheOnlyCopyOfAnEmptiedSource(t *testing.T) {
 	r.must(st, err)
 	got, err := a.user.Get(r.ctx, "", clientv3.WithPrefix())
 	r.must(got, err)
-	if got.Count != 1 || string(got.Kvs[0].Value) != "2" || got.Kvs[0].ModRevision != put.Header.Revision || got.Header.Revision < 1e7 || got.Header.Revision > 1e8 {
+	if got.Count != 1 || string(got.Kvs[0].Value) != "2" || got.Kvs[0].ModRevision != put.Header.Revision || got.Header.Revision <= bump.Least || got.Header.Revision > 2*bump.Least {
 		t.Errorf("after %v the tenant has %v", st, got)
 	}
 	if got := r.nextOf(a.user.Watch(r.ctx, "precious", clientv3.WithRev(put.Header.Revision+1))); got.CompactRevision == 0 {
