@@ -32,6 +32,9 @@ const (
 	// AllowExposedKeys accepts that users might read keys that they never had access to.
 	AllowExposedKeys Flag = "allow-exposed-keys"
 
+	// AllowFewerFailures accepts a placement that survives the loss of fewer nodes or zones.
+	AllowFewerFailures Flag = "allow-fewer-failures"
+
 	// AllowLostLeases accepts that leases end or cannot be renewed, which deletes their keys.
 	AllowLostLeases Flag = "allow-lost-leases"
 

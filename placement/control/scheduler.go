@@ -43,8 +43,6 @@ type plan struct {
 	actions []planner.Action
 	goals   map[uint64]*planner.Goal
 	trial   planner.Trial
-	// adoptCopysets: the setting is to be recorded before anything is planned.
-	adoptCopysets bool
 	// unfinished: a rebalance has something to wait for. stoppedBy is why it must end.
 	unfinished bool
 	stoppedBy  string
@@ -96,10 +94,6 @@ func (p *scheduler) finish(s *snapshot, result plan) {
 	if result.stoppedBy != "" {
 		v.setRebalance(rebalance{outcome: outcomeImpossible, stoppedBy: result.stoppedBy})
 		p.urgent, r.changed = true, true
-		return
-	}
-	if result.adoptCopysets {
-		p.adoptCopysets()
 		return
 	}
 	v.goals, v.trial = result.goals, result.trial

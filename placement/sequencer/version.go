@@ -25,10 +25,6 @@ func (v *clusterVersion) reached(version placementpb.Version) bool {
 	return v.committed.Version() >= version
 }
 
-// A sequencer that serves has committed the only version that this release supports. A release with two must first
-// learn to raise the version while it serves (docs/internals/formats.md), so this does not compile for one.
-const _ = placementpb.MinVersion - placementpb.MaxVersion
-
 // asked answers a request to upgrade, for which nothing is left to do. The answer follows the cut with the version.
 func (v *clusterVersion) asked(n *node, r *placementpb.UpgradeRequest) {
 	result := &placementpb.UpgradeResult{Id: r.Id}

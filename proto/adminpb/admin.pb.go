@@ -25,8 +25,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ListRangesRequest asks for the ranges that have keys between start and end. An empty end is the end of the keyspace.
 type ListRangesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -59,6 +62,20 @@ func (x *ListRangesRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListRangesRequest.ProtoReflect.Descriptor instead.
 func (*ListRangesRequest) Descriptor() ([]byte, []int) {
 	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *ListRangesRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *ListRangesRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
 }
 
 type ListRangesResponse struct {
@@ -146,8 +163,13 @@ type RangeInfo struct {
 	// scrubbed_unix_ms is the time since which all its keys have passed a check, as that node knows.
 	// It is 0 if some never have.
 	ScrubbedUnixMs int64 `protobuf:"varint,9,opt,name=scrubbed_unix_ms,json=scrubbedUnixMs,proto3" json:"scrubbed_unix_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The rates are those of all replicas together. They are absent if the sequencer does not answer.
+	ReadsPerSecond  *float32 `protobuf:"fixed32,10,opt,name=reads_per_second,json=readsPerSecond,proto3,oneof" json:"reads_per_second,omitempty"`
+	WritesPerSecond *float32 `protobuf:"fixed32,11,opt,name=writes_per_second,json=writesPerSecond,proto3,oneof" json:"writes_per_second,omitempty"`
+	// rule is the name of its placement rule.
+	Rule          string `protobuf:"bytes,12,opt,name=rule,proto3" json:"rule,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RangeInfo) Reset() {
@@ -243,6 +265,27 @@ func (x *RangeInfo) GetScrubbedUnixMs() int64 {
 	return 0
 }
 
+func (x *RangeInfo) GetReadsPerSecond() float32 {
+	if x != nil && x.ReadsPerSecond != nil {
+		return *x.ReadsPerSecond
+	}
+	return 0
+}
+
+func (x *RangeInfo) GetWritesPerSecond() float32 {
+	if x != nil && x.WritesPerSecond != nil {
+		return *x.WritesPerSecond
+	}
+	return 0
+}
+
+func (x *RangeInfo) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
 type DescribeRangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
@@ -293,7 +336,9 @@ type DescribeRangeResponse struct {
 	// raft is absent while the replica is not loaded.
 	Raft *RaftInfo `protobuf:"bytes,2,opt,name=raft,proto3" json:"raft,omitempty"`
 	// right_range_id is the right neighbour, or 0 for the last range.
-	RightRangeId  uint64 `protobuf:"varint,3,opt,name=right_range_id,json=rightRangeId,proto3" json:"right_range_id,omitempty"`
+	RightRangeId uint64 `protobuf:"varint,3,opt,name=right_range_id,json=rightRangeId,proto3" json:"right_range_id,omitempty"`
+	// explanations say in sentences why the range is being moved, split or merged, or why not.
+	Explanations  []string `protobuf:"bytes,4,rep,name=explanations,proto3" json:"explanations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -347,6 +392,13 @@ func (x *DescribeRangeResponse) GetRightRangeId() uint64 {
 		return x.RightRangeId
 	}
 	return 0
+}
+
+func (x *DescribeRangeResponse) GetExplanations() []string {
+	if x != nil {
+		return x.Explanations
+	}
+	return nil
 }
 
 // RaftInfo is the Raft state of the node's replica.
@@ -458,7 +510,9 @@ type SplitRangeRequest struct {
 	//
 	//	*SplitRangeRequest_Key
 	//	*SplitRangeRequest_RangeId
-	At            isSplitRangeRequest_At `protobuf_oneof:"at"`
+	At isSplitRangeRequest_At `protobuf_oneof:"at"`
+	// by_load halves the load of range_id instead. FailedPrecondition: no boundary does.
+	ByLoad        bool `protobuf:"varint,3,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -516,6 +570,13 @@ func (x *SplitRangeRequest) GetRangeId() uint64 {
 		}
 	}
 	return 0
+}
+
+func (x *SplitRangeRequest) GetByLoad() bool {
+	if x != nil {
+		return x.ByLoad
+	}
+	return false
 }
 
 type isSplitRangeRequest_At interface {
@@ -778,8 +839,13 @@ type NodeInfo struct {
 	// zone is its --zone label.
 	Zone string `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`
 	// role is "voter", "learner" or "leaving".
-	Role          string `protobuf:"bytes,12,opt,name=role,proto3" json:"role,omitempty"`
-	Draining      bool   `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`
+	Role     string `protobuf:"bytes,12,opt,name=role,proto3" json:"role,omitempty"`
+	Draining bool   `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`
+	// labels are written as "key=value", ascending, and include the zone.
+	Labels []string `protobuf:"bytes,14,rep,name=labels,proto3" json:"labels,omitempty"`
+	// disk_growth is by how many bytes a day its free space has lately fallen. It is negative if that has risen,
+	// and absent until the node has measured it.
+	DiskGrowth    *int64 `protobuf:"zigzag64,15,opt,name=disk_growth,json=diskGrowth,proto3,oneof" json:"disk_growth,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -903,6 +969,20 @@ func (x *NodeInfo) GetDraining() bool {
 		return x.Draining
 	}
 	return false
+}
+
+func (x *NodeInfo) GetLabels() []string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *NodeInfo) GetDiskGrowth() int64 {
+	if x != nil && x.DiskGrowth != nil {
+		return *x.DiskGrowth
+	}
+	return 0
 }
 
 type UpgradeStatusRequest struct {
@@ -1510,8 +1590,10 @@ var File_proto_adminpb_admin_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/adminpb/check.proto\x1a\x1bproto/adminpb/cluster.proto\x1a\x1fproto/adminpb/connections.proto\x1a\x1fproto/adminpb/diagnostics.proto\x1a\x19proto/adminpb/stats.proto\x1a\x19proto/rangepb/range.proto\"\x13\n" +
-	"\x11ListRangesRequest\"\xe2\x01\n" +
+	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/adminpb/check.proto\x1a\x1bproto/adminpb/cluster.proto\x1a\x1fproto/adminpb/connections.proto\x1a\x1fproto/adminpb/diagnostics.proto\x1a\x19proto/adminpb/rules.proto\x1a\x19proto/adminpb/stats.proto\x1a\x19proto/rangepb/range.proto\";\n" +
+	"\x11ListRangesRequest\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xe2\x01\n" +
 	"\x12ListRangesResponse\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.hawser.adminpb.RangeInfoR\x06ranges\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12C\n" +
@@ -1519,7 +1601,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"NodesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xef\x03\n" +
 	"\tRangeInfo\x123\n" +
 	"\x04desc\x18\x01 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04desc\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x1b\n" +
@@ -1529,13 +1611,20 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\adamaged\x18\x06 \x01(\bR\adamaged\x12$\n" +
 	"\x0eleader_node_id\x18\a \x01(\x04R\fleaderNodeId\x12&\n" +
 	"\x0ffigures_node_id\x18\b \x01(\x04R\rfiguresNodeId\x12(\n" +
-	"\x10scrubbed_unix_ms\x18\t \x01(\x03R\x0escrubbedUnixMs\"1\n" +
+	"\x10scrubbed_unix_ms\x18\t \x01(\x03R\x0escrubbedUnixMs\x12-\n" +
+	"\x10reads_per_second\x18\n" +
+	" \x01(\x02H\x00R\x0ereadsPerSecond\x88\x01\x01\x12/\n" +
+	"\x11writes_per_second\x18\v \x01(\x02H\x01R\x0fwritesPerSecond\x88\x01\x01\x12\x12\n" +
+	"\x04rule\x18\f \x01(\tR\x04ruleB\x13\n" +
+	"\x11_reads_per_secondB\x14\n" +
+	"\x12_writes_per_second\"1\n" +
 	"\x14DescribeRangeRequest\x12\x19\n" +
-	"\brange_id\x18\x01 \x01(\x04R\arangeId\"\x9c\x01\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\"\xc0\x01\n" +
 	"\x15DescribeRangeResponse\x12/\n" +
 	"\x05range\x18\x01 \x01(\v2\x19.hawser.adminpb.RangeInfoR\x05range\x12,\n" +
 	"\x04raft\x18\x02 \x01(\v2\x18.hawser.adminpb.RaftInfoR\x04raft\x12$\n" +
-	"\x0eright_range_id\x18\x03 \x01(\x04R\frightRangeId\"\x84\x02\n" +
+	"\x0eright_range_id\x18\x03 \x01(\x04R\frightRangeId\x12\"\n" +
+	"\fexplanations\x18\x04 \x03(\tR\fexplanations\"\x84\x02\n" +
 	"\bRaftInfo\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12*\n" +
 	"\x11leader_replica_id\x18\x02 \x01(\x04R\x0fleaderReplicaId\x12!\n" +
@@ -1546,10 +1635,11 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"last_index\x18\x06 \x01(\x04R\tlastIndex\x12\x16\n" +
 	"\x06queued\x18\a \x01(\x04R\x06queued\x12\x18\n" +
-	"\alatches\x18\b \x01(\x04R\alatches\"J\n" +
+	"\alatches\x18\b \x01(\x04R\alatches\"c\n" +
 	"\x11SplitRangeRequest\x12\x12\n" +
 	"\x03key\x18\x01 \x01(\fH\x00R\x03key\x12\x1b\n" +
-	"\brange_id\x18\x02 \x01(\x04H\x00R\arangeIdB\x04\n" +
+	"\brange_id\x18\x02 \x01(\x04H\x00R\arangeId\x12\x17\n" +
+	"\aby_load\x18\x03 \x01(\bR\x06byLoadB\x04\n" +
 	"\x02at\"\x80\x01\n" +
 	"\x12SplitRangeResponse\x123\n" +
 	"\x04left\x18\x01 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04left\x125\n" +
@@ -1560,7 +1650,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\x16TransferLeaderResponse\"\x12\n" +
 	"\x10ListNodesRequest\"C\n" +
 	"\x11ListNodesResponse\x12.\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.adminpb.NodeInfoR\x05nodes\"\xd9\x02\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.adminpb.NodeInfoR\x05nodes\"\xa7\x03\n" +
 	"\bNodeInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -1576,7 +1666,11 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	" \x01(\x04R\bdiskFree\x12\x12\n" +
 	"\x04zone\x18\v \x01(\tR\x04zone\x12\x12\n" +
 	"\x04role\x18\f \x01(\tR\x04role\x12\x1a\n" +
-	"\bdraining\x18\r \x01(\bR\bdraining\"\x16\n" +
+	"\bdraining\x18\r \x01(\bR\bdraining\x12\x16\n" +
+	"\x06labels\x18\x0e \x03(\tR\x06labels\x12$\n" +
+	"\vdisk_growth\x18\x0f \x01(\x12H\x00R\n" +
+	"diskGrowth\x88\x01\x01B\x0e\n" +
+	"\f_disk_growth\"\x16\n" +
 	"\x14UpgradeStatusRequest\"\xa0\x01\n" +
 	"\x15UpgradeStatusResponse\x12'\n" +
 	"\x0fcluster_version\x18\x01 \x01(\rR\x0eclusterVersion\x12%\n" +
@@ -1623,7 +1717,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"unix_nanos\x18[ \x01(\x03R\tunixNanos\x12%\n" +
 	"\vincarnation\x18\\ \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
-	"\f_incarnation2\xdd\x11\n" +
+	"\f_incarnation2\xf1\x14\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1646,7 +1740,13 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\tRebalance\x12 .hawser.adminpb.RebalanceRequest\x1a\x1b.hawser.adminpb.JobProgress\x12\\\n" +
 	"\rPlanRebalance\x12$.hawser.adminpb.PlanRebalanceRequest\x1a%.hawser.adminpb.PlanRebalanceResponse\x12V\n" +
 	"\vUndrainNode\x12\".hawser.adminpb.UndrainNodeRequest\x1a#.hawser.adminpb.UndrainNodeResponse\x12P\n" +
-	"\tCancelJob\x12 .hawser.adminpb.CancelJobRequest\x1a!.hawser.adminpb.CancelJobResponse\x12X\n" +
+	"\tCancelJob\x12 .hawser.adminpb.CancelJobRequest\x1a!.hawser.adminpb.CancelJobResponse\x12R\n" +
+	"\rScatterRanges\x12$.hawser.adminpb.ScatterRangesRequest\x1a\x1b.hawser.adminpb.JobProgress\x12J\n" +
+	"\aSetRule\x12\x1e.hawser.adminpb.SetRuleRequest\x1a\x1f.hawser.adminpb.PlacementChange\x12P\n" +
+	"\n" +
+	"RemoveRule\x12!.hawser.adminpb.RemoveRuleRequest\x1a\x1f.hawser.adminpb.PlacementChange\x12N\n" +
+	"\tLabelNode\x12 .hawser.adminpb.LabelNodeRequest\x1a\x1f.hawser.adminpb.PlacementChange\x12P\n" +
+	"\tListRules\x12 .hawser.adminpb.ListRulesRequest\x1a!.hawser.adminpb.ListRulesResponse\x12X\n" +
 	"\vCheckRanges\x12\".hawser.adminpb.CheckRangesRequest\x1a#.hawser.adminpb.CheckRangesResponse0\x01\x12D\n" +
 	"\x05Usage\x12\x1c.hawser.adminpb.UsageRequest\x1a\x1d.hawser.adminpb.UsageResponse\x12>\n" +
 	"\x03Top\x12\x1a.hawser.adminpb.TopRequest\x1a\x1b.hawser.adminpb.TopResponse\x12J\n" +
@@ -1709,27 +1809,34 @@ var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*PlanRebalanceRequest)(nil),    // 35: hawser.adminpb.PlanRebalanceRequest
 	(*UndrainNodeRequest)(nil),      // 36: hawser.adminpb.UndrainNodeRequest
 	(*CancelJobRequest)(nil),        // 37: hawser.adminpb.CancelJobRequest
-	(*CheckRangesRequest)(nil),      // 38: hawser.adminpb.CheckRangesRequest
-	(*UsageRequest)(nil),            // 39: hawser.adminpb.UsageRequest
-	(*TopRequest)(nil),              // 40: hawser.adminpb.TopRequest
-	(*HeatMapRequest)(nil),          // 41: hawser.adminpb.HeatMapRequest
-	(*RangeMapRequest)(nil),         // 42: hawser.adminpb.RangeMapRequest
-	(*DiagnoseRequest)(nil),         // 43: hawser.adminpb.DiagnoseRequest
-	(*UserConnectionsRequest)(nil),  // 44: hawser.adminpb.UserConnectionsRequest
-	(*BackupResponse)(nil),          // 45: hawser.adminpb.BackupResponse
-	(*ClusterStatusResponse)(nil),   // 46: hawser.adminpb.ClusterStatusResponse
-	(*SettingsResponse)(nil),        // 47: hawser.adminpb.SettingsResponse
-	(*JobProgress)(nil),             // 48: hawser.adminpb.JobProgress
-	(*PlanRebalanceResponse)(nil),   // 49: hawser.adminpb.PlanRebalanceResponse
-	(*UndrainNodeResponse)(nil),     // 50: hawser.adminpb.UndrainNodeResponse
-	(*CancelJobResponse)(nil),       // 51: hawser.adminpb.CancelJobResponse
-	(*CheckRangesResponse)(nil),     // 52: hawser.adminpb.CheckRangesResponse
-	(*UsageResponse)(nil),           // 53: hawser.adminpb.UsageResponse
-	(*TopResponse)(nil),             // 54: hawser.adminpb.TopResponse
-	(*HeatMapResponse)(nil),         // 55: hawser.adminpb.HeatMapResponse
-	(*RangeMapResponse)(nil),        // 56: hawser.adminpb.RangeMapResponse
-	(*DiagnoseResponse)(nil),        // 57: hawser.adminpb.DiagnoseResponse
-	(*UserConnectionsResponse)(nil), // 58: hawser.adminpb.UserConnectionsResponse
+	(*ScatterRangesRequest)(nil),    // 38: hawser.adminpb.ScatterRangesRequest
+	(*SetRuleRequest)(nil),          // 39: hawser.adminpb.SetRuleRequest
+	(*RemoveRuleRequest)(nil),       // 40: hawser.adminpb.RemoveRuleRequest
+	(*LabelNodeRequest)(nil),        // 41: hawser.adminpb.LabelNodeRequest
+	(*ListRulesRequest)(nil),        // 42: hawser.adminpb.ListRulesRequest
+	(*CheckRangesRequest)(nil),      // 43: hawser.adminpb.CheckRangesRequest
+	(*UsageRequest)(nil),            // 44: hawser.adminpb.UsageRequest
+	(*TopRequest)(nil),              // 45: hawser.adminpb.TopRequest
+	(*HeatMapRequest)(nil),          // 46: hawser.adminpb.HeatMapRequest
+	(*RangeMapRequest)(nil),         // 47: hawser.adminpb.RangeMapRequest
+	(*DiagnoseRequest)(nil),         // 48: hawser.adminpb.DiagnoseRequest
+	(*UserConnectionsRequest)(nil),  // 49: hawser.adminpb.UserConnectionsRequest
+	(*BackupResponse)(nil),          // 50: hawser.adminpb.BackupResponse
+	(*ClusterStatusResponse)(nil),   // 51: hawser.adminpb.ClusterStatusResponse
+	(*SettingsResponse)(nil),        // 52: hawser.adminpb.SettingsResponse
+	(*JobProgress)(nil),             // 53: hawser.adminpb.JobProgress
+	(*PlanRebalanceResponse)(nil),   // 54: hawser.adminpb.PlanRebalanceResponse
+	(*UndrainNodeResponse)(nil),     // 55: hawser.adminpb.UndrainNodeResponse
+	(*CancelJobResponse)(nil),       // 56: hawser.adminpb.CancelJobResponse
+	(*PlacementChange)(nil),         // 57: hawser.adminpb.PlacementChange
+	(*ListRulesResponse)(nil),       // 58: hawser.adminpb.ListRulesResponse
+	(*CheckRangesResponse)(nil),     // 59: hawser.adminpb.CheckRangesResponse
+	(*UsageResponse)(nil),           // 60: hawser.adminpb.UsageResponse
+	(*TopResponse)(nil),             // 61: hawser.adminpb.TopResponse
+	(*HeatMapResponse)(nil),         // 62: hawser.adminpb.HeatMapResponse
+	(*RangeMapResponse)(nil),        // 63: hawser.adminpb.RangeMapResponse
+	(*DiagnoseResponse)(nil),        // 64: hawser.adminpb.DiagnoseResponse
+	(*UserConnectionsResponse)(nil), // 65: hawser.adminpb.UserConnectionsResponse
 }
 var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ListRangesResponse.ranges:type_name -> hawser.adminpb.RangeInfo
@@ -1763,43 +1870,53 @@ var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	35, // 28: hawser.adminpb.Admin.PlanRebalance:input_type -> hawser.adminpb.PlanRebalanceRequest
 	36, // 29: hawser.adminpb.Admin.UndrainNode:input_type -> hawser.adminpb.UndrainNodeRequest
 	37, // 30: hawser.adminpb.Admin.CancelJob:input_type -> hawser.adminpb.CancelJobRequest
-	38, // 31: hawser.adminpb.Admin.CheckRanges:input_type -> hawser.adminpb.CheckRangesRequest
-	39, // 32: hawser.adminpb.Admin.Usage:input_type -> hawser.adminpb.UsageRequest
-	40, // 33: hawser.adminpb.Admin.Top:input_type -> hawser.adminpb.TopRequest
-	41, // 34: hawser.adminpb.Admin.HeatMap:input_type -> hawser.adminpb.HeatMapRequest
-	42, // 35: hawser.adminpb.Admin.RangeMap:input_type -> hawser.adminpb.RangeMapRequest
-	43, // 36: hawser.adminpb.Admin.Diagnose:input_type -> hawser.adminpb.DiagnoseRequest
-	44, // 37: hawser.adminpb.Admin.UserConnections:input_type -> hawser.adminpb.UserConnectionsRequest
-	21, // 38: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
-	1,  // 39: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
-	4,  // 40: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
-	7,  // 41: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
-	9,  // 42: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
-	11, // 43: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
-	14, // 44: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
-	17, // 45: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
-	19, // 46: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
-	45, // 47: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
-	46, // 48: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
-	47, // 49: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
-	47, // 50: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
-	48, // 51: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
-	48, // 52: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
-	48, // 53: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
-	48, // 54: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
-	49, // 55: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
-	50, // 56: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
-	51, // 57: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
-	52, // 58: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
-	53, // 59: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
-	54, // 60: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
-	55, // 61: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
-	56, // 62: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
-	57, // 63: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
-	58, // 64: hawser.adminpb.Admin.UserConnections:output_type -> hawser.adminpb.UserConnectionsResponse
-	22, // 65: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
-	39, // [39:66] is the sub-list for method output_type
-	12, // [12:39] is the sub-list for method input_type
+	38, // 31: hawser.adminpb.Admin.ScatterRanges:input_type -> hawser.adminpb.ScatterRangesRequest
+	39, // 32: hawser.adminpb.Admin.SetRule:input_type -> hawser.adminpb.SetRuleRequest
+	40, // 33: hawser.adminpb.Admin.RemoveRule:input_type -> hawser.adminpb.RemoveRuleRequest
+	41, // 34: hawser.adminpb.Admin.LabelNode:input_type -> hawser.adminpb.LabelNodeRequest
+	42, // 35: hawser.adminpb.Admin.ListRules:input_type -> hawser.adminpb.ListRulesRequest
+	43, // 36: hawser.adminpb.Admin.CheckRanges:input_type -> hawser.adminpb.CheckRangesRequest
+	44, // 37: hawser.adminpb.Admin.Usage:input_type -> hawser.adminpb.UsageRequest
+	45, // 38: hawser.adminpb.Admin.Top:input_type -> hawser.adminpb.TopRequest
+	46, // 39: hawser.adminpb.Admin.HeatMap:input_type -> hawser.adminpb.HeatMapRequest
+	47, // 40: hawser.adminpb.Admin.RangeMap:input_type -> hawser.adminpb.RangeMapRequest
+	48, // 41: hawser.adminpb.Admin.Diagnose:input_type -> hawser.adminpb.DiagnoseRequest
+	49, // 42: hawser.adminpb.Admin.UserConnections:input_type -> hawser.adminpb.UserConnectionsRequest
+	21, // 43: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
+	1,  // 44: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
+	4,  // 45: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
+	7,  // 46: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
+	9,  // 47: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
+	11, // 48: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
+	14, // 49: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
+	17, // 50: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
+	19, // 51: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
+	50, // 52: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
+	51, // 53: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
+	52, // 54: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
+	52, // 55: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
+	53, // 56: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
+	53, // 57: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
+	53, // 58: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
+	53, // 59: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
+	54, // 60: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
+	55, // 61: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
+	56, // 62: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
+	53, // 63: hawser.adminpb.Admin.ScatterRanges:output_type -> hawser.adminpb.JobProgress
+	57, // 64: hawser.adminpb.Admin.SetRule:output_type -> hawser.adminpb.PlacementChange
+	57, // 65: hawser.adminpb.Admin.RemoveRule:output_type -> hawser.adminpb.PlacementChange
+	57, // 66: hawser.adminpb.Admin.LabelNode:output_type -> hawser.adminpb.PlacementChange
+	58, // 67: hawser.adminpb.Admin.ListRules:output_type -> hawser.adminpb.ListRulesResponse
+	59, // 68: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
+	60, // 69: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
+	61, // 70: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
+	62, // 71: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
+	63, // 72: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
+	64, // 73: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
+	65, // 74: hawser.adminpb.Admin.UserConnections:output_type -> hawser.adminpb.UserConnectionsResponse
+	22, // 75: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
+	44, // [44:76] is the sub-list for method output_type
+	12, // [12:44] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -1815,11 +1932,14 @@ func file_proto_adminpb_admin_proto_init() {
 	file_proto_adminpb_cluster_proto_init()
 	file_proto_adminpb_connections_proto_init()
 	file_proto_adminpb_diagnostics_proto_init()
+	file_proto_adminpb_rules_proto_init()
 	file_proto_adminpb_stats_proto_init()
+	file_proto_adminpb_admin_proto_msgTypes[2].OneofWrappers = []any{}
 	file_proto_adminpb_admin_proto_msgTypes[6].OneofWrappers = []any{
 		(*SplitRangeRequest_Key)(nil),
 		(*SplitRangeRequest_RangeId)(nil),
 	}
+	file_proto_adminpb_admin_proto_msgTypes[12].OneofWrappers = []any{}
 	file_proto_adminpb_admin_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -41,6 +41,11 @@ const (
 	Admin_PlanRebalance_FullMethodName   = "/hawser.adminpb.Admin/PlanRebalance"
 	Admin_UndrainNode_FullMethodName     = "/hawser.adminpb.Admin/UndrainNode"
 	Admin_CancelJob_FullMethodName       = "/hawser.adminpb.Admin/CancelJob"
+	Admin_ScatterRanges_FullMethodName   = "/hawser.adminpb.Admin/ScatterRanges"
+	Admin_SetRule_FullMethodName         = "/hawser.adminpb.Admin/SetRule"
+	Admin_RemoveRule_FullMethodName      = "/hawser.adminpb.Admin/RemoveRule"
+	Admin_LabelNode_FullMethodName       = "/hawser.adminpb.Admin/LabelNode"
+	Admin_ListRules_FullMethodName       = "/hawser.adminpb.Admin/ListRules"
 	Admin_CheckRanges_FullMethodName     = "/hawser.adminpb.Admin/CheckRanges"
 	Admin_Usage_FullMethodName           = "/hawser.adminpb.Admin/Usage"
 	Admin_Top_FullMethodName             = "/hawser.adminpb.Admin/Top"
@@ -109,6 +114,17 @@ type AdminClient interface {
 	UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error)
 	// CancelJob cancels a job of the planner.
 	CancelJob(ctx context.Context, in *CancelJobRequest, opts ...grpc.CallOption) (*CancelJobResponse, error)
+	// ScatterRanges splits a prefix, and spreads its ranges over the nodes. The caller polls.
+	ScatterRanges(ctx context.Context, in *ScatterRangesRequest, opts ...grpc.CallOption) (*JobProgress, error)
+	// SetRule creates or replaces a placement rule. FailedPrecondition: too few nodes can meet it, it has a
+	// risk that was not accepted, or the cluster version is below 8. So it is for the next two calls.
+	SetRule(ctx context.Context, in *SetRuleRequest, opts ...grpc.CallOption) (*PlacementChange, error)
+	// RemoveRule gives a rule's keys back to the rule of the next shorter prefix. NotFound: no such rule.
+	RemoveRule(ctx context.Context, in *RemoveRuleRequest, opts ...grpc.CallOption) (*PlacementChange, error)
+	// LabelNode changes the labels of a member. NotFound: no such node.
+	LabelNode(ctx context.Context, in *LabelNodeRequest, opts ...grpc.CallOption) (*PlacementChange, error)
+	// ListRules returns the rules, and how far the ranges obey them. It needs no quorum.
+	ListRules(ctx context.Context, in *ListRulesRequest, opts ...grpc.CallOption) (*ListRulesResponse, error)
 	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
 	// with its stream. NotFound: no such range.
 	CheckRanges(ctx context.Context, in *CheckRangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CheckRangesResponse], error)
@@ -338,6 +354,56 @@ func (c *adminClient) CancelJob(ctx context.Context, in *CancelJobRequest, opts 
 	return out, nil
 }
 
+func (c *adminClient) ScatterRanges(ctx context.Context, in *ScatterRangesRequest, opts ...grpc.CallOption) (*JobProgress, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(JobProgress)
+	err := c.cc.Invoke(ctx, Admin_ScatterRanges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetRule(ctx context.Context, in *SetRuleRequest, opts ...grpc.CallOption) (*PlacementChange, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlacementChange)
+	err := c.cc.Invoke(ctx, Admin_SetRule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) RemoveRule(ctx context.Context, in *RemoveRuleRequest, opts ...grpc.CallOption) (*PlacementChange, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlacementChange)
+	err := c.cc.Invoke(ctx, Admin_RemoveRule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) LabelNode(ctx context.Context, in *LabelNodeRequest, opts ...grpc.CallOption) (*PlacementChange, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlacementChange)
+	err := c.cc.Invoke(ctx, Admin_LabelNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListRules(ctx context.Context, in *ListRulesRequest, opts ...grpc.CallOption) (*ListRulesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRulesResponse)
+	err := c.cc.Invoke(ctx, Admin_ListRules_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) CheckRanges(ctx context.Context, in *CheckRangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CheckRangesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[1], Admin_CheckRanges_FullMethodName, cOpts...)
@@ -485,6 +551,17 @@ type AdminServer interface {
 	UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error)
 	// CancelJob cancels a job of the planner.
 	CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error)
+	// ScatterRanges splits a prefix, and spreads its ranges over the nodes. The caller polls.
+	ScatterRanges(context.Context, *ScatterRangesRequest) (*JobProgress, error)
+	// SetRule creates or replaces a placement rule. FailedPrecondition: too few nodes can meet it, it has a
+	// risk that was not accepted, or the cluster version is below 8. So it is for the next two calls.
+	SetRule(context.Context, *SetRuleRequest) (*PlacementChange, error)
+	// RemoveRule gives a rule's keys back to the rule of the next shorter prefix. NotFound: no such rule.
+	RemoveRule(context.Context, *RemoveRuleRequest) (*PlacementChange, error)
+	// LabelNode changes the labels of a member. NotFound: no such node.
+	LabelNode(context.Context, *LabelNodeRequest) (*PlacementChange, error)
+	// ListRules returns the rules, and how far the ranges obey them. It needs no quorum.
+	ListRules(context.Context, *ListRulesRequest) (*ListRulesResponse, error)
 	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
 	// with its stream. NotFound: no such range.
 	CheckRanges(*CheckRangesRequest, grpc.ServerStreamingServer[CheckRangesResponse]) error
@@ -571,6 +648,21 @@ func (UnimplementedAdminServer) UndrainNode(context.Context, *UndrainNodeRequest
 }
 func (UnimplementedAdminServer) CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelJob not implemented")
+}
+func (UnimplementedAdminServer) ScatterRanges(context.Context, *ScatterRangesRequest) (*JobProgress, error) {
+	return nil, status.Error(codes.Unimplemented, "method ScatterRanges not implemented")
+}
+func (UnimplementedAdminServer) SetRule(context.Context, *SetRuleRequest) (*PlacementChange, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetRule not implemented")
+}
+func (UnimplementedAdminServer) RemoveRule(context.Context, *RemoveRuleRequest) (*PlacementChange, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveRule not implemented")
+}
+func (UnimplementedAdminServer) LabelNode(context.Context, *LabelNodeRequest) (*PlacementChange, error) {
+	return nil, status.Error(codes.Unimplemented, "method LabelNode not implemented")
+}
+func (UnimplementedAdminServer) ListRules(context.Context, *ListRulesRequest) (*ListRulesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRules not implemented")
 }
 func (UnimplementedAdminServer) CheckRanges(*CheckRangesRequest, grpc.ServerStreamingServer[CheckRangesResponse]) error {
 	return status.Error(codes.Unimplemented, "method CheckRanges not implemented")
@@ -952,6 +1044,96 @@ func _Admin_CancelJob_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ScatterRanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ScatterRangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ScatterRanges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ScatterRanges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ScatterRanges(ctx, req.(*ScatterRangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetRule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetRuleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetRule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetRule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetRule(ctx, req.(*SetRuleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_RemoveRule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveRuleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RemoveRule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RemoveRule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RemoveRule(ctx, req.(*RemoveRuleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_LabelNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LabelNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).LabelNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_LabelNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).LabelNode(ctx, req.(*LabelNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListRules_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRulesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListRules(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListRules_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListRules(ctx, req.(*ListRulesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_CheckRanges_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(CheckRangesRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -1167,6 +1349,26 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelJob",
 			Handler:    _Admin_CancelJob_Handler,
+		},
+		{
+			MethodName: "ScatterRanges",
+			Handler:    _Admin_ScatterRanges_Handler,
+		},
+		{
+			MethodName: "SetRule",
+			Handler:    _Admin_SetRule_Handler,
+		},
+		{
+			MethodName: "RemoveRule",
+			Handler:    _Admin_RemoveRule_Handler,
+		},
+		{
+			MethodName: "LabelNode",
+			Handler:    _Admin_LabelNode_Handler,
+		},
+		{
+			MethodName: "ListRules",
+			Handler:    _Admin_ListRules_Handler,
 		},
 		{
 			MethodName: "Usage",

@@ -72,7 +72,7 @@ func (x JobProgress_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobProgress_State.Descriptor instead.
 func (JobProgress_State) EnumDescriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{9, 0}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{10, 0}
 }
 
 // ClusterSettings are the replicated settings. In SetSettings, an absent field is unchanged.
@@ -81,7 +81,8 @@ type ClusterSettings struct {
 	// replicas is the most voters that a range gets. It is absent from a response if it is unknown.
 	Replicas *uint32 `protobuf:"varint,1,opt,name=replicas,proto3,oneof" json:"replicas,omitempty"`
 	// replicas_auto is one replica for each member, up to five. replicas is then 5, or absent from a request.
-	ReplicasAuto  *bool   `protobuf:"varint,7,opt,name=replicas_auto,json=replicasAuto,proto3,oneof" json:"replicas_auto,omitempty"`
+	ReplicasAuto *bool `protobuf:"varint,7,opt,name=replicas_auto,json=replicasAuto,proto3,oneof" json:"replicas_auto,omitempty"`
+	// range_max_bytes is 0 for off.
 	RangeMaxBytes *uint64 `protobuf:"varint,2,opt,name=range_max_bytes,json=rangeMaxBytes,proto3,oneof" json:"range_max_bytes,omitempty"`
 	// merge_after_ms and repair_after_ms are 0 for off.
 	MergeAfterMs  *uint64 `protobuf:"varint,3,opt,name=merge_after_ms,json=mergeAfterMs,proto3,oneof" json:"merge_after_ms,omitempty"`
@@ -476,13 +477,15 @@ func (x *SettingsResponse) GetStale() bool {
 // In each of the next four requests, poll asks for the progress of work that the same request
 // has started. Work that was cancelled meanwhile is not started again.
 type MoveRangeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	FromNodeId    uint64                 `protobuf:"varint,2,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
-	ToNodeId      uint64                 `protobuf:"varint,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	Poll          bool                   `protobuf:"varint,4,opt,name=poll,proto3" json:"poll,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	RangeId    uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	FromNodeId uint64                 `protobuf:"varint,2,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
+	ToNodeId   uint64                 `protobuf:"varint,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
+	Poll       bool                   `protobuf:"varint,4,opt,name=poll,proto3" json:"poll,omitempty"`
+	// allow_fewer_failures accepts that the range then survives the loss of fewer zones.
+	AllowFewerFailures bool `protobuf:"varint,5,opt,name=allow_fewer_failures,json=allowFewerFailures,proto3" json:"allow_fewer_failures,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *MoveRangeRequest) Reset() {
@@ -539,6 +542,13 @@ func (x *MoveRangeRequest) GetToNodeId() uint64 {
 func (x *MoveRangeRequest) GetPoll() bool {
 	if x != nil {
 		return x.Poll
+	}
+	return false
+}
+
+func (x *MoveRangeRequest) GetAllowFewerFailures() bool {
+	if x != nil {
+		return x.AllowFewerFailures
 	}
 	return false
 }
@@ -606,11 +616,14 @@ func (x *MergeRangeRequest) GetPoll() bool {
 }
 
 type DrainNodeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Poll          bool                   `protobuf:"varint,2,opt,name=poll,proto3" json:"poll,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Poll   bool                   `protobuf:"varint,2,opt,name=poll,proto3" json:"poll,omitempty"`
+	// allow_fewer_failures accepts that ranges then survive the loss of fewer zones.
+	AllowFewerFailures bool `protobuf:"varint,3,opt,name=allow_fewer_failures,json=allowFewerFailures,proto3" json:"allow_fewer_failures,omitempty"`
+	DryRun             bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *DrainNodeRequest) Reset() {
@@ -657,6 +670,90 @@ func (x *DrainNodeRequest) GetPoll() bool {
 	return false
 }
 
+func (x *DrainNodeRequest) GetAllowFewerFailures() bool {
+	if x != nil {
+		return x.AllowFewerFailures
+	}
+	return false
+}
+
+func (x *DrainNodeRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+// ScatterRangesRequest names a prefix, and into how many ranges it is split. 0 lets the server choose.
+type ScatterRangesRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Prefix []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Ranges uint32                 `protobuf:"varint,2,opt,name=ranges,proto3" json:"ranges,omitempty"`
+	Poll   bool                   `protobuf:"varint,3,opt,name=poll,proto3" json:"poll,omitempty"`
+	// boundaries, if there are any, are the keys at which it is split, for a prefix that is still to be loaded.
+	Boundaries    [][]byte `protobuf:"bytes,4,rep,name=boundaries,proto3" json:"boundaries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScatterRangesRequest) Reset() {
+	*x = ScatterRangesRequest{}
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScatterRangesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScatterRangesRequest) ProtoMessage() {}
+
+func (x *ScatterRangesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScatterRangesRequest.ProtoReflect.Descriptor instead.
+func (*ScatterRangesRequest) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ScatterRangesRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *ScatterRangesRequest) GetRanges() uint32 {
+	if x != nil {
+		return x.Ranges
+	}
+	return 0
+}
+
+func (x *ScatterRangesRequest) GetPoll() bool {
+	if x != nil {
+		return x.Poll
+	}
+	return false
+}
+
+func (x *ScatterRangesRequest) GetBoundaries() [][]byte {
+	if x != nil {
+		return x.Boundaries
+	}
+	return nil
+}
+
 type RebalanceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Poll          bool                   `protobuf:"varint,1,opt,name=poll,proto3" json:"poll,omitempty"`
@@ -666,7 +763,7 @@ type RebalanceRequest struct {
 
 func (x *RebalanceRequest) Reset() {
 	*x = RebalanceRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[8]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +775,7 @@ func (x *RebalanceRequest) String() string {
 func (*RebalanceRequest) ProtoMessage() {}
 
 func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[8]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +788,7 @@ func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{8}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RebalanceRequest) GetPoll() bool {
@@ -708,14 +805,16 @@ type JobProgress struct {
 	// job comes with STATE_RUNNING.
 	Job *PlannerJob `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	// message may explain STATE_CANCELLED.
-	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// preview comes with the first answer for a drain.
+	Preview       *PlacementPreview `protobuf:"bytes,4,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobProgress) Reset() {
 	*x = JobProgress{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[9]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +826,7 @@ func (x *JobProgress) String() string {
 func (*JobProgress) ProtoMessage() {}
 
 func (x *JobProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[9]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +839,7 @@ func (x *JobProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobProgress.ProtoReflect.Descriptor instead.
 func (*JobProgress) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{9}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JobProgress) GetState() JobProgress_State {
@@ -764,6 +863,13 @@ func (x *JobProgress) GetMessage() string {
 	return ""
 }
 
+func (x *JobProgress) GetPreview() *PlacementPreview {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
 // PlannerJob is work of the planner, or one step of a plan.
 type PlannerJob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -776,19 +882,23 @@ type PlannerJob struct {
 	NodeId       uint64 `protobuf:"varint,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	TargetNodeId uint64 `protobuf:"varint,5,opt,name=target_node_id,json=targetNodeId,proto3" json:"target_node_id,omitempty"`
 	// reason is "requested", "node-down", "corrupt", "drain", "replica-target", "zone", "bytes",
-	// "load", "disk-space", "merge", "copyset" or empty.
+	// "load", "disk-space", "merge", "copyset", "rule" or empty.
 	Reason          string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	RemainingBytes  uint64 `protobuf:"varint,7,opt,name=remaining_bytes,json=remainingBytes,proto3" json:"remaining_bytes,omitempty"`
 	RemainingRanges uint64 `protobuf:"varint,8,opt,name=remaining_ranges,json=remainingRanges,proto3" json:"remaining_ranges,omitempty"`
 	// blocked, if not empty, says why the job makes no progress.
-	Blocked       string `protobuf:"bytes,9,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	Blocked string `protobuf:"bytes,9,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	// detail gives the reason with its figures, and may be empty.
+	Detail string `protobuf:"bytes,10,opt,name=detail,proto3" json:"detail,omitempty"`
+	// total_bytes is what the job had to copy at first, or 0 if that is unknown.
+	TotalBytes    uint64 `protobuf:"varint,11,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlannerJob) Reset() {
 	*x = PlannerJob{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[10]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +910,7 @@ func (x *PlannerJob) String() string {
 func (*PlannerJob) ProtoMessage() {}
 
 func (x *PlannerJob) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[10]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +923,7 @@ func (x *PlannerJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannerJob.ProtoReflect.Descriptor instead.
 func (*PlannerJob) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{10}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PlannerJob) GetId() string {
@@ -879,6 +989,20 @@ func (x *PlannerJob) GetBlocked() string {
 	return ""
 }
 
+func (x *PlannerJob) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *PlannerJob) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
 type PlanRebalanceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -887,7 +1011,7 @@ type PlanRebalanceRequest struct {
 
 func (x *PlanRebalanceRequest) Reset() {
 	*x = PlanRebalanceRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[11]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -899,7 +1023,7 @@ func (x *PlanRebalanceRequest) String() string {
 func (*PlanRebalanceRequest) ProtoMessage() {}
 
 func (x *PlanRebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[11]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -912,7 +1036,7 @@ func (x *PlanRebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRebalanceRequest.ProtoReflect.Descriptor instead.
 func (*PlanRebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{11}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 type PlanRebalanceResponse struct {
@@ -926,7 +1050,7 @@ type PlanRebalanceResponse struct {
 
 func (x *PlanRebalanceResponse) Reset() {
 	*x = PlanRebalanceResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[12]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -938,7 +1062,7 @@ func (x *PlanRebalanceResponse) String() string {
 func (*PlanRebalanceResponse) ProtoMessage() {}
 
 func (x *PlanRebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[12]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -951,7 +1075,7 @@ func (x *PlanRebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRebalanceResponse.ProtoReflect.Descriptor instead.
 func (*PlanRebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{12}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PlanRebalanceResponse) GetSteps() []*PlannerJob {
@@ -977,7 +1101,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[13]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1113,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[13]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1126,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{13}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UndrainNodeRequest) GetNodeId() uint64 {
@@ -1020,7 +1144,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[14]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1156,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[14]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1169,7 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{14}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 type CancelJobRequest struct {
@@ -1057,7 +1181,7 @@ type CancelJobRequest struct {
 
 func (x *CancelJobRequest) Reset() {
 	*x = CancelJobRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[15]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1069,7 +1193,7 @@ func (x *CancelJobRequest) String() string {
 func (*CancelJobRequest) ProtoMessage() {}
 
 func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[15]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1082,7 +1206,7 @@ func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{15}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CancelJobRequest) GetId() string {
@@ -1100,7 +1224,7 @@ type CancelJobResponse struct {
 
 func (x *CancelJobResponse) Reset() {
 	*x = CancelJobResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1236,7 @@ func (x *CancelJobResponse) String() string {
 func (*CancelJobResponse) ProtoMessage() {}
 
 func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1249,7 @@ func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{16}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 type ClusterStatusRequest struct {
@@ -1136,7 +1260,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1272,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1285,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{17}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 // ClusterStatusResponse is the state of the cluster as one server sees it. An absent optional
@@ -1219,15 +1343,19 @@ type ClusterStatusResponse struct {
 	TenantMoves []*TenantMove `protobuf:"bytes,41,rep,name=tenant_moves,json=tenantMoves,proto3" json:"tenant_moves,omitempty"`
 	// tls has the members, then the standalone proxies. warnings need attention soon, but do not affect health.
 	// Releases up to 0.8.0 omit both.
-	Tls           []*ServerTLS `protobuf:"bytes,50,rep,name=tls,proto3" json:"tls,omitempty"`
-	Warnings      []*Problem   `protobuf:"bytes,51,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Tls      []*ServerTLS `protobuf:"bytes,50,rep,name=tls,proto3" json:"tls,omitempty"`
+	Warnings []*Problem   `protobuf:"bytes,51,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// rules is empty while the cluster has only a default rule without labels.
+	Rules []*RuleStatus `protobuf:"bytes,52,rep,name=rules,proto3" json:"rules,omitempty"`
+	// zone_failures_survived is how many zones can fail, whichever they are. It is absent in a cluster without zones.
+	ZoneFailuresSurvived *uint32 `protobuf:"varint,53,opt,name=zone_failures_survived,json=zoneFailuresSurvived,proto3,oneof" json:"zone_failures_survived,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1367,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1380,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{18}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ClusterStatusResponse) GetHealth() string {
@@ -1451,6 +1579,20 @@ func (x *ClusterStatusResponse) GetWarnings() []*Problem {
 	return nil
 }
 
+func (x *ClusterStatusResponse) GetRules() []*RuleStatus {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetZoneFailuresSurvived() uint32 {
+	if x != nil && x.ZoneFailuresSurvived != nil {
+		return *x.ZoneFailuresSurvived
+	}
+	return 0
+}
+
 type TenantMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -1461,7 +1603,7 @@ type TenantMove struct {
 
 func (x *TenantMove) Reset() {
 	*x = TenantMove{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1473,7 +1615,7 @@ func (x *TenantMove) String() string {
 func (*TenantMove) ProtoMessage() {}
 
 func (x *TenantMove) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1486,7 +1628,7 @@ func (x *TenantMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantMove.ProtoReflect.Descriptor instead.
 func (*TenantMove) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TenantMove) GetTenant() string {
@@ -1522,7 +1664,7 @@ type Bottleneck struct {
 
 func (x *Bottleneck) Reset() {
 	*x = Bottleneck{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1676,7 @@ func (x *Bottleneck) String() string {
 func (*Bottleneck) ProtoMessage() {}
 
 func (x *Bottleneck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1689,7 @@ func (x *Bottleneck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bottleneck.ProtoReflect.Descriptor instead.
 func (*Bottleneck) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Bottleneck) GetNodeId() uint64 {
@@ -1605,7 +1747,7 @@ type FenceStatus struct {
 
 func (x *FenceStatus) Reset() {
 	*x = FenceStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1759,7 @@ func (x *FenceStatus) String() string {
 func (*FenceStatus) ProtoMessage() {}
 
 func (x *FenceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1772,7 @@ func (x *FenceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceStatus.ProtoReflect.Descriptor instead.
 func (*FenceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{21}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FenceStatus) GetSequencerNodeId() uint64 {
@@ -1683,14 +1825,18 @@ type NodeStatus struct {
 	LoadPercent  *uint32 `protobuf:"varint,16,opt,name=load_percent,json=loadPercent,proto3,oneof" json:"load_percent,omitempty"`
 	LoadResource string  `protobuf:"bytes,17,opt,name=load_resource,json=loadResource,proto3" json:"load_resource,omitempty"`
 	// release is the version of Hawser that it last started with. Releases up to 0.7.0 omit it.
-	Release       string `protobuf:"bytes,18,opt,name=release,proto3" json:"release,omitempty"`
+	Release string `protobuf:"bytes,18,opt,name=release,proto3" json:"release,omitempty"`
+	// labels are written as "key=value", ascending, and include the zone.
+	Labels []string `protobuf:"bytes,19,rep,name=labels,proto3" json:"labels,omitempty"`
+	// incoming_bytes is the size of the copies that it has not received in full. They are no part of bytes.
+	IncomingBytes *uint64 `protobuf:"varint,20,opt,name=incoming_bytes,json=incomingBytes,proto3,oneof" json:"incoming_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1702,7 +1848,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1715,7 +1861,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{22}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NodeStatus) GetNodeId() uint64 {
@@ -1844,6 +1990,20 @@ func (x *NodeStatus) GetRelease() string {
 	return ""
 }
 
+func (x *NodeStatus) GetLabels() []string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetIncomingBytes() uint64 {
+	if x != nil && x.IncomingBytes != nil {
+		return *x.IncomingBytes
+	}
+	return 0
+}
+
 // Problem is something that an operator should look at.
 type Problem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1869,7 +2029,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1881,7 +2041,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1894,7 +2054,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{23}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Problem) GetKind() string {
@@ -1957,7 +2117,7 @@ var File_proto_adminpb_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\x1a\x17proto/adminpb/tls.proto\"\x8d\a\n" +
+	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\x1a\x19proto/adminpb/rules.proto\x1a\x17proto/adminpb/tls.proto\"\x8d\a\n" +
 	"\x0fClusterSettings\x12\x1f\n" +
 	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x88\x01\x01\x12(\n" +
 	"\rreplicas_auto\x18\a \x01(\bH\x01R\freplicasAuto\x88\x01\x01\x12+\n" +
@@ -2016,33 +2176,44 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x11allow_single_copy\x18\x02 \x01(\bR\x0fallowSingleCopy\"e\n" +
 	"\x10SettingsResponse\x12;\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1f.hawser.adminpb.ClusterSettingsR\bsettings\x12\x14\n" +
-	"\x05stale\x18\x02 \x01(\bR\x05stale\"\x81\x01\n" +
+	"\x05stale\x18\x02 \x01(\bR\x05stale\"\xb3\x01\n" +
 	"\x10MoveRangeRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12 \n" +
 	"\ffrom_node_id\x18\x02 \x01(\x04R\n" +
 	"fromNodeId\x12\x1c\n" +
 	"\n" +
 	"to_node_id\x18\x03 \x01(\x04R\btoNodeId\x12\x12\n" +
-	"\x04poll\x18\x04 \x01(\bR\x04poll\"h\n" +
+	"\x04poll\x18\x04 \x01(\bR\x04poll\x120\n" +
+	"\x14allow_fewer_failures\x18\x05 \x01(\bR\x12allowFewerFailures\"h\n" +
 	"\x11MergeRangeRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12$\n" +
 	"\x0eright_range_id\x18\x02 \x01(\x04R\frightRangeId\x12\x12\n" +
-	"\x04poll\x18\x03 \x01(\bR\x04poll\"?\n" +
+	"\x04poll\x18\x03 \x01(\bR\x04poll\"\x8a\x01\n" +
 	"\x10DrainNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
-	"\x04poll\x18\x02 \x01(\bR\x04poll\"&\n" +
+	"\x04poll\x18\x02 \x01(\bR\x04poll\x120\n" +
+	"\x14allow_fewer_failures\x18\x03 \x01(\bR\x12allowFewerFailures\x12\x17\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"z\n" +
+	"\x14ScatterRangesRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x16\n" +
+	"\x06ranges\x18\x02 \x01(\rR\x06ranges\x12\x12\n" +
+	"\x04poll\x18\x03 \x01(\bR\x04poll\x12\x1e\n" +
+	"\n" +
+	"boundaries\x18\x04 \x03(\fR\n" +
+	"boundaries\"&\n" +
 	"\x10RebalanceRequest\x12\x12\n" +
-	"\x04poll\x18\x01 \x01(\bR\x04poll\"\xe6\x01\n" +
+	"\x04poll\x18\x01 \x01(\bR\x04poll\"\xa2\x02\n" +
 	"\vJobProgress\x127\n" +
 	"\x05state\x18\x01 \x01(\x0e2!.hawser.adminpb.JobProgress.StateR\x05state\x12,\n" +
 	"\x03job\x18\x02 \x01(\v2\x1a.hawser.adminpb.PlannerJobR\x03job\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"V\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12:\n" +
+	"\apreview\x18\x04 \x01(\v2 .hawser.adminpb.PlacementPreviewR\apreview\"V\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTATE_RUNNING\x10\x01\x12\x0e\n" +
 	"\n" +
 	"STATE_DONE\x10\x02\x12\x13\n" +
-	"\x0fSTATE_CANCELLED\x10\x03\"\x90\x02\n" +
+	"\x0fSTATE_CANCELLED\x10\x03\"\xc9\x02\n" +
 	"\n" +
 	"PlannerJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -2053,7 +2224,11 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12'\n" +
 	"\x0fremaining_bytes\x18\a \x01(\x04R\x0eremainingBytes\x12)\n" +
 	"\x10remaining_ranges\x18\b \x01(\x04R\x0fremainingRanges\x12\x18\n" +
-	"\ablocked\x18\t \x01(\tR\ablocked\"\x16\n" +
+	"\ablocked\x18\t \x01(\tR\ablocked\x12\x16\n" +
+	"\x06detail\x18\n" +
+	" \x01(\tR\x06detail\x12\x1f\n" +
+	"\vtotal_bytes\x18\v \x01(\x04R\n" +
+	"totalBytes\"\x16\n" +
 	"\x14PlanRebalanceRequest\"\xcb\x01\n" +
 	"\x15PlanRebalanceResponse\x120\n" +
 	"\x05steps\x18\x01 \x03(\v2\x1a.hawser.adminpb.PlannerJobR\x05steps\x12F\n" +
@@ -2068,8 +2243,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xde\n" +
-	"\n" +
+	"\x14ClusterStatusRequest\"\xe6\v\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -2103,14 +2277,17 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"bottleneck\x12=\n" +
 	"\ftenant_moves\x18) \x03(\v2\x1a.hawser.adminpb.TenantMoveR\vtenantMoves\x12+\n" +
 	"\x03tls\x182 \x03(\v2\x19.hawser.adminpb.ServerTLSR\x03tls\x123\n" +
-	"\bwarnings\x183 \x03(\v2\x17.hawser.adminpb.ProblemR\bwarningsB\b\n" +
+	"\bwarnings\x183 \x03(\v2\x17.hawser.adminpb.ProblemR\bwarnings\x120\n" +
+	"\x05rules\x184 \x03(\v2\x1a.hawser.adminpb.RuleStatusR\x05rules\x129\n" +
+	"\x16zone_failures_survived\x185 \x01(\rH\x06R\x14zoneFailuresSurvived\x88\x01\x01B\b\n" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
 	"\x05_jobsB\x19\n" +
 	"\x17_meta_failures_survivedB\x1a\n" +
 	"\x18_range_failures_survivedB\x12\n" +
-	"\x10_failures_wanted\"Z\n" +
+	"\x10_failures_wantedB\x19\n" +
+	"\x17_zone_failures_survived\"Z\n" +
 	"\n" +
 	"TenantMove\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x124\n" +
@@ -2126,7 +2303,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\vFenceStatus\x12*\n" +
 	"\x11sequencer_node_id\x18\x01 \x01(\x04R\x0fsequencerNodeId\x12.\n" +
 	"\x13predecessor_node_id\x18\x02 \x01(\x04R\x11predecessorNodeId\x12\x1b\n" +
-	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\x9d\x05\n" +
+	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\xf4\x05\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
@@ -2148,7 +2325,9 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\rclock_skew_ms\x18\x0f \x01(\x12H\x05R\vclockSkewMs\x88\x01\x01\x12&\n" +
 	"\fload_percent\x18\x10 \x01(\rH\x06R\vloadPercent\x88\x01\x01\x12#\n" +
 	"\rload_resource\x18\x11 \x01(\tR\floadResource\x12\x18\n" +
-	"\arelease\x18\x12 \x01(\tR\areleaseB\b\n" +
+	"\arelease\x18\x12 \x01(\tR\arelease\x12\x16\n" +
+	"\x06labels\x18\x13 \x03(\tR\x06labels\x12*\n" +
+	"\x0eincoming_bytes\x18\x14 \x01(\x04H\aR\rincomingBytes\x88\x01\x01B\b\n" +
 	"\x06_bytesB\x14\n" +
 	"\x12_writes_per_secondB\n" +
 	"\n" +
@@ -2158,7 +2337,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
 	"_disk_freeB\x10\n" +
 	"\x0e_clock_skew_msB\x0f\n" +
-	"\r_load_percent\"\xd6\x01\n" +
+	"\r_load_percentB\x11\n" +
+	"\x0f_incoming_bytes\"\xd6\x01\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bcritical\x18\x02 \x01(\bR\bcritical\x12\x18\n" +
@@ -2182,7 +2362,7 @@ func file_proto_adminpb_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_adminpb_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(JobProgress_State)(0),        // 0: hawser.adminpb.JobProgress.State
 	(*ClusterSettings)(nil),       // 1: hawser.adminpb.ClusterSettings
@@ -2193,53 +2373,58 @@ var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(*MoveRangeRequest)(nil),      // 6: hawser.adminpb.MoveRangeRequest
 	(*MergeRangeRequest)(nil),     // 7: hawser.adminpb.MergeRangeRequest
 	(*DrainNodeRequest)(nil),      // 8: hawser.adminpb.DrainNodeRequest
-	(*RebalanceRequest)(nil),      // 9: hawser.adminpb.RebalanceRequest
-	(*JobProgress)(nil),           // 10: hawser.adminpb.JobProgress
-	(*PlannerJob)(nil),            // 11: hawser.adminpb.PlannerJob
-	(*PlanRebalanceRequest)(nil),  // 12: hawser.adminpb.PlanRebalanceRequest
-	(*PlanRebalanceResponse)(nil), // 13: hawser.adminpb.PlanRebalanceResponse
-	(*UndrainNodeRequest)(nil),    // 14: hawser.adminpb.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),   // 15: hawser.adminpb.UndrainNodeResponse
-	(*CancelJobRequest)(nil),      // 16: hawser.adminpb.CancelJobRequest
-	(*CancelJobResponse)(nil),     // 17: hawser.adminpb.CancelJobResponse
-	(*ClusterStatusRequest)(nil),  // 18: hawser.adminpb.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 19: hawser.adminpb.ClusterStatusResponse
-	(*TenantMove)(nil),            // 20: hawser.adminpb.TenantMove
-	(*Bottleneck)(nil),            // 21: hawser.adminpb.Bottleneck
-	(*FenceStatus)(nil),           // 22: hawser.adminpb.FenceStatus
-	(*NodeStatus)(nil),            // 23: hawser.adminpb.NodeStatus
-	(*Problem)(nil),               // 24: hawser.adminpb.Problem
-	nil,                           // 25: hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	(*BackupStatus)(nil),          // 26: hawser.adminpb.BackupStatus
-	(*FollowStatus)(nil),          // 27: hawser.adminpb.FollowStatus
-	(*ScrubStatus)(nil),           // 28: hawser.adminpb.ScrubStatus
-	(*ServerTLS)(nil),             // 29: hawser.adminpb.ServerTLS
+	(*ScatterRangesRequest)(nil),  // 9: hawser.adminpb.ScatterRangesRequest
+	(*RebalanceRequest)(nil),      // 10: hawser.adminpb.RebalanceRequest
+	(*JobProgress)(nil),           // 11: hawser.adminpb.JobProgress
+	(*PlannerJob)(nil),            // 12: hawser.adminpb.PlannerJob
+	(*PlanRebalanceRequest)(nil),  // 13: hawser.adminpb.PlanRebalanceRequest
+	(*PlanRebalanceResponse)(nil), // 14: hawser.adminpb.PlanRebalanceResponse
+	(*UndrainNodeRequest)(nil),    // 15: hawser.adminpb.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),   // 16: hawser.adminpb.UndrainNodeResponse
+	(*CancelJobRequest)(nil),      // 17: hawser.adminpb.CancelJobRequest
+	(*CancelJobResponse)(nil),     // 18: hawser.adminpb.CancelJobResponse
+	(*ClusterStatusRequest)(nil),  // 19: hawser.adminpb.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil), // 20: hawser.adminpb.ClusterStatusResponse
+	(*TenantMove)(nil),            // 21: hawser.adminpb.TenantMove
+	(*Bottleneck)(nil),            // 22: hawser.adminpb.Bottleneck
+	(*FenceStatus)(nil),           // 23: hawser.adminpb.FenceStatus
+	(*NodeStatus)(nil),            // 24: hawser.adminpb.NodeStatus
+	(*Problem)(nil),               // 25: hawser.adminpb.Problem
+	nil,                           // 26: hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	(*PlacementPreview)(nil),      // 27: hawser.adminpb.PlacementPreview
+	(*BackupStatus)(nil),          // 28: hawser.adminpb.BackupStatus
+	(*FollowStatus)(nil),          // 29: hawser.adminpb.FollowStatus
+	(*ScrubStatus)(nil),           // 30: hawser.adminpb.ScrubStatus
+	(*ServerTLS)(nil),             // 31: hawser.adminpb.ServerTLS
+	(*RuleStatus)(nil),            // 32: hawser.adminpb.RuleStatus
 }
 var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ClusterSettings.tenant_defaults:type_name -> hawser.adminpb.TenantDefaults
 	1,  // 1: hawser.adminpb.SetSettingsRequest.settings:type_name -> hawser.adminpb.ClusterSettings
 	1,  // 2: hawser.adminpb.SettingsResponse.settings:type_name -> hawser.adminpb.ClusterSettings
 	0,  // 3: hawser.adminpb.JobProgress.state:type_name -> hawser.adminpb.JobProgress.State
-	11, // 4: hawser.adminpb.JobProgress.job:type_name -> hawser.adminpb.PlannerJob
-	11, // 5: hawser.adminpb.PlanRebalanceResponse.steps:type_name -> hawser.adminpb.PlannerJob
-	25, // 6: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	23, // 7: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
-	1,  // 8: hawser.adminpb.ClusterStatusResponse.settings:type_name -> hawser.adminpb.ClusterSettings
-	24, // 9: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
-	22, // 10: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
-	26, // 11: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
-	27, // 12: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
-	28, // 13: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
-	21, // 14: hawser.adminpb.ClusterStatusResponse.bottleneck:type_name -> hawser.adminpb.Bottleneck
-	20, // 15: hawser.adminpb.ClusterStatusResponse.tenant_moves:type_name -> hawser.adminpb.TenantMove
-	29, // 16: hawser.adminpb.ClusterStatusResponse.tls:type_name -> hawser.adminpb.ServerTLS
-	24, // 17: hawser.adminpb.ClusterStatusResponse.warnings:type_name -> hawser.adminpb.Problem
-	27, // 18: hawser.adminpb.TenantMove.status:type_name -> hawser.adminpb.FollowStatus
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	12, // 4: hawser.adminpb.JobProgress.job:type_name -> hawser.adminpb.PlannerJob
+	27, // 5: hawser.adminpb.JobProgress.preview:type_name -> hawser.adminpb.PlacementPreview
+	12, // 6: hawser.adminpb.PlanRebalanceResponse.steps:type_name -> hawser.adminpb.PlannerJob
+	26, // 7: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	24, // 8: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
+	1,  // 9: hawser.adminpb.ClusterStatusResponse.settings:type_name -> hawser.adminpb.ClusterSettings
+	25, // 10: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
+	23, // 11: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
+	28, // 12: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
+	29, // 13: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
+	30, // 14: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
+	22, // 15: hawser.adminpb.ClusterStatusResponse.bottleneck:type_name -> hawser.adminpb.Bottleneck
+	21, // 16: hawser.adminpb.ClusterStatusResponse.tenant_moves:type_name -> hawser.adminpb.TenantMove
+	31, // 17: hawser.adminpb.ClusterStatusResponse.tls:type_name -> hawser.adminpb.ServerTLS
+	25, // 18: hawser.adminpb.ClusterStatusResponse.warnings:type_name -> hawser.adminpb.Problem
+	32, // 19: hawser.adminpb.ClusterStatusResponse.rules:type_name -> hawser.adminpb.RuleStatus
+	29, // 20: hawser.adminpb.TenantMove.status:type_name -> hawser.adminpb.FollowStatus
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_cluster_proto_init() }
@@ -2250,18 +2435,19 @@ func file_proto_adminpb_cluster_proto_init() {
 	file_proto_adminpb_backupstatus_proto_init()
 	file_proto_adminpb_check_proto_init()
 	file_proto_adminpb_follow_proto_init()
+	file_proto_adminpb_rules_proto_init()
 	file_proto_adminpb_tls_proto_init()
 	file_proto_adminpb_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[1].OneofWrappers = []any{}
-	file_proto_adminpb_cluster_proto_msgTypes[18].OneofWrappers = []any{}
-	file_proto_adminpb_cluster_proto_msgTypes[22].OneofWrappers = []any{}
+	file_proto_adminpb_cluster_proto_msgTypes[19].OneofWrappers = []any{}
+	file_proto_adminpb_cluster_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_cluster_proto_rawDesc), len(file_proto_adminpb_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -802,8 +802,13 @@ type TopEntry struct {
 	IsRange bool   `protobuf:"varint,3,opt,name=is_range,json=isRange,proto3" json:"is_range,omitempty"`
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// user is empty while authentication is off.
-	User          string   `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
-	Traffic       *Traffic `protobuf:"bytes,6,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	User    string   `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
+	Traffic *Traffic `protobuf:"bytes,6,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	// range_id is the first range of a key or a prefix, which has ranges in all. leader is the name of the node that
+	// leads it, or is empty.
+	RangeId       uint64 `protobuf:"varint,7,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Ranges        uint64 `protobuf:"varint,8,opt,name=ranges,proto3" json:"ranges,omitempty"`
+	Leader        string `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -878,6 +883,27 @@ func (x *TopEntry) GetTraffic() *Traffic {
 		return x.Traffic
 	}
 	return nil
+}
+
+func (x *TopEntry) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *TopEntry) GetRanges() uint64 {
+	if x != nil {
+		return x.Ranges
+	}
+	return 0
+}
+
+func (x *TopEntry) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
 }
 
 type TopResponse struct {
@@ -1355,14 +1381,17 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\vORDER_WATCH\x10\x03\x12\x0f\n" +
 	"\vORDER_BYTES\x10\x04\x12\x0e\n" +
 	"\n" +
-	"ORDER_WORK\x10\x05\"\xb6\x01\n" +
+	"ORDER_WORK\x10\x05\"\x81\x02\n" +
 	"\bTopEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
 	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12\x19\n" +
 	"\bis_range\x18\x03 \x01(\bR\aisRange\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04user\x18\x05 \x01(\tR\x04user\x121\n" +
-	"\atraffic\x18\x06 \x01(\v2\x17.hawser.adminpb.TrafficR\atraffic\"\xee\x02\n" +
+	"\atraffic\x18\x06 \x01(\v2\x17.hawser.adminpb.TrafficR\atraffic\x12\x19\n" +
+	"\brange_id\x18\a \x01(\x04R\arangeId\x12\x16\n" +
+	"\x06ranges\x18\b \x01(\x04R\x06ranges\x12\x16\n" +
+	"\x06leader\x18\t \x01(\tR\x06leader\"\xee\x02\n" +
 	"\vTopResponse\x12-\n" +
 	"\x05total\x18\x01 \x01(\v2\x17.hawser.adminpb.TrafficR\x05total\x124\n" +
 	"\bprefixes\x18\x02 \x03(\v2\x18.hawser.adminpb.TopEntryR\bprefixes\x12,\n" +

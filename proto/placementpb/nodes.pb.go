@@ -346,8 +346,10 @@ type NodeLoad struct {
 	Utilization *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
 	// lagging_subscribers are behind with the feeds that the node serves: IDs of members, and hosts of proxies.
 	LaggingSubscribers []string `protobuf:"bytes,45,rep,name=lagging_subscribers,json=laggingSubscribers,proto3" json:"lagging_subscribers,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// disk_growth is as in hawser.adminpb.NodeInfo.
+	DiskGrowth    *int64 `protobuf:"zigzag64,46,opt,name=disk_growth,json=diskGrowth,proto3,oneof" json:"disk_growth,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeLoad) Reset() {
@@ -511,6 +513,13 @@ func (x *NodeLoad) GetLaggingSubscribers() []string {
 		return x.LaggingSubscribers
 	}
 	return nil
+}
+
+func (x *NodeLoad) GetDiskGrowth() int64 {
+	if x != nil && x.DiskGrowth != nil {
+		return *x.DiskGrowth
+	}
+	return 0
 }
 
 // LedRange is a range and the Raft term in which it is led.
@@ -720,7 +729,7 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"maxVersion\"2\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterIdJ\x04\b\x02\x10\x03\"\x92\a\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterIdJ\x04\b\x02\x10\x03\"\xc8\a\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
@@ -745,8 +754,11 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\fdisk_reserve\x18< \x01(\x04R\vdiskReserve\x12'\n" +
 	"\rclock_skew_ms\x18\x1e \x01(\x12H\x00R\vclockSkewMs\x88\x01\x01\x12A\n" +
 	"\vutilization\x18( \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilization\x12/\n" +
-	"\x13lagging_subscribers\x18- \x03(\tR\x12laggingSubscribersB\x10\n" +
-	"\x0e_clock_skew_msJ\x04\b)\x10*\"X\n" +
+	"\x13lagging_subscribers\x18- \x03(\tR\x12laggingSubscribers\x12$\n" +
+	"\vdisk_growth\x18. \x01(\x12H\x01R\n" +
+	"diskGrowth\x88\x01\x01B\x10\n" +
+	"\x0e_clock_skew_msB\x0e\n" +
+	"\f_disk_growthJ\x04\b)\x10*\"X\n" +
 	"\bLedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +

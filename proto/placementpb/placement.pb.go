@@ -6576,8 +6576,12 @@ type Node struct {
 	// meta_replica is the id of its replica of the meta group. It is 0 until the members
 	// first change; the id is then its position among the nodes, from 1.
 	MetaReplica uint64 `protobuf:"varint,71,opt,name=meta_replica,json=metaReplica,proto3" json:"meta_replica,omitempty"`
-	// zone is its --zone label. A range's replicas are spread over zones.
+	// zone is its label of that name. A range's replicas are spread over zones.
 	Zone string `protobuf:"bytes,80,opt,name=zone,proto3" json:"zone,omitempty"`
+	// labels are its other labels, ascending by key.
+	Labels []*Label `protobuf:"bytes,82,rep,name=labels,proto3" json:"labels,omitempty"`
+	// configured_labels are those that it last started with, the zone included. An operator may have changed them since.
+	ConfiguredLabels []*Label `protobuf:"bytes,83,rep,name=configured_labels,json=configuredLabels,proto3" json:"configured_labels,omitempty"`
 	// draining: it gives up its replicas of ranges and receives none.
 	Draining bool `protobuf:"varint,81,opt,name=draining,proto3" json:"draining,omitempty"`
 	// auto_promote: the learner has added itself, and the sequencer promotes it.
@@ -6680,6 +6684,20 @@ func (x *Node) GetZone() string {
 		return x.Zone
 	}
 	return ""
+}
+
+func (x *Node) GetLabels() []*Label {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Node) GetConfiguredLabels() []*Label {
+	if x != nil {
+		return x.ConfiguredLabels
+	}
+	return nil
 }
 
 func (x *Node) GetDraining() bool {
@@ -6849,9 +6867,11 @@ func (x *MembershipHeader) GetFormerVoters() uint32 {
 
 // Configuration is what operators have set in a cluster, as backups keep it.
 type Configuration struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Settings      *Settings              `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
-	Policy        *Policy                `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Settings *Settings              `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	Policy   *Policy                `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
+	// boundaries are the keys at which operators have split ranges, ascending.
+	Boundaries    [][]byte `protobuf:"bytes,3,rep,name=boundaries,proto3" json:"boundaries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6900,6 +6920,13 @@ func (x *Configuration) GetPolicy() *Policy {
 	return nil
 }
 
+func (x *Configuration) GetBoundaries() [][]byte {
+	if x != nil {
+		return x.Boundaries
+	}
+	return nil
+}
+
 // PlacementResult answers PlacementRequest when what it proposed is committed.
 type PlacementResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6915,7 +6942,13 @@ type PlacementResult struct {
 	// plan answers ACTION_PLAN.
 	Plan []*PlacementJob `protobuf:"bytes,8,rep,name=plan,proto3" json:"plan,omitempty"`
 	// status answers ACTION_STATUS and ACTION_SET.
-	Status        *PlacementStatus `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"`
+	Status *PlacementStatus `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"`
+	// preview answers the first request for a drain, and a change of rules or labels.
+	Preview *Preview `protobuf:"bytes,10,opt,name=preview,proto3" json:"preview,omitempty"`
+	// risks come with PLACEMENT_OUTCOME_RISKY, and with a dry run.
+	Risks []*Risk `protobuf:"bytes,11,rep,name=risks,proto3" json:"risks,omitempty"`
+	// explanations answer ACTION_EXPLAIN, in sentences.
+	Explanations  []string `protobuf:"bytes,12,rep,name=explanations,proto3" json:"explanations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7002,6 +7035,27 @@ func (x *PlacementResult) GetPlan() []*PlacementJob {
 func (x *PlacementResult) GetStatus() *PlacementStatus {
 	if x != nil {
 		return x.Status
+	}
+	return nil
+}
+
+func (x *PlacementResult) GetPreview() *Preview {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
+func (x *PlacementResult) GetRisks() []*Risk {
+	if x != nil {
+		return x.Risks
+	}
+	return nil
+}
+
+func (x *PlacementResult) GetExplanations() []string {
+	if x != nil {
+		return x.Explanations
 	}
 	return nil
 }
@@ -10592,7 +10646,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a\x1dproto/placementpb/clock.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xe6\x13\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a\x1dproto/placementpb/clock.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xe6\x13\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -11033,7 +11087,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06alarms\x18\x05 \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\"V\n" +
 	"\vAlarmChange\x12/\n" +
 	"\x05alarm\x18\x01 \x01(\v2\x19.hawser.placementpb.AlarmR\x05alarm\x12\x16\n" +
-	"\x06disarm\x18\x02 \x01(\bR\x06disarm\"\xf5\x02\n" +
+	"\x06disarm\x18\x02 \x01(\bR\x06disarm\"\xf0\x03\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -11044,7 +11098,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vincarnation\x18\x06 \x01(\fR\vincarnation\x122\n" +
 	"\x04role\x18F \x01(\x0e2\x1e.hawser.placementpb.MemberRoleR\x04role\x12!\n" +
 	"\fmeta_replica\x18G \x01(\x04R\vmetaReplica\x12\x12\n" +
-	"\x04zone\x18P \x01(\tR\x04zone\x12\x1a\n" +
+	"\x04zone\x18P \x01(\tR\x04zone\x121\n" +
+	"\x06labels\x18R \x03(\v2\x19.hawser.placementpb.LabelR\x06labels\x12F\n" +
+	"\x11configured_labels\x18S \x03(\v2\x19.hawser.placementpb.LabelR\x10configuredLabels\x12\x1a\n" +
 	"\bdraining\x18Q \x01(\bR\bdraining\x12!\n" +
 	"\fauto_promote\x18Z \x01(\bR\vautoPromote\x12\x1c\n" +
 	"\tsuccessor\x18[ \x01(\x04R\tsuccessor\"x\n" +
@@ -11059,10 +11115,13 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x11next_meta_replica\x18\x03 \x01(\x04R\x0fnextMetaReplica\x12\x18\n" +
 	"\aremoved\x18\x04 \x03(\x04R\aremoved\x128\n" +
 	"\bsettings\x18\x05 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x12#\n" +
-	"\rformer_voters\x18\x06 \x01(\rR\fformerVoters\"}\n" +
+	"\rformer_voters\x18\x06 \x01(\rR\fformerVoters\"\x9d\x01\n" +
 	"\rConfiguration\x128\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x122\n" +
-	"\x06policy\x18\x02 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\"\xfd\x02\n" +
+	"\x06policy\x18\x02 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x12\x1e\n" +
+	"\n" +
+	"boundaries\x18\x03 \x03(\fR\n" +
+	"boundaries\"\x88\x04\n" +
 	"\x0fPlacementResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
@@ -11071,7 +11130,11 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x122\n" +
 	"\x03job\x18\a \x01(\v2 .hawser.placementpb.PlacementJobR\x03job\x124\n" +
 	"\x04plan\x18\b \x03(\v2 .hawser.placementpb.PlacementJobR\x04plan\x12;\n" +
-	"\x06status\x18\t \x01(\v2#.hawser.placementpb.PlacementStatusR\x06statusJ\x04\b\x04\x10\x05\"\xb0\x03\n" +
+	"\x06status\x18\t \x01(\v2#.hawser.placementpb.PlacementStatusR\x06status\x125\n" +
+	"\apreview\x18\n" +
+	" \x01(\v2\x1b.hawser.placementpb.PreviewR\apreview\x12.\n" +
+	"\x05risks\x18\v \x03(\v2\x18.hawser.placementpb.RiskR\x05risks\x12\"\n" +
+	"\fexplanations\x18\f \x03(\tR\fexplanationsJ\x04\b\x04\x10\x05\"\xb0\x03\n" +
 	"\rMemberRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12@\n" +
 	"\x06action\x18\x02 \x01(\x0e2(.hawser.placementpb.MemberRequest.ActionR\x06action\x12\x17\n" +
@@ -11601,17 +11664,20 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*UpgradeBlocker)(nil),          // 149: hawser.placementpb.UpgradeBlocker
 	(*TenantChange)(nil),            // 150: hawser.placementpb.TenantChange
 	(*Tenant)(nil),                  // 151: hawser.placementpb.Tenant
-	(*Settings)(nil),                // 152: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 153: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 154: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 155: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 156: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 157: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 158: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 159: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 160: hawser.placementpb.FastRanges
-	(*RevisionTimes)(nil),           // 161: hawser.placementpb.RevisionTimes
-	(*PolicyChange)(nil),            // 162: hawser.placementpb.PolicyChange
+	(*Label)(nil),                   // 152: hawser.placementpb.Label
+	(*Settings)(nil),                // 153: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 154: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 155: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 156: hawser.placementpb.PlacementStatus
+	(*Preview)(nil),                 // 157: hawser.placementpb.Preview
+	(*Risk)(nil),                    // 158: hawser.placementpb.Risk
+	(*rangepb.ReplicaChange)(nil),   // 159: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 160: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 161: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 162: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 163: hawser.placementpb.FastRanges
+	(*RevisionTimes)(nil),           // 164: hawser.placementpb.RevisionTimes
+	(*PolicyChange)(nil),            // 165: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	123, // 0: hawser.placementpb.ToSequencer.clock:type_name -> hawser.placementpb.ClockReading
@@ -11765,97 +11831,101 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	68,  // 148: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
 	67,  // 149: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
 	5,   // 150: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	72,  // 151: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	74,  // 152: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	152, // 153: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	152, // 154: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	144, // 155: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 156: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	153, // 157: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	154, // 158: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	154, // 159: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	155, // 160: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 161: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 162: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 163: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	79,  // 164: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	7,   // 165: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	156, // 166: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	80,  // 167: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	139, // 168: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	157, // 169: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	139, // 170: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 171: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	72,  // 172: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 173: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 174: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	28,  // 175: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 176: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 177: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	93,  // 178: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 179: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	158, // 180: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	97,  // 181: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	26,  // 182: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	115, // 183: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 184: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 185: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
-	98,  // 186: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 187: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 188: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	146, // 189: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	107, // 190: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	115, // 191: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 192: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 193: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	102, // 194: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	103, // 195: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	104, // 196: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	105, // 197: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	106, // 198: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	107, // 199: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	108, // 200: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	109, // 201: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	110, // 202: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	48,  // 203: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	140, // 204: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	71,  // 205: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	111, // 206: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	112, // 207: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	113, // 208: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	72,  // 209: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	73,  // 210: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	83,  // 211: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	147, // 212: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	159, // 213: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	160, // 214: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	133, // 215: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	161, // 216: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
-	142, // 217: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	143, // 218: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	162, // 219: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	100, // 220: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	148, // 221: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	139, // 222: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	72,  // 223: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	28,  // 224: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 225: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	139, // 226: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 227: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	109, // 228: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
-	115, // 229: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	116, // 230: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	114, // 231: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	139, // 232: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 233: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	122, // 234: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	73,  // 235: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	121, // 236: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	237, // [237:237] is the sub-list for method output_type
-	237, // [237:237] is the sub-list for method input_type
-	237, // [237:237] is the sub-list for extension type_name
-	237, // [237:237] is the sub-list for extension extendee
-	0,   // [0:237] is the sub-list for field type_name
+	152, // 151: hawser.placementpb.Node.labels:type_name -> hawser.placementpb.Label
+	152, // 152: hawser.placementpb.Node.configured_labels:type_name -> hawser.placementpb.Label
+	72,  // 153: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	74,  // 154: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	153, // 155: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	153, // 156: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	144, // 157: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 158: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	154, // 159: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	155, // 160: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	155, // 161: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	156, // 162: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	157, // 163: hawser.placementpb.PlacementResult.preview:type_name -> hawser.placementpb.Preview
+	158, // 164: hawser.placementpb.PlacementResult.risks:type_name -> hawser.placementpb.Risk
+	6,   // 165: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 166: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 167: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	79,  // 168: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	7,   // 169: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	159, // 170: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	80,  // 171: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	139, // 172: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	160, // 173: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	139, // 174: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 175: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	72,  // 176: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 177: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 178: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	28,  // 179: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 180: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 181: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	93,  // 182: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 183: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	161, // 184: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	97,  // 185: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	26,  // 186: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	115, // 187: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 188: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 189: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
+	98,  // 190: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 191: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 192: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	146, // 193: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	107, // 194: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	115, // 195: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 196: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 197: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	102, // 198: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	103, // 199: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	104, // 200: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	105, // 201: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	106, // 202: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	107, // 203: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	108, // 204: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	109, // 205: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	110, // 206: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	48,  // 207: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	140, // 208: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	71,  // 209: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	111, // 210: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	112, // 211: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	113, // 212: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	72,  // 213: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	73,  // 214: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	83,  // 215: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	147, // 216: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	162, // 217: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	163, // 218: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	133, // 219: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	164, // 220: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
+	142, // 221: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	143, // 222: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	165, // 223: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	100, // 224: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	148, // 225: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	139, // 226: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	72,  // 227: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	28,  // 228: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 229: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	139, // 230: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 231: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	109, // 232: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	115, // 233: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	116, // 234: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	114, // 235: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	139, // 236: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 237: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	122, // 238: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	73,  // 239: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	121, // 240: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	241, // [241:241] is the sub-list for method output_type
+	241, // [241:241] is the sub-list for method input_type
+	241, // [241:241] is the sub-list for extension type_name
+	241, // [241:241] is the sub-list for extension extendee
+	0,   // [0:241] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -11873,6 +11943,7 @@ func file_proto_placementpb_placement_proto_init() {
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_policy_proto_init()
+	file_proto_placementpb_rules_proto_init()
 	file_proto_placementpb_tenant_proto_init()
 	file_proto_placementpb_version_proto_init()
 	file_proto_placementpb_placement_proto_msgTypes[0].OneofWrappers = []any{

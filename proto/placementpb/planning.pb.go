@@ -43,6 +43,8 @@ const (
 	// In answer to a poll: this sequencer does not know the work, because an earlier one had
 	// it in memory only. The caller sends the request again.
 	PlacementOutcome_PLACEMENT_OUTCOME_UNKNOWN PlacementOutcome = 6
+	// The request has risks that were not accepted, and nothing has changed.
+	PlacementOutcome_PLACEMENT_OUTCOME_RISKY PlacementOutcome = 7
 )
 
 // Enum value maps for PlacementOutcome.
@@ -55,6 +57,7 @@ var (
 		4: "PLACEMENT_OUTCOME_IMPOSSIBLE",
 		5: "PLACEMENT_OUTCOME_CANCELLED",
 		6: "PLACEMENT_OUTCOME_UNKNOWN",
+		7: "PLACEMENT_OUTCOME_RISKY",
 	}
 	PlacementOutcome_value = map[string]int32{
 		"PLACEMENT_OUTCOME_DONE":       0,
@@ -64,6 +67,7 @@ var (
 		"PLACEMENT_OUTCOME_IMPOSSIBLE": 4,
 		"PLACEMENT_OUTCOME_CANCELLED":  5,
 		"PLACEMENT_OUTCOME_UNKNOWN":    6,
+		"PLACEMENT_OUTCOME_RISKY":      7,
 	}
 )
 
@@ -114,6 +118,17 @@ const (
 	PlacementRequest_ACTION_REBALANCE PlacementRequest_Action = 7
 	// ACTION_CANCEL cancels job_id.
 	PlacementRequest_ACTION_CANCEL PlacementRequest_Action = 8
+	// ACTION_SET_RULE stores rule. ACTION_REMOVE_RULE removes the one with its name.
+	PlacementRequest_ACTION_SET_RULE    PlacementRequest_Action = 9
+	PlacementRequest_ACTION_REMOVE_RULE PlacementRequest_Action = 10
+	// ACTION_LABEL gives node_id the labels, and removes those whose value is empty.
+	PlacementRequest_ACTION_LABEL PlacementRequest_Action = 11
+	// ACTION_SCATTER spreads the ranges that lie between start and end evenly over their members.
+	PlacementRequest_ACTION_SCATTER PlacementRequest_Action = 12
+	// ACTION_EXPLAIN says what the planner does with range_id, and why.
+	PlacementRequest_ACTION_EXPLAIN PlacementRequest_Action = 13
+	// ACTION_SPLIT_BY_LOAD has range_id split where its load is halved.
+	PlacementRequest_ACTION_SPLIT_BY_LOAD PlacementRequest_Action = 14
 	// ACTION_SET_POLICY changes a quota or limit.
 	PlacementRequest_ACTION_SET_POLICY PlacementRequest_Action = 30
 )
@@ -130,19 +145,31 @@ var (
 		6:  "ACTION_PLAN",
 		7:  "ACTION_REBALANCE",
 		8:  "ACTION_CANCEL",
+		9:  "ACTION_SET_RULE",
+		10: "ACTION_REMOVE_RULE",
+		11: "ACTION_LABEL",
+		12: "ACTION_SCATTER",
+		13: "ACTION_EXPLAIN",
+		14: "ACTION_SPLIT_BY_LOAD",
 		30: "ACTION_SET_POLICY",
 	}
 	PlacementRequest_Action_value = map[string]int32{
-		"ACTION_STATUS":     0,
-		"ACTION_SET":        1,
-		"ACTION_MOVE":       2,
-		"ACTION_MERGE":      3,
-		"ACTION_DRAIN":      4,
-		"ACTION_UNDRAIN":    5,
-		"ACTION_PLAN":       6,
-		"ACTION_REBALANCE":  7,
-		"ACTION_CANCEL":     8,
-		"ACTION_SET_POLICY": 30,
+		"ACTION_STATUS":        0,
+		"ACTION_SET":           1,
+		"ACTION_MOVE":          2,
+		"ACTION_MERGE":         3,
+		"ACTION_DRAIN":         4,
+		"ACTION_UNDRAIN":       5,
+		"ACTION_PLAN":          6,
+		"ACTION_REBALANCE":     7,
+		"ACTION_CANCEL":        8,
+		"ACTION_SET_RULE":      9,
+		"ACTION_REMOVE_RULE":   10,
+		"ACTION_LABEL":         11,
+		"ACTION_SCATTER":       12,
+		"ACTION_EXPLAIN":       13,
+		"ACTION_SPLIT_BY_LOAD": 14,
+		"ACTION_SET_POLICY":    30,
 	}
 )
 
@@ -170,7 +197,7 @@ func (x PlacementRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementRequest_Action.Descriptor instead.
 func (PlacementRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7, 0}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8, 0}
 }
 
 type PlacementJob_Kind int32
@@ -236,16 +263,16 @@ func (x PlacementJob_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementJob_Kind.Descriptor instead.
 func (PlacementJob_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8, 0}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{9, 0}
 }
 
 // Settings are the cluster's replicated settings. An absent field has its default.
 type Settings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// range_max_bytes is the size above which a range is split.
+	// range_max_bytes is the size above which a range is split. While it is absent or 0, no size is.
 	RangeMaxBytes *uint64 `protobuf:"varint,1,opt,name=range_max_bytes,json=rangeMaxBytes,proto3,oneof" json:"range_max_bytes,omitempty"`
-	// merge_after_ms is how long two small neighbours must be idle before they are merged.
-	// 0 turns automatic merges off.
+	// merge_after_ms is how long neighbours must be idle before they are merged, if they were split for their load
+	// or for range_max_bytes. 0 turns all automatic merges off.
 	MergeAfterMs *uint64 `protobuf:"varint,2,opt,name=merge_after_ms,json=mergeAfterMs,proto3,oneof" json:"merge_after_ms,omitempty"`
 	// repair_after_ms is how long a node must be silent before its replicas are replaced.
 	// 0 turns that off.
@@ -254,12 +281,11 @@ type Settings struct {
 	PlannerOff *bool `protobuf:"varint,4,opt,name=planner_off,json=plannerOff,proto3,oneof" json:"planner_off,omitempty"`
 	// fast_ranges_off has every grant confirmed, so that no sequencer inherits a fence (R13).
 	FastRangesOff *bool `protobuf:"varint,5,opt,name=fast_ranges_off,json=fastRangesOff,proto3,oneof" json:"fast_ranges_off,omitempty"`
-	// copysets limits the nodes with which a node shares ranges. While it is absent, the planner sets
-	// it during a rebalance, or when the limit is already kept.
-	Copysets *bool `protobuf:"varint,6,opt,name=copysets,proto3,oneof" json:"copysets,omitempty"`
 	// asked_replicas is the number that the operator has given for the header's replicas, or 0 for auto,
 	// which is stored there as 5. While it is absent, the sequencer's --replicas stands in.
 	AskedReplicas *uint32 `protobuf:"varint,7,opt,name=asked_replicas,json=askedReplicas,proto3,oneof" json:"asked_replicas,omitempty"`
+	// rules are replaced as a whole, and never by ACTION_SET.
+	Rules *Rules `protobuf:"bytes,8,opt,name=rules,proto3" json:"rules,omitempty"`
 	// backup_url is empty for off.
 	BackupUrl            *string `protobuf:"bytes,10,opt,name=backup_url,json=backupUrl,proto3,oneof" json:"backup_url,omitempty"`
 	BackupIntervalMs     *uint64 `protobuf:"varint,11,opt,name=backup_interval_ms,json=backupIntervalMs,proto3,oneof" json:"backup_interval_ms,omitempty"`
@@ -339,18 +365,18 @@ func (x *Settings) GetFastRangesOff() bool {
 	return false
 }
 
-func (x *Settings) GetCopysets() bool {
-	if x != nil && x.Copysets != nil {
-		return *x.Copysets
-	}
-	return false
-}
-
 func (x *Settings) GetAskedReplicas() uint32 {
 	if x != nil && x.AskedReplicas != nil {
 		return *x.AskedReplicas
 	}
 	return 0
+}
+
+func (x *Settings) GetRules() *Rules {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
 }
 
 func (x *Settings) GetBackupUrl() string {
@@ -526,9 +552,11 @@ type StoreReport struct {
 	DeliveredSnapshots []*ReplicaRef `protobuf:"bytes,45,rep,name=delivered_snapshots,json=deliveredSnapshots,proto3" json:"delivered_snapshots,omitempty"`
 	Utilization        *Utilization  `protobuf:"bytes,50,opt,name=utilization,proto3" json:"utilization,omitempty"`
 	// disk_reserve is the free space below which the node rejects puts.
-	DiskReserve   uint64 `protobuf:"varint,60,opt,name=disk_reserve,json=diskReserve,proto3" json:"disk_reserve,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DiskReserve uint64 `protobuf:"varint,60,opt,name=disk_reserve,json=diskReserve,proto3" json:"disk_reserve,omitempty"`
+	// sending_snapshots are those that the node is sending now, in every report.
+	SendingSnapshots []*SnapshotProgress `protobuf:"bytes,61,rep,name=sending_snapshots,json=sendingSnapshots,proto3" json:"sending_snapshots,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StoreReport) Reset() {
@@ -638,6 +666,74 @@ func (x *StoreReport) GetDiskReserve() uint64 {
 	return 0
 }
 
+func (x *StoreReport) GetSendingSnapshots() []*SnapshotProgress {
+	if x != nil {
+		return x.SendingSnapshots
+	}
+	return nil
+}
+
+// SnapshotProgress says how much of a range has been sent to a replica, in the unit of RangeStats.bytes.
+type SnapshotProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	ReplicaId     uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	SentBytes     uint64                 `protobuf:"varint,3,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotProgress) Reset() {
+	*x = SnapshotProgress{}
+	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotProgress) ProtoMessage() {}
+
+func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotProgress.ProtoReflect.Descriptor instead.
+func (*SnapshotProgress) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SnapshotProgress) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *SnapshotProgress) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *SnapshotProgress) GetSentBytes() uint64 {
+	if x != nil {
+		return x.SentBytes
+	}
+	return 0
+}
+
 // StuckSnapshot names a replica whose snapshots keep failing, or do not advance.
 type StuckSnapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -653,7 +749,7 @@ type StuckSnapshot struct {
 
 func (x *StuckSnapshot) Reset() {
 	*x = StuckSnapshot{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -665,7 +761,7 @@ func (x *StuckSnapshot) String() string {
 func (*StuckSnapshot) ProtoMessage() {}
 
 func (x *StuckSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -678,7 +774,7 @@ func (x *StuckSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSnapshot.ProtoReflect.Descriptor instead.
 func (*StuckSnapshot) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StuckSnapshot) GetRangeId() uint64 {
@@ -720,7 +816,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +828,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +841,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReplicaRef) GetRangeId() uint64 {
@@ -780,14 +876,16 @@ type RangeStats struct {
 	Overloaded         bool    `protobuf:"varint,7,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	ReadBytesPerSecond float32 `protobuf:"fixed32,8,opt,name=read_bytes_per_second,json=readBytesPerSecond,proto3" json:"read_bytes_per_second,omitempty"`
 	// indivisible is set by a replica that has lately failed to split the range by load.
-	Indivisible   Indivisible `protobuf:"varint,9,opt,name=indivisible,proto3,enum=hawser.placementpb.Indivisible" json:"indivisible,omitempty"`
+	Indivisible Indivisible `protobuf:"varint,9,opt,name=indivisible,proto3,enum=hawser.placementpb.Indivisible" json:"indivisible,omitempty"`
+	// evenly_loaded is set by a replica that has lately been ordered to trim the range, and has found no cold keys.
+	EvenlyLoaded  bool `protobuf:"varint,10,opt,name=evenly_loaded,json=evenlyLoaded,proto3" json:"evenly_loaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RangeStats) Reset() {
 	*x = RangeStats{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +897,7 @@ func (x *RangeStats) String() string {
 func (*RangeStats) ProtoMessage() {}
 
 func (x *RangeStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +910,7 @@ func (x *RangeStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStats.ProtoReflect.Descriptor instead.
 func (*RangeStats) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RangeStats) GetRangeId() uint64 {
@@ -878,6 +976,13 @@ func (x *RangeStats) GetIndivisible() Indivisible {
 	return Indivisible_INDIVISIBLE_UNSPECIFIED
 }
 
+func (x *RangeStats) GetEvenlyLoaded() bool {
+	if x != nil {
+		return x.EvenlyLoaded
+	}
+	return false
+}
+
 // SplitOrder asks a node to choose a boundary in a range and to request an automatic split
 // there. It is not answered; the planner repeats it while the range needs a split.
 type SplitOrder struct {
@@ -886,17 +991,21 @@ type SplitOrder struct {
 	Epoch   uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// by_load asks for a boundary that divides the load, not the bytes.
 	ByLoad bool `protobuf:"varint,3,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
-	// parts is set with by_load if CPU is the limit. The range is to end in so many parts of equal
-	// load, and the left side gets half of them, rounded down. The boundary must cut few
-	// transactions.
-	Parts         uint32 `protobuf:"varint,4,opt,name=parts,proto3" json:"parts,omitempty"`
+	// left_share is the part of the bytes or of the load that the left side should get. 0 stands for half.
+	LeftShare float32 `protobuf:"fixed32,5,opt,name=left_share,json=leftShare,proto3" json:"left_share,omitempty"`
+	// keep_transactions is set with by_load if CPU is the limit. The boundary must then cut few transactions.
+	KeepTransactions bool `protobuf:"varint,6,opt,name=keep_transactions,json=keepTransactions,proto3" json:"keep_transactions,omitempty"`
+	// trim is set with by_load, and asks for a boundary between cold keys and hot ones.
+	Trim bool `protobuf:"varint,7,opt,name=trim,proto3" json:"trim,omitempty"`
+	// key, unless it is empty, is the boundary.
+	Key           []byte `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SplitOrder) Reset() {
 	*x = SplitOrder{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +1017,7 @@ func (x *SplitOrder) String() string {
 func (*SplitOrder) ProtoMessage() {}
 
 func (x *SplitOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +1030,7 @@ func (x *SplitOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitOrder.ProtoReflect.Descriptor instead.
 func (*SplitOrder) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{6}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SplitOrder) GetRangeId() uint64 {
@@ -945,11 +1054,32 @@ func (x *SplitOrder) GetByLoad() bool {
 	return false
 }
 
-func (x *SplitOrder) GetParts() uint32 {
+func (x *SplitOrder) GetLeftShare() float32 {
 	if x != nil {
-		return x.Parts
+		return x.LeftShare
 	}
 	return 0
+}
+
+func (x *SplitOrder) GetKeepTransactions() bool {
+	if x != nil {
+		return x.KeepTransactions
+	}
+	return false
+}
+
+func (x *SplitOrder) GetTrim() bool {
+	if x != nil {
+		return x.Trim
+	}
+	return false
+}
+
+func (x *SplitOrder) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
 }
 
 // PlacementRequest is an operator's request. All actions can be repeated safely, and return
@@ -969,8 +1099,19 @@ type PlacementRequest struct {
 	// so a job that was cancelled meanwhile is not started again.
 	Poll bool `protobuf:"varint,10,opt,name=poll,proto3" json:"poll,omitempty"`
 	// with_ranges asks ACTION_STATUS for the figures of every range.
-	WithRanges bool          `protobuf:"varint,11,opt,name=with_ranges,json=withRanges,proto3" json:"with_ranges,omitempty"`
-	Policy     *PolicyChange `protobuf:"bytes,30,opt,name=policy,proto3" json:"policy,omitempty"`
+	WithRanges bool     `protobuf:"varint,11,opt,name=with_ranges,json=withRanges,proto3" json:"with_ranges,omitempty"`
+	Rule       *Rule    `protobuf:"bytes,12,opt,name=rule,proto3" json:"rule,omitempty"`
+	Labels     []*Label `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`
+	// dry_run has a drain, or a change of rules or labels, only return its preview and its risks.
+	DryRun bool `protobuf:"varint,14,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// accepted are the flags of the risks that the operator accepts.
+	Accepted []string `protobuf:"bytes,16,rep,name=accepted,proto3" json:"accepted,omitempty"`
+	// An empty end is the end of the keyspace.
+	Start []byte `protobuf:"bytes,17,opt,name=start,proto3" json:"start,omitempty"`
+	End   []byte `protobuf:"bytes,18,opt,name=end,proto3" json:"end,omitempty"`
+	// epoch is that of the range when ACTION_SPLIT_BY_LOAD was first asked.
+	Epoch  uint64        `protobuf:"varint,19,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Policy *PolicyChange `protobuf:"bytes,30,opt,name=policy,proto3" json:"policy,omitempty"`
 	// permit under which the request was checked (R9).
 	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -979,7 +1120,7 @@ type PlacementRequest struct {
 
 func (x *PlacementRequest) Reset() {
 	*x = PlacementRequest{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -991,7 +1132,7 @@ func (x *PlacementRequest) String() string {
 func (*PlacementRequest) ProtoMessage() {}
 
 func (x *PlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1004,7 +1145,7 @@ func (x *PlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRequest.ProtoReflect.Descriptor instead.
 func (*PlacementRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PlacementRequest) GetId() uint64 {
@@ -1084,6 +1225,55 @@ func (x *PlacementRequest) GetWithRanges() bool {
 	return false
 }
 
+func (x *PlacementRequest) GetRule() *Rule {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *PlacementRequest) GetLabels() []*Label {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *PlacementRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *PlacementRequest) GetAccepted() []string {
+	if x != nil {
+		return x.Accepted
+	}
+	return nil
+}
+
+func (x *PlacementRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *PlacementRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *PlacementRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 func (x *PlacementRequest) GetPolicy() *PolicyChange {
 	if x != nil {
 		return x.Policy
@@ -1114,14 +1304,18 @@ type PlacementJob struct {
 	RemainingBytes  uint64 `protobuf:"varint,7,opt,name=remaining_bytes,json=remainingBytes,proto3" json:"remaining_bytes,omitempty"`
 	RemainingRanges uint64 `protobuf:"varint,8,opt,name=remaining_ranges,json=remainingRanges,proto3" json:"remaining_ranges,omitempty"`
 	// blocked, if not empty, says why the job makes no progress.
-	Blocked       string `protobuf:"bytes,9,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	Blocked string `protobuf:"bytes,9,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	// detail gives the reason with its figures, such as "n4 holds 31% more than its share". It may be empty.
+	Detail string `protobuf:"bytes,10,opt,name=detail,proto3" json:"detail,omitempty"`
+	// total_bytes is what the job had to copy at first, or 0 if that is unknown.
+	TotalBytes    uint64 `protobuf:"varint,11,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlacementJob) Reset() {
 	*x = PlacementJob{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1327,7 @@ func (x *PlacementJob) String() string {
 func (*PlacementJob) ProtoMessage() {}
 
 func (x *PlacementJob) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1340,7 @@ func (x *PlacementJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementJob.ProtoReflect.Descriptor instead.
 func (*PlacementJob) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PlacementJob) GetId() string {
@@ -1212,6 +1406,20 @@ func (x *PlacementJob) GetBlocked() string {
 	return ""
 }
 
+func (x *PlacementJob) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *PlacementJob) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
 // StoreStatus is a member as the planner sees it.
 type StoreStatus struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1230,15 +1438,17 @@ type StoreStatus struct {
 	Corrupt []*ReplicaRef `protobuf:"bytes,10,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
 	// unfit says why it gets no replicas although it answers, or is empty. unfit_reason is as in
 	// hawser.adminpb.NodeStatus.
-	Unfit         string `protobuf:"bytes,11,opt,name=unfit,proto3" json:"unfit,omitempty"`
-	UnfitReason   string `protobuf:"bytes,12,opt,name=unfit_reason,json=unfitReason,proto3" json:"unfit_reason,omitempty"`
+	Unfit       string `protobuf:"bytes,11,opt,name=unfit,proto3" json:"unfit,omitempty"`
+	UnfitReason string `protobuf:"bytes,12,opt,name=unfit_reason,json=unfitReason,proto3" json:"unfit_reason,omitempty"`
+	// incoming_bytes is the size of the copies that it has not received in full. They are no part of bytes.
+	IncomingBytes uint64 `protobuf:"varint,13,opt,name=incoming_bytes,json=incomingBytes,proto3" json:"incoming_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1460,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1473,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{9}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StoreStatus) GetNodeId() uint64 {
@@ -1350,6 +1560,13 @@ func (x *StoreStatus) GetUnfitReason() string {
 	return ""
 }
 
+func (x *StoreStatus) GetIncomingBytes() uint64 {
+	if x != nil {
+		return x.IncomingBytes
+	}
+	return 0
+}
+
 // PlacementStatus is the planner's view of the cluster.
 type PlacementStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1364,14 +1581,16 @@ type PlacementStatus struct {
 	// ranges, in key order, answers with_ranges. reads_per_second is the sum over replicas.
 	Ranges []*RangeStats `protobuf:"bytes,6,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	// bottleneck is absent while no member is saturated.
-	Bottleneck    *Bottleneck `protobuf:"bytes,7,opt,name=bottleneck,proto3" json:"bottleneck,omitempty"`
+	Bottleneck *Bottleneck `protobuf:"bytes,7,opt,name=bottleneck,proto3" json:"bottleneck,omitempty"`
+	// rules ascend by prefix, and begin with the default rule.
+	Rules         []*RuleStatus `protobuf:"bytes,8,rep,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlacementStatus) Reset() {
 	*x = PlacementStatus{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[10]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1602,7 @@ func (x *PlacementStatus) String() string {
 func (*PlacementStatus) ProtoMessage() {}
 
 func (x *PlacementStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[10]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1615,7 @@ func (x *PlacementStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementStatus.ProtoReflect.Descriptor instead.
 func (*PlacementStatus) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{10}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PlacementStatus) GetReplicas() uint32 {
@@ -1448,43 +1667,49 @@ func (x *PlacementStatus) GetBottleneck() *Bottleneck {
 	return nil
 }
 
+func (x *PlacementStatus) GetRules() []*RuleStatus {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
 var File_proto_placementpb_planning_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\n" +
-	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1cproto/placementpb/load.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\xa3\a\n" +
+	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1cproto/placementpb/load.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1dproto/placementpb/rules.proto\x1a\x19proto/rangepb/range.proto\"\xac\a\n" +
 	"\bSettings\x12+\n" +
 	"\x0frange_max_bytes\x18\x01 \x01(\x04H\x00R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
 	"\x0emerge_after_ms\x18\x02 \x01(\x04H\x01R\fmergeAfterMs\x88\x01\x01\x12+\n" +
 	"\x0frepair_after_ms\x18\x03 \x01(\x04H\x02R\rrepairAfterMs\x88\x01\x01\x12$\n" +
 	"\vplanner_off\x18\x04 \x01(\bH\x03R\n" +
 	"plannerOff\x88\x01\x01\x12+\n" +
-	"\x0ffast_ranges_off\x18\x05 \x01(\bH\x04R\rfastRangesOff\x88\x01\x01\x12\x1f\n" +
-	"\bcopysets\x18\x06 \x01(\bH\x05R\bcopysets\x88\x01\x01\x12*\n" +
-	"\x0easked_replicas\x18\a \x01(\rH\x06R\raskedReplicas\x88\x01\x01\x12\"\n" +
+	"\x0ffast_ranges_off\x18\x05 \x01(\bH\x04R\rfastRangesOff\x88\x01\x01\x12*\n" +
+	"\x0easked_replicas\x18\a \x01(\rH\x05R\raskedReplicas\x88\x01\x01\x12/\n" +
+	"\x05rules\x18\b \x01(\v2\x19.hawser.placementpb.RulesR\x05rules\x12\"\n" +
 	"\n" +
 	"backup_url\x18\n" +
-	" \x01(\tH\aR\tbackupUrl\x88\x01\x01\x121\n" +
-	"\x12backup_interval_ms\x18\v \x01(\x04H\bR\x10backupIntervalMs\x88\x01\x01\x12:\n" +
-	"\x17backup_full_interval_ms\x18\f \x01(\x04H\tR\x14backupFullIntervalMs\x88\x01\x01\x123\n" +
-	"\x13backup_retention_ms\x18\r \x01(\x04H\n" +
-	"R\x11backupRetentionMs\x88\x01\x01\x12)\n" +
-	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\vR\fbackupHoldMs\x88\x01\x01\x120\n" +
-	"\x11backup_recipients\x18\x0f \x01(\tH\fR\x10backupRecipients\x88\x01\x01\x12K\n" +
+	" \x01(\tH\x06R\tbackupUrl\x88\x01\x01\x121\n" +
+	"\x12backup_interval_ms\x18\v \x01(\x04H\aR\x10backupIntervalMs\x88\x01\x01\x12:\n" +
+	"\x17backup_full_interval_ms\x18\f \x01(\x04H\bR\x14backupFullIntervalMs\x88\x01\x01\x123\n" +
+	"\x13backup_retention_ms\x18\r \x01(\x04H\tR\x11backupRetentionMs\x88\x01\x01\x12)\n" +
+	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\n" +
+	"R\fbackupHoldMs\x88\x01\x01\x120\n" +
+	"\x11backup_recipients\x18\x0f \x01(\tH\vR\x10backupRecipients\x88\x01\x01\x12K\n" +
 	"\x0ftenant_defaults\x18P \x01(\v2\".hawser.placementpb.TenantDefaultsR\x0etenantDefaultsB\x12\n" +
 	"\x10_range_max_bytesB\x11\n" +
 	"\x0f_merge_after_msB\x12\n" +
 	"\x10_repair_after_msB\x0e\n" +
 	"\f_planner_offB\x12\n" +
-	"\x10_fast_ranges_offB\v\n" +
-	"\t_copysetsB\x11\n" +
+	"\x10_fast_ranges_offB\x11\n" +
 	"\x0f_asked_replicasB\r\n" +
 	"\v_backup_urlB\x15\n" +
 	"\x13_backup_interval_msB\x1a\n" +
 	"\x18_backup_full_interval_msB\x16\n" +
 	"\x14_backup_retention_msB\x11\n" +
 	"\x0f_backup_hold_msB\x14\n" +
-	"\x12_backup_recipients\"\xe4\x03\n" +
+	"\x12_backup_recipientsJ\x04\b\x06\x10\a\"\xe4\x03\n" +
 	"\x0eTenantDefaults\x12$\n" +
 	"\vquota_bytes\x18\x01 \x01(\x03H\x00R\n" +
 	"quotaBytes\x88\x01\x01\x12\"\n" +
@@ -1503,7 +1728,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\t_watchersB\t\n" +
 	"\a_leasesB\x14\n" +
 	"\x12_retention_secondsB\x10\n" +
-	"\x0e_history_bytes\"\x9d\x04\n" +
+	"\x0e_history_bytes\"\xf0\x04\n" +
 	"\vStoreReport\x12\x1b\n" +
 	"\tdisk_used\x18\x01 \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\x02 \x01(\x04R\bdiskFree\x12\x14\n" +
@@ -1515,7 +1740,14 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x0fstuck_snapshots\x18\b \x03(\v2!.hawser.placementpb.StuckSnapshotR\x0estuckSnapshots\x12O\n" +
 	"\x13delivered_snapshots\x18- \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\x12deliveredSnapshots\x12A\n" +
 	"\vutilization\x182 \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilization\x12!\n" +
-	"\fdisk_reserve\x18< \x01(\x04R\vdiskReserve\"\x84\x01\n" +
+	"\fdisk_reserve\x18< \x01(\x04R\vdiskReserve\x12Q\n" +
+	"\x11sending_snapshots\x18= \x03(\v2$.hawser.placementpb.SnapshotProgressR\x10sendingSnapshots\"k\n" +
+	"\x10SnapshotProgress\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x1d\n" +
+	"\n" +
+	"sent_bytes\x18\x03 \x01(\x04R\tsentBytes\"\x84\x01\n" +
 	"\rStuckSnapshot\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -1526,7 +1758,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"ReplicaRef\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xf4\x02\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\x99\x03\n" +
 	"\n" +
 	"RangeStats\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
@@ -1539,13 +1771,19 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"overloaded\x18\a \x01(\bR\n" +
 	"overloaded\x121\n" +
 	"\x15read_bytes_per_second\x18\b \x01(\x02R\x12readBytesPerSecond\x12A\n" +
-	"\vindivisible\x18\t \x01(\x0e2\x1f.hawser.placementpb.IndivisibleR\vindivisible\"l\n" +
+	"\vindivisible\x18\t \x01(\x0e2\x1f.hawser.placementpb.IndivisibleR\vindivisible\x12#\n" +
+	"\revenly_loaded\x18\n" +
+	" \x01(\bR\fevenlyLoaded\"\xce\x01\n" +
 	"\n" +
 	"SplitOrder\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x17\n" +
-	"\aby_load\x18\x03 \x01(\bR\x06byLoad\x12\x14\n" +
-	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xa3\x05\n" +
+	"\aby_load\x18\x03 \x01(\bR\x06byLoad\x12\x1d\n" +
+	"\n" +
+	"left_share\x18\x05 \x01(\x02R\tleftShare\x12+\n" +
+	"\x11keep_transactions\x18\x06 \x01(\bR\x10keepTransactions\x12\x12\n" +
+	"\x04trim\x18\a \x01(\bR\x04trim\x12\x10\n" +
+	"\x03key\x18\b \x01(\fR\x03keyJ\x04\b\x04\x10\x05\"\xf8\a\n" +
 	"\x10PlacementRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12C\n" +
 	"\x06action\x18\x02 \x01(\x0e2+.hawser.placementpb.PlacementRequest.ActionR\x06action\x12\x19\n" +
@@ -1559,9 +1797,16 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x04poll\x18\n" +
 	" \x01(\bR\x04poll\x12\x1f\n" +
 	"\vwith_ranges\x18\v \x01(\bR\n" +
-	"withRanges\x128\n" +
+	"withRanges\x12,\n" +
+	"\x04rule\x18\f \x01(\v2\x18.hawser.placementpb.RuleR\x04rule\x121\n" +
+	"\x06labels\x18\r \x03(\v2\x19.hawser.placementpb.LabelR\x06labels\x12\x17\n" +
+	"\adry_run\x18\x0e \x01(\bR\x06dryRun\x12\x1a\n" +
+	"\baccepted\x18\x10 \x03(\tR\baccepted\x12\x14\n" +
+	"\x05start\x18\x11 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x12 \x01(\fR\x03end\x12\x14\n" +
+	"\x05epoch\x18\x13 \x01(\x04R\x05epoch\x128\n" +
 	"\x06policy\x18\x1e \x01(\v2 .hawser.placementpb.PolicyChangeR\x06policy\x12\x16\n" +
-	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xc5\x01\n" +
+	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xc6\x02\n" +
 	"\x06Action\x12\x11\n" +
 	"\rACTION_STATUS\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1572,8 +1817,15 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x0eACTION_UNDRAIN\x10\x05\x12\x0f\n" +
 	"\vACTION_PLAN\x10\x06\x12\x14\n" +
 	"\x10ACTION_REBALANCE\x10\a\x12\x11\n" +
-	"\rACTION_CANCEL\x10\b\x12\x15\n" +
-	"\x11ACTION_SET_POLICY\x10\x1e\"\xe9\x03\n" +
+	"\rACTION_CANCEL\x10\b\x12\x13\n" +
+	"\x0fACTION_SET_RULE\x10\t\x12\x16\n" +
+	"\x12ACTION_REMOVE_RULE\x10\n" +
+	"\x12\x10\n" +
+	"\fACTION_LABEL\x10\v\x12\x12\n" +
+	"\x0eACTION_SCATTER\x10\f\x12\x12\n" +
+	"\x0eACTION_EXPLAIN\x10\r\x12\x18\n" +
+	"\x14ACTION_SPLIT_BY_LOAD\x10\x0e\x12\x15\n" +
+	"\x11ACTION_SET_POLICY\x10\x1e\"\xa2\x04\n" +
 	"\fPlacementJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\x04kind\x18\x02 \x01(\x0e2%.hawser.placementpb.PlacementJob.KindR\x04kind\x12\x19\n" +
@@ -1583,7 +1835,11 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x06reason\x18\x06 \x01(\x0e2\x1a.hawser.rangepb.MoveReasonR\x06reason\x12'\n" +
 	"\x0fremaining_bytes\x18\a \x01(\x04R\x0eremainingBytes\x12)\n" +
 	"\x10remaining_ranges\x18\b \x01(\x04R\x0fremainingRanges\x12\x18\n" +
-	"\ablocked\x18\t \x01(\tR\ablocked\"\x91\x01\n" +
+	"\ablocked\x18\t \x01(\tR\ablocked\x12\x16\n" +
+	"\x06detail\x18\n" +
+	" \x01(\tR\x06detail\x12\x1f\n" +
+	"\vtotal_bytes\x18\v \x01(\x04R\n" +
+	"totalBytes\"\x91\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_MOVE\x10\x01\x12\x0e\n" +
@@ -1595,7 +1851,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"KIND_DRAIN\x10\x04\x12\x12\n" +
 	"\x0eKIND_REBALANCE\x10\x05\x12\x0f\n" +
 	"\vKIND_REPAIR\x10\x06\x12\x0f\n" +
-	"\vKIND_RESIZE\x10\a\"\xf6\x02\n" +
+	"\vKIND_RESIZE\x10\a\"\x9d\x03\n" +
 	"\vStoreStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04down\x18\x02 \x01(\bR\x04down\x12\x1b\n" +
@@ -1609,7 +1865,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\acorrupt\x18\n" +
 	" \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\acorrupt\x12\x14\n" +
 	"\x05unfit\x18\v \x01(\tR\x05unfit\x12!\n" +
-	"\funfit_reason\x18\f \x01(\tR\vunfitReason\"\xe4\x02\n" +
+	"\funfit_reason\x18\f \x01(\tR\vunfitReason\x12%\n" +
+	"\x0eincoming_bytes\x18\r \x01(\x04R\rincomingBytes\"\x9a\x03\n" +
 	"\x0fPlacementStatus\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\rR\breplicas\x128\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x127\n" +
@@ -1619,7 +1876,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x06ranges\x18\x06 \x03(\v2\x1e.hawser.placementpb.RangeStatsR\x06ranges\x12>\n" +
 	"\n" +
 	"bottleneck\x18\a \x01(\v2\x1e.hawser.placementpb.BottleneckR\n" +
-	"bottleneck*\xef\x01\n" +
+	"bottleneck\x124\n" +
+	"\x05rules\x18\b \x03(\v2\x1e.hawser.placementpb.RuleStatusR\x05rules*\x8c\x02\n" +
 	"\x10PlacementOutcome\x12\x1a\n" +
 	"\x16PLACEMENT_OUTCOME_DONE\x10\x00\x12\x1d\n" +
 	"\x19PLACEMENT_OUTCOME_PENDING\x10\x01\x12\x1f\n" +
@@ -1627,7 +1885,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x19PLACEMENT_OUTCOME_INVALID\x10\x03\x12 \n" +
 	"\x1cPLACEMENT_OUTCOME_IMPOSSIBLE\x10\x04\x12\x1f\n" +
 	"\x1bPLACEMENT_OUTCOME_CANCELLED\x10\x05\x12\x1d\n" +
-	"\x19PLACEMENT_OUTCOME_UNKNOWN\x10\x06B/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\x19PLACEMENT_OUTCOME_UNKNOWN\x10\x06\x12\x1b\n" +
+	"\x17PLACEMENT_OUTCOME_RISKY\x10\aB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_planning_proto_rawDescOnce sync.Once
@@ -1642,7 +1901,7 @@ func file_proto_placementpb_planning_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_planning_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_placementpb_planning_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_proto_placementpb_planning_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_proto_placementpb_planning_proto_goTypes = []any{
 	(PlacementOutcome)(0),        // 0: hawser.placementpb.PlacementOutcome
 	(PlacementRequest_Action)(0), // 1: hawser.placementpb.PlacementRequest.Action
@@ -1650,44 +1909,54 @@ var file_proto_placementpb_planning_proto_goTypes = []any{
 	(*Settings)(nil),             // 3: hawser.placementpb.Settings
 	(*TenantDefaults)(nil),       // 4: hawser.placementpb.TenantDefaults
 	(*StoreReport)(nil),          // 5: hawser.placementpb.StoreReport
-	(*StuckSnapshot)(nil),        // 6: hawser.placementpb.StuckSnapshot
-	(*ReplicaRef)(nil),           // 7: hawser.placementpb.ReplicaRef
-	(*RangeStats)(nil),           // 8: hawser.placementpb.RangeStats
-	(*SplitOrder)(nil),           // 9: hawser.placementpb.SplitOrder
-	(*PlacementRequest)(nil),     // 10: hawser.placementpb.PlacementRequest
-	(*PlacementJob)(nil),         // 11: hawser.placementpb.PlacementJob
-	(*StoreStatus)(nil),          // 12: hawser.placementpb.StoreStatus
-	(*PlacementStatus)(nil),      // 13: hawser.placementpb.PlacementStatus
-	(*Utilization)(nil),          // 14: hawser.placementpb.Utilization
-	(Indivisible)(0),             // 15: hawser.placementpb.Indivisible
-	(*PolicyChange)(nil),         // 16: hawser.placementpb.PolicyChange
-	(rangepb.MoveReason)(0),      // 17: hawser.rangepb.MoveReason
-	(*Bottleneck)(nil),           // 18: hawser.placementpb.Bottleneck
+	(*SnapshotProgress)(nil),     // 6: hawser.placementpb.SnapshotProgress
+	(*StuckSnapshot)(nil),        // 7: hawser.placementpb.StuckSnapshot
+	(*ReplicaRef)(nil),           // 8: hawser.placementpb.ReplicaRef
+	(*RangeStats)(nil),           // 9: hawser.placementpb.RangeStats
+	(*SplitOrder)(nil),           // 10: hawser.placementpb.SplitOrder
+	(*PlacementRequest)(nil),     // 11: hawser.placementpb.PlacementRequest
+	(*PlacementJob)(nil),         // 12: hawser.placementpb.PlacementJob
+	(*StoreStatus)(nil),          // 13: hawser.placementpb.StoreStatus
+	(*PlacementStatus)(nil),      // 14: hawser.placementpb.PlacementStatus
+	(*Rules)(nil),                // 15: hawser.placementpb.Rules
+	(*Utilization)(nil),          // 16: hawser.placementpb.Utilization
+	(Indivisible)(0),             // 17: hawser.placementpb.Indivisible
+	(*Rule)(nil),                 // 18: hawser.placementpb.Rule
+	(*Label)(nil),                // 19: hawser.placementpb.Label
+	(*PolicyChange)(nil),         // 20: hawser.placementpb.PolicyChange
+	(rangepb.MoveReason)(0),      // 21: hawser.rangepb.MoveReason
+	(*Bottleneck)(nil),           // 22: hawser.placementpb.Bottleneck
+	(*RuleStatus)(nil),           // 23: hawser.placementpb.RuleStatus
 }
 var file_proto_placementpb_planning_proto_depIdxs = []int32{
-	4,  // 0: hawser.placementpb.Settings.tenant_defaults:type_name -> hawser.placementpb.TenantDefaults
-	8,  // 1: hawser.placementpb.StoreReport.ranges:type_name -> hawser.placementpb.RangeStats
-	7,  // 2: hawser.placementpb.StoreReport.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	6,  // 3: hawser.placementpb.StoreReport.stuck_snapshots:type_name -> hawser.placementpb.StuckSnapshot
-	7,  // 4: hawser.placementpb.StoreReport.delivered_snapshots:type_name -> hawser.placementpb.ReplicaRef
-	14, // 5: hawser.placementpb.StoreReport.utilization:type_name -> hawser.placementpb.Utilization
-	15, // 6: hawser.placementpb.RangeStats.indivisible:type_name -> hawser.placementpb.Indivisible
-	1,  // 7: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
-	3,  // 8: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
-	16, // 9: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
-	2,  // 10: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
-	17, // 11: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
-	7,  // 12: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	3,  // 13: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
-	12, // 14: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
-	11, // 15: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
-	8,  // 16: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
-	18, // 17: hawser.placementpb.PlacementStatus.bottleneck:type_name -> hawser.placementpb.Bottleneck
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	15, // 0: hawser.placementpb.Settings.rules:type_name -> hawser.placementpb.Rules
+	4,  // 1: hawser.placementpb.Settings.tenant_defaults:type_name -> hawser.placementpb.TenantDefaults
+	9,  // 2: hawser.placementpb.StoreReport.ranges:type_name -> hawser.placementpb.RangeStats
+	8,  // 3: hawser.placementpb.StoreReport.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	7,  // 4: hawser.placementpb.StoreReport.stuck_snapshots:type_name -> hawser.placementpb.StuckSnapshot
+	8,  // 5: hawser.placementpb.StoreReport.delivered_snapshots:type_name -> hawser.placementpb.ReplicaRef
+	16, // 6: hawser.placementpb.StoreReport.utilization:type_name -> hawser.placementpb.Utilization
+	6,  // 7: hawser.placementpb.StoreReport.sending_snapshots:type_name -> hawser.placementpb.SnapshotProgress
+	17, // 8: hawser.placementpb.RangeStats.indivisible:type_name -> hawser.placementpb.Indivisible
+	1,  // 9: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
+	3,  // 10: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
+	18, // 11: hawser.placementpb.PlacementRequest.rule:type_name -> hawser.placementpb.Rule
+	19, // 12: hawser.placementpb.PlacementRequest.labels:type_name -> hawser.placementpb.Label
+	20, // 13: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
+	2,  // 14: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
+	21, // 15: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
+	8,  // 16: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	3,  // 17: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
+	13, // 18: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
+	12, // 19: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
+	9,  // 20: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
+	22, // 21: hawser.placementpb.PlacementStatus.bottleneck:type_name -> hawser.placementpb.Bottleneck
+	23, // 22: hawser.placementpb.PlacementStatus.rules:type_name -> hawser.placementpb.RuleStatus
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_planning_proto_init() }
@@ -1697,6 +1966,7 @@ func file_proto_placementpb_planning_proto_init() {
 	}
 	file_proto_placementpb_load_proto_init()
 	file_proto_placementpb_policy_proto_init()
+	file_proto_placementpb_rules_proto_init()
 	file_proto_placementpb_planning_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_placementpb_planning_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
@@ -1705,7 +1975,7 @@ func file_proto_placementpb_planning_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_planning_proto_rawDesc), len(file_proto_placementpb_planning_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

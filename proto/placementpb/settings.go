@@ -12,9 +12,8 @@ import (
 
 // Defaults and limits of the cluster settings.
 const (
-	DefaultRangeMaxBytes = 256 << 20
-	DefaultMergeAfter    = time.Hour
-	DefaultRepairAfter   = 30 * time.Minute
+	DefaultMergeAfter  = time.Hour
+	DefaultRepairAfter = 30 * time.Minute
 
 	// MinRangeMaxBytes keeps a mistyped size from cutting a store into millions of ranges.
 	MinRangeMaxBytes = 64 << 10
@@ -30,7 +29,7 @@ const (
 // WithDefaults returns a copy in which every field is present. s may be nil.
 func (s *Settings) WithDefaults() *Settings {
 	all := &Settings{
-		RangeMaxBytes: proto.Uint64(DefaultRangeMaxBytes),
+		RangeMaxBytes: proto.Uint64(0),
 		MergeAfterMs:  proto.Uint64(uint64(DefaultMergeAfter.Milliseconds())),
 		RepairAfterMs: proto.Uint64(uint64(DefaultRepairAfter.Milliseconds())),
 		PlannerOff:    proto.Bool(false),
@@ -44,8 +43,8 @@ func (s *Settings) WithDefaults() *Settings {
 // Check says what is wrong with the settings that an operator gives. s may be nil. minRangeBytes is
 // MinRangeMaxBytes outside of tests.
 func (s *Settings) Check(minRangeBytes uint64) error {
-	if size := s.WithDefaults().GetRangeMaxBytes(); size < minRangeBytes || size > maxRangeMaxBytes {
-		return fmt.Errorf("range-max-bytes must be between %d KiB and 1 PiB", minRangeBytes>>10)
+	if size := s.GetRangeMaxBytes(); size != 0 && (size < minRangeBytes || size > maxRangeMaxBytes) {
+		return fmt.Errorf("range-max-bytes must be between %d KiB and 1 PiB, or off", minRangeBytes>>10)
 	}
 	return s.BackupPolicy().Check()
 }

@@ -8,7 +8,10 @@ const (
 	MinVersion Version = 7
 	// MaxVersion is the highest version that this release supports. A format or a protocol rule that
 	// an earlier release does not know needs a new one, and is used only once the cluster has that.
-	MaxVersion Version = 7
+	MaxVersion Version = 8
+
+	// RulesVersion brings placement rules, changes of labels, and moves through a joint configuration.
+	RulesVersion Version = 8
 )
 
 // TokenSecretBytes is the length of ClusterVersion.TokenSecret.

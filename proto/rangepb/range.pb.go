@@ -38,8 +38,9 @@ const (
 	MoveReason_MOVE_REASON_LOAD           MoveReason = 8
 	MoveReason_MOVE_REASON_DISK_SPACE     MoveReason = 9
 	MoveReason_MOVE_REASON_MERGE          MoveReason = 10
-	// The move lowers the number of nodes that share ranges.
+	// The move gathers ranges on fewer sets of nodes, or in fewer spans.
 	MoveReason_MOVE_REASON_COPYSET MoveReason = 11
+	MoveReason_MOVE_REASON_RULE    MoveReason = 12
 )
 
 // Enum value maps for MoveReason.
@@ -57,6 +58,7 @@ var (
 		9:  "MOVE_REASON_DISK_SPACE",
 		10: "MOVE_REASON_MERGE",
 		11: "MOVE_REASON_COPYSET",
+		12: "MOVE_REASON_RULE",
 	}
 	MoveReason_value = map[string]int32{
 		"MOVE_REASON_UNSPECIFIED":    0,
@@ -71,6 +73,7 @@ var (
 		"MOVE_REASON_DISK_SPACE":     9,
 		"MOVE_REASON_MERGE":          10,
 		"MOVE_REASON_COPYSET":        11,
+		"MOVE_REASON_RULE":           12,
 	}
 )
 
@@ -279,8 +282,11 @@ type Replica struct {
 	Learner bool `protobuf:"varint,3,opt,name=learner,proto3" json:"learner,omitempty"`
 	// replaces is the id of the replica that this one was added to replace, or 0. The move is
 	// in progress for as long as both are listed.
-	Replaces      uint64     `protobuf:"varint,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
-	Reason        MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=hawser.rangepb.MoveReason" json:"reason,omitempty"`
+	Replaces uint64     `protobuf:"varint,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	Reason   MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=hawser.rangepb.MoveReason" json:"reason,omitempty"`
+	// joint is set while it and the replica that it replaces both vote in a joint configuration: a quorum is
+	// a majority of the voters without the one, and a majority of those without the other. It needs cluster version 8.
+	Joint         bool `protobuf:"varint,6,opt,name=joint,proto3" json:"joint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -350,6 +356,13 @@ func (x *Replica) GetReason() MoveReason {
 	return MoveReason_MOVE_REASON_UNSPECIFIED
 }
 
+func (x *Replica) GetJoint() bool {
+	if x != nil {
+		return x.Joint
+	}
+	return false
+}
+
 // ReplicaChange is one step in the reconfiguration of a Raft group. Each step changes
 // at most one vote, so the quorums before and after it intersect.
 type ReplicaChange struct {
@@ -358,8 +371,11 @@ type ReplicaChange struct {
 	NodeId    uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	ReplicaId uint64                 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	// replaces and reason are those of a new learner.
-	Replaces      uint64     `protobuf:"varint,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
-	Reason        MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=hawser.rangepb.MoveReason" json:"reason,omitempty"`
+	Replaces uint64     `protobuf:"varint,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	Reason   MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=hawser.rangepb.MoveReason" json:"reason,omitempty"`
+	// joint makes the promotion of such a learner enter a joint configuration. The only step that can follow is
+	// the demotion of the replica that it replaces, which leaves that configuration.
+	Joint         bool `protobuf:"varint,6,opt,name=joint,proto3" json:"joint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -427,6 +443,13 @@ func (x *ReplicaChange) GetReason() MoveReason {
 		return x.Reason
 	}
 	return MoveReason_MOVE_REASON_UNSPECIFIED
+}
+
+func (x *ReplicaChange) GetJoint() bool {
+	if x != nil {
+		return x.Joint
+	}
+	return false
 }
 
 // ReplicaProgress is what a Raft leader knows of one replica of its group.
@@ -671,21 +694,23 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\breplicas\x18\x05 \x03(\v2\x17.hawser.rangepb.ReplicaR\breplicas\x12.\n" +
 	"\x13replica_set_version\x18\x06 \x01(\x04R\x11replicaSetVersion\x12&\n" +
 	"\x0fnext_replica_id\x18\a \x01(\x04R\rnextReplicaId\x12'\n" +
-	"\x0fautomatic_start\x18\b \x01(\bR\x0eautomaticStart\"\xab\x01\n" +
+	"\x0fautomatic_start\x18\b \x01(\bR\x0eautomaticStart\"\xc1\x01\n" +
 	"\aReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x18\n" +
 	"\alearner\x18\x03 \x01(\bR\alearner\x12\x1a\n" +
 	"\breplaces\x18\x04 \x01(\x04R\breplaces\x122\n" +
-	"\x06reason\x18\x05 \x01(\x0e2\x1a.hawser.rangepb.MoveReasonR\x06reason\"\xb8\x02\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x1a.hawser.rangepb.MoveReasonR\x06reason\x12\x14\n" +
+	"\x05joint\x18\x06 \x01(\bR\x05joint\"\xce\x02\n" +
 	"\rReplicaChange\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".hawser.rangepb.ReplicaChange.KindR\x04kind\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\x12\x1a\n" +
 	"\breplaces\x18\x04 \x01(\x04R\breplaces\x122\n" +
-	"\x06reason\x18\x05 \x01(\x0e2\x1a.hawser.rangepb.MoveReasonR\x06reason\"g\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x1a.hawser.rangepb.MoveReasonR\x06reason\x12\x14\n" +
+	"\x05joint\x18\x06 \x01(\bR\x05joint\"g\n" +
 	"\x04Kind\x12\r\n" +
 	"\tKIND_NONE\x10\x00\x12\x14\n" +
 	"\x10KIND_ADD_LEARNER\x10\x01\x12\x10\n" +
@@ -709,7 +734,7 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\n" +
 	"RangeState\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1a\n" +
-	"\bresolved\x18\x02 \x01(\x03R\bresolved*\xbe\x02\n" +
+	"\bresolved\x18\x02 \x01(\x03R\bresolved*\xd4\x02\n" +
 	"\n" +
 	"MoveReason\x12\x1b\n" +
 	"\x17MOVE_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -724,7 +749,8 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\x16MOVE_REASON_DISK_SPACE\x10\t\x12\x15\n" +
 	"\x11MOVE_REASON_MERGE\x10\n" +
 	"\x12\x17\n" +
-	"\x13MOVE_REASON_COPYSET\x10\vB+Z)github.com/hawser-kv/hawser/proto/rangepbb\x06proto3"
+	"\x13MOVE_REASON_COPYSET\x10\v\x12\x14\n" +
+	"\x10MOVE_REASON_RULE\x10\fB+Z)github.com/hawser-kv/hawser/proto/rangepbb\x06proto3"
 
 var (
 	file_proto_rangepb_range_proto_rawDescOnce sync.Once

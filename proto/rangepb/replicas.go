@@ -61,13 +61,19 @@ func (d *RangeDescriptor) After(c *ReplicaChange) (*RangeDescriptor, error) {
 	next.NextReplicaId = d.UnusedReplicaID()
 	r := next.ReplicaOn(c.GetNodeId())
 	named := r != nil && r.ReplicaId == c.ReplicaId
+	incoming, old := next.Move()
 	switch kind := c.GetKind(); {
 	case kind == ReplicaChange_KIND_NONE:
+	case next.IsJoint():
+		if kind != ReplicaChange_KIND_DEMOTE || !named || r != old {
+			return nil, fmt.Errorf("range %d must first leave its joint configuration", d.RangeId)
+		}
+		r.Learner, incoming.Joint = true, false
 	case kind == ReplicaChange_KIND_ADD_LEARNER && r == nil && c.NodeId != 0 && c.ReplicaId == next.NextReplicaId:
 		next.Replicas = append(next.Replicas, &Replica{NodeId: c.NodeId, ReplicaId: c.ReplicaId, Learner: true, Replaces: c.Replaces, Reason: c.Reason})
 		next.NextReplicaId++
-	case kind == ReplicaChange_KIND_PROMOTE && named && r.Learner:
-		r.Learner = false
+	case kind == ReplicaChange_KIND_PROMOTE && named && r.Learner && (!c.Joint || r == incoming && !old.Learner):
+		r.Learner, r.Joint = false, c.Joint
 	case kind == ReplicaChange_KIND_DEMOTE && named && !r.Learner && len(d.Voters()) > 1:
 		r.Learner = true
 	case kind == ReplicaChange_KIND_REMOVE_LEARNER && named && r.Learner:
@@ -122,4 +128,31 @@ func (d *RangeDescriptor) Move() (incoming, old *Replica) {
 		}
 	}
 	return nil, nil
+}
+
+// IsJoint reports whether both replicas of a move vote in a joint configuration.
+func (d *RangeDescriptor) IsJoint() bool {
+	return slices.ContainsFunc(d.GetReplicas(), (*Replica).GetJoint)
+}
+
+// IsQuorum reports whether the voters that have a property can elect a leader and commit.
+func (d *RangeDescriptor) IsQuorum(is func(*Replica) bool) bool {
+	majorityWithout := func(absent *Replica) bool {
+		voters, agreeing := 0, 0
+		for _, r := range d.GetReplicas() {
+			if r.Learner || r == absent {
+				continue
+			}
+			voters++
+			if is(r) {
+				agreeing++
+			}
+		}
+		return agreeing > voters/2
+	}
+	if !d.IsJoint() {
+		return majorityWithout(nil)
+	}
+	incoming, old := d.Move()
+	return majorityWithout(incoming) && majorityWithout(old)
 }

@@ -40,7 +40,6 @@ func settingsOf(members *placementpb.NodeList, replicas uint32) settings {
 	for name, value := range fieldsOf(stored) {
 		all["The setting "+name] = value
 	}
-	delete(all, "The setting copysets") // The planner sets it, and no operator can.
 	for name, value := range fieldsOf(stored.GetTenantDefaults()) {
 		all["The setting tenant-"+strings.Replace(name, "history-bytes", "history-quota", 1)] = value
 	}

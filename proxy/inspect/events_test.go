@@ -174,7 +174,7 @@ func TestChangesInCuts(t *testing.T) {
 	members.Nodes[2] = &placementpb.Node{NodeId: 0xd}
 	members.Header = &placementpb.MembershipHeader{Replicas: 5, Settings: &placementpb.Settings{
 		RangeMaxBytes: new(uint64(128 << 10)), MergeAfterMs: new(uint64(0)), RepairAfterMs: new(uint64(90_000)), PlannerOff: new(true),
-		Copysets: new(true), TenantDefaults: &placementpb.TenantDefaults{HistoryBytes: new(int64(1000))},
+		TenantDefaults: &placementpb.TenantDefaults{HistoryBytes: new(int64(1000))},
 	}}
 	replicas := func(version uint64, replicas ...*rangepb.Replica) *placementpb.Cut {
 		return &placementpb.Cut{Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1, ReplicaSetVersion: version, Replicas: replicas}}}

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// windowPercent is how far from the middle a boundary may lie for the sake of a '/'.
+	// windowPercent is how far from the middle a boundary may lie for the sake of a '/'. The window shrinks with the smaller side.
 	windowPercent = 15
 	// maxWindowBytes bounds that distance, and with it the scan for a boundary.
 	maxWindowBytes = 16 << 20
@@ -46,6 +46,14 @@ const (
 	outsideDepth = math.MaxInt
 )
 
+// aim sets the offset and the window for a left side that has a share of the total.
+func (c *chooser) aim(share float64) {
+	c.offset = int64((share - 0.5) * float64(c.total))
+	if !c.nearest {
+		c.window = int64(2*min(share, 1-share)*float64(c.total)) * windowPercent / 100
+	}
+}
+
 // add takes the next key, and reports whether a later one could be better.
 func (c *chooser) add(key []byte, weight int64) (more bool) {
 	if n := crbytes.CommonPrefix(c.previous, key); n < len(key) && c.previous != nil {
@@ -77,10 +85,11 @@ func (c *chooser) consider(boundary []byte, depth int) {
 
 // HalfKey returns the boundary that is nearest to the middle of all versions in a span, or nil if they have only one
 // key. It scans the bucket with the middle, and those whose sizes in the span are not known yet.
-func (m *Monitor) HalfKey(span rangepb.Span) ([]byte, error) { return m.middle(span, true) }
+func (m *Monitor) HalfKey(span rangepb.Span) ([]byte, error) { return m.boundary(span, 0.5, true) }
 
-// middle returns a boundary near the middle of a span, or nil if none divides it. nearest is that of chooser.
-func (m *Monitor) middle(span rangepb.Span, nearest bool) ([]byte, error) {
+// boundary returns a key that has about a share of a span's bytes on its left, or nil if none divides the span.
+// nearest is that of chooser.
+func (m *Monitor) boundary(span rangepb.Span, share float64, nearest bool) ([]byte, error) {
 	c, buckets := chooser{nearest: nearest}, m.In(span)
 	for i := range buckets {
 		b := &buckets[i]
@@ -94,12 +103,11 @@ func (m *Monitor) middle(span rangepb.Span, nearest bool) ([]byte, error) {
 		}
 		c.total += b.Bytes
 	}
-	if !nearest {
-		c.window = min(c.total*windowPercent/100, maxWindowBytes)
-	}
+	c.aim(share)
+	c.window = min(c.window, maxWindowBytes)
 	var start []byte
 	for _, b := range buckets {
-		if start = b.Span.Start; c.before+b.Bytes >= c.total/2-c.window {
+		if start = b.Span.Start; c.before+b.Bytes >= c.total/2+c.offset-c.window {
 			break
 		}
 		c.before += b.Bytes

@@ -12,8 +12,8 @@ import (
 const (
 	// minSamples make a batch, which chooses or checks a boundary.
 	minSamples = 16
-	// A boundary must leave one part in minSide of a batch's work on each side.
-	minSide = 5
+	// A boundary must leave each side minSide of the share of a batch's work that it is to have.
+	minSide = 0.4
 	// maxFailures in a row show that no boundary does.
 	maxFailures = 3
 	// orderTicks is how long a probe works for an order, and verdictTicks how long its failure is reported.
@@ -30,8 +30,9 @@ const (
 type probe struct {
 	// orderedUntil is the tick until which the planner's order holds, or 0.
 	orderedUntil int
-	// parts is that of the order.
-	parts int
+	// share and keepTransactions are those of the order.
+	share            float64
+	keepTransactions bool
 	// batch has been gathered for batchTicks. confirming are the samples that chose and first confirmed boundary.
 	batch, confirming []load.Sample
 	batchTicks        int
@@ -52,10 +53,10 @@ func (p *probe) tick(samples []load.Sample) {
 	}
 	batch, ticks := p.batch, p.batchTicks
 	p.batch, p.batchTicks = nil, 0
-	divided := divides(p.boundary, batch)
-	if divided && (p.parts == 0 || !cutsTransactions(p.boundary, batch)) {
+	divided := divides(p.boundary, batch, p.share)
+	if divided && (!p.keepTransactions || !cutsTransactions(p.boundary, batch)) {
 		if p.held == 0 {
-			p.boundary = chooseBoundary(slices.Concat(p.confirming, batch), p.parts)
+			p.boundary = chooseBoundary(slices.Concat(p.confirming, batch), p.share)
 		}
 		p.held += ticks
 		p.failures = 0
@@ -64,7 +65,7 @@ func (p *probe) tick(samples []load.Sample) {
 	if p.confirming != nil {
 		p.failures++
 	}
-	p.boundary, p.confirming, p.held = chooseBoundary(batch, p.parts), batch, 0
+	p.boundary, p.confirming, p.held = chooseBoundary(batch, p.share), batch, 0
 	switch {
 	case divided:
 		p.verdict = placementpb.Indivisible_INDIVISIBLE_TRANSACTIONS
@@ -113,22 +114,22 @@ func workOf(samples []load.Sample) (sum float64) {
 	return sum
 }
 
-func divides(boundary []byte, samples []load.Sample) bool {
+// divides reports whether a boundary comes near to leaving a share of the work on its left.
+func divides(boundary []byte, samples []load.Sample, share float64) bool {
 	left, all := 0.0, workOf(samples)
 	for _, s := range samples {
 		if bytes.Compare(s.Key, boundary) < 0 {
 			left += s.Work
 		}
 	}
-	return minSide*min(left, all-left) >= all
+	return left >= minSide*share*all && all-left >= minSide*(1-share)*all
 }
 
-// chooseBoundary sorts the samples and returns a boundary that has about load.LeftShare(parts) of their work on its left, or nil.
-func chooseBoundary(samples []load.Sample, parts int) []byte {
+// chooseBoundary sorts the samples and returns a boundary that has about a share of their work on its left, or nil.
+func chooseBoundary(samples []load.Sample, share float64) []byte {
 	slices.SortFunc(samples, func(a, b load.Sample) int { return bytes.Compare(a.Key, b.Key) })
-	total := int64(workUnits * workOf(samples))
-	share := load.LeftShare(parts)
-	c := chooser{total: total, offset: int64((share - 0.5) * float64(total)), window: int64(2*share*float64(total)) * windowPercent / 100}
+	c := chooser{total: int64(workUnits * workOf(samples))}
+	c.aim(share)
 	for _, s := range samples {
 		if !c.add(s.Key, int64(workUnits*s.Work)) {
 			break
@@ -159,13 +160,17 @@ func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 	if m.ticks >= s.verdictUntil {
 		s.verdict = placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED
 	}
+	if s.trim != nil {
+		m.advanceTrim(r)
+		return
+	}
 	ordered := s.probe != nil && m.ticks < s.probe.orderedUntil
 	if !ordered && !saturates {
 		m.endProbe(r)
 		return
 	}
 	if s.probe == nil {
-		s.probe = &probe{parts: 2} // the worker is saturated
+		s.probe = &probe{share: 0.5, keepTransactions: true} // the worker is saturated
 	}
 	p := s.probe
 	p.tick(m.Sampler.Take(id))
@@ -181,22 +186,23 @@ func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 	}
 }
 
-// probeForOrder has a range split as soon as a boundary is confirmed. parts is that of the order.
-func (m *Monitor) probeForOrder(r *replica, parts int) {
+// probeForOrder has a range split as soon as a boundary is confirmed that leaves a share of its load on the left.
+func (m *Monitor) probeForOrder(r *replica, share float64, keepTransactions bool) {
 	if r.split.probe == nil {
 		r.split.probe = &probe{}
 		m.Sampler.Take(r.desc.RangeId)
 	}
 	p := r.split.probe
-	if load.LeftShare(parts) != load.LeftShare(p.parts) || p.parts == 0 && parts > 0 {
+	if share != p.share || keepTransactions && !p.keepTransactions {
 		p.held = 0 // the boundary was confirmed for other sides, or without a look at transactions
 	}
-	p.orderedUntil, p.failures, p.parts = m.ticks+orderTicks, 0, parts
+	p.orderedUntil, p.failures, p.share, p.keepTransactions = m.ticks+orderTicks, 0, share, keepTransactions
 }
 
+// endProbe ends all sampling of a range.
 func (m *Monitor) endProbe(r *replica) {
-	if r.split.probe != nil {
+	if r.split.probe != nil || r.split.trim != nil {
 		m.Sampler.Stop(r.desc.RangeId)
 	}
-	r.split.probe, r.overloaded = nil, false
+	r.split.probe, r.split.trim, r.overloaded = nil, nil, false
 }

@@ -97,22 +97,23 @@ func TestASplitForCPULeavesItsShareAndCutsFewTransactions(t *testing.T) {
 	uniform := func(i int) int { return i * 389 % 1000 }
 	far := func(i int) int { return 999 - uniform(i) }
 	for _, c := range []struct {
-		name  string
-		parts uint32
+		name   string
+		share  float32
+		forCPU bool
 		// second returns the other key of a transaction.
 		second func(i int) int
 		// The boundary lies between from and to. Without them there is none.
 		from, to string
 	}{
-		{"thirds", 3, uniform, "28", "39"},
-		{"neighbouring keys", 2, func(i int) int { return uniform(i) ^ 1 }, "4", "6"},
-		{"distant keys", 2, far, "", ""},
-		{"distant keys behind a full link", 0, far, "4", "6"},
+		{"thirds", 1.0 / 3, true, uniform, "28", "39"},
+		{"neighbouring keys", 0.5, true, func(i int) int { return uniform(i) ^ 1 }, "4", "6"},
+		{"distant keys", 0.5, true, far, "", ""},
+		{"distant keys behind a full link", 0, false, far, "4", "6"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFixture(t, 1<<30)
 			f.pass(time.Second)
-			f.m.SplitOrdered(&placementpb.SplitOrder{RangeId: 1, Epoch: f.ranges[0].Epoch, ByLoad: true, Parts: c.parts})
+			f.m.SplitOrdered(&placementpb.SplitOrder{RangeId: 1, Epoch: f.ranges[0].Epoch, ByLoad: true, LeftShare: c.share, KeepTransactions: c.forCPU})
 			for i := range 1000 {
 				f.pass(10 * time.Millisecond)
 				f.rev++

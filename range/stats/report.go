@@ -78,12 +78,13 @@ func (m *Monitor) report(periodic bool) {
 		size, w := uint64(r.size.bytes), &r.load
 		writes, writeBytes := w.rate(w.sum.writes, elapsed), w.rate(w.sum.writeBytes, elapsed)
 		reads, readBytes := w.rate(w.sum.reads, elapsed), w.rate(w.sum.readBytes, elapsed)
-		if o := r.reported; o != nil && o.Epoch == r.desc.Epoch && o.Bytes == size && o.Overloaded == r.overloaded && o.Indivisible == r.split.verdict &&
+		even := m.ticks < r.split.evenUntil
+		if o := r.reported; o != nil && o.Epoch == r.desc.Epoch && o.Bytes == size && o.Overloaded == r.overloaded && o.Indivisible == r.split.verdict && o.EvenlyLoaded == even &&
 			near(o.WritesPerSecond, writes) && near(o.WriteBytesPerSecond, writeBytes) && near(o.ReadsPerSecond, reads) && near(o.ReadBytesPerSecond, readBytes) {
 			continue
 		}
 		r.reported = &placementpb.RangeStats{
-			RangeId: r.desc.RangeId, Epoch: r.desc.Epoch, Bytes: size, Overloaded: r.overloaded, Indivisible: r.split.verdict,
+			RangeId: r.desc.RangeId, Epoch: r.desc.Epoch, Bytes: size, Overloaded: r.overloaded, Indivisible: r.split.verdict, EvenlyLoaded: even,
 			WritesPerSecond: writes, WriteBytesPerSecond: writeBytes, ReadsPerSecond: reads, ReadBytesPerSecond: readBytes,
 		}
 		ranges = append(ranges, r.reported)

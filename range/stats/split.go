@@ -30,6 +30,9 @@ type splitState struct {
 	probe        *probe
 	verdict      placementpb.Indivisible
 	verdictUntil int
+	// trim is nil unless an order to trim is being obeyed. The last one found no cold keys, until the tick evenUntil.
+	trim      *trimming
+	evenUntil int
 }
 
 // SplitOrdered queues the planner's order to split a range. It does not block.
@@ -61,22 +64,33 @@ func (m *Monitor) obeyOrder() (more bool) {
 	if r == nil || r.desc.Epoch != order.Epoch || r.split.requested {
 		return more
 	}
-	if order.ByLoad {
-		m.probeForOrder(r, int(order.Parts))
-	} else if key := m.middleOf(r); key != nil {
-		m.requestSplit(r, key)
+	share := 0.5
+	if order.LeftShare > 0 && order.LeftShare < 1 {
+		share = float64(order.LeftShare)
+	}
+	switch {
+	case len(order.Key) > 0:
+		m.requestSplit(r, order.Key)
+	case order.Trim:
+		m.trimForOrder(r)
+	case order.ByLoad:
+		m.probeForOrder(r, share, order.KeepTransactions)
+	default:
+		if key := m.boundaryOf(r, share); key != nil {
+			m.requestSplit(r, key)
+		}
 	}
 	return more
 }
 
-// middleOf returns a boundary that divides the bytes of a range, or nil.
-func (m *Monitor) middleOf(r *replica) []byte {
+// boundaryOf returns a boundary that has about a share of a range's bytes on its left, or nil.
+func (m *Monitor) boundaryOf(r *replica, share float64) []byte {
 	size, last := r.size.bytes, r.split.indivisibleBytes
 	if !r.size.measured ||
 		max(size-last, last-size) <= last/indivisibleShare && m.ticks < r.split.indivisibleAt+indivisibleTicks {
 		return nil
 	}
-	key, err := m.middle(r.desc.Span(), false)
+	key, err := m.boundary(r.desc.Span(), share, false)
 	switch {
 	case err != nil:
 		m.cfg.Logger.Warn("failed to choose a split key", zap.Uint64("range", r.desc.RangeId), zap.Error(err))

@@ -23,8 +23,11 @@ func Settings(members *placementpb.NodeList, replicas int) *placementpb.Settings
 		}
 	}
 	all := stored.WithDefaults()
-	if stored.GetRangeMaxBytes() == 0 && voters <= replicas {
-		*all.RangeMaxBytes = unspreadBytes
+	if stored.GetRangeMaxBytes() == 0 {
+		*all.RangeMaxBytes = 256 << 20
+		if voters <= replicas {
+			*all.RangeMaxBytes = unspreadBytes
+		}
 	}
 	return all
 }
