@@ -3,7 +3,6 @@ package sequencer
 import (
 	"bytes"
 
-	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -47,7 +46,7 @@ func (s *splits) OrderSplit(id uint64, nodes []uint64, byLoad bool, parts int) b
 	if n == nil {
 		return false
 	}
-	order := &placementpb.SplitOrder{RangeId: id, Epoch: s.directory.get(id).desc.Epoch, ByLoad: byLoad, LeftShare: float32(load.LeftShare(parts)), KeepTransactions: parts > 0}
+	order := &placementpb.SplitOrder{RangeId: id, Epoch: s.directory.get(id).desc.Epoch, ByLoad: byLoad, LeftShare: float32(parts/2) / float32(max(parts, 2)), KeepTransactions: parts > 0}
 	s.speech.reply(n, s.speech.to(n, &placementpb.FromSequencer_SplitOrder{SplitOrder: order}), 0, s.directory.barrier)
 	return true
 }

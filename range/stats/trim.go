@@ -79,12 +79,11 @@ func (m *Monitor) advanceTrim(r *replica) {
 	if givenUp {
 		return
 	}
-	var buckets []usage.Bucket
-	for _, b := range m.In(r.desc.Span()) {
-		if b.Memo == nil { // Its size is not known now.
-			b.Bytes = m.sizes.bucketBytes
+	buckets := m.In(r.desc.Span())
+	for i := range buckets {
+		if buckets[i].Memo == nil { // Its size is not known now.
+			buckets[i].Bytes = m.sizes.target
 		}
-		buckets = append(buckets, extent{b.Span.Start, b.Bytes})
 	}
 	if key := coldEdge(buckets, t.samples); key != nil {
 		m.requestSplit(r, key)
